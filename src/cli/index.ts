@@ -127,7 +127,8 @@ const commands: Readonly<Record<string, Load>> = {
   ban: async () => (await import('./commands/ban.ts')).banCommand,
   audit: async () => (await import('./commands/audit.ts')).auditCommand,
   log: async () => (await import('./commands/log.ts')).logCommand,
-  chaos: async () => (await import('./commands/chaos.ts')).chaosCommand,
+  bench: async () => (await import('./commands/bench.ts')).benchCommand,
+chaos: async () => (await import('./commands/chaos.ts')).chaosCommand,
   status: async () => (await import('./commands/status.ts')).statusCommand,
   config: async () => (await import('./commands/config.ts')).configCommand,
 };

@@ -5,14 +5,14 @@
 import { createInterface } from 'node:readline/promises';
 import { Command } from 'commander';
 import type { ReplicaReport } from '../../model/metadata/replicas.ts';
-import type { Topic, TopicSettings } from '../../model/topic.ts';
+import type { Topic } from '../../model/topic.ts';
 import { showQuantity, showTime } from '../../model/units.ts';
 import type { DescribeTopicReply } from '../../protocols/request.ts';
 import { withTimedClient, withTimeout } from '../client.ts';
-import { type CommandContext, collect, command, globalsOf, print } from '../command.ts';
+import { type CommandContext, command, globalsOf, print } from '../command.ts';
 import { CommandError, EXIT, usage } from '../exit.ts';
 import { type Row, table } from '../output.ts';
-import { parseCount, parseTopicSettings } from '../parse.ts';
+import { type TopicOptions, topicChangeOf, withTopicOptions } from '../topic-options.ts';
 
 export function topicCommand(context: CommandContext): Command {
   return new Command('topic')
@@ -24,47 +24,13 @@ export function topicCommand(context: CommandContext): Command {
     .addCommand(remove(context));
 }
 
-interface ChangeOptions {
-  readonly partitions?: string;
-  readonly replicas?: string;
-  readonly minInsyncReplicas?: string;
-  readonly set: readonly string[];
-}
-/** The request fields that `create` and `alter` share. */
-interface Change {
-  readonly partitions?: number;
-  readonly settings: Partial<TopicSettings>;
-}
-
-const withChange = (target: Command): Command =>
-  target
-    .option('--partitions <number>', 'number of partitions')
-    .option('--replicas <number>', 'copies of each partition, 1 to 5; by default one per node, up to 3')
-    .option('--min-insync-replicas <number>', 'replicas that must store a write with acks=all')
-    .option(
-      '--set <name=value>',
-      'topic setting (repeatable), such as durability=interval, retentionMs=7d or engine=memory',
-      collect,
-      [],
-    );
-
-function changeOf({ partitions, set, replicas, minInsyncReplicas }: ChangeOptions): Change {
-  const flags = Object.entries({ replicas, minInsyncReplicas }).flatMap(([name, value]) =>
-    value === undefined ? [] : [`${name}=${value}`],
-  );
-  const settings: Partial<TopicSettings> = parseTopicSettings([...set, ...flags]);
-  return partitions === undefined
-    ? { settings }
-    : { settings, partitions: parseCount(partitions, 1, 'number of partitions') };
-}
-
 function create(context: CommandContext): Command {
   const self = command('create', 'Create a topic.', [
     'callboard topic create orders --partitions 8',
     'callboard topic create clicks --set durability=interval --set retentionMs=2d',
   ]).argument('<name>');
-  return withTimeout(withChange(self)).action(async (name: string, options: ChangeOptions, invoked: Command) => {
-    const change = changeOf(options);
+  return withTimeout(withTopicOptions(self)).action(async (name: string, options: TopicOptions, invoked: Command) => {
+    const change = topicChangeOf(options);
     const topic = await withTimedClient(invoked, context, (client, bounds) =>
       client.admin().createTopic(name, { ...change, ...bounds }),
     );
@@ -100,8 +66,8 @@ function alter(context: CommandContext): Command {
     'callboard topic alter orders --partitions 16',
     'callboard topic alter orders --set retentionMs=30d',
   ]).argument('<name>');
-  return withTimeout(withChange(self)).action(async (name: string, options: ChangeOptions, invoked: Command) => {
-    const change = changeOf(options);
+  return withTimeout(withTopicOptions(self)).action(async (name: string, options: TopicOptions, invoked: Command) => {
+    const change = topicChangeOf(options);
     if (change.partitions === undefined && Object.keys(change.settings).length === 0)
       throw usage('nothing to change', 'Give --partitions or --set.');
     const topic = await withTimedClient(invoked, context, (client, bounds) =>
