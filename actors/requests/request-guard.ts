@@ -63,7 +63,7 @@ function filtering({ visible }: Rights, deny: Check, done: Done): Done {
     if (reply === null || reply.call === 'refused') done(reply, holds);
     else
       done(
-        visible(reply, (type, name) => deny({ action: 'describe', type, name }) === null),
+        visible(reply, (type, name, action = 'describe') => deny({ action, type, name }) === null),
         holds,
       );
   };

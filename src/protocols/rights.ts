@@ -23,8 +23,8 @@ export interface Rights<Q = Request, R = Reply> {
   needs(request: Q): readonly Need[];
   /** The right needed on the topic of each listed partition. Denied partitions get a fault in the reply's `parts`. */
   readonly each?: readonly [list: PartitionList<Q>, action: Action];
-  /** Removes from the reply what the client may not describe. */
-  visible?(reply: R, describable: (type: ResourceType, name: string | TopicId) => boolean): R;
+  /** Removes from the reply what the client may not see. The action defaults to `describe`. */
+  visible?(reply: R, may: (type: ResourceType, name: string | TopicId, action?: Action) => boolean): R;
   /** Whether the request is an administrative change. The audit log names the resource of the first need. */
   readonly audit?: true | ((request: Q) => boolean);
 }
@@ -181,7 +181,8 @@ export const RIGHTS: { readonly [C in CallName]: Rights<OfCall<Request, C>, OfCa
   resolveMessage: { needs: (r) => [need('write', 'transaction', r.group), ...onTopics('write', [r])] },
   claimChecks: {
     needs: (r) => [need('write', 'transaction', r.group)],
-    visible: (r, may) => ({ ...r, checks: r.checks.filter(({ topic }) => may('topic', topic)) }),
+    // A check-back contains the message, so it goes only to a producer that could have sent it and may decide it.
+    visible: (r, may) => ({ ...r, checks: r.checks.filter(({ topic }) => may('topic', topic, 'write')) }),
   },
 
   // transactions

@@ -1,4 +1,4 @@
-/** The read right applies to topics that a request does not name: those of a queue, and those that match a regex. */
+/** Rights apply to topics that a request does not name: those of a queue or a check-back, and those that match a regex. */
 
 import { isDeepStrictEqual } from 'node:util';
 import test from 'ava';
@@ -51,6 +51,20 @@ for (const [name, settings] of Object.entries({ plain: {}, priority: { priorityM
     await secure.access.addRules(rights);
     t.like((await receive(20_000))[0]?.messages[0], { offset: 0, deliveryCount: 1 });
   });
+
+test.serial('a check-back goes only to a client that may write to its topic', async (t) => {
+  const actions = ['describe', 'read', 'write'];
+  const producer = secure.admin.halfMessages({ group: 'shop', check: () => 'unknown', pollMs: 3_600_000 });
+  for (const action of actions) await producer.prepare({ topic: `half-${action}`, value: action }, { checkAfterMs: 0 });
+  await producer.close();
+  const rights = actions.map((action) => `${action} topic half-${action}`);
+  const client = await secure.open(await secure.addUser('checker', 'write transaction shop', ...rights));
+  const { checks } = await client.call({ call: 'claimChecks', group: 'shop' });
+  t.deepEqual(
+    checks.map(({ value }) => Buffer.from(value ?? []).toString()),
+    ['write'],
+  );
+});
 
 /** Returns a function that sends a heartbeat and resolves to the member's partitions in each topic. */
 function regexMember(wire: Wire, memberId: string): () => Promise<string[]> {
