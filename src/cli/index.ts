@@ -128,7 +128,7 @@ const commands: Readonly<Record<string, Load>> = {
   audit: async () => (await import('./commands/audit.ts')).auditCommand,
   log: async () => (await import('./commands/log.ts')).logCommand,
   bench: async () => (await import('./commands/bench.ts')).benchCommand,
-chaos: async () => (await import('./commands/chaos.ts')).chaosCommand,
+  chaos: async () => (await import('./commands/chaos.ts')).chaosCommand,
   status: async () => (await import('./commands/status.ts')).statusCommand,
   config: async () => (await import('./commands/config.ts')).configCommand,
 };

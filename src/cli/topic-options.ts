@@ -37,4 +37,3 @@ export function topicChangeOf({ partitions, set, replicas, minInsyncReplicas }: 
     ? { settings }
     : { settings, partitions: parseCount(partitions, 1, 'number of partitions') };
 }
-

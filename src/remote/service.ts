@@ -1,4 +1,5 @@
 /** Does all of a node's object store I/O, on the main thread: serves the partitions' calls and deletes unused objects. */
+
 import { randomUUID } from 'node:crypto';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { type AdminHost, Broker, mapConcurrently } from '../admin/broker.ts';
@@ -21,6 +22,7 @@ import type { Topic } from '../model/topic.ts';
 import { serveCalls } from '../security/channel.ts';
 import { searchArchive } from './archive.ts';
 import { TransferBudget } from './budget.ts';
+import { refuseCopiedDirectory } from './copy-guard.ts';
 import { RemoteReader } from './reader.ts';
 import { openStore } from './stores/open.ts';
 import { type ObjectStore, putVerified, StoreError } from './stores/store.ts';
@@ -67,8 +69,9 @@ export class RemoteService {
   readonly #channels: (() => void)[];
   readonly #obsolete: string[] = [];
 
-  /** @throws if the store rejects the credentials or the location. */
+  /** @throws if the data directory is a copy, or the store rejects the credentials or the location. */
   static async open(host: AdminHost, channel: string): Promise<RemoteService> {
+    await refuseCopiedDirectory(host.settings.data);
     const stopping = new AbortController();
     try {
       const store = await openStore(host.settings, stopping.signal);

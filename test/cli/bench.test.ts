@@ -54,7 +54,14 @@ test('a run at a rate sends and reads every due message, and deletes only its ow
   const run = bench('--rate 1000 --duration 300ms --size 100 --partitions 3 --json');
   t.is(await run.code, 0, run.err());
   const report = JSON.parse(run.out());
-  t.like(report, { sizeBytes: 100, partitions: 3, replicas: 1, unsent: 0, ack: { messages: 300 }, endToEnd: { messages: 300 } });
+  t.like(report, {
+    sizeBytes: 100,
+    partitions: 3,
+    replicas: 1,
+    unsent: 0,
+    ack: { messages: 300 },
+    endToEnd: { messages: 300 },
+  });
   t.deepEqual(Object.keys(report.endToEnd.latencyMs), ['p50', 'p90', 'p99', 'p999', 'max']);
   t.deepEqual(await topics(), [USER_TOPIC]);
 });

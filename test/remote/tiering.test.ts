@@ -1,5 +1,5 @@
 /** Tiered topics and the remote engine on a real node, and one suite for all engines. */
-import { existsSync, readdirSync, readFileSync, renameSync, rmSync, writeFileSync } from 'node:fs';
+import { cpSync, existsSync, readdirSync, readFileSync, renameSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import test from 'ava';
 import { MIB } from '../../src/model/limits.ts';
@@ -141,4 +141,23 @@ test.serial("the remote engine survives the loss of a partition's files", async 
   await node.start();
   t.deepEqual(await readThrough(client, 'cache', 109), range(0, 110));
   t.like(await describe(client, 'cache'), { begin: 0, end: 110 });
+});
+
+test.serial('a moved data directory starts, and a copy only once its owner file is deleted', async (t) => {
+  const { client, node, data } = broker;
+  await offload('copied');
+  await node.stop();
+  const moved = `${data}.moved`;
+  renameSync(data, moved);
+  t.teardown(() => rmSync(moved, { recursive: true }));
+  node.settings = { ...node.settings, data: moved };
+  await node.start();
+  await node.stop();
+
+  cpSync(moved, data, { recursive: true, filter: (path) => !/lock\.\d+$/.test(path) });
+  node.settings = { ...node.settings, data };
+  await t.throwsAsync(node.start(), { message: /is a copy of a data directory/ });
+  rmSync(join(data, 'remote.owner'));
+  await node.start();
+  t.deepEqual(await readThrough(client, 'copied', 99), range(0, 100));
 });

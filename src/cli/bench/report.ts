@@ -30,7 +30,9 @@ function row(stage: string, { messages, messagesPerSecond, mibPerSecond, latency
 export function reportText(report: Report): string {
   const { rate, ack, endToEnd, unsent } = report;
   const pace = rate === null ? `with up to ${report.inFlight} in flight` : `at ${rate}/s`;
-  const setup = (['partitions', 'replicas', 'engine', 'durability', 'acks'] as const).map((key) => `${key}=${report[key]}`);
+  const setup = (['partitions', 'replicas', 'engine', 'durability', 'acks'] as const).map(
+    (key) => `${key}=${report[key]}`,
+  );
   const lines = [
     `Messages of ${showBytes(report.sizeBytes)} for ${showTime(report.durationMs)} ${pace}`,
     setup.join(' '),
@@ -39,6 +41,9 @@ export function reportText(report: Report): string {
   ];
   if (unsent > 0) lines.push('', `The rate was not reached: ${unsent} due messages were never sent.`);
   if (report.clientUtilization > SATURATED)
-    lines.push('', 'This command was short of CPU, so the broker may be faster. Run several copies, on other machines.');
+    lines.push(
+      '',
+      'This command was short of CPU, so the broker may be faster. Run several copies, on other machines.',
+    );
   return lines.join('\n');
 }

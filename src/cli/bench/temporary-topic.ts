@@ -9,7 +9,12 @@ import { EXIT } from '../exit.ts';
 import type { TopicChange } from '../topic-options.ts';
 
 /** Bounds the disk use of a long run, and empties a topic that a killed run leaves behind. */
-const RETENTION = { cleanup: 'delete', retentionBytes: 256 * MIB, segmentBytes: 64 * MIB, retentionMs: 3_600_000 } as const;
+const RETENTION = {
+  cleanup: 'delete',
+  retentionBytes: 256 * MIB,
+  segmentBytes: 64 * MIB,
+  retentionMs: 3_600_000,
+} as const;
 
 export async function withTemporaryTopic(
   context: CommandContext,

@@ -37,17 +37,35 @@ export function benchCommand(context: CommandContext): Command {
     .option('--rate <number>', 'messages per second; latency counts from when each was due (default: unlimited)')
     .option('--duration <duration>', 'how long to measure', '10s')
     .option('--warmup <duration>', 'how long to send before measuring', '2s')
-    .option('--in-flight <number>', `limit on unacknowledged messages (default: ${IN_FLIGHT}; ${IN_FLIGHT_AT_RATE} with --rate)`)
+    .option(
+      '--in-flight <number>',
+      `limit on unacknowledged messages (default: ${IN_FLIGHT}; ${IN_FLIGHT_AT_RATE} with --rate)`,
+    )
     .option('--linger-ms <number>', 'how long a batch waits for more messages', '0')
     .addOption(new Option('--acks <level>', 'acknowledgement to wait for').choices(['all', 'leader']).default('all'))
     .option('--no-consume', 'only produce');
-  return withTimeout(withTopicOptions(self)).action((options: BenchOptions, invoked: Command) => bench(context, invoked, options));
+  return withTimeout(withTopicOptions(self)).action((options: BenchOptions, invoked: Command) =>
+    bench(context, invoked, options),
+  );
 }
 
-function workloadOf({ size, rate, duration, warmup, inFlight, lingerMs, acks, consume, timeout }: BenchOptions): Workload {
+function workloadOf({
+  size,
+  rate,
+  duration,
+  warmup,
+  inFlight,
+  lingerMs,
+  acks,
+  consume,
+  timeout,
+}: BenchOptions): Workload {
   const sizeBytes = parseQuantity(size, BYTE_UNITS);
   if (sizeBytes === undefined || sizeBytes < DUE_TIME_BYTES || sizeBytes > SIZE_BYTES_MAX)
-    throw usage(`"${size}" is not a valid message size`, `Give ${DUE_TIME_BYTES} bytes to ${showBytes(SIZE_BYTES_MAX)}.`);
+    throw usage(
+      `"${size}" is not a valid message size`,
+      `Give ${DUE_TIME_BYTES} bytes to ${showBytes(SIZE_BYTES_MAX)}.`,
+    );
   const inFlightByDefault = rate === undefined ? IN_FLIGHT : IN_FLIGHT_AT_RATE;
   return {
     sizeBytes,
