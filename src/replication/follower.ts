@@ -26,6 +26,7 @@ export class Follower {
     this.#epoch = epoch;
     this.#leader = leader;
     this.#receiver = new Receiver(store);
+    store.copyFrom(leader, epoch);
   }
 
   /** Takes note of a message that may have to wait. Its high watermark can free the memory that the wait is for. */

@@ -163,6 +163,7 @@ export class Leader {
     if (commonPrefix(log, fetch.position) >= fetch.position.logEndOffset) this.#finishRecovery();
     else if (fetch.isDue && this.#network.maySend(fetch.source)) {
       fetch.isDue = false;
+      this.store.copyFrom(fetch.source, this.epoch);
       this.#network.send(fetch.source, { type: 'fetch', epoch: this.epoch, position: positionOf(log) });
     }
   }

@@ -103,6 +103,8 @@ export interface ReplicaStore {
   readonly needsFsync: boolean;
   /** The log start offset that would survive a crash. */
   readonly storedLogStart: number;
+  /** Names the replica that this log copies from now on. Must precede any position that is sent to it. */
+  copyFrom(source: NodeId, epoch: Epoch): void;
   /** Appends the part of the range that lies beyond the log's end. */
   append(range: Range): boolean;
   appendEpochMarker(epoch: Epoch): boolean;

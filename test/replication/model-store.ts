@@ -39,6 +39,9 @@ export class ModelStore implements ReplicaStore, ReplicaLog {
     return this.logStartOffset;
   }
 
+  /** The model has no compaction, so all sources are alike. */
+  copyFrom(): void {}
+
   push(epoch: Epoch, value = this.#environment.newValue()): void {
     this.epochs = withBatch(this.epochs, epoch, this.logEndOffset);
     this.values.push(value);

@@ -8,6 +8,12 @@ import {
   type PartitionResponse,
   partitionAddress,
 } from '../../actors/partition/contract.ts';
+import {
+  type TransactionsCall,
+  type TransactionsReply,
+  type TransactionsResponse,
+  transactionsAddress,
+} from '../../actors/transactions/contract.ts';
 import type { Address, Message } from '../../runtime/actor.ts';
 import type { Cell } from '../../runtime/kernel/cell.ts';
 import type { SimulatedDisk } from '../../runtime/simulated/disk.ts';
@@ -20,6 +26,7 @@ import { Records } from '../../src/model/record.ts';
 import type { TopicSettings } from '../../src/model/topic.ts';
 import { SimulatedCluster } from '../../src/testing/simulation/cluster.ts';
 import type { SimulatedClusterNode } from '../../src/testing/simulation/node.ts';
+import { transactionsOf } from '../../src/transaction/hash.ts';
 
 type Unnumbered<Request> = Request extends unknown ? Omit<Request, 'request'> : never;
 
@@ -120,6 +127,15 @@ export class Scenario {
     const response = this.#send(catalogAddress(id(2)), message)() as CatalogResponse;
     assert.notEqual(response.type, 'refused', JSON.stringify(response));
     return response;
+  }
+
+  transact(ask: TransactionsCall & { readonly transaction: string }): TransactionsReply {
+    const log = transactionsOf(ask.transaction);
+    const coordinator = transactionsAddress(this.cluster.state.groupOf(id(log))?.leader as NodeId, log);
+    const message = { type: 'transact', ask };
+    const { result } = this.#send(coordinator, message)() as TransactionsResponse;
+    assert(result.ok, JSON.stringify(result));
+    return result.value;
   }
 
   createTopic(name: string, replicas: number[][], settings: Partial<TopicSettings> = {}): readonly PartitionId[] {

@@ -390,7 +390,11 @@ export class PartitionCompaction {
     }
     const { bytes } = output;
     run.bytesAfter += bytes;
-    if (rewriting.purged) log.purgedTo = Math.max(log.purgedTo, (group.at(-1) as Segment).end) as Offset;
+    if (rewriting.purged) {
+      // Even a purge below `purgedTo` raises it, so that a replica with an unfinished copy starts over.
+      const raised = Math.min(log.purgedTo + 1, log.highWatermark);
+      log.purgedTo = Math.max(log.purgedTo, raised, (group.at(-1) as Segment).end) as Offset;
+    }
     replaceGroup(log, group, { generation, bytes, entries, maxTimestamp, tombstonesUntil });
     forget(group);
     done();

@@ -71,6 +71,8 @@ export class ShardReplicas {
   readonly ledEpochs = new Map<PartitionId, number>();
   /** How the next incarnation of a partition in memory starts. */
   readonly memoryOrigins = new Map<PartitionId, LogOrigin | 'lost'>();
+  /** The node and epoch that each partition's last reset came from. */
+  readonly resetSources = new Map<PartitionId, string>();
   /** The followers that are too far behind to be in sync. */
   readonly lagging = new Map<PartitionId, readonly NodeId[]>();
   /** Bytes that wait in each peer's replicator. */

@@ -14,7 +14,7 @@ import type { ProducersSnapshot } from '../../../src/log/producers/producers.ts'
 import { readBaseOffset } from '../../../src/model/batch.ts';
 import { epochMarkerBatch, isControl } from '../../../src/model/control.ts';
 import { epochsBefore } from '../../../src/model/epoch-history.ts';
-import type { Epoch, Offset } from '../../../src/model/ids.ts';
+import type { Epoch, NodeId, Offset } from '../../../src/model/ids.ts';
 import { KIB, MIB } from '../../../src/model/limits.ts';
 import type { Batches, Range, ReplicaStore, Reset } from '../../../src/replication/protocol.ts';
 import { batchesOfRange } from '../../../src/replication/range.ts';
@@ -41,6 +41,7 @@ export class PartitionStore implements ReplicaStore {
   /** An append waits for memory or for the partial tail block. */
   #isWaiting = false;
   #reserveUsed = 0;
+  #source = '';
 
   /** @param restart called when the log has been discarded, and the actor must start again. */
   constructor(
@@ -62,6 +63,17 @@ export class PartitionStore implements ReplicaStore {
 
   get storedLogStart(): number {
     return this.log.inMemory ? this.log.logStartOffset : this.#parts.flushing.beginOnDisk;
+  }
+
+  /**
+   * A reset adopts the source's `purgedTo`, which lets the copy cross the purged range. Another source may have purged
+   * other tombstones and markers in that range, so the permission does not carry over.
+   */
+  copyFrom(source: NodeId, epoch: Epoch): void {
+    const { log } = this;
+    this.#source = `${source}/${epoch}`;
+    if (this.#shard.resetSources.get(log.partition) !== this.#source)
+      log.purgedTo = Math.min(log.purgedTo, log.logEndOffset) as Offset;
   }
 
   append(range: Range): boolean {
@@ -206,6 +218,7 @@ export class PartitionStore implements ReplicaStore {
     this.#context.count('replication_resets', 1);
     this.#context.log.info({ partition, end, start }, 'the replica cannot continue its log; copying it again');
     const epochs = epochsBefore(source.epochs, start);
+    this.#shard.resetSources.set(partition, this.#source);
     this.discard({ start, epochs, purgedTo: source.purgedTo, producers: producers as ProducersSnapshot });
   }
 
