@@ -37,6 +37,8 @@ export interface BrokerOptions {
   readonly tools: Tools;
   /** Flags for Node, such as --cpu-prof. */
   readonly nodeFlags: readonly string[];
+  /** Further flags for `callboard start`. */
+  readonly flags?: readonly string[];
 }
 
 export class Broker extends ServerProcess<BrokerName> {
@@ -82,7 +84,7 @@ export class Broker extends ServerProcess<BrokerName> {
         `--tls-key=${tls.keyAndCert}`,
         '--tls-except=kafka',
       );
-    return [process.execPath, [...this.#options.nodeFlags, ...args]];
+    return [process.execPath, [...this.#options.nodeFlags, ...args, ...(this.#options.flags ?? [])]];
   }
 
   /** Formats the storage before the first start, as in Kafka's quick start. */

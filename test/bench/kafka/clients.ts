@@ -13,6 +13,7 @@ export const UNITS = {
   mibPerSecond: 'MiB/s',
   brokerCpu: 'broker CPU s/GB',
   clientCpu: 'client CPU s/GB',
+  messageCpu: 'broker CPU µs/message',
   rssPeak: 'peak RSS MiB',
   rss: 'RSS MiB',
   stolen: 'stolen %',
@@ -31,6 +32,7 @@ export type Language = 'C' | 'Java';
 export interface Load {
   readonly tools: Tools;
   readonly broker: Broker;
+  /** Several names, separated by commas, for {@link sendSynchronously}. */
   readonly topic: string;
   readonly partitions: number;
   /** Size of each value. */
@@ -112,6 +114,19 @@ export async function consume(language: Language, load: Load): Promise<Figures> 
   return await measured(load, [tools.performance, what], pattern, recordsPerSecond);
 }
 
+/** 400 connections each send one record at a time. */
+export async function sendSynchronously(load: Load): Promise<Figures> {
+  const { tools, broker, topic: topics, partitions, bytes: size, records } = load;
+  const args = goFlags({ broker: broker.address, topics, partitions, size, records });
+  const figures = await measured(load, [tools.senders, args], /^(\d+) messages\/s/m, (text) => ({
+    achieved: Number(text),
+  }));
+  return { ...figures, messageCpu: (1e6 * (figures.brokerCpu ?? Number.NaN) * size) / GB };
+}
+
+const goFlags = (flags: Readonly<Record<string, string | number>>): string[] =>
+  Object.entries(flags).flatMap(([name, value]) => [`-${name}`, String(value)]);
+
 export interface Pace {
   /** Messages per second. */
   readonly rate: number;
@@ -122,8 +137,7 @@ export interface Pace {
 export async function latency(load: Load, { rate, warmSeconds, seconds }: Pace): Promise<Figures> {
   const { tools, broker, topic, partitions, bytes } = load;
   const flags = { broker: broker.address, topic, partitions, rate, size: bytes, warm: warmSeconds, seconds };
-  const args = Object.entries(flags).flatMap(([name, value]) => [`-${name}`, String(value)]);
-  return await measured(load, [tools.latency, args], /^(\{.*\})$/m, (text) => {
+  return await measured(load, [tools.latency, goFlags(flags)], /^(\{.*\})$/m, (text) => {
     const { achieved, ack, endToEnd } = JSON.parse(text) as Latencies;
     const [ackP50, ackP99, ackP999] = [ack.p50, ack.p99, ack.p999];
     return { achieved, ackP50, ackP99, ackP999, endP50: endToEnd.p50, endP99: endToEnd.p99, endP999: endToEnd.p999 };

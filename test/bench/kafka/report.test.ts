@@ -1,5 +1,7 @@
 /** Target evaluation and reporting for the comparison with Kafka. */
+
 import test from 'ava';
+import { barsOf } from './chart.ts';
 import { evaluate, mergeReports, type Report, summaryText } from './report.ts';
 import { atLeast, atMost, CEILING, FSYNC, INTERVAL, KAFKA } from './series.ts';
 
@@ -49,4 +51,13 @@ test('the ceiling column appears only if it was measured', (t) => {
   const ceiling = { label: CEILING.label, runs: [{ mibPerSecond: 330 }] };
   t.regex(summaryText({ ...report, outcomes: [{ ...outcome, sides: [...sides, ceiling] }] }), /\| 3\.00 \| \*\*missed/);
   t.notRegex(summaryText({ ...report, outcomes: [{ ...outcome, sides }] }), /ceiling/);
+});
+
+test('the chart inverts ratios where less is better, and shows only comparisons with Kafka', (t) => {
+  const targets = [atLeast('mibPerSecond', 1), atMost('mibPerSecond', 1), atLeast('mibPerSecond', 1, FSYNC, FSYNC)];
+  const bars = barsOf({ outcomes: [{ name: 'a', share: 1, sides, targets }] });
+  t.deepEqual(
+    bars.map(({ advantage }) => advantage.toFixed(2)),
+    ['1.82', '0.55'],
+  );
 });

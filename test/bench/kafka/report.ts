@@ -2,7 +2,7 @@
 import { short, showSpread, spread, table } from '../stats.ts';
 import { type Figures, type Measure, UNITS } from './clients.ts';
 import type { Outcome, SideRuns } from './rounds.ts';
-import { CEILING, FSYNC, type Target } from './series.ts';
+import { CEILING, FSYNC, KAFKA, type Target } from './series.ts';
 
 export interface Report {
   readonly machine: string;
@@ -61,6 +61,7 @@ export const figuresLine = (figures: Figures): string =>
 
 export interface Verdict {
   readonly isReached: boolean;
+  readonly medians: readonly [of: number, against: number];
   /** Ratio of the medians. */
   readonly ratio: number;
   /** Ratio in each round. */
@@ -75,10 +76,15 @@ export function evaluate({ sides }: Pick<Outcome, 'sides'>, target: Target): Ver
   };
   const [of, against] = [side(target.of), side(target.against)];
   if (of.length === 0 || against.length === 0) return undefined;
-  const ratio = spread(of).median / spread(against).median;
+  const medians = [spread(of).median, spread(against).median] as const;
+  const ratio = medians[0] / medians[1];
   const pairs = of.map((value, round) => value / (against[round] ?? Number.NaN)).filter(Number.isFinite);
-  return { isReached: ratio >= (target.atLeast ?? 0) && ratio <= (target.atMost ?? Infinity), ratio, pairs };
+  return { isReached: ratio >= (target.atLeast ?? 0) && ratio <= (target.atMost ?? Infinity), medians, ratio, pairs };
 }
+
+/** Names the sides unless they are the two brokers with their defaults. */
+export const sidesNote = ({ of, against }: Target): string =>
+  of === FSYNC.label && against === KAFKA.label ? '' : ` (${of.replace('Callboard ', '')} / ${against})`;
 
 export function summaryText({ outcomes }: Report): string {
   const rows: string[][] = [];
@@ -92,13 +98,21 @@ export function summaryText({ outcomes }: Report): string {
       const { min, max } = spread(verdict.pairs);
       const wanted = target.atLeast === undefined ? `≤ ${target.atMost}` : `≥ ${target.atLeast}`;
       const ratio = `${short(verdict.ratio)} [${short(min)}..${short(max)}]`;
-      const what = `${UNITS[target.measure]}: ${target.of} / ${target.against}`;
+      const what = `${UNITS[target.measure]}${sidesNote(target)}`;
       // The reference server writes durably, so it is comparable only with fsync targets.
       const ceiling = target.of === FSYNC.label ? evaluate(outcome, { ...target, of: CEILING.label }) : undefined;
       const beside = hasCeiling ? [ceiling === undefined ? '' : short(ceiling.ratio)] : [];
-      rows.push([outcome.name, what, wanted, ratio, ...beside, verdict.isReached ? 'reached' : '**missed**']);
+      rows.push([
+        outcome.name,
+        what,
+        ...verdict.medians.map(short),
+        ratio,
+        wanted,
+        ...beside,
+        verdict.isReached ? 'reached' : '**missed**',
+      ]);
     }
   const beside = hasCeiling ? ['the ceiling'] : [];
-  const head = ['series', 'ratio of medians', 'wanted', 'measured [of single pairs]', ...beside, ''];
+  const head = ['Workload', 'Measure', 'Callboard', 'Baseline', 'Ratio [range of pairs]', 'Goal', ...beside, ''];
   return `${table(head, rows)}\n\n${rows.length - missed} reached, ${missed} missed.`;
 }

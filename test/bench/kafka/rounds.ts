@@ -3,12 +3,12 @@
  * that one broker's writeback does not slow the other.
  */
 import type { Progress } from '../progress.ts';
-import type { Broker, BrokerName, BrokerOptions } from './broker.ts';
-import { type Figures, fillEvenly } from './clients.ts';
+import { Broker, type BrokerName, type BrokerOptions } from './broker.ts';
+import { type Figures, fillEvenly, type Load } from './clients.ts';
 import type { Footprint } from './footprint.ts';
 import { figuresLine } from './report.ts';
 import type { Series, Side, Target } from './series.ts';
-import { run, type Tools } from './tools.ts';
+import { run } from './tools.ts';
 
 export interface SideRuns {
   readonly label: string;
@@ -24,7 +24,7 @@ export interface Outcome {
 }
 
 export interface RunContext {
-  readonly tools: Tools;
+  readonly options: BrokerOptions;
   readonly brokers: Readonly<Record<BrokerName, Broker>>;
   readonly rounds: number;
   readonly share: number;
@@ -41,37 +41,46 @@ type Table = Pick<RunContext, 'rounds' | 'share' | 'progress' | 'say' | 'repeate
 /** Counter for unique topic names. */
 let topics = 0;
 
-export async function runSeries(series: Series, place: RunContext): Promise<void> {
-  const filled = new Map<Side, string>();
-  if (series.filled === 'once') for (const side of series.sides) filled.set(side, await fill(series, side, place));
+export async function runSeries(series: Series, context: RunContext): Promise<void> {
+  const dedicated = new Map<Side, Broker>();
+  try {
+    for (const side of series.sides)
+      if (side.flags !== undefined)
+        dedicated.set(side, new Broker(side.broker, { ...context.options, flags: side.flags }));
+    for (const broker of dedicated.values()) await broker.start();
+    await runRounds(series, context, (side) => dedicated.get(side) ?? context.brokers[side.broker]);
+  } finally {
+    for (const broker of dedicated.values()) await broker.dispose();
+  }
+}
+
+async function runRounds(series: Series, context: RunContext, brokerOf: (side: Side) => Broker): Promise<void> {
+  const kept = new Map<Side, Load>();
   const take = async (side: Side): Promise<Figures> => {
-    const known = filled.get(side);
-    const make = series.filled === 'each' ? fill : newTopic;
-    const topic = known ?? (await make(series, side, place));
-    const { tools, brokers } = place;
-    const records = Math.round(series.records * (side.part ?? 1));
-    writeOut(brokers[side.broker].folder);
-    const figures = await series.run({ ...series, records, tools, broker: brokers[side.broker], topic });
-    if (known === undefined) await brokers[side.broker].deleteTopic(topic);
+    const load = kept.get(side) ?? (await prepare(series, side, brokerOf(side), context.options));
+    if (series.filled === 'once' || series.filled === 'growing') kept.set(side, load);
+    writeOut(load.broker.folder);
+    const figures = await series.run(load);
+    if (!kept.has(side)) await load.broker.deleteTopic(load.topic);
     return figures;
   };
   for (let round = 0; round < uncountedRounds(series); round++)
     for (const side of series.sides) {
-      place.progress.step(`${series.name}, warm-up: ${side.label}`, series.seconds);
-      await withRetry(take, series.name, side, place);
+      context.progress.step(`${series.name}, warm-up: ${side.label}`, series.seconds);
+      await withRetry(take, series.name, side, context);
     }
-  await inTurn(series, place, place.rounds, take);
-  for (const [side, topic] of filled) await place.brokers[side.broker].deleteTopic(topic);
+  await inTurn(series, context, context.rounds, take);
+  for (const [side, { broker, topic }] of kept) if (side.flags === undefined) await broker.deleteTopic(topic);
 }
 
 /** Reread topics need two warm-up rounds, because Callboard's first read bypasses the page cache. */
 export const uncountedRounds = ({ filled }: Pick<Series, 'filled'>): number => (filled === 'once' ? 2 : 1);
 
-export function runFootprint(standing: Footprint, place: Table, options: BrokerOptions): Promise<void> {
-  const rounds = Math.min(place.rounds, standing.roundsMax);
-  return inTurn(standing, place, rounds, ({ broker }) => {
+export function runFootprint(footprint: Footprint, context: Table, options: BrokerOptions): Promise<void> {
+  const rounds = Math.min(context.rounds, footprint.roundsMax);
+  return inTurn(footprint, context, rounds, ({ broker }) => {
     writeOut(options.below);
-    return standing.take(broker, options);
+    return footprint.take(broker, options);
   });
 }
 
@@ -80,19 +89,19 @@ const writeOut = (folder: string): void => void run('sync', ['--file-system', fo
 
 async function inTurn(
   { name, sides, targets, seconds }: Pick<Series, 'name' | 'sides' | 'targets' | 'seconds'>,
-  place: Table,
+  context: Table,
   rounds: number,
   take: (side: Side) => Promise<Figures>,
 ): Promise<void> {
   const all = sides.map(({ label }) => ({ label, runs: [] as Figures[] }));
   for (let round = 1; round <= rounds; round++) {
     for (const [index, side] of sides.entries()) {
-      place.progress.step(`${name}, round ${round} of ${rounds}: ${side.label}`, seconds);
-      const figures = await withRetry(take, name, side, place);
+      context.progress.step(`${name}, round ${round} of ${rounds}: ${side.label}`, seconds);
+      const figures = await withRetry(take, name, side, context);
       all[index]?.runs.push(figures);
-      place.say(`${name}, round ${round} of ${rounds}, ${side.label}: ${figuresLine(figures)}`);
+      context.say(`${name}, round ${round} of ${rounds}, ${side.label}: ${figuresLine(figures)}`);
     }
-    place.keep({ name, share: place.share, sides: all, targets });
+    context.keep({ name, share: context.share, sides: all, targets });
   }
 }
 
@@ -100,24 +109,22 @@ async function withRetry(
   take: (side: Side) => Promise<Figures>,
   name: string,
   side: Side,
-  place: Table,
+  context: Table,
 ): Promise<Figures> {
   try {
     return await take(side);
   } catch (error) {
-    place.repeated(`${name}, ${side.label}: ${error instanceof Error ? error.message : String(error)}`);
+    context.repeated(`${name}, ${side.label}: ${error instanceof Error ? error.message : String(error)}`);
     return await take(side);
   }
 }
 
-async function newTopic({ partitions }: Series, { broker, settings }: Side, { brokers }: RunContext): Promise<string> {
-  const topic = `bench-${process.pid}-${topics++}`;
-  await brokers[broker].createTopic(topic, partitions, settings);
-  return topic;
-}
-
-async function fill(series: Series, side: Side, place: RunContext): Promise<string> {
-  const topic = await newTopic(series, side, place);
-  await fillEvenly({ ...series, tools: place.tools, broker: place.brokers[side.broker], topic });
-  return topic;
+/** Creates the topics of a run, and fills them if the series reads. */
+async function prepare(series: Series, side: Side, broker: Broker, { tools }: BrokerOptions): Promise<Load> {
+  const names = Array.from({ length: side.topics ?? 1 }, () => `bench-${process.pid}-${topics++}`);
+  for (const name of names) await broker.createTopic(name, series.partitions, side.settings);
+  const records = Math.round(series.records * (side.part ?? 1));
+  const load = { ...series, records, tools, broker, topic: names.join(',') };
+  if (series.filled === 'once' || series.filled === 'each') await fillEvenly(load);
+  return load;
 }

@@ -2,6 +2,7 @@
  * `npm run bench:kafka`: installs Apache Kafka and compares it with Callboard using the same clients. Prints the
  * results even if interrupted. Missed targets do not fail the command.
  */
+
 import { mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { homedir, tmpdir } from 'node:os';
 import { join } from 'node:path';
@@ -10,6 +11,7 @@ import { machineText, needDisk, warmDisk } from '../machine.ts';
 import { checkMarks, pasteInto } from '../paste.ts';
 import { Progress } from '../progress.ts';
 import { Broker, type BrokerName, type BrokerOptions } from './broker.ts';
+import { chartSvg } from './chart.ts';
 import { allFootprints } from './footprint.ts';
 import { figuresText, mergeReports, type Report, summaryText } from './report.ts';
 import { type Outcome, runFootprint, runSeries, uncountedRounds } from './rounds.ts';
@@ -30,6 +32,7 @@ Needs Java 17, Maven, Go, gcc, Python with pip, and a Debian for the source of r
   --node-flag F    Node flag for Callboard, such as --cpu-prof; may be given several times
   --json FILE      write all results, updated during the run
   --markdown FILE  pastes the tables between the marks of FILE: <!-- bench:kafka-summary -->, <!-- bench:kafka-figures -->
+  --chart FILE     draws the ratios as an SVG bar chart
   --from FILE      takes the figures of an earlier --json instead of measuring; several files are merged`;
 
 const { values } = parseArgs({
@@ -45,6 +48,7 @@ const { values } = parseArgs({
     'node-flag': { type: 'string', multiple: true, default: [] },
     json: { type: 'string' },
     markdown: { type: 'string' },
+    chart: { type: 'string' },
     from: { type: 'string', multiple: true },
     help: { type: 'boolean', default: false },
   },
@@ -60,13 +64,13 @@ const isWanted = ({ name }: { readonly name: string }): boolean =>
   values.only.length === 0 || values.only.some((text) => name.includes(text));
 
 const series = allSeries(share, values.ceiling).filter(isWanted);
-const standing = allFootprints(share).filter(isWanted);
-if (series.length + standing.length === 0) throw new Error('--only matches nothing; see --list');
+const footprints = allFootprints(share).filter(isWanted);
+if (series.length + footprints.length === 0) throw new Error('--only matches nothing; see --list');
 
 const START_SECONDS = 15;
 const plannedSeconds = [
   ...series.map((one) => one.seconds * one.sides.length * (uncountedRounds(one) + rounds)),
-  ...standing.map((one) => one.seconds * one.sides.length * Math.min(rounds, one.roundsMax)),
+  ...footprints.map((one) => one.seconds * one.sides.length * Math.min(rounds, one.roundsMax)),
 ].reduce((sum, seconds) => sum + seconds, START_SECONDS);
 
 const say = (text: string): void => void process.stderr.write(`${new Date().toISOString().slice(11, 19)} ${text}\n`);
@@ -100,11 +104,11 @@ class Comparison {
       for (const one of series)
         await this.#attempt(one.name, async () => {
           for (const broker of wanted) if (!broker.isRunning) await broker.start();
-          await runSeries(one, { ...this.#table, tools: this.#options.tools, brokers });
+          await runSeries(one, { ...this.#table, options: this.#options, brokers });
         });
       for (const broker of Object.values(brokers)) await broker.dispose('SIGTERM');
     }
-    for (const one of standing) await this.#attempt(one.name, () => runFootprint(one, this.#table, this.#options));
+    for (const one of footprints) await this.#attempt(one.name, () => runFootprint(one, this.#table, this.#options));
   }
 
   get #table() {
@@ -144,6 +148,7 @@ function printReport(report: Report): void {
   const parts = { 'kafka-summary': summaryText(report), 'kafka-figures': figuresText(report) };
   console.log(`${parts['kafka-figures']}\n\n${parts['kafka-summary']}`);
   if (values.markdown !== undefined) pasteInto(values.markdown, parts);
+  if (values.chart !== undefined) writeFileSync(values.chart, chartSvg(report));
 }
 
 async function measure(): Promise<void> {
@@ -163,7 +168,7 @@ async function measure(): Promise<void> {
 }
 
 if (values.help) console.log(HELP);
-else if (values.list) for (const { name } of [...series, ...standing]) console.log(name);
+else if (values.list) for (const { name } of [...series, ...footprints]) console.log(name);
 else {
   if (values.markdown !== undefined) checkMarks(values.markdown, ['kafka-summary', 'kafka-figures']);
   if (values.from === undefined) await measure();

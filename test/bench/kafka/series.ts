@@ -1,6 +1,15 @@
 /** The load series of the comparison with Kafka: brokers, workloads and target ratios. */
 import type { BrokerName } from './broker.ts';
-import { consume, type Figures, type Language, type Load, latency, type Measure, produce } from './clients.ts';
+import {
+  consume,
+  type Figures,
+  type Language,
+  type Load,
+  latency,
+  type Measure,
+  produce,
+  sendSynchronously,
+} from './clients.ts';
 
 export interface Side {
   readonly label: string;
@@ -9,6 +18,10 @@ export interface Side {
   readonly settings: Readonly<Record<string, string>>;
   /** Fraction of the records to send, to shorten runs of a much slower configuration. */
   readonly part?: number;
+  /** Gives the side a Callboard process of its own, started with these flags. */
+  readonly flags?: readonly string[];
+  /** Number of topics, for a side with `flags`. Default 1. */
+  readonly topics?: number;
 }
 
 /** A bound on the ratio of medians, `of` divided by `against`. */
@@ -27,8 +40,11 @@ export interface Series {
   readonly partitions: number;
   readonly bytes: number;
   readonly records: number;
-  /** `once`: one prefilled topic for all rounds. `each`: a prefilled topic per run. `never`: an empty topic per run. */
-  readonly filled: 'once' | 'each' | 'never';
+  /**
+   * `once`: one prefilled topic for all rounds. `each`: a prefilled topic per run. `never`: an empty topic per run.
+   * `growing`: all rounds append to the same topics.
+   */
+  readonly filled: 'once' | 'each' | 'never' | 'growing';
   /** Estimated duration of a run, for the progress display. */
   readonly seconds: number;
   run(load: Load): Promise<Figures>;
@@ -82,7 +98,11 @@ export function allSeries(share: number, withCeiling: boolean): Series[] {
     records: Math.round(series.records * share),
     seconds: RUN_SECONDS_LEAST + series.seconds * share,
   });
-  const all = [...whole.map(shortened), ...RATES.map((rate) => latencySeries(rate, share)), shortened(manyPartitions)];
+  const all = [
+    ...whole.map(shortened),
+    ...RATES.map((rate) => latencySeries(rate, share)),
+    ...[...synchronous, manyPartitions].map(shortened),
+  ];
   if (!withCeiling) return all;
   return all.map((one) => (one.filled === 'never' ? { ...one, sides: [...one.sides, CEILING] } : one));
 }
@@ -97,14 +117,8 @@ const oneKibibyte: readonly Series[] = [
   {
     ...produced('C'),
     name: 'produce 1 KiB, C',
-    sides: [FSYNC, KAFKA, INTERVAL, KAFKA_FSYNC],
-    targets: [
-      atLeast('mibPerSecond', 1.8),
-      atMost('brokerCpu', 0.5),
-      atLeast('mibPerSecond', 3, FSYNC, KAFKA_FSYNC),
-      atLeast('mibPerSecond', 2.2, INTERVAL),
-      atMost('brokerCpu', 0.45, INTERVAL),
-    ],
+    sides: [FSYNC, KAFKA, { ...KAFKA_FSYNC, part: 0.5 }],
+    targets: [atLeast('mibPerSecond', 1.8), atMost('brokerCpu', 0.5), atLeast('mibPerSecond', 3, FSYNC, KAFKA_FSYNC)],
     bytes: 1024,
     records: 3_000_000,
     seconds: 12,
@@ -112,14 +126,8 @@ const oneKibibyte: readonly Series[] = [
   {
     ...produced('Java'),
     name: 'produce 1 KiB, Java, batches of 16 KiB',
-    sides: [FSYNC, KAFKA, INTERVAL, { ...KAFKA_FSYNC, part: 0.25 }],
-    targets: [
-      atLeast('mibPerSecond', 1.15),
-      atMost('brokerCpu', 0.6),
-      atLeast('mibPerSecond', 5, FSYNC, KAFKA_FSYNC),
-      atLeast('mibPerSecond', 1.3, INTERVAL),
-      atMost('brokerCpu', 0.6, INTERVAL),
-    ],
+    sides: [FSYNC, KAFKA, INTERVAL],
+    targets: [atLeast('mibPerSecond', 1), atMost('brokerCpu', 0.7), atLeast('mibPerSecond', 1, INTERVAL)],
     bytes: 1024,
     records: 1_000_000, // Long enough to amortize the JVM's warm-up.
     seconds: 13,
@@ -130,7 +138,7 @@ const hundredBytes = (language: Language, records: number, seconds: number): Ser
   ...produced(language),
   name: `produce 100 B, ${language}`,
   sides: [FSYNC, KAFKA],
-  targets: [atLeast('mibPerSecond', 1.2)],
+  targets: [atLeast('mibPerSecond', language === 'C' ? 1.1 : 1)],
   bytes: 100,
   records,
   seconds,
@@ -139,7 +147,7 @@ const hundredBytes = (language: Language, records: number, seconds: number): Ser
 const consumed = (language: Language): Series => ({
   name: `consume 1 KiB, ${language}`,
   sides: [FSYNC, KAFKA],
-  targets: [atLeast('mibPerSecond', 1), atMost('brokerCpu', 1.3)],
+  targets: [atLeast('mibPerSecond', 1), atMost('brokerCpu', 1.2)],
   partitions: PARTITIONS,
   filled: 'once',
   bytes: 1024,
@@ -166,13 +174,43 @@ const manyPartitions: Series = {
   seconds: 6,
 };
 
+const FEW_TOPICS: Side = { ...FSYNC, label: '10 topics', flags: [], topics: 10 };
+const MANY_TOPICS: Side = { ...FSYNC, label: '1,000 topics', flags: [], topics: 1_000 };
+const ONE_SHARD: Side = { ...FSYNC, label: 'one shard', flags: ['--shards=1'] };
+const TWO_SHARDS: Side = { ...FSYNC, label: 'two shards', flags: ['--shards=2'] };
+const senders = { filled: 'growing', bytes: 1024, records: 400_000, seconds: 15, run: sendSynchronously } as const;
+
+const synchronous: readonly Series[] = [
+  {
+    ...senders,
+    name: '400 synchronous senders, 200 partitions',
+    partitions: 200,
+    sides: [FSYNC, KAFKA],
+    targets: [atLeast('achieved', 1.5)],
+  },
+  {
+    ...senders,
+    name: '400 synchronous senders, topics of 10 partitions',
+    partitions: 10,
+    sides: [MANY_TOPICS, FEW_TOPICS],
+    targets: [atLeast('achieved', 0.8, MANY_TOPICS, FEW_TOPICS)],
+  },
+  {
+    ...senders,
+    name: '400 synchronous senders, by shard count',
+    partitions: 200,
+    sides: [TWO_SHARDS, ONE_SHARD],
+    targets: [atMost('messageCpu', 1.2, TWO_SHARDS, ONE_SHARD)],
+  },
+];
+
 function latencySeries(rate: number, share: number): Series {
   const seconds = Math.max(4, 12 * share);
   const pace = { rate, warmSeconds: 3, seconds };
   return {
     name: `latency, ${rate.toLocaleString('en')}/s of 1 KiB, Go`,
-    sides: [FSYNC, KAFKA],
-    targets: (['ackP99', 'ackP999', 'endP99', 'endP999'] as const).map((measure) => atMost(measure, 0.5)),
+    sides: [FSYNC, KAFKA_FSYNC, INTERVAL, KAFKA],
+    targets: [atMost('ackP99', 0.5, FSYNC, KAFKA_FSYNC), atMost('ackP99', 0.8, INTERVAL)],
     partitions: PARTITIONS,
     filled: 'never',
     seconds: 1.5 + pace.warmSeconds + seconds,

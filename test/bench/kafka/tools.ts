@@ -1,6 +1,6 @@
 /**
  * Installs the comparison's tools into a cache folder: Apache Kafka and its Java tools (Maven Central),
- * rdkafka_performance (source from Debian, headers from npm, library from PyPI), and the Go latency client.
+ * rdkafka_performance (source from Debian, headers from npm, library from PyPI), and the Go load generators.
  */
 import { type SpawnSyncOptions, spawnSync } from 'node:child_process';
 import { existsSync, mkdirSync, readdirSync, renameSync, rmSync, writeFileSync } from 'node:fs';
@@ -21,6 +21,7 @@ export interface Tools {
   /** Paths of executables. */
   readonly performance: string;
   readonly latency: string;
+  readonly senders: string;
   readonly logging: string;
 }
 
@@ -33,6 +34,8 @@ export function install(into: string, say: (text: string) => void): Tools {
   once(folder, 'librdkafka', say, buildPerformance);
   const latency = join(folder, 'latency');
   run('go', ['build', '-o', latency, '.'], { cwd: import.meta.dirname });
+  const senders = join(folder, 'senders');
+  run('go', ['build', '-o', senders, './senders'], { cwd: import.meta.dirname });
   const logging = join(folder, 'log4j2.properties');
   writeFileSync(logging, LOGGING);
   return {
@@ -41,6 +44,7 @@ export function install(into: string, say: (text: string) => void): Tools {
     clients,
     performance: join(folder, 'librdkafka', 'rdkafka_performance'),
     latency,
+    senders,
     logging,
   };
 }
