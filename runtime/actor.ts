@@ -300,6 +300,8 @@ export interface Peers {
   status(): PeerStatus[];
   /** True for this node. */
   isReachable(node: NodeId): boolean;
+  /** The node became unreachable within the last 1.5 s, so clients are probably still failing over. */
+  wasJustLost(node: NodeId): boolean;
 }
 
 export interface PeersChanged extends Message {

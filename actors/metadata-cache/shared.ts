@@ -19,6 +19,8 @@ export class SharedMetadataUpdater {
     this.#context = context as Context;
     this.#metadata = metadata;
     this.#seeds = seeds;
+    const { peers } = context;
+    if (peers) metadata.wasJustLost = (node) => peers.wasJustLost(node);
   }
 
   apply(push: CatalogPush): void {

@@ -15,6 +15,8 @@ const WINDOW_BYTES = MIB;
 const QUEUED_BYTES_MAX = 256 * MIB;
 /** "No responders" must last this long before the peer is suspected. */
 const UNDELIVERABLE_MS = 100;
+/** Covers a failover and a client's next metadata refresh, which librdkafka makes within a second. */
+const JUST_LOST_MS = 1_500;
 export const LENGTH_BYTES = 4;
 
 export interface LinkOwner {
@@ -43,6 +45,7 @@ export class RemoteLink {
   #peerSession = 0;
   #heardAt = 0;
   #sentAt = Number.NEGATIVE_INFINITY;
+  #suspectedAt = Number.NEGATIVE_INFINITY;
   #undeliverableSince: number | null = null;
   #writers: (() => void)[] = [];
 
@@ -68,6 +71,10 @@ export class RemoteLink {
 
   get connected(): boolean {
     return this.#peerSession !== 0;
+  }
+
+  get wasJustLost(): boolean {
+    return this.suspected && this.#owner.clock.monotonic() - this.#suspectedAt < JUST_LOST_MS;
   }
 
   get writable(): boolean {
@@ -169,6 +176,7 @@ export class RemoteLink {
 
   #suspect(reason: string): void {
     this.suspected = true;
+    this.#suspectedAt = this.#owner.clock.monotonic();
     this.reset(reason);
     this.#owner.reachabilityChanged(this);
   }

@@ -119,6 +119,10 @@ export class RemoteRouter implements Remote {
     return node === this.#host.node || (this.#peers.get(node)?.links.every((link) => !link.suspected) ?? false);
   }
 
+  wasJustLost(node: NodeId): boolean {
+    return this.#peers.get(node)?.links.some((link) => link.wasJustLost) ?? false;
+  }
+
   transmit(kind: number, to: Address, from: Address, message: Message): 'sent' | 'full' | 'unreachable' {
     const link = this.#linkTo(to, from);
     if (link === undefined || !link.connected) return 'unreachable';

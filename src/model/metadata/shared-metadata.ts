@@ -40,6 +40,8 @@ export class ShardMetadata extends SharedMetadata {
   loaded = false;
   /** Returns undefined if the topic does not exist. Supplied by the metadata cache. */
   topicName: (topic: string | TopicId) => string | undefined = () => undefined;
+  /** Whether this shard has just lost its link to the node. Supplied by the metadata cache. */
+  wasJustLost: (node: NodeId) => boolean = () => false;
 
   constructor(node: NodeId, shardToken: string | null = null) {
     super();

@@ -26,6 +26,15 @@ export function allBrokers({ node, host, port, topology }: Broker): BrokerAddres
 
 export const liveBrokers = (broker: Broker): BrokerAddress[] => allBrokers(broker).filter(({ isFenced }) => !isFenced);
 
+/**
+ * The brokers of a Metadata response. A failed one stays briefly, because librdkafka forgets a partition's new leader
+ * for a second if the response that names it also removes the old one.
+ */
+export const listedBrokers = (broker: Broker): BrokerAddress[] =>
+  allBrokers(broker).filter(
+    ({ nodeId, isFenced }) => !isFenced || broker.topology?.metadata.wasJustLost(nodeId as NodeId),
+  );
+
 /** Any node forwards admin requests, so this one stands in for a controller that clients cannot use. */
 export function controllerOf(broker: Broker): number {
   const controller = broker.topology?.metadata.cluster.info.controller;
@@ -54,7 +63,10 @@ export function placementOf({ node, memoryEpoch, topology }: Broker, topic: Topi
 
 /** A partition entry of Metadata and DescribeTopicPartitions. */
 export function describePartition(broker: Broker, topic: Topic, partitionIndex: number) {
-  const { leader, epoch, replicas, inSync } = placementOf(broker, topic, partitionIndex);
+  const { leader: appointed, epoch, replicas, inSync } = placementOf(broker, topic, partitionIndex);
+  // Clients ask as soon as the leader's connection closes, before the controller has replaced it. librdkafka asks again
+  // quickly if there is no leader, but only after a second if it is given the dead one.
+  const leader = broker.topology?.metadata.wasJustLost(appointed as NodeId) ? NO_NODE : appointed;
   const cluster = broker.topology?.metadata.cluster;
   return {
     errorCode: leader === NO_NODE ? errors.LEADER_NOT_AVAILABLE : errors.NONE,

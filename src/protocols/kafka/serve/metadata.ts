@@ -10,7 +10,7 @@ import { ask, type HandlerSteps } from '../handler-steps.ts';
 import { lookUp } from '../look-up.ts';
 import { Disconnect, type Peer, service } from '../service.ts';
 import { errorOfNamed } from '../topic-names.ts';
-import { controllerOf, describePartition, liveBrokers } from '../topology.ts';
+import { controllerOf, describePartition, listedBrokers } from '../topology.ts';
 
 type Described = MetadataResponse['topics'][number];
 type Wanted = NonNullable<MetadataRequest['topics']>[number];
@@ -27,7 +27,7 @@ export const serveMetadata = service(metadata, function* (request, peer, version
   if (!found.ok && version < ERROR_SINCE) return new Disconnect(found.fault);
   const topics = found.ok ? found.value : [];
   return {
-    brokers: liveBrokers(broker),
+    brokers: listedBrokers(broker),
     clusterId: broker.cluster,
     controllerId: controllerOf(broker),
     topics: request.includeTopicAuthorizedOperations ? topics.map((topic) => withOperations(topic, peer)) : topics,
