@@ -32,8 +32,10 @@ const THREAD_BYTES = 24 * MIB;
  * run at once.
  */
 const JOB_THREAD_BYTES = 12 * MIB;
-/** Kept small so that short-lived objects stay in the CPU cache and GC pauses are short. */
-const YOUNG_HEAP_BYTES = 12 * MIB;
+/** Sizes of the young generation. In a larger one, fewer of the requests that wait for the disk survive a collection. */
+const YOUNG_HEAP_SIZES = [48 * MIB, 24 * MIB];
+const YOUNG_HEAP_BYTES_MIN = 12 * MIB;
+const YOUNG_HEAP_SHARE_MAX = 1 / 6;
 /** Minimum heap that a shard needs for topic metadata. */
 const HEAP_BYTES_MIN = 64 * MIB;
 /** Minimum arena that fits the journal's buffers and one maximum-size frame. */
@@ -85,11 +87,12 @@ export const batchLimitOf = (arenaBytes: number): number =>
 export function planMemory(memory: number, shards: number): MemoryPlan {
   const share = (memory - fixedBytes(shards)) / shards;
   const heap = Math.max(HEAP_BYTES_MIN, share * HEAP_SHARE);
+  const young = YOUNG_HEAP_SIZES.find((size) => size <= heap * YOUNG_HEAP_SHARE_MAX) ?? YOUNG_HEAP_BYTES_MIN;
   return {
     arenaBytes: Math.min(ARENA_BYTES_MAX, Math.floor((share - heap) / withTable(shards) / MIB) * MIB),
-    oldHeapMib: Math.floor((heap - YOUNG_HEAP_BYTES) / MIB),
-    youngHeapMib: YOUNG_HEAP_BYTES / MIB,
-    heapBudgetBytes: Math.floor((heap - YOUNG_HEAP_BYTES) * CONNECTION_HEAP_SHARE),
+    oldHeapMib: Math.floor((heap - young) / MIB),
+    youngHeapMib: young / MIB,
+    heapBudgetBytes: Math.floor((heap - young) * CONNECTION_HEAP_SHARE),
     ringBytes: ringBytesOf(shards),
   };
 }

@@ -9,6 +9,9 @@ const FLAGS = [
   // A single-threaded scavenge takes about 0.5 ms. A parallel one waits for its helper threads to be scheduled, which
   // takes over 10 ms at p99 on a busy machine.
   '--no-parallel-scavenge',
+  // With hundreds of requests waiting for the disk, V8 takes request objects for long-lived and allocates them in the
+  // old generation, where only a full collection frees them.
+  '--no-allocation-site-pretenuring',
 ] as const;
 
 /** Call after startup. Changing flags invalidates cached code, including Node's own, which would cost 20 ms. */
