@@ -111,3 +111,22 @@ test('the encoder frees its buffer after a large value', (t) => {
   t.true(long.buffer.byteLength > MIB);
   t.true(short.buffer.byteLength < MIB);
 });
+
+test('names and fields stay intact when the ring is overwritten', (t) => {
+  const writer = new EnvelopeWriter(null, 0);
+  const ring = new Uint8Array(new SharedArrayBuffer(2_048));
+  for (let size = 0; size < 300; size++)
+    for (const value of [new Uint8Array(size).fill(7), 'é'.repeat(size)]) {
+      const message = { type: 'ask', value };
+      // These two names have the same hash.
+      const [to, from] = [
+        { ...target, name: 'Aa' },
+        { ...sender, name: 'BB' },
+      ];
+      const length = writer.prepare(0, to, from, message);
+      writer.write(ring, 0);
+      const got = readEnvelope(ring, 0, length, null);
+      ring.fill(0);
+      t.deepEqual(got, { kind: 0, target: to, sender: from, message });
+    }
+});
