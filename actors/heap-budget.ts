@@ -11,12 +11,23 @@ export const FETCH_PARTITION_BYTES = 2 * KIB;
 /** Cost of one in-flight partition request, at both sender and receiver. */
 export const PARTITION_REQUEST_BYTES = KIB;
 
+/** Cost of keeping a watch on an actor between requests, at both ends. */
+export const IDLE_WATCH_BYTES = 384;
+const CACHE_SHARE = 1 / 4;
+
 export class HeapBudget {
   readonly #bytesMax: number;
   #bytes = 0;
+  #caches: HeapBudget | null = null;
 
   constructor(bytesMax: number) {
     this.#bytesMax = bytesMax;
+  }
+
+  /** A smaller, separate budget for optional state, which therefore never causes a request to be rejected. */
+  get caches(): HeapBudget {
+    this.#caches ??= new HeapBudget(this.#bytesMax * CACHE_SHARE);
+    return this.#caches;
   }
 
   get bytes(): number {

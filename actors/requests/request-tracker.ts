@@ -2,9 +2,11 @@
  * Request-reply messaging between actors. Numbers each request, queues it in order while the target's mailbox is full,
  * and completes it exactly once: with the reply, or with `refused` on timeout or when the target terminates.
  */
+
 import type { Address, Context, Down, Message } from '../../runtime/actor.ts';
 import { type Fault, fault } from '../../src/model/faults.ts';
 import { NumberMap } from '../../src/model/number-map.ts';
+import { type HeapBudget, IDLE_WATCH_BYTES } from '../heap-budget.ts';
 
 /** Carries the correlation number shared by a request and its reply. */
 export interface Numbered {
@@ -27,6 +29,8 @@ interface Peer {
   /** Messages waiting for mailbox capacity, in order. */
   readonly held: { readonly message: Message; readonly answered: boolean; readonly left?: (() => void) | undefined }[];
   watched: boolean;
+  /** Whether the peer stays watched while it is idle. */
+  kept: boolean;
   /** Number of pending requests and queued one-way messages. */
   open: number;
 }
@@ -40,6 +44,10 @@ interface Open {
 
 /** Up to this many idle peers stay watched, to avoid a watch and unwatch for every request. */
 const IDLE_PEERS_MAX = 1_024;
+/** This many are kept without charging the budget. */
+const FREE_PEERS = 8;
+/** After this many peers could not be kept, the kept ones are dropped, in case the client has moved on from them. */
+const MISSES_MAX = 16 * IDLE_PEERS_MAX;
 
 export class RequestTracker {
   readonly #context: Context<RequestTrackerMessage>;
@@ -47,10 +55,17 @@ export class RequestTracker {
   readonly #open = new NumberMap<Open>();
   #number: number;
   #idlePeers = 0;
+  readonly #budget: HeapBudget | undefined;
+  #keptPeers = 0;
+  #misses = 0;
   #next = Number.POSITIVE_INFINITY;
 
-  /** @param number the last request number used by this actor's previous tracker. */
-  constructor(context: Context<RequestTrackerMessage>, number = 0) {
+  /**
+   * @param number the last request number used by this actor's previous tracker.
+   * @param budget limits the idle peers of all trackers that share it, until {@link RequestTracker.end}.
+   */
+  constructor(context: Context<RequestTrackerMessage>, number = 0, budget?: HeapBudget) {
+    this.#budget = budget;
     this.#context = context;
     this.#number = number;
   }
@@ -227,7 +242,7 @@ export class RequestTracker {
   #peer(address: Address): Peer {
     let peer = this.#peers.get(address.name);
     if (peer === undefined) {
-      peer = { address, held: [], watched: false, open: 0 };
+      peer = { address, held: [], watched: false, kept: false, open: 0 };
       this.#peers.set(address.name, peer);
     } else if (peer.open === 0) this.#idlePeers--;
     peer.open++;
@@ -236,17 +251,35 @@ export class RequestTracker {
 
   #leave(peer: Peer): void {
     if (--peer.open > 0) return;
-    this.#idlePeers++;
-    if (this.#idlePeers > IDLE_PEERS_MAX) this.#forgetIdle();
+    peer.kept ||= this.#reserve();
+    if (peer.kept) this.#idlePeers++;
+    else {
+      this.#drop(peer);
+      if (++this.#misses >= MISSES_MAX) this.#forgetIdle();
+    }
+  }
+
+  #reserve(): boolean {
+    if (this.#keptPeers >= IDLE_PEERS_MAX) return false;
+    if (this.#keptPeers >= FREE_PEERS && this.#budget?.take(IDLE_WATCH_BYTES) === false) return false;
+    this.#keptPeers++;
+    return true;
+  }
+
+  #drop({ address, watched }: Peer): void {
+    if (watched) this.#context.unwatch(address);
+    this.#peers.delete(address.name);
   }
 
   #forgetIdle(): void {
-    for (const [name, peer] of this.#peers) {
-      if (peer.open > 0) continue;
-      if (peer.watched) this.#context.unwatch(peer.address);
-      this.#peers.delete(name);
-    }
+    this.#budget?.release(Math.max(0, this.#keptPeers - FREE_PEERS) * IDLE_WATCH_BYTES);
+    this.#keptPeers = 0;
     this.#idlePeers = 0;
+    this.#misses = 0;
+    for (const peer of this.#peers.values()) {
+      peer.kept = false;
+      if (peer.open === 0) this.#drop(peer);
+    }
   }
 }
 

@@ -92,7 +92,7 @@ export class Requests {
       'host' | 'openedAt' | 'redirects' | 'client' | 'user' | 'principal' | 'denyRead' | 'unsentBytes' | 'mute' | 'end'
     >,
   ) {
-    const tracker = new RequestTracker(context, lastRequest);
+    const tracker = new RequestTracker(context, lastRequest, services.heapBudget.caches);
     const metadata = metadataOf(context, services);
     const monotonic = (): number => context.monotonic();
     this.#inFlightBudget = new InFlightBudget(services.heapBudget);

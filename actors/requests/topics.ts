@@ -18,7 +18,10 @@ import type { RequestTracker } from './request-tracker.ts';
 const TOPICS_KEPT_MAX = 10_000;
 const LOOK_UP_MS_MAX = 30_000;
 /** Partition addresses are cached too, because building one costs more than sending a request. */
-const ADDRESSES_KEPT_MAX = 1_024;
+const ADDRESSES_KEPT_MAX = 16_384;
+type Addresses = Map<PartitionId, Address<PartitionRequest>>;
+/** The connections of a shard share one address cache. */
+const addressesByShard = new WeakMap<ShardMetadata, Addresses>();
 
 type Resolved = Extract<MetadataResponse, { readonly type: 'resolved' }>;
 type Listed = Extract<MetadataResponse, { readonly type: 'topics' }>;
@@ -30,13 +33,15 @@ export class Topics {
   readonly #monotonic: () => number;
   readonly #known = new Map<TopicId, Topic>();
   readonly #waiting = new Map<TopicId, ((topic: Result<Topic>) => void)[]>();
-  readonly #addresses = new Map<PartitionId, Address<PartitionRequest>>();
+  readonly #addresses: Addresses;
 
   constructor(tracker: RequestTracker, metadata: ShardMetadata, shard: number, monotonic: () => number) {
     this.#tracker = tracker;
     this.#metadata = metadata;
     this.#metadataCache = metadataCacheAddress(metadata.node, shard);
     this.#monotonic = monotonic;
+    this.#addresses = addressesByShard.get(metadata) ?? new Map();
+    addressesByShard.set(metadata, this.#addresses);
   }
 
   /** Returns the topic if it is cached. */

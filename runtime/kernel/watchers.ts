@@ -9,10 +9,9 @@ export interface Watcher {
   readonly number: number;
 }
 
-const keyOf = ({ name, incarnation }: Address): string => `${name}#${incarnation}`;
-
 export class Watchers {
   #only: Watcher | null = null;
+  /** By name: only one incarnation of an actor is alive at a time. */
   #many: Map<string, Watcher> | null = null;
 
   /** Replaces any earlier watch by the same incarnation. */
@@ -22,14 +21,14 @@ export class Watchers {
       return;
     }
     this.#many ??= new Map();
-    if (this.#only !== null) this.#many.set(keyOf(this.#only.address), this.#only);
+    if (this.#only !== null) this.#many.set(this.#only.address.name, this.#only);
     this.#only = null;
-    this.#many.set(keyOf(watcher.address), watcher);
+    this.#many.set(watcher.address.name, watcher);
   }
 
   remove(address: Address): void {
     if (this.#only !== null && isSame(this.#only.address, address)) this.#only = null;
-    this.#many?.delete(keyOf(address));
+    if (this.#many?.get(address.name)?.address.incarnation === address.incarnation) this.#many.delete(address.name);
   }
 
   /** Returns a copy, in registration order. */

@@ -1,5 +1,7 @@
 /** The request tracker's exactly-once completion, ordering under back-pressure and watch management. */
+
 import test from 'ava';
+import { HeapBudget, IDLE_WATCH_BYTES } from '../../../actors/heap-budget.ts';
 import {
   type Numbered,
   type Refused,
@@ -22,7 +24,7 @@ class World {
   readonly settled: string[] = [];
   readonly tracker: RequestTracker;
 
-  constructor() {
+  constructor(budget?: HeapBudget) {
     const context: Partial<Context<RequestTrackerMessage>> = {
       send: (to: Address<never>, message: Message): Sent => {
         if (this.full.has(to.name)) return 'full';
@@ -33,7 +35,7 @@ class World {
       watch: (address: Address<never>) => void this.watched.add(address.name),
       unwatch: (address: Address<never>) => void this.watched.delete(address.name),
     };
-    this.tracker = new RequestTracker(context as Context<RequestTrackerMessage>);
+    this.tracker = new RequestTracker(context as Context<RequestTrackerMessage>, 0, budget);
   }
 
   ask(name: string, what: string, deadline = 1_000, lease?: Lease): number {
@@ -165,4 +167,24 @@ test('idle peers are unwatched above the limit', (t) => {
   t.true(world.watched.size < 1_100);
   t.true(world.watched.has('busy'));
   world.tracker.answered({ type: 'yes', request: open });
+});
+
+test('trackers share a budget for idle peers, and return it when they end', (t) => {
+  const budget = new HeapBudget(100 * IDLE_WATCH_BYTES);
+  const worlds = [new World(budget), new World(budget)];
+  for (const world of worlds)
+    for (let n = 0; n < 500; n++) world.tracker.answered({ type: 'yes', request: world.ask(`a${n}`, 'q') });
+  t.deepEqual(
+    worlds.map(({ watched }) => watched.size),
+    [108, 8],
+  );
+  for (const world of worlds) {
+    t.true(world.tracker.idle);
+    world.ask('a400', 'last');
+    world.down('a400');
+    t.is(world.settled.at(-1), 'last: UNAVAILABLE');
+    world.ask('a50', 'pending');
+    world.tracker.end();
+  }
+  t.is(budget.bytes, 0);
 });
