@@ -171,6 +171,7 @@ class Connection implements Actor<Inbox>, Writer, LoginOwner {
 
   /** Flushes responses, advances shutdown and resumes reading. */
   afterTurn(): void {
+    if (this.#writer.tryFlush(this.#socket)) this.#written(null);
     this.#writer.flush();
     if (this.#state === 'gone') {
       if (this.#inFlight === 0 && !this.#writer.writing) this.#context.stop();

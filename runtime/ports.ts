@@ -110,6 +110,11 @@ export interface Socket {
   readonly certificate?: string | undefined;
   /** Writes the views in order. They must not change until `done`, when the OS has accepted the bytes. */
   write(views: readonly Uint8Array[], done: Done): void;
+  /**
+   * Writes as much as the OS accepts at once, and returns that number of bytes. The caller passes the rest to `write`,
+   * which also reports any error. This is much cheaper than `write` for small responses.
+   */
+  tryWrite?(views: readonly Uint8Array[]): number;
   /** Stops reading, to apply back-pressure. */
   pause(): void;
   resume(): void;

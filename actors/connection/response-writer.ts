@@ -2,8 +2,10 @@
  * Writes a connection's responses in order, without copying. One bounded write is in flight at a time, and responses
  * queued meanwhile are combined into the next. Buffers stay pinned until written.
  */
+
 import type { Lease } from '../../runtime/actor.ts';
-import { WRITE_BYTES_MAX } from '../../src/model/limits.ts';
+import type { Socket } from '../../runtime/ports.ts';
+import { KIB, WRITE_BYTES_MAX } from '../../src/model/limits.ts';
 
 interface Piece {
   readonly view: Uint8Array;
@@ -13,6 +15,8 @@ interface Piece {
 
 const NO_HOLDS: readonly Lease[] = [];
 const NOTHING: readonly Piece[] = [];
+/** Larger writes often exceed the send buffer, and their fixed cost does not matter. */
+const IMMEDIATE_BYTES_MAX = 64 * KIB;
 
 /** Starts a write. The owner calls {@link ResponseWriter.written} on completion. */
 export interface Writer {
@@ -47,6 +51,24 @@ export class ResponseWriter {
     const last = views.length - 1;
     for (let index = 0; index <= last; index++)
       this.#enqueue(views[index] as Uint8Array, index === last ? holds : NO_HOLDS);
+  }
+
+  /** Tries to write a short queue synchronously. Returns true if any bytes were written; {@link flush} sends the rest. */
+  tryFlush(socket: Pick<Socket, 'tryWrite'>): boolean {
+    if (this.#bytes === 0 || this.#bytes > IMMEDIATE_BYTES_MAX || this.writing) return false;
+    let count = socket.tryWrite?.(this.#queue.map(({ view }) => view)) ?? 0;
+    if (count === 0) return false;
+    this.#bytes -= count;
+    for (let piece = this.#queue[0]; piece !== undefined; piece = this.#queue[0]) {
+      if (piece.view.length > count) {
+        this.#queue[0] = { view: piece.view.subarray(count), holds: piece.holds };
+        break;
+      }
+      count -= piece.view.length;
+      this.#queue.shift();
+      for (const hold of piece.holds) hold.release();
+    }
+    return true;
   }
 
   /** Starts the next write unless one is in flight. */

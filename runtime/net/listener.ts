@@ -1,7 +1,8 @@
 /** Implements the network port with node:net. */
+
 import { type AddressInfo, connect, createServer, type Server } from 'node:net';
 import type { Listening, ListenOptions, Network, Socket, SocketHandlers } from '../ports.ts';
-import { owning, readAs, readingInto, TcpSocket } from './socket.ts';
+import { owning, PlainSocket, readAs, readingInto, TcpSocket } from './socket.ts';
 
 /** True where SO_REUSEPORT balances connections across listeners. Elsewhere, one shard accepts them all. */
 export const PORTS_CAN_BE_SHARED: boolean = ['linux', 'freebsd'].includes(process.platform) && hasReusePort();
@@ -66,7 +67,7 @@ export class NodeNetwork implements Network {
       return;
     }
     server.on('connection', (raw) => {
-      const socket = new TcpSocket(readAs(raw, this.#onread));
+      const socket = new PlainSocket(readAs(raw, this.#onread));
       socket.attach(accept(socket));
     });
     bind();

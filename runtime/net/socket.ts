@@ -3,6 +3,7 @@
  * pending writes. All sockets of a thread share one read buffer, because Node's default of a new buffer per read uses
  * two to three times the CPU.
  */
+import { writeSync, writevSync } from 'node:fs';
 import { Socket as NetSocket, type OnReadOpts, type SocketConstructorOpts } from 'node:net';
 import { KIB } from '../../src/model/limits.ts';
 import type { Done, Socket, SocketHandlers } from '../ports.ts';
@@ -139,6 +140,31 @@ export class TcpSocket implements Socket {
   destroy(): void {
     this.#reason ??= 'destroyed';
     this.#socket.destroy();
+  }
+}
+
+/** A socket without TLS or framing, whose descriptor can be written directly, bypassing Node's stream layers. */
+export class PlainSocket extends TcpSocket {
+  readonly #socket: OwnedSocket;
+  /** Negative if the platform does not expose it. Valid only while the socket is writable. */
+  readonly #descriptor: number;
+
+  constructor(socket: OwnedSocket) {
+    super(socket);
+    this.#socket = socket;
+    this.#descriptor = (socket as { _handle?: { fd?: number } })._handle?.fd ?? -1;
+  }
+
+  tryWrite(views: readonly Uint8Array[]): number {
+    if (this.#descriptor < 0 || !this.#socket.writable || this.#socket.writableLength > 0) return 0;
+    try {
+      return views.length === 1
+        ? writeSync(this.#descriptor, views[0] as Uint8Array)
+        : writevSync(this.#descriptor, views);
+    } catch {
+      // The send buffer is full or the connection is broken. `write` handles both.
+      return 0;
+    }
   }
 }
 
