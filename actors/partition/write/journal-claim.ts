@@ -2,13 +2,21 @@
  * Tracks the journal's flush request to a partition and reports its completion, so that the journal can recycle its
  * files.
  */
+
 import type { Context } from '../../../runtime/actor.ts';
 import type { Flushing } from '../../../src/log/partition/flushing.ts';
 import type { PartitionLog } from '../../../src/log/partition/partition-log.ts';
 import type { PartitionId } from '../../../src/model/ids.ts';
+import { KIB } from '../../../src/model/limits.ts';
 import type { Continuation } from '../../continuation.ts';
 import { type JournalRequest, journalAddress } from '../../journal/contract.ts';
 import type { PartitionWriter } from './writer.ts';
+
+/**
+ * A smaller share of the tail cache means that hundreds of partitions are active. They then close their files after each
+ * flush, so that the process does not run out of descriptors.
+ */
+const KEEP_OPEN_CACHE_BYTES_MIN = 32 * KIB;
 
 export class JournalClaim {
   readonly #context: Context<Continuation>;
@@ -43,6 +51,7 @@ export class JournalClaim {
       if (flushing.reached(upTo)) {
         if (this.wanted === upTo) this.wanted = 0;
         this.release(upTo);
+        if (log.cacheBytesMax < KEEP_OPEN_CACHE_BYTES_MIN) writer.closeFiles();
       }
       then();
     });

@@ -33,6 +33,8 @@ interface JournalFile {
   keep: 'recycle' | 'remove' | 'replace';
   /** For a failed file, the exclusive upper bound of the groups written. */
   writtenTo?: number;
+  /** Size of `needs` when the file was retired. */
+  partitions?: number;
 }
 
 /** A partition's valid data in a file: batches up to offset `upTo`, in groups numbered below `behind`. */
@@ -162,7 +164,7 @@ export class JournalFiles {
 
   /** Registers a file found during recovery. */
   adopt(name: string, needs: ReadonlyMap<PartitionId, Offset>, behind: number, keep: 'recycle' | 'remove'): void {
-    this.#retired.push({ name, needs: new Map(needs), behind, keep });
+    this.#retired.push({ name, needs: new Map(needs), partitions: needs.size, behind, keep });
   }
 
   full(bytes: number): boolean {
@@ -182,6 +184,7 @@ export class JournalFiles {
     this.retiredBytes = this.#position + this.#directBytes;
     this.#syncedNeeds.clear();
     current.behind = behind;
+    current.partitions = current.needs.size;
     // Do not recycle an oversized file, which would never shrink.
     if (current.keep === 'recycle' && this.freeBytes < 0) current.keep = 'remove';
     this.#retired.push(current);
@@ -317,7 +320,7 @@ export class JournalFiles {
   /** Tail cache per partition: one file's size divided among the active partitions. */
   get keepBytes(): number {
     let most = 1;
-    for (const file of this.#retired) most = Math.max(most, file.needs.size);
+    for (const file of this.#retired) most = Math.max(most, file.partitions ?? 0);
     return Math.min(KEEP_BYTES_MAX, Math.floor(this.#bytesMax / most));
   }
 
