@@ -297,8 +297,9 @@ export class PartitionAppends {
       return;
     }
     if (this.#blocked) return;
-    for (const chunk of this.#log.chunks) {
-      if (chunk.next <= this.#storedTo) continue;
+    const { chunks } = this.#log;
+    for (let at = chunks.findLastIndex(({ next }) => next <= this.#storedTo) + 1; at < chunks.length; at++) {
+      const chunk = chunks[at] as Chunk;
       for (let index = chunk.indexOf(this.#storedTo); index < chunk.count; index++)
         if (!this.#storeOne(chunk, index)) return;
     }

@@ -76,6 +76,8 @@ export class Flushing {
   #attempt = 0;
   /** A segment whose file failed. It is indexed and sealed at its last fsync; the rest is replayed from the journal. */
   #failed: Segment | null = null;
+  /** The last result of {@link #unindexedBytes}, which every turn needs and only a flush changes. */
+  #unindexed: { segment: Segment; written: number; indexedTo: Offset; bytes: number } | null = null;
   /** True once the manifest that seals the failed segment is issued. The partition must then restart. */
   over = false;
 
@@ -215,7 +217,12 @@ export class Flushing {
 
   /** Bytes written but not indexed. Direct batches accumulate here until the journal requests a flush. */
   #unindexedBytes(segment: Segment): number {
-    return Math.max(0, segment.written - this.#positionOf(segment, segment.indexedTo));
+    const { written, indexedTo } = segment;
+    const known = this.#unindexed;
+    if (known?.segment === segment && known.written === written && known.indexedTo === indexedTo) return known.bytes;
+    const bytes = Math.max(0, written - this.#positionOf(segment, indexedTo));
+    this.#unindexed = { segment, written, indexedTo, bytes };
+    return bytes;
   }
 
   /** Releases the partition's share of the budget when its actor stops. */

@@ -237,8 +237,21 @@ export class KafkaSession implements ProtocolSession {
     this.#push({ frame, head, call: undefined, outcome: { type: 'end', fault: cause } });
   }
 
-  #push(begun: Pick<Running, 'frame' | 'head' | 'call' | 'outcome'>, counted = false): Running {
-    const running: Running = { ...begun, counted, value: undefined, replies: [], missing: 0, handedOver: true };
+  #push(
+    { frame, head, call, outcome }: Pick<Running, 'frame' | 'head' | 'call' | 'outcome'>,
+    counted = false,
+  ): Running {
+    const running: Running = {
+      frame,
+      head,
+      call,
+      outcome,
+      counted,
+      value: undefined,
+      replies: [],
+      missing: 0,
+      handedOver: true,
+    };
     this.#running.push(running);
     return running;
   }
