@@ -302,6 +302,8 @@ export interface Peers {
   isReachable(node: NodeId): boolean;
   /** The node became unreachable within the last 1.5 s, so clients are probably still failing over. */
   wasJustLost(node: NodeId): boolean;
+  /** Optionally hands back the `bytes` of a peer's message for reuse. The message must not be read afterwards. */
+  recycle(bytes: Uint8Array): void;
 }
 
 export interface PeersChanged extends Message {

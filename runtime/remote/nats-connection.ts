@@ -1,4 +1,5 @@
 /** A NATS client connection that reconnects on demand and drops what is published meanwhile. The only user of `nats`. */
+import { Socket } from 'node:net';
 import { type NatsConnection as Client, type ConnectionOptions, connect } from 'nats';
 import { PEER_FRAME_BYTES_MAX } from './peer-transport.ts';
 import type { Warn } from './rate-limited-log.ts';
@@ -6,6 +7,7 @@ import type { Warn } from './rate-limited-log.ts';
 const RECONNECT_MS = 50;
 const CONNECT_TIMEOUT_MS = 2_000;
 const PINGS_UNANSWERED_MAX = 4;
+const COPIED_BYTES_MAX = 8 * 1024;
 
 export interface NatsConnectionOptions {
   readonly client: Pick<ConnectionOptions, 'servers' | 'token' | 'user' | 'pass' | 'tls' | 'pingInterval'>;
@@ -27,8 +29,10 @@ export class NatsConnection {
   }
 
   publish(subject: string, payload: Uint8Array, reply?: string): void {
-    if (this.#client?.isClosed() === false) this.#client.publish(subject, payload, reply ? { reply } : undefined);
-    else void this.#run();
+    const client = this.#client;
+    if (client === null || client.isClosed()) void this.#run();
+    else if (payload.length <= COPIED_BYTES_MAX || !publishInPlace(client, subject, payload, reply))
+      client.publish(subject, payload, reply ? { reply } : undefined);
   }
 
   close(): void {
@@ -83,4 +87,25 @@ export class NatsConnection {
     this.#client = client;
     return (await client.closed())?.message ?? 'connection closed';
   }
+}
+
+interface ClientInternals {
+  readonly protocol?: { readonly transport?: { readonly socket?: unknown }; flushPending?(): void };
+}
+
+/**
+ * The client's `publish` copies each payload into a new buffer, which keeps the garbage collector busy. This writes to
+ * its socket instead. The socket is undocumented, so the result is false if it is not found.
+ */
+function publishInPlace(client: Client, subject: string, payload: Uint8Array, reply: string | undefined): boolean {
+  const { protocol } = client as ClientInternals;
+  const socket = protocol?.transport?.socket;
+  if (!(socket instanceof Socket) || !socket.writable || protocol?.flushPending === undefined) return false;
+  socket.cork();
+  protocol.flushPending();
+  socket.write(`PUB ${reply ? `${subject} ${reply}` : subject} ${payload.length}\r\n`);
+  socket.write(payload);
+  socket.write('\r\n');
+  socket.uncork();
+  return true;
 }

@@ -7,6 +7,7 @@ import { MIB } from '../../src/model/limits.ts';
 import type { Clock, Random } from '../ports.ts';
 import { FRAME_HEADER_BYTES, type FrameHeader, type Hello, handshakeFrame, writeFrameHeader } from './frame.ts';
 import type { PeerEndpoint, PeerTransport } from './peer-transport.ts';
+import type { ReceiveBuffers } from './receive-buffers.ts';
 import { SendQueue } from './send-queue.ts';
 
 /** Bytes sent and not acknowledged. Requests are refused once as many again are queued. */
@@ -25,6 +26,7 @@ export interface LinkOwner {
   readonly clock: Clock;
   readonly random: Random;
   readonly transport: PeerTransport;
+  readonly buffers: ReceiveBuffers;
   readonly failureTimeoutMs: number;
   hello(): Hello;
   /** Returns false if the receiver's mailbox is full; the record is offered again later. */
@@ -199,7 +201,7 @@ export class RemoteLink {
         this.reset(`invalid record length ${length}`);
         return;
       }
-      this.#assembling = Buffer.allocUnsafe(length);
+      this.#assembling = this.#owner.buffers.take(length);
     }
   }
 

@@ -17,6 +17,7 @@ import {
 } from './frame.ts';
 import type { Channel, PeerEndpoint, PeerTransport } from './peer-transport.ts';
 import { rateLimitedWarn, type Warn } from './rate-limited-log.ts';
+import { ReceiveBuffers } from './receive-buffers.ts';
 import { LENGTH_BYTES, type LinkOwner, RemoteLink } from './remote-link.ts';
 
 const PEERS_MAX = 128;
@@ -71,6 +72,7 @@ export class RemoteRouter implements Remote {
       clock,
       random,
       transport,
+      buffers: new ReceiveBuffers(),
       failureTimeoutMs: options.failureTimeoutMs,
       hello: () => ({
         name: options.name,
@@ -121,6 +123,10 @@ export class RemoteRouter implements Remote {
 
   wasJustLost(node: NodeId): boolean {
     return this.#peers.get(node)?.links.some((link) => link.wasJustLost) ?? false;
+  }
+
+  recycle(bytes: Uint8Array): void {
+    this.#owner.buffers.recycle(bytes);
   }
 
   transmit(kind: number, to: Address, from: Address, message: Message): 'sent' | 'full' | 'unreachable' {

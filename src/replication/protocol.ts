@@ -127,4 +127,6 @@ export interface ReplicaNetwork {
   maySend(node: NodeId): boolean;
   send(node: NodeId, message: ReplicaMessage): void;
   respond(node: NodeId, message: ReplicaMessage): void;
+  /** A received payload has been copied or dropped, so its memory may be reused. */
+  recycle?(bytes: Uint8Array): void;
 }

@@ -75,6 +75,7 @@ export class Replica {
           if (isBlocked) return true;
         }
         this.inboxBytes -= sizeOf(message);
+        if (message.type === 'replicate' && message.bytes) this.#network.recycle?.(message.bytes);
         return false;
       });
     if (!this.#store.busy) role?.advance();

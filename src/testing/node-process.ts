@@ -3,7 +3,7 @@
 import { once } from 'node:events';
 import { BroadcastChannel, setEnvironmentData } from 'node:worker_threads';
 import { findNearbyFaster } from '../../runtime/module-resolver.ts';
-import { keepCompiled } from '../../runtime/threads/v8-tuning.ts';
+import { keepCompiled, tuneEngine } from '../../runtime/threads/v8-tuning.ts';
 
 import { FAULT_CHANNEL, type InjectedFaults } from './injected-faults.ts';
 
@@ -27,6 +27,7 @@ const node = await runNode(
   settings,
   settings['cluster.join'] ? { shardUrl: import.meta.url.replace(/node-process(?=\.\w+$)/, 'faulty-shard') } : {},
 );
+tuneEngine();
 keepCompiled();
 for (const signal of ['SIGTERM', 'SIGINT']) process.on(signal, () => void node.stop().catch(console.error));
 process.send?.('listening');

@@ -66,6 +66,10 @@ export class PartitionNetwork implements ReplicaNetwork {
     this.#context.reply(this.#route(node).replica, message);
   }
 
+  recycle(bytes: Uint8Array): void {
+    this.#context.peers?.recycle(bytes);
+  }
+
   /** Returns the peer if the terminated actor was its replicator. */
   down({ name }: Address): NodeId | undefined {
     const [node] = [...this.#routes].find(([, { replicator }]) => replicator.name === name) ?? [];

@@ -1,6 +1,6 @@
 /**
- * `npm run bench:cluster -- [--rounds 3] [--records 300000] [--only embedded,nats-server,kafka]` compares three
- * replicas with Kafka's. It needs nats-server, Python with confluent-kafka, and the tools of `bench:kafka`.
+ * `npm run bench:cluster -- [--warm-ups 5] [--rounds 3] [--records 300000] [--only embedded,nats-server,kafka]`
+ * compares three replicas with Kafka's. It needs nats-server, Python with confluent-kafka, and the tools of `bench:kafka`.
  */
 import { execFile } from 'node:child_process';
 import { homedir } from 'node:os';
@@ -16,6 +16,7 @@ import { type BenchCluster, callboard, kafka } from './clusters.ts';
 const IDLE_SECONDS = 10;
 const { values } = parseArgs({
   options: {
+    'warm-ups': { type: 'string', default: '5' },
     rounds: { type: 'string', default: '3' },
     records: { type: 'string', default: '300000' },
     only: { type: 'string', default: 'embedded,nats-server,kafka' },
@@ -39,9 +40,12 @@ async function createTopic({ brokers }: BenchCluster, topic: string, numPartitio
 }
 
 async function produce(cluster: BenchCluster) {
+  // Kafka leaves its data in the page cache, and writing that back would slow the next run.
+  await execute('sync');
   const before = cpuOf(cluster.pids());
   const load = ['-P', '-b', cluster.brokers.join(), '-t', 'load', '-s', '1024', '-a', '-1', '-q', '-X', 'linger.ms=5'];
-  const { stdout, stderr } = await execute(tools.performance, [...load, '-c', values.records]);
+  // The tool sometimes miscounts its sends and exits with 1, so its delivery report decides.
+  const { stdout, stderr } = await execute(tools.performance, [...load, '-c', values.records]).catch((error) => error);
   const rate = new RegExp(`${values.records} delivered .*, 0 failed\\) in \\d+ms: (\\d+) msgs/s`).exec(stdout)?.[1];
   if (rate === undefined) throw new Error(`${cluster.name}: ${stdout}${stderr}`);
   // A majority acknowledges, so the third replica may still be copying. That work counts too.
@@ -91,10 +95,10 @@ try {
   for (const name of names)
     entries.push({ cluster: await (name === 'kafka' ? kafka(tools) : callboard(name)), runs: [] });
   for (const { cluster } of entries) await createTopic(cluster, 'load', 6);
-  for (let round = 0; round <= Number(values.rounds); round++) {
+  for (let round = 1 - Number(values['warm-ups']); round <= Number(values.rounds); round++) {
     for (const { cluster, runs } of entries) {
       const result = await produce(cluster);
-      console.error(`${round === 0 ? 'warm-up' : `round ${round}`}: ${cluster.name} ${JSON.stringify(result)}`);
+      console.error(`${round <= 0 ? 'warm-up' : `round ${round}`}: ${cluster.name} ${JSON.stringify(result)}`);
       if (round > 0) runs.push(result);
     }
   }
