@@ -18,7 +18,7 @@ const dependencies: Dependencies = {
     const { runNode } = await import('./node.ts');
     const node = await runNode(checked);
     const { keepCompiled, tuneEngine } = await import('../runtime/threads/v8-tuning.ts');
-    tuneEngine();
+    tuneEngine({ usesNatsServers: checked['cluster.nats'] !== '' });
     keepCompiled();
     return node;
   },

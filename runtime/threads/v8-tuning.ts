@@ -15,10 +15,14 @@ const FLAGS = [
 ] as const;
 
 /** Call after startup. Changing flags invalidates cached code, including Node's own, which would cost 20 ms. */
-export function tuneEngine(): void {
+export function tuneEngine({ usesNatsServers = false } = {}): void {
+  const major = Number.parseInt(process.versions.node, 10);
   // V8 prints an error for an unknown flag, and Node 20 has no Maglev compiler.
-  const hasMaglev = Number.parseInt(process.versions.node, 10) >= 22;
+  const hasMaglev = major >= 22;
   for (const flag of FLAGS) if (hasMaglev || !flag.includes('maglev')) setFlagsFromString(flag);
+  // The NATS client allocates buffers for everything it receives, which by default causes back-to-back full collections.
+  // The flag has been checked only on this version.
+  if (usesNatsServers && major === 26) setFlagsFromString('--external-memory-accounted-in-global-limit');
 }
 
 /** Delay before the compile cache is flushed. All startup code has been compiled by then. */
