@@ -15,11 +15,12 @@ export function withCredentialOptions(root: Command): Command {
     .option('--client-key <file>', 'PEM private key of --client-cert');
 }
 
-export const withoutNewline = (text: string): string => text.replace(/\r?\n$/, '');
+/** Drops the byte order mark and the final newline that editors add. */
+export const trimSecret = (text: string): string => text.replace(/^\uFEFF|\r?\n$/g, '');
 
 function read(file: string): string {
   try {
-    return withoutNewline(readFileSync(file, 'utf8'));
+    return trimSecret(readFileSync(file, 'utf8'));
   } catch (error) {
     throw usage(`cannot read ${file} (${(error as NodeJS.ErrnoException).code})`);
   }

@@ -75,7 +75,9 @@ function fromClientError(error: CallboardError, server: string): Failure {
         code,
         // The client's message names only the last address it tried, so replace that with the full list.
         message: `no node answers at ${server}: ${message.replace(`${server}: `, '')}`,
-        hint: 'Start one with "callboard start", or name another with --server or CALLBOARD_SERVER.',
+        hint: /certificate|need TLS/.test(message)
+          ? 'For TLS, give --server tls://host:port with a host that the certificate names, and a private authority with --ca.'
+          : 'Start one with "callboard start", or name another with --server or CALLBOARD_SERVER.',
       };
     case 'AUTHENTICATION_REQUIRED':
       return {

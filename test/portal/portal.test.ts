@@ -1,17 +1,20 @@
 /** The portal of a real node. The browser tests need Chromium. */
+
 import { text } from 'node:stream/consumers';
 import anyTest from 'ava';
 import fc from 'fast-check';
 import { startNode } from '../../src/node.ts';
 import { indentJson } from '../../src/portal/messages/decode.ts';
 import { apiClient, basic } from '../admin/http.ts';
+import { startFolder, until } from '../remote/servers.ts';
 import { buildPortal, chromiumPath, openPortal } from './browser.ts';
 
 const test = anyTest.serial;
 const password = 'a-test-password';
 buildPortal();
-const node = await startNode({ engine: 'memory', 'auth.enabled': true, 'admin.password': password });
-anyTest.after.always(() => node.stop());
+const store = await startFolder();
+const node = await startNode({ ...store.settings, engine: 'memory', 'auth.enabled': true, 'admin.password': password });
+anyTest.after.always(() => node.stop().finally(store.stop));
 const api = apiClient(`http://127.0.0.1:${node.admin.port}`, basic('admin', password));
 
 test('the portal is served in less than 150 kB', async (t) => {
@@ -114,6 +117,22 @@ if (chromiumPath !== undefined) {
     await page.keyboard.press('Escape');
     await act('Delete group', { Type: 'billing' });
     t.like(await api('GET /groups'), { total: 0 });
+    t.deepEqual(problems, []);
+  });
+
+  test('an operator finds an archived message and restores it', async (t) => {
+    const { page, visit, problems } = portal;
+    await api('POST /topics', { name: 'kept', partitions: 1, settings: { engine: 'local', archive: true } });
+    await api('POST /topics/kept/messages', {
+      messages: ['A-1', 'A-17'].map((key) => ({ key, value: `order ${key}` })),
+    });
+    await until('the upload', async () => (await api('GET /archives/kept/messages')).items.length === 2);
+    await visit('archive');
+    await page.getByRole('link', { name: 'kept' }).click();
+    await page.getByLabel('Exact key').fill('A-17');
+    await page.getByText('1 message', { exact: true }).waitFor();
+    await act('Restore', { Publish: 'replay' });
+    t.like(await api('GET /topics/replay/messages'), { items: [{ value: 'order A-17' }, undefined] });
     t.deepEqual(problems, []);
   });
 

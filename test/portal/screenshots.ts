@@ -9,7 +9,7 @@ import { buildPortal, openPortal } from './browser.ts';
 
 const PAGES = `topics topics/orders topics/orders/partitions topics/orders/consumers topics/orders/settings
   topics/orders/schema topics/orders/access groups groups/analytics groups/billing/members queues queues/mailer
-  amqp dead-letters dead-letters/mailer scheduled schemas schemas/orders-value clients clients/mqtt-sessions cluster actors
+  amqp dead-letters dead-letters/mailer scheduled archive schemas schemas/orders-value clients clients/mqtt-sessions cluster actors
   alerts alerts/history access access/rules access/bans access/audit-log plugins settings overview`.split(/\s+/);
 const PASSWORD = 'screenshots-only';
 const RATES = { clickstream: 150, orders: 60, payments: 25 };

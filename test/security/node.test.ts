@@ -138,6 +138,13 @@ test.serial('the CLI manages users and rights, and the audit log records that wi
   t.regex(await run('pub orders hello --user billing', 4), /billing has no \w+ right/);
   await run('acl allow billing read,write ord*');
   await run('pub orders hello --user billing');
+  await run(`topic list --user billing --password-file ${secure.file('notepad.txt', `\uFEFF${PASSWORD}\r\n`)}`);
+  await run('acl allow billing create,write,read callboard-bench-*');
+  const bench = 'bench --rate 10 --warmup 0 --duration 100ms --user billing';
+  t.regex(await run(bench, 1), /end-to-end.*Run "callboard topic delete callboard-bench-/s);
+  await run('acl allow billing delete callboard-bench-*');
+  await run(bench);
+  await run('acl remove billing create,write,read,delete callboard-bench-*');
   t.regex(await run('sub orders --group g --count 1 --user billing', 4), /no read right on group g/);
   t.regex(await run('acl topic orders'), /producers +admin, billing\n/);
   await run('acl remove billing write ord*');
@@ -149,6 +156,12 @@ test.serial('the CLI manages users and rights, and the audit log records that wi
   t.regex(await run('user list'), /billing +false/);
   t.regex(await run('audit'), /admin .*alterUser .*ok .*"billing".*\n(.*\n)*.*billing .*alterUser .*ACCESS_DENIED/);
   t.false(readFileSync(join(secure.node.folder, 'audit.log'), 'utf8').includes(PASSWORD));
+});
+
+test.serial('the CLI suggests --ca for a certificate that it does not trust', async (t) => {
+  const console = testConsole();
+  t.is(await cli(['status', '--server', `tls://${secure.server}`], testDependencies(), console), 3);
+  t.regex(console.err(), /private authority with --ca/);
 });
 
 test.serial('the admin API is served over HTTPS and reads messages through the secured node', async (t) => {

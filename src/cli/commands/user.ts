@@ -5,7 +5,7 @@ import type { Command } from 'commander';
 import type { UserOptions } from '../../client/index.ts';
 import { accessAction } from '../access-action.ts';
 import { type CommandContext, command } from '../command.ts';
-import { withoutNewline } from '../credentials.ts';
+import { trimSecret } from '../credentials.ts';
 import { usage } from '../exit.ts';
 import { table } from '../output.ts';
 
@@ -34,7 +34,7 @@ async function readLine({ console, signal }: CommandContext): Promise<string> {
     if (text.includes('\n') || text.length > LINE_CHARS_MAX) break;
   }
   if (/\n./.test(text)) throw usage('standard input must hold a single line');
-  return withoutNewline(text);
+  return trimSecret(text);
 }
 
 async function accountOf(self: Command, context: CommandContext): Promise<UserOptions> {

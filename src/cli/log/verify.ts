@@ -112,7 +112,7 @@ function partitionsOf(files: readonly FoundFile[], journaled: readonly Partition
 function reportUnknownFiles({ files, report }: Verification): void {
   for (const { path } of files) {
     // A running or killed node has a lease file, which holds no data.
-    if (/^lease\.[0-9a-f]+$/.test(path)) continue;
+    if (/^(lease\.[0-9a-f]+|audit\.log(\.\d)?|remote\.owner)$/.test(path)) continue;
     if (
       [IDENTITY_FILE, OPENING_FILE, 'cluster.json', 'metadata.log'].includes(path) ||
       /^(journal|partitions\/\d+)\//.test(path)

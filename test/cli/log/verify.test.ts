@@ -356,6 +356,8 @@ test('missing, truncated and unexpected files are reported', async (t) => {
       (folder) => folder.files.set(`${JOURNAL_FILE}.damaged`, new Uint8Array(1)),
       /quarantined/,
     ],
+    ['an audit log', (folder) => folder.files.set('audit.log.1', new Uint8Array(1)), /^$/],
+    ['the remote owner file', (folder) => folder.files.set('remote.owner', new Uint8Array(1)), /^$/],
     ['an unknown file', (folder) => folder.files.set('notes.txt', new Uint8Array(1)), /not a log file/],
   ];
   for (const [name, change, expected] of cases) {

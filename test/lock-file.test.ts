@@ -1,0 +1,20 @@
+/** When npm resolves a package again, it omits the platform builds that its registry lacks, and `npm ci` then fails. */
+import { readFileSync } from 'node:fs';
+import { join } from 'node:path';
+import test from 'ava';
+import { root } from './source.ts';
+
+test('the lock file lists the optional packages of every platform', (t) => {
+  const packages: Record<string, { optionalDependencies?: object }> = JSON.parse(
+    readFileSync(join(root, 'package-lock.json'), 'utf8'),
+  ).packages;
+  const locked = new Set(Object.keys(packages).map((path) => path.split('node_modules/').at(-1)));
+  const optional = Object.values(packages).flatMap(({ optionalDependencies = {} }) =>
+    Object.keys(optionalDependencies),
+  );
+  t.deepEqual(
+    optional.filter((name) => !locked.has(name)),
+    [],
+    'restore these entries of package-lock.json',
+  );
+});
