@@ -32,10 +32,13 @@ const THREAD_BYTES = 24 * MIB;
  * run at once.
  */
 const JOB_THREAD_BYTES = 12 * MIB;
-/** Sizes of the young generation. In a larger one, fewer of the requests that wait for the disk survive a collection. */
-const YOUNG_HEAP_SIZES = [48 * MIB, 24 * MIB];
-const YOUNG_HEAP_BYTES_MIN = 12 * MIB;
-const YOUNG_HEAP_SHARE_MAX = 1 / 6;
+/** The part of the heap that is the young generation. */
+const YOUNG_HEAP_BYTES = 12 * MIB;
+/**
+ * An arena that can spare this much gives it to the young generation. Fewer of the requests that wait for the disk then
+ * survive a collection.
+ */
+const YOUNG_EXTRA_BYTES = 36 * MIB;
 /** Minimum heap that a shard needs for topic metadata. */
 const HEAP_BYTES_MIN = 64 * MIB;
 /** Minimum arena that fits the journal's buffers and one maximum-size frame. */
@@ -87,12 +90,13 @@ export const batchLimitOf = (arenaBytes: number): number =>
 export function planMemory(memory: number, shards: number): MemoryPlan {
   const share = (memory - fixedBytes(shards)) / shards;
   const heap = Math.max(HEAP_BYTES_MIN, share * HEAP_SHARE);
-  const young = YOUNG_HEAP_SIZES.find((size) => size <= heap * YOUNG_HEAP_SHARE_MAX) ?? YOUNG_HEAP_BYTES_MIN;
-  return {
-    arenaBytes: Math.min(ARENA_BYTES_MAX, Math.floor((share - heap) / withTable(shards) / MIB) * MIB),
-    oldHeapMib: Math.floor((heap - young) / MIB),
-    youngHeapMib: young / MIB,
-    heapBudgetBytes: Math.floor((heap - young) * CONNECTION_HEAP_SHARE),
+  const arenaIn = (bytes: number): number => Math.min(ARENA_BYTES_MAX, Math.floor(bytes / withTable(shards) / MIB) * MIB);
+ const extra = batchLimitOf(arenaIn(share - heap - YOUNG_EXTRA_BYTES)) === BATCH_BYTES_MAX ? YOUNG_EXTRA_BYTES : 0;
+ return {
+ arenaBytes: arenaIn(share - heap - extra),
+    oldHeapMib: Math.floor((heap - YOUNG_HEAP_BYTES) / MIB),
+    youngHeapMib: (YOUNG_HEAP_BYTES + extra) / MIB,
+    heapBudgetBytes: Math.floor((heap - YOUNG_HEAP_BYTES) * CONNECTION_HEAP_SHARE),
     ringBytes: ringBytesOf(shards),
   };
 }
