@@ -43,8 +43,8 @@ else load(built);
 async function load(file) {
   try {
     const main = pathToFileURL(file);
-    const { findNearbyFaster } = await import(new URL(`../runtime/module-resolver${extname(file)}`, main).href);
-    findNearbyFaster();
+    const { installModuleResolver } = await import(new URL(`../runtime/module-resolver${extname(file)}`, main).href);
+    installModuleResolver();
     await import(main.href);
   } catch (error) {
     // A syntax error or missing package, raised before the CLI's own error handling has loaded.

@@ -13,7 +13,7 @@ const PACKAGES = `${ROOT}node_modules/`;
 const FLUSH_AFTER_MS = 2_000;
 
 /** Installs the resolver for this thread. Does nothing on Node versions without `registerHooks`. */
-export function findNearbyFaster(): void {
+export function installModuleResolver(): void {
   // A shard is terminated without writing its compile cache. Modules that load on first use would otherwise be compiled
   // after every start, which takes tens of MiB when the sources are TypeScript.
   const flush = setTimeout(() => module.flushCompileCache?.(), FLUSH_AFTER_MS).unref();
@@ -21,14 +21,14 @@ export function findNearbyFaster(): void {
   module.registerHooks?.({
     resolve: (specifier, context, next) => {
       flush.refresh();
-      const url = nearby(specifier, context.parentURL);
+      const url = resolveProjectImport(specifier, context.parentURL);
       return url === null ? next(specifier, context) : { url, format: FORMAT, shortCircuit: true };
     },
   });
 }
 
 /** Returns null for imports that Node must resolve: built-ins, packages and anything that a package imports. */
-export function nearby(specifier: string, from: string | undefined): string | null {
+export function resolveProjectImport(specifier: string, from: string | undefined): string | null {
   if (!specifier.startsWith('.') || !specifier.endsWith(ENDING)) return null;
   if (from === undefined || !from.startsWith(ROOT) || from.startsWith(PACKAGES)) return null;
   return new URL(specifier, from).href;

@@ -90,10 +90,11 @@ export const batchLimitOf = (arenaBytes: number): number =>
 export function planMemory(memory: number, shards: number): MemoryPlan {
   const share = (memory - fixedBytes(shards)) / shards;
   const heap = Math.max(HEAP_BYTES_MIN, share * HEAP_SHARE);
-  const arenaIn = (bytes: number): number => Math.min(ARENA_BYTES_MAX, Math.floor(bytes / withTable(shards) / MIB) * MIB);
- const extra = batchLimitOf(arenaIn(share - heap - YOUNG_EXTRA_BYTES)) === BATCH_BYTES_MAX ? YOUNG_EXTRA_BYTES : 0;
- return {
- arenaBytes: arenaIn(share - heap - extra),
+  const arenaIn = (bytes: number): number =>
+    Math.min(ARENA_BYTES_MAX, Math.floor(bytes / withTable(shards) / MIB) * MIB);
+  const extra = batchLimitOf(arenaIn(share - heap - YOUNG_EXTRA_BYTES)) === BATCH_BYTES_MAX ? YOUNG_EXTRA_BYTES : 0;
+  return {
+    arenaBytes: arenaIn(share - heap - extra),
     oldHeapMib: Math.floor((heap - YOUNG_HEAP_BYTES) / MIB),
     youngHeapMib: (YOUNG_HEAP_BYTES + extra) / MIB,
     heapBudgetBytes: Math.floor((heap - YOUNG_HEAP_BYTES) * CONNECTION_HEAP_SHARE),

@@ -20,7 +20,7 @@ import test, { type ExecutionContext } from 'ava';
 import { root } from './source.ts';
 
 /** Stub of the module resolver, which the launcher imports first. */
-const NEARBY = 'export const findNearbyFaster = () => {};';
+const NEARBY = 'export const installModuleResolver = () => {};';
 
 /** Creates a temporary clone or installed package that contains the launcher and the given files. */
 function layout(t: ExecutionContext, below: string, files: Readonly<Record<string, string>>): string {

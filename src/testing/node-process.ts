@@ -2,13 +2,13 @@
 
 import { once } from 'node:events';
 import { BroadcastChannel, setEnvironmentData } from 'node:worker_threads';
-import { findNearbyFaster } from '../../runtime/module-resolver.ts';
+import { installModuleResolver } from '../../runtime/module-resolver.ts';
 import { keepCompiled, tuneEngine } from '../../runtime/threads/v8-tuning.ts';
 
 import { FAULT_CHANNEL, type InjectedFaults } from './injected-faults.ts';
 
 process.on('disconnect', () => process.kill(process.pid, 'SIGKILL'));
-findNearbyFaster();
+installModuleResolver();
 const [{ resolveSettings, thisMachine }, { runNode }] = await Promise.all([
   import('../config.ts'),
   import('../node.ts'),

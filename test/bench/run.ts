@@ -21,7 +21,7 @@ const WARM_GIGABYTES_PER_SECOND = 1;
 
 class Bench {
   readonly #series = chosenSeries();
-  readonly #standing: readonly Footprint[];
+  readonly #footprints: readonly Footprint[];
   readonly #progress: Progress;
   readonly #servers: ServerPool;
   readonly #below: string;
@@ -37,7 +37,7 @@ class Bench {
     this.#below = below;
     const candidate = { below, ...(options.against === undefined ? {} : { otherRoot: options.against }) };
     this.#servers = new ServerPool({ ...candidate, shards: options.shards });
-    this.#standing = allFootprints({
+    this.#footprints = allFootprints({
       candidate: { ...candidate, shards: options.shardsAtRest },
       runs: roundsOf('targets').runs,
       logGigabytes: options.logGigabytes,
@@ -45,10 +45,10 @@ class Bench {
     const seconds = [
       options.warmGigabytes / WARM_GIGABYTES_PER_SECOND,
       ...this.#series.map((series) => plannedSeconds(series, roundsOf(series.level))),
-      ...this.#standing.map((one) => one.plannedSeconds),
+      ...this.#footprints.map((one) => one.plannedSeconds),
     ];
     this.#progress = new Progress(seconds.reduce((sum, one) => sum + one, 0));
-    this.#left = this.#series.length + this.#standing.length;
+    this.#left = this.#series.length + this.#footprints.length;
   }
 
   async run(): Promise<void> {
@@ -63,7 +63,7 @@ class Bench {
       await this.#compare(series);
     }
     await this.#servers.clear();
-    for (const standing of this.#standing) await this.#measureFootprint(standing);
+    for (const footprint of this.#footprints) await this.#measureFootprint(footprint);
     this.#progress.end();
   }
 

@@ -2,7 +2,7 @@
 import { existsSync, globSync, readFileSync } from 'node:fs';
 import { fileURLToPath } from 'node:url';
 import test from 'ava';
-import { nearby } from '../../runtime/module-resolver.ts';
+import { resolveProjectImport } from '../../runtime/module-resolver.ts';
 
 const ROOT = new URL('../..', import.meta.url);
 
@@ -14,7 +14,7 @@ test('every relative import resolves to an existing file', (t) => {
     if (/^src.portal./.test(file)) continue;
     const from = new URL(file, ROOT).href;
     for (const [, name = ''] of readFileSync(new URL(from), 'utf8').matchAll(/from '(\.[^']+)'/g)) {
-      t.is(nearby(name, from), new URL(name, from).href, `${name} in ${file}`);
+      t.is(resolveProjectImport(name, from), new URL(name, from).href, `${name} in ${file}`);
       t.true(existsSync(new URL(name, from)), `${name} in ${file}`);
       found++;
     }
@@ -24,10 +24,10 @@ test('every relative import resolves to an existing file', (t) => {
 
 test('other imports are left to Node', (t) => {
   const own = new URL('src/main.ts', ROOT).href;
-  t.is(nearby('pino', own), null);
-  t.is(nearby('node:fs', own), null);
-  t.is(nearby('../package.json', own), null, 'another kind of file');
-  t.is(nearby('./main.ts', undefined), null, 'the entry module');
-  t.is(nearby('./other.ts', 'file:///elsewhere/plugin.ts'), null, 'a module outside the project');
-  t.is(nearby('./other.ts', new URL('node_modules/a/index.ts', ROOT).href), null, 'a package');
+  t.is(resolveProjectImport('pino', own), null);
+  t.is(resolveProjectImport('node:fs', own), null);
+  t.is(resolveProjectImport('../package.json', own), null, 'another kind of file');
+  t.is(resolveProjectImport('./main.ts', undefined), null, 'the entry module');
+  t.is(resolveProjectImport('./other.ts', 'file:///elsewhere/plugin.ts'), null, 'a module outside the project');
+  t.is(resolveProjectImport('./other.ts', new URL('node_modules/a/index.ts', ROOT).href), null, 'a package');
 });

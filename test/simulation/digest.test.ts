@@ -77,7 +77,7 @@ test('the digest covers the kind, position and bytes of disk operations', (t) =>
       if (name === 'readAll') (second as (error: null, bytes: Uint8Array) => void)(null, bytes(9));
     },
   });
-  const events = { effect: done, message: done, beside: done, astray: () => 0, broken: () => t.fail() };
+  const events = { effect: done, message: done, beside: done, misdirection: () => 0, broken: () => t.fail() };
   const digests = calls.map(([, call]) => of((digest) => call(new Tap(digest, events).disk(disk))));
   t.is(new Set([...digests, new Digest().hex]).size, calls.length + 1);
 });

@@ -18,7 +18,7 @@ export interface Scene {
   readonly world: World;
   readonly node: SimulatedNode;
   readonly checker: Checker;
-  readonly parties: readonly Workload[];
+  readonly workloads: readonly Workload[];
   /** Counts an injected fault. */
   meet(what: string): void;
   /** Records a coverage marker. */
@@ -126,7 +126,7 @@ export class FaultInjector {
   }
 
   heal(): void {
-    const { world, node, parties } = this.#scene;
+    const { world, node, workloads } = this.#scene;
     this.#ended = true;
     this.#crashCountdown = 0;
     this.#misdirect = 0;
@@ -134,7 +134,7 @@ export class FaultInjector {
     world.disk(HOST).faults.clear();
     world.disk(HOST).resize(DISK_BYTES);
     this.#hostile.rest();
-    for (const { name } of parties) this.#join(name);
+    for (const { name } of workloads) this.#join(name);
     if (!node.up) this.#startSoon();
   }
 
@@ -157,7 +157,7 @@ export class FaultInjector {
   }
 
   /** Returns the number of blocks by which to misdirect a write, normally 0. */
-  astray(path: string): number {
+  misdirection(path: string): number {
     if (this.#misdirect === 0 || !/^journal\/|^partitions\/\d+\/(.*log|manifest)$/.test(path)) return 0;
     this.#misdirect -= 1;
     if (this.#misdirect > 0) return 0;
@@ -296,16 +296,16 @@ export class FaultInjector {
 
   #reset(): void {
     this.#scene.meet('connections reset');
-    for (const { name } of this.#scene.parties)
+    for (const { name } of this.#scene.workloads)
       if (this.#random.chance(0.5)) this.#scene.world.internet.reset(name, HOST);
   }
 
   #vanish(): void {
-    const { parties } = this.#scene;
-    const party = parties[this.#random.below(parties.length)] as Workload;
+    const { workloads } = this.#scene;
+    const workload = workloads[this.#random.below(workloads.length)] as Workload;
     const silent = this.#random.chance(0.7);
     this.#scene.meet(silent ? 'client vanishes' : 'client hangs up');
-    party.client.leave(silent);
+    workload.client.leave(silent);
   }
 
   #attack(): void {
@@ -314,7 +314,7 @@ export class FaultInjector {
   }
 
   #someParty(): string {
-    const { parties } = this.#scene;
-    return (parties[this.#random.below(parties.length)] as Workload).name;
+    const { workloads } = this.#scene;
+    return (workloads[this.#random.below(workloads.length)] as Workload).name;
   }
 }

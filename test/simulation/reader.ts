@@ -18,7 +18,7 @@ interface Cursor {
   readonly place: PartitionHistory;
   position: number;
   /** The position must be sent with the next fetch. */
-  astray: boolean;
+  needsSeek: boolean;
   /** A lookup of the log start offset is in flight. */
   asking: boolean;
 }
@@ -47,7 +47,7 @@ export class Reader extends Workload {
   constructor(name: string, context: WorkloadContext, options: ReaderOptions) {
     super(name, context);
     this.#options = options;
-    this.#cursors = options.places.map((place) => ({ place, position: 0, astray: true, asking: false }));
+    this.#cursors = options.places.map((place) => ({ place, position: 0, needsSeek: true, asking: false }));
   }
 
   get idle(): boolean {
@@ -72,8 +72,8 @@ export class Reader extends Workload {
     const asked = this.now();
     if (this.#connection !== this.client.connection) this.#session = 0;
     this.#connection = this.client.connection;
-    const astray = this.#session === 0 ? this.#cursors : this.#cursors.filter((cursor) => cursor.astray);
-    const added = astray.filter(({ place, asking }) => !place.deleted && !asking);
+    const needsSeek = this.#session === 0 ? this.#cursors : this.#cursors.filter((cursor) => cursor.needsSeek);
+    const added = needsSeek.filter(({ place, asking }) => !place.deleted && !asking);
     const waitMs = this.random.below(this.#options.waitMs + 1);
     const request: FetchRequest = {
       call: 'fetch',
@@ -94,7 +94,7 @@ export class Reader extends Workload {
       this.#inFlight = false;
       const rejection = failureOf(outcome, 'fetch');
       if (rejection === null) {
-        for (const cursor of added) cursor.astray = false;
+        for (const cursor of added) cursor.needsSeek = false;
         this.#onResponse((outcome as { readonly reply: FetchReply }).reply, asked);
       } else this.#onError(rejection);
       this.later(5, this.#options.last === true ? 50 : 7_000, () => this.begin());
@@ -117,7 +117,7 @@ export class Reader extends Workload {
     if (!this.random.chance(this.#options.jump)) return;
     const cursor = this.#cursors[this.random.below(this.#cursors.length)] as Cursor;
     cursor.position = this.random.below(cursor.place.end + 1);
-    cursor.astray = true;
+    cursor.needsSeek = true;
   }
 
   #part(part: Part, asked: number): void {
@@ -126,7 +126,7 @@ export class Reader extends Workload {
     );
     if (cursor === undefined) this.checker.violate(`${this.name}: received a partition that it did not request`);
     else if (part.fault !== undefined) this.#fault(cursor, part.fault.code);
-    else if (!cursor.astray) {
+    else if (!cursor.needsSeek) {
       this.checker.bounds(cursor.place, part.end, asked);
       this.#records(cursor, part, asked);
     }
@@ -135,7 +135,7 @@ export class Reader extends Workload {
   #fault(cursor: Cursor, code: string): void {
     const { place } = cursor;
     this.trace(`${this.name}: ${code} at ${place.name} ${cursor.position}`);
-    cursor.astray = true;
+    cursor.needsSeek = true;
     if (code === 'DATA_DAMAGED') {
       this.checker.damage(place, cursor.position);
       cursor.position += 1;

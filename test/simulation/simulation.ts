@@ -87,11 +87,11 @@ export class Simulation {
   readonly world: World;
   readonly checker: Checker;
   readonly node: SimulatedNode;
-  readonly trouble: FaultInjector;
+  readonly faultInjector: FaultInjector;
   readonly digest = new Digest();
   readonly #faults: Record<string, number> = {};
   readonly #marks: Record<string, number> = {};
-  readonly parties: Workload[] = [];
+  readonly workloads: Workload[] = [];
   /** Partitions of the topics that are written in transactions, by name. */
   readonly #transactionalTopics = new Map<string, readonly PartitionHistory[]>();
   #transactionCheckers: readonly TransactionChecker[] = [];
@@ -109,22 +109,22 @@ export class Simulation {
     this.world = new World({ seed: options.seed, jobs, trace });
     this.checker = new Checker(() => this.world.clock.monotonic());
     const tap = new Tap(this.digest, {
-      effect: (operation, path) => this.trouble.effect(operation, path),
+      effect: (operation, path) => this.faultInjector.effect(operation, path),
       message: (actor, message) => {
         options.trace?.(`${this.world.clock.monotonic()} ${actor} < ${shown(message)}`);
-        this.trouble.message(actor);
+        this.faultInjector.message(actor);
       },
       beside: (path) => this.mark(`two writes at a time in a file of ${path.split('/')[0]}`),
-      astray: (path) => this.trouble.astray(path),
+      misdirection: (path) => this.faultInjector.misdirection(path),
       broken: (what) => this.checker.violate(what),
     });
     this.node = new SimulatedNode(this.world, tap, {
       shardDied: (shard, error) => options.trace?.(`shard ${shard} died: ${error.message}`),
       logged: (level, message, fields) => this.#logged(level, message, fields),
-      ended: () => this.trouble.nodeEnded(),
+      ended: () => this.faultInjector.nodeEnded(),
       forgot: (shard) => this.checker.memoryLost((id) => shard === null || id % this.node.shards === shard),
     });
-    this.trouble = new FaultInjector(this, this.world.random.fork());
+    this.faultInjector = new FaultInjector(this, this.world.random.fork());
   }
 
   meet(what: string): void {
@@ -174,7 +174,7 @@ export class Simulation {
     );
     if (this.#fine) {
       this.#populate();
-      this.trouble.begin();
+      this.faultInjector.begin();
       const end = clock.monotonic() + (this.#options.loadMs ?? LOAD_MS);
       while (this.#fine && clock.monotonic() < end) clock.advance(500);
     }
@@ -182,7 +182,7 @@ export class Simulation {
     return {
       seed: this.#options.seed,
       violations: this.checker.violations,
-      chosen: this.trouble.chosen,
+      chosen: this.faultInjector.chosen,
       digest: this.digest.hex,
       simulatedMs: clock.monotonic(),
       acked: this.checker.acked,
@@ -261,7 +261,7 @@ export class Simulation {
     const context = this.#context;
     const often = [1_500, 18_000] as const;
     const owners = new OwnershipChecker(this.checker, () => this.world.clock.monotonic());
-    this.parties.push(
+    this.workloads.push(
       new IdempotentProducer('p1', context, { places: of('orders'), pauseMs: often, large: 0.02 }),
       new IdempotentProducer('p2', context, { places: durable, pauseMs: often, large: 0.1 }),
       new IdempotentProducer('p3', context, { places: of('events'), pauseMs: often, large: 0.02 }),
@@ -275,15 +275,15 @@ export class Simulation {
       new Reader('r1', context, { places, waitMs: 2_000, jump: 0 }),
       new Reader('r2', context, { places: durable, waitMs: 500, jump: 0.05 }),
     );
-    this.parties.push(
+    this.workloads.push(
       new IdempotentProducer('p7', context, { places: of('pruned'), pauseMs: often, large: 0.1 }),
       new Deleter('d1', context, of('pruned')),
       new KeyedProducer('k1', context, this.#keyed),
       new KeyedProducer('k2', context, this.#keyed),
       new KeyedReader('kr', context, this.#keyed),
     );
-    this.parties.push(...this.#transactionalWorkloads(context, of('orders')[0] as PartitionHistory));
-    for (const party of this.parties) party.begin();
+    this.workloads.push(...this.#transactionalWorkloads(context, of('orders')[0] as PartitionHistory));
+    for (const workload of this.workloads) workload.begin();
   }
 
   #transactionalWorkloads(context: WorkloadContext, source: PartitionHistory): Workload[] {
@@ -330,8 +330,8 @@ export class Simulation {
 
   /** Stops the faults, waits for groups to stabilize and workloads to finish, and runs the final reads and checks. */
   #heal(): void {
-    this.trouble.heal();
-    const members = this.parties.filter((party) => party instanceof Member || party instanceof KafkaMember);
+    this.faultInjector.heal();
+    const members = this.workloads.filter((workload) => workload instanceof Member || workload instanceof KafkaMember);
     for (const member of members) if (member instanceof KafkaMember) member.stays = true;
     const unsettled = (): string[] => unsettledIn(members, this.checker.places);
     this.#until(
@@ -339,9 +339,9 @@ export class Simulation {
       HEAL_MS_MAX,
       () => `not held by one member each after everything healed: ${unsettled().join(', ')}`,
     );
-    const readers = this.parties.filter((party) => party instanceof Reader);
-    const others = this.parties.filter((party) => !(party instanceof Reader));
-    for (const party of others) party.ending = true;
+    const readers = this.workloads.filter((workload) => workload instanceof Reader);
+    const others = this.workloads.filter((workload) => !(workload instanceof Reader));
+    for (const workload of others) workload.ending = true;
     const busy = (): string[] => others.filter(({ idle }) => !idle).map(({ name }) => name);
     this.#until(
       () => busy().length === 0,
@@ -364,7 +364,7 @@ export class Simulation {
     );
     this.#reread();
     for (const ledger of this.#transactionCheckers) this.#close(ledger);
-    for (const party of this.parties) party.ending = true;
+    for (const workload of this.workloads) workload.ending = true;
     if (this.#fine && !this.#over) this.checker.finish();
     for (const ledger of this.#transactionCheckers) if (this.#fine && !this.#over) ledger.finish();
   }

@@ -17,7 +17,7 @@ export interface TapEvents {
   /** Called when two writes to one file overlap in time. */
   beside(path: string): void;
   /** Returns the number of blocks by which to misdirect a write, normally 0. */
-  astray(path: string): number;
+  misdirection(path: string): number;
   /** Reports a violation of the disk or socket contract. */
   broken(what: string): void;
 }
@@ -75,7 +75,7 @@ export class Tap {
     tapped.replace = (path, bytes, done) => {
       this.#effect('replace', path);
       this.digest.bytes(bytes);
-      const gap = events.astray(path) * BLOCK_BYTES;
+      const gap = events.misdirection(path) * BLOCK_BYTES;
       const written = gap === 0 ? bytes : new Uint8Array(gap + bytes.length);
       if (gap > 0) written.set(bytes, gap);
       disk.replace(path, written, done);
@@ -117,11 +117,11 @@ export class Tap {
       this.digest.number(position);
       // Appends may fill a segment's partial last block during the write; that block is written again later.
       const mutableTailBytes = file.path.endsWith('.log') ? BLOCK_BYTES : 0;
-      const astray = events.astray(file.path) * BLOCK_BYTES;
+      const misdirection = events.misdirection(file.path) * BLOCK_BYTES;
       disk.write(
         file,
         views,
-        position + astray,
+        position + misdirection,
         this.#unchanged(views, `a write to ${file.path} at ${position}`, mutableTailBytes, done),
       );
     };

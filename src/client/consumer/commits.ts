@@ -43,13 +43,13 @@ export class Commits {
     membership: Membership,
     options: CommitsOptions,
     ownedPartitions: () => readonly OwnedPartition[],
-    troubled: (error: CallboardError) => void,
+    onTransientError: (error: CallboardError) => void,
   ) {
     this.#connection = connection;
     this.#options = options;
     this.#membership = membership;
     this.#ownedPartitions = ownedPartitions;
-    this.#onTransientError = troubled;
+    this.#onTransientError = onTransientError;
   }
 
   get automatic(): boolean {

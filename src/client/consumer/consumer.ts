@@ -126,8 +126,8 @@ export class Consumer {
     this.#eventLoop = new EventLoopYield(this.#fetchConnection.options.world.clock);
     this.#throttle = new Throttle(this.#fetchConnection.options.world.clock);
     this.#retry = policy && new GroupRetry(this.#groupConnection, group, policy);
-    const troubled = (error: CallboardError): void => options.onError?.(error);
-    this.#feed = new Feed(this.#fetchConnection, { ...feed, waitsForTopics: true }, troubled, (stream) =>
+    const onTransientError = (error: CallboardError): void => options.onError?.(error);
+    this.#feed = new Feed(this.#fetchConnection, { ...feed, waitsForTopics: true }, onTransientError, (stream) =>
       this.#assignment.progressOf(stream)?.moved(stream.position),
     );
     this.#membership = new Membership(
@@ -140,7 +140,7 @@ export class Consumer {
           if (this.#throttle.update(limits)) this.#feed.arrived.open();
         },
         failed: (error) => this.#fail(error),
-        transientError: troubled,
+        transientError: onTransientError,
       },
     );
     this.#assignment = new Assignment(
@@ -161,7 +161,7 @@ export class Consumer {
         revoked: (ownedPartitions) => this.#revoked(ownedPartitions),
         lost: (partitions) => this.#invokeCallback(options.onLost ?? options.onRevoked, partitions),
         failed: (error) => this.#fail(error),
-        transientError: troubled,
+        transientError: onTransientError,
       },
     );
     this.#commits = new Commits(
@@ -169,7 +169,7 @@ export class Consumer {
       this.#membership,
       { group, intervalMs },
       () => this.#assignment.all,
-      troubled,
+      onTransientError,
     );
   }
 

@@ -213,9 +213,9 @@ export class Fetcher {
     }
     source.backoff.reset();
     session.number = reply.session;
-    let troubled = false;
-    for (const part of reply.parts) troubled = this.#read(source, session, part) || troubled;
-    if (troubled) this.#pause(source);
+    let mustBackOff = false;
+    for (const part of reply.parts) mustBackOff = this.#read(source, session, part) || mustBackOff;
+    if (mustBackOff) this.#pause(source);
     else this.maybeFetch();
     if (reply.parts.length > 0) this.#events.arrived();
   }

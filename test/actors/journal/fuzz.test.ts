@@ -21,12 +21,12 @@ const ANSWER_MS = 6_000;
 const RESTART_MS = 100;
 
 type End = 'process' | 'power' | 'clean' | 'partition' | 'journal' | 'nothing';
-type Trouble = readonly [operations: readonly DiskOperation[], folder: string, effects: readonly DiskEffect[]];
+type DiskFaultKind = readonly [operations: readonly DiskOperation[], folder: string, effects: readonly DiskEffect[]];
 
 const EIO = { kind: 'error', code: 'EIO' } as const;
 const ENOSPC = { kind: 'error', code: 'ENOSPC' } as const;
 const slow = (ms: number): DiskEffect => ({ kind: 'slow', ms });
-const TROUBLES: readonly Trouble[] = [
+const DISK_FAULT_KINDS: readonly DiskFaultKind[] = [
   [['sync'], 'journal', [EIO]],
   [['sync'], 'journal', [EIO]],
   [['sync'], 'journal', [EIO]],
@@ -174,7 +174,7 @@ class Run {
 
   /** Injects a disk fault under load, usually followed by a crash. */
   #fail(): void {
-    const [operations, folder, effects] = this.#one(TROUBLES);
+    const [operations, folder, effects] = this.#one(DISK_FAULT_KINDS);
     const effect = this.#one(effects);
     const times = this.#one([1, 1, 2, 4, Number.POSITIVE_INFINITY]);
     const forMs = this.#one([10, 100, 1_000, 4_500]);
@@ -208,7 +208,7 @@ class Run {
       const { effect } = rule;
       const over = this.#now + (effect.kind === 'slow' ? effect.ms : 0);
       this.#slowUntil = Math.max(this.#slowUntil, over);
-      for (const promises of this.#promises.values()) promises.trouble(this.#now, over);
+      for (const promises of this.#promises.values()) promises.noteFault(this.#now, over);
       return true;
     };
     this.#world.disk.faults.add({ operations: rule.operations, path, effect: rule.effect });
@@ -226,7 +226,7 @@ class Run {
       this.#world.restart(how);
       this.#open = [];
     }
-    for (const promises of this.#promises.values()) promises.trouble(this.#now, this.#now);
+    for (const promises of this.#promises.values()) promises.noteFault(this.#now, this.#now);
   }
 
   #stop(): void {

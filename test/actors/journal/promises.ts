@@ -25,7 +25,7 @@ export class Promises {
   readonly #young = new Set<Promised>();
   readonly #sent = new Set<string>();
   /** Fsync deadlines start no earlier than this time, because of disk faults. */
-  #troubleUntil = Number.NEGATIVE_INFINITY;
+  #faultUntil = Number.NEGATIVE_INFINITY;
 
   constructor(partition: number, settings: TopicSettings) {
     this.#partition = partition;
@@ -48,9 +48,9 @@ export class Promises {
   }
 
   /** Registers a disk fault that lasts from `now` to `until`. */
-  trouble(now: number, until: number): void {
+  noteFault(now: number, until: number): void {
     this.#age(now);
-    this.#troubleUntil = Math.max(this.#troubleUntil, until + AGAIN_MS);
+    this.#faultUntil = Math.max(this.#faultUntil, until + AGAIN_MS);
   }
 
   powerCut(now: number): void {
@@ -62,7 +62,7 @@ export class Promises {
   #age(now: number): void {
     const within = this.settings.flushIntervalMs + SLACK_MS;
     for (const promised of this.#young) {
-      if (now - Math.max(promised.at, this.#troubleUntil) < within) continue;
+      if (now - Math.max(promised.at, this.#faultUntil) < within) continue;
       promised.durable = true;
       this.#young.delete(promised);
     }
