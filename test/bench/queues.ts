@@ -2,10 +2,13 @@
  * Measures acked messages per second through one queue, the lateness of delayed messages, and the memory of a backlog of
  * them, on one node with fsync. Usage: `npm run bench:queues -- [--messages N] [--seconds N] [--backlog N]`.
  */
+
 import { execFileSync } from 'node:child_process';
 import { parseArgs } from 'node:util';
 import { connect } from '../../src/client/index.ts';
+import { QueueIndex } from '../../src/delivery/queue-index.ts';
 import { type DueEntry, DueIndex } from '../../src/delivery/schedule/due-index.ts';
+import { FIRST_USER_PARTITION } from '../../src/model/ids.ts';
 import { MIB } from '../../src/model/limits.ts';
 import { TestNode } from '../node/harness.ts';
 import { atShare } from './stats.ts';
@@ -84,13 +87,33 @@ async function backlog(count: number): Promise<void> {
   );
 }
 
-/** The index alone, in this process, after garbage collection. */
+function used(): number {
+  // The second collection waits for the buffers that the first one frees in the background.
+  for (const _ of [1, 2]) globalThis.gc?.();
+  return process.memoryUsage().heapUsed + process.memoryUsage().arrayBuffers;
+}
+
+/** The index of MQTT sessions and AMQP queues, in this process. Only long queues are packed. */
+function queueMemory(queues: number, length: number): void {
+  const indexes = Array.from({ length: queues }, () => new QueueIndex(0));
+  const before = used();
+  for (const index of indexes)
+    for (let position = 0; position < length; position++)
+      index.push({
+        position,
+        log: FIRST_USER_PARTITION,
+        logOffset: position,
+        size: 100,
+        expiresAt: 0,
+        tag: 0,
+        transient: false,
+      });
+  const bytes = (used() - before) / queues / length;
+  console.log(`queue index: ${bytes.toFixed(1)} bytes per message in ${indexes.length} queues of ${length}`);
+}
+
+/** The scheduler's index alone, in this process. */
 function indexMemory(count: number): void {
-  const used = (): number => {
-    // The second collection waits for the buffers that the first one frees in the background.
-    for (const _ of [1, 2]) globalThis.gc?.();
-    return process.memoryUsage().heapUsed + process.memoryUsage().arrayBuffers;
-  };
   const before = used();
   const index = new DueIndex();
   const entry = (id: number): DueEntry => ({
@@ -106,6 +129,8 @@ function indexMemory(count: number): void {
 }
 
 try {
+  queueMemory(10, 100_000);
+  queueMemory(10_000, 100);
   indexMemory(Number(values.backlog));
   await throughput(Number(values.messages));
   await lateness(1_000 * Number(values.seconds));

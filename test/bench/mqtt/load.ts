@@ -74,10 +74,10 @@ export async function measureRate(port: number, load: Load): Promise<number> {
 }
 
 /** Leaves offline sessions behind, each with ten filters of its own. */
-export async function createSessions(port: number, count: number): Promise<void> {
-  let next = 0;
+export async function createSessions(port: number, first: number, end: number): Promise<void> {
+  let next = first;
   const work = async (): Promise<void> => {
-    while (next < count) {
+    while (next < end) {
       const clientId = `device-${next++}`;
       const subscriptions = Array.from({ length: 10 }, (_, index) => ({
         topic: `fleet/${clientId}/channel${index}`,

@@ -52,9 +52,14 @@ else {
   try {
     if (values.sessions === undefined) await compare(port);
     else {
-      const idle = residentMib();
-      await createSessions(port, Number(values.sessions));
-      console.log(`resident memory: ${idle} MiB at the start, ${residentMib()} MiB with ${values.sessions} sessions`);
+      let created = 0;
+      // The steps separate the cost of a session from that of buffers, which fill only once.
+      for (const share of [0, 0.25, 0.5, 0.75, 1]) {
+        const count = Math.round(share * Number(values.sessions));
+        await createSessions(port, created, count);
+        created = count;
+        console.log(`${count} sessions: ${residentMib()} MiB resident`);
+      }
     }
   } finally {
     await node.dispose();
