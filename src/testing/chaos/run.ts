@@ -15,13 +15,14 @@ const MESSAGES_MAX = 5_000_000;
 /** Longer than the 45 s for which a Kafka group waits for a killed member. */
 const STALL_MS_MAX = 60_000;
 
-const SCENARIOS: Readonly<Record<ChaosScenario, (cluster: TestCluster, node: number) => void | Promise<void>>> = {
-  'kill-leader': (cluster, node) => cluster.kill(node),
-  partition: (cluster, node) => cluster.partition(node),
-  pause: (cluster, node) => cluster.pause(node),
-  'slow-disk': (cluster, node) => cluster.slowDisk(node, 200),
-  restart: (cluster, node) => cluster.node(node).stop(),
-};
+export const SCENARIOS: Readonly<Record<ChaosScenario, (cluster: TestCluster, node: number) => void | Promise<void>>> =
+  {
+    'kill-leader': (cluster, node) => cluster.kill(node),
+    partition: (cluster, node) => cluster.partition(node),
+    pause: (cluster, node) => cluster.pause(node),
+    'slow-disk': (cluster, node) => cluster.slowDisk(node, 200),
+    restart: (cluster, node) => cluster.node(node).stop(),
+  };
 
 /** @throws RangeError for invalid options. A failed check is reported in the result instead. */
 export async function runChaos(given: ChaosOptions = {}): Promise<ChaosReport> {

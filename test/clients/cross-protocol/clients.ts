@@ -1,0 +1,223 @@
+/**
+ * A real client of each protocol behind one interface. Each has its own group, session or queue, so it receives every
+ * message of the topic. Native and Kafka clients discover the other nodes; the rest reconnect to their own node.
+ */
+import { setServers } from 'node:dns/promises';
+import { setTimeout as sleep } from 'node:timers/promises';
+import { type ChannelModel, type ConfirmChannel, connect as connectAmqp } from 'amqplib';
+import kafkajs from 'kafkajs';
+import { connectAsync as connectMqtt } from 'mqtt';
+import { connect } from '../../../src/client/index.ts';
+import type { TestNode } from '../../../src/testing/test-node.ts';
+import { PASSWORD } from '../../security/secure-node.ts';
+import { type Protocol, TOPIC } from './cluster.ts';
+
+export interface Message {
+  /** MQTT: the topic name after the prefix. AMQP: the routing key. RocketMQ: the message group. */
+  readonly key: string;
+  readonly payload: Buffer;
+  readonly headers: Record<string, string>;
+}
+
+export interface ProtocolClient {
+  /** Resolves once the broker has acknowledged the message. */
+  send(message: Message): Promise<unknown>;
+  close(): Promise<unknown>;
+}
+
+export interface ClientOptions {
+  readonly node: TestNode;
+  /** Kafka's connection timeout and half its session timeout, and the request timeout and invisible time of RocketMQ. */
+  readonly timeoutMs: number;
+  onMessage(message: Message): void;
+  onError(error: Error): void;
+}
+
+const RETRY_MS = 200;
+const PACKET_ID_NOT_FOUND = 0x92;
+
+// gRPC needs a host name for TLS, and would ask the machine's DNS servers for the TXT records of localhost.
+setServers([]);
+// gRPC reads this variable when it loads, and would then ignore the authority of the test cluster.
+delete process.env.GRPC_DEFAULT_SSL_ROOTS_FILE_PATH;
+const { Producer, SimpleConsumer } = await import('rocketmq-client-nodejs');
+
+const ignore = (): void => {};
+const asText = (headers: object = {}): Record<string, string> =>
+  Object.fromEntries(Object.entries(headers).map(([name, value]) => [name, String(value)]));
+
+async function native({ node, onMessage, onError }: ClientOptions): Promise<ProtocolClient> {
+  const client = await connect({ server: `tls://${node.server}`, user: 'native', password: PASSWORD });
+  const producer = client.producer();
+  client
+    .consumer({ group: `native-${node.id}`, topics: [TOPIC], from: 'begin' })
+    .run(({ key, value, headers }) =>
+      onMessage({
+        key: String(key),
+        payload: Buffer.from(value ?? []),
+        headers: Object.fromEntries(headers.map((header) => [header.key, String(header.value)])),
+      }),
+    )
+    .catch(onError);
+  return {
+    send: ({ key, payload, headers }) => producer.send({ topic: TOPIC, key, value: payload, headers }),
+    close: () => client.close(),
+  };
+}
+
+async function kafka({ node, timeoutMs, onMessage, onError }: ClientOptions): Promise<ProtocolClient> {
+  const client = new kafkajs.Kafka({
+    brokers: [node.broker],
+    ssl: true,
+    sasl: { mechanism: 'scram-sha-256', username: 'kafka', password: PASSWORD },
+    connectionTimeout: timeoutMs,
+    retry: { initialRetryTime: RETRY_MS, maxRetryTime: 1_000, retries: 20 },
+    logLevel: kafkajs.logLevel.NOTHING,
+  });
+  const producer = client.producer({ createPartitioner: kafkajs.Partitioners.DefaultPartitioner });
+  const consumer = client.consumer({
+    groupId: `kafka-${node.id}`,
+    maxWaitTimeInMs: 500,
+    heartbeatInterval: 1_000,
+    sessionTimeout: 2 * timeoutMs,
+  });
+  consumer.on('consumer.crash', ({ payload }) => onError(payload.error));
+  await Promise.all([producer.connect(), consumer.connect()]);
+  await consumer.subscribe({ topic: TOPIC, fromBeginning: true });
+  await consumer.run({
+    eachMessage: async ({ message: { key, value, headers } }) =>
+      onMessage({ key: String(key), payload: value as Buffer, headers: asText(headers) }),
+  });
+  return {
+    send: ({ key, payload, headers }) => producer.send({ topic: TOPIC, messages: [{ key, value: payload, headers }] }),
+    close: () => Promise.all([producer.disconnect(), consumer.disconnect()]),
+  };
+}
+
+async function mqtt({ node, onMessage, onError }: ClientOptions): Promise<ProtocolClient> {
+  const client = await connectMqtt(`mqtts://127.0.0.1:${node.settings['mqtt.port']}`, {
+    protocolVersion: 5,
+    username: 'mqtt',
+    password: PASSWORD,
+    clientId: `mqtt-${node.id}`,
+    clean: false,
+    properties: { sessionExpiryInterval: 3_600 },
+    resubscribe: false,
+    reconnectPeriod: RETRY_MS,
+    reconnectOnConnackError: true,
+  });
+  client
+    .on('error', onError)
+    .on('message', (name, payload, { properties }) =>
+      onMessage({ key: name.slice(TOPIC.length + 1), payload, headers: asText(properties?.userProperties) }),
+    );
+  await client.subscribeAsync(`${TOPIC}/#`, { qos: 1 });
+  return {
+    send: ({ key, payload, headers }) =>
+      client
+        .publishAsync(`${TOPIC}/${key}`, payload, { qos: 2, properties: { userProperties: headers } })
+        .catch((error) => {
+          // MQTT 5, 3.7.2.1: this answer to a repeated PUBREL is not an error. The PUBREC has acknowledged the message.
+          if (error.code !== PACKET_ID_NOT_FOUND) throw error;
+        }),
+    close: () => client.endAsync(),
+  };
+}
+
+async function amqp({ node, onMessage, onError }: ClientOptions): Promise<ProtocolClient> {
+  const queue = `amqp-${node.id}`;
+  let publisher: ConfirmChannel;
+  async function setup(model: ChannelModel): Promise<void> {
+    const channel = (await model.createConfirmChannel()).on('error', onError);
+    await channel.assertExchange(TOPIC, 'topic');
+    await channel.assertQueue(queue);
+    await channel.bindQueue(queue, TOPIC, '#');
+    await channel.prefetch(200);
+    await channel.consume(queue, (message) => {
+      if (message === null) return onError(new Error('the broker cancelled the consumer'));
+      onMessage({
+        key: message.fields.routingKey,
+        payload: message.content,
+        headers: asText(message.properties.headers),
+      });
+      channel.ack(message);
+    });
+    publisher = channel;
+  }
+  const connection = await connectAmqp(`amqps://amqp:${PASSWORD}@127.0.0.1:${node.settings['amqp.port']}`, {
+    noDelay: true,
+    recovery: { initialDelay: RETRY_MS, maxDelay: RETRY_MS, initialMaxRetries: 0, setup },
+  });
+  connection.on('error', onError);
+  return {
+    send: ({ key, payload, headers }) =>
+      new Promise<void>((resolve, reject) =>
+        publisher.publish(TOPIC, key, payload, { headers, persistent: true }, (error) =>
+          error ? reject(error) : resolve(),
+        ),
+      ),
+    close: () => connection.close(),
+  };
+}
+
+/** The client removes its listeners from a stream that is still closing, so a node that dies then would crash it. */
+function ignoreLateStreamErrors(client: InstanceType<typeof Producer | typeof SimpleConsumer>): void {
+  const create = client.createTelemetryStream.bind(client);
+  client.createTelemetryStream = (endpoints) => {
+    const stream = create(endpoints);
+    const removeAll = stream.removeAllListeners.bind(stream);
+    stream.removeAllListeners = () => removeAll().on('error', ignore);
+    return stream;
+  };
+}
+
+async function rocketmq({ node, timeoutMs, onMessage, onError }: ClientOptions): Promise<ProtocolClient> {
+  const options = {
+    endpoints: `localhost:${node.settings['rocketmq.grpcPort']}`,
+    namespace: '',
+    sslEnabled: true,
+    sessionCredentials: { accessKey: 'rocketmq', accessSecret: PASSWORD },
+    requestTimeout: timeoutMs,
+    logger: { info: ignore, warn: ignore, error: ignore },
+  };
+  const producer = new Producer({ ...options, topic: TOPIC });
+  const consumer = new SimpleConsumer({
+    ...options,
+    consumerGroup: `rocketmq-${node.id}`,
+    subscriptions: new Map([[TOPIC, '*']]),
+    awaitDuration: 1_000,
+  });
+  for (const client of [producer, consumer]) ignoreLateStreamErrors(client);
+  await Promise.all([producer.startup(), consumer.startup()]);
+  let isOpen = true;
+  async function receive(): Promise<void> {
+    while (isOpen)
+      try {
+        const messages = await consumer.receive(32, timeoutMs);
+        for (const { messageGroup, body, properties } of messages)
+          onMessage({ key: String(messageGroup), payload: body, headers: Object.fromEntries(properties) });
+        await Promise.all(messages.map((message) => consumer.ack(message)));
+      } catch (error) {
+        onError(error as Error);
+        await sleep(RETRY_MS);
+      }
+  }
+  const receiving = receive();
+  return {
+    send: ({ key, payload, headers }) =>
+      producer.send({ topic: TOPIC, messageGroup: key, body: payload, properties: new Map(Object.entries(headers)) }),
+    async close() {
+      isOpen = false;
+      await receiving;
+      await Promise.all([producer.shutdown(), consumer.shutdown()]);
+    },
+  };
+}
+
+export const CLIENTS: Record<Protocol, (options: ClientOptions) => Promise<ProtocolClient>> = {
+  native,
+  kafka,
+  mqtt,
+  amqp,
+  rocketmq,
+};

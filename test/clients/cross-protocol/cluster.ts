@@ -1,0 +1,90 @@
+/** Three nodes with TLS and accounts, and one topic that all five protocols share. */
+import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { setDefaultCACertificates } from 'node:tls';
+import { type Client, connect } from '../../../src/client/index.ts';
+import type { Settings } from '../../../src/settings.ts';
+import { startCluster, type TestCluster } from '../../../src/testing/cluster.ts';
+import { freePorts } from '../../../src/testing/free-ports.ts';
+import { issue } from '../../security/certificates.ts';
+import { PASSWORD, rule } from '../../security/secure-node.ts';
+
+/** Also the name of the topic's MQTT prefix and AMQP exchange. */
+export const TOPIC = 'events';
+export const PARTITIONS = 3;
+
+/** The rights of each protocol's account, besides `read` and `write` on the topic. A name that ends in `-` is a prefix. */
+const RIGHTS = {
+  native: ['read group native-'],
+  kafka: ['read group kafka-'],
+  mqtt: ['read mqttClient mqtt-', `read mqtt ${TOPIC}/#`, `write mqtt ${TOPIC}/#`],
+  amqp: ['all queue amqp-', `all exchange ${TOPIC}`],
+  rocketmq: ['read group rocketmq-'],
+};
+export type Protocol = keyof typeof RIGHTS;
+export const PROTOCOLS = Object.keys(RIGHTS) as Protocol[];
+
+export interface SecureCluster {
+  readonly cluster: TestCluster;
+  readonly admin: Client;
+  stop(): Promise<void>;
+}
+
+/** Makes this process trust only the cluster's authority, because the RocketMQ client has no option for one. */
+export async function startSecureCluster(settings: Partial<Settings> = {}): Promise<SecureCluster> {
+  const folder = mkdtempSync(join(tmpdir(), 'callboard-certificates-'));
+  process.once('exit', () => rmSync(folder, { recursive: true }));
+  const file = (name: string, text: string): string => {
+    writeFileSync(join(folder, name), text);
+    return join(folder, name);
+  };
+  const authority = issue('test authority');
+  setDefaultCACertificates([authority.cert]);
+  const ca = file('ca.pem', authority.cert);
+  const firstGrpcPort = await freePorts(3);
+  const cluster = await startCluster({
+    settings(id) {
+      const identity = issue(`node ${id}`, authority);
+      const [cert, key] = [file(`cert-${id}.pem`, identity.cert), file(`key-${id}.pem`, identity.key)];
+      return {
+        'auth.enabled': true,
+        'admin.password': PASSWORD,
+        'tls.cert': cert,
+        'tls.key': key,
+        'tls.ca': ca,
+        // The test cluster polls for readiness over plain HTTP.
+        'tls.except': 'admin',
+        'cluster.tlsCert': cert,
+        'cluster.tlsKey': key,
+        'cluster.tlsCa': ca,
+        'mqtt.port': 0,
+        'amqp.port': 0,
+        'rocketmq.port': 0,
+        'rocketmq.grpcPort': firstGrpcPort + id - 1,
+        'groups.initialRebalanceMs': 0,
+        ...settings,
+      };
+    },
+  });
+  try {
+    const { servers } = cluster;
+    const admin = await connect({ servers, tls: {}, user: 'admin', password: PASSWORD, connectTimeoutMs: 60_000 });
+    await provision(admin);
+    return { cluster, admin, stop: () => admin.close().finally(() => cluster.stop()) };
+  } catch (error) {
+    await cluster.stop();
+    throw error;
+  }
+}
+
+async function provision(client: Client): Promise<void> {
+  await client
+    .admin()
+    .createTopic(TOPIC, { partitions: PARTITIONS, settings: { replicas: 3, mqttPrefix: TOPIC, amqpExchange: TOPIC } });
+  for (const user of PROTOCOLS) {
+    const rights = [`read topic ${TOPIC}`, `write topic ${TOPIC}`, ...RIGHTS[user]];
+    await client.access().addUser(user, user === 'rocketmq' ? { signingKey: PASSWORD } : { password: PASSWORD });
+    await client.access().addRules(rights.map((right) => ({ ...rule(user, right), prefix: right.endsWith('-') })));
+  }
+}

@@ -1,0 +1,172 @@
+/** Numbered messages from a client of each protocol on each node, and the check of what they all received. */
+import { setTimeout as sleep } from 'node:timers/promises';
+import type { Client } from '../../../src/client/index.ts';
+import { messageValue, Observed } from '../../../src/testing/chaos/history.ts';
+import type { TestNode } from '../../../src/testing/test-node.ts';
+import { CLIENTS, type Message, type ProtocolClient } from './clients.ts';
+import { PARTITIONS, PROTOCOLS, type Protocol, TOPIC } from './cluster.ts';
+
+/** Each client has one sender per key, with one message in flight. */
+const KEYS = ['a', 'b', 'c', 'd'];
+const PAYLOAD_BYTES = 1_024;
+const CLIENT_TIMEOUT_MS = 3_000;
+const STALL_MS_MAX = 60_000;
+/** The idempotent producer and QoS 2. The retries of the other clients may store a message twice. */
+const EXACTLY_ONCE: readonly Protocol[] = ['native', 'mqtt'];
+
+const payloadOf = (id: string): Buffer => Buffer.alloc(PAYLOAD_BYTES, id);
+
+export class Peer {
+  readonly protocol: Protocol;
+  readonly node: TestNode;
+  readonly name: string;
+  readonly acknowledged: string[] = [];
+  readonly received = new Observed();
+  /** By key, when the latest acknowledged message was sent. */
+  readonly lastSentAt = new Map<string, number>();
+  /** The longest waits since they were last reset. That for an acknowledgement includes failed attempts. */
+  slowest = { ackMs: 0, deliveryMs: 0 };
+  failedSends = 0;
+  damaged = 0;
+  lastError = 'none';
+
+  constructor(protocol: Protocol, node: TestNode) {
+    this.protocol = protocol;
+    this.node = node;
+    this.name = `${protocol}-${node.id}`;
+  }
+}
+
+export class Load {
+  readonly peers: Peer[];
+  /** The errors that clients reported, one per line. */
+  readonly errors: string[] = [];
+  readonly #acknowledgedAt = new Map<string, number>();
+  readonly #senders: Promise<void>[] = [];
+  #isRunning = true;
+
+  constructor(nodes: readonly TestNode[]) {
+    this.peers = PROTOCOLS.flatMap((protocol) => nodes.map((node) => new Peer(protocol, node)));
+  }
+
+  /** @param rate messages per second of all senders together, while none of them is held up. */
+  async start(rate: number): Promise<void> {
+    const connected = await Promise.all(
+      this.peers.map(async (peer) => {
+        const client = await CLIENTS[peer.protocol]({
+          node: peer.node,
+          timeoutMs: CLIENT_TIMEOUT_MS,
+          onMessage: (message) => this.#receive(peer, message),
+          onError: (error) => this.#recordError(peer, error),
+        });
+        return { peer, client };
+      }),
+    );
+    const intervalMs = (1_000 * this.peers.length * KEYS.length) / rate;
+    for (const { peer, client } of connected)
+      for (const key of KEYS) this.#senders.push(this.#send(peer, client, key, this.#senders.length, intervalMs));
+  }
+
+  /** Waits until every sender has a new message acknowledged and every client has caught up. Returns the failures. */
+  async progress(): Promise<string[]> {
+    const since = performance.now();
+    const stalled = await this.#waitForAll('cannot send', (peer) =>
+      KEYS.every((key) => (peer.lastSentAt.get(key) ?? 0) > since),
+    );
+    return stalled.length > 0 ? stalled : this.#catchUp();
+  }
+
+  /** Stops sending, and checks the log and the clients against the acknowledgements. Returns the failures. */
+  async finish(admin: Client): Promise<string[]> {
+    this.#isRunning = false;
+    await Promise.race([Promise.all(this.#senders), sleep(CLIENT_TIMEOUT_MS)]);
+    const failures = await this.#catchUp();
+    const stored = await readLog(admin);
+    const expected = [...this.#acknowledgedAt.keys()];
+    const rows = this.peers.map(({ name, protocol, acknowledged, received, failedSends, damaged }) => {
+      const own = new Set(acknowledged);
+      const log = new Observed();
+      for (const id of stored) if (own.has(id)) log.add(id);
+      const { lost, duplicated, reordered } = log.anomalies(acknowledged);
+      const { lost: missed, duplicated: repeated } = received.anomalies(expected);
+      if (lost > 0) failures.push(`the log lacks ${lost} messages of ${name}, such as ${log.missing(acknowledged)[0]}`);
+      if (reordered > 0) failures.push(`the log has ${reordered} messages of ${name} out of order`);
+      if (duplicated > 0 && EXACTLY_ONCE.includes(protocol))
+        failures.push(`the log has ${duplicated} duplicates of ${name}`);
+      if (missed > 0) failures.push(`${name} missed ${missed} messages, such as ${received.missing(expected)[0]}`);
+      if (damaged > 0) failures.push(`${name} received ${damaged} damaged messages`);
+      return [
+        name,
+        { acknowledged: own.size, failedSends, lost, duplicated, received: received.values.size, missed, repeated },
+      ];
+    });
+    console.table(Object.fromEntries(rows));
+    return failures;
+  }
+
+  /** A failed message is not sent again, so duplicates come only from client libraries or the broker. */
+  async #send(peer: Peer, client: ProtocolClient, key: string, sender: number, intervalMs: number): Promise<void> {
+    let waitingSince: number | undefined;
+    for (let sequence = 0; this.#isRunning; sequence++) {
+      const id = messageValue(sender, sequence);
+      const sentAt = performance.now();
+      waitingSince ??= sentAt;
+      const pace = sleep(intervalMs * (0.5 + Math.random()));
+      try {
+        await client.send({ key, payload: payloadOf(id), headers: { id } });
+        this.#acknowledgedAt.set(id, performance.now());
+        peer.acknowledged.push(id);
+        peer.lastSentAt.set(key, sentAt);
+        peer.slowest.ackMs = Math.max(peer.slowest.ackMs, performance.now() - waitingSince);
+        waitingSince = undefined;
+      } catch (error) {
+        peer.failedSends++;
+        this.#recordError(peer, error as Error);
+      }
+      await pace;
+    }
+  }
+
+  #receive(peer: Peer, { payload, headers: { id = '' } }: Message): void {
+    const acknowledgedAt = this.#acknowledgedAt.get(id);
+    if (acknowledgedAt !== undefined && !peer.received.values.has(id))
+      peer.slowest.deliveryMs = Math.max(peer.slowest.deliveryMs, performance.now() - acknowledgedAt);
+    if (payload.equals(payloadOf(id))) peer.received.add(id);
+    else peer.damaged++;
+  }
+
+  #recordError(peer: Peer, error: Error): void {
+    peer.lastError = String(error);
+    this.errors.push(`${new Date().toISOString()} ${peer.name}: ${error}`);
+  }
+
+  #catchUp(): Promise<string[]> {
+    const newestFirst = [...this.#acknowledgedAt.keys()].reverse();
+    return this.#waitForAll('has not caught up', ({ received }) => newestFirst.every((id) => received.values.has(id)));
+  }
+
+  async #waitForAll(problem: string, isDone: (peer: Peer) => boolean): Promise<string[]> {
+    let waiting = this.peers;
+    for (const deadline = performance.now() + STALL_MS_MAX; waiting.length > 0 && performance.now() < deadline; ) {
+      await sleep(100);
+      waiting = waiting.filter((peer) => !isDone(peer));
+    }
+    return waiting.map(
+      ({ name, lastError }) => `${name} ${problem} after ${STALL_MS_MAX / 1_000} s; its last error: ${lastError}`,
+    );
+  }
+}
+
+/** Appends an end marker to each partition, and returns the ids of the messages before the markers. */
+async function readLog(client: Client): Promise<string[]> {
+  const marker = { topic: TOPIC, key: 'end', value: payloadOf('end'), headers: { id: 'end' } };
+  await client.producer().sendBatch(Array.from({ length: PARTITIONS }, (_, partition) => ({ ...marker, partition })));
+  const ids: string[] = [];
+  let open = PARTITIONS;
+  for await (const message of client.reader({ topic: TOPIC })) {
+    const id = message.header('id') ?? '';
+    if (id !== 'end') ids.push(id);
+    else if (--open === 0) break;
+  }
+  return ids;
+}

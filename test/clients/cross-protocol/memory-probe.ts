@@ -1,0 +1,40 @@
+/** Preloaded into every thread of a node. Periodically collects garbage and logs the memory that remains in use. */
+import { writeSync } from 'node:fs';
+import { threadId } from 'node:worker_threads';
+import { Arena } from '../../../runtime/memory/arena.ts';
+
+/** In bytes. `resident` is that of the whole process. */
+export interface Probe {
+  readonly probedThread: number;
+  readonly time: number;
+  readonly heap: number;
+  readonly buffers: number;
+  readonly arena: number;
+  readonly resident: number;
+}
+
+const INTERVAL_MS = 10_000;
+
+// A shard does not expose its arena, so the first lease is intercepted to find it.
+let arena: Arena | undefined;
+const { lease } = Arena.prototype;
+Arena.prototype.lease = function (length) {
+  arena = this;
+  Arena.prototype.lease = lease;
+  return this.lease(length);
+};
+
+setInterval(() => {
+  // Buffers are freed in the background, and the second collection waits for that.
+  for (let pass = 0; pass < 2; pass++) (gc as NodeJS.GCFunction)();
+  const { heapUsed, arrayBuffers, rss } = process.memoryUsage();
+  const probe: Probe = {
+    probedThread: threadId,
+    time: Date.now(),
+    heap: heapUsed,
+    buffers: arrayBuffers,
+    arena: arena?.bytesLeased ?? 0,
+    resident: rss,
+  };
+  writeSync(2, `${JSON.stringify(probe)}\n`);
+}, INTERVAL_MS).unref();
