@@ -59,6 +59,7 @@ test('a run at a rate sends and reads every due message, and deletes only its ow
     partitions: 3,
     replicas: 1,
     unsent: 0,
+    skipped: 0,
     ack: { messages: 300 },
     endToEnd: { messages: 300 },
   });

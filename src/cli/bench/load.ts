@@ -36,6 +36,8 @@ export interface Measurement {
   readonly endToEnd: Stage | null;
   /** Messages that were due, but still waited for room when the time was up. */
   readonly unsent: number;
+  /** Acknowledged messages that retention deleted before the consumer read them. */
+  readonly skipped: number;
   /** How busy this process's event loop was, from 0 to 1. */
   readonly clientUtilization: number;
 }
@@ -43,9 +45,12 @@ export interface Measurement {
 /** Counts the messages that reach one stage after the warm-up. */
 class Arrivals {
   readonly latencies = new Latencies();
+  /** Includes the warm-up. */
+  total = 0;
   #lastAt = 0;
 
   add(due: number, now: number): void {
+    this.total += 1;
     if (now < 0) return;
     this.latencies.record(now - due);
     this.#lastAt = now;
@@ -112,6 +117,7 @@ export class Load {
         ack: this.#acked.summary(this.#workload),
         endToEnd: this.#reader && this.#received.summary(this.#workload),
         unsent: this.#schedule.remaining,
+        skipped: this.#reader === null ? 0 : this.#acked.total - this.#received.total,
         clientUtilization: Number(performance.eventLoopUtilization(before).utilization.toFixed(2)),
       };
     } catch (error) {

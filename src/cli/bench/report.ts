@@ -1,5 +1,5 @@
 /** Formats the result of a benchmark. */
-import { showBytes, showTime } from '../../model/units.ts';
+import { showTime } from '../../model/units.ts';
 import { type Row, table } from '../output.ts';
 import type { Measurement, Stage, Workload } from './load.ts';
 
@@ -34,12 +34,13 @@ export function reportText(report: Report): string {
     (key) => `${key}=${report[key]}`,
   );
   const lines = [
-    `Messages of ${showBytes(report.sizeBytes)} for ${showTime(report.durationMs)} ${pace}`,
+    `Messages of ${report.sizeBytes} bytes for ${showTime(report.durationMs)} ${pace}`,
     setup.join(' '),
     '',
     table([row('ack', ack), ...(endToEnd === null ? [] : [row('end-to-end', endToEnd)])]),
   ];
   if (unsent > 0) lines.push('', `The rate was not reached: ${unsent} due messages were never sent.`);
+  if (report.skipped > 0) lines.push('', `The consumer fell behind retention and skipped ${report.skipped} messages.`);
   if (report.clientUtilization > SATURATED)
     lines.push(
       '',

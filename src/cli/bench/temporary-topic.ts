@@ -16,6 +16,9 @@ const RETENTION = {
   retentionMs: 3_600_000,
 } as const;
 
+/** An in-memory topic refuses writes once it has filled the node's memory. */
+const MEMORY_RETENTION = { retentionBytes: 4 * MIB, segmentBytes: MIB };
+
 export async function withTemporaryTopic(
   context: CommandContext,
   client: Client,
@@ -34,10 +37,11 @@ export async function withTemporaryTopic(
       context.setExitCode(EXIT.failed);
     }
   };
+  const settings = { ...RETENTION, ...(options.settings.engine === 'memory' && MEMORY_RETENTION), ...options.settings };
   // Ctrl-C does not cancel this request, because the topic could then appear after its deletion.
   const topic = await client
     .admin()
-    .createTopic(name, { ...options, settings: { ...RETENTION, ...options.settings } })
+    .createTopic(name, { ...options, settings })
     .catch(async (error: CallboardError) => {
       // After a timeout or a disconnect, the topic may exist.
       if (error.retryable) await remove();
