@@ -1,6 +1,10 @@
 /** A Raft log in memory: a snapshot, the entries after it, and which of them still have to be written. */
 import type { RaftEntry, RaftSnapshot, RaftWrite, ServerId } from './messages.ts';
 
+/** An entry stays until the next snapshot, so a small view must not keep a whole pooled buffer alive for that long. */
+const withOwnData = (entry: RaftEntry): RaftEntry =>
+  entry.data ? { ...entry, data: new Uint8Array(entry.data) } : entry;
+
 export class RaftLog {
   snapshot: RaftSnapshot = { index: 0, term: 0, voters: [], data: new Uint8Array(0) };
   /** The latest configuration, committed or not. */
@@ -40,7 +44,7 @@ export class RaftLog {
 
   /** Replaces the log from `firstIndex` on. */
   write(firstIndex: number, entries: readonly RaftEntry[]): void {
-    this.#entries = this.#entries.slice(0, firstIndex - this.snapshot.index - 1).concat(entries);
+    this.#entries = this.#entries.slice(0, firstIndex - this.snapshot.index - 1).concat(entries.map(withOwnData));
     this.#unwrittenFrom = Math.min(this.#unwrittenFrom, firstIndex);
     this.voters = this.votersAt(this.lastIndex);
   }
