@@ -16,13 +16,12 @@ const FLAGS = [
 
 /** Call after startup. Changing flags invalidates cached code, including Node's own, which would cost 20 ms. */
 export function tuneEngine({ usesNatsServers = false } = {}): void {
-  const major = Number.parseInt(process.versions.node, 10);
   // V8 prints an error for an unknown flag, and Node 20 has no Maglev compiler.
-  const hasMaglev = major >= 22;
+  const hasMaglev = Number.parseInt(process.versions.node, 10) >= 22;
   for (const flag of FLAGS) if (hasMaglev || !flag.includes('maglev')) setFlagsFromString(flag);
   // The NATS client allocates buffers for everything it receives, which by default causes back-to-back full collections.
-  // The flag has been checked only on this version.
-  if (usesNatsServers && major === 26) setFlagsFromString('--external-memory-accounted-in-global-limit');
+  // This lets a heap grow further between them, still within its limit.
+  if (usesNatsServers) setFlagsFromString('--heap-growing-percent=300');
 }
 
 /** Delay before the compile cache is flushed. All startup code has been compiled by then. */
