@@ -81,13 +81,20 @@ async function kafka({ node, timeoutMs, onMessage, onError }: ClientOptions): Pr
     heartbeatInterval: 1_000,
     sessionTimeout: 2 * timeoutMs,
   });
-  consumer.on('consumer.crash', ({ payload }) => onError(payload.error));
+  const consume = () =>
+    consumer.run({
+      eachMessage: async ({ message: { key, value, headers } }) =>
+        onMessage({ key: String(key), payload: value as Buffer, headers: asText(headers) }),
+    });
+  consumer.on('consumer.crash', ({ payload: { error, restart } }) => {
+    onError(error);
+    // kafkajs takes a connection that breaks during SCRAM for a failed login, and leaves the restart to the application.
+    if (!restart && /authentication failed: .*connection/i.test(error.message))
+      sleep(RETRY_MS).then(consume).catch(onError);
+  });
   await Promise.all([producer.connect(), consumer.connect()]);
   await consumer.subscribe({ topic: TOPIC, fromBeginning: true });
-  await consumer.run({
-    eachMessage: async ({ message: { key, value, headers } }) =>
-      onMessage({ key: String(key), payload: value as Buffer, headers: asText(headers) }),
-  });
+  await consume();
   return {
     send: ({ key, payload, headers }) => producer.send({ topic: TOPIC, messages: [{ key, value: payload, headers }] }),
     close: () => Promise.all([producer.disconnect(), consumer.disconnect()]),
