@@ -21,7 +21,7 @@ import { install } from './tools.ts';
 const HELP = `Usage: npm run bench:kafka -- [options]
 Needs Java 17, Maven, Go, gcc, Python with pip, and a Debian for the source of rdkafka_performance.
 
-  --quick          2 pairs of shorter runs: about 10 minutes instead of 40
+  --quick          2 pairs of shorter runs: about a third of the time
   --pairs N        counted runs of each side (default 5)
   --share N        fraction of the full run length (default 1; quick 0.3)
   --ceiling        also run produce series on a minimal Node server, as an upper bound
