@@ -1,4 +1,4 @@
-/** What Kafka clients are told during a failover, in simulated time. */
+/** Kafka Metadata responses during a leader failover, in simulated time. */
 import test from 'ava';
 import type { Topic } from '../../src/model/topic.ts';
 import { errors } from '../../src/protocols/kafka/faults.ts';
