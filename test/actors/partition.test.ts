@@ -294,7 +294,7 @@ test('the memory engine never touches the disk, is bounded by retention, and is 
   t.like(world.described(P), { begin: 0, end: 0 });
 });
 
-test('low memory forces flushes and fails appends only with OVERLOADED', (t) => {
+test('low memory forces flushes and fails requests only briefly, with OVERLOADED', (t) => {
   const world = new StorageWorld({ arenaBytes: 12 * MIB, init: { journalFileBytes: 4 * MIB, journalFilesMax: 2 } });
   let appended = 0;
   let refused = 0;
@@ -307,7 +307,16 @@ test('low memory forces flushes and fails appends only with OVERLOADED', (t) => 
   }
   t.true(appended > 300, `${appended} appended, ${refused} refused`);
   let found = 0;
-  for (let p = P; p < P + 4; p++) found += world.readAll(p).length;
+  for (let p = P; p < P + 4; p++) {
+    let read = world.readAll(p);
+    // A read that finds no memory forces a flush, which must free enough for the retry.
+    if (read === 'OVERLOADED') {
+      world.run(20);
+      read = world.readAll(p);
+    }
+    t.true(Array.isArray(read), `partition ${p} refused the read`);
+    found += read.length;
+  }
   t.is(found, appended);
 });
 

@@ -2,7 +2,6 @@
  * Tracks the journal's flush request to a partition and reports its completion, so that the journal can recycle its
  * files.
  */
-
 import type { Context } from '../../../runtime/actor.ts';
 import type { Flushing } from '../../../src/log/partition/flushing.ts';
 import type { PartitionLog } from '../../../src/log/partition/partition-log.ts';
@@ -44,7 +43,9 @@ export class JournalClaim {
   settle(log: PartitionLog, flushing: Flushing, writer: PartitionWriter, then: () => void): void {
     const upTo = this.wanted;
     if (upTo === 0 || this.busy || !flushing.reached(upTo)) return;
-    log.evict(log.cacheBytesMax);
+    // The journal allows no cache when memory is low. The last chunk may be large, so it is freed too.
+    if (log.cacheBytesMax === 0) log.releaseIdleMemory(true);
+    else log.evict(log.cacheBytesMax);
     this.#snapshot(writer, (done) => {
       if (!done) return;
       // Check again: `upTo` can exceed the log end offset, so it may cover batches appended during the snapshot.
