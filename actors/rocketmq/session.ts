@@ -70,6 +70,10 @@ export class Session {
     this.security = connection.services.security ?? NO_SECURITY;
   }
 
+  get loggedIn(): boolean {
+    return this.#logins.size > 0;
+  }
+
   get paused(): boolean {
     return this.#loggingIn > 0 || this.#inputBytes >= INPUT_BYTES_MAX;
   }

@@ -18,6 +18,7 @@ const UNPARSED_BYTES_MAX = 64 * MIB;
 const CHECK_MS = 250;
 /** Allowance for the HTTP/2 headers and control frames that accompany a message. */
 const FRAMING_BYTES = 4_096;
+const NO_BYTES = Buffer.alloc(0);
 
 class CallStream extends Duplex {
   readonly #socket: Socket;
@@ -25,7 +26,7 @@ class CallStream extends Duplex {
   readonly #paused = new Set<Call>();
   readonly #timer: NodeJS.Timeout;
   #lastCall = 0;
-  #output: Buffer = Buffer.alloc(0);
+  #output: Buffer = NO_BYTES;
   #unsent = 0;
   #parsed = 0;
   #stalled: (() => void) | null = null;
@@ -70,7 +71,8 @@ class CallStream extends Duplex {
       this.#forward(bytes.subarray(0, size));
       bytes = bytes.subarray(size);
     }
-    this.#output = bytes;
+    // An empty view would keep the last response in memory.
+    this.#output = bytes.length > 0 ? bytes : NO_BYTES;
     if (this.#unsent < UNSENT_BYTES_MAX) done();
     else this.#stalled = done;
   }

@@ -43,9 +43,11 @@ export async function serveHandshakes(
   let upgrade: (socket: Socket) => void = finish;
   if (websocket !== undefined) upgrade = (await import('./websocket.ts')).websocketUpgrader(websocket, finish);
   if (grpc !== undefined) upgrade = (await import('./grpc.ts')).grpcUpgrader(grpc, finish);
+  // With `ALPNProtocols`, each socket would keep a copy of the list, and with it a whole slab of Node's buffer pool.
+  const chooseHttp2 = ({ protocols }: { protocols: string[] }) => protocols.find((name) => name === 'h2');
   const secure =
     tls &&
-    createServer({ ...tlsOptions(tls), ...(grpc && { ALPNProtocols: ['h2'] }) }, (socket) => {
+    createServer({ ...tlsOptions(tls), ...(grpc && { ALPNCallback: chooseHttp2 }) }, (socket) => {
       socket.disableRenegotiation();
       socket.on('error', () => socket.destroy());
       upgrade(socket);

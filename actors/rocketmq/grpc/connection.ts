@@ -7,7 +7,7 @@ import {
   decodeCallFrame,
   encodeCallFrame,
 } from '../../../src/model/call-frames.ts';
-import { CLIENT_ID_CHARS_MAX } from '../../../src/model/limits.ts';
+import { CLIENT_ID_CHARS_MAX, IDLE_MS_MAX } from '../../../src/model/limits.ts';
 import type { GrpcMethod } from '../../../src/model/rocketmq.ts';
 import { RocketmqError } from '../../../src/protocols/rocketmq/errors.ts';
 import { decode, type Type } from '../../../src/protocols/rocketmq/grpc/protobuf.ts';
@@ -37,11 +37,17 @@ interface OpenCall extends CallOpening {
 
 const AUTHORIZATION = /^MQv2-HMAC-SHA1 Credential=([^,/]+)[^,]*, SignedHeaders=x-mq-date-time, Signature=(\w+)$/;
 const AUTHORIZATION_CHARS_MAX = 512;
+/**
+ * Idle timeout while no call is open and no lease is being renewed. With TLS, rocketmq-client-nodejs opens new
+ * connections at each route refresh and leaves the old ones open. This exceeds the 30 s between those refreshes.
+ */
+const UNUSED_MS_MAX = 45_000;
 
 export class GrpcConnection implements PushHandler {
   readonly #session: Session;
   readonly #calls = new Map<number, OpenCall>();
   readonly #shared: Pick<Call<GrpcMethod>, 'filters' | 'popper' | 'renewals' | 'telemetry'>;
+  #idleMs = IDLE_MS_MAX;
   client = '';
 
   constructor(session: Session) {
@@ -88,6 +94,10 @@ export class GrpcConnection implements PushHandler {
 
   afterTurn(): void {
     this.#session.afterTurn();
+    const idleMs = this.#calls.size > 0 || this.#shared.renewals.size > 0 ? IDLE_MS_MAX : UNUSED_MS_MAX;
+    if (idleMs === this.#idleMs || !this.#session.loggedIn) return;
+    this.#idleMs = idleMs;
+    this.#session.connection.established(idleMs);
   }
 
   interrupted(): void {

@@ -33,6 +33,10 @@ export class Renewals {
     this.#session = session;
   }
 
+  get size(): number {
+    return this.#held.size;
+  }
+
   /** If memory is short, the lease simply ends on time. */
   add(caller: Caller, group: string, topic: Topic, delivery: Delivery): void {
     if (!this.#session.reserve(ENTRY_BYTES)) return;

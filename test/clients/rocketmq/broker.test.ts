@@ -332,6 +332,33 @@ test('a gRPC timeout of decades does not end a call early', async (t) => {
 });
 
 if (process.env.TEST_LONG)
+  test('an unused gRPC connection is closed, unless it has an open call or renews a lease', async (t) => {
+    function connection() {
+      const session = connectHttp2(`http://127.0.0.1:${grpcPort}`);
+      t.teardown(() => session.destroy());
+      return session;
+    }
+    const topic = 'unused';
+    const receive = (session: ReturnType<typeof connection>, name: string, fields = {}) => {
+      const request = { group: { name }, queue: { topic: { name: topic } }, batchSize: 1, invisibleMs: 600_000 };
+      return grpcStatus(session, 'ReceiveMessage', METHODS.ReceiveMessage[0].write({ ...request, ...fields }));
+    };
+    await wire.send(topic, 'first');
+    const [renewing, polling] = [connection(), connection()];
+    t.is(await receive(renewing, 'renewing', { autoRenew: true }), 20_000);
+    t.is(await receive(polling, 'polling'), 20_000);
+    const poll = receive(polling, 'polling', { waitMs: 60_000 });
+    const unused = connection();
+    t.is(await receive(unused, 'unused'), 20_000);
+
+    await once(unused, 'close');
+    t.is(await receive(connection(), 'unused', { waitMs: 500 }), 40_401, 'the lease outlives its connection');
+    t.is(await receive(renewing, 'renewing', { waitMs: 500 }), 40_401);
+    await wire.send(topic, 'second');
+    t.is(await poll, 20_000);
+  });
+
+if (process.env.TEST_LONG)
   test('members, locks, offsets, leases and replies span a cluster and survive the loss of a node', async (t) => {
     const cluster = await startCluster({ settings: { 'rocketmq.port': 0, 'cluster.failureTimeoutMs': 20_000 } });
     t.teardown(() => cluster.stop());
