@@ -112,7 +112,9 @@ class Janitor implements Actor<Inbox> {
     const margin = HYSTERESIS * Math.max(0, Math.min(least, totalBytes - least));
     const wanted = this.#refusing === null ? least : least + margin;
     const refusing =
-      freeBytes >= wanted ? null : fault('DISK_FULL', `${freeBytes} bytes are free; at least ${least} are required`);
+      freeBytes >= wanted
+        ? null
+        : fault('DISK_FULL', `${freeBytes} bytes are free; at least ${Math.ceil(least + margin)} are required`);
     const changed = (refusing === null) !== (this.#refusing === null);
     this.#refusing = refusing;
     const { node, shard } = this.#context;

@@ -106,7 +106,13 @@ export class RemoteService {
     });
     this.#channels = Array.from({ length: shards }, (_, shard) =>
       serveCalls<RemoteCall>(`${channel}.${shard}`, (call) =>
-        this.#handle(call).then(ok, (error): Result<never> => ({ ok: false, fault: faultOf(error) })),
+        this.#handle(call).then(
+          ok,
+          (error): Result<never> => ({
+            ok: false,
+            fault: stopping.signal.aborted ? fault('SHUTTING_DOWN', 'the node is stopping') : faultOf(error),
+          }),
+        ),
       ),
     );
     void this.#cleanUp();

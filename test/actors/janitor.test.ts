@@ -20,6 +20,22 @@ test('writes are refused below the watermark and accepted again above it, withou
   t.is(world.appended(P + 1, batch(['a'])), 0);
 });
 
+test('DISK_FULL names the free space at which writes resume', (t) => {
+  const world = new StorageWorld({ init: { freeBytesMin: 10 * MIB } });
+  // The full margin applies only to a disk of at least twice the limit.
+  for (let i = 0; i < 60; i++) world.appended(P, batch(['L'.repeat(200 * KIB)]));
+  world.run(15_000);
+  for (const freeBytes of [9 * MIB, 10.5 * MIB]) {
+    world.disk.resize(world.disk.usedBytes + freeBytes);
+    world.run(3_000);
+    const response = world.ask(P, { type: 'append', acks: 'all', bytes: batch(['a']) });
+    t.regex(JSON.stringify(response), new RegExp(`at least ${11 * MIB} are required`));
+  }
+  world.disk.resize(world.disk.usedBytes + 11 * MIB);
+  world.run(3_000);
+  t.is(world.appended(P, batch(['a'])), 60);
+});
+
 test('records can repeatedly be deleted on a completely full disk', (t) => {
   const world = new StorageWorld({ settings: { segmentBytes: 100 * KIB } });
   for (const [first, to] of [

@@ -71,7 +71,8 @@ test('a standalone folder becomes a cluster whose data outlives that folder and 
   await Promise.all(cluster.nodes.map((node) => node.kill()));
   await t.throwsAsync(startNode({ ...STANDALONE, data }), { message: /belongs to a cluster node/ });
   const survivor = cluster.node(3);
-  await cli('cluster', 'recover', '--data', survivor.settings.data as string, '--yes');
+  const stdout = await cli('cluster', 'recover', '--data', survivor.settings.data as string, '--yes');
+  t.regex(stdout, /Other survivors keep their data folders/);
   await cluster.restart(3);
   while ((await admin.describeCluster()).nodes.filter(({ alive }) => alive).length > 1) await sleep(100);
   await cli('cluster', 'recover', '--group=all', '--yes', '--server', survivor.server);

@@ -6,6 +6,7 @@ import { MIB } from '../../src/model/limits.ts';
 import { checkEngine } from './engine-suite.ts';
 import {
   type Broker,
+  contentOf,
   describe,
   fill,
   numbered,
@@ -160,4 +161,20 @@ test.serial('a moved data directory starts, and a copy only once its owner file 
   rmSync(join(data, 'remote.owner'));
   await node.start();
   t.deepEqual(await readThrough(client, 'copied', 99), range(0, 100));
+});
+
+test.serial('an upload that a clean stop interrupts is not logged as a failure', async (t) => {
+  const { client, node } = broker;
+  const topic = 'interrupted';
+  await client.admin().createTopic(topic, { partitions: 4, settings: REMOTE });
+  const producer = client.producer({ selector: 'round-robin' });
+  const sends = range(0, 200).map((number) => producer.send({ topic, value: contentOf(number) }));
+  await Promise.race(sends);
+  node.log = '';
+  await node.stop();
+  const { log } = node;
+  await node.start();
+  const stored = await Promise.all(sends);
+  t.notRegex(log, /upload failed/);
+  t.is(Math.max(...stored.map(({ offset }) => offset)), 49);
 });

@@ -71,7 +71,7 @@ export class RemoteLog {
     const { kind, partition } = this.#head;
     this.busy = true;
     this.call(call, (result) => {
-      if (!result.ok && this.failure === null)
+      if (!result.ok && result.fault.code !== 'SHUTTING_DOWN' && this.failure === null)
         this.#context.log.warn({ partition, kind, error: result.fault.message }, 'upload failed; retrying');
       if (result.ok && this.failure !== null) this.#context.log.info({ partition, kind }, 'uploads have resumed');
       if (result.ok && result.value.version > this.head.version) this.#head = result.value;

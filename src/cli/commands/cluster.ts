@@ -195,8 +195,11 @@ async function recoverQuorum(invoked: Command, context: CommandContext, folder: 
     [
       `The metadata log of node ${report.node} ends at term ${report.lastTerm}, index ${report.lastIndex}.`,
       'Recover only the survivor with the highest term, then index. Metadata newer than its log is lost.',
-      `The excluded voters (${report.excluded.join(', ') || 'none'}) must stay stopped, and may return only with empty data folders.`,
-      report.applied ? 'Recovered. Start this node, then run "callboard cluster recover --group all".' : NOT_CONFIRMED,
+      `This node becomes the only voter (excluded: ${report.excluded.join(', ') || 'none'}). Other survivors keep their data folders.`,
+      'The lost nodes must stay stopped, and may return only with empty data folders.',
+      report.applied
+        ? 'Recovered. Start this node, then the other survivors, then run "callboard cluster recover --group all".'
+        : NOT_CONFIRMED,
     ].join('\n'),
   );
 }
