@@ -72,7 +72,8 @@ test('the size limit applies to the compressed batch', async (t) => {
     t.like(await append(client, await createTopic(client, config), batch), { errorCode: errors.NONE });
 });
 
-test('max.message.bytes may exceed the frame limit, as far as memory allows', async (t) => {
+// Serial: the batch fills the shard's queue for starting partitions, which would give other tests a retriable error.
+test.serial('max.message.bytes may exceed the frame limit, as far as memory allows', async (t) => {
   const client = await wire(t);
   const topic = await createTopic(client, { 'max.message.bytes': `${100 * MIB}` });
   const batch = datedBatch(Date.now(), [0], { value: new Uint8Array(17 * MIB) });
