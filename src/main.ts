@@ -18,7 +18,7 @@ const dependencies: Dependencies = {
     const { runNode } = await import('./node.ts');
     const node = await runNode(checked);
     const { keepCompiled, tuneEngine } = await import('../runtime/threads/v8-tuning.ts');
-    tuneEngine({ usesNatsServers: checked['cluster.nats'] !== '' });
+    tuneEngine(checked);
     keepCompiled();
     return node;
   },

@@ -14,14 +14,17 @@ const FLAGS = [
   '--no-allocation-site-pretenuring',
 ] as const;
 
+/** These settings enable libraries that allocate a buffer for everything they receive. */
+const ALLOCATING = ['cluster.nats', 'tls.cert'] as const;
+
 /** Call after startup. Changing flags invalidates cached code, including Node's own, which would cost 20 ms. */
-export function tuneEngine({ usesNatsServers = false } = {}): void {
+export function tuneEngine(settings: Partial<Record<(typeof ALLOCATING)[number], string>> = {}): void {
   // V8 prints an error for an unknown flag, and Node 20 has no Maglev compiler.
   const hasMaglev = Number.parseInt(process.versions.node, 10) >= 22;
   for (const flag of FLAGS) if (hasMaglev || !flag.includes('maglev')) setFlagsFromString(flag);
-  // The NATS client allocates buffers for everything it receives, which by default causes back-to-back full collections.
-  // This lets a heap grow further between them, still within its limit.
-  if (usesNatsServers) setFlagsFromString('--heap-growing-percent=300');
+  // A stream of new buffers causes back-to-back full collections by default. This lets a heap grow further between
+  // them, still within its limit.
+  if (ALLOCATING.some((key) => settings[key])) setFlagsFromString('--heap-growing-percent=300');
 }
 
 /** Delay before the compile cache is flushed. All startup code has been compiled by then. */
