@@ -8,7 +8,7 @@ import type { Actor, Address, Context, Message } from '../runtime/actor.ts';
 import type { Crc32c } from '../src/model/crc.ts';
 import { failed, type Result } from '../src/model/faults.ts';
 import type { PartitionId } from '../src/model/ids.ts';
-import type { FindMessagesReply } from '../src/protocols/lookup.ts';
+import type { FindMessagesReply } from '../src/requests/lookup.ts';
 import { BrokerClient } from './delivery/broker-client.ts';
 import type { LookupResponse, Search, UpdateIndex } from './lookup/contract.ts';
 import { updateIndex } from './lookup/indexing.ts';

@@ -13,8 +13,8 @@ import {
   type MonitorQuery,
   type MonitorResults,
   SLOW_CLIENT_BYTES,
-} from '../src/protocols/monitoring.ts';
-import type { ReplyOf, Request } from '../src/protocols/request.ts';
+} from '../src/requests/monitoring.ts';
+import type { ReplyOf, Request } from '../src/requests/request.ts';
 import type { ListenerInit } from './listener.ts';
 import { Requests, type RequestsMessage } from './requests/requests.ts';
 

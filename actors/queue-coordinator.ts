@@ -11,7 +11,7 @@ import { QUEUE_RECORD_TYPES } from '../src/delivery/queue-state.ts';
 import { type Fault, fault } from '../src/model/faults.ts';
 import { id, type PartitionId } from '../src/model/ids.ts';
 import { type EmitMetric, METRICS, queueSamples } from '../src/model/metrics.ts';
-import type { QueueReply } from '../src/protocols/queues.ts';
+import type { QueueReply } from '../src/requests/queues.ts';
 import { resume } from './continuation.ts';
 import { BrokerClient } from './delivery/broker-client.ts';
 import { markInUse } from './delivery/in-use.ts';

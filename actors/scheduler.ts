@@ -9,7 +9,7 @@ import { type Fault, fault, type Result } from '../src/model/faults.ts';
 import { id, type PartitionId } from '../src/model/ids.ts';
 import { KIB, MIB } from '../src/model/limits.ts';
 import type { ShardMetadata } from '../src/model/metadata/shared-metadata.ts';
-import type { SchedulingReply } from '../src/protocols/scheduling.ts';
+import type { SchedulingReply } from '../src/requests/scheduling.ts';
 import { BrokerClient } from './delivery/broker-client.ts';
 import { markInUse } from './delivery/in-use.ts';
 import { SchedulerCalls } from './scheduler/calls.ts';

@@ -9,7 +9,7 @@ import type { Actor, Address, Context, Down, Drain, Timer } from '../runtime/act
 import { unreachable } from '../src/model/assert.ts';
 import { type Fault, failed, fault, type Result } from '../src/model/faults.ts';
 import { id, type PartitionId, type PartitionIndex, type TopicId } from '../src/model/ids.ts';
-import type { InspectTransactionReply, TransactionSummary } from '../src/protocols/transactions.ts';
+import type { InspectTransactionReply, TransactionSummary } from '../src/requests/transactions.ts';
 import { ConnectionGuards } from '../src/transaction/connection-guards.ts';
 import {
   type Decision,

@@ -18,8 +18,8 @@ interface ImportRule {
 
 const PRODUCT = /^(src|actors|runtime)\//;
 const EVERYTHING = ['bin/', 'src/', 'actors/', 'runtime/', 'package.json'];
-/** The internal request API, which all protocols share. */
-const COMMON = 'src/protocols/[^/]+$';
+/** The internal request API and the session interface, which all protocols share. */
+const COMMON = 'src/(requests/|protocols/[^/]+$)';
 
 const importRules: readonly ImportRule[] = [
   { from: /^src\/model\//, ours: ['src/model/'], others: [], why: 'the model has no dependencies' },
@@ -36,7 +36,7 @@ const importRules: readonly ImportRule[] = [
     why: 'protocols do not import each other',
   },
   {
-    from: /^src\/protocols\//,
+    from: /^src\/(protocols|requests)\//,
     ours: ['src/model/', COMMON],
     others: [],
     why: 'the internal request API is independent of any protocol',
@@ -215,7 +215,8 @@ const IMPURE_GLOBALS = new Set([
   ...['Date', 'process', 'performance', 'crypto', 'globalThis', 'console', 'fetch', 'Promise', 'Worker', 'Atomics'],
   ...['setTimeout', 'setInterval', 'setImmediate', 'queueMicrotask'],
 ]);
-const PURE = /^src\/(model|access|raft|log|group|delivery|transaction|routing|catalog|protocols)\//;
+const PURE =
+  /^src\/(model|access|raft|replication|log|group|delivery|transaction|routing|catalog|protocols|requests)\//;
 
 function checkPurity(file: Source): string[] {
   if (!PURE.test(file.path) && !file.path.startsWith('actors/')) return [];
@@ -318,7 +319,7 @@ test('the import check detects violations in every import syntax', (t) => {
     ['src/log/a.ts', "import { readFileSync } from 'node:fs';", false],
     ['src/log/a.ts', "import 'yaml';", false],
     ['src/log/a.ts', "type T = import('../catalog/state.ts').State;", false],
-    ['src/protocols/native/a.ts', "import { x } from '../request.ts';", true],
+    ['src/protocols/native/a.ts', "import { x } from '../../requests/request.ts';", true],
     ['src/protocols/native/a.ts', "import { x } from '../kafka/frame.ts';", false],
     ['src/client/a.ts', "import { x } from '../protocols/native/frame.ts';", true],
     ['src/client/a.ts', "import { x } from '../cli/index.ts';", false],

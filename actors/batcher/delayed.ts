@@ -3,7 +3,7 @@ import { BatchBuilder } from '../../src/model/batch-builder.ts';
 import type { Crc32c } from '../../src/model/crc.ts';
 import type { NewMessage, PublishOutcome } from '../../src/model/message.ts';
 import { formatHandle, type ScheduleHandle } from '../../src/model/schedule.ts';
-import type { ScheduleReply, ScheduleRequest } from '../../src/protocols/scheduling.ts';
+import type { ScheduleReply, ScheduleRequest } from '../../src/requests/scheduling.ts';
 import { type BrokerClient, RETRY_MS } from '../delivery/broker-client.ts';
 import { leaderAddress } from '../leaders.ts';
 import { type SchedulerRequest, type SchedulerResponse, schedulerAddress, schedulerOf } from '../scheduler/contract.ts';

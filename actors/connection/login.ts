@@ -8,8 +8,8 @@ import {
   type AuthenticateRequest,
   isAccessRequest,
   type SessionAccess,
-} from '../../src/protocols/access.ts';
-import type { Request } from '../../src/protocols/request.ts';
+} from '../../src/requests/access.ts';
+import type { Request } from '../../src/requests/request.ts';
 import { type Continuation, resume } from '../continuation.ts';
 import { type Done, NO_HOLDS, refuse } from '../requests/request-context.ts';
 import { denyRead, guardRequest } from '../requests/request-guard.ts';

@@ -6,7 +6,7 @@
 import type { Actor, Address, Context, Drain, Lease, Message, Timer } from '../../runtime/actor.ts';
 import type { DiskError, Socket } from '../../runtime/ports.ts';
 import { FRAME_MS_MAX, HELLO_MS_MAX, MIB, WRITE_MS_MAX } from '../../src/model/limits.ts';
-import type { Request } from '../../src/protocols/request.ts';
+import type { Request } from '../../src/requests/request.ts';
 import { CONNECTION_BYTES } from '../heap-budget.ts';
 import { type Done, NO_HOLDS, type RequestContext } from '../requests/request-context.ts';
 import { type RequestServices, Requests, type RequestsMessage } from '../requests/requests.ts';

@@ -3,7 +3,7 @@ import type { Policy } from '../../src/access/policy.ts';
 import type { Origin, Principal, SaslMechanism, Security } from '../../src/model/access.ts';
 import type { Result } from '../../src/model/faults.ts';
 import type { TopicId } from '../../src/model/ids.ts';
-import type { AccessReply, AccessRequest } from '../../src/protocols/access.ts';
+import type { AccessReply, AccessRequest } from '../../src/requests/access.ts';
 
 /** Returns the shard's security hooks from an actor's `init`. The simulator has none. */
 export const securityOf = (init: object): ConnectionSecurity | undefined =>

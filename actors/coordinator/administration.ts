@@ -8,7 +8,7 @@ import { alterSettings } from '../../src/group/settings.ts';
 import { unreachable } from '../../src/model/assert.ts';
 import { fault } from '../../src/model/faults.ts';
 import type { GroupTime } from '../../src/model/group-settings.ts';
-import type { InspectGroupRequest } from '../../src/protocols/classic.ts';
+import type { InspectGroupRequest } from '../../src/requests/classic.ts';
 import type {
   AlteredGroupsRequest,
   AlterGroupRequest,
@@ -18,7 +18,7 @@ import type {
   GroupsReply,
   GroupsRequest,
   ResetGroupRequest,
-} from '../../src/protocols/groups.ts';
+} from '../../src/requests/groups.ts';
 import type { PartitionResponse } from '../partition/contract.ts';
 import type { GroupLog } from './log.ts';
 import { PartitionQueries } from './partition-queries.ts';

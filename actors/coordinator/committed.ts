@@ -17,7 +17,7 @@ import { type PartitionKey, partitionKey, partitionOf, topicOf } from '../../src
 import { type CommittedEntry, splitRecord } from '../../src/group/record.ts';
 import { fault, ok, type Result } from '../../src/model/faults.ts';
 import type { PartitionIndex, TopicId } from '../../src/model/ids.ts';
-import type { CommittedReply, CommittedRequest } from '../../src/protocols/groups.ts';
+import type { CommittedReply, CommittedRequest } from '../../src/requests/groups.ts';
 import type { GroupLog } from './log.ts';
 import type { PartitionQueries, PartitionQuery, QueryResponses } from './partition-queries.ts';
 import type { CoordinatorState, Incoming } from './parts.ts';

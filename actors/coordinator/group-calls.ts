@@ -33,8 +33,8 @@ import type {
   KeepAliveRequest,
   LeaveGroupRequest,
   SyncGroupRequest,
-} from '../../src/protocols/classic.ts';
-import type { CommitRequest, HeartbeatRequest } from '../../src/protocols/groups.ts';
+} from '../../src/requests/classic.ts';
+import type { CommitRequest, HeartbeatRequest } from '../../src/requests/groups.ts';
 import { type ConnectionSecurity, securityOf } from '../connection/security.ts';
 import { metadataOf, type WithMetadata } from '../leaders.ts';
 import type { PartitionResponse } from '../partition/contract.ts';

@@ -11,7 +11,7 @@ import type { Groups } from '../../src/group/groups.ts';
 import { fromTopicPartitions, toTopicPartitions } from '../../src/group/partition-sets.ts';
 import { groupLimitsOf, type MemberLimits } from '../../src/model/group-limits.ts';
 import type { SharedMetadata } from '../../src/model/metadata/shared-metadata.ts';
-import type { HeartbeatReply, HeartbeatRequest } from '../../src/protocols/request.ts';
+import type { HeartbeatReply, HeartbeatRequest } from '../../src/requests/request.ts';
 import type { Incoming } from './parts.ts';
 
 export interface Held extends Incoming<HeartbeatRequest> {

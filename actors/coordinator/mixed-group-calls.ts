@@ -16,7 +16,7 @@ import type {
   KeepAliveRequest,
   LeaveGroupRequest,
   SyncGroupRequest,
-} from '../../src/protocols/classic.ts';
+} from '../../src/requests/classic.ts';
 import { freshUuid } from '../uuid.ts';
 import type { GroupLog } from './log.ts';
 import type { CoordinatorState, Incoming } from './parts.ts';

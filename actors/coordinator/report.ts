@@ -13,7 +13,7 @@ import type { Group } from '../../src/group/group.ts';
 import { fromTopicPartitions, type PartitionKey } from '../../src/group/partition-sets.ts';
 import type { Lag } from '../../src/model/group.ts';
 import { id } from '../../src/model/ids.ts';
-import type { DescribeGroupReply } from '../../src/protocols/request.ts';
+import type { DescribeGroupReply } from '../../src/requests/request.ts';
 import type { PartitionQuery, QueryResponses } from './partition-queries.ts';
 import type { GroupTopics } from './topics.ts';
 

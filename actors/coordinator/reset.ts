@@ -5,7 +5,7 @@ import { partitionKey } from '../../src/group/partition-sets.ts';
 import type { CommittedEntry, GroupRecord } from '../../src/group/record.ts';
 import { type Fault, failed, fault, ok, type Result } from '../../src/model/faults.ts';
 import { id, type Offset } from '../../src/model/ids.ts';
-import type { ResetGroupReply, ResetGroupRequest } from '../../src/protocols/request.ts';
+import type { ResetGroupReply, ResetGroupRequest } from '../../src/requests/request.ts';
 import type { PartitionRequest } from '../partition/contract.ts';
 import type { PartitionQuery, QueryResponses } from './partition-queries.ts';
 import type { GroupTopics } from './topics.ts';

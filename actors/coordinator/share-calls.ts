@@ -4,7 +4,7 @@ import { assignmentOf, ShareGroups } from '../../src/group/share-groups.ts';
 import { failed, ok, type Result } from '../../src/model/faults.ts';
 import type { ShardMetadata } from '../../src/model/metadata/shared-metadata.ts';
 import { definitionOf, SHARE_DEFAULTS } from '../../src/model/named-queue.ts';
-import type { ShareGroupReply, ShareGroupRequest } from '../../src/protocols/named-queues.ts';
+import type { ShareGroupReply, ShareGroupRequest } from '../../src/requests/named-queues.ts';
 import type { CoordinatorState } from './parts.ts';
 
 export class ShareCalls {

@@ -5,7 +5,7 @@
 import type { Context } from '../../runtime/actor.ts';
 import { commitInTransaction, settleOffsets } from '../../src/group/offsets/pending-commits.ts';
 import { type Fault, fault } from '../../src/model/faults.ts';
-import type { CommitInTransactionRequest, SettleOffsetsRequest } from '../../src/protocols/groups.ts';
+import type { CommitInTransactionRequest, SettleOffsetsRequest } from '../../src/requests/groups.ts';
 import { CommitConnectionGuards } from '../../src/transaction/connection-guards.ts';
 import { Verifications } from '../partition/write/verifications.ts';
 import type { TransactionsResponse } from '../transactions/contract.ts';

@@ -3,7 +3,7 @@
 import type { Address } from '../../runtime/actor.ts';
 import type { Fault } from '../../src/model/faults.ts';
 import type { PartitionId } from '../../src/model/ids.ts';
-import type { FindMessagesReply, FindMessagesRequest } from '../../src/protocols/lookup.ts';
+import type { FindMessagesReply, FindMessagesRequest } from '../../src/requests/lookup.ts';
 
 /** To the node that leads the partition → `searched` or `refused`. */
 export interface Search {

@@ -6,7 +6,7 @@ import { MATCHED_BYTES_MAX, type Match, type Matches, type SearchJob } from '../
 import type { Crc32c } from '../../src/model/crc.ts';
 import { id, type Offset, type Timestamp } from '../../src/model/ids.ts';
 import { MIB } from '../../src/model/limits.ts';
-import type { FindMessagesReply, FindMessagesRequest } from '../../src/protocols/lookup.ts';
+import type { FindMessagesReply, FindMessagesRequest } from '../../src/requests/lookup.ts';
 import type { LocalReplica } from './local-replica.ts';
 import type { Task } from './task.ts';
 

@@ -4,8 +4,8 @@ import { batchEnd, CONTROL_FLAG, readAttributes, readRecordCount } from '../../s
 import type { Fault } from '../../src/model/faults.ts';
 import type { TopicId } from '../../src/model/ids.ts';
 import { type EmitMetric, LATENCY_BOUNDS_MS } from '../../src/model/metrics.ts';
-import type { AcquireReply } from '../../src/protocols/queues.ts';
-import type { FetchReply, ProduceReply, ProduceRequest, Reply, Request } from '../../src/protocols/request.ts';
+import type { AcquireReply } from '../../src/requests/queues.ts';
+import type { FetchReply, ProduceReply, ProduceRequest, Reply, Request } from '../../src/requests/request.ts';
 
 export class Volume {
   messages = 0;

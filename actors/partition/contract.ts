@@ -8,7 +8,7 @@ import type { Fault } from '../../src/model/faults.ts';
 import type { Epoch, NodeId, Offset, PartitionId, PartitionIndex, Timestamp, TopicId } from '../../src/model/ids.ts';
 import { MIB } from '../../src/model/limits.ts';
 import { TOPIC_DEFAULTS, type TopicSettings } from '../../src/model/topic.ts';
-import type { ProducerReport } from '../../src/protocols/transactions.ts';
+import type { ProducerReport } from '../../src/requests/transactions.ts';
 
 /** Reads stop at the last stable offset, or at the high watermark if `uncommitted` is set. */
 interface Isolation {

@@ -1,4 +1,4 @@
-/** Handles the requests of src/protocols/queues.ts. */
+/** Handles the requests of src/requests/queues.ts. */
 
 import type { Address } from '../../runtime/actor.ts';
 import type { Queue } from '../../src/delivery/queue.ts';
@@ -15,7 +15,7 @@ import type {
   QueueRequest,
   SettleRequest,
   SingleQueueRequest,
-} from '../../src/protocols/queues.ts';
+} from '../../src/requests/queues.ts';
 import { gather } from '../requests/request-context.ts';
 import { partitionAt } from '../requests/topics.ts';
 import { peek, removeMessages } from './browsing.ts';

@@ -6,7 +6,7 @@ import { readNextOffset } from '../../src/model/batch.ts';
 import { type Fault, fault } from '../../src/model/faults.ts';
 import type { StoredMessage } from '../../src/model/message.ts';
 import type { Delivery, MessageLease } from '../../src/model/queue.ts';
-import type { AcquireReply, AcquireRequest, ConsumeRequest, QueueReply } from '../../src/protocols/queues.ts';
+import type { AcquireReply, AcquireRequest, ConsumeRequest, QueueReply } from '../../src/requests/queues.ts';
 import type { QueuePush } from './contract.ts';
 import type { Engine } from './engine.ts';
 

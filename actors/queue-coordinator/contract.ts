@@ -8,7 +8,7 @@ import type { Principal } from '../../src/model/access.ts';
 import type { Fault } from '../../src/model/faults.ts';
 import type { PartitionId } from '../../src/model/ids.ts';
 import type { Delivery } from '../../src/model/queue.ts';
-import type { QueueReply, QueueRequest } from '../../src/protocols/queues.ts';
+import type { QueueReply, QueueRequest } from '../../src/requests/queues.ts';
 import type { PartitionIdentity } from '../partition/contract.ts';
 
 /** Request number of a sender that wants no reply. */

@@ -2,7 +2,7 @@
 import type { Queue } from '../../src/delivery/queue.ts';
 import type { Principal } from '../../src/model/access.ts';
 import type { Fault } from '../../src/model/faults.ts';
-import type { SingleQueueRequest } from '../../src/protocols/queues.ts';
+import type { SingleQueueRequest } from '../../src/requests/queues.ts';
 import { securityOf } from '../connection/security.ts';
 import { denyRead } from '../requests/request-guard.ts';
 import type { Engine } from './engine.ts';

@@ -3,7 +3,7 @@ import { type Fault, fault } from '../../src/model/faults.ts';
 import { WAIT_MS_MAX } from '../../src/model/limits.ts';
 import { isIntegerIn, LEASE_MS_MAX, UNACKED_MAX } from '../../src/model/queue-settings.ts';
 import { checkName, isInternal } from '../../src/model/topic.ts';
-import type { SettleRequest, SingleQueueRequest } from '../../src/protocols/queues.ts';
+import type { SettleRequest, SingleQueueRequest } from '../../src/requests/queues.ts';
 
 const NAME_CHARS_MAX = 1_000;
 

@@ -10,7 +10,7 @@ import type {
   ResolveReply,
   ResolveRequest,
   TopicChange,
-} from '../../src/protocols/request.ts';
+} from '../../src/requests/request.ts';
 import { type CatalogRequest, type CatalogResponse, catalogAddress } from '../catalog/contract.ts';
 import { type Done, gather, NO_HOLDS, RESPONSE_MS_MAX, type RequestContext, refuse } from './request-context.ts';
 import type { Numbered } from './request-tracker.ts';

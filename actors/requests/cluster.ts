@@ -21,7 +21,7 @@ import type {
   PartitionGroupStatus,
   RoutesReply,
   ShardTree,
-} from '../../src/protocols/cluster.ts';
+} from '../../src/requests/cluster.ts';
 import { type CatalogRequest, type CatalogResponse, catalogAddress } from '../catalog/contract.ts';
 import type { PartitionRequest, PartitionResponse } from '../partition/contract.ts';
 import { type ShardStatusRequest, type ShardTreeReport, shardStatusAddress } from '../shard-status.ts';

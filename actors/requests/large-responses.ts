@@ -4,7 +4,7 @@
  * reading.
  */
 import { OUTBOX_BYTES_MAX } from '../../src/model/limits.ts';
-import type { Request } from '../../src/protocols/request.ts';
+import type { Request } from '../../src/requests/request.ts';
 import { type Done, FEW_PARTITIONS } from './request-context.ts';
 
 export function hasLargeResponse(request: Request): boolean {

@@ -1,6 +1,6 @@
 /** Routes `findMessages` to the node that leads the partition. */
 
-import type { FindMessagesRequest } from '../../src/protocols/lookup.ts';
+import type { FindMessagesRequest } from '../../src/requests/lookup.ts';
 import { leaderAddress } from '../leaders.ts';
 import { type LookupRequest, type LookupResponse, lookupAddress } from '../lookup/contract.ts';
 import { type Done, NO_HOLDS, RESPONSE_MS_MAX, type RequestContext, refuse } from './request-context.ts';

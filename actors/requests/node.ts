@@ -4,7 +4,7 @@
  */
 import { failed, ok, type Result } from '../../src/model/faults.ts';
 import type { Topic } from '../../src/model/topic.ts';
-import type { NodeReply } from '../../src/protocols/request.ts';
+import type { NodeReply } from '../../src/requests/request.ts';
 import { type ShardStatusReport, type ShardStatusRequest, shardStatusAddress } from '../shard-status.ts';
 import { type Done, gather, NO_HOLDS, RESPONSE_MS_MAX, type RequestContext, refuse } from './request-context.ts';
 import type { Refused } from './request-tracker.ts';

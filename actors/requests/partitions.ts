@@ -7,16 +7,16 @@ import type { Fault, Result } from '../../src/model/faults.ts';
 import { CATALOG_PARTITION, id, type PartitionId, type PartitionIndex } from '../../src/model/ids.ts';
 import { replicasOf } from '../../src/model/metadata/replicas.ts';
 import type { Topic } from '../../src/model/topic.ts';
-import type { CatalogLogRequest } from '../../src/protocols/administration.ts';
+import type { CatalogLogRequest } from '../../src/requests/administration.ts';
 import type {
   DeleteRecordsRequest,
   DescribeTopicReply,
   DescribeTopicRequest,
   OffsetsRequest,
   PartitionReport,
-} from '../../src/protocols/request.ts';
-import type { TopicIdPartition } from '../../src/protocols/topic-id-partition.ts';
-import type { DescribeProducersRequest, MarkTransactionRequest } from '../../src/protocols/transactions.ts';
+} from '../../src/requests/request.ts';
+import type { TopicIdPartition } from '../../src/requests/topic-id-partition.ts';
+import type { DescribeProducersRequest, MarkTransactionRequest } from '../../src/requests/transactions.ts';
 import type { PartitionRequest, PartitionResponse } from '../partition/contract.ts';
 import { partitionAddress } from '../partition/contract.ts';
 import {

@@ -2,8 +2,8 @@
 import { ok, type Result } from '../../src/model/faults.ts';
 import type { PartitionId } from '../../src/model/ids.ts';
 import { coordinatorOfPartition, coordinatorOfScope } from '../../src/model/queue.ts';
-import type { PublishRequest, QueueReply, QueueRequest } from '../../src/protocols/queues.ts';
-import type { Request } from '../../src/protocols/request.ts';
+import type { PublishRequest, QueueReply, QueueRequest } from '../../src/requests/queues.ts';
+import type { Request } from '../../src/requests/request.ts';
 import { type BatcherRequest, type BatcherResponse, batcherAddress } from '../batcher/contract.ts';
 import { queueLogsInUse } from '../delivery/in-use.ts';
 import { leaderAddress } from '../leaders.ts';

@@ -6,7 +6,7 @@
 import { failed } from '../../src/model/faults.ts';
 import type { QuotaKind, QuotaLimits } from '../../src/model/quota.ts';
 import { USER_MARK } from '../../src/model/quota.ts';
-import type { AlterQuotaRequest, QuotasRequest } from '../../src/protocols/request.ts';
+import type { AlterQuotaRequest, QuotasRequest } from '../../src/requests/request.ts';
 import { type CatalogRequest, type CatalogResponse, catalogAddress } from '../catalog/contract.ts';
 import { type Done, NO_HOLDS, RESPONSE_MS_MAX, type RequestContext, refuse } from './request-context.ts';
 

@@ -6,7 +6,7 @@ import type { Crc32c } from '../../src/model/crc.ts';
 import { type Fault, fault, type Result } from '../../src/model/faults.ts';
 import type { PartitionId, TopicId } from '../../src/model/ids.ts';
 import type { ShardMetadata } from '../../src/model/metadata/shared-metadata.ts';
-import type { NodeReply, Reply, Request } from '../../src/protocols/request.ts';
+import type { NodeReply, Reply, Request } from '../../src/requests/request.ts';
 import { type HeapBudget, PARTITION_REQUEST_BYTES } from '../heap-budget.ts';
 import type { ShardPlugins } from '../plugins/shard-plugins.ts';
 import type { Jobs } from './jobs.ts';

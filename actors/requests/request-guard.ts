@@ -2,9 +2,9 @@
 import { type Action, CLUSTER, type Principal } from '../../src/model/access.ts';
 import { type Fault, fault } from '../../src/model/faults.ts';
 import type { TopicId } from '../../src/model/ids.ts';
-import type { Reply, Request, ResolveRequest } from '../../src/protocols/request.ts';
-import { type Need, RIGHTS, type Rights } from '../../src/protocols/rights.ts';
-import type { TopicIdPartition } from '../../src/protocols/topic-id-partition.ts';
+import type { Reply, Request, ResolveRequest } from '../../src/requests/request.ts';
+import { type Need, RIGHTS, type Rights } from '../../src/requests/rights.ts';
+import type { TopicIdPartition } from '../../src/requests/topic-id-partition.ts';
 import type { ConnectionSecurity } from '../connection/security.ts';
 import { type Done, NO_HOLDS, refuse } from './request-context.ts';
 

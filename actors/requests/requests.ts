@@ -6,8 +6,8 @@
 import type { Address, Context, Down, Lease } from '../../runtime/actor.ts';
 import type { Crc32c } from '../../src/model/crc.ts';
 import { fault } from '../../src/model/faults.ts';
-import { isAccessRequest } from '../../src/protocols/access.ts';
-import type { FetchRequest, ProduceRequest, Reply, Request } from '../../src/protocols/request.ts';
+import { isAccessRequest } from '../../src/requests/access.ts';
+import type { FetchRequest, ProduceRequest, Reply, Request } from '../../src/requests/request.ts';
 import type { CatalogResponse } from '../catalog/contract.ts';
 import type { ConnectionSecurity } from '../connection/security.ts';
 import type { CoordinatorResponse } from '../coordinator/contract.ts';

@@ -1,8 +1,8 @@
 /** Routes requests about delayed messages to the scheduler of their partition. */
 import { ok, type Result } from '../../src/model/faults.ts';
 import type { PartitionId } from '../../src/model/ids.ts';
-import type { ClaimChecksRequest } from '../../src/protocols/half-messages.ts';
-import type { SchedulingReply, SchedulingRequest } from '../../src/protocols/scheduling.ts';
+import type { ClaimChecksRequest } from '../../src/requests/half-messages.ts';
+import type { SchedulingReply, SchedulingRequest } from '../../src/requests/scheduling.ts';
 import { leaderAddress } from '../leaders.ts';
 import {
   SCHEDULERS,

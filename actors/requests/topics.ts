@@ -8,7 +8,7 @@ import { failed, type Result } from '../../src/model/faults.ts';
 import type { PartitionId, TopicId } from '../../src/model/ids.ts';
 import type { ShardMetadata } from '../../src/model/metadata/shared-metadata.ts';
 import type { Topic } from '../../src/model/topic.ts';
-import type { TopicIdPartition } from '../../src/protocols/topic-id-partition.ts';
+import type { TopicIdPartition } from '../../src/requests/topic-id-partition.ts';
 import { leaderAddress } from '../leaders.ts';
 import { type MetadataRequest, type MetadataResponse, metadataCacheAddress } from '../metadata-cache/contract.ts';
 import { type PartitionRequest, partitionAddress } from '../partition/contract.ts';

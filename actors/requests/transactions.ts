@@ -6,13 +6,13 @@
 import { PATTERN_TOO_COSTLY, Pattern } from '../../src/group/pattern.ts';
 import { type Fault, failed, type Result } from '../../src/model/faults.ts';
 import { FIRST_TRANSACTION_PARTITION, type PartitionId, TRANSACTION_PARTITIONS } from '../../src/model/ids.ts';
-import type { TopicIdPartition } from '../../src/protocols/topic-id-partition.ts';
+import type { TopicIdPartition } from '../../src/requests/topic-id-partition.ts';
 import type {
   JoinTransactionReply,
   JoinTransactionRequest,
   TransactionRequest,
   TransactionSummary,
-} from '../../src/protocols/transactions.ts';
+} from '../../src/requests/transactions.ts';
 import { transactionsOf } from '../../src/transaction/hash.ts';
 import type { PackedPlace } from '../../src/transaction/record.ts';
 import { leaderAddress } from '../leaders.ts';

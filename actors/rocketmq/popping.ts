@@ -2,9 +2,9 @@
 import { KIB, WAIT_MS_MAX } from '../../src/model/limits.ts';
 import type { Delivery, PartitionQueueRef, Settlement } from '../../src/model/queue.ts';
 import type { Topic } from '../../src/model/topic.ts';
-import type { AcquireRequest } from '../../src/protocols/queues.ts';
 import { invalid, RocketmqError, succeeded } from '../../src/protocols/rocketmq/errors.ts';
 import { deadLetterTopic, type Receipt } from '../../src/protocols/rocketmq/names.ts';
+import type { AcquireRequest } from '../../src/requests/queues.ts';
 import { type Caller, queueOf, queuesOf } from './caller.ts';
 import { groupConfig, requireConsumable, topicConfig } from './configs.ts';
 import { askRegistry } from './memberships.ts';

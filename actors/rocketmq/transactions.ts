@@ -1,9 +1,9 @@
 /** Transactional messages, for remoting and gRPC. */
 import { BatchBuilder } from '../../src/model/batch-builder.ts';
-import type { HalfMessageId } from '../../src/protocols/half-messages.ts';
 import { RocketmqError } from '../../src/protocols/rocketmq/errors.ts';
 import { INT32_MAX, parseInteger } from '../../src/protocols/rocketmq/fields.ts';
 import { fromRecord, type RocketMessage } from '../../src/protocols/rocketmq/records.ts';
+import type { HalfMessageId } from '../../src/requests/half-messages.ts';
 import type { Caller } from './caller.ts';
 import type { AddressedMessage } from './sending.ts';
 import { attempt, run, type Task } from './task.ts';

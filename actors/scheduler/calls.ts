@@ -7,7 +7,7 @@ import { failed, ok, type Result } from '../../src/model/faults.ts';
 import { KIB } from '../../src/model/limits.ts';
 import { formatHandle, HELD, type ScheduleHandle } from '../../src/model/schedule.ts';
 import type { Topic } from '../../src/model/topic.ts';
-import type { PrepareMessageRequest } from '../../src/protocols/half-messages.ts';
+import type { PrepareMessageRequest } from '../../src/requests/half-messages.ts';
 import type {
   CancelScheduledRequest,
   ListScheduledRequest,
@@ -16,7 +16,7 @@ import type {
   ScheduleRequest,
   SchedulingReply,
   SchedulingRequest,
-} from '../../src/protocols/scheduling.ts';
+} from '../../src/requests/scheduling.ts';
 import { partitionAt } from '../requests/topics.ts';
 import type { SchedulerLimits } from './contract.ts';
 import { Dispatcher } from './dispatcher.ts';

@@ -2,8 +2,8 @@
 import type { Address } from '../../runtime/actor.ts';
 import type { Fault } from '../../src/model/faults.ts';
 import { FIRST_SCHEDULER_PARTITION, id, type PartitionId, SCHEDULER_PARTITIONS } from '../../src/model/ids.ts';
-import type { SchedulingReply, SchedulingRequest } from '../../src/protocols/scheduling.ts';
-import type { TopicIdPartition } from '../../src/protocols/topic-id-partition.ts';
+import type { SchedulingReply, SchedulingRequest } from '../../src/requests/scheduling.ts';
+import type { TopicIdPartition } from '../../src/requests/topic-id-partition.ts';
 
 /** → `schedulingDone` or `refused`. The scheduler takes ownership of a batch, which must not be in leased memory. */
 export interface SchedulerRequest {

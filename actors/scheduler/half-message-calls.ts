@@ -14,7 +14,7 @@ import type {
   HalfMessageReply,
   PrepareMessageRequest,
   ResolveMessageRequest,
-} from '../../src/protocols/half-messages.ts';
+} from '../../src/requests/half-messages.ts';
 import type { SchedulerLimits } from './contract.ts';
 import type { Dispatcher } from './dispatcher.ts';
 import type { PayloadLog } from './payload-log.ts';

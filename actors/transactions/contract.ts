@@ -3,7 +3,7 @@
 import type { Address } from '../../runtime/actor.ts';
 import type { CoordinatorStateBudget } from '../../src/model/coordinator-state-budget.ts';
 import type { Result } from '../../src/model/faults.ts';
-import type { InspectTransactionReply, TransactionSummary } from '../../src/protocols/transactions.ts';
+import type { InspectTransactionReply, TransactionSummary } from '../../src/requests/transactions.ts';
 import type { End, Join, Joined, Open, Writer } from '../../src/transaction/decide.ts';
 import type { WithMetadata } from '../leaders.ts';
 import type { StateCodec } from '../state/record.ts';

@@ -7,8 +7,8 @@ import type { Principal, ServiceSecurity } from '../model/access.ts';
 import type { Fault } from '../model/faults.ts';
 import type { DocumentWrite, MetadataDocument } from '../model/metadata/documents.ts';
 import type { ArchivePage, ArchiveQuery } from '../model/remote.ts';
-import type { MonitorQuery, MonitorResults } from '../protocols/monitoring.ts';
-import type { ReplyOf, Request } from '../protocols/request.ts';
+import type { MonitorQuery, MonitorResults } from '../requests/monitoring.ts';
+import type { ReplyOf, Request } from '../requests/request.ts';
 import type { Settings } from '../settings.ts';
 
 /** What the node provides. */

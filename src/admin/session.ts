@@ -9,7 +9,7 @@ import { CallboardError } from '../client/errors.ts';
 import type { Producer } from '../client/producer/producer.ts';
 import type { Action, Principal, Resource } from '../model/access.ts';
 import type { Topic } from '../model/topic.ts';
-import type { ReplyOf, Request } from '../protocols/request.ts';
+import type { ReplyOf, Request } from '../requests/request.ts';
 import type { AdminHost } from './broker.ts';
 
 const IDLE_MS_MAX = 10_000;

@@ -1,6 +1,6 @@
 /** Manages accounts, ACL rules, bans and topic modes. Changes apply to all nodes and to open connections. */
 import type { AclRule, Ban, TopicMode } from '../model/access.ts';
-import type { AlterUserRequest, AuditEntry, TopicAccess, UserDescription } from '../protocols/access.ts';
+import type { AlterUserRequest, AuditEntry, TopicAccess, UserDescription } from '../requests/access.ts';
 import type { CallOptions } from './network/call.ts';
 import type { ReconnectingConnection } from './network/reconnecting-connection.ts';
 

@@ -8,7 +8,7 @@ import type { NodeId, PartitionId } from '../model/ids.ts';
 import { id, type PartitionIndex } from '../model/ids.ts';
 import type { PluginAction, PluginStatus } from '../model/plugins.ts';
 import type { Topic, TopicSettings } from '../model/topic.ts';
-import type { ClusterChange, ClusterStatus, MoveStatus, NodeTree } from '../protocols/cluster.ts';
+import type { ClusterChange, ClusterStatus, MoveStatus, NodeTree } from '../requests/cluster.ts';
 import type {
   DescribeGroupReply,
   DescribeTopicReply,
@@ -16,8 +16,8 @@ import type {
   GroupSummary,
   Lag,
   NodeReply,
-} from '../protocols/request.ts';
-import type { TopicIdPartition } from '../protocols/topic-id-partition.ts';
+} from '../requests/request.ts';
+import type { TopicIdPartition } from '../requests/topic-id-partition.ts';
 import { CallboardError } from './errors.ts';
 import type { TopicPartition } from './message.ts';
 import type { CallOptions } from './network/call.ts';

@@ -4,7 +4,7 @@
  */
 
 import { isConfidential } from '../model/access.ts';
-import type { ReplyOf, Request } from '../protocols/request.ts';
+import type { ReplyOf, Request } from '../requests/request.ts';
 import { Access } from './access.ts';
 import { Admin } from './admin.ts';
 import { Broadcast, type BroadcastOptions } from './consumer/broadcast.ts';

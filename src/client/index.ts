@@ -6,7 +6,7 @@ export type { GroupLimits } from '../model/group-limits.ts';
 export type { ReplicaReport } from '../model/metadata/replicas.ts';
 export type { Backoff, QueueSettings, QueueTotals } from '../model/queue.ts';
 export type { Topic, TopicSettings } from '../model/topic.ts';
-export type { AuditEntry, TopicAccess, UserDescription } from '../protocols/access.ts';
+export type { AuditEntry, TopicAccess, UserDescription } from '../requests/access.ts';
 export type {
   ActorStatus,
   ClusterStatus,
@@ -14,8 +14,8 @@ export type {
   NodeStatus,
   NodeTree,
   PartitionGroupStatus,
-} from '../protocols/cluster.ts';
-export type { Acks, GroupSummary, Lag } from '../protocols/request.ts';
+} from '../requests/cluster.ts';
+export type { Acks, GroupSummary, Lag } from '../requests/request.ts';
 export { Access, type RuleOptions, type UserOptions } from './access.ts';
 export {
   Admin,

@@ -1,7 +1,7 @@
 /** Validates read positions and resolves them to offsets. */
 import { inspect } from 'node:util';
 import { id, type Offset } from '../model/ids.ts';
-import type { OffsetAt, TopicIdPartition } from '../protocols/topic-id-partition.ts';
+import type { OffsetAt, TopicIdPartition } from '../requests/topic-id-partition.ts';
 import { CallboardError } from './errors.ts';
 import type { CallOptions } from './network/call.ts';
 import type { ReconnectingConnection } from './network/reconnecting-connection.ts';

@@ -3,9 +3,9 @@
  * for the connection to perform. It has no access to the clock or the socket.
  */
 import type { Fault, Result } from '../model/faults.ts';
-import type { SessionAccess } from './access.ts';
+import type { SessionAccess } from '../requests/access.ts';
+import type { Reply, Request } from '../requests/request.ts';
 import type { FrameSplitter } from './frame-assembler.ts';
-import type { Reply, Request } from './request.ts';
 
 /** An action for the connection, performed in order. `frame` is the number passed to {@link ProtocolSession.take}. */
 export type SessionAction =

@@ -3,7 +3,7 @@ import { appendFileSync, existsSync, readFileSync, renameSync, statSync } from '
 import { join } from 'node:path';
 import type { Logger } from '../../runtime/ports.ts';
 import type { AuditEvent, Principal } from '../model/access.ts';
-import type { AuditEntry } from '../protocols/access.ts';
+import type { AuditEntry } from '../requests/access.ts';
 
 const FILE_BYTES_MAX = 4 * 1024 * 1024;
 const OLD_FILES = 9;

@@ -7,7 +7,7 @@ import { ITERATIONS_MAX, ITERATIONS_MIN, SCRAM_HASHES } from '../client/network/
 import { type AclRule, type Ban, CLUSTER, type Principal, TOPIC_MODES, type TopicMode } from '../model/access.ts';
 import type { DocumentWrite } from '../model/metadata/documents.ts';
 import { checkName } from '../model/topic.ts';
-import type { AlterScramRequest, AlterUserRequest } from '../protocols/access.ts';
+import type { AlterScramRequest, AlterUserRequest } from '../requests/access.ts';
 import { credentialOf, type Passwords } from './passwords.ts';
 import { Refusal } from './refusal.ts';
 

@@ -3,7 +3,7 @@ import { BroadcastChannel } from 'node:worker_threads';
 import type { SaslInput } from '../../actors/connection/security.ts';
 import type { AuditEvent, Credentials, Origin, Principal } from '../model/access.ts';
 import { failed, type Result } from '../model/faults.ts';
-import type { AccessRequest } from '../protocols/access.ts';
+import type { AccessRequest } from '../requests/access.ts';
 
 export type SecurityCall =
   | { readonly type: 'authenticate'; readonly credentials: Credentials; readonly origin: Origin }

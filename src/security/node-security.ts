@@ -16,7 +16,7 @@ import {
 } from '../model/access.ts';
 import { type Fault, failed, ok, type Result } from '../model/faults.ts';
 import { id } from '../model/ids.ts';
-import type { AccessReply, AccessRequest } from '../protocols/access.ts';
+import type { AccessReply, AccessRequest } from '../requests/access.ts';
 import { keepsAuditLog, policyOptionsOf, tlsOf } from '../settings/auth.ts';
 import { isClustered } from '../settings/cluster.ts';
 import type { Settings } from '../settings.ts';

@@ -4,7 +4,7 @@ import { ThreadPool } from '../../runtime/threads/pool.ts';
 import type { Account, ScramCredential } from '../access/policy.ts';
 import { SCRAM_HASHES, scramHmac, scramKeys } from '../client/network/scram-keys.ts';
 import { SCRAM_MECHANISMS, type ScramMechanism } from '../model/access.ts';
-import type { SaltedPassword } from '../protocols/access.ts';
+import type { SaltedPassword } from '../requests/access.ts';
 import { Refusal } from './refusal.ts';
 
 const ITERATIONS = 8_192;

@@ -2,7 +2,7 @@
 import { randomBytes } from 'node:crypto';
 import { type Account, documentKeys } from '../access/policy.ts';
 import { type Origin, type Principal, SCRAM_MECHANISMS } from '../model/access.ts';
-import type { AccessReply, AccessRequest, UserDescription } from '../protocols/access.ts';
+import type { AccessReply, AccessRequest, UserDescription } from '../requests/access.ts';
 import { acceptsSecrets, acceptsTokens } from '../settings/auth.ts';
 import type { AuditLog } from './audit-log.ts';
 import {

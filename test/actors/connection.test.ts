@@ -18,7 +18,7 @@ import type {
   ProduceRequest,
   RefusedReply,
   ResolveReply,
-} from '../../src/protocols/request.ts';
+} from '../../src/requests/request.ts';
 import { batchOf, ConnectionWorld, SOME_GROUP } from './connection/world.ts';
 
 const place = (partition: number, topic = 1) => ({ topic: id<never>(topic), partition: id<never>(partition) });

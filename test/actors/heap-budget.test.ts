@@ -2,7 +2,7 @@
 import test from 'ava';
 import { CONNECTION_BYTES, FETCH_PARTITION_BYTES, PARTITION_REQUEST_BYTES } from '../../actors/heap-budget.ts';
 import { id } from '../../src/model/ids.ts';
-import type { FetchReply, FetchRequest, OffsetsRequest, RefusedReply } from '../../src/protocols/request.ts';
+import type { FetchReply, FetchRequest, OffsetsRequest, RefusedReply } from '../../src/requests/request.ts';
 import { batchOf, ConnectionWorld } from './connection/world.ts';
 
 const fetchOf = (fields: Partial<FetchRequest>): FetchRequest => ({

@@ -2,7 +2,7 @@
 import test from 'ava';
 import { id } from '../../src/model/ids.ts';
 import type { Topic } from '../../src/model/topic.ts';
-import type { CommittedReply, HeartbeatReply } from '../../src/protocols/request.ts';
+import type { CommittedReply, HeartbeatReply } from '../../src/requests/request.ts';
 import { coordinator, StorageNode } from './state-storage-world.ts';
 
 const GROUP = 'billing';

@@ -6,7 +6,7 @@ import { connect } from 'node:net';
 import test from 'ava';
 import { KIB, MIB } from '../../src/model/limits.ts';
 import { calls } from '../../src/protocols/native/calls.ts';
-import type { NativeCallName } from '../../src/protocols/request.ts';
+import type { NativeCallName } from '../../src/requests/request.ts';
 import { sized } from '../long.ts';
 import { batchOf, smallBatch } from '../model/batches.ts';
 import { codeOf, frame, partsOf, RawClient } from './raw-client.ts';

@@ -2,7 +2,7 @@
 import { readdirSync } from 'node:fs';
 import test from 'ava';
 import { calls } from '../../src/protocols/native/calls.ts';
-import type { NativeCallName } from '../../src/protocols/request.ts';
+import type { NativeCallName } from '../../src/requests/request.ts';
 import { codeOf, type Fields, partsOf, RawClient } from './raw-client.ts';
 import { attacks, SMALL, targetOf } from './target.ts';
 

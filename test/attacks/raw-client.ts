@@ -5,7 +5,7 @@ import type { FaultCode } from '../../src/model/faults.ts';
 import { HELLO_KIND } from '../../src/protocols/native/calls/hello.ts';
 import { calls } from '../../src/protocols/native/calls.ts';
 import { HEADER_BYTES, REFUSED_KIND } from '../../src/protocols/native/frame.ts';
-import type { NativeCallName } from '../../src/protocols/request.ts';
+import type { NativeCallName } from '../../src/requests/request.ts';
 
 export type Fields = Readonly<Record<string, unknown>>;
 export interface RawResponse {

@@ -3,7 +3,7 @@ import { connect, type Socket } from 'node:net';
 import { msgpack } from '../../src/client/network/wire.ts';
 import { decodeResponse, encodeHello, encodeRequest } from '../../src/protocols/native/codec.ts';
 import { type Frame, HEADER_BYTES, openFrame, REFUSED_KIND } from '../../src/protocols/native/frame.ts';
-import type { NativeCallName, ReplyOf, Request } from '../../src/protocols/request.ts';
+import type { NativeCallName, ReplyOf, Request } from '../../src/requests/request.ts';
 
 const READ_BYTES = 256 * 1024;
 /** Correlation id for control requests. Load requests use lower ids. */

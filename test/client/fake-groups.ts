@@ -5,7 +5,7 @@ import { commit } from '../../src/group/offsets/offsets.ts';
 import { partitionKey, toTopicPartitions } from '../../src/group/partition-sets.ts';
 import type { Fault } from '../../src/model/faults.ts';
 import type { Topic } from '../../src/model/topic.ts';
-import type { CommitRequest, CommittedRequest, HeartbeatRequest, Reply, Request } from '../../src/protocols/request.ts';
+import type { CommitRequest, CommittedRequest, HeartbeatRequest, Reply, Request } from '../../src/requests/request.ts';
 
 export class FakeGroups {
   readonly #groups = new Groups();

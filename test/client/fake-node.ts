@@ -16,8 +16,8 @@ import { id, type Offset, type PartitionId, type PartitionIndex } from '../../sr
 import { TOPIC_DEFAULTS, type Topic } from '../../src/model/topic.ts';
 import { decodeRequest, encodeHelloResponse, encodeReply } from '../../src/protocols/native/codec.ts';
 import { measure, openFrame } from '../../src/protocols/native/frame.ts';
-import type { FetchRequest, ProduceRequest, Reply, Request } from '../../src/protocols/request.ts';
-import type { TopicIdPartition } from '../../src/protocols/topic-id-partition.ts';
+import type { FetchRequest, ProduceRequest, Reply, Request } from '../../src/requests/request.ts';
+import type { TopicIdPartition } from '../../src/requests/topic-id-partition.ts';
 import { FakeGroups } from './fake-groups.ts';
 
 /**

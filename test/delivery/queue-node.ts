@@ -30,7 +30,7 @@ import {
   type Settlement,
 } from '../../src/model/queue.ts';
 import type { Topic, TopicSettings } from '../../src/model/topic.ts';
-import type { AcquireRequest, QueueReply, SingleQueueRequest } from '../../src/protocols/queues.ts';
+import type { AcquireRequest, QueueReply, SingleQueueRequest } from '../../src/requests/queues.ts';
 import { compose } from '../../src/shard.ts';
 import { HOST, planOf } from '../simulation/node.ts';
 

@@ -3,8 +3,8 @@ import test from 'ava';
 import fc from 'fast-check';
 import { fault } from '../../src/model/faults.ts';
 import { id } from '../../src/model/ids.ts';
-import { type FetchEffect, type FetchPartition, FetchSession } from '../../src/protocols/fetching.ts';
-import type { FetchReply, FetchRequest } from '../../src/protocols/request.ts';
+import { type FetchEffect, type FetchPartition, FetchSession } from '../../src/requests/fetching.ts';
+import type { FetchReply, FetchRequest } from '../../src/requests/request.ts';
 import { sized } from '../long.ts';
 
 type Effect = FetchEffect<string>;

@@ -6,7 +6,7 @@ import { FrameAssembler } from '../../src/client/network/assembler.ts';
 import { measureResponse, readResponse, writeHello, writeRequest } from '../../src/client/network/wire.ts';
 import { serviceOf } from '../../src/protocols/kafka/serve/index.ts';
 import { calls } from '../../src/protocols/native/calls.ts';
-import type { Request } from '../../src/protocols/request.ts';
+import type { Request } from '../../src/requests/request.ts';
 import { Wire } from '../clients/kafka/wire.ts';
 import { issue } from './certificates.ts';
 import { KAFKA_ROWS, LOGIN_REQUESTS, nativeRows, type Row } from './rights-tables.ts';

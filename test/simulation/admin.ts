@@ -3,7 +3,7 @@
  * persist; an unacknowledged one may or may not take effect.
  */
 import type { Topic } from '../../src/model/topic.ts';
-import type { Request, TopicsReply } from '../../src/protocols/request.ts';
+import type { Request, TopicsReply } from '../../src/requests/request.ts';
 import type { Outcome } from '../../src/testing/simulation/client.ts';
 import { CALL_MS_MAX, failureOf, Workload } from './workload.ts';
 

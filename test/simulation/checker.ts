@@ -4,7 +4,7 @@
  */
 import type { PartitionId, PartitionIndex, TopicId } from '../../src/model/ids.ts';
 import type { Topic } from '../../src/model/topic.ts';
-import type { TopicIdPartition } from '../../src/protocols/topic-id-partition.ts';
+import type { TopicIdPartition } from '../../src/requests/topic-id-partition.ts';
 
 /** Time by which a slow disk may delay the flush of an `interval` topic. */
 const FLUSH_SLACK_MS = 8_000;

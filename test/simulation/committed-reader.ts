@@ -10,7 +10,7 @@ import { openRecords } from '../../src/model/record.ts';
 import { fetch } from '../../src/protocols/kafka/calls/fetch.ts';
 import { NO_UUID } from '../../src/protocols/kafka/codec/reader.ts';
 import { errors } from '../../src/protocols/kafka/faults.ts';
-import type { CommittedReply } from '../../src/protocols/request.ts';
+import type { CommittedReply } from '../../src/requests/request.ts';
 import type { PartitionHistory } from './checker.ts';
 import { KafkaWorkload } from './kafka-workload.ts';
 import type { TransactionChecker } from './transaction-checker.ts';

@@ -9,7 +9,7 @@ import type {
   GroupPartitions,
   HeartbeatReply,
   HeartbeatRequest,
-} from '../../src/protocols/request.ts';
+} from '../../src/requests/request.ts';
 import type { PartitionHistory } from './checker.ts';
 import type { OwnershipChecker } from './ownership-checker.ts';
 import { CALL_MS_MAX, failureOf, Workload, type WorkloadContext } from './workload.ts';

@@ -10,7 +10,7 @@ import { fieldsCodec } from '../../runtime/transport/envelope.ts';
 import { MIB } from '../../src/model/limits.ts';
 import { encodeHello, encodeRequest } from '../../src/protocols/native/codec.ts';
 import { HEADER_BYTES } from '../../src/protocols/native/frame.ts';
-import type { Request } from '../../src/protocols/request.ts';
+import type { Request } from '../../src/requests/request.ts';
 import type { Checker, PartitionHistory } from './checker.ts';
 import { HOST, PORT } from './node.ts';
 import { batchOf } from './workload.ts';

@@ -9,7 +9,7 @@ import { failed } from '../../src/model/faults.ts';
 import { id, type Offset } from '../../src/model/ids.ts';
 import { KIB } from '../../src/model/limits.ts';
 import { openRecords } from '../../src/model/record.ts';
-import type { FetchReply, FetchRequest, OffsetsReply, ProduceReply } from '../../src/protocols/request.ts';
+import type { FetchReply, FetchRequest, OffsetsReply, ProduceReply } from '../../src/requests/request.ts';
 import type { KeyedHistory, Pass } from './keyed.ts';
 import { CALL_MS_MAX, failureOf, Workload, type WorkloadContext } from './workload.ts';
 

@@ -8,7 +8,7 @@ import { failed } from '../../src/model/faults.ts';
 import { id, type Offset } from '../../src/model/ids.ts';
 import { KIB, MIB } from '../../src/model/limits.ts';
 import { openRecords } from '../../src/model/record.ts';
-import type { FetchReply, FetchRequest, OffsetsReply } from '../../src/protocols/request.ts';
+import type { FetchReply, FetchRequest, OffsetsReply } from '../../src/requests/request.ts';
 import type { PartitionHistory } from './checker.ts';
 import { CALL_MS_MAX, failureOf, Workload, type WorkloadContext } from './workload.ts';
 

@@ -9,7 +9,7 @@ import { id, type Offset, SCHEDULER_PARTITIONS } from '../../src/model/ids.ts';
 import { MIB } from '../../src/model/limits.ts';
 import { Records } from '../../src/model/record.ts';
 import { HELD, type ScheduleHandle } from '../../src/model/schedule.ts';
-import type { TopicIdPartition } from '../../src/protocols/topic-id-partition.ts';
+import type { TopicIdPartition } from '../../src/requests/topic-id-partition.ts';
 import type { SimulatedClient } from '../../src/testing/simulation/client.ts';
 import { SimulatedCluster, type Task } from '../../src/testing/simulation/cluster.ts';
 import { injectFaults, SIMULATED_FAULTS } from '../../src/testing/simulation/faults.ts';

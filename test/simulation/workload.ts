@@ -10,7 +10,7 @@ import { BATCH_CHECKED_FROM, type BatchProducer, TRANSACTIONAL_FLAG } from '../.
 import { BatchBuilder } from '../../src/model/batch-builder.ts';
 import { writeInt16, writeInt32 } from '../../src/model/bytes.ts';
 import type { FaultCode } from '../../src/model/faults.ts';
-import type { Reply } from '../../src/protocols/request.ts';
+import type { Reply } from '../../src/requests/request.ts';
 import { type ClientOptions, type Outcome, SimulatedClient } from '../../src/testing/simulation/client.ts';
 import type { Checker } from './checker.ts';
 import { HOST, PORT } from './node.ts';

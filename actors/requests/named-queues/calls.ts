@@ -18,7 +18,7 @@ import {
 } from '../../../src/model/named-queue.ts';
 import { QUEUE_DEFAULTS, type QueueRef } from '../../../src/model/queue.ts';
 import type { Topic } from '../../../src/model/topic.ts';
-import type { DefineQueueRequest, LimitGroupRequest, NamedQueueRequest } from '../../../src/protocols/named-queues.ts';
+import type { DefineQueueRequest, LimitGroupRequest, NamedQueueRequest } from '../../../src/requests/named-queues.ts';
 import { type Done, gatherWhole, NO_HOLDS, type RequestContext, refuse } from '../request-context.ts';
 import { askQueues, updateDocument } from './parts.ts';
 import { receive } from './receive.ts';

@@ -1,7 +1,7 @@
 /** Sends requests to the parts of a named queue, and updates metadata documents. */
 import { ok, type Result } from '../../../src/model/faults.ts';
-import type { QueueRequest } from '../../../src/protocols/queues.ts';
-import type { ReplyOf } from '../../../src/protocols/request.ts';
+import type { QueueRequest } from '../../../src/requests/queues.ts';
+import type { ReplyOf } from '../../../src/requests/request.ts';
 import { type CatalogRequest, type CatalogResponse, catalogAddress } from '../../catalog/contract.ts';
 import { queueCall } from '../queues.ts';
 import { type Done, gatherWhole, RESPONSE_MS_MAX, type RequestContext, refuse } from '../request-context.ts';

@@ -6,8 +6,8 @@ import { type Fault, fault, type Result } from '../../../src/model/faults.ts';
 import { id, type TopicId } from '../../../src/model/ids.ts';
 import { definitionOf, SHARE_DEFAULTS } from '../../../src/model/named-queue.ts';
 import { QUEUE_DEFAULTS, type QueueRef } from '../../../src/model/queue.ts';
-import type { ReceivedPart, ReceiveRequest } from '../../../src/protocols/named-queues.ts';
-import type { AcquireReply, QueueDeclaration } from '../../../src/protocols/queues.ts';
+import type { ReceivedPart, ReceiveRequest } from '../../../src/requests/named-queues.ts';
+import type { AcquireReply, QueueDeclaration } from '../../../src/requests/queues.ts';
 import { type Done, NO_HOLDS, type RequestContext, refuse } from '../request-context.ts';
 import { askQueue } from './parts.ts';
 

@@ -2,11 +2,12 @@
  * The remoting form of transactional messages. Clients identify one by two numbers: its commit log offset, which here
  * names the topic and queue, and its queue offset, which is the scheduler's id.
  */
-import type { HalfMessageId } from '../../../src/protocols/half-messages.ts';
+
 import type { Outgoing } from '../../../src/protocols/rocketmq/frame.ts';
 import { encodeMessage } from '../../../src/protocols/rocketmq/messages.ts';
 import { groupName, offsetMessageId, wireName } from '../../../src/protocols/rocketmq/names.ts';
 import type { RocketMessage } from '../../../src/protocols/rocketmq/records.ts';
+import type { HalfMessageId } from '../../../src/requests/half-messages.ts';
 import type { AddressedMessage } from '../sending.ts';
 import type { Task } from '../task.ts';
 import { decide, prepare, transactionIdOf } from '../transactions.ts';

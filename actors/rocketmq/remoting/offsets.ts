@@ -1,12 +1,12 @@
 /** The offsets of queues and groups. A group commits like a Kafka consumer that assigns its own partitions. */
 import { id, type Offset } from '../../../src/model/ids.ts';
 import type { Topic } from '../../../src/model/topic.ts';
-import type { OffsetsRequest } from '../../../src/protocols/request.ts';
 import { invalid, RocketmqError, succeeded } from '../../../src/protocols/rocketmq/errors.ts';
 import { offsetTableBody } from '../../../src/protocols/rocketmq/fields.ts';
 import type { Outgoing } from '../../../src/protocols/rocketmq/frame.ts';
 import { groupName, messageQueue, topicName, wireName } from '../../../src/protocols/rocketmq/names.ts';
-import type { TopicIdPartition } from '../../../src/protocols/topic-id-partition.ts';
+import type { OffsetsRequest } from '../../../src/requests/request.ts';
+import type { TopicIdPartition } from '../../../src/requests/topic-id-partition.ts';
 import { type Caller, queueOf, queuesOf } from '../caller.ts';
 import { askRegistry } from '../memberships.ts';
 import { attempt, type Task } from '../task.ts';

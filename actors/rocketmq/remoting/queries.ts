@@ -1,11 +1,11 @@
 /** Lookup of messages by key, by the client's message id, and by physical offset. */
 import { id, type Offset } from '../../../src/model/ids.ts';
 import { MIB } from '../../../src/model/limits.ts';
-import type { FindMessagesReply } from '../../../src/protocols/lookup.ts';
 import { RocketmqError } from '../../../src/protocols/rocketmq/errors.ts';
 import type { Outgoing } from '../../../src/protocols/rocketmq/frame.ts';
 import { topicName } from '../../../src/protocols/rocketmq/names.ts';
 import { fromRecord } from '../../../src/protocols/rocketmq/records.ts';
+import type { FindMessagesReply } from '../../../src/requests/lookup.ts';
 import { queuesOf } from '../caller.ts';
 import type { Task } from '../task.ts';
 import type { Exchange } from './peer.ts';

@@ -5,7 +5,7 @@ import type { Message } from '../../client/message.ts';
 import { id, type Offset, type PartitionIndex } from '../../model/ids.ts';
 import { KIB, MIB } from '../../model/limits.ts';
 import type { Topic } from '../../model/topic.ts';
-import type { FetchReply } from '../../protocols/request.ts';
+import type { FetchReply } from '../../requests/request.ts';
 import type { Session } from '../session.ts';
 
 /** The offsets that remain to be read: from `low` up to, but not including, `high`. */

@@ -1,8 +1,8 @@
 /** Reads the current state of nodes, consumer groups and replicas. Null stands for a part that did not respond. */
 import type { GroupSummary } from '../../model/group.ts';
 import { type MetricName, queueSamples, type Sample } from '../../model/metrics.ts';
-import type { ClusterStatus } from '../../protocols/cluster.ts';
-import type { DescribeGroupReply, NodeReply } from '../../protocols/request.ts';
+import type { ClusterStatus } from '../../requests/cluster.ts';
+import type { DescribeGroupReply, NodeReply } from '../../requests/request.ts';
 import { type Broker, mapConcurrently, nullIfRefused } from '../broker.ts';
 
 export interface NodeReading {

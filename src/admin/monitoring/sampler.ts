@@ -1,6 +1,6 @@
 /** Takes snapshots of the whole cluster for alerts and the portal. All readers share them, so their number adds no load. */
 import { LATENCY_BOUNDS_MS, METRICS, type Sample } from '../../model/metrics.ts';
-import type { ClusterStatus } from '../../protocols/cluster.ts';
+import type { ClusterStatus } from '../../requests/cluster.ts';
 import { type Broker, nullIfRefused } from '../broker.ts';
 import {
   type GroupReading,

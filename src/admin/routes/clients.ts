@@ -1,6 +1,6 @@
 /** Lists and disconnects the clients of all nodes and protocols. */
 import { Type } from '@sinclair/typebox';
-import { SLOW_CLIENT_BYTES } from '../../protocols/monitoring.ts';
+import { SLOW_CLIENT_BYTES } from '../../requests/monitoring.ts';
 import { type Api, PAGE } from '../api.ts';
 import { type Broker, nullIfRefused, type ShardRef } from '../broker.ts';
 import { notFound } from '../errors.ts';

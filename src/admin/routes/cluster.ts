@@ -1,7 +1,7 @@
 /** Nodes, partition groups and supervision trees, and the operator's commands for them. */
 import { Type } from '@sinclair/typebox';
 import { id, type NodeId } from '../../model/ids.ts';
-import type { ClusterChange } from '../../protocols/cluster.ts';
+import type { ClusterChange } from '../../requests/cluster.ts';
 import type { Api } from '../api.ts';
 import { invalid, notFound } from '../errors.ts';
 import type { Session } from '../session.ts';

@@ -1,7 +1,7 @@
 /** Lists, creates, changes and deletes topics. */
 import { Type } from '@sinclair/typebox';
 import { checkName, checkTopicSettings, TOPIC_SETTING_RULES, type TopicSettings } from '../../model/topic.ts';
-import type { DescribeTopicReply } from '../../protocols/request.ts';
+import type { DescribeTopicReply } from '../../requests/request.ts';
 import { type Api, PAGE, page } from '../api.ts';
 import { mapConcurrently, nullIfRefused } from '../broker.ts';
 import { invalid } from '../errors.ts';

@@ -1,6 +1,6 @@
 /** `callboard cluster`: shows, rebalances and recovers a cluster. */
 import { Command } from 'commander';
-import type { ActorStatus, ClusterStatus, NodeTree, PartitionGroupStatus, ShardTree } from '../../protocols/cluster.ts';
+import type { ActorStatus, ClusterStatus, NodeTree, PartitionGroupStatus, ShardTree } from '../../requests/cluster.ts';
 import { withTimedClient, withTimeout } from '../client.ts';
 import { type ClusterOperation, movesTable, pendingMoves, runOperation, withWait } from '../cluster-progress.ts';
 import { type CommandContext, command, globalsOf, print } from '../command.ts';

@@ -1,6 +1,6 @@
 /** `callboard node`: drains and removes cluster nodes. */
 import { Command } from 'commander';
-import type { ClusterStatus } from '../../protocols/cluster.ts';
+import type { ClusterStatus } from '../../requests/cluster.ts';
 import { runOperation, withWait } from '../cluster-progress.ts';
 import { type CommandContext, command } from '../command.ts';
 import { parseCount } from '../parse.ts';

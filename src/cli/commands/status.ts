@@ -1,7 +1,7 @@
 /** `callboard status`: prints the node's identity, uptime, shard states, topic counts and disk usage. */
 import type { Command } from 'commander';
 import { formatListener } from '../../model/listeners.ts';
-import type { NodeReply } from '../../protocols/request.ts';
+import type { NodeReply } from '../../requests/request.ts';
 import { withTimedClient, withTimeout } from '../client.ts';
 import { type CommandContext, command, globalsOf, print } from '../command.ts';
 

@@ -7,7 +7,7 @@ import { Command } from 'commander';
 import type { ReplicaReport } from '../../model/metadata/replicas.ts';
 import type { Topic } from '../../model/topic.ts';
 import { showQuantity, showTime } from '../../model/units.ts';
-import type { DescribeTopicReply } from '../../protocols/request.ts';
+import type { DescribeTopicReply } from '../../requests/request.ts';
 import { withTimedClient, withTimeout } from '../client.ts';
 import { type CommandContext, command, globalsOf, print } from '../command.ts';
 import { CommandError, EXIT, usage } from '../exit.ts';

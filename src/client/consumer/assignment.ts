@@ -5,8 +5,8 @@
  */
 import { id, type Offset, type PartitionIndex, type TopicId } from '../../model/ids.ts';
 import type { Topic } from '../../model/topic.ts';
-import type { CommittedReply, GroupPartitions } from '../../protocols/request.ts';
-import type { TopicIdPartition } from '../../protocols/topic-id-partition.ts';
+import type { CommittedReply, GroupPartitions } from '../../requests/request.ts';
+import type { TopicIdPartition } from '../../requests/topic-id-partition.ts';
 import { CallboardError, toError } from '../errors.ts';
 import type { Feed } from '../fetch/feed.ts';
 import { PartitionStream } from '../fetch/partition-stream.ts';

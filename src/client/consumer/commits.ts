@@ -2,7 +2,7 @@
  * Commits a consumer's offsets: periodically, on revocation, and on request. Unless the caller gives explicit offsets,
  * only those that {@link Progress} reports as processed are committed.
  */
-import type { CommitRequest } from '../../protocols/request.ts';
+import type { CommitRequest } from '../../requests/request.ts';
 import { CallboardError, toError } from '../errors.ts';
 import type { CallOptions } from '../network/call.ts';
 import type { ReconnectingConnection } from '../network/reconnecting-connection.ts';

@@ -4,7 +4,7 @@
  */
 import type { FaultCode } from '../../model/faults.ts';
 import { WAIT_MS_MAX } from '../../model/limits.ts';
-import type { GroupPartitions, HeartbeatReply, HeartbeatRequest } from '../../protocols/request.ts';
+import type { GroupPartitions, HeartbeatReply, HeartbeatRequest } from '../../requests/request.ts';
 import { crc32c } from '../checksum.ts';
 import { type CallboardError, toError } from '../errors.ts';
 import { Backoff } from '../network/backoff.ts';

@@ -5,8 +5,8 @@
  */
 
 import { KIB, MIB } from '../../model/limits.ts';
-import type { FetchReply, FetchRequest, Reply } from '../../protocols/request.ts';
-import type { TopicIdPartition } from '../../protocols/topic-id-partition.ts';
+import type { FetchReply, FetchRequest, Reply } from '../../requests/request.ts';
+import type { TopicIdPartition } from '../../requests/topic-id-partition.ts';
 import { CallboardError } from '../errors.ts';
 import { Backoff } from '../network/backoff.ts';
 import { LeaderConnections } from '../network/leader-connections.ts';

@@ -2,7 +2,7 @@
 
 import { FOUND_PER_REQUEST_MAX, type MessageQuery } from '../../model/filter/query.ts';
 import { id, type Offset, type PartitionIndex } from '../../model/ids.ts';
-import type { FindMessagesReply } from '../../protocols/lookup.ts';
+import type { FindMessagesReply } from '../../requests/lookup.ts';
 import { CallboardError } from '../errors.ts';
 import type { CallOptions } from '../network/call.ts';
 import type { ReconnectingConnection } from '../network/reconnecting-connection.ts';

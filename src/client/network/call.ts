@@ -3,7 +3,7 @@
  * timers and listeners.
  */
 import type { Fault, FaultCode } from '../../model/faults.ts';
-import type { Reply, Request } from '../../protocols/request.ts';
+import type { Reply, Request } from '../../requests/request.ts';
 import { aborted, CallboardError } from '../errors.ts';
 import type { World } from '../ports.ts';
 import { type Gate, ignore } from '../wait.ts';

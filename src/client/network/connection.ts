@@ -3,8 +3,8 @@
  * Limits in-flight requests and closes itself if a response is overdue. Reconnects and retries happen in higher layers.
  */
 import { REQUESTS_IN_FLIGHT_MAX } from '../../model/limits.ts';
-import type { AuthenticateReply, AuthenticateRequest } from '../../protocols/access.ts';
-import type { Reply, Request } from '../../protocols/request.ts';
+import type { AuthenticateReply, AuthenticateRequest } from '../../requests/access.ts';
+import type { Reply, Request } from '../../requests/request.ts';
 import { CallboardError, toError } from '../errors.ts';
 import { Fifo } from '../fifo.ts';
 import type { Clock, ServerAddress, Socket, Transport } from '../ports.ts';

@@ -1,7 +1,7 @@
 /** A producer's or fetcher's direct connections to partition leaders, opened on first use. */
 
-import type { NodeRoute } from '../../protocols/cluster.ts';
-import type { TopicIdPartition } from '../../protocols/topic-id-partition.ts';
+import type { NodeRoute } from '../../requests/cluster.ts';
+import type { TopicIdPartition } from '../../requests/topic-id-partition.ts';
 import { ReconnectingConnection } from './reconnecting-connection.ts';
 import { sameAddress } from './routes.ts';
 import type { Greeting } from './wire.ts';

@@ -2,7 +2,7 @@
 import { pbkdf2, randomUUID } from 'node:crypto';
 import { promisify } from 'node:util';
 import { SCRAM_MECHANISMS, type ScramMechanism } from '../../model/access.ts';
-import type { AuthenticateReply, AuthenticateRequest } from '../../protocols/access.ts';
+import type { AuthenticateReply, AuthenticateRequest } from '../../requests/access.ts';
 import { CallboardError } from '../errors.ts';
 import { ITERATIONS_MAX, ITERATIONS_MIN, SCRAM_HASHES, scramHmac, scramKeys, xor } from './scram-keys.ts';
 

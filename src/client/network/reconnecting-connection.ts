@@ -3,7 +3,7 @@
  * reconnects until their deadline; other calls are never sent twice.
  */
 
-import type { Reply, ReplyOf, Request } from '../../protocols/request.ts';
+import type { Reply, ReplyOf, Request } from '../../requests/request.ts';
 import { CallboardError } from '../errors.ts';
 import type { ServerAddress, World } from '../ports.ts';
 import { Gate } from '../wait.ts';

@@ -6,7 +6,7 @@ import { FRAME_BYTES_MAX } from '../../model/limits.ts';
 import type { HelloAnswer } from '../../protocols/native/calls/hello.ts';
 import { type DecodedResponse, decodeResponse, encodeHello, encodeRequest } from '../../protocols/native/codec.ts';
 import { type FieldsCodec, FRAME_VERSION, measure, openFrame } from '../../protocols/native/frame.ts';
-import type { Reply, Request } from '../../protocols/request.ts';
+import type { Reply, Request } from '../../requests/request.ts';
 
 const encoder = new Encoder({ ignoreUndefined: true });
 const decoder = new Decoder();

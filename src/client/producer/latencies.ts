@@ -1,5 +1,5 @@
 /** Tracks which partitions acknowledge slowly, for the latency-aware selector. */
-import type { TopicIdPartition } from '../../protocols/topic-id-partition.ts';
+import type { TopicIdPartition } from '../../requests/topic-id-partition.ts';
 import type { Clock } from '../ports.ts';
 import type { Batch } from './partition-queue.ts';
 

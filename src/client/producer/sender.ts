@@ -7,7 +7,7 @@ import { readAttributes, TRANSACTIONAL_FLAG } from '../../model/batch.ts';
 import { writeInt16 } from '../../model/bytes.ts';
 import { type Fault, fault } from '../../model/faults.ts';
 import { KIB, MIB, WAIT_MS_MAX } from '../../model/limits.ts';
-import type { Acks, ProduceReply, Reply } from '../../protocols/request.ts';
+import type { Acks, ProduceReply, Reply } from '../../requests/request.ts';
 import { CallboardError, toError } from '../errors.ts';
 import { Backoff, pauseMs } from '../network/backoff.ts';
 import type { ResponseHandler } from '../network/connection.ts';

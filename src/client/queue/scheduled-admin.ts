@@ -8,7 +8,7 @@ import {
   SCHEDULED_PER_REQUEST_MAX,
   type ScheduleHandle,
 } from '../../model/schedule.ts';
-import type { ScheduledCount } from '../../protocols/scheduling.ts';
+import type { ScheduledCount } from '../../requests/scheduling.ts';
 import { CallboardError } from '../errors.ts';
 import type { Message, TopicPartition } from '../message.ts';
 import type { CallOptions } from '../network/call.ts';

@@ -3,7 +3,7 @@ import type { PartitionIndex, TopicId } from '../../model/ids.ts';
 import { MIB } from '../../model/limits.ts';
 import { type QueueDefinition, retryTopicOf } from '../../model/named-queue.ts';
 import { QUEUE_DEFAULTS } from '../../model/queue.ts';
-import type { TopicIdPartition } from '../../protocols/topic-id-partition.ts';
+import type { TopicIdPartition } from '../../requests/topic-id-partition.ts';
 import { CallboardError } from '../errors.ts';
 import type { ReconnectingConnection } from '../network/reconnecting-connection.ts';
 import { Topics } from '../topics.ts';

@@ -6,7 +6,7 @@ import { coordinatorOf } from '../../group/hash.ts';
 import type { Offset, PartitionId } from '../../model/ids.ts';
 import { MIB } from '../../model/limits.ts';
 import { contentBytes } from '../../model/message.ts';
-import type { ReplyOf } from '../../protocols/request.ts';
+import type { ReplyOf } from '../../requests/request.ts';
 import type { Broker } from '../broker.ts';
 import type { Plugin } from '../index.ts';
 import type { PluginActor } from './actor.ts';

@@ -1,6 +1,6 @@
 /** Users, ACL rules, bans and the audit log. */
 import { ACTIONS, type AclRule, type Ban, RESOURCE_TYPES } from '../../model/access.ts';
-import type { AuditEntry, UserDescription } from '../../protocols/access.ts';
+import type { AuditEntry, UserDescription } from '../../requests/access.ts';
 import { path, request, useApi, withQuery } from '../api.ts';
 import { Action, type Field, type Values } from '../components/action.tsx';
 import { Badge, Empty, Page, Tabs } from '../components/layout.tsx';

@@ -1,7 +1,7 @@
 /** The clients that are connected to any node. */
 
 import { useState } from 'preact/hooks';
-import type { ClientReport } from '../../protocols/monitoring.ts';
+import type { ClientReport } from '../../requests/monitoring.ts';
 import { path, request } from '../api.ts';
 import { Action, Select } from '../components/action.tsx';
 import { Badge, Empty, Facts, Page, Tabs } from '../components/layout.tsx';

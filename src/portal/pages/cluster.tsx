@@ -1,5 +1,5 @@
 /** Nodes, partition groups and moves. */
-import type { ClusterStatus, MoveStatus, NodeStatus } from '../../protocols/cluster.ts';
+import type { ClusterStatus, MoveStatus, NodeStatus } from '../../requests/cluster.ts';
 import { request, useApi, withQuery } from '../api.ts';
 import { Action } from '../components/action.tsx';
 import { Badge, Bar, Card, Empty, Page, Pending } from '../components/layout.tsx';

@@ -3,7 +3,7 @@
  * concurrently, and is resumed with their replies in the same order.
  */
 import type { Result } from '../../model/faults.ts';
-import type { Reply, Request } from '../request.ts';
+import type { Reply, Request } from '../../requests/request.ts';
 
 /** A handler step that issues internal requests and returns an `S`. */
 export type HandlerSteps<S> = Generator<readonly Request[], S, readonly Reply[]>;

@@ -3,7 +3,7 @@ import { failed, type Result } from '../../model/faults.ts';
 import type { TopicId } from '../../model/ids.ts';
 import { NAMES_PER_REQUEST_MAX } from '../../model/limits.ts';
 import type { Topic } from '../../model/topic.ts';
-import type { ResolveRequest } from '../request.ts';
+import type { ResolveRequest } from '../../requests/request.ts';
 import { ask, type HandlerSteps } from './handler-steps.ts';
 
 /** Returns results in the order of `names`. `create` creates missing topics if auto-creation is enabled. */

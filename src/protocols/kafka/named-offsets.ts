@@ -4,7 +4,7 @@
  */
 import type { Fault } from '../../model/faults.ts';
 import type { Offset, PartitionIndex, TopicId } from '../../model/ids.ts';
-import type { CommitOffsetsRequest } from '../classic.ts';
+import type { CommitOffsetsRequest } from '../../requests/classic.ts';
 import { coordinatorErrorOf, errors } from './faults.ts';
 import type { HandlerSteps } from './handler-steps.ts';
 import type { Peer } from './service.ts';

@@ -1,7 +1,7 @@
 /** Helpers for the transaction APIs: version-dependent error codes and partition resolution. */
 import type { Fault, Result } from '../../model/faults.ts';
 import type { PartitionIndex, TopicId } from '../../model/ids.ts';
-import type { TopicIdPartition } from '../topic-id-partition.ts';
+import type { TopicIdPartition } from '../../requests/topic-id-partition.ts';
 import { coordinatorErrorOf, type ErrorCode, errors } from './faults.ts';
 import type { HandlerSteps } from './handler-steps.ts';
 import type { Peer } from './service.ts';

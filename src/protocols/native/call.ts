@@ -1,5 +1,5 @@
 /** Defines a native call: its kind number, and how its request and response map to msgpack fields and raw bytes. */
-import type { NativeCallName, ReplyOf, RequestOf } from '../request.ts';
+import type { NativeCallName, ReplyOf, RequestOf } from '../../requests/request.ts';
 import type { Shape, ValidationContext } from './shape.ts';
 
 /** A message ready to be framed. */

@@ -1,6 +1,6 @@
 /** The table of native protocol calls. */
 
-import type { NativeCallName } from '../request.ts';
+import type { NativeCallName } from '../../requests/request.ts';
 import type { Call } from './call.ts';
 import { accessCalls } from './calls/access.ts';
 import { alterTopic } from './calls/alter-topic.ts';

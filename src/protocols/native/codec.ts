@@ -3,7 +3,7 @@
  * session.ts.
  */
 import { type Fault, failed, ok, type Result } from '../../model/faults.ts';
-import type { NativeCallName, Reply, ReplyOf, Request, RequestOf } from '../request.ts';
+import type { NativeCallName, Reply, ReplyOf, Request, RequestOf } from '../../requests/request.ts';
 import type { Call, Direction } from './call.ts';
 import { HELLO_KIND, type Hello, type HelloAnswer, hello, helloAnswer } from './calls/hello.ts';
 import { readProduceFast } from './calls/produce-fields.ts';

@@ -5,8 +5,8 @@ import type { Fault } from '../../model/faults.ts';
 import type { PartitionIndex } from '../../model/ids.ts';
 import { CLIENT_ID_CHARS_MAX, PARTITIONS_PER_REQUEST_MAX, PARTITIONS_PER_TOPIC_MAX } from '../../model/limits.ts';
 import type { Topic, TopicSettings } from '../../model/topic.ts';
-import type { GroupPartitions } from '../request.ts';
-import type { OffsetAt, TopicIdPartition } from '../topic-id-partition.ts';
+import type { GroupPartitions } from '../../requests/request.ts';
+import type { OffsetAt, TopicIdPartition } from '../../requests/topic-id-partition.ts';
 import {
   amount,
   anyString,

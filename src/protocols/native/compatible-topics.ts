@@ -4,7 +4,7 @@
  * reported as a tiered local one, with `remoteEngine` set.
  */
 import type { Topic } from '../../model/topic.ts';
-import type { Reply } from '../request.ts';
+import type { Reply } from '../../requests/request.ts';
 
 function compatible(topic: Topic): Topic {
   if (topic.settings.engine === 'remote')

@@ -1,5 +1,5 @@
 /** Shorthands for native calls whose messages are just their fields. */
-import type { NativeCallName, ReplyOf, RequestOf } from '../request.ts';
+import type { NativeCallName, ReplyOf, RequestOf } from '../../requests/request.ts';
 import { type Call, type Direction, plain } from './call.ts';
 import { type ShapesOf, struct } from './shape.ts';
 

@@ -6,8 +6,8 @@
 import { LOGIN_FRAME_BYTES_MAX } from '../../model/access.ts';
 import { type Fault, fault, type Result } from '../../model/faults.ts';
 import { FRAME_BYTES_BEFORE_HELLO_MAX } from '../../model/limits.ts';
-import { OPEN_ACCESS, type SessionAccess } from '../access.ts';
-import type { Reply } from '../request.ts';
+import { OPEN_ACCESS, type SessionAccess } from '../../requests/access.ts';
+import type { Reply } from '../../requests/request.ts';
 import type { ProtocolSession, SessionAction } from '../session.ts';
 import type { Hello, HelloAnswer } from './calls/hello.ts';
 import { decodeRequest, encodeFault, encodeHelloResponse, encodeReply } from './codec.ts';

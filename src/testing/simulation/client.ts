@@ -8,7 +8,7 @@ import { fieldsCodec } from '../../../runtime/transport/envelope.ts';
 import { RESPONSE_BYTES_MAX } from '../../model/limits.ts';
 import { decodeResponse, encodeHello, encodeRequest } from '../../protocols/native/codec.ts';
 import { measure, openFrame } from '../../protocols/native/frame.ts';
-import type { Reply, Request } from '../../protocols/request.ts';
+import type { Reply, Request } from '../../requests/request.ts';
 
 /** `lost`: the request may have taken effect. `unsent`: it did not. */
 export type Outcome = { readonly type: 'reply'; readonly reply: Reply } | { readonly type: 'lost' | 'unsent' };

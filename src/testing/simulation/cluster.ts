@@ -3,7 +3,7 @@ import { PeerNetwork } from '../../../runtime/simulated/peer-network.ts';
 import { World } from '../../../runtime/simulated/world.ts';
 import * as jobs from '../../jobs.ts';
 import { ClusterState } from '../../model/metadata/cluster.ts';
-import type { ReplyOf, Request } from '../../protocols/request.ts';
+import type { ReplyOf, Request } from '../../requests/request.ts';
 import { SimulatedClient } from './client.ts';
 import { NATIVE_PORT, SimulatedClusterNode, type SimulatedNodeOptions } from './node.ts';
 

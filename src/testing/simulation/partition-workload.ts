@@ -6,8 +6,8 @@ import { id, type Offset, type PartitionId } from '../../model/ids.ts';
 import { MIB } from '../../model/limits.ts';
 import { Records } from '../../model/record.ts';
 import type { Topic } from '../../model/topic.ts';
-import type { Acks, ProduceRequest } from '../../protocols/request.ts';
-import type { TopicIdPartition } from '../../protocols/topic-id-partition.ts';
+import type { Acks, ProduceRequest } from '../../requests/request.ts';
+import type { TopicIdPartition } from '../../requests/topic-id-partition.ts';
 import type { SimulatedClient } from './client.ts';
 import type { SimulatedCluster, Task } from './cluster.ts';
 

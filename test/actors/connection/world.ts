@@ -28,7 +28,7 @@ import { MIB } from '../../../src/model/limits.ts';
 import { TOPIC_DEFAULTS, type Topic } from '../../../src/model/topic.ts';
 import { decodeResponse, encodeHello, encodeRequest } from '../../../src/protocols/native/codec.ts';
 import { openFrame } from '../../../src/protocols/native/frame.ts';
-import type { Reply, Request } from '../../../src/protocols/request.ts';
+import type { Reply, Request } from '../../../src/requests/request.ts';
 import { FakeLog } from '../fake-partition.ts';
 
 const SHARDS = 2;

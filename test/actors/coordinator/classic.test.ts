@@ -6,8 +6,8 @@ import type {
   JoinGroupReply,
   JoinGroupRequest,
   SyncGroupReply,
-} from '../../../src/protocols/classic.ts';
-import type { DescribeGroupReply } from '../../../src/protocols/groups.ts';
+} from '../../../src/requests/classic.ts';
+import type { DescribeGroupReply } from '../../../src/requests/groups.ts';
 import { coordinatorName } from '../state-world.ts';
 import { codeOf, GROUP, GroupWorld, joining } from './group-world.ts';
 

@@ -5,8 +5,8 @@ import type {
   JoinGroupRequest,
   SyncGroupReply,
   SyncGroupRequest,
-} from '../../../src/protocols/classic.ts';
-import type { HeartbeatReply } from '../../../src/protocols/request.ts';
+} from '../../../src/requests/classic.ts';
+import type { HeartbeatReply } from '../../../src/requests/request.ts';
 import { beatOf, GROUP, GroupWorld, joining, owned, partitionsOf } from './group-world.ts';
 
 const TOPIC = 'orders';

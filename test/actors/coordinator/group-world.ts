@@ -1,7 +1,7 @@
 /** Extends StateWorld with helpers for group coordinator requests. */
 import type { CoordinatorResponse, GroupRequest } from '../../../actors/coordinator/contract.ts';
 import type { Topic } from '../../../src/model/topic.ts';
-import type { GroupPartitions, HeartbeatReply, HeartbeatRequest } from '../../../src/protocols/request.ts';
+import type { GroupPartitions, HeartbeatReply, HeartbeatRequest } from '../../../src/requests/request.ts';
 import { smallBatch } from '../../model/batches.ts';
 import { StateWorld, type StateWorldOptions } from '../state-world.ts';
 

@@ -5,7 +5,7 @@ import { coordinatorOf } from '../../../src/group/hash.ts';
 import { id } from '../../../src/model/ids.ts';
 import { COMMIT_METADATA_CHARS_MAX } from '../../../src/model/limits.ts';
 import type { Topic } from '../../../src/model/topic.ts';
-import type { HeartbeatReply } from '../../../src/protocols/request.ts';
+import type { HeartbeatReply } from '../../../src/requests/request.ts';
 import { type Answer, coordinator, StorageNode } from '../state-storage-world.ts';
 
 const GROUP = 'billing';

@@ -1,7 +1,7 @@
 /** Heartbeats delayed by the network or by a suspended node. */
 import test from 'ava';
 import type { Topic } from '../../../src/model/topic.ts';
-import type { HeartbeatReply } from '../../../src/protocols/request.ts';
+import type { HeartbeatReply } from '../../../src/requests/request.ts';
 import type { TestClient } from '../state-world.ts';
 import { type Beat, beatOf, codeOf, joining, owned, partitionsOf, replyOf, world } from './group-world.ts';
 

@@ -1,7 +1,7 @@
 /** Behaviour that classic and KIP-848 groups share with Kafka: empty groups, prompt session expiry and descriptions. */
 import test from 'ava';
-import type { JoinGroupReply } from '../../../src/protocols/classic.ts';
-import type { DescribeGroupReply } from '../../../src/protocols/groups.ts';
+import type { JoinGroupReply } from '../../../src/requests/classic.ts';
+import type { DescribeGroupReply } from '../../../src/requests/groups.ts';
 import { RETENTION_MS } from '../state-world.ts';
 import { GROUP, type GroupWorld, joining, owned, world } from './group-world.ts';
 

@@ -1,7 +1,7 @@
 /** Committed offsets that point past records lost in a power failure under `interval` durability. */
 import test from 'ava';
 import type { Topic } from '../../../src/model/topic.ts';
-import type { CommittedReply } from '../../../src/protocols/request.ts';
+import type { CommittedReply } from '../../../src/requests/request.ts';
 import { GROUP, GroupWorld } from './group-world.ts';
 
 function started(durability: 'interval' | 'fsync'): { world: GroupWorld; topic: Topic; partition: number } {

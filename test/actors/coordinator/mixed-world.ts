@@ -6,8 +6,8 @@ import type {
   NamedPartitions,
   SyncGroupReply,
   SyncGroupRequest,
-} from '../../../src/protocols/classic.ts';
-import type { HeartbeatReply } from '../../../src/protocols/request.ts';
+} from '../../../src/requests/classic.ts';
+import type { HeartbeatReply } from '../../../src/requests/request.ts';
 import { beatOf, codeOf, GROUP, GroupWorld, replyOf } from './group-world.ts';
 
 export const TOPIC = 'orders';

@@ -9,7 +9,7 @@ import type {
   DescribeGroupReply,
   HeartbeatReply,
   ResetGroupReply,
-} from '../../../src/protocols/request.ts';
+} from '../../../src/requests/request.ts';
 import { smallBatch } from '../../model/batches.ts';
 import { GROUP, type GroupWorld, joining, world } from './group-world.ts';
 

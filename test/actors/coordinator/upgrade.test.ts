@@ -1,7 +1,7 @@
 /** An upgrade to KIP-848 is written atomically, even if the log rejects a write. */
 import test from 'ava';
 import { fault } from '../../../src/model/faults.ts';
-import type { JoinGroupReply } from '../../../src/protocols/classic.ts';
+import type { JoinGroupReply } from '../../../src/requests/classic.ts';
 import { GROUP, GroupWorld, joining } from './group-world.ts';
 
 /** Exceeds the target batch size, so the records share a batch only because they form one step. */

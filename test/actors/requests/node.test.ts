@@ -1,6 +1,6 @@
 /** Node status when free disk space cannot be measured. */
 import test from 'ava';
-import type { NodeReply, RefusedReply } from '../../../src/protocols/request.ts';
+import type { NodeReply, RefusedReply } from '../../../src/requests/request.ts';
 import { ConnectionWorld } from '../connection/world.ts';
 
 test('a shard whose space query fails is still reported as running', async (t) => {

@@ -10,7 +10,7 @@ import { Backoff } from '../../../src/client/network/backoff.ts';
 import { measureResponse } from '../../../src/client/network/wire.ts';
 import type { Transport } from '../../../src/client/ports.ts';
 import { fault } from '../../../src/model/faults.ts';
-import type { Request } from '../../../src/protocols/request.ts';
+import type { Request } from '../../../src/requests/request.ts';
 import { FakeNode } from '../fake-node.ts';
 import { SeededRandom, SimulatedClock } from '../simulated-clock.ts';
 import { connected, valuesOf } from '../world.ts';

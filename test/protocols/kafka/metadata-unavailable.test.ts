@@ -9,7 +9,7 @@ import { serveDescribeLogDirs } from '../../../src/protocols/kafka/serve/describ
 import { serveDescribeTopicPartitions } from '../../../src/protocols/kafka/serve/describe-topic-partitions.ts';
 import { Disconnect, type Peer, type Service } from '../../../src/protocols/kafka/service.ts';
 import { TopicNames } from '../../../src/protocols/kafka/topic-names.ts';
-import type { Reply, Request } from '../../../src/protocols/request.ts';
+import type { Reply, Request } from '../../../src/requests/request.ts';
 
 const away: Reply = { call: 'refused', fault: fault('UNAVAILABLE', 'the metadata cache is restarting') };
 const peer = { topics: new TopicNames('c', id(1)) } as unknown as Peer;

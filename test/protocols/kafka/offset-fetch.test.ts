@@ -5,7 +5,7 @@ import { NO_UUID } from '../../../src/protocols/kafka/codec/reader.ts';
 import { errors } from '../../../src/protocols/kafka/faults.ts';
 import { serveOffsetFetch } from '../../../src/protocols/kafka/serve/offset-fetch.ts';
 import type { Peer } from '../../../src/protocols/kafka/service.ts';
-import type { Reply, Request } from '../../../src/protocols/request.ts';
+import type { Reply, Request } from '../../../src/requests/request.ts';
 
 const away = { ok: false, fault: fault('UNAVAILABLE', 'the metadata cache is restarting') } as const;
 /** Every topic lookup fails. */

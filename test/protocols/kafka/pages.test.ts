@@ -3,11 +3,11 @@
 import test from 'ava';
 import { id } from '../../../src/model/ids.ts';
 import { TOPIC_DEFAULTS, type Topic } from '../../../src/model/topic.ts';
-import { OPEN_ACCESS } from '../../../src/protocols/access.ts';
 import type { DescribeTopicPartitionsResponse } from '../../../src/protocols/kafka/calls/describe-topic-partitions.ts';
 import { serveDescribeTopicPartitions } from '../../../src/protocols/kafka/serve/describe-topic-partitions.ts';
 import type { Peer } from '../../../src/protocols/kafka/service.ts';
 import { TopicNames } from '../../../src/protocols/kafka/topic-names.ts';
+import { OPEN_ACCESS } from '../../../src/requests/access.ts';
 
 const topic: Topic = {
   ...{ id: id(5), name: 'wide', createdAt: id(0), settings: TOPIC_DEFAULTS, version: 1 },

@@ -11,8 +11,8 @@ import { produce } from '../../../src/protocols/kafka/calls/produce.ts';
 import type { AnyCall, Call } from '../../../src/protocols/kafka/codec/call.ts';
 import { NO_UUID } from '../../../src/protocols/kafka/codec/reader.ts';
 import { KafkaSession } from '../../../src/protocols/kafka/session.ts';
-import type { Reply } from '../../../src/protocols/request.ts';
 import type { SessionAction } from '../../../src/protocols/session.ts';
+import type { Reply } from '../../../src/requests/request.ts';
 import { smallBatch } from '../../model/batches.ts';
 import { requestFrame } from './frames.ts';
 

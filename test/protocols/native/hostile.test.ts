@@ -10,8 +10,8 @@ import { decodeResponse, encodeHello, encodeRequest } from '../../../src/protoco
 import { HEADER_BYTES, measure, openFrame } from '../../../src/protocols/native/frame.ts';
 import { isPlainMap } from '../../../src/protocols/native/scan.ts';
 import { NativeSession } from '../../../src/protocols/native/session.ts';
-import type { Request } from '../../../src/protocols/request.ts';
 import type { SessionAction } from '../../../src/protocols/session.ts';
+import type { Request } from '../../../src/requests/request.ts';
 import { sized } from '../../long.ts';
 import { frame } from './frames.ts';
 import { msgpackFields } from './msgpack.ts';

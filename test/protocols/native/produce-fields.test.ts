@@ -7,7 +7,7 @@ import { encodeRequest } from '../../../src/protocols/native/codec.ts';
 import { openFrame } from '../../../src/protocols/native/frame.ts';
 import { isPlainMap } from '../../../src/protocols/native/scan.ts';
 import { ValidationContext } from '../../../src/protocols/native/shape.ts';
-import type { ProduceRequest } from '../../../src/protocols/request.ts';
+import type { ProduceRequest } from '../../../src/requests/request.ts';
 import { msgpackFields } from './msgpack.ts';
 import { anyRequest } from './values.ts';
 

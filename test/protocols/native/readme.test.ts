@@ -4,7 +4,7 @@ import test from 'ava';
 import fc from 'fast-check';
 import { fault, faultCodes } from '../../../src/model/faults.ts';
 import { calls } from '../../../src/protocols/native/calls.ts';
-import type { NativeCallName, Request } from '../../../src/protocols/request.ts';
+import type { NativeCallName, Request } from '../../../src/requests/request.ts';
 import { anyRequest } from './values.ts';
 
 const page = readFileSync(new URL('../../../docs/native-protocol.md', import.meta.url), 'utf8');

@@ -3,7 +3,7 @@
 import fc from 'fast-check';
 import { fault, faultCodes } from '../../../src/model/faults.ts';
 import type { Hello, HelloAnswer } from '../../../src/protocols/native/calls/hello.ts';
-import type { NativeCallName, ReplyOf, RequestOf } from '../../../src/protocols/request.ts';
+import type { NativeCallName, ReplyOf, RequestOf } from '../../../src/requests/request.ts';
 import { accessReplies, accessRequests } from './access-values.ts';
 import { clusterReplies, clusterRequests } from './cluster-values.ts';
 import { pluginsReply, pluginsRequest } from './plugin-values.ts';

@@ -74,14 +74,14 @@ export const bugs: readonly PlantedBug[] = [
   },
   {
     name: 'a record skipped between two fetches',
-    file: 'src/protocols/fetching.ts',
+    file: 'src/requests/fetching.ts',
     old: '    entry.next = next;\n    if',
     planted: '    entry.next = (next < end ? next + 1 : next) as Offset;\n    if',
     why: 'consumers miss acknowledged records',
   },
   {
     name: 'records repeated by the next fetch',
-    file: 'src/protocols/fetching.ts',
+    file: 'src/requests/fetching.ts',
     old: '    entry.next = next;\n    if',
     planted: '    if (next % 7 !== 0) entry.next = next;\n    if',
     why: 'consumers receive duplicates',

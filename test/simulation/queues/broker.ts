@@ -8,7 +8,7 @@ import type { MessageContent } from '../../../src/model/message.ts';
 import type { ShardMetadata } from '../../../src/model/metadata/shared-metadata.ts';
 import { coordinatorOfPartition, coordinatorOfScope, type Delivery, type QueueRef } from '../../../src/model/queue.ts';
 import type { Topic, TopicSettings } from '../../../src/model/topic.ts';
-import type { QueueReply, SingleQueueRequest } from '../../../src/protocols/queues.ts';
+import type { QueueReply, SingleQueueRequest } from '../../../src/requests/queues.ts';
 import type { SimulatedCluster, Task } from '../../../src/testing/simulation/cluster.ts';
 
 type ReplyTo<R extends SingleQueueRequest> = Extract<QueueReply, { call: R['call'] }>;

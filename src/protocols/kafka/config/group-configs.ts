@@ -11,7 +11,7 @@ import {
   type GroupSettingsChange,
   type GroupTime,
 } from '../../../model/group-settings.ts';
-import type { GroupSettingsReply } from '../../groups.ts';
+import type { GroupSettingsReply } from '../../../requests/groups.ts';
 import { configTypes } from './config-values.ts';
 import { type ConfigEntry, configSources, type DescribedConfig } from './configs.ts';
 import { shareConfigNames } from './share-configs.ts';

@@ -2,7 +2,7 @@
 import { failed, ok, type Result } from '../../../model/faults.ts';
 import { type QueueDefinition, SHARE_DEFAULTS, type ShareSettings } from '../../../model/named-queue.ts';
 import { QUEUE_DEFAULTS, type QueueSettings } from '../../../model/queue.ts';
-import type { DefineQueueRequest } from '../../named-queues.ts';
+import type { DefineQueueRequest } from '../../../requests/named-queues.ts';
 import { configTypes } from './config-values.ts';
 import { type ConfigEntry, configSources, type DescribedConfig } from './configs.ts';
 

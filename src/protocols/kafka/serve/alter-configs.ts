@@ -2,7 +2,7 @@
 import { type Fault, failed, ok, type Result } from '../../../model/faults.ts';
 import type { GroupSettingsChange } from '../../../model/group-settings.ts';
 import type { DefaultsChange } from '../../../model/topic-defaults.ts';
-import type { DefineQueueRequest } from '../../named-queues.ts';
+import type { DefineQueueRequest } from '../../../requests/named-queues.ts';
 import { resourceTypes } from '../broker-constants.ts';
 import { alterConfigs } from '../calls/alter-configs.ts';
 import { type IncrementalAlterConfigsRequest, incrementalAlterConfigs } from '../calls/incremental-alter-configs.ts';

@@ -2,7 +2,7 @@
  * ConsumerGroupDescribe (KIP-848): describes groups with server-side assignment, including groups of native clients.
  */
 import type { Result } from '../../../model/faults.ts';
-import type { ConsumerReport, InspectedPartitions, InspectGroupReply } from '../../classic.ts';
+import type { ConsumerReport, InspectedPartitions, InspectGroupReply } from '../../../requests/classic.ts';
 import { operationsOn } from '../acls.ts';
 import { type ConsumerGroupDescribeResponse, consumerGroupDescribe } from '../calls/consumer-group-describe.ts';
 import { NO_OPERATIONS } from '../codec/call.ts';

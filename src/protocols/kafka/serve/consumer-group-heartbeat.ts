@@ -5,7 +5,7 @@
 import { type Fault, fault, type Result } from '../../../model/faults.ts';
 import type { PartitionIndex } from '../../../model/ids.ts';
 import { NAME_CHARS_MAX } from '../../../model/limits.ts';
-import type { GroupPartitions, HeartbeatRequest } from '../../groups.ts';
+import type { GroupPartitions, HeartbeatRequest } from '../../../requests/groups.ts';
 import {
   type ConsumerGroupHeartbeatRequest,
   type ConsumerGroupHeartbeatResponse,

@@ -3,8 +3,8 @@
  */
 import { id, type Offset, type PartitionIndex } from '../../../model/ids.ts';
 import type { Topic } from '../../../model/topic.ts';
-import type { DeleteRecordsRequest } from '../../request.ts';
-import type { TopicIdPartition } from '../../topic-id-partition.ts';
+import type { DeleteRecordsRequest } from '../../../requests/request.ts';
+import type { TopicIdPartition } from '../../../requests/topic-id-partition.ts';
 import {
   type DeleteRecordsRequest as Asked,
   type DeleteRecordsResponse,

@@ -1,6 +1,6 @@
 /** DescribeGroups: describes classic groups. Any other group is reported as Dead, with an error from version 6. */
 import type { Result } from '../../../model/faults.ts';
-import type { ClassicReport, ClassicState, InspectGroupReply } from '../../classic.ts';
+import type { ClassicReport, ClassicState, InspectGroupReply } from '../../../requests/classic.ts';
 import { operationsOn } from '../acls.ts';
 import { type DescribeGroupsResponse, describeGroups } from '../calls/describe-groups.ts';
 import { NO_OPERATIONS } from '../codec/call.ts';

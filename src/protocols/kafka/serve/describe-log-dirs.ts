@@ -1,6 +1,6 @@
 /** DescribeLogDirs: reports the data directory and the size of each partition. */
 import { type Fault, ok, type Result } from '../../../model/faults.ts';
-import type { DescribeTopicReply } from '../../request.ts';
+import type { DescribeTopicReply } from '../../../requests/request.ts';
 import { type DescribeLogDirsRequest, describeLogDirs } from '../calls/describe-log-dirs.ts';
 import { type ErrorCode, errorOf, errors } from '../faults.ts';
 import { ask, type HandlerSteps, resultOf } from '../handler-steps.ts';

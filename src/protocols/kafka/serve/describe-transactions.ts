@@ -1,6 +1,6 @@
 /** DescribeTransactions: reports the state of transactional ids and the partitions of their open transactions. */
 import type { TopicId } from '../../../model/ids.ts';
-import type { InspectTransactionReply } from '../../transactions.ts';
+import type { InspectTransactionReply } from '../../../requests/transactions.ts';
 import { type DescribeTransactionsResponse, describeTransactions } from '../calls/describe-transactions.ts';
 import { coordinatorErrorOf, errors } from '../faults.ts';
 import { ask, resultOf } from '../handler-steps.ts';

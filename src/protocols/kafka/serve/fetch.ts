@@ -3,7 +3,7 @@
 import { type Fault, ok, type Result } from '../../../model/faults.ts';
 import type { Offset } from '../../../model/ids.ts';
 import { FETCH_BYTES_MAX, WAIT_MS_MAX } from '../../../model/limits.ts';
-import type { FetchReply } from '../../request.ts';
+import type { FetchReply } from '../../../requests/request.ts';
 import { checkLeaderEpoch } from '../broker-constants.ts';
 import { type FetchRequest, type FetchResponse, fetch } from '../calls/fetch.ts';
 import { type ErrorCode, errorOf, errors } from '../faults.ts';

@@ -2,7 +2,7 @@
  * InitProducerId. An idempotent producer always gets a new id; it bumps its own epoch after an error (KIP-360). A
  * transactional producer gets the next epoch of its transactional id, which fences the previous instance.
  */
-import type { OpenProducerRequest } from '../../transactions.ts';
+import type { OpenProducerRequest } from '../../../requests/transactions.ts';
 import { initProducerId } from '../calls/init-producer-id.ts';
 import { type ErrorCode, errorOf, errors } from '../faults.ts';
 import { ask } from '../handler-steps.ts';

@@ -4,7 +4,7 @@
  */
 import type { Fault } from '../../../model/faults.ts';
 import type { Epoch, PartitionIndex, Timestamp } from '../../../model/ids.ts';
-import type { OffsetsReply, OffsetsRequest } from '../../request.ts';
+import type { OffsetsReply, OffsetsRequest } from '../../../requests/request.ts';
 import { checkLeaderEpoch } from '../broker-constants.ts';
 import { type ListOffsetsRequest, type ListOffsetsResponse, listOffsets } from '../calls/list-offsets.ts';
 import { type ErrorCode, errors } from '../faults.ts';

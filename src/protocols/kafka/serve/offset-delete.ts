@@ -1,7 +1,7 @@
 /** OffsetDelete: deletes a group's committed offsets for topics that no member subscribes to. */
 import type { Fault } from '../../../model/faults.ts';
 import type { PartitionIndex } from '../../../model/ids.ts';
-import type { DropOffsetsRequest } from '../../classic.ts';
+import type { DropOffsetsRequest } from '../../../requests/classic.ts';
 import { type OffsetDeleteResponse, offsetDelete } from '../calls/offset-delete.ts';
 import { NO_UUID } from '../codec/reader.ts';
 import { coordinatorErrorOf, errors } from '../faults.ts';

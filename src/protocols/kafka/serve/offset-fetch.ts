@@ -4,7 +4,7 @@
  */
 import { type Fault, type FaultCode, ok, type Result } from '../../../model/faults.ts';
 import type { PartitionIndex, TopicId } from '../../../model/ids.ts';
-import type { CommittedReply, CommittedRequest } from '../../groups.ts';
+import type { CommittedReply, CommittedRequest } from '../../../requests/groups.ts';
 import { type OffsetFetchRequest, type OffsetFetchResponse, offsetFetch } from '../calls/offset-fetch.ts';
 import { NO_UUID } from '../codec/reader.ts';
 import { type ErrorCode, errors, movedErrorOf } from '../faults.ts';

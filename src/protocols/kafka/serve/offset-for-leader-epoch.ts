@@ -3,7 +3,7 @@
  * epochs exist only for in-memory topics, whose records were lost in a restart; they end at the log start offset.
  */
 import type { PartitionIndex } from '../../../model/ids.ts';
-import type { OffsetsRequest } from '../../request.ts';
+import type { OffsetsRequest } from '../../../requests/request.ts';
 import { checkLeaderEpoch } from '../broker-constants.ts';
 import {
   type OffsetForLeaderEpochRequest,

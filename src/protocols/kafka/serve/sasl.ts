@@ -3,7 +3,7 @@
  * misconfigured client fails at once instead of reconnecting until it times out.
  */
 import { failed, type Result } from '../../../model/faults.ts';
-import type { AuthenticateReply } from '../../access.ts';
+import type { AuthenticateReply } from '../../../requests/access.ts';
 import { errorFields, NO_ERROR } from '../acls.ts';
 import { saslAuthenticate } from '../calls/sasl-authenticate.ts';
 import { saslHandshake } from '../calls/sasl-handshake.ts';

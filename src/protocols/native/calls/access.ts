@@ -8,8 +8,8 @@ import {
   SCRAM_MECHANISMS,
   TOPIC_MODES,
 } from '../../../model/access.ts';
-import type { AuditEntry, UserDescription } from '../../access.ts';
-import type { NativeCallName, ReplyOf, RequestOf } from '../../request.ts';
+import type { AuditEntry, UserDescription } from '../../../requests/access.ts';
+import type { NativeCallName, ReplyOf, RequestOf } from '../../../requests/request.ts';
 import { type Call, plain } from '../call.ts';
 import {
   anyString,

@@ -1,5 +1,5 @@
 /** alterTopic: changes a topic's settings or adds partitions. */
-import type { AlterTopicRequest, TopicReply } from '../../request.ts';
+import type { AlterTopicRequest, TopicReply } from '../../../requests/request.ts';
 import { type Call, plain } from '../call.ts';
 import { partitionCount, topicName, topicResponse } from '../common-shapes.ts';
 import { optional, struct, topicSettings } from '../shape.ts';

@@ -15,7 +15,7 @@ import type {
   QuorumReport,
   RoutesReply,
   ShardTree,
-} from '../../cluster.ts';
+} from '../../../requests/cluster.ts';
 import { type Call, plain } from '../call.ts';
 import { nothing, parts } from '../common-shapes.ts';
 import {

@@ -1,8 +1,8 @@
 /** commit: stores a group's consumed offsets. */
 import type { Fault } from '../../../model/faults.ts';
 import { CLIENT_ID_CHARS_MAX, COMMIT_METADATA_CHARS_MAX } from '../../../model/limits.ts';
-import type { CommitReply, CommitRequest } from '../../request.ts';
-import type { TopicIdPartition } from '../../topic-id-partition.ts';
+import type { CommitReply, CommitRequest } from '../../../requests/request.ts';
+import type { TopicIdPartition } from '../../../requests/topic-id-partition.ts';
 import { type Call, plain } from '../call.ts';
 import { groupName, partitionFields, parts } from '../common-shapes.ts';
 import { faultShape, integer, natural, optional, struct, text } from '../shape.ts';

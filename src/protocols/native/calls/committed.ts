@@ -1,5 +1,5 @@
 /** committed: returns a group's committed offsets. */
-import type { CommittedReply, CommittedRequest } from '../../request.ts';
+import type { CommittedReply, CommittedRequest } from '../../../requests/request.ts';
 import { type Call, plain } from '../call.ts';
 import { clientId, groupName, partitionFields, places } from '../common-shapes.ts';
 import { anyString, flag, integer, list, natural, optional, struct } from '../shape.ts';

@@ -1,5 +1,5 @@
 /** createTopic: creates a topic, and responds once every shard can use it. */
-import type { CreateTopicRequest, TopicReply } from '../../request.ts';
+import type { CreateTopicRequest, TopicReply } from '../../../requests/request.ts';
 import { type Call, plain } from '../call.ts';
 import { partitionCount, topicName, topicResponse } from '../common-shapes.ts';
 import { optional, struct, topicSettings } from '../shape.ts';

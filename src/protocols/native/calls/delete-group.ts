@@ -1,5 +1,5 @@
 /** deleteGroup: deletes an empty group and its committed offsets. */
-import type { DeleteGroupReply, DeleteGroupRequest } from '../../request.ts';
+import type { DeleteGroupReply, DeleteGroupRequest } from '../../../requests/request.ts';
 import { type Call, plain } from '../call.ts';
 import { groupName } from '../common-shapes.ts';
 import { anyString, struct } from '../shape.ts';

@@ -1,5 +1,5 @@
 /** deleteTopic: permanently deletes a topic and its records. */
-import type { DeleteTopicRequest, TopicReply } from '../../request.ts';
+import type { DeleteTopicRequest, TopicReply } from '../../../requests/request.ts';
 import { type Call, plain } from '../call.ts';
 import { topicName, topicResponse } from '../common-shapes.ts';
 import { struct } from '../shape.ts';

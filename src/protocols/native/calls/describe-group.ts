@@ -1,5 +1,5 @@
 /** describeGroup: returns members, their current and target assignments, committed offsets and lag. */
-import type { DescribeGroupReply, DescribeGroupRequest, Lag } from '../../request.ts';
+import type { DescribeGroupReply, DescribeGroupRequest, Lag } from '../../../requests/request.ts';
 import { type Call, plain } from '../call.ts';
 import { groupName, groupPartitions, offsetOrNone, partitionFields } from '../common-shapes.ts';
 import { amount, anyString, integer, list, natural, oneOf, optional, struct, textOrMap } from '../shape.ts';

@@ -3,7 +3,7 @@
 import type { Fault } from '../../../model/faults.ts';
 import type { Offset, PartitionIndex } from '../../../model/ids.ts';
 import { PARTITIONS_PER_TOPIC_MAX } from '../../../model/limits.ts';
-import type { DescribeTopicReply, DescribeTopicRequest, PartitionReport } from '../../request.ts';
+import type { DescribeTopicReply, DescribeTopicRequest, PartitionReport } from '../../../requests/request.ts';
 import { type Call, plain } from '../call.ts';
 import { topic, topicName } from '../common-shapes.ts';
 import { byField, faultShape, list, natural, optional, type Shape, struct } from '../shape.ts';

@@ -4,8 +4,8 @@
 import type { Fault } from '../../../model/faults.ts';
 import type { Offset } from '../../../model/ids.ts';
 import { FETCH_BYTES_MAX, RESPONSE_BYTES_MAX, WAIT_MS_MAX } from '../../../model/limits.ts';
-import type { AbortedRecords, FetchReply, FetchRequest } from '../../request.ts';
-import type { TopicIdPartition } from '../../topic-id-partition.ts';
+import type { AbortedRecords, FetchReply, FetchRequest } from '../../../requests/request.ts';
+import type { TopicIdPartition } from '../../../requests/topic-id-partition.ts';
 import { type Call, plain, splitRaw } from '../call.ts';
 import { partitionFields, parts, places } from '../common-shapes.ts';
 import { anyString, faultShape, flag, integer, list, natural, optional, type Shape, struct } from '../shape.ts';

@@ -1,5 +1,5 @@
 /** groups: lists all groups. */
-import type { GroupState, GroupSummary, GroupsReply, GroupsRequest } from '../../request.ts';
+import type { GroupState, GroupSummary, GroupsReply, GroupsRequest } from '../../../requests/request.ts';
 import { type Call, plain } from '../call.ts';
 import { nothing } from '../common-shapes.ts';
 import { anyString, list, natural, oneOf, type Shape, struct } from '../shape.ts';

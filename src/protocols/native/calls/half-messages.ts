@@ -2,7 +2,7 @@
 
 import type { MessageContent } from '../../../model/message.ts';
 import { SCHEDULED_PER_REQUEST_MAX } from '../../../model/schedule.ts';
-import type { CheckBack } from '../../half-messages.ts';
+import type { CheckBack } from '../../../requests/half-messages.ts';
 import type { Call } from '../call.ts';
 import { groupName, partitionFields } from '../common-shapes.ts';
 import { packContents, withContents, withoutContent } from '../message-list.ts';

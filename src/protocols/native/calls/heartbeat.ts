@@ -2,7 +2,7 @@
 
 import type { MemberLimits } from '../../../model/group-limits.ts';
 import { CLIENT_ID_CHARS_MAX, PATTERN_CHARS_MAX, SUBSCRIPTIONS_MAX, WAIT_MS_MAX } from '../../../model/limits.ts';
-import type { HeartbeatReply, HeartbeatRequest } from '../../request.ts';
+import type { HeartbeatReply, HeartbeatRequest } from '../../../requests/request.ts';
 import { type Call, plain } from '../call.ts';
 import { clientId, groupName, groupPartitions, topicName } from '../common-shapes.ts';
 import { anyString, integer, list, natural, oneOf, optional, struct, text } from '../shape.ts';

@@ -3,7 +3,7 @@
  */
 
 import { CLIENT_ID_CHARS_MAX } from '../../../model/limits.ts';
-import type { NodeRoute } from '../../cluster.ts';
+import type { NodeRoute } from '../../../requests/cluster.ts';
 import { anyString, integer, list, natural, oneOf, optional, struct, text } from '../shape.ts';
 import { nodeRoutes } from './cluster.ts';
 

@@ -1,6 +1,6 @@
 /** node: returns the node's identity, shards and storage status. */
 import type { ListenerStatus } from '../../../model/listeners.ts';
-import type { NodeReply, NodeRequest } from '../../request.ts';
+import type { NodeReply, NodeRequest } from '../../../requests/request.ts';
 import { type Call, plain } from '../call.ts';
 import { nothing } from '../common-shapes.ts';
 import { anyString, flag, list, natural, oneOf, optional, struct } from '../shape.ts';

@@ -1,8 +1,8 @@
 /** offsets: looks up a partition's start offset, end offset, or the offset of a timestamp. */
 import type { Fault } from '../../../model/faults.ts';
 import type { Offset } from '../../../model/ids.ts';
-import type { OffsetsReply, OffsetsRequest } from '../../request.ts';
-import type { TopicIdPartition } from '../../topic-id-partition.ts';
+import type { OffsetsReply, OffsetsRequest } from '../../../requests/request.ts';
+import type { TopicIdPartition } from '../../../requests/topic-id-partition.ts';
 import { type Call, plain } from '../call.ts';
 import { offsetAt, offsetOrNone, partitionFault, partitionFields, parts } from '../common-shapes.ts';
 import { byField, natural, struct } from '../shape.ts';

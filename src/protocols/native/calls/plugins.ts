@@ -1,6 +1,6 @@
 /** plugins: lists the plugins, or reloads, disables or enables one. */
 import { PLUGIN_ACTIONS, PLUGIN_STATES, type PluginStatus } from '../../../model/plugins.ts';
-import type { PluginsReply, PluginsRequest } from '../../plugins.ts';
+import type { PluginsReply, PluginsRequest } from '../../../requests/plugins.ts';
 import { type Call, plain } from '../call.ts';
 import { anyString, list, natural, oneOf, struct, text } from '../shape.ts';
 

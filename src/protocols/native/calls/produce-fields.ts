@@ -10,7 +10,7 @@ import {
   PARTITIONS_PER_TOPIC_MAX,
   WAIT_MS_MAX,
 } from '../../../model/limits.ts';
-import type { Acks, ProduceRequest } from '../../request.ts';
+import type { Acks, ProduceRequest } from '../../../requests/request.ts';
 
 type Part = ProduceRequest['parts'][number];
 

@@ -2,8 +2,8 @@
 import type { Fault } from '../../../model/faults.ts';
 import type { Offset, Timestamp } from '../../../model/ids.ts';
 import { BATCH_BYTES_MAX, WAIT_MS_MAX } from '../../../model/limits.ts';
-import type { Acks, ProduceReply } from '../../request.ts';
-import type { TopicIdPartition } from '../../topic-id-partition.ts';
+import type { Acks, ProduceReply } from '../../../requests/request.ts';
+import type { TopicIdPartition } from '../../../requests/topic-id-partition.ts';
 import { type Call, plain, splitRaw } from '../call.ts';
 import { partitionFault, partitionFields, parts } from '../common-shapes.ts';
 import { byField, integer, natural, oneOf, optional, struct } from '../shape.ts';

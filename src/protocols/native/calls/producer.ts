@@ -1,6 +1,6 @@
 /** producer: a new producer id, for idempotent batches. */
 import type { ProducerEpoch } from '../../../model/ids.ts';
-import type { ProducerReply, ProducerRequest } from '../../request.ts';
+import type { ProducerReply, ProducerRequest } from '../../../requests/request.ts';
 import { type Call, plain } from '../call.ts';
 import { nothing } from '../common-shapes.ts';
 import { integer, natural, struct } from '../shape.ts';

@@ -15,8 +15,8 @@ import type {
   Settlement,
 } from '../../../model/queue.ts';
 import { mergeQueueSettings } from '../../../model/queue-settings.ts';
-import type { ReceivedPart } from '../../named-queues.ts';
-import type { OffsetAt } from '../../topic-id-partition.ts';
+import type { ReceivedPart } from '../../../requests/named-queues.ts';
+import type { OffsetAt } from '../../../requests/topic-id-partition.ts';
 import { type Call, splitRaw } from '../call.ts';
 import {
   clientId,

@@ -1,8 +1,8 @@
 /** resetGroup: committed offsets set by an admin, while the group has no members. */
 import type { Fault } from '../../../model/faults.ts';
 import type { Offset } from '../../../model/ids.ts';
-import type { ResetGroupReply, ResetGroupRequest } from '../../request.ts';
-import type { TopicIdPartition } from '../../topic-id-partition.ts';
+import type { ResetGroupReply, ResetGroupRequest } from '../../../requests/request.ts';
+import type { TopicIdPartition } from '../../../requests/topic-id-partition.ts';
 import { type Call, plain } from '../call.ts';
 import { groupName, offsetAt, offsetOrNone, partitionFault, partitionFields, parts } from '../common-shapes.ts';
 import { byField, flag, natural, struct } from '../shape.ts';

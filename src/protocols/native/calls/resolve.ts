@@ -1,7 +1,7 @@
 /** resolve: looks up topics by name, creating missing ones if requested and allowed. */
 import type { Fault } from '../../../model/faults.ts';
 import { NAMES_PER_REQUEST_MAX } from '../../../model/limits.ts';
-import type { ResolveReply, ResolveRequest } from '../../request.ts';
+import type { ResolveReply, ResolveRequest } from '../../../requests/request.ts';
 import { type Call, plain } from '../call.ts';
 import { topicName, topicResponse } from '../common-shapes.ts';
 import { anyString, byField, faultShape, flag, list, struct } from '../shape.ts';

@@ -5,7 +5,7 @@ import {
   SCHEDULED_PER_REQUEST_MAX,
   type ScheduleHandle,
 } from '../../../model/schedule.ts';
-import type { ScheduledCount } from '../../scheduling.ts';
+import type { ScheduledCount } from '../../../requests/scheduling.ts';
 import type { Call, Direction } from '../call.ts';
 import { partitionFields } from '../common-shapes.ts';
 import { plainCall, plainFields } from '../plain-call.ts';

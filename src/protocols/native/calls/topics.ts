@@ -1,5 +1,5 @@
 /** topics: lists all topics. */
-import type { TopicsReply, TopicsRequest } from '../../request.ts';
+import type { TopicsReply, TopicsRequest } from '../../../requests/request.ts';
 import { type Call, plain } from '../call.ts';
 import { nothing, topic } from '../common-shapes.ts';
 import { list, struct } from '../shape.ts';

@@ -1,6 +1,6 @@
 /** The calls of a transactional producer. Partitions and groups join a transaction implicitly (KIP-890). */
 import { CLIENT_ID_CHARS_MAX, COMMIT_METADATA_CHARS_MAX, TRANSACTIONAL_ID_CHARS_MAX } from '../../../model/limits.ts';
-import type { ReplyOf, RequestOf } from '../../request.ts';
+import type { ReplyOf, RequestOf } from '../../../requests/request.ts';
 import { groupName, offsetOrNone, partitionFields, parts } from '../common-shapes.ts';
 import { plainCall } from '../plain-call.ts';
 import { faultShape, flag, integer, natural, optional, struct, text } from '../shape.ts';
