@@ -23,7 +23,7 @@ import {
   type Mutation,
   stageRecord,
 } from './catalog/requests.ts';
-import type { Continuation } from './continuation.ts';
+import type { Continuation } from './messaging/continuation.ts';
 import { StateLog, type StateLogMessage, type StateMachine } from './state/log.ts';
 import type { StateCodec } from './state/record.ts';
 

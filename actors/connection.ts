@@ -17,9 +17,9 @@ import type { FrameBudget } from './connection/frame-budget.ts';
 import { FrameReader, type FrameReaderMessage, FrameWatch } from './connection/frame-reader.ts';
 import { Login, type LoginOwner } from './connection/login.ts';
 import { ResponseWriter, type Writer } from './connection/response-writer.ts';
-import type { Continuation } from './continuation.ts';
 import { CONNECTION_BYTES } from './heap-budget.ts';
 import { journalAddress } from './journal/contract.ts';
+import type { Continuation } from './messaging/continuation.ts';
 import { type Done, NO_HOLDS } from './requests/request-context.ts';
 import { type RequestServices, Requests, type RequestsMessage } from './requests/requests.ts';
 

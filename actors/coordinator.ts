@@ -15,7 +15,7 @@ import type { ShardMetadata } from '../src/model/metadata/shared-metadata.ts';
 import type { CoordinatorRequest, CoordinatorResponse } from './coordinator/contract.ts';
 import { GroupCalls, type GroupRules } from './coordinator/group-calls.ts';
 import { GroupTopics } from './coordinator/topics.ts';
-import { metadataOf } from './leaders.ts';
+import { metadataOf } from './messaging/leaders.ts';
 import { type MetadataRequest, type MetadataResponse, metadataCacheAddress } from './metadata-cache/contract.ts';
 import type { PartitionResponse } from './partition/contract.ts';
 import type { RetentionAnswer, RetentionQuery } from './queue-coordinator/contract.ts';

@@ -11,8 +11,8 @@ import { unreachable } from '../src/model/assert.ts';
 import { type Fault, fault } from '../src/model/faults.ts';
 import type { PartitionId } from '../src/model/ids.ts';
 import { MIB } from '../src/model/limits.ts';
-import { type Continuation, IGNORE_RESULT, resume } from './continuation.ts';
 import { journalAddress, type StorageInit } from './journal/contract.ts';
+import { type Continuation, IGNORE_RESULT, resume } from './messaging/continuation.ts';
 import { type PartitionResponse, partitionAddress } from './partition/contract.ts';
 import { shardStatusAddress } from './shard-status.ts';
 

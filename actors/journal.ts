@@ -14,12 +14,12 @@ import { unreachable } from '../src/model/assert.ts';
 import { type Fault, fault } from '../src/model/faults.ts';
 import type { Offset, PartitionId } from '../src/model/ids.ts';
 import { KIB, MIB } from '../src/model/limits.ts';
-import { type Continuation, IGNORE_RESULT, resume } from './continuation.ts';
-import { FirstDeadline } from './first-deadline.ts';
 import { type JournalRequest, type JournalResponse, journalAddress, type StorageInit } from './journal/contract.ts';
 import { JournalFile } from './journal/file.ts';
 import { JournalRecovery } from './journal/recovery.ts';
 import { type JournalStart, readJournals } from './journal/start.ts';
+import { type Continuation, IGNORE_RESULT, resume } from './messaging/continuation.ts';
+import { FirstDeadline } from './messaging/first-deadline.ts';
 
 type Inbox = JournalRequest | Down | Drain | Continuation;
 

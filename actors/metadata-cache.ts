@@ -12,7 +12,7 @@ import { ShardMetadata } from '../src/model/metadata/shared-metadata.ts';
 import { quoteShort } from '../src/model/text.ts';
 import type { Topic } from '../src/model/topic.ts';
 import { type CatalogPush, type CatalogResponse, catalogAddress } from './catalog/contract.ts';
-import type { Continuation } from './continuation.ts';
+import type { Continuation } from './messaging/continuation.ts';
 import type { MetadataRequest, MetadataResponse } from './metadata-cache/contract.ts';
 import { MetadataCopy } from './metadata-cache/copy.ts';
 import { SharedMetadataUpdater } from './metadata-cache/shared.ts';

@@ -18,8 +18,8 @@ import { FIRST_USER_PARTITION, id, type PartitionId } from '../src/model/ids.ts'
 import type { EmitMetric } from '../src/model/metrics.ts';
 import { RELOCATION_LOG } from '../src/model/queue.ts';
 import type { Engine, TopicSettings } from '../src/model/topic.ts';
-import { type Continuation, resume } from './continuation.ts';
 import { type JournalResponse, journalAddress, type StorageInit } from './journal/contract.ts';
+import { type Continuation, resume } from './messaging/continuation.ts';
 import { metadataCacheAddress } from './metadata-cache/contract.ts';
 import {
   INTERNAL_SETTINGS,

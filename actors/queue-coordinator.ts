@@ -12,9 +12,9 @@ import { type Fault, fault } from '../src/model/faults.ts';
 import { id, type PartitionId } from '../src/model/ids.ts';
 import { type EmitMetric, METRICS, queueSamples } from '../src/model/metrics.ts';
 import type { QueueReply } from '../src/requests/queues.ts';
-import { resume } from './continuation.ts';
 import { BrokerClient } from './delivery/broker-client.ts';
 import { markInUse } from './delivery/in-use.ts';
+import { resume } from './messaging/continuation.ts';
 import { QueueCalls } from './queue-coordinator/calls.ts';
 import {
   NO_REPLY,

@@ -7,7 +7,7 @@ import type { Context, Lease } from '../runtime/actor.ts';
 import type { DiskError, DiskFile } from '../runtime/ports.ts';
 import { ceilBlock, floorBlock } from '../src/log/partition/chunk.ts';
 import { MIB } from '../src/model/limits.ts';
-import { type Continuation, resume } from './continuation.ts';
+import { type Continuation, resume } from './messaging/continuation.ts';
 
 const PIECE_BYTES = MIB;
 

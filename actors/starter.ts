@@ -5,7 +5,7 @@
  */
 import type { Actor, Context, Down, Drain } from '../runtime/actor.ts';
 import { actorsInUse } from './delivery/in-use.ts';
-import { metadataOf, type WithMetadata } from './leaders.ts';
+import { metadataOf, type WithMetadata } from './messaging/leaders.ts';
 import { type MetadataChanged, metadataCacheAddress } from './metadata-cache/contract.ts';
 
 type Inbox = MetadataChanged | Down | Drain | { readonly type: 'retry'; readonly name: string };

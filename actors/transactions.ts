@@ -26,7 +26,7 @@ import type { Transaction } from '../src/transaction/transaction.ts';
 import { Transactions } from '../src/transaction/transactions.ts';
 import { type CatalogResponse, catalogAddress } from './catalog/contract.ts';
 import type { CoordinatorResponse } from './coordinator/contract.ts';
-import { metadataOf } from './leaders.ts';
+import { metadataOf } from './messaging/leaders.ts';
 import { StateLog, type StateLogMessage, type StateLogWake, type StateMachine } from './state/log.ts';
 import type {
   TransactionsCall,

@@ -4,7 +4,7 @@ import { ok, type Result } from '../../src/model/faults.ts';
 import { coordinatorOfScope } from '../../src/model/queue.ts';
 import { type Reason, reason } from '../../src/protocols/amqp/errors.ts';
 import type { PushConnection } from '../connection/push-connection.ts';
-import { leaderAddress, metadataOf } from '../leaders.ts';
+import { leaderAddress, metadataOf } from '../messaging/leaders.ts';
 import { queueCoordinatorAddress } from '../queue-coordinator/contract.ts';
 import {
   AMQP_EXTENSION,

@@ -5,7 +5,7 @@ import type { NewMessage, PublishOutcome } from '../../src/model/message.ts';
 import { formatHandle, type ScheduleHandle } from '../../src/model/schedule.ts';
 import type { ScheduleReply, ScheduleRequest } from '../../src/requests/scheduling.ts';
 import { type BrokerClient, RETRY_MS } from '../delivery/broker-client.ts';
-import { leaderAddress } from '../leaders.ts';
+import { leaderAddress } from '../messaging/leaders.ts';
 import { type SchedulerRequest, type SchedulerResponse, schedulerAddress, schedulerOf } from '../scheduler/contract.ts';
 import { freshUuid } from '../uuid.ts';
 

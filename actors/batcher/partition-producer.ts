@@ -13,8 +13,8 @@ import { KIB } from '../../src/model/limits.ts';
 import type { MessageContent, PublishOutcome } from '../../src/model/message.ts';
 import { TOPIC_DEFAULTS } from '../../src/model/topic.ts';
 import { type CatalogRequest, type CatalogResponse, catalogAddress } from '../catalog/contract.ts';
-import { resume } from '../continuation.ts';
 import { type BrokerClient, RETRY_MS } from '../delivery/broker-client.ts';
+import { resume } from '../messaging/continuation.ts';
 
 /** One `publish` request. */
 export interface Publication {

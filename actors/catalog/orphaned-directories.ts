@@ -12,7 +12,7 @@ import {
   partitionFolder,
 } from '../../src/log/format/paths.ts';
 import type { PartitionId } from '../../src/model/ids.ts';
-import { type Continuation, resume } from '../continuation.ts';
+import { type Continuation, resume } from '../messaging/continuation.ts';
 
 /** Maximum number of partition ids listed in the error log line. */
 const LOGGED_IDS_MAX = 10;

@@ -7,7 +7,7 @@ import { type CatalogRecord, decodeCatalogRecord } from '../../src/catalog/recor
 import { CATALOG_PARTITION, type Epoch, type PartitionId } from '../../src/model/ids.ts';
 import { type StorageClass, storageClassOf } from '../../src/model/metadata/cluster.ts';
 import { setOrphansAside } from '../catalog/orphaned-directories.ts';
-import type { Continuation } from '../continuation.ts';
+import type { Continuation } from '../messaging/continuation.ts';
 import { StateLog, type StateLogMessage } from '../state/log.ts';
 import type { StateCodec } from '../state/record.ts';
 import type { ClusterInit } from './contract.ts';

@@ -26,7 +26,7 @@ import {
   stageRecord,
 } from '../catalog/requests.ts';
 import type { CatalogInit } from '../catalog.ts';
-import { type Continuation, resume } from '../continuation.ts';
+import { type Continuation, resume } from '../messaging/continuation.ts';
 import { Bootstrap, type BootstrapInit } from './bootstrap.ts';
 import { type NodeReport, type RaftRequest, type RaftUpdate, raftAddress } from './contract.ts';
 import { decideInCluster } from './decisions.ts';

@@ -12,7 +12,7 @@ import { frameRecord, METADATA_LOG_PATH, readRecords } from '../../src/raft/file
 import type { RaftWrite, ServerId } from '../../src/raft/messages.ts';
 import { Raft } from '../../src/raft/raft.ts';
 import { catalogAddress } from '../catalog/contract.ts';
-import { type Continuation, IGNORE_RESULT, resume } from '../continuation.ts';
+import { type Continuation, IGNORE_RESULT, resume } from '../messaging/continuation.ts';
 import type { StateCodec } from '../state/record.ts';
 import { type ClusterInit, type RaftRequest, type RaftUpdate, raftAddress } from './contract.ts';
 

@@ -7,8 +7,8 @@
 import type { Actor, Address, Context, Down, Message } from '../../runtime/actor.ts';
 import { onNode } from '../../runtime/address.ts';
 import type { NodeId, PartitionId } from '../../src/model/ids.ts';
-import { type Continuation, resume } from '../continuation.ts';
-import { FirstDeadline } from '../first-deadline.ts';
+import { type Continuation, resume } from '../messaging/continuation.ts';
+import { FirstDeadline } from '../messaging/first-deadline.ts';
 import {
   type PeerMessage,
   partitionOf,

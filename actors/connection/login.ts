@@ -10,7 +10,7 @@ import {
   type SessionAccess,
 } from '../../src/requests/access.ts';
 import type { Request } from '../../src/requests/request.ts';
-import { type Continuation, resume } from '../continuation.ts';
+import { type Continuation, resume } from '../messaging/continuation.ts';
 import { type Done, NO_HOLDS, refuse } from '../requests/request-context.ts';
 import { denyRead, guardRequest } from '../requests/request-guard.ts';
 import type { ConnectionSecurity, SaslOutput } from './security.ts';

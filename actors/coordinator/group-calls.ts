@@ -36,7 +36,7 @@ import type {
 } from '../../src/requests/classic.ts';
 import type { CommitRequest, HeartbeatRequest } from '../../src/requests/groups.ts';
 import { type ConnectionSecurity, securityOf } from '../connection/security.ts';
-import { metadataOf, type WithMetadata } from '../leaders.ts';
+import { metadataOf, type WithMetadata } from '../messaging/leaders.ts';
 import type { PartitionResponse } from '../partition/contract.ts';
 import type { StateLog } from '../state/log.ts';
 import type { TransactionsResponse } from '../transactions/contract.ts';

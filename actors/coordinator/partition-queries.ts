@@ -4,7 +4,7 @@ import type { Address, Context } from '../../runtime/actor.ts';
 import { localName } from '../../runtime/address.ts';
 import type { PartitionId } from '../../src/model/ids.ts';
 import type { ShardMetadata } from '../../src/model/metadata/shared-metadata.ts';
-import { leaderAddress } from '../leaders.ts';
+import { leaderAddress } from '../messaging/leaders.ts';
 import { type PartitionRequest, type PartitionResponse, partitionAddress } from '../partition/contract.ts';
 
 export interface PartitionQuery {

@@ -7,19 +7,19 @@ import type { PartitionId } from '../../src/model/ids.ts';
 import type { NewMessage, PublishOutcome } from '../../src/model/message.ts';
 import type { ShardMetadata } from '../../src/model/metadata/shared-metadata.ts';
 import { type BatcherRequest, type BatcherResponse, batcherAddress, type Intercepted } from '../batcher/contract.ts';
-import { type Continuation, resume } from '../continuation.ts';
-import { FirstDeadline } from '../first-deadline.ts';
-import { leaderAddress, metadataOf } from '../leaders.ts';
-import { type PartitionRequest, type PartitionResponse, partitionAddress } from '../partition/contract.ts';
-import type { ShardPlugins, WithPlugins } from '../plugins/shard-plugins.ts';
+import { type Continuation, resume } from '../messaging/continuation.ts';
+import { FirstDeadline } from '../messaging/first-deadline.ts';
+import { leaderAddress, metadataOf } from '../messaging/leaders.ts';
 import {
   type Answer,
   type Numbered,
   type Refused,
   RequestTracker,
   type RequestTrackerMessage,
-} from '../requests/request-tracker.ts';
-import { TopicDirectory } from './topic-directory.ts';
+} from '../messaging/request-tracker.ts';
+import { TopicDirectory } from '../messaging/topic-directory.ts';
+import { type PartitionRequest, type PartitionResponse, partitionAddress } from '../partition/contract.ts';
+import type { ShardPlugins, WithPlugins } from '../plugins/shard-plugins.ts';
 
 export type PartitionReply<Type extends PartitionResponse['type']> =
   | Extract<PartitionResponse, { type: Type }>

@@ -4,7 +4,7 @@ import { type BatchBodies, decodeSpan, hasCompressedBatch, type LogRead } from '
 import { FIRST_USER_PARTITION, id, type Offset, type PartitionId } from '../../src/model/ids.ts';
 import { KIB } from '../../src/model/limits.ts';
 import type { RecordLocation, StoredMessage } from '../../src/model/message.ts';
-import { resume } from '../continuation.ts';
+import { resume } from '../messaging/continuation.ts';
 import { type BrokerClient, type PartitionReply, RETRY_MS } from './broker-client.ts';
 
 export interface Waiter {

@@ -9,7 +9,7 @@ import { JOURNAL_FOLDER } from '../../src/log/format/paths.ts';
 import type { Ending, Preparation } from '../../src/log/journal/files.ts';
 import { assert } from '../../src/model/assert.ts';
 import { KIB } from '../../src/model/limits.ts';
-import { type Continuation, IGNORE_RESULT, resume } from '../continuation.ts';
+import { type Continuation, IGNORE_RESULT, resume } from '../messaging/continuation.ts';
 
 type OnDisk = (error: DiskError | null) => void;
 

@@ -10,7 +10,7 @@ import { FileScan, type FoundGroup } from '../../src/log/journal/scan.ts';
 import type { TailBatch } from '../../src/log/partition/replay.ts';
 import type { Crc32c } from '../../src/model/crc.ts';
 import type { Offset, PartitionId } from '../../src/model/ids.ts';
-import type { Continuation } from '../continuation.ts';
+import type { Continuation } from '../messaging/continuation.ts';
 import type { JournalResponse } from './contract.ts';
 import { JournalScanner } from './scanner.ts';
 

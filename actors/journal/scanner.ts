@@ -12,7 +12,7 @@ import {
   WINDOW_BYTES_MIN,
 } from '../../src/log/journal/scan.ts';
 import type { Crc32c } from '../../src/model/crc.ts';
-import { type Continuation, resume } from '../continuation.ts';
+import { type Continuation, resume } from '../messaging/continuation.ts';
 
 /** Receives the write groups of one window. Calling `next` releases the window; `next(false)` also ends the scan. */
 type TakeWindow = (groups: readonly FoundGroup[], lease: Lease, next: (proceed?: boolean) => void) => void;

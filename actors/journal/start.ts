@@ -8,7 +8,7 @@ import { JOURNAL_FOLDER, PARTITIONS_FOLDER, parseJournalName } from '../../src/l
 import { classifyFiles, type FileRecovery, type FileReport } from '../../src/log/journal/scan.ts';
 import type { Crc32c } from '../../src/model/crc.ts';
 import type { Offset, PartitionId } from '../../src/model/ids.ts';
-import { type Continuation, resume } from '../continuation.ts';
+import { type Continuation, resume } from '../messaging/continuation.ts';
 import { rewrite } from '../rewrite.ts';
 import { JournalScanner } from './scanner.ts';
 

@@ -7,8 +7,8 @@ import { type ByteRange, isKeyIndexFile, type KeyRun } from '../../src/log/searc
 import { readCrc, readNextOffset } from '../../src/model/batch.ts';
 import { fault } from '../../src/model/faults.ts';
 import { id, type PartitionId, type Timestamp } from '../../src/model/ids.ts';
-import { type Continuation, IGNORE_RESULT, resume } from '../continuation.ts';
 import type { BrokerClient, PartitionReply } from '../delivery/broker-client.ts';
+import { type Continuation, IGNORE_RESULT, resume } from '../messaging/continuation.ts';
 import { type PartitionRequest, type PartitionResponse, partitionAddress } from '../partition/contract.ts';
 import { type Task, TaskFailure, wait } from './task.ts';
 

@@ -2,7 +2,7 @@
 import type { Address, Context } from '../../runtime/actor.ts';
 import type { ShardMetadata, SharedRecord } from '../../src/model/metadata/shared-metadata.ts';
 import type { CatalogPush } from '../catalog/contract.ts';
-import { resume } from '../continuation.ts';
+import { resume } from '../messaging/continuation.ts';
 import type { MetadataRequest, MetadataResponse } from './contract.ts';
 
 type ReadDocuments = Extract<MetadataRequest, { readonly type: 'readDocuments' }>;

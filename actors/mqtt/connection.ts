@@ -21,7 +21,7 @@ import {
   reasonOf,
 } from '../../src/protocols/mqtt/reasons.ts';
 import type { Interruption, PushConnection, PushHandler } from '../connection/push-connection.ts';
-import { leaderAddress, metadataOf } from '../leaders.ts';
+import { leaderAddress, metadataOf } from '../messaging/leaders.ts';
 import { queueCoordinatorAddress } from '../queue-coordinator/contract.ts';
 import { freshUuid } from '../uuid.ts';
 import { ClientPolicy } from './client-policy.ts';

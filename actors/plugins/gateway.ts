@@ -9,10 +9,10 @@ import { failed, ok, type Result } from '../../src/model/faults.ts';
 import { MIB } from '../../src/model/limits.ts';
 import type { ShardMetadata } from '../../src/model/metadata/shared-metadata.ts';
 import type { Sample } from '../../src/model/metrics.ts';
-import { type Continuation, resume } from '../continuation.ts';
-import { leaderAddress, metadataOf, type WithMetadata } from '../leaders.ts';
+import { type Continuation, resume } from '../messaging/continuation.ts';
+import { leaderAddress, metadataOf, type WithMetadata } from '../messaging/leaders.ts';
+import { type Refused, RequestTracker, type RequestTrackerMessage } from '../messaging/request-tracker.ts';
 import { type PartitionRequest, partitionAddress } from '../partition/contract.ts';
-import { type Refused, RequestTracker, type RequestTrackerMessage } from '../requests/request-tracker.ts';
 import type { Caller, PluginCall, PluginGatewayRequest, PluginResult, PluginWork } from './contract.ts';
 import { TopicEvents, type TopicEventsMessage } from './topic-events.ts';
 

@@ -7,7 +7,7 @@ import type { TopicId } from '../../src/model/ids.ts';
 import { KIB, MIB } from '../../src/model/limits.ts';
 import { contentBytes, type NewMessage } from '../../src/model/message.ts';
 import { Records } from '../../src/model/record.ts';
-import type { RequestTracker } from '../requests/request-tracker.ts';
+import type { RequestTracker } from '../messaging/request-tracker.ts';
 import type { InterceptCall, PluginOutcome, Rejection } from './contract.ts';
 import type { ShardPlugins } from './shard-plugins.ts';
 import { TopicOrder } from './topic-order.ts';

@@ -3,7 +3,7 @@ import type { Context } from '../../runtime/actor.ts';
 import { SCHEMAS_NAMESPACE, schemaDocumentKey } from '../../src/model/metadata/schemas.ts';
 import type { ShardMetadata } from '../../src/model/metadata/shared-metadata.ts';
 import { type BrokerEvent, matchesTopic, type PluginHooks } from '../../src/model/plugins.ts';
-import type { RequestTracker } from '../requests/request-tracker.ts';
+import type { RequestTracker } from '../messaging/request-tracker.ts';
 import {
   type InterceptCall,
   type PluginCallFields,

@@ -18,7 +18,7 @@ import { mergeQueueSettings, overriddenSettings } from '../../src/model/queue-se
 import type { BrokerClient } from '../delivery/broker-client.ts';
 import { Mover } from '../delivery/mover.ts';
 import { RecordReader } from '../delivery/record-reader.ts';
-import { FirstDeadline } from '../first-deadline.ts';
+import { FirstDeadline } from '../messaging/first-deadline.ts';
 import type { StateLog } from '../state/log.ts';
 import type { StateCodec } from '../state/record.ts';
 import { DeadLetterWriter } from './dead-letter-writer.ts';

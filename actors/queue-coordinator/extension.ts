@@ -23,8 +23,8 @@ import type {
   Settlement,
 } from '../../src/model/queue.ts';
 import type { Topic, TopicSettings } from '../../src/model/topic.ts';
-import type { Continuation } from '../continuation.ts';
-import type { RequestTracker } from '../requests/request-tracker.ts';
+import type { Continuation } from '../messaging/continuation.ts';
+import type { RequestTracker } from '../messaging/request-tracker.ts';
 
 export interface QueueHandle {
   /** Never reused. */

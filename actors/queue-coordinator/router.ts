@@ -10,7 +10,7 @@ import type { PartitionId, TopicId } from '../../src/model/ids.ts';
 import type { StoredMessage } from '../../src/model/message.ts';
 import { RETRY_MS } from '../delivery/broker-client.ts';
 import type { Waiter } from '../delivery/record-reader.ts';
-import { FirstDeadline } from '../first-deadline.ts';
+import { FirstDeadline } from '../messaging/first-deadline.ts';
 import type { Engine } from './engine.ts';
 import type { QueueExtension, QueueHandle } from './extension.ts';
 

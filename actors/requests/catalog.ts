@@ -12,8 +12,8 @@ import type {
   TopicChange,
 } from '../../src/requests/request.ts';
 import { type CatalogRequest, type CatalogResponse, catalogAddress } from '../catalog/contract.ts';
+import type { Numbered } from '../messaging/request-tracker.ts';
 import { type Done, gather, NO_HOLDS, RESPONSE_MS_MAX, type RequestContext, refuse } from './request-context.ts';
-import type { Numbered } from './request-tracker.ts';
 
 type Changed = Extract<CatalogResponse, { readonly type: 'changed' }>;
 type Producer = Extract<CatalogResponse, { readonly type: 'producer' }>;

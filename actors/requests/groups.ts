@@ -10,7 +10,7 @@ import {
   type GroupReply,
   type GroupRequest,
 } from '../coordinator/contract.ts';
-import { leaderAddress } from '../leaders.ts';
+import { leaderAddress } from '../messaging/leaders.ts';
 import {
   type Done,
   gatherWhole,

@@ -1,8 +1,8 @@
 /** Routes `findMessages` to the node that leads the partition. */
 
 import type { FindMessagesRequest } from '../../src/requests/lookup.ts';
-import { leaderAddress } from '../leaders.ts';
 import { type LookupRequest, type LookupResponse, lookupAddress } from '../lookup/contract.ts';
+import { leaderAddress } from '../messaging/leaders.ts';
 import { type Done, NO_HOLDS, RESPONSE_MS_MAX, type RequestContext, refuse } from './request-context.ts';
 
 export function findMessages(context: RequestContext, ask: FindMessagesRequest, done: Done): void {

@@ -17,6 +17,7 @@ import type {
 } from '../../src/requests/request.ts';
 import type { TopicIdPartition } from '../../src/requests/topic-id-partition.ts';
 import type { DescribeProducersRequest, MarkTransactionRequest } from '../../src/requests/transactions.ts';
+import type { Numbered, Refused } from '../messaging/request-tracker.ts';
 import type { PartitionRequest, PartitionResponse } from '../partition/contract.ts';
 import { partitionAddress } from '../partition/contract.ts';
 import {
@@ -29,7 +30,6 @@ import {
   refuse,
   tooManyInFlight,
 } from './request-context.ts';
-import type { Numbered, Refused } from './request-tracker.ts';
 
 type Success = Exclude<PartitionResponse, Refused>;
 type Found = Extract<PartitionResponse, { readonly type: 'found' }>;

@@ -22,9 +22,9 @@ import { type AuditResult, TimestampAudit } from '../../src/model/timestamp-audi
 import type { Topic } from '../../src/model/topic.ts';
 import type { ProduceReply, ProduceRequest } from '../../src/requests/request.ts';
 import type { TopicIdPartition } from '../../src/requests/topic-id-partition.ts';
+import type { Refused } from '../messaging/request-tracker.ts';
 import { type PartitionRequest, type PartitionResponse, REFUSALS_ONLY } from '../partition/contract.ts';
 import { type Done, gather, NO_HOLDS, type RequestContext, redirection } from './request-context.ts';
-import type { Refused } from './request-tracker.ts';
 import { partitionAt } from './topics.ts';
 
 type Part = ProduceRequest['parts'][number];

@@ -6,7 +6,7 @@ import type { PublishRequest, QueueReply, QueueRequest } from '../../src/request
 import type { Request } from '../../src/requests/request.ts';
 import { type BatcherRequest, type BatcherResponse, batcherAddress } from '../batcher/contract.ts';
 import { queueLogsInUse } from '../delivery/in-use.ts';
-import { leaderAddress } from '../leaders.ts';
+import { leaderAddress } from '../messaging/leaders.ts';
 import {
   type QueueCoordinatorRequest,
   type QueueCoordinatorResponse,

@@ -8,9 +8,9 @@ import type { PartitionId, TopicId } from '../../src/model/ids.ts';
 import type { ShardMetadata } from '../../src/model/metadata/shared-metadata.ts';
 import type { NodeReply, Reply, Request } from '../../src/requests/request.ts';
 import { type HeapBudget, PARTITION_REQUEST_BYTES } from '../heap-budget.ts';
+import type { RequestTracker } from '../messaging/request-tracker.ts';
 import type { ShardPlugins } from '../plugins/shard-plugins.ts';
 import type { Jobs } from './jobs.ts';
-import type { RequestTracker } from './request-tracker.ts';
 import type { Topics } from './topics.ts';
 
 /** Node properties that are fixed at startup. */

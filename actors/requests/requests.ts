@@ -12,7 +12,8 @@ import type { CatalogResponse } from '../catalog/contract.ts';
 import type { ConnectionSecurity } from '../connection/security.ts';
 import type { CoordinatorResponse } from '../coordinator/contract.ts';
 import type { HeapBudget } from '../heap-budget.ts';
-import { metadataOf, type WithMetadata } from '../leaders.ts';
+import { metadataOf, type WithMetadata } from '../messaging/leaders.ts';
+import { RequestTracker, type RequestTrackerMessage } from '../messaging/request-tracker.ts';
 import { type MetadataResponse, metadataCacheAddress } from '../metadata-cache/contract.ts';
 import type { ProtocolMeter } from '../monitor/traffic.ts';
 import { type PartitionResponse, REFUSALS_ONLY } from '../partition/contract.ts';
@@ -44,7 +45,6 @@ import {
   refuse,
   tooManyInFlight,
 } from './request-context.ts';
-import { RequestTracker, type RequestTrackerMessage } from './request-tracker.ts';
 import { schedulingCall } from './scheduling.ts';
 import { Topics } from './topics.ts';
 import { transactionCall } from './transactions.ts';

@@ -3,7 +3,7 @@ import { ok, type Result } from '../../src/model/faults.ts';
 import type { PartitionId } from '../../src/model/ids.ts';
 import type { ClaimChecksRequest } from '../../src/requests/half-messages.ts';
 import type { SchedulingReply, SchedulingRequest } from '../../src/requests/scheduling.ts';
-import { leaderAddress } from '../leaders.ts';
+import { leaderAddress } from '../messaging/leaders.ts';
 import {
   SCHEDULERS,
   type SchedulerRequest,

@@ -9,10 +9,10 @@ import type { PartitionId, TopicId } from '../../src/model/ids.ts';
 import type { ShardMetadata } from '../../src/model/metadata/shared-metadata.ts';
 import type { Topic } from '../../src/model/topic.ts';
 import type { TopicIdPartition } from '../../src/requests/topic-id-partition.ts';
-import { leaderAddress } from '../leaders.ts';
+import { leaderAddress } from '../messaging/leaders.ts';
+import type { RequestTracker } from '../messaging/request-tracker.ts';
 import { type MetadataRequest, type MetadataResponse, metadataCacheAddress } from '../metadata-cache/contract.ts';
 import { type PartitionRequest, partitionAddress } from '../partition/contract.ts';
-import type { RequestTracker } from './request-tracker.ts';
 
 /** The cache is cleared when it reaches this size. */
 const TOPICS_KEPT_MAX = 10_000;

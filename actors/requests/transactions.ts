@@ -15,7 +15,7 @@ import type {
 } from '../../src/requests/transactions.ts';
 import { transactionsOf } from '../../src/transaction/hash.ts';
 import type { PackedPlace } from '../../src/transaction/record.ts';
-import { leaderAddress } from '../leaders.ts';
+import { leaderAddress } from '../messaging/leaders.ts';
 import {
   type TransactionsCall,
   type TransactionsReply,

@@ -3,11 +3,11 @@ import { ok } from '../../src/model/faults.ts';
 import type { MetadataDocument } from '../../src/model/metadata/documents.ts';
 import type { Topic } from '../../src/model/topic.ts';
 import { RocketmqError } from '../../src/protocols/rocketmq/errors.ts';
+import type { Task } from '../messaging/task.ts';
 import { updateDocument } from '../requests/named-queues/parts.ts';
 import { NO_HOLDS } from '../requests/request-context.ts';
 import type { Caller } from './caller.ts';
 import { replyOf } from './session.ts';
-import type { Task } from './task.ts';
 
 export const TOPIC_DOCUMENTS = 'rocketmq-topics';
 export const GROUP_DOCUMENTS = 'rocketmq-groups';

@@ -1,8 +1,8 @@
 /** The registrations of one connection, which it repeats when their coordinator has moved. */
 import { invalid, RocketmqError } from '../../src/protocols/rocketmq/errors.ts';
+import { allSettled, run, type Task } from '../messaging/task.ts';
 import type { Member, RegistryCommand, RegistryResults, Roster } from './registry.ts';
 import type { Session } from './session.ts';
-import { allSettled, run, type Task } from './task.ts';
 
 const MEMBERSHIPS_MAX = 1_000;
 const REJOIN_MS = 250;

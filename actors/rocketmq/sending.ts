@@ -8,9 +8,9 @@ import { messageTypeOf } from '../../src/protocols/rocketmq/grpc/messages.ts';
 import { formatRecallHandle, parseRecallHandle } from '../../src/protocols/rocketmq/names.ts';
 import { checkProperties, type RocketMessage, toRecord } from '../../src/protocols/rocketmq/records.ts';
 import type { TopicIdPartition } from '../../src/requests/topic-id-partition.ts';
+import type { Task } from '../messaging/task.ts';
 import { type Caller, queueOf } from './caller.ts';
 import { PERM, topicConfig } from './configs.ts';
-import type { Task } from './task.ts';
 
 export type AddressedMessage = NewMessage & TopicIdPartition;
 

@@ -4,9 +4,9 @@ import { RocketmqError } from '../../src/protocols/rocketmq/errors.ts';
 import { INT32_MAX, parseInteger } from '../../src/protocols/rocketmq/fields.ts';
 import { fromRecord, type RocketMessage } from '../../src/protocols/rocketmq/records.ts';
 import type { HalfMessageId } from '../../src/requests/half-messages.ts';
+import { attempt, run, type Task } from '../messaging/task.ts';
 import type { Caller } from './caller.ts';
 import type { AddressedMessage } from './sending.ts';
-import { attempt, run, type Task } from './task.ts';
 
 const POLL_MS = 1_000;
 const GROUPS_MAX = 1_000;

@@ -8,8 +8,8 @@ import type { Crc32c } from '../../src/model/crc.ts';
 import { failed, ok, type Result } from '../../src/model/faults.ts';
 import type { PartitionId, TopicId } from '../../src/model/ids.ts';
 import type { Topic } from '../../src/model/topic.ts';
-import { type Continuation, resume } from '../continuation.ts';
 import type { BrokerClient } from '../delivery/broker-client.ts';
+import { type Continuation, resume } from '../messaging/continuation.ts';
 import type { PartitionRequest, PartitionResponse } from '../partition/contract.ts';
 import type { StateLog } from '../state/log.ts';
 

@@ -5,7 +5,7 @@ import type { CoordinatorStateBudget } from '../../src/model/coordinator-state-b
 import type { Result } from '../../src/model/faults.ts';
 import type { InspectTransactionReply, TransactionSummary } from '../../src/requests/transactions.ts';
 import type { End, Join, Joined, Open, Writer } from '../../src/transaction/decide.ts';
-import type { WithMetadata } from '../leaders.ts';
+import type { WithMetadata } from '../messaging/leaders.ts';
 import type { StateCodec } from '../state/record.ts';
 
 export interface TransactionsInit extends WithMetadata {

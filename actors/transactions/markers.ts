@@ -11,7 +11,7 @@ import { id, type PartitionId } from '../../src/model/ids.ts';
 import type { ShardMetadata } from '../../src/model/metadata/shared-metadata.ts';
 import type { Transaction } from '../../src/transaction/transaction.ts';
 import { type CoordinatorRequest, coordinatorAddress } from '../coordinator/contract.ts';
-import { leaderAddress } from '../leaders.ts';
+import { leaderAddress } from '../messaging/leaders.ts';
 import { type PartitionRequest, partitionAddress } from '../partition/contract.ts';
 
 /** Concurrency per transaction, so that a large one cannot fill the shared cross-thread rings. */

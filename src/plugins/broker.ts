@@ -1,9 +1,9 @@
 /** Requests from the plugin host and its workers to the broker's actors. A refusal is thrown as a CallboardError. */
 import { type CatalogResponse, catalogAddress } from '../../actors/catalog/contract.ts';
+import type { Refused } from '../../actors/messaging/request-tracker.ts';
 import { type MetadataResponse, metadataCacheAddress } from '../../actors/metadata-cache/contract.ts';
 import { type PartitionRequest, type PartitionResponse, partitionAddress } from '../../actors/partition/contract.ts';
 import { type PluginGatewayRequest, type PluginResult, pluginGatewayAddress } from '../../actors/plugins/contract.ts';
-import type { Refused } from '../../actors/requests/request-tracker.ts';
 import type { Address, Message } from '../../runtime/actor.ts';
 import { CallboardError } from '../client/errors.ts';
 import { type Fault, fault, isFaultCode } from '../model/faults.ts';

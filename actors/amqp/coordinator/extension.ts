@@ -9,7 +9,7 @@ import type { NewMessage, StoredMessage } from '../../../src/model/message.ts';
 import { recordDeath } from '../../../src/protocols/amqp/deaths.ts';
 import { copyKeysOf, HEADER } from '../../../src/protocols/amqp/properties.ts';
 import { shortText } from '../../../src/protocols/amqp/wire.ts';
-import type { WithMetadata } from '../../leaders.ts';
+import type { WithMetadata } from '../../messaging/leaders.ts';
 import type { DeadLetter, ExtensionHost, QueueExtension, QueueHandle } from '../../queue-coordinator/extension.ts';
 import type { AttachCommand, SessionCommand } from '../contract.ts';
 import { Client, type Environment } from './client.ts';

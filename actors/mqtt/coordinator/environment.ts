@@ -10,7 +10,7 @@ import {
   QUEUE_PARTITIONS,
   type QueueSettings,
 } from '../../../src/model/queue.ts';
-import { leaderAddress, metadataOf } from '../../leaders.ts';
+import { leaderAddress, metadataOf } from '../../messaging/leaders.ts';
 import {
   type QueueCoordinatorRequest,
   type QueueCoordinatorResponse,

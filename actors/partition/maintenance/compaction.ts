@@ -24,7 +24,7 @@ import type { Segment } from '../../../src/log/partition/segment.ts';
 import type { Producers } from '../../../src/log/producers/producers.ts';
 import type { Offset } from '../../../src/model/ids.ts';
 import { KIB, MIB } from '../../../src/model/limits.ts';
-import { type Continuation, resume } from '../../continuation.ts';
+import { type Continuation, resume } from '../../messaging/continuation.ts';
 import type { PartitionReader, Piece } from '../read/reader.ts';
 import type { PartitionWriter } from '../write/writer.ts';
 import type { CompactionLock } from './compaction-lock.ts';

@@ -2,8 +2,8 @@
 
 import type { Context } from '../../../runtime/actor.ts';
 import type { PartitionLog } from '../../../src/log/partition/partition-log.ts';
-import { type Continuation, resume } from '../../continuation.ts';
 import { lookupAddress } from '../../lookup/contract.ts';
+import { type Continuation, resume } from '../../messaging/continuation.ts';
 
 const INTERVAL_MS = 1_000;
 

@@ -8,7 +8,7 @@ import type { PartitionLog } from '../../../src/log/partition/partition-log.ts';
 import { isSealed } from '../../../src/log/partition/segment.ts';
 import type { Offset } from '../../../src/model/ids.ts';
 import { MIB } from '../../../src/model/limits.ts';
-import { type Continuation, resume } from '../../continuation.ts';
+import { type Continuation, resume } from '../../messaging/continuation.ts';
 import type { PartitionReader } from '../read/reader.ts';
 
 /** Read size and pause between reads, which limit scrubbing to 10 MiB/s. */

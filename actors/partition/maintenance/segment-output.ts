@@ -8,7 +8,7 @@ import { segmentIndexPath, segmentPath } from '../../../src/log/format/paths.ts'
 import { ceilBlock } from '../../../src/log/partition/chunk.ts';
 import { join } from '../../../src/model/copy.ts';
 import type { Offset, PartitionId } from '../../../src/model/ids.ts';
-import { type Continuation, resume } from '../../continuation.ts';
+import { type Continuation, resume } from '../../messaging/continuation.ts';
 
 type OnDisk = (error: DiskError | null) => void;
 

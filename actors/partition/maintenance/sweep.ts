@@ -8,7 +8,7 @@ import { parseSegmentName, partitionFolder, SPARE_NAME } from '../../../src/log/
 import type { PartitionLog } from '../../../src/log/partition/partition-log.ts';
 import { isKeyIndexFile } from '../../../src/log/search/key-run.ts';
 import { isCompacted } from '../../../src/model/topic.ts';
-import { type Continuation, resume } from '../../continuation.ts';
+import { type Continuation, resume } from '../../messaging/continuation.ts';
 
 /** @param done receives an error if the directory could not be listed. */
 export function sweep(

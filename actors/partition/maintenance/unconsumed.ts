@@ -8,10 +8,10 @@ import { expiredBefore } from '../../../src/log/partition/retention.ts';
 import { type Fault, fault } from '../../../src/model/faults.ts';
 import { GROUP_PARTITIONS } from '../../../src/model/ids.ts';
 import type { ShardMetadata } from '../../../src/model/metadata/shared-metadata.ts';
-import { type Continuation, resume } from '../../continuation.ts';
 import { coordinatorAddress } from '../../coordinator/contract.ts';
 import { queueLogsInUse } from '../../delivery/in-use.ts';
-import { leaderAddress } from '../../leaders.ts';
+import { type Continuation, resume } from '../../messaging/continuation.ts';
+import { leaderAddress } from '../../messaging/leaders.ts';
 import {
   queueCoordinatorAddress,
   type RetentionAnswer,

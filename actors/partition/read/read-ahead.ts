@@ -8,7 +8,7 @@ import type { Segment } from '../../../src/log/partition/segment.ts';
 import { batchEnd, readNextOffset } from '../../../src/model/batch.ts';
 import type { Offset } from '../../../src/model/ids.ts';
 import { MIB } from '../../../src/model/limits.ts';
-import { type Continuation, resume } from '../../continuation.ts';
+import { type Continuation, resume } from '../../messaging/continuation.ts';
 import type { PageCachePolicy } from './page-cache-policy.ts';
 
 /** Whole batches; the receiver releases the lease. */

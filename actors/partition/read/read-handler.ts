@@ -23,7 +23,7 @@ import type { Codecs } from '../../../src/model/batch-policy.ts';
 import { endOfEpoch, epochAt } from '../../../src/model/epoch-history.ts';
 import { type Fault, failed, fault, ok } from '../../../src/model/faults.ts';
 import { type Epoch, id, type Offset } from '../../../src/model/ids.ts';
-import { type Continuation, resume } from '../../continuation.ts';
+import { type Continuation, resume } from '../../messaging/continuation.ts';
 import type { PartitionRequest, PartitionResponse, ReplicaProgress } from '../contract.ts';
 import type { ReadBudget } from './read-ahead.ts';
 import { PartitionReader } from './reader.ts';

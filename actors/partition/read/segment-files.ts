@@ -12,7 +12,7 @@ import type { PartitionLog } from '../../../src/log/partition/partition-log.ts';
 import type { Segment } from '../../../src/log/partition/segment.ts';
 import { type Fault, fault } from '../../../src/model/faults.ts';
 import type { Offset } from '../../../src/model/ids.ts';
-import { type Continuation, IGNORE_RESULT, resume } from '../../continuation.ts';
+import { type Continuation, IGNORE_RESULT, resume } from '../../messaging/continuation.ts';
 
 export type OnSegmentIndex = (fault: Fault | null, segmentIndex: SegmentIndex | null) => void;
 /** The receiver releases the lease. */

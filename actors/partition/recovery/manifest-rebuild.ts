@@ -19,7 +19,7 @@ import { SegmentIndex } from '../../../src/log/format/segment-index.ts';
 import type { Crc32c } from '../../../src/model/crc.ts';
 import { NO_EPOCHS, withBatch } from '../../../src/model/epoch-history.ts';
 import { id, type Offset, type PartitionId } from '../../../src/model/ids.ts';
-import { type Continuation, resume } from '../../continuation.ts';
+import { type Continuation, resume } from '../../messaging/continuation.ts';
 
 /** @param done receives null if there are no indexes, which means that all data is in the journal. */
 export function rebuildManifest(

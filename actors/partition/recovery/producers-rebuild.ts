@@ -12,7 +12,7 @@ import { damageAt } from '../../../src/log/partition/reading.ts';
 import { Producers, type ProducersSnapshot } from '../../../src/log/producers/producers.ts';
 import { id, type Offset } from '../../../src/model/ids.ts';
 import { MIB } from '../../../src/model/limits.ts';
-import { type Continuation, resume } from '../../continuation.ts';
+import { type Continuation, resume } from '../../messaging/continuation.ts';
 import { PageCachePolicy } from '../read/page-cache-policy.ts';
 import { ReadAheadBudget } from '../read/read-ahead.ts';
 import { PartitionReader, type Piece } from '../read/reader.ts';

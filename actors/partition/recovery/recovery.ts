@@ -27,8 +27,8 @@ import {
 import type { Segment } from '../../../src/log/partition/segment.ts';
 import { BATCH_HEADER_BYTES, readBaseOffset, readBatchBytes, readNextOffset } from '../../../src/model/batch.ts';
 import type { Offset } from '../../../src/model/ids.ts';
-import { type Continuation, IGNORE_RESULT, resume } from '../../continuation.ts';
 import { type JournalResponse, journalAddress } from '../../journal/contract.ts';
+import { type Continuation, IGNORE_RESULT, resume } from '../../messaging/continuation.ts';
 import { rewrite } from '../../rewrite.ts';
 import { rebuildManifest } from './manifest-rebuild.ts';
 import { ProducersRecovery } from './producers-rebuild.ts';

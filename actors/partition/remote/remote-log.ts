@@ -10,8 +10,8 @@ import {
   type RemoteKind,
   type RemoteResults,
 } from '../../../src/model/remote.ts';
-import { type Continuation, resume } from '../../continuation.ts';
 import type { StorageInit } from '../../journal/contract.ts';
+import { type Continuation, resume } from '../../messaging/continuation.ts';
 import type { PartitionIdentity } from '../contract.ts';
 
 const EMPTY = {

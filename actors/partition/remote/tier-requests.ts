@@ -3,7 +3,7 @@ import type { Address, Context } from '../../../runtime/actor.ts';
 import { newestTime } from '../../../src/log/partition/reading.ts';
 import { copyBytes } from '../../../src/model/copy.ts';
 import { type Fault, fault } from '../../../src/model/faults.ts';
-import type { Continuation } from '../../continuation.ts';
+import type { Continuation } from '../../messaging/continuation.ts';
 import type { PartitionRequest, PartitionResponse } from '../contract.ts';
 import type { Parts } from '../parts.ts';
 import type { RemoteLog } from './remote-log.ts';

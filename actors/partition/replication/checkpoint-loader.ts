@@ -12,7 +12,7 @@ import { checkpointPath, manifestPath, partitionFolder, producersPath } from '..
 import { firstSlots } from '../../../src/log/format/slots.ts';
 import type { PartitionLog } from '../../../src/log/partition/partition-log.ts';
 import type { Offset } from '../../../src/model/ids.ts';
-import { type Continuation, resume } from '../../continuation.ts';
+import { type Continuation, resume } from '../../messaging/continuation.ts';
 
 type Step = (toMessage: (error: DiskError | null) => Continuation) => void;
 

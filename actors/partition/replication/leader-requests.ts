@@ -7,7 +7,7 @@ import { MIB } from '../../../src/model/limits.ts';
 import type { Leader } from '../../../src/replication/leader.ts';
 import { TICK_MS } from '../../../src/replication/progress.ts';
 import { isIntact, reachedBy, reachedByQuorum } from '../../../src/replication/quorum.ts';
-import type { Continuation } from '../../continuation.ts';
+import type { Continuation } from '../../messaging/continuation.ts';
 import type { Acks, PartitionRequest } from '../contract.ts';
 import { type Held, HeldRequests } from '../held-requests.ts';
 import type { Parts, RequestHandler } from '../parts.ts';

@@ -3,7 +3,7 @@ import type { Address, Context, Message } from '../../../runtime/actor.ts';
 import { onNode } from '../../../runtime/address.ts';
 import type { NodeId, PartitionId } from '../../../src/model/ids.ts';
 import type { ReplicaNetwork } from '../../../src/replication/protocol.ts';
-import type { Continuation } from '../../continuation.ts';
+import type { Continuation } from '../../messaging/continuation.ts';
 import {
   type PeerMessage,
   QUEUED_BYTES_MAX,

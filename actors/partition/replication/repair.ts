@@ -13,7 +13,7 @@ import type { NodeId, Offset } from '../../../src/model/ids.ts';
 import { KIB } from '../../../src/model/limits.ts';
 import type { Range } from '../../../src/replication/protocol.ts';
 import { batchesOfRange } from '../../../src/replication/range.ts';
-import { type Continuation, resume } from '../../continuation.ts';
+import { type Continuation, resume } from '../../messaging/continuation.ts';
 import { SegmentOutput } from '../maintenance/segment-output.ts';
 import type { Parts } from '../parts.ts';
 import type { RepairMessage } from './contract.ts';

@@ -12,8 +12,8 @@ import type { TopicSettings } from '../../../src/model/topic.ts';
 import type { Leader } from '../../../src/replication/leader.ts';
 import { TICK_MS } from '../../../src/replication/progress.ts';
 import { Replica } from '../../../src/replication/replica.ts';
-import { type Continuation, resume } from '../../continuation.ts';
-import { FirstDeadline } from '../../first-deadline.ts';
+import { type Continuation, resume } from '../../messaging/continuation.ts';
+import { FirstDeadline } from '../../messaging/first-deadline.ts';
 import type { PartitionRequest } from '../contract.ts';
 import type { Parts, RequestHandler, RunningReplica } from '../parts.ts';
 import {

@@ -7,7 +7,7 @@ import type { TailBatch } from '../../../src/log/partition/replay.ts';
 import { Producers } from '../../../src/log/producers/producers.ts';
 import { assert } from '../../../src/model/assert.ts';
 import { CATALOG_PARTITION, id, type PartitionId } from '../../../src/model/ids.ts';
-import type { Continuation } from '../../continuation.ts';
+import type { Continuation } from '../../messaging/continuation.ts';
 import { makePartition } from '../../partition.ts';
 import type { Parts, Replication, RequestHandler } from '../parts.ts';
 import { loadCheckpoint } from './checkpoint-loader.ts';

@@ -7,8 +7,8 @@ import type { Flushing } from '../../../src/log/partition/flushing.ts';
 import type { PartitionLog } from '../../../src/log/partition/partition-log.ts';
 import type { PartitionId } from '../../../src/model/ids.ts';
 import { KIB } from '../../../src/model/limits.ts';
-import type { Continuation } from '../../continuation.ts';
 import { type JournalRequest, journalAddress } from '../../journal/contract.ts';
+import type { Continuation } from '../../messaging/continuation.ts';
 import type { PartitionWriter } from './writer.ts';
 
 /**

@@ -9,7 +9,7 @@ import { firstSlots, nextSlot, type SlotPlace, type SlotWrite } from '../../../s
 import type { ProducersSnapshot } from '../../../src/log/producers/producers.ts';
 import type { Crc32c } from '../../../src/model/crc.ts';
 import type { PartitionId } from '../../../src/model/ids.ts';
-import { type Continuation, IGNORE_RESULT, resume } from '../../continuation.ts';
+import { type Continuation, IGNORE_RESULT, resume } from '../../messaging/continuation.ts';
 
 type OnDisk = (error: DiskError | null) => void;
 

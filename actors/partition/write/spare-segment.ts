@@ -10,7 +10,7 @@ import type { PartitionLog } from '../../../src/log/partition/partition-log.ts';
 import type { Segment } from '../../../src/log/partition/segment.ts';
 import type { Offset } from '../../../src/model/ids.ts';
 import { isCompacted } from '../../../src/model/topic.ts';
-import { type Continuation, IGNORE_RESULT, resume } from '../../continuation.ts';
+import { type Continuation, IGNORE_RESULT, resume } from '../../messaging/continuation.ts';
 
 /** An unused spare file is deleted after this long. */
 const KEPT_MS = 30_000;

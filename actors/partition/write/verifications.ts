@@ -9,7 +9,7 @@ import { type Fault, fault } from '../../../src/model/faults.ts';
 import type { ShardMetadata } from '../../../src/model/metadata/shared-metadata.ts';
 import type { Join } from '../../../src/transaction/decide.ts';
 import { transactionsOf } from '../../../src/transaction/hash.ts';
-import { leaderAddress, metadataOf } from '../../leaders.ts';
+import { leaderAddress, metadataOf } from '../../messaging/leaders.ts';
 import { type TransactionsResponse, transactionsAddress } from '../../transactions/contract.ts';
 
 /** Timeout for the coordinator's reply. */

@@ -3,7 +3,7 @@ import type { Address, Context } from '../../../runtime/actor.ts';
 import type { PartitionLog } from '../../../src/log/partition/partition-log.ts';
 import type { Fault } from '../../../src/model/faults.ts';
 import type { Offset } from '../../../src/model/ids.ts';
-import type { Continuation } from '../../continuation.ts';
+import type { Continuation } from '../../messaging/continuation.ts';
 import type { PartitionResponse } from '../contract.ts';
 
 export interface Waiter {

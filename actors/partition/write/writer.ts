@@ -18,8 +18,8 @@ import type { PartitionLog } from '../../../src/log/partition/partition-log.ts';
 import { isSealed, type Segment } from '../../../src/log/partition/segment.ts';
 import type { Producers } from '../../../src/log/producers/producers.ts';
 import type { Offset, PartitionId } from '../../../src/model/ids.ts';
-import { type Continuation, IGNORE_RESULT, resume } from '../../continuation.ts';
-import { FirstDeadline } from '../../first-deadline.ts';
+import { type Continuation, IGNORE_RESULT, resume } from '../../messaging/continuation.ts';
+import { FirstDeadline } from '../../messaging/first-deadline.ts';
 import { ProducersFile } from './producers-file.ts';
 import { SpareSegment } from './spare-segment.ts';
 

@@ -19,11 +19,11 @@ import {
 } from '../../../src/protocols/rocketmq/grpc/schema.ts';
 import { bufferOf } from '../../../src/protocols/rocketmq/reader.ts';
 import type { PushHandler } from '../../connection/push-connection.ts';
+import type { Task } from '../../messaging/task.ts';
 import { Caller } from '../caller.ts';
 import { Filters } from '../filters.ts';
 import { Popper } from '../popping.ts';
 import type { Session } from '../session.ts';
-import type { Task } from '../task.ts';
 import { type Call, OK, statusOf } from './call.ts';
 import { GRPC_HANDLERS, type Method } from './methods.ts';
 import { Renewals } from './renewals.ts';

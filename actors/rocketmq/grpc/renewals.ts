@@ -3,10 +3,10 @@ import type { Delivery } from '../../../src/model/queue.ts';
 import type { Topic } from '../../../src/model/topic.ts';
 import { RocketmqError } from '../../../src/protocols/rocketmq/errors.ts';
 import type { Receipt } from '../../../src/protocols/rocketmq/names.ts';
+import { allSettled, attempt, run, type Task } from '../../messaging/task.ts';
 import type { Caller } from '../caller.ts';
 import { receiptOf, settle } from '../popping.ts';
 import type { Session } from '../session.ts';
-import { allSettled, attempt, run, type Task } from '../task.ts';
 
 export const RENEWED_LEASE_MS = 30_000;
 const RENEW_MS = 10_000;

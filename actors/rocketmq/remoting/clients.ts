@@ -3,11 +3,11 @@ import { RocketmqError } from '../../../src/protocols/rocketmq/errors.ts';
 import { Fields, jsonBody } from '../../../src/protocols/rocketmq/fields.ts';
 import type { Outgoing } from '../../../src/protocols/rocketmq/frame.ts';
 import { groupName, messageQueue, topicName, wireName } from '../../../src/protocols/rocketmq/names.ts';
+import { allSettled, type Task } from '../../messaging/task.ts';
 import type { Caller } from '../caller.ts';
 import { groupConfig, topicConfig } from '../configs.ts';
 import { askRegistry } from '../memberships.ts';
 import type { Member } from '../registry.ts';
-import { allSettled, type Task } from '../task.ts';
 import { answerChecks } from './half-messages.ts';
 import { checkClientId, type Exchange, memberOf } from './peer.ts';
 

@@ -15,10 +15,10 @@ import {
 import { wireName } from '../../../src/protocols/rocketmq/names.ts';
 import { bufferOf } from '../../../src/protocols/rocketmq/reader.ts';
 import type { PushHandler } from '../../connection/push-connection.ts';
+import { run, type Task } from '../../messaging/task.ts';
 import { Caller } from '../caller.ts';
 import type { RegistryNotice } from '../registry.ts';
 import type { Session } from '../session.ts';
-import { run, type Task } from '../task.ts';
 import { HANDLERS } from './handlers.ts';
 import { oneWayFrame, Peer, TO_CLIENT } from './peer.ts';
 

@@ -8,8 +8,8 @@ import { encodeMessage } from '../../../src/protocols/rocketmq/messages.ts';
 import { groupName, offsetMessageId, wireName } from '../../../src/protocols/rocketmq/names.ts';
 import type { RocketMessage } from '../../../src/protocols/rocketmq/records.ts';
 import type { HalfMessageId } from '../../../src/requests/half-messages.ts';
+import type { Task } from '../../messaging/task.ts';
 import type { AddressedMessage } from '../sending.ts';
-import type { Task } from '../task.ts';
 import { decide, prepare, transactionIdOf } from '../transactions.ts';
 import { type Exchange, oneWayFrame, TO_CLIENT } from './peer.ts';
 

@@ -1,6 +1,6 @@
 /** The supported request codes. Those that change a broker's or name server's configuration are deliberately absent. */
 import type { Outgoing } from '../../../src/protocols/rocketmq/frame.ts';
-import type { Task } from '../task.ts';
+import type { Task } from '../../messaging/task.ts';
 import * as clients from './clients.ts';
 import * as groups from './groups.ts';
 import { endTransaction } from './half-messages.ts';

@@ -6,12 +6,12 @@ import type { StoredMessage } from '../../../src/model/message.ts';
 import type { Topic } from '../../../src/model/topic.ts';
 import { errorOf, RocketmqError, unwrap } from '../../../src/protocols/rocketmq/errors.ts';
 import { splitPhysicalOffset } from '../../../src/protocols/rocketmq/names.ts';
-import { resume } from '../../continuation.ts';
+import { resume } from '../../messaging/continuation.ts';
+import { run, type Task, wait } from '../../messaging/task.ts';
 import type { PartitionRequest, PartitionResponse } from '../../partition/contract.ts';
 import { RESPONSE_MS_MAX } from '../../requests/request-context.ts';
 import type { Caller } from '../caller.ts';
 import { remember, type Session } from '../session.ts';
-import { run, type Task, wait } from '../task.ts';
 
 const READ_BYTES = 128 * KIB;
 /** A pull takes 32 messages by default, so the rest of a read is kept briefly for the next ones. */

@@ -8,13 +8,13 @@ import { type Command, encodeFrame, FLAG, type Outgoing } from '../../../src/pro
 import { encodeMessage } from '../../../src/protocols/rocketmq/messages.ts';
 import { hostHex, physicalOffset, wireName } from '../../../src/protocols/rocketmq/names.ts';
 import { fromRecord } from '../../../src/protocols/rocketmq/records.ts';
+import type { Task } from '../../messaging/task.ts';
 import type { Caller } from '../caller.ts';
 import { Filters } from '../filters.ts';
 import { Memberships } from '../memberships.ts';
 import { Popper } from '../popping.ts';
 import type { Member } from '../registry.ts';
 import type { Session } from '../session.ts';
-import type { Task } from '../task.ts';
 import { CheckBacks } from '../transactions.ts';
 import { LogReader } from './log-reader.ts';
 

@@ -20,11 +20,11 @@ import {
 } from '../../../src/protocols/rocketmq/names.ts';
 import { bufferOf } from '../../../src/protocols/rocketmq/reader.ts';
 import { checkProperties, fromRecord, type RocketMessage, toRecord } from '../../../src/protocols/rocketmq/records.ts';
+import type { Task } from '../../messaging/task.ts';
 import { type Caller, DEFAULT_QUEUES } from '../caller.ts';
 import { groupConfig, retryDelaysOf } from '../configs.ts';
 import { askRegistry } from '../memberships.ts';
 import { type AddressedMessage, address, checkBodySize, delayAt, recall, sendResultOf } from '../sending.ts';
-import type { Task } from '../task.ts';
 import { sendHalf } from './half-messages.ts';
 import { checkClientId, type Exchange, memberOf, oneWayFrame, TO_CLIENT } from './peer.ts';
 import { replyTopicOf, TEMPLATE_QUEUES } from './topics.ts';

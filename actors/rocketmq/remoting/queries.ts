@@ -6,8 +6,8 @@ import type { Outgoing } from '../../../src/protocols/rocketmq/frame.ts';
 import { topicName } from '../../../src/protocols/rocketmq/names.ts';
 import { fromRecord } from '../../../src/protocols/rocketmq/records.ts';
 import type { FindMessagesReply } from '../../../src/requests/lookup.ts';
+import type { Task } from '../../messaging/task.ts';
 import { queuesOf } from '../caller.ts';
-import type { Task } from '../task.ts';
 import type { Exchange } from './peer.ts';
 
 const MESSAGES_MAX = 64;

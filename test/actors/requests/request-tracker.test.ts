@@ -7,7 +7,7 @@ import {
   type Refused,
   RequestTracker,
   type RequestTrackerMessage,
-} from '../../../actors/requests/request-tracker.ts';
+} from '../../../actors/messaging/request-tracker.ts';
 import type { Address, Context, Lease, Message, Sent } from '../../../runtime/actor.ts';
 import { fault } from '../../../src/model/faults.ts';
 import { id } from '../../../src/model/ids.ts';

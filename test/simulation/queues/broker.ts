@@ -1,6 +1,6 @@
 /** How the queue workloads reach the simulated cluster: each request goes through a random node. */
 import { type BatcherResponse, batcherAddress } from '../../../actors/batcher/contract.ts';
-import { leaderAddress } from '../../../actors/leaders.ts';
+import { leaderAddress } from '../../../actors/messaging/leaders.ts';
 import { type QueueCoordinatorResponse, queueCoordinatorAddress } from '../../../actors/queue-coordinator/contract.ts';
 import type { Address, Message } from '../../../runtime/actor.ts';
 import { id, type PartitionId, type TopicId } from '../../../src/model/ids.ts';

@@ -5,7 +5,7 @@ import { id, type PartitionId, type PartitionIndex, type TopicId } from '../../s
 import type { Topic, TopicSettings } from '../../src/model/topic.ts';
 import { type CatalogRequest, type CatalogResponse, catalogAddress } from '../catalog/contract.ts';
 import { type MetadataRequest, type MetadataResponse, metadataCacheAddress } from '../metadata-cache/contract.ts';
-import type { RequestTracker } from '../requests/request-tracker.ts';
+import type { RequestTracker } from './request-tracker.ts';
 
 const TIMEOUT_MS = 10_000;
 const RETRY_MS = 200;

@@ -1,5 +1,5 @@
 /** Coalesces several deadlines into one timer that fires once, at the earliest. */
-import type { Context, Timer } from '../runtime/actor.ts';
+import type { Context, Timer } from '../../runtime/actor.ts';
 import { type Continuation, resume } from './continuation.ts';
 
 export class FirstDeadline {

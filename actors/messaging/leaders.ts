@@ -1,8 +1,8 @@
 /** Addresses the actor that serves a partition or state log, on whichever node leads it. */
-import type { Address, Message } from '../runtime/actor.ts';
-import { onNode } from '../runtime/address.ts';
-import type { NodeId, PartitionId } from '../src/model/ids.ts';
-import { ShardMetadata } from '../src/model/metadata/shared-metadata.ts';
+import type { Address, Message } from '../../runtime/actor.ts';
+import { onNode } from '../../runtime/address.ts';
+import type { NodeId, PartitionId } from '../../src/model/ids.ts';
+import { ShardMetadata } from '../../src/model/metadata/shared-metadata.ts';
 
 export interface WithMetadata {
   /** If absent, the node is standalone. */
