@@ -6,13 +6,13 @@
 import { crc32c as plainCrc32c } from '@node-rs/crc32';
 import { HeapBudget } from '../actors/heap-budget.ts';
 import { journalSize } from '../actors/journal.ts';
-import { ShardTraffic } from '../actors/monitor/traffic.ts';
 import { type NodeInit, nodeTree } from '../actors/node.ts';
 import { PendingAppendBudget } from '../actors/partition/held-requests.ts';
 import { CompactionLock } from '../actors/partition/maintenance/compaction-lock.ts';
 import { PageCachePolicy } from '../actors/partition/read/page-cache-policy.ts';
 import { readAheadBudget } from '../actors/partition/read/read-ahead.ts';
 import { ShardPlugins } from '../actors/plugins/shard-plugins.ts';
+import { ShardTraffic } from '../actors/requests/traffic.ts';
 import { crcInArenas } from '../runtime/memory/arena-crc.ts';
 import { PORTS_CAN_BE_SHARED } from '../runtime/net/listener.ts';
 import type { Compose, Composition } from '../runtime/threads/shard-host.ts';

@@ -13,7 +13,7 @@ import type { Request } from '../../src/requests/request.ts';
 import { type Continuation, resume } from '../messaging/continuation.ts';
 import { type Done, NO_HOLDS, refuse } from '../requests/request-context.ts';
 import { denyRead, guardRequest } from '../requests/request-guard.ts';
-import type { ConnectionSecurity, SaslOutput } from './security.ts';
+import type { ConnectionSecurity, SaslOutput } from '../requests/security.ts';
 
 export interface LoginOwner {
   /** Executes a permitted request and takes ownership of the lease. */

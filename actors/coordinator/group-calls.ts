@@ -35,9 +35,9 @@ import type {
   SyncGroupRequest,
 } from '../../src/requests/classic.ts';
 import type { CommitRequest, HeartbeatRequest } from '../../src/requests/groups.ts';
-import { type ConnectionSecurity, securityOf } from '../connection/security.ts';
 import { metadataOf, type WithMetadata } from '../messaging/leaders.ts';
 import type { PartitionResponse } from '../partition/contract.ts';
+import { type ConnectionSecurity, securityOf } from '../requests/security.ts';
 import type { StateLog } from '../state/log.ts';
 import type { TransactionsResponse } from '../transactions/contract.ts';
 import { freshUuid } from '../uuid.ts';

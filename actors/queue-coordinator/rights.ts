@@ -3,8 +3,8 @@ import type { Queue } from '../../src/delivery/queue.ts';
 import type { Principal } from '../../src/model/access.ts';
 import type { Fault } from '../../src/model/faults.ts';
 import type { SingleQueueRequest } from '../../src/requests/queues.ts';
-import { securityOf } from '../connection/security.ts';
 import { denyRead } from '../requests/request-guard.ts';
+import { securityOf } from '../requests/security.ts';
 import type { Engine } from './engine.ts';
 
 /** The requests that reveal, move or discard messages. On a partition queue they need the same right. */

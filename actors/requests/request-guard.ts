@@ -5,8 +5,8 @@ import type { TopicId } from '../../src/model/ids.ts';
 import type { Reply, Request, ResolveRequest } from '../../src/requests/request.ts';
 import { type Need, RIGHTS, type Rights } from '../../src/requests/rights.ts';
 import type { TopicIdPartition } from '../../src/requests/topic-id-partition.ts';
-import type { ConnectionSecurity } from '../connection/security.ts';
 import { type Done, NO_HOLDS, refuse } from './request-context.ts';
+import type { ConnectionSecurity } from './security.ts';
 
 type Run = (request: Request, done: Done) => void;
 type Check = (need: Need) => Fault | null;

@@ -9,13 +9,11 @@ import { fault } from '../../src/model/faults.ts';
 import { isAccessRequest } from '../../src/requests/access.ts';
 import type { FetchRequest, ProduceRequest, Reply, Request } from '../../src/requests/request.ts';
 import type { CatalogResponse } from '../catalog/contract.ts';
-import type { ConnectionSecurity } from '../connection/security.ts';
 import type { CoordinatorResponse } from '../coordinator/contract.ts';
 import type { HeapBudget } from '../heap-budget.ts';
 import { metadataOf, type WithMetadata } from '../messaging/leaders.ts';
 import { RequestTracker, type RequestTrackerMessage } from '../messaging/request-tracker.ts';
 import { type MetadataResponse, metadataCacheAddress } from '../metadata-cache/contract.ts';
-import type { ProtocolMeter } from '../monitor/traffic.ts';
 import { type PartitionResponse, REFUSALS_ONLY } from '../partition/contract.ts';
 import type { PluginResult } from '../plugins/contract.ts';
 import type { ShardPlugins } from '../plugins/shard-plugins.ts';
@@ -46,7 +44,9 @@ import {
   tooManyInFlight,
 } from './request-context.ts';
 import { schedulingCall } from './scheduling.ts';
+import type { ConnectionSecurity } from './security.ts';
 import { Topics } from './topics.ts';
+import type { ProtocolMeter } from './traffic.ts';
 import { transactionCall } from './transactions.ts';
 
 /** Dependencies shared by all connections of a shard. */

@@ -1,6 +1,6 @@
 /** Carries a shard's logins, account requests and audit events to the security service on the main thread. */
 import { BroadcastChannel } from 'node:worker_threads';
-import type { SaslInput } from '../../actors/connection/security.ts';
+import type { SaslInput } from '../../actors/requests/security.ts';
 import type { AuditEvent, Credentials, Origin, Principal } from '../model/access.ts';
 import { failed, type Result } from '../model/faults.ts';
 import type { AccessRequest } from '../requests/access.ts';

@@ -1,7 +1,7 @@
 /** Turns credentials into a principal, using accounts, tokens, certificates and authenticator plugins. */
 import { createHmac, randomBytes } from 'node:crypto';
 import { setTimeout } from 'node:timers/promises';
-import type { SaslInput, SaslOutput } from '../../actors/connection/security.ts';
+import type { SaslInput, SaslOutput } from '../../actors/requests/security.ts';
 import type { Logger } from '../../runtime/ports.ts';
 import { LoginThrottle } from '../access/login-throttle.ts';
 import type { Account, Policy } from '../access/policy.ts';

@@ -1,5 +1,5 @@
 /** A shard's security hooks. Decisions use the shard's own metadata; everything slow goes to the main thread. */
-import type { ConnectionSecurity } from '../../actors/connection/security.ts';
+import type { ConnectionSecurity } from '../../actors/requests/security.ts';
 import { AUTH_NAMESPACE, Policy } from '../access/policy.ts';
 import { SASL_MECHANISMS } from '../model/access.ts';
 import { ok, type Result } from '../model/faults.ts';

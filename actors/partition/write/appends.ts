@@ -16,7 +16,7 @@ import { type Fault, fault } from '../../../src/model/faults.ts';
 import type { Offset } from '../../../src/model/ids.ts';
 import { type JournalRequest, type JournalResponse, journalAddress, type StorageInit } from '../../journal/contract.ts';
 import { type Continuation, resume } from '../../messaging/continuation.ts';
-import { Volume } from '../../monitor/traffic.ts';
+import { Volume } from '../../requests/traffic.ts';
 import type { TransactionsResponse } from '../../transactions/contract.ts';
 import { isSilent, type PartitionIdentity, type PartitionRequest, type PartitionResponse } from '../contract.ts';
 import { type Held, HeldRequests, type PendingAppendBudget } from '../held-requests.ts';
