@@ -14,6 +14,7 @@ import { type EmitMetric, METRICS, queueSamples } from '../src/model/metrics.ts'
 import type { QueueReply } from '../src/requests/queues.ts';
 import { BrokerClient } from './delivery/broker-client.ts';
 import { markInUse } from './delivery/in-use.ts';
+import { EXTENSIONS } from './extensions.ts';
 import { resume } from './messaging/continuation.ts';
 import { QueueCalls } from './queue-coordinator/calls.ts';
 import {
@@ -25,7 +26,6 @@ import {
 } from './queue-coordinator/contract.ts';
 import { Dispatcher } from './queue-coordinator/dispatcher.ts';
 import { type CoordinatorRecord, Engine, type QueueCoordinatorInit } from './queue-coordinator/engine.ts';
-import { EXTENSIONS } from './queue-coordinator/extensions.ts';
 import { extensionHost } from './queue-coordinator/host.ts';
 import { LossGuard } from './queue-coordinator/loss-guard.ts';
 import { Retention } from './queue-coordinator/retention.ts';

@@ -20,12 +20,12 @@ export function protocolLoaders(
 ): Record<ListenerName, LoadProtocol> {
   const mqtt = (shards: number): LoadProtocol =>
     lazy(async () => {
-      const { mqttProtocol } = await import('../actors/listener/mqtt.ts');
+      const { mqttProtocol } = await import('../actors/mqtt/listener.ts');
       return () => mqttProtocol(mqttOptions, shards);
     });
   const rocketmq = (dialect: 'remoting' | 'grpc'): LoadProtocol =>
     lazy(async () => {
-      const { rocketmqProtocol } = await import('../actors/listener/rocketmq.ts');
+      const { rocketmqProtocol } = await import('../actors/rocketmq/listener.ts');
       const tools = await import('./compression/rocketmq.ts');
       return () => rocketmqProtocol(dialect, rocketmqOptions, tools);
     });

@@ -1,7 +1,7 @@
 /** Creates the handlers of MQTT connections, and limits the rate at which they are accepted. */
 import type { MqttOptions } from '../../src/model/mqtt/options.ts';
 import type { PushProtocol } from '../connection/push-connection.ts';
-import { MqttConnection } from '../mqtt/connection.ts';
+import { MqttConnection } from './connection.ts';
 
 /** @param shards the number of shards that accept connections. */
 export function mqttProtocol(options: MqttOptions, shards: number): PushProtocol {

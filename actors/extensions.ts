@@ -1,8 +1,8 @@
 /** The extensions of the queue coordinator. Their names are part of the storage format. */
-import { AmqpExtension } from '../amqp/coordinator/extension.ts';
-import { MqttExtension } from '../mqtt/coordinator/extension.ts';
-import { RocketmqRegistry } from '../rocketmq/registry.ts';
-import type { ExtensionFactory } from './extension.ts';
+import { AmqpExtension } from './amqp/coordinator/extension.ts';
+import { MqttExtension } from './mqtt/coordinator/extension.ts';
+import type { ExtensionFactory } from './queue-coordinator/extension.ts';
+import { RocketmqRegistry } from './rocketmq/registry.ts';
 
 export const EXTENSIONS: Readonly<Record<string, ExtensionFactory>> = {
   mqtt: (host) => new MqttExtension(host),

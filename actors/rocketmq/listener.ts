@@ -1,9 +1,9 @@
 /** Creates the handlers of RocketMQ connections. */
 import type { RocketmqOptions } from '../../src/model/rocketmq.ts';
 import type { PushProtocol } from '../connection/push-connection.ts';
-import { GrpcConnection } from '../rocketmq/grpc/connection.ts';
-import { RemotingConnection } from '../rocketmq/remoting/connection.ts';
-import { type BodyTools, Session } from '../rocketmq/session.ts';
+import { GrpcConnection } from './grpc/connection.ts';
+import { RemotingConnection } from './remoting/connection.ts';
+import { type BodyTools, Session } from './session.ts';
 
 export function rocketmqProtocol(
   dialect: 'remoting' | 'grpc',
