@@ -4,7 +4,7 @@
  */
 import { posix } from 'node:path';
 import test from 'ava';
-import { importsOf, lineOf, parseSource, type Source, sources, walk } from './source.ts';
+import { importsOf, lineOf, parseSource, type Source, sources, walk } from './support/source.ts';
 
 interface ImportRule {
   /** The first rule that matches a file's path applies. */
@@ -333,7 +333,7 @@ test('the import check detects violations in every import syntax', (t) => {
     ['actors/a.ts', "import { encode } from '@msgpack/msgpack';", false],
     ['runtime/a.ts', "new Worker(new URL('../actors/node.ts', import.meta.url));", false],
     ['runtime/a.ts', "import pino from 'pino';", true],
-    ['runtime/a.ts', "import { x } from '../test/source.ts';", false],
+    ['runtime/a.ts', "import { x } from '../test/support/source.ts';", false],
     ['src/main.ts', "import { x } from '../actors/node.ts';", true],
     ['src/config.ts', "import { x } from '../runtime/threads/system.ts';", false],
     ['attic/a.ts', '', false],

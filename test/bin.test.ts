@@ -17,7 +17,7 @@ import { tmpdir } from 'node:os';
 import { delimiter, dirname, join } from 'node:path';
 import { text } from 'node:stream/consumers';
 import test, { type ExecutionContext } from 'ava';
-import { root } from './source.ts';
+import { root } from './support/source.ts';
 
 /** Stub of the module resolver, which the launcher imports first. */
 const NEARBY = 'export const installModuleResolver = () => {};';

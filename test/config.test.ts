@@ -20,8 +20,8 @@ import { checkTopicSettings, TOPIC_DEFAULTS } from '../src/model/topic.ts';
 import { TIME_UNITS, unitsOf } from '../src/model/units.ts';
 import { environmentName, flagName, rules, settingDescriptions, settingKeys, topicDefaults } from '../src/settings.ts';
 import { decodeSettingsFile, readSettingsFile } from '../src/settings-file.ts';
-import { sized } from './long.ts';
-import { codePoint } from './unicode.ts';
+import { sized } from './support/long.ts';
+import { codePoint } from './support/unicode.ts';
 
 const MIB = 1024 * 1024;
 const machine = { cores: 3, memoryBytes: 2048 * MIB, terminal: false };

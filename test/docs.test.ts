@@ -3,7 +3,7 @@ import { existsSync, readFileSync } from 'node:fs';
 import { dirname, join } from 'node:path';
 import test from 'ava';
 import { configurationPage } from './docs/configuration.ts';
-import { root, tree } from './source.ts';
+import { root, tree } from './support/source.ts';
 
 const read = (path: string): string => readFileSync(join(root, path), 'utf8');
 const files = tree().filter((path) => !path.endsWith('/'));

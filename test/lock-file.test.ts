@@ -2,7 +2,7 @@
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import test from 'ava';
-import { root } from './source.ts';
+import { root } from './support/source.ts';
 
 test('the lock file lists the optional packages of every platform', (t) => {
   const packages: Record<string, { optionalDependencies?: object }> = JSON.parse(

@@ -11,10 +11,10 @@ import { delimiter, join } from 'node:path';
 import { promisify } from 'node:util';
 import anyTest, { type TestFn } from 'ava';
 import { runClientExamples } from './client/examples.ts';
-import { LONG } from './long.ts';
-import { freePort } from './node/harness.ts';
 import { runPluginExamples } from './plugins/examples.ts';
-import { root } from './source.ts';
+import { LONG } from './support/long.ts';
+import { freePort } from './support/node.ts';
+import { root } from './support/source.ts';
 
 interface Installed {
   /** The folder that the package was installed into. */

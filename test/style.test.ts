@@ -2,7 +2,7 @@
  * Style rules that Biome does not cover: file and function length, header comments, file names and swallowed errors.
  */
 import test from 'ava';
-import { lineOf, linesOf, parseSource, type Shape, type Source, sources, type Tree, walk } from './source.ts';
+import { lineOf, linesOf, parseSource, type Shape, type Source, sources, type Tree, walk } from './support/source.ts';
 
 const FILE_LINES_MAX = 800;
 const FUNCTION_LINES_MAX = 100;

@@ -1,7 +1,7 @@
 /** KIP-848 groups on the real actor kernel: long polls, restarts, full disks, topic changes and shutdown. */
 import test from 'ava';
 import type { CommittedReply, DescribeGroupReply, HeartbeatReply } from '../../src/requests/request.ts';
-import { batchOf } from '../model/batches.ts';
+import { batchOf } from '../support/batches.ts';
 import { beatOf, codeOf, GROUP, GroupWorld, joining, owned, partitionsOf, world } from './coordinator/group-world.ts';
 import { codec, coordinatorName, RETENTION_MS } from './state-world.ts';
 

@@ -1,7 +1,7 @@
 /** The admin API of a node that requires a login. */
 import anyTest from 'ava';
 import { startNode } from '../../src/node.ts';
-import { type ApiClient, apiClient, basic, eventually } from './http.ts';
+import { type ApiClient, apiClient, basic, eventually } from '../support/http.ts';
 
 const test = anyTest.serial;
 const password = 'a-test-password';

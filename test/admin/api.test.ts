@@ -7,7 +7,7 @@ import fc from 'fast-check';
 import { formatCursor, parseCursor } from '../../src/admin/messages/cursor.ts';
 import { connect } from '../../src/client/index.ts';
 import { startNode } from '../../src/node.ts';
-import { apiClient, eventually } from './http.ts';
+import { apiClient, eventually } from '../support/http.ts';
 
 const test = anyTest.serial;
 const node = await startNode({

@@ -11,8 +11,8 @@ import { parse, stringify } from 'yaml';
 import type { AlertEvent } from '../../src/admin/alerts/evaluator.ts';
 import { freePorts } from '../../src/testing/free-ports.ts';
 import { startCluster } from '../../src/testing/index.ts';
-import { root } from '../source.ts';
-import { apiClient, eventually, findProgram } from './http.ts';
+import { apiClient, eventually, findProgram } from '../support/http.ts';
+import { root } from '../support/source.ts';
 
 const test = anyTest.serial;
 const prometheus = findProgram('prometheus');

@@ -4,8 +4,8 @@ import { once } from 'node:events';
 import { connect } from 'node:net';
 import test, { type ExecutionContext } from 'ava';
 import { type Admin, type Metric, type NodeView, startAdmin } from '../../src/admin/server.ts';
-import { LONG } from '../long.ts';
-import { freePort } from '../node/harness.ts';
+import { LONG } from '../support/long.ts';
+import { freePort } from '../support/node.ts';
 
 interface Fixture {
   readonly admin: Admin;

@@ -4,7 +4,7 @@
  */
 import { connect, type Socket } from 'node:net';
 import test from 'ava';
-import { sized } from '../long.ts';
+import { sized } from '../support/long.ts';
 import { attacks, type Bounds, SMALL, targetOf } from './target.ts';
 
 const target = targetOf(test);

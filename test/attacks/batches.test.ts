@@ -3,7 +3,7 @@ import { crc32c } from '@node-rs/crc32';
 import test from 'ava';
 import type { FaultCode } from '../../src/model/faults.ts';
 import { KIB, MIB } from '../../src/model/limits.ts';
-import { smallBatch } from '../model/batches.ts';
+import { smallBatch } from '../support/batches.ts';
 import { codeOf, type Fields, partsOf, RawClient, type RawResponse } from './raw-client.ts';
 import { attacks, SMALL, type Target, targetOf } from './target.ts';
 

@@ -17,9 +17,9 @@ import { deleteTopics } from '../../src/protocols/kafka/calls/delete-topics.ts';
 import { listOffsets } from '../../src/protocols/kafka/calls/list-offsets.ts';
 import { NO_UUID } from '../../src/protocols/kafka/codec/reader.ts';
 import { errors } from '../../src/protocols/kafka/faults.ts';
-import { append, fetched } from '../clients/kafka/requests.ts';
-import { Wire } from '../clients/kafka/wire.ts';
-import { sized } from '../long.ts';
+import { append, fetched } from '../support/kafka/requests.ts';
+import { Wire } from '../support/kafka/wire.ts';
+import { sized } from '../support/long.ts';
 import { attacks, type Target, targetOf } from './target.ts';
 
 const target = targetOf(test);

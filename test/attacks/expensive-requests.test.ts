@@ -1,7 +1,7 @@
 /** Many concurrent requests that are cheap to send and expensive to serve. The node must bound their memory. */
 import test from 'ava';
 import { COMMIT_METADATA_CHARS_MAX, REQUESTS_IN_FLIGHT_MAX } from '../../src/model/limits.ts';
-import { sized } from '../long.ts';
+import { sized } from '../support/long.ts';
 import { codeOf, type Fields, partsOf, RawClient } from './raw-client.ts';
 import { attacks, type Target, targetOf } from './target.ts';
 

@@ -2,7 +2,7 @@
 import test from 'ava';
 import { FETCH_SESSIONS_MAX, MIB, PARTITIONS_PER_REQUEST_MAX, WAIT_MS_MAX } from '../../src/model/limits.ts';
 import { HELLO_KIND } from '../../src/protocols/native/calls/hello.ts';
-import { LONG, sized } from '../long.ts';
+import { LONG, sized } from '../support/long.ts';
 import { codeOf, type Fields, frame, HELLO, partsOf, RawClient, type RawResponse } from './raw-client.ts';
 import { attacks, SMALL, type Target, targetOf } from './target.ts';
 

@@ -21,12 +21,12 @@ import { produce } from '../../src/protocols/kafka/calls/produce.ts';
 import { pushTelemetry } from '../../src/protocols/kafka/calls/push-telemetry.ts';
 import { NO_UUID } from '../../src/protocols/kafka/codec/reader.ts';
 import { errors } from '../../src/protocols/kafka/faults.ts';
-import { append, batch, fetched, fetchRequest, newTopic, produceRequest } from '../clients/kafka/requests.ts';
-import { Wire } from '../clients/kafka/wire.ts';
-import { sized } from '../long.ts';
 import { bodiesOf, withBadLengths } from '../protocols/kafka/bad-lengths.ts';
 import { calls } from '../protocols/kafka/calls.ts';
-import { requestFrame } from '../protocols/kafka/frames.ts';
+import { requestFrame } from '../support/kafka/frames.ts';
+import { append, batch, fetched, fetchRequest, newTopic, produceRequest } from '../support/kafka/requests.ts';
+import { Wire } from '../support/kafka/wire.ts';
+import { sized } from '../support/long.ts';
 import { attacks, SMALL, type Target, targetOf } from './target.ts';
 
 const target = targetOf(test);

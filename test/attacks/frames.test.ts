@@ -8,7 +8,7 @@ import { FIELDS_BYTES_MAX, FRAME_BYTES_MAX, KIB, MIB } from '../../src/model/lim
 import { HELLO_KIND } from '../../src/protocols/native/calls/hello.ts';
 import { calls } from '../../src/protocols/native/calls.ts';
 import type { NativeCallName } from '../../src/requests/request.ts';
-import { LONG, sized } from '../long.ts';
+import { LONG, sized } from '../support/long.ts';
 import { codeOf, frame, HELLO, RawClient } from './raw-client.ts';
 import { attacks, SMALL, targetOf } from './target.ts';
 

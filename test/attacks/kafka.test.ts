@@ -14,11 +14,11 @@ import { produce } from '../../src/protocols/kafka/calls/produce.ts';
 import type { AnyCall } from '../../src/protocols/kafka/codec/call.ts';
 import { NO_UUID } from '../../src/protocols/kafka/codec/reader.ts';
 import { errors } from '../../src/protocols/kafka/faults.ts';
-import { append, fetched, fetchRequest, newTopic, produceRequest } from '../clients/kafka/requests.ts';
-import { Wire } from '../clients/kafka/wire.ts';
-import { LONG, sized } from '../long.ts';
-import { smallBatch } from '../model/batches.ts';
 import { calls } from '../protocols/kafka/calls.ts';
+import { smallBatch } from '../support/batches.ts';
+import { append, fetched, fetchRequest, newTopic, produceRequest } from '../support/kafka/requests.ts';
+import { Wire } from '../support/kafka/wire.ts';
+import { LONG, sized } from '../support/long.ts';
 import { attacks, type Bounds, SMALL, type Target, targetOf } from './target.ts';
 
 const target = targetOf(test);

@@ -7,8 +7,8 @@ import test from 'ava';
 import { KIB, MIB } from '../../src/model/limits.ts';
 import { calls } from '../../src/protocols/native/calls.ts';
 import type { NativeCallName } from '../../src/requests/request.ts';
-import { sized } from '../long.ts';
-import { batchOf, smallBatch } from '../model/batches.ts';
+import { batchOf, smallBatch } from '../support/batches.ts';
+import { sized } from '../support/long.ts';
 import { codeOf, frame, partsOf, RawClient } from './raw-client.ts';
 import { attacks, type Target, targetOf } from './target.ts';
 

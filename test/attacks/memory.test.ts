@@ -6,8 +6,8 @@
 import { setTimeout as pause } from 'node:timers/promises';
 import test, { type ExecutionContext } from 'ava';
 import { KIB, MIB } from '../../src/model/limits.ts';
-import { sized } from '../long.ts';
-import { batchOf } from '../model/batches.ts';
+import { batchOf } from '../support/batches.ts';
+import { sized } from '../support/long.ts';
 import { codeOf, type Fields, partsOf, RawClient } from './raw-client.ts';
 import { attacks, type Target, targetOf } from './target.ts';
 

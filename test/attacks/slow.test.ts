@@ -3,8 +3,8 @@ import { readFileSync } from 'node:fs';
 import test from 'ava';
 import { FRAME_MS_MAX, HELLO_MS_MAX, KIB, MIB, WRITE_MS_MAX } from '../../src/model/limits.ts';
 import { calls } from '../../src/protocols/native/calls.ts';
-import { LONG, sized } from '../long.ts';
-import { batchOf } from '../model/batches.ts';
+import { batchOf } from '../support/batches.ts';
+import { LONG, sized } from '../support/long.ts';
 import { codeOf, type Fields, frame, HELLO, partsOf, RawClient } from './raw-client.ts';
 import { attacks, SMALL, type Target, targetOf } from './target.ts';
 

@@ -14,7 +14,7 @@ import { setTimeout as pause } from 'node:timers/promises';
 import { fileURLToPath } from 'node:url';
 import { parseArgs } from 'node:util';
 import { MIB } from '../../src/model/limits.ts';
-import { freePort } from '../node/harness.ts';
+import { freePort } from '../support/node.ts';
 import { KafkaSoak } from './soak-kafka.ts';
 import { SoakLoad } from './soak-load.ts';
 import { Canary } from './target.ts';

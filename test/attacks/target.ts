@@ -12,8 +12,8 @@ import type { ExecutionContext, TestFn } from 'ava';
 import { type Client, connect } from '../../src/client/index.ts';
 import { FIRST_USER_PARTITION } from '../../src/model/ids.ts';
 import { KIB, MIB } from '../../src/model/limits.ts';
-import { LONG, sized } from '../long.ts';
-import { TestNode } from '../node/harness.ts';
+import { LONG, sized } from '../support/long.ts';
+import { TestNode } from '../support/node.ts';
 import { type Fields, RawClient } from './raw-client.ts';
 
 const CANARY_TOPIC = 'honest';

@@ -14,8 +14,8 @@ import { mapConcurrently } from '../../src/admin/broker.ts';
 import { type Client, connect } from '../../src/client/index.ts';
 import { flagName, type Settings } from '../../src/settings.ts';
 import { freePorts } from '../../src/testing/free-ports.ts';
-import { apiClient } from '../admin/http.ts';
-import { root } from '../source.ts';
+import { apiClient } from '../support/http.ts';
+import { root } from '../support/source.ts';
 import { compareFootprint } from './compare-footprint.ts';
 
 const { values } = parseArgs({

@@ -6,8 +6,8 @@ import { parseArgs } from 'node:util';
 import { textHeader } from '../../src/model/properties.ts';
 import { FrameWriter } from '../../src/protocols/amqp/frames.ts';
 import { freePorts } from '../../src/testing/free-ports.ts';
-import { Wire } from '../clients/amqp/wire.ts';
-import { TestNode } from '../node/harness.ts';
+import { Wire } from '../support/amqp-wire.ts';
+import { TestNode } from '../support/node.ts';
 
 const HELP = `Usage: npm run bench:amqp -- [options]
 Four publishers send persistent 100-byte messages through a durable queue each, with 500 unconfirmed and a prefetch of 250.

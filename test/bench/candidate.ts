@@ -6,7 +6,7 @@ import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { msgpack } from '../../src/client/network/wire.ts';
 import { encodeHello } from '../../src/protocols/native/codec.ts';
-import { freePort } from '../node/harness.ts';
+import { freePort } from '../support/node.ts';
 import { ServerProcess } from './server-process.ts';
 
 const here = (file: string): string => fileURLToPath(new URL(file, import.meta.url));

@@ -10,8 +10,8 @@ import { setTimeout } from 'node:timers/promises';
 import { LISTENERS } from '../../src/model/listeners.ts';
 import { apiVersions } from '../../src/protocols/kafka/calls/api-versions.ts';
 import { freePorts } from '../../src/testing/free-ports.ts';
-import { Wire } from '../clients/kafka/wire.ts';
-import { root } from '../source.ts';
+import { Wire } from '../support/kafka/wire.ts';
+import { root } from '../support/source.ts';
 
 /** Past the background load of the Kafka protocol and the first evaluation of the alert rules. */
 const IDLE_MS = 20_000;

@@ -7,9 +7,9 @@ import { stat } from 'node:fs/promises';
 import { basename } from 'node:path';
 import { parseArgs } from 'node:util';
 import { connect } from '../../src/client/index.ts';
-import { eventually } from '../admin/http.ts';
 import { indexFiles, valuesFound } from '../filters/orders.ts';
-import { TestNode } from '../node/harness.ts';
+import { eventually } from '../support/http.ts';
+import { TestNode } from '../support/node.ts';
 
 const count = Number(parseArgs({ options: { messages: { type: 'string', default: '10000000' } } }).values.messages);
 const topic = 'orders';

@@ -10,7 +10,7 @@ import { QueueIndex } from '../../src/delivery/queue-index.ts';
 import { type DueEntry, DueIndex } from '../../src/delivery/schedule/due-index.ts';
 import { FIRST_USER_PARTITION } from '../../src/model/ids.ts';
 import { MIB } from '../../src/model/limits.ts';
-import { TestNode } from '../node/harness.ts';
+import { TestNode } from '../support/node.ts';
 import { atShare } from './stats.ts';
 
 const { values } = parseArgs({

@@ -6,7 +6,7 @@ import assert from 'node:assert/strict';
 import { execFileSync, spawn } from 'node:child_process';
 import { MIB } from '../../src/model/limits.ts';
 import { contentOf, numbered, offloaded, range, startBroker, VALUE_BYTES } from '../remote/harness.ts';
-import { startSeaweed } from '../remote/servers.ts';
+import { startSeaweed } from '../support/object-stores.ts';
 
 const sizeMib = Number(process.argv[2] ?? 512);
 const PER_MIB = MIB / VALUE_BYTES;

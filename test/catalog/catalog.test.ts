@@ -6,7 +6,7 @@ import { type CatalogChange, decideChange, decideProducers, PRODUCER_BLOCK } fro
 import { type CatalogRecord, decodeCatalogRecord } from '../../src/catalog/record.ts';
 import { FIRST_USER_PARTITION } from '../../src/model/ids.ts';
 import { TOPIC_DEFAULTS } from '../../src/model/topic.ts';
-import { sized } from '../long.ts';
+import { sized } from '../support/long.ts';
 import { replayed } from './replayed.ts';
 
 const DEFAULTS = { partitions: 4, settings: TOPIC_DEFAULTS };

@@ -6,7 +6,7 @@ import { Schedule } from '../../src/cli/bench/schedule.ts';
 import { cli } from '../../src/cli/index.ts';
 import { connect } from '../../src/client/index.ts';
 import { startNode } from '../../src/node.ts';
-import { testConsole, testDependencies } from './console.ts';
+import { testConsole, testDependencies } from '../support/console.ts';
 
 const test = ava.serial;
 const node = await startNode({ engine: 'memory' });

@@ -6,8 +6,8 @@ import { PassThrough, Writable } from 'node:stream';
 import { setTimeout as sleep } from 'node:timers/promises';
 import test from 'ava';
 import { type Console, cli } from '../../src/cli/index.ts';
-import { freePort } from '../node/harness.ts';
-import { fakeNode, testConsole, testDependencies } from './console.ts';
+import { fakeNode, testConsole, testDependencies } from '../support/console.ts';
+import { freePort } from '../support/node.ts';
 
 /** A port on which nothing listens. */
 async function deadServer(): Promise<string> {

@@ -15,7 +15,7 @@ import { readCrc, readMaxTimestamp, stampBatch } from '../../src/model/batch.ts'
 import { checkedText } from '../../src/model/checked-text.ts';
 import { type Epoch, id, type Offset, type PartitionId } from '../../src/model/ids.ts';
 import { BLOCK_BYTES } from '../../src/model/limits.ts';
-import { smallBatch } from '../model/batches.ts';
+import { smallBatch } from '../support/batches.ts';
 
 export class MemoryFolder implements LogFolder {
   readonly files = new Map<string, Uint8Array>();

@@ -20,7 +20,7 @@ import { messageJson, messageLine, plain, show } from '../../src/cli/record.ts';
 import { CallboardError } from '../../src/client/errors.ts';
 import { id, type Timestamp } from '../../src/model/ids.ts';
 import { BYTE_UNITS, parseQuantity, showBytes, showTime, TIME_UNITS } from '../../src/model/units.ts';
-import { codePoint } from '../unicode.ts';
+import { codePoint } from '../support/unicode.ts';
 
 const NOW = Date.parse('2026-11-21T12:00:00Z');
 

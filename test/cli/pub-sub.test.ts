@@ -8,7 +8,7 @@ import test, { type ExecutionContext } from 'ava';
 import { cli } from '../../src/cli/index.ts';
 import { fault } from '../../src/model/faults.ts';
 import { valuesOf } from '../client/world.ts';
-import { type TestConsole, testConsole, testDependencies } from './console.ts';
+import { type TestConsole, testConsole, testDependencies } from '../support/console.ts';
 import { serveFake } from './served.ts';
 
 interface Ended {

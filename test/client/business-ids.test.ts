@@ -4,9 +4,9 @@ import test from 'ava';
 import { cli } from '../../src/cli/index.ts';
 import { BusinessId, connect } from '../../src/client/index.ts';
 import { startCluster } from '../../src/testing/cluster.ts';
-import { eventually } from '../admin/http.ts';
-import { testConsole, testDependencies } from '../cli/console.ts';
-import { LONG, sized } from '../long.ts';
+import { testConsole, testDependencies } from '../support/console.ts';
+import { eventually } from '../support/http.ts';
+import { LONG, sized } from '../support/long.ts';
 import { embedded, numbers, valuesIn } from './embedded.ts';
 
 async function start() {

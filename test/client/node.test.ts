@@ -6,8 +6,8 @@ import test from 'ava';
 import { CallboardError } from '../../src/client/errors.ts';
 import { type Client, connect, type ServerAddress } from '../../src/client/index.ts';
 import { startNode } from '../../src/node.ts';
-import { LONG } from '../long.ts';
-import { TestNode } from '../node/harness.ts';
+import { LONG } from '../support/long.ts';
+import { TestNode } from '../support/node.ts';
 
 /** Polls are 10 ms apart. */
 const POLLS_MAX = 6_000;

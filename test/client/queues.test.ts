@@ -3,8 +3,8 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import test from 'ava';
 import { cli } from '../../src/cli/index.ts';
 import { type Client, connect, type QueueConsumer, type QueueMessage } from '../../src/client/index.ts';
-import { testConsole, testDependencies } from '../cli/console.ts';
-import { TestNode } from '../node/harness.ts';
+import { testConsole, testDependencies } from '../support/console.ts';
+import { TestNode } from '../support/node.ts';
 
 let node: TestNode;
 let client: Client;

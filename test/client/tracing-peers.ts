@@ -7,8 +7,8 @@ import { Producer, SimpleConsumer } from 'rocketmq-client-nodejs';
 import type { Admin } from '../../src/client/index.ts';
 import { ignore } from '../../src/client/wait.ts';
 import { freePorts } from '../../src/testing/free-ports.ts';
-import { apiClient } from '../admin/http.ts';
-import { messagesOf, Remoting } from '../clients/rocketmq/wire.ts';
+import { apiClient } from '../support/http.ts';
+import { messagesOf, Remoting } from '../support/rocketmq-wire.ts';
 
 type Headers = Record<string, unknown> | undefined;
 

@@ -5,7 +5,7 @@ import { W3CTraceContextPropagator } from '@opentelemetry/core';
 import { BasicTracerProvider, InMemorySpanExporter, SimpleSpanProcessor } from '@opentelemetry/sdk-trace-base';
 import test from 'ava';
 import { connect, tracing } from '../../src/client/index.ts';
-import { eventually } from '../admin/http.ts';
+import { eventually } from '../support/http.ts';
 import { embedded, first } from './embedded.ts';
 import { PEER_PORTS, PEERS } from './tracing-peers.ts';
 

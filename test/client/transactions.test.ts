@@ -2,8 +2,8 @@
 import test from 'ava';
 import { connect, type Transaction } from '../../src/client/index.ts';
 import { startCluster } from '../../src/testing/cluster.ts';
-import { eventually } from '../admin/http.ts';
-import { LONG } from '../long.ts';
+import { eventually } from '../support/http.ts';
+import { LONG } from '../support/long.ts';
 import { embedded, first, numbers, valuesIn } from './embedded.ts';
 
 const { client, stop } = await embedded({ 'topics.partitions': 1 });

@@ -3,7 +3,7 @@
 import test from 'ava';
 import { connect } from '../../src/client/index.ts';
 import { startCluster } from '../../src/testing/cluster.ts';
-import { LONG } from '../long.ts';
+import { LONG } from '../support/long.ts';
 
 const MESSAGES = 2_000;
 const KILL_EVERY = MESSAGES / 4;

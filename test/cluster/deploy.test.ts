@@ -8,7 +8,7 @@ import { parse, parseAllDocuments } from 'yaml';
 import { connect } from '../../src/client/index.ts';
 import { resolveSettings, thisMachine } from '../../src/config.ts';
 import { startCluster } from '../../src/testing/cluster.ts';
-import { hasNatsServer, startNatsServers } from './nats-servers.ts';
+import { hasNatsServer, startNatsServers } from '../support/nats-servers.ts';
 
 const pathOf = (name: string) => join(import.meta.dirname, '../../deploy', name);
 const read = (name: string) => readFileSync(pathOf(name), 'utf8');

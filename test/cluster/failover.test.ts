@@ -8,9 +8,9 @@ import { connect } from '../../src/client/index.ts';
 import { findCoordinator } from '../../src/protocols/kafka/calls/find-coordinator.ts';
 import { startCluster } from '../../src/testing/index.ts';
 import { LIBRDKAFKA_MISSING, librdkafka } from '../clients/kafka/librdkafka.ts';
-import { Wire } from '../clients/kafka/wire.ts';
-import { sized } from '../long.ts';
-import { hasNatsServer, startNatsServers } from './nats-servers.ts';
+import { Wire } from '../support/kafka/wire.ts';
+import { sized } from '../support/long.ts';
+import { hasNatsServer, startNatsServers } from '../support/nats-servers.ts';
 import { settled } from './settled.ts';
 
 const SCRIPT = fileURLToPath(new URL('./failover.py', import.meta.url));

@@ -9,8 +9,8 @@ import { connect } from '../../src/client/index.ts';
 import { startNode } from '../../src/node.ts';
 import { startCluster } from '../../src/testing/cluster.ts';
 import { restoreFolder } from '../compatibility/fixtures.ts';
-import { sized } from '../long.ts';
-import { BIN } from '../node/harness.ts';
+import { sized } from '../support/long.ts';
+import { BIN } from '../support/node.ts';
 
 const cli = async (...args: string[]) => (await promisify(execFile)(process.execPath, [BIN, ...args])).stdout;
 const KEEP = { 'topics.retentionMs': -1, 'groups.offsetRetentionMs': 1e15, 'cluster.failureTimeoutMs': 3_000 };

@@ -20,10 +20,10 @@ import { metadata } from '../../src/protocols/kafka/calls/metadata.ts';
 import { offsetForLeaderEpoch } from '../../src/protocols/kafka/calls/offset-for-leader-epoch.ts';
 import { errors } from '../../src/protocols/kafka/faults.ts';
 import { startCluster, type TestCluster } from '../../src/testing/index.ts';
-import { testConsole, testDependencies } from '../cli/console.ts';
-import { append, batch, fetchRequest, leaderEpochOf } from '../clients/kafka/requests.ts';
-import { Wire } from '../clients/kafka/wire.ts';
-import { LONG } from '../long.ts';
+import { testConsole, testDependencies } from '../support/console.ts';
+import { append, batch, fetchRequest, leaderEpochOf } from '../support/kafka/requests.ts';
+import { Wire } from '../support/kafka/wire.ts';
+import { LONG } from '../support/long.ts';
 import { eventually, settled } from './settled.ts';
 
 let cluster: TestCluster;

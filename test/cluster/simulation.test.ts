@@ -2,7 +2,7 @@
 
 import test from 'ava';
 import { simulateCluster } from '../../src/testing/simulation/simulate.ts';
-import { LONG } from '../long.ts';
+import { LONG } from '../support/long.ts';
 
 test('a cluster loses, repeats and reorders nothing under faults, and a seed reproduces its run', (t) => {
   const results = (LONG ? [1, 2, 3, 1] : [1, 1]).map((seed) => simulateCluster({ seed }));

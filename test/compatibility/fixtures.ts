@@ -4,7 +4,7 @@ import { tmpdir } from 'node:os';
 import { dirname, join } from 'node:path';
 import { brotliCompressSync, brotliDecompressSync } from 'node:zlib';
 import { decode, encode } from '@msgpack/msgpack';
-import { TestNode } from '../node/harness.ts';
+import { TestNode } from '../support/node.ts';
 
 const pathOf = (name: string): string => join(import.meta.dirname, 'fixtures', name);
 const RELEASE_ARCHIVE = 'data-folder';

@@ -4,7 +4,7 @@
  */
 import { rmSync } from 'node:fs';
 import test from 'ava';
-import { readTexts } from '../plugins/support.ts';
+import { readTexts } from '../support/plugins.ts';
 import { restoreFolder } from './fixtures.ts';
 import { ACCOUNT, FORMAT_2_ARCHIVE, SCHEMA, SESSION, startOneNodeCluster } from './format-2.ts';
 

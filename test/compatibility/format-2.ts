@@ -2,8 +2,8 @@
 import { connect } from '../../src/client/index.ts';
 import { NEVER_EXPIRES } from '../../src/protocols/mqtt/packets.ts';
 import { startCluster } from '../../src/testing/cluster.ts';
-import { basic } from '../admin/http.ts';
-import { type ConnectOptions, persistent, Wire } from '../clients/mqtt/wire.ts';
+import { basic } from '../support/http.ts';
+import { type ConnectOptions, persistent, Wire } from '../support/mqtt-wire.ts';
 
 export const FORMAT_2_ARCHIVE = 'format-2';
 export const ADMIN = { user: 'admin', password: 'recorded-admin-password' };

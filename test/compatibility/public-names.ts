@@ -2,7 +2,7 @@
 import { readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { pathToFileURL } from 'node:url';
-import { callboard, type TestNode } from '../node/harness.ts';
+import { callboard, type TestNode } from '../support/node.ts';
 import { keyPaths, type Names, unique } from './compare.ts';
 import { restoreFolder } from './fixtures.ts';
 

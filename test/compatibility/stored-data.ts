@@ -5,10 +5,10 @@ import { describeClientQuotas } from '../../src/protocols/kafka/calls/describe-c
 import { describeGroups } from '../../src/protocols/kafka/calls/describe-groups.ts';
 import { metadata } from '../../src/protocols/kafka/calls/metadata.ts';
 import { offsetFetch } from '../../src/protocols/kafka/calls/offset-fetch.ts';
-import { configValues, resources } from '../clients/kafka/config-requests.ts';
-import { append, batch, fetched } from '../clients/kafka/requests.ts';
-import { open, read } from '../clients/kafka/transaction-requests.ts';
-import { Wire } from '../clients/kafka/wire.ts';
+import { configValues, resources } from '../support/kafka/config-requests.ts';
+import { append, batch, fetched } from '../support/kafka/requests.ts';
+import { open, read } from '../support/kafka/transaction-requests.ts';
+import { Wire } from '../support/kafka/wire.ts';
 import { toJson } from './compare.ts';
 
 export async function readStoredData(kafkaPort: number): Promise<unknown> {

@@ -13,7 +13,7 @@ import { World } from '../../runtime/simulated/world.ts';
 import { InProcessShards } from '../../runtime/threads/in-process.ts';
 import type { NodeId } from '../../src/model/ids.ts';
 import { freePorts } from '../../src/testing/free-ports.ts';
-import { hasNatsServer, startNatsServers } from '../cluster/nats-servers.ts';
+import { hasNatsServer, startNatsServers } from '../support/nats-servers.ts';
 
 async function until(condition: () => unknown) {
   while (!condition()) await sleep(5);

@@ -13,7 +13,7 @@ import { NodeRandom } from '../../runtime/platform/random.ts';
 import type { Clock, Disk, DiskError, DoneWith, Network, Pool, Random } from '../../runtime/ports.ts';
 import { World } from '../../runtime/simulated/world.ts';
 import { ThreadPool } from '../../runtime/threads/pool.ts';
-import { freePort } from '../node/harness.ts';
+import { freePort } from '../support/node.ts';
 import * as jobs from './jobs.ts';
 
 export interface PortsWorld {

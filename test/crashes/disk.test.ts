@@ -14,10 +14,10 @@ import { BatchBuilder } from '../../src/model/batch-builder.ts';
 import { id, type Offset, type PartitionIndex } from '../../src/model/ids.ts';
 import { MIB } from '../../src/model/limits.ts';
 import { runNode } from '../../src/node.ts';
-import { sized } from '../long.ts';
 import { checkAll, flow, untilGrown } from '../node/flow.ts';
 import { bareLink } from '../powercuts/node.ts';
-import { MEMORY_BYTES, Resident } from '../resident.ts';
+import { sized } from '../support/long.ts';
+import { MEMORY_BYTES, Resident } from '../support/resident.ts';
 import { DiskFaultInjector } from './failing-disk.ts';
 
 const PARTITIONS = 4;

@@ -16,10 +16,10 @@ import { parseServer } from '../../src/client/network/address.ts';
 import type { ReconnectingConnection } from '../../src/client/network/reconnecting-connection.ts';
 import { id, type Offset, type PartitionIndex, type TopicId } from '../../src/model/ids.ts';
 import { MIB } from '../../src/model/limits.ts';
-import { LONG, sized } from '../long.ts';
 import { checkAll, flow, untilGrown } from '../node/flow.ts';
-import { callboard, freePort } from '../node/harness.ts';
 import { bareLink } from '../powercuts/node.ts';
+import { LONG, sized } from '../support/long.ts';
+import { callboard, freePort } from '../support/node.ts';
 import type { Order } from './mortal.ts';
 
 const KILLS = sized(3, 50);

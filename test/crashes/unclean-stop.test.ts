@@ -8,7 +8,7 @@ import { cli } from '../../src/cli/index.ts';
 import { connect } from '../../src/client/index.ts';
 import { resolveSettings, thisMachine } from '../../src/config.ts';
 import { runNode } from '../../src/node.ts';
-import { testConsole, testDependencies } from '../cli/console.ts';
+import { testConsole, testDependencies } from '../support/console.ts';
 import { DiskFaultInjector } from './failing-disk.ts';
 
 test('a stop that cannot flush a partition exits with status 1 and names it', async (t) => {

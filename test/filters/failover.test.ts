@@ -3,8 +3,8 @@ import test from 'ava';
 import { connect } from '../../src/client/index.ts';
 import { MIB } from '../../src/model/limits.ts';
 import { startCluster } from '../../src/testing/index.ts';
-import { eventually } from '../admin/http.ts';
-import { sized } from '../long.ts';
+import { eventually } from '../support/http.ts';
+import { sized } from '../support/long.ts';
 import { indexFiles, range, sendOrders, valuesFound } from './orders.ts';
 
 test('results stay exact, and half messages are published once', async (t) => {

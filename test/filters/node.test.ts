@@ -7,9 +7,9 @@ import { cli } from '../../src/cli/index.ts';
 import { connect, type FindOptions } from '../../src/client/index.ts';
 import { id, type Offset, type PartitionIndex } from '../../src/model/ids.ts';
 import { MIB } from '../../src/model/limits.ts';
-import { apiClient, eventually } from '../admin/http.ts';
-import { testConsole, testDependencies } from '../cli/console.ts';
-import { TestNode } from '../node/harness.ts';
+import { testConsole, testDependencies } from '../support/console.ts';
+import { apiClient, eventually } from '../support/http.ts';
+import { TestNode } from '../support/node.ts';
 import { indexFiles, range, START, sendOrders, valuesFound } from './orders.ts';
 
 const node = await TestNode.start({

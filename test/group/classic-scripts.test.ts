@@ -3,7 +3,7 @@ import { inspect } from '../../src/group/inspect.ts';
 import { commitKafkaOffsets } from '../../src/group/offsets/kafka-commits.ts';
 import { fault } from '../../src/model/faults.ts';
 import { id } from '../../src/model/ids.ts';
-import { type Interpreter, testTranscripts } from '../scripts/transcript.ts';
+import { type Interpreter, testTranscripts } from '../support/transcript.ts';
 import { ClassicWorld, GROUP, Member, type MemberOptions } from './classic-world.ts';
 
 class Stage {

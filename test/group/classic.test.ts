@@ -9,7 +9,7 @@ import { join } from '../../src/group/classic/requests.ts';
 import { Groups } from '../../src/group/groups.ts';
 import type { Join } from '../../src/model/group.ts';
 import { GROUP_BYTES_MAX, MEMBER_BYTES_MAX } from '../../src/model/limits.ts';
-import { sized } from '../long.ts';
+import { sized } from '../support/long.ts';
 import { ClassicWorld, GROUP, INITIAL_MS, Member, replayed } from './classic-world.ts';
 
 type Action =

@@ -7,7 +7,7 @@ import { Groups } from '../../src/group/groups.ts';
 import { decodeGroupRecord, type GroupRecord } from '../../src/group/record.ts';
 import { id } from '../../src/model/ids.ts';
 import { MEMBER_BYTES_MAX, MIB } from '../../src/model/limits.ts';
-import { sized } from '../long.ts';
+import { sized } from '../support/long.ts';
 import { FakeConsumer, GROUP, MachineWorld } from './machine-world.ts';
 
 const TOPICS = ['a', 'b', 'c', '__proto__', 'constructor'];

@@ -5,7 +5,7 @@ import { Topics } from '../../src/group/groups.ts';
 import { Pattern } from '../../src/group/pattern.ts';
 import { id } from '../../src/model/ids.ts';
 import { PATTERNS_PER_GROUP_MAX } from '../../src/model/limits.ts';
-import { sized } from '../long.ts';
+import { sized } from '../support/long.ts';
 import { MachineWorld } from './machine-world.ts';
 
 const compiled = (text: string): Pattern => {

@@ -5,7 +5,7 @@ import { commit } from '../../src/group/offsets/offsets.ts';
 import { type PartitionKey, partitionOf, topicOf } from '../../src/group/partition-sets.ts';
 import { ASSIGNORS } from '../../src/group/record.ts';
 import type { Fault } from '../../src/model/faults.ts';
-import { type Interpreter, testTranscripts } from '../scripts/transcript.ts';
+import { type Interpreter, testTranscripts } from '../support/transcript.ts';
 import { FakeConsumer, GROUP, MachineWorld } from './machine-world.ts';
 
 class Stage {

@@ -4,7 +4,7 @@
  * run there.
  */
 import test from 'ava';
-import { LONG, sized } from '../long.ts';
+import { LONG, sized } from '../support/long.ts';
 import { ExpectedLog, type KeyedRecord } from './expected-log.ts';
 import { runHistory, type Verdict } from './history.ts';
 

@@ -23,7 +23,7 @@ import {
   readHeader,
 } from '../../src/log/format/write-group.ts';
 import { id } from '../../src/model/ids.ts';
-import { sized } from '../long.ts';
+import { sized } from '../support/long.ts';
 
 const whole = (max: number): fc.Arbitrary<number> => fc.integer({ min: 0, max });
 const big = fc.maxSafeInteger().map((value) => Math.abs(value));

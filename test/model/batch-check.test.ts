@@ -11,7 +11,7 @@ import {
 } from '../../src/model/batch.ts';
 import { checkBatch } from '../../src/model/batch-check.ts';
 import { writeInt16, writeInt32, writeInt64 } from '../../src/model/bytes.ts';
-import { recordsOf, smallBatch } from './batches.ts';
+import { recordsOf, smallBatch } from '../support/batches.ts';
 
 /** Modifies a batch and recomputes its checksum. */
 function forged(change: (bytes: Uint8Array) => void, from = smallBatch(3)): Uint8Array {

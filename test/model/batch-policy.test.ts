@@ -6,7 +6,7 @@ import { writeInt64 } from '../../src/model/bytes.ts';
 import type { Fault } from '../../src/model/faults.ts';
 import { RECORD_FAULTS_MAX } from '../../src/model/limits.ts';
 import { TOPIC_DEFAULTS, type TopicSettings } from '../../src/model/topic.ts';
-import { batchOf } from './batches.ts';
+import { batchOf } from '../support/batches.ts';
 
 const NOW = 1_000_000;
 const compacted: TopicSettings = { ...TOPIC_DEFAULTS, cleanup: 'compact', timestampBeforeMsMax: 1_000 };

@@ -8,7 +8,7 @@ import { BatchBuilder, type BatchOptions, recordBytesMax } from '../../src/model
 import { checkBatch } from '../../src/model/batch-check.ts';
 import { writeInt32 } from '../../src/model/bytes.ts';
 import { type Epoch, id, type Offset, type ProducerEpoch, type ProducerId } from '../../src/model/ids.ts';
-import { batchOf, bytesOf, recordsOf, smallBatch, someRecords } from './batches.ts';
+import { batchOf, bytesOf, recordsOf, smallBatch, someRecords } from '../support/batches.ts';
 
 /** Two records at 1503229838908 ms and 168 ms later, laid out by hand from Kafka's documentation of the format. */
 const BY_HAND = [

@@ -12,7 +12,7 @@ import {
   writeInt64,
 } from '../../src/model/bytes.ts';
 import { utf8Bytes, writeUtf8 } from '../../src/model/text.ts';
-import { codePoint } from '../unicode.ts';
+import { codePoint } from '../support/unicode.ts';
 
 test('integers are read and written as a DataView does', (t) => {
   fc.assert(

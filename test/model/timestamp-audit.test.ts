@@ -5,7 +5,7 @@ import { decompress } from '../../src/compression/compression.ts';
 import { readMaxTimestamp } from '../../src/model/batch.ts';
 import { checkBatch } from '../../src/model/batch-check.ts';
 import { auditBatches, BATCHES_UNTIL_TRUSTED, TimestampAudit } from '../../src/model/timestamp-audit.ts';
-import { datedBatch } from './batches.ts';
+import { datedBatch } from '../support/batches.ts';
 
 const NOW = 1_800_000_000_000;
 const gzipped = (max: number, base = NOW): Uint8Array => datedBatch(base, [0, 5], { codec: 'gzip', max });

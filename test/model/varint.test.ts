@@ -3,7 +3,7 @@
 import test from 'ava';
 import fc from 'fast-check';
 import { VarintReader, varintBytes, writeVarint } from '../../src/model/varint.ts';
-import { sized } from '../long.ts';
+import { sized } from '../support/long.ts';
 
 const MOST = Number.MAX_SAFE_INTEGER;
 /** Values at which the encoded length or the code path changes. */

@@ -2,7 +2,7 @@
 import { execFileSync } from 'node:child_process';
 import { randomBytes } from 'node:crypto';
 import test from 'ava';
-import { callboard, TestNode } from './harness.ts';
+import { callboard, TestNode } from '../support/node.ts';
 
 const REFUSE = new URL('./refuse-direct.ts', import.meta.url).href;
 /** A script that verifies that the preload makes O_DIRECT fail. */

@@ -4,7 +4,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { setTimeout as pause } from 'node:timers/promises';
 import test from 'ava';
-import { TestNode } from './harness.ts';
+import { TestNode } from '../support/node.ts';
 
 test('the compile cache is written while the node runs', async (t) => {
   const compiled = await mkdtemp(join(tmpdir(), 'callboard-compiled-'));

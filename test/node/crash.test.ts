@@ -8,7 +8,7 @@ import test, { type ExecutionContext } from 'ava';
 import { type Client, connect } from '../../src/client/index.ts';
 import { resolveSettings } from '../../src/config.ts';
 import { type RunningNode, runNode } from '../../src/node.ts';
-import { sized } from '../long.ts';
+import { sized } from '../support/long.ts';
 import { CrashInjector } from './crash-injector.ts';
 import { checkAll, flow, untilGrown } from './flow.ts';
 

@@ -10,8 +10,8 @@ import { createInterface } from 'node:readline';
 import { Readable } from 'node:stream';
 import { setTimeout as pause } from 'node:timers/promises';
 import test, { type ExecutionContext } from 'ava';
-import { sized } from '../long.ts';
-import { BIN, callboard, TestNode } from './harness.ts';
+import { sized } from '../support/long.ts';
+import { BIN, callboard, TestNode } from '../support/node.ts';
 
 const LINES = sized(20_000, 500_000);
 const KILLS = sized(2, 10);

@@ -3,8 +3,8 @@ import { readdirSync, readFileSync, statSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import test, { type ExecutionContext } from 'ava';
 import { type Client, connect } from '../../src/client/index.ts';
-import { sized } from '../long.ts';
-import { callboard, TestNode } from './harness.ts';
+import { sized } from '../support/long.ts';
+import { callboard, TestNode } from '../support/node.ts';
 
 async function startNode(t: ExecutionContext): Promise<TestNode> {
   const node = await TestNode.start({ shards: 2 });

@@ -6,7 +6,7 @@ import { join } from 'node:path';
 import { createInterface } from 'node:readline';
 import { text } from 'node:stream/consumers';
 import test from 'ava';
-import { root } from '../source.ts';
+import { root } from '../support/source.ts';
 
 test('SIGTERM to npm stops the node cleanly', async (t) => {
   const data = await mkdtemp(join(tmpdir(), 'callboard-npm-'));

@@ -6,10 +6,10 @@ import { setTimeout as pause } from 'node:timers/promises';
 import test from 'ava';
 import { connect } from '../../src/client/index.ts';
 import { parseServer } from '../../src/client/network/address.ts';
-import { sized } from '../long.ts';
 import { bareLink } from '../powercuts/node.ts';
+import { sized } from '../support/long.ts';
+import { TestNode } from '../support/node.ts';
 import { checkAll, flow, untilGrown } from './flow.ts';
-import { TestNode } from './harness.ts';
 
 const SESSION_MS = sized(2_500, 5_000);
 /** In long runs, the pause also exceeds the thread liveness timeout. */

@@ -2,8 +2,8 @@
 import test from 'ava';
 import { connect } from '../../src/client/index.ts';
 import { startCluster } from '../../src/testing/index.ts';
-import { LONG } from '../long.ts';
-import { example, numbers, PROBE, readTexts } from './support.ts';
+import { LONG } from '../support/long.ts';
+import { example, numbers, PROBE, readTexts } from '../support/plugins.ts';
 
 (LONG ? test : test.skip)(
   'plugins talk across nodes, and route and count exactly once through a failover',

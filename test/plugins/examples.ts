@@ -9,9 +9,9 @@ import { json } from 'node:stream/consumers';
 import { promisify } from 'node:util';
 import type { ExecutionContext } from 'ava';
 import { connect } from '../../src/client/index.ts';
-import { freePort } from '../node/harness.ts';
-import { root } from '../source.ts';
-import { numbers, readTexts, until } from './support.ts';
+import { freePort } from '../support/node.ts';
+import { numbers, readTexts, until } from '../support/plugins.ts';
+import { root } from '../support/source.ts';
 
 const page = readFileSync(join(root, 'docs/examples/plugins.md'), 'utf8');
 const wordsOf = (command: string): string[] =>

@@ -5,10 +5,10 @@ import kafkajs from 'kafkajs';
 import mqtt from 'mqtt';
 import { connect } from '../../src/client/index.ts';
 import type { BatchProducer } from '../../src/model/batch.ts';
-import { append, batch, newTopic } from '../clients/kafka/requests.ts';
-import { Wire } from '../clients/kafka/wire.ts';
-import { callboard, freePort, TestNode } from '../node/harness.ts';
-import { numbers, PROBE, read, readTexts, until } from './support.ts';
+import { append, batch, newTopic } from '../support/kafka/requests.ts';
+import { Wire } from '../support/kafka/wire.ts';
+import { callboard, freePort, TestNode } from '../support/node.ts';
+import { numbers, PROBE, read, readTexts, until } from '../support/plugins.ts';
 
 const mqttPort = await freePort();
 const node = await TestNode.start({

@@ -6,7 +6,7 @@ import test from 'ava';
 import { connect } from '../../src/client/index.ts';
 import { startNode } from '../../src/node.ts';
 import { checkDefinition } from '../../src/plugins/worker/definition.ts';
-import { PROBE, readTexts, until } from './support.ts';
+import { PROBE, readTexts, until } from '../support/plugins.ts';
 
 const folder = mkdtempSync(join(tmpdir(), 'callboard-plugins-'));
 const file = join(folder, 'probe.ts');

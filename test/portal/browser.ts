@@ -1,8 +1,8 @@
 /** Opens the portal in headless Chromium. */
 import { execFileSync } from 'node:child_process';
 import { join } from 'node:path';
-import { findProgram } from '../admin/http.ts';
-import { root } from '../source.ts';
+import { findProgram } from '../support/http.ts';
+import { root } from '../support/source.ts';
 
 export const chromiumPath = findProgram('chromium');
 

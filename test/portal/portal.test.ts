@@ -5,8 +5,8 @@ import anyTest from 'ava';
 import fc from 'fast-check';
 import { startNode } from '../../src/node.ts';
 import { indentJson } from '../../src/portal/messages/decode.ts';
-import { apiClient, basic } from '../admin/http.ts';
-import { startFolder, until } from '../remote/servers.ts';
+import { apiClient, basic } from '../support/http.ts';
+import { startFolder, until } from '../support/object-stores.ts';
 import { buildPortal, chromiumPath, openPortal } from './browser.ts';
 
 const test = anyTest.serial;

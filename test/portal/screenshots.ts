@@ -3,8 +3,8 @@ import { join } from 'node:path';
 import { setTimeout } from 'node:timers/promises';
 import { type Client, connect } from '../../src/client/index.ts';
 import { startCluster } from '../../src/testing/index.ts';
-import { type ApiClient, apiClient, basic, eventually } from '../admin/http.ts';
-import { root } from '../source.ts';
+import { type ApiClient, apiClient, basic, eventually } from '../support/http.ts';
+import { root } from '../support/source.ts';
 import { buildPortal, openPortal } from './browser.ts';
 
 const PAGES = `topics topics/orders topics/orders/partitions topics/orders/consumers topics/orders/settings

@@ -7,7 +7,7 @@ import { systemClock, systemRandom } from '../../src/client/system.ts';
 import { resolveSettings } from '../../src/config.ts';
 import { MIB } from '../../src/model/limits.ts';
 import { type RunningNode, runNode } from '../../src/node.ts';
-import { MEMORY_BYTES } from '../resident.ts';
+import { MEMORY_BYTES } from '../support/resident.ts';
 
 export interface Loaded {
   readonly node: RunningNode;

@@ -5,7 +5,7 @@ import { fault } from '../../src/model/faults.ts';
 import { id } from '../../src/model/ids.ts';
 import { type FetchEffect, type FetchPartition, FetchSession } from '../../src/requests/fetching.ts';
 import type { FetchReply, FetchRequest } from '../../src/requests/request.ts';
-import { sized } from '../long.ts';
+import { sized } from '../support/long.ts';
 
 type Effect = FetchEffect<string>;
 

@@ -4,7 +4,7 @@ import fc from 'fast-check';
 import { fault, ok } from '../../src/model/faults.ts';
 import { SHORT_FRAME_BYTES_MAX } from '../../src/model/limits.ts';
 import { Assembler, type Memory } from '../../src/protocols/frame-assembler.ts';
-import { sized } from '../long.ts';
+import { sized } from '../support/long.ts';
 
 /** A toy protocol: a four-byte total length, then filler bytes. */
 const HEAD_BYTES = 4;

@@ -9,7 +9,7 @@ import { KIB, MIB } from '../../src/model/limits.ts';
 import type { Settings } from '../../src/settings.ts';
 import { freePorts } from '../../src/testing/free-ports.ts';
 import { TestNode } from '../../src/testing/test-node.ts';
-import { temporaryFolder, until } from './servers.ts';
+import { temporaryFolder, until } from '../support/object-stores.ts';
 
 export const TIERED = { tiered: true, segmentBytes: MIB, localRetentionBytes: 0 };
 export const VALUE_BYTES = 32 * KIB;

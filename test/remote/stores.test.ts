@@ -8,7 +8,8 @@ import { mapConcurrently } from '../../src/admin/broker.ts';
 import { connect } from '../../src/client/index.ts';
 import { MIB } from '../../src/model/limits.ts';
 import { startCluster } from '../../src/testing/cluster.ts';
-import { findProgram } from '../admin/http.ts';
+import { findProgram } from '../support/http.ts';
+import { type StoreServer, startFolder, startHdfs, startSeaweed, until } from '../support/object-stores.ts';
 import { checkEngine } from './engine-suite.ts';
 import {
   contentOf,
@@ -21,7 +22,6 @@ import {
   startBroker,
   TIERED,
 } from './harness.ts';
-import { type StoreServer, startFolder, startHdfs, startSeaweed, until } from './servers.ts';
 
 const STORES = {
   folder: startFolder,

@@ -3,6 +3,7 @@ import { cpSync, existsSync, readdirSync, readFileSync, renameSync, rmSync, writ
 import { join } from 'node:path';
 import test from 'ava';
 import { MIB } from '../../src/model/limits.ts';
+import { type StoreServer, startFolder, until } from '../support/object-stores.ts';
 import { checkEngine } from './engine-suite.ts';
 import {
   type Broker,
@@ -16,7 +17,6 @@ import {
   startBroker,
   TIERED,
 } from './harness.ts';
-import { type StoreServer, startFolder, until } from './servers.ts';
 
 let server: StoreServer;
 let broker: Broker;

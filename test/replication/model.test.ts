@@ -1,6 +1,6 @@
 /** Checks the replication rules under random schedules. `SEED=N` runs one schedule. */
 import test from 'ava';
-import { sized } from '../long.ts';
+import { sized } from '../support/long.ts';
 import { Model } from './model.ts';
 
 const { SEED } = process.env;

@@ -7,10 +7,10 @@ import test from 'ava';
 import { crc32c } from '../../src/client/checksum.ts';
 import { connect } from '../../src/client/index.ts';
 import { BatchBuilder } from '../../src/model/batch-builder.ts';
-import { append } from '../clients/kafka/requests.ts';
-import { Wire } from '../clients/kafka/wire.ts';
-import { TestNode } from '../node/harness.ts';
-import { example, readTexts } from '../plugins/support.ts';
+import { append } from '../support/kafka/requests.ts';
+import { Wire } from '../support/kafka/wire.ts';
+import { TestNode } from '../support/node.ts';
+import { example, readTexts } from '../support/plugins.ts';
 
 const node = await TestNode.start({ flags: ['--topics-partitions', '1', '--plugins', example('route')] });
 const base = `http://127.0.0.1:${node.adminPort}`;

@@ -1,6 +1,6 @@
 /** The rights of every route of the admin API and the schema registry. Rows run in order, so deletions come last. */
 import { MEASURES } from '../../src/admin/alerts/rules.ts';
-import { PASSWORD } from './secure-node.ts';
+import { PASSWORD } from '../support/secure-node.ts';
 
 export interface HttpCase {
   readonly body?: object;

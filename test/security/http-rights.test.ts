@@ -2,9 +2,9 @@
 import { subscribe } from 'node:diagnostics_channel';
 import test from 'ava';
 import type { FastifyInstance } from 'fastify';
-import { basic } from '../admin/http.ts';
+import { basic } from '../support/http.ts';
+import { PASSWORD, rule, secureNode, weaker } from '../support/secure-node.ts';
 import { HTTP_ROWS, type HttpCase, PARAMETERS, STATIC_ROUTES } from './http-rights-table.ts';
-import { PASSWORD, rule, secureNode, weaker } from './secure-node.ts';
 
 /** Taken from fastify, so that it includes routes that are not in the OpenAPI document. */
 const served = new Set<string>();

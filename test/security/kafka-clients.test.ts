@@ -13,10 +13,10 @@ import { saslHandshake } from '../../src/protocols/kafka/calls/sasl-handshake.ts
 import { errors } from '../../src/protocols/kafka/faults.ts';
 import { installClients } from '../bench/kafka/tools.ts';
 import { librdkafka } from '../clients/kafka/librdkafka.ts';
-import { append, batch, produceRequest } from '../clients/kafka/requests.ts';
-import { Wire } from '../clients/kafka/wire.ts';
-import { issue } from './certificates.ts';
-import { PASSWORD, secureNode, tokenFor } from './secure-node.ts';
+import { issue } from '../support/certificates.ts';
+import { append, batch, produceRequest } from '../support/kafka/requests.ts';
+import { Wire } from '../support/kafka/wire.ts';
+import { PASSWORD, secureNode, tokenFor } from '../support/secure-node.ts';
 
 const run = promisify(execFile);
 const secure = await secureNode();

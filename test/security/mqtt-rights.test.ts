@@ -4,9 +4,9 @@ import test from 'ava';
 import type { Packet } from 'mqtt-packet';
 import { PACKET } from '../../src/protocols/mqtt/packets.ts';
 import { REASON } from '../../src/protocols/mqtt/reasons.ts';
-import { type ConnectOptions, Wire, willOf } from '../clients/mqtt/wire.ts';
-import { example } from '../plugins/support.ts';
-import { PASSWORD, rule, secureNode } from './secure-node.ts';
+import { type ConnectOptions, Wire, willOf } from '../support/mqtt-wire.ts';
+import { example } from '../support/plugins.ts';
+import { PASSWORD, rule, secureNode } from '../support/secure-node.ts';
 
 const DEVICE_SECRET = 'a-test-secret';
 process.env.DEVICE_SECRET = DEVICE_SECRET;

@@ -19,9 +19,9 @@ import { resolveSettings, thisMachine } from '../../src/config.ts';
 import { checkTransports } from '../../src/security/transports.ts';
 import { startCluster } from '../../src/testing/cluster.ts';
 import { freePorts } from '../../src/testing/free-ports.ts';
-import { testConsole, testDependencies } from '../cli/console.ts';
-import { issue } from './certificates.ts';
-import { firstValue, JWT_SECRET, PASSWORD, rule, secureNode, tokenFor } from './secure-node.ts';
+import { issue } from '../support/certificates.ts';
+import { testConsole, testDependencies } from '../support/console.ts';
+import { firstValue, JWT_SECRET, PASSWORD, rule, secureNode, tokenFor } from '../support/secure-node.ts';
 
 const hasQuic = await import('@matrixai/quic').then(Boolean, () => false);
 const hasAioquic =

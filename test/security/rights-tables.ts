@@ -2,7 +2,7 @@
  * For every Kafka API and native call: a request, and the rights that it needs. Topic `t`, group `g` and transactional
  * id `x` exist. Omitted Kafka fields have their zero value.
  */
-import { batch, fetchRequest, produceRequest } from '../clients/kafka/requests.ts';
+import { batch, fetchRequest, produceRequest } from '../support/kafka/requests.ts';
 
 /** With `lists`, a missing right hides that name from the response instead of causing an error. */
 export type Row = readonly [

@@ -7,10 +7,10 @@ import { measureResponse, readResponse, writeHello, writeRequest } from '../../s
 import { serviceOf } from '../../src/protocols/kafka/serve/index.ts';
 import { calls } from '../../src/protocols/native/calls.ts';
 import type { Request } from '../../src/requests/request.ts';
-import { Wire } from '../clients/kafka/wire.ts';
-import { issue } from './certificates.ts';
+import { issue } from '../support/certificates.ts';
+import { Wire } from '../support/kafka/wire.ts';
+import { rule, secureNode, weaker } from '../support/secure-node.ts';
 import { KAFKA_ROWS, LOGIN_REQUESTS, nativeRows, type Row } from './rights-tables.ts';
-import { rule, secureNode, weaker } from './secure-node.ts';
 
 const DENIED = /rrorCode":(29|30|31|53)\b|_DENIED"/;
 const secure = await secureNode();

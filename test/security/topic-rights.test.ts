@@ -6,9 +6,9 @@ import {
   type ConsumerGroupHeartbeatRequest,
   consumerGroupHeartbeat,
 } from '../../src/protocols/kafka/calls/consumer-group-heartbeat.ts';
-import type { Wire } from '../clients/kafka/wire.ts';
-import { until } from '../plugins/support.ts';
-import { rule, secureNode } from './secure-node.ts';
+import type { Wire } from '../support/kafka/wire.ts';
+import { until } from '../support/plugins.ts';
+import { rule, secureNode } from '../support/secure-node.ts';
 
 const secure = await secureNode();
 const admin = secure.admin.admin();

@@ -13,7 +13,7 @@ import type { TopicIdPartition } from '../../src/requests/topic-id-partition.ts'
 import type { SimulatedClient } from '../../src/testing/simulation/client.ts';
 import { SimulatedCluster, type Task } from '../../src/testing/simulation/cluster.ts';
 import { injectFaults, SIMULATED_FAULTS } from '../../src/testing/simulation/faults.ts';
-import { sized } from '../long.ts';
+import { sized } from '../support/long.ts';
 
 /** A cancellation whose response was lost allows both 0 and 1 deliveries. */
 interface Expectation {

@@ -4,7 +4,7 @@ import { execFileSync } from 'node:child_process';
 import { readFileSync } from 'node:fs';
 import { fileURLToPath } from 'node:url';
 import test from 'ava';
-import { LONG } from '../long.ts';
+import { LONG } from '../support/long.ts';
 import { bugs } from './planted/bugs.ts';
 import { clusterBugs } from './planted/cluster-bugs.ts';
 import { simulate } from './simulation.ts';

@@ -6,7 +6,7 @@ import { join } from 'node:path';
 import test from 'ava';
 import { chaosHtml } from '../../src/cli/chaos-report.ts';
 import { History } from '../../src/testing/chaos/history.ts';
-import { BIN } from '../node/harness.ts';
+import { BIN } from '../support/node.ts';
 
 const folder = mkdtempSync(join(tmpdir(), 'callboard-chaos-'));
 test.after.always(() => rmSync(folder, { recursive: true }));

@@ -1,5 +1,5 @@
 /** Runs the transcripts of the transaction coordinator. */
-import { type Interpreter, testTranscripts } from '../scripts/transcript.ts';
+import { type Interpreter, testTranscripts } from '../support/transcript.ts';
 import { type Outcome, Stage } from './stage.ts';
 
 const ID = 'pay';

@@ -2,7 +2,7 @@
 import type { CoordinatorResponse, GroupRequest } from '../../../actors/coordinator/contract.ts';
 import type { Topic } from '../../../src/model/topic.ts';
 import type { GroupPartitions, HeartbeatReply, HeartbeatRequest } from '../../../src/requests/request.ts';
-import { smallBatch } from '../../model/batches.ts';
+import { smallBatch } from '../../support/batches.ts';
 import { StateWorld, type StateWorldOptions } from '../state-world.ts';
 
 export const GROUP = 'billing';

@@ -1,5 +1,5 @@
 /** Runs the transcripts of groups with both classic and KIP-848 members. */
-import { type Interpreter, testTranscripts } from '../../scripts/transcript.ts';
+import { type Interpreter, testTranscripts } from '../../support/transcript.ts';
 import { ClassicConsumer, MixedWorld, NewConsumer } from './mixed-world.ts';
 
 class Stage {

@@ -1,7 +1,7 @@
 /** Property test: classic and KIP-848 consumers join, leave and crash in random order, with coordinator restarts. */
 import test from 'ava';
 import fc from 'fast-check';
-import { sized } from '../../long.ts';
+import { sized } from '../../support/long.ts';
 import { ClassicConsumer, MixedWorld, NewConsumer } from './mixed-world.ts';
 
 const PARTITIONS = [0, 1, 2, 3];

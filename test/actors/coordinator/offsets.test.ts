@@ -10,7 +10,7 @@ import type {
   HeartbeatReply,
   ResetGroupReply,
 } from '../../../src/requests/request.ts';
-import { smallBatch } from '../../model/batches.ts';
+import { smallBatch } from '../../support/batches.ts';
 import { GROUP, type GroupWorld, joining, world } from './group-world.ts';
 
 test('native commits require the owner and its current epoch, and never move backwards', (t) => {

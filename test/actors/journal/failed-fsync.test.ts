@@ -1,7 +1,7 @@
 /** Acknowledged records of `interval` topics survive a failed journal fsync, whenever the process exits afterwards. */
 import test from 'ava';
 import { KIB } from '../../../src/model/limits.ts';
-import { sized } from '../../long.ts';
+import { sized } from '../../support/long.ts';
 import { batch, StorageWorld } from '../storage-world.ts';
 
 const PROMPT = 64;

@@ -8,7 +8,7 @@ import { SeededRandom } from '../../../runtime/simulated/random.ts';
 import { id, type Offset } from '../../../src/model/ids.ts';
 import { GIB, KIB, MIB } from '../../../src/model/limits.ts';
 import { TOPIC_DEFAULTS, type TopicSettings } from '../../../src/model/topic.ts';
-import { sized } from '../../long.ts';
+import { sized } from '../../support/long.ts';
 import { runSeeds } from '../seeds.ts';
 import { batch, records, StorageWorld } from '../storage-world.ts';
 import { Promises } from './promises.ts';

@@ -21,7 +21,7 @@ import { isControl, isTransactional, readMarker } from '../../../src/model/contr
 import { id, type Offset } from '../../../src/model/ids.ts';
 import { KIB } from '../../../src/model/limits.ts';
 import { openRecords } from '../../../src/model/record.ts';
-import { sized } from '../../long.ts';
+import { sized } from '../../support/long.ts';
 import { StorageWorld } from '../storage-world.ts';
 
 const P = 64;

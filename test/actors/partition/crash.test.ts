@@ -6,7 +6,7 @@ import test, { type ExecutionContext } from 'ava';
 import { SeededRandom } from '../../../runtime/simulated/random.ts';
 import { KIB } from '../../../src/model/limits.ts';
 import type { TopicSettings } from '../../../src/model/topic.ts';
-import { sized } from '../../long.ts';
+import { sized } from '../../support/long.ts';
 import { batch, StorageWorld } from '../storage-world.ts';
 
 const ENDS = ['process', 'power', 'partition', 'journal', 'clean'] as const;

@@ -6,7 +6,7 @@ import { crc32c } from '@node-rs/crc32';
 import test from 'ava';
 import { decodeManifest } from '../../../src/log/format/manifest.ts';
 import { KIB } from '../../../src/model/limits.ts';
-import { sized } from '../../long.ts';
+import { sized } from '../../support/long.ts';
 import { batch, StorageWorld } from '../storage-world.ts';
 
 const P = 64;

@@ -9,7 +9,7 @@ import { BatchBuilder } from '../../../src/model/batch-builder.ts';
 import { id, type Offset } from '../../../src/model/ids.ts';
 import { GIB, KIB } from '../../../src/model/limits.ts';
 import type { TopicSettings } from '../../../src/model/topic.ts';
-import { sized } from '../../long.ts';
+import { sized } from '../../support/long.ts';
 import { runSeeds } from '../seeds.ts';
 import { StorageWorld } from '../storage-world.ts';
 

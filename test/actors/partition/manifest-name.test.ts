@@ -1,7 +1,7 @@
 /** After a failed directory fsync, a manifest can survive a restart and still be lost in a power failure. */
 import test from 'ava';
 import { KIB } from '../../../src/model/limits.ts';
-import { sized } from '../../long.ts';
+import { sized } from '../../support/long.ts';
 import { batch, StorageWorld } from '../storage-world.ts';
 
 const P = 64;

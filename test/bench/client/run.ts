@@ -2,7 +2,7 @@
 import { randomBytes } from 'node:crypto';
 import { parseArgs } from 'node:util';
 import { connect } from '../../../src/client/index.ts';
-import { TestNode } from '../../node/harness.ts';
+import { TestNode } from '../../support/node.ts';
 import { DRIVERS, type Driver } from './drivers.ts';
 
 const MESSAGES_PER_CALL = 1_000;

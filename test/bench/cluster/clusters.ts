@@ -6,7 +6,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { startCluster } from '../../../src/testing/cluster.ts';
 import { freePorts } from '../../../src/testing/free-ports.ts';
-import { startNatsServers } from '../../cluster/nats-servers.ts';
+import { startNatsServers } from '../../support/nats-servers.ts';
 import { JAVA_FLAGS } from '../kafka/broker.ts';
 import { run, type Tools } from '../kafka/tools.ts';
 

@@ -5,8 +5,8 @@ import { createTopics } from '../../../src/protocols/kafka/calls/create-topics.t
 import { deleteTopics } from '../../../src/protocols/kafka/calls/delete-topics.ts';
 import { metadata } from '../../../src/protocols/kafka/calls/metadata.ts';
 import { NO_UUID } from '../../../src/protocols/kafka/codec/reader.ts';
-import { Wire } from '../../clients/kafka/wire.ts';
-import { BIN, freePort } from '../../node/harness.ts';
+import { Wire } from '../../support/kafka/wire.ts';
+import { BIN, freePort } from '../../support/node.ts';
 import { ServerProcess } from '../server-process.ts';
 import { run, type Tools } from './tools.ts';
 

@@ -4,7 +4,7 @@ import { homedir, tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { parseArgs } from 'node:util';
 import { freePorts } from '../../../src/testing/free-ports.ts';
-import { issue } from '../../security/certificates.ts';
+import { issue } from '../../support/certificates.ts';
 import { Broker } from './broker.ts';
 import { consume, produce } from './clients.ts';
 import { install } from './tools.ts';

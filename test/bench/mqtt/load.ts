@@ -2,7 +2,7 @@
 import { randomUUID } from 'node:crypto';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { generate } from 'mqtt-packet';
-import { Wire } from '../../clients/mqtt/wire.ts';
+import { Wire } from '../../support/mqtt-wire.ts';
 
 export interface Load {
   readonly pairs: number;

@@ -2,7 +2,7 @@
 import { execFileSync } from 'node:child_process';
 import { parseArgs } from 'node:util';
 import { freePorts } from '../../../src/testing/free-ports.ts';
-import { TestNode } from '../../node/harness.ts';
+import { TestNode } from '../../support/node.ts';
 import { createSessions, measureRate } from './load.ts';
 
 const HELP = `Usage: npm run bench:mqtt -- [options]

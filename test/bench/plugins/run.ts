@@ -1,7 +1,7 @@
 /** Measures records of 100 bytes per second through an interceptor. Usage: npm run bench:plugins -- [seconds] */
 import { fileURLToPath } from 'node:url';
 import { connect } from '../../../src/client/index.ts';
-import { TestNode } from '../../node/harness.ts';
+import { TestNode } from '../../support/node.ts';
 
 const durationMs = 1_000 * Number(process.argv[2] ?? 6);
 const SENDERS = 4;

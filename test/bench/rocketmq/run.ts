@@ -5,7 +5,7 @@ import { join } from 'node:path';
 import { parseArgs, promisify } from 'node:util';
 import { freePorts } from '../../../src/testing/free-ports.ts';
 import { compileWith } from '../../clients/rocketmq/java.ts';
-import { TestNode } from '../../node/harness.ts';
+import { TestNode } from '../../support/node.ts';
 
 const HELP = `Usage: npm run bench:rocketmq -- [options]
 Threads of one producer send 1 KiB messages and wait for each. Callboard runs with one shard and fsync. Needs Java and Maven.

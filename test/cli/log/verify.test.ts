@@ -7,7 +7,7 @@ import { encodeManifest } from '../../../src/log/format/manifest.ts';
 import * as paths from '../../../src/log/format/paths.ts';
 import type { Finding } from '../../../src/log/inspect/inspect.ts';
 import { id, type Offset } from '../../../src/model/ids.ts';
-import { LONG } from '../../long.ts';
+import { LONG } from '../../support/long.ts';
 import {
   CLOSED_PARTITION,
   groupOf,

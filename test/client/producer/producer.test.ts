@@ -4,7 +4,7 @@ import { CallboardError } from '../../../src/client/errors.ts';
 import type { Sent } from '../../../src/client/message.ts';
 import { fault } from '../../../src/model/faults.ts';
 import type { ProduceRequest, Reply, Request } from '../../../src/requests/request.ts';
-import { LONG } from '../../long.ts';
+import { LONG } from '../../support/long.ts';
 import { SeededRandom } from '../simulated-clock.ts';
 import { connected, valuesOf } from '../world.ts';
 

@@ -5,8 +5,8 @@
 import { equal, ok } from 'node:assert/strict';
 import { type Client, connect } from '../../../src/client/index.ts';
 import { listOffsets } from '../../../src/protocols/kafka/calls/list-offsets.ts';
-import type { TestNode } from '../../node/harness.ts';
-import { Wire } from '../kafka/wire.ts';
+import { Wire } from '../../support/kafka/wire.ts';
+import type { TestNode } from '../../support/node.ts';
 import type { Move } from './driver.ts';
 import type { ScenarioContext } from './stage.ts';
 

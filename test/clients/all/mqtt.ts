@@ -4,7 +4,7 @@ import { execFile } from 'node:child_process';
 import { join } from 'node:path';
 import { promisify } from 'node:util';
 import { freePorts } from '../../../src/testing/free-ports.ts';
-import { type MqttNode, startMqttNode } from '../mqtt/wire.ts';
+import { type MqttNode, startMqttNode } from '../../support/mqtt-wire.ts';
 import { pythonWith } from './clients.ts';
 
 export const MQTT_CLIENTS = ['paho-mqtt', 'mosquitto'];

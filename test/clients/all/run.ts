@@ -7,7 +7,7 @@ import { homedir } from 'node:os';
 import { join } from 'node:path';
 import { parseArgs } from 'node:util';
 import { checkMarks, pasteInto } from '../../bench/paste.ts';
-import { TestNode } from '../../node/harness.ts';
+import { TestNode } from '../../support/node.ts';
 import { checkRocketmqClient, ROCKETMQ_CLIENTS } from '../rocketmq/java.ts';
 import { AMQP_CLIENTS, checkAmqpClient } from './amqp.ts';
 import { type Client, installAll } from './clients.ts';

@@ -1,7 +1,7 @@
 /** Scenarios that every client must pass: produce, consume, groups, client and broker crashes, administration. */
 import { deepEqual, equal, ok } from 'node:assert/strict';
 import { isDeepStrictEqual } from 'node:util';
-import { TestNode } from '../../node/harness.ts';
+import { TestNode } from '../../support/node.ts';
 import { LosingProxy } from '../kafka/losing-proxy.ts';
 import { type Message, type Stored, sampleMessages, stored } from '../kafka/message.ts';
 import type { Client } from './clients.ts';

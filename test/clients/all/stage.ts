@@ -1,5 +1,5 @@
 /** A client scenario and the context in which it runs. */
-import type { TestNode } from '../../node/harness.ts';
+import type { TestNode } from '../../support/node.ts';
 import type { Client } from './clients.ts';
 import type { Driver } from './driver.ts';
 

@@ -3,6 +3,7 @@ import { randomBytes, randomUUID } from 'node:crypto';
 import { once } from 'node:events';
 import type { Message } from 'amqplib';
 import test from 'ava';
+import { Wire } from '../../support/amqp-wire.ts';
 import { errorCases } from './error-cases.ts';
 import {
   boundQueue,
@@ -16,7 +17,6 @@ import {
   textOf,
   until,
 } from './harness.ts';
-import { Wire } from './wire.ts';
 
 const node = process.env.AMQP_PEER_PORT ? undefined : await startAmqpNode({ shards: 2 });
 const port = node?.port ?? Number(process.env.AMQP_PEER_PORT);

@@ -1,5 +1,5 @@
 /** Mistakes of a client, and how RabbitMQ answers them. `queue` and `exchange` are new, durable and bound. */
-import { frame, type Step, table } from './wire.ts';
+import { frame, type Step, table } from '../../support/amqp-wire.ts';
 
 type Case = readonly [expected: string, ...steps: Step[]];
 

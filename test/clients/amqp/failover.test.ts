@@ -3,8 +3,8 @@ import type { Message } from 'amqplib';
 import test from 'ava';
 import { freePorts } from '../../../src/testing/free-ports.ts';
 import { startCluster } from '../../../src/testing/index.ts';
-import { LONG } from '../../long.ts';
-import { TestNode } from '../../node/harness.ts';
+import { LONG } from '../../support/long.ts';
+import { TestNode } from '../../support/node.ts';
 import { boundQueue, drain, newExchange, newQueue, open, send, subscribe, until } from './harness.ts';
 
 test.serial(

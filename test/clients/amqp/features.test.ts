@@ -4,8 +4,9 @@ import { connect as connectSocket } from 'node:net';
 import test from 'ava';
 import { connect } from '../../../src/client/index.ts';
 import { tableField, textField } from '../../../src/protocols/amqp/table.ts';
-import { firstValue } from '../../security/secure-node.ts';
-import { Wire as MqttWire } from '../mqtt/wire.ts';
+import { frame, login, type Step, tune, Wire } from '../../support/amqp-wire.ts';
+import { Wire as MqttWire } from '../../support/mqtt-wire.ts';
+import { firstValue } from '../../support/secure-node.ts';
 import { BARE_PUBLISH, contentHeader } from './error-cases.ts';
 import {
   boundQueue,
@@ -19,7 +20,6 @@ import {
   textOf,
   until,
 } from './harness.ts';
-import { frame, login, type Step, tune, Wire } from './wire.ts';
 
 const node = await startAmqpNode({
   'mqtt.port': 0,

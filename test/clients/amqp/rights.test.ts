@@ -4,9 +4,9 @@ import { connect } from 'amqplib';
 import test from 'ava';
 import { CLIENT_METHODS, METHODS, type MethodName } from '../../../src/protocols/amqp/methods.ts';
 import { freePorts } from '../../../src/testing/free-ports.ts';
-import { PASSWORD, rule, secureNode, tokenFor } from '../../security/secure-node.ts';
+import { login, OPEN, type Step, table, tune, Wire } from '../../support/amqp-wire.ts';
+import { PASSWORD, rule, secureNode, tokenFor } from '../../support/secure-node.ts';
 import { drain, newQueue, open, send, subscribe } from './harness.ts';
-import { login, OPEN, type Step, table, tune, Wire } from './wire.ts';
 
 interface Row {
   readonly step: Exclude<Step, Uint8Array>;

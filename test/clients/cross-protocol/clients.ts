@@ -9,7 +9,7 @@ import kafkajs from 'kafkajs';
 import { connectAsync as connectMqtt } from 'mqtt';
 import { connect } from '../../../src/client/index.ts';
 import type { TestNode } from '../../../src/testing/test-node.ts';
-import { PASSWORD } from '../../security/secure-node.ts';
+import { PASSWORD } from '../../support/secure-node.ts';
 import { type Protocol, TOPIC } from './cluster.ts';
 
 export interface Message {

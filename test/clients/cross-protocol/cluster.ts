@@ -7,8 +7,8 @@ import { type Client, connect } from '../../../src/client/index.ts';
 import type { Settings } from '../../../src/settings.ts';
 import { startCluster, type TestCluster } from '../../../src/testing/cluster.ts';
 import { freePorts } from '../../../src/testing/free-ports.ts';
-import { issue } from '../../security/certificates.ts';
-import { PASSWORD, rule } from '../../security/secure-node.ts';
+import { issue } from '../../support/certificates.ts';
+import { PASSWORD, rule } from '../../support/secure-node.ts';
 
 /** Also the name of the topic's MQTT prefix and AMQP exchange. */
 export const TOPIC = 'events';

@@ -4,9 +4,9 @@ import { startNode } from '../../../src/node.ts';
 import { metadata } from '../../../src/protocols/kafka/calls/metadata.ts';
 import { NO_UUID } from '../../../src/protocols/kafka/codec/reader.ts';
 import { errors } from '../../../src/protocols/kafka/faults.ts';
-import { configValues, resources } from './config-requests.ts';
-import { append, batch } from './requests.ts';
-import { Wire } from './wire.ts';
+import { configValues, resources } from '../../support/kafka/config-requests.ts';
+import { append, batch } from '../../support/kafka/requests.ts';
+import { Wire } from '../../support/kafka/wire.ts';
 
 const asked = async (by: Wire, name: string, allowAutoTopicCreation: boolean, version = 12) => {
   const answer = await by.request(metadata, version, { topics: [{ topicId: NO_UUID, name }], allowAutoTopicCreation });

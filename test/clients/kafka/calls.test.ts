@@ -16,7 +16,6 @@ import { offsetForLeaderEpoch } from '../../../src/protocols/kafka/calls/offset-
 import { produce } from '../../../src/protocols/kafka/calls/produce.ts';
 import { NO_UUID } from '../../../src/protocols/kafka/codec/reader.ts';
 import { errors } from '../../../src/protocols/kafka/faults.ts';
-import { inProcessNode } from './own-node.ts';
 import {
   append,
   batch,
@@ -27,8 +26,9 @@ import {
   newTopic,
   produceRequest,
   recordSizes,
-} from './requests.ts';
-import type { Wire } from './wire.ts';
+} from '../../support/kafka/requests.ts';
+import type { Wire } from '../../support/kafka/wire.ts';
+import { inProcessNode } from './own-node.ts';
 
 const { wire } = inProcessNode({ 'limits.frameBytes': 4 * 1024 * 1024 });
 

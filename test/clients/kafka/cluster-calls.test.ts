@@ -6,9 +6,9 @@ import { describeQuorum } from '../../../src/protocols/kafka/calls/describe-quor
 import { metadata } from '../../../src/protocols/kafka/calls/metadata.ts';
 import { NO_UUID } from '../../../src/protocols/kafka/codec/reader.ts';
 import { errors } from '../../../src/protocols/kafka/faults.ts';
+import { newTopic } from '../../support/kafka/requests.ts';
+import type { Wire } from '../../support/kafka/wire.ts';
 import { inProcessNode } from './own-node.ts';
-import { newTopic } from './requests.ts';
-import type { Wire } from './wire.ts';
 
 const own = inProcessNode();
 const { wire } = own;

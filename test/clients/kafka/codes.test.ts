@@ -26,10 +26,10 @@ import { offsetFetch } from '../../../src/protocols/kafka/calls/offset-fetch.ts'
 import { produce } from '../../../src/protocols/kafka/calls/produce.ts';
 import { NO_UUID } from '../../../src/protocols/kafka/codec/reader.ts';
 import { errors } from '../../../src/protocols/kafka/faults.ts';
-import { alter, altered, configValues, resources } from './config-requests.ts';
-import { commitRequest, heartbeatRequest, member, newGroup } from './group-requests.ts';
+import { alter, altered, configValues, resources } from '../../support/kafka/config-requests.ts';
+import { commitRequest, heartbeatRequest, member, newGroup } from '../../support/kafka/group-requests.ts';
+import { append, batch, newTopic, produceRequest } from '../../support/kafka/requests.ts';
 import { inProcessNode } from './own-node.ts';
-import { append, batch, newTopic, produceRequest } from './requests.ts';
 
 const { wire } = inProcessNode({ 'groups.initialRebalanceMs': 0 });
 const { TOPIC, GROUP } = resources;

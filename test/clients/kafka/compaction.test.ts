@@ -15,12 +15,12 @@ import { metadata } from '../../../src/protocols/kafka/calls/metadata.ts';
 import { produce } from '../../../src/protocols/kafka/calls/produce.ts';
 import { NO_UUID } from '../../../src/protocols/kafka/codec/reader.ts';
 import { errors } from '../../../src/protocols/kafka/faults.ts';
-import { sized } from '../../long.ts';
-import { callboard, TestNode } from '../../node/harness.ts';
+import { append, fetched, produceRequest } from '../../support/kafka/requests.ts';
+import { Wire } from '../../support/kafka/wire.ts';
+import { sized } from '../../support/long.ts';
+import { callboard, TestNode } from '../../support/node.ts';
 import type { Message, Stored } from './message.ts';
 import { readers } from './readers.ts';
-import { append, fetched, produceRequest } from './requests.ts';
-import { Wire } from './wire.ts';
 import { kafkaWriters } from './writers.ts';
 
 let node: TestNode;

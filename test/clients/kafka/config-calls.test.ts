@@ -9,9 +9,9 @@ import { getTelemetrySubscriptions } from '../../../src/protocols/kafka/calls/ge
 import { listConfigResources } from '../../../src/protocols/kafka/calls/list-config-resources.ts';
 import { NO_UUID } from '../../../src/protocols/kafka/codec/reader.ts';
 import { errors } from '../../../src/protocols/kafka/faults.ts';
-import { alter, configValues, described, operations, resources } from './config-requests.ts';
+import { alter, configValues, described, operations, resources } from '../../support/kafka/config-requests.ts';
+import { append, batch, newName, newTopic } from '../../support/kafka/requests.ts';
 import { inProcessNode } from './own-node.ts';
-import { append, batch, newName, newTopic } from './requests.ts';
 
 const own = inProcessNode();
 const { wire } = own;

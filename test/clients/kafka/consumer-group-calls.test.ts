@@ -14,10 +14,17 @@ import { syncGroup } from '../../../src/protocols/kafka/calls/sync-group.ts';
 import { NO_UUID } from '../../../src/protocols/kafka/codec/reader.ts';
 import { errors } from '../../../src/protocols/kafka/faults.ts';
 import { readAssignment } from '../../../src/protocols/kafka/subscription.ts';
-import { commitRequest, heartbeatRequest, joinRequest, member, newGroup, syncRequest } from './group-requests.ts';
+import {
+  commitRequest,
+  heartbeatRequest,
+  joinRequest,
+  member,
+  newGroup,
+  syncRequest,
+} from '../../support/kafka/group-requests.ts';
+import { newTopic } from '../../support/kafka/requests.ts';
+import type { Wire } from '../../support/kafka/wire.ts';
 import { inProcessNode } from './own-node.ts';
-import { newTopic } from './requests.ts';
-import type { Wire } from './wire.ts';
 
 const own = inProcessNode({ 'groups.initialRebalanceMs': 0 });
 const { wire } = own;

@@ -19,10 +19,10 @@ import { offsetFetch } from '../../../src/protocols/kafka/calls/offset-fetch.ts'
 import { produce } from '../../../src/protocols/kafka/calls/produce.ts';
 import { NO_UUID } from '../../../src/protocols/kafka/codec/reader.ts';
 import { errors } from '../../../src/protocols/kafka/faults.ts';
-import { commitRequest, newGroup } from './group-requests.ts';
+import { commitRequest, newGroup } from '../../support/kafka/group-requests.ts';
+import { append, batch, newTopic } from '../../support/kafka/requests.ts';
+import type { Wire } from '../../support/kafka/wire.ts';
 import { inProcessNode } from './own-node.ts';
-import { append, batch, newTopic } from './requests.ts';
-import type { Wire } from './wire.ts';
 
 const { wire } = inProcessNode();
 const TOPIC = 2;

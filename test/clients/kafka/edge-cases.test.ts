@@ -17,9 +17,9 @@ import { txnOffsetCommit } from '../../../src/protocols/kafka/calls/txn-offset-c
 import { writeTxnMarkers } from '../../../src/protocols/kafka/calls/write-txn-markers.ts';
 import { NO_UUID } from '../../../src/protocols/kafka/codec/reader.ts';
 import { errors } from '../../../src/protocols/kafka/faults.ts';
-import { configValues, resources } from './config-requests.ts';
+import { configValues, resources } from '../../support/kafka/config-requests.ts';
+import { append, batch, fetched, newTopic, produceRequest } from '../../support/kafka/requests.ts';
 import { inProcessNode } from './own-node.ts';
-import { append, batch, fetched, newTopic, produceRequest } from './requests.ts';
 
 const fixture = inProcessNode();
 const small = batch();

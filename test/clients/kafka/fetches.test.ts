@@ -6,9 +6,18 @@ import { metadata } from '../../../src/protocols/kafka/calls/metadata.ts';
 import { produce } from '../../../src/protocols/kafka/calls/produce.ts';
 import { NO_UUID } from '../../../src/protocols/kafka/codec/reader.ts';
 import { errors } from '../../../src/protocols/kafka/faults.ts';
-import { sized } from '../../long.ts';
+import {
+  append,
+  batch,
+  fetched,
+  fetchRequest,
+  newName,
+  newTopic,
+  produceRequest,
+  recordSizes,
+} from '../../support/kafka/requests.ts';
+import { sized } from '../../support/long.ts';
 import { inProcessNode } from './own-node.ts';
-import { append, batch, fetched, fetchRequest, newName, newTopic, produceRequest, recordSizes } from './requests.ts';
 
 const { wire } = inProcessNode({ 'limits.frameBytes': 4 * 1024 * 1024 });
 

@@ -23,9 +23,9 @@ import {
   newGroup,
   subscription,
   syncRequest,
-} from './group-requests.ts';
+} from '../../support/kafka/group-requests.ts';
+import { newTopic } from '../../support/kafka/requests.ts';
 import { inProcessNode } from './own-node.ts';
-import { newTopic } from './requests.ts';
 
 const own = inProcessNode({ 'groups.initialRebalanceMs': 0 });
 const { wire } = own;

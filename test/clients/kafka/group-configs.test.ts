@@ -8,12 +8,12 @@ import { listConfigResources } from '../../../src/protocols/kafka/calls/list-con
 import { listGroups } from '../../../src/protocols/kafka/calls/list-groups.ts';
 import { offsetCommit } from '../../../src/protocols/kafka/calls/offset-commit.ts';
 import { errors } from '../../../src/protocols/kafka/faults.ts';
-import { TestNode } from '../../node/harness.ts';
-import { alter, altered, configValues, described, operations, resources } from './config-requests.ts';
-import { commitRequest, heartbeatRequest, joinRequest, newGroup } from './group-requests.ts';
+import { alter, altered, configValues, described, operations, resources } from '../../support/kafka/config-requests.ts';
+import { commitRequest, heartbeatRequest, joinRequest, newGroup } from '../../support/kafka/group-requests.ts';
+import { newTopic } from '../../support/kafka/requests.ts';
+import { Wire } from '../../support/kafka/wire.ts';
+import { TestNode } from '../../support/node.ts';
 import { inProcessNode } from './own-node.ts';
-import { newTopic } from './requests.ts';
-import { Wire } from './wire.ts';
 
 const { wire } = inProcessNode({
   'groups.sessionMsMin': 2_000,

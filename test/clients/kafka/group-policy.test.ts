@@ -10,9 +10,9 @@ import { listGroups } from '../../../src/protocols/kafka/calls/list-groups.ts';
 import { syncGroup } from '../../../src/protocols/kafka/calls/sync-group.ts';
 import { errors } from '../../../src/protocols/kafka/faults.ts';
 import { readAssignment, writeAssignment } from '../../../src/protocols/kafka/subscription.ts';
-import { heartbeatRequest, joinRequest, newGroup } from './group-requests.ts';
-import { newTopic } from './requests.ts';
-import { Wire } from './wire.ts';
+import { heartbeatRequest, joinRequest, newGroup } from '../../support/kafka/group-requests.ts';
+import { newTopic } from '../../support/kafka/requests.ts';
+import { Wire } from '../../support/kafka/wire.ts';
 
 type Policy = 'bidirectional' | 'upgrade' | 'downgrade' | 'disabled';
 

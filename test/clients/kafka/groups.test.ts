@@ -4,7 +4,7 @@
  */
 import test, { type ExecutionContext } from 'ava';
 import { type Client, connect } from '../../../src/client/index.ts';
-import { TestNode } from '../../node/harness.ts';
+import { TestNode } from '../../support/node.ts';
 import { LIBRDKAFKA_MISSING, librdkafka } from './librdkafka.ts';
 import { type GroupMember, type LibrdkafkaMember, type MemberKind, memberKinds } from './members.ts';
 import { groupTestNode, PARTITIONS, POLLS_MAX } from './own-node.ts';

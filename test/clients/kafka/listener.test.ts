@@ -6,9 +6,9 @@ import { startNode } from '../../../src/node.ts';
 import { describeCluster } from '../../../src/protocols/kafka/calls/describe-cluster.ts';
 import { findCoordinator } from '../../../src/protocols/kafka/calls/find-coordinator.ts';
 import { metadata } from '../../../src/protocols/kafka/calls/metadata.ts';
-import { freePort, TestNode } from '../../node/harness.ts';
-import { append, batch, fetched, newTopic } from './requests.ts';
-import { Wire } from './wire.ts';
+import { append, batch, fetched, newTopic } from '../../support/kafka/requests.ts';
+import { Wire } from '../../support/kafka/wire.ts';
+import { freePort, TestNode } from '../../support/node.ts';
 
 for (const [advertised, host, port] of [
   ['', '127.0.0.1', undefined],

@@ -6,8 +6,8 @@ import { metadata } from '../../../src/protocols/kafka/calls/metadata.ts';
 import { produce } from '../../../src/protocols/kafka/calls/produce.ts';
 import { NO_UUID } from '../../../src/protocols/kafka/codec/reader.ts';
 import { errors } from '../../../src/protocols/kafka/faults.ts';
+import { batch, fetched, newName, newTopic, produceRequest } from '../../support/kafka/requests.ts';
 import { inProcessNode } from './own-node.ts';
-import { batch, fetched, newName, newTopic, produceRequest } from './requests.ts';
 
 const own = inProcessNode({ 'limits.frameBytes': 2 * MIB });
 const { wire } = own;

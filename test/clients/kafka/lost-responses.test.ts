@@ -1,12 +1,12 @@
 /** Idempotent producers behind a proxy that drops Produce responses. Retried batches must be stored once, in order. */
 import test from 'ava';
 import { listOffsets } from '../../../src/protocols/kafka/calls/list-offsets.ts';
-import { sized } from '../../long.ts';
-import { TestNode } from '../../node/harness.ts';
+import { Wire } from '../../support/kafka/wire.ts';
+import { sized } from '../../support/long.ts';
+import { TestNode } from '../../support/node.ts';
 import { LosingProxy } from './losing-proxy.ts';
 import { sampleMessages, stored } from './message.ts';
 import { readers } from './readers.ts';
-import { Wire } from './wire.ts';
 import { kafkaWriters } from './writers.ts';
 
 const ROUNDS = sized(2, 3);

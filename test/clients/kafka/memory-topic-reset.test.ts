@@ -9,12 +9,12 @@ import { fetch } from '../../../src/protocols/kafka/calls/fetch.ts';
 import { listOffsets } from '../../../src/protocols/kafka/calls/list-offsets.ts';
 import { offsetForLeaderEpoch } from '../../../src/protocols/kafka/calls/offset-for-leader-epoch.ts';
 import { errors } from '../../../src/protocols/kafka/faults.ts';
-import { TestNode } from '../../node/harness.ts';
+import { fetchRequest, fetchTopic, leaderEpochOf } from '../../support/kafka/requests.ts';
+import { Wire } from '../../support/kafka/wire.ts';
+import { TestNode } from '../../support/node.ts';
 import { GatedProxy } from './gated-proxy.ts';
 import { memberKinds } from './members.ts';
 import { POLLS_MAX } from './own-node.ts';
-import { fetchRequest, fetchTopic, leaderEpochOf } from './requests.ts';
-import { Wire } from './wire.ts';
 
 const TOPIC = 'news';
 

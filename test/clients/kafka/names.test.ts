@@ -9,8 +9,8 @@ import { incrementalAlterConfigs } from '../../../src/protocols/kafka/calls/incr
 import { metadata } from '../../../src/protocols/kafka/calls/metadata.ts';
 import { NO_UUID } from '../../../src/protocols/kafka/codec/reader.ts';
 import { errors } from '../../../src/protocols/kafka/faults.ts';
-import { append, fetched, newTopic } from './requests.ts';
-import { Wire } from './wire.ts';
+import { append, fetched, newTopic } from '../../support/kafka/requests.ts';
+import { Wire } from '../../support/kafka/wire.ts';
 
 const NAMES = ['constructor', 'toString', 'hasOwnProperty', 'valueOf', '__proto__'];
 

@@ -6,8 +6,8 @@ import { offsetCommit } from '../../../src/protocols/kafka/calls/offset-commit.t
 import { offsetFetch } from '../../../src/protocols/kafka/calls/offset-fetch.ts';
 import { NO_UUID } from '../../../src/protocols/kafka/codec/reader.ts';
 import { errors } from '../../../src/protocols/kafka/faults.ts';
+import type { Wire } from '../../support/kafka/wire.ts';
 import { inProcessNode } from './own-node.ts';
-import type { Wire } from './wire.ts';
 
 const own = inProcessNode({ 'topics.partitions': 1 });
 

@@ -6,10 +6,10 @@ import { createTopics } from '../../../src/protocols/kafka/calls/create-topics.t
 import { metadata } from '../../../src/protocols/kafka/calls/metadata.ts';
 import { NO_UUID } from '../../../src/protocols/kafka/codec/reader.ts';
 import { errors } from '../../../src/protocols/kafka/faults.ts';
-import { TestNode } from '../../node/harness.ts';
-import { alter, altered, configValues, described, operations, resources } from './config-requests.ts';
-import { newName, newTopic } from './requests.ts';
-import { Wire } from './wire.ts';
+import { alter, altered, configValues, described, operations, resources } from '../../support/kafka/config-requests.ts';
+import { newName, newTopic } from '../../support/kafka/requests.ts';
+import { Wire } from '../../support/kafka/wire.ts';
+import { TestNode } from '../../support/node.ts';
 
 const { TOPIC, NODE } = resources;
 const { SET, DELETE, APPEND, SUBTRACT } = operations;

@@ -2,8 +2,8 @@
 import test from 'ava';
 import { type Client, connect } from '../../../src/client/index.ts';
 import { type RunningNode, startNode } from '../../../src/node.ts';
-import { TestNode } from '../../node/harness.ts';
-import { Wire } from './wire.ts';
+import { Wire } from '../../support/kafka/wire.ts';
+import { TestNode } from '../../support/node.ts';
 
 interface Ending {
   teardown(run: () => void): void;

@@ -3,8 +3,8 @@
  */
 
 import test from 'ava';
-import { LONG } from '../../long.ts';
-import { callboard, TestNode } from '../../node/harness.ts';
+import { LONG } from '../../support/long.ts';
+import { callboard, TestNode } from '../../support/node.ts';
 import { LIBRDKAFKA_MISSING, librdkafka } from './librdkafka.ts';
 import { sampleMessages, stored } from './message.ts';
 import { readers } from './readers.ts';

@@ -11,9 +11,9 @@ import { findCoordinator } from '../../../src/protocols/kafka/calls/find-coordin
 import { listGroups } from '../../../src/protocols/kafka/calls/list-groups.ts';
 import { produce } from '../../../src/protocols/kafka/calls/produce.ts';
 import { errors } from '../../../src/protocols/kafka/faults.ts';
-import { sized } from '../../long.ts';
-import { append, batch, fetched, fetchRequest, newTopic, produceRequest } from './requests.ts';
-import { Wire } from './wire.ts';
+import { append, batch, fetched, fetchRequest, newTopic, produceRequest } from '../../support/kafka/requests.ts';
+import { Wire } from '../../support/kafka/wire.ts';
+import { sized } from '../../support/long.ts';
 
 const RATE = 200_000;
 const MEASURED_MS = sized(1_500, 3_000);

@@ -2,7 +2,7 @@
 import { Consumer } from '@platformatic/kafka';
 import kafkajs from 'kafkajs';
 import { connect } from '../../../src/client/index.ts';
-import { callboard, type TestNode } from '../../node/harness.ts';
+import { callboard, type TestNode } from '../../support/node.ts';
 import { librdkafka, runLibrdkafka } from './librdkafka.ts';
 import type { Stored } from './message.ts';
 import type { Codec } from './writers.ts';

@@ -11,7 +11,7 @@ import { shareFetch } from '../../../src/protocols/kafka/calls/share-fetch.ts';
 import { shareGroupHeartbeat } from '../../../src/protocols/kafka/calls/share-group-heartbeat.ts';
 import { errors } from '../../../src/protocols/kafka/faults.ts';
 import { settlementsOf } from '../../../src/protocols/kafka/share/delivery.ts';
-import { alter, configValues, operations, resources } from './config-requests.ts';
+import { alter, configValues, operations, resources } from '../../support/kafka/config-requests.ts';
 import { inProcessNode } from './own-node.ts';
 
 const own = inProcessNode({ 'topics.partitions': 1 });

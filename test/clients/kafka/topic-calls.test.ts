@@ -8,8 +8,8 @@ import { describeTopicPartitions } from '../../../src/protocols/kafka/calls/desc
 import { metadata } from '../../../src/protocols/kafka/calls/metadata.ts';
 import { NO_UUID } from '../../../src/protocols/kafka/codec/reader.ts';
 import { errors } from '../../../src/protocols/kafka/faults.ts';
+import { append, batch, newTopic } from '../../support/kafka/requests.ts';
 import { inProcessNode } from './own-node.ts';
-import { append, batch, newTopic } from './requests.ts';
 
 const own = inProcessNode({ 'topics.engine': 'local' });
 const { wire } = own;

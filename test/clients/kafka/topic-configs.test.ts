@@ -6,9 +6,9 @@ import { alterConfigs } from '../../../src/protocols/kafka/calls/alter-configs.t
 import { createTopics } from '../../../src/protocols/kafka/calls/create-topics.ts';
 import { configSources } from '../../../src/protocols/kafka/config/configs.ts';
 import { errors } from '../../../src/protocols/kafka/faults.ts';
-import { alter, configValues, described, operations, resources } from './config-requests.ts';
+import { alter, configValues, described, operations, resources } from '../../support/kafka/config-requests.ts';
+import { newName, newTopic } from '../../support/kafka/requests.ts';
 import { inProcessNode } from './own-node.ts';
-import { newName, newTopic } from './requests.ts';
 
 const fixture = inProcessNode();
 const { TOPIC } = resources;

@@ -5,9 +5,9 @@ import { describeTransactions } from '../../../src/protocols/kafka/calls/describ
 import { listTransactions } from '../../../src/protocols/kafka/calls/list-transactions.ts';
 import { writeTxnMarkers } from '../../../src/protocols/kafka/calls/write-txn-markers.ts';
 import { errors } from '../../../src/protocols/kafka/faults.ts';
+import { newTopic } from '../../support/kafka/requests.ts';
+import { open, read, write } from '../../support/kafka/transaction-requests.ts';
 import { inProcessNode } from './own-node.ts';
-import { newTopic } from './requests.ts';
-import { open, read, write } from './transaction-requests.ts';
 
 const { wire } = inProcessNode();
 

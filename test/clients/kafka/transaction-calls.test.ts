@@ -19,10 +19,19 @@ import { produce } from '../../../src/protocols/kafka/calls/produce.ts';
 import { txnOffsetCommit } from '../../../src/protocols/kafka/calls/txn-offset-commit.ts';
 import { NO_UUID } from '../../../src/protocols/kafka/codec/reader.ts';
 import { errors } from '../../../src/protocols/kafka/faults.ts';
+import { batch, fetchRequest, leaderEpochOf, newTopic, produceRequest } from '../../support/kafka/requests.ts';
+import {
+  finish,
+  join,
+  newId,
+  open,
+  read,
+  records,
+  type Writer,
+  write,
+} from '../../support/kafka/transaction-requests.ts';
+import type { Wire } from '../../support/kafka/wire.ts';
 import { inProcessNode } from './own-node.ts';
-import { batch, fetchRequest, leaderEpochOf, newTopic, produceRequest } from './requests.ts';
-import { finish, join, newId, open, read, records, type Writer, write } from './transaction-requests.ts';
-import type { Wire } from './wire.ts';
 
 const own = inProcessNode();
 const { wire } = own;

@@ -7,11 +7,11 @@ import { offsetCommit } from '../../../src/protocols/kafka/calls/offset-commit.t
 import { txnOffsetCommit } from '../../../src/protocols/kafka/calls/txn-offset-commit.ts';
 import { NO_UUID } from '../../../src/protocols/kafka/codec/reader.ts';
 import { errors } from '../../../src/protocols/kafka/faults.ts';
-import { commitRequest, heartbeatRequest, joinRequest, newGroup } from './group-requests.ts';
+import { commitRequest, heartbeatRequest, joinRequest, newGroup } from '../../support/kafka/group-requests.ts';
+import { newTopic } from '../../support/kafka/requests.ts';
+import { open } from '../../support/kafka/transaction-requests.ts';
+import type { Wire } from '../../support/kafka/wire.ts';
 import { inProcessNode } from './own-node.ts';
-import { newTopic } from './requests.ts';
-import { open } from './transaction-requests.ts';
-import type { Wire } from './wire.ts';
 
 const { wire } = inProcessNode({ 'groups.initialRebalanceMs': 0 });
 

@@ -13,11 +13,11 @@ import { FIRST_USER_PARTITION } from '../../../src/model/ids.ts';
 import { txnOffsetCommit } from '../../../src/protocols/kafka/calls/txn-offset-commit.ts';
 import { NO_UUID } from '../../../src/protocols/kafka/codec/reader.ts';
 import { errors } from '../../../src/protocols/kafka/faults.ts';
-import { LONG } from '../../long.ts';
-import { TestNode } from '../../node/harness.ts';
-import { newTopic } from './requests.ts';
-import { finish as end, open, read, write } from './transaction-requests.ts';
-import { Wire } from './wire.ts';
+import { newTopic } from '../../support/kafka/requests.ts';
+import { finish as end, open, read, write } from '../../support/kafka/transaction-requests.ts';
+import { Wire } from '../../support/kafka/wire.ts';
+import { LONG } from '../../support/long.ts';
+import { TestNode } from '../../support/node.ts';
 
 const MESSAGES = LONG ? 100_000 : 600;
 const PER_TRANSACTION = LONG ? 100 : 25;

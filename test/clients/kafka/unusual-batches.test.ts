@@ -7,10 +7,10 @@ import { MIB } from '../../../src/model/limits.ts';
 import { createTopics } from '../../../src/protocols/kafka/calls/create-topics.ts';
 import { listOffsets } from '../../../src/protocols/kafka/calls/list-offsets.ts';
 import { errors } from '../../../src/protocols/kafka/faults.ts';
-import { datedBatch } from '../../model/batches.ts';
+import { datedBatch } from '../../support/batches.ts';
+import { append, fetched, newName } from '../../support/kafka/requests.ts';
+import type { Wire } from '../../support/kafka/wire.ts';
 import { inProcessNode } from './own-node.ts';
-import { append, fetched, newName } from './requests.ts';
-import type { Wire } from './wire.ts';
 
 const { wire } = inProcessNode({ 'topics.engine': 'local', memory: 320 * MIB });
 const COMPACTED = { 'cleanup.policy': 'compact' };

@@ -2,7 +2,7 @@
 import { Producer as PlatformaticProducer } from '@platformatic/kafka';
 import kafkajs from 'kafkajs';
 import { connect } from '../../../src/client/index.ts';
-import type { TestNode } from '../../node/harness.ts';
+import type { TestNode } from '../../support/node.ts';
 import { librdkafka, runLibrdkafka } from './librdkafka.ts';
 import type { Message } from './message.ts';
 

@@ -3,9 +3,9 @@ import test from 'ava';
 import { connect, type MqttClient } from 'mqtt';
 import { freePorts } from '../../../src/testing/free-ports.ts';
 import { startCluster } from '../../../src/testing/index.ts';
-import { LONG, sized } from '../../long.ts';
-import { TestNode } from '../../node/harness.ts';
-import { persistent, until, Wire, willOf } from './wire.ts';
+import { LONG, sized } from '../../support/long.ts';
+import { persistent, until, Wire, willOf } from '../../support/mqtt-wire.ts';
+import { TestNode } from '../../support/node.ts';
 
 test.serial('sessions, packet ids, retained messages and wills survive a snapshot and a kill', async (t) => {
   const port = await freePorts();

@@ -2,8 +2,8 @@
 import test from 'ava';
 import { connectAsync } from 'mqtt';
 import { freePorts } from '../../../src/testing/free-ports.ts';
-import { PASSWORD, rule, secureNode, tokenFor } from '../../security/secure-node.ts';
-import { type ConnectOptions, persistent, Wire, willOf } from './wire.ts';
+import { type ConnectOptions, persistent, Wire, willOf } from '../../support/mqtt-wire.ts';
+import { PASSWORD, rule, secureNode, tokenFor } from '../../support/secure-node.ts';
 
 const port = await freePorts();
 const { access, addUser, admin, stop } = await secureNode({ 'mqtt.port': port, 'tls.except': 'mqtt' });

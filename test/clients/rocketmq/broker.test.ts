@@ -14,8 +14,8 @@ import { startNode } from '../../../src/node.ts';
 import { METHODS, RESOLUTION } from '../../../src/protocols/rocketmq/grpc/schema.ts';
 import { startCluster } from '../../../src/testing/cluster.ts';
 import { freePorts } from '../../../src/testing/free-ports.ts';
+import { bodiesOf, eventually, messagesOf, portOf, Remoting } from '../../support/rocketmq-wire.ts';
 import { grpcStatus } from './grpc.ts';
-import { bodiesOf, eventually, messagesOf, portOf, Remoting } from './wire.ts';
 
 const grpcPort = await freePorts();
 const node = await startNode({

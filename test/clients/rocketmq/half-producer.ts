@@ -1,5 +1,5 @@
 /** A producer process that sends a half message to the given port and topic, prints the result, and never decides. */
-import { Remoting } from './wire.ts';
+import { Remoting } from '../../support/rocketmq-wire.ts';
 
 const [port, topic = ''] = process.argv.slice(2);
 const producer = await Remoting.open(Number(port));

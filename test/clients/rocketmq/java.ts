@@ -5,8 +5,8 @@ import { existsSync, mkdirSync, mkdtempSync, renameSync, rmSync, writeFileSync }
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { freePorts } from '../../../src/testing/free-ports.ts';
-import { rule, secureNode } from '../../security/secure-node.ts';
-import { portOf, Remoting } from './wire.ts';
+import { portOf, Remoting } from '../../support/rocketmq-wire.ts';
+import { rule, secureNode } from '../../support/secure-node.ts';
 
 const CLIENTS = {
   'rocketmq-4': { version: '4.9.8', artifacts: ['client', 'acl'], main: 'Remoting' },

@@ -6,9 +6,9 @@ import type { GrpcMethod } from '../../../src/model/rocketmq.ts';
 import type { Type } from '../../../src/protocols/rocketmq/grpc/protobuf.ts';
 import { METHODS } from '../../../src/protocols/rocketmq/grpc/schema.ts';
 import { freePorts } from '../../../src/testing/free-ports.ts';
-import { rule, secureNode } from '../../security/secure-node.ts';
+import { messagesOf, portOf, Remoting } from '../../support/rocketmq-wire.ts';
+import { rule, secureNode } from '../../support/secure-node.ts';
 import { grpcStatus, signedHeaders } from './grpc.ts';
-import { messagesOf, portOf, Remoting } from './wire.ts';
 
 const CONSUME = 'read group g, read topic t';
 const RECALL = 'write topic t, delete topic t';

@@ -7,12 +7,12 @@ import { consumerGroupHeartbeat } from '../../../src/protocols/kafka/calls/consu
 import { deleteRecords } from '../../../src/protocols/kafka/calls/delete-records.ts';
 import { offsetCommit } from '../../../src/protocols/kafka/calls/offset-commit.ts';
 import { txnOffsetCommit } from '../../../src/protocols/kafka/calls/txn-offset-commit.ts';
-import { alter, operations, resources } from '../../clients/kafka/config-requests.ts';
-import { commitRequest, heartbeatRequest, member } from '../../clients/kafka/group-requests.ts';
-import { append, batch, fetched } from '../../clients/kafka/requests.ts';
-import { finish, open, write } from '../../clients/kafka/transaction-requests.ts';
-import { Wire } from '../../clients/kafka/wire.ts';
-import type { TestNode } from '../../node/harness.ts';
+import { alter, operations, resources } from '../../support/kafka/config-requests.ts';
+import { commitRequest, heartbeatRequest, member } from '../../support/kafka/group-requests.ts';
+import { append, batch, fetched } from '../../support/kafka/requests.ts';
+import { finish, open, write } from '../../support/kafka/transaction-requests.ts';
+import { Wire } from '../../support/kafka/wire.ts';
+import type { TestNode } from '../../support/node.ts';
 
 export async function populate(node: TestNode): Promise<void> {
   let wire = await Wire.connect(node.kafkaPort);

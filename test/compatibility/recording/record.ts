@@ -4,7 +4,7 @@
  */
 import { resolve } from 'node:path';
 import { pathToFileURL } from 'node:url';
-import { TestNode } from '../../node/harness.ts';
+import { TestNode } from '../../support/node.ts';
 import { toJson } from '../compare.ts';
 import { archiveFolder, NODE_FLAGS, startOnRecordedFolder, writeFixture } from '../fixtures.ts';
 import { exchangeFrames } from '../native-frames.ts';

@@ -2,7 +2,7 @@
  * One sample of every native request and state record of release 0.1.0.
  * They are untyped on purpose: renaming a property in the source must not rename it here.
  */
-import { batch } from '../../clients/kafka/requests.ts';
+import { batch } from '../../support/kafka/requests.ts';
 
 const at = 1_700_000_000_000;
 const records = batch({ time: at });

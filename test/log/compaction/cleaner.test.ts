@@ -27,7 +27,7 @@ import {
 import { BatchBuilder } from '../../../src/model/batch-builder.ts';
 import { id } from '../../../src/model/ids.ts';
 import { openRecords } from '../../../src/model/record.ts';
-import { sized } from '../../long.ts';
+import { sized } from '../../support/long.ts';
 
 const tools: CompactionTools = { crc32c, hash: (key) => hash('sha256', key, 'buffer'), compress, decompress };
 

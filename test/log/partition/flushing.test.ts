@@ -9,7 +9,7 @@ import { PartitionLog } from '../../../src/log/partition/partition-log.ts';
 import { id, type Offset, type PartitionId } from '../../../src/model/ids.ts';
 import { MIB } from '../../../src/model/limits.ts';
 import { TOPIC_DEFAULTS } from '../../../src/model/topic.ts';
-import { batchOf } from '../../model/batches.ts';
+import { batchOf } from '../../support/batches.ts';
 
 /** An allocator that counts the leased bytes. */
 function countedMemory(): { readonly lease: (length: number) => Memory; bytes: number } {

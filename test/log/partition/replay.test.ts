@@ -7,7 +7,7 @@ import { Replay } from '../../../src/log/partition/replay.ts';
 import { fromRecord } from '../../../src/log/partition/segment.ts';
 import { type Epoch, id, type Offset, type PartitionId } from '../../../src/model/ids.ts';
 import { TOPIC_DEFAULTS } from '../../../src/model/topic.ts';
-import { batchOf } from '../../model/batches.ts';
+import { batchOf } from '../../support/batches.ts';
 
 const P = 64;
 const lease = (length: number) => {

@@ -7,8 +7,8 @@ import { Producers, type Verdict } from '../../../src/log/producers/producers.ts
 import { stampBatch } from '../../../src/model/batch.ts';
 import { markerBatch } from '../../../src/model/control.ts';
 import { type Epoch, id, type Offset, type ProducerEpoch, type ProducerId } from '../../../src/model/ids.ts';
-import { sized } from '../../long.ts';
-import { smallBatch } from '../../model/batches.ts';
+import { smallBatch } from '../../support/batches.ts';
+import { sized } from '../../support/long.ts';
 
 const SEQUENCE_MAX = 2 ** 31 - 1;
 

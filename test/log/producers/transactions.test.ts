@@ -14,7 +14,7 @@ import {
 import { writeInt16, writeInt32 } from '../../../src/model/bytes.ts';
 import { isControl, isTransactional, markerBatch, readMarker } from '../../../src/model/control.ts';
 import { type Epoch, id, type Offset, type ProducerEpoch, type ProducerId } from '../../../src/model/ids.ts';
-import { smallBatch } from '../../model/batches.ts';
+import { smallBatch } from '../../support/batches.ts';
 
 function transactional(producer: number, epoch: number, sequence: number, count = 1): Uint8Array {
   const bytes = smallBatch(count, {

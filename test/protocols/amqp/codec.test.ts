@@ -11,7 +11,7 @@ import { type Binding, createMatcher } from '../../../src/protocols/amqp/matcher
 import { METHODS } from '../../../src/protocols/amqp/methods.ts';
 import { readProperties, writeProperties } from '../../../src/protocols/amqp/properties.ts';
 import { bufferOf, EMPTY, Reader, Writer } from '../../../src/protocols/amqp/wire.ts';
-import { sized } from '../../long.ts';
+import { sized } from '../../support/long.ts';
 
 const reference: {
   info(id: number): { args: { name: string; type: string }[] };

@@ -9,7 +9,7 @@ import { KafkaFetchSession } from '../../../src/protocols/kafka/fetch-session.ts
 import { serveFetch } from '../../../src/protocols/kafka/serve/fetch.ts';
 import type { Peer } from '../../../src/protocols/kafka/service.ts';
 import { TopicNames } from '../../../src/protocols/kafka/topic-names.ts';
-import { fetchRequest } from '../../clients/kafka/requests.ts';
+import { fetchRequest } from '../../support/kafka/requests.ts';
 
 const place = { topic: id<never>(7), partition: id<never>(0) };
 const nothing = { begin: id<never>(0), end: id<never>(0), bytes: new Uint8Array(0) };

@@ -7,8 +7,8 @@ import { type ProduceRequest, produce } from '../../../src/protocols/kafka/calls
 import { decodeRequest, HEAD_BYTES, readHead } from '../../../src/protocols/kafka/codec/frame.ts';
 import { NO_UUID } from '../../../src/protocols/kafka/codec/reader.ts';
 import { LONG_BYTES_MAX, ProduceSplitter, partKeys } from '../../../src/protocols/kafka/long-produce.ts';
-import { sized } from '../../long.ts';
-import { requestFrame } from './frames.ts';
+import { requestFrame } from '../../support/kafka/frames.ts';
+import { sized } from '../../support/long.ts';
 
 const FRAME_BYTES_MAX = 2 * KIB;
 

@@ -14,7 +14,7 @@ import { UNALTERED } from '../../../src/model/topic-defaults.ts';
 import { topicConfigs } from '../../../src/protocols/kafka/config/configs.ts';
 import { nodeConfigNames, showConfigs } from '../../../src/protocols/kafka/config/default-configs.ts';
 import { coordinatorErrorOf, type ErrorCode, errorOf, errors } from '../../../src/protocols/kafka/faults.ts';
-import { batchOf, type PlainRecord } from '../../model/batches.ts';
+import { batchOf, type PlainRecord } from '../../support/batches.ts';
 
 const page = readFileSync(new URL('../../../docs/kafka-compatibility.md', import.meta.url), 'utf8');
 

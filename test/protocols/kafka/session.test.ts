@@ -13,8 +13,8 @@ import { NO_UUID } from '../../../src/protocols/kafka/codec/reader.ts';
 import { KafkaSession } from '../../../src/protocols/kafka/session.ts';
 import type { SessionAction } from '../../../src/protocols/session.ts';
 import type { Reply } from '../../../src/requests/request.ts';
-import { smallBatch } from '../../model/batches.ts';
-import { requestFrame } from './frames.ts';
+import { smallBatch } from '../../support/batches.ts';
+import { requestFrame } from '../../support/kafka/frames.ts';
 
 const settings = { partitions: 1, settings: TOPIC_DEFAULTS };
 const session = (): KafkaSession =>

@@ -12,7 +12,7 @@ import { Encoder } from '../../../src/protocols/mqtt/encoder.ts';
 import type { ClientPacket, Publish, Version } from '../../../src/protocols/mqtt/packets.ts';
 import { MqttError } from '../../../src/protocols/mqtt/reasons.ts';
 import { headersOf, propertiesOf } from '../../../src/protocols/mqtt/records.ts';
-import { sized } from '../../long.ts';
+import { sized } from '../../support/long.ts';
 
 const SEEDED = { seed: 1883, numRuns: sized(300, 50_000) };
 const text = fc.string({ unit: fc.constantFrom('a', '/', ' ', 'é', '\uFEFF', '😀'), minLength: 1 });

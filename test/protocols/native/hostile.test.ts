@@ -12,7 +12,7 @@ import { isPlainMap } from '../../../src/protocols/native/scan.ts';
 import { NativeSession } from '../../../src/protocols/native/session.ts';
 import type { SessionAction } from '../../../src/protocols/session.ts';
 import type { Request } from '../../../src/requests/request.ts';
-import { sized } from '../../long.ts';
+import { sized } from '../../support/long.ts';
 import { frame } from './frames.ts';
 import { msgpackFields } from './msgpack.ts';
 import { anyRequest } from './values.ts';

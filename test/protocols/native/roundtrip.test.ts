@@ -14,7 +14,7 @@ import {
 } from '../../../src/protocols/native/codec.ts';
 import { type Frame, measure, openFrame } from '../../../src/protocols/native/frame.ts';
 import type { Reply, Request } from '../../../src/requests/request.ts';
-import { sized } from '../../long.ts';
+import { sized } from '../../support/long.ts';
 import { msgpackFields } from './msgpack.ts';
 import { anyHello, anyHelloAnswer, anyReply, anyRequest } from './values.ts';
 

@@ -11,7 +11,7 @@ import { type DataFolder, FolderError, openFolder } from '../../../runtime/disk/
 import { lockHolder, takeLock } from '../../../runtime/disk/lock.ts';
 import { NodeClock } from '../../../runtime/platform/clock.ts';
 import { NodeRandom } from '../../../runtime/platform/random.ts';
-import { sized } from '../../long.ts';
+import { sized } from '../../support/long.ts';
 
 const world = { clock: new NodeClock(), random: new NodeRandom() };
 const self = { pid: 1, startedAt: '2026-01-01T00:00:00.000Z' };

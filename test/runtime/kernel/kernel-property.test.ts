@@ -3,7 +3,7 @@ import test from 'ava';
 import fc from 'fast-check';
 import type { Context, Directive, Lease, Message } from '../../../runtime/actor.ts';
 import type { DeadLettersView } from '../../../runtime/dead-letters.ts';
-import { sized } from '../../long.ts';
+import { sized } from '../../support/long.ts';
 import { address, isDown, kind, restart, World } from './kernel-world.ts';
 
 type Any = Message & Record<string, unknown>;

@@ -4,7 +4,7 @@ import fc from 'fast-check';
 import type { Message } from '../../../runtime/actor.ts';
 import { Fifo, Mailbox } from '../../../runtime/kernel/mailbox.ts';
 import { Pipe } from '../../../runtime/transport/pipe.ts';
-import { sized } from '../../long.ts';
+import { sized } from '../../support/long.ts';
 import { address } from './kernel-world.ts';
 
 test('a queue preserves order when it grows and wraps', (t) => {

@@ -8,7 +8,7 @@ import { crcInArenas, FOLDED_BYTES_MIN } from '../../../runtime/memory/arena-crc
 import { createArena } from '../../../runtime/memory/arena-memory.ts';
 import type { Crc32c } from '../../../src/model/crc.ts';
 import { BLOCK_BYTES, KIB, MIB } from '../../../src/model/limits.ts';
-import { sized } from '../../long.ts';
+import { sized } from '../../support/long.ts';
 
 const created = createArena(2 * MIB);
 const arena = new Uint8Array(created.pages);

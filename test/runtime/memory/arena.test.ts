@@ -6,7 +6,7 @@ import type { ArenaLease } from '../../../runtime/memory/arena-lease.ts';
 import { ArenaMap } from '../../../runtime/memory/arena-map.ts';
 import { createArena, resetArena } from '../../../runtime/memory/arena-memory.ts';
 import { BLOCK_BYTES, KIB, MIB } from '../../../src/model/limits.ts';
-import { sized } from '../../long.ts';
+import { sized } from '../../support/long.ts';
 
 test('leases of a block or more start on a page and are exactly as long as asked for', (t) => {
   const arena = new Arena(0, createArena(MIB));

@@ -3,7 +3,7 @@ import { Resolver } from 'node:dns/promises';
 import { createServer, Socket } from 'node:net';
 import test from 'ava';
 import { reach } from '../../../runtime/net/reachability.ts';
-import { freePort } from '../../node/harness.ts';
+import { freePort } from '../../support/node.ts';
 
 test('an open port is reachable and a closed one reports the reason', async (t) => {
   const port = await freePort();

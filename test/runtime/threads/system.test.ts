@@ -9,7 +9,7 @@ import { createNodeMemory, linkEnds, memoryOf } from '../../../runtime/memory/no
 import type { Logger } from '../../../runtime/ports.ts';
 import { System, type SystemOptions, shardSupervision } from '../../../runtime/threads/system.ts';
 import { id } from '../../../src/model/ids.ts';
-import { LONG } from '../../long.ts';
+import { LONG } from '../../support/long.ts';
 import type { PingerView, Sabotage } from './system-tree.ts';
 
 const SHARDS_MAX = 3;

@@ -4,7 +4,7 @@ import test from 'ava';
 import fc from 'fast-check';
 import { createDoorbells, Doorbell } from '../../../runtime/transport/doorbell.ts';
 import { createRing, RingReader, RingWriter, resetRing } from '../../../runtime/transport/ring.ts';
-import { sized } from '../../long.ts';
+import { sized } from '../../support/long.ts';
 import { sizes, type WriterData } from './ring-threads.ts';
 
 function put(writer: RingWriter, bytes: Uint8Array): boolean {

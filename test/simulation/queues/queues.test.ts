@@ -3,7 +3,7 @@ import test from 'ava';
 import type { NodeInit } from '../../../actors/node.ts';
 import { SimulatedCluster, type Task } from '../../../src/testing/simulation/cluster.ts';
 import { injectFaults, SIMULATED_FAULTS } from '../../../src/testing/simulation/faults.ts';
-import { sized } from '../../long.ts';
+import { sized } from '../../support/long.ts';
 import { bindingWorkload } from './bindings.ts';
 import { Broker } from './broker.ts';
 import { delayWorkload } from './delays.ts';

@@ -13,7 +13,7 @@ import { id, type Offset } from '../../../../src/model/ids.ts';
 import { KIB, MIB } from '../../../../src/model/limits.ts';
 import { openRecords } from '../../../../src/model/record.ts';
 import type { TopicSettings } from '../../../../src/model/topic.ts';
-import { sized } from '../../../long.ts';
+import { sized } from '../../../support/long.ts';
 import { StorageWorld } from '../../storage-world.ts';
 
 const PARTITION = 64;

@@ -6,7 +6,7 @@ import { manifestPath } from '../../../../src/log/format/paths.ts';
 import { stampProducer } from '../../../../src/model/batch.ts';
 import { id } from '../../../../src/model/ids.ts';
 import { KIB } from '../../../../src/model/limits.ts';
-import { datedBatch } from '../../../model/batches.ts';
+import { datedBatch } from '../../../support/batches.ts';
 import { StorageWorld } from '../../storage-world.ts';
 
 const P = 64;

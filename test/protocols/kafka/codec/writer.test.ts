@@ -7,7 +7,7 @@ import { metadata } from '../../../../src/protocols/kafka/calls/metadata.ts';
 import { buildResponse } from '../../../../src/protocols/kafka/codec/frame.ts';
 import { Reader } from '../../../../src/protocols/kafka/codec/reader.ts';
 import { Writer } from '../../../../src/protocols/kafka/codec/writer.ts';
-import { sized } from '../../../long.ts';
+import { sized } from '../../../support/long.ts';
 
 const head = { version: 12, correlation: 5 };
 const part = (partitionIndex: number, records: Uint8Array | null) => ({

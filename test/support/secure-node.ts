@@ -8,8 +8,8 @@ import { type NodeOptions, startNode } from '../../src/node.ts';
 import { saslAuthenticate } from '../../src/protocols/kafka/calls/sasl-authenticate.ts';
 import { saslHandshake } from '../../src/protocols/kafka/calls/sasl-handshake.ts';
 import { freePorts } from '../../src/testing/free-ports.ts';
-import { Wire } from '../clients/kafka/wire.ts';
 import { issue } from './certificates.ts';
+import { Wire } from './kafka/wire.ts';
 
 export const PASSWORD = 'correct-horse-battery';
 export const JWT_SECRET = 'a-test-secret-of-at-least-32-characters';

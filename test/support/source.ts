@@ -4,7 +4,7 @@ import { stripTypeScriptTypes } from 'node:module';
 import { join } from 'node:path';
 import { type Comment, type Node, parse } from 'acorn';
 
-export const root = join(import.meta.dirname, '..');
+export const root = join(import.meta.dirname, '..', '..');
 
 /** Folders with dependencies or generated files. */
 const FOREIGN = new Set(['node_modules', 'dist', 'data']);

@@ -7,7 +7,7 @@ import { type Codec, stampMaxTimestamp } from '../../src/model/batch.ts';
 import { BatchBuilder, type BatchOptions, type Content } from '../../src/model/batch-builder.ts';
 import { writeInt64 } from '../../src/model/bytes.ts';
 import { openRecords } from '../../src/model/record.ts';
-import { codePoint } from '../unicode.ts';
+import { codePoint } from './unicode.ts';
 
 export interface PlainRecord {
   readonly timestamp: number;

@@ -4,8 +4,8 @@ import { once } from 'node:events';
 import { connect, type Socket } from 'node:net';
 import { setTimeout } from 'node:timers/promises';
 import { connect as connectTls } from 'node:tls';
-import type { RunningNode } from '../../../src/node.ts';
-import { Fields, jsonBody } from '../../../src/protocols/rocketmq/fields.ts';
+import type { RunningNode } from '../../src/node.ts';
+import { Fields, jsonBody } from '../../src/protocols/rocketmq/fields.ts';
 import {
   type Command,
   decodeFrame,
@@ -13,9 +13,9 @@ import {
   FLAG,
   type Outgoing,
   signedContent,
-} from '../../../src/protocols/rocketmq/frame.ts';
-import { decodeProperties, encodeProperties } from '../../../src/protocols/rocketmq/messages.ts';
-import { Reader } from '../../../src/protocols/rocketmq/reader.ts';
+} from '../../src/protocols/rocketmq/frame.ts';
+import { decodeProperties, encodeProperties } from '../../src/protocols/rocketmq/messages.ts';
+import { Reader } from '../../src/protocols/rocketmq/reader.ts';
 
 export type Header = NonNullable<Outgoing['fields']>;
 

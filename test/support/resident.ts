@@ -1,6 +1,6 @@
 /** Tracks the peak resident memory of a process with an embedded node, excluding the test's own data. */
 import type { ExecutionContext } from 'ava';
-import { MIB } from '../src/model/limits.ts';
+import { MIB } from '../../src/model/limits.ts';
 
 /** The `memory` setting of the node under test. */
 export const MEMORY_BYTES = 384 * MIB;

@@ -7,7 +7,7 @@ import type { Call } from '../../../src/protocols/kafka/codec/call.ts';
 import { API_VERSIONS_KEY } from '../../../src/protocols/kafka/codec/frame.ts';
 import { Reader } from '../../../src/protocols/kafka/codec/reader.ts';
 import type { Members, ReadOf, WriteOf } from '../../../src/protocols/kafka/codec/schema.ts';
-import { requestFrame } from '../../protocols/kafka/frames.ts';
+import { requestFrame } from './frames.ts';
 
 const ANSWER_MS_MAX = 100_000;
 

@@ -2,7 +2,7 @@
 import { join } from 'node:path';
 import { setTimeout } from 'node:timers/promises';
 import type { Client, ReceivedMessage } from '../../src/client/index.ts';
-import { root } from '../source.ts';
+import { root } from './source.ts';
 
 const POLLS_MAX = 1_200;
 
