@@ -10,7 +10,8 @@ import { NATIVE_PORT, SimulatedClusterNode, type SimulatedNodeOptions } from './
 /** A coroutine. It yields functions that resume it later; compose tasks with `yield*`. */
 export type Task<T = void> = Generator<(resume: () => void) => void, T, void>;
 
-export interface SimulatedClusterOptions extends Partial<Pick<SimulatedNodeOptions, 'settings' | 'adjustInit'>> {
+export interface SimulatedClusterOptions
+  extends Partial<Pick<SimulatedNodeOptions, 'settings' | 'listeners' | 'adjustInit'>> {
   readonly seed: number;
   /** Default: 3. */
   readonly nodes?: number;
@@ -27,7 +28,14 @@ export class SimulatedCluster {
   readonly violations: string[] = [];
   readonly trace: (line: string) => void;
 
-  constructor({ seed, nodes = 3, trace, settings = {}, adjustInit = (init) => init }: SimulatedClusterOptions) {
+  constructor({
+    seed,
+    nodes = 3,
+    trace,
+    settings = {},
+    listeners = [],
+    adjustInit = (init) => init,
+  }: SimulatedClusterOptions) {
     const world = new World({ seed, jobs, ...(trace && { trace }) });
     const network = new PeerNetwork(world.clock, world.random.fork());
     const seeds = Array.from({ length: nodes }, (_, index) => `n${index + 1}`);
@@ -36,7 +44,15 @@ export class SimulatedCluster {
     this.trace = (line) => trace?.(`${world.clock.monotonic()} ${line}`);
     this.nodes = seeds.map(
       (_, index) =>
-        new SimulatedClusterNode(index + 1, { world, network, seeds, settings, adjustInit, violate: this.violate }),
+        new SimulatedClusterNode(index + 1, {
+          world,
+          network,
+          seeds,
+          settings,
+          listeners,
+          adjustInit,
+          violate: this.violate,
+        }),
     );
     for (const node of this.nodes) this.start(node);
   }

@@ -3,6 +3,7 @@
 import type { ClusterConfig } from '../../../actors/cluster/contract.ts';
 import { clusterTree } from '../../../actors/cluster/tree.ts';
 import { nativeSessionFactory } from '../../../actors/listener/native.ts';
+import type { LoadProtocol, ProtocolSetup } from '../../../actors/listener.ts';
 import type { NodeInit } from '../../../actors/node.ts';
 import type { Address, Message } from '../../../runtime/actor.ts';
 import { BRIDGE, type BridgeCall } from '../../../runtime/bridge.ts';
@@ -16,14 +17,14 @@ import { InProcessShards } from '../../../runtime/threads/in-process.ts';
 import { resolveSettings } from '../../config.ts';
 import { id, type NodeId } from '../../model/ids.ts';
 import { GIB, MIB } from '../../model/limits.ts';
+import type { ListenerName } from '../../model/listeners.ts';
 import { FEATURE_LEVEL } from '../../model/metadata/cluster.ts';
 import type { ShardMetadata } from '../../model/metadata/shared-metadata.ts';
 import type { Settings } from '../../settings.ts';
 import { compose, type ShardPlan } from '../../shard.ts';
 
 export const NATIVE_PORT = 7625;
-/** Loads synchronously, because the timing of a dynamic import is not deterministic. */
-const protocols: NodeInit['protocols'] = { native: (done) => done(nativeSessionFactory) };
+const NATIVE: SimulatedListener = { name: 'native', port: NATIVE_PORT, setup: () => nativeSessionFactory };
 const ARENA_BYTES = 32 * MIB;
 const TIMING = { heartbeatMs: 100, failureTimeoutMs: 1_000 };
 const SHARD_RESTART_MS = 50;
@@ -31,11 +32,20 @@ const STOP_PHASE_MS_MAX = 3_000;
 /** Errors that no injected fault explains. */
 const DEFECTS = new Set(['AssertionError', 'TypeError', 'ReferenceError', 'RangeError']);
 
+export interface SimulatedListener {
+  readonly name: ListenerName;
+  readonly port: number;
+  /** Replaces the protocol's loader, because the timing of a dynamic import is not deterministic. */
+  readonly setup: (settings: Settings) => ProtocolSetup;
+}
+
 export interface SimulatedNodeOptions {
   readonly world: World;
   readonly network: PeerNetwork;
   readonly seeds: readonly string[];
   readonly settings: Partial<Settings>;
+  /** The listeners besides the native one. */
+  readonly listeners: readonly SimulatedListener[];
   /** Replaces parts of each shard's `init`, such as lazy loaders, whose timing is not deterministic. */
   readonly adjustInit: (init: NodeInit) => NodeInit;
   readonly violate: (description: string) => void;
@@ -47,6 +57,7 @@ export class SimulatedClusterNode {
   /** The first shard's metadata. */
   metadata: ShardMetadata | undefined;
   readonly #options: SimulatedNodeOptions;
+  readonly #listeners: readonly SimulatedListener[];
   #system: InProcessShards | null = null;
   #ports: ThreadPorts[] = [];
   #deadShard: number | null = null;
@@ -58,6 +69,7 @@ export class SimulatedClusterNode {
     this.id = id(node);
     this.name = options.seeds[node - 1] as string;
     this.#options = options;
+    this.#listeners = [NATIVE, ...options.listeners];
   }
 
   get up(): boolean {
@@ -76,6 +88,9 @@ export class SimulatedClusterNode {
     const { world, network, adjustInit } = this.#options;
     const plan = this.#plan(shards);
     const cluster = this.#config();
+    const protocols = Object.fromEntries(
+      this.#listeners.map(({ name, setup }): [string, LoadProtocol] => [name, (done) => done(setup(plan.settings))]),
+    );
     const remoteOptions = { ...TIMING, name: this.name, credential: '', incarnationBase: world.random.below(2 ** 30) };
     const composeShard = (shard: number): ReturnType<typeof compose> =>
       compose(
@@ -194,7 +209,7 @@ export class SimulatedClusterNode {
 
   #config(): ClusterConfig {
     const { name } = this;
-    const endpoints = { native: { host: name, port: NATIVE_PORT } };
+    const endpoints = Object.fromEntries(this.#listeners.map((each) => [each.name, { host: name, port: each.port }]));
     const identity = { id: this.id, name, directory: `${name}-disk-${this.#disks}` };
     const registration = { ...identity, rack: '', version: '0.0.0', featureLevel: FEATURE_LEVEL, endpoints };
     return { ...TIMING, registration, seeds: this.#options.seeds, migrated: false, hostCrashed: this.#hostCrashed };
@@ -217,7 +232,7 @@ export class SimulatedClusterNode {
       memoryEpoch: id(1),
       folder: '/data',
       direct: true,
-      listeners: [{ name: 'native', title: 'native protocol', host: '0.0.0.0', port: NATIVE_PORT }],
+      listeners: this.#listeners.map(({ name, port }) => ({ name, title: name, host: '0.0.0.0', port })),
       arenaBytes: ARENA_BYTES,
       heapBudgetBytes: ARENA_BYTES,
       rereadBytes: 4 * MIB,
