@@ -11,8 +11,9 @@ import { parseArgs } from 'node:util';
 import { type PlantedBug, bugs as storageBugs } from './planted/bugs.ts';
 import { clusterBugs } from './planted/cluster-bugs.ts';
 import { queueBugs } from './planted/queue-bugs.ts';
+import { raftBugs } from './planted/raft-bugs.ts';
 
-const bugs = [...storageBugs, ...queueBugs, ...clusterBugs];
+const bugs = [...storageBugs, ...queueBugs, ...clusterBugs, ...raftBugs];
 
 const ROOT = join(import.meta.dirname, '../..');
 const HELP = `Usage: npm run simulate:planted -- [options]
