@@ -14,6 +14,7 @@ import { runClientExamples } from './client/examples.ts';
 import { runPluginExamples } from './plugins/examples.ts';
 import { LONG } from './support/long.ts';
 import { freePort } from './support/node.ts';
+import { needs } from './support/optional.ts';
 import { root } from './support/source.ts';
 
 interface Installed {
@@ -153,10 +154,9 @@ test.serial('the embedding example works with import and with require on every N
     t.is((await run(node, args, { cwd: folder, timeout: 60_000 })).stdout, 'stored at offset 0\n', `${node} ${args}`);
 });
 
-if (LONG)
-  test.serial('the client examples apply each message once across a crash', (t) =>
-    runClientExamples(t, t.context.folder, process.execPath),
-  );
+needs<Installed>('long').serial('the client examples apply each message once across a crash', (t) =>
+  runClientExamples(t, t.context.folder, process.execPath),
+);
 
 test.serial('the plugin examples run as documented, and the sinks survive a crash', async (t) => {
   const { folder, nodes } = t.context;
@@ -184,7 +184,7 @@ test.serial('the source uses only JavaScript built-ins that Node 20 has', async 
 });
 
 // Slow, because npm installs all development dependencies in order to build.
-(LONG ? test.serial : test.serial.skip)('an install from a git URL is built and runs', async (t) => {
+needs<Installed>('long').serial('an install from a git URL is built and runs', async (t) => {
   const folder = mkdtempSync(join(t.context.folder, 'git-'));
   writeFileSync(join(folder, 'package.json'), '{}');
   await npm(['install', '--prefer-offline', '--no-audit', '--no-fund', `git+file://${root}`], folder);

@@ -1,5 +1,6 @@
 /**
- * Style rules that Biome does not cover: file and function length, header comments, file names and swallowed errors.
+ * Style rules that Biome does not cover: file and function length, header comments, file names, swallowed errors
+ * and hidden tests.
  */
 import test from 'ava';
 import { lineOf, linesOf, parseSource, type Shape, type Source, sources, type Tree, walk } from './support/source.ts';
@@ -79,7 +80,31 @@ const names: Rule = ({ path }) => {
   return found;
 };
 
-const rules: readonly Rule[] = [header, actorHeader, length, functionLength, swallowedErrors, types, markers, names];
+/** Tests wait with support/until.ts and are omitted with support/optional.ts, which reports the reason. */
+const testHelpers: Rule = ({ path, text }, { program }) => {
+  if (!path.startsWith('test/') || /^test\/support\/(until|optional)\.ts$/.test(path)) return [];
+  const found = matches(text, /^(export )?(async function|const) (until|eventually)\b/, 'a copy of support/until.ts');
+  walk(program, (node) => {
+    if (node.type === 'MemberExpression' && /^(test|anyTest)\.(serial\.)?(skip|todo)$/.test(nameOf(node)))
+      found.push([lineOf(node), 'a test skipped without a reason; use needs()']);
+    if (node.type !== 'IfStatement' || !/\b(LONG|CI|missing|process)\b/.test(namesIn(node.test).join())) return;
+    if (namesIn([node.consequent, node.alternate]).some((name) => /^(test|anyTest|needs)$/.test(name)))
+      found.push([lineOf(node), 'a test hidden behind a condition; use needs()']);
+  });
+  return found;
+};
+
+const rules: readonly Rule[] = [
+  header,
+  actorHeader,
+  length,
+  functionLength,
+  swallowedErrors,
+  types,
+  markers,
+  names,
+  testHelpers,
+];
 
 function checkStyle(source: Source): string[] {
   const tree = parseSource(source);
@@ -93,6 +118,23 @@ function functionsOf(program: unknown): Shape[] {
   const found: Shape[] = [];
   walk(program, (node) => {
     if (/^(FunctionDeclaration|FunctionExpression|ArrowFunctionExpression)$/.test(node.type)) found.push(node);
+  });
+  return found;
+}
+
+/** The dotted name of an identifier or a chain of properties. */
+const nameOf = (node: Shape): string =>
+  node.type === 'MemberExpression'
+    ? `${nameOf(node.object as Shape)}.${nameOf(node.property as Shape)}`
+    : String(node.name);
+
+/** The identifiers in a piece of code, other than property names. */
+function namesIn(code: unknown): string[] {
+  const found: string[] = [];
+  const properties = new Set<unknown>();
+  walk(code, (node) => {
+    if (node.type === 'MemberExpression') properties.add(node.property);
+    if (node.type === 'Identifier' && !properties.has(node)) found.push(String(node.name));
   });
   return found;
 }
@@ -150,6 +192,13 @@ test('each style rule detects a violation', (t) => {
     t.deepEqual(others, [], body);
   }
   t.regex(checkStyle({ path: 'src/a.ts', text: 'const a = 1;' })[0] ?? '', /opens without/);
+  for (const [body, message] of [
+    ['async function until(f) { while (!f()) await g(); }', /a copy of/],
+    ["if (LONG) test.serial('a', f);", /hidden/],
+    ["if (process.platform === 'linux') f(); else { test('a', f); }", /hidden/],
+    ["(a ? test : test.skip)('a', f);", /without a reason/],
+  ] as const)
+    t.regex(checkBody(body, 'test/a.test.ts').join(), message);
   t.regex(checkBody('', 'src/logSegment.ts')[0] ?? '', /lower case/);
   t.regex(checkBody('export const make: ActorFactory<Inbox> = f;', 'actors/a.ts')[0] ?? '', /Lives on/);
 });

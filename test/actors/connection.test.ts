@@ -19,6 +19,7 @@ import type {
   RefusedReply,
   ResolveReply,
 } from '../../src/requests/request.ts';
+import { until } from '../support/until.ts';
 import { batchOf, ConnectionWorld, SOME_GROUP } from './connection/world.ts';
 
 const place = (partition: number, topic = 1) => ({ topic: id<never>(topic), partition: id<never>(partition) });
@@ -42,13 +43,6 @@ const fetchOf = (fields: Partial<FetchRequest>): FetchRequest => ({
 });
 const add = (partition: number, offset = 0) => ({ ...place(partition), offset: id<never>(offset), bytesMax: 8 << 20 });
 const pause = (ms: number): Promise<void> => new Promise((resolve) => setTimeout(resolve, ms));
-
-async function eventually(condition: () => boolean): Promise<void> {
-  for (let tries = 0; !condition(); tries++) {
-    if (tries === 3_000) throw new Error(`not in time: ${condition}`);
-    await pause(20);
-  }
-}
 
 async function inWorld(run: (world: ConnectionWorld) => Promise<void>, options = {}): Promise<void> {
   const world = new ConnectionWorld(options);
@@ -153,7 +147,7 @@ test('a long-polling fetch responds once, when records arrive or it times out', 
     t.true(Date.now() - began >= 199);
     const closed = await reader.ask<FetchReply>(fetchOf({ session: opened.session, close: true }));
     t.is(closed.parts.length, 0);
-    await eventually(() => world.unwatched.length === 2);
+    await until(() => world.unwatched.length === 2);
     t.like(await reader.ask(fetchOf({ session: opened.session })), {
       call: 'refused',
       fault: { code: 'INVALID_REQUEST' },
@@ -262,7 +256,7 @@ test('draining completes long polls and in-flight requests, then closes the conn
       client.until(() => false),
       { message: 'the connection is closed' },
     );
-    await eventually(() => drained && world.connections() === 0);
+    await until(() => drained && world.connections() === 0);
   });
 });
 
@@ -287,7 +281,7 @@ test('an invalid first frame gets an error and closes only its own connection', 
     );
     t.is(await first(...encodeRequest(fieldsCodec, 1, produce([0, batchOf(1, 10_000)]))), 'FRAME_TOO_LARGE');
     await honest.ask(produce([0, batchOf(1)]));
-    await eventually(() => world.connections() === 1);
+    await until(() => world.connections() === 1);
     t.pass();
   });
 });
@@ -304,7 +298,7 @@ test('connections above the limit are rejected with OVERLOADED', async (t) => {
       t.like(refused.replies[0]?.reply, { call: 'refused', fault: { code: 'OVERLOADED' } });
       await honest.ask({ call: 'topics' });
       honest.socket.destroy();
-      await eventually(() => world.connections() === 0);
+      await until(() => world.connections() === 0);
       await world.client();
     },
     { connectionsMax: 1 },
@@ -350,12 +344,12 @@ test('unsent responses stay bounded when a client does not read', async (t) => {
       for (let n = 0; n < 8; n++) client.send(fetchOf({ session: 1 + (n % 16), add: [add(0)], waitMs: 0 }));
       const name = world.connectionNames()[0] ?? '';
       const unsent = (): number => (world.inspect(name) as { unsentBytes: number }).unsentBytes;
-      await eventually(() => unsent() > OUTBOX_BYTES_MAX / 2);
+      await until(() => unsent() > OUTBOX_BYTES_MAX / 2);
       await pause(500);
       t.true(unsent() > 0 && unsent() < OUTBOX_BYTES_MAX + (16 << 20), `${unsent()}`);
       client.socket.resume();
       await client.until(() => client.replies.length === 8 + 24);
-      await eventually(() => unsent() === 0);
+      await until(() => unsent() === 0);
     },
     { arenaBytes: 256 << 20 },
   );
@@ -391,9 +385,9 @@ test('a disconnect in the middle of a request leaks no actors or memory', async 
       client.socket.destroy();
     }
     const honest = await world.client();
-    await eventually(() => world.connections() === 1);
+    await until(() => world.connections() === 1);
     // The buffer shared by small leases stays allocated.
-    await eventually(() => world.shards.shard(0).inspect().bytesLeased <= 65_536);
+    await until(() => world.shards.shard(0).inspect().bytesLeased <= 65_536);
     t.pass();
     await honest.ask({ call: 'topics' });
   });

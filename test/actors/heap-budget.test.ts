@@ -3,6 +3,7 @@ import test from 'ava';
 import { CONNECTION_BYTES, FETCH_PARTITION_BYTES, PARTITION_REQUEST_BYTES } from '../../actors/heap-budget.ts';
 import { id } from '../../src/model/ids.ts';
 import type { FetchReply, FetchRequest, OffsetsRequest, RefusedReply } from '../../src/requests/request.ts';
+import { until } from '../support/until.ts';
 import { batchOf, ConnectionWorld } from './connection/world.ts';
 
 const fetchOf = (fields: Partial<FetchRequest>): FetchRequest => ({
@@ -17,13 +18,6 @@ const fetchOf = (fields: Partial<FetchRequest>): FetchRequest => ({
 });
 const place = (partition: number) => ({ topic: id<never>(1), partition: id<never>(partition) });
 const add = (partition: number) => ({ ...place(partition), offset: id<never>(0), bytesMax: 1 << 20 });
-
-async function eventually(condition: () => boolean): Promise<void> {
-  for (let tries = 0; !condition(); tries++) {
-    if (tries === 3_000) throw new Error(`not in time: ${condition}`);
-    await new Promise((resolve) => setTimeout(resolve, 20));
-  }
-}
 
 async function inWorld(heapBudgetBytes: number, run: (world: ConnectionWorld) => Promise<void>): Promise<void> {
   const world = new ConnectionWorld({ heapBudgetBytes });
@@ -56,9 +50,9 @@ test('fetch partitions above the budget are rejected until others are released',
     t.is((await second.ask<FetchReply>(fetchOf({ session: one.session, add: [add(1)] }))).call, 'fetch');
 
     second.socket.destroy();
-    await eventually(() => world.heapBudget.bytes === CONNECTION_BYTES);
+    await until(() => world.heapBudget.bytes === CONNECTION_BYTES);
     first.socket.destroy();
-    await eventually(() => world.heapBudget.bytes === 0);
+    await until(() => world.heapBudget.bytes === 0);
   });
 });
 
@@ -85,7 +79,7 @@ test('requests for many partitions reserve budget while in flight', async (t) =>
     });
     // Topic 2 never answers.
     first.send(about(2));
-    await eventually(() => world.heapBudget.bytes === 2 * CONNECTION_BYTES + 60 * PARTITION_REQUEST_BYTES);
+    await until(() => world.heapBudget.bytes === 2 * CONNECTION_BYTES + 60 * PARTITION_REQUEST_BYTES);
     t.like(await second.ask(about(1)), { call: 'refused', fault: { code: 'OVERLOADED' } });
     const batch = batchOf(1);
     const parts = Array.from({ length: 60 }, (_, partition) => ({ ...place(partition), batch }));
@@ -94,7 +88,7 @@ test('requests for many partitions reserve budget while in flight', async (t) =>
     const unheard = second.send({ ...produce, acks: 'none' });
 
     first.socket.destroy();
-    await eventually(() => world.heapBudget.bytes === CONNECTION_BYTES);
+    await until(() => world.heapBudget.bytes === CONNECTION_BYTES);
     t.is((await second.ask(about(1))).call, 'offsets');
     t.is(world.heapBudget.bytes, CONNECTION_BYTES);
     t.false(
@@ -114,7 +108,7 @@ test('a connection above the budget is rejected until another closes', async (t)
     );
     t.like(second.replies[0]?.reply, { call: 'refused', fault: { code: 'OVERLOADED' } });
     first.socket.destroy();
-    await eventually(() => world.heapBudget.bytes === 0);
+    await until(() => world.heapBudget.bytes === 0);
     await world.client();
     t.is(world.connections(), 1);
   });

@@ -2,7 +2,7 @@
 import test from 'ava';
 import { id } from '../../src/model/ids.ts';
 import { GIB, KIB, MIB } from '../../src/model/limits.ts';
-import { batch, StorageWorld } from './storage-world.ts';
+import { batch, StorageWorld } from '../support/storage-world.ts';
 
 const P = 64;
 

@@ -9,7 +9,7 @@ import { readCrc } from '../../src/model/batch.ts';
 import { BatchBuilder } from '../../src/model/batch-builder.ts';
 import { id } from '../../src/model/ids.ts';
 import { BLOCK_BYTES, KIB, MIB } from '../../src/model/limits.ts';
-import { batch, StorageWorld } from './storage-world.ts';
+import { batch, StorageWorld } from '../support/storage-world.ts';
 
 const P = 64;
 const VICTIM = 65;

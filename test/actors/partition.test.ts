@@ -6,7 +6,7 @@ import { CODECS } from '../../src/model/batch.ts';
 import { BatchBuilder } from '../../src/model/batch-builder.ts';
 import { id, type Offset, type ProducerEpoch, type ProducerId, type Timestamp } from '../../src/model/ids.ts';
 import { KIB, MIB } from '../../src/model/limits.ts';
-import { batch, StorageWorld } from './storage-world.ts';
+import { batch, StorageWorld } from '../support/storage-world.ts';
 
 const P = 64;
 

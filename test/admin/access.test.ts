@@ -1,7 +1,8 @@
 /** The admin API of a node that requires a login. */
 import anyTest from 'ava';
 import { startNode } from '../../src/node.ts';
-import { type ApiClient, apiClient, basic, eventually } from '../support/http.ts';
+import { type ApiClient, apiClient, basic } from '../support/http.ts';
+import { until } from '../support/until.ts';
 
 const test = anyTest.serial;
 const password = 'a-test-password';
@@ -60,7 +61,9 @@ test('only a scrape with rights gets the metrics that name topics', async (t) =>
 test('rules, topic modes, bans and password changes apply to an open login, and are audited', async (t) => {
   const user = await newUser('reader');
   const readGets = (status: number) =>
-    eventually(`status ${status}`, async () => (await user.attempt('GET /topics/private/messages')).status === status);
+    until(`status ${status}`, async () => (await user.attempt('GET /topics/private/messages')).status === status, {
+      retryErrors: true,
+    });
   const rule = { user: 'reader', action: 'read', type: 'topic', name: 'private' };
   await admin('POST /acls', rule);
   await readGets(200);
@@ -78,10 +81,9 @@ test('rules, topic modes, bans and password changes apply to an open login, and 
   await admin('PATCH /users/reader', { password: 'another-password' });
   await readGets(401);
   await admin('DELETE /users/reader');
-  await eventually(
-    'the audit entry',
-    async () => (await admin('GET /audit?search=deleteUser')).items[0].user === 'admin',
-  );
+  await until('the audit entry', async () => (await admin('GET /audit?search=deleteUser')).items[0].user === 'admin', {
+    retryErrors: true,
+  });
 });
 
 test('logging out invalidates the token', async (t) => {

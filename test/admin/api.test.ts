@@ -7,7 +7,8 @@ import fc from 'fast-check';
 import { formatCursor, parseCursor } from '../../src/admin/messages/cursor.ts';
 import { connect } from '../../src/client/index.ts';
 import { startNode } from '../../src/node.ts';
-import { apiClient, eventually } from '../support/http.ts';
+import { apiClient } from '../support/http.ts';
+import { until } from '../support/until.ts';
 
 const test = anyTest.serial;
 const node = await startNode({
@@ -174,7 +175,7 @@ test('a queue is managed, and its dead letters are searched, redriven and discar
     if (message.text() === 'second') break;
   }
   await queue.close();
-  await eventually('dead letters', async () => (await api('GET /dead-letters/work')).total === 2);
+  await until('dead letters', async () => (await api('GET /dead-letters/work')).total === 2, { retryErrors: true });
   t.regex(await api.metrics(), /^callboard_queue_dead_lettered_messages_total\{queue="work",node="1"\} 2$/m);
   t.like(await api('GET /dead-letters'), { items: [{ name: 'work' }] });
   const { items } = await api('GET /dead-letters/work?search=second');
@@ -182,7 +183,7 @@ test('a queue is managed, and its dead letters are searched, redriven and discar
   t.deepEqual(await api('POST /dead-letters/work/redrive', { ids: [items[0].id] }), { count: 1 });
   t.deepEqual(await api('POST /dead-letters/work/discard'), { count: 1 });
   t.like(await api('POST /queues/work/reset', { topic: 'jobs', to: 'begin' }), { partitions: [{ from: 2, to: 0 }] });
-  await eventually('the backlog', async () => (await api('GET /queues/work')).ready === 3);
+  await until('the backlog', async () => (await api('GET /queues/work')).ready === 3, { retryErrors: true });
   t.like(await api('PATCH /queues/work', { settings: { paused: true } }), { settings: { paused: true } });
   t.like(await api.attempt('PATCH /queues/work', { settings: { pased: true } }), { status: 400 });
   t.deepEqual(await api('POST /queues/work/unpark', { action: 'retry' }), { count: 0 });
@@ -205,7 +206,7 @@ test('a client is listed and disconnected', async (t) => {
   const socket = connectTcp(node.native.port, '127.0.0.1').resume();
   await once(socket, 'connect');
   const route = `GET /clients?search=:${socket.localPort}`;
-  await eventually('the client', async () => (await api(route)).total === 1);
+  await until('the client', async () => (await api(route)).total === 1, { retryErrors: true });
   const [{ id, protocol }] = (await api(route)).items;
   t.is(protocol, 'native');
   await Promise.all([once(socket, 'close'), api(`DELETE /clients/${id}`)]);

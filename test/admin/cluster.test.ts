@@ -11,11 +11,12 @@ import { parse, stringify } from 'yaml';
 import type { AlertEvent } from '../../src/admin/alerts/evaluator.ts';
 import { freePorts } from '../../src/testing/free-ports.ts';
 import { startCluster } from '../../src/testing/index.ts';
-import { apiClient, eventually, findProgram } from '../support/http.ts';
+import { apiClient } from '../support/http.ts';
+import { needs } from '../support/optional.ts';
 import { root } from '../support/source.ts';
+import { until } from '../support/until.ts';
 
 const test = anyTest.serial;
-const prometheus = findProgram('prometheus');
 const shipped = (file: string): string => join(root, 'deploy', 'monitoring', file);
 
 const received: AlertEvent[] = [];
@@ -44,7 +45,7 @@ anyTest.before(async () => {
   await api('POST /groups/billing/commit', { topic: 'orders', cursor: '0:0,1:0,2:0,3:0' });
 });
 
-async function startPrometheus(t: ExecutionContext, program: string) {
+async function startPrometheus(t: ExecutionContext) {
   const folder = await mkdtemp(join(tmpdir(), 'callboard-prometheus-'));
   const config = parse(await readFile(shipped('prometheus.yml'), 'utf8'));
   config.global = { scrape_interval: '2s', evaluation_interval: '2s' };
@@ -53,7 +54,7 @@ async function startPrometheus(t: ExecutionContext, program: string) {
   await writeFile(join(folder, 'prometheus.yml'), stringify(config));
   const address = `127.0.0.1:${await freePorts()}`;
   const child = spawn(
-    program,
+    'prometheus',
     ['--config.file=prometheus.yml', '--storage.tsdb.path=data', `--web.listen-address=${address}`],
     { cwd: folder, stdio: 'ignore' },
   );
@@ -66,26 +67,31 @@ async function startPrometheus(t: ExecutionContext, program: string) {
   return apiClient(`http://${address}`);
 }
 
-if (prometheus !== undefined)
-  test('Prometheus scrapes every node, evaluates the rules, and has data for every dashboard query', async (t) => {
-    const server = await startPrometheus(t, prometheus);
+needs('prometheus').serial(
+  'Prometheus scrapes every node, evaluates the rules, and has data for every dashboard query',
+  async (t) => {
+    const server = await startPrometheus(t);
     const hasData = async (query: string): Promise<boolean> =>
       (await server(`GET /query?query=${encodeURIComponent(query)}`)).data.result.some(
         ({ value }: { value: string[] }) => value[1] !== 'NaN',
       );
     await api('POST /queues', { name: 'work', topics: ['orders'] });
     await api('GET /topics/orders/messages');
-    await eventually('three scraped nodes', () => hasData('count(callboard_disk_used_ratio) == 3'));
+    await until('three scraped nodes', () => hasData('count(callboard_disk_used_ratio) == 3'), { retryErrors: true });
     await api.send('orders', ['d']);
-    await eventually('the message count', () =>
-      hasData('sum(callboard_topic_enqueued_messages_total{topic="orders"}) == 4'),
+    await until(
+      'the message count',
+      () => hasData('sum(callboard_topic_enqueued_messages_total{topic="orders"}) == 4'),
+      { retryErrors: true },
     );
 
     const { panels } = JSON.parse(await readFile(shipped('grafana-dashboard.json'), 'utf8'));
     for (const { title, targets = [] } of panels)
       for (const { expr } of targets)
         await t.notThrowsAsync(
-          eventually(title, () => hasData(expr.replaceAll('$job', 'callboard').replaceAll('$__rate_interval', '5m'))),
+          until(title, () => hasData(expr.replaceAll('$job', 'callboard').replaceAll('$__rate_interval', '5m')), {
+            retryErrors: true,
+          }),
         );
 
     const [{ rules }] = (await server('GET /rules')).data.groups;
@@ -95,17 +101,21 @@ if (prometheus !== undefined)
       for (const metric of query.match(/callboard_\w+/g) ?? [])
         t.true(await hasData(`last_over_time(${metric}[5m])`), metric);
     }
-  });
+  },
+);
 
 test('any node shows and changes the whole cluster', async (t) => {
-  await eventually(
+  await until(
     'all nodes',
     async () => (await api('GET /overview')).nodes.filter(({ storage }: { storage: unknown }) => storage).length === 3,
+    { retryErrors: true },
   );
   t.is((await api('GET /cluster/tree')).nodes.length, 3);
   t.true(Array.isArray((await api('POST /cluster/rebalance', { dryRun: true })).moves));
   await api('PUT /topics/orders/partitions/0/replicas', { replicas: [3, 2, 1] });
-  await eventually('the move', async () => (await api('GET /topics/orders/partitions')).items[0].replicas[0] === 3);
+  await until('the move', async () => (await api('GET /topics/orders/partitions')).items[0].replicas[0] === 3, {
+    retryErrors: true,
+  });
   t.like(await api.attempt('POST /cluster/nodes/9/drain'), { status: 400 });
   t.like(await api.attempt('DELETE /cluster/nodes/9'), { status: 400 });
 });
@@ -116,8 +126,10 @@ test('an alert fires once and clears once, although the webhook and then the con
   const published = async (): Promise<AlertEvent[]> =>
     (await api('GET /topics/alerts/messages')).items.map(({ value }: { value: string }) => JSON.parse(value));
   const notified = (rule: string, state: AlertEvent['state']) =>
-    eventually(`${rule} ${state}`, async () =>
-      [received, await published()].every((events) => statesOf(rule, events).includes(state)),
+    until(
+      `${rule} ${state}`,
+      async () => [received, await published()].every((events) => statesOf(rule, events).includes(state)),
+      { retryErrors: true },
     );
   const lag = { measure: 'lagMessages', subject: 'bill*', above: 2, forMs: 0 };
   await api('PUT /alerts/rules/lag', lag);
@@ -133,10 +145,11 @@ test('an alert fires once and clears once, although the webhook and then the con
   await api('DELETE /alerts/rules/later');
   await notified('later', 'cleared');
   t.deepEqual(statesOf('lag', (await api('GET /alerts')).items), ['firing']);
-  await eventually(
+  await until(
     'the reset',
     async () =>
       !JSON.stringify(await api('POST /groups/billing/reset', { topic: 'orders', to: 'end' })).includes('error'),
+    { retryErrors: true },
   );
   await notified('lag', 'cleared');
   for (const events of [received, await published(), (await api('GET /alerts/events')).items.reverse()])

@@ -6,6 +6,7 @@ import test, { type ExecutionContext } from 'ava';
 import { type Admin, type Metric, type NodeView, startAdmin } from '../../src/admin/server.ts';
 import { LONG } from '../support/long.ts';
 import { freePort } from '../support/node.ts';
+import { needs } from '../support/optional.ts';
 
 interface Fixture {
   readonly admin: Admin;
@@ -153,14 +154,11 @@ takeDescriptors();
 console.log(await metrics.text().catch(String));
 `;
 
-(process.platform === 'linux' ? test : test.skip)(
-  'metrics are served when the process is out of file descriptors',
-  (t) => {
-    const limited = ['-c', 'ulimit -n 64; exec "$0" "$@"', process.execPath, '--input-type=module', '-e'];
-    const { stdout, stderr } = spawnSync('sh', [...limited, WITHOUT_DESCRIPTORS], { encoding: 'utf8' });
-    t.regex(stdout, /^callboard_requests_total\{shard="0"\} 7$/m, stderr);
-  },
-);
+needs('linux')('metrics are served when the process is out of file descriptors', (t) => {
+  const limited = ['-c', 'ulimit -n 64; exec "$0" "$@"', process.execPath, '--input-type=module', '-e'];
+  const { stdout, stderr } = spawnSync('sh', [...limited, WITHOUT_DESCRIPTORS], { encoding: 'utf8' });
+  t.regex(stdout, /^callboard_requests_total\{shard="0"\} 7$/m, stderr);
+});
 
 test('keep-alive clients at the connection limit do not lock out health probes', async (t) => {
   const { admin, url } = await bench(t);

@@ -5,6 +5,7 @@ import { FRAME_MS_MAX, HELLO_MS_MAX, KIB, MIB, WRITE_MS_MAX } from '../../src/mo
 import { calls } from '../../src/protocols/native/calls.ts';
 import { batchOf } from '../support/batches.ts';
 import { LONG, sized } from '../support/long.ts';
+import { needs } from '../support/optional.ts';
 import { codeOf, type Fields, frame, HELLO, partsOf, RawClient } from './raw-client.ts';
 import { attacks, SMALL, type Target, targetOf } from './target.ts';
 
@@ -92,7 +93,7 @@ function timersAt(port: number): string[] {
     .map(([, , , , , timer = '']) => timer.slice(0, 2));
 }
 
-(process.platform === 'linux' ? test.serial : test.serial.skip)(
+needs('linux').serial(
   'TCP keep-alive is enabled',
   attacks(target, SMALL, async (t, { port }) => {
     const silent = await RawClient.greeted(port);

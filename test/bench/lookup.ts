@@ -8,8 +8,8 @@ import { basename } from 'node:path';
 import { parseArgs } from 'node:util';
 import { connect } from '../../src/client/index.ts';
 import { indexFiles, valuesFound } from '../filters/orders.ts';
-import { eventually } from '../support/http.ts';
 import { TestNode } from '../support/node.ts';
+import { until } from '../support/until.ts';
 
 const count = Number(parseArgs({ options: { messages: { type: 'string', default: '10000000' } } }).values.messages);
 const topic = 'orders';
@@ -42,8 +42,10 @@ try {
   const start = performance.now();
   await client.admin().alterTopic(topic, { settings: { keyIndex: true } });
   const files = (): Promise<string[]> => indexFiles(client, node.data, topic);
-  await eventually('the index', async () =>
-    (await files()).some((file) => Number(basename(file).split('-')[1]) > count - TAIL_MESSAGES),
+  await until(
+    'the index',
+    async () => (await files()).some((file) => Number(basename(file).split('-')[1]) > count - TAIL_MESSAGES),
+    { retryErrors: true },
   );
   const buildSeconds = (performance.now() - start) / 1_000;
   const lookupMs = await medianMs(101);

@@ -8,18 +8,11 @@ import test from 'ava';
 import { type Console, cli } from '../../src/cli/index.ts';
 import { fakeNode, testConsole, testDependencies } from '../support/console.ts';
 import { freePort } from '../support/node.ts';
+import { until } from '../support/until.ts';
 
 /** A port on which nothing listens. */
 async function deadServer(): Promise<string> {
   return `127.0.0.1:${await freePort()}`;
-}
-
-async function until(condition: () => boolean): Promise<void> {
-  // Count polls rather than time, so that a stalled machine does not fail the test.
-  for (let polls = 0; !condition(); polls++) {
-    if (polls > 6_000) throw new Error(`condition never held: ${condition}`);
-    await sleep(10);
-  }
 }
 
 test('help lists commands, examples, exit codes and global options', async (t) => {
@@ -211,7 +204,7 @@ test('Ctrl-C at a confirmation prompt exits with 130', async (t) => {
   const plain = testConsole();
   const console = { ...plain, input, errors: Object.assign(plain.errors, { isTTY: true }) };
   const running = cli(['topic', 'delete', 'orders'], testDependencies(), console);
-  while (!plain.err().includes('[y/N]')) await sleep(10);
+  await until(() => plain.err().includes('[y/N]'));
   input.write('\x03');
   t.is(await running, 130);
   t.regex(plain.err(), /callboard: interrupted/);

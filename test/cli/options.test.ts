@@ -6,6 +6,7 @@ import { cli } from '../../src/cli/index.ts';
 import { connect } from '../../src/client/index.ts';
 import { startNode } from '../../src/node.ts';
 import { testConsole, testDependencies } from '../support/console.ts';
+import { until } from '../support/until.ts';
 
 const test = ava.serial;
 const node = await startNode({ engine: 'memory' });
@@ -32,10 +33,6 @@ function start(command: string, input: Iterable<Buffer> | AsyncIterable<Buffer> 
 const run = (command: string, input = '') => start(command, [Buffer.from(input)]).done;
 const values = async (selection: string): Promise<string> => (await run(`sub ${selection} -e -f %s|`)).out;
 const sortedLines = (text: string): string[] => text.trim().split('\n').sort();
-async function until(condition: () => boolean): Promise<void> {
-  while (!condition()) await sleep(10);
-}
-
 test('pub handles CRLF and byte order marks, and --raw keeps them', async (t) => {
   const text = '\uFEFFä\r\nb\rc\r\n';
   const encodings = [Buffer.from(text), Buffer.from(text, 'utf16le'), Buffer.from(text, 'utf16le').swap16()];

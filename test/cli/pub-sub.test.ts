@@ -9,6 +9,8 @@ import { cli } from '../../src/cli/index.ts';
 import { fault } from '../../src/model/faults.ts';
 import { valuesOf } from '../client/world.ts';
 import { type TestConsole, testConsole, testDependencies } from '../support/console.ts';
+import { needs } from '../support/optional.ts';
+import { until } from '../support/until.ts';
 import { serveFake } from './served.ts';
 
 interface Ended {
@@ -27,14 +29,6 @@ function folderOf(t: ExecutionContext): string {
   const folder = mkdtempSync(join(tmpdir(), 'callboard-cli-'));
   t.teardown(() => rmSync(folder, { recursive: true }));
   return folder;
-}
-
-async function until(condition: () => boolean): Promise<void> {
-  // Count polls rather than time, so that a stalled machine does not fail the test.
-  for (let polls = 0; !condition(); polls++) {
-    if (polls > 6_000) throw new Error(`condition never held: ${condition}`);
-    await sleep(10);
-  }
 }
 
 test('pub prints the partition and offset of a single message', async (t) => {
@@ -335,19 +329,16 @@ test('sub --group commits nothing if the output cannot be written', async (t) =>
   t.is(console.err(), 'callboard: the output could not be written: ENOSPC: no space left\n');
 });
 
-(existsSync('/dev/full') ? test : test.skip)(
-  'pub flushes and fails if the --acked file cannot be written',
-  async (t) => {
-    const { node, server } = await serveFake(t);
-    node.createTopic('orders', 1);
-    const many = `${'x'.repeat(100)}\n`.repeat(50_000);
-    const { code, out, err } = await run(server, ['pub', 'orders', '--acked', '/dev/full'], many);
-    t.is(code, 1);
-    const stored = valuesOf(node.partition('orders', 0)).length;
-    t.true(out.startsWith(`${stored.toLocaleString('en')} messages stored in orders`), out);
-    t.regex(err, /^callboard: \/dev\/full is missing acknowledged messages: ENOSPC/);
-  },
-);
+needs('linux')('pub flushes and fails if the --acked file cannot be written', async (t) => {
+  const { node, server } = await serveFake(t);
+  node.createTopic('orders', 1);
+  const many = `${'x'.repeat(100)}\n`.repeat(50_000);
+  const { code, out, err } = await run(server, ['pub', 'orders', '--acked', '/dev/full'], many);
+  t.is(code, 1);
+  const stored = valuesOf(node.partition('orders', 0)).length;
+  t.true(out.startsWith(`${stored.toLocaleString('en')} messages stored in orders`), out);
+  t.regex(err, /^callboard: \/dev\/full is missing acknowledged messages: ENOSPC/);
+});
 
 test('sub, pub and status each report a lost connection once', async (t) => {
   const { node, server } = await serveFake(t);

@@ -5,8 +5,8 @@ import { cli } from '../../src/cli/index.ts';
 import { BusinessId, connect } from '../../src/client/index.ts';
 import { startCluster } from '../../src/testing/cluster.ts';
 import { testConsole, testDependencies } from '../support/console.ts';
-import { eventually } from '../support/http.ts';
 import { LONG, sized } from '../support/long.ts';
+import { until } from '../support/until.ts';
 import { embedded, numbers, valuesIn } from './embedded.ts';
 
 async function start() {
@@ -43,17 +43,18 @@ test('an id moves under load, with a backlog and a late sender, and each message
     }
   };
   const sending = sendUntilMoved();
-  await eventually('a backlog', async () => received.length > 100 && count > sized(1_000, 20_000));
+  await until('a backlog', async () => received.length > 100 && count > sized(1_000, 20_000));
   await business(`move clicks --to ${east.server} --topic clicks-east`);
   await t.throwsAsync(business('retire clicks'), { message: /group report has not consumed/ });
   backlog.resolve();
   await sending;
   await west.client.producer().send({ topic: 'clicks', value: String(count++) });
 
-  await eventually('the drain', () => business('retire clicks'));
-  await eventually(
+  await until('the drain', () => business('retire clicks'), { retryErrors: true });
+  await until(
     'the member to leave',
     async () => (await west.client.admin().describeGroup('report')).members.length === 0,
+    { retryErrors: true },
   );
   t.deepEqual(JSON.parse(await business('describe clicks --json')), [
     { server: east.server, topic: 'clicks-east', state: 'current' },
@@ -61,8 +62,10 @@ test('an id moves under load, with a backlog and a late sender, and each message
   t.true((await valuesIn(east.client, 'clicks-east')).length >= 1_000);
 
   await business(`move clicks --to ${west.server}`);
-  await eventually('the move back', async () => (await sender.send({ value: String(count++) })).topic === 'clicks');
-  await eventually('all messages', async () => received.length >= count);
+  await until('the move back', async () => (await sender.send({ value: String(count++) })).topic === 'clicks', {
+    retryErrors: true,
+  });
+  await until('all messages', async () => received.length >= count);
   await receiver.close();
   await consuming;
   t.is(received.sort().join(), numbers(count).sort().join());

@@ -8,9 +8,7 @@ import { type Client, connect, type ServerAddress } from '../../src/client/index
 import { startNode } from '../../src/node.ts';
 import { LONG } from '../support/long.ts';
 import { TestNode } from '../support/node.ts';
-
-/** Polls are 10 ms apart. */
-const POLLS_MAX = 6_000;
+import { until } from '../support/until.ts';
 
 type Teardown = { teardown(run: () => Promise<void>): void };
 
@@ -241,11 +239,3 @@ test.serial('a consumer skips no message and commits all of them across node kil
   );
   await client.close();
 });
-
-async function until(done: () => boolean): Promise<void> {
-  // Count polls rather than time, so that a stalled machine does not fail the test.
-  for (let polls = 0; !done(); polls++) {
-    if (polls > POLLS_MAX) throw new Error(`condition never held: ${done}`);
-    await new Promise((resolve) => setTimeout(resolve, 10));
-  }
-}

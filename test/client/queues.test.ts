@@ -1,10 +1,10 @@
 /** Queues, dead letters, delayed messages and request/reply, through the client and the CLI against a real node. */
-import { setTimeout as sleep } from 'node:timers/promises';
 import test from 'ava';
 import { cli } from '../../src/cli/index.ts';
 import { type Client, connect, type QueueConsumer, type QueueMessage } from '../../src/client/index.ts';
 import { testConsole, testDependencies } from '../support/console.ts';
 import { TestNode } from '../support/node.ts';
+import { until } from '../support/until.ts';
 
 let node: TestNode;
 let client: Client;
@@ -22,10 +22,6 @@ test.after.always(async () => {
 const numbers = (count: number): string[] => Array.from({ length: count }, (_, index) => String(index));
 const next = async (queue: QueueConsumer): Promise<QueueMessage> =>
   (await queue.receive({ messagesMax: 1 }))[0] as QueueMessage;
-
-async function until(condition: () => boolean | Promise<boolean>): Promise<void> {
-  while (!(await condition())) await sleep(50);
-}
 
 async function fill(topic: string, values: readonly string[], partitions = 1): Promise<void> {
   await client.admin().createTopic(topic, { partitions });

@@ -5,7 +5,7 @@ import { W3CTraceContextPropagator } from '@opentelemetry/core';
 import { BasicTracerProvider, InMemorySpanExporter, SimpleSpanProcessor } from '@opentelemetry/sdk-trace-base';
 import test from 'ava';
 import { connect, tracing } from '../../src/client/index.ts';
-import { eventually } from '../support/http.ts';
+import { until } from '../support/until.ts';
 import { embedded, first } from './embedded.ts';
 import { PEER_PORTS, PEERS } from './tracing-peers.ts';
 
@@ -69,7 +69,7 @@ for (const [protocol, openPeer] of Object.entries(PEERS))
       await consumer.close();
     });
     t.like(span(`process ${topic}`)?.parentSpanContext, { traceId: TRACE_ID, spanId: SPAN_ID });
-    await eventually('both messages', async () => (await peer.received()).length === 2);
+    await until('both messages', async () => (await peer.received()).length === 2, { retryErrors: true });
     const traceparent = `00-${TRACE_ID}-${span(`send ${topic}`)?.spanContext().spanId}-01`;
     const contexts = (await peer.received()).map((headers) => ({
       traceparent: String(headers?.traceparent),

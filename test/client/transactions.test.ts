@@ -2,8 +2,8 @@
 import test from 'ava';
 import { connect, type Transaction } from '../../src/client/index.ts';
 import { startCluster } from '../../src/testing/cluster.ts';
-import { eventually } from '../support/http.ts';
-import { LONG } from '../support/long.ts';
+import { needs } from '../support/optional.ts';
+import { until } from '../support/until.ts';
 import { embedded, first, numbers, valuesIn } from './embedded.ts';
 
 const { client, stop } = await embedded({ 'topics.partitions': 1 });
@@ -98,11 +98,15 @@ test('a producer continues after the node has timed out its transaction', async 
   await t.throwsAsync(
     producer.transaction(async (tx) => {
       await tx.send({ topic, value: 'late' });
-      await eventually('the abort', async () => (await client.admin().offsets(topic, 'end'))[0]?.offset);
+      await until('the abort', async () => (await client.admin().offsets(topic, 'end'))[0]?.offset, {
+        retryErrors: true,
+      });
     }),
     { code: 'INVALID_TRANSACTION_STATE' },
   );
-  await eventually('a commit', () => producer.transaction((tx) => tx.send({ topic, value: 'prompt' })));
+  await until('a commit', () => producer.transaction((tx) => tx.send({ topic, value: 'prompt' })), {
+    retryErrors: true,
+  });
   t.deepEqual(await valuesIn(client, topic), ['prompt']);
 });
 
@@ -137,30 +141,33 @@ test('stored offsets override those of the group, and a failing store stops the 
   });
 });
 
-if (LONG)
-  test('in a cluster, transactions prefer a nearby rack and survive the loss of its node', async (t) => {
-    const cluster = await startCluster({
-      settings: (node) => ({ 'cluster.rack': `rack-${node}`, 'cluster.failureTimeoutMs': 10_000 }),
-    });
-    const remote = await connect({ servers: cluster.servers });
-    t.teardown(() => remote.close().finally(() => cluster.stop()));
-    const { id } = await remote.admin().createTopic('spread', { partitions: 6 });
-    const producer = remote.transactionalProducer({ transactionalId: 'spread', selector: { nearby: 'rack-1' } });
-    const expected: string[] = [];
-    const write = (tx: Transaction) =>
-      tx.sendBatch(
-        numbers(6).map(() => ({ topic: 'spread', value: String(expected.push(String(expected.length + 1))) })),
-      );
-    await eventually('local sends', async () => {
+needs('ci')('in a cluster, transactions prefer a nearby rack and survive the loss of its node', async (t) => {
+  const cluster = await startCluster({
+    settings: (node) => ({ 'cluster.rack': `rack-${node}`, 'cluster.failureTimeoutMs': 10_000 }),
+  });
+  const remote = await connect({ servers: cluster.servers });
+  t.teardown(() => remote.close().finally(() => cluster.stop()));
+  const { id } = await remote.admin().createTopic('spread', { partitions: 6 });
+  const producer = remote.transactionalProducer({ transactionalId: 'spread', selector: { nearby: 'rack-1' } });
+  const expected: string[] = [];
+  const write = (tx: Transaction) =>
+    tx.sendBatch(
+      numbers(6).map(() => ({ topic: 'spread', value: String(expected.push(String(expected.length + 1))) })),
+    );
+  await until(
+    'local sends',
+    async () => {
       const { nodes, topics } = await remote.call({ call: 'routes', topics: [id] });
       const near = nodes.find(({ rack }) => rack === 'rack-1')?.node;
       return (await producer.transaction(write)).every(({ partition }) => topics[0]?.leaders[partition] === near);
-    });
-    await producer.transaction((tx) =>
-      write(tx)
-        .then(() => cluster.kill(1))
-        .then(() => write(tx)),
-    );
-    await producer.transaction(write);
-    t.deepEqual((await valuesIn(remote, 'spread')).sort(), expected.sort());
-  });
+    },
+    { retryErrors: true },
+  );
+  await producer.transaction((tx) =>
+    write(tx)
+      .then(() => cluster.kill(1))
+      .then(() => write(tx)),
+  );
+  await producer.transaction(write);
+  t.deepEqual((await valuesIn(remote, 'spread')).sort(), expected.sort());
+});

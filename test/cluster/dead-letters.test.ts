@@ -1,17 +1,14 @@
 /** Dead letters on three real nodes, each of which is killed while messages are being rejected. */
 
-import test from 'ava';
 import { connect } from '../../src/client/index.ts';
 import { startCluster } from '../../src/testing/cluster.ts';
-import { LONG } from '../support/long.ts';
+import { needs } from '../support/optional.ts';
 
 const MESSAGES = 2_000;
 const KILL_EVERY = MESSAGES / 4;
 
 // The queue simulation checks the same in every run, at a fraction of the cost.
-const longTest = LONG ? test : test.skip;
-
-longTest('dead letters arrive exactly once across failovers', async (t) => {
+needs('ci')('dead letters arrive exactly once across failovers', async (t) => {
   t.timeout(300_000);
   const cluster = await startCluster({ settings: () => ({ shards: 1 }) });
   t.teardown(() => cluster.stop());

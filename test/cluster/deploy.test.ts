@@ -1,5 +1,5 @@
 /** Checks the files in deploy/ as far as possible without a container engine, and TLS between nodes. */
-import { execFileSync, spawnSync } from 'node:child_process';
+import { execFileSync } from 'node:child_process';
 import { mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
@@ -8,7 +8,8 @@ import { parse, parseAllDocuments } from 'yaml';
 import { connect } from '../../src/client/index.ts';
 import { resolveSettings, thisMachine } from '../../src/config.ts';
 import { startCluster } from '../../src/testing/cluster.ts';
-import { hasNatsServer, startNatsServers } from '../support/nats-servers.ts';
+import { startNatsServers } from '../support/nats-servers.ts';
+import { needs } from '../support/optional.ts';
 
 const pathOf = (name: string) => join(import.meta.dirname, '../../deploy', name);
 const read = (name: string) => readFileSync(pathOf(name), 'utf8');
@@ -36,10 +37,8 @@ test('each Kubernetes pod has valid settings and finds itself in cluster.join', 
   }
 });
 
-const hasOpenssl = Boolean(process.env.REQUIRE_OPENSSL) || spawnSync('openssl', ['version']).status === 0;
-const transports = hasOpenssl ? ['embedded', ...(hasNatsServer ? ['nats.conf'] : [])] : [];
-for (const transport of transports) {
-  test(`two nodes replicate with a token and TLS: ${transport}`, async (t) => {
+for (const [transport, need] of [['embedded'], ['nats.conf', 'nats']] as const) {
+  needs('openssl', need)(`two nodes replicate with a token and TLS: ${transport}`, async (t) => {
     const folder = mkdtempSync(join(tmpdir(), 'callboard-deploy-'));
     t.teardown(() => rmSync(folder, { recursive: true }));
     execFileSync(pathOf('make-secrets.sh'), { cwd: folder, stdio: 'ignore' });

@@ -3,14 +3,14 @@
 import { spawn } from 'node:child_process';
 import { createInterface } from 'node:readline';
 import { fileURLToPath } from 'node:url';
-import test, { type ExecutionContext } from 'ava';
+import type { ExecutionContext } from 'ava';
 import { connect } from '../../src/client/index.ts';
 import { findCoordinator } from '../../src/protocols/kafka/calls/find-coordinator.ts';
 import { startCluster } from '../../src/testing/index.ts';
-import { LIBRDKAFKA_MISSING, librdkafka } from '../clients/kafka/librdkafka.ts';
 import { Wire } from '../support/kafka/wire.ts';
 import { sized } from '../support/long.ts';
-import { hasNatsServer, startNatsServers } from '../support/nats-servers.ts';
+import { startNatsServers } from '../support/nats-servers.ts';
+import { needs } from '../support/optional.ts';
 import { settled } from './settled.ts';
 
 const SCRIPT = fileURLToPath(new URL('./failover.py', import.meta.url));
@@ -52,13 +52,15 @@ async function produceDuringKills(t: ExecutionContext, nats?: Awaited<ReturnType
   for (const { log } of cluster.nodes) t.is(log.match(/.*"level":"error".*/g), null);
 }
 
-if (librdkafka === undefined) test.todo(LIBRDKAFKA_MISSING);
-else
-  test.serial('embedded transport: nothing is lost or duplicated when nodes are killed', (t) => produceDuringKills(t));
+needs('librdkafka').serial('embedded transport: nothing is lost or duplicated when nodes are killed', (t) =>
+  produceDuringKills(t),
+);
 
-if (librdkafka !== undefined && hasNatsServer)
-  test.serial('NATS servers: nothing is lost or duplicated when nodes and a server are killed', async (t) => {
+needs('librdkafka', 'nats').serial(
+  'NATS servers: nothing is lost or duplicated when nodes and a server are killed',
+  async (t) => {
     const nats = await startNatsServers(3);
     t.teardown(nats.stop);
     await produceDuringKills(t, nats);
-  });
+  },
+);

@@ -11,6 +11,7 @@ import { startCluster } from '../../src/testing/cluster.ts';
 import { restoreFolder } from '../compatibility/fixtures.ts';
 import { sized } from '../support/long.ts';
 import { BIN } from '../support/node.ts';
+import { until } from '../support/until.ts';
 
 const cli = async (...args: string[]) => (await promisify(execFile)(process.execPath, [BIN, ...args])).stdout;
 const KEEP = { 'topics.retentionMs': -1, 'groups.offsetRetentionMs': 1e15, 'cluster.failureTimeoutMs': 3_000 };
@@ -74,7 +75,7 @@ test('a standalone folder becomes a cluster whose data outlives that folder and 
   const stdout = await cli('cluster', 'recover', '--data', survivor.settings.data as string, '--yes');
   t.regex(stdout, /Other survivors keep their data folders/);
   await cluster.restart(3);
-  while ((await admin.describeCluster()).nodes.filter(({ alive }) => alive).length > 1) await sleep(100);
+  await until(async () => (await admin.describeCluster()).nodes.filter(({ alive }) => alive).length <= 1);
   await cli('cluster', 'recover', '--group=all', '--yes', '--server', survivor.server);
   t.deepEqual(await contents(survivor.server), expected);
 

@@ -24,7 +24,8 @@ import { testConsole, testDependencies } from '../support/console.ts';
 import { append, batch, fetchRequest, leaderEpochOf } from '../support/kafka/requests.ts';
 import { Wire } from '../support/kafka/wire.ts';
 import { LONG } from '../support/long.ts';
-import { eventually, settled } from './settled.ts';
+import { until } from '../support/until.ts';
+import { settled } from './settled.ts';
 
 let cluster: TestCluster;
 let client: Client;
@@ -161,7 +162,7 @@ test.serial('the client produces and fetches at the leader once it knows the rou
   const leader = cluster.node(2).settings['native.port'];
   const roundTrip = async () =>
     t.is((await producer.send({ topic: 'direct', value })).offset, (await messages.next()).value?.offset ?? -1);
-  await eventually(roundTrip, () => ports.sent === leader && ports.received === leader);
+  await until(roundTrip, { accept: () => ports.sent === leader && ports.received === leader });
 });
 
 test.serial('clients, groups, epochs and transaction timeouts carry on when a node is killed', async (t) => {
@@ -199,10 +200,7 @@ test.serial('clients, groups, epochs and transaction timeouts carry on when a no
   t.deepEqual((await consumed).sort(), values.sort());
   for (const group of 'abc') t.like(await admin.describeGroup(group), { partitions: [{ committed: 1 }] });
 
-  await eventually(
-    () => append(second, 'epochs', batch()),
-    (response) => response?.errorCode === errors.NONE,
-  );
+  await until(() => append(second, 'epochs', batch()), { accept: (response) => response?.errorCode === errors.NONE });
   const epochEnd = async (currentLeaderEpoch: number) => {
     const topics = [{ topic: 'epochs', partitions: [{ partition: 0, currentLeaderEpoch, leaderEpoch }] }];
     return (await second.request(offsetForLeaderEpoch, 4, { topics }))?.topics[0]?.partitions[0];
@@ -212,10 +210,9 @@ test.serial('clients, groups, epochs and transaction timeouts carry on when a no
   t.like(await append(second, 'pair', batch()), { errorCode: errors.NOT_ENOUGH_REPLICAS });
 
   const coordinator = await wire((await locate([transactionalId]))[0]?.nodeId ?? -1);
-  await eventually(
-    () => coordinator.request(describeTransactions, 0, { transactionalIds: [transactionalId] }),
-    (response) => response?.transactionStates[0]?.transactionState === 'CompleteAbort',
-  );
+  await until(() => coordinator.request(describeTransactions, 0, { transactionalIds: [transactionalId] }), {
+    accept: (response) => response?.transactionStates[0]?.transactionState === 'CompleteAbort',
+  });
   t.regex(await callboard('cluster status'), /rack-1 +voter +active +down[\s\S]*under-replicated/);
   t.regex(await callboard('cluster tree'), /node 1 .*\n└─ shard 0 {2}no response[\s\S]*catalog .*\n.*└─ raft/);
 });
@@ -264,10 +261,9 @@ test.serial('an operator adds a node, moves partitions to it, and drains and rem
   }
   t.regex(await callboard('node drain 1'), /leads 0 partitions and has 0 replicas/);
   t.regex(await callboard('node remove 1'), /Removed node 1/);
-  await eventually(
-    async () => (await wire(1)).request(metadata, 12, { topics: null }),
-    (response) => response === null,
-  );
+  await until(async () => (await wire(1)).request(metadata, 12, { topics: null }), {
+    accept: (response) => response === null,
+  });
   await cluster.kill(1);
   await callboard('topic alter direct --replicas 3');
   t.deepEqual(

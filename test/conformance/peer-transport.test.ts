@@ -1,7 +1,7 @@
 /** Runs actors on two nodes over each peer transport: simulated, embedded endpoint and a real nats-server. */
 import { randomBytes, randomInt } from 'node:crypto';
 import { setTimeout as sleep } from 'node:timers/promises';
-import test, { type ExecutionContext } from 'ava';
+import type { ExecutionContext } from 'ava';
 import type { Address, Context, Message } from '../../runtime/actor.ts';
 import { onNode } from '../../runtime/address.ts';
 import { NodeClock } from '../../runtime/platform/clock.ts';
@@ -13,11 +13,9 @@ import { World } from '../../runtime/simulated/world.ts';
 import { InProcessShards } from '../../runtime/threads/in-process.ts';
 import type { NodeId } from '../../src/model/ids.ts';
 import { freePorts } from '../../src/testing/free-ports.ts';
-import { hasNatsServer, startNatsServers } from '../support/nats-servers.ts';
-
-async function until(condition: () => unknown) {
-  while (!condition()) await sleep(5);
-}
+import { startNatsServers } from '../support/nats-servers.ts';
+import { needs } from '../support/optional.ts';
+import { until } from '../support/until.ts';
 
 /** Node `n` has `n` shards, and its only actor lives on the last one. */
 async function setUp(t: ExecutionContext, mode: string) {
@@ -79,8 +77,8 @@ async function setUp(t: ExecutionContext, mode: string) {
   return { start, logs };
 }
 
-for (const mode of ['simulated', 'embedded', ...(hasNatsServer ? ['nats-server'] : [])]) {
-  test(`${mode}: messages of any size arrive once and in order, with back-pressure`, async (t) => {
+for (const [mode, need] of [['simulated'], ['embedded'], ['nats-server', 'nats']] as const) {
+  needs(need)(`${mode}: messages of any size arrive once and in order, with back-pressure`, async (t) => {
     const { start } = await setUp(t, mode);
     const [a, b] = [await start(1), await start(2)];
     await until(() => a.connected() && b.connected());
@@ -100,7 +98,7 @@ for (const mode of ['simulated', 'embedded', ...(hasNatsServer ? ['nats-server']
     t.is(b.received[0]?.from.name, 'probe@1');
   });
 
-  test(`${mode}: a dead node's watchers get down, and its successor gets no late response`, async (t) => {
+  needs(need)(`${mode}: a dead node's watchers get down, and its successor gets no late response`, async (t) => {
     const { start } = await setUp(t, mode);
     const [a, b] = [await start(1), await start(2)];
     await until(() => a.connected() && b.connected());
@@ -121,7 +119,7 @@ for (const mode of ['simulated', 'embedded', ...(hasNatsServer ? ['nats-server']
     [{ cluster: 'two' }, 'OTHER_CLUSTER'],
     [{ credential: 'wrong' }, 'cluster.token differs'],
   ] as const) {
-    test(`${mode}: a peer is rejected with "${logged}"`, async (t) => {
+    needs(need)(`${mode}: a peer is rejected with "${logged}"`, async (t) => {
       const { start, logs } = await setUp(t, mode);
       const [a, b] = [await start(1), await start(2, identity)];
       await until(() => logs.some((line) => line.includes(logged)));

@@ -14,10 +14,11 @@ import { BatchBuilder } from '../../src/model/batch-builder.ts';
 import { id, type Offset, type PartitionIndex } from '../../src/model/ids.ts';
 import { MIB } from '../../src/model/limits.ts';
 import { runNode } from '../../src/node.ts';
-import { checkAll, flow, untilGrown } from '../node/flow.ts';
-import { bareLink } from '../powercuts/node.ts';
+import { checkAll, flow, untilGrown } from '../support/flow.ts';
+import { bareLink } from '../support/in-process-node.ts';
 import { sized } from '../support/long.ts';
 import { MEMORY_BYTES, Resident } from '../support/resident.ts';
+import { until } from '../support/until.ts';
 import { DiskFaultInjector } from './failing-disk.ts';
 
 const PARTITIONS = 4;
@@ -106,10 +107,6 @@ async function readRefusal({ client, link }: Live): Promise<string | null> {
   const sizes = { bytesMin: 1, bytesMax: MIB, waitMs: 60_000 };
   const { parts } = await link.call({ call: 'fetch', session: 0, add: [place], drop: [], ...sizes });
   return parts[0]?.fault?.code ?? null;
-}
-
-async function until(holds: () => Promise<boolean> | boolean): Promise<void> {
-  while (!(await holds())) await new Promise((resolve) => setTimeout(resolve, 20));
 }
 
 test.serial('a full disk rejects writes with DISK_FULL, serves reads, and recovers when space is freed', async (t) => {

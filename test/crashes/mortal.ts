@@ -4,7 +4,7 @@
  */
 import { resolveSettings, thisMachine } from '../../src/config.ts';
 import { runNode } from '../../src/node.ts';
-import { CrashInjector } from '../node/crash-injector.ts';
+import { CrashInjector } from '../support/crash-injector.ts';
 
 export type Order = 'exit' | 'throwUncaught' | 'crashPartition' | 'crashCoordinator';
 

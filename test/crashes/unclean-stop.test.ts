@@ -2,13 +2,13 @@
 import { mkdtemp, rm } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { setTimeout as sleep } from 'node:timers/promises';
 import test from 'ava';
 import { cli } from '../../src/cli/index.ts';
 import { connect } from '../../src/client/index.ts';
 import { resolveSettings, thisMachine } from '../../src/config.ts';
 import { runNode } from '../../src/node.ts';
 import { testConsole, testDependencies } from '../support/console.ts';
+import { until } from '../support/until.ts';
 import { DiskFaultInjector } from './failing-disk.ts';
 
 test('a stop that cannot flush a partition exits with status 1 and names it', async (t) => {
@@ -26,7 +26,7 @@ test('a stop that cannot flush a partition exits with status 1 and names it', as
   await client.admin().createTopic('orders', { partitions: 1 });
   await client.producer().send({ topic: 'orders', value: 'acknowledged' });
   await client.close();
-  while (console.out() === '') await sleep(5);
+  await until(() => console.out() !== '');
 
   disk.fail('sync');
   console.interrupt();

@@ -3,8 +3,8 @@ import test from 'ava';
 import { connect } from '../../src/client/index.ts';
 import { MIB } from '../../src/model/limits.ts';
 import { startCluster } from '../../src/testing/index.ts';
-import { eventually } from '../support/http.ts';
 import { sized } from '../support/long.ts';
+import { until } from '../support/until.ts';
 import { indexFiles, range, sendOrders, valuesFound } from './orders.ts';
 
 test('results stay exact, and half messages are published once', async (t) => {
@@ -20,9 +20,10 @@ test('results stay exact, and half messages are published once', async (t) => {
   await client.admin().createTopic(topic, { partitions: 1, settings: { keyIndex: true, segmentBytes: MIB } });
   await sendOrders(client, topic, range(0, 5_000));
   for (const { settings } of nodes > 1 ? cluster.nodes : [])
-    await eventually(
+    await until(
       "each replica's index",
       async () => (await indexFiles(client, String(settings.data), topic)).length > 0,
+      { retryErrors: true },
     );
 
   let committed = 0;

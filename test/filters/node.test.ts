@@ -8,8 +8,9 @@ import { connect, type FindOptions } from '../../src/client/index.ts';
 import { id, type Offset, type PartitionIndex } from '../../src/model/ids.ts';
 import { MIB } from '../../src/model/limits.ts';
 import { testConsole, testDependencies } from '../support/console.ts';
-import { apiClient, eventually } from '../support/http.ts';
+import { apiClient } from '../support/http.ts';
 import { TestNode } from '../support/node.ts';
+import { until } from '../support/until.ts';
 import { indexFiles, range, START, sendOrders, valuesFound } from './orders.ts';
 
 const node = await TestNode.start({
@@ -28,10 +29,10 @@ test.after.always(async () => {
 
 const found = async (options: FindOptions): Promise<number[]> => (await valuesFound(client, options)).map(Number);
 const filesOf = (topic: string): Promise<string[]> => indexFiles(client, node.data, topic);
-const indexedTo = (topic: string, end: number): Promise<void> =>
-  eventually('the index', async () =>
-    (await filesOf(topic)).some((file) => Number(basename(file).split('-')[1]) >= end),
-  );
+const indexedTo = (topic: string, end: number): Promise<unknown> =>
+  until('the index', async () => (await filesOf(topic)).some((file) => Number(basename(file).split('-')[1]) >= end), {
+    retryErrors: true,
+  });
 
 async function run(line: string, ...more: string[]): Promise<string> {
   const console = testConsole('', { CALLBOARD_SERVER: node.server });
@@ -96,7 +97,9 @@ test('an undecided message is rolled back after exactly 15 check-backs', async (
     },
   });
   const half = await producer.prepare({ topic: 'undecided', value: 'x' });
-  await eventually('the rollback', async () => (await admin.scheduled.count({ topic: 'undecided' })).length === 0);
+  await until('the rollback', async () => (await admin.scheduled.count({ topic: 'undecided' })).length === 0, {
+    retryErrors: true,
+  });
   await producer.close();
   t.deepEqual(attempts, range(1, 16));
   await t.throwsAsync(half.commit(), { code: 'ALREADY_DECIDED' });
@@ -200,10 +203,14 @@ test('a missing, damaged or foreign index is not trusted, and is rebuilt', async
   for (const harm of harms) {
     for (const file of await filesOf(topic)) await harm(file);
     t.deepEqual(await found({ topic, key: 'o17' }), [17]);
-    await eventually('the rebuild', async () => {
-      const [file = ''] = await filesOf(topic);
-      return basename(file) !== basename(foreign) && (await stat(file)).size > 0;
-    });
+    await until(
+      'the rebuild',
+      async () => {
+        const [file = ''] = await filesOf(topic);
+        return basename(file) !== basename(foreign) && (await stat(file)).size > 0;
+      },
+      { retryErrors: true },
+    );
   }
 });
 
@@ -215,12 +222,12 @@ test('lookups follow appends and retention, and turning the index off deletes it
   await indexedTo(topic, 9_000);
   await sendOrders(client, topic, range(10_000, 10_020));
   const begin = async (): Promise<number> => (await admin.offsets(topic, 'begin'))[0]?.offset ?? 0;
-  await eventually('retention', async () => (await begin()) > 17);
+  await until('retention', async () => (await begin()) > 17, { retryErrors: true });
   const first = await begin();
   t.deepEqual(
     await found({ topic, key: 'k17' }),
     range(17, 10_020, 1_000).filter((n) => n >= first),
   );
   await run(`topic alter ${topic} --set keyIndex=false`);
-  await eventually('the deletion', async () => (await filesOf(topic)).length === 0);
+  await until('the deletion', async () => (await filesOf(topic)).length === 0, { retryErrors: true });
 });

@@ -2,7 +2,7 @@
 import type { SeededRandom } from '../../runtime/simulated/random.ts';
 import { KIB, MIB } from '../../src/model/limits.ts';
 import type { TopicSettings } from '../../src/model/topic.ts';
-import type { StorageOptions } from '../actors/storage-world.ts';
+import type { StorageOptions } from '../support/storage-world.ts';
 
 const SEGMENT_BYTES = [20 * KIB, 60 * KIB, 300 * KIB, 2_000 * KIB];
 const FLUSH_INTERVAL_MS = [100, 2_000];

@@ -2,7 +2,7 @@
 import type { DiskEffect, DiskOperation } from '../../runtime/simulated/faults.ts';
 import type { SeededRandom } from '../../runtime/simulated/random.ts';
 import type { Durability } from '../../src/model/topic.ts';
-import type { StorageWorld } from '../actors/storage-world.ts';
+import type { StorageWorld } from '../support/storage-world.ts';
 import { oneOf } from './conditions.ts';
 
 /** `write` is listed twice so that it fails most often. */

@@ -6,7 +6,7 @@ import { SeededRandom } from '../../runtime/simulated/random.ts';
 import { id, type Offset } from '../../src/model/ids.ts';
 import { KIB } from '../../src/model/limits.ts';
 import type { TopicSettings } from '../../src/model/topic.ts';
-import { StorageWorld } from '../actors/storage-world.ts';
+import { StorageWorld } from '../support/storage-world.ts';
 import { changeSettings, drawConditions, oneOf } from './conditions.ts';
 import { ExpectedLog } from './expected-log.ts';
 import { injectDiskFault, randomRestart, restart } from './faults.ts';

@@ -9,7 +9,7 @@ import { BatchBuilder } from '../../src/model/batch-builder.ts';
 import { writeInt16 } from '../../src/model/bytes.ts';
 import { id } from '../../src/model/ids.ts';
 import { KIB } from '../../src/model/limits.ts';
-import type { StorageWorld } from '../actors/storage-world.ts';
+import type { StorageWorld } from '../support/storage-world.ts';
 import type { ExpectedLog, KeyedRecord } from './expected-log.ts';
 
 /** Limit on in-flight batches. A transactional producer sends one at a time. */

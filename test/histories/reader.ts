@@ -3,7 +3,7 @@ import { batchesIn, readNextOffset, readProducerId } from '../../src/model/batch
 import { isControl, isTransactional, readMarker } from '../../src/model/control.ts';
 import { id, type Offset } from '../../src/model/ids.ts';
 import { openRecords } from '../../src/model/record.ts';
-import type { StorageWorld } from '../actors/storage-world.ts';
+import type { StorageWorld } from '../support/storage-world.ts';
 import type { Found, KeyedRecord } from './expected-log.ts';
 
 type Answer = ReturnType<typeof ask>;

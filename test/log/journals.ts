@@ -6,7 +6,7 @@ import type { JournalEffect, JournalError, Store } from '../../src/log/journal/e
 import { GROUP_BYTES_MAX, Journal } from '../../src/log/journal/journal.ts';
 import { id, type PartitionId } from '../../src/model/ids.ts';
 import { KIB } from '../../src/model/limits.ts';
-import { batch } from '../actors/storage-world.ts';
+import { batch } from '../support/storage-world.ts';
 
 export type Effect = JournalEffect<string>;
 

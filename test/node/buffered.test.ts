@@ -1,8 +1,8 @@
 /** Without direct I/O, the node falls back to the page cache, reports that, and keeps acknowledged records. */
 import { execFileSync } from 'node:child_process';
 import { randomBytes } from 'node:crypto';
-import test from 'ava';
 import { callboard, TestNode } from '../support/node.ts';
+import { needs } from '../support/optional.ts';
 
 const REFUSE = new URL('./refuse-direct.ts', import.meta.url).href;
 /** A script that verifies that the preload makes O_DIRECT fail. */
@@ -16,32 +16,29 @@ async function storageOf(server: string): Promise<string> {
   return /^writes +(.*)$/m.exec(stdout)?.[1] ?? stderr;
 }
 
-(process.platform === 'linux' ? test.serial : test.serial.skip)(
-  'without direct I/O the node uses the page cache and `status` reports it',
-  async (t) => {
-    const direct = await TestNode.start({ shards: 2 });
-    t.teardown(() => direct.dispose());
-    t.regex(await storageOf(direct.server), /^direct/, 'direct I/O is the default');
-    process.env.NODE_OPTIONS = `--import=${REFUSE}`;
-    t.teardown(() => {
-      delete process.env.NODE_OPTIONS;
-    });
-    t.throws(() => execFileSync(process.execPath, ['-e', OPEN_DIRECT], { stdio: 'pipe' }), { message: /EINVAL/ });
-    const node = await TestNode.start({ shards: 2 });
-    t.teardown(() => node.dispose());
-    t.is(await storageOf(node.server), 'buffered: the file system does not support direct I/O');
-    const input = VALUES.map((value) => `${value}\n`).join('');
-    t.is((await callboard(['pub', 'orders', '--partition', '0'], { server: node.server, input })).code, 0);
-    await node.kill();
-    await node.startAgain();
-    const read = ['sub', 'orders', '--from', 'beginning', '--count', String(VALUES.length)];
-    const { stdout } = await callboard(read, { server: node.server });
-    const values = stdout
-      .trim()
-      .split('\n')
-      .map((line) => line.split('\t').at(-1));
-    t.deepEqual(values, VALUES);
-    t.is(await node.stop(), 0);
-    t.is((await callboard(['log', 'verify', node.data])).code, 0);
-  },
-);
+needs('linux').serial('without direct I/O the node uses the page cache and `status` reports it', async (t) => {
+  const direct = await TestNode.start({ shards: 2 });
+  t.teardown(() => direct.dispose());
+  t.regex(await storageOf(direct.server), /^direct/, 'direct I/O is the default');
+  process.env.NODE_OPTIONS = `--import=${REFUSE}`;
+  t.teardown(() => {
+    delete process.env.NODE_OPTIONS;
+  });
+  t.throws(() => execFileSync(process.execPath, ['-e', OPEN_DIRECT], { stdio: 'pipe' }), { message: /EINVAL/ });
+  const node = await TestNode.start({ shards: 2 });
+  t.teardown(() => node.dispose());
+  t.is(await storageOf(node.server), 'buffered: the file system does not support direct I/O');
+  const input = VALUES.map((value) => `${value}\n`).join('');
+  t.is((await callboard(['pub', 'orders', '--partition', '0'], { server: node.server, input })).code, 0);
+  await node.kill();
+  await node.startAgain();
+  const read = ['sub', 'orders', '--from', 'beginning', '--count', String(VALUES.length)];
+  const { stdout } = await callboard(read, { server: node.server });
+  const values = stdout
+    .trim()
+    .split('\n')
+    .map((line) => line.split('\t').at(-1));
+  t.deepEqual(values, VALUES);
+  t.is(await node.stop(), 0);
+  t.is((await callboard(['log', 'verify', node.data])).code, 0);
+});

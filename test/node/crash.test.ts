@@ -8,9 +8,10 @@ import test, { type ExecutionContext } from 'ava';
 import { type Client, connect } from '../../src/client/index.ts';
 import { resolveSettings } from '../../src/config.ts';
 import { type RunningNode, runNode } from '../../src/node.ts';
+import { CrashInjector } from '../support/crash-injector.ts';
+import { checkAll, flow, untilGrown } from '../support/flow.ts';
 import { sized } from '../support/long.ts';
-import { CrashInjector } from './crash-injector.ts';
-import { checkAll, flow, untilGrown } from './flow.ts';
+import { until } from '../support/until.ts';
 
 const SHARDS = 2;
 const PARTITIONS = 4;
@@ -59,7 +60,7 @@ for (const [title, order] of [
       for (const shard of [1, 0]) {
         await untilGrown({ acked, failures }, 100);
         injector.shard(shard, order);
-        while (injector.pending) await new Promise((resolve) => setTimeout(resolve, 5));
+        await until(() => !injector.pending);
         await untilGrown({ acked, failures }, 100);
       }
       await stop();

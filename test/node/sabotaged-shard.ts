@@ -6,7 +6,7 @@ import { getEnvironmentData } from 'node:worker_threads';
 import type { Actor, Context, Kind, Message } from '../../runtime/actor.ts';
 import type { Compose } from '../../runtime/threads/shard-host.ts';
 import { compose as composeShard } from '../../src/shard.ts';
-import { ORDERS, SABOTAGE } from './crash-injector.ts';
+import { ORDERS, SABOTAGE } from '../support/crash-injector.ts';
 
 const POLL_MS = 5;
 

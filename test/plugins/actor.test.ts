@@ -6,7 +6,7 @@ import { TopicOrder } from '../../actors/plugins/topic-order.ts';
 import type { TopicId } from '../../src/model/ids.ts';
 import type { Behavior } from '../../src/plugins/index.ts';
 import { type ActorServices, PluginActor } from '../../src/plugins/worker/actor.ts';
-import { until } from '../support/plugins.ts';
+import { until } from '../support/until.ts';
 
 const SELF = { plugin: 'test', node: 1 };
 

@@ -10,8 +10,9 @@ import { promisify } from 'node:util';
 import type { ExecutionContext } from 'ava';
 import { connect } from '../../src/client/index.ts';
 import { freePort } from '../support/node.ts';
-import { numbers, readTexts, until } from '../support/plugins.ts';
+import { numbers, readTexts } from '../support/plugins.ts';
 import { root } from '../support/source.ts';
+import { until } from '../support/until.ts';
 
 const page = readFileSync(join(root, 'docs/examples/plugins.md'), 'utf8');
 const wordsOf = (command: string): string[] =>

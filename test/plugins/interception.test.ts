@@ -8,7 +8,8 @@ import type { BatchProducer } from '../../src/model/batch.ts';
 import { append, batch, newTopic } from '../support/kafka/requests.ts';
 import { Wire } from '../support/kafka/wire.ts';
 import { callboard, freePort, TestNode } from '../support/node.ts';
-import { numbers, PROBE, read, readTexts, until } from '../support/plugins.ts';
+import { numbers, PROBE, read, readTexts } from '../support/plugins.ts';
+import { until } from '../support/until.ts';
 
 const mqttPort = await freePort();
 const node = await TestNode.start({

@@ -6,7 +6,8 @@ import test from 'ava';
 import { connect } from '../../src/client/index.ts';
 import { startNode } from '../../src/node.ts';
 import { checkDefinition } from '../../src/plugins/worker/definition.ts';
-import { PROBE, readTexts, until } from '../support/plugins.ts';
+import { PROBE, readTexts } from '../support/plugins.ts';
+import { until } from '../support/until.ts';
 
 const folder = mkdtempSync(join(tmpdir(), 'callboard-plugins-'));
 const file = join(folder, 'probe.ts');

@@ -1,10 +1,8 @@
 /** Opens the portal in headless Chromium. */
 import { execFileSync } from 'node:child_process';
 import { join } from 'node:path';
-import { findProgram } from '../support/http.ts';
+import { findProgram } from '../support/optional.ts';
 import { root } from '../support/source.ts';
-
-export const chromiumPath = findProgram('chromium');
 
 export const buildPortal = (): void => void execFileSync(process.execPath, [join(root, 'src', 'portal', 'build.js')]);
 
@@ -12,7 +10,7 @@ export const buildPortal = (): void => void execFileSync(process.execPath, [join
 export async function openPortal(url: string) {
   const { chromium } = await import('playwright-core');
   const browser = await chromium.launch({
-    executablePath: chromiumPath ?? 'chromium',
+    executablePath: findProgram('chromium') ?? 'chromium',
     args: [
       '--disable-gpu',
       '--disable-quic',

@@ -6,8 +6,10 @@ import fc from 'fast-check';
 import { startNode } from '../../src/node.ts';
 import { indentJson } from '../../src/portal/messages/decode.ts';
 import { apiClient, basic } from '../support/http.ts';
-import { startFolder, until } from '../support/object-stores.ts';
-import { buildPortal, chromiumPath, openPortal } from './browser.ts';
+import { startFolder } from '../support/object-stores.ts';
+import { missing, needs } from '../support/optional.ts';
+import { until } from '../support/until.ts';
+import { buildPortal, openPortal } from './browser.ts';
 
 const test = anyTest.serial;
 const password = 'a-test-password';
@@ -36,140 +38,142 @@ test('indenting JSON changes only white space', (t) => {
   t.is(indentJson('[ 12345678901234567891 ]'), '[\n  12345678901234567891\n]');
 });
 
-if (chromiumPath !== undefined) {
-  let portal: Awaited<ReturnType<typeof openPortal>>;
-  anyTest.before(async () => {
-    portal = await openPortal(api.url);
-    await portal.logIn('admin', password);
-  });
-  anyTest.after.always(() => portal?.close());
+const inBrowser = needs('chromium').serial;
+let portal: Awaited<ReturnType<typeof openPortal>>;
+anyTest.before(async () => {
+  if (missing('chromium')) return;
+  portal = await openPortal(api.url);
+  await portal.logIn('admin', password);
+});
+anyTest.after.always(() => portal?.close());
 
-  const button = (name: string) => portal.page.getByRole('button', { name, exact: true });
-  const submitButton = () => portal.page.locator('dialog [type=submit]');
-  /** Opens a dialog, fills the fields whose labels start with the given words, and submits it. */
-  async function act(name: string, fields: Record<string, string>): Promise<void> {
-    const dialog = portal.page.getByRole('dialog');
-    await button(name).first().click();
-    for (const [label, value] of Object.entries(fields)) await dialog.getByLabel(new RegExp(`^${label}`)).fill(value);
-    await submitButton().click();
-    await dialog.waitFor({ state: 'detached' });
-  }
-
-  test('every page of a new node opens without an error', async (t) => {
-    const { page, visit, problems } = portal;
-    for (const link of await page.locator('aside nav a').all()) {
-      const path = String(await link.getAttribute('href')).slice(2);
-      await visit(path);
-      t.deepEqual(await page.locator('[role=alert]').allTextContents(), [], path);
-    }
-    t.deepEqual(problems, []);
-  });
-
-  test('an operator finds a message by its key', async (t) => {
-    const { page, visit } = portal;
-    await api('POST /topics/keyed/messages', {
-      messages: ['A-1', 'A-17'].map((key) => ({ key, value: `order ${key}` })),
-    });
-    await visit('topics/keyed/find');
-    await page.getByLabel('Key', { exact: true }).fill('A-17');
-    await button('Find').click();
-    await page.getByText('order A-17').waitFor();
-    t.is(await page.locator('tbody tr').count(), 1);
-    await api('DELETE /topics/keyed');
-  });
-
-  test("an operator creates a topic, sends and finds a message, and resets a group's lag", async (t) => {
-    const { page, visit, problems } = portal;
-    const markup = '<img src="x"> a needle';
-    await visit('topics');
-    await act('Create topic', { Name: 'orders', Partitions: '1' });
-    await act('Send message', { Value: markup, Headers: 'source=portal' });
-    await api.send('orders', Array(99).fill('hay'));
-    await page.keyboard.press('/');
-    await page.keyboard.type('NEEDLE');
-    await page.getByText('1 message found in 100').waitFor();
-    await button('Details').press('Enter');
-    t.is(await page.locator('.message pre').textContent(), markup);
-    t.is(await page.locator('img').count(), 0);
-    const [download] = await Promise.all([page.waitForEvent('download'), button('Download').click()]);
-    t.like(JSON.parse(await text(await download.createReadStream())), {
-      value: markup,
-      headers: [{ key: 'source', value: 'portal' }],
-    });
-
-    const lagIs = (lag: number) => page.locator('.legend').getByText(String(lag), { exact: true }).waitFor();
-    await api('POST /groups/billing/commit', { topic: 'orders', cursor: '0:40' });
-    await visit('groups');
-    await page.getByRole('link', { name: 'billing' }).click();
-    await lagIs(60);
-    await api.send('orders', ['more']);
-    await lagIs(61);
-    await button('Reset offsets').click();
-    await page.getByLabel('Reset to').selectOption('end');
-    await button('Preview').click();
-    await page.getByText('skips 61').waitFor();
-    t.like(await api('GET /groups/billing'), { partitions: [{ committed: 40 }] });
-    await submitButton().click();
-    await lagIs(0);
-
-    await button('Delete group').click();
-    t.true(await submitButton().isDisabled());
-    await page.keyboard.press('Escape');
-    await act('Delete group', { Type: 'billing' });
-    t.like(await api('GET /groups'), { total: 0 });
-    t.deepEqual(problems, []);
-  });
-
-  test('an operator finds an archived message and restores it', async (t) => {
-    const { page, visit, problems } = portal;
-    await api('POST /topics', { name: 'kept', partitions: 1, settings: { engine: 'local', archive: true } });
-    await api('POST /topics/kept/messages', {
-      messages: ['A-1', 'A-17'].map((key) => ({ key, value: `order ${key}` })),
-    });
-    await until('the upload', async () => (await api('GET /archives/kept/messages')).items.length === 2);
-    await visit('archive');
-    await page.getByRole('link', { name: 'kept' }).click();
-    await page.getByLabel('Exact key').fill('A-17');
-    await page.getByText('1 message', { exact: true }).waitFor();
-    await act('Restore', { Publish: 'replay' });
-    t.like(await api('GET /topics/replay/messages'), { items: [{ value: 'order A-17' }, undefined] });
-    t.deepEqual(problems, []);
-  });
-
-  test('the forms for schemas, queues, delays, alerts and rights take effect', async (t) => {
-    const { page, visit, problems } = portal;
-    const forms: [page: string, action: string, fields: Record<string, string>, route: string, expected: object][] = [
-      ['queues', 'Create queue', { Name: 'work', Topics: 'jobs' }, 'queues/work', { topics: ['jobs'] }],
-      ['queues/work/settings', 'Edit', { Value: '2m' }, 'queues/work', { settings: { leaseMs: 120_000 } }],
-      ['scheduled', 'Schedule message', { Topic: 'jobs', Value: 'x' }, 'scheduled', { total: 1 }],
-      ['alerts', 'Create rule', { Name: 'mine', Fires: '7' }, 'alerts/rules?search=mine', { items: [{ above: 7 }] }],
-      [
-        'access/rules',
-        'Add rule',
-        { User: 'app', 'Resource name': 'job*' },
-        'acls',
-        { items: [{ name: 'job', prefix: true }] },
-      ],
-      ['schemas', 'Register schema', { Subject: 'count', Definition: '"int"' }, 'schemas', { items: [{ id: 1 }] }],
-      [
-        'topics/jobs/schema',
-        'Bind subjects',
-        { 'Subjects for values': 'count' },
-        'topics/jobs/schema',
-        { value: ['count'] },
-      ],
-    ];
-    for (const [path, action, fields, route, expected] of forms) {
-      await visit(path);
-      await act(action, fields);
-      t.like(await api(`GET /${route}`), expected);
-    }
-    await api('POST /topics/jobs/messages', {
-      messages: [{ value: Buffer.of(0, 0, 0, 0, 1, 84).toString('base64'), valueEncoding: 'base64' }],
-    });
-    await visit('topics/jobs');
-    await button('Details').click();
-    await page.locator('.message').getByText('42', { exact: true }).waitFor();
-    t.deepEqual(problems, []);
-  });
+const button = (name: string) => portal.page.getByRole('button', { name, exact: true });
+const submitButton = () => portal.page.locator('dialog [type=submit]');
+/** Opens a dialog, fills the fields whose labels start with the given words, and submits it. */
+async function act(name: string, fields: Record<string, string>): Promise<void> {
+  const dialog = portal.page.getByRole('dialog');
+  await button(name).first().click();
+  for (const [label, value] of Object.entries(fields)) await dialog.getByLabel(new RegExp(`^${label}`)).fill(value);
+  await submitButton().click();
+  await dialog.waitFor({ state: 'detached' });
 }
+
+inBrowser('every page of a new node opens without an error', async (t) => {
+  const { page, visit, problems } = portal;
+  for (const link of await page.locator('aside nav a').all()) {
+    const path = String(await link.getAttribute('href')).slice(2);
+    await visit(path);
+    t.deepEqual(await page.locator('[role=alert]').allTextContents(), [], path);
+  }
+  t.deepEqual(problems, []);
+});
+
+inBrowser('an operator finds a message by its key', async (t) => {
+  const { page, visit } = portal;
+  await api('POST /topics/keyed/messages', {
+    messages: ['A-1', 'A-17'].map((key) => ({ key, value: `order ${key}` })),
+  });
+  await visit('topics/keyed/find');
+  await page.getByLabel('Key', { exact: true }).fill('A-17');
+  await button('Find').click();
+  await page.getByText('order A-17').waitFor();
+  t.is(await page.locator('tbody tr').count(), 1);
+  await api('DELETE /topics/keyed');
+});
+
+inBrowser("an operator creates a topic, sends and finds a message, and resets a group's lag", async (t) => {
+  const { page, visit, problems } = portal;
+  const markup = '<img src="x"> a needle';
+  await visit('topics');
+  await act('Create topic', { Name: 'orders', Partitions: '1' });
+  await act('Send message', { Value: markup, Headers: 'source=portal' });
+  await api.send('orders', Array(99).fill('hay'));
+  await page.keyboard.press('/');
+  await page.keyboard.type('NEEDLE');
+  await page.getByText('1 message found in 100').waitFor();
+  await button('Details').press('Enter');
+  t.is(await page.locator('.message pre').textContent(), markup);
+  t.is(await page.locator('img').count(), 0);
+  const [download] = await Promise.all([page.waitForEvent('download'), button('Download').click()]);
+  t.like(JSON.parse(await text(await download.createReadStream())), {
+    value: markup,
+    headers: [{ key: 'source', value: 'portal' }],
+  });
+
+  const lagIs = (lag: number) => page.locator('.legend').getByText(String(lag), { exact: true }).waitFor();
+  await api('POST /groups/billing/commit', { topic: 'orders', cursor: '0:40' });
+  await visit('groups');
+  await page.getByRole('link', { name: 'billing' }).click();
+  await lagIs(60);
+  await api.send('orders', ['more']);
+  await lagIs(61);
+  await button('Reset offsets').click();
+  await page.getByLabel('Reset to').selectOption('end');
+  await button('Preview').click();
+  await page.getByText('skips 61').waitFor();
+  t.like(await api('GET /groups/billing'), { partitions: [{ committed: 40 }] });
+  await submitButton().click();
+  await lagIs(0);
+
+  await button('Delete group').click();
+  t.true(await submitButton().isDisabled());
+  await page.keyboard.press('Escape');
+  await act('Delete group', { Type: 'billing' });
+  t.like(await api('GET /groups'), { total: 0 });
+  t.deepEqual(problems, []);
+});
+
+inBrowser('an operator finds an archived message and restores it', async (t) => {
+  const { page, visit, problems } = portal;
+  await api('POST /topics', { name: 'kept', partitions: 1, settings: { engine: 'local', archive: true } });
+  await api('POST /topics/kept/messages', {
+    messages: ['A-1', 'A-17'].map((key) => ({ key, value: `order ${key}` })),
+  });
+  await until('the upload', async () => (await api('GET /archives/kept/messages')).items.length === 2, {
+    retryErrors: true,
+  });
+  await visit('archive');
+  await page.getByRole('link', { name: 'kept' }).click();
+  await page.getByLabel('Exact key').fill('A-17');
+  await page.getByText('1 message', { exact: true }).waitFor();
+  await act('Restore', { Publish: 'replay' });
+  t.like(await api('GET /topics/replay/messages'), { items: [{ value: 'order A-17' }, undefined] });
+  t.deepEqual(problems, []);
+});
+
+inBrowser('the forms for schemas, queues, delays, alerts and rights take effect', async (t) => {
+  const { page, visit, problems } = portal;
+  const forms: [page: string, action: string, fields: Record<string, string>, route: string, expected: object][] = [
+    ['queues', 'Create queue', { Name: 'work', Topics: 'jobs' }, 'queues/work', { topics: ['jobs'] }],
+    ['queues/work/settings', 'Edit', { Value: '2m' }, 'queues/work', { settings: { leaseMs: 120_000 } }],
+    ['scheduled', 'Schedule message', { Topic: 'jobs', Value: 'x' }, 'scheduled', { total: 1 }],
+    ['alerts', 'Create rule', { Name: 'mine', Fires: '7' }, 'alerts/rules?search=mine', { items: [{ above: 7 }] }],
+    [
+      'access/rules',
+      'Add rule',
+      { User: 'app', 'Resource name': 'job*' },
+      'acls',
+      { items: [{ name: 'job', prefix: true }] },
+    ],
+    ['schemas', 'Register schema', { Subject: 'count', Definition: '"int"' }, 'schemas', { items: [{ id: 1 }] }],
+    [
+      'topics/jobs/schema',
+      'Bind subjects',
+      { 'Subjects for values': 'count' },
+      'topics/jobs/schema',
+      { value: ['count'] },
+    ],
+  ];
+  for (const [path, action, fields, route, expected] of forms) {
+    await visit(path);
+    await act(action, fields);
+    t.like(await api(`GET /${route}`), expected);
+  }
+  await api('POST /topics/jobs/messages', {
+    messages: [{ value: Buffer.of(0, 0, 0, 0, 1, 84).toString('base64'), valueEncoding: 'base64' }],
+  });
+  await visit('topics/jobs');
+  await button('Details').click();
+  await page.locator('.message').getByText('42', { exact: true }).waitFor();
+  t.deepEqual(problems, []);
+});

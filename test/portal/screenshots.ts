@@ -3,8 +3,9 @@ import { join } from 'node:path';
 import { setTimeout } from 'node:timers/promises';
 import { type Client, connect } from '../../src/client/index.ts';
 import { startCluster } from '../../src/testing/index.ts';
-import { type ApiClient, apiClient, basic, eventually } from '../support/http.ts';
+import { type ApiClient, apiClient, basic } from '../support/http.ts';
 import { root } from '../support/source.ts';
+import { until } from '../support/until.ts';
 import { buildPortal, openPortal } from './browser.ts';
 
 const PAGES = `topics topics/orders topics/orders/partitions topics/orders/consumers topics/orders/settings
@@ -61,7 +62,7 @@ const cluster = await startCluster({
 });
 cleanup.defer(() => cluster.stop());
 let api = apiClient(cluster.node(1).adminUrl, basic('admin', PASSWORD));
-await eventually('the first account', () => api('GET /login'));
+await until('the first account', () => api('GET /login'), { retryErrors: true });
 api = apiClient(cluster.node((await api('GET /cluster')).quorum.controller).adminUrl, basic('admin', PASSWORD));
 const client = cleanup.use(
   await connect({ servers: cluster.servers, clientId: 'shop', user: 'admin', password: PASSWORD }),

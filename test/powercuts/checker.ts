@@ -8,9 +8,9 @@ import { verifyFolder } from '../../src/cli/log/verify.ts';
 import { type Client, connect } from '../../src/client/index.ts';
 import type { ReconnectingConnection } from '../../src/client/network/reconnecting-connection.ts';
 import type { Topic } from '../../src/model/topic.ts';
+import { startOn } from '../support/in-process-node.ts';
 import { type History, type PartitionHistory, valueAt } from './history.ts';
 import { store } from './load.ts';
-import { startOn } from './node.ts';
 
 const READ_MS_MAX = 30_000;
 /** Request timeout; a partition that fails to recover never responds. */

@@ -14,8 +14,8 @@ import { KafkaSession } from '../../src/protocols/kafka/session.ts';
 import { calls } from '../../src/protocols/native/calls.ts';
 import { encodeHello } from '../../src/protocols/native/codec.ts';
 import { NativeSession } from '../../src/protocols/native/session.ts';
+import { calls as kafkaCalls } from '../support/kafka/calls.ts';
 import { sized } from '../support/long.ts';
-import { calls as kafkaCalls } from './kafka/calls.ts';
 import { frame as native } from './native/frames.ts';
 import { msgpackFields } from './native/msgpack.ts';
 

@@ -9,7 +9,8 @@ import { KIB, MIB } from '../../src/model/limits.ts';
 import type { Settings } from '../../src/settings.ts';
 import { freePorts } from '../../src/testing/free-ports.ts';
 import { TestNode } from '../../src/testing/test-node.ts';
-import { temporaryFolder, until } from '../support/object-stores.ts';
+import { temporaryFolder } from '../support/object-stores.ts';
+import { until } from '../support/until.ts';
 
 export const TIERED = { tiered: true, segmentBytes: MIB, localRetentionBytes: 0 };
 export const VALUE_BYTES = 32 * KIB;
@@ -55,8 +56,11 @@ export async function describe(client: Client, topic: string) {
   return partition;
 }
 
-export const offloaded = (client: Client, topic: string, bytesMax = 1.5 * MIB): Promise<void> =>
-  until(`${topic} to leave the disk`, async () => (await describe(client, topic)).bytes <= bytesMax);
+export const offloaded = (client: Client, topic: string, bytesMax = 1.5 * MIB): Promise<unknown> =>
+  until(`${topic} to leave the disk`, async () => (await describe(client, topic)).bytes <= bytesMax, {
+    retryErrors: true,
+    timeoutMs: 400_000,
+  });
 
 export async function startBroker(settings: Partial<Settings>) {
   const data = temporaryFolder();

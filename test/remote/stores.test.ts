@@ -8,8 +8,10 @@ import { mapConcurrently } from '../../src/admin/broker.ts';
 import { connect } from '../../src/client/index.ts';
 import { MIB } from '../../src/model/limits.ts';
 import { startCluster } from '../../src/testing/cluster.ts';
-import { findProgram } from '../support/http.ts';
-import { type StoreServer, startFolder, startHdfs, startSeaweed, until } from '../support/object-stores.ts';
+import { sized } from '../support/long.ts';
+import { type StoreServer, startFolder, startHdfs, startSeaweed } from '../support/object-stores.ts';
+import { needs } from '../support/optional.ts';
+import { until } from '../support/until.ts';
 import { checkEngine } from './engine-suite.ts';
 import {
   contentOf,
@@ -23,18 +25,18 @@ import {
   TIERED,
 } from './harness.ts';
 
-const STORES = {
-  folder: startFolder,
-  ...((findProgram('weed') || process.env.REQUIRE_WEED) && { s3: startSeaweed }),
-  ...(process.env.REQUIRE_HDFS && { hdfs: startHdfs }),
-};
+const STORES = [
+  ['folder', startFolder],
+  ['s3', startSeaweed, 'weed'],
+  ['hdfs', startHdfs, 'hdfs'],
+] as const;
 
-for (const [name, start] of Object.entries(STORES)) {
+for (const [name, start, need] of STORES) {
   let starting: Promise<StoreServer> | undefined;
   const server = (): Promise<StoreServer> => (starting ??= start());
   test.after.always(async () => (await starting)?.stop());
 
-  test.serial(`${name}: stores, reads, lists and deletes objects`, async (t) => {
+  needs(need).serial(`${name}: stores, reads, lists and deletes objects`, async (t) => {
     const { store } = await server();
     const bytes = randomBytes(9 * MIB);
     await store.put('a/b/one', bytes);
@@ -48,12 +50,12 @@ for (const [name, start] of Object.entries(STORES)) {
     t.like(await t.throwsAsync(store.get('a/b/one')), { kind: 'missing' });
     t.deepEqual(await store.list('a/b'), []);
 
-    const names = range(0, name === 's3' && process.env.TEST_LONG ? 1_005 : 12).map(String);
+    const names = range(0, name === 's3' ? sized(12, 1_005) : 12).map(String);
     await mapConcurrently(names, (one) => store.put(`many/${one}`, Buffer.from(one)));
     t.deepEqual((await store.list('many')).sort(), names.sort());
   });
 
-  test.serial(`${name}: a message that retention deleted is found, downloaded and restored`, async (t) => {
+  needs(need).serial(`${name}: a message that retention deleted is found, downloaded and restored`, async (t) => {
     const { client, archive, stop } = await startBroker((await server()).settings);
     t.teardown(stop);
     await client.admin().createTopic('orders', { settings: { archive: true, segmentBytes: MIB } });
@@ -66,7 +68,7 @@ for (const [name, start] of Object.entries(STORES)) {
     }
     await consumer.close();
     await client.admin().alterTopic('orders', { settings: { retentionMs: 1_000 } });
-    await until('retention', async () => (await describe(client, 'orders')).begin === 50);
+    await until('retention', async () => (await describe(client, 'orders')).begin === 50, { retryErrors: true });
     const find = async (...filter: string[]) =>
       JSON.parse(String(await archive('find', 'orders', '--json', ...filter))).map(
         ({ offset, consumedBy }: Record<string, unknown>) => [offset, consumedBy],
@@ -80,42 +82,45 @@ for (const [name, start] of Object.entries(STORES)) {
   });
 
   if (name !== 'folder')
-    test.serial(`${name}: wrong credentials stop the node from starting`, async (t) => {
+    needs(need).serial(`${name}: wrong credentials stop the node from starting`, async (t) => {
       const settings = { ...(await server()).settings, 'remote.secretKey': 'wrong', 'remote.user': 'stranger' };
       await t.throwsAsync(startBroker(settings), { message: /cannot use remote.url .*(Signature|Permission denied)/ });
     });
 }
 
-if (process.env.TEST_LONG && 's3' in STORES)
-  test.serial(
-    'cluster: nothing is lost or duplicated when the leader dies and the store is down for a minute',
-    async (t) => {
-      const server = await startSeaweed();
-      t.teardown(server.stop);
-      const cluster = await startCluster({ settings: { ...server.settings, 'cluster.failureTimeoutMs': 20_000 } });
-      t.teardown(() => cluster.stop());
-      const client = await connect({ servers: cluster.servers });
-      t.teardown(() => client.close());
-      const kafka = new kafkajs.Kafka({ brokers: cluster.brokers, logLevel: kafkajs.logLevel.NOTHING });
-      await checkEngine(t, { client, kafka }, 'replicated', {});
-      await checkEngine(t, { client, kafka }, 'remote', { engine: 'remote', segmentBytes: MIB });
+needs('ci', 'weed').serial(
+  'cluster: nothing is lost or duplicated when the leader dies and the store is down for a minute',
+  async (t) => {
+    const server = await startSeaweed();
+    t.teardown(server.stop);
+    const cluster = await startCluster({ settings: { ...server.settings, 'cluster.failureTimeoutMs': 20_000 } });
+    t.teardown(() => cluster.stop());
+    const client = await connect({ servers: cluster.servers });
+    t.teardown(() => client.close());
+    const kafka = new kafkajs.Kafka({ brokers: cluster.brokers, logLevel: kafkajs.logLevel.NOTHING });
+    await checkEngine(t, { client, kafka }, 'replicated', {});
+    await checkEngine(t, { client, kafka }, 'remote', { engine: 'remote', segmentBytes: MIB });
 
-      await client.admin().createTopic('clicks', { partitions: 1, settings: TIERED });
-      await fill(client, 'clicks', 0, 200);
-      await offloaded(client, 'clicks');
-      const leader = (await client.admin().describeTopic('clicks')).placement?.[0]?.leader as number;
-      await fill(client, 'clicks', 200, 300);
-      server.signal('SIGSTOP');
-      const outage = sleep(60_000);
-      await fill(client, 'clicks', 300, 400);
-      await Promise.all([fill(client, 'clicks', 400, 700), cluster.kill(leader), outage]);
-      server.signal('SIGCONT');
-      await offloaded(client, 'clicks');
-      t.deepEqual(await readThrough(client, 'clicks', 699), range(0, 700));
+    await client.admin().createTopic('clicks', { partitions: 1, settings: TIERED });
+    await fill(client, 'clicks', 0, 200);
+    await offloaded(client, 'clicks');
+    const leader = (await client.admin().describeTopic('clicks')).placement?.[0]?.leader as number;
+    await fill(client, 'clicks', 200, 300);
+    server.signal('SIGSTOP');
+    const outage = sleep(60_000);
+    await fill(client, 'clicks', 300, 400);
+    await Promise.all([fill(client, 'clicks', 400, 700), cluster.kill(leader), outage]);
+    server.signal('SIGCONT');
+    await offloaded(client, 'clicks');
+    t.deepEqual(await readThrough(client, 'clicks', 699), range(0, 700));
 
-      await cluster.restart(leader);
-      await until('the old leader to lead again', () => client.admin().transferLeader('clicks', 0, leader));
-      t.deepEqual(await readThrough(client, 'clicks', 699), range(0, 700));
-      await offloaded(client, 'clicks', 3 * MIB);
-    },
-  );
+    await cluster.restart(leader);
+    await until('the old leader to lead again', () => client.admin().transferLeader('clicks', 0, leader), {
+      accept: () => true,
+      retryErrors: true,
+      timeoutMs: 400_000,
+    });
+    t.deepEqual(await readThrough(client, 'clicks', 699), range(0, 700));
+    await offloaded(client, 'clicks', 3 * MIB);
+  },
+);

@@ -3,7 +3,8 @@ import { cpSync, existsSync, readdirSync, readFileSync, renameSync, rmSync, writ
 import { join } from 'node:path';
 import test from 'ava';
 import { MIB } from '../../src/model/limits.ts';
-import { type StoreServer, startFolder, until } from '../support/object-stores.ts';
+import { type StoreServer, startFolder } from '../support/object-stores.ts';
+import { until } from '../support/until.ts';
 import { checkEngine } from './engine-suite.ts';
 import {
   type Broker,
@@ -99,7 +100,9 @@ test.serial('without the store, a tiered topic keeps its segments and refuses wr
   await offload('outage', REMOTE);
   await broker.client.admin().createTopic('bounded', { settings: TIERED });
   await fill(broker.client, 'bounded', 0, 1);
-  await until('the first upload', () => readdirSync(folderOf('bounded')).some((name) => name.endsWith('.index')));
+  await until('the first upload', () => readdirSync(folderOf('bounded')).some((name) => name.endsWith('.index')), {
+    retryErrors: true,
+  });
   const repairs = [breakStore('outage'), breakStore('bounded')];
   await t.throwsAsync(post('outage', 'never acknowledged'));
   await fill(broker.client, 'bounded', 1, 120);
@@ -109,7 +112,7 @@ test.serial('without the store, a tiered topic keeps its segments and refuses wr
   for (const repair of repairs) repair();
   await offloaded(broker.client, 'bounded');
   t.deepEqual(await readThrough(broker.client, 'bounded', 119), range(0, 120));
-  await until('writes to resume', () => post('outage', 'again'));
+  await until('writes to resume', () => post('outage', 'again'), { accept: () => true, retryErrors: true });
 });
 
 test.serial('a corrupt object is not served', async (t) => {
@@ -125,10 +128,10 @@ test.serial('retention and topic deletion remove objects', async (t) => {
   await offload('expiring');
   const folder = folderOf('expiring');
   await broker.client.admin().alterTopic('expiring', { settings: { retentionMs: 1_000 } });
-  await until('retention', () => readdirSync(folder).length === 0);
+  await until('retention', () => readdirSync(folder).length === 0, { retryErrors: true });
   t.like(await describe(broker.client, 'expiring'), { begin: 100, end: 100 });
   await broker.client.admin().deleteTopic('expiring');
-  await until('the folder to go', () => !existsSync(folder));
+  await until('the folder to go', () => !existsSync(folder), { retryErrors: true });
 });
 
 test.serial("the remote engine survives the loss of a partition's files", async (t) => {

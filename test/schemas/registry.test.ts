@@ -1,6 +1,6 @@
 /** The registry API, bindings and validation on a real node, also with Confluent's Python serializers. */
 
-import { execFile, spawnSync } from 'node:child_process';
+import { execFile } from 'node:child_process';
 import { fileURLToPath } from 'node:url';
 import { promisify } from 'node:util';
 import test from 'ava';
@@ -10,6 +10,7 @@ import { BatchBuilder } from '../../src/model/batch-builder.ts';
 import { append } from '../support/kafka/requests.ts';
 import { Wire } from '../support/kafka/wire.ts';
 import { TestNode } from '../support/node.ts';
+import { needs } from '../support/optional.ts';
 import { example, readTexts } from '../support/plugins.ts';
 
 const node = await TestNode.start({ flags: ['--topics-partitions', '1', '--plugins', example('route')] });
@@ -114,23 +115,19 @@ test.serial('the options of a binding decide what is accepted', async (t) => {
   t.like(await http('POST', '/api/v1/plugins/route/disable'), { items: [{ state: 'disabled' }] });
 });
 
-if (
-  process.env.REQUIRE_LIBRDKAFKA ||
-  spawnSync('python3', ['-c', 'import confluent_kafka, fastavro, google.protobuf']).status === 0
-)
-  test.serial("confluent-kafka's serializers round-trip, and a rejection names the field", async (t) => {
-    const script = fileURLToPath(new URL('./serializers.py', import.meta.url));
-    const { stdout } = await promisify(execFile)('python3', [script, node.kafka, base]);
-    t.is(JSON.parse(stdout).length, 3);
-    const wire = await Wire.connect(node.kafkaPort);
-    t.teardown(() => wire.end());
-    for (const { topic, equal, errors, invalid } of JSON.parse(stdout)) {
-      t.true(equal);
-      t.deepEqual(errors, ['INVALID_RECORD', null]);
-      // The Python binding does not expose the broker's message.
-      const builder = new BatchBuilder();
-      builder.add(Date.now(), null, Buffer.from(invalid, 'hex'));
-      t.regex((await append(wire, topic, builder.finish(crc32c)))?.errorMessage ?? '', /field name: /);
-    }
-    t.regex(node.output, /rejected a record for \S+: .*field /);
-  });
+needs('serializers').serial("confluent-kafka's serializers round-trip, and a rejection names the field", async (t) => {
+  const script = fileURLToPath(new URL('./serializers.py', import.meta.url));
+  const { stdout } = await promisify(execFile)('python3', [script, node.kafka, base]);
+  t.is(JSON.parse(stdout).length, 3);
+  const wire = await Wire.connect(node.kafkaPort);
+  t.teardown(() => wire.end());
+  for (const { topic, equal, errors, invalid } of JSON.parse(stdout)) {
+    t.true(equal);
+    t.deepEqual(errors, ['INVALID_RECORD', null]);
+    // The Python binding does not expose the broker's message.
+    const builder = new BatchBuilder();
+    builder.add(Date.now(), null, Buffer.from(invalid, 'hex'));
+    t.regex((await append(wire, topic, builder.finish(crc32c)))?.errorMessage ?? '', /field name: /);
+  }
+  t.regex(node.output, /rejected a record for \S+: .*field /);
+});

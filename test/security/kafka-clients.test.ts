@@ -12,10 +12,10 @@ import { saslAuthenticate } from '../../src/protocols/kafka/calls/sasl-authentic
 import { saslHandshake } from '../../src/protocols/kafka/calls/sasl-handshake.ts';
 import { errors } from '../../src/protocols/kafka/faults.ts';
 import { installClients } from '../bench/kafka/tools.ts';
-import { librdkafka } from '../clients/kafka/librdkafka.ts';
 import { issue } from '../support/certificates.ts';
 import { append, batch, produceRequest } from '../support/kafka/requests.ts';
 import { Wire } from '../support/kafka/wire.ts';
+import { needs } from '../support/optional.ts';
 import { PASSWORD, secureNode, tokenFor } from '../support/secure-node.ts';
 
 const run = promisify(execFile);
@@ -56,26 +56,25 @@ test.serial('kafkajs logs in with a token or a certificate', async (t) => {
   t.deepEqual(await topicsSeenBy({ ssl: { ...secure.tls, ...identity } }), ['orders']);
 });
 
-if (librdkafka !== undefined)
-  test.serial('librdkafka logs in by every mechanism', async (t) => {
-    const password = { 'sasl.username': 'app', 'sasl.password': PASSWORD };
-    const configs = [
-      ...PASSWORD_MECHANISMS.map((mechanism) => ({ 'sasl.mechanism': mechanism, ...password })),
-      { 'sasl.mechanism': 'OAUTHBEARER', token },
-      { 'security.protocol': 'SSL', 'ssl.certificate.pem': identity.cert, 'ssl.key.pem': identity.key },
-      { 'sasl.mechanism': 'SCRAM-SHA-256', ...password, 'sasl.username': 'stranger' },
-    ].map((config) => ({
-      'bootstrap.servers': broker,
-      'broker.address.family': 'v4',
-      'security.protocol': 'SASL_SSL',
-      'ssl.ca.pem': secure.tls.ca,
-      ...config,
-    }));
-    const { stdout } = await run('python3', [join(import.meta.dirname, 'sasl-client.py'), JSON.stringify(configs)], {
-      timeout: 120_000,
-    });
-    t.is(stdout, `${'ok\n'.repeat(5)}_AUTHENTICATION\n`);
+needs('librdkafka').serial('librdkafka logs in by every mechanism', async (t) => {
+  const password = { 'sasl.username': 'app', 'sasl.password': PASSWORD };
+  const configs = [
+    ...PASSWORD_MECHANISMS.map((mechanism) => ({ 'sasl.mechanism': mechanism, ...password })),
+    { 'sasl.mechanism': 'OAUTHBEARER', token },
+    { 'security.protocol': 'SSL', 'ssl.certificate.pem': identity.cert, 'ssl.key.pem': identity.key },
+    { 'sasl.mechanism': 'SCRAM-SHA-256', ...password, 'sasl.username': 'stranger' },
+  ].map((config) => ({
+    'bootstrap.servers': broker,
+    'broker.address.family': 'v4',
+    'security.protocol': 'SASL_SSL',
+    'ssl.ca.pem': secure.tls.ca,
+    ...config,
+  }));
+  const { stdout } = await run('python3', [join(import.meta.dirname, 'sasl-client.py'), JSON.stringify(configs)], {
+    timeout: 120_000,
   });
+  t.is(stdout, `${'ok\n'.repeat(5)}_AUTHENTICATION\n`);
+});
 
 test.serial('a version 0 handshake is followed by SASL messages without a header', async (t) => {
   const wire = await Wire.connect(secure.kafkaPort);
@@ -136,55 +135,54 @@ test.serial("a user's quota throttles that user and no other with the same clien
   for (const wire of [admin, limited]) wire.end();
 });
 
-if (process.env.TEST_LONG)
-  test.serial('the Java client logs in by every mechanism, and kafka-acls and kafka-configs work', async (t) => {
-    const classPath = installClients(join(homedir(), '.cache', 'callboard-bench'), t.log);
-    const tokenUrl = `file://${secure.file('token', token)}`;
-    const java = async (login: string, command: string): Promise<string> => {
-      const config = secure.file(
-        'client.properties',
-        `ssl.truststore.type=PEM\nssl.truststore.location=${secure.settings['tls.ca']}\nsecurity.protocol=SASL_SSL\n${login}`,
-      );
-      const flags = [
-        '-XX:TieredStopAtLevel=1',
-        `-Dorg.apache.kafka.sasl.oauthbearer.allowed.urls=${tokenUrl}`,
-        '-cp',
-        classPath,
-      ];
-      return (
-        await run('java', [...flags, ...command.split(' '), '--bootstrap-server', broker, '--command-config', config], {
-          timeout: 120_000,
-        })
-      ).stdout;
-    };
-    const security = 'org.apache.kafka.common.security';
-    const sasl = (mechanism: string, module: string, user = 'admin') =>
-      `sasl.mechanism=${mechanism}\nsasl.jaas.config=${security}.${module}LoginModule required username="${user}" password="${PASSWORD}";\n`;
-    const acls = 'org.apache.kafka.tools.AclCommand';
-    const binding = '--allow-principal User:java --consumer --topic ord --group ord --resource-pattern-type prefixed';
-    const consume =
-      'org.apache.kafka.tools.consumer.ConsoleConsumer --topic orders --from-beginning --max-messages 1 --group';
-    await secure.admin.producer().send({ topic: 'orders', value: 'java' });
-
-    await java(
-      sasl('PLAIN', 'plain.Plain'),
-      `kafka.admin.ConfigCommand --alter --user java --add-config SCRAM-SHA-512=[password=${PASSWORD}]`,
+needs('long').serial('the Java client logs in by every mechanism, and kafka-acls and kafka-configs work', async (t) => {
+  const classPath = installClients(join(homedir(), '.cache', 'callboard-bench'), t.log);
+  const tokenUrl = `file://${secure.file('token', token)}`;
+  const java = async (login: string, command: string): Promise<string> => {
+    const config = secure.file(
+      'client.properties',
+      `ssl.truststore.type=PEM\nssl.truststore.location=${secure.settings['tls.ca']}\nsecurity.protocol=SASL_SSL\n${login}`,
     );
-    const admin = sasl('SCRAM-SHA-256', 'scram.Scram');
-    await java(admin, `${acls} --add ${binding}`);
-    t.regex(
-      await java(admin, `${acls} --list --topic orders --resource-pattern-type match`),
-      /User:java, host=\*, operation=READ/,
-    );
-    const logins = [
-      sasl('SCRAM-SHA-512', 'scram.Scram', 'java'),
-      `${sasl('OAUTHBEARER', 'oauthbearer.OAuthBearer')}sasl.oauthbearer.token.endpoint.url=${tokenUrl}\nsasl.login.callback.handler.class=${security}.oauthbearer.OAuthBearerLoginCallbackHandler`,
-      `security.protocol=SSL\nssl.keystore.type=PEM\nssl.keystore.location=${secure.file('app.pem', identity.key + identity.cert)}`,
+    const flags = [
+      '-XX:TieredStopAtLevel=1',
+      `-Dorg.apache.kafka.sasl.oauthbearer.allowed.urls=${tokenUrl}`,
+      '-cp',
+      classPath,
     ];
-    for (const [index, login] of logins.entries())
-      t.regex(await java(login, `${consume} ord${index}`), /^(librdkafka|value|java)$/m);
-    await java(admin, `${acls} --remove --force ${binding}`);
-    t.false((await secure.access.rules()).some(({ user }) => user === 'java'));
-  });
+    return (
+      await run('java', [...flags, ...command.split(' '), '--bootstrap-server', broker, '--command-config', config], {
+        timeout: 120_000,
+      })
+    ).stdout;
+  };
+  const security = 'org.apache.kafka.common.security';
+  const sasl = (mechanism: string, module: string, user = 'admin') =>
+    `sasl.mechanism=${mechanism}\nsasl.jaas.config=${security}.${module}LoginModule required username="${user}" password="${PASSWORD}";\n`;
+  const acls = 'org.apache.kafka.tools.AclCommand';
+  const binding = '--allow-principal User:java --consumer --topic ord --group ord --resource-pattern-type prefixed';
+  const consume =
+    'org.apache.kafka.tools.consumer.ConsoleConsumer --topic orders --from-beginning --max-messages 1 --group';
+  await secure.admin.producer().send({ topic: 'orders', value: 'java' });
+
+  await java(
+    sasl('PLAIN', 'plain.Plain'),
+    `kafka.admin.ConfigCommand --alter --user java --add-config SCRAM-SHA-512=[password=${PASSWORD}]`,
+  );
+  const admin = sasl('SCRAM-SHA-256', 'scram.Scram');
+  await java(admin, `${acls} --add ${binding}`);
+  t.regex(
+    await java(admin, `${acls} --list --topic orders --resource-pattern-type match`),
+    /User:java, host=\*, operation=READ/,
+  );
+  const logins = [
+    sasl('SCRAM-SHA-512', 'scram.Scram', 'java'),
+    `${sasl('OAUTHBEARER', 'oauthbearer.OAuthBearer')}sasl.oauthbearer.token.endpoint.url=${tokenUrl}\nsasl.login.callback.handler.class=${security}.oauthbearer.OAuthBearerLoginCallbackHandler`,
+    `security.protocol=SSL\nssl.keystore.type=PEM\nssl.keystore.location=${secure.file('app.pem', identity.key + identity.cert)}`,
+  ];
+  for (const [index, login] of logins.entries())
+    t.regex(await java(login, `${consume} ord${index}`), /^(librdkafka|value|java)$/m);
+  await java(admin, `${acls} --remove --force ${binding}`);
+  t.false((await secure.access.rules()).some(({ user }) => user === 'java'));
+});
 
 test.after.always(() => secure.stop());

@@ -1,12 +1,11 @@
 /** Logins, revocation, transports, the CLI and the audit log, against a real node. */
-import { execFile, spawnSync } from 'node:child_process';
+import { execFile } from 'node:child_process';
 import { createSocket } from 'node:dgram';
 import { once } from 'node:events';
 import { readFileSync } from 'node:fs';
 import { get } from 'node:https';
 import { join } from 'node:path';
 import { text } from 'node:stream/consumers';
-import { setTimeout } from 'node:timers/promises';
 import { promisify } from 'node:util';
 import test from 'ava';
 import fc from 'fast-check';
@@ -21,11 +20,11 @@ import { startCluster } from '../../src/testing/cluster.ts';
 import { freePorts } from '../../src/testing/free-ports.ts';
 import { issue } from '../support/certificates.ts';
 import { testConsole, testDependencies } from '../support/console.ts';
+import { missing, needs } from '../support/optional.ts';
 import { firstValue, JWT_SECRET, PASSWORD, rule, secureNode, tokenFor } from '../support/secure-node.ts';
+import { until } from '../support/until.ts';
 
-const hasQuic = await import('@matrixai/quic').then(Boolean, () => false);
-const hasAioquic =
-  process.env.REQUIRE_AIOQUIC !== undefined || (hasQuic && spawnSync('python3', ['-c', 'import aioquic']).status === 0);
+const hasQuic = missing('quic') === null;
 const port = await freePorts();
 const mqttPort = await freePorts();
 const secure = await secureNode({
@@ -71,7 +70,7 @@ test.serial('expired, unsigned and wrongly signed tokens are refused', async (t)
 test.serial('the client renews a token before it expires', async (t) => {
   let tokens = 0;
   const client = await open({ token: () => tokenFor('renewing', tokens++ === 0 ? 3 : 600) });
-  while (tokens < 2) await setTimeout(50);
+  await until(() => tokens >= 2);
   t.deepEqual(await client.admin().listTopics(), []);
 });
 
@@ -178,8 +177,8 @@ test.serial('the admin API is served over HTTPS and reads messages through the s
   t.regex(await text(response), /first/);
 });
 
-for (const scheme of ['tls', 'wss', ...(hasQuic ? ['quic'] : [])])
-  test.serial(`${scheme} carries large messages, and the client verifies the certificate`, async (t) => {
+for (const [scheme, need] of [['tls'], ['wss'], ['quic', 'quic']] as const)
+  needs(need).serial(`${scheme} carries large messages, and the client verifies the certificate`, async (t) => {
     const server = `${scheme}://127.0.0.1:${scheme === 'tls' ? secure.node.native.port : port}`;
     const client = await open({ ...root, server });
     const value = Array.from({ length: 130_000 }, (_, index) => index).join();
@@ -225,16 +224,15 @@ async function viaAioquic(udpPort: number, alpn: string, request: Buffer): Promi
   return Buffer.from((await promisify(execFile)('python3', args, { timeout: 60_000 })).stdout.trim(), 'hex');
 }
 
-if (hasAioquic)
-  test.serial('an independent QUIC client is served, also after malformed datagrams', async (t) => {
-    const udp = createSocket('udp4');
-    for (const bytes of fc.sample(fc.uint8Array({ maxLength: 1_300, size: 'max' }), { seed: 1, numRuns: 100 }))
-      await new Promise((sent) => udp.send(bytes, port, '127.0.0.1', sent));
-    udp.close();
-    t.like(readGreeting(await viaAioquic(port, 'callboard', Buffer.concat(writeHello('aioquic')))), {
-      value: { login: 'required' },
-    });
+needs('quic', 'aioquic').serial('an independent QUIC client is served, also after malformed datagrams', async (t) => {
+  const udp = createSocket('udp4');
+  for (const bytes of fc.sample(fc.uint8Array({ maxLength: 1_300, size: 'max' }), { seed: 1, numRuns: 100 }))
+    await new Promise((sent) => udp.send(bytes, port, '127.0.0.1', sent));
+  udp.close();
+  t.like(readGreeting(await viaAioquic(port, 'callboard', Buffer.concat(writeHello('aioquic')))), {
+    value: { login: 'required' },
   });
+});
 
 for (const scheme of ['mqtts', 'wss'])
   test.serial(`an MQTT client over ${scheme} uses the same accounts and rules`, async (t) => {
@@ -260,13 +258,12 @@ for (const scheme of ['mqtts', 'wss'])
     t.is(await received, `users/${scheme}/a`);
   });
 
-if (hasAioquic)
-  test.serial('an MQTT client logs in over QUIC', async (t) => {
-    const field = (value: string): number[] => [0, value.length, ...Buffer.from(value)];
-    const body = [...field('MQTT'), 4, 0xc2, 0, 60, ...['quic', 'admin', PASSWORD].flatMap(field)];
-    const connack = await viaAioquic(mqttPort, 'mqtt', Buffer.from([0x10, body.length, ...body]));
-    t.deepEqual([...connack], [0x20, 2, 0, 0]);
-  });
+needs('quic', 'aioquic').serial('an MQTT client logs in over QUIC', async (t) => {
+  const field = (value: string): number[] => [0, value.length, ...Buffer.from(value)];
+  const body = [...field('MQTT'), 4, 0xc2, 0, 60, ...['quic', 'admin', PASSWORD].flatMap(field)];
+  const connack = await viaAioquic(mqttPort, 'mqtt', Buffer.from([0x10, body.length, ...body]));
+  t.deepEqual([...connack], [0x20, 2, 0, 0]);
+});
 
 test.serial('accounts, rules and revocation apply on every node of a cluster', async (t) => {
   const cluster = await startCluster({

@@ -7,8 +7,8 @@ import {
   consumerGroupHeartbeat,
 } from '../../src/protocols/kafka/calls/consumer-group-heartbeat.ts';
 import type { Wire } from '../support/kafka/wire.ts';
-import { until } from '../support/plugins.ts';
 import { rule, secureNode } from '../support/secure-node.ts';
+import { until } from '../support/until.ts';
 
 const secure = await secureNode();
 const admin = secure.admin.admin();

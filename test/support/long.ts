@@ -1,5 +1,8 @@
 /** Selects test sizes: small by default, and full when TEST_LONG is set. */
 export const LONG: boolean = process.env.TEST_LONG === '1';
 
+/** TEST_CI adds the tests on real clusters that `npm test` has no time for. TEST_LONG implies it. */
+export const CI: boolean = LONG || process.env.TEST_CI === '1';
+
 /** Returns `long` under TEST_LONG, otherwise `ordinary`. */
 export const sized = (ordinary: number, long: number): number => (LONG ? long : ordinary);

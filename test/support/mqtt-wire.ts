@@ -3,7 +3,6 @@ import { strictEqual } from 'node:assert';
 import { randomUUID } from 'node:crypto';
 import { EventEmitter, once } from 'node:events';
 import { connect, type Socket } from 'node:net';
-import { setTimeout as sleep } from 'node:timers/promises';
 import {
   generate,
   type IConnackPacket,
@@ -31,11 +30,6 @@ export const willOf = (topic: string, willDelayInterval = 0): NonNullable<IConne
   qos: 1,
   properties: { willDelayInterval },
 });
-
-export async function until(what: string, condition: () => unknown): Promise<void> {
-  for (const signal = AbortSignal.timeout(WAIT_MS_MAX); !(await condition()); await sleep(25))
-    if (signal.aborted) throw new Error(`timed out waiting until ${what}`);
-}
 
 export class Wire {
   readonly socket: Socket;

@@ -1,9 +1,6 @@
 /** Starts real `nats-server` processes, joined by routes if there are several. */
-import { spawn, spawnSync } from 'node:child_process';
+import { spawn } from 'node:child_process';
 import { freePorts } from '../../src/testing/free-ports.ts';
-
-/** CI sets REQUIRE_NATS, so that these tests cannot be skipped there. */
-export const hasNatsServer = Boolean(process.env.REQUIRE_NATS) || spawnSync('nats-server', ['--version']).status === 0;
 
 export async function startNatsServers(count: number, extraArguments: string[] = []) {
   const first = await freePorts(2 * count);

@@ -3,12 +3,12 @@ import { execFileSync, spawn } from 'node:child_process';
 import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir, userInfo } from 'node:os';
 import { join } from 'node:path';
-import { setTimeout as sleep } from 'node:timers/promises';
 import { pathToFileURL } from 'node:url';
 import { openStore } from '../../src/remote/stores/open.ts';
 import type { ObjectStore } from '../../src/remote/stores/store.ts';
 import { type RemoteSettings, remoteRules } from '../../src/settings/remote.ts';
 import { freePorts } from '../../src/testing/free-ports.ts';
+import { until } from './until.ts';
 
 process.env.AWS_EC2_METADATA_DISABLED = 'true';
 
@@ -23,17 +23,7 @@ export interface StoreServer {
 
 export const temporaryFolder = (): string => mkdtempSync(join(tmpdir(), 'callboard-remote-'));
 
-/** Repeats `attempt` while it throws or returns false. */
-export async function until(what: string, attempt: () => unknown): Promise<void> {
-  let cause: unknown;
-  for (const deadline = Date.now() + 400_000; Date.now() < deadline; await sleep(100))
-    try {
-      if ((await attempt()) !== false) return;
-    } catch (error) {
-      cause = error;
-    }
-  throw new Error(`timed out waiting for ${what}`, { cause });
-}
+const STARTING = { accept: () => true, retryErrors: true, timeoutMs: 400_000 };
 
 async function serve(
   folder: string,
@@ -51,8 +41,8 @@ async function serve(
   const settings: RemoteSettings = { ...Object.fromEntries(defaults), 'remote.intervalMs': 200, ...given };
   const closed = new AbortController();
   const store = await openStore(settings, closed.signal);
-  await until(`${program} to start`, prepare);
-  await until('a first write', () => store.put('ready/ready', Buffer.alloc(4_096)));
+  await until(`${program} to start`, prepare, STARTING);
+  await until('a first write', () => store.put('ready/ready', Buffer.alloc(4_096)), STARTING);
   const stop = async (): Promise<void> => {
     closed.abort();
     child?.kill('SIGKILL');

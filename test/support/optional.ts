@@ -1,49 +1,87 @@
-/** Declares tests that need an outside program or the long size. A test that cannot run is reported as skipped, with the reason. */
+/** Declares tests that cannot run everywhere. A test that cannot run is reported as skipped, with the reason. */
 import { spawnSync } from 'node:child_process';
+import { existsSync } from 'node:fs';
+import { delimiter, join } from 'node:path';
 import test, { type ExecutionContext } from 'ava';
-import { LONG } from './long.ts';
-
-const python = (module: string) => ({ probe: ['python3', '-c', `import ${module}`], name: `Python's ${module}` });
-const program = (name: string, ...args: string[]) => ({ probe: [name, ...args], name });
-
-/** With `REQUIRE_<KEY>` set, a missing program is an error. */
-const PROGRAMS = {
-  aioquic: python('aioquic'),
-  chromium: program('chromium', '--version'),
-  librdkafka: python('confluent_kafka'),
-  nats: program('nats-server', '--version'),
-  openssl: program('openssl', 'version'),
-  prometheus: program('prometheus', '--version'),
-  weed: program('weed', 'version'),
-};
-
-/** `long` stands for `TEST_LONG=1`. */
-export type Need = keyof typeof PROGRAMS | 'long';
-
-const reasons = new Map<Need, string | null>([['long', LONG ? null : 'runs with TEST_LONG=1']]);
+import { CI, LONG } from './long.ts';
 
 /** Returns why a need is not met, or null if it is. */
-export function missing(need: Need): string | null {
-  if (!reasons.has(need) && need !== 'long') {
-    const { name, probe } = PROGRAMS[need];
-    const [command = '', ...args] = probe;
-    const isInstalled = spawnSync(command, args, { stdio: 'ignore', timeout: 60_000 }).status === 0;
-    const variable = `REQUIRE_${need.toUpperCase()}`;
-    if (!isInstalled && process.env[variable] !== undefined)
-      throw new Error(`${variable} is set, but ${name} is not installed`);
-    reasons.set(need, isInstalled ? null : `${name} is not installed`);
+type Probe = () => string | null;
+
+export const findProgram = (name: string): string | undefined =>
+  process.env.PATH?.split(delimiter)
+    .map((folder) => join(folder, name))
+    .find(existsSync);
+
+const given =
+  (isMet: boolean, reason: string): Probe =>
+  () =>
+    isMet ? null : reason;
+
+/** With `variable` set, a missing program is an error. */
+const installed =
+  (name: string, variable: string, isInstalled: () => unknown): Probe =>
+  () => {
+    if (isInstalled()) return null;
+    if (process.env[variable] !== undefined) throw new Error(`${variable} is set, but ${name} is not installed`);
+    return `${name} is not installed`;
+  };
+
+const program = (name: string, variable: string) => installed(name, variable, () => findProgram(name));
+
+const python = (modules: string, variable: string) =>
+  installed(`Python's ${modules}`, variable, () => spawnSync('python3', ['-c', `import ${modules}`]).status === 0);
+
+const canLoad = (name: string): boolean =>
+  spawnSync(process.execPath, ['-e', `import('${name}')`], { cwd: import.meta.dirname }).status === 0;
+
+const PROBES = {
+  long: given(LONG, 'runs with TEST_LONG=1'),
+  ci: given(CI, 'runs with TEST_CI=1'),
+  linux: given(process.platform === 'linux', 'needs Linux'),
+  posix: given(process.platform !== 'win32', 'does not run on Windows'),
+  // Maven downloads Hadoop, so these tests run only on request.
+  hdfs: given(process.env.REQUIRE_HDFS !== undefined, 'runs with REQUIRE_HDFS=1'),
+  aioquic: python('aioquic', 'REQUIRE_AIOQUIC'),
+  chromium: program('chromium', 'REQUIRE_CHROMIUM'),
+  librdkafka: python('confluent_kafka', 'REQUIRE_LIBRDKAFKA'),
+  nats: program('nats-server', 'REQUIRE_NATS'),
+  openssl: program('openssl', 'REQUIRE_OPENSSL'),
+  prometheus: program('prometheus', 'REQUIRE_PROMETHEUS'),
+  quic: installed('@matrixai/quic', 'REQUIRE_AIOQUIC', () => canLoad('@matrixai/quic')),
+  serializers: python('confluent_kafka, fastavro, google.protobuf', 'REQUIRE_LIBRDKAFKA'),
+  weed: program('weed', 'REQUIRE_WEED'),
+};
+
+export type Need = keyof typeof PROBES;
+
+const reasons = new Map<Need, string | null>();
+
+/** Returns why the first unmet need is not met, or null if all are. */
+export function missing(...all: readonly (Need | undefined)[]): string | null {
+  for (const need of all.filter((one) => one !== undefined)) {
+    if (!reasons.has(need)) reasons.set(need, PROBES[need]());
+    const reason = reasons.get(need);
+    if (reason) return reason;
   }
-  return reasons.get(need) ?? null;
+  return null;
 }
 
-type Declare = (title: string, run: (t: ExecutionContext) => void | Promise<void>) => void;
+type Declare<Context> = (title: string, run: (t: ExecutionContext<Context>) => void | Promise<void>) => void;
 
-/** Returns a replacement for `test` and `test.serial`: `needs('nats').serial('title', async (t) => …)`. */
-export function needs(...all: readonly Need[]): Declare & { readonly serial: Declare } {
-  const reason = all.map(missing).find((one) => one !== null);
+/**
+ * Returns a replacement for `test` and `test.serial`: `needs('nats').serial('title', async (t) => …)`. An undefined
+ * need is always met, for tables in which only some rows have one.
+ */
+export function needs<Context = unknown>(
+  ...all: readonly (Need | undefined)[]
+): Declare<Context> & { readonly serial: Declare<Context> } {
+  const reason = missing(...all);
   const declare =
-    (base: typeof test | typeof test.serial): Declare =>
+    (base: typeof test | typeof test.serial): Declare<Context> =>
     (title, run) =>
-      reason === undefined ? base(title, run) : base.skip(`${title} (${reason})`, run);
+      reason === null
+        ? base(title, run as Parameters<Declare<unknown>>[1])
+        : base.skip(`${title} (${reason})`, () => {});
   return Object.assign(declare(test), { serial: declare(test.serial) });
 }

@@ -1,23 +1,11 @@
 /** Helpers that the plugin and schema tests share. */
 import { join } from 'node:path';
-import { setTimeout } from 'node:timers/promises';
 import type { Client, ReceivedMessage } from '../../src/client/index.ts';
 import { root } from './source.ts';
-
-const POLLS_MAX = 1_200;
+import { until } from './until.ts';
 
 export const example = (name: string): string => join(root, 'docs/examples/plugins', `${name}.ts`);
 export const PROBE = join(root, 'test/plugins/fixtures/probe.ts');
-
-/** Polls until the condition returns a truthy value. */
-export async function until<T>(condition: () => T | Promise<T>): Promise<NonNullable<T>> {
-  for (let polls = 0; polls < POLLS_MAX; polls++) {
-    const result = await condition();
-    if (result) return result;
-    await setTimeout(50);
-  }
-  throw new Error(`never true: ${condition}`);
-}
 
 /** Reads from the beginning, up to a count or to the first value that matches. */
 export async function read(client: Client, topic: string, end: number | RegExp): Promise<ReceivedMessage[]> {

@@ -2,7 +2,6 @@
 import { createHmac } from 'node:crypto';
 import { once } from 'node:events';
 import { connect, type Socket } from 'node:net';
-import { setTimeout } from 'node:timers/promises';
 import { connect as connectTls } from 'node:tls';
 import type { RunningNode } from '../../src/node.ts';
 import { Fields, jsonBody } from '../../src/protocols/rocketmq/fields.ts';
@@ -21,15 +20,6 @@ export type Header = NonNullable<Outgoing['fields']>;
 
 export const portOf = (node: RunningNode, listener = 'rocketmq'): number =>
   node.listeners?.find(({ name }) => name === listener)?.port ?? 0;
-
-/** Polls until `read` returns something truthy. */
-export async function eventually<T>(read: () => T | Promise<T>): Promise<NonNullable<T>> {
-  for (const deadline = Date.now() + 90_000; Date.now() < deadline; await setTimeout(50)) {
-    const value = await read();
-    if (value) return value;
-  }
-  throw new Error(`timed out waiting for ${read}`);
-}
 
 export function messagesOf({ body }: Command) {
   const messages = [];

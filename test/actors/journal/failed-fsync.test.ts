@@ -2,7 +2,7 @@
 import test from 'ava';
 import { KIB } from '../../../src/model/limits.ts';
 import { sized } from '../../support/long.ts';
-import { batch, StorageWorld } from '../storage-world.ts';
+import { batch, StorageWorld } from '../../support/storage-world.ts';
 
 const PROMPT = 64;
 const LAZY = [65, 66, 67] as const;

@@ -9,8 +9,8 @@ import { id, type Offset } from '../../../src/model/ids.ts';
 import { GIB, KIB, MIB } from '../../../src/model/limits.ts';
 import { TOPIC_DEFAULTS, type TopicSettings } from '../../../src/model/topic.ts';
 import { sized } from '../../support/long.ts';
+import { batch, records, StorageWorld } from '../../support/storage-world.ts';
 import { runSeeds } from '../seeds.ts';
-import { batch, records, StorageWorld } from '../storage-world.ts';
 import { Promises } from './promises.ts';
 
 const PARTITIONS = [64, 65, 66, 67, 68, 69] as const;

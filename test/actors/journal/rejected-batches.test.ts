@@ -3,7 +3,7 @@
  */
 import test, { type ExecutionContext } from 'ava';
 import { GIB, KIB, MIB } from '../../../src/model/limits.ts';
-import { batch, type StorageOptions, StorageWorld } from '../storage-world.ts';
+import { batch, type StorageOptions, StorageWorld } from '../../support/storage-world.ts';
 
 const P = 64;
 const OTHER = 65;

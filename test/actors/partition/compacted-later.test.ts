@@ -5,7 +5,7 @@ import { compress } from '../../../src/compression/compression.ts';
 import { BatchBuilder, type BatchOptions } from '../../../src/model/batch-builder.ts';
 import { id, type Offset } from '../../../src/model/ids.ts';
 import { DECOMPRESSED_BYTES_MAX } from '../../../src/model/limits.ts';
-import { StorageWorld } from '../storage-world.ts';
+import { StorageWorld } from '../../support/storage-world.ts';
 
 const P = 64;
 /** Longer than the compaction check interval. */

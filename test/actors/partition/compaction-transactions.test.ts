@@ -22,7 +22,7 @@ import { id, type Offset } from '../../../src/model/ids.ts';
 import { KIB } from '../../../src/model/limits.ts';
 import { openRecords } from '../../../src/model/record.ts';
 import { sized } from '../../support/long.ts';
-import { StorageWorld } from '../storage-world.ts';
+import { StorageWorld } from '../../support/storage-world.ts';
 
 const P = 64;
 const TOMBSTONE_MS = 60_000;

@@ -7,7 +7,7 @@ import { SeededRandom } from '../../../runtime/simulated/random.ts';
 import { KIB } from '../../../src/model/limits.ts';
 import type { TopicSettings } from '../../../src/model/topic.ts';
 import { sized } from '../../support/long.ts';
-import { batch, StorageWorld } from '../storage-world.ts';
+import { batch, StorageWorld } from '../../support/storage-world.ts';
 
 const ENDS = ['process', 'power', 'partition', 'journal', 'clean'] as const;
 type End = (typeof ENDS)[number];

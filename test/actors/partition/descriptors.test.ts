@@ -1,7 +1,7 @@
 /** The number of open files does not grow with the number of active partitions. */
 import test from 'ava';
 import { KIB } from '../../../src/model/limits.ts';
-import { batch, StorageWorld } from '../storage-world.ts';
+import { batch, StorageWorld } from '../../support/storage-world.ts';
 
 test('hundreds of active partitions close their files after a flush', (t) => {
   const world = new StorageWorld();

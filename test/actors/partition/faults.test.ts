@@ -7,7 +7,7 @@ import test from 'ava';
 import { decodeManifest } from '../../../src/log/format/manifest.ts';
 import { KIB } from '../../../src/model/limits.ts';
 import { sized } from '../../support/long.ts';
-import { batch, StorageWorld } from '../storage-world.ts';
+import { batch, StorageWorld } from '../../support/storage-world.ts';
 
 const P = 64;
 const inJournal = (path: string): boolean => path.startsWith('journal/');

@@ -1,7 +1,7 @@
 /** Background flushes to segments are throttled to leave disk bandwidth for producers, except during shutdown. */
 import test from 'ava';
 import { KIB } from '../../../src/model/limits.ts';
-import { batch, StorageWorld } from '../storage-world.ts';
+import { batch, StorageWorld } from '../../support/storage-world.ts';
 
 const P = 64;
 /** About 80 of these fill a journal file. */

@@ -10,8 +10,8 @@ import { id, type Offset } from '../../../src/model/ids.ts';
 import { GIB, KIB } from '../../../src/model/limits.ts';
 import type { TopicSettings } from '../../../src/model/topic.ts';
 import { sized } from '../../support/long.ts';
+import { StorageWorld } from '../../support/storage-world.ts';
 import { runSeeds } from '../seeds.ts';
-import { StorageWorld } from '../storage-world.ts';
 
 const P = 64;
 const STEPS = 60;

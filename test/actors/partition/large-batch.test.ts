@@ -1,7 +1,7 @@
 /** Batches above 16 MiB, whose length needs the high bits of the index entry. */
 import test from 'ava';
 import { MIB } from '../../../src/model/limits.ts';
-import { batch, StorageWorld } from '../storage-world.ts';
+import { batch, StorageWorld } from '../../support/storage-world.ts';
 
 const P = 64;
 

@@ -1,7 +1,7 @@
 /** Recovery with a missing or corrupt manifest and intact segment indexes. */
 import test from 'ava';
 import { id, type Offset } from '../../../src/model/ids.ts';
-import { batch, StorageWorld } from '../storage-world.ts';
+import { batch, StorageWorld } from '../../support/storage-world.ts';
 
 const P = 64;
 const OTHER = 65;

@@ -4,7 +4,7 @@ import type { ResourceCounts } from '../../../runtime/kernel/resource-tracker.ts
 import { ProducerBudget } from '../../../src/log/budgets.ts';
 import { id, type ProducerEpoch, type ProducerId } from '../../../src/model/ids.ts';
 import { KIB, MIB } from '../../../src/model/limits.ts';
-import { batch, StorageWorld } from '../storage-world.ts';
+import { batch, StorageWorld } from '../../support/storage-world.ts';
 
 const FIRST = 64;
 const SMALL = { arenaBytes: 8 * MIB, init: { journalFileBytes: MIB, journalFilesMax: 2 } };

@@ -6,7 +6,7 @@ import { BatchBuilder } from '../../../src/model/batch-builder.ts';
 import { id, type Offset, type Timestamp } from '../../../src/model/ids.ts';
 import { KIB } from '../../../src/model/limits.ts';
 import type { TopicSettings } from '../../../src/model/topic.ts';
-import { records, StorageWorld } from '../storage-world.ts';
+import { records, StorageWorld } from '../../support/storage-world.ts';
 
 const P = 64;
 const RECORDS = 60;

@@ -2,7 +2,7 @@
 import test from 'ava';
 import { makeJournal } from '../../../actors/journal.ts';
 import { KIB, MIB } from '../../../src/model/limits.ts';
-import { batch, StorageWorld } from '../storage-world.ts';
+import { batch, StorageWorld } from '../../support/storage-world.ts';
 
 const P = 64;
 const inSegments = (path: string): boolean => path.endsWith('.log');

@@ -6,7 +6,7 @@ import { TRANSACTIONAL_FLAG } from '../../../src/model/batch.ts';
 import { writeInt16, writeInt32 } from '../../../src/model/bytes.ts';
 import { id, type Offset, type ProducerEpoch, type ProducerId } from '../../../src/model/ids.ts';
 import { KIB } from '../../../src/model/limits.ts';
-import { batch, records, StorageWorld } from '../storage-world.ts';
+import { batch, records, StorageWorld } from '../../support/storage-world.ts';
 
 const P = 64;
 

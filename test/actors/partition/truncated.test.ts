@@ -1,6 +1,6 @@
 /** Truncated or missing files: lost data is recovered or reported as damage, and the rest is served unchanged. */
 import test from 'ava';
-import { batch, StorageWorld } from '../storage-world.ts';
+import { batch, StorageWorld } from '../../support/storage-world.ts';
 
 const P = 64;
 const SEGMENT = 'partitions/64/00000000000000000000.log';

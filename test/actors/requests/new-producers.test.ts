@@ -5,8 +5,8 @@ import { stampProducer } from '../../../src/model/batch.ts';
 import { fault } from '../../../src/model/faults.ts';
 import { id } from '../../../src/model/ids.ts';
 import type { ProduceReply, ProduceRequest } from '../../../src/requests/request.ts';
+import { batch, StorageWorld } from '../../support/storage-world.ts';
 import { batchOf, ConnectionWorld } from '../connection/world.ts';
-import { batch, StorageWorld } from '../storage-world.ts';
 
 const P = 64;
 const producer = (baseSequence: number, producerId = 7) =>

@@ -5,6 +5,7 @@ import { fieldsCodec } from '../../../runtime/transport/envelope.ts';
 import { id } from '../../../src/model/ids.ts';
 import { MIB } from '../../../src/model/limits.ts';
 import { encodeRequest } from '../../../src/protocols/native/codec.ts';
+import { until } from '../../support/until.ts';
 import { batchOf, type Client, ConnectionWorld } from '../connection/world.ts';
 
 // Partition 1 of the topic lives on shard 1.
@@ -16,7 +17,7 @@ async function withDeadShard(): Promise<{ readonly world: ConnectionWorld; reado
   const world = new ConnectionWorld();
   const client = await world.client(0);
   client.send(request);
-  while (world.logOf(65).committed === 0) await pause(5);
+  await until(() => world.logOf(65).committed !== 0);
   // Stop the shard first, because an in-process kill would leave its listener open.
   await new Promise<void>((resolve) => world.shards.shard(1).stop(1_000, () => resolve()));
   await new Promise<void>((resolve) => world.shards.kill(1, resolve));
@@ -45,7 +46,7 @@ test('a stop does not wait for a shard that will not come back', async (t) => {
   const { world, client } = await withDeadShard();
   client.send(request);
   const [name = ''] = world.connectionNames();
-  while ((world.inspect(name) as { readonly inFlight: number }).inFlight === 0) await pause(5);
+  await until(() => (world.inspect(name) as { readonly inFlight: number }).inFlight !== 0);
   const left = await new Promise((resolve) => world.shards.shard(0).drain(1, 10_000, resolve));
   t.deepEqual(left, []);
   world.shards.replace(1);

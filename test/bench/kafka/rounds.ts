@@ -2,6 +2,7 @@
  * Runs the compared brokers alternately (A B A B …) after warm-up rounds. Dirty pages are flushed before each run, so
  * that one broker's writeback does not slow the other.
  */
+
 import type { Progress } from '../progress.ts';
 import { Broker, type BrokerName, type BrokerOptions } from './broker.ts';
 import { type Figures, fillEvenly, type Load } from './clients.ts';

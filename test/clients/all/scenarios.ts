@@ -2,6 +2,7 @@
 import { deepEqual, equal, ok } from 'node:assert/strict';
 import { isDeepStrictEqual } from 'node:util';
 import { TestNode } from '../../support/node.ts';
+import { until } from '../../support/until.ts';
 import { LosingProxy } from '../kafka/losing-proxy.ts';
 import { type Message, type Stored, sampleMessages, stored } from '../kafka/message.ts';
 import type { Client } from './clients.ts';
@@ -12,7 +13,6 @@ import type { Scenario, ScenarioContext } from './stage.ts';
 
 const PLAIN = { partition: 0, codec: 'none', acks: -1, idempotent: false } as const;
 const CODECS = ['none', 'gzip', 'snappy', 'lz4', 'zstd'];
-const GROUP_LOOKS_MAX = 400;
 const REASON_MAX = 500;
 
 const all = (topic: string, count: number): Read => ({ topic, partition: 0, from: 0, count });
@@ -71,15 +71,12 @@ async function fill(driver: Driver, topic: string, words: readonly string[]): Pr
 }
 
 /** Polls the members until their assignments and consumed values satisfy the condition. */
-async function until(members: readonly Driver[], what: string, fits: (all: readonly Seen[]) => boolean): Promise<void> {
-  let last: readonly Seen[] = [];
-  // Count polls instead of time, to tolerate a stalled machine.
-  for (let looks = 0; looks < GROUP_LOOKS_MAX; looks++) {
-    last = await Promise.all(members.map((member) => member.ask('seen', {})));
-    if (fits(last)) return;
-    await pause(100);
-  }
-  throw new Error(`timed out waiting for ${what}: ${JSON.stringify(last)}`);
+async function membersReach(
+  members: readonly Driver[],
+  what: string,
+  fits: (all: readonly Seen[]) => boolean,
+): Promise<void> {
+  await until(what, () => Promise.all(members.map((member) => member.ask('seen', {}))), { accept: fits });
 }
 
 /** True if every partition has one owner and the assignment is balanced. */
@@ -98,20 +95,20 @@ const groups = (kind: GroupKind): Scenario => ({
     await fill(admin, topic, ['one']);
     const job = { group: topic, topic, kind, instance: null };
     await first.ask('join', job);
-    await until([first], 'all partitions for the first', isShared);
-    await until([first], 'the initial records', hasRead('one'));
+    await membersReach([first], 'all partitions for the first', isShared);
+    await membersReach([first], 'the initial records', hasRead('one'));
     await first.ask('commit', {});
     await second.ask('join', job);
-    await until([first, second], 'half of the partitions each', isShared);
+    await membersReach([first, second], 'half of the partitions each', isShared);
     await fill(admin, topic, ['two']);
-    await until([first, second], 'the later records', hasRead('two'));
+    await membersReach([first, second], 'the later records', hasRead('two'));
     ok(
       !(await second.ask('seen', {})).values.some((value) => value.startsWith('one')),
       'committed records were redelivered',
     );
     await second.ask('commit', {});
     await second.ask('leave', {});
-    await until([first], 'all partitions after the other left', isShared);
+    await membersReach([first], 'all partitions after the other left', isShared);
     ok((await admin.ask('groups', {})).includes(topic), 'the group is not listed');
   },
 });
@@ -123,12 +120,12 @@ async function memberCrash({ start, topic }: ScenarioContext, kind: GroupKind): 
   const job = { group: topic, topic, kind, instance: null };
   await first.ask('join', job);
   await second.ask('join', job);
-  await until([first, second], 'half of the partitions each', isShared);
+  await membersReach([first, second], 'half of the partitions each', isShared);
   await fill(admin, topic, ['one']);
-  await until([first, second], 'the records', hasRead('one'));
+  await membersReach([first, second], 'the records', hasRead('one'));
   await second.crash();
-  await until([first], 'the partitions of the killed member', isShared);
-  await until([first], 'the uncommitted records of the killed member', hasRead('one'));
+  await membersReach([first], 'the partitions of the killed member', isShared);
+  await membersReach([first], 'the uncommitted records of the killed member', hasRead('one'));
 }
 
 /** A static member that restarts after a kill regains its partitions, and the other member keeps its own. */
@@ -138,13 +135,13 @@ async function staticMember({ start, topic }: ScenarioContext): Promise<void> {
   const job = { group: topic, topic, kind: 'range' } as const;
   await first.ask('join', { ...job, instance: 'a' });
   await second.ask('join', { ...job, instance: 'b' });
-  await until([first, second], 'half of the partitions each', isShared);
+  await membersReach([first, second], 'half of the partitions each', isShared);
   const { assigned } = await second.ask('seen', {});
   const before = await first.ask('seen', {});
   await second.crash();
   const back = start();
   await back.ask('join', { ...job, instance: 'b' });
-  await until([back], 'its partitions', ([seen]) => seen?.assigned.join() === assigned.join());
+  await membersReach([back], 'its partitions', ([seen]) => seen?.assigned.join() === assigned.join());
   deepEqual((await first.ask('seen', {})).assigned, before.assigned);
 }
 
@@ -155,7 +152,7 @@ async function restart({ node, start, topic }: ScenarioContext): Promise<void> {
   await fill(admin, topic, ['one']);
   const job = { group: topic, topic, kind: 'range', instance: null } as const;
   await first.ask('join', job);
-  await until([first], 'the initial records', hasRead('one'));
+  await membersReach([first], 'the initial records', hasRead('one'));
   await first.ask('commit', {});
   await first.ask('leave', {});
   await node.kill();
@@ -163,7 +160,7 @@ async function restart({ node, start, topic }: ScenarioContext): Promise<void> {
   const [writer, next] = [start(), start()];
   await fill(writer, topic, ['two']);
   await next.ask('join', job);
-  await until([next], 'the records after the committed offset', hasRead('two'));
+  await membersReach([next], 'the records after the committed offset', hasRead('two'));
   ok(!hasRead('one')([await next.ask('seen', {})]), 'committed records were redelivered');
 }
 
@@ -220,22 +217,22 @@ async function changeOver({ start, topic }: ScenarioContext): Promise<void> {
   await fill(admin, topic, ['one']);
   const job = { group: topic, topic, instance: null };
   await first.ask('join', { ...job, kind: 'cooperative' });
-  await until([first], 'all partitions for the first', isShared);
-  await until([first], 'the initial records', hasRead('one'));
+  await membersReach([first], 'all partitions for the first', isShared);
+  await membersReach([first], 'the initial records', hasRead('one'));
   await first.ask('commit', {});
   await second.ask('join', { ...job, kind: 'consumer' });
-  await until([first, second], 'half of the partitions each', isShared);
+  await membersReach([first, second], 'half of the partitions each', isShared);
   await first.ask('leave', {});
-  await until([second], 'all partitions for the KIP-848 member', isShared);
+  await membersReach([second], 'all partitions for the KIP-848 member', isShared);
   await third.ask('join', { ...job, kind: 'range' });
-  await until([second, third], 'half of the partitions each, again', isShared);
+  await membersReach([second, third], 'half of the partitions each, again', isShared);
   await fill(admin, topic, ['two']);
-  await until([second, third], 'the later records', hasRead('two'));
+  await membersReach([second, third], 'the later records', hasRead('two'));
   await second.ask('commit', {});
   await second.ask('leave', {});
-  await until([third], 'all partitions for the classic member', isShared);
+  await membersReach([third], 'all partitions for the classic member', isShared);
   await fill(admin, topic, ['three']);
-  await until([third], 'the last records', hasRead('three'));
+  await membersReach([third], 'the last records', hasRead('three'));
   ok(
     !(await third.ask('seen', {})).values.some((value) => value.startsWith('one')),
     'committed records were redelivered',

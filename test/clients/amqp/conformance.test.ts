@@ -4,19 +4,9 @@ import { once } from 'node:events';
 import type { Message } from 'amqplib';
 import test from 'ava';
 import { Wire } from '../../support/amqp-wire.ts';
+import { until } from '../../support/until.ts';
 import { errorCases } from './error-cases.ts';
-import {
-  boundQueue,
-  drain,
-  newExchange,
-  newQueue,
-  open,
-  send,
-  startAmqpNode,
-  subscribe,
-  textOf,
-  until,
-} from './harness.ts';
+import { boundQueue, drain, newExchange, newQueue, open, send, startAmqpNode, subscribe, textOf } from './harness.ts';
 
 const node = process.env.AMQP_PEER_PORT ? undefined : await startAmqpNode({ shards: 2 });
 const port = node?.port ?? Number(process.env.AMQP_PEER_PORT);

@@ -7,19 +7,9 @@ import { tableField, textField } from '../../../src/protocols/amqp/table.ts';
 import { frame, login, type Step, tune, Wire } from '../../support/amqp-wire.ts';
 import { Wire as MqttWire } from '../../support/mqtt-wire.ts';
 import { firstValue } from '../../support/secure-node.ts';
+import { until } from '../../support/until.ts';
 import { BARE_PUBLISH, contentHeader } from './error-cases.ts';
-import {
-  boundQueue,
-  drain,
-  newExchange,
-  newQueue,
-  open,
-  send,
-  startAmqpNode,
-  subscribe,
-  textOf,
-  until,
-} from './harness.ts';
+import { boundQueue, drain, newExchange, newQueue, open, send, startAmqpNode, subscribe, textOf } from './harness.ts';
 
 const node = await startAmqpNode({
   'mqtt.port': 0,

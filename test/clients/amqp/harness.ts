@@ -3,9 +3,7 @@ import { randomUUID } from 'node:crypto';
 import { type Channel, type ConfirmChannel, connect, type Message, type Options } from 'amqplib';
 import type { ExecutionContext } from 'ava';
 import { type NodeOptions, startNode } from '../../../src/node.ts';
-import { until } from '../../support/mqtt-wire.ts';
-
-export { until };
+import { until } from '../../support/until.ts';
 
 export async function startAmqpNode(options: NodeOptions = {}) {
   const node = await startNode({ engine: 'memory', 'amqp.port': 0, ...options });

@@ -1,6 +1,6 @@
 /** A client of each protocol on each of three nodes publishes, and all fifteen must receive every message intact. */
 import test from 'ava';
-import { until } from '../../support/mqtt-wire.ts';
+import { until } from '../../support/until.ts';
 import { CLIENTS, type Message } from './clients.ts';
 import { PROTOCOLS, startSecureCluster } from './cluster.ts';
 

@@ -10,7 +10,8 @@ import {
 } from '@platformatic/kafka';
 import test from 'ava';
 import { type RunningNode, startNode } from '../../../src/node.ts';
-import { LIBRDKAFKA_MISSING, librdkafka, runLibrdkafka } from './librdkafka.ts';
+import { needs } from '../../support/optional.ts';
+import { runLibrdkafka } from './librdkafka.ts';
 
 const { TOPIC } = ConfigResourceTypes;
 
@@ -116,8 +117,7 @@ test.serial('platformatic: sets, describes and removes quotas', async (t) => {
   t.is(await told(), undefined);
 });
 
-const withLibrdkafka = librdkafka === undefined ? test.serial.skip : test.serial;
-withLibrdkafka('librdkafka: topics, settings, records, groups and their offsets', async (t) => {
+needs('librdkafka').serial('librdkafka: topics, settings, records, groups and their offsets', async (t) => {
   const job = { do: 'admin', broker: bootstrapBrokers[0], topic: 'librdkafka', group: 'of librdkafka' };
   t.deepEqual(await runLibrdkafka(job), [
     { 'created again': 'TOPIC_ALREADY_EXISTS' },
@@ -135,8 +135,4 @@ withLibrdkafka('librdkafka: topics, settings, records, groups and their offsets'
     { nodes: 1 },
     { topics: [] },
   ]);
-});
-
-test.before('log the librdkafka version', (t) => {
-  t.log(librdkafka === undefined ? LIBRDKAFKA_MISSING : `librdkafka ${librdkafka}`);
 });

@@ -19,6 +19,8 @@ import { append, fetched, produceRequest } from '../../support/kafka/requests.ts
 import { Wire } from '../../support/kafka/wire.ts';
 import { sized } from '../../support/long.ts';
 import { callboard, TestNode } from '../../support/node.ts';
+import { missing } from '../../support/optional.ts';
+import { until } from '../../support/until.ts';
 import type { Message, Stored } from './message.ts';
 import { readers } from './readers.ts';
 import { kafkaWriters } from './writers.ts';
@@ -259,13 +261,6 @@ function newestOf(all: readonly Pick<Message, 'key' | 'value'>[]): Map<string | 
   return new Map([...newest].filter(([, value]) => value !== null).sort());
 }
 
-async function until(what: string, isSo: () => Promise<boolean>): Promise<void> {
-  for (let looks = 0; !(await isSo()); looks++) {
-    if (looks > 1_000) throw new Error(`timed out waiting until ${what}`);
-    await new Promise((resolve) => setTimeout(resolve, 200));
-  }
-}
-
 test('all clients read the same compacted log after the node is killed repeatedly', async (t) => {
   const own = await TestNode.start({ shards: 2, flags: ['--log-level', 'info', '--log-format', 'json'] });
   try {
@@ -273,7 +268,7 @@ test('all clients read the same compacted log after the node is killed repeatedl
     t.is(await makeTopic('cities', COMPACT, by), 0);
     const all: Message[] = [];
     for (let round = 0; round < sized(2, 3); round++) {
-      for (const writer of kafkaWriters) {
+      for (const writer of kafkaWriters.filter(({ need }) => !missing(need))) {
         const some = messages(round, 40);
         await writer.write(own, 'cities', some);
         all.push(...some);
@@ -298,7 +293,7 @@ test('all clients read the same compacted log after the node is killed repeatedl
         }
       }
     };
-    await until('it is compacted', async () => (await count()) <= 14);
+    await until('it is compacted', async () => (await count()) <= 14, { timeoutMs: 200_000 });
     const left = await count();
     const reads: Stored[][] = [];
     for (const reader of readers) {

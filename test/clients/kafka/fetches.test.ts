@@ -17,6 +17,7 @@ import {
   recordSizes,
 } from '../../support/kafka/requests.ts';
 import { sized } from '../../support/long.ts';
+import { until } from '../../support/until.ts';
 import { inProcessNode } from './own-node.ts';
 
 const { wire } = inProcessNode({ 'limits.frameBytes': 4 * 1024 * 1024 });
@@ -218,18 +219,11 @@ test('a session picks up a topic that is created later', async (t) => {
   ]);
   await other.request(deleteTopics, 6, { topics: [{ name, topicId: NO_UUID }], timeoutMs: 60_000 });
   let sessionEpoch = 1;
-  const until = async (holds: (part?: Awaited<ReturnType<typeof fetched>>['parts'][number]) => boolean) => {
-    while (
-      sessionEpoch < 400 &&
-      !holds((await fetched(client, name, [], { sessionId, sessionEpoch: ++sessionEpoch })).parts[0])
-    )
-      await new Promise((resolve) => setTimeout(resolve, 25));
-    return sessionEpoch < 400;
-  };
-  t.true(await until((part) => part?.errorCode === errors.UNKNOWN_TOPIC_OR_PARTITION));
+  const next = async () => (await fetched(client, name, [], { sessionId, sessionEpoch: ++sessionEpoch })).parts[0];
+  await until('the deletion', next, { accept: (part) => part?.errorCode === errors.UNKNOWN_TOPIC_OR_PARTITION });
   await newTopic(other, 1, name);
   await append(other, name, batch({ values: ['made', 'anew'] }));
-  t.true(await until((part) => part?.highWatermark === 2), 'a recreated topic is picked up too');
+  await until('the recreated topic', next, { accept: (part) => part?.highWatermark === 2 });
 });
 
 test('a fetch of too many partitions is rejected and the connection stays usable', async (t) => {

@@ -2,9 +2,9 @@
  * Live migration with real clients: members are replaced one by one with members that use another group protocol. Every
  * record must be consumed, and no partition may have two owners.
  */
-import test, { type ExecutionContext } from 'ava';
+import type { ExecutionContext } from 'ava';
 import { CallboardError, type GroupDescription } from '../../../src/client/index.ts';
-import { LIBRDKAFKA_MISSING, librdkafka } from './librdkafka.ts';
+import { needs } from '../../support/optional.ts';
 import { type GroupMember, type MemberKind, memberKinds } from './members.ts';
 import { groupTestNode, PARTITIONS, POLLS_MAX } from './own-node.ts';
 
@@ -28,7 +28,12 @@ class Traffic {
   }
 
   /** Produces until every member has partitions and has caught up. Throws if a partition has two owners. */
-  async until(what: string, group: string, now: readonly GroupMember[], all: readonly GroupMember[]): Promise<void> {
+  async produceUntilShared(
+    what: string,
+    group: string,
+    now: readonly GroupMember[],
+    all: readonly GroupMember[],
+  ): Promise<void> {
     for (let looks = 0; ; looks++) {
       await this.send();
       const members = await membersOf(group);
@@ -86,17 +91,17 @@ async function replaced(t: ExecutionContext, from: MemberKind, to: MemberKind): 
   const join = (kind: MemberKind): Promise<GroupMember> => kind.join(running.node.kafka, group, group);
   const [a, b] = [await join(from), await join(from)];
   const all = [a, b];
-  await traffic.until('two of the first kind', group, all, all);
+  await traffic.produceUntilShared('two of the first kind', group, all, all);
   const c = await join(to);
   all.push(c);
-  await traffic.until('one of the other kind with them', group, [a, b, c], all);
+  await traffic.produceUntilShared('one of the other kind with them', group, [a, b, c], all);
   await a.leave();
-  await traffic.until('one of each', group, [b, c], all);
+  await traffic.produceUntilShared('one of each', group, [b, c], all);
   const d = await join(to);
   all.push(d);
-  await traffic.until('two of the other kind, and one', group, [b, c, d], all);
+  await traffic.produceUntilShared('two of the other kind, and one', group, [b, c, d], all);
   await b.leave();
-  await traffic.until('two of the other kind', group, [c, d], all);
+  await traffic.produceUntilShared('two of the other kind', group, [c, d], all);
   t.is((await running.client.admin().describeGroup(group)).members.length, 2);
   await traffic.end(t, all);
   await Promise.all([c.leave(), d.leave()]);
@@ -123,27 +128,19 @@ const native: MemberKind = {
 };
 
 const kinds = [...memberKinds, native];
-const kindOf = (name: string): MemberKind | undefined => kinds.find((kind) => kind.name.endsWith(name));
+const kindOf = (name: string): MemberKind => kinds.find((kind) => kind.name.endsWith(name)) as MemberKind;
 /** Omits platformatic's classic consumer: its stream ends if an auto-commit races with a rebalance. */
 const PAIRS = [
   ['kafkajs', 'platformatic, consumer'],
   ['callboard', 'platformatic, consumer'],
-  ['range', ', consumer'],
-  ['cooperative-sticky', ', consumer'],
-  ['kafkajs', ', consumer'],
+  ['range', 'librdkafka, consumer'],
+  ['cooperative-sticky', 'librdkafka, consumer'],
+  ['kafkajs', 'librdkafka, consumer'],
 ] as const;
 
-test('kafkajs is among the available clients', (t) => {
-  t.log(librdkafka === undefined ? LIBRDKAFKA_MISSING : `librdkafka ${librdkafka}`);
-  t.truthy(kindOf('kafkajs'));
-});
-
 for (const [classic, consumer] of PAIRS) {
-  const old = kindOf(classic);
-  const young = consumer.startsWith(',')
-    ? memberKinds.findLast(({ name }) => /^librdkafka.*consumer$/.test(name))
-    : kindOf(consumer);
-  if (old === undefined || young === undefined) continue;
-  test(`${old.name} is replaced by ${young.name}`, (t) => replaced(t, old, young));
-  test(`${young.name} is replaced by ${old.name}`, (t) => replaced(t, young, old));
+  const [old, young] = [kindOf(classic), kindOf(consumer)];
+  const pairTest = needs(old.need, young.need);
+  pairTest(`${old.name} is replaced by ${young.name}`, (t) => replaced(t, old, young));
+  pairTest(`${young.name} is replaced by ${old.name}`, (t) => replaced(t, young, old));
 }

@@ -2,22 +2,15 @@
  * Consumer groups with real clients: joins, leaves, crashes, static members and node restarts. Every message must be
  * consumed, each partition has one owner, and committed messages are not redelivered.
  */
-import test, { type ExecutionContext } from 'ava';
+import type { ExecutionContext } from 'ava';
 import { type Client, connect } from '../../../src/client/index.ts';
 import { TestNode } from '../../support/node.ts';
-import { LIBRDKAFKA_MISSING, librdkafka } from './librdkafka.ts';
+import { needs } from '../../support/optional.ts';
+import { until } from '../../support/until.ts';
 import { type GroupMember, type LibrdkafkaMember, type MemberKind, memberKinds } from './members.ts';
-import { groupTestNode, PARTITIONS, POLLS_MAX } from './own-node.ts';
+import { groupTestNode, PARTITIONS } from './own-node.ts';
 
 const running = groupTestNode();
-
-async function until(what: string, holds: () => boolean | Promise<boolean>): Promise<void> {
-  // Count polls instead of time, to tolerate a stalled machine.
-  for (let looks = 0; !(await holds()); looks++) {
-    if (looks > POLLS_MAX) throw new Error(`${what}: still false after ${POLLS_MAX} polls`);
-    await new Promise((resolve) => setTimeout(resolve, 25));
-  }
-}
 
 /** Sends messages to all partitions and returns their values. */
 async function send(by: Client, topic: string, name: string): Promise<string[]> {
@@ -44,11 +37,6 @@ const committedAll = (by: Client, group: string, count: number) => async (): Pro
   const { partitions } = await by.admin().describeGroup(group);
   return partitions.reduce((sum, { committed }) => sum + Math.max(0, committed), 0) === count;
 };
-
-test('at least three kinds of consumer are available', (t) => {
-  t.log(librdkafka === undefined ? LIBRDKAFKA_MISSING : `librdkafka ${librdkafka}`);
-  t.true(memberKinds.length >= 3);
-});
 
 let names = 0;
 function fresh(): { readonly group: string; readonly topic: string } {
@@ -81,10 +69,10 @@ async function comeAndGo(t: ExecutionContext, kind: MemberKind): Promise<void> {
 }
 
 for (const kind of memberKinds)
-  test(`${kind.name}: every message is consumed while members join and leave`, (t) => comeAndGo(t, kind));
+  needs(kind.need)(`${kind.name}: every message is consumed while members join and leave`, (t) => comeAndGo(t, kind));
 
 for (const kind of memberKinds.filter((each) => each.static))
-  test(`${kind.name}: a restarted static member regains its partitions`, async (t) => {
+  needs(kind.need)(`${kind.name}: a restarted static member regains its partitions`, async (t) => {
     const { group, topic } = fresh();
     const values = await send(running.client, topic, 'first');
     const [first, second] = await Promise.all(
@@ -104,7 +92,7 @@ for (const kind of memberKinds.filter((each) => each.static))
   });
 
 for (const kind of memberKinds.filter((each) => each.static && !each.name.endsWith('consumer')))
-  test(`${kind.name}: the partitions of a killed member are reassigned`, async (t) => {
+  needs(kind.need)(`${kind.name}: the partitions of a killed member are reassigned`, async (t) => {
     const { group, topic } = fresh();
     const first = (await kind.join(running.node.kafka, group, topic)) as LibrdkafkaMember;
     const second = await kind.join(running.node.kafka, group, topic);
@@ -119,7 +107,7 @@ for (const kind of memberKinds.filter((each) => each.static && !each.name.endsWi
   });
 
 for (const kind of memberKinds.filter((each) => each.givesUp !== true))
-  test(`${kind.name}: commits survive a node kill, and members resume`, async (t) => {
+  needs(kind.need)(`${kind.name}: commits survive a node kill, and members resume`, async (t) => {
     const own = await TestNode.start({
       shards: 1,
       flags: ['--topics-partitions', String(PARTITIONS), '--log-level', 'error'],

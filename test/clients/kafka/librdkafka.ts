@@ -1,19 +1,8 @@
 /** Runs librdkafka through Python's confluent-kafka, one process per job. Its tests are skipped if it is missing. */
-import { spawn, spawnSync } from 'node:child_process';
+import { spawn } from 'node:child_process';
 import { fileURLToPath } from 'node:url';
 
 const SCRIPT = fileURLToPath(new URL('./librdkafka.py', import.meta.url));
-const found = spawnSync('python3', ['-c', 'import confluent_kafka as c; print(c.libversion()[0])'], {
-  encoding: 'utf8',
-  timeout: 20_000,
-});
-
-/** The librdkafka version, or undefined if it is not installed. */
-export const librdkafka: string | undefined = found.status === 0 ? found.stdout.trim() : undefined;
-export const LIBRDKAFKA_MISSING =
-  'librdkafka is not tested: python3 has no confluent_kafka (pip install confluent-kafka)';
-
-if (librdkafka === undefined && process.env.REQUIRE_LIBRDKAFKA !== undefined) throw new Error(LIBRDKAFKA_MISSING);
 
 /** Runs a job and returns the JSON values that it printed. */
 export async function runLibrdkafka(job: object): Promise<unknown[]> {

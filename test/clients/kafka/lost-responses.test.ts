@@ -1,9 +1,9 @@
 /** Idempotent producers behind a proxy that drops Produce responses. Retried batches must be stored once, in order. */
-import test from 'ava';
 import { listOffsets } from '../../../src/protocols/kafka/calls/list-offsets.ts';
 import { Wire } from '../../support/kafka/wire.ts';
 import { sized } from '../../support/long.ts';
 import { TestNode } from '../../support/node.ts';
+import { needs } from '../../support/optional.ts';
 import { LosingProxy } from './losing-proxy.ts';
 import { sampleMessages, stored } from './message.ts';
 import { readers } from './readers.ts';
@@ -11,8 +11,8 @@ import { kafkaWriters } from './writers.ts';
 
 const ROUNDS = sized(2, 3);
 
-for (const { name, write } of kafkaWriters)
-  test(`${name}: a retry after a lost response is stored once`, async (t) => {
+for (const { name, need, write } of kafkaWriters)
+  needs(need)(`${name}: a retry after a lost response is stored once`, async (t) => {
     const proxy = new LosingProxy();
     const advertised = `127.0.0.1:${await proxy.listen()}`;
     const flags = ['--topics-partitions', '1', '--log-level', 'warn', '--kafka-advertised', advertised];

@@ -4,7 +4,7 @@ import { createInterface } from 'node:readline';
 import { fileURLToPath } from 'node:url';
 import { Consumer, stringDeserializers } from '@platformatic/kafka';
 import kafkajs from 'kafkajs';
-import { librdkafka } from './librdkafka.ts';
+import type { Need } from '../../support/optional.ts';
 
 export interface GroupMember {
   /** Currently assigned partitions. */
@@ -16,6 +16,7 @@ export interface GroupMember {
 }
 export interface MemberKind {
   readonly name: string;
+  readonly need?: Need;
   join(broker: string, group: string, topic: string, instance?: string): Promise<GroupMember>;
   /** The client supports static membership. */
   readonly static?: true;
@@ -113,7 +114,8 @@ export class LibrdkafkaMember implements GroupMember {
 }
 
 const librdkafkaMember = (what: string, settings: Readonly<Record<string, unknown>>): MemberKind => ({
-  name: `librdkafka ${librdkafka}, ${what}`,
+  name: `librdkafka, ${what}`,
+  need: 'librdkafka',
   static: true,
   validates: true,
   async join(broker, group, topic, instance) {
@@ -129,11 +131,8 @@ export const memberKinds: readonly MemberKind[] = [
   kafkajsMember,
   platformaticMember('classic'),
   platformaticMember('consumer'),
-  ...(librdkafka === undefined
-    ? []
-    : [
-        librdkafkaMember('range', { ...CLASSIC, 'partition.assignment.strategy': 'range' }),
-        librdkafkaMember('cooperative-sticky', { ...CLASSIC, 'partition.assignment.strategy': 'cooperative-sticky' }),
-        librdkafkaMember('consumer', { 'group.protocol': 'consumer' }),
-      ]),
+
+  librdkafkaMember('range', { ...CLASSIC, 'partition.assignment.strategy': 'range' }),
+  librdkafkaMember('cooperative-sticky', { ...CLASSIC, 'partition.assignment.strategy': 'cooperative-sticky' }),
+  librdkafkaMember('consumer', { 'group.protocol': 'consumer' }),
 ];

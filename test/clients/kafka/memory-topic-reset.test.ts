@@ -12,6 +12,7 @@ import { errors } from '../../../src/protocols/kafka/faults.ts';
 import { fetchRequest, fetchTopic, leaderEpochOf } from '../../support/kafka/requests.ts';
 import { Wire } from '../../support/kafka/wire.ts';
 import { TestNode } from '../../support/node.ts';
+import { needs } from '../../support/optional.ts';
 import { GatedProxy } from './gated-proxy.ts';
 import { memberKinds } from './members.ts';
 import { POLLS_MAX } from './own-node.ts';
@@ -35,28 +36,31 @@ async function send({ server }: TestNode, name: string, count: number): Promise<
 }
 
 for (const kind of memberKinds.filter((each) => each.validates === true))
-  test(`${kind.name}: misses no records when an in-memory topic is reset while it is disconnected`, async (t) => {
-    const door = new GatedProxy();
-    const port = await door.listen();
-    t.teardown(() => door.close());
-    const node = await start(t, ['--kafka-advertised', `127.0.0.1:${port}`]);
-    door.to = node.kafkaPort;
-    const values = await send(node, 'first', 5);
-    const member = await kind.join(`127.0.0.1:${port}`, 'readers', TOPIC);
-    const readAll = async (): Promise<void> => {
-      for (let looks = 0; looks < POLLS_MAX && !values.every((value) => member.read.includes(value)); looks++)
-        await new Promise((resolve) => setTimeout(resolve, 25));
-    };
-    await readAll();
-    door.shut();
-    await node.kill();
-    await node.startAgain();
-    values.push(...(await send(node, 'second', 20)));
-    door.open();
-    await readAll();
-    t.deepEqual([...member.read], values);
-    await member.leave();
-  });
+  needs(kind.need)(
+    `${kind.name}: misses no records when an in-memory topic is reset while it is disconnected`,
+    async (t) => {
+      const door = new GatedProxy();
+      const port = await door.listen();
+      t.teardown(() => door.close());
+      const node = await start(t, ['--kafka-advertised', `127.0.0.1:${port}`]);
+      door.to = node.kafkaPort;
+      const values = await send(node, 'first', 5);
+      const member = await kind.join(`127.0.0.1:${port}`, 'readers', TOPIC);
+      const readAll = async (): Promise<void> => {
+        for (let looks = 0; looks < POLLS_MAX && !values.every((value) => member.read.includes(value)); looks++)
+          await new Promise((resolve) => setTimeout(resolve, 25));
+      };
+      await readAll();
+      door.shut();
+      await node.kill();
+      await node.startAgain();
+      values.push(...(await send(node, 'second', 20)));
+      door.open();
+      await readAll();
+      t.deepEqual([...member.read], values);
+      await member.leave();
+    },
+  );
 
 /** Sends the requests with which a client validates its position (KIP-320). */
 class Careful {

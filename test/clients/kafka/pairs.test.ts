@@ -5,7 +5,7 @@
 import test from 'ava';
 import { LONG } from '../../support/long.ts';
 import { callboard, TestNode } from '../../support/node.ts';
-import { LIBRDKAFKA_MISSING, librdkafka } from './librdkafka.ts';
+import { needs } from '../../support/optional.ts';
 import { sampleMessages, stored } from './message.ts';
 import { readers } from './readers.ts';
 import { kafkaWriters, PLAIN, writers } from './writers.ts';
@@ -16,13 +16,13 @@ test.before(async () => {
 });
 test.after.always(() => node.dispose());
 
-test.before('log the librdkafka version', (t) => {
-  t.log(librdkafka === undefined ? LIBRDKAFKA_MISSING : `librdkafka ${librdkafka}`);
+needs('librdkafka')('librdkafka is among the readers', (t) => {
+  t.true(readers.some(({ name }) => name === 'librdkafka'));
 });
 
-for (const { name, codecs, framesSnappy, write } of writers)
+for (const { name, need, codecs, framesSnappy, write } of writers)
   for (const codec of codecs)
-    test(`all clients read records from ${name} with codec ${codec}`, async (t) => {
+    needs(need)(`all clients read records from ${name} with codec ${codec}`, async (t) => {
       const topic = `${name}-${codec}`.replaceAll(' ', '-');
       const messages = sampleMessages();
       await write(node, topic, messages, { ...PLAIN, codec });
@@ -53,14 +53,14 @@ test('all clients read records from callboard pub', async (t) => {
   }
 });
 
-for (const { name, write } of kafkaWriters)
+for (const { name, need, write } of kafkaWriters)
   for (const [acks, idempotent] of [
     [0, false],
     [1, false],
     [-1, false],
     [-1, true],
   ] as const)
-    test(`${name} writes with acks ${acks}${idempotent ? ', idempotent' : ''}`, async (t) => {
+    needs(need)(`${name} writes with acks ${acks}${idempotent ? ', idempotent' : ''}`, async (t) => {
       const topic = `${name}-acks-${acks}-${idempotent}`.replaceAll(' ', '-');
       // Create the topic first, because acks=0 would hide an unknown-topic error.
       await write(node, topic, sampleMessages().slice(0, 1));

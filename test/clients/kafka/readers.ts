@@ -3,7 +3,8 @@ import { Consumer } from '@platformatic/kafka';
 import kafkajs from 'kafkajs';
 import { connect } from '../../../src/client/index.ts';
 import { callboard, type TestNode } from '../../support/node.ts';
-import { librdkafka, runLibrdkafka } from './librdkafka.ts';
+import { missing } from '../../support/optional.ts';
+import { runLibrdkafka } from './librdkafka.ts';
 import type { Stored } from './message.ts';
 import type { Codec } from './writers.ts';
 
@@ -134,16 +135,17 @@ const subReader: Reader = {
 };
 
 const librdkafkaReader: Reader = {
-  name: `librdkafka ${librdkafka}`,
+  name: 'librdkafka',
   async read(node, topic, offset) {
     return (await runLibrdkafka({ do: 'read', broker: node.kafka, topic, offset })) as Stored[];
   },
 };
 
+/** The readers that are installed. */
 export const readers: readonly Reader[] = [
   platformaticReader,
   callboardReader,
   subReader,
   kafkajsReader,
-  ...(librdkafka === undefined ? [] : [librdkafkaReader]),
+  ...(missing('librdkafka') ? [] : [librdkafkaReader]),
 ];

@@ -9,7 +9,7 @@ import type { AnyCall } from '../../../src/protocols/kafka/codec/call.ts';
 import { Reader } from '../../../src/protocols/kafka/codec/reader.ts';
 import type { WriteOf } from '../../../src/protocols/kafka/codec/schema.ts';
 import { errors } from '../../../src/protocols/kafka/faults.ts';
-import { calls } from '../../protocols/kafka/calls.ts';
+import { calls } from '../../support/kafka/calls.ts';
 import { inProcessNode } from './own-node.ts';
 
 const { wire } = inProcessNode();

@@ -3,7 +3,8 @@ import { Producer as PlatformaticProducer } from '@platformatic/kafka';
 import kafkajs from 'kafkajs';
 import { connect } from '../../../src/client/index.ts';
 import type { TestNode } from '../../support/node.ts';
-import { librdkafka, runLibrdkafka } from './librdkafka.ts';
+import type { Need } from '../../support/optional.ts';
+import { runLibrdkafka } from './librdkafka.ts';
 import type { Message } from './message.ts';
 
 export type Codec = 'none' | 'gzip' | 'snappy' | 'lz4' | 'zstd';
@@ -18,6 +19,7 @@ export const PLAIN: Writing = { codec: 'none', acks: -1, idempotent: false };
 
 export interface Writer {
   readonly name: string;
+  readonly need?: Need;
   readonly codecs: readonly Codec[];
   /** The client writes snappy with xerial framing, as Java clients do. */
   readonly framesSnappy?: true;
@@ -93,16 +95,13 @@ const callboardWriter: Writer = {
 };
 
 const librdkafkaWriter: Writer = {
-  name: `librdkafka ${librdkafka}`,
+  name: 'librdkafka',
+  need: 'librdkafka',
   codecs: ALL,
   async write(node, topic, messages, how = PLAIN) {
     await runLibrdkafka({ do: 'write', broker: node.kafka, topic, messages, ...how });
   },
 };
 
-export const kafkaWriters: readonly Writer[] = [
-  kafkajsWriter,
-  platformaticWriter,
-  ...(librdkafka === undefined ? [] : [librdkafkaWriter]),
-];
+export const kafkaWriters: readonly Writer[] = [kafkajsWriter, platformaticWriter, librdkafkaWriter];
 export const writers: readonly Writer[] = [...kafkaWriters, callboardWriter];

@@ -1,7 +1,8 @@
 /** The server's obligations under MQTT 5.0, packet by packet. Clauses marked 3.1.1 refer to that specification. */
 import { setTimeout as sleep } from 'node:timers/promises';
 import test from 'ava';
-import { persistent, startMqttNode, until, Wire, willOf } from '../../support/mqtt-wire.ts';
+import { persistent, startMqttNode, Wire, willOf } from '../../support/mqtt-wire.ts';
+import { until } from '../../support/until.ts';
 
 const node = await startMqttNode({ 'mqtt.receiveMax': 20, 'mqtt.packetBytesMax': 1 << 20 });
 test.after.always(() => node.stop());

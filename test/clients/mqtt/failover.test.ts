@@ -4,8 +4,9 @@ import { connect, type MqttClient } from 'mqtt';
 import { freePorts } from '../../../src/testing/free-ports.ts';
 import { startCluster } from '../../../src/testing/index.ts';
 import { LONG, sized } from '../../support/long.ts';
-import { persistent, until, Wire, willOf } from '../../support/mqtt-wire.ts';
+import { persistent, Wire, willOf } from '../../support/mqtt-wire.ts';
 import { TestNode } from '../../support/node.ts';
+import { until } from '../../support/until.ts';
 
 test.serial('sessions, packet ids, retained messages and wills survive a snapshot and a kill', async (t) => {
   const port = await freePorts();

@@ -9,7 +9,8 @@ import { connect } from '../../../src/client/index.ts';
 import { resolveSettings, thisMachine } from '../../../src/config.ts';
 import type { SessionPage } from '../../../src/model/mqtt/reports.ts';
 import { freePorts } from '../../../src/testing/free-ports.ts';
-import { persistent, startMqttNode, until, Wire } from '../../support/mqtt-wire.ts';
+import { persistent, startMqttNode, Wire } from '../../support/mqtt-wire.ts';
+import { until } from '../../support/until.ts';
 
 const wsPort = await freePorts();
 const node = await startMqttNode({

@@ -14,7 +14,10 @@ import { startNode } from '../../../src/node.ts';
 import { METHODS, RESOLUTION } from '../../../src/protocols/rocketmq/grpc/schema.ts';
 import { startCluster } from '../../../src/testing/cluster.ts';
 import { freePorts } from '../../../src/testing/free-ports.ts';
-import { bodiesOf, eventually, messagesOf, portOf, Remoting } from '../../support/rocketmq-wire.ts';
+import { sized } from '../../support/long.ts';
+import { needs } from '../../support/optional.ts';
+import { bodiesOf, messagesOf, portOf, Remoting } from '../../support/rocketmq-wire.ts';
+import { until } from '../../support/until.ts';
 import { grpcStatus } from './grpc.ts';
 
 const grpcPort = await freePorts();
@@ -120,7 +123,7 @@ test('another producer answers the check-back for a killed one, and the message 
   t.is(await endOf(topic), 0);
   const sibling = await open();
   await sibling.request(34, {}, { clientID: 'sibling', producerDataSet: [{ groupName: topic }] });
-  const { fields } = await eventually(() => sibling.pushed.find(({ code }) => code === 39));
+  const { fields } = await until(() => sibling.pushed.find(({ code }) => code === 39));
   await sibling.request(35, { producerGroup: topic });
   await started(new Producer({ ...options, topic, checker: { check: async () => RESOLUTION.commit } }));
   t.deepEqual(bodiesOf(await wire.pull(topic)), ['orphan']);
@@ -215,7 +218,7 @@ test('members learn of changes, agree on filters, and lock queues exclusively', 
   t.deepEqual([await b.lock('members', 'b'), await a.lock('members', 'a')], [true, false]);
   a.pushed.length = 0;
   b.socket.destroy();
-  await eventually(() => a.pushed.some(({ code }) => code === 40));
+  await until(() => a.pushed.some(({ code }) => code === 40));
   t.is(await a.members('members'), 'a');
   t.false(await a.lock('members', 'a'), 'a disconnected consumer may still be processing');
 });
@@ -297,7 +300,7 @@ test('every request gets a response whatever its fields hold', async (t) => {
   };
   const odd = fc.constantFrom('', '0', '-1', '-2', '1.5', 'x', '2147483647', '9007199254740991', '9223372036854775807');
   const changes = fc.dictionary(fc.constantFrom(...Object.keys(valid)), odd, { maxKeys: 6 });
-  for (const change of fc.sample(changes, { seed: 1, numRuns: process.env.TEST_LONG ? 150 : 4 }))
+  for (const change of fc.sample(changes, { seed: 1, numRuns: sized(4, 150) }))
     for (const code of HANDLERS.keys())
       t.not(
         (await client.request(code, { ...valid, ...change }, { ...valid, ...change })).code,
@@ -331,62 +334,60 @@ test('a gRPC timeout of decades does not end a call early', async (t) => {
   t.is(await grpcStatus(session, 'ReceiveMessage', request, { 'grpc-timeout': '31535999M' }), 40_401);
 });
 
-if (process.env.TEST_LONG)
-  test('an unused gRPC connection is closed, unless it has an open call or renews a lease', async (t) => {
-    function connection() {
-      const session = connectHttp2(`http://127.0.0.1:${grpcPort}`);
-      t.teardown(() => session.destroy());
-      return session;
-    }
-    const topic = 'unused';
-    const receive = (session: ReturnType<typeof connection>, name: string, fields = {}) => {
-      const request = { group: { name }, queue: { topic: { name: topic } }, batchSize: 1, invisibleMs: 600_000 };
-      return grpcStatus(session, 'ReceiveMessage', METHODS.ReceiveMessage[0].write({ ...request, ...fields }));
-    };
-    await wire.send(topic, 'first');
-    const [renewing, polling] = [connection(), connection()];
-    t.is(await receive(renewing, 'renewing', { autoRenew: true }), 20_000);
-    t.is(await receive(polling, 'polling'), 20_000);
-    const poll = receive(polling, 'polling', { waitMs: 60_000 });
-    const unused = connection();
-    t.is(await receive(unused, 'unused'), 20_000);
+needs('long')('an unused gRPC connection is closed, unless it has an open call or renews a lease', async (t) => {
+  function connection() {
+    const session = connectHttp2(`http://127.0.0.1:${grpcPort}`);
+    t.teardown(() => session.destroy());
+    return session;
+  }
+  const topic = 'unused';
+  const receive = (session: ReturnType<typeof connection>, name: string, fields = {}) => {
+    const request = { group: { name }, queue: { topic: { name: topic } }, batchSize: 1, invisibleMs: 600_000 };
+    return grpcStatus(session, 'ReceiveMessage', METHODS.ReceiveMessage[0].write({ ...request, ...fields }));
+  };
+  await wire.send(topic, 'first');
+  const [renewing, polling] = [connection(), connection()];
+  t.is(await receive(renewing, 'renewing', { autoRenew: true }), 20_000);
+  t.is(await receive(polling, 'polling'), 20_000);
+  const poll = receive(polling, 'polling', { waitMs: 60_000 });
+  const unused = connection();
+  t.is(await receive(unused, 'unused'), 20_000);
 
-    await once(unused, 'close');
-    t.is(await receive(connection(), 'unused', { waitMs: 500 }), 40_401, 'the lease outlives its connection');
-    t.is(await receive(renewing, 'renewing', { waitMs: 500 }), 40_401);
-    await wire.send(topic, 'second');
-    t.is(await poll, 20_000);
-  });
+  await once(unused, 'close');
+  t.is(await receive(connection(), 'unused', { waitMs: 500 }), 40_401, 'the lease outlives its connection');
+  t.is(await receive(renewing, 'renewing', { waitMs: 500 }), 40_401);
+  await wire.send(topic, 'second');
+  t.is(await poll, 20_000);
+});
 
-if (process.env.TEST_LONG)
-  test('members, locks, offsets, leases and replies span a cluster and survive the loss of a node', async (t) => {
-    const cluster = await startCluster({ settings: { 'rocketmq.port': 0, 'cluster.failureTimeoutMs': 20_000 } });
-    t.teardown(() => cluster.stop());
-    const via = (id: number) => Remoting.open(cluster.node(id).settings['rocketmq.port'] ?? 0);
-    const retried = (request: () => ReturnType<Remoting['request']>) =>
-      eventually(() => request().then((response) => (response.code === 0 ? response : null)));
-    const [a, b] = [await via(1), await via(2)];
-    // Enough groups that node 3 coordinates some of them.
-    const topics = [...'abcdef'];
-    const handles = new Map<string, string>();
-    for (const topic of topics) {
-      await retried(() => a.send(topic, 'before', { REPLY_TO_CLIENT: 'a' }));
-      await Promise.all([retried(() => a.join(topic, 'a')), retried(() => b.join(topic, 'b'))]);
-      await retried(() => a.request(15, { consumerGroup: 'offsets', topic, queueId: 0, commitOffset: 1 }));
-      handles.set(topic, messagesOf(await retried(() => b.pop(topic)))[0]?.properties.get('POP_CK') ?? '');
-      t.true(await a.lock(topic, 'a'));
-    }
-    await cluster.kill(3);
-    for (const [topic, extraInfo] of handles) {
-      await eventually(async () => (await b.members(topic)) === 'a,b');
-      t.false(await b.lock(topic, 'b'));
-      await retried(() => a.request(200_051, { consumerGroup: topic, topic, extraInfo }));
-      await retried(() => a.send(topic, 'after'));
-      const offset = (await retried(() => b.request(14, { consumerGroup: 'offsets', topic, queueId: 0 }))).fields.count(
-        'offset',
-      );
-      t.deepEqual(bodiesOf(await retried(() => b.pull(topic, offset))), ['after']);
-    }
-    await retried(() => b.request(324, { properties: 'REPLY_TO_CLIENT\u0001a' }, 'reply'));
-    t.is(String((await eventually(() => a.pushed.find(({ code }) => code === 326))).body), 'reply');
-  });
+needs('ci')('members, locks, offsets, leases and replies span a cluster and survive the loss of a node', async (t) => {
+  const cluster = await startCluster({ settings: { 'rocketmq.port': 0, 'cluster.failureTimeoutMs': 20_000 } });
+  t.teardown(() => cluster.stop());
+  const via = (id: number) => Remoting.open(cluster.node(id).settings['rocketmq.port'] ?? 0);
+  const retried = (request: () => ReturnType<Remoting['request']>) =>
+    until(() => request().then((response) => (response.code === 0 ? response : null)));
+  const [a, b] = [await via(1), await via(2)];
+  // Enough groups that node 3 coordinates some of them.
+  const topics = [...'abcdef'];
+  const handles = new Map<string, string>();
+  for (const topic of topics) {
+    await retried(() => a.send(topic, 'before', { REPLY_TO_CLIENT: 'a' }));
+    await Promise.all([retried(() => a.join(topic, 'a')), retried(() => b.join(topic, 'b'))]);
+    await retried(() => a.request(15, { consumerGroup: 'offsets', topic, queueId: 0, commitOffset: 1 }));
+    handles.set(topic, messagesOf(await retried(() => b.pop(topic)))[0]?.properties.get('POP_CK') ?? '');
+    t.true(await a.lock(topic, 'a'));
+  }
+  await cluster.kill(3);
+  for (const [topic, extraInfo] of handles) {
+    await until(async () => (await b.members(topic)) === 'a,b');
+    t.false(await b.lock(topic, 'b'));
+    await retried(() => a.request(200_051, { consumerGroup: topic, topic, extraInfo }));
+    await retried(() => a.send(topic, 'after'));
+    const offset = (await retried(() => b.request(14, { consumerGroup: 'offsets', topic, queueId: 0 }))).fields.count(
+      'offset',
+    );
+    t.deepEqual(bodiesOf(await retried(() => b.pull(topic, offset))), ['after']);
+  }
+  await retried(() => b.request(324, { properties: 'REPLY_TO_CLIENT\u0001a' }, 'reply'));
+  t.is(String((await until(() => a.pushed.find(({ code }) => code === 326))).body), 'reply');
+});

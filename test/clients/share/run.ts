@@ -9,11 +9,11 @@ import { once } from 'node:events';
 import { mkdirSync } from 'node:fs';
 import { join } from 'node:path';
 import { createInterface } from 'node:readline';
-import { setTimeout as sleep } from 'node:timers/promises';
 import { parseArgs, promisify } from 'node:util';
 import { connect } from '../../../src/client/index.ts';
 import { startCluster } from '../../../src/testing/index.ts';
 import { installClients } from '../../bench/kafka/tools.ts';
+import { until } from '../../support/until.ts';
 
 const MESSAGES = 100_000;
 const DELAYED = 3_000;
@@ -48,11 +48,12 @@ function startWorkers(count: number, pauseMs: number): ChildProcess {
   return child;
 }
 
-async function until(what: string, condition: () => boolean | Promise<boolean>): Promise<void> {
-  for (const deadline = Date.now() + WAIT_MS_MAX; !(await condition()); await sleep(200)) {
-    assert(Date.now() < deadline, `timed out waiting for ${what}`);
+async function milestone(what: string, condition: () => boolean | Promise<boolean>): Promise<void> {
+  const check = () => {
     assert(!children.some(({ exitCode }) => exitCode), 'a consumer failed');
-  }
+    return condition();
+  };
+  await until(what, check, { timeoutMs: WAIT_MS_MAX });
   console.log(`${what}: ${deliveries.size} messages seen`);
 }
 
@@ -70,7 +71,7 @@ async function shareGroupsTool(line: string): Promise<string> {
 async function assertExactlyOnce(topic: string, count: number): Promise<void> {
   const reader = client.reader({ topic, from: 'begin' });
   const values: unknown[] = [];
-  await until(topic, async () => {
+  await milestone(topic, async () => {
     const messages = await reader.poll({ max: count });
     return values.push(...messages.map((message) => message.text())) >= count && messages.length === 0;
   });
@@ -90,10 +91,10 @@ try {
     );
   await produceQuarter(0);
   const victim = startWorkers(1, WAIT_MS_MAX);
-  await until('the first consumer', () => deliveries.size > 0);
+  await milestone('the first consumer', () => deliveries.size > 0);
   const held = [...deliveries.keys()];
   const others = startWorkers(9, 300);
-  await until('ten consumers', () => workers.size === 10);
+  await milestone('ten consumers', () => workers.size === 10);
   victim.kill('SIGKILL');
   await Promise.all(
     Array.from({ length: DELAYED }, (_, index) =>
@@ -105,15 +106,15 @@ try {
   for (const round of [0, 1, 2]) {
     const node = ((partition.leader - 1 + round) % 3) + 1;
     await produceQuarter(round + 1);
-    await until('progress', () => deliveries.size > ((round + 1.2) * MESSAGES) / 4);
+    await milestone('progress', () => deliveries.size > ((round + 1.2) * MESSAGES) / 4);
     await cluster.kill(node);
-    await until(`progress without node ${node}`, () => deliveries.size > ((round + 1.7) * MESSAGES) / 4);
+    await milestone(`progress without node ${node}`, () => deliveries.size > ((round + 1.7) * MESSAGES) / 4);
     await cluster.restart(node);
-    await until('full replication', async () =>
+    await milestone('full replication', async () =>
       (await admin.describeCluster()).groups.every(({ inSync }) => inSync.length === 3),
     );
   }
-  await until('an empty queue', async () => {
+  await milestone('an empty queue', async () => {
     const { ready, leased, delayed } = await admin.queues.describe('work');
     return ready + leased + delayed === 0;
   });

@@ -2,7 +2,7 @@
 import { readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { CLUSTER_FILE } from '../../../runtime/disk/data-directory.ts';
-import { until } from '../../support/mqtt-wire.ts';
+import { until } from '../../support/until.ts';
 import { archiveFolder } from '../fixtures.ts';
 import { ACCOUNT, DELAY_MS, FORMAT_2_ARCHIVE, SCHEMA, SESSION, startOneNodeCluster } from '../format-2.ts';
 

@@ -6,7 +6,7 @@ import { PartitionLog } from '../../../src/log/partition/partition-log.ts';
 import { id } from '../../../src/model/ids.ts';
 import { KIB, MIB } from '../../../src/model/limits.ts';
 import { TOPIC_DEFAULTS } from '../../../src/model/topic.ts';
-import { batch } from '../../actors/storage-world.ts';
+import { batch } from '../../support/storage-world.ts';
 
 let leased = 0;
 function lease(length: number): Memory {

@@ -6,7 +6,7 @@ import { PartitionLog } from '../../../src/log/partition/partition-log.ts';
 import { retain } from '../../../src/log/partition/retention.ts';
 import { id } from '../../../src/model/ids.ts';
 import { TOPIC_DEFAULTS } from '../../../src/model/topic.ts';
-import { batch } from '../../actors/storage-world.ts';
+import { batch } from '../../support/storage-world.ts';
 
 function lease(length: number): Memory {
   const memory: Memory = { bytes: new Uint8Array(length), retain: () => memory, release: () => {} };

@@ -19,7 +19,7 @@ import {
 import { Reader } from '../../../src/protocols/kafka/codec/reader.ts';
 import type { Codec } from '../../../src/protocols/kafka/codec/schema.ts';
 import { Writer } from '../../../src/protocols/kafka/codec/writer.ts';
-import { calls } from './calls.ts';
+import { calls } from '../../support/kafka/calls.ts';
 
 interface Exchange {
   readonly call: AnyCall;

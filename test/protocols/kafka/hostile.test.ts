@@ -8,9 +8,9 @@ import type { AnyCall } from '../../../src/protocols/kafka/codec/call.ts';
 import { decodeRequest, HEAD_BYTES, measure } from '../../../src/protocols/kafka/codec/frame.ts';
 import { ELEMENTS_MAX, Reader } from '../../../src/protocols/kafka/codec/reader.ts';
 import type { Codec } from '../../../src/protocols/kafka/codec/schema.ts';
+import { bodiesOf, varint, withBadLengths } from '../../support/kafka/bad-lengths.ts';
+import { calls } from '../../support/kafka/calls.ts';
 import { sized } from '../../support/long.ts';
-import { bodiesOf, varint, withBadLengths } from './bad-lengths.ts';
-import { calls } from './calls.ts';
 
 /** Counts the primitive reads that a codec performs. */
 class Counting extends Reader {

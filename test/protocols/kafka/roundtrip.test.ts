@@ -4,8 +4,8 @@ import fc from 'fast-check';
 import { Reader } from '../../../src/protocols/kafka/codec/reader.ts';
 import type { Codec } from '../../../src/protocols/kafka/codec/schema.ts';
 import { Writer } from '../../../src/protocols/kafka/codec/writer.ts';
+import { anyOf, calls, callVersions } from '../../support/kafka/calls.ts';
 import { sized } from '../../support/long.ts';
-import { anyOf, calls, callVersions } from './calls.ts';
 
 const writer = new Writer();
 

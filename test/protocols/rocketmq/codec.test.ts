@@ -9,8 +9,9 @@ import { METHODS } from '../../../src/protocols/rocketmq/grpc/schema.ts';
 import { decodeBatch, decodeProperties, encodeProperties } from '../../../src/protocols/rocketmq/messages.ts';
 import { physicalOffset, splitPhysicalOffset } from '../../../src/protocols/rocketmq/names.ts';
 import { fromRecord, toRecord } from '../../../src/protocols/rocketmq/records.ts';
+import { sized } from '../../support/long.ts';
 
-const RUNS = { seed: 9876, numRuns: process.env.TEST_LONG ? 20_000 : 200 };
+const RUNS = { seed: 9876, numRuns: sized(200, 20_000) };
 const name = fc.oneof(
   fc.string({ minLength: 1 }),
   fc.constantFrom('__proto__', 'constructor', 'tag', 'TAGS', 'user.a', 'rocketmq.flag', '__SHARDINGKEY', 'größe'),

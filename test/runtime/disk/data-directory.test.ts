@@ -12,6 +12,7 @@ import { lockHolder, takeLock } from '../../../runtime/disk/lock.ts';
 import { NodeClock } from '../../../runtime/platform/clock.ts';
 import { NodeRandom } from '../../../runtime/platform/random.ts';
 import { sized } from '../../support/long.ts';
+import { needs } from '../../support/optional.ts';
 
 const world = { clock: new NodeClock(), random: new NodeRandom() };
 const self = { pid: 1, startedAt: '2026-01-01T00:00:00.000Z' };
@@ -233,8 +234,7 @@ test('a file in place of the folder gives a clear error', async (t) => {
   t.regex(error.message, /data cannot be used \(EEXIST.*Choose a folder/);
 });
 
-const onLinux = process.platform === 'linux' ? test : test.skip;
-onLinux('a path under /proc gives a clear error instead of hanging', async (t) => {
+needs('linux')('a path under /proc gives a clear error instead of hanging', async (t) => {
   const error = await refusal('/proc/callboard/data');
   t.is(error.code, 'UNUSABLE');
   t.regex(error.message, /data cannot be used \(ENOENT.*Choose a folder/);

@@ -15,6 +15,8 @@ import { NodeClock } from '../../../runtime/platform/clock.ts';
 import { NodeRandom } from '../../../runtime/platform/random.ts';
 import type { DiskFile, Done } from '../../../runtime/ports.ts';
 import { startNode } from '../../../src/node.ts';
+import { needs } from '../../support/optional.ts';
+import { until } from '../../support/until.ts';
 
 const FOREVER = deadlineAfter(Number.POSITIVE_INFINITY);
 const OTHER_HOST = { host: 'other-host', mount: 'other-mount', pidNamespace: null };
@@ -84,8 +86,7 @@ test('exactly one of several contenders takes over an abandoned lease', async (t
   await winners[0]?.value.release();
 });
 
-const onLinux = process.platform === 'linux' ? test : test.skip;
-onLinux('the lease of an owner that is known to be dead is not waited for', async (t) => {
+needs('linux')('the lease of an owner that is known to be dead is not waited for', async (t) => {
   const exited = spawnSync('true').pid;
   for (const fields of [{}, { mount: 'other-mount', pid: exited }]) {
     const folder = temporary(t);
@@ -102,7 +103,7 @@ test('losing the lease revokes the write fence', async (t) => {
   const fence = new WriteFence();
   const owner = await open(folder, fence);
   rmSync(leasePath(folder));
-  while (fence.state !== 'revoked') await sleep(20);
+  await until(() => fence.state === 'revoked');
   t.regex((await owner.lost).message, /lost the lease/);
   await owner.release();
 });

@@ -8,6 +8,7 @@ import { probeDirect } from '../../../runtime/disk/direct-io.ts';
 import { NodeDisk } from '../../../runtime/disk/disk.ts';
 import { fromErrno } from '../../../runtime/disk/disk-error.ts';
 import type { DiskError, DiskFile, DiskSpace, DoneWith } from '../../../runtime/ports.ts';
+import { needs } from '../../support/optional.ts';
 
 interface Completion<T> {
   readonly error: DiskError | null;
@@ -125,30 +126,28 @@ test('the probe leaves nothing in the folder', async (t) => {
   t.not(await new Promise((resolve) => probeDirect(join(folder, 'none'), resolve)), null);
 });
 
-if (process.platform === 'linux') {
-  test('a file on a nested mount without direct I/O is opened buffered', async (t) => {
-    const reasons: string[] = [];
-    const disk = new NodeDisk({
-      folder: '/proc/self',
-      buffered: (reason) => reasons.push(reason),
-      probe: (_folder, done) => setImmediate(done, null),
-    });
-    const file = await opened((done) => disk.open('status', { mode: 'read', direct: true }, done));
-    t.false(file.direct);
-    t.is(reasons.length, 1);
-    const into = new Uint8Array(5);
-    t.is((await complete((done) => disk.read(file, into, 0, done))).value, 5);
-    t.is(Buffer.from(into).toString(), 'Name:');
+needs('linux')('a file on a nested mount without direct I/O is opened buffered', async (t) => {
+  const reasons: string[] = [];
+  const disk = new NodeDisk({
+    folder: '/proc/self',
+    buffered: (reason) => reasons.push(reason),
+    probe: (_folder, done) => setImmediate(done, null),
   });
+  const file = await opened((done) => disk.open('status', { mode: 'read', direct: true }, done));
+  t.false(file.direct);
+  t.is(reasons.length, 1);
+  const into = new Uint8Array(5);
+  t.is((await complete((done) => disk.read(file, into, 0, done))).value, 5);
+  t.is(Buffer.from(into).toString(), 'Name:');
+});
 
-  test('a full device is ENOSPC', async (t) => {
-    const disk = new NodeDisk({ folder: '/dev' });
-    const file = await opened((done) => disk.open('full', { mode: 'write' }, done));
-    const { error } = await complete((done) => disk.write(file, [Uint8Array.of(1), Uint8Array.of(2)], 0, done));
-    t.is(error?.code, 'ENOSPC');
-    await complete((done) => disk.close(file, done));
-  });
-}
+needs('linux')('a full device is ENOSPC', async (t) => {
+  const disk = new NodeDisk({ folder: '/dev' });
+  const file = await opened((done) => disk.open('full', { mode: 'write' }, done));
+  const { error } = await complete((done) => disk.write(file, [Uint8Array.of(1), Uint8Array.of(2)], 0, done));
+  t.is(error?.code, 'ENOSPC');
+  await complete((done) => disk.close(file, done));
+});
 
 test.serial('a full disk does not change the result of the direct I/O probe', async (t) => {
   const folder = temporary(t);

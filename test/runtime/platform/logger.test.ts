@@ -5,6 +5,7 @@ import { closeSync, openSync } from 'node:fs';
 import { promisify } from 'node:util';
 import test from 'ava';
 import { createLogger, type LogFormat, type LogLevel } from '../../../runtime/platform/logger.ts';
+import { needs } from '../../support/optional.ts';
 
 function capture(level: LogLevel, format: LogFormat): { lines: string[]; log: ReturnType<typeof createLogger> } {
   const lines: string[] = [];
@@ -87,9 +88,7 @@ test('an unread log pipe does not block the process', async (t) => {
   child.stderr.destroy();
 });
 
-const unlessWindows = process.platform === 'win32' ? test.skip : test;
-
-unlessWindows('falls back to plain JSON when pino cannot be loaded', async (t) => {
+needs('posix')('falls back to plain JSON when pino cannot be loaded', async (t) => {
   const script = new URL('./logger-starved.ts', import.meta.url).pathname;
   const { stderr } = await promisify(execFile)('sh', ['-c', 'ulimit -n 128; exec "$0" "$1"', process.execPath, script]);
   const [starved, well] = stderr

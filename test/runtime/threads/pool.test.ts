@@ -3,6 +3,7 @@ import { execFile } from 'node:child_process';
 import { promisify } from 'node:util';
 import test from 'ava';
 import { ThreadPool } from '../../../runtime/threads/pool.ts';
+import { needs } from '../../support/optional.ts';
 
 const jobs = new URL('./pool-jobs.ts', import.meta.url).href;
 
@@ -52,9 +53,7 @@ test('a job fails if its thread dies, and the next job gets a new thread', async
   await new Promise<void>((resolve) => threads.close(resolve));
 });
 
-const unlessWindows = process.platform === 'win32' ? test.skip : test;
-
-unlessWindows('a job fails without file descriptors, and the pool then recovers', async (t) => {
+needs('posix')('a job fails without file descriptors, and the pool then recovers', async (t) => {
   const script = new URL('./pool-process.ts', import.meta.url).pathname;
   const { stdout } = await promisify(execFile)('sh', ['-c', 'ulimit -n 128; exec "$0" "$1"', process.execPath, script]);
   const [first, second, third, fourth] = JSON.parse(stdout) as (string | null)[];

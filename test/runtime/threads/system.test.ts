@@ -9,12 +9,11 @@ import { createNodeMemory, linkEnds, memoryOf } from '../../../runtime/memory/no
 import type { Logger } from '../../../runtime/ports.ts';
 import { System, type SystemOptions, shardSupervision } from '../../../runtime/threads/system.ts';
 import { id } from '../../../src/model/ids.ts';
-import { LONG } from '../../support/long.ts';
+import { needs } from '../../support/optional.ts';
+import { until } from '../../support/until.ts';
 import type { PingerView, Sabotage } from './system-tree.ts';
 
 const SHARDS_MAX = 3;
-/** Polls are 20 ms apart. */
-const POLLS_MAX = 3_000;
 const quiet = (): void => {};
 const logger: Logger = { debug: quiet, info: quiet, warn: quiet, error: quiet };
 
@@ -55,14 +54,6 @@ function injectFailures(words: Int32Array, shard: number, times = 1): void {
   Atomics.store(words, 1 + shard, times);
 }
 
-async function until(t: ExecutionContext, what: string, condition: () => Promise<boolean>): Promise<void> {
-  // Count polls instead of time, so that a stalled machine does not fail the test.
-  for (let polls = 0; !(await condition()); polls++) {
-    if (polls > POLLS_MAX) return t.fail(`timed out waiting for: ${what}`);
-    await sleep(20);
-  }
-}
-
 async function pinger(system: System, shard: number): Promise<PingerView | null> {
   const view = (await system.inspect())[shard]?.view;
   return (view?.actors.find(({ name }) => name === `pinger/${shard}`)?.view as PingerView | undefined) ?? null;
@@ -81,13 +72,13 @@ for (const [sabotage, what] of [
 ] as const) {
   test.serial(`a worker that ${what} is replaced while the others go on`, async (t) => {
     const { system, words, failures } = await start(t, sabotage, sabotage === 'hang' ? { silentMsMax: 1_800 } : {});
-    await until(t, 'messages flow before the crash', async () => flowed(await pinger(system, 0), [], 5));
+    await until('messages flow before the crash', async () => flowed(await pinger(system, 0), [], 5));
     injectFailures(words, 1);
-    await until(t, 'the crash', async () => words[0] === 1 && (await system.inspect())[1]?.incarnation === 2);
-    await until(t, 'the replacement runs', async () => system.ready);
+    await until('the crash', async () => words[0] === 1 && (await system.inspect())[1]?.incarnation === 2);
+    await until('the replacement runs', async () => system.ready);
     const before = (await pinger(system, 0)) as PingerView;
     for (const shard of [0, 1])
-      await until(t, 'messages flow both ways again', async () =>
+      await until('messages flow both ways again', async () =>
         flowed(await pinger(system, shard), shard === 0 ? before.pongs : [], 20),
       );
     const after = (await pinger(system, 0)) as PingerView;
@@ -101,8 +92,8 @@ for (const [sabotage, what] of [
 test.serial('an actor that throws is restarted on its thread, which goes on', async (t) => {
   const { system, words } = await start(t, 'crash');
   injectFailures(words, 1, 3);
-  await until(t, 'three crashes', async () => words[0] === 3);
-  await until(t, 'messages flow', async () => flowed(await pinger(system, 0), [], 5));
+  await until('three crashes', async () => words[0] === 3);
+  await until('messages flow', async () => flowed(await pinger(system, 0), [], 5));
   t.deepEqual(
     (await system.inspect()).map(({ incarnation }) => incarnation),
     [1, 1],
@@ -115,15 +106,15 @@ test.serial('every shard, including a replacement, can borrow the memories of al
   t.deepEqual([...reached.subarray(0, 3)], [3, 3, 3]);
   reached.fill(0);
   injectFailures(words, 1);
-  await until(t, 'a replacement runs', async () => words[0] === 1 && reached[1] !== 0 && system.ready);
+  await until('a replacement runs', async () => words[0] === 1 && reached[1] !== 0 && system.ready);
   t.deepEqual([...reached.subarray(0, 3)], [0, 3, 0]);
 });
 
 test.serial("one shard runs in the caller's thread and is replaced there", async (t) => {
   const { failures, system, words } = await start(t, 'escalate', { shards: 1, here: true });
   injectFailures(words, 0);
-  await until(t, 'the replacement', async () => (await system.inspect())[0]?.incarnation === 2 && system.ready);
-  await until(t, 'messages flow', async () => flowed(await pinger(system, 0), [], 5));
+  await until('the replacement', async () => (await system.inspect())[0]?.incarnation === 2 && system.ready);
+  await until('messages flow', async () => flowed(await pinger(system, 0), [], 5));
   t.deepEqual(failures, [], 'the system goes on');
 });
 
@@ -134,7 +125,7 @@ test.serial('repeated shard failures stop the system and report the cause', asyn
     supervision: { ...shardSupervision, crashesMax: 3, backoffMs: [10, 20], windowMs: 600_000 },
   });
   injectFailures(words, 0, 100);
-  await until(t, 'the system gives up', async () => failures.length > 0);
+  await until('the system gives up', async () => failures.length > 0);
   t.regex(failures[0]?.message ?? '', /died too often.*saboteur\/0 escalated: sabotage/);
   t.false(system.ready);
 });
@@ -153,10 +144,13 @@ test('a shard receives only its own rings', (t) => {
   }
 });
 
-test.serial('an idle system is ready and, in long runs, uses almost no CPU', async (t) => {
+test.serial('an idle system is ready', async (t) => {
   const { system } = await start(t, 'none', { treeUrl: new URL('./idle-tree.ts', import.meta.url).href });
   t.true(system.ready);
-  if (!LONG) return;
+});
+
+needs('long').serial('an idle system uses almost no CPU', async (t) => {
+  const { system } = await start(t, 'none', { treeUrl: new URL('./idle-tree.ts', import.meta.url).href });
   // Retry until the background work after startup has finished. A busy loop would never pass.
   let usedUs = Number.POSITIVE_INFINITY;
   for (let polls = 0; polls < 20 && usedUs >= 100_000; polls++) {
@@ -171,7 +165,7 @@ test.serial('an idle system is ready and, in long runs, uses almost no CPU', asy
 
 test.serial('a graceful shutdown stops every actor in time', async (t) => {
   const { system } = await start(t, 'none');
-  await until(t, 'messages flow', async () => flowed(await pinger(system, 1), [], 5));
+  await until('messages flow', async () => flowed(await pinger(system, 1), [], 5));
   t.deepEqual(await system.stop(60_000), []);
   t.false(system.ready);
 });
@@ -184,7 +178,7 @@ test.serial('a shard that dies during shutdown does not block its watchers', asy
 test.serial('a hung shard does not block shutdown', async (t) => {
   const { system, words } = await start(t, 'hang');
   injectFailures(words, 1);
-  await until(t, 'one hangs', async () => words[0] === 1);
+  await until('one hangs', async () => words[0] === 1);
   // The shard never recovers, so waiting for it would hang this test.
   t.deepEqual(await system.stop(200), ['an unresponsive shard']);
 });
@@ -202,8 +196,8 @@ test.serial('a replacement is retried if its thread cannot be created', async (t
   const { system, words } = await start(t, 'exit', { heap });
   refusals = 2;
   injectFailures(words, 1);
-  await until(t, 'the crash', async () => words[0] === 1 && refusals === 0);
-  await until(t, 'the replacement runs', async () => system.ready);
+  await until('the crash', async () => words[0] === 1 && refusals === 0);
+  await until('the replacement runs', async () => system.ready);
   t.is(system.states[0]?.incarnation, 1);
 });
 
@@ -229,20 +223,19 @@ test.serial('hitting the thread limit at startup gives a clear error and termina
       return '';
     }
   };
-  await until(t, 'no thread is left', async () => !readdirSync('/proc/self/task').map(nameOf).includes('shard 0\n'));
+  await until('no thread is left', async () => !readdirSync('/proc/self/task').map(nameOf).includes('shard 0\n'));
 });
 
 test.serial('two of three shards that die together are both replaced', async (t) => {
   const { system, words } = await start(t, 'exit', { shards: SHARDS_MAX });
   for (const shard of [1, 2]) injectFailures(words, shard);
-  await until(t, 'both have died', async () => words[0] === 2);
+  await until('both have died', async () => words[0] === 2);
   await until(
-    t,
     'all run again',
     async () => system.ready && system.states.every(({ incarnation }, shard) => incarnation === (shard === 0 ? 1 : 2)),
   );
   const before = (await pinger(system, 0)) as PingerView;
-  await until(t, 'messages flow everywhere', async () => {
+  await until('messages flow everywhere', async () => {
     const views = await Promise.all([0, 1, 2].map((shard) => pinger(system, shard)));
     return views.every((view, shard) => flowed(view, shard === 0 ? before.pongs : [], 10));
   });

@@ -14,7 +14,7 @@ import { KIB, MIB } from '../../../../src/model/limits.ts';
 import { openRecords } from '../../../../src/model/record.ts';
 import type { TopicSettings } from '../../../../src/model/topic.ts';
 import { sized } from '../../../support/long.ts';
-import { StorageWorld } from '../../storage-world.ts';
+import { StorageWorld } from '../../../support/storage-world.ts';
 
 const PARTITION = 64;
 /** Longer than the compaction check interval. */

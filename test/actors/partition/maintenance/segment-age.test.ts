@@ -7,7 +7,7 @@ import { stampProducer } from '../../../../src/model/batch.ts';
 import { id } from '../../../../src/model/ids.ts';
 import { KIB } from '../../../../src/model/limits.ts';
 import { datedBatch } from '../../../support/batches.ts';
-import { StorageWorld } from '../../storage-world.ts';
+import { StorageWorld } from '../../../support/storage-world.ts';
 
 const P = 64;
 const RETENTION_MS = 8_000;

@@ -2,7 +2,7 @@
 import test from 'ava';
 import { id, type Offset } from '../../../../src/model/ids.ts';
 import { KIB } from '../../../../src/model/limits.ts';
-import { batch, StorageWorld } from '../../storage-world.ts';
+import { batch, StorageWorld } from '../../../support/storage-world.ts';
 
 const P = 64;
 /** Longer than the retention check interval. */

@@ -4,7 +4,7 @@ import { PageCachePolicy } from '../../../../actors/partition/read/page-cache-po
 import { ReadAheadBudget } from '../../../../actors/partition/read/read-ahead.ts';
 import { id, type Offset } from '../../../../src/model/ids.ts';
 import { KIB, MIB } from '../../../../src/model/limits.ts';
-import { batch, records, StorageWorld } from '../../storage-world.ts';
+import { batch, records, StorageWorld } from '../../../support/storage-world.ts';
 
 const P = 64;
 const RECORDS = 60;

@@ -3,7 +3,7 @@ import test from 'ava';
 import { id, type Offset } from '../../../../src/model/ids.ts';
 import { KIB, MIB } from '../../../../src/model/limits.ts';
 import type { TopicSettings } from '../../../../src/model/topic.ts';
-import { batch, StorageWorld } from '../../storage-world.ts';
+import { batch, StorageWorld } from '../../../support/storage-world.ts';
 
 const P = 64;
 /** Large enough for a direct write; two or three fill a segment. */

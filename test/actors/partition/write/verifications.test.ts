@@ -6,8 +6,8 @@ import { writeInt16, writeInt32 } from '../../../../src/model/bytes.ts';
 import { id, type ProducerEpoch, type ProducerId } from '../../../../src/model/ids.ts';
 import type { Writer } from '../../../../src/transaction/decide.ts';
 import { transactionsOf } from '../../../../src/transaction/hash.ts';
+import { batch, StorageWorld } from '../../../support/storage-world.ts';
 import { GroupWorld } from '../../coordinator/group-world.ts';
-import { batch, StorageWorld } from '../../storage-world.ts';
 
 const ID = 'pay';
 const GROUP = 'billing';

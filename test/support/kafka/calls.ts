@@ -5,7 +5,7 @@ import fc from 'fast-check';
 import type { AnyCall } from '../../../src/protocols/kafka/codec/call.ts';
 import { Reader, type TaggedField, type Values } from '../../../src/protocols/kafka/codec/reader.ts';
 import type { Codec } from '../../../src/protocols/kafka/codec/schema.ts';
-import { codePoint } from '../../support/unicode.ts';
+import { codePoint } from '../unicode.ts';
 
 const folder = new URL('../../../src/protocols/kafka/calls/', import.meta.url);
 

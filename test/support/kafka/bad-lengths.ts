@@ -4,7 +4,7 @@ import type { AnyCall } from '../../../src/protocols/kafka/codec/call.ts';
 import { Reader } from '../../../src/protocols/kafka/codec/reader.ts';
 import type { Codec } from '../../../src/protocols/kafka/codec/schema.ts';
 import { Writer } from '../../../src/protocols/kafka/codec/writer.ts';
-import { sized } from '../../support/long.ts';
+import { sized } from '../long.ts';
 import { anyOf, callVersions } from './calls.ts';
 
 export function varint(value: number): readonly number[] {

@@ -7,7 +7,7 @@ import { systemClock, systemRandom } from '../../src/client/system.ts';
 import { resolveSettings } from '../../src/config.ts';
 import { MIB } from '../../src/model/limits.ts';
 import { type RunningNode, runNode } from '../../src/node.ts';
-import { MEMORY_BYTES } from '../support/resident.ts';
+import { MEMORY_BYTES } from './resident.ts';
 
 export interface Loaded {
   readonly node: RunningNode;
@@ -29,7 +29,7 @@ export async function startOn(data: string, shards: number): Promise<Loaded> {
   };
   const { settings } = resolveSettings({ flags, machine: { cores: shards, memoryBytes: 1024 * MIB, terminal: false } });
   const node = await runNode(settings, {
-    shardUrl: new URL('./recorded-shard.ts', import.meta.url).href,
+    shardUrl: new URL('../powercuts/recorded-shard.ts', import.meta.url).href,
     here: shards === 1,
   });
   const link = bareLink(node.native);
