@@ -112,6 +112,7 @@ class ClusterCatalog implements Actor<Inbox> {
       case 'peersChanged':
         // A link reset may have lost the last report.
         this.#reportPublished();
+        this.#configureRaft();
         this.#mustReconcile = true;
         break;
       case 'forwardedResponse': {
@@ -186,14 +187,23 @@ class ClusterCatalog implements Actor<Inbox> {
       return;
     }
     this.#applyEntries(snapshot, entries);
-    const { cluster } = this.#catalog.shared;
-    this.#tellRaft({
-      type: 'configure',
-      servers: cluster.members.map(serverIdOf),
-      voters: wantedVoters(cluster, voters),
-    });
+    this.#configureRaft();
     if (entries.length > 0) this.#finishProposal(null);
     this.#reportPublished();
+  }
+
+  /** A removed node receives the log while it is connected, or it might never learn that it must stop serving. */
+  #configureRaft(): void {
+    if (this.#raft.index === 0) return;
+    const { cluster } = this.#catalog.shared;
+    const removed = [...cluster.nodes.values()].filter(
+      ({ id, state }) => state === 'removed' && this.#context.peers?.isReachable(id),
+    );
+    this.#tellRaft({
+      type: 'configure',
+      servers: [...cluster.members, ...removed].map(serverIdOf),
+      voters: wantedVoters(cluster, this.#raft.voters),
+    });
   }
 
   #reportPublished(): void {

@@ -25,7 +25,7 @@ export const isAlive = (cluster: ClusterState, node: NodeId | null | undefined):
 export const liveNode = (cluster: ClusterState, node: NodeId | null | undefined): number =>
   isAlive(cluster, node) ? node : NO_NODE;
 
-/** The metadata log stops reaching a removed node, so the node may see only that it has no replicas left. */
+/** A controller of an earlier release stops sending the log at the removal, so having no replicas left also counts. */
 export function hasLeft(cluster: ClusterState, node: NodeId): boolean {
   const state = cluster.nodes.get(node)?.state;
   if (state !== 'removing') return state === 'removed';
