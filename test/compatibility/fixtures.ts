@@ -41,6 +41,15 @@ export function archiveFolder(folder: string, archive = RELEASE_ARCHIVE): void {
   fs.writeFileSync(archivePath(archive), brotliCompressSync(encode(files)));
 }
 
+/** Removes what identifies the recording host, so that a node's folder opens in the same way everywhere. */
+export function forgetHost(data: string): void {
+  for (const name of fs.readdirSync(data))
+    if (name.startsWith('lease.') || name === 'remote.owner') fs.rmSync(join(data, name));
+  const file = join(data, 'cluster.json');
+  if (fs.existsSync(file))
+    fs.writeFileSync(file, JSON.stringify({ ...JSON.parse(fs.readFileSync(file, 'utf8')), bootId: 'recorded' }));
+}
+
 /** Unpacks the recorded data folder into a new temporary folder, which the caller removes. */
 export function restoreFolder(archive = RELEASE_ARCHIVE): string {
   const folder = fs.mkdtempSync(join(tmpdir(), 'callboard-'));

@@ -24,7 +24,7 @@ export const settingNames = (settings: readonly { key: string; flag: string; env
   settings.map(({ key, flag, environment }) => `${key} ${flag} ${environment}`);
 
 /** Key paths of JSON lines. Lines that have a `row` or `kind` tag are listed under it. */
-function jsonKeys(output: string): string[] {
+export function jsonKeys(output: string): string[] {
   const values = output
     .trim()
     .split('\n')
@@ -74,15 +74,19 @@ export async function cliNames(bin: string, node: TestNode): Promise<Names> {
   return names;
 }
 
-/** Metric names with their types and labels, and the keys of the health responses. */
-export async function httpNames(node: TestNode): Promise<Names> {
-  const get = async (path: string) => (await fetch(`http://127.0.0.1:${node.adminPort}${path}`)).text();
-  const metrics = await get('/metrics');
+/** Metric names with their types and labels. */
+export function metricNames(metrics: string): string[] {
   const labels = [...metrics.matchAll(/^(\w+)\{(.*)\}/gm)].flatMap(
     ([, name, pairs]) => pairs?.match(/\w+(?==")/g)?.map((label) => `${name}{${label}}`) ?? [],
   );
+  return unique([...(metrics.match(/(?<=^# TYPE ).*/gm) ?? []), ...labels]);
+}
+
+/** The metrics, and the keys of the health responses. */
+export async function httpNames(node: TestNode): Promise<Names> {
+  const get = async (path: string) => (await fetch(`http://127.0.0.1:${node.adminPort}${path}`)).text();
   return {
-    '/metrics': unique([...(metrics.match(/(?<=^# TYPE ).*/gm) ?? []), ...labels]),
+    '/metrics': metricNames(await get('/metrics')),
     '/health/live': jsonKeys(await get('/health/live')),
     '/health/ready': jsonKeys(await get('/health/ready')),
   };

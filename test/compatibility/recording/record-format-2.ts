@@ -1,9 +1,6 @@
 /** Records the data folder that format-2.test.ts reads: `node test/compatibility/recording/record-format-2.ts`. */
-import { readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
-import { join } from 'node:path';
-import { CLUSTER_FILE } from '../../../runtime/disk/data-directory.ts';
 import { until } from '../../support/until.ts';
-import { archiveFolder } from '../fixtures.ts';
+import { archiveFolder, forgetHost } from '../fixtures.ts';
 import { ACCOUNT, DELAY_MS, FORMAT_2_ARCHIVE, SCHEMA, SESSION, startOneNodeCluster } from '../format-2.ts';
 
 const cluster = await startOneNodeCluster();
@@ -35,13 +32,6 @@ async function populate(): Promise<void> {
   await publisher.disconnect();
   // Nothing may expire, however old the recording is.
   for (const { name } of await admin.listTopics()) await admin.alterTopic(name, { settings: { retentionMs: -1 } });
-}
-
-/** Removes what identifies the recording host, so that the folder opens in the same way everywhere. */
-function forgetHost(data: string): void {
-  for (const name of readdirSync(data)) if (name.startsWith('lease.')) rmSync(join(data, name));
-  const file = join(data, CLUSTER_FILE);
-  writeFileSync(file, JSON.stringify({ ...JSON.parse(readFileSync(file, 'utf8')), bootId: 'recorded' }));
 }
 
 try {
