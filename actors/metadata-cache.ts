@@ -215,7 +215,7 @@ class MetadataCache implements Actor<Inbox> {
       return;
     }
     const request = ++this.#requests;
-    const ask = { type: 'create', request, name, settings: {}, onDemand: true } as const;
+    const ask = { type: 'create', request, name, settings: {}, onDemand: true, allowance: message.allowance } as const;
     if (this.#context.send(catalogAddress(this.#context.node), ask) === 'full') {
       this.#refuse(message, from, 'OVERLOADED', 'the catalog has too many requests');
       return;
@@ -293,7 +293,7 @@ class MetadataCache implements Actor<Inbox> {
     }
     this.#context.reply(from, { type: 'applied', version: message.version });
     if (before) return;
-    this.#metadata.topicName = (topic) => this.#copy.find(topic)?.name;
+    this.#metadata.topic = (topic) => this.#copy.find(topic);
     this.#context.log.debug({ topics: this.#copy.size }, 'metadata cache loaded');
     for (const [partition, address] of [...this.#partitions]) this.#registerPartition(partition, address);
     for (const early of this.#queued.splice(0)) this.#serve(early.message, early.from);

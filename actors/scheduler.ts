@@ -5,6 +5,7 @@
  */
 import type { Actor, Address, Context, Message } from '../runtime/actor.ts';
 import { decodeScheduleRecord, type ScheduleRecord } from '../src/delivery/schedule/schedule.ts';
+import { NO_SECURITY } from '../src/model/access.ts';
 import { type Fault, fault, type Result } from '../src/model/faults.ts';
 import { id, type PartitionId } from '../src/model/ids.ts';
 import { KIB, MIB } from '../src/model/limits.ts';
@@ -12,6 +13,7 @@ import type { ShardMetadata } from '../src/model/metadata/shared-metadata.ts';
 import type { SchedulingReply } from '../src/requests/scheduling.ts';
 import { BrokerClient } from './delivery/broker-client.ts';
 import { markInUse } from './delivery/in-use.ts';
+import { securityOf } from './requests/security.ts';
 import { SchedulerCalls } from './scheduler/calls.ts';
 import type { SchedulerLimits, SchedulerRequest, SchedulerResponse } from './scheduler/contract.ts';
 import { Term } from './scheduler/term.ts';
@@ -58,7 +60,14 @@ class Scheduler implements Actor, StateMachine<ScheduleRecord> {
     this.#limits = init.schedulerLimits;
     this.#client = new BrokerClient(context, init);
     this.#log = new StateLog(context, partition, this, init.codec, () => ++requests, init.metadata);
-    this.#term = new Term({ context, partition, log: this.#log, client: this.#client, crc32c: init.codec.crc32c });
+    this.#term = new Term({
+      context,
+      partition,
+      log: this.#log,
+      client: this.#client,
+      crc32c: init.codec.crc32c,
+      security: securityOf(init) ?? NO_SECURITY,
+    });
     this.#client.topics.start(() => this.loaded());
     this.#log.start();
   }

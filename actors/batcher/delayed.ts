@@ -13,11 +13,11 @@ import { freshUuid } from '../uuid.ts';
 export function publishDelayed(
   client: BrokerClient,
   crc32c: Crc32c,
-  message: Required<NewMessage>,
+  message: NewMessage & Required<Pick<NewMessage, 'partition' | 'timestamp' | 'deliverAt'>>,
   deadline: number,
   then: (outcome: PublishOutcome) => void,
 ): void {
-  const { topic, partition, deliverAt } = message;
+  const { topic, partition, deliverAt, delegation } = message;
   const builder = new BatchBuilder(0);
   builder.add(message.timestamp, message.key, message.value, message.headers);
   const ask: ScheduleRequest = {
@@ -27,6 +27,7 @@ export function publishDelayed(
     batch: builder.finish(crc32c),
     times: [Math.ceil(deliverAt)],
     token: freshUuid(client.context.random),
+    ...(delegation && { delegation }),
   };
   const attempt = (): void =>
     client.ask<SchedulerRequest, SchedulerResponse>(

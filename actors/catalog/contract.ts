@@ -1,6 +1,7 @@
 /** The catalog actor's requests and responses, and the updates that it pushes to metadata caches. */
 
 import type { Address } from '../../runtime/actor.ts';
+import type { Allowance, Principal } from '../../src/model/access.ts';
 import type { Fault } from '../../src/model/faults.ts';
 import type { NodeId, ProducerEpoch, ProducerId, TopicId } from '../../src/model/ids.ts';
 import type { ClusterCommand, RequestedMove } from '../../src/model/metadata/cluster-commands.ts';
@@ -20,6 +21,8 @@ export type CatalogRequest =
       readonly partitions?: number;
       readonly settings: Partial<TopicSettings>;
       readonly configText?: ConfigTextChange;
+      readonly allowance?: Allowance | undefined;
+      readonly mappedBy?: Principal | undefined;
       readonly onDemand: boolean;
       /** The replicas of each partition. By default the controller chooses them. */
       readonly assignments?: readonly (readonly NodeId[])[];
@@ -33,6 +36,8 @@ export type CatalogRequest =
       readonly partitions?: number;
       readonly settings: Partial<TopicSettings>;
       readonly configText?: ConfigTextChange;
+      readonly allowance?: Allowance | undefined;
+      readonly mappedBy?: Principal | undefined;
       readonly byDefault?: OwnSettings;
       /** The replicas of each added partition. */
       readonly assignments?: readonly (readonly NodeId[])[];
@@ -45,6 +50,7 @@ export type CatalogRequest =
       readonly request: number;
       readonly namespace: string;
       readonly writes: readonly DocumentWrite[];
+      readonly allowance?: Allowance | undefined;
     }
   /** → `clusterChanged`. A standalone node refuses it. */
   | { readonly type: 'cluster'; readonly request: number; readonly command: ClusterCommand }

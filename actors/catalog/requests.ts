@@ -91,8 +91,8 @@ export function decideMutation(
       }));
     case 'writeDocuments': {
       const { documents } = catalog.shared;
-      const { namespace, writes } = message;
-      return single(documents.decide(namespace, writes), () => ({
+      const { namespace, writes, allowance } = message;
+      return single(documents.decide(namespace, writes, allowance), () => ({
         type: 'documentsWritten',
         request,
         version: documents.version(namespace),

@@ -9,6 +9,8 @@ const EVENTS = {
   dropped: 'dropped',
 };
 
+export const INDIRECT_KINDS = ['dead_letter', 'will', 'delayed', 'binding', 'mapping', 'retained'] as const;
+
 export const queueCounters = [
   ...Object.entries(EVENTS).map(([total, event]) => ({
     name: `queue_messages.${total}`,
@@ -16,6 +18,13 @@ export const queueCounters = [
     labels: { event },
     kind: 'counter' as const,
     help: 'Messages of all queues, by what happened to them.',
+  })),
+  ...INDIRECT_KINDS.map((kind) => ({
+    name: `indirect_access_refused.${kind}`,
+    metric: 'indirect_access_refused',
+    labels: { kind },
+    kind: 'counter' as const,
+    help: 'Messages that the broker did not pass on, because of a topic mode or the rights of the recorded user.',
   })),
   { name: 'queue_memory_bytes', kind: 'gauge', help: 'Estimated memory of queue indexes, leases and sessions.' },
   { name: 'queue_records_relocated', kind: 'counter', help: 'Unconsumed records copied out of the way of retention.' },

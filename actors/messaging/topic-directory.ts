@@ -1,5 +1,6 @@
 /** An actor's synchronous view of all topics, kept current by the shard's metadata cache. */
 import type { Address, Context, Down, Message } from '../../runtime/actor.ts';
+import type { Allowance } from '../../src/model/access.ts';
 import { ok, type Result } from '../../src/model/faults.ts';
 import { id, type PartitionId, type PartitionIndex, type TopicId } from '../../src/model/ids.ts';
 import type { Topic, TopicSettings } from '../../src/model/topic.ts';
@@ -72,6 +73,7 @@ export class TopicDirectory {
     partitions: number,
     settings: Partial<TopicSettings>,
     then: (topic: Result<Topic>) => void,
+    allowance?: Allowance,
   ): void {
     const known = this.get(name);
     if (known !== undefined) {
@@ -80,7 +82,15 @@ export class TopicDirectory {
     }
     this.#tracker.ask<CatalogRequest, CatalogResponse & { type: 'changed' }>(
       catalogAddress(this.#context.node),
-      (request) => ({ type: 'create', request, name, partitions, settings, onDemand: true }),
+      (request) => ({
+        type: 'create',
+        request,
+        name,
+        partitions,
+        settings,
+        onDemand: true,
+        ...(allowance && { allowance }),
+      }),
       (response) => {
         if (response.type === 'refused') then({ ok: false, fault: response.fault });
         else this.refresh(response.topic.id, () => then(ok(response.topic)));

@@ -1,6 +1,7 @@
 /** Requests, responses and notifications of a shard's metadata cache. */
 
 import type { Address } from '../../runtime/actor.ts';
+import type { Allowance } from '../../src/model/access.ts';
 import type { Fault } from '../../src/model/faults.ts';
 import type { PartitionId, TopicId } from '../../src/model/ids.ts';
 import type { ClusterRecord } from '../../src/model/metadata/cluster.ts';
@@ -20,12 +21,20 @@ export type MetadataRequest =
       readonly request: number;
       readonly namespace: string;
       readonly knownVersion?: number;
+      /** Allows a response with only the changes since `knownVersion`. */
+      readonly changesOnly?: true;
       readonly waitMs?: number;
     }
   /** → `clusterDescribed`, whose records rebuild a `ClusterState`. There are none on a standalone node. */
   | { readonly type: 'describeCluster'; readonly request: number }
   /** → `resolved`, once the cache is loaded. Subscribes the sender to `topicChanged` and `topicGone` for this topic. */
-  | { readonly type: 'resolve'; readonly request: number; readonly topic: string | TopicId; readonly create: boolean }
+  | {
+      readonly type: 'resolve';
+      readonly request: number;
+      readonly topic: string | TopicId;
+      readonly create: boolean;
+      readonly allowance?: Allowance | undefined;
+    }
   /** → `topics` */
   | { readonly type: 'list'; readonly request: number }
   /** → `topics`. Subscribes the sender to changes of all topics, including new ones. */
@@ -44,6 +53,8 @@ export type MetadataResponse =
       readonly request: number;
       readonly version: number;
       readonly documents: readonly MetadataDocument[];
+      /** Present if `documents` has only those that changed. */
+      readonly deleted?: readonly string[] | undefined;
     }
   | { readonly type: 'clusterDescribed'; readonly request: number; readonly records: readonly ClusterRecord[] }
   | { readonly type: 'resolved'; readonly request: number; readonly topic: Topic }

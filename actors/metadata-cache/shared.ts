@@ -55,12 +55,19 @@ export class SharedMetadataUpdater {
   }
 
   readDocuments(message: ReadDocuments, from: Address): void {
-    const { request, namespace, knownVersion, waitMs = 0 } = message;
+    const { request, namespace, knownVersion, changesOnly, waitMs = 0 } = message;
     const respond = (): void => {
       if (!this.#longPolls.delete(message)) return;
       const version = this.#metadata.documents.version(namespace);
-      const documents = version === knownVersion ? [] : this.#metadata.documents.list(namespace);
-      this.#context.reply(from, { type: 'documents', request, version, documents } satisfies MetadataResponse);
+      const changes = changesOnly && this.#metadata.documents.changesSince(namespace, knownVersion ?? 0);
+      const documents = version === knownVersion ? [] : (changes?.written ?? this.#metadata.documents.list(namespace));
+      this.#context.reply(from, {
+        type: 'documents',
+        request,
+        version,
+        documents,
+        ...(changes && { deleted: changes.deleted }),
+      } satisfies MetadataResponse);
     };
     this.#longPolls.set(message, respond);
     if (waitMs > 0 && this.#metadata.documents.version(namespace) === knownVersion)

@@ -1,5 +1,7 @@
 /** Turns the topic names and filters of one client into the broker's: rewrites, `$` prefixes, mappings and rights. */
-import type { Authorizer, Principal } from '../../src/model/access.ts';
+
+import { delegationOf } from '../../src/access/indirect.ts';
+import type { Delegation, Principal, Security } from '../../src/model/access.ts';
 import { failed, ok, type Result } from '../../src/model/faults.ts';
 import type { TopicId } from '../../src/model/ids.ts';
 import { keyOf, type Mapping, mappingOf } from '../../src/model/mqtt/mapping.ts';
@@ -10,24 +12,26 @@ import { quoteShort, utf8Bytes } from '../../src/model/text.ts';
 import { STRING_BYTES_MAX } from '../../src/protocols/mqtt/packets.ts';
 import { malformed, protocolError, REASON } from '../../src/protocols/mqtt/reasons.ts';
 import type { SubscribeCommand } from './contract.ts';
-import { authorizeName } from './rights.ts';
+import { authorizeName, holderOf, rightsOn } from './rights.ts';
 
 export interface Destination {
   readonly topic: TopicId;
   readonly key: Uint8Array | null;
   readonly delayMs: number;
+  /** Only for a delayed message. */
+  readonly delegation?: Delegation | undefined;
 }
 
 type CheckedFilter = SubscribeCommand['filters'][number];
 
 export class ClientPolicy {
   readonly #options: MqttOptions;
-  readonly #security: Authorizer;
+  readonly #security: Security;
   readonly #placeholders: Placeholders;
   readonly principal: Principal;
   mappings: readonly Mapping[] = [];
 
-  constructor(options: MqttOptions, security: Authorizer, principal: Principal, placeholders: Placeholders) {
+  constructor(options: MqttOptions, security: Security, principal: Principal, placeholders: Placeholders) {
     this.#options = options;
     this.#security = security;
     this.#placeholders = placeholders;
@@ -42,7 +46,7 @@ export class ClientPolicy {
     if (name.startsWith('$delayed/'))
       return failed('INVALID_NAME', 'a delay takes the form $delayed/<seconds>/<topic name>, and only in PUBLISH');
     if (isSystemName(name)) return failed('ACCESS_DENIED', '$SYS is read-only');
-    const denial = authorizeName(this.#security, this.principal, 'write', name, this.mappings);
+    const denial = authorizeName(this.#security, this.principal, 'write', name, holderOf(this.mappings, name));
     return denial === null ? ok(name) : { ok: false, fault: denial };
   }
 
@@ -51,7 +55,14 @@ export class ClientPolicy {
     const name = this.publishName(delayed === null ? given : given.slice(delayed[0].length));
     if (!name.ok) return name;
     const mapping = mappingOf(this.mappings, name.value) as Mapping;
-    return ok({ topic: mapping.topic, key: keyOf(mapping, name.value), delayMs: Number(delayed?.[1] ?? 0) * 1_000 });
+    const destination = {
+      topic: mapping.topic,
+      key: keyOf(mapping, name.value),
+      delayMs: Number(delayed?.[1] ?? 0) * 1_000,
+    };
+    if (delayed === null) return ok(destination);
+    const rights = rightsOn('write', name.value, holderOf(this.mappings, name.value));
+    return ok({ ...destination, delegation: delegationOf(this.#security, this.principal, rights) });
   }
 
   /**
@@ -80,7 +91,15 @@ export class ClientPolicy {
   #checked(filter: string, options: number): CheckedFilter {
     const parsed = parseFilter(filter);
     if (parsed === null || isTooDeep(parsed.filter)) return { filter: '', options, refusal: REASON.filterInvalid };
-    const denial = authorizeName(this.#security, this.principal, 'read', parsed.filter, this.mappings);
+    // Outside a mapped prefix, a filter can match the records of several topics. Each delivery is checked anyway.
+    const holder = holderOf(this.mappings, parsed.filter);
+    const denial = authorizeName(
+      this.#security,
+      this.principal,
+      'read',
+      parsed.filter,
+      holder?.isMapped ? holder : undefined,
+    );
     return { filter, options, refusal: denial === null ? 0 : REASON.notAuthorized };
   }
 }

@@ -79,9 +79,9 @@ export class Publisher {
     this.#lastName = '';
   }
 
-  #record(packet: Publish, { topic, key, delayMs }: Destination, now: number): NewMessage {
+  #record(packet: Publish, { topic, key, delayMs, delegation }: Destination, now: number): NewMessage {
     const message = { topic, key, value: packet.payload, headers: headersOf(packet, now + delayMs, this.origin) };
-    return delayMs === 0 ? message : { ...message, deliverAt: Math.ceil(now + delayMs) };
+    return delayMs === 0 ? message : { ...message, deliverAt: Math.ceil(now + delayMs), delegation };
   }
 
   /** Returns false for a duplicate [MQTT-4.3.3-10]. */

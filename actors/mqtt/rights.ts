@@ -1,18 +1,37 @@
 /** The rights that an MQTT topic name or filter requires. */
-import type { Authorizer, Principal } from '../../src/model/access.ts';
+import { denyIndirect, denyMapping, onTopic } from '../../src/access/indirect.ts';
+import type { Principal, Right, Security } from '../../src/model/access.ts';
 import type { Fault } from '../../src/model/faults.ts';
 import { type Mapping, mappingOf } from '../../src/model/mqtt/mapping.ts';
 
-/** A name under a mapped prefix also needs the right on its topic. Wider filters are checked again per delivery. */
+/** A topic that holds a message. A mapped one needs an allow rule, and the broker's own do not. */
+export interface Holder {
+  readonly topicName: string | undefined;
+  readonly isMapped: boolean;
+}
+
+export function holderOf(mappings: readonly Mapping[], name: string): Holder | undefined {
+  const mapping = mappingOf(mappings, name);
+  return mapping && { topicName: mapping.topicName, isMapped: mapping.prefix !== '' };
+}
+
+export function rightsOn(action: 'read' | 'write', name: string, holder: Holder | undefined): Right[] {
+  const own: Right = { action, type: 'mqtt', name };
+  return holder === undefined ? [own] : [own, onTopic(action, holder.topicName, !holder.isMapped)];
+}
+
+/** @param principal undefined for a will that an earlier release has stored. */
 export function authorizeName(
-  security: Authorizer,
-  principal: Principal,
+  security: Security,
+  principal: Principal | undefined,
   action: 'read' | 'write',
   name: string,
-  mappings: readonly Mapping[],
+  holder: Holder | undefined,
 ): Fault | null {
-  const denial = security.authorize(principal, action, { type: 'mqtt', name });
-  const mapping = mappingOf(mappings, name);
-  if (denial !== null || mapping === undefined || mapping.prefix === '') return denial;
-  return security.authorize(principal, action, { type: 'topic', name: mapping.topicName });
+  const denial = denyIndirect(security, principal, rightsOn(action, name, holder));
+  if (denial !== null || !security.enabled || !holder?.isMapped) return denial;
+  return denyMapping(security, security.topic(holder.topicName ?? ''), action === 'write' ? 'store' : 'publish', {
+    type: 'mqtt',
+    name,
+  });
 }

@@ -1,6 +1,9 @@
 /** Reads and moves a queue's messages by position, outside of delivery. */
+
+import { denyIndirect, onTopic } from '../../src/access/indirect.ts';
 import { deliveryOf } from '../../src/delivery/dispatch.ts';
 import type { Queue } from '../../src/delivery/queue.ts';
+import type { Principal } from '../../src/model/access.ts';
 import { type Fault, fault } from '../../src/model/faults.ts';
 import type { TopicId } from '../../src/model/ids.ts';
 import { MIB } from '../../src/model/limits.ts';
@@ -48,6 +51,8 @@ export interface Removal {
   readonly positions: readonly number[];
   /** The topic that receives the messages. */
   readonly moveTo: string | undefined;
+  /** The user who asks for the move. It may wait for long, so the rights are checked for each message. */
+  readonly principal: Principal | undefined;
   /** Checked right before a message is removed. */
   mayRemove?(position: number): boolean;
 }
@@ -59,7 +64,7 @@ export function removeMessages(
   removal: Removal,
   then: (removed: number[], failure: Fault | null) => void,
 ): void {
-  const { reader, client, mover, deadLetters } = engine;
+  const { reader, client, mover, deadLetters, security } = engine;
   const { window } = queue;
   const remaining = removal.positions.toSorted((a, b) => b - a);
   const removed: number[] = [];
@@ -68,8 +73,18 @@ export function removeMessages(
   let failure: Fault | null = null;
   /** Returns false if the move has to wait or has failed. */
   const move = (name: string, message: StoredMessage, retry: () => void): boolean => {
+    const rights = [onTopic('read', client.topics.get(message.topic)?.name), onTopic('write', name)];
+    failure = denyIndirect(
+      security,
+      removal.principal,
+      target === undefined && !client.topics.get(name) ? [...rights, onTopic('create', name, true)] : rights,
+    );
+    if (failure !== null) {
+      client.after(0, retry);
+      return false;
+    }
     if (target === undefined) {
-      deadLetters.ensureTarget(name, message, (topic) => {
+      deadLetters.ensureTarget(name, removal.principal, message, (topic) => {
         if (topic.ok) target = topic.value.id;
         else failure = topic.fault;
         client.after(0, retry);

@@ -1,9 +1,11 @@
 /** Handles the requests of src/requests/queues.ts. */
 
 import type { Address } from '../../runtime/actor.ts';
+import { denyIndirect, onTopic } from '../../src/access/indirect.ts';
 import type { Queue } from '../../src/delivery/queue.ts';
 import { keyOf } from '../../src/delivery/queue-state.ts';
 import type { Principal } from '../../src/model/access.ts';
+import type { ReviewQuery } from '../../src/model/delegations.ts';
 import { type Fault, failed, fault, ok, type Result } from '../../src/model/faults.ts';
 import type { PartitionId } from '../../src/model/ids.ts';
 import type { PartitionQueueRef, QueueRef, QueueReport } from '../../src/model/queue.ts';
@@ -20,8 +22,9 @@ import { gather } from '../requests/request-context.ts';
 import { partitionAt } from '../requests/topics.ts';
 import { peek, removeMessages } from './browsing.ts';
 import { boundOwner, Consumers, type Respond } from './consumers.ts';
+import { REVIEW_COMMAND } from './contract.ts';
 import type { Engine } from './engine.ts';
-import { checkBoundTopics } from './rights.ts';
+import { checkBoundTopics, declaringUser, reviewUsers } from './rights.ts';
 import type { RoutedPublisher } from './routed-publisher.ts';
 import type { Router } from './router.ts';
 import { checkQueueRequest } from './validation.ts';
@@ -69,9 +72,11 @@ export class QueueCalls {
     }
   }
 
-  #command({ extension: name, command }: RequestOf<'queueCommand'>, { from, respond }: Caller): void {
+  #command({ extension: name, command }: RequestOf<'queueCommand'>, { from, respond, commit }: Caller): void {
     const extension = this.#engine.extensions.get(name);
-    if (extension === undefined)
+    if (name === REVIEW_COMMAND)
+      commit({ call: 'queueCommand', result: reviewUsers(this.#engine, command as ReviewQuery) });
+    else if (extension === undefined)
       respond(fault('UNKNOWN_CALL', `the queue coordinator has no extension ${quoteShort(name)}`));
     else
       extension.command(command, from, (result) =>
@@ -100,17 +105,19 @@ export class QueueCalls {
     const serve = (declared: Result<Queue>): void =>
       declared.ok ? this.#serve(declared.value, request, caller) : caller.respond(declared.fault);
     const denied = queue && caller.principal && checkBoundTopics(this.#engine, queue, request, caller.principal);
+    const runAs = declaration && declaringUser(this.#engine, queue, declaration, caller.principal);
     if (denied) caller.respond(denied);
     else if (creating !== undefined) creating.push(() => this.#locate(request, caller));
     else if (declaration === undefined)
       serve(queue === undefined ? { ok: false, fault: unknownQueue(ref) } : ok(queue));
-    else if (queue !== undefined || !('topic' in ref)) serve(this.#engine.declare(ref, declaration.settings ?? {}));
+    else if (queue !== undefined || !('topic' in ref))
+      serve(this.#engine.declare(ref, declaration.settings ?? {}, { runAs }));
     else {
       const waiting: (() => void)[] = [];
       this.#creating.set(keyOf(ref), waiting);
       this.#findStart(ref, declaration.from, (start) => {
         this.#creating.delete(keyOf(ref));
-        serve(start.ok ? this.#engine.declare(ref, declaration.settings ?? {}, { start: start.value }) : start);
+        serve(start.ok ? this.#engine.declare(ref, declaration.settings ?? {}, { start: start.value, runAs }) : start);
         for (const retry of waiting) retry();
       });
     }
@@ -221,13 +228,22 @@ export class QueueCalls {
       case 'peekQueue': {
         const count = Math.min(request.messagesMax, PEEK_MESSAGES_MAX);
         this.#catchUp(queue, respond, () =>
-          peek(engine, queue, request.from, count, (messages) => commit({ call, messages })),
+          peek(engine, queue, request.from, count, (messages) => {
+            // A topic may have been bound, or a right revoked, while the request waited.
+            const rights = [...new Set(messages.map(({ topic }) => topic))].map((topic) =>
+              onTopic('read', engine.client.topics.get(topic)?.name),
+            );
+            commit((caller.principal && denyIndirect(engine.security, caller.principal, rights)) ?? { call, messages });
+          }),
         );
         break;
       }
       case 'removeMessages':
-        removeMessages(engine, queue, { positions: request.positions, moveTo: request.moveTo }, ({ length }, failure) =>
-          commit(failure ?? { call, count: length }),
+        removeMessages(
+          engine,
+          queue,
+          { positions: request.positions, moveTo: request.moveTo, principal: caller.principal },
+          ({ length }, failure) => commit(failure ?? { call, count: length }),
         );
         break;
       case 'bind':
@@ -247,7 +263,7 @@ export class QueueCalls {
     }
   }
 
-  #settle(queue: Queue, { settlements, owner, moveTo }: SettleRequest, { from, commit }: Caller): void {
+  #settle(queue: Queue, { settlements, owner, moveTo }: SettleRequest, { from, commit, principal }: Caller): void {
     const ownerOf = (position: number) => (queue.window.get(position)?.until === 0 ? boundOwner(from, owner) : owner);
     /** The lease ids of the messages to move. Their acks take effect with the move. */
     const moving = new Map<number, number | undefined>();
@@ -266,16 +282,21 @@ export class QueueCalls {
       return;
     }
     const mayRemove = (position: number): boolean => queue.window.get(position)?.leaseId === moving.get(position);
-    removeMessages(this.#engine, queue, { positions: [...moving.keys()], moveTo, mayRemove }, (removed, failure) => {
-      for (const position of removed) moving.delete(position);
-      for (const [index, { first, last }] of settlements.entries())
-        for (let position = first; position <= last; position++)
-          if (moving.has(position))
-            outcomes[index] = {
-              fault: failure ?? fault('STALE_LEASE', `the lease on message ${position} ended before it was moved`),
-            };
-      commit({ call: 'settle', outcomes });
-    });
+    removeMessages(
+      this.#engine,
+      queue,
+      { positions: [...moving.keys()], moveTo, principal, mayRemove },
+      (removed, failure) => {
+        for (const position of removed) moving.delete(position);
+        for (const [index, { first, last }] of settlements.entries())
+          for (let position = first; position <= last; position++)
+            if (moving.has(position))
+              outcomes[index] = {
+                fault: failure ?? fault('STALE_LEASE', `the lease on message ${position} ended before it was moved`),
+              };
+        commit({ call: 'settle', outcomes });
+      },
+    );
   }
 
   #reset(queue: Queue, { to }: RequestOf<'resetQueue'>, { respond, commit }: Caller): void {
@@ -286,7 +307,11 @@ export class QueueCalls {
         if (engine.full) return respond(fault('QUEUE_FULL', 'queue memory is full'));
         this.consumers.cancelAcquires(queue);
         engine.delete(queue);
-        const fresh = engine.declare(queue.ref, queue.settings, { start: start.value });
+        const fresh = engine.declare(queue.ref, queue.settings, {
+          start: start.value,
+          runAs: queue.runAs,
+          evenIfFull: true,
+        });
         commit(fresh.ok ? { call: 'resetQueue', report: this.#report(fresh.value, end) } : fresh.fault);
       });
     });
@@ -306,7 +331,9 @@ export class QueueCalls {
         respond(fault('INVALID_REQUEST', `a queue cannot be bound to its own dead-letter topic, ${deadLetterTopic}`));
       // Refused messages are not kept, so they cannot wait for their topic to be created.
       else if (overflow === 'reject-publish-dlx' && deadLetterTopic !== '')
-        deadLetters.ensureTarget(deadLetterTopic, { topic }, (target) => (target.ok ? bind() : respond(target.fault)));
+        deadLetters.ensureTarget(deadLetterTopic, deadLetters.runAsOf(queue), { topic }, (target) =>
+          target.ok ? bind() : respond(target.fault),
+        );
       else bind();
     });
   }

@@ -14,6 +14,9 @@ import type { PartitionIdentity } from '../partition/contract.ts';
 /** Request number of a sender that wants no reply. */
 export const NO_REPLY = 0;
 
+/** In place of an extension's name: the command is a `ReviewQuery` for all recorded users of the coordinator. */
+export const REVIEW_COMMAND = 'review';
+
 /** → `queueReply` or `refused` */
 export interface QueueCoordinatorRequest {
   readonly type: 'queueRequest';

@@ -1,12 +1,17 @@
 /** Builds dead letters, creates their topics, and hands them to the mover. */
+
+import { denyIndirect, moveRights } from '../../src/access/indirect.ts';
 import type { Queue } from '../../src/delivery/queue.ts';
-import type { Result } from '../../src/model/faults.ts';
+import type { Principal, Security } from '../../src/model/access.ts';
+import type { Fault, Result } from '../../src/model/faults.ts';
 import { BATCH_BYTES_DEFAULT, BATCH_BYTES_MAX, KIB } from '../../src/model/limits.ts';
 import type { MessageContent, StoredMessage } from '../../src/model/message.ts';
+import { definitionOf, type QueueDefinition } from '../../src/model/named-queue.ts';
 import { DEAD_LETTER, headerText, PROPERTY, textHeader } from '../../src/model/properties.ts';
 import type { Topic } from '../../src/model/topic.ts';
 import type { BrokerClient } from '../delivery/broker-client.ts';
 import type { Mover } from '../delivery/mover.ts';
+import { noteRefusal } from '../delivery/refusals.ts';
 import type { DeadLetter, QueueExtension } from './extension.ts';
 
 /** Room for the history headers. */
@@ -17,26 +22,35 @@ const REPLACED_HEADERS: ReadonlySet<string> = new Set([...Object.values(DEAD_LET
 
 export class DeadLetterWriter {
   readonly #client: BrokerClient;
+  readonly #security: Security;
   readonly #mover: Mover;
   readonly #extensions: ReadonlyMap<string, QueueExtension>;
   readonly #creating = new Set<string>();
 
-  constructor(client: BrokerClient, mover: Mover, extensions: ReadonlyMap<string, QueueExtension>) {
+  constructor(client: BrokerClient, security: Security, mover: Mover, extensions: ReadonlyMap<string, QueueExtension>) {
     this.#client = client;
+    this.#security = security;
     this.#mover = mover;
     this.#extensions = extensions;
   }
 
-  /** `later`: try again shortly. `refused`: the topic's settings do not allow the message. */
+  /** `later`: try again shortly. `refused`: a right is missing, or the topic's settings do not allow the message. */
   write(queue: Queue, letter: DeadLetter): 'moved' | 'discarded' | 'later' | 'refused' {
     const name = queue.settings.deadLetterTopic;
     if (name === '') return 'discarded';
+    const extension = this.#extensions.get(queue.extension ?? '');
+    const denied = extension?.denyDeadLetter
+      ? extension.denyDeadLetter(queue, letter.message)
+      : this.#deny(queue, letter.message);
+    if (denied !== null) {
+      noteRefusal(this.#client.context, 'dead_letter', queue.ref.name, denied);
+      return 'refused';
+    }
     const topic = this.#client.topics.get(name);
     if (topic === undefined) {
-      this.#create(name, letter.message);
+      this.#create(queue, letter.message);
       return 'later';
     }
-    const extension = this.#extensions.get(queue.extension ?? '');
     const content = extension?.deadLetter ? extension.deadLetter(queue, letter) : this.#withHistory(queue, letter);
     if (content === null) return 'discarded';
     const reference = content.value === letter.message.value ? { valueFrom: letter.message } : {};
@@ -50,22 +64,41 @@ export class DeadLetterWriter {
     return 'refused';
   }
 
-  /** Creates a topic that accepts any message of the source's topic. */
+  /** The parts of a named queue have the user of its definition, whichever worker has declared them. */
+  definitionOf({ ref, settings, extension }: Queue): QueueDefinition | undefined {
+    const definition = definitionOf(this.#client.metadata.documents, ref.name);
+    const isPart = extension === undefined && definition.kind !== 'unused';
+    return isPart && definition.settings.deadLetterTopic === settings.deadLetterTopic ? definition : undefined;
+  }
+
+  runAsOf(queue: Queue): Principal | undefined {
+    return (this.definitionOf(queue) ?? queue).runAs;
+  }
+
+  #deny(queue: Queue, { topic }: StoredMessage): Fault | null {
+    const source = this.#client.topics.get(topic)?.name;
+    const rights = moveRights(this.#security, queue.ref.name, [source], queue.settings.deadLetterTopic);
+    return denyIndirect(this.#security, this.runAsOf(queue), rights);
+  }
+
+  /** Creates a topic that accepts any message of the source's topic. It counts against the share of `user`. */
   ensureTarget(
     name: string,
+    user: Principal | undefined,
     source: Pick<StoredMessage, 'topic'> | null | undefined,
     then: (topic: Result<Topic>) => void,
   ): void {
     const { topics } = this.#client;
     const sourceMax = (source && topics.get(source.topic)?.settings.batchBytesMax) ?? 0;
     const batchBytesMax = Math.min(BATCH_BYTES_MAX, Math.max(sourceMax, BATCH_BYTES_DEFAULT) + HISTORY_BYTES);
-    topics.ensure(name, 1, { batchBytesMax, cleanup: 'delete' }, then);
+    topics.ensure(name, 1, { batchBytesMax, cleanup: 'delete' }, then, user && this.#security.allowance(user));
   }
 
-  #create(name: string, source: StoredMessage): void {
+  #create(queue: Queue, source: StoredMessage): void {
+    const name = queue.settings.deadLetterTopic;
     if (this.#creating.has(name)) return;
     this.#creating.add(name);
-    this.ensureTarget(name, source, (topic) => {
+    this.ensureTarget(name, this.runAsOf(queue), source, (topic) => {
       if (!topic.ok)
         this.#client.context.log.warn(
           { topic: name, fault: topic.fault.code },

@@ -5,6 +5,8 @@ import type { Queue } from '../../src/delivery/queue.ts';
 import type { Engine } from './engine.ts';
 
 const DEAD_LETTER_RETRY_MS = 20;
+/** How often a queue with parked messages looks for a change of rights. */
+const RIGHTS_POLL_MS = 1_000;
 /** Deadlines are wall-clock times, so long timers are checked against the clock now and then. */
 const TIMER_MS_MAX = 60_000;
 const NEVER = Number.POSITIVE_INFINITY;
@@ -12,6 +14,9 @@ const NEVER = Number.POSITIVE_INFINITY;
 export class Dispatcher {
   readonly #engine: Engine;
   readonly #timers = new Map<Queue, { readonly at: number; readonly timer: Timer }>();
+
+  /** What the refusal of each queue's parked dead letters depended on. */
+  readonly #refusedUnder = new WeakMap<Queue, string>();
 
   constructor(engine: Engine) {
     this.#engine = engine;
@@ -48,6 +53,8 @@ export class Dispatcher {
     }
     const size = window.size;
     wakeAt = Math.min(wakeAt, queue.trimHead(), this.#moveDead(queue), window.nextDeadline);
+    if (window.counts.parked > 0 && queue.settings.deadLetterTopic !== '')
+      wakeAt = Math.min(wakeAt, this.#retryRefused(queue));
     if (window.size < size) queue.wake();
     if (!queue.transient && (queue.changed || window.hasChanges)) state.changedQueues.add(queue);
     else state.changedQueues.delete(queue);
@@ -55,7 +62,24 @@ export class Dispatcher {
     if (wakeAt < (this.#timers.get(queue)?.at ?? NEVER)) this.#setTimer(queue, wakeAt);
   }
 
-  /** Returns when to try again. A message that its dead-letter topic refuses is parked. */
+  /** Tries the parked dead letters again after a change of the rules, the user or the topic. Returns when to look next. */
+  #retryRefused(queue: Queue): number {
+    const { now } = this.#engine;
+    const conditions = this.#conditionsOf(queue);
+    if (this.#refusedUnder.get(queue) === conditions) return now + RIGHTS_POLL_MS;
+    this.#refusedUnder.set(queue, conditions);
+    queue.retryRefused();
+    return now;
+  }
+
+  #conditionsOf(queue: Queue): string {
+    const { security, deadLetters } = this.#engine;
+    const runAs = deadLetters.runAsOf(queue);
+    // A ban can end without a change of the rules.
+    return JSON.stringify([security.version, runAs, runAs && security.revoked(runAs), queue.settings.deadLetterTopic]);
+  }
+
+  /** Returns when to try again. */
   #moveDead(queue: Queue): number {
     const { reader, deadLetters, now } = this.#engine;
     for (const slot of queue.window.dead) {
@@ -64,7 +88,9 @@ export class Dispatcher {
       const history = { reason: slot.reason || 'rejected', error: slot.error, deliveryCount: slot.deliveries };
       const outcome = 'next' in message ? 'discarded' : deadLetters.write(queue, { message, ...history });
       if (outcome === 'later') return now + DEAD_LETTER_RETRY_MS;
-      if (outcome === 'refused') queue.window.transition(slot, 'parked');
+      if (outcome === 'refused' && queue.window.counts.parked === 0)
+        this.#refusedUnder.set(queue, this.#conditionsOf(queue));
+      if (outcome === 'refused') queue.keepRefused(slot);
       else queue.finish(slot, outcome === 'moved' ? 'deadLettered' : 'dropped');
       queue.wake();
     }

@@ -7,8 +7,9 @@ import { isMoveRecord, type MoveRecord } from '../../src/delivery/move.ts';
 import { emptyTotals, type Queue, type QueueEnvironment } from '../../src/delivery/queue.ts';
 import { type QueueRecord, QueueState } from '../../src/delivery/queue-state.ts';
 import type { RecordCache } from '../../src/delivery/record-cache.ts';
+import { NO_SECURITY, type Principal, type Security } from '../../src/model/access.ts';
 import type { CoordinatorStateBudget } from '../../src/model/coordinator-state-budget.ts';
-import { failed, fault, ok, type Result } from '../../src/model/faults.ts';
+import { type Fault, failed, fault, ok, type Result } from '../../src/model/faults.ts';
 import { compileFilter, type Filter } from '../../src/model/filter/filter.ts';
 import type { PartitionId } from '../../src/model/ids.ts';
 import type { StoredMessage } from '../../src/model/message.ts';
@@ -19,10 +20,11 @@ import type { BrokerClient } from '../delivery/broker-client.ts';
 import { Mover } from '../delivery/mover.ts';
 import { RecordReader } from '../delivery/record-reader.ts';
 import { FirstDeadline } from '../messaging/first-deadline.ts';
+import { securityOf } from '../requests/security.ts';
 import type { StateLog } from '../state/log.ts';
 import type { StateCodec } from '../state/record.ts';
 import { DeadLetterWriter } from './dead-letter-writer.ts';
-import type { QueueExtension } from './extension.ts';
+import type { DeclareOptions, QueueExtension } from './extension.ts';
 
 export interface QueueCoordinatorInit {
   readonly codec: StateCodec;
@@ -46,6 +48,7 @@ export class Engine implements QueueEnvironment {
   readonly client: BrokerClient;
   readonly init: QueueCoordinatorInit;
   readonly log: PartitionId;
+  readonly security: Security;
   readonly state: QueueState;
   readonly reader: RecordReader;
   readonly mover: Mover;
@@ -75,6 +78,7 @@ export class Engine implements QueueEnvironment {
     this.client = client;
     this.init = init;
     this.log = log;
+    this.security = securityOf(init) ?? NO_SECURITY;
     this.#stateLog = stateLog;
     this.state = new QueueState(this, init.queueBudget);
     this.reader = new RecordReader(client, init.recordCache);
@@ -86,7 +90,7 @@ export class Engine implements QueueEnvironment {
       propose: (record) => this.#append(record),
       whenCommitted: (then) => this.whenCommitted(then),
     });
-    this.deadLetters = new DeadLetterWriter(client, this.mover, this.extensions);
+    this.deadLetters = new DeadLetterWriter(client, this.security, this.mover, this.extensions);
     this.#checkpointTimer = new FirstDeadline(client.context, () => this.checkpoint());
   }
 
@@ -114,13 +118,14 @@ export class Engine implements QueueEnvironment {
   declare(
     ref: QueueRef,
     change: Partial<QueueSettings>,
-    options: { transient?: boolean; readonly evenIfFull?: boolean; start?: readonly [PartitionId, number] } = {},
+    options: DeclareOptions & { readonly start?: readonly [PartitionId, number] } = {},
   ): Result<Queue> {
     const existing = this.state.find(ref);
     const merged = mergeQueueSettings(existing?.settings, change, !('topic' in ref));
     if (!merged.ok) return merged;
     const settings = merged.value;
-    if (settings === existing?.settings) return ok(existing);
+    const runAs = options.runAs ?? existing?.runAs;
+    if (settings === existing?.settings && runAs === existing.runAs) return ok(existing);
 
     if ('topic' in ref && this.client.topics.get(ref.topic)?.name === settings.deadLetterTopic)
       return failed(
@@ -129,9 +134,18 @@ export class Engine implements QueueEnvironment {
       );
     if (existing === undefined && this.full && !options.evenIfFull)
       return failed('QUEUE_FULL', 'queue memory is full; consume or delete queues, or give the node more memory');
+    const exceeded = existing === undefined && !options.evenIfFull ? this.checkShare(runAs) : null;
+    if (exceeded !== null) return { ok: false, fault: exceeded };
     // Ids follow the clock, because those of transient queues are not logged.
     const id = existing?.id ?? Math.max(this.state.lastId + 1, this.now * 1_000);
-    const record = { type: 'declared', id, ref, settings: overriddenSettings(settings), start: options.start } as const;
+    const record = {
+      type: 'declared',
+      id,
+      ref,
+      settings: overriddenSettings(settings),
+      start: options.start,
+      ...(runAs && { runAs }),
+    } as const;
     if (existing?.transient ?? options.transient) this.state.apply(record, true);
     // A new queue may be declared in the middle of routing, where a checkpoint would be inconsistent.
     else if (existing === undefined) this.#append(record);
@@ -139,6 +153,10 @@ export class Engine implements QueueEnvironment {
     const queue = this.state.queues.get(id) as Queue;
     queue.wake();
     return ok(queue);
+  }
+
+  checkShare(principal: Principal | undefined): Fault | null {
+    return principal === undefined ? null : this.init.queueBudget.checkShare(this.security.allowance(principal));
   }
 
   delete(queue: Queue): void {

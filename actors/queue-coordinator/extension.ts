@@ -3,7 +3,9 @@
  * the coordinator actor. If the state log fails or moves, the actor stops and pending callbacks never run.
  */
 import type { Address, Context, Timer } from '../../runtime/actor.ts';
+import type { Review } from '../../src/access/review.ts';
 import type { Consumer, Enqueued, EnqueueOptions } from '../../src/delivery/consumer.ts';
+import type { Principal } from '../../src/model/access.ts';
 import type { Fault, Result } from '../../src/model/faults.ts';
 import type { PartitionId, PartitionIndex, TopicId } from '../../src/model/ids.ts';
 import type {
@@ -31,6 +33,8 @@ export interface QueueHandle {
   readonly id: number;
   readonly ref: QueueRef;
   readonly settings: QueueSettings;
+  /** The recorded user. */
+  readonly runAs: Principal | undefined;
   /** Messages that wait for delivery. */
   readonly ready: number;
   readonly consumerCount: number;
@@ -54,6 +58,14 @@ export interface QueueHandle {
   report(end: number, bindings: readonly TopicId[]): QueueReport;
 }
 
+export interface DeclareOptions {
+  /** Nothing about the queue is logged. */
+  readonly transient?: boolean;
+  readonly evenIfFull?: boolean;
+  /** Replaces the recorded user. */
+  readonly runAs?: Principal | undefined;
+}
+
 export interface DeadLetter {
   readonly message: StoredMessage;
   readonly reason: DeadLetterReason;
@@ -74,6 +86,7 @@ export interface ExtensionHost<Entry = unknown> {
   readonly topics: {
     get(topic: TopicId | string): Topic | undefined;
     all(): Iterable<Topic>;
+    ownerOf(partition: PartitionId): { readonly topic: Topic } | undefined;
     /** Creates the topic unless it exists. */
     ensure(
       name: string,
@@ -87,7 +100,9 @@ export interface ExtensionHost<Entry = unknown> {
   /** The records being routed may have been delivered before a recovery. */
   readonly rerouting: boolean;
   /** Charges the extension's own state to queue memory. A negative value frees it. */
-  charge(bytes: number): void;
+  charge(bytes: number, user?: string): void;
+  /** Returns a fault if the user has filled its share of queue memory. */
+  checkShare(principal: Principal | undefined): Fault | null;
 
   /** Applies a record and logs it after a checkpoint. Everything logged in one callback is atomic. */
   propose(record: Entry): void;
@@ -98,13 +113,8 @@ export interface ExtensionHost<Entry = unknown> {
   watch(address: Address): void;
 
   queue(ref: IndexedQueueRef | number): QueueHandle | undefined;
-  /** Creates a queue or changes its settings. Nothing about a `transient` queue is logged. */
-  declare(
-    ref: IndexedQueueRef,
-    settings: Partial<QueueSettings>,
-    transient?: boolean,
-    evenIfFull?: boolean,
-  ): Result<QueueHandle>;
+  /** Creates a queue or changes its settings. */
+  declare(ref: IndexedQueueRef, settings: Partial<QueueSettings>, options?: DeclareOptions): Result<QueueHandle>;
   delete(queue: QueueHandle): void;
   /** Reads unfinished messages from a position on, without leasing them. */
   peek(queue: QueueHandle, from: number, messagesMax: number, then: (messages: Result<Delivery[]>) => void): void;
@@ -147,6 +157,10 @@ export interface QueueExtension<Entry = unknown, Command = unknown> {
     letter: DeadLetter,
   ): (MessageContent & { topic?: TopicId; partition?: PartitionIndex }) | null;
 
+  /** Returns null if the queue's recorded user may move the message now. Needed along with `deadLetter`. */
+  denyDeadLetter?(queue: QueueHandle, message: StoredMessage): Fault | null;
+  /** Visits the objects that have a recorded user. */
+  review?(review: Review): void;
   /** Called for every watched actor that ends, including those that other parts of the coordinator watch. */
   down?(address: Address): void;
   /** A topic was created, changed or deleted. */

@@ -22,14 +22,14 @@ export function extensionHost(name: string, engine: Engine, router: Router, publ
     get rerouting() {
       return engine.rerouting;
     },
-    charge: (bytes) => state.charge(bytes),
+    charge: (bytes, user) => state.charge(bytes, user),
+    checkShare: (principal) => engine.checkShare(principal),
     propose: (record) => engine.propose({ type: 'extension', name, record }),
     whenCommitted: (then) => engine.whenCommitted(then),
     after: (ms, run) => client.after(ms, run),
     watch: (address) => context.watch(address),
     queue: (ref) => (typeof ref === 'number' ? state.queues.get(ref) : state.find(ref)),
-    declare: (ref, settings, transient = false, evenIfFull = false) =>
-      engine.declare(ref, settings, { transient, evenIfFull }),
+    declare: (ref, settings, options) => engine.declare(ref, settings, options),
     delete: (queue) => engine.delete(queue as Queue),
     peek: (queue, from, messagesMax, then) =>
       peek(engine, queue as Queue, from, messagesMax, (messages) => then(ok(messages))),

@@ -1,8 +1,12 @@
-/** The topic rights of indexed queues. Connections cannot check them, because only the coordinator knows the bindings. */
+/** The rights that connections cannot check, because only the coordinator knows a queue's bindings and recorded user. */
+
+import { denyIndirect, moveRights, runAsOf } from '../../src/access/indirect.ts';
+import { Review } from '../../src/access/review.ts';
 import type { Queue } from '../../src/delivery/queue.ts';
-import type { Principal } from '../../src/model/access.ts';
+import type { Principal, Right } from '../../src/model/access.ts';
+import type { Findings, ReviewQuery } from '../../src/model/delegations.ts';
 import type { Fault } from '../../src/model/faults.ts';
-import type { SingleQueueRequest } from '../../src/requests/queues.ts';
+import type { QueueDeclaration, SingleQueueRequest } from '../../src/requests/queues.ts';
 import { denyRead } from '../requests/request-guard.ts';
 import { securityOf } from '../requests/security.ts';
 import type { Engine } from './engine.ts';
@@ -34,4 +38,47 @@ export function checkBoundTopics(
     if (denied !== null) return denied;
   }
   return null;
+}
+
+const rightsOf = ({ security, state, client }: Engine, queue: Queue): Right[] =>
+  moveRights(
+    security,
+    queue.ref.name,
+    ('topic' in queue.ref ? [queue.ref.topic] : state.bindingsOf(queue)).map((topic) => client.topics.get(topic)?.name),
+    queue.settings.deadLetterTopic,
+  );
+
+/** The user that a declaration records: one that creates the queue, changes its dead-letter topic or takes it over. */
+export function declaringUser(
+  engine: Engine,
+  queue: Queue | undefined,
+  { settings }: QueueDeclaration,
+  principal: Principal | undefined,
+): Principal | undefined {
+  const { security, deadLetters } = engine;
+  const target = settings?.deadLetterTopic;
+  if (queue === undefined || (target !== undefined && target !== queue.settings.deadLetterTopic))
+    return runAsOf(security, principal);
+  if (!target || queue.runAs === undefined || deadLetters.definitionOf(queue) !== undefined) return undefined;
+  const rights = rightsOf(engine, queue);
+  const takesOver =
+    denyIndirect(security, queue.runAs, rights) !== null && denyIndirect(security, principal, rights) === null;
+  return takesOver ? runAsOf(security, principal) : undefined;
+}
+
+/** Named queues are left out, because their definitions hold their users. */
+export function reviewUsers(engine: Engine, query: ReviewQuery): Findings {
+  const review = new Review(engine.security, query);
+  for (const queue of engine.state.queues.values()) {
+    if (
+      queue.extension !== undefined ||
+      queue.settings.deadLetterTopic === '' ||
+      engine.deadLetters.definitionOf(queue)
+    )
+      continue;
+    const runAs = review.visit('group', queue.ref.name, queue.runAs, rightsOf(engine, queue));
+    if (runAs !== undefined) engine.declare(queue.ref, {}, { runAs });
+  }
+  for (const extension of engine.extensions.values()) extension.review?.(review);
+  return review.findings;
 }

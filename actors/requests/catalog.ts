@@ -1,5 +1,8 @@
 /** Handles requests for topics, topic defaults and producer ids through the metadata cache and the catalog. */
-import { fault } from '../../src/model/faults.ts';
+
+import { denyIndirect, mappingRights, recordedUser } from '../../src/access/indirect.ts';
+import { fault, ok, type Result } from '../../src/model/faults.ts';
+import { picked } from '../../src/model/topic-defaults.ts';
 import type {
   AlterDefaultsRequest,
   AlterTopicRequest,
@@ -13,7 +16,15 @@ import type {
 } from '../../src/requests/request.ts';
 import { type CatalogRequest, type CatalogResponse, catalogAddress } from '../catalog/contract.ts';
 import type { Numbered } from '../messaging/request-tracker.ts';
-import { type Done, gather, NO_HOLDS, RESPONSE_MS_MAX, type RequestContext, refuse } from './request-context.ts';
+import {
+  allowanceOf,
+  type Done,
+  gather,
+  NO_HOLDS,
+  RESPONSE_MS_MAX,
+  type RequestContext,
+  refuse,
+} from './request-context.ts';
 
 type Changed = Extract<CatalogResponse, { readonly type: 'changed' }>;
 type Producer = Extract<CatalogResponse, { readonly type: 'producer' }>;
@@ -24,8 +35,11 @@ export function resolve(context: RequestContext, { names, ids = [], create }: Re
     done({ call: 'resolve', topics }, NO_HOLDS),
   );
   asked.forEach((topic, index) => {
-    context.topics.byName(topic, create, (found) =>
-      settle(index, found.ok ? { topic: found.value } : { name: String(topic), fault: found.fault }),
+    context.topics.byName(
+      topic,
+      create,
+      (found) => settle(index, found.ok ? { topic: found.value } : { name: String(topic), fault: found.fault }),
+      create ? allowanceOf(context) : undefined,
     );
   });
 }
@@ -48,9 +62,14 @@ export function changeTopic(
     refuse(done, fault('INVALID_REPLICATION_FACTOR', `replicas is ${replicas}, but this is a standalone node`));
     return;
   }
+  const users = request.call === 'deleteTopic' ? ok({}) : usersOf(context, request);
+  if (!users.ok) {
+    refuse(done, users.fault);
+    return;
+  }
   context.tracker.ask<CatalogRequest, Changed>(
     catalogAddress(context.node),
-    (number) => changeOf(request, number),
+    (number) => ({ ...changeOf(request, number), ...users.value }),
     (response) => {
       // The cast is needed because each reply type has its own literal `call`.
       if (response.type === 'changed') done({ call, topic: response.topic } as Reply, NO_HOLDS);
@@ -60,11 +79,27 @@ export function changeTopic(
   );
 }
 
+/** Checks a new mapping, and returns the users that the topic records. */
+function usersOf(context: RequestContext, request: CreateTopicRequest | AlterTopicRequest): Result<object> {
+  const { security } = context;
+  const principal = request.principal ?? context.principal?.();
+  if (principal === undefined || !security?.enabled) return ok({});
+  const before = request.call === 'alterTopic' ? security.topic(request.name)?.settings : undefined;
+  const reset = request.call === 'alterTopic' ? picked({}, request.byDefault ?? []) : {};
+  const rights = mappingRights({ ...before, ...reset, ...request.settings });
+  const held = new Set(mappingRights(before ?? {}).map((right) => JSON.stringify(right)));
+  const allowance = security.allowance(principal);
+  if (rights.every((right) => held.has(JSON.stringify(right)))) return ok({ allowance });
+  const mappedBy = recordedUser(principal);
+  const denied = denyIndirect(security, mappedBy, rights);
+  return denied === null ? ok({ allowance, mappedBy }) : { ok: false, fault: denied };
+}
+
 function changeOf(
   request: CreateTopicRequest | AlterTopicRequest | DeleteTopicRequest,
   number: number,
 ): CatalogRequest & Numbered {
-  const { call, ...fields } = request;
+  const { call, principal: _, ...fields } = { principal: undefined, ...request };
   switch (request.call) {
     case 'createTopic':
       return { ...(fields as Omit<CreateTopicRequest, 'call'>), type: 'create', request: number, onDemand: false };

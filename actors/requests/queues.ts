@@ -55,12 +55,13 @@ export function queueCall(context: RequestContext, request: QueueRequest, done: 
   const respond = (reply: Result<QueueReply>): void =>
     reply.ok ? done(reply.value, NO_HOLDS) : refuse(done, reply.fault);
   if (request.call === 'listQueues') list(context, request, done);
-  else if (request.call === 'queueCommand') ask(context, coordinatorOfScope(request.scope), request, respond);
+  else if (request.call === 'queueCommand')
+    askCoordinator(context, coordinatorOfScope(request.scope), request, respond);
   else if ('topic' in request.queue)
     context.topics.locate(request.queue, (log) =>
-      log.ok ? ask(context, coordinatorOfPartition(log.value), request, respond) : respond(log),
+      log.ok ? askCoordinator(context, coordinatorOfPartition(log.value), request, respond) : respond(log),
     );
-  else ask(context, coordinatorOfScope(request.queue.scope ?? request.queue.name), request, respond);
+  else askCoordinator(context, coordinatorOfScope(request.queue.scope ?? request.queue.name), request, respond);
 }
 
 function list(context: RequestContext, request: QueueRequest, done: Done): void {
@@ -71,17 +72,17 @@ function list(context: RequestContext, request: QueueRequest, done: Done): void 
       NO_HOLDS,
     ),
   );
-  for (const [index, log] of logs.entries()) ask(context, log, request, (reply) => settle(index, reply));
+  for (const [index, log] of logs.entries()) askCoordinator(context, log, request, (reply) => settle(index, reply));
 }
 
-function ask(
+export function askCoordinator(
   context: RequestContext,
   log: PartitionId,
   call: QueueRequest,
   then: (reply: Result<QueueReply>) => void,
 ): void {
   const waitMs = call.call === 'acquire' ? call.waitMs : 0;
-  const principal = context.principal?.();
+  const principal = (call.call === 'acquire' && call.declare?.principal) || context.principal?.();
   const number = context.tracker.ask<QueueCoordinatorRequest, QueueCoordinatorResponse>(
     leaderAddress(context.metadata, log, queueCoordinatorAddress),
     (request) => ({ type: 'queueRequest', request, ask: call, ...(principal && { principal }) }),

@@ -1,7 +1,7 @@
 /** The per-connection context of request handlers, with helpers for budgeting requests and assembling responses. */
 
 import type { Address, Lease } from '../../runtime/actor.ts';
-import type { Principal } from '../../src/model/access.ts';
+import type { Allowance, Principal } from '../../src/model/access.ts';
 import type { Crc32c } from '../../src/model/crc.ts';
 import { type Fault, fault, type Result } from '../../src/model/faults.ts';
 import type { PartitionId, TopicId } from '../../src/model/ids.ts';
@@ -11,6 +11,7 @@ import { type HeapBudget, PARTITION_REQUEST_BYTES } from '../heap-budget.ts';
 import type { RequestTracker } from '../messaging/request-tracker.ts';
 import type { ShardPlugins } from '../plugins/shard-plugins.ts';
 import type { Jobs } from './jobs.ts';
+import type { ConnectionSecurity } from './security.ts';
 import type { Topics } from './topics.ts';
 
 /** Node properties that are fixed at startup. */
@@ -28,6 +29,8 @@ export interface NodeFacts {
 export interface RequestContext {
   /** Sent to coordinators, which check the rights on topics that a request does not name. */
   principal?(): Principal | undefined;
+  /** Absent in the simulator. */
+  readonly security?: ConnectionSecurity | undefined;
   readonly node: Address['node'];
   readonly shard: number;
   readonly shards: number;
@@ -86,6 +89,9 @@ export const RESPONSE_MS_MAX = 30_000;
 export function redirection({ redirects, metadata }: RequestContext, log: number): Fault | null {
   return redirects && !metadata.leads(log as PartitionId) ? metadata.notLeader(log as PartitionId) : null;
 }
+
+export const allowanceOf = (context: RequestContext, principal = context.principal?.()): Allowance | undefined =>
+  principal && context.security?.allowance(principal);
 
 export function refuse(done: Done, fault: Fault): void {
   done({ call: 'refused', fault }, NO_HOLDS);

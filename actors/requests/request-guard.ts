@@ -12,7 +12,7 @@ type Run = (request: Request, done: Done) => void;
 type Check = (need: Need) => Fault | null;
 
 function check(security: ConnectionSecurity, principal: Principal, { action, type, name: given }: Need): Fault | null {
-  const name = typeof given === 'string' ? given : security.topicName(given);
+  const name = typeof given === 'string' ? given : security.topic(given)?.name;
   if (name === undefined) return fault('UNKNOWN_TOPIC', `there is no topic with id ${given}`);
   const denied = security.authorize(principal, action, { type, name });
   if (denied === null) return null;
@@ -107,7 +107,7 @@ function guardPartitions(
 function guardResolve(security: ConnectionSecurity, deny: Check, request: ResolveRequest, done: Done, run: Run): void {
   const { names, ids = [] } = request;
   const creates = (name: string | TopicId): boolean =>
-    request.create && security.autoCreatesTopics && security.topicName(name) === undefined;
+    request.create && security.autoCreatesTopics && security.topic(name) === undefined;
   const denials = [...names, ...ids].map((name) => {
     const denied =
       (deny({ action: 'describeConfigs', type: 'topic', name }) && deny({ action: 'describe', type: 'topic', name })) ??
@@ -127,11 +127,11 @@ function isAudited({ audit }: Rights, request: Request): boolean {
 }
 
 function audited(security: ConnectionSecurity, principal: Principal, request: Request, done: Done): Done {
-  const { call: operation, ...details } = request;
+  const { call: operation, principal: _, ...details } = { principal, ...request };
   const { needs, each } = RIGHTS[operation] as Rights;
   const topic = each && partitionsOf(request, each[0])[0]?.topic;
   const { type, name } = needs(request)[0] ?? (topic === undefined ? CLUSTER : { type: 'topic', name: topic });
-  const resource = { type, name: typeof name === 'string' ? name : (security.topicName(name) ?? String(name)) };
+  const resource = { type, name: typeof name === 'string' ? name : (security.topic(name)?.name ?? String(name)) };
   return (reply, holds) => {
     const outcomes = (reply !== null && 'parts' in reply ? reply.parts : [reply]) as ({ fault?: Fault } | null)[];
     const error = outcomes.every((outcome) => outcome?.fault) ? outcomes[0]?.fault?.code : undefined;

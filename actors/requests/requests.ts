@@ -21,6 +21,7 @@ import type { TransactionsResponse } from '../transactions/contract.ts';
 import { freshUuid } from '../uuid.ts';
 import { changeTopic, defaultsCall, producer, resolve, topics } from './catalog.ts';
 import { clusterCall } from './cluster.ts';
+import { delegations } from './delegations.ts';
 import { Fetches } from './fetches.ts';
 import { groupCall } from './groups.ts';
 import { type JobDone, Jobs } from './jobs.ts';
@@ -346,6 +347,9 @@ export class Requests {
       case 'receive':
       case 'limitGroup':
         namedQueueCall(context, request, done);
+        break;
+      case 'delegations':
+        delegations(context, request, done);
         break;
       case 'freshId':
         done({ call: 'freshId', id: context.freshId() }, NO_HOLDS);

@@ -1,4 +1,6 @@
 /** Routes requests about delayed messages to the scheduler of their partition. */
+
+import { delegationOf, onTopic } from '../../src/access/indirect.ts';
 import { ok, type Result } from '../../src/model/faults.ts';
 import type { PartitionId } from '../../src/model/ids.ts';
 import type { ClaimChecksRequest } from '../../src/requests/half-messages.ts';
@@ -27,7 +29,7 @@ export function schedulingCall(context: RequestContext, request: SchedulingReque
     return;
   }
   if (request.call !== 'countScheduled') {
-    askScheduler(context, schedulerOf(request), request, (reply) =>
+    askScheduler(context, schedulerOf(request), withSender(context, request), (reply) =>
       reply.ok ? done(reply.value, NO_HOLDS) : refuse(done, reply.fault),
     );
     return;
@@ -41,6 +43,13 @@ export function schedulingCall(context: RequestContext, request: SchedulingReque
   for (const [index, log] of SCHEDULERS.entries()) askScheduler(context, log, request, (reply) => settle(index, reply));
 }
 
+function withSender({ security, principal }: RequestContext, request: SchedulingRequest): SchedulingRequest {
+  if (!('batch' in request) || request.delegation !== undefined || !security?.enabled) return request;
+  const rights = [onTopic('write', security.topic(request.topic)?.name)];
+  if ('group' in request) rights.push({ action: 'write', type: 'transaction', name: request.group });
+  return { ...request, delegation: delegationOf(security, principal?.(), rights) };
+}
+
 /** Claimed check-backs count as sent, so they are returned even if another scheduler fails. */
 function claimChecks(context: RequestContext, request: ClaimChecksRequest, done: Done): void {
   const settle = gather<Result<SchedulingReply>>(SCHEDULERS.length, (replies) => {
@@ -52,7 +61,7 @@ function claimChecks(context: RequestContext, request: ClaimChecksRequest, done:
   for (const [index, log] of SCHEDULERS.entries()) askScheduler(context, log, request, (reply) => settle(index, reply));
 }
 
-function askScheduler(
+export function askScheduler(
   context: RequestContext,
   log: PartitionId,
   ask: SchedulingRequest,

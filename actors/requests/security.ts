@@ -2,7 +2,6 @@
 import type { Policy } from '../../src/access/policy.ts';
 import type { Origin, Principal, SaslMechanism, Security } from '../../src/model/access.ts';
 import type { Result } from '../../src/model/faults.ts';
-import type { TopicId } from '../../src/model/ids.ts';
 import type { AccessReply, AccessRequest } from '../../src/requests/access.ts';
 
 /** Returns the shard's security hooks from an actor's `init`. The simulator has none. */
@@ -30,8 +29,7 @@ export interface ConnectionSecurity extends Security {
   readonly autoCreatesTopics: boolean;
   /** Calls `done` once there is a policy, or after a timeout. */
   whenLoaded(done: () => void): void;
-  /** Returns undefined if the topic does not exist. */
-  topicName(topic: string | TopicId): string | undefined;
+
   mechanisms(origin: Origin): SaslMechanism[];
   /** The identity of a connection before any login: anonymous, that of its certificate, or none. */
   identify(origin: Origin): Principal | null;

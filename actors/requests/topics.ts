@@ -4,6 +4,7 @@
  */
 
 import type { Address } from '../../runtime/actor.ts';
+import type { Allowance } from '../../src/model/access.ts';
 import { failed, type Result } from '../../src/model/faults.ts';
 import type { PartitionId, TopicId } from '../../src/model/ids.ts';
 import type { ShardMetadata } from '../../src/model/metadata/shared-metadata.ts';
@@ -73,10 +74,10 @@ export class Topics {
   }
 
   /** Looks up a topic by name or id, bypassing the local cache. */
-  byName(topic: string | TopicId, create: boolean, then: (topic: Result<Topic>) => void): void {
+  byName(topic: string | TopicId, create: boolean, then: (topic: Result<Topic>) => void, allowance?: Allowance): void {
     this.#tracker.ask<MetadataRequest, Resolved>(
       this.#metadataCache,
-      (request) => ({ type: 'resolve', request, topic, create }),
+      (request) => ({ type: 'resolve', request, topic, create, ...(allowance && { allowance }) }),
       (response) => {
         if (response.type === 'resolved') this.#keep(response.topic);
         then(response.type === 'resolved' ? { ok: true, value: response.topic } : { ok: false, fault: response.fault });

@@ -1,5 +1,14 @@
 /** The broker as one logged-in user may use it. */
-import { type Action, CLUSTER, type Principal, type ResourceType } from '../../src/model/access.ts';
+
+import { delegationOf, denyIndirect, onGroupTopic } from '../../src/access/indirect.ts';
+import {
+  type Action,
+  CLUSTER,
+  type Delegation,
+  type Principal,
+  type ResourceType,
+  type Right,
+} from '../../src/model/access.ts';
 import type { Fault, Result } from '../../src/model/faults.ts';
 import { id, type TopicId } from '../../src/model/ids.ts';
 import { ENVELOPE_BYTES } from '../../src/model/rocketmq.ts';
@@ -24,6 +33,12 @@ export function queueOf(topic: Topic, queueId: number, count = topic.partitions.
 }
 
 export const queuesOf = (topic: Topic): TopicIdPartition[] => topic.partitions.map((_, index) => queueOf(topic, index));
+
+/** As in RocketMQ, the members of a group may use its retry topic. */
+export function rightsOf(action: Action, type: ResourceType, name: string): Right[] {
+  const group = type === 'topic' ? groupOfRetryTopic(name) : null;
+  return group === null ? [{ action, type, name }] : onGroupTopic(action, group, name);
+}
 
 export class Caller {
   readonly session: Session;
@@ -53,10 +68,7 @@ export class Caller {
   }
 
   require(action: Action, type: ResourceType, name: string): void {
-    const denial = this.#denial(action, type, name);
-    if (denial === null) return;
-    this.session.connection.services.meter?.failed(denial);
-    throw errorOf(denial);
+    this.requireAll(rightsOf(action, type, name));
   }
 
   /** Checks the right to make an administrative change, and records the attempt in the audit log. */
@@ -108,14 +120,28 @@ export class Caller {
 
   creation(name: string, partitions: number): CreateTopicRequest {
     const batchBytesMax = this.session.options.bodyBytesMax + ENVELOPE_BYTES;
-    return { call: 'createTopic', name, partitions, settings: { batchBytesMax, keyIndex: true } };
+    return {
+      call: 'createTopic',
+      name,
+      partitions,
+      settings: { batchBytesMax, keyIndex: true },
+      principal: this.principal,
+    };
   }
 
-  /** As in RocketMQ, the members of a group may use its retry topic. */
+  /** Records the user in a delayed message. */
+  delegation(rights: readonly Right[]): Delegation | undefined {
+    return delegationOf(this.session.security, this.principal, rights);
+  }
+
+  requireAll(rights: readonly Right[]): void {
+    const denial = denyIndirect(this.session.security, this.principal, rights);
+    if (denial === null) return;
+    this.session.connection.services.meter?.failed(denial);
+    throw errorOf(denial);
+  }
+
   #denial(action: Action, type: ResourceType, name: string): Fault | null {
-    const { security } = this.session;
-    const group = type === 'topic' ? groupOfRetryTopic(name) : null;
-    if (group === null) return security.authorize(this.principal, action, { type, name });
-    return security.authorize(this.principal, action === 'write' ? 'read' : action, { type: 'group', name: group });
+    return denyIndirect(this.session.security, this.principal, rightsOf(action, type, name));
   }
 }

@@ -51,11 +51,16 @@ function read<T>({ session }: Caller, namespace: string, key: string): T | undef
 }
 
 /** `decide` runs again after a concurrent change. Null deletes the document. */
-export function* writeConfig({ session }: Caller, namespace: string, key: string, decide: () => object | null): Task {
+export function* writeConfig(
+  { session, principal }: Caller,
+  namespace: string,
+  key: string,
+  decide: () => object | null,
+): Task {
   yield* replyOf((done) =>
     updateDocument(
       session.connection.requestContext,
-      { namespace, key },
+      { namespace, key, principal },
       () => ok(decide()),
       done,
       () => done(null, NO_HOLDS),

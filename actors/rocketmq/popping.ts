@@ -130,7 +130,7 @@ export class Popper {
     return places.map((place) => ({
       call: 'acquire',
       queue: { name: group, ...place } satisfies PartitionQueueRef,
-      declare: { settings, from: state.committed.get(place.partition) ?? pop.from },
+      declare: { settings, from: state.committed.get(place.partition) ?? pop.from, principal: caller.principal },
       owner,
       messagesMax: Math.min(pop.messagesMax, MESSAGES_MAX),
       bytesMax: BYTES_MAX,

@@ -9,7 +9,7 @@ import { formatRecallHandle, parseRecallHandle } from '../../src/protocols/rocke
 import { checkProperties, type RocketMessage, toRecord } from '../../src/protocols/rocketmq/records.ts';
 import type { TopicIdPartition } from '../../src/requests/topic-id-partition.ts';
 import type { Task } from '../messaging/task.ts';
-import { type Caller, queueOf } from './caller.ts';
+import { type Caller, queueOf, rightsOf } from './caller.ts';
 import { PERM, topicConfig } from './configs.ts';
 
 export type AddressedMessage = NewMessage & TopicIdPartition;
@@ -54,7 +54,8 @@ export function address(
       throw new RocketmqError('wrongType', 'a transactional message cannot be delayed or batched');
     const { key, value, headers } = toRecord(message);
     const record = { topic: topic.id, partition, key, value, headers };
-    return deliverAt !== undefined && deliverAt > caller.now ? { ...record, deliverAt } : record;
+    if (deliverAt === undefined || deliverAt <= caller.now) return record;
+    return { ...record, deliverAt, delegation: caller.delegation(rightsOf('write', 'topic', topic.name)) };
   });
 }
 

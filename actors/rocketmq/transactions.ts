@@ -1,11 +1,13 @@
 /** Transactional messages, for remoting and gRPC. */
+
+import { onTopic } from '../../src/access/indirect.ts';
 import { BatchBuilder } from '../../src/model/batch-builder.ts';
 import { RocketmqError } from '../../src/protocols/rocketmq/errors.ts';
 import { INT32_MAX, parseInteger } from '../../src/protocols/rocketmq/fields.ts';
 import { fromRecord, type RocketMessage } from '../../src/protocols/rocketmq/records.ts';
 import type { HalfMessageId } from '../../src/requests/half-messages.ts';
 import { attempt, run, type Task } from '../messaging/task.ts';
-import type { Caller } from './caller.ts';
+import { type Caller, rightsOf } from './caller.ts';
 import type { AddressedMessage } from './sending.ts';
 
 const POLL_MS = 1_000;
@@ -35,12 +37,17 @@ export function* prepare(
   const builder = new BatchBuilder(0);
   builder.add(caller.now, key, value, headers);
   const batch = builder.finish(caller.session.connection.services.crc32c);
+  const rights = [
+    onTopic('write', caller.session.security.topic(topic)?.name),
+    ...rightsOf('write', 'transaction', group),
+  ];
   const { id } = yield* caller.call({
     call: 'prepareMessage',
     topic,
     partition,
     group,
     batch,
+    delegation: caller.delegation(rights),
     ...(immunitySeconds > 0 && { checkAfterMs: 1_000 * immunitySeconds }),
   });
   const half = { topic, partition, id };

@@ -1,10 +1,14 @@
 /** Serves the scheduling requests of one term, and runs its delivery and cleaning. */
+
+import { onTopic } from '../../src/access/indirect.ts';
+import { Review } from '../../src/access/review.ts';
 import { checkDueTime, measureRecords } from '../../src/delivery/schedule/admission.ts';
-import { packEntries } from '../../src/delivery/schedule/due-index.ts';
+import { ENTRY_BYTES, packEntries } from '../../src/delivery/schedule/due-index.ts';
 import { type Receipt, type Target, takeEntries } from '../../src/delivery/schedule/schedule.ts';
 import { unreachable } from '../../src/model/assert.ts';
-import { failed, ok, type Result } from '../../src/model/faults.ts';
-import { KIB } from '../../src/model/limits.ts';
+import type { ReviewQuery } from '../../src/model/delegations.ts';
+import { type Fault, failed, fault, ok, type Result } from '../../src/model/faults.ts';
+import { KIB, MIB } from '../../src/model/limits.ts';
 import { formatHandle, HELD, type ScheduleHandle } from '../../src/model/schedule.ts';
 import type { Topic } from '../../src/model/topic.ts';
 import type { PrepareMessageRequest } from '../../src/requests/half-messages.ts';
@@ -28,6 +32,8 @@ type Outcome = Result<SchedulingReply>;
 
 const CLEAN_INTERVAL_MS = 30_000;
 const PAGE_BYTES_MAX = 256 * KIB;
+/** The recorded users may take as much memory as the entries, and always this much. */
+const SENDER_BYTES_MIN = MIB;
 
 export class SchedulerCalls {
   readonly #term: Term;
@@ -63,7 +69,7 @@ export class SchedulerCalls {
         this.#list(ask, done);
         break;
       case 'countScheduled':
-        done(this.#count());
+        done(ask.review === undefined ? this.#count() : this.#review(ask.review));
         break;
       case 'prepareMessage':
         this.#prepare(ask, done);
@@ -85,8 +91,8 @@ export class SchedulerCalls {
   }
 
   #prepare(ask: PrepareMessageRequest, done: (outcome: Outcome) => void): void {
-    const fault = this.#halves.refusal(ask);
-    if (fault !== null) done({ ok: false, fault });
+    const refusal = this.#halves.refusal(ask);
+    if (refusal !== null) done({ ok: false, fault: refusal });
     else
       this.#schedule({ ...ask, call: 'schedule', times: [HELD] }, (held) =>
         done(held.ok ? this.#halves.track(ask, (held.value.handles[0] as ScheduleHandle).id) : held),
@@ -119,20 +125,39 @@ export class SchedulerCalls {
     if (!partition.ok) return partition;
     const now = this.#nextMillisecond;
     for (const time of ask.times) {
-      const fault = checkDueTime(baseTime + time, now, delayMsMax);
-      if (fault !== null) return { ok: false, fault };
+      const refusal = checkDueTime(baseTime + time, now, delayMsMax);
+      if (refusal !== null) return { ok: false, fault: refusal };
     }
     if (schedule.count + ask.times.length > messagesMax)
       return failed(
         'SCHEDULER_FULL',
         `the scheduler of ${topic.name}/${ask.partition} holds ${schedule.count} messages; the limit is ${messagesMax}`,
       );
-    return measureRecords(ask.batch, ask.times.length, topic, services.crc32c);
+    const exceeded = this.#checkSender(ask);
+    return exceeded === null
+      ? measureRecords(ask.batch, ask.times.length, topic, services.crc32c)
+      : { ok: false, fault: exceeded };
+  }
+
+  #checkSender({ delegation, times }: ScheduleRequest): Fault | null {
+    if (delegation === undefined) return null;
+    const { schedule, services } = this.#term;
+    const { bytes, bytesByUser, messagesByUser } = schedule.senderMemory;
+    const { messagesMax } = this.#limits;
+    const bytesMax = Math.max(SENDER_BYTES_MIN, ENTRY_BYTES * messagesMax);
+    const allowance = services.security.allowance(delegation.runAs);
+    const code = 'SCHEDULER_FULL';
+    if (bytes >= bytesMax)
+      return fault(code, `the senders of the waiting messages take ${bytes} bytes; the limit is ${bytesMax}`);
+    return (
+      messagesByUser.check(allowance, times.length, { size: messagesMax, unit: 'messages in this scheduler', code }) ??
+      bytesByUser.check(allowance, 1, { size: bytesMax, unit: 'bytes of sender records in this scheduler', code })
+    );
   }
 
   #enter(ask: ScheduleRequest, baseTime: number, baseOffset: number, sizes: readonly number[]): Result<ScheduleReply> {
     const { schedule, services } = this.#term;
-    const { topic, partition, token } = ask;
+    const { topic, partition, token, delegation } = ask;
     const receipt = { firstId: schedule.target(ask)?.nextId ?? 0, baseTime };
     const handles = handlesOf(ask, receipt);
     const entries = handles.map(({ deliverAt, id }, index) => ({
@@ -141,7 +166,13 @@ export class SchedulerCalls {
       offset: baseOffset + index,
       size: sizes[index] as number,
     }));
-    services.log.propose({ topic, partition, type: 'scheduled', entries: packEntries(entries) });
+    services.log.propose({
+      topic,
+      partition,
+      type: 'scheduled',
+      entries: packEntries(entries),
+      ...(delegation && { delegation }),
+    });
     if (token !== undefined) services.log.propose({ type: 'receipt', token, ...receipt });
     services.context.count('scheduled_accepted', entries.length);
     this.#dispatcher.wake(schedule.target(ask) as Target);
@@ -160,8 +191,8 @@ export class SchedulerCalls {
     const { schedule, services } = this.#term;
     const now = this.#nextMillisecond;
     const deliverAt = relative === true ? now + to : to;
-    const fault = checkDueTime(deliverAt, now, this.#limits.delayMsMax);
-    if (fault !== null) return { ok: false, fault };
+    const refusal = checkDueTime(deliverAt, now, this.#limits.delayMsMax);
+    if (refusal !== null) return { ok: false, fault: refusal };
     const target = schedule.target(handle);
     if (target?.waiting.has(handle) !== true) return notWaiting(handle);
     services.log.propose({ ...handle, type: 'rescheduled', to: deliverAt });
@@ -192,6 +223,20 @@ export class SchedulerCalls {
       .filter(({ waiting }) => waiting.count > 0)
       .map(({ id, waiting }) => ({ ...id, messages: waiting.count, deliverAt: waiting.nextDue }));
     return ok({ call: 'countScheduled', parts });
+  }
+
+  #review(query: ReviewQuery): Outcome {
+    const { schedule, services } = this.#term;
+    const review = new Review(services.security, query);
+    for (const { id, waiting, senders, nextId, epoch, sequence } of schedule.targets()) {
+      const topic = services.client.topics.get(id.topic);
+      if (topic === undefined || senders.count === waiting.count) continue;
+      const rights = [onTopic('write', topic.name)];
+      const runAs = review.visit('delayed', topic.name, undefined, rights);
+      if (runAs !== undefined)
+        services.log.propose({ ...id, type: 'target', nextId, epoch, sequence, assigned: { runAs, rights } });
+    }
+    return ok({ call: 'countScheduled', parts: [], findings: review.findings });
   }
 
   #cleanLater(): void {

@@ -4,14 +4,17 @@
  * in flight, and one that is unavailable does not delay the others.
  */
 import type { Timer } from '../../runtime/actor.ts';
-import { packEntries } from '../../src/delivery/schedule/due-index.ts';
+import { denyIndirect, onTopic } from '../../src/access/indirect.ts';
+import { type DueEntry, packEntries } from '../../src/delivery/schedule/due-index.ts';
 import { type Target, takeEntries } from '../../src/delivery/schedule/schedule.ts';
+import type { Delegation } from '../../src/model/access.ts';
 import { BATCH_HEADER_BYTES } from '../../src/model/batch.ts';
 import { brokerProducerId } from '../../src/model/broker-producer.ts';
-import type { Fault } from '../../src/model/faults.ts';
+import { type Fault, ok, type Result } from '../../src/model/faults.ts';
 import { id, type PartitionId, type ProducerEpoch } from '../../src/model/ids.ts';
 import { KIB } from '../../src/model/limits.ts';
 import type { Topic } from '../../src/model/topic.ts';
+import { noteRefusal } from '../delivery/refusals.ts';
 import { partitionAt } from '../requests/topics.ts';
 import type { PayloadLog } from './payload-log.ts';
 import type { Term } from './term.ts';
@@ -83,12 +86,39 @@ export class Dispatcher {
     if (target.moving.length === 0) {
       const bytesMax = Math.min(MOVE_BYTES_MAX, topic.settings.batchBytesMax - BATCH_HEADER_BYTES);
       const due = takeEntries(target.waiting.dueBy(context.now()), bytesMax);
-      if (due.length > 0) log.propose({ ...target.id, type: 'moveStarted', entries: packEntries(due) });
+      const allowed = this.#authorize(target, topic, due);
+      if (!allowed.ok) {
+        this.#failed(target, allowed.fault);
+        return;
+      }
+      if (allowed.value.length > 0)
+        log.propose({ ...target.id, type: 'moveStarted', entries: packEntries(allowed.value) });
     }
     const partition = partitionAt(topic, target.id);
     if (!partition.ok) this.#failed(target, partition.fault);
     else if (target.moving.length > 0) this.#append(target, partition.value);
-    else this.#continue(target);
+    else this.#term.whenCommitted(() => this.#continue(target));
+  }
+
+  /** Cancels the messages whose sender has lost a right. A topic mode makes them all wait instead. */
+  #authorize(target: Target, topic: Topic, due: readonly DueEntry[]): Result<DueEntry[]> {
+    const { log, context, security } = this.#term.services;
+    const refusals = new Map<Delegation | undefined, Fault | null>();
+    for (const delegation of new Set(due.map(({ id }) => target.senders.of(id)))) {
+      const rights = delegation?.rights ?? [onTopic('write', topic.name)];
+      const blocked = denyIndirect(security, undefined, rights);
+      if (blocked !== null) return { ok: false, fault: blocked };
+      refusals.set(delegation, denyIndirect(security, delegation?.runAs, rights));
+    }
+    return ok(
+      due.filter(({ id, deliverAt }) => {
+        const refusal = refusals.get(target.senders.of(id));
+        if (!refusal) return true;
+        noteRefusal(context, 'delayed', topic.name, refusal);
+        log.propose({ ...target.id, type: 'cancelled', id, deliverAt });
+        return false;
+      }),
+    );
   }
 
   #append(target: Target, partition: PartitionId): void {

@@ -1,5 +1,6 @@
 /** Decides half messages and hands out their check-backs. A commit makes the message due, so it is appended exactly once. */
 
+import { denyIndirect } from '../../src/access/indirect.ts';
 import type { DueEntry } from '../../src/delivery/schedule/due-index.ts';
 import type { HalfId, HalfMessage } from '../../src/delivery/schedule/half-messages.ts';
 import { type Target, takeEntries } from '../../src/delivery/schedule/schedule.ts';
@@ -44,18 +45,20 @@ export class HalfMessageCalls {
     return Math.floor(this.#term.services.context.now());
   }
 
-  refusal({ checkAfterMs = 0 }: PrepareMessageRequest): Fault | null {
+  refusal({ checkAfterMs = 0, delegation }: PrepareMessageRequest): Fault | null {
+    const { schedule, services } = this.#term;
     const { delayMsMax } = this.#limits;
     if (!(checkAfterMs >= 0 && checkAfterMs <= delayMsMax))
       return fault('INVALID_REQUEST', `checkAfterMs is ${checkAfterMs}; expected 0 to ${delayMsMax}`);
-    return this.#term.schedule.halves.count < UNDECIDED_MAX
-      ? null
+    const budget = { size: UNDECIDED_MAX, unit: 'undecided transactional messages', code: 'SCHEDULER_FULL' } as const;
+    return schedule.halves.count < UNDECIDED_MAX
+      ? schedule.halves.byUser.check(delegation && services.security.allowance(delegation.runAs), 1, budget)
       : fault('SCHEDULER_FULL', `the limit of ${UNDECIDED_MAX} undecided transactional messages is reached`);
   }
 
   /** Starts the check-backs of a held message, unless the request is a retry. */
   track(
-    { call, topic, partition, group, checkAfterMs = this.#limits.checkAfterMs }: PrepareMessageRequest,
+    { call, topic, partition, group, delegation, checkAfterMs = this.#limits.checkAfterMs }: PrepareMessageRequest,
     id: number,
   ): Outcome {
     const { schedule, services } = this.#term;
@@ -68,6 +71,7 @@ export class HalfMessageCalls {
         preparedAt: this.#now,
         checkAt: this.#now + checkAfterMs,
         checks: 0,
+        ...(delegation && { user: delegation.runAs.user }),
       });
     return ok({ call, id });
   }
@@ -80,6 +84,9 @@ export class HalfMessageCalls {
         `producer group ${group} has no undecided message ${message.id} for partition ${message.partition}`,
       );
     if (state.type === 'decided') return ok({ call, committed: state.committed });
+    const sender = commit ? this.#term.schedule.target(message)?.senders.of(message.id) : undefined;
+    const denied = sender && denyIndirect(this.#term.services.security, sender.runAs, sender.rights);
+    if (denied) return failed('ACCESS_DENIED', `the sender of message ${message.id} is refused: ${denied.message}`);
     this.#decide(state, commit);
     return ok({ call, committed: commit });
   }

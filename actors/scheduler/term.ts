@@ -4,6 +4,7 @@
  */
 import type { Context, Timer } from '../../runtime/actor.ts';
 import { Schedule, type ScheduleRecord } from '../../src/delivery/schedule/schedule.ts';
+import type { Security } from '../../src/model/access.ts';
 import type { Crc32c } from '../../src/model/crc.ts';
 import { failed, ok, type Result } from '../../src/model/faults.ts';
 import type { PartitionId, TopicId } from '../../src/model/ids.ts';
@@ -20,6 +21,7 @@ export interface SchedulerServices {
   readonly log: StateLog<ScheduleRecord>;
   readonly client: BrokerClient;
   readonly crc32c: Crc32c;
+  readonly security: Security;
 }
 
 type ResponseOf<Type> = Extract<PartitionResponse, { type: Type }>;

@@ -2,6 +2,7 @@
 import type {
   AclRule,
   Action,
+  Allowance,
   Ban,
   Principal,
   Resource,
@@ -45,6 +46,8 @@ export const documentKeys = {
 export interface PolicyOptions {
   readonly enabled: boolean;
   readonly superusers: readonly string[];
+  /** The fraction of each shared budget that a user other than an administrator may fill. */
+  readonly userShare: number;
   now(): number;
 }
 
@@ -63,45 +66,91 @@ const DENIED: Partial<Record<ResourceType, FaultCode>> = {
 };
 const BLOCKING_MODE: Partial<Record<Action, TopicMode>> = { read: 'write-only', write: 'read-only' };
 
+/** The next version of a map. It is copied at the first change, so versions share the maps that did not change. */
+class Revision<Value> {
+  readonly #base: ReadonlyMap<string, Value>;
+  #copy: Map<string, Value> | undefined;
+
+  constructor(base: ReadonlyMap<string, Value> = new Map()) {
+    this.#base = base;
+  }
+
+  get map(): ReadonlyMap<string, Value> {
+    return this.#copy ?? this.#base;
+  }
+
+  /** Null deletes the entry. */
+  put(key: string, value: Value | null): void {
+    this.#copy ??= new Map(this.#base);
+    if (value === null) this.#copy.delete(key);
+    else this.#copy.set(key, value);
+  }
+}
+
 export class Policy {
   readonly version: number;
-  /** Each account with the version of its document. */
-  readonly accounts = new Map<string, Account & { readonly version: number }>();
-  readonly topicModes = new Map<string, TopicMode>();
-  readonly bans = new Map<Ban, AddressRange | null>();
   /** Signs the tokens of the nodes' own services. Null until authentication has been enabled once. */
-  readonly secret: string | null = null;
-  readonly #rulesByUser = new Map<string, AclRule[]>();
+  readonly secret: string | null;
+  /** Each account with the version of its document. */
+  readonly accounts: ReadonlyMap<string, Account & { readonly version: number }>;
+  readonly topicModes: ReadonlyMap<string, TopicMode>;
+  /** By document key, like each user's rules. */
+  readonly #bans: ReadonlyMap<string, { readonly ban: Ban; readonly range: AddressRange | null }>;
+  readonly #rulesByUser: ReadonlyMap<string, ReadonlyMap<string, AclRule>>;
   readonly #grants = new WeakMap<Principal, Grants>();
   readonly #options: PolicyOptions;
 
-  constructor(options: PolicyOptions, version = 0, documents: readonly MetadataDocument[] = []) {
+  /** @param base an earlier version, to which the documents and deletions are applied. It does not change. */
+  constructor(
+    options: PolicyOptions,
+    version = 0,
+    documents: readonly MetadataDocument[] = [],
+    base?: { readonly policy: Policy; readonly deleted: readonly string[] },
+  ) {
+    const before = base?.policy;
+    const accounts = new Revision(before?.accounts);
+    const topicModes = new Revision(before?.topicModes);
+    const bans = new Revision(before === undefined ? undefined : before.#bans);
+    const rulesByUser = new Revision(before === undefined ? undefined : before.#rulesByUser);
+    const changedRules = new Map<string, Revision<AclRule>>();
+    this.secret = before?.secret ?? null;
+    const deletions = (base?.deleted ?? []).map((key) => ({ key, json: 'null', version }));
+    for (const { key, json, version } of [...documents, ...deletions]) {
+      const [kind = ''] = key.split('/', 1);
+      const name = key.slice(kind.length + 1);
+      const value = JSON.parse(json);
+      if (kind === 'secret') this.secret = value;
+      else if (kind === 'user') accounts.put(value?.name ?? name, value && { ...value, version });
+      else if (kind === 'topic') topicModes.put(name, value);
+      else if (kind === 'ban') bans.put(key, value && { ban: value, range: parseRange(value.name) });
+      else if (kind === 'rule') {
+        const user: string = value?.user ?? JSON.parse(name)[1];
+        const rules = changedRules.get(user) ?? new Revision(rulesByUser.map.get(user));
+        changedRules.set(user, rules);
+        rules.put(key, value);
+      }
+    }
+    for (const [user, { map }] of changedRules) rulesByUser.put(user, map.size === 0 ? null : map);
     this.#options = options;
     this.version = version;
-    for (const document of documents) {
-      const [kind, name = ''] = document.key.split('/');
-      const value = JSON.parse(document.json);
-      if (kind === 'secret') this.secret = value;
-      else if (kind === 'user') this.accounts.set(value.name, { ...value, version: document.version });
-      else if (kind === 'topic') this.topicModes.set(name, value);
-      else if (kind === 'ban') this.bans.set(value, parseRange(value.name));
-      else if (kind === 'rule') this.#addRule(value);
-    }
-  }
-
-  #addRule(rule: AclRule): void {
-    const rules = this.#rulesByUser.get(rule.user) ?? [];
-    rules.push(rule);
-    this.#rulesByUser.set(rule.user, rules);
+    this.accounts = accounts.map;
+    this.topicModes = topicModes.map;
+    this.#bans = bans.map;
+    this.#rulesByUser = rulesByUser.map;
   }
 
   get rules(): AclRule[] {
-    return [...this.#rulesByUser.values()].flat();
+    return [...this.#rulesByUser.values()].flatMap((rules) => [...rules.values()]);
+  }
+
+  /** Includes those that have ended. */
+  get bans(): Ban[] {
+    return [...this.#bans.values()].map(({ ban }) => ban);
   }
 
   /** False if every request is allowed. */
   get restricts(): boolean {
-    return this.#options.enabled || this.topicModes.size > 0 || this.bans.size > 0;
+    return this.#options.enabled || this.topicModes.size > 0 || this.#bans.size > 0;
   }
 
   revoked(principal: Principal): Fault | null {
@@ -116,13 +165,13 @@ export class Policy {
     return null;
   }
 
-  authorize(principal: Principal, action: Action, resource: Resource): Fault | null {
+  authorize(principal: Principal, action: Action, resource: Resource, implied = false): Fault | null {
     if (!this.restricts) return null;
     const revoked = this.revoked(principal);
     if (revoked !== null) return revoked;
     const { type, name } = resource;
     const { superuser, rules } = this.#grantsOf(principal);
-    if (!superuser && !permits(rules, principal.user, action, resource)) {
+    if (!superuser && !permits(rules, principal.user, action, resource, implied)) {
       const target = type === 'cluster' ? 'the cluster' : `${type} ${name.slice(0, 255)}`;
       return fault(DENIED[type] ?? 'ACCESS_DENIED', `user ${principal.user} has no ${action} right on ${target}`);
     }
@@ -130,6 +179,12 @@ export class Policy {
     return mode !== undefined && mode === BLOCKING_MODE[action]
       ? fault('TOPIC_DENIED', `topic ${name} is ${mode}`)
       : null;
+  }
+
+  allowance(principal: Principal): Allowance | undefined {
+    const { enabled, userShare } = this.#options;
+    if (!enabled || principal.internal) return undefined;
+    return { user: principal.user, share: this.#grantsOf(principal).superuser ? 1 : userShare };
   }
 
   /** Whether a rule grants the action on at least one resource of the type (KIP-679). */
@@ -149,23 +204,24 @@ export class Policy {
   }
 
   #rulesOf(user: string): AclRule[] {
-    return [user, '*'].flatMap((name) => this.#rulesByUser.get(name) ?? []);
+    return [user, '*'].flatMap((name) => [...(this.#rulesByUser.get(name)?.values() ?? [])]);
   }
 
   #grantsOf(principal: Principal): Grants {
     const known = this.#grants.get(principal);
     if (known !== undefined) return known;
-    const { user, stamp, internal = false } = principal;
+    const { user, stamp, internal } = principal;
+    const { enabled, superusers } = this.#options;
     const address = parseAddress(principal.address);
     // An identity provider that issues the name of an administrator's account does not confer its status.
-    const account = stamp === undefined ? undefined : this.accounts.get(user);
+    const account = stamp === undefined && !principal.account ? undefined : this.accounts.get(user);
     let bannedUntil = 0;
-    for (const [{ type, name, until = Number.POSITIVE_INFINITY }, range] of this.bans)
-      if (type === 'user' ? name === user : inRange(range, address)) bannedUntil = Math.max(bannedUntil, until);
+    for (const { ban, range } of this.#bans.values())
+      if (ban.type === 'user' ? ban.name === user : inRange(range, address))
+        bannedUntil = Math.max(bannedUntil, ban.until ?? Number.POSITIVE_INFINITY);
     const grants = {
-      superuser:
-        !this.#options.enabled || internal || account?.admin === true || this.#options.superusers.includes(user),
-      stale: account?.stamp !== stamp,
+      superuser: Boolean(!enabled || internal || account?.admin || superusers.includes(user)),
+      stale: principal.account ? enabled && account === undefined : account?.stamp !== stamp,
       bannedUntil,
       rules: this.#rulesOf(user).filter((rule) => rule.address === '*' || inRange(parseRange(rule.address), address)),
     };

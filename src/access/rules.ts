@@ -8,9 +8,18 @@ const IMPLIED_BY: Partial<Record<Action, readonly string[]>> = {
   describeConfigs: ['alterConfigs'],
 };
 
-/** @param rules those that apply to the user and the address. */
-export function permits(rules: readonly AclRule[], user: string, action: Action, resource: Resource): boolean {
-  let allowed = false;
+/**
+ * @param rules those that apply to the user and the address.
+ * @param implied whether the action is allowed if no rule covers it.
+ */
+export function permits(
+  rules: readonly AclRule[],
+  user: string,
+  action: Action,
+  resource: Resource,
+  implied = false,
+): boolean {
+  let allowed = implied;
   for (const rule of rules) {
     if (rule.type !== resource.type || !coversAction(rule, action) || !coversName(rule, user, resource.name)) continue;
     if (rule.effect === 'deny') return false;

@@ -6,9 +6,9 @@
 import { assert, unreachable } from '../model/assert.ts';
 import { FIRST_USER_PARTITION, id, type PartitionId, type ProducerId, type TopicId } from '../model/ids.ts';
 import { SharedMetadata } from '../model/metadata/shared-metadata.ts';
-import type { Topic } from '../model/topic.ts';
-import { TOPIC_DEFAULTS } from '../model/topic.ts';
+import { remoteLogsOf, TOPIC_DEFAULTS, type Topic } from '../model/topic.ts';
 import { type AlteredDefaults, applyDefaults, DEFAULTS_SCOPES, UNALTERED } from '../model/topic-defaults.ts';
+import { Usage } from '../model/usage.ts';
 import { Quotas } from './quotas.ts';
 import type { CatalogRecord } from './record.ts';
 
@@ -21,6 +21,8 @@ export class Catalog {
   readonly #byName = new Map<string, Topic>();
   readonly quotas = new Quotas();
   readonly shared = new SharedMetadata();
+  /** What the topics of each user take. */
+  readonly usage = { topics: new Usage(), partitions: new Usage(), remoteLogs: new Usage() };
   #defaults = UNALTERED;
   #partitions = 0;
   #nextTopic = FIRST_TOPIC;
@@ -138,6 +140,8 @@ export class Catalog {
     const before = this.#topics.get(topic.id);
     assert(before === undefined || before.name === topic.name, `topic ${topic.id} has changed its name`);
     assert(before !== undefined || !this.#byName.has(topic.name), `duplicate topic name ${topic.name}`);
+    if (before !== undefined) this.#charge(before, -1);
+    this.#charge(topic, 1);
     this.#topics.set(topic.id, topic);
     this.#byName.set(topic.name, topic);
     this.#partitions += topic.partitions.length - (before?.partitions.length ?? 0);
@@ -146,9 +150,16 @@ export class Catalog {
     this.#nextPartition = Math.max(this.#nextPartition, (topic.partitions.at(-1) ?? -1) + 1);
   }
 
+  #charge({ createdBy, partitions, settings }: Topic, sign: 1 | -1): void {
+    this.usage.topics.add(createdBy, sign);
+    this.usage.partitions.add(createdBy, sign * partitions.length);
+    this.usage.remoteLogs.add(createdBy, sign * remoteLogsOf(settings, partitions.length));
+  }
+
   #drop(topicId: TopicId): void {
     const topic = this.#topics.get(topicId);
     assert(topic !== undefined, `cannot delete unknown topic ${topicId}`);
+    this.#charge(topic, -1);
     this.#topics.delete(topicId);
     this.#byName.delete(topic.name);
     this.#partitions -= topic.partitions.length;

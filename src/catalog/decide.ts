@@ -1,10 +1,14 @@
 /** Validates catalog requests and returns the records that implement them, without changing state. */
+
+import type { Allowance, Principal } from '../model/access.ts';
 import { mapSameExchange, mapsExchange } from '../model/amqp/mapping.ts';
 import { unreachable } from '../model/assert.ts';
 import { type Fault, failed, fault, ok, type Result } from '../model/faults.ts';
 import { id, type PartitionId, type Timestamp } from '../model/ids.ts';
 import { CLIENT_ID_CHARS_MAX, PARTITIONS_MAX, PARTITIONS_PER_TOPIC_MAX, TOPICS_MAX } from '../model/limits.ts';
+import { REMOTE_LOGS_MAX } from '../model/metadata/documents.ts';
 import { prefixesOverlap } from '../model/mqtt/mapping.ts';
+import { deadLetterTopicOf, definitionOf } from '../model/named-queue.ts';
 import { QUOTAS_MAX, type Quota, type QuotaChange } from '../model/quota.ts';
 import { quoteShort } from '../model/text.ts';
 import {
@@ -15,6 +19,7 @@ import {
   isInternal,
   isTiered,
   type OwnSettings,
+  remoteLogsOf,
   type Topic,
   type TopicSettings,
   usesRemoteStore,
@@ -47,6 +52,8 @@ export type CatalogChange =
       readonly partitions?: number;
       readonly settings: Partial<TopicSettings>;
       readonly configText?: ConfigTextChange;
+      readonly allowance?: Allowance | undefined;
+      readonly mappedBy?: Principal | undefined;
       readonly onDemand: boolean;
     }
   | {
@@ -55,6 +62,8 @@ export type CatalogChange =
       readonly partitions?: number;
       readonly settings: Partial<TopicSettings>;
       readonly configText?: ConfigTextChange;
+      readonly allowance?: Allowance | undefined;
+      readonly mappedBy?: Principal | undefined;
       /** Settings to reset to their defaults. */
       readonly byDefault?: OwnSettings;
     }
@@ -165,9 +174,46 @@ function create(catalog: Catalog, change: Create, defaults: TopicDefaults, now: 
     settings: all,
     own: namesOf(settings.value),
     ...mergeConfigText({}, change.configText, []),
+    ...(change.allowance && { createdBy: change.allowance.user }),
+    ...(change.allowance && isClaim(catalog, change.name) && { claimed: true }),
+    ...(change.mappedBy && { mappedBy: change.mappedBy }),
     version: 1,
   };
-  return ok({ records: [{ type: 'topic', topic }], topic });
+  return store(catalog, undefined, topic, change.allowance);
+}
+
+function isClaim({ shared }: Catalog, name: string): boolean {
+  const suffix = deadLetterTopicOf('');
+  return (
+    name.endsWith(suffix) &&
+    definitionOf(shared.documents, name.slice(0, -suffix.length)).settings.deadLetterTopic !== name
+  );
+}
+
+/** Growth is charged to the topic's creator, or else to the user who causes it. */
+function store(
+  catalog: Catalog,
+  before: Topic | undefined,
+  changed: Topic,
+  allowance: Allowance | undefined,
+): Result<CatalogDecision> {
+  const { topics, partitions, remoteLogs } = catalog.usage;
+  const count = changed.partitions.length;
+  const had = before?.partitions.length ?? 0;
+  const logs = remoteLogsOf(changed.settings, count);
+  const hadLogs = before === undefined ? 0 : remoteLogsOf(before.settings, had);
+  const user = changed.createdBy ?? (count > had || logs > hadLogs ? allowance?.user : undefined);
+  const topic = user === undefined ? changed : { ...changed, createdBy: user };
+  const charged = allowance && user !== undefined ? { user, share: allowance.share } : undefined;
+  const counted = before?.createdBy === undefined ? 0 : 1;
+  const exceeded =
+    topics.check(charged, 1 - counted, { size: TOPICS_MAX, unit: 'topics' }) ??
+    partitions.check(charged, count - counted * had, { size: PARTITIONS_MAX, unit: 'partitions' }) ??
+    remoteLogs.check(charged, logs - counted * hadLogs, {
+      size: REMOTE_LOGS_MAX,
+      unit: 'tiered or archived partitions',
+    });
+  return exceeded === null ? ok({ records: [{ type: 'topic', topic }], topic }) : { ok: false, fault: exceeded };
 }
 
 function checkRemote({ hasRemoteStore }: TopicDefaults, after: TopicSettings, before?: TopicSettings): Fault | null {
@@ -240,14 +286,17 @@ function alter(catalog: Catalog, change: Alter, defaults: TopicDefaults): Result
   const topic: Topic = {
     ...unchanged,
     ...mergeConfigText(configText, change.configText, [...byDefault, ...namesOf(settings.value)]),
+    ...(change.mappedBy && { mappedBy: change.mappedBy }),
     partitions: [...before.partitions, ...freshPartitions(catalog, count - had)],
     settings: all,
     own,
     version: before.version + 1,
   };
   const isSame =
-    sameTopic({ ...before, own: owned }, topic) && JSON.stringify(configText) === JSON.stringify(topic.configText);
-  return ok(isSame ? { records: [], topic: before } : { records: [{ type: 'topic', topic }], topic });
+    sameTopic({ ...before, own: owned }, topic) &&
+    JSON.stringify(configText) === JSON.stringify(topic.configText) &&
+    change.mappedBy === undefined;
+  return isSame ? ok({ records: [], topic: before }) : store(catalog, before, topic, change.allowance);
 }
 
 /** Applies a change to a topic's config text. The old text of `replaced` settings is stale and is dropped. */

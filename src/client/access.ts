@@ -1,6 +1,7 @@
 /** Manages accounts, ACL rules, bans and topic modes. Changes apply to all nodes and to open connections. */
 import type { AclRule, Ban, TopicMode } from '../model/access.ts';
 import type { AlterUserRequest, AuditEntry, TopicAccess, UserDescription } from '../requests/access.ts';
+import type { DelegationsReply, DelegationsRequest } from '../requests/delegations.ts';
 import type { CallOptions } from './network/call.ts';
 import type { ReconnectingConnection } from './network/reconnecting-connection.ts';
 
@@ -8,6 +9,9 @@ export type UserOptions = Pick<AlterUserRequest, 'password' | 'signingKey' | 'ad
 
 /** By default a rule allows, from any address, on the topic with exactly this name. */
 export type RuleOptions = Pick<AclRule, 'user' | 'action' | 'name'> & Partial<AclRule>;
+
+export type DelegationSelection = Pick<DelegationsRequest, 'type' | 'name'>;
+export type Delegations = Omit<DelegationsReply, 'call'>;
 
 const withDefaults = (rule: RuleOptions): AclRule => ({
   effect: 'allow',
@@ -80,6 +84,24 @@ export class Access {
   /** The mode binds administrators too, and also works without authentication. */
   async setTopicMode(name: string, mode: TopicMode, options?: CallOptions): Promise<void> {
     await this.#connection.call({ call: 'topicAccess', name, mode }, options);
+  }
+
+  /**
+   * Lists the dead-letter settings, bindings, mappings and delayed messages whose recorded user is missing or lacks a
+   * right. With `name`, lists that object in any case.
+   */
+  async delegations(selection: DelegationSelection = {}, options?: CallOptions): Promise<Delegations> {
+    const { items, more } = await this.#connection.call({ ...selection, call: 'delegations' }, options);
+    return { items, more };
+  }
+
+  /**
+   * Records the user in all objects that have none, or with `name` in that object. An object for which the user lacks
+   * a right stays as it is, and is returned with a `refusal`.
+   */
+  async assign(user: string, selection: DelegationSelection = {}, options?: CallOptions): Promise<Delegations> {
+    const { items, more } = await this.#connection.call({ ...selection, call: 'delegations', assign: user }, options);
+    return { items, more };
   }
 
   /** Returns the connected node's newest entries, oldest first. `limit` is at most 1,000. */

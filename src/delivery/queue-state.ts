@@ -1,8 +1,11 @@
 /** The queues, bindings and routing offsets of one coordinator, and the records that store them. */
+
+import type { Principal } from '../model/access.ts';
 import type { CoordinatorStateBudget } from '../model/coordinator-state-budget.ts';
 import type { PartitionId, TopicId } from '../model/ids.ts';
 import { QUEUE_DEFAULTS, type QueueRef, type QueueSettings, RELOCATION_LOG } from '../model/queue.ts';
 import { overriddenSettings } from '../model/queue-settings.ts';
+import { Usage } from '../model/usage.ts';
 import { IndexedBacklog, PartitionBacklog } from './backlog.ts';
 import { Queue, type QueueEnvironment } from './queue.ts';
 import type { WindowChange } from './window.ts';
@@ -19,6 +22,7 @@ export type QueueRecord =
       readonly ref: QueueRef;
       readonly settings: Partial<QueueSettings>;
       readonly start?: readonly [PartitionId, number] | undefined;
+      readonly runAs?: Principal;
     }
   | { readonly type: 'deleted'; readonly id: number }
   | ({ readonly type: 'window'; readonly id: number } & WindowChange)
@@ -56,6 +60,8 @@ const TOTALS = ['delivered', 'acked', 'retried', 'expired', 'deadLettered', 'dro
 /** Heap of an idle queue. */
 const QUEUE_BYTES = 1_000;
 
+const idleBytesOf = ({ ref, settings }: Queue): number => QUEUE_BYTES + 3 * ref.name.length + settings.filter.length;
+
 export function keyOf(ref: QueueRef): string {
   return JSON.stringify('topic' in ref ? [ref.name, ref.topic, ref.partition] : [ref.name, ref.extension, ref.scope]);
 }
@@ -85,6 +91,7 @@ export class QueueState {
   readonly #environment: QueueEnvironment;
   readonly #budget: CoordinatorStateBudget;
   #charged = 0;
+  readonly #users = new Usage();
 
   constructor(environment: QueueEnvironment, budget: CoordinatorStateBudget) {
     this.#environment = environment;
@@ -103,22 +110,28 @@ export class QueueState {
     return [...this.followers].filter(([, followers]) => followers.has(queue.id)).map(([topic]) => topic);
   }
 
-  charge(bytes: number): void {
+  /** @param user the user whose share the bytes count against. */
+  charge(bytes: number, user?: string): void {
     this.#charged += bytes;
     this.#budget.note(bytes);
+    this.#attribute(user, bytes);
+  }
+
+  #attribute(user: string | undefined, bytes: number): void {
+    this.#users.add(user, bytes);
+    this.#budget.attribute(user, bytes);
   }
 
   /** Brings a queue's share of the memory budget up to date. */
   recharge(queue: Queue): void {
-    const bytes = this.has(queue)
-      ? QUEUE_BYTES + 3 * queue.ref.name.length + queue.settings.filter.length + queue.window.memoryBytes
-      : 0;
+    const bytes = this.has(queue) ? idleBytesOf(queue) + queue.window.memoryBytes : 0;
     this.charge(bytes - queue.charged);
     queue.charged = bytes;
   }
 
   dispose(): void {
     this.charge(-this.#charged);
+    for (const [user, bytes] of this.#users.entries()) this.#attribute(user, -bytes);
   }
 
   /** @param transient the record is not logged, and neither is anything else about its queue. */
@@ -187,9 +200,9 @@ export class QueueState {
     yield { type: 'deleted', id: this.lastId };
     for (const queue of this.queues.values()) {
       if (queue.transient) continue;
-      const { id, ref, settings, window } = queue;
+      const { id, ref, settings, window, runAs } = queue;
       const start = window.backlog.indexed ? undefined : ([window.backlog.log, window.backlog.next] as const);
-      yield { type: 'declared', id, ref, settings: overriddenSettings(settings), start };
+      yield { type: 'declared', id, ref, settings: overriddenSettings(settings), start, ...(runAs && { runAs }) };
       for (const change of window.snapshot()) yield { type: 'window', id, ...change };
       yield summaryOf(queue);
     }
@@ -199,7 +212,10 @@ export class QueueState {
     for (const [log, epoch] of this.epochs) yield { type: 'epoch', log, epoch };
   }
 
-  #declare({ id, ref, start, settings: overrides }: QueueRecord & { type: 'declared' }, transient: boolean): void {
+  #declare(
+    { id, ref, start, settings: overrides, runAs }: QueueRecord & { type: 'declared' },
+    transient: boolean,
+  ): void {
     const settings = { ...QUEUE_DEFAULTS, ...overrides };
     const queue =
       this.queues.get(id) ??
@@ -208,7 +224,10 @@ export class QueueState {
         { id, ref, settings, transient },
         start ? new PartitionBacklog(...start) : new IndexedBacklog(),
       );
+    this.#attribute(queue.runAs?.user, -idleBytesOf(queue));
     queue.settings = settings;
+    queue.runAs = runAs;
+    this.#attribute(runAs?.user, idleBytesOf(queue));
     queue.throttledUntil = 0;
     this.queues.set(id, queue);
     this.#byRef.set(keyOf(ref), queue);
@@ -222,6 +241,7 @@ export class QueueState {
     if (queue === undefined) return;
     this.queues.delete(id);
     this.#byRef.delete(keyOf(queue.ref));
+    this.#attribute(queue.runAs?.user, -idleBytesOf(queue));
     this.recharge(queue);
   }
 

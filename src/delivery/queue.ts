@@ -1,4 +1,6 @@
 /** One queue's rules for admitting, settling, retrying and expiring messages. dispatch.ts hands them to consumers. */
+
+import type { Principal } from '../model/access.ts';
 import { failed, ok, type Result } from '../model/faults.ts';
 import type { TopicId } from '../model/ids.ts';
 import type { StoredMessage } from '../model/message.ts';
@@ -58,6 +60,8 @@ export class Queue {
   readonly transient: boolean;
   readonly window: DeliveryWindow;
   settings: QueueSettings;
+  /** The user who declared the queue or last chose its dead-letter topic. */
+  runAs: Principal | undefined;
   totals = emptyTotals();
   /** The consumer whose turn is next comes first. */
   consumers: readonly Consumer[] = [];
@@ -334,11 +338,26 @@ export class Queue {
       if (action === 'dead-letter') this.discard(slot, slot.reason || 'delivery-limit');
       else {
         slot.deliveries = 0;
+        slot.reason = '';
         this.window.transition(slot, 'ready');
       }
     }
     this.wake();
     return parked.length;
+  }
+
+  /** Keeps a dead letter that may not be moved. Those that a limit has displaced are dropped, or it would not hold. */
+  keepRefused(slot: Slot): void {
+    const expiredMax = Math.min(DEAD_MAX, this.settings.unackedMax / 2);
+    if (slot.reason === 'overflow' || (slot.reason === 'expired' && this.window.counts.parked >= expiredMax))
+      this.finish(slot, 'dropped');
+    else this.window.transition(slot, 'parked');
+  }
+
+  /** Makes the kept dead letters due again. Parked poison messages have no reason yet, and stay. */
+  retryRefused(): void {
+    for (const slot of this.window.slots)
+      if (slot.state === 'parked' && slot.reason !== '') this.window.transition(slot, 'dead');
   }
 
   finish(slot: Slot, total: keyof QueueTotals): void {

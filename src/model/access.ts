@@ -1,5 +1,8 @@
 /** Identities, rights and the security hooks that every protocol calls. */
 import { type Fault, ok, type Result } from './faults.ts';
+import type { TopicId } from './ids.ts';
+import type { Principal } from './principal.ts';
+import type { Topic } from './topic.ts';
 
 /** Largest frame that a client may send before it has logged in. */
 export const LOGIN_FRAME_BYTES_MAX = 32 * 1024;
@@ -68,17 +71,24 @@ export interface Ban {
 export const TOPIC_MODES = ['read-write', 'read-only', 'write-only'] as const;
 export type TopicMode = (typeof TOPIC_MODES)[number];
 
-/** An authenticated identity. Plain data without secrets. */
-export interface Principal {
+export type { Principal };
+
+export interface Right extends Resource {
+  readonly action: Action;
+  /** Another right stands in for an allow rule. Deny rules and topic modes still apply. */
+  readonly implied?: boolean;
+}
+
+/** Work that the broker does later, with the rights that its recorded user must have then. Part of the storage format. */
+export interface Delegation {
+  readonly runAs: Principal;
+  readonly rights: readonly Right[];
+}
+
+/** The user who is charged for a new object, and the fraction of each shared budget that this user may fill. */
+export interface Allowance {
   readonly user: string;
-  /** The client's IP address. */
-  readonly address: string;
-  /** The account's stamp at login. Absent if a certificate, token or plugin vouched for the user. */
-  readonly stamp?: string;
-  /** When the login expires, in Unix ms. */
-  readonly expiresAt?: number;
-  /** One of the node's own services, which has every right. */
-  readonly internal?: true;
+  readonly share: number;
 }
 
 export const ANONYMOUS = 'ANONYMOUS';
@@ -123,8 +133,13 @@ export interface Authorizer {
   readonly enabled: boolean;
   /** Changes whenever accounts, rules, bans or topic modes do. */
   readonly version: number;
-  /** Returns null if the action is allowed now. Includes the check of {@link revoked}. */
-  authorize(principal: Principal, action: Action, resource: Resource): Fault | null;
+  /**
+   * Returns null if the action is allowed now. Includes the check of {@link revoked}.
+   * @param implied another right stands in for an allow rule. Deny rules and topic modes still apply.
+   */
+  authorize(principal: Principal, action: Action, resource: Resource, implied?: boolean): Fault | null;
+  /** Undefined without authentication, and for the node's own services. */
+  allowance(principal: Principal): Allowance | undefined;
   /** Returns the reason if the login has expired, its credentials have changed, or it is banned. */
   revoked(principal: Principal): Fault | null;
   audit(principal: Principal, event: AuditEvent): void;
@@ -132,6 +147,8 @@ export interface Authorizer {
 
 /** The hooks for actors. */
 export interface Security extends Authorizer {
+  /** Returns undefined if the topic does not exist. */
+  topic(topic: string | TopicId): Topic | undefined;
   /** Calls `done` exactly once, possibly synchronously. Use it with `context.when`. */
   authenticate(credentials: Credentials, origin: Origin, done: (result: Result<Principal>) => void): void;
 }
@@ -155,6 +172,8 @@ export const NO_SECURITY: Security = {
   version: 0,
   authenticate: (_credentials, { address }, done) => done(ok({ user: ANONYMOUS, address })),
   authorize: () => null,
+  allowance: () => undefined,
+  topic: () => undefined,
   revoked: () => null,
   audit: () => {},
 };

@@ -2,8 +2,13 @@
  * Limits the heap used by a shard's groups or transactional ids. Clients create these just by naming them, and most are
  * used once and kept for a week. When the budget is full, new ones are refused and existing ones keep working.
  */
+
+import type { Allowance } from './access.ts';
+import type { Fault } from './faults.ts';
+import { Usage } from './usage.ts';
 export class CoordinatorStateBudget {
   readonly #bytesMax: number;
+  readonly #users = new Usage();
   #bytes = 0;
 
   constructor(bytesMax = Number.POSITIVE_INFINITY) {
@@ -21,5 +26,15 @@ export class CoordinatorStateBudget {
   /** Adjusts the usage; a negative value frees bytes. */
   note(bytes: number): void {
     this.#bytes += bytes;
+  }
+
+  /** Attributes bytes that are already noted to a user. */
+  attribute(user: string | undefined, bytes: number): void {
+    this.#users.add(user, bytes);
+  }
+
+  /** Returns a fault if the user has filled its share. */
+  checkShare(allowance: Allowance | undefined): Fault | null {
+    return this.#users.check(allowance, 1, { size: this.#bytesMax, unit: 'bytes of queue memory', code: 'QUEUE_FULL' });
   }
 }

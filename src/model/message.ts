@@ -1,4 +1,6 @@
 /** Single messages, as the queue protocols publish and receive them. */
+
+import type { Delegation } from './access.ts';
 import type { Fault } from './faults.ts';
 import type { Offset, PartitionId, PartitionIndex, TopicId } from './ids.ts';
 import type { RecordHeader } from './record.ts';
@@ -18,6 +20,8 @@ export interface NewMessage extends MessageContent {
   readonly timestamp?: number;
   /** Delays the message until this time, in Unix ms. */
   readonly deliverAt?: number;
+  /** The sender of a delayed message, and the rights that it needs when the message is due. */
+  readonly delegation?: Delegation | undefined;
 }
 
 export type PublishOutcome =

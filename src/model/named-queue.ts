@@ -2,7 +2,9 @@
  * Named queues, which native consumers and Kafka share groups use. A named queue consists of one partition queue for
  * each partition that it consumes, or of one indexed queue. Its definition is a metadata document.
  */
-import type { Documents } from './metadata/documents.ts';
+
+import type { Principal } from './access.ts';
+import type { Documents, MetadataDocument } from './metadata/documents.ts';
 import type { Backoff, QueueSettings } from './queue.ts';
 
 export const QUEUE_DOCUMENTS = 'named-queues';
@@ -30,11 +32,18 @@ export interface QueueDefinition {
   /** Overrides of the defaults. */
   readonly settings: Partial<QueueSettings>;
   readonly share: Partial<ShareSettings>;
+  /** The recorded user of the dead-letter topic. It is not sent to clients. */
+  readonly runAs?: Principal;
 }
+
+const parsed = new WeakMap<MetadataDocument, QueueDefinition>();
 
 export function definitionOf(documents: Documents, name: string): QueueDefinition {
   const document = documents.get(QUEUE_DOCUMENTS, name);
-  return document === undefined ? { name, kind: 'unused', settings: {}, share: {} } : JSON.parse(document.json);
+  if (document === undefined) return { name, kind: 'unused', settings: {}, share: {} };
+  const definition: QueueDefinition = parsed.get(document) ?? JSON.parse(document.json);
+  parsed.set(document, definition);
+  return definition;
 }
 
 /** Priorities and length limits need an entry for each waiting message. */

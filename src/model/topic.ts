@@ -1,10 +1,12 @@
 /** Topic metadata, default settings, and validation of names and settings. */
+
 import { AMQP_NAME_RULE } from './amqp/mapping.ts';
 import { CODECS, type Codec } from './batch.ts';
 import { type Fault, failed, fault, ok, type Result } from './faults.ts';
 import type { PartitionId, Timestamp, TopicId } from './ids.ts';
 import { BATCH_BYTES_DEFAULT, BATCH_BYTES_MAX, GIB, MIB, NAME_CHARS_MAX } from './limits.ts';
 import { MQTT_PREFIX_RULE } from './mqtt/mapping.ts';
+import type { Principal } from './principal.ts';
 import { quoteShort } from './text.ts';
 
 /**
@@ -103,6 +105,12 @@ export interface Topic {
   readonly configText?: Readonly<Record<string, string>>;
   /** Set in native responses, whose `settings` show the remote engine as a tiered local one for older clients. */
   readonly remoteEngine?: boolean;
+  /** The user whose share the topic counts against. Absent if no logged-in user has created or grown it. */
+  readonly createdBy?: string;
+  /** A user created it before any queue had it as the dead-letter topic, so no queue gets it through its name. */
+  readonly claimed?: true;
+  /** The recorded user of `mqttPrefix` and `amqpExchange`. */
+  readonly mappedBy?: Principal;
   /** Incremented whenever settings or partitions change. */
   readonly version: number;
 }
@@ -204,6 +212,10 @@ function integer(least: number, most: number): SettingRule {
 
 export const isTiered = ({ tiered, engine }: TopicSettings): boolean => tiered === true || engine === 'remote';
 export const usesRemoteStore = (settings: TopicSettings): boolean => isTiered(settings) || settings.archive === true;
+
+/** A partition has one log in the remote store for its tier, and one for its archive. */
+export const remoteLogsOf = (settings: TopicSettings, partitions: number): number =>
+  partitions * (Number(isTiered(settings)) + Number(settings.archive === true));
 
 export const isCompacted = ({ cleanup }: TopicSettings): boolean =>
   cleanup === 'compact' || cleanup === 'compact,delete';

@@ -1,5 +1,6 @@
 /** Internal request API for transactional messages. Until its producer decides, such a message is a half message. */
 
+import type { Delegation } from '../model/access.ts';
 import type { MessageContent } from '../model/message.ts';
 import type { TopicIdPartition } from './topic-id-partition.ts';
 
@@ -14,6 +15,8 @@ export interface PrepareMessageRequest extends TopicIdPartition {
   readonly checkAfterMs?: number;
   /** Makes retries safe: a recent request with the same token is not stored again. */
   readonly token?: string;
+  /** Added by the broker: the sender, and the rights that it needs at the commit. */
+  readonly delegation?: Delegation | undefined;
 }
 
 export interface HalfMessageId extends TopicIdPartition {

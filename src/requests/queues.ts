@@ -1,4 +1,6 @@
 /** The internal requests for publishing single messages and for queues. */
+
+import type { Principal } from '../model/access.ts';
 import type { Fault } from '../model/faults.ts';
 import type { TopicId } from '../model/ids.ts';
 import type { NewMessage, PublishOutcome } from '../model/message.ts';
@@ -21,6 +23,8 @@ export interface QueueDeclaration {
   readonly settings?: Partial<QueueSettings>;
   /** Where a new partition queue starts; by default at the beginning. */
   readonly from?: OffsetAt | number;
+  /** For a connection that serves several users. By default the connection's user declares the queue. */
+  readonly principal?: Principal;
 }
 
 interface Call<Name extends string> {

@@ -4,6 +4,7 @@
  * keys.
  */
 
+import type { Principal } from '../model/access.ts';
 import type { Fault } from '../model/faults.ts';
 import type {
   NodeId,
@@ -22,6 +23,7 @@ import type { AccessReply, AccessRequest, AuthenticateReply, AuthenticateRequest
 import type { AdministrationReply, AdministrationRequest } from './administration.ts';
 import type { ClassicReply, ClassicRequest } from './classic.ts';
 import type { ClusterReply, ClusterRequest } from './cluster.ts';
+import type { DelegationsReply, DelegationsRequest } from './delegations.ts';
 import type {
   AlteredGroupsReply,
   AlteredGroupsRequest,
@@ -198,6 +200,8 @@ export interface TopicsReply {
   readonly topics: readonly Topic[];
 }
 export interface CreateTopicRequest {
+  /** For a connection that serves several users. By default the connection's user creates the topic. */
+  readonly principal?: Principal;
   readonly call: 'createTopic';
   readonly name: string;
   /** Defaults to the node's setting. */
@@ -210,6 +214,8 @@ export interface CreateTopicRequest {
   readonly validateOnly?: boolean;
 }
 export interface AlterTopicRequest {
+  /** See {@link CreateTopicRequest.principal}. */
+  readonly principal?: Principal;
   readonly call: 'alterTopic';
   readonly name: string;
   /** The new partition count, which can only increase. */
@@ -353,6 +359,7 @@ export type Request =
   | PluginsRequest
   | AuthenticateRequest
   | AccessRequest
+  | DelegationsRequest
   | ClusterRequest
   | ProduceRequest
   | FetchRequest
@@ -380,6 +387,7 @@ export type Reply =
   | PluginsReply
   | AuthenticateReply
   | AccessReply
+  | DelegationsReply
   | ClusterReply
   | ProduceReply
   | FetchReply

@@ -226,6 +226,7 @@ export const RIGHTS: { readonly [C in CallName]: Rights<OfCall<Request, C>, OfCa
     needs: (r) => [...(r.mode === undefined ? [] : onTopic('alterConfigs')(r)), ...onCluster('describe')()],
     audit: (r) => r.mode !== undefined,
   },
+  delegations: { needs: onCluster('alter'), audit: (r) => r.assign !== undefined },
   auditLog: { needs: onCluster('alter') },
   // the node
   node: { needs: onCluster('describe') },

@@ -1,4 +1,7 @@
 /** Internal request API for delayed messages. */
+
+import type { Delegation } from '../model/access.ts';
+import type { Findings, ReviewQuery } from '../model/delegations.ts';
 import type { DueKey, ScheduleHandle } from '../model/schedule.ts';
 import type { HalfMessageReply, HalfMessageRequest } from './half-messages.ts';
 import type { TopicIdPartition } from './topic-id-partition.ts';
@@ -14,6 +17,8 @@ export interface ScheduleRequest extends TopicIdPartition {
   readonly relative?: boolean;
   /** Makes retries safe: a recent request with the same token is not scheduled again. */
   readonly token?: string;
+  /** Added by the broker: the sender, and the rights that it needs when the records are due. */
+  readonly delegation?: Delegation | undefined;
 }
 
 export interface ScheduleReply {
@@ -64,6 +69,7 @@ export interface CountScheduledReply {
   readonly call: 'countScheduled';
   /** The partitions that have waiting messages. */
   readonly parts: readonly ScheduledCount[];
+  readonly findings?: Findings;
 }
 
 export type SchedulingRequest =
@@ -72,7 +78,8 @@ export type SchedulingRequest =
   | CancelScheduledRequest
   | RescheduleRequest
   | ListScheduledRequest
-  | { readonly call: 'countScheduled' };
+  /** `review` is internal. It asks for `findings` about the messages without a recorded user. */
+  | { readonly call: 'countScheduled'; readonly review?: ReviewQuery };
 
 export type SchedulingReply =
   | HalfMessageReply

@@ -112,7 +112,7 @@ export function alterBan(policy: Policy, ban: Ban, caller: Principal | undefined
     throw invalid(`the address must be an IP address or a CIDR range, got ${name}`);
   const hitsCaller = type === 'user' ? name === caller?.user : inRange(range, parseAddress(caller?.address ?? ''));
   if (hitsCaller && isActive(ban)) throw invalid(`banning ${name} would lock out the client that asks for it`);
-  const existing = [...policy.bans.keys()];
+  const existing = policy.bans;
   if (!isActive(ban) && !existing.some((one) => one.type === type && one.name === name))
     throw invalid(`${type} ${name} is not banned`);
   return [...existing.filter((one) => !isActive(one)), ban].map((one) => ({

@@ -5,6 +5,7 @@ import type { System } from '../../runtime/threads/system.ts';
 import type { ConnectOptions } from '../client/client.ts';
 import {
   type Action,
+  type Allowance,
   ANONYMOUS,
   type AuditEvent,
   type Authenticator,
@@ -84,8 +85,12 @@ export class NodeSecurity implements ServiceSecurity {
     return this.#run(({ logins }) => logins.authenticate(credentials, origin));
   }
 
-  authorize(principal: Principal, action: Action, resource: Resource): Fault | null {
-    return this.#store.policy.authorize(principal, action, resource);
+  authorize(principal: Principal, action: Action, resource: Resource, implied?: boolean): Fault | null {
+    return this.#store.policy.authorize(principal, action, resource, implied);
+  }
+
+  allowance(principal: Principal): Allowance | undefined {
+    return this.#store.policy.allowance(principal);
   }
 
   revoked(principal: Principal): Fault | null {

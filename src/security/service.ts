@@ -116,13 +116,14 @@ export class SecurityService {
         return { call, removed: removals.length };
       }
       case 'bans':
-        return { call, bans: [...policy.bans.keys()].filter(isActive) };
+        return { call, bans: policy.bans.filter(isActive) };
       case 'alterBan':
         await store.write(alterBan(policy, request.ban, caller));
         return { call };
       case 'topicAccess': {
         const { name, mode = policy.topicModes.get(name) ?? 'read-write' } = request;
-        if (request.mode !== undefined) await store.write([writeTopicMode(name, mode)]);
+        if (request.mode !== undefined)
+          await store.write([writeTopicMode(name, mode)], caller && policy.allowance(caller));
         const topic = { type: 'topic', name } as const;
         return {
           call,

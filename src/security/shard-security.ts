@@ -20,7 +20,12 @@ export function shardSecurity(settings: Settings, metadata: ShardMetadata, chann
 
   const policy = (): Policy => {
     const version = metadata.documents.version(AUTH_NAMESPACE);
-    if (version !== parsed.version) parsed = new Policy(options, version, metadata.documents.list(AUTH_NAMESPACE));
+    if (version === parsed.version) return parsed;
+    const changes = metadata.documents.changesSince(AUTH_NAMESPACE, parsed.version);
+    parsed =
+      changes === null
+        ? new Policy(options, version, metadata.documents.list(AUTH_NAMESPACE))
+        : new Policy(options, version, changes.written, { policy: parsed, deleted: changes.deleted });
     return parsed;
   };
   const whenLoaded = (done: () => void, leftMs = LOAD_MS_MAX): void => {
@@ -43,10 +48,11 @@ export function shardSecurity(settings: Settings, metadata: ShardMetadata, chann
       return metadata.loaded ? policy() : null;
     },
     whenLoaded,
-    topicName: (topic) => metadata.topicName(topic),
+    topic: (topic) => metadata.topic(topic),
     mechanisms: (origin) => SASL_MECHANISMS.filter((mechanism) => checkMechanism(settings, mechanism, origin) === null),
     identify: (origin) => identify(settings, origin),
-    authorize: (principal, action, resource) => policy().authorize(principal, action, resource),
+    authorize: (principal, action, resource, implied) => policy().authorize(principal, action, resource, implied),
+    allowance: (principal) => policy().allowance(principal),
     revoked: (principal) => policy().revoked(principal),
     authenticate(credentials, origin, done) {
       const anonymous = options.enabled ? null : identify(settings, origin);

@@ -8,6 +8,7 @@ import {
 } from '../../actors/metadata-cache/contract.ts';
 import type { System } from '../../runtime/threads/system.ts';
 import { AUTH_NAMESPACE, Policy, type PolicyOptions } from '../access/policy.ts';
+import type { Allowance } from '../model/access.ts';
 import type { NodeId } from '../model/ids.ts';
 import type { DocumentWrite } from '../model/metadata/documents.ts';
 import { Refusal } from './refusal.ts';
@@ -30,26 +31,31 @@ export class PolicyStore {
 
   /** Returns a policy that includes every acknowledged change. Waits up to `waitMs` for a new one. */
   async read(waitMs = 0): Promise<Policy> {
+    const { policy } = this;
     const response = await this.#system.ask<MetadataResponse, MetadataRequest>(metadataCacheAddress(this.#node, 0), {
       type: 'readDocuments',
       request: 0,
       namespace: AUTH_NAMESPACE,
-      knownVersion: this.policy.version,
+      knownVersion: policy.version,
+      changesOnly: true,
       waitMs,
     });
     if (response.type === 'refused') throw new Refusal(response.fault.code, response.fault.message);
-    if (response.type === 'documents' && response.version > this.policy.version)
-      this.policy = new Policy(this.#options, response.version, response.documents);
+    if (response.type === 'documents' && response.version > this.policy.version) {
+      const { version, documents, deleted } = response;
+      this.policy = new Policy(this.#options, version, documents, deleted && { policy, deleted });
+    }
     return this.policy;
   }
 
-  async write(writes: readonly DocumentWrite[]): Promise<void> {
+  async write(writes: readonly DocumentWrite[], allowance?: Allowance): Promise<void> {
     if (writes.length === 0) return;
     const response = await this.#system.ask<CatalogResponse, CatalogRequest>(catalogAddress(this.#node), {
       type: 'writeDocuments',
       request: 0,
       namespace: AUTH_NAMESPACE,
       writes,
+      allowance,
     });
     if (response.type === 'refused') throw new Refusal(response.fault.code, response.fault.message);
     await this.read();

@@ -1,6 +1,6 @@
 /** The `auth.*`, `audit.*` and `tls.*` settings. */
 import { isConfidential, type Origin, SASL_MECHANISMS } from '../model/access.ts';
-import { boolean, list, optionalText, type SettingsOf, setting, splitList, text } from './parsers.ts';
+import { boolean, list, optionalText, ratio, type SettingsOf, setting, splitList, text } from './parsers.ts';
 
 const MECHANISMS = [...SASL_MECHANISMS, 'CERTIFICATE', 'SIGNATURE'];
 const LISTENERS = ['native', 'kafka', 'outside', 'mqtt', 'amqp', 'rocketmq', 'admin'];
@@ -24,6 +24,11 @@ export const authRules = {
     'Users who have every right, however they log in.',
     list('user names', () => true),
     '',
+  ),
+  'auth.userShare': setting(
+    'Fraction of each shared budget, such as topics or queue memory, that a user other than an administrator may fill.',
+    ratio,
+    0.5,
   ),
   'auth.jwtKeys': setting('Public keys that sign tokens: a JWKS URL, a JWKS file or a PEM file.', optionalText, ''),
   'auth.jwtSecret': {
@@ -67,6 +72,7 @@ export function checkMechanism(settings: AuthSettings, mechanism: string, origin
 export const policyOptionsOf = (settings: AuthSettings) => ({
   enabled: settings['auth.enabled'],
   superusers: splitList(settings['auth.superusers']),
+  userShare: settings['auth.userShare'],
   now: Date.now,
 });
 

@@ -34,7 +34,7 @@ const rule = (fields: Partial<AclRule>): AclRule => ({
 });
 const policyOf = (documents: Record<string, unknown>, now = () => 0): Policy =>
   new Policy(
-    { enabled: true, superusers: [], now },
+    { enabled: true, superusers: [], userShare: 0.5, now },
     1,
     Object.entries(documents).map(([key, value]) => ({ key, json: JSON.stringify(value), version: 1 })),
   );

@@ -245,6 +245,7 @@ export function nativeRows(topic: number): Readonly<Record<string, readonly Row[
       ['describe cluster, alterConfigs topic t', { name: 't', mode: 'read-write' }],
     ],
     auditLog: [['alter cluster', { limit: 1 }]],
+    delegations: [['alter cluster', {}]],
     plugins: [
       ['describe cluster', { action: 'list', name: '' }],
       ['alter cluster', { action: 'reload', name: 'none' }],

@@ -1,18 +1,19 @@
 /** A connection as the coordinator sees it: its identity, its rights and its output window. */
 import type { Address } from '../../../runtime/actor.ts';
+import { runAsOf } from '../../../src/access/indirect.ts';
 import type { Credit } from '../../../src/delivery/consumer.ts';
-import type { Action, Authorizer, Principal, Resource } from '../../../src/model/access.ts';
-import { qualifiedName } from '../../../src/model/amqp/mapping.ts';
+import type { Action, Principal, Right, Security } from '../../../src/model/access.ts';
 import { AmqpError } from '../../../src/protocols/amqp/errors.ts';
 import type { ExtensionHost } from '../../queue-coordinator/extension.ts';
 import { type AttachCommand, OUTPUT_WINDOW_BYTES, type SessionPush } from '../contract.ts';
+import { rightOn, topicRight } from './rights.ts';
 import type { Source, Sources } from './sources.ts';
 import type { AmqpQueue, QueueDefinition, VirtualHost } from './virtual-host.ts';
 
 export interface Environment {
   readonly host: ExtensionHost;
   readonly sources: Sources;
-  readonly security: Authorizer;
+  readonly security: Security;
 }
 
 export class Client {
@@ -31,6 +32,11 @@ export class Client {
     this.connection = command.connection;
     this.epoch = command.epoch;
     this.principal = command.principal;
+  }
+
+  /** The user that new objects record. */
+  get runAs(): Principal | undefined {
+    return runAsOf(this.environment.security, this.principal);
   }
 
   push(message: SessionPush): void {
@@ -53,7 +59,7 @@ export class Client {
   }
 
   createQueue(definition: QueueDefinition): AmqpQueue {
-    return this.vhost.createQueue(definition, this.targetOf(null).topicName);
+    return this.vhost.createQueue(definition, this.targetOf(null).topicName, this.runAs);
   }
 
   targetOf(exchange: string | null): Source {
@@ -65,29 +71,26 @@ export class Client {
 
   /** Throws unless the user has the right. Reading or writing a mapped exchange also needs the right on its topic. */
   require(action: Action, type: 'queue' | 'exchange', name: string): void {
-    this.#authorize(action, this.#resource(type, name));
-    if (type === 'exchange' && (action === 'read' || action === 'write'))
-      this.requireTopic(action, this.targetOf(name));
+    this.#authorize(rightOn(action, type, this.vhost.name, name));
+    const target = type === 'exchange' && (action === 'read' || action === 'write') ? this.targetOf(name) : null;
+    if (target?.exchange) this.requireTopic(action, target);
   }
 
-  requireTopic(action: Action, { exchange, topicName }: Source): void {
-    if (exchange !== null) this.#authorize(action, { type: 'topic', name: topicName });
+  /** Throws unless the user may store a message in the topic, or receive one from it. */
+  requireTopic(action: Action, source: Source): void {
+    this.#authorize(topicRight(action, source));
   }
 
   audit(operation: string, type: 'queue' | 'exchange', name: string, error?: string): void {
     this.environment.security.audit(this.principal, {
       operation: `amqp.${operation}`,
-      resource: this.#resource(type, name),
+      resource: { type, name: rightOn('describe', type, this.vhost.name, name).name },
       error,
     });
   }
 
-  #resource(type: 'queue' | 'exchange', name: string): Resource {
-    return { type, name: qualifiedName(this.vhost.name, name || 'amq.default') };
-  }
-
-  #authorize(action: Action, resource: Resource): void {
-    const denial = this.environment.security.authorize(this.principal, action, resource);
+  #authorize(right: Right): void {
+    const denial = this.environment.security.authorize(this.principal, right.action, right, right.implied);
     if (denial !== null) throw new AmqpError('ACCESS_REFUSED', denial.message);
   }
 }

@@ -1,19 +1,23 @@
 /** The AMQP extension of a queue coordinator. It owns whole virtual hosts, and the sessions of their connections. */
 import type { Address } from '../../../runtime/actor.ts';
+import { denyIndirect } from '../../../src/access/indirect.ts';
+import type { Review } from '../../../src/access/review.ts';
 import type { EnqueueOptions } from '../../../src/delivery/consumer.ts';
 import { NO_SECURITY, type Security } from '../../../src/model/access.ts';
 import type { AmqpOptions } from '../../../src/model/amqp/options.ts';
 import type { AmqpQuery } from '../../../src/model/amqp/reports.ts';
-import { ok, type Result } from '../../../src/model/faults.ts';
+import { type Fault, ok, type Result } from '../../../src/model/faults.ts';
 import type { NewMessage, StoredMessage } from '../../../src/model/message.ts';
 import { recordDeath } from '../../../src/protocols/amqp/deaths.ts';
 import { copyKeysOf, HEADER } from '../../../src/protocols/amqp/properties.ts';
 import { shortText } from '../../../src/protocols/amqp/wire.ts';
+import { noteRefusal } from '../../delivery/refusals.ts';
 import type { WithMetadata } from '../../messaging/leaders.ts';
 import type { DeadLetter, ExtensionHost, QueueExtension, QueueHandle } from '../../queue-coordinator/extension.ts';
 import type { AttachCommand, SessionCommand } from '../contract.ts';
 import { Client, type Environment } from './client.ts';
-import { listTopology } from './reports.ts';
+import { listTopology, reviewVirtualHost } from './reports.ts';
+import { deadLetterRights, denySource, topicRight } from './rights.ts';
 import { NO_SESSION, Session } from './session.ts';
 import { addressedTo, exchangeOf, routingKeyOf, Sources, type SourcesRecord } from './sources.ts';
 import { type AmqpQueue, type TopologyRecord, VirtualHost } from './virtual-host.ts';
@@ -98,10 +102,15 @@ export class AmqpExtension implements QueueExtension<AmqpRecord, Command> {
   }
 
   route(message: StoredMessage, add: (queue: QueueHandle, options?: EnqueueOptions) => void): void {
-    const { sources } = this.#environment;
+    const { host, sources, security } = this.#environment;
     const tag = sources.tagOf(message.topic);
     if (tag === undefined) return;
     const source = sources.get(tag);
+    const denial = denySource(security, source, 'publish');
+    if (denial !== null) {
+      noteRefusal(host.context, 'mapping', source.topicName, denial);
+      return;
+    }
     const vhost = this.#vhosts.get(source.vhost);
     const { headers } = message;
     const skipped = headers.filter(({ key }) => key === HEADER.skipQueue).map(({ value }) => shortText(value));
@@ -121,6 +130,20 @@ export class AmqpExtension implements QueueExtension<AmqpRecord, Command> {
   routed(): void {
     for (const { consumers } of this.#grownStreams) for (const consumer of consumers) consumer.wake();
     this.#grownStreams.clear();
+  }
+
+  denyDeadLetter(handle: QueueHandle, message: StoredMessage): Fault | null {
+    const { sources, security } = this.#environment;
+    const vhost = this.#vhost((handle.ref as { scope: string }).scope);
+    const { definition } = vhost.queuesById.get(handle.id) as AmqpQueue;
+    const target = sources.targetOf(vhost.name, definition.args['x-dead-letter-exchange'] ?? '');
+    if (target === undefined) return null;
+    const rights = [topicRight('read', sources.latestOf(message.topic)), ...deadLetterRights(target, definition)];
+    return denyIndirect(security, handle.runAs, rights) ?? denySource(security, target, 'store');
+  }
+
+  review(review: Review): void {
+    for (const vhost of this.#vhosts.values()) reviewVirtualHost(review, vhost, this.#environment.sources);
   }
 
   deadLetter(handle: QueueHandle, { message, reason }: DeadLetter): NewMessage | null {
@@ -194,7 +217,7 @@ export class AmqpExtension implements QueueExtension<AmqpRecord, Command> {
   }
 
   #vhost(name: string): VirtualHost {
-    const vhost = this.#vhosts.get(name) ?? new VirtualHost(this.#environment.host, name);
+    const vhost = this.#vhosts.get(name) ?? new VirtualHost(this.#environment.host, this.#environment.security, name);
     this.#vhosts.set(name, vhost);
     return vhost;
   }

@@ -1,4 +1,6 @@
 /** Checks a connection's messages against their exchanges, stores them, and reports how they were routed. */
+
+import { delegationOf, denyIndirect } from '../../../src/access/indirect.ts';
 import type { NewMessage } from '../../../src/model/message.ts';
 import { headerNumber, PROPERTY, textHeader } from '../../../src/model/properties.ts';
 import { DELAYED_TYPE } from '../../../src/protocols/amqp/arguments.ts';
@@ -7,6 +9,7 @@ import { HEADER } from '../../../src/protocols/amqp/properties.ts';
 import type { RoutedOutcome } from '../../queue-coordinator/extension.ts';
 import { type ChannelId, type Publish, type PublishStatus, STATUS } from '../contract.ts';
 import type { Client } from './client.ts';
+import { denySource, publishRights } from './rights.ts';
 import { addressedTo } from './sources.ts';
 
 const BLOCKING_FAULTS: ReadonlySet<string> = new Set(['QUEUE_FULL', 'DISK_FULL', 'SCHEDULER_FULL', 'OVERLOADED']);
@@ -22,7 +25,11 @@ function statusOf(outcome: RoutedOutcome): PublishStatus {
 }
 
 function resolve(client: Client, exchange: string, routingKey: string) {
-  client.require('write', 'exchange', exchange);
+  const { security } = client.environment;
+  const target = client.targetOf(exchange);
+  const rights = publishRights(target, exchange);
+  const denial = denyIndirect(security, client.principal, rights) ?? denySource(security, target, 'store');
+  if (denial !== null) throw new AmqpError('ACCESS_REFUSED', denial.message);
   const { internal, type } = client.vhost.exchange(exchange).definition;
   if (internal)
     throw new AmqpError('ACCESS_REFUSED', `cannot publish to internal ${client.vhost.describe('exchange', exchange)}`);
@@ -30,15 +37,16 @@ function resolve(client: Client, exchange: string, routingKey: string) {
     exchange,
     routingKey,
     delays: type === DELAYED_TYPE,
-    recordOf: addressedTo(client.targetOf(exchange), exchange, routingKey),
+    delegation: type === DELAYED_TYPE ? delegationOf(security, client.principal, rights) : undefined,
+    recordOf: addressedTo(target, exchange, routingKey),
   };
 }
 
 /** Applies `x-delay` and `expiration`. The time to live starts when the delay ends. */
-function timed(record: NewMessage, delays: boolean, now: number): NewMessage {
+function timed(record: NewMessage, { delays, delegation }: ReturnType<typeof resolve>, now: number): NewMessage {
   const delayMs = delays ? (headerNumber(record.headers, 'x-delay') ?? 0) : 0;
   const ttlMs = headerNumber(record.headers, HEADER.expiration);
-  const due = delayMs > 0 ? { ...record, deliverAt: now + delayMs } : record;
+  const due = delayMs > 0 ? { ...record, deliverAt: now + delayMs, delegation } : record;
   if (ttlMs === undefined) return due;
   return {
     ...due,
@@ -64,7 +72,7 @@ export function publishAll(
     try {
       if (target?.exchange !== exchange || target.routingKey !== routingKey)
         target = resolve(client, exchange, routingKey);
-      records.push(timed(target.recordOf(headers, body), target.delays, now));
+      records.push(timed(target.recordOf(headers, body), target, now));
     } catch (error) {
       failures.set(channel, reasonOf(error));
     }

@@ -1,6 +1,10 @@
-/** Lists the queues, exchanges or bindings of a virtual host for the admin API. */
+/** Lists the queues, exchanges or bindings of a virtual host for the admin API, and reviews their recorded users. */
+
+import type { Review } from '../../../src/access/review.ts';
+import { qualifiedName } from '../../../src/model/amqp/mapping.ts';
 import type { AmqpQuery, AmqpRows } from '../../../src/model/amqp/reports.ts';
 import { REPLY_TO } from '../contract.ts';
+import { alternateRights, bindingRights, deadLetterRights } from './rights.ts';
 import type { Sources } from './sources.ts';
 import type { VirtualHost } from './virtual-host.ts';
 
@@ -16,7 +20,7 @@ export function listTopology(
     return { items: keys.slice(offset, offset + limit).map((key) => rowOf(all.get(key) as Item)), total: keys.length };
   };
   if (vhost === undefined) return { items: [], total: 0 };
-  if (kind === 'bindings') return page(vhost.bindings, ({ args: _, ...row }) => row);
+  if (kind === 'bindings') return page(vhost.bindings, ({ args: _, runAs: __, ...row }) => row);
   if (kind === 'exchanges')
     return page(vhost.exchanges, ({ definition: { name, type, durable }, outgoing }) => ({
       name,
@@ -35,4 +39,35 @@ export function listTopology(
     unacked: handle.report(0, []).leased,
     consumers: consumers.size,
   }));
+}
+
+export function reviewVirtualHost(review: Review, vhost: VirtualHost, sources: Sources): void {
+  const named = (name: string): string => qualifiedName(vhost.name, name);
+  for (const queue of vhost.queues.values()) {
+    const { definition, handle } = queue;
+    const exchange = definition.args['x-dead-letter-exchange'];
+    const target = exchange === undefined ? undefined : sources.targetOf(vhost.name, exchange);
+    const runAs =
+      target && review.visit('queue', named(definition.name), handle.runAs, deadLetterRights(target, definition));
+    if (runAs !== undefined) vhost.assignQueue(queue, runAs);
+  }
+  for (const { definition } of vhost.exchanges.values()) {
+    if (definition.args['alternate-exchange'] === undefined) continue;
+    const runAs = review.visit(
+      'exchange',
+      named(definition.name),
+      definition.runAs,
+      alternateRights(vhost.name, definition),
+    );
+    if (runAs !== undefined) vhost.assign({ exchange: definition.name }, runAs);
+  }
+  for (const binding of vhost.bindings.values()) {
+    const runAs = review.visit(
+      binding.destinationType,
+      named(binding.destination),
+      binding.runAs,
+      bindingRights(vhost.name, binding),
+    );
+    if (runAs !== undefined) vhost.assign({ binding }, runAs);
+  }
 }

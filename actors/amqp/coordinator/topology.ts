@@ -6,10 +6,11 @@ import {
   queueArguments,
 } from '../../../src/protocols/amqp/arguments.ts';
 import { AmqpError } from '../../../src/protocols/amqp/errors.ts';
-import type { Binding } from '../../../src/protocols/amqp/matchers.ts';
+import { type Binding, bindingId } from '../../../src/protocols/amqp/matchers.ts';
 import type { Method } from '../../../src/protocols/amqp/methods.ts';
 import { REPLY_TO, type TopologyMethod } from '../contract.ts';
 import type { Client } from './client.ts';
+import { alternateRights, bindingRights, deadLetterRights, takesOver } from './rights.ts';
 import type { AmqpQueue, ExchangeDefinition, QueueDefinition } from './virtual-host.ts';
 
 /** Returns the reply, or throws an {@link AmqpError}. */
@@ -53,7 +54,7 @@ function comparable(definition: ExchangeDefinition | QueueDefinition): Record<st
 }
 
 function declareExchange(client: Client, method: Method<'exchange.declare'>): void {
-  const { vhost } = client;
+  const { vhost, runAs } = client;
   const { exchange: name, type, durable, autoDelete, internal } = method;
   const subject = vhost.describe('exchange', name);
   client.require('create', 'exchange', name);
@@ -61,6 +62,9 @@ function declareExchange(client: Client, method: Method<'exchange.declare'>): vo
   const existing = vhost.exchanges.get(name);
   if (existing !== undefined) {
     checkEquivalent(subject, comparable(definition), comparable(existing.definition));
+    const rights = 'alternate-exchange' in definition.args ? alternateRights(vhost.name, definition) : [];
+    if (takesOver(client.environment.security, existing.definition.runAs, runAs, rights))
+      vhost.assign({ exchange: name }, runAs);
     return;
   }
   checkNotReserved('exchange', name);
@@ -69,7 +73,7 @@ function declareExchange(client: Client, method: Method<'exchange.declare'>): vo
     client.require('read', 'exchange', name);
     client.require('write', 'exchange', alternate);
   }
-  vhost.createExchange(definition);
+  vhost.createExchange({ ...definition, ...(runAs && { runAs }) });
   if (durable) client.audit(method.name, 'exchange', name);
 }
 
@@ -110,6 +114,11 @@ function declareQueue(client: Client, method: Method<'queue.declare'>, serverNam
   if (existing !== undefined) {
     if (existing.definition.owner !== definition.owner) throw client.locked(name);
     checkEquivalent(subject, comparable(definition), comparable(existing.definition));
+    const { runAs } = client;
+    const exchange = args['x-dead-letter-exchange'];
+    const rights = exchange === undefined ? [] : deadLetterRights(client.targetOf(exchange), definition);
+    if (takesOver(client.environment.security, existing.handle.runAs, runAs, rights))
+      client.vhost.assignQueue(existing, runAs);
     return existing;
   }
   if (args['x-queue-type'] !== 'classic' && (!durable || autoDelete || serverNamed))
@@ -169,5 +178,9 @@ function changeBinding(client: Client, method: Extract<TopologyMethod, { routing
   if (destinationType === 'queue') client.queue(destination);
   else vhost.exchange(destination);
   if ((definition.args['x-delayed-type'] ?? definition.type) === 'headers') matchModeOf(args);
-  vhost.bind(binding);
+  const { runAs } = client;
+  const existing = vhost.bindings.get(bindingId(binding));
+  if (existing === undefined) vhost.bind({ ...binding, ...(runAs && { runAs }) });
+  else if (takesOver(client.environment.security, existing.runAs, runAs, bindingRights(vhost.name, binding)))
+    vhost.assign({ binding }, runAs);
 }

@@ -1,6 +1,9 @@
 /** The exchanges, queues and bindings of a virtual host, their records in the state log, and routing through them. */
 import type { Timer } from '../../../runtime/actor.ts';
+import { RepeatedChecks } from '../../../src/access/indirect.ts';
+import type { Principal, Security } from '../../../src/model/access.ts';
 import { qualifiedName } from '../../../src/model/amqp/mapping.ts';
+import type { Fault } from '../../../src/model/faults.ts';
 import type { RecordHeader } from '../../../src/model/record.ts';
 import {
   EXCHANGE_TYPES,
@@ -10,8 +13,10 @@ import {
 } from '../../../src/protocols/amqp/arguments.ts';
 import { AmqpError } from '../../../src/protocols/amqp/errors.ts';
 import { type Binding, bindingId, createMatcher, type Matcher } from '../../../src/protocols/amqp/matchers.ts';
+import { noteRefusal } from '../../delivery/refusals.ts';
 import type { ExtensionHost, QueueHandle } from '../../queue-coordinator/extension.ts';
 import { AMQP_EXTENSION } from '../contract.ts';
+import { alternateRights, bindingRights } from './rights.ts';
 
 interface Definition<Arguments> {
   readonly name: string;
@@ -23,6 +28,8 @@ interface Definition<Arguments> {
 export interface ExchangeDefinition extends Definition<ExchangeArguments> {
   readonly type: string;
   readonly internal: boolean;
+  /** The recorded user. That of a queue is kept with its handle. */
+  runAs?: Principal;
 }
 
 export interface QueueDefinition extends Definition<QueueArguments> {
@@ -36,7 +43,11 @@ type Change =
   | { readonly type: 'exchange'; readonly definition: ExchangeDefinition }
   | { readonly type: 'queue'; readonly definition: QueueDefinition; readonly id: number }
   | { readonly type: 'exchangeDeleted' | 'queueDeleted'; readonly name: string }
-  | { readonly type: 'bound' | 'unbound'; readonly binding: Binding };
+  | { readonly type: 'bound' | 'unbound'; readonly binding: Binding }
+  /** Replaces a recorded user. Earlier releases ignore it. */
+  | ({ readonly type: 'assigned'; readonly runAs: Principal } & Assignee);
+
+type Assignee = { readonly exchange: string } | { readonly binding: Binding };
 
 export type TopologyRecord = Change & { readonly vhost: string };
 
@@ -57,6 +68,8 @@ export interface AmqpQueue {
   definition: QueueDefinition;
   readonly handle: QueueHandle;
   readonly isStream: boolean;
+  /** The user whose share the definition counts against. */
+  readonly chargedTo: string | undefined;
   readonly incoming: Set<Binding>;
   readonly consumers: Set<QueueConsumer>;
   expiry: Timer | null;
@@ -83,9 +96,13 @@ export class VirtualHost {
   /** The exclusive queues of each connection. */
   readonly owned = new Map<string, Set<AmqpQueue>>();
   readonly #host: ExtensionHost<TopologyRecord>;
+  readonly #bindingChecks: RepeatedChecks<Binding>;
+  readonly #alternateChecks: RepeatedChecks<ExchangeDefinition>;
 
-  constructor(host: ExtensionHost, name: string) {
+  constructor(host: ExtensionHost, security: Security, name: string) {
     this.#host = host;
+    this.#bindingChecks = new RepeatedChecks(security, (binding) => bindingRights(name, binding));
+    this.#alternateChecks = new RepeatedChecks(security, (definition) => alternateRights(name, definition));
     this.name = name;
     for (const [exchange, type] of PREDECLARED)
       this.#addExchange({ name: exchange, type, durable: true, autoDelete: false, internal: false, args: {} });
@@ -118,39 +135,58 @@ export class VirtualHost {
       const exchange = this.exchanges.get(name);
       let alternate = exchange?.definition.args['alternate-exchange'];
       if (name === '') keys.forEach(found);
-      exchange?.matcher.match(keys, headers, ({ destinationType, destination }) => {
+      exchange?.matcher.match(keys, headers, (binding) => {
+        const { destinationType, destination, runAs } = binding;
+        if (runAs !== undefined && this.#isRefused(destination, this.#bindingChecks.deny(binding, runAs))) return;
         alternate = undefined;
         if (destinationType === 'queue') found(destination);
         else reached.add(destination);
       });
-      if (alternate !== undefined) reached.add(alternate);
+      if (exchange === undefined || alternate === undefined) continue;
+      const { definition } = exchange;
+      if (!this.#isRefused(alternate, this.#alternateChecks.deny(definition, definition.runAs))) reached.add(alternate);
     }
+  }
+
+  #isRefused(destination: string, denial: Fault | null): boolean {
+    if (denial !== null) noteRefusal(this.#host.context, 'binding', qualifiedName(this.name, destination), denial);
+    return denial !== null;
   }
 
   // ---- changes
 
-  checkMemory(): void {
+  #checkMemory(runAs: Principal | undefined): void {
     if (this.#host.full) throw new AmqpError('PRECONDITION_FAILED', 'queue memory is full; consume or delete queues');
+    const exceeded = this.#host.checkShare(runAs);
+    if (exceeded !== null) throw new AmqpError('PRECONDITION_FAILED', exceeded.message);
   }
 
   createExchange(definition: ExchangeDefinition): void {
-    this.checkMemory();
+    this.#checkMemory(definition.runAs);
     this.#propose({ type: 'exchange', definition });
   }
 
   /** @param topic the virtual host's topic. */
-  createQueue(definition: QueueDefinition, topic: string): AmqpQueue {
+  createQueue(definition: QueueDefinition, topic: string, runAs: Principal | undefined): AmqpQueue {
     const ref = { name: qualifiedName(this.name, definition.name), extension: AMQP_EXTENSION, scope: this.name };
-    const handle = this.#host.declare(ref, queueSettingsOf(definition.args, topic));
+    const handle = this.#host.declare(ref, queueSettingsOf(definition.args, topic), { runAs });
     if (!handle.ok) throw new AmqpError('PRECONDITION_FAILED', handle.fault.message);
     this.#propose({ type: 'queue', definition, id: handle.value.id });
     return this.queues.get(definition.name) as AmqpQueue;
   }
 
+  /** The binding must be new. */
   bind(binding: Binding): void {
-    if (this.bindings.has(bindingId(binding))) return;
-    this.checkMemory();
+    this.#checkMemory(binding.runAs);
     this.#propose({ type: 'bound', binding });
+  }
+
+  assign(assignee: Assignee, runAs: Principal): void {
+    this.#propose({ type: 'assigned', ...assignee, runAs });
+  }
+
+  assignQueue({ handle }: AmqpQueue, runAs: Principal): void {
+    this.#host.declare(handle.ref, {}, { runAs });
   }
 
   unbind(binding: Binding): void {
@@ -229,6 +265,9 @@ export class VirtualHost {
       case 'unbound':
         this.#removeBinding(change.binding);
         break;
+      case 'assigned':
+        this.#setUser(change, change.runAs);
+        break;
       case 'exchangeDeleted':
         this.#removeExchange(this.exchange(change.name));
         break;
@@ -249,13 +288,25 @@ export class VirtualHost {
   #addExchange(definition: ExchangeDefinition): void {
     const matcher = createMatcher(definition.args['x-delayed-type'] ?? definition.type);
     this.exchanges.set(definition.name, { definition, matcher, outgoing: new Set(), incoming: new Set() });
-    this.#host.charge(DEFINITION_BYTES);
+    this.#host.charge(DEFINITION_BYTES, definition.runAs?.user);
+  }
+
+  #setUser(assignee: Assignee, runAs: Principal): void {
+    const subject =
+      'binding' in assignee
+        ? this.bindings.get(bindingId(assignee.binding))
+        : this.exchange(assignee.exchange).definition;
+    if (subject === undefined) return;
+    const bytes = 'source' in subject ? bindingBytes(bindingId(subject), subject) : DEFINITION_BYTES;
+    this.#host.charge(-bytes, subject.runAs?.user);
+    this.#host.charge(bytes, runAs.user);
+    subject.runAs = runAs;
   }
 
   #removeExchange({ definition, incoming, outgoing }: Exchange): void {
     for (const bindings of [incoming, outgoing]) for (const binding of bindings) this.#removeBinding(binding);
     this.exchanges.delete(definition.name);
-    this.#host.charge(-DEFINITION_BYTES);
+    this.#host.charge(-DEFINITION_BYTES, definition.runAs?.user);
   }
 
   #setQueue(definition: QueueDefinition, id: number): void {
@@ -270,6 +321,7 @@ export class VirtualHost {
       definition,
       handle,
       isStream: args['x-queue-type'] === 'stream',
+      chargedTo: handle.runAs?.user,
       incoming: new Set(),
       consumers: new Set(),
       expiry: null,
@@ -277,7 +329,7 @@ export class VirtualHost {
     this.queues.set(name, queue);
     this.queuesById.set(id, queue);
     if (owner !== null) this.owned.set(owner, (this.owned.get(owner) ?? new Set<AmqpQueue>()).add(queue));
-    this.#host.charge(DEFINITION_BYTES);
+    this.#host.charge(DEFINITION_BYTES, queue.chargedTo);
   }
 
   #removeQueue(queue: AmqpQueue): void {
@@ -287,14 +339,14 @@ export class VirtualHost {
     this.queuesById.delete(queue.handle.id);
     if (owner !== null && this.owned.get(owner)?.delete(queue) && this.owned.get(owner)?.size === 0)
       this.owned.delete(owner);
-    this.#host.charge(-DEFINITION_BYTES);
+    this.#host.charge(-DEFINITION_BYTES, queue.chargedTo);
   }
 
   #addBinding(binding: Binding): void {
     const id = bindingId(binding);
     this.bindings.set(id, binding);
     for (const index of this.#indexesOf(binding)) index?.add(binding);
-    this.#host.charge(bindingBytes(id, binding));
+    this.#host.charge(bindingBytes(id, binding), binding.runAs?.user);
   }
 
   #removeBinding(equal: Binding): void {
@@ -302,7 +354,7 @@ export class VirtualHost {
     const binding = this.bindings.get(id) as Binding;
     this.bindings.delete(id);
     for (const index of this.#indexesOf(binding)) index?.delete(binding);
-    this.#host.charge(-bindingBytes(id, binding));
+    this.#host.charge(-bindingBytes(id, binding), binding.runAs?.user);
   }
 
   #indexesOf({ source, destinationType, destination }: Binding) {

@@ -219,11 +219,12 @@ export class Groups {
     group.queue?.subscribe(poller);
   }
 
-  #outgoing({ tag, key, value, headers, timestamp, position }: Delivery): Outgoing {
+  #outgoing({ topic: source, tag, key, value, headers, timestamp, position }: Delivery): Outgoing {
     const topic = this.#sources.nameOf(tagPrefix(tag), key)?.text ?? '';
     const qos = tagQos(tag);
     return {
       topic,
+      source,
       payload: value ?? NO_PAYLOAD,
       headers,
       qos,

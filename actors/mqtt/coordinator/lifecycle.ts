@@ -7,7 +7,7 @@ import { NEVER_EXPIRES } from '../../../src/protocols/mqtt/packets.ts';
 import { REASON } from '../../../src/protocols/mqtt/reasons.ts';
 import { NO_IDS } from '../../../src/routing/matcher.ts';
 import type { ConnectCommand, Connected, WillAction } from '../contract.ts';
-import { authorizeName } from '../rights.ts';
+import { authorizeName, holderOf } from '../rights.ts';
 import { Deadlines } from './deadlines.ts';
 import { type Environment, type Respond, refusal } from './environment.ts';
 import { FlappingDetector } from './flapping.ts';
@@ -78,18 +78,28 @@ export class Lifecycle {
       if (host.full) return fault('QUEUE_FULL', 'no memory is left for another session');
       if (sessions.size >= options.sessionsMax / QUEUE_PARTITIONS)
         return fault('QUEUE_FULL', `mqtt.sessionsMax, ${options.sessionsMax}, is reached`);
+      const budget = {
+        size: options.sessionsMax / QUEUE_PARTITIONS,
+        unit: 'MQTT sessions on this coordinator',
+        code: 'QUEUE_FULL',
+      } as const;
+      const exceeded = this.#store.byUser.check(security.allowance(principal), 1, budget) ?? host.checkShare(principal);
+      if (exceeded !== null) return exceeded;
     }
-    const denial = will && authorizeName(security, principal, 'write', will.topic, this.#sources.mappings);
+    const denial =
+      will && authorizeName(security, principal, 'write', will.topic, holderOf(this.#sources.mappings, will.topic));
     return denial ?? this.#flapping.connecting(clientId, now);
   }
 
   #attach(command: ConnectCommand, from: Address, respond: Respond<Connected>): void {
     const { clientId, sessionExpiry: expiry } = command;
     const resumed = this.#takeOver(command, from);
-    const session = resumed ?? this.#store.create(clientId, expiry > 0);
+    const session =
+      resumed ??
+      this.#store.create(clientId, expiry > 0, this.#environment.security.allowance(command.principal)?.user);
     this.#expiries.delete(session, expiresAt(session) ?? 0);
-    this.#store.change(session, { type: 'session', expiry, offlineAt: 0 });
-    this.#wills.connected(clientId, resumed !== undefined, command.will, expiry);
+    this.#store.change(session, { type: 'session', expiry, offlineAt: 0, ...(session.user && { user: session.user }) });
+    this.#wills.connected(command, resumed !== undefined);
     const link = this.#link(session, command, from);
     const { mappings } = this.#sources;
     const hasNoLocal = this.#store.matcher.table.of(session).some(({ options }) => (options & OPTION.noLocal) !== 0);

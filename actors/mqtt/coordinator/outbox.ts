@@ -4,6 +4,7 @@
  */
 import type { Address } from '../../../runtime/actor.ts';
 import type { Principal } from '../../../src/model/access.ts';
+import type { TopicId } from '../../../src/model/ids.ts';
 import type { SessionReport } from '../../../src/model/mqtt/reports.ts';
 import type { RecordHeader } from '../../../src/model/record.ts';
 import { Encoder } from '../../../src/protocols/mqtt/encoder.ts';
@@ -17,6 +18,8 @@ import { LatencyProbe } from './latency-probe.ts';
 
 export interface Outgoing {
   readonly topic: string;
+  /** The topic that holds the record of a shared subscription. */
+  readonly source?: TopicId;
   readonly payload: Uint8Array;
   readonly headers: readonly RecordHeader[];
   readonly qos: Qos;

@@ -3,6 +3,8 @@
  * with the retain flag; the store indexes it and moves a copy to the compacted retained topic. When the copy comes
  * back through the same queue, the index switches to it.
  */
+
+import { denyIndirect, denyMapping, onTopic } from '../../../src/access/indirect.ts';
 import type { Consumer, EnqueueOptions } from '../../../src/delivery/consumer.ts';
 import { type Fault, ok } from '../../../src/model/faults.ts';
 import type { PartitionId, TopicId } from '../../../src/model/ids.ts';
@@ -12,6 +14,7 @@ import { headerText, textHeader } from '../../../src/model/properties.ts';
 import type { Delivery } from '../../../src/model/queue.ts';
 import { expiryOf, HEADER, qosOf } from '../../../src/protocols/mqtt/records.ts';
 import { NameTree } from '../../../src/routing/name-tree.ts';
+import { noteRefusal } from '../../delivery/refusals.ts';
 import type { QueueHandle } from '../../queue-coordinator/extension.ts';
 import { MQTT_EXTENSION } from '../contract.ts';
 import { type Environment, type Respond, refusal } from './environment.ts';
@@ -184,7 +187,7 @@ export class RetainedStore implements Consumer {
 
   /** Returns false if the message must wait, because too many moves are pending. */
   #process(message: StoredMessage, prefix: number): boolean {
-    const { host, options } = this.#environment;
+    const { host, options, security } = this.#environment;
     const { topic, log, logOffset: offset, headers } = message;
     const name = this.#sources.nameOf(prefix, message.key)?.text;
     const target = this.#sources.retainedTopic;
@@ -194,6 +197,13 @@ export class RetainedStore implements Consumer {
     if (source !== undefined) {
       if (current !== undefined && source === `${current.sourceLog}:${current.sourceOffset}`)
         this.#propose({ ...current, topic, log, offset });
+      return true;
+    }
+    const denial =
+      denyMapping(security, host.topics.get(topic), 'publish', { type: 'mqtt', name }) ??
+      denyIndirect(security, undefined, [onTopic('write', options.retainedTopic)]);
+    if (denial !== null) {
+      noteRefusal(host.context, 'retained', name, denial);
       return true;
     }
     const value = message.value?.length ? message.value : null; // [MQTT-3.3.1-6]

@@ -1,13 +1,15 @@
 /** Consumes a session's queue on behalf of its connection. */
 import type { Consumer } from '../../../src/delivery/consumer.ts';
+import type { TopicId } from '../../../src/model/ids.ts';
 import type { PublishedMessage } from '../../../src/model/message.ts';
 import type { Delivery } from '../../../src/model/queue.ts';
+import type { RecordHeader } from '../../../src/model/record.ts';
 import { tagHasSeveralIds, tagId, tagPrefix, tagQos, tagRetain } from '../../../src/protocols/mqtt/delivery-tag.ts';
 import type { TopicName } from '../../../src/protocols/mqtt/name-cache.ts';
 import { REASON } from '../../../src/protocols/mqtt/reasons.ts';
 import { NO_IDS } from '../../../src/routing/matcher.ts';
 import type { QueueHandle } from '../../queue-coordinator/extension.ts';
-import { authorizeName } from '../rights.ts';
+import { authorizeName, holderOf } from '../rights.ts';
 import type { Environment } from './environment.ts';
 import type { Feed, Outbox } from './outbox.ts';
 import type { Sources } from './sources.ts';
@@ -24,8 +26,9 @@ export class SessionFeed implements Feed, Consumer {
   readonly #outbox: Outbox;
   readonly #idsOf: (name: TopicName) => readonly number[];
   #queue: QueueHandle | null = null;
-  /** The last name that the client was allowed to read, within the current step. */
+  /** The last name that the client was allowed to read within the current step, and the topic that held it. */
   #allowed = '';
+  #allowedTopic: TopicId | undefined;
 
   /** @param idsOf returns the identifiers of the session's subscriptions that match. */
   constructor(
@@ -46,14 +49,19 @@ export class SessionFeed implements Feed, Consumer {
     this.advance();
   }
 
-  /** Checked per delivery, because rights may have changed since the message was queued or the client subscribed. */
-  mayRead(name: string): boolean {
-    if (name === this.#allowed) return true;
-    if (
-      authorizeName(this.#environment.security, this.#outbox.principal, 'read', name, this.#sources.mappings) !== null
-    )
-      return false;
+  /**
+   * Checked per delivery, because rights may have changed since the message was queued or the client subscribed.
+   * @param topic the topic that holds the record. A coordinator of an earlier release does not tell.
+   */
+  mayRead(name: string, topic: TopicId | undefined, headers: readonly RecordHeader[]): boolean {
+    if (name === this.#allowed && topic === this.#allowedTopic && topic !== this.#sources.retainedTopic) return true;
+    const { security } = this.#environment;
+    const holders =
+      topic === undefined ? [holderOf(this.#sources.mappings, name)] : this.#sources.holdersOf(topic, headers);
+    for (const holder of holders)
+      if (authorizeName(security, this.#outbox.principal, 'read', name, holder) !== null) return false;
     this.#allowed = name;
+    this.#allowedTopic = topic;
     return true;
   }
 
@@ -107,13 +115,13 @@ export class SessionFeed implements Feed, Consumer {
   }
 
   #offer(
-    { value, headers, timestamp }: PublishedMessage,
+    { topic, value, headers, timestamp }: PublishedMessage,
     name: TopicName | null,
     tag: number,
     position: number,
     now: number,
   ): void {
-    if (name === null || !this.mayRead(name.text)) {
+    if (name === null || !this.mayRead(name.text, topic, headers)) {
       this.#environment.host.context.count('mqtt_messages_skipped', 1);
       this.finished(position);
       return;

@@ -1,4 +1,6 @@
 /** The state of MQTT sessions, and the records that change it. A session that ends with its connection is not logged. */
+
+import { Usage } from '../../../src/model/usage.ts';
 import { Matcher } from '../../../src/routing/matcher.ts';
 import type { Subscriber, Subscription } from '../../../src/routing/subscription-table.ts';
 import type { ExtensionHost, QueueHandle } from '../../queue-coordinator/extension.ts';
@@ -23,6 +25,10 @@ export interface Recipient extends Subscriber {
 export interface Session extends Recipient {
   readonly client: string;
   readonly persistent: boolean;
+  /** The user who created it, and whose share it counts against. */
+  readonly user: string | undefined;
+  /** The bytes of its subscriptions and packet ids that count against that share. */
+  attributed: number;
   /** Seconds. */
   expiry: number;
   /** Unix ms; 0 while connected. */
@@ -37,7 +43,7 @@ export interface Session extends Recipient {
 type PackedSubscription = readonly [filter: string, options: number, id: number];
 
 type SessionChange =
-  | { readonly type: 'session'; readonly expiry: number; readonly offlineAt: number }
+  | { readonly type: 'session'; readonly expiry: number; readonly offlineAt: number; readonly user?: string }
   | { readonly type: 'sessionEnded' }
   | { readonly type: 'subscribed' | 'groupSubscribed'; readonly subscriptions: readonly PackedSubscription[] }
   | { readonly type: 'unsubscribed' | 'groupUnsubscribed'; readonly filter: string }
@@ -63,6 +69,7 @@ function* inRecords(subscriptions: readonly Subscription[]): Generator<PackedSub
 export class SessionStore {
   readonly matcher = new Matcher<Recipient>();
   readonly sessions = new Map<string, Session>();
+  readonly byUser = new Usage();
   readonly #host: ExtensionHost;
 
   readonly #queueSettings: Environment['queueSettings'];
@@ -72,10 +79,12 @@ export class SessionStore {
     this.#host = host;
   }
 
-  create(client: string, persistent: boolean): Session {
+  create(client: string, persistent: boolean, user: string | undefined): Session {
     const session = {
       client,
       persistent,
+      user,
+      attributed: 0,
       expiry: 0,
       offlineAt: 0,
       queue: null,
@@ -87,7 +96,8 @@ export class SessionStore {
       subscriptionCount: 0,
     };
     this.sessions.set(client, session);
-    this.#host.charge(SESSION_BYTES + client.length);
+    this.byUser.add(user, 1);
+    this.#host.charge(SESSION_BYTES + client.length, user);
     return session;
   }
 
@@ -106,7 +116,10 @@ export class SessionStore {
    */
   queueOf(session: Session): QueueHandle | null {
     if (session.queue !== null || (this.#host.full && session.link === null)) return session.queue;
-    const queue = this.#host.declare(queueRefOf(session), this.#queueSettings, !session.persistent, true);
+    const queue = this.#host.declare(queueRefOf(session), this.#queueSettings, {
+      transient: !session.persistent,
+      evenIfFull: true,
+    });
     if (!queue.ok) return null;
     session.queue = queue.value;
     session.link?.feed.consume(queue.value);
@@ -130,18 +143,24 @@ export class SessionStore {
   }
 
   apply(record: SessionRecord): void {
-    const session = this.sessions.get(record.client) ?? this.create(record.client, true);
+    const session =
+      this.sessions.get(record.client) ?? this.create(record.client, true, 'user' in record ? record.user : undefined);
     const measure = (): number => this.matcher.table.bytes + PACKET_ID_BYTES * (session.received?.size ?? 0);
     const before = measure();
     this.#apply(session, record);
-    this.#host.charge(measure() - before);
+    const added = measure() - before;
+    // Sessions share the nodes of the table, so one may free more than it has added, or less.
+    const own = record.type === 'sessionEnded' ? -session.attributed : Math.max(added, -session.attributed);
+    session.attributed += own;
+    this.#host.charge(own, session.user);
+    this.#host.charge(added - own);
   }
 
   *snapshot(): Generator<SessionRecord> {
     for (const session of this.sessions.values()) {
-      const { client, persistent, expiry, offlineAt, inflight, received, groups } = session;
+      const { client, persistent, user, expiry, offlineAt, inflight, received, groups } = session;
       if (!persistent) continue;
-      yield { type: 'session', client, expiry, offlineAt };
+      yield { type: 'session', client, expiry, offlineAt, ...(user && { user }) };
       for (const subscriptions of inRecords(this.matcher.table.of(session)))
         yield { type: 'subscribed', client, subscriptions };
       for (const group of groups?.values() ?? [])
@@ -193,16 +212,18 @@ export class SessionStore {
     for (const filter of session.groups?.keys() ?? []) this.#removeGroup(session, filter);
     session.received = null;
     this.sessions.delete(session.client);
-    this.#host.charge(-SESSION_BYTES - session.client.length);
+    this.byUser.add(session.user, -1);
+    this.#host.charge(-SESSION_BYTES - session.client.length, session.user);
   }
 
   #addGroup(session: Session, subscription: Subscription): void {
     session.groups ??= new Map();
-    if (!session.groups.has(subscription.filter)) this.#host.charge(GROUP_BYTES + subscription.filter.length);
+    if (!session.groups.has(subscription.filter))
+      this.#host.charge(GROUP_BYTES + subscription.filter.length, session.user);
     session.groups.set(subscription.filter, subscription);
   }
 
   #removeGroup(session: Session, filter: string): void {
-    if (session.groups?.delete(filter)) this.#host.charge(-GROUP_BYTES - filter.length);
+    if (session.groups?.delete(filter)) this.#host.charge(-GROUP_BYTES - filter.length, session.user);
   }
 }

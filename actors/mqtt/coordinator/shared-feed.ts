@@ -57,7 +57,8 @@ export class SharedFeed implements Feed {
       if (this.#isClosed) return;
       const subscription = this.#subscription;
       if (!result.ok || subscription === undefined) this.#restart(RETRY_MS);
-      else if (!result.value.every(({ topic }) => this.#link.feed.mayRead(topic))) this.#restart(DENIED_RETRY_MS);
+      else if (!result.value.every(({ topic, source, headers }) => this.#link.feed.mayRead(topic, source, headers)))
+        this.#restart(DENIED_RETRY_MS);
       else this.#deliver(result.value, subscription);
     });
   }

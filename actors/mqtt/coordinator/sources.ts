@@ -3,10 +3,14 @@
  * read the new topic, and keeps reading an unmapped topic for a while, so a change of mapping loses no message.
  */
 import { type Fault, fault, ok, type Result } from '../../../src/model/faults.ts';
-import type { TopicId } from '../../../src/model/ids.ts';
+import { id, type TopicId } from '../../../src/model/ids.ts';
 import { DEFAULT_TOPIC_MARK, isPrefix, type Mapping, RETAINED_TOPIC_MARK } from '../../../src/model/mqtt/mapping.ts';
+import { headerText } from '../../../src/model/properties.ts';
+import type { RecordHeader } from '../../../src/model/record.ts';
 import type { Topic } from '../../../src/model/topic.ts';
 import { NameCache, type TopicName } from '../../../src/protocols/mqtt/name-cache.ts';
+import { HEADER } from '../../../src/protocols/mqtt/records.ts';
+import type { Holder } from '../rights.ts';
 import {
   ALL_COORDINATORS,
   type Environment,
@@ -79,6 +83,20 @@ export class Sources {
   /** Undefined if the topic carries no MQTT messages. */
   prefixOf(topic: TopicId): number | undefined {
     return this.#topics.get(topic);
+  }
+
+  /** The topics that a message has passed through. A retained copy is as confidential as its original. */
+  holdersOf(topic: TopicId, headers: readonly RecordHeader[]): Holder[] {
+    const { host, options } = this.#environment;
+    const holder = (topicName: string | undefined): Holder => ({
+      topicName,
+      isMapped: topicName !== options.topic && topicName !== options.retainedTopic,
+    });
+    const own = holder(host.topics.get(topic)?.name);
+    const source = own.topicName === options.retainedTopic ? headerText(headers, HEADER.source) : undefined;
+    return source === undefined
+      ? [own]
+      : [own, holder(host.topics.ownerOf(id(Number.parseInt(source, 10)))?.topic.name)];
   }
 
   nameOf(prefix: number, key: Uint8Array | null): TopicName | null {

@@ -114,7 +114,10 @@ export class Subscriptions {
   #admit(session: Session, { filters }: SubscribeCommand): Item[] {
     const { host, options: limits } = this.#environment;
     const added = new Set<string>();
-    const room = host.full ? 0 : limits.subscriptionsMax - session.subscriptionCount - (session.groups?.size ?? 0);
+    const room =
+      host.full || host.checkShare(session.link?.outbox.principal) !== null
+        ? 0
+        : limits.subscriptionsMax - session.subscriptionCount - (session.groups?.size ?? 0);
     return filters.map(({ filter: text, options, refusal: refused }) => {
       const { kind, prefix, filter } = parseFilter(text) ?? { kind: 'plain', prefix: '', filter: '' };
       const isNew =

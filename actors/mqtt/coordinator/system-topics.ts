@@ -1,6 +1,7 @@
 /** The `$SYS` topics. Their values are gathered from all coordinators while a client subscribes, and are never stored. */
 import type { MqttQuery, MqttStatistics } from '../../../src/model/mqtt/reports.ts';
 import { filterMatches } from '../../../src/model/mqtt/topics.ts';
+import { authorizeName } from '../rights.ts';
 import { ALL_COORDINATORS, type Environment, gather, type Respond } from './environment.ts';
 import type { Link, Session, SessionStore } from './session.ts';
 
@@ -35,7 +36,8 @@ export class SystemTopics {
   }
 
   #send(link: Link | null, topic: string, value: string | number, retain: boolean, ids: readonly number[]): void {
-    if (link === null || link.outbox.room === 0 || !link.feed.mayRead(topic)) return;
+    if (link === null || link.outbox.room === 0) return;
+    if (authorizeName(this.#environment.security, link.outbox.principal, 'read', topic, undefined) !== null) return;
     const { now } = this.#environment;
     link.outbox.offer(
       link.feed,

@@ -1,10 +1,15 @@
 /** Will messages (section 3.1.2.5). A will is logged before the CONNACK, and published exactly once. */
+
+import { recordedUser } from '../../../src/access/indirect.ts';
+import type { Principal } from '../../../src/model/access.ts';
 import type { Fault } from '../../../src/model/faults.ts';
 import { keyOf, mappingOf } from '../../../src/model/mqtt/mapping.ts';
 import type { ApplicationMessage } from '../../../src/protocols/mqtt/packets.ts';
 import { encodeProperties } from '../../../src/protocols/mqtt/properties.ts';
 import { headersOf } from '../../../src/protocols/mqtt/records.ts';
-import type { WillAction } from '../contract.ts';
+import { noteRefusal } from '../../delivery/refusals.ts';
+import type { ConnectCommand, WillAction } from '../contract.ts';
+import { authorizeName, holderOf } from '../rights.ts';
 import { Deadlines } from './deadlines.ts';
 import type { Environment } from './environment.ts';
 import type { Sources } from './sources.ts';
@@ -14,6 +19,8 @@ interface Will {
   readonly id: number;
   readonly client: string;
   readonly message: ApplicationMessage;
+  /** Absent in the wills of earlier releases. */
+  readonly runAs?: Principal;
   /** The Will Delay Interval, shortened to the session's expiry. */
   readonly delayMs: number;
   /** Unix ms; 0 while the client is connected. */
@@ -65,14 +72,14 @@ export class Wills {
       this.#byId.set(will.id, will);
       this.#byClient.set(will.client, will);
       this.#lastId = Math.max(this.#lastId, will.id);
-      this.#environment.host.charge(bytesOf(will));
+      this.#environment.host.charge(bytesOf(will), will.runAs?.user);
     } else if (record.type === 'willDue') {
       will.dueAt = record.dueAt;
       will.cancel = record.cancel;
     } else {
       this.#byId.delete(will.id);
       if (this.#byClient.get(will.client) === will) this.#byClient.delete(will.client);
-      this.#environment.host.charge(-bytesOf(will));
+      this.#environment.host.charge(-bytesOf(will), will.runAs?.user);
     }
   }
 
@@ -90,7 +97,7 @@ export class Wills {
   }
 
   /** Settles the will of the client's previous connection [MQTT-3.1.3-9], and stores the new one. */
-  connected(client: string, resumed: boolean, message: ApplicationMessage | null, sessionExpiry: number): void {
+  connected({ clientId: client, principal, will: message, sessionExpiry }: ConnectCommand, resumed: boolean): void {
     const previous = this.#byClient.get(client);
     if (previous !== undefined && previous.cancel !== 'never') {
       if (resumed || previous.cancel === 'always') this.#end(previous);
@@ -102,6 +109,7 @@ export class Wills {
         id: this.#lastId + 1,
         client,
         message,
+        runAs: recordedUser(principal),
         delayMs: delayOf(message, sessionExpiry),
         dueAt: 0,
         cancel: 'always',
@@ -120,10 +128,13 @@ export class Wills {
   }
 
   #publish(will: Will): void {
-    const { host, now } = this.#environment;
-    const { message } = will;
-    const mapping = mappingOf(this.#sources.mappings, message.topic);
-    if (!mapping) {
+    const { host, security, now } = this.#environment;
+    const { message, runAs } = will;
+    const { mappings } = this.#sources;
+    const mapping = mappingOf(mappings, message.topic);
+    const denial = authorizeName(security, runAs, 'write', message.topic, holderOf(mappings, message.topic));
+    if (denial !== null) noteRefusal(host.context, 'will', message.topic, denial);
+    if (!mapping || denial !== null) {
       host.context.count('mqtt_publishes_refused', 1);
       this.#end(will);
       return;

@@ -46,7 +46,13 @@ export class RemoteLog {
   ) {
     this.#context = context;
     this.#init = init;
-    this.#head = { ...EMPTY, ...identity, kind, partition, topicName: init.metadata?.topicName(identity.topic) ?? '' };
+    this.#head = {
+      ...EMPTY,
+      ...identity,
+      kind,
+      partition,
+      topicName: init.metadata?.topic(identity.topic)?.name ?? '',
+    };
   }
 
   get head(): RemoteHead {

@@ -1,5 +1,8 @@
 /** Creates, changes, lists and deletes named queues, and stores group limits. */
+
+import { delegate, needsSources } from '../../../src/access/queue-definitions.ts';
 import { redefine } from '../../../src/delivery/definition.ts';
+import { NO_SECURITY } from '../../../src/model/access.ts';
 import { unreachable } from '../../../src/model/assert.ts';
 import { failed, fault, ok, type Result } from '../../../src/model/faults.ts';
 import {
@@ -19,8 +22,8 @@ import {
 import { QUEUE_DEFAULTS, type QueueRef } from '../../../src/model/queue.ts';
 import type { Topic } from '../../../src/model/topic.ts';
 import type { DefineQueueRequest, LimitGroupRequest, NamedQueueRequest } from '../../../src/requests/named-queues.ts';
-import { type Done, gatherWhole, NO_HOLDS, type RequestContext, refuse } from '../request-context.ts';
-import { askQueues, updateDocument } from './parts.ts';
+import { allowanceOf, type Done, gatherWhole, NO_HOLDS, type RequestContext, refuse } from '../request-context.ts';
+import { askQueues, sourcesOf, updateDocument } from './parts.ts';
 import { receive } from './receive.ts';
 
 export function namedQueueCall(context: RequestContext, request: NamedQueueRequest, done: Done): void {
@@ -35,7 +38,9 @@ export function namedQueueCall(context: RequestContext, request: NamedQueueReque
       break;
     case 'defineQueue': {
       const topics = [...new Set(request.topics)];
-      const settle = gatherWhole<Topic>(topics.length, done, (found) => define(context, request, found, done));
+      const settle = gatherWhole<Topic>(topics.length, done, (found) =>
+        withSources(context, request, done, (sources) => define(context, request, found, sources, done)),
+      );
       for (const [index, topic] of topics.entries()) context.topics.lookUp(topic, (found) => settle(index, found));
       break;
     }
@@ -47,7 +52,7 @@ export function namedQueueCall(context: RequestContext, request: NamedQueueReque
               .map(({ key }) => definitionOf(documents, key))
               .filter(({ kind }) => kind !== 'unused')
           : [definitionOf(documents, request.name)];
-      done({ call: request.call, definitions }, NO_HOLDS);
+      done({ call: request.call, definitions: definitions.map(withoutUser) }, NO_HOLDS);
       break;
     }
     case 'dropQueue':
@@ -61,11 +66,40 @@ export function namedQueueCall(context: RequestContext, request: NamedQueueReque
   }
 }
 
-function define(context: RequestContext, request: DefineQueueRequest, topics: readonly Topic[], done: Done): void {
+const withoutUser = ({ runAs: _, ...definition }: QueueDefinition): QueueDefinition => definition;
+
+type Sources = readonly (string | undefined)[];
+
+/** Asks the coordinators for the queue's present topics, if the rights for this change depend on them. */
+function withSources(
+  context: RequestContext,
+  change: DefineQueueRequest,
+  done: Done,
+  then: (sources: Sources) => void,
+): void {
+  const { security, metadata } = context;
+  const current = definitionOf(metadata.documents, change.name);
+  const next = redefine(current, change);
+  const isChecked = security?.enabled && current.kind !== 'unused' && next.ok && next.value.settings.deadLetterTopic;
+  if (!isChecked || !needsSources(security, { current, next: next.value, change })) then([]);
+  else
+    askQueues(context, [{ call: 'listQueues', name: change.name }], done, ([list]) =>
+      then(sourcesOf(context, list?.queues ?? []).get(change.name) ?? []),
+    );
+}
+
+function define(
+  context: RequestContext,
+  request: DefineQueueRequest,
+  topics: readonly Topic[],
+  sources: Sources,
+  done: Done,
+): void {
   const { name } = request;
   const before = definitionOf(context.metadata.documents, name);
   const decide = (): Result<QueueDefinition | null> => {
-    const next = redefine(definitionOf(context.metadata.documents, name), request);
+    const current = definitionOf(context.metadata.documents, name);
+    const next = redefine(current, request);
     if (!next.ok) return next;
     const { kind, settings, share } = next.value;
     if (kind === 'unused' && request.share === undefined)
@@ -73,10 +107,16 @@ function define(context: RequestContext, request: DefineQueueRequest, topics: re
     if (topics.some((topic) => topic.name === settings.deadLetterTopic))
       return failed('INVALID_SETTING', `queue ${name} cannot consume its own dead-letter topic`);
     if (kind === 'unused' && Object.keys({ ...settings, ...share }).length === 0) return ok(null);
-    return checkRoom(context, QUEUE_DOCUMENTS, name, NAMED_QUEUES_MAX) ?? next;
+    return (
+      checkRoom(context, QUEUE_DOCUMENTS, name, NAMED_QUEUES_MAX) ??
+      delegate(context.security ?? NO_SECURITY, context.principal?.(), { current, next: next.value, change: request }, [
+        ...sources,
+        ...topics.map((topic) => topic.name),
+      ])
+    );
   };
   const respond = (definition: QueueDefinition | null): void =>
-    done({ call: 'defineQueue', definition: definition ?? before }, NO_HOLDS);
+    done({ call: 'defineQueue', definition: withoutUser(definition ?? before) }, NO_HOLDS);
   if (request.validateOnly === true) {
     const decided = decide();
     if (decided.ok) respond(decided.value);
@@ -145,15 +185,7 @@ function limitGroup(context: RequestContext, { call, group, ...change }: LimitGr
   );
 }
 
-function checkRoom(
-  { metadata: { documents } }: RequestContext,
-  namespace: string,
-  key: string,
-  countMax: number,
-): Result<never> | null {
-  if (documents.get(namespace, key) !== undefined || documents.list(namespace).length < countMax) return null;
-  return failed(
-    'INVALID_REQUEST',
-    `cannot add ${key}: the limit of ${countMax} ${namespace} is reached; delete unused ones`,
-  );
+function checkRoom(context: RequestContext, namespace: string, key: string, countMax: number): Result<never> | null {
+  const full = context.metadata.documents.checkCount(namespace, key, countMax, allowanceOf(context));
+  return full && { ok: false, fault: full };
 }

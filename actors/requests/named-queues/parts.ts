@@ -1,10 +1,21 @@
 /** Sends requests to the parts of a named queue, and updates metadata documents. */
+
+import type { Principal } from '../../../src/model/access.ts';
 import { ok, type Result } from '../../../src/model/faults.ts';
+import type { TopicId } from '../../../src/model/ids.ts';
+import type { QueueReport } from '../../../src/model/queue.ts';
 import type { QueueRequest } from '../../../src/requests/queues.ts';
 import type { ReplyOf } from '../../../src/requests/request.ts';
 import { type CatalogRequest, type CatalogResponse, catalogAddress } from '../../catalog/contract.ts';
 import { queueCall } from '../queues.ts';
-import { type Done, gatherWhole, RESPONSE_MS_MAX, type RequestContext, refuse } from '../request-context.ts';
+import {
+  allowanceOf,
+  type Done,
+  gatherWhole,
+  RESPONSE_MS_MAX,
+  type RequestContext,
+  refuse,
+} from '../request-context.ts';
 
 /** Time for the winner of a conflict to become visible on this shard. */
 const CONFLICT_RETRY_MS = 20;
@@ -30,10 +41,24 @@ export function askQueues<R extends QueueRequest>(
   for (const [index, request] of requests.entries()) askQueue(context, request, (reply) => settle(index, reply));
 }
 
+/** The topics of each named queue. A deleted topic has no name. */
+export function sourcesOf(
+  { metadata }: RequestContext,
+  parts: readonly QueueReport[],
+): Map<string, (string | undefined)[]> {
+  const topics = new Map<string, Set<TopicId>>();
+  for (const { queue, bindings } of parts) {
+    const own = topics.get(queue.name) ?? new Set();
+    for (const topic of 'topic' in queue ? [queue.topic] : bindings) own.add(topic);
+    topics.set(queue.name, own);
+  }
+  return new Map([...topics].map(([name, own]) => [name, [...own].map((topic) => metadata.topic(topic)?.name)]));
+}
+
 /** Writes the value that `decide` derives from the current metadata, and decides again after a concurrent write. */
 export function updateDocument<T>(
   context: RequestContext,
-  { namespace, key }: { readonly namespace: string; readonly key: string },
+  { namespace, key, principal }: { readonly namespace: string; readonly key: string; readonly principal?: Principal },
   decide: () => Result<T | null>,
   done: Done,
   then: (value: T | null) => void,
@@ -53,6 +78,7 @@ export function updateDocument<T>(
           request,
           namespace,
           writes: [{ key, json, ifVersion: current?.version ?? 0 }],
+          allowance: allowanceOf(context, principal),
         }),
         (response) => {
           const retryAt = context.monotonic() + CONFLICT_RETRY_MS;

@@ -1,5 +1,7 @@
 /** The requests that write messages: sends, replies, retries and recalls. */
 
+import { onGroupTopic } from '../../../src/access/indirect.ts';
+import type { Right } from '../../../src/model/access.ts';
 import { id } from '../../../src/model/ids.ts';
 import type { NewMessage } from '../../../src/model/message.ts';
 import { DEAD_LETTER, textHeader } from '../../../src/model/properties.ts';
@@ -21,7 +23,7 @@ import {
 import { bufferOf } from '../../../src/protocols/rocketmq/reader.ts';
 import { checkProperties, fromRecord, type RocketMessage, toRecord } from '../../../src/protocols/rocketmq/records.ts';
 import type { Task } from '../../messaging/task.ts';
-import { type Caller, DEFAULT_QUEUES } from '../caller.ts';
+import { type Caller, DEFAULT_QUEUES, rightsOf } from '../caller.ts';
 import { groupConfig, retryDelaysOf } from '../configs.ts';
 import { askRegistry } from '../memberships.ts';
 import { type AddressedMessage, address, checkBodySize, delayAt, recall, sendResultOf } from '../sending.ts';
@@ -173,9 +175,19 @@ export function* sendReply(exchange: Exchange): Task<Outgoing> {
   return unstored(exchange);
 }
 
-function* publishCopy(caller: Caller, name: string, content: Omit<NewMessage, 'topic'>): Task {
+/** Writes to the group's retry or dead-letter topic. A delayed copy also needs `sourceRights` when it is due. */
+function* publishCopy(
+  caller: Caller,
+  group: string,
+  name: string,
+  content: Omit<NewMessage, 'topic'>,
+  sourceRights: readonly Right[] = [],
+): Task {
+  const rights = [...sourceRights, ...onGroupTopic('write', group, name)];
+  caller.requireAll(rights);
+  const delegation = content.deliverAt === undefined ? undefined : caller.delegation(rights);
   const topic = yield* caller.ensureTopic(name, 1);
-  succeeded((yield* caller.session.publish([{ ...content, topic: topic.id, partition: id(0) }]))[0]);
+  succeeded((yield* caller.session.publish([{ ...content, delegation, topic: topic.id, partition: id(0) }]))[0]);
 }
 
 function* deadLetter(caller: Caller, group: string, message: RocketMessage, reason: string): Task {
@@ -186,7 +198,7 @@ function* deadLetter(caller: Caller, group: string, message: RocketMessage, reas
     textHeader(DEAD_LETTER.reason, reason),
     textHeader(DEAD_LETTER.deliveries, message.reconsumeTimes),
   ];
-  yield* publishCopy(caller, deadLetterTopic(group), { ...record, headers: [...record.headers, ...history] });
+  yield* publishCopy(caller, group, deadLetterTopic(group), { ...record, headers: [...record.headers, ...history] });
 }
 
 /** A consumer failed to process a message. Level 0 leaves the delay to the broker, and a negative one gives up. */
@@ -211,7 +223,13 @@ export function* sendBack({ fields, caller, peer }: Exchange): Task<Outgoing> {
       level > 0
         ? delayAt(caller.session.options.delayLevelsMs, level)
         : delayAt(retryDelaysOf(caller, group), message.reconsumeTimes);
-    yield* publishCopy(caller, retryTopic(group), { ...toRecord(message), deliverAt: caller.now + delayMs });
+    yield* publishCopy(
+      caller,
+      group,
+      retryTopic(group),
+      { ...toRecord(message), deliverAt: caller.now + delayMs },
+      rightsOf('read', 'topic', topic.name),
+    );
   }
   return {};
 }

@@ -114,7 +114,13 @@ export function* updateTopic({ fields, caller }: Exchange): Task<Outgoing> {
   if (found.ok) caller.requireAudited('alterTopic', 'alterConfigs', 'topic', name);
   let topic = found.ok ? found.value : (yield* caller.call(caller.creation(name, partitions))).topic;
   if (partitions > topic.partitions.length)
-    ({ topic } = yield* caller.call({ call: 'alterTopic', name, partitions, settings: {} }));
+    ({ topic } = yield* caller.call({
+      call: 'alterTopic',
+      name,
+      partitions,
+      settings: {},
+      principal: caller.principal,
+    }));
   yield* writeConfig(caller, TOPIC_DOCUMENTS, name, () => {
     const messageType = type ?? topicConfig(caller, topic).messageType;
     const overrides = {

@@ -1,6 +1,8 @@
 /** `callboard acl`: grants, denies, revokes and lists rights, and shows or sets a topic's access. */
 import { type Command, Option } from 'commander';
+import type { DelegationSelection, Delegations } from '../../client/access.ts';
 import { ACTIONS, type AclRule, RESOURCE_TYPES, TOPIC_MODES, type TopicMode } from '../../model/access.ts';
+import { DELEGATION_TYPES } from '../../model/delegations.ts';
 import { accessAction } from '../access-action.ts';
 import { type CommandContext, command } from '../command.ts';
 import { CommandError, EXIT, usage } from '../exit.ts';
@@ -17,7 +19,9 @@ export function aclCommand(context: CommandContext): Command {
     .addCommand(add(context, 'deny', 'Deny rights, whatever other rules allow.'))
     .addCommand(remove(context))
     .addCommand(list(context))
-    .addCommand(topic(context));
+    .addCommand(topic(context))
+    .addCommand(delegations(context))
+    .addCommand(assign(context));
 }
 
 const ruleCommand = (name: string, summary: string): Command =>
@@ -110,5 +114,52 @@ function topic(context: CommandContext): Command {
       found,
       `mode       ${found.mode}\nproducers  ${found.producers.join(', ')}\nconsumers  ${found.consumers.join(', ')}`,
     ];
+  });
+}
+
+const selecting = (target: Command): Command =>
+  target
+    .argument('[name]', 'only the object with this name, whichever user it has')
+    .addOption(new Option('--type <type>', 'only objects of this type').choices(DELEGATION_TYPES));
+
+function selectionOf(self: Command, name: string | undefined): DelegationSelection {
+  const { type } = self.opts<DelegationSelection>();
+  return { ...(type && { type }), ...(name !== undefined && { name }) };
+}
+
+function delegationTable({ items, more }: Delegations, ifEmpty: string): string {
+  const rows = items.map(({ type, name, user = '-', refusal = '' }) => ({ type, name, user, refusal }));
+  return rows.length === 0 ? ifEmpty : `${table(rows)}${more ? '\nThere are more.' : ''}`;
+}
+
+function delegations(context: CommandContext): Command {
+  const target = command(
+    'delegations',
+    'List the queues, bindings, mappings and delayed messages whose recorded user is missing or refused.',
+    ['callboard acl delegations', 'callboard acl delegations invoices --type group'],
+  );
+  return accessAction(context, selecting(target), (self) => async (access, limits) => {
+    const found = await access.delegations(selectionOf(self, self.args[0]), limits);
+    return [found, delegationTable(found, 'No objects.')];
+  });
+}
+
+function assign(context: CommandContext): Command {
+  const target = command('assign', 'Record a user in all objects that have none, or in the named one.', [
+    'callboard acl assign billing',
+    'callboard acl assign billing invoices --type group',
+  ]).argument('<user>');
+  return accessAction(context, selecting(target), (self) => async (access, limits) => {
+    const [user = '', name] = self.args;
+    const found = await access.assign(user, selectionOf(self, name), limits);
+    if (name !== undefined && found.items.length === 0)
+      throw new CommandError(EXIT.refused, `nothing named ${name} takes a user`, 'See "callboard acl delegations".');
+    if (found.items.some(({ refusal }) => refusal !== undefined))
+      throw new CommandError(
+        EXIT.refused,
+        `the objects with a refusal were not assigned:\n${delegationTable(found, '')}`,
+        `Give ${user} the missing rights, or assign another user.`,
+      );
+    return [found, delegationTable(found, 'Every object has a user.')];
   });
 }

@@ -61,7 +61,7 @@ export function unpackEntries(bytes: Uint8Array): DueEntry[] {
 }
 
 /** The first index below `count` for which `isBefore` is false, or `count`. */
-function partitionPoint(count: number, isBefore: (index: number) => boolean): number {
+export function partitionPoint(count: number, isBefore: (index: number) => boolean): number {
   let low = 0;
   for (let high = count; low < high; ) {
     const middle = (low + high) >>> 1;

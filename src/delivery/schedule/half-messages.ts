@@ -1,6 +1,7 @@
 /** The check-back state of half messages. The messages themselves wait in the schedule with the due time HELD. */
 
 import type { PartitionIndex, TopicId } from '../../model/ids.ts';
+import { Usage } from '../../model/usage.ts';
 
 export interface HalfId {
   readonly topic: TopicId;
@@ -16,6 +17,8 @@ export interface HalfMessage extends HalfId {
   readonly checkAt: number;
   /** Check-backs sent so far. */
   readonly checks: number;
+  /** The user whose share it counts against. */
+  readonly user?: string;
 }
 
 /** Only in snapshots: the log has the decision as `rescheduled` or `cancelled`. */
@@ -33,6 +36,7 @@ const DECISIONS_MAX = 10_000;
 const keyOf = ({ topic, partition, id }: HalfId): string => `${topic}/${partition}/${id}`;
 
 export class HalfMessages {
+  readonly byUser = new Usage();
   readonly #undecided = new Map<string, HalfMessage>();
   readonly #byGroup = new Map<string, Map<string, HalfMessage>>();
   readonly #decisions = new Map<string, Decision>();
@@ -53,6 +57,7 @@ export class HalfMessages {
   apply(record: HalfRecord): void {
     const key = keyOf(record);
     if (record.type === 'half') {
+      if (!this.#undecided.has(key)) this.byUser.add(record.user, 1);
       this.#undecided.set(key, record);
       this.#byGroup.set(record.group, (this.#byGroup.get(record.group) ?? new Map()).set(key, record));
     } else {
@@ -64,8 +69,9 @@ export class HalfMessages {
   /** Does nothing for an ordinary delayed message. */
   decide({ topic, partition, id }: HalfId, committed: boolean): void {
     const key = keyOf({ topic, partition, id });
-    const group = this.#undecided.get(key)?.group;
+    const { group, user } = this.#undecided.get(key) ?? {};
     if (group === undefined) return;
+    this.byUser.add(user, -1);
     this.#undecided.delete(key);
     this.#byGroup.get(group)?.delete(key);
     if (this.#byGroup.get(group)?.size === 0) this.#byGroup.delete(group);

@@ -1,10 +1,13 @@
 /** A scheduler's persistent state: the waiting messages and the move in flight of each target partition. */
+
+import type { Delegation } from '../../model/access.ts';
 import { unreachable } from '../../model/assert.ts';
 import { lastSequence } from '../../model/batch.ts';
 import type { PartitionIndex, TopicId } from '../../model/ids.ts';
 import { type DueKey, HELD, SCHEDULED_PER_REQUEST_MAX } from '../../model/schedule.ts';
 import { type DueEntry, DueIndex, packEntries, unpackEntries } from './due-index.ts';
 import { HalfMessages, type HalfRecord } from './half-messages.ts';
+import { SenderMemory, type SenderRun, Senders } from './senders.ts';
 
 export interface TargetId {
   readonly topic: TopicId;
@@ -20,14 +23,25 @@ export interface Receipt {
 
 /** `entries` are packed with {@link packEntries}. */
 export type TargetChange =
-  | { readonly type: 'scheduled' | 'relocated' | 'moveStarted'; readonly entries: Uint8Array }
+  | { readonly type: 'scheduled'; readonly entries: Uint8Array; readonly delegation?: Delegation }
+  | { readonly type: 'relocated' | 'moveStarted'; readonly entries: Uint8Array }
   | ({ readonly type: 'cancelled' } & DueKey)
   | ({ readonly type: 'rescheduled'; readonly to: number } & DueKey)
   /** `sequenceReset`: the partition lost its tail, so the move is resent in a new producer epoch. */
   | { readonly type: 'moveFinished' | 'sequenceReset' | 'topicDeleted' }
   /** Only in snapshots. */
   | { readonly type: 'block'; readonly entries: Uint8Array }
-  | { readonly type: 'target'; readonly nextId: number; readonly epoch: number; readonly sequence: number };
+  /** It may be repeated, so it also carries the recorded users, in fields that earlier releases ignore. */
+  | {
+      readonly type: 'target';
+      readonly nextId: number;
+      readonly epoch: number;
+      readonly sequence: number;
+      /** Only in snapshots. */
+      readonly senders?: readonly SenderRun[];
+      /** For the waiting messages that have no recorded user. */
+      readonly assigned?: Delegation;
+    };
 
 export type ScheduleRecord =
   | HalfRecord
@@ -58,11 +72,14 @@ export const decodeScheduleRecord = (value: unknown): ScheduleRecord | null =>
 
 /** A retry is recognized among this many of the latest requests. */
 const RECEIPTS_MAX = 10_000;
+/** Keeps a record below the batch limit even with MQTT names of 64 KiB. */
+const RUNS_PER_RECORD = 64;
 
 /** Kept while its topic exists, even if empty, because ids and producer sequences must not restart. */
 export interface Target {
   readonly id: TargetId;
   readonly waiting: DueIndex;
+  readonly senders: Senders;
   /** The messages being appended to the partition. They can no longer be cancelled. */
   moving: readonly DueEntry[];
   nextId: number;
@@ -75,6 +92,7 @@ const keyOf = ({ topic, partition }: TargetId): string => `${topic}/${partition}
 
 export class Schedule {
   readonly halves = new HalfMessages();
+  readonly senderMemory = new SenderMemory();
   readonly #targets = new Map<string, Target>();
   readonly #receipts = new Map<string, Receipt>();
   #count = 0;
@@ -128,32 +146,55 @@ export class Schedule {
     yield { type: 'payloadEnd', offset: this.#payloadEnd };
     yield* this.halves.snapshot();
     for (const [token, { firstId, baseTime }] of this.#receipts) yield { type: 'receipt', token, firstId, baseTime };
-    for (const { id, waiting, moving, nextId, epoch, sequence } of this.#targets.values()) {
+    for (const { id, waiting, senders, moving, nextId, epoch, sequence } of this.#targets.values()) {
       yield { ...id, type: 'target', nextId, epoch, sequence };
       if (moving.length > 0) yield { ...id, type: 'moveStarted', entries: packEntries(moving) };
       for (const entries of waiting.snapshot()) yield { ...id, type: 'block', entries };
+      const { runs } = senders;
+      for (let at = 0; at < runs.length; at += RUNS_PER_RECORD)
+        yield {
+          ...id,
+          type: 'target',
+          nextId,
+          epoch,
+          sequence,
+          senders: runs.slice(at, at + RUNS_PER_RECORD).map((run) => ({ ...run })),
+        };
     }
   }
 
   #addTarget({ topic, partition }: TargetId): Target {
-    const target = { id: { topic, partition }, waiting: new DueIndex(), moving: [], nextId: 0, epoch: 0, sequence: 0 };
+    const target = {
+      id: { topic, partition },
+      waiting: new DueIndex(),
+      senders: new Senders(this.senderMemory),
+      moving: [],
+      nextId: 0,
+      epoch: 0,
+      sequence: 0,
+    };
     this.#targets.set(keyOf(target.id), target);
     return target;
   }
 
   #change(target: Target, change: TargetChange): void {
-    const { waiting } = target;
+    const { waiting, senders } = target;
     switch (change.type) {
-      case 'scheduled':
+      case 'scheduled': {
+        const { nextId: first } = target;
+        const { delegation } = change;
         for (const entry of unpackEntries(change.entries)) this.#insert(target, entry);
+        if (delegation !== undefined && target.nextId > first)
+          senders.add({ first, end: target.nextId, waiting: target.nextId - first, delegation });
         break;
+      }
       case 'relocated':
         // Messages that were moved, cancelled or rescheduled during the copy keep their old state.
         for (const entry of unpackEntries(change.entries))
           if (waiting.remove(entry) !== null) this.#insert(target, entry);
         break;
       case 'cancelled':
-        waiting.remove(change);
+        if (waiting.remove(change) !== null) senders.remove(change.id);
         this.halves.decide({ ...target.id, id: change.id }, false);
         break;
       case 'rescheduled': {
@@ -164,7 +205,7 @@ export class Schedule {
       }
       case 'moveStarted':
         target.moving = unpackEntries(change.entries);
-        for (const entry of target.moving) waiting.remove(entry);
+        for (const entry of target.moving) if (waiting.remove(entry) !== null) senders.remove(entry.id);
         break;
       case 'moveFinished':
         target.sequence = lastSequence(target.sequence, target.moving.length);
@@ -176,6 +217,7 @@ export class Schedule {
         break;
       case 'topicDeleted':
         for (const { id } of waiting.from({ deliverAt: HELD, id: 0 })) this.halves.decide({ ...target.id, id }, false);
+        senders.clear();
         this.#targets.delete(keyOf(target.id));
         break;
       case 'block':
@@ -185,6 +227,8 @@ export class Schedule {
         target.nextId = change.nextId;
         target.epoch = change.epoch;
         target.sequence = change.sequence;
+        for (const run of change.senders ?? []) senders.add(run);
+        if (change.assigned !== undefined) senders.assign(waiting.from({ deliverAt: 0, id: 0 }), change.assigned);
         break;
       default:
         unreachable(change);

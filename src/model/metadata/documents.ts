@@ -2,11 +2,32 @@
  * Small JSON documents in the metadata log, by namespace and key. Features keep rarely changing, cluster-wide state
  * here. Every shard holds all of it in memory, so its size is limited.
  */
-import { failed, ok, type Result } from '../faults.ts';
+
+import type { Allowance } from '../access.ts';
+import { type Fault, failed, fault, ok, type Result } from '../faults.ts';
 import { KIB, MIB } from '../limits.ts';
+import { Usage } from '../usage.ts';
 
 export const DOCUMENT_CHARS_MAX = 512 * KIB;
+/** The room that the namespaces without a pool of their own share. */
 export const DOCUMENTS_CHARS_MAX = 8 * MIB;
+/** The store is divided into pools, so that no feature can take the room of another. Sizes are in characters. */
+const POOLS = {
+  accounts: 8 * MIB,
+  'ACL rules': 8 * MIB,
+  bans: 2 * MIB,
+  'topic modes': MIB,
+  'remote logs': 16 * MIB,
+  'node state': MIB,
+  'plugin state': 8 * MIB,
+  schemas: 8 * MIB,
+  'queues and groups': DOCUMENTS_CHARS_MAX,
+} as const;
+type Pool = keyof typeof POOLS;
+/** How many remote logs fit their pool, at a generous size for each head. */
+export const REMOTE_LOGS_MAX = POOLS['remote logs'] / KIB;
+/** A reader that is at most this many versions behind gets only the changes. */
+const HISTORY_VERSIONS = 32;
 /** Charged for each document on top of its text. */
 const OVERHEAD_CHARS = 100;
 
@@ -15,6 +36,8 @@ export interface MetadataDocument {
   readonly json: string;
   /** The namespace's version when the document was last written. Never reused. */
   readonly version: number;
+  /** The user whose share it counts against: its last writer. */
+  readonly user?: string;
 }
 
 export interface DocumentWrite {
@@ -33,12 +56,39 @@ export interface DocumentsRecord {
   readonly deleted: readonly string[];
 }
 
+/** What turns one version of a namespace into the current one. */
+export interface DocumentChanges {
+  readonly written: readonly MetadataDocument[];
+  readonly deleted: readonly string[];
+}
+
+interface Namespace {
+  version: number;
+  readonly documents: Map<string, MetadataDocument>;
+  /** The number of documents of each user. */
+  readonly counts: Usage;
+  /** The keys that each of the latest versions changed, oldest first. */
+  readonly history: (readonly string[])[];
+}
+
+function poolOf(namespace: string, key: string): Pool {
+  if (namespace === 'auth') {
+    if (key.startsWith('rule/')) return 'ACL rules';
+    if (key.startsWith('ban/')) return 'bans';
+    return key.startsWith('topic/') ? 'topic modes' : 'accounts';
+  }
+  if (namespace === 'schemas') return 'schemas';
+  if (namespace.startsWith('remote-')) return 'remote logs';
+  if (namespace.startsWith('plugin-')) return 'plugin state';
+  return ['actors-in-use', 'disabled-plugins', 'alerts'].includes(namespace) ? 'node state' : 'queues and groups';
+}
+
 const sizeOf = (document: Pick<DocumentWrite, 'key' | 'json'> | undefined): number =>
   document === undefined || document.json === null ? 0 : OVERHEAD_CHARS + document.key.length + document.json.length;
 
 export class Documents {
-  readonly #namespaces = new Map<string, { version: number; documents: Map<string, MetadataDocument> }>();
-  #size = 0;
+  readonly #namespaces = new Map<string, Namespace>();
+  readonly #pools = new Map<Pool, { size: number; readonly users: Usage }>();
 
   get(namespace: string, key: string): MetadataDocument | undefined {
     return this.#namespaces.get(namespace)?.documents.get(key);
@@ -53,8 +103,31 @@ export class Documents {
     return this.#namespaces.get(namespace)?.version ?? 0;
   }
 
+  /** Returns null if the version is too old for that. */
+  changesSince(namespace: string, version: number): DocumentChanges | null {
+    const { history = [] } = this.#namespaces.get(namespace) ?? {};
+    const behind = this.version(namespace) - version;
+    if (behind < 0 || behind > history.length) return null;
+    const keys = [...new Set(history.slice(history.length - behind).flat())];
+    return {
+      written: keys.flatMap((key) => this.get(namespace, key) ?? []),
+      deleted: keys.filter((key) => this.get(namespace, key) === undefined),
+    };
+  }
+
+  /** Returns a fault if the key is new and the namespace, or the user's share of it, has `countMax` documents. */
+  checkCount(namespace: string, key: string, countMax: number, allowance?: Allowance): Fault | null {
+    const found = this.#namespaces.get(namespace);
+    if (found === undefined || found.documents.has(key)) return null;
+    if (found.documents.size < countMax) return found.counts.check(allowance, 1, { size: countMax, unit: namespace });
+    return fault(
+      'INVALID_REQUEST',
+      `cannot add ${key}: the limit of ${countMax} ${namespace} is reached; delete unused ones`,
+    );
+  }
+
   /** Returns the record that performs all the writes atomically. The last write to a key wins. */
-  decide(namespace: string, writes: readonly DocumentWrite[]): Result<DocumentsRecord> {
+  decide(namespace: string, writes: readonly DocumentWrite[], allowance?: Allowance): Result<DocumentsRecord> {
     for (const { key, ifVersion } of writes) {
       const current = this.get(namespace, key)?.version ?? 0;
       if (ifVersion !== undefined && ifVersion !== current)
@@ -62,34 +135,50 @@ export class Documents {
     }
     const last = [...new Map(writes.map((write) => [write.key, write])).values()];
     const added = last.reduce((sum, write) => sum + sizeOf(write), 0);
-    const freed = last.reduce((sum, { key }) => sum + sizeOf(this.get(namespace, key)), 0);
+
     if (added > DOCUMENT_CHARS_MAX)
       return failed(
         'INVALID_REQUEST',
         `the change to ${namespace} has ${added} characters; the limit is ${DOCUMENT_CHARS_MAX}`,
       );
-    if (this.#size + added - freed > DOCUMENTS_CHARS_MAX)
-      return failed(
-        'INVALID_REQUEST',
-        `the metadata store is full (${DOCUMENTS_CHARS_MAX} characters); delete unused entries`,
-      );
+    const full = this.#checkRoom(namespace, last, allowance);
+    if (full !== null) return { ok: false, fault: full };
+    const charged = allowance && { user: allowance.user };
     const version = this.version(namespace) + 1;
-    const written = last.flatMap(({ key, json }) => (json === null ? [] : [{ key, json, version }]));
+    const written = last.flatMap(({ key, json }) => (json === null ? [] : [{ key, json, version, ...charged }]));
     const deleted = last.filter(({ json }) => json === null).map(({ key }) => key);
     return ok({ type: 'documents', namespace, version, written, deleted });
   }
 
   apply({ namespace, version, written, deleted }: DocumentsRecord): void {
-    const documents = this.#namespaces.get(namespace)?.documents ?? new Map<string, MetadataDocument>();
-    this.#namespaces.set(namespace, { version, documents });
+    const state: Namespace = this.#namespaces.get(namespace) ?? {
+      version: 0,
+      documents: new Map(),
+      counts: new Usage(),
+      history: [],
+    };
+    const { documents, counts, history } = state;
+    const charge = (document: MetadataDocument | undefined, sign: 1 | -1): void => {
+      if (document === undefined) return;
+      const pool = this.#pool(poolOf(namespace, document.key));
+      pool.size += sign * sizeOf(document);
+      pool.users.add(document.user, sign * sizeOf(document));
+      counts.add(document.user, sign);
+    };
     for (const document of written) {
-      this.#size += sizeOf(document) - sizeOf(documents.get(document.key));
+      charge(documents.get(document.key), -1);
+      charge(document, 1);
       documents.set(document.key, document);
     }
     for (const key of deleted) {
-      this.#size -= sizeOf(documents.get(key));
+      charge(documents.get(key), -1);
       documents.delete(key);
     }
+    // The records of a snapshot share one version.
+    if (version !== state.version + 1) history.length = 0;
+    else if (history.push([...written.map(({ key }) => key), ...deleted]) > HISTORY_VERSIONS) history.shift();
+    state.version = version;
+    this.#namespaces.set(namespace, state);
   }
 
   *snapshot(): Generator<DocumentsRecord> {
@@ -105,5 +194,36 @@ export class Documents {
       }
       yield { type: 'documents', namespace, version, written, deleted: [] };
     }
+  }
+
+  #pool(name: Pool) {
+    const pool = this.#pools.get(name) ?? { size: 0, users: new Usage() };
+    this.#pools.set(name, pool);
+    return pool;
+  }
+
+  /** A pool may be over its size, because earlier releases had no pools. Only growth is refused then. */
+  #checkRoom(namespace: string, writes: readonly DocumentWrite[], allowance: Allowance | undefined): Fault | null {
+    const growth = new Map<Pool, { total: number; own: number }>();
+    for (const write of writes) {
+      const name = poolOf(namespace, write.key);
+      const before = this.get(namespace, write.key);
+      // The head of an existing remote log grows by a digit now and then, and uploads must not stop for that.
+      if (name === 'remote logs' && before !== undefined) continue;
+      const { total = 0, own = 0 } = growth.get(name) ?? {};
+      const freed = before?.user === allowance?.user ? sizeOf(before) : 0;
+      growth.set(name, { total: total + sizeOf(write) - sizeOf(before), own: own + sizeOf(write) - freed });
+    }
+    for (const [name, { total, own }] of growth) {
+      const { size, users } = this.#pool(name);
+      if (total > 0 && size + total > POOLS[name])
+        return fault(
+          'INVALID_REQUEST',
+          `the metadata store is full (${POOLS[name]} characters for ${name}); delete unused entries`,
+        );
+      const exceeded = users.check(allowance, own, { size: POOLS[name], unit: `characters of metadata for ${name}` });
+      if (exceeded !== null) return exceeded;
+    }
+    return null;
   }
 }

@@ -1,6 +1,7 @@
 /** The part of the metadata that actors read synchronously: the cluster state and the documents. */
 import { type Fault, fault } from '../faults.ts';
 import type { NodeId, PartitionId, TopicId } from '../ids.ts';
+import type { Topic } from '../topic.ts';
 import { type ClusterRecord, ClusterState } from './cluster.ts';
 import { Documents, type DocumentsRecord } from './documents.ts';
 
@@ -39,7 +40,7 @@ export class ShardMetadata extends SharedMetadata {
   /** False until the first copy has arrived; documents appear to be missing until then. */
   loaded = false;
   /** Returns undefined if the topic does not exist. Supplied by the metadata cache. */
-  topicName: (topic: string | TopicId) => string | undefined = () => undefined;
+  topic: (topic: string | TopicId) => Topic | undefined = () => undefined;
   /** Whether this shard has just lost its link to the node. Supplied by the metadata cache. */
   wasJustLost: (node: NodeId) => boolean = () => false;
 

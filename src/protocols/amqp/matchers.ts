@@ -1,4 +1,6 @@
 /** Finds the bindings that match a message, for each exchange type. */
+
+import type { Principal } from '../../model/access.ts';
 import type { RecordHeader } from '../../model/record.ts';
 import { matchModeOf } from './arguments.ts';
 import { tableOf } from './properties.ts';
@@ -10,6 +12,8 @@ export interface Binding {
   readonly destination: string;
   readonly routingKey: string;
   readonly args: Uint8Array;
+  /** The recorded user. It is not part of the binding's identity. */
+  runAs?: Principal;
 }
 
 export interface Matcher {

@@ -97,7 +97,7 @@ const settings = struct<TopicSettings>({
 });
 
 /** Responses also carry `own` and `configText`, which clients ignore. */
-export const topic: Shape<Topic> = struct<Omit<Topic, 'own' | 'configText'>>({
+export const topic: Shape<Topic> = struct<Omit<Topic, 'own' | 'configText' | 'createdBy' | 'claimed' | 'mappedBy'>>({
   id: natural(),
   name: anyString,
   createdAt: natural(),

@@ -119,6 +119,8 @@ test.before(async (t) => {
     await wire.outcome(
       ['queue.declare', { queue }],
       ['exchange.declare', { exchange, type: 'topic' }],
+      // The tester's own bindings stop routing when its rules are removed.
+      ['queue.bind', { queue, exchange: 'amq.fanout', routingKey: 'admin' }],
       publish,
       publish,
       publish,

@@ -1,6 +1,7 @@
 /** Generators for the requests and replies of the access calls. */
 import fc from 'fast-check';
 import { ACTIONS, RESOURCE_TYPES, SASL_MECHANISMS, SCRAM_MECHANISMS, TOPIC_MODES } from '../../../src/model/access.ts';
+import { DELEGATION_TYPES } from '../../../src/model/delegations.ts';
 
 type Model<T> = { [K in keyof T]: fc.Arbitrary<T[K]> };
 const record = <T>(model: Model<T>) => fc.record(model).map((value) => ({ ...value }) as T);
@@ -35,6 +36,7 @@ export const accessRequests = {
   alterBan: message('alterBan', { ban }),
   topicAccess: message('topicAccess', { name, mode }),
   auditLog: message('auditLog', { limit: fc.integer({ min: 1, max: 1_000 }) }),
+  delegations: message('delegations', { type: fc.constantFrom(...DELEGATION_TYPES), name, assign: name }),
 };
 
 export const accessReplies = {
@@ -49,5 +51,9 @@ export const accessReplies = {
   topicAccess: message('topicAccess', { mode, producers: few(name), consumers: few(name) }),
   auditLog: message('auditLog', {
     entries: few(record({ time: name, user: name, address: name, operation: name, resource: name, error: name })),
+  }),
+  delegations: message('delegations', {
+    items: few(record({ type: fc.constantFrom(...DELEGATION_TYPES), name, user: name, refusal: name })),
+    more: flag,
   }),
 };

@@ -8,6 +8,7 @@ import {
   SCRAM_MECHANISMS,
   TOPIC_MODES,
 } from '../../../model/access.ts';
+import { DELEGATION_TYPES, type DelegationReport } from '../../../model/delegations.ts';
 import type { AuditEntry, UserDescription } from '../../../requests/access.ts';
 import type { NativeCallName, ReplyOf, RequestOf } from '../../../requests/request.ts';
 import { type Call, plain } from '../call.ts';
@@ -58,6 +59,12 @@ const entry = struct<AuditEntry>({
   resource: anyString,
   details: optional(anyString),
   error: optional(anyString),
+});
+const delegation = struct<DelegationReport>({
+  type: oneOf(...DELEGATION_TYPES),
+  name: anyString,
+  user: optional(anyString),
+  refusal: optional(anyString),
 });
 
 function define<C extends NativeCallName>(
@@ -110,4 +117,10 @@ export const accessCalls = {
     { mode, producers: many(anyString), consumers: many(anyString) },
   ),
   auditLog: define('auditLog', 79, { limit: integer(1, AUDIT_ENTRIES_MAX) }, { entries: many(entry) }),
+  delegations: define(
+    'delegations',
+    81,
+    { type: optional(oneOf(...DELEGATION_TYPES)), name: optional(anyString), assign: optional(label) },
+    { items: many(delegation), more: flag },
+  ),
 };

@@ -8,11 +8,13 @@ export const alterTopic: Call<'alterTopic'> = {
   kind: 7,
   request: plain<'alterTopic', AlterTopicRequest>(
     'alterTopic',
-    struct<Omit<AlterTopicRequest, 'call' | 'validateOnly' | 'assignments' | 'configText' | 'byDefault'>>({
-      name: topicName,
-      partitions: optional(partitionCount),
-      settings: topicSettings,
-    }),
+    struct<Omit<AlterTopicRequest, 'principal' | 'call' | 'validateOnly' | 'assignments' | 'configText' | 'byDefault'>>(
+      {
+        name: topicName,
+        partitions: optional(partitionCount),
+        settings: topicSettings,
+      },
+    ),
   ),
   reply: plain<'alterTopic', TopicReply<'alterTopic'>>('alterTopic', topicResponse),
 };

@@ -81,7 +81,7 @@ const position: Shape<number | OffsetAt> = {
 const count = natural();
 const messagesMax = integer(1, QUEUE_BATCH_MAX);
 
-const definition = struct<QueueDefinition>({
+const definition = struct<Omit<QueueDefinition, 'runAs'>>({
   name: anyString,
   kind: oneOf('partition', 'indexed', 'unused'),
   settings: anyMap(),

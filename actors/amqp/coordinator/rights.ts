@@ -1,0 +1,65 @@
+/** The rights that AMQP's exchanges, queues and bindings need. */
+import { denyIndirect, denyMapping, onTopic } from '../../../src/access/indirect.ts';
+import type { Action, Principal, Right, Security } from '../../../src/model/access.ts';
+import { qualifiedName } from '../../../src/model/amqp/mapping.ts';
+import type { Fault } from '../../../src/model/faults.ts';
+import type { ExchangeArguments, QueueArguments } from '../../../src/protocols/amqp/arguments.ts';
+import type { Binding } from '../../../src/protocols/amqp/matchers.ts';
+import type { Source } from './sources.ts';
+
+interface Declared<Arguments> {
+  readonly name: string;
+  readonly args: Arguments;
+}
+
+export const rightOn = (action: Action, type: 'queue' | 'exchange', vhost: string, name: string): Right => ({
+  action,
+  type,
+  name: qualifiedName(vhost, name || 'amq.default'),
+});
+
+/** The topic of a mapped exchange needs an allow rule, and that of a virtual host does not. */
+export const topicRight = (action: Action, { topicName, exchange }: Source): Right =>
+  onTopic(action, topicName, exchange === null);
+
+export const publishRights = (target: Source, exchange: string): Right[] => [
+  rightOn('write', 'exchange', target.vhost, exchange),
+  topicRight('write', target),
+];
+
+/** Checks the user who has mapped an exchange to its topic. */
+export const denySource = (
+  security: Security,
+  { topic, vhost, exchange }: Source,
+  direction: 'store' | 'publish',
+): Fault | null =>
+  exchange === null || !security.enabled
+    ? null
+    : denyMapping(security, security.topic(topic), direction, rightOn('read', 'exchange', vhost, exchange));
+
+/** A queue holds only references, so the right on a mapped topic is checked when a message leaves the queue. */
+export const bindingRights = (vhost: string, { source, destinationType, destination }: Binding): Right[] => [
+  rightOn('read', 'exchange', vhost, source),
+  rightOn('write', destinationType, vhost, destination),
+];
+
+export const alternateRights = (vhost: string, { name, args }: Declared<ExchangeArguments>): Right[] => [
+  rightOn('read', 'exchange', vhost, name),
+  rightOn('write', 'exchange', vhost, args['alternate-exchange'] ?? ''),
+];
+
+export const deadLetterRights = (target: Source, { name, args }: Declared<QueueArguments>): Right[] => [
+  rightOn('read', 'queue', target.vhost, name),
+  ...publishRights(target, args['x-dead-letter-exchange'] ?? ''),
+];
+
+/** An application declares its topology at every start, which replaces a recorded user who has lost its rights. */
+export const takesOver = (
+  security: Security,
+  current: Principal | undefined,
+  next: Principal | undefined,
+  rights: readonly Right[],
+): next is Principal =>
+  next !== undefined &&
+  denyIndirect(security, current, rights) !== null &&
+  denyIndirect(security, next, rights) === null;

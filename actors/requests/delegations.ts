@@ -1,0 +1,134 @@
+/** Reviews the recorded users of mappings, named queues, and the objects of the queue coordinators and schedulers. */
+import { mappingRights, moveRights } from '../../src/access/indirect.ts';
+import { Review } from '../../src/access/review.ts';
+import { isUserName, USER_NAME_RULE } from '../../src/access/rules.ts';
+import type { Principal, Security } from '../../src/model/access.ts';
+import type { Findings, ReviewQuery } from '../../src/model/delegations.ts';
+import { failed, fault, ok, type Result } from '../../src/model/faults.ts';
+import { definitionOf, QUEUE_DOCUMENTS } from '../../src/model/named-queue.ts';
+import type { QueueReport } from '../../src/model/queue.ts';
+import type { Topic } from '../../src/model/topic.ts';
+import type { DelegationsRequest } from '../../src/requests/delegations.ts';
+import { type CatalogRequest, type CatalogResponse, catalogAddress } from '../catalog/contract.ts';
+import { queueLogsInUse } from '../delivery/in-use.ts';
+import { REVIEW_COMMAND } from '../queue-coordinator/contract.ts';
+import { SCHEDULERS } from '../scheduler/contract.ts';
+import { askQueues, sourcesOf, updateDocument } from './named-queues/parts.ts';
+import { askCoordinator } from './queues.ts';
+import { type Done, NO_HOLDS, RESPONSE_MS_MAX, type RequestContext, refuse } from './request-context.ts';
+import { askScheduler } from './scheduling.ts';
+
+/** Ends by calling `next`, with what it has found elsewhere. */
+type Step = (next: (result: Result<Findings | null>) => void) => void;
+
+const NOT_UPGRADED = failed(
+  'INVALID_REQUEST',
+  'a node of an earlier release cannot record users; upgrade all nodes first',
+);
+
+export function delegations(
+  context: RequestContext,
+  { call, assign: user, ...selection }: DelegationsRequest,
+  done: Done,
+): void {
+  const { security } = context;
+  if (!security?.enabled) refuse(done, fault('INVALID_REQUEST', 'users are recorded only while auth.enabled is on'));
+  else if (user !== undefined && !isUserName(user)) refuse(done, fault('INVALID_REQUEST', USER_NAME_RULE));
+  else {
+    const account = user !== undefined && security.policy?.accounts.has(user);
+    const assign: Principal | undefined =
+      user === undefined ? undefined : { user, address: '', ...(account && { account }) };
+    const review = new Review(security, { ...selection, assign });
+    context.topics.list((topics) => {
+      if (!topics.ok) return refuse(done, topics.fault);
+      askQueues(context, [{ call: 'listQueues' }], done, (lists) => {
+        const steps = [
+          ...actorSteps(context, review.query),
+          ...mappingSteps(context, review, topics.value),
+          ...definitionSteps(
+            context,
+            security,
+            review,
+            lists.flatMap(({ queues }) => queues),
+          ),
+        ];
+        const next: Parameters<Step>[0] = (result) => {
+          if (!result.ok) return refuse(done, result.fault);
+          if (result.value !== null) review.add(result.value);
+          const step = steps.pop();
+          if (step === undefined) done({ call, ...review.findings }, NO_HOLDS);
+          else step(next);
+        };
+        next(ok(null));
+      });
+    });
+  }
+}
+
+/** Both requests are ones that an earlier release answers without harm. */
+function* actorSteps(context: RequestContext, review: ReviewQuery): Generator<Step> {
+  for (const log of queueLogsInUse(context.metadata))
+    yield (next) =>
+      askCoordinator(
+        context,
+        log,
+        { call: 'queueCommand', extension: REVIEW_COMMAND, scope: '', command: review },
+        (reply) => {
+          if (reply.ok) next(ok((reply.value as { result: Findings }).result));
+          else next(reply.fault.code === 'UNKNOWN_CALL' ? NOT_UPGRADED : reply);
+        },
+      );
+  for (const log of SCHEDULERS)
+    yield (next) =>
+      askScheduler(context, log, { call: 'countScheduled', review }, (reply) => {
+        if (!reply.ok) next(reply);
+        else next('findings' in reply.value && reply.value.findings ? ok(reply.value.findings) : NOT_UPGRADED);
+      });
+}
+
+function* mappingSteps(context: RequestContext, review: Review, topics: readonly Topic[]): Generator<Step> {
+  for (const { name, settings, mappedBy: current } of topics) {
+    const rights = mappingRights(settings);
+    const mappedBy = rights.length === 0 ? undefined : review.visit('mapping', name, current, rights);
+    if (mappedBy === undefined) continue;
+    yield (next) =>
+      context.tracker.ask<CatalogRequest, CatalogResponse & { type: 'changed' }>(
+        catalogAddress(context.node),
+        (request) => ({ type: 'alter', request, name, settings: {}, mappedBy }),
+        (response) => {
+          if (response.type === 'refused') next({ ok: false, fault: response.fault });
+          else next(response.topic.mappedBy?.user === mappedBy.user ? ok(null) : NOT_UPGRADED);
+        },
+        context.monotonic() + RESPONSE_MS_MAX,
+      );
+  }
+}
+
+function* definitionSteps(
+  context: RequestContext,
+  security: Security,
+  review: Review,
+  parts: readonly QueueReport[],
+): Generator<Step> {
+  const sources = sourcesOf(context, parts);
+  for (const { key } of context.metadata.documents.list(QUEUE_DOCUMENTS)) {
+    const before = definitionOf(context.metadata.documents, key);
+    const target = before.settings.deadLetterTopic;
+    const runAs =
+      target && review.visit('group', key, before.runAs, moveRights(security, key, sources.get(key) ?? [], target));
+    if (!runAs) continue;
+    const decide = () => {
+      const current = definitionOf(context.metadata.documents, key);
+      return current.settings.deadLetterTopic === target
+        ? ok({ ...current, runAs })
+        : failed('VERSION_CONFLICT', `queue ${key} has changed meanwhile; repeat the assignment`);
+    };
+    yield (next) => {
+      const refused: Done = (reply) => next(reply?.call === 'refused' ? { ok: false, fault: reply.fault } : ok(null));
+      // The change may already be in place, and thousands of synchronous steps would overflow the stack.
+      updateDocument(context, { namespace: QUEUE_DOCUMENTS, key }, decide, refused, () =>
+        context.tracker.alarm(context.monotonic(), () => next(ok(null))),
+      );
+    };
+  }
+}

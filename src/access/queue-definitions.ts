@@ -1,0 +1,63 @@
+/** Applies the rule for indirect access to the dead-letter settings of a named queue. */
+import type { Principal, Security } from '../model/access.ts';
+import { ok, type Result } from '../model/faults.ts';
+import { deadLetterTopicOf, type QueueDefinition } from '../model/named-queue.ts';
+import { QUEUE_DEFAULTS, type QueueSettings } from '../model/queue.ts';
+import { denyIndirect, moveRights, runAsOf } from './indirect.ts';
+
+export interface Redefinition {
+  readonly current: QueueDefinition;
+  readonly next: QueueDefinition;
+  /** What the request has asked for. */
+  readonly change: { readonly create?: 'native' | 'share'; readonly settings?: Partial<QueueSettings> };
+}
+
+/** The settings that decide which messages become dead letters, and where they go. */
+const DEAD_LETTER_SETTINGS = [
+  'deadLetterTopic',
+  'deadLetterExpired',
+  'messageTtlMs',
+  'deliveriesMax',
+  'leaseMs',
+  'poison',
+  'filter',
+  'lengthMax',
+  'lengthBytesMax',
+  'overflow',
+] as const;
+
+/**
+ * Checks a change of the dead-letter settings, and records its user. The user who chose the dead-letter topic stays
+ * until that changes. Once that user may no longer write there, the next one to ask for the same topic takes over.
+ * @param sources the topics of the queue.
+ */
+export function delegate(
+  security: Security,
+  principal: Principal | undefined,
+  { current, next, change }: Redefinition,
+  sources: readonly (string | undefined)[],
+): Result<QueueDefinition> {
+  const target = next.settings.deadLetterTopic;
+  if (!target) return ok(next);
+  const caller = runAsOf(security, principal);
+  const denied = denyIndirect(security, caller, moveRights(security, next.name, sources, target));
+  if (denied !== null && changesDeadLetters(current, next)) return { ok: false, fault: denied };
+  const isReplaced =
+    target !== current.settings.deadLetterTopic ||
+    (denied === null && isAbandoned(security, { current, next, change }));
+  const runAs = isReplaced ? caller : current.runAs;
+  return ok(runAs === undefined ? next : { ...next, runAs });
+}
+
+/** Whether {@link delegate} depends on the topics that the queue already has. */
+export const needsSources = (security: Security, redefinition: Redefinition): boolean =>
+  changesDeadLetters(redefinition.current, redefinition.next) || isAbandoned(security, redefinition);
+
+const changesDeadLetters = ({ settings: before }: QueueDefinition, { settings: after }: QueueDefinition): boolean =>
+  DEAD_LETTER_SETTINGS.some((name) => (before[name] ?? QUEUE_DEFAULTS[name]) !== (after[name] ?? QUEUE_DEFAULTS[name]));
+
+function isAbandoned(security: Security, { current: { name, settings, runAs }, change }: Redefinition): boolean {
+  const asked = change.settings?.deadLetterTopic ?? (change.create === 'native' ? deadLetterTopicOf(name) : undefined);
+  if (runAs === undefined || asked === undefined || asked !== settings.deadLetterTopic) return false;
+  return denyIndirect(security, runAs, moveRights(security, name, [], asked)) !== null;
+}
