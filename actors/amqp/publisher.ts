@@ -1,4 +1,5 @@
 /** Sends a connection's messages to the coordinator. One batch is in flight, and later messages form the next. */
+import { assert } from '../../src/model/assert.ts';
 import { MIB } from '../../src/model/limits.ts';
 import { type Publish, type PublishStatus, STATUS } from './contract.ts';
 import type { CoordinatorLink, LinkOwner } from './coordinator-link.ts';
@@ -66,6 +67,7 @@ export class Publisher {
   }
 
   #completed(batch: readonly PendingPublish[], statuses: readonly PublishStatus[]): void {
+    assert(statuses.length === 0 || statuses.length === batch.length, 'the statuses are not those of the batch');
     const again: PendingPublish[] = [];
     const channels = new Set<PublishingChannel>();
     for (const [index, entry] of batch.entries()) {

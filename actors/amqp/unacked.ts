@@ -1,4 +1,5 @@
 /** A channel's delivery tags, and the queue positions that they stand for. */
+import { assert } from '../../src/model/assert.ts';
 import { AmqpError } from '../../src/protocols/amqp/errors.ts';
 import type { DeliveryOrigin } from './contract.ts';
 
@@ -27,6 +28,7 @@ export class UnackedDeliveries {
   }
 
   add(delivery: Unacked): void {
+    assert(!this.#byTag.has(delivery.tag), 'a delivery tag is used twice');
     this.#byTag.set(delivery.tag, delivery);
   }
 

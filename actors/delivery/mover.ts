@@ -1,6 +1,7 @@
 /** Appends messages exactly once on behalf of a state log's owner. See src/delivery/move.ts for the logged state. */
 import { admit, countFitting } from '../../src/delivery/admission.ts';
 import { type MovedMessage, type MoveRecord, Moves, type MoveTarget, pendingBytesOf } from '../../src/delivery/move.ts';
+import { assert } from '../../src/model/assert.ts';
 import { BatchBuilder } from '../../src/model/batch-builder.ts';
 import { stampTime } from '../../src/model/batch-policy.ts';
 import { brokerProducerId } from '../../src/model/broker-producer.ts';
@@ -97,6 +98,7 @@ export class Mover {
   #build(log: PartitionId, target: MoveTarget): void {
     const { reader, crc32c, client } = this.#owner;
     const messages = target.messages.slice(0, target.count);
+    assert(target.count > 0 && messages.length === target.count, 'a batch in flight must keep its messages');
     reader.readAll(
       messages.flatMap(({ valueFrom }) => valueFrom ?? []),
       (sources) => {

@@ -2,6 +2,7 @@
  * Executes a connection's packets in order. Consecutive publishes form batches, several of which may be in flight.
  * Work for the session's coordinator takes another path, so it waits for everything before it, and the reverse.
  */
+import { assert } from '../../src/model/assert.ts';
 import { KIB } from '../../src/model/limits.ts';
 import type { NewMessage, PublishOutcome } from '../../src/model/message.ts';
 import type { ExactlyOnceOutcome, ExactlyOnceStep, LinkCommand } from './contract.ts';
@@ -103,6 +104,7 @@ export class Pipeline {
     stage.state = messages.length === 0 ? 'done' : 'running';
     if (messages.length === 0) return;
     this.#owner.publish(messages, (outcomes) => {
+      assert(outcomes.length === messages.length, 'a message without an outcome would be acknowledged');
       let next = 0;
       for (const entry of stage.entries) {
         const outcome = entry.message === null ? undefined : outcomes[next++];

@@ -2,7 +2,9 @@
  * The queue coordinator extension that knows, cluster-wide, which remoting clients belong to which group, and which
  * orderly consumer has locked which queue. Locks are logged. Members are not: connections register again after a failover.
  */
+
 import type { Address } from '../../runtime/actor.ts';
+import { assert } from '../../src/model/assert.ts';
 import { failed, ok, type Result } from '../../src/model/faults.ts';
 import { GROUP_MEMBERS_MAX } from '../../src/model/limits.ts';
 import type { ExtensionHost, QueueExtension } from '../queue-coordinator/extension.ts';
@@ -184,14 +186,17 @@ export class RocketmqRegistry implements QueueExtension<LockRecord, RegistryComm
     const allowed =
       held === undefined ? until > 0 && !this.#host.full : held[1] === clientId || held[2] <= this.#host.context.now();
     if (allowed) this.#host.propose(record);
+    assert(!allowed || until === 0 || this.#locks.get(key)?.[1] === clientId, 'a granted lock has another holder');
     return allowed;
   }
 
   #remove(roster: Roster, clientId: string): void {
     const members = this.#rosters.get(roster);
-    this.#host.charge(-(members?.get(clientId)?.bytes ?? 0));
-    members?.delete(clientId);
-    if (members?.size === 0) this.#rosters.delete(roster);
+    const registration = members?.get(clientId);
+    assert(members !== undefined && registration !== undefined, 'only a member can be removed from a roster');
+    this.#host.charge(-registration.bytes);
+    members.delete(clientId);
+    if (members.size === 0) this.#rosters.delete(roster);
     this.#changed(roster);
   }
 

@@ -1,4 +1,5 @@
 /** One round of handing a queue's messages to its consumers, within their credit and the queue's limits. */
+import { assert } from '../model/assert.ts';
 import { MIB } from '../model/limits.ts';
 import { contentBytes, type RecordLocation, type StoredMessage } from '../model/message.ts';
 import type { Delivery } from '../model/queue.ts';
@@ -172,6 +173,8 @@ export class Dispatch {
 
   #lease(consumer: Consumer, slot: Slot, message: StoredMessage): void {
     const { credit, sharedCredit, leaseMs } = consumer;
+    assert(slot.state === 'ready', 'only a ready message can be leased');
+    assert(message.logOffset === slot.entry.logOffset, 'the record is not the one that the queue refers to');
     const bytes = contentBytes(message);
     credit.messages--;
     credit.bytes -= bytes;

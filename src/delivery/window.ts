@@ -5,6 +5,7 @@
  * Changes take effect at once and are collected for the next checkpoint. A snapshot may be taken in between, so
  * applying a {@link WindowChange} is idempotent.
  */
+import { assert } from '../model/assert.ts';
 import type { DeadLetterReason } from '../model/queue.ts';
 import { type Backlog, laneOf } from './backlog.ts';
 import { popPosition, pushPosition } from './position-heap.ts';
@@ -158,6 +159,8 @@ export class DeliveryWindow {
 
   /** Connection-bound leases and blocking are not logged. */
   transition(slot: Slot, state: SlotState, until = 0): void {
+    assert(this.get(slot.entry.position) === slot, 'a finished message cannot change its state');
+    assert(state !== 'delayed' || until > 0, 'a retry delay has no end');
     this.#setState(slot, state, until);
     if (state !== 'leased' || until > 0) this.#changes?.changed.add(slot);
   }
@@ -168,6 +171,7 @@ export class DeliveryWindow {
   }
 
   finish(slot: Slot): void {
+    assert(this.get(slot.entry.position) === slot, 'a message is finished twice');
     this.#close(slot);
     if (!slot.entry.transient) this.#logFinished(slot.entry.position, slot.entry.position);
   }

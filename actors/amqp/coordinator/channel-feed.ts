@@ -1,5 +1,7 @@
 /** The coordinator's side of a channel: its consumers, their prefetch limits and their leases. */
+
 import type { Consumer, Credit } from '../../../src/delivery/consumer.ts';
+import { assert } from '../../../src/model/assert.ts';
 import { contentBytes } from '../../../src/model/message.ts';
 import type { Delivery } from '../../../src/model/queue.ts';
 import { consumerArguments } from '../../../src/protocols/amqp/arguments.ts';
@@ -78,6 +80,7 @@ export class ChannelFeed {
   }
 
   consume(command: ConsumeCommand): Answer {
+    assert(!this.#subscriptions.has(command.consumer), 'a consumer is registered twice');
     const client = this.#client;
     const { host } = client.environment;
     const { noAck, exclusive, queue: name } = command.method;
@@ -149,6 +152,7 @@ export class ChannelFeed {
   }
 
   get(name: string, noAck: boolean, respond: (answer: Answer) => void): void {
+    assert(this.#abortGet === null, 'a channel runs one basic.get at a time');
     this.#client.require('read', 'queue', name);
     const queue = this.#client.queue(name);
     if (queue.isStream) throw new AmqpError('NOT_IMPLEMENTED', 'basic.get not supported by stream queues');

@@ -2,6 +2,7 @@
  * The packet ids of a session's unfinished outbound messages. Changes are collected and logged as one record, so a
  * QoS 1 message that is acknowledged within {@link SAVE_DELAY_MS} is never logged.
  */
+import { assert } from '../../../src/model/assert.ts';
 import { PACKET_ID_MAX } from '../../../src/protocols/mqtt/packets.ts';
 import type { ExtensionHost } from '../../queue-coordinator/extension.ts';
 
@@ -52,17 +53,21 @@ export class Inflight {
   }
 
   freeId(alsoInUse: ReadonlyMap<number, unknown> | null): number {
+    assert(this.size + (alsoInUse?.size ?? 0) < PACKET_ID_MAX, 'every packet id is in use');
     do this.#lastId = (this.#lastId % PACKET_ID_MAX) + 1;
     while (this.#states.has(this.#lastId) || alsoInUse?.has(this.#lastId));
     return this.#lastId;
   }
 
   sent(packetId: number, position: number, qos: 1 | 2): void {
+    const state = this.get(packetId);
+    assert(state === undefined || positionOf(state) === position, 'a packet id in use was given to another message');
     this.#states.set(packetId, 2 * position + qos - 1);
     this.#changed = true;
   }
 
   released(packetId: number): void {
+    assert(isExactlyOnce(this.get(packetId) ?? 0), 'only a QoS 2 message that awaits its PUBREC can be released');
     this.#states.set(packetId, RELEASED);
     this.#changed = true;
   }
