@@ -6,15 +6,15 @@
 
 import type { Actor, Address, Context, Message } from '../runtime/actor.ts';
 import type { Crc32c } from '../src/model/crc.ts';
-import { failed, type Result } from '../src/model/faults.ts';
+import { failed, ok, type Result } from '../src/model/faults.ts';
 import type { PartitionId } from '../src/model/ids.ts';
 import type { FindMessagesReply } from '../src/requests/lookup.ts';
 import { BrokerClient } from './delivery/broker-client.ts';
 import type { LookupResponse, Search, UpdateIndex } from './lookup/contract.ts';
 import { updateIndex } from './lookup/indexing.ts';
-import { LocalReplica } from './lookup/local-replica.ts';
+import { LocalReplica, LookupFailure } from './lookup/local-replica.ts';
 import { PartitionSearch } from './lookup/search.ts';
-import { runTask } from './lookup/task.ts';
+import { catching, runTask, type Task } from './messaging/task.ts';
 
 type LookupInit = ConstructorParameters<typeof BrokerClient>[1] & { readonly crc32c: Crc32c };
 type Incoming = Search & { readonly from: Address };
@@ -67,7 +67,7 @@ class Lookup implements Actor {
     const { log, ask, indexed } = incoming;
     const search = new PartitionSearch(new LocalReplica(this.#client, log), ask, this.#crc32c);
     this.#runningSearches++;
-    runTask(
+    run(
       search.run(indexed, (begin) => this.#queueUpdate({ type: 'updateIndex', log, begin, action: 'extend' })),
       (reply) => {
         this.#runningSearches--;
@@ -93,11 +93,17 @@ class Lookup implements Actor {
   #update(update: UpdateIndex): void {
     this.#updates.delete(update.log);
     this.#isUpdating = true;
-    runTask(updateIndex(new LocalReplica(this.#client, update.log), update), (hasMore) => {
+    run(updateIndex(new LocalReplica(this.#client, update.log), update), (hasMore) => {
       this.#isUpdating = false;
       if (!hasMore.ok)
         this.#context.log.debug({ partition: update.log }, `key indexing failed: ${hasMore.fault.message}`);
       else if (hasMore.value) this.#queueUpdate({ ...update, action: 'extend' });
     });
   }
+}
+
+function run<T>(task: Task<T>, done: (result: Result<T>) => void): void {
+  runTask(catching(LookupFailure, task), (outcome) =>
+    done(outcome instanceof LookupFailure ? { ok: false, fault: outcome.fault } : ok(outcome)),
+  );
 }

@@ -10,9 +10,9 @@ import {
   runsToMerge,
 } from '../../src/log/search/key-run.ts';
 import { KIB, MIB } from '../../src/model/limits.ts';
+import type { Task } from '../messaging/task.ts';
 import type { UpdateIndex } from './contract.ts';
 import type { LocalReplica } from './local-replica.ts';
-import type { Task } from './task.ts';
 
 /** A shorter tail is cheaper to scan than to index. */
 const TAIL_BYTES_MIN = 64 * KIB;

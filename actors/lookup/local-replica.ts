@@ -5,12 +5,12 @@ import type { DiskError, DiskFile } from '../../runtime/ports.ts';
 import { partitionFolder } from '../../src/log/format/paths.ts';
 import { type ByteRange, isKeyIndexFile, type KeyRun } from '../../src/log/search/key-run.ts';
 import { readCrc, readNextOffset } from '../../src/model/batch.ts';
-import { fault } from '../../src/model/faults.ts';
+import { type Fault, fault } from '../../src/model/faults.ts';
 import { id, type PartitionId, type Timestamp } from '../../src/model/ids.ts';
 import type { BrokerClient, PartitionReply } from '../delivery/broker-client.ts';
 import { type Continuation, IGNORE_RESULT, resume } from '../messaging/continuation.ts';
+import { type Task, wait } from '../messaging/task.ts';
 import { type PartitionRequest, type PartitionResponse, partitionAddress } from '../partition/contract.ts';
-import { type Task, TaskFailure, wait } from './task.ts';
 
 export type Read = Extract<PartitionResponse, { readonly type: 'records' }>;
 
@@ -18,6 +18,16 @@ type DiskCall<T> = (
   disk: ActorDisk<Continuation>,
   toMessage: (error: DiskError | null, value?: T) => Continuation,
 ) => void;
+
+/** Ends a search or an index update with an expected failure. */
+export class LookupFailure extends Error {
+  readonly fault: Fault;
+
+  constructor(fault: Fault) {
+    super(fault.message);
+    this.fault = fault;
+  }
+}
 
 export class LocalReplica {
   readonly #client: BrokerClient;
@@ -31,7 +41,7 @@ export class LocalReplica {
   /** Only a leader answers. */
   *offsetAt(at: 'begin' | 'end' | Timestamp): Task<number> {
     const found = yield* this.#ask<'found'>((request) => ({ type: 'find', request, at }));
-    if (found.type === 'refused') throw new TaskFailure(found.fault);
+    if (found.type === 'refused') throw new LookupFailure(found.fault);
     return found.offset;
   }
 
@@ -46,7 +56,7 @@ export class LocalReplica {
     }));
     if (read.type === 'records') return read.bytes.length > 0 ? read : null;
     if (read.fault.code === 'OFFSET_OUT_OF_RANGE') return null;
-    throw new TaskFailure(read.fault);
+    throw new LookupFailure(read.fault);
   }
 
   /** Drops the trailing runs that describe records which the log has since lost or replaced. */
@@ -67,7 +77,7 @@ export class LocalReplica {
       this.#client.context.run(name, argument, (...outcome) => resume(() => then(outcome))),
     );
     read?.lease?.release();
-    if (error !== null) throw new TaskFailure(fault('OVERLOADED', `the job ${name} failed: ${error}`));
+    if (error !== null) throw new LookupFailure(fault('OVERLOADED', `the job ${name} failed: ${error}`));
     return result as T;
   }
 
@@ -104,7 +114,8 @@ export class LocalReplica {
     const error = yield* this.#disk<DiskError | null>((disk, then) =>
       disk.replace(this.#path(name), bytes, (error) => then(null, error)),
     );
-    if (error) throw new TaskFailure(fault('STORAGE_FAILED', `failed to write ${this.#path(name)}: ${error.message}`));
+    if (error)
+      throw new LookupFailure(fault('STORAGE_FAILED', `failed to write ${this.#path(name)}: ${error.message}`));
   }
 
   *removeFiles(names: readonly string[]): Task<void> {

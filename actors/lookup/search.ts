@@ -7,8 +7,8 @@ import type { Crc32c } from '../../src/model/crc.ts';
 import { id, type Offset, type Timestamp } from '../../src/model/ids.ts';
 import { MIB } from '../../src/model/limits.ts';
 import type { FindMessagesReply, FindMessagesRequest } from '../../src/requests/lookup.ts';
+import type { Task } from '../messaging/task.ts';
 import type { LocalReplica } from './local-replica.ts';
-import type { Task } from './task.ts';
 
 /** A request returns its position after this many reads of the log. */
 const READS_MAX = 32;

@@ -17,8 +17,9 @@ import { errorOf, invalid, RocketmqError, unwrap } from '../../src/protocols/roc
 import { groupOfRetryTopic } from '../../src/protocols/rocketmq/names.ts';
 import type { CreateTopicRequest, ReplyOf, Request } from '../../src/requests/request.ts';
 import type { TopicIdPartition } from '../../src/requests/topic-id-partition.ts';
-import { attempt, type Task, wait } from '../messaging/task.ts';
+import { type Task, wait } from '../messaging/task.ts';
 import { guardRequest } from '../requests/request-guard.ts';
+import { attempt } from './outcomes.ts';
 import { remember, replyOf, type Session } from './session.ts';
 
 /** The queue count of auto-created topics, which is also the default that clients ask for. */

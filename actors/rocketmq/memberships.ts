@@ -1,6 +1,7 @@
 /** The registrations of one connection, which it repeats when their coordinator has moved. */
 import { invalid, RocketmqError } from '../../src/protocols/rocketmq/errors.ts';
-import { allSettled, run, type Task } from '../messaging/task.ts';
+import type { Task } from '../messaging/task.ts';
+import { allSettled, run } from './outcomes.ts';
 import type { Member, RegistryCommand, RegistryResults, Roster } from './registry.ts';
 import type { Session } from './session.ts';
 

@@ -5,10 +5,11 @@ import type { Topic } from '../../src/model/topic.ts';
 import { invalid, RocketmqError, succeeded } from '../../src/protocols/rocketmq/errors.ts';
 import { deadLetterTopic, type Receipt } from '../../src/protocols/rocketmq/names.ts';
 import type { AcquireRequest } from '../../src/requests/queues.ts';
-import { allSettled, attempt, run, type Task } from '../messaging/task.ts';
+import type { Task } from '../messaging/task.ts';
 import { type Caller, queueOf, queuesOf } from './caller.ts';
 import { groupConfig, requireConsumable, topicConfig } from './configs.ts';
 import { askRegistry } from './memberships.ts';
+import { allSettled, attempt, run } from './outcomes.ts';
 import { remember } from './session.ts';
 
 const MESSAGES_MAX = 1_024;

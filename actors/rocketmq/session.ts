@@ -11,8 +11,9 @@ import type { PublishReply } from '../../src/requests/queues.ts';
 import type { RefusedReply, ReplyOf, Request } from '../../src/requests/request.ts';
 import type { PushConnection } from '../connection/push-connection.ts';
 import { type Continuation, resume } from '../messaging/continuation.ts';
-import { run, type Task, wait } from '../messaging/task.ts';
+import { type Task, wait } from '../messaging/task.ts';
 import type { Done } from '../requests/request-context.ts';
+import { run } from './outcomes.ts';
 
 export interface BodyTools {
   crc32(bytes: Uint8Array): number;

@@ -6,8 +6,9 @@ import { RocketmqError } from '../../src/protocols/rocketmq/errors.ts';
 import { INT32_MAX, parseInteger } from '../../src/protocols/rocketmq/fields.ts';
 import { fromRecord, type RocketMessage } from '../../src/protocols/rocketmq/records.ts';
 import type { HalfMessageId } from '../../src/requests/half-messages.ts';
-import { attempt, run, type Task } from '../messaging/task.ts';
+import type { Task } from '../messaging/task.ts';
 import { type Caller, rightsOf } from './caller.ts';
+import { attempt, run } from './outcomes.ts';
 import type { AddressedMessage } from './sending.ts';
 
 const POLL_MS = 1_000;

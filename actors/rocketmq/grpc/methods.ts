@@ -21,9 +21,10 @@ import {
   physicalOffset,
 } from '../../../src/protocols/rocketmq/names.ts';
 import { fromRecord, type RocketMessage } from '../../../src/protocols/rocketmq/records.ts';
-import { allSettled, type Task } from '../../messaging/task.ts';
+import type { Task } from '../../messaging/task.ts';
 import { DEFAULT_QUEUES } from '../caller.ts';
 import { PERM, requireConsumable, topicConfig } from '../configs.ts';
+import { allSettled } from '../outcomes.ts';
 import { receiptOf, releaseAll, settle } from '../popping.ts';
 import { type AddressedMessage, address, checkBodySize, recall, sendResultOf } from '../sending.ts';
 import { decide, prepare } from '../transactions.ts';

@@ -3,8 +3,9 @@ import type { Delivery } from '../../../src/model/queue.ts';
 import type { Topic } from '../../../src/model/topic.ts';
 import { RocketmqError } from '../../../src/protocols/rocketmq/errors.ts';
 import type { Receipt } from '../../../src/protocols/rocketmq/names.ts';
-import { allSettled, attempt, run, type Task } from '../../messaging/task.ts';
+import type { Task } from '../../messaging/task.ts';
 import type { Caller } from '../caller.ts';
+import { allSettled, attempt, run } from '../outcomes.ts';
 import { receiptOf, settle } from '../popping.ts';
 import type { Session } from '../session.ts';
 

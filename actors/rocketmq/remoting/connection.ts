@@ -15,8 +15,9 @@ import {
 import { wireName } from '../../../src/protocols/rocketmq/names.ts';
 import { bufferOf } from '../../../src/protocols/rocketmq/reader.ts';
 import type { PushHandler } from '../../connection/push-connection.ts';
-import { run, type Task } from '../../messaging/task.ts';
+import type { Task } from '../../messaging/task.ts';
 import { Caller } from '../caller.ts';
+import { run } from '../outcomes.ts';
 import type { RegistryNotice } from '../registry.ts';
 import type { Session } from '../session.ts';
 import { HANDLERS } from './handlers.ts';

@@ -5,9 +5,10 @@ import { invalid, RocketmqError } from '../../../src/protocols/rocketmq/errors.t
 import { Fields, INT32_MAX, jsonBody, parseInteger } from '../../../src/protocols/rocketmq/fields.ts';
 import type { Outgoing } from '../../../src/protocols/rocketmq/frame.ts';
 import { groupName, topicName, wireName } from '../../../src/protocols/rocketmq/names.ts';
-import { attempt, type Task } from '../../messaging/task.ts';
+import type { Task } from '../../messaging/task.ts';
 import type { Caller } from '../caller.ts';
 import { GROUP_DOCUMENTS, type GroupConfig, groupConfig, writeConfig } from '../configs.ts';
+import { attempt } from '../outcomes.ts';
 import { positionsOf } from './offsets.ts';
 import type { Exchange } from './peer.ts';
 

@@ -7,10 +7,11 @@ import type { Topic } from '../../../src/model/topic.ts';
 import { errorOf, RocketmqError, unwrap } from '../../../src/protocols/rocketmq/errors.ts';
 import { splitPhysicalOffset } from '../../../src/protocols/rocketmq/names.ts';
 import { resume } from '../../messaging/continuation.ts';
-import { run, type Task, wait } from '../../messaging/task.ts';
+import { type Task, wait } from '../../messaging/task.ts';
 import type { PartitionRequest, PartitionResponse } from '../../partition/contract.ts';
 import { RESPONSE_MS_MAX } from '../../requests/request-context.ts';
 import type { Caller } from '../caller.ts';
+import { run } from '../outcomes.ts';
 import { remember, type Session } from '../session.ts';
 
 const READ_BYTES = 128 * KIB;

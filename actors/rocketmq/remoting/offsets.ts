@@ -7,9 +7,10 @@ import type { Outgoing } from '../../../src/protocols/rocketmq/frame.ts';
 import { groupName, messageQueue, topicName, wireName } from '../../../src/protocols/rocketmq/names.ts';
 import type { OffsetsRequest } from '../../../src/requests/request.ts';
 import type { TopicIdPartition } from '../../../src/requests/topic-id-partition.ts';
-import { attempt, type Task } from '../../messaging/task.ts';
+import type { Task } from '../../messaging/task.ts';
 import { type Caller, queueOf, queuesOf } from '../caller.ts';
 import { askRegistry } from '../memberships.ts';
+import { attempt } from '../outcomes.ts';
 import { type Exchange, oneWayFrame, TO_CLIENT } from './peer.ts';
 
 type At = OffsetsRequest['parts'][number]['at'];

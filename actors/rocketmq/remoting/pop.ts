@@ -4,7 +4,8 @@ import { Fields } from '../../../src/protocols/rocketmq/fields.ts';
 import type { Outgoing } from '../../../src/protocols/rocketmq/frame.ts';
 import { formatReceipt, groupName, parseReceipt, topicName } from '../../../src/protocols/rocketmq/names.ts';
 import { fromRecord } from '../../../src/protocols/rocketmq/records.ts';
-import { allSettled, type Task } from '../../messaging/task.ts';
+import type { Task } from '../../messaging/task.ts';
+import { allSettled } from '../outcomes.ts';
 import { receiptOf, settle } from '../popping.ts';
 import type { Exchange } from './peer.ts';
 

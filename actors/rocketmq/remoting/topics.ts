@@ -12,9 +12,10 @@ import {
   topicName,
   wireName,
 } from '../../../src/protocols/rocketmq/names.ts';
-import { attempt, type Task } from '../../messaging/task.ts';
+import type { Task } from '../../messaging/task.ts';
 import { type Caller, DEFAULT_QUEUES } from '../caller.ts';
 import { PERM, TOPIC_DOCUMENTS, topicConfig, writeConfig } from '../configs.ts';
+import { attempt } from '../outcomes.ts';
 import type { Exchange } from './peer.ts';
 
 /** The most queues that a producer can ask for when its send creates a topic. */

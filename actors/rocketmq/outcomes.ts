@@ -1,0 +1,18 @@
+/** Runs the tasks of RocketMQ requests. The outcome of each is its result or a RocketmqError. */
+import { RocketmqError } from '../../src/protocols/rocketmq/errors.ts';
+import { catching, runTask, type Task, wait } from '../messaging/task.ts';
+import { gather } from '../requests/request-context.ts';
+
+/** Returns the task's error instead of throwing it. */
+export const attempt = <T>(task: Task<T>): Task<T | RocketmqError> => catching(RocketmqError, task);
+
+export const run = <T>(task: Task<T>, done?: (outcome: T | RocketmqError) => void): void =>
+  runTask(attempt(task), done);
+
+/** Runs tasks concurrently, and returns the outcome of each. */
+export function allSettled<T>(tasks: readonly Task<T>[]): Task<readonly (T | RocketmqError)[]> {
+  return wait((resume) => {
+    const settle = gather(tasks.length, resume);
+    for (const [index, task] of tasks.entries()) run(task, (outcome) => settle(index, outcome));
+  });
+}
