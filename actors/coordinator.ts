@@ -5,7 +5,7 @@
  * Lives on: shard `key % shards`. View: its groups.
  */
 
-import type { Actor, Address, Context, Down, Drain } from '../runtime/actor.ts';
+import type { Actor, Address, Context, Drain } from '../runtime/actor.ts';
 import { partitionKey } from '../src/group/partition-sets.ts';
 import { decodeGroupRecord, type GroupRecord } from '../src/group/record.ts';
 import { unreachable } from '../src/model/assert.ts';
@@ -16,8 +16,8 @@ import type { CoordinatorRequest, CoordinatorResponse } from './coordinator/cont
 import { GroupCalls, type GroupRules } from './coordinator/group-calls.ts';
 import { GroupTopics } from './coordinator/topics.ts';
 import { metadataOf } from './messaging/leaders.ts';
+import type { RequestTrackerMessage } from './messaging/request-tracker.ts';
 import { type MetadataRequest, type MetadataResponse, metadataCacheAddress } from './metadata-cache/contract.ts';
-import type { PartitionResponse } from './partition/contract.ts';
 import type { RetentionAnswer, RetentionQuery } from './queue-coordinator/contract.ts';
 import { StateLog, type StateLogMessage, type StateLogWake, type StateMachine } from './state/log.ts';
 import type { StateCodec } from './state/record.ts';
@@ -31,7 +31,7 @@ type Inbox =
   | RetentionQuery
   | MetadataResponse
   | StateLogMessage
-  | Down
+  | RequestTrackerMessage
   | Drain
   | Wake;
 
@@ -154,6 +154,10 @@ class Coordinator implements Actor<Inbox>, StateMachine<GroupRecord> {
         break;
       case 'down':
         if (message.address.name === this.#metadataCache.name) this.#wakeAfter(RESUBSCRIBE_MS, 'follow');
+        else this.#calls.tracker.receive(message);
+        break;
+      case 'writable':
+        this.#calls.tracker.receive(message);
         break;
       case 'metadataChanged':
         break;
@@ -173,7 +177,7 @@ class Coordinator implements Actor<Inbox>, StateMachine<GroupRecord> {
       case 'ready':
       case 'trimmed':
       case 'scrubbed':
-        this.#partitionAnswered(message, from);
+        if (!this.#calls.tracker.answered(message) && message.type === 'records') message.lease?.release();
         break;
       case 'resolved':
       case 'documents':
@@ -213,11 +217,6 @@ class Coordinator implements Actor<Inbox>, StateMachine<GroupRecord> {
       return fault('COORDINATOR_FENCED', `the marker has coordinator epoch ${epoch}; expected ${newest}`);
     this.#markerEpochs.set(log, epoch);
     return null;
-  }
-
-  /** Routes a partition's response to its query. A late response is dropped and its buffer released. */
-  #partitionAnswered(message: PartitionResponse, from: Address): void {
-    if (!this.#calls.onQueryResponse(message, from) && message.type === 'records') message.lease?.release();
   }
 
   /** Reports the lowest offset that a group has committed for the partition. */

@@ -1,5 +1,5 @@
 /** The coordinator's admin requests: list, describe, configure and delete groups, and reset their offsets. */
-import type { Address, Context } from '../../runtime/actor.ts';
+import type { Context } from '../../runtime/actor.ts';
 import { summaries } from '../../src/group/describe.ts';
 import { Group } from '../../src/group/group.ts';
 import { inspect } from '../../src/group/inspect.ts';
@@ -19,7 +19,6 @@ import type {
   GroupsRequest,
   ResetGroupRequest,
 } from '../../src/requests/groups.ts';
-import type { PartitionResponse } from '../partition/contract.ts';
 import type { GroupLog } from './log.ts';
 import { PartitionQueries } from './partition-queries.ts';
 import type { CoordinatorState, Incoming } from './parts.ts';
@@ -42,11 +41,11 @@ export class GroupAdministration {
   readonly #state: CoordinatorState;
   readonly queries: PartitionQueries;
 
-  constructor(context: Context<never>, log: GroupLog, state: CoordinatorState, nextRequest: () => number) {
+  constructor(context: Context<never>, log: GroupLog, state: CoordinatorState) {
     this.#context = context;
     this.#log = log;
     this.#state = state;
-    this.queries = new PartitionQueries(context, state.metadata, nextRequest);
+    this.queries = new PartitionQueries(context, state.metadata);
   }
 
   /** True while partition queries are pending and need `tick` calls. */
@@ -54,12 +53,8 @@ export class GroupAdministration {
     return this.queries.busy;
   }
 
-  onQueryResponse(response: PartitionResponse, from: Address): boolean {
-    return this.queries.receive(response, from);
-  }
-
   tick(): void {
-    this.queries.tick();
+    this.queries.tracker.tick(this.#context.monotonic());
   }
 
   reset(): void {

@@ -36,7 +36,7 @@ import type {
 } from '../../src/requests/classic.ts';
 import type { CommitRequest, HeartbeatRequest } from '../../src/requests/groups.ts';
 import { metadataOf, type WithMetadata } from '../messaging/leaders.ts';
-import type { PartitionResponse } from '../partition/contract.ts';
+import type { RequestTracker } from '../messaging/request-tracker.ts';
 import { type ConnectionSecurity, securityOf } from '../requests/security.ts';
 import type { StateLog } from '../state/log.ts';
 import type { TransactionsResponse } from '../transactions/contract.ts';
@@ -105,7 +105,7 @@ export class GroupCalls {
     this.#shares = new ShareCalls(this, metadataOf(this.#context, this.#rules));
     this.#classic = new ClassicCalls(context, this.#log, this);
     this.#mixed = new MixedGroupCalls(context, this.#log, this);
-    this.#administration = new GroupAdministration(context, this.#log, this, nextRequest);
+    this.#administration = new GroupAdministration(context, this.#log, this);
     this.#transactions = new GroupTransactions(context, this.#log, this, nextRequest);
     this.#committed = new CommittedOffsets(context, this.#log, this, this.#administration.queries);
   }
@@ -258,8 +258,9 @@ export class GroupCalls {
     if (member !== null) this.#classic.join({ ...incoming, ask: { ...incoming.ask, member } }, who);
   }
 
-  onQueryResponse(response: PartitionResponse, from: Address): boolean {
-    return this.#administration.onQueryResponse(response, from);
+  /** Takes the responses of partitions. */
+  get tracker(): RequestTracker {
+    return this.#administration.queries.tracker;
   }
 
   transacted(response: TransactionsResponse): void {

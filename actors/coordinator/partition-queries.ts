@@ -1,17 +1,17 @@
 /** Queries many partitions, for lag reports and offset resets, with bounded concurrency and one overall timeout. */
 
-import type { Address, Context } from '../../runtime/actor.ts';
-import { localName } from '../../runtime/address.ts';
+import type { Context } from '../../runtime/actor.ts';
 import type { PartitionId } from '../../src/model/ids.ts';
 import type { ShardMetadata } from '../../src/model/metadata/shared-metadata.ts';
 import { leaderAddress } from '../messaging/leaders.ts';
+import { RequestTracker, type RequestTrackerMessage } from '../messaging/request-tracker.ts';
 import { type PartitionRequest, type PartitionResponse, partitionAddress } from '../partition/contract.ts';
 
 export interface PartitionQuery {
   readonly partition: PartitionId;
   ask(request: number): PartitionRequest;
 }
-/** In query order; null where the partition did not respond in time. */
+/** In query order; null where a query was not sent in time, or was cut short by a reload. */
 export type QueryResponses = readonly (PartitionResponse | null)[];
 
 /** Concurrency per batch of queries, so that a large group cannot fill the shared cross-thread rings. */
@@ -19,88 +19,53 @@ const IN_FLIGHT_MAX = 64;
 /** Kept short because interactive commands wait for the result. */
 const TIMEOUT_MS = 2_000;
 
-interface QueryBatch {
-  readonly questions: readonly PartitionQuery[];
-  readonly answers: (PartitionResponse | null)[];
-  readonly until: number;
-  readonly done: (responses: QueryResponses) => void;
-  next: number;
-  inFlight: number;
-}
-
 export class PartitionQueries {
+  readonly tracker: RequestTracker;
   readonly #context: Context<never>;
   readonly #metadata: ShardMetadata;
-  readonly #nextRequest: () => number;
-  readonly #batches = new Set<QueryBatch>();
-  readonly #inFlight = new Map<number, { readonly survey: QueryBatch; readonly index: number }>();
+  /** Each finishes one batch of queries with the responses received so far. */
+  readonly #finishers = new Set<() => void>();
 
-  constructor(context: Context<never>, metadata: ShardMetadata, nextRequest: () => number) {
+  constructor(context: Context<never>, metadata: ShardMetadata) {
+    this.tracker = new RequestTracker(context as Context<RequestTrackerMessage>);
     this.#context = context;
     this.#metadata = metadata;
-    this.#nextRequest = nextRequest;
   }
 
-  /** True while queries are pending and need `tick` calls. */
+  /** True while queries are pending and the tracker needs `tick` calls. */
   get busy(): boolean {
-    return this.#batches.size > 0;
+    return this.#finishers.size > 0;
   }
 
   /** Calls `done` exactly once, possibly synchronously. */
   ask(queries: readonly PartitionQuery[], done: (responses: QueryResponses) => void): void {
-    const until = this.#context.monotonic() + TIMEOUT_MS;
-    const responses = queries.map(() => null);
-    const batch: QueryBatch = { questions: queries, answers: responses, until, done, next: 0, inFlight: 0 };
-    this.#batches.add(batch);
-    this.#sendMore(batch);
+    const deadline = this.#context.monotonic() + TIMEOUT_MS;
+    const responses: (PartitionResponse | null)[] = queries.map(() => null);
+    let next = 0;
+    let inFlight = 0;
+    const finish = (): void => {
+      if (this.#finishers.delete(finish)) done(responses);
+    };
+    const sendMore = (): void => {
+      const isOpen = this.#finishers.has(finish) && this.#context.monotonic() < deadline;
+      for (; isOpen && next < queries.length && inFlight < IN_FLIGHT_MAX; inFlight++) {
+        const index = next++;
+        const { partition, ask } = queries[index] as PartitionQuery;
+        const settle = (response: PartitionResponse): void => {
+          responses[index] = response;
+          inFlight--;
+          sendMore();
+        };
+        this.tracker.ask(leaderAddress(this.#metadata, partition, partitionAddress), ask, settle, deadline);
+      }
+      if (inFlight === 0) finish();
+    };
+    this.#finishers.add(finish);
+    sendMore();
   }
 
-  /** Returns true if the response matches a pending query. */
-  receive(response: PartitionResponse, from: Address): boolean {
-    const incoming = this.#inFlight.get(response.request);
-    if (incoming === undefined) return false;
-    const { survey: batch, index } = incoming;
-    if (localName(from.name) !== `partition/${batch.questions[index]?.partition}`) return false;
-    this.#inFlight.delete(response.request);
-    batch.inFlight--;
-    batch.answers[index] = response;
-    this.#sendMore(batch);
-    return true;
-  }
-
-  /** Enforces timeouts and retries sends that hit a full mailbox. */
-  tick(): void {
-    const now = this.#context.monotonic();
-    for (const batch of [...this.#batches]) {
-      if (now >= batch.until) this.#finish(batch);
-      else this.#sendMore(batch);
-    }
-  }
-
-  /** Finishes all queries with the responses received so far, before the coordinator reloads. */
+  /** Finishes all queries, before the coordinator reloads. */
   reset(): void {
-    for (const batch of [...this.#batches]) this.#finish(batch);
-  }
-
-  #sendMore(batch: QueryBatch): void {
-    while (batch.next < batch.questions.length && batch.inFlight < IN_FLIGHT_MAX) {
-      const query = batch.questions[batch.next];
-      if (query === undefined) break;
-      const request = this.#nextRequest();
-      const address = leaderAddress(this.#metadata, query.partition, partitionAddress);
-      if (this.#context.send(address, query.ask(request)) === 'full') return;
-      this.#inFlight.set(request, { survey: batch, index: batch.next });
-      batch.next++;
-      batch.inFlight++;
-    }
-    if (batch.inFlight === 0 && batch.next === batch.questions.length) this.#finish(batch);
-  }
-
-  #finish(batch: QueryBatch): void {
-    if (!this.#batches.delete(batch)) return;
-    if (batch.inFlight > 0) {
-      for (const [request, incoming] of this.#inFlight) if (incoming.survey === batch) this.#inFlight.delete(request);
-    }
-    batch.done(batch.answers);
+    for (const finish of [...this.#finishers]) finish();
   }
 }
