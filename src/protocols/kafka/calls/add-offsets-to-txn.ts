@@ -1,5 +1,5 @@
 /** AddOffsetsToTxn: adds a consumer group to a transaction. */
-import { call, type RequestOf, type ResponseOf } from '../codec/call.ts';
+import { call } from '../codec/call.ts';
 import { int16, int32, int64, or, string } from '../codec/schema.ts';
 
 export const addOffsetsToTxn = call({
@@ -18,5 +18,3 @@ export const addOffsetsToTxn = call({
     errorCode: int16,
   },
 });
-export type AddOffsetsToTxnRequest = RequestOf<typeof addOffsetsToTxn>;
-export type AddOffsetsToTxnResponse = ResponseOf<typeof addOffsetsToTxn>;

@@ -1,5 +1,5 @@
 /** AddPartitionsToTxn: adds partitions to a transaction. */
-import { call, type RequestOf, type ResponseOf } from '../codec/call.ts';
+import { call, type RequestOf } from '../codec/call.ts';
 import { array, arrayOf, boolean, int16, int32, int64, or, since, string, until } from '../codec/schema.ts';
 
 export const addPartitionsToTxn = call({
@@ -49,4 +49,3 @@ export const addPartitionsToTxn = call({
   },
 });
 export type AddPartitionsToTxnRequest = RequestOf<typeof addPartitionsToTxn>;
-export type AddPartitionsToTxnResponse = ResponseOf<typeof addPartitionsToTxn>;

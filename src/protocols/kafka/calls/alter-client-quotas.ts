@@ -1,5 +1,5 @@
 /** AlterClientQuotas: sets and removes quotas of users and clients. */
-import { call, type RequestOf, type ResponseOf } from '../codec/call.ts';
+import { call, type RequestOf } from '../codec/call.ts';
 import { array, boolean, float64, int16, int32, message, nullable, or, string } from '../codec/schema.ts';
 
 export const alterClientQuotas = call({
@@ -24,4 +24,3 @@ export const alterClientQuotas = call({
   },
 });
 export type AlterClientQuotasRequest = RequestOf<typeof alterClientQuotas>;
-export type AlterClientQuotasResponse = ResponseOf<typeof alterClientQuotas>;

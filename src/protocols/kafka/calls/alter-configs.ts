@@ -1,5 +1,5 @@
 /** AlterConfigs: replaces all configs of a resource; omitted configs revert to their defaults. */
-import { call, type RequestOf, type ResponseOf } from '../codec/call.ts';
+import { call } from '../codec/call.ts';
 import { array, boolean, int8, int16, int32, message, nullable, or, string } from '../codec/schema.ts';
 
 export const alterConfigs = call({
@@ -25,5 +25,3 @@ export const alterConfigs = call({
     }),
   },
 });
-export type AlterConfigsRequest = RequestOf<typeof alterConfigs>;
-export type AlterConfigsResponse = ResponseOf<typeof alterConfigs>;

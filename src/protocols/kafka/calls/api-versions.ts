@@ -1,7 +1,7 @@
 /**
  * ApiVersions: lists the supported APIs and versions. A request with an unsupported version gets a version 0 response.
  */
-import { call, type RequestOf, type ResponseOf } from '../codec/call.ts';
+import { call, type ResponseOf } from '../codec/call.ts';
 import { array, boolean, int16, int32, int64, nullable, since, string, tag } from '../codec/schema.ts';
 
 export const apiVersions = call({
@@ -25,5 +25,4 @@ export const apiVersions = call({
     zkMigrationReady: tag(3, since(3, boolean, false)),
   },
 });
-export type ApiVersionsRequest = RequestOf<typeof apiVersions>;
 export type ApiVersionsResponse = ResponseOf<typeof apiVersions>;

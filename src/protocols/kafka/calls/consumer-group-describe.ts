@@ -1,5 +1,5 @@
 /** ConsumerGroupDescribe: consumer groups with their members (KIP-848). */
-import { call, NO_OPERATIONS, type RequestOf, type ResponseOf } from '../codec/call.ts';
+import { call, NO_OPERATIONS, type ResponseOf } from '../codec/call.ts';
 import {
   array,
   arrayOf,
@@ -56,5 +56,4 @@ export const consumerGroupDescribe = call({
     }),
   },
 });
-export type ConsumerGroupDescribeRequest = RequestOf<typeof consumerGroupDescribe>;
 export type ConsumerGroupDescribeResponse = ResponseOf<typeof consumerGroupDescribe>;

@@ -1,5 +1,5 @@
 /** CreateAcls: creates ACL bindings. */
-import { call, type RequestOf, type ResponseOf } from '../codec/call.ts';
+import { call, type RequestOf } from '../codec/call.ts';
 import { array, int8, int16, int32, message, nullable, or, string } from '../codec/schema.ts';
 
 export const createAcls = call({
@@ -24,4 +24,3 @@ export const createAcls = call({
   },
 });
 export type CreateAclsRequest = RequestOf<typeof createAcls>;
-export type CreateAclsResponse = ResponseOf<typeof createAcls>;

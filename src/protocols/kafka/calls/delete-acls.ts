@@ -1,5 +1,5 @@
 /** DeleteAcls: deletes the ACL bindings that match the filters. */
-import { call, type RequestOf, type ResponseOf } from '../codec/call.ts';
+import { call } from '../codec/call.ts';
 import { array, int8, int16, int32, message, nullable, or, string } from '../codec/schema.ts';
 
 export const deleteAcls = call({
@@ -37,5 +37,3 @@ export const deleteAcls = call({
     }),
   },
 });
-export type DeleteAclsRequest = RequestOf<typeof deleteAcls>;
-export type DeleteAclsResponse = ResponseOf<typeof deleteAcls>;

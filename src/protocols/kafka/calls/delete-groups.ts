@@ -1,5 +1,5 @@
 /** DeleteGroups: deletes empty groups. */
-import { call, type RequestOf, type ResponseOf } from '../codec/call.ts';
+import { call } from '../codec/call.ts';
 import { array, arrayOf, int16, int32, message, nullable, or, since, string } from '../codec/schema.ts';
 
 export const deleteGroups = call({
@@ -15,5 +15,3 @@ export const deleteGroups = call({
     results: array({ groupId: string, errorCode: int16, errorMessage: since(3, nullable(message), null) }),
   },
 });
-export type DeleteGroupsRequest = RequestOf<typeof deleteGroups>;
-export type DeleteGroupsResponse = ResponseOf<typeof deleteGroups>;

@@ -1,5 +1,5 @@
 /** DeleteTopics: topics to delete, by name or id. */
-import { call, type RequestOf, type ResponseOf } from '../codec/call.ts';
+import { call, type ResponseOf } from '../codec/call.ts';
 import { array, arrayOf, int16, int32, message, nullable, or, since, string, until, uuid } from '../codec/schema.ts';
 
 export const deleteTopics = call({
@@ -22,5 +22,4 @@ export const deleteTopics = call({
     }),
   },
 });
-export type DeleteTopicsRequest = RequestOf<typeof deleteTopics>;
 export type DeleteTopicsResponse = ResponseOf<typeof deleteTopics>;

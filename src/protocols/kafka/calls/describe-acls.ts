@@ -1,5 +1,5 @@
 /** DescribeAcls: lists the ACL bindings that match a filter. */
-import { call, type RequestOf, type ResponseOf } from '../codec/call.ts';
+import { call, type RequestOf } from '../codec/call.ts';
 import { array, int8, int16, int32, message, nullable, or, string } from '../codec/schema.ts';
 
 export const describeAcls = call({
@@ -29,4 +29,3 @@ export const describeAcls = call({
   },
 });
 export type DescribeAclsRequest = RequestOf<typeof describeAcls>;
-export type DescribeAclsResponse = ResponseOf<typeof describeAcls>;

@@ -1,5 +1,5 @@
 /** DescribeClientQuotas: quotas of users and clients. */
-import { call, type RequestOf, type ResponseOf } from '../codec/call.ts';
+import { call, type RequestOf } from '../codec/call.ts';
 import { array, boolean, float64, int8, int16, int32, message, nullable, or, string } from '../codec/schema.ts';
 
 export const describeClientQuotas = call({
@@ -24,4 +24,3 @@ export const describeClientQuotas = call({
   },
 });
 export type DescribeClientQuotasRequest = RequestOf<typeof describeClientQuotas>;
-export type DescribeClientQuotasResponse = ResponseOf<typeof describeClientQuotas>;

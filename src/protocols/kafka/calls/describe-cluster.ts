@@ -1,5 +1,5 @@
 /** DescribeCluster: the brokers of the cluster. */
-import { call, NO_OPERATIONS, type RequestOf, type ResponseOf } from '../codec/call.ts';
+import { call, NO_OPERATIONS } from '../codec/call.ts';
 import { array, boolean, int8, int16, int32, message, nullable, or, since, string } from '../codec/schema.ts';
 
 export const describeCluster = call({
@@ -29,5 +29,3 @@ export const describeCluster = call({
     clusterAuthorizedOperations: or(int32, NO_OPERATIONS),
   },
 });
-export type DescribeClusterRequest = RequestOf<typeof describeCluster>;
-export type DescribeClusterResponse = ResponseOf<typeof describeCluster>;

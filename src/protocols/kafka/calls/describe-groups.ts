@@ -1,5 +1,5 @@
 /** DescribeGroups: classic groups with their members. */
-import { call, NO_OPERATIONS, type RequestOf, type ResponseOf } from '../codec/call.ts';
+import { call, NO_OPERATIONS, type ResponseOf } from '../codec/call.ts';
 import { array, arrayOf, boolean, bytes, int16, int32, message, nullable, since, string } from '../codec/schema.ts';
 
 export const describeGroups = call({
@@ -32,5 +32,4 @@ export const describeGroups = call({
     }),
   },
 });
-export type DescribeGroupsRequest = RequestOf<typeof describeGroups>;
 export type DescribeGroupsResponse = ResponseOf<typeof describeGroups>;

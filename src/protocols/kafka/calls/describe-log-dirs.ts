@@ -1,5 +1,5 @@
 /** DescribeLogDirs: lists a broker's log directories and partition sizes. */
-import { call, type RequestOf, type ResponseOf } from '../codec/call.ts';
+import { call, type RequestOf } from '../codec/call.ts';
 import { array, arrayOf, boolean, int16, int32, int64, nullable, or, since, string } from '../codec/schema.ts';
 
 export const describeLogDirs = call({
@@ -27,4 +27,3 @@ export const describeLogDirs = call({
   },
 });
 export type DescribeLogDirsRequest = RequestOf<typeof describeLogDirs>;
-export type DescribeLogDirsResponse = ResponseOf<typeof describeLogDirs>;

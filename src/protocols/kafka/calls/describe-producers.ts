@@ -1,5 +1,5 @@
 /** DescribeProducers: lists the active producers of partitions. */
-import { call, type RequestOf, type ResponseOf } from '../codec/call.ts';
+import { call, type RequestOf } from '../codec/call.ts';
 import { array, arrayOf, int16, int32, int64, message, nullable, or, string } from '../codec/schema.ts';
 
 export const describeProducers = call({
@@ -31,4 +31,3 @@ export const describeProducers = call({
   },
 });
 export type DescribeProducersRequest = RequestOf<typeof describeProducers>;
-export type DescribeProducersResponse = ResponseOf<typeof describeProducers>;

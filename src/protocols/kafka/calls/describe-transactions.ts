@@ -1,5 +1,5 @@
 /** DescribeTransactions: state of transactions, by transactional id. */
-import { call, type RequestOf, type ResponseOf } from '../codec/call.ts';
+import { call, type ResponseOf } from '../codec/call.ts';
 import { array, arrayOf, int16, int32, int64, or, string } from '../codec/schema.ts';
 
 export const describeTransactions = call({
@@ -24,5 +24,4 @@ export const describeTransactions = call({
     }),
   },
 });
-export type DescribeTransactionsRequest = RequestOf<typeof describeTransactions>;
 export type DescribeTransactionsResponse = ResponseOf<typeof describeTransactions>;

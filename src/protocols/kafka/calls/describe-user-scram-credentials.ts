@@ -1,5 +1,5 @@
 /** DescribeUserScramCredentials: lists the SCRAM mechanisms configured for users. */
-import { call, type RequestOf, type ResponseOf } from '../codec/call.ts';
+import { call } from '../codec/call.ts';
 import { array, int8, int16, int32, message, nullable, or, string } from '../codec/schema.ts';
 
 export const describeUserScramCredentials = call({
@@ -20,5 +20,3 @@ export const describeUserScramCredentials = call({
     }),
   },
 });
-export type DescribeUserScramCredentialsRequest = RequestOf<typeof describeUserScramCredentials>;
-export type DescribeUserScramCredentialsResponse = ResponseOf<typeof describeUserScramCredentials>;

@@ -1,5 +1,5 @@
 /** ElectLeaders: triggers preferred or unclean leader elections. */
-import { call, type RequestOf, type ResponseOf } from '../codec/call.ts';
+import { call } from '../codec/call.ts';
 import { array, arrayOf, int8, int16, int32, message, nullable, or, since, string } from '../codec/schema.ts';
 
 export const electLeaders = call({
@@ -21,5 +21,3 @@ export const electLeaders = call({
     }),
   },
 });
-export type ElectLeadersRequest = RequestOf<typeof electLeaders>;
-export type ElectLeadersResponse = ResponseOf<typeof electLeaders>;

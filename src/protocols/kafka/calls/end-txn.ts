@@ -1,5 +1,5 @@
 /** EndTxn: commits or aborts a transaction. */
-import { call, type RequestOf, type ResponseOf } from '../codec/call.ts';
+import { call } from '../codec/call.ts';
 import { boolean, int16, int32, int64, or, since, string } from '../codec/schema.ts';
 
 export const endTxn = call({
@@ -20,5 +20,3 @@ export const endTxn = call({
     producerEpoch: since(5, int16, -1),
   },
 });
-export type EndTxnRequest = RequestOf<typeof endTxn>;
-export type EndTxnResponse = ResponseOf<typeof endTxn>;

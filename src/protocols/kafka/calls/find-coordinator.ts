@@ -1,5 +1,5 @@
 /** FindCoordinator: locates the coordinator of a group or transactional id. */
-import { call, type RequestOf, type ResponseOf } from '../codec/call.ts';
+import { call } from '../codec/call.ts';
 import {
   array,
   arrayOf,
@@ -46,5 +46,3 @@ export const findCoordinator = call({
     ),
   },
 });
-export type FindCoordinatorRequest = RequestOf<typeof findCoordinator>;
-export type FindCoordinatorResponse = ResponseOf<typeof findCoordinator>;

@@ -1,5 +1,5 @@
 /** GetTelemetrySubscriptions: which of its metrics a client should push (KIP-714). */
-import { call, type RequestOf, type ResponseOf } from '../codec/call.ts';
+import { call } from '../codec/call.ts';
 import { arrayOf, boolean, int8, int16, int32, or, string, uuid } from '../codec/schema.ts';
 
 export const getTelemetrySubscriptions = call({
@@ -22,5 +22,3 @@ export const getTelemetrySubscriptions = call({
     requestedMetrics: arrayOf(string),
   },
 });
-export type GetTelemetrySubscriptionsRequest = RequestOf<typeof getTelemetrySubscriptions>;
-export type GetTelemetrySubscriptionsResponse = ResponseOf<typeof getTelemetrySubscriptions>;

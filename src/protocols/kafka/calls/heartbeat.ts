@@ -1,5 +1,5 @@
 /** Heartbeat: keeps a classic group member's session alive. */
-import { call, type RequestOf, type ResponseOf } from '../codec/call.ts';
+import { call, type RequestOf } from '../codec/call.ts';
 import { int16, int32, nullable, since, string } from '../codec/schema.ts';
 
 export const heartbeat = call({
@@ -19,4 +19,3 @@ export const heartbeat = call({
   },
 });
 export type HeartbeatRequest = RequestOf<typeof heartbeat>;
-export type HeartbeatResponse = ResponseOf<typeof heartbeat>;

@@ -1,5 +1,5 @@
 /** IncrementalAlterConfigs: single settings set, deleted, appended to or subtracted from. */
-import { call, type RequestOf, type ResponseOf } from '../codec/call.ts';
+import { call, type RequestOf } from '../codec/call.ts';
 import { array, boolean, int8, int16, int32, message, nullable, or, string } from '../codec/schema.ts';
 
 export const incrementalAlterConfigs = call({
@@ -26,4 +26,3 @@ export const incrementalAlterConfigs = call({
   },
 });
 export type IncrementalAlterConfigsRequest = RequestOf<typeof incrementalAlterConfigs>;
-export type IncrementalAlterConfigsResponse = ResponseOf<typeof incrementalAlterConfigs>;

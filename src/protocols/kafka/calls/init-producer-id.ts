@@ -1,5 +1,5 @@
 /** InitProducerId: allocates a producer id and epoch. */
-import { call, type RequestOf, type ResponseOf } from '../codec/call.ts';
+import { call } from '../codec/call.ts';
 import { int16, int32, int64, nullable, or, since, string } from '../codec/schema.ts';
 
 export const initProducerId = call({
@@ -20,5 +20,3 @@ export const initProducerId = call({
     producerEpoch: int16,
   },
 });
-export type InitProducerIdRequest = RequestOf<typeof initProducerId>;
-export type InitProducerIdResponse = ResponseOf<typeof initProducerId>;

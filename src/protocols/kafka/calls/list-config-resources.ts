@@ -1,5 +1,5 @@
 /** ListConfigResources: lists the resources that have configs. */
-import { call, type RequestOf, type ResponseOf } from '../codec/call.ts';
+import { call } from '../codec/call.ts';
 import { array, arrayOf, int8, int16, int32, or, since, string } from '../codec/schema.ts';
 
 export const listConfigResources = call({
@@ -16,5 +16,3 @@ export const listConfigResources = call({
     configResources: array({ resourceName: string, resourceType: since(1, int8, 16) }),
   },
 });
-export type ListConfigResourcesRequest = RequestOf<typeof listConfigResources>;
-export type ListConfigResourcesResponse = ResponseOf<typeof listConfigResources>;

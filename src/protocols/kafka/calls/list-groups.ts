@@ -1,5 +1,5 @@
 /** ListGroups: all groups, by state and type. */
-import { call, type RequestOf, type ResponseOf } from '../codec/call.ts';
+import { call } from '../codec/call.ts';
 import { array, arrayOf, int16, int32, since, string } from '../codec/schema.ts';
 
 export const listGroups = call({
@@ -22,5 +22,3 @@ export const listGroups = call({
     }),
   },
 });
-export type ListGroupsRequest = RequestOf<typeof listGroups>;
-export type ListGroupsResponse = ResponseOf<typeof listGroups>;

@@ -1,5 +1,5 @@
 /** ListPartitionReassignments: lists the reassignments in progress. */
-import { call, type RequestOf, type ResponseOf } from '../codec/call.ts';
+import { call } from '../codec/call.ts';
 import { array, arrayOf, int16, int32, message, nullable, or, string } from '../codec/schema.ts';
 
 export const listPartitionReassignments = call({
@@ -26,5 +26,3 @@ export const listPartitionReassignments = call({
     }),
   },
 });
-export type ListPartitionReassignmentsRequest = RequestOf<typeof listPartitionReassignments>;
-export type ListPartitionReassignmentsResponse = ResponseOf<typeof listPartitionReassignments>;

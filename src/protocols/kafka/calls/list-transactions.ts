@@ -1,5 +1,5 @@
 /** ListTransactions: all transactions, by state, producer and age. */
-import { call, type RequestOf, type ResponseOf } from '../codec/call.ts';
+import { call } from '../codec/call.ts';
 import { array, arrayOf, int16, int32, int64, nullable, or, since, string } from '../codec/schema.ts';
 
 export const listTransactions = call({
@@ -20,5 +20,3 @@ export const listTransactions = call({
     transactionStates: array({ transactionalId: string, producerId: int64, transactionState: string }),
   },
 });
-export type ListTransactionsRequest = RequestOf<typeof listTransactions>;
-export type ListTransactionsResponse = ResponseOf<typeof listTransactions>;

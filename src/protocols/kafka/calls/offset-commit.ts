@@ -1,5 +1,5 @@
 /** OffsetCommit: stores a group's consumed offsets. */
-import { call, type RequestOf, type ResponseOf } from '../codec/call.ts';
+import { call } from '../codec/call.ts';
 import { array, int16, int32, int64, nullable, or, since, string, until, uuid } from '../codec/schema.ts';
 
 export const offsetCommit = call({
@@ -33,5 +33,3 @@ export const offsetCommit = call({
     }),
   },
 });
-export type OffsetCommitRequest = RequestOf<typeof offsetCommit>;
-export type OffsetCommitResponse = ResponseOf<typeof offsetCommit>;

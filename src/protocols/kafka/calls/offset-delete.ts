@@ -1,5 +1,5 @@
 /** OffsetDelete: deletes a group's committed offsets. */
-import { call, NEVER, type RequestOf, type ResponseOf } from '../codec/call.ts';
+import { call, NEVER, type ResponseOf } from '../codec/call.ts';
 import { array, int16, int32, or, string } from '../codec/schema.ts';
 
 export const offsetDelete = call({
@@ -23,5 +23,4 @@ export const offsetDelete = call({
     }),
   },
 });
-export type OffsetDeleteRequest = RequestOf<typeof offsetDelete>;
 export type OffsetDeleteResponse = ResponseOf<typeof offsetDelete>;

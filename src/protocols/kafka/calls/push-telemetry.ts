@@ -1,5 +1,5 @@
 /** PushTelemetry: metrics of a client (KIP-714). */
-import { call, type RequestOf, type ResponseOf } from '../codec/call.ts';
+import { call } from '../codec/call.ts';
 import { boolean, bytes, int8, int16, int32, or, uuid } from '../codec/schema.ts';
 
 export const pushTelemetry = call({
@@ -19,5 +19,3 @@ export const pushTelemetry = call({
     errorCode: int16,
   },
 });
-export type PushTelemetryRequest = RequestOf<typeof pushTelemetry>;
-export type PushTelemetryResponse = ResponseOf<typeof pushTelemetry>;

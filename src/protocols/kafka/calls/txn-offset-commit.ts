@@ -1,5 +1,5 @@
 /** TxnOffsetCommit: commits offsets as part of a transaction. */
-import { call, type RequestOf, type ResponseOf } from '../codec/call.ts';
+import { call } from '../codec/call.ts';
 import { array, int16, int32, int64, nullable, or, since, string, until, uuid } from '../codec/schema.ts';
 
 export const txnOffsetCommit = call({
@@ -35,5 +35,3 @@ export const txnOffsetCommit = call({
     }),
   },
 });
-export type TxnOffsetCommitRequest = RequestOf<typeof txnOffsetCommit>;
-export type TxnOffsetCommitResponse = ResponseOf<typeof txnOffsetCommit>;

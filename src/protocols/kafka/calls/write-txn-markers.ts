@@ -1,5 +1,5 @@
 /** WriteTxnMarkers: writes commit or abort markers. Admin tools use it to abort hanging transactions. */
-import { call, type RequestOf, type ResponseOf } from '../codec/call.ts';
+import { call } from '../codec/call.ts';
 import { array, arrayOf, boolean, int8, int16, int32, int64, since, string } from '../codec/schema.ts';
 
 export const writeTxnMarkers = call({
@@ -27,5 +27,3 @@ export const writeTxnMarkers = call({
     }),
   },
 });
-export type WriteTxnMarkersRequest = RequestOf<typeof writeTxnMarkers>;
-export type WriteTxnMarkersResponse = ResponseOf<typeof writeTxnMarkers>;
