@@ -3,10 +3,8 @@
 import type { Kind, Supervision, Tree } from '../runtime/actor.ts';
 import { bridge } from '../runtime/bridge.ts';
 import { deadLetters } from '../runtime/dead-letters.ts';
-import type { AmqpOptions } from '../src/model/amqp/options.ts';
 import { FIRST_TRANSACTION_PARTITION, TRANSACTION_PARTITIONS } from '../src/model/ids.ts';
 import type { ListenerName } from '../src/model/listeners.ts';
-import type { MqttOptions } from '../src/model/mqtt/options.ts';
 import { type CatalogInit, makeCatalog } from './catalog.ts';
 import { makePushConnection } from './connection/push-connection.ts';
 import { makeConnection } from './connection.ts';
@@ -34,7 +32,7 @@ export type NodeInit = CatalogInit &
   QueueCoordinatorInit &
   SchedulerInit &
   StorageInit &
-  TransactionsInit & { readonly mqtt: MqttOptions; readonly amqp: AmqpOptions };
+  TransactionsInit;
 
 /**
  * For actors that recover their state from a log. They restart without limit: a persistent failure, such as an

@@ -2,15 +2,16 @@
 import type { Kind, Tree } from '../runtime/actor.ts';
 import { makeBatcher } from './batcher.ts';
 import { makeCoordinator } from './coordinator.ts';
+import { EXTENSIONS } from './extensions.ts';
 import { makeMonitor } from './monitor.ts';
-import { makeQueueCoordinator } from './queue-coordinator.ts';
+import { queueCoordinatorWith } from './queue-coordinator.ts';
 import { makeScheduler } from './scheduler.ts';
 
 const FACTORIES: Readonly<Record<string, Kind['make']>> = {
   batcher: makeBatcher,
   coordinator: makeCoordinator,
   monitor: makeMonitor,
-  'queue-coordinator': makeQueueCoordinator,
+  'queue-coordinator': queueCoordinatorWith(EXTENSIONS),
   scheduler: makeScheduler,
 };
 

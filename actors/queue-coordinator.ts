@@ -5,7 +5,7 @@
  * Lives on: shard `key % shards`, which is that of its partition queues' partitions. View: its queues.
  */
 
-import type { Actor, Address, Context, Down, Message } from '../runtime/actor.ts';
+import type { Actor, ActorFactory, Address, Context, Down, Message } from '../runtime/actor.ts';
 import { isMoveRecord } from '../src/delivery/move.ts';
 import { QUEUE_RECORD_TYPES } from '../src/delivery/queue-state.ts';
 import { type Fault, fault } from '../src/model/faults.ts';
@@ -14,7 +14,6 @@ import { type EmitMetric, METRICS, queueSamples } from '../src/model/metrics.ts'
 import type { QueueReply } from '../src/requests/queues.ts';
 import { BrokerClient } from './delivery/broker-client.ts';
 import { markInUse } from './delivery/in-use.ts';
-import { EXTENSIONS } from './extensions.ts';
 import { resume } from './messaging/continuation.ts';
 import { QueueCalls } from './queue-coordinator/calls.ts';
 import {
@@ -26,6 +25,7 @@ import {
 } from './queue-coordinator/contract.ts';
 import { Dispatcher } from './queue-coordinator/dispatcher.ts';
 import { type CoordinatorRecord, Engine, type QueueCoordinatorInit } from './queue-coordinator/engine.ts';
+import type { ExtensionFactory } from './queue-coordinator/extension.ts';
 import { extensionHost } from './queue-coordinator/host.ts';
 import { LossGuard } from './queue-coordinator/loss-guard.ts';
 import { Retention } from './queue-coordinator/retention.ts';
@@ -33,22 +33,25 @@ import { RoutedPublisher } from './queue-coordinator/routed-publisher.ts';
 import { Router } from './queue-coordinator/router.ts';
 import { StateLog, type StateMachine } from './state/log.ts';
 
+type Extensions = Readonly<Record<string, ExtensionFactory>>;
 type Incoming = QueueCoordinatorRequest | RetentionQuery;
 
 /** Limits the requests that wait for the replay, and those that wait for a commit or a barrier. */
 const WAITING_MAX = 50_000;
 
-export function makeQueueCoordinator(context: Context, key: string, init: unknown): Actor {
-  return new QueueCoordinator(context, id(Number(key)), init as QueueCoordinatorInit);
-}
+/** @param extensions must include those of disabled protocols, because their records may be in the log. */
+export const queueCoordinatorWith =
+  (extensions: Extensions): ActorFactory =>
+  (context, key, init) =>
+    new QueueCoordinator(context, id(Number(key)), init as QueueCoordinatorInit, extensions);
 
-function assemble(engine: Engine) {
+function assemble(engine: Engine, extensions: Extensions) {
   const router = new Router(engine);
   const publisher = new RoutedPublisher(engine);
   const guard = new LossGuard(engine, router);
   router.onUndelivered = (message, rejected) => publisher.noteUndelivered(message, rejected);
   engine.reader.mayRead = (log, waiter) => guard.mayRead(log, waiter);
-  for (const [name, create] of Object.entries(EXTENSIONS))
+  for (const [name, create] of Object.entries(extensions))
     engine.extensions.set(name, create(extensionHost(name, engine, router, publisher)));
   const calls = new QueueCalls(engine, router, publisher);
   return { engine, router, publisher, calls, dispatcher: new Dispatcher(engine), retention: new Retention(engine) };
@@ -57,18 +60,20 @@ function assemble(engine: Engine) {
 class QueueCoordinator implements Actor, StateMachine<CoordinatorRecord> {
   readonly #context: Context;
   readonly #client: BrokerClient;
+  readonly #extensions: Extensions;
   readonly #log: StateLog<CoordinatorRecord>;
   readonly #queued: { readonly message: Incoming; readonly from: Address }[] = [];
   #parts: ReturnType<typeof assemble>;
   #phase: 'loading' | 'starting' | 'serving' | 'draining' | 'ended' = 'loading';
   #turnRequested = false;
 
-  constructor(context: Context, log: PartitionId, init: QueueCoordinatorInit) {
+  constructor(context: Context, log: PartitionId, init: QueueCoordinatorInit, extensions: Extensions) {
+    this.#extensions = extensions;
     this.#context = context;
     this.#client = new BrokerClient(context, init);
     let requests = 0;
     this.#log = new StateLog(context, log, this, init.codec, () => ++requests, init.metadata);
-    this.#parts = assemble(new Engine(this.#client, init, log, this.#log));
+    this.#parts = assemble(new Engine(this.#client, init, log, this.#log), extensions);
     this.#log.start();
   }
 
@@ -134,7 +139,7 @@ class QueueCoordinator implements Actor, StateMachine<CoordinatorRecord> {
     }
     const { state, init, log } = this.#parts.engine;
     state.dispose();
-    this.#parts = assemble(new Engine(this.#client, init, log, this.#log));
+    this.#parts = assemble(new Engine(this.#client, init, log, this.#log), this.#extensions);
   }
 
   apply(record: CoordinatorRecord): void {
@@ -146,7 +151,7 @@ class QueueCoordinator implements Actor, StateMachine<CoordinatorRecord> {
     if (typeof record?.type !== 'string') return null;
     const known =
       record.type === 'extension'
-        ? Object.hasOwn(EXTENSIONS, record.name)
+        ? Object.hasOwn(this.#extensions, record.name)
         : QUEUE_RECORD_TYPES.has(record.type) || isMoveRecord(record);
     return known ? record : null;
   }

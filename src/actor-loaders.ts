@@ -6,7 +6,13 @@ export const LAZY_KINDS: LazyKinds = {
   batcher: lazyKind(async () => (await import('../actors/batcher.ts')).makeBatcher),
   coordinator: lazyKind(async () => (await import('../actors/coordinator.ts')).makeCoordinator),
   monitor: lazyKind(async () => (await import('../actors/monitor.ts')).makeMonitor),
-  queueCoordinator: lazyKind(async () => (await import('../actors/queue-coordinator.ts')).makeQueueCoordinator),
+  queueCoordinator: lazyKind(async () => {
+    const [{ queueCoordinatorWith }, { EXTENSIONS }] = await Promise.all([
+      import('../actors/queue-coordinator.ts'),
+      import('../actors/extensions.ts'),
+    ]);
+    return queueCoordinatorWith(EXTENSIONS);
+  }),
   scheduler: lazyKind(async () => (await import('../actors/scheduler.ts')).makeScheduler),
 };
 

@@ -1,23 +1,28 @@
-/** Maps each listener to its protocol. They load in the background, so that startup does not wait. */
+/** Builds each protocol's options, and maps each listener to its protocol. They load in the background, so that startup does not wait. */
 
 import type { LoadProtocol, ProtocolSetup } from '../actors/listener.ts';
-import type { AmqpOptions } from './model/amqp/options.ts';
 import type { ListenerName } from './model/listeners.ts';
-import type { MqttOptions } from './model/mqtt/options.ts';
-import type { RocketmqOptions } from './model/rocketmq.ts';
+import { amqpOptionsOf } from './settings/amqp.ts';
+import { mqttOptionsOf } from './settings/mqtt.ts';
+import { rocketmqOptionsOf } from './settings/rocketmq.ts';
+import type { Settings } from './settings.ts';
 
 const lazy =
   (load: () => Promise<ProtocolSetup>): LoadProtocol =>
   (done) =>
     void load().then(done, done);
 
-/** @param accepting the number of shards that accept connections. */
-export function protocolLoaders(
-  mqttOptions: MqttOptions,
-  amqpOptions: AmqpOptions,
-  rocketmqOptions: RocketmqOptions,
-  accepting: number,
-): Record<ListenerName, LoadProtocol> {
+interface ShardFacts {
+  readonly version: string;
+  readonly batchBytesLimit: number;
+  /** The number of shards that accept connections. */
+  readonly accepting: number;
+}
+
+export function setUpProtocols(settings: Settings, { version, batchBytesLimit, accepting }: ShardFacts) {
+  const mqttOptions = mqttOptionsOf(settings, batchBytesLimit);
+  const amqpOptions = amqpOptionsOf(settings, batchBytesLimit, version);
+  const rocketmqOptions = rocketmqOptionsOf(settings, batchBytesLimit);
   const mqtt = (shards: number): LoadProtocol =>
     lazy(async () => {
       const { mqttProtocol } = await import('../actors/mqtt/listener.ts');
@@ -30,7 +35,7 @@ export function protocolLoaders(
       return () => rocketmqProtocol(dialect, rocketmqOptions, tools);
     });
   const native = lazy(async () => (await import('../actors/listener/native.ts')).nativeSessionFactory);
-  return {
+  const loaders: Record<ListenerName, LoadProtocol> = {
     native,
     native_ws: native,
     native_quic: native,
@@ -45,5 +50,15 @@ export function protocolLoaders(
       const { AmqpConnection } = await import('../actors/amqp/connection.ts');
       return () => ({ createHandler: (link) => new AmqpConnection(link, amqpOptions) });
     }),
+  };
+  return {
+    loaders,
+    /** Added to the node's `init`, where the extensions of the queue coordinator find them. */
+    options: { mqtt: mqttOptions, amqp: amqpOptions },
+    /** The topics that the protocols create for themselves. */
+    presets: new Map([
+      ...(settings['mqtt.enabled'] ? mqttOptions.presets : []),
+      ...(settings['amqp.enabled'] ? amqpOptions.vhosts.values() : []),
+    ]),
   };
 }

@@ -29,13 +29,10 @@ import type { Epoch, Timestamp } from './model/ids.ts';
 import { type ListenerName, type ListenerStatus, openListeners, usesQuic } from './model/listeners.ts';
 import { ShardMetadata } from './model/metadata/shared-metadata.ts';
 import { hookReader } from './plugins/hook-table.ts';
-import { protocolLoaders } from './protocol-loaders.ts';
+import { setUpProtocols } from './protocol-loaders.ts';
 import { remotePort } from './remote/channel.ts';
 import { shardSecurity } from './security/shard-security.ts';
 import { transportOf } from './security/transports.ts';
-import { amqpOptionsOf } from './settings/amqp.ts';
-import { mqttOptionsOf } from './settings/mqtt.ts';
-import { rocketmqOptionsOf } from './settings/rocketmq.ts';
 import { schedulerLimitsOf } from './settings/scheduler.ts';
 import { groupBoundsOf, type Settings, topicDefaults } from './settings.ts';
 
@@ -96,8 +93,8 @@ export const compose: Compose = (init, { node, shard, shards, arenas, borrow }):
     ? shardSecurity(settings, metadata, `${plan.securityChannel}.${shard}`)
     : undefined;
   const plugins = new ShardPlugins(metadata, hookReader(plan.pluginHooks));
-  const amqp = amqpOptionsOf(settings, batchLimitOf(plan.arenaBytes), plan.version);
-  const mqtt = mqttOptionsOf(settings, batchLimitOf(plan.arenaBytes));
+  const batchBytesLimit = batchLimitOf(plan.arenaBytes);
+  const protocols = setUpProtocols(settings, { version: plan.version, batchBytesLimit, accepting });
   const nodeInit: NodeInit = {
     metadata,
     codec: { encode: encodeValue, decode: decodeValue, crc32c },
@@ -105,10 +102,7 @@ export const compose: Compose = (init, { node, shard, shards, arenas, borrow }):
       partitions: settings['topics.partitions'],
       settings: topicDefaults(settings),
       hasRemoteStore: Boolean(plan.remoteChannel),
-      presets: new Map([
-        ...(settings['mqtt.enabled'] ? mqtt.presets : []),
-        ...(settings['amqp.enabled'] ? amqp.vhosts.values() : []),
-      ]),
+      presets: protocols.presets,
     },
     autoCreate: settings['topics.autoCreate'],
     initialRebalanceMs: settings['groups.initialRebalanceMs'],
@@ -139,14 +133,13 @@ export const compose: Compose = (init, { node, shard, shards, arenas, borrow }):
     readAhead: readAheadBudget(plan.arenaBytes),
     rereads: new PageCachePolicy(plan.rereadBytes),
     listeners,
-    protocols: protocolLoaders(mqtt, amqp, rocketmqOptionsOf(settings, batchLimitOf(plan.arenaBytes)), accepting),
-    mqtt,
-    amqp,
+    protocols: protocols.loaders,
+    ...protocols.options,
     advertised: advertised(settings['kafka.advertised']),
     outside: advertised(settings['kafka.outsideAdvertised']),
     connectionsMax: Math.ceil(settings['limits.connections'] / accepting),
     frameBytesMax: settings['limits.frameBytes'],
-    batchBytesLimit: batchLimitOf(plan.arenaBytes),
+    batchBytesLimit,
     frameBudgetBytes: frameBudgetOf(plan.arenaBytes),
     fields: fieldsCodec,
     traffic: new ShardTraffic(),

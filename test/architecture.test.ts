@@ -194,20 +194,42 @@ function runners(files: readonly Source[]): string[] {
     .map(({ path }) => path);
 }
 
-/** Finds import cycles, including those through type imports, by depth-first search. */
-function importCycles(files: readonly Source[]): string[] {
-  const unvisited = new Map(files.map((file) => [file.path, file]));
+const importedPaths = (file: Source): string[] =>
+  importsOf(file).flatMap(({ specifier }) =>
+    specifier.startsWith('.') ? [posix.join(posix.dirname(file.path), specifier)] : [],
+  );
+
+/** Finds cycles by depth-first search. */
+function cyclesIn(edges: ReadonlyMap<string, Iterable<string>>): string[] {
+  const unvisited = new Map(edges);
   const cycles: string[] = [];
-  const visit = (path: string, stack: readonly string[]): void => {
-    if (stack.includes(path)) cycles.push([...stack.slice(stack.indexOf(path)), path].join(' -> '));
-    const file = unvisited.get(path);
-    if (file === undefined) return;
-    unvisited.delete(path);
-    for (const { specifier } of importsOf(file))
-      if (specifier.startsWith('.')) visit(posix.join(posix.dirname(path), specifier), [...stack, path]);
+  const visit = (node: string, stack: readonly string[]): void => {
+    if (stack.includes(node)) cycles.push([...stack.slice(stack.indexOf(node)), node].join(' -> '));
+    const targets = unvisited.get(node) ?? [];
+    unvisited.delete(node);
+    for (const target of targets) visit(target, [...stack, node]);
   };
-  for (const { path } of files) visit(path, []);
+  for (const node of edges.keys()) visit(node, []);
   return cycles;
+}
+
+/** Includes cycles through type imports. */
+const importCycles = (files: readonly Source[]): string[] =>
+  cyclesIn(new Map(files.map((file) => [file.path, importedPaths(file)])));
+
+/** An actor's file counts as part of its folder. A contract is left out, because any actor may send to any other. */
+function actorFolderCycles(files: readonly Source[]): string[] {
+  const folderOf = (path: string) => (path.endsWith('/contract.ts') ? undefined : /^actors\/([\w-]+)/.exec(path)?.[1]);
+  const edges = new Map<string, Set<string>>();
+  for (const file of files) {
+    const from = folderOf(file.path);
+    if (from === undefined) continue;
+    const targets = importedPaths(file)
+      .flatMap((path) => folderOf(path) ?? [])
+      .filter((to) => to !== from);
+    edges.set(from, new Set([...(edges.get(from) ?? []), ...targets]));
+  }
+  return cyclesIn(edges);
 }
 
 /** Globals that would bypass the injected ports and make the simulation nondeterministic. */
@@ -274,6 +296,14 @@ test('the cycle check follows type imports and accepts a shared dependency', (t)
   t.deepEqual(importCycles([a, b, { path: 'c.ts', text: "import type { A } from './a.ts';" }]), [
     'a.ts -> b.ts -> c.ts -> a.ts',
   ]);
+});
+
+test('the folders of actors/ do not import each other in a loop', (t) => {
+  t.deepEqual(actorFolderCycles(all), []);
+  const a = { path: 'actors/a.ts', text: "import './b/one.ts';" };
+  const b = (text: string) => ({ path: 'actors/b/two.ts', text });
+  t.deepEqual(actorFolderCycles([a, b("import '../a/part.ts';")]), ['a -> b -> a']);
+  t.deepEqual(actorFolderCycles([a, b("import '../a/contract.ts';")]), []);
 });
 
 test('each runtime package has exactly one wrapper', (t) => {

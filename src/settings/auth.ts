@@ -1,9 +1,11 @@
 /** The `auth.*`, `audit.*` and `tls.*` settings. */
 import { isConfidential, type Origin, SASL_MECHANISMS } from '../model/access.ts';
+import { LISTENERS } from '../model/listeners.ts';
 import { boolean, list, optionalText, ratio, type SettingsOf, setting, splitList, text } from './parsers.ts';
 
 const MECHANISMS = [...SASL_MECHANISMS, 'CERTIFICATE', 'SIGNATURE'];
-const LISTENERS = ['native', 'kafka', 'outside', 'mqtt', 'amqp', 'rocketmq', 'admin'];
+/** The WebSocket, QUIC and gRPC listeners go by the name of their protocol. */
+const TLS_LISTENERS = [...LISTENERS.map(({ name }) => name).filter((name) => !name.includes('_')), 'admin'];
 /** RFC 7518, section 3.2. */
 const JWT_SECRET_CHARS_MIN = 32;
 
@@ -46,7 +48,7 @@ export const authRules = {
   ),
   'tls.key': setting('PEM private key file of tls.cert.', optionalText, ''),
   'tls.ca': setting('PEM file of the authorities that sign client and node certificates.', optionalText, ''),
-  'tls.except': setting('Listeners that stay without TLS.', listOf(LISTENERS), ''),
+  'tls.except': setting('Listeners that stay without TLS.', listOf(TLS_LISTENERS), ''),
 } as const;
 
 export type AuthSettings = SettingsOf<typeof authRules>;

@@ -10,7 +10,6 @@ import { coordinatorOfPartition, coordinatorOfScope, type Delivery, type QueueRe
 import type { Topic, TopicSettings } from '../../../src/model/topic.ts';
 import type { QueueReply, SingleQueueRequest } from '../../../src/requests/queues.ts';
 import type { SimulatedCluster, Task } from '../../../src/testing/simulation/cluster.ts';
-import type { Run } from '../cluster/run.ts';
 
 type ReplyTo<R extends SingleQueueRequest> = Extract<QueueReply, { call: R['call'] }>;
 
@@ -20,17 +19,22 @@ export const textOf = ({ value }: MessageContent): string => Buffer.from(value ?
 
 export class Broker {
   readonly cluster: SimulatedCluster;
-  readonly run: Run;
+  /** Set when the faults have ended. */
+  stopping = false;
   readonly #logs = new Map<TopicId, PartitionId>();
   #published = 0;
 
-  constructor(run: Run) {
-    this.run = run;
-    this.cluster = run.cluster;
+  constructor(cluster: SimulatedCluster) {
+    this.cluster = cluster;
   }
 
   *createTopic(name: string, settings: Partial<TopicSettings> = {}): Task<Topic> {
-    const topic = yield* this.run.createTopic(name, 1, settings);
+    const { topic } = yield* this.cluster.call(this.cluster.client(name), {
+      call: 'createTopic',
+      name,
+      partitions: 1,
+      settings,
+    });
     this.#logs.set(topic.id, topic.partitions[0] as PartitionId);
     return topic;
   }
