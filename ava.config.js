@@ -6,7 +6,7 @@ import { enablePrivateCompileCache } from './bin/compile-cache.js';
 enablePrivateCompileCache();
 
 /** These files take longest. They start first, so that the run does not end with one of them on its own. */
-const SLOW = /test.(package|cluster.lifecycle|simulation.simulation)\.test\.ts$/;
+const SLOW = /test.(package|cluster.lifecycle|simulation.simulation|cluster.workloads)\.test\.ts$/;
 
 export default {
   extensions: ['ts'],

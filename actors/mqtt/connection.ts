@@ -2,7 +2,7 @@
  * The MQTT side of a push connection. It decodes and checks the client's packets, publishes its messages, and passes
  * everything else to the queue coordinator that owns the session, which also encodes the deliveries.
  */
-import type { Down, Message } from '../../runtime/actor.ts';
+import type { Address, Down, Message } from '../../runtime/actor.ts';
 import { LOGIN_FRAME_BYTES_MAX, NO_SECURITY, originOf, type Principal, type Security } from '../../src/model/access.ts';
 import { type Fault, ok, type Result } from '../../src/model/faults.ts';
 import type { NewMessage, PublishOutcome } from '../../src/model/message.ts';
@@ -120,10 +120,13 @@ export class MqttConnection implements PushHandler, PipelineOwner {
     }
   }
 
-  receive(untyped: Message): boolean {
+  receive(untyped: Message, from: Address): boolean {
     const message = untyped as SessionPush | Step | Down;
     switch (message.type) {
       case 'mqttPackets':
+        // A CONNECT attempt that failed here may have succeeded at a coordinator. Its packets would precede the CONNACK
+        // [MQTT-3.2.0-1], or carry packet ids that the session now uses for other messages.
+        if (from.name !== this.#session?.coordinator) return true;
         this.#flush();
         this.#link.send([message.packets]);
         this.#unreportedBytes += message.packets.length;

@@ -121,7 +121,7 @@ export class KafkaClient {
   }
 }
 
-function decodeResponse<Q extends Members, S extends Members>(
+export function decodeResponse<Q extends Members, S extends Members>(
   call: Call<Q, S>,
   version: number,
   frame: Uint8Array,

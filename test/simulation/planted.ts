@@ -1,6 +1,6 @@
 /**
- * Mutation test of the simulation: plants each bug in a copy of the sources and runs seeds until one fails. The failure
- * must reproduce with the printed command and disappear without the bug. Usage: `npm run simulate:planted`.
+ * Mutation test: plants each bug in a copy of the sources, and runs its test or simulation until that fails. The same
+ * test or seed must pass without the bug. Usage: `npm run simulate:planted`.
  */
 
 import { spawnSync } from 'node:child_process';
@@ -8,108 +8,129 @@ import { cpSync, mkdtempSync, readFileSync, rmSync, symlinkSync, writeFileSync }
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { parseArgs } from 'node:util';
-import { type PlantedBug, bugs as storageBugs } from './planted/bugs.ts';
-import { clusterBugs } from './planted/cluster-bugs.ts';
-import { queueBugs } from './planted/queue-bugs.ts';
-import { raftBugs } from './planted/raft-bugs.ts';
-
-const bugs = [...storageBugs, ...queueBugs, ...clusterBugs, ...raftBugs];
+import { PLANTED_BUGS, readSeeds, SEEDS_FILE } from './planted/all.ts';
+import type { PlantedBug } from './planted/bugs.ts';
 
 const ROOT = join(import.meta.dirname, '../..');
 const HELP = `Usage: npm run simulate:planted -- [options]
-Plants each bug in a copy of the sources and reports the seed or test that catches it. Takes about 15 minutes.
+Plants each bug in a copy of the sources and reports the seed or test that catches it. The seed that caught a bug
+last time is tried first.
 
-  --only NAME  plant only this bug:${bugs.map(({ name }) => `\n               ${name}`).join('')}
-  --seeds N    maximum seeds per bug (default 200)`;
+  --only TEXT  plant only the bugs whose name or file contains this text:
+${PLANTED_BUGS.map(({ name }) => `               ${name}`).join('\n')}
+  --seeds N    maximum seeds to search per bug (default 200)
+  --record     save the seeds that caught the bugs`;
 
 const { values } = parseArgs({
   options: {
     seeds: { type: 'string', default: '200' },
-    only: { type: 'string' },
+    only: { type: 'string', default: '' },
+    record: { type: 'boolean', default: false },
     help: { type: 'boolean', default: false },
   },
 });
 
-/** Timeout for reproducing a failure. */
-const AGAIN_MS_MAX = 300_000;
-
-/** Copies the sources to a temporary folder. */
-function copy(): string {
-  const folder = mkdtempSync(join(tmpdir(), 'callboard-planted-'));
-  for (const part of ['bin', 'src', 'actors', 'runtime', 'test', 'ava.config.js', 'package.json', 'tsconfig.json'])
-    cpSync(join(ROOT, part), join(folder, part), { recursive: true });
-  symlinkSync(join(ROOT, 'node_modules'), join(folder, 'node_modules'));
-  return folder;
+interface Failure {
+  /** Absent if a test failed. */
+  readonly seed?: number;
+  readonly description: string;
 }
 
-/** A checkout with the bug in it. */
-function plant(bug: PlantedBug): string {
-  const folder = copy();
-  const path = join(folder, bug.file);
-  const text = readFileSync(path, 'utf8');
-  const places = text.split(bug.old).length - 1;
-  if (places !== 1) throw new Error(`${bug.name}: the snippet occurs ${places} times in ${bug.file}, expected once`);
-  writeFileSync(
-    path,
-    text.replace(bug.old, () => bug.planted),
-  );
-  return folder;
-}
+/** A copy of the sources. */
+class Checkout {
+  readonly #folder = mkdtempSync(join(tmpdir(), 'callboard-planted-'));
+  /** The tests and seeds that pass without a bug. Many bugs share one. */
+  readonly #passing = new Set<string>();
 
-function passes(test: string, folder: string): boolean {
-  const ava = join(ROOT, 'node_modules/.bin/ava');
-  const { stdout, status } = spawnSync(ava, [test], { cwd: folder, encoding: 'utf8' });
-  if (!/passed|failed/.test(stdout)) throw new Error(`${test} did not run: ${stdout}`);
-  return status === 0;
-}
-
-/** Runs the reproduction command of a seed and returns whether it fails. */
-function failsAgain(command: string, folder: string): boolean {
-  const [program, ...given] = command.split(' ');
-  const executable = program === 'node' ? process.execPath : String(program);
-  const { status } = spawnSync(executable, given, { cwd: folder, stdio: 'ignore', timeout: AGAIN_MS_MAX });
-  if (status === null) throw new Error(`${command} did not end in ${AGAIN_MS_MAX / 1_000} s`);
-  return status !== 0;
-}
-
-/** Returns the test or seed that caught the bug, or null. Throws if it also fails without the bug. */
-function findFailure(bug: PlantedBug, folder: string, unmodified: string): string | null {
-  if (bug.test !== undefined) {
-    if (!passes(bug.test, unmodified)) throw new Error(`${bug.test} fails without ${bug.name}`);
-    return passes(bug.test, folder) ? null : bug.test;
+  constructor() {
+    for (const part of ['bin', 'src', 'actors', 'runtime', 'test', 'ava.config.js', 'package.json', 'tsconfig.json'])
+      cpSync(join(ROOT, part), join(this.#folder, part), { recursive: true });
+    symlinkSync(join(ROOT, 'node_modules'), join(this.#folder, 'node_modules'));
   }
-  const seeds = ['test/simulation/run.ts', '--seeds', values.seeds, '--until-failure', '--from', String(bug.seed ?? 1)];
-  if (bug.cluster) seeds.push('--cluster');
-  const { stdout, status } = spawnSync(process.execPath, seeds, { cwd: folder, encoding: 'utf8' });
-  if (status === 0) return null;
-  const lines = stdout.split('\n');
-  const at = lines.findIndex((line) => /^seed \d+ failed/.test(line));
-  const again = lines.slice(at).find((line) => /^ +again: /.test(line));
-  if (at < 0 || again === undefined) return null;
-  const command = again.slice(again.indexOf(':') + 2);
-  if (!failsAgain(command, folder)) throw new Error(`${bug.name}: ${command} does not fail again`);
-  if (failsAgain(command, unmodified)) throw new Error(`${command} fails without ${bug.name}`);
-  return `${lines[at]} ${lines[at + 1]?.trim()}`;
+
+  remove(): void {
+    rmSync(this.#folder, { recursive: true, force: true });
+  }
+
+  /** Null if the bug is missed. Throws if the failure is not due to the bug. */
+  catch(bug: PlantedBug, recorded: number | undefined): Failure | null {
+    const path = join(this.#folder, bug.file);
+    const text = readFileSync(path, 'utf8');
+    const parts = text.split(bug.old);
+    if (parts.length !== 2)
+      throw new Error(`the snippet occurs ${parts.length - 1} times in ${bug.file}, expected once`);
+    writeFileSync(path, parts.join(bug.planted));
+    let failure: Failure | null;
+    try {
+      failure = bug.test === undefined ? this.#search(bug, recorded) : this.#test(bug.test);
+    } finally {
+      writeFileSync(path, text);
+    }
+    const key = bug.test ?? `${flagsOf(bug)} ${failure?.seed}`;
+    if (failure === null || this.#passing.has(key)) return failure;
+    const unplanted = bug.test === undefined ? this.#simulate(bug, failure.seed as number, 1) : this.#test(bug.test);
+    if (unplanted !== null) throw new Error(`it also fails without the bug: ${unplanted.description}`);
+    this.#passing.add(key);
+    return failure;
+  }
+
+  #search(bug: PlantedBug, recorded: number | undefined): Failure | null {
+    const known = recorded === undefined ? null : this.#simulate(bug, recorded, 1);
+    if (known !== null) return known;
+    const found = this.#simulate(bug, bug.seed ?? 1, Number(values.seeds));
+    if (found !== null && this.#simulate(bug, found.seed as number, 1) === null)
+      throw new Error(`seed ${found.seed} does not fail again`);
+    return found;
+  }
+
+  #simulate(bug: PlantedBug, from: number, count: number): Failure | null {
+    const range = ['--from', String(from), '--seeds', String(count), '--until-failure'];
+    const output = this.#node(['test/simulation/run.ts', ...flagsOf(bug), ...range]);
+    const [, seed, violation] = /^seed (\d+) failed.*\n +(.*)/m.exec(output) ?? [];
+    if (seed === undefined && !output.includes('all passed')) throw new Error(`the simulation did not run: ${output}`);
+    return seed === undefined ? null : { seed: Number(seed), description: `seed ${seed}, ${violation?.slice(0, 200)}` };
+  }
+
+  #test(file: string): Failure | null {
+    const output = this.#node([join(ROOT, 'node_modules/.bin/ava'), '--fail-fast', file]);
+    if (/\d+ tests? (failed|remained pending)/.test(output)) return { description: file };
+    if (!/\d+ tests? passed/.test(output)) throw new Error(`${file} did not run: ${output}`);
+    return null;
+  }
+
+  #node(args: readonly string[]): string {
+    const env = { ...process.env, NODE_COMPILE_CACHE: join(this.#folder, '.cache') };
+    const { stdout, stderr } = spawnSync(process.execPath, args, { cwd: this.#folder, encoding: 'utf8', env });
+    return stdout + stderr;
+  }
+}
+
+function flagsOf({ workload, cluster }: PlantedBug): string[] {
+  return workload === undefined ? (cluster ? ['--cluster'] : []) : ['--workload', workload];
 }
 
 function main(): boolean {
+  const bugs = PLANTED_BUGS.filter(({ name, file }) => name.includes(values.only) || file.includes(values.only));
+  if (bugs.length === 0) throw new Error(`--only is ${values.only}; no bug has that in its name or file`);
+  const checkout = new Checkout();
   let missed = 0;
-  const unmodified = copy();
   for (const bug of bugs) {
-    if (values.only !== undefined && bug.name !== values.only) continue;
-    const folder = plant(bug);
     const begun = performance.now();
+    const tell = (verdict: string, detail: string): void =>
+      console.log(`${verdict} ${bug.name} (${((performance.now() - begun) / 1_000).toFixed(0)} s): ${detail}`);
     try {
-      const caught = findFailure(bug, folder, unmodified);
-      if (caught === null) missed += 1;
-      const seconds = ((performance.now() - begun) / 1_000).toFixed(0);
-      console.log(`${caught === null ? 'MISSED' : 'caught'} ${bug.name} (${seconds} s): ${caught ?? bug.why}`);
-    } finally {
-      rmSync(folder, { recursive: true, force: true });
+      const failure = checkout.catch(bug, readSeeds()[bug.name]);
+      if (failure === null) missed++;
+      tell(failure === null ? 'MISSED' : 'caught', failure?.description ?? bug.why);
+      if (values.record && failure?.seed !== undefined)
+        writeFileSync(SEEDS_FILE, `${JSON.stringify({ ...readSeeds(), [bug.name]: failure.seed }, null, 2)}\n`);
+    } catch (error) {
+      missed++;
+      tell('BROKEN', (error as Error).message);
     }
   }
-  rmSync(unmodified, { recursive: true, force: true });
-  console.log(missed === 0 ? 'all were caught' : `${missed} were missed`);
+  checkout.remove();
+  console.log(missed === 0 ? 'all were caught' : `${missed} were not caught`);
   return missed === 0;
 }
 

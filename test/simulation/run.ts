@@ -6,10 +6,8 @@
 import { type ChildProcess, fork } from 'node:child_process';
 import { availableParallelism } from 'node:os';
 import { parseArgs } from 'node:util';
-import { SIMULATED_FAULTS, simulateCluster } from '../../src/testing/index.ts';
-import { FAULTS } from './fault-injector.ts';
-import { MARKS } from './marks.ts';
-import { type SimulationResult, simulate as simulateNode } from './simulation.ts';
+import type { SimulationResult } from './simulation.ts';
+import { CLUSTER_SIMULATIONS, NODE_SIMULATION, type Simulation } from './simulations.ts';
 
 /** Minimum activity for a simulated hour to count. */
 const ACKED_PER_HOUR_LEAST = 10_000;
@@ -29,6 +27,8 @@ const HELP = `Usage: npm run simulate -- [options]
 Simulates a whole node under random faults, once per seed. The default 200 seeds take two to four minutes.
 
   --cluster        simulate three nodes instead of one
+  --workload NAME  the cluster's workload, or all (default partitions):
+                   ${CLUSTER_SIMULATIONS.map(({ name }) => name).join(', ')}
   --seeds N        number of seeds (default 200)
   --hours H        run H simulated hours; 100 hours take 15 to 35 minutes
   --from S         the first seed (default 1)
@@ -39,6 +39,7 @@ Simulates a whole node under random faults, once per seed. The default 200 seeds
 const { values } = parseArgs({
   options: {
     cluster: { type: 'boolean', default: false },
+    workload: { type: 'string' },
     seeds: { type: 'string', default: '200' },
     from: { type: 'string', default: '1' },
     hours: { type: 'string' },
@@ -51,29 +52,37 @@ const { values } = parseArgs({
   },
 });
 
-const simulate: typeof simulateNode = values.cluster
-  ? (options) => ({ ...simulateCluster(options), marks: {} })
-  : simulateNode;
-const mode = values.cluster ? ['--cluster'] : [];
+const { workload = values.cluster ? 'partitions' : undefined } = values;
+const simulations =
+  workload === undefined
+    ? [NODE_SIMULATION]
+    : CLUSTER_SIMULATIONS.filter(({ name }) => [name, 'all'].includes(workload));
+const [first] = simulations;
 
 if (values.help) console.log(HELP);
-else if (values.child) serve();
+else if (first === undefined || (values.trace && simulations.length > 1)) {
+  console.error(`--workload is ${workload}; expected one of ${CLUSTER_SIMULATIONS.map(({ name }) => name).join(', ')}`);
+  process.exitCode = 2;
+} else if (values.child) serve(first);
 else if (values.trace) {
-  const result = simulate({ seed: Number(values.from), trace: (line) => console.log(line) });
+  const result = first.simulate({ seed: Number(values.from), trace: (line) => console.log(line) });
   console.log(JSON.stringify(result, null, 2));
   process.exitCode = result.violations.length > 0 ? 1 : 0;
 } else {
   const count = values.hours === undefined ? Number(values.seeds) : Math.ceil(Number(values.hours) * SEEDS_PER_HOUR);
-  process.exitCode = (await runAll(Number(values.from), count)) ? 0 : 1;
+  for (const simulation of simulations) {
+    if (simulations.length > 1) console.log(`\n==== ${simulation.name}`);
+    if (!(await runAll(simulation, Number(values.from), count))) process.exitCode = 1;
+  }
 }
 
 /** Worker process: runs the seeds that it receives over IPC. */
-function serve(): void {
-  process.on('message', (seed: number) => process.send?.(attempt(seed)));
+function serve(simulation: Simulation): void {
+  process.on('message', (seed: number) => process.send?.(attempt(simulation, seed)));
 }
 
 /** Reports an exception in the harness as a failed seed. */
-function attempt(seed: number): SimulationResult {
+function attempt({ simulate }: Simulation, seed: number): SimulationResult {
   try {
     return simulate({ seed });
   } catch (error) {
@@ -86,7 +95,7 @@ function nothing(seed: number, why: string): SimulationResult {
   return { seed, violations: [why], chosen: [], ...counts };
 }
 
-async function runAll(from: number, count: number): Promise<boolean> {
+async function runAll(simulation: Simulation, from: number, count: number): Promise<boolean> {
   const begun = performance.now();
   const results: SimulationResult[] = [];
   const progress = setInterval(() => {
@@ -100,21 +109,25 @@ async function runAll(from: number, count: number): Promise<boolean> {
   };
   const take = (result: SimulationResult): void => {
     results.push(result);
-    tell(result);
+    tell(simulation, result);
   };
   const processes = Math.min(PROCESSES_MAX, availableParallelism(), count);
   try {
-    await Promise.all(Array.from({ length: processes }, () => work(give, take)));
+    await Promise.all(Array.from({ length: processes }, () => work(simulation, give, take)));
   } finally {
     clearInterval(progress);
   }
-  return report(results, performance.now() - begun);
+  return report(simulation, results, performance.now() - begun);
 }
 
 /** Feeds seeds to a worker process, replacing the worker if it hangs or exits. */
-async function work(give: () => number | null, take: (result: SimulationResult) => void): Promise<void> {
+async function work(
+  { flags }: Simulation,
+  give: () => number | null,
+  take: (result: SimulationResult) => void,
+): Promise<void> {
   for (let seed = give(); seed !== null; ) {
-    const child = fork(import.meta.filename, ['--child', ...mode], { execArgv: NODE_OPTIONS });
+    const child = fork(import.meta.filename, ['--child', ...flags], { execArgv: NODE_OPTIONS });
     const ended = new Promise((resolve) => child.once('exit', resolve));
     while (seed !== null) {
       const result = await runIn(child, seed);
@@ -148,12 +161,12 @@ function failures(results: readonly SimulationResult[]): SimulationResult[] {
   return results.filter(({ violations }) => violations.length > 0);
 }
 
-function tell({ seed, digest, violations, chosen }: SimulationResult): void {
+function tell({ flags }: Simulation, { seed, digest, violations, chosen }: SimulationResult): void {
   if (values.digests) console.log(`${seed} ${digest}`);
   if (violations.length === 0) return;
   console.log(`seed ${seed} failed, with ${chosen.join(', ') || 'no faults'}:`);
   for (const violation of violations.slice(0, 3)) console.log(`  ${violation}`);
-  console.log(`  again: node test/simulation/run.ts ${[...mode, '--from', seed].join(' ')} --trace`);
+  console.log(`  again: node test/simulation/run.ts ${[...flags, '--from', seed].join(' ')} --trace`);
 }
 
 /** Formats the summed counts by name, most frequent first. */
@@ -186,14 +199,14 @@ function hoursOf(results: readonly SimulationResult[]): readonly [counting: numb
 }
 
 /** Prints the summary. Returns true if all seeds passed and enough hours had the minimum activity. */
-function report(results: readonly SimulationResult[], ms: number): boolean {
+function report({ coverage }: Simulation, results: readonly SimulationResult[], ms: number): boolean {
   const hours = sum(results.map(({ simulatedMs }) => simulatedMs)) / HOUR_MS;
   const acked = sum(results.map((result) => result.acked));
   const faults = sum(results.flatMap((result) => Object.values(result.faults)));
   console.log(`\nfaults injected\n${table(results.map((result) => result.faults))}`);
   console.log(`\ncoverage markers\n${table(results.map(({ marks }) => marks))}`);
   const met = new Set(results.flatMap((result) => [...Object.keys(result.faults), ...Object.keys(result.marks)]));
-  const unmet = (values.cluster ? SIMULATED_FAULTS : [...FAULTS, ...MARKS]).filter((name) => !met.has(name));
+  const unmet = coverage.filter((name) => !met.has(name));
   console.log(`\nnever hit: ${unmet.join('; ') || 'none'}`);
   const rates = `${Math.round(acked / hours)} acknowledged operations and ${Math.round(faults / hours)} faults an hour`;
   console.log(

@@ -1,12 +1,9 @@
 /** Runs a few simulation seeds and checks determinism. `npm run simulate` runs many more. */
 
 import { execFileSync } from 'node:child_process';
-import { readFileSync } from 'node:fs';
 import { fileURLToPath } from 'node:url';
 import test from 'ava';
 import { LONG } from '../support/long.ts';
-import { bugs } from './planted/bugs.ts';
-import { clusterBugs } from './planted/cluster-bugs.ts';
 import { simulate } from './simulation.ts';
 
 const RUN = fileURLToPath(new URL('run.ts', import.meta.url));
@@ -29,11 +26,4 @@ test('a seed gives the same digest in another process', (t) => {
     encoding: 'utf8',
   });
   t.true(printed.includes(`4 ${simulate({ seed: 4 }).digest}\n`), printed);
-});
-
-test('the snippet of every planted bug occurs exactly once', (t) => {
-  for (const { name, file, old } of [...bugs, ...clusterBugs]) {
-    const text = readFileSync(new URL(`../../${file}`, import.meta.url), 'utf8');
-    t.is(text.split(old).length - 1, 1, `${name} in ${file}`);
-  }
 });

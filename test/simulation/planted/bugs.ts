@@ -10,7 +10,9 @@ export interface PlantedBug {
   readonly test?: string;
   /** The cluster simulation catches the bug, not the single-node one. */
   readonly cluster?: true;
-  /** The first seed to try. Default: 1. */
+  /** The cluster simulation catches the bug with this workload. */
+  readonly workload?: string;
+  /** The first seed of a search. Default: 1. */
   readonly seed?: number;
 }
 

@@ -1,57 +1,57 @@
-/** Bugs that the queue simulation must catch with its default seeds. */
+/** Bugs that the queue simulation must catch. */
 import type { PlantedBug } from './bugs.ts';
 
-const test = 'test/simulation/queues/queues.test.ts';
+const workload = 'queues';
 
 export const queueBugs: readonly PlantedBug[] = [
   {
-    name: 'bind without a barrier',
+    name: 'queues: bind without a barrier',
     file: 'actors/queue-coordinator/router.ts',
     old: 'this.#requests.push({ topics, passed });',
     planted: 'passed(null, new Map());',
     why: 'a queue receives messages that were confirmed before it was bound',
-    test,
+    workload,
   },
   {
-    name: 'unbind logged before its checkpoint',
+    name: 'queues: unbind logged before its checkpoint',
     file: 'actors/queue-coordinator/engine.ts',
     old: 'this.checkpoint();\n    this.#append(record);',
     planted:
       "if (record.type !== 'unfollowed') this.checkpoint();\nthis.#append(record);\nif (record.type === 'unfollowed') this.#stateLog.flush();",
     why: 'a recovery routes confirmed messages without the binding',
-    test,
+    workload,
   },
   {
-    name: 'move resent under a new epoch',
+    name: 'queues: move resent under a new epoch',
     file: 'actors/delivery/mover.ts',
     old: 'this.#sending.add(log);',
     planted:
       "this.#sending.add(log);\nif (target.count > 0) this.#owner.propose({ type: 'moveStarted', target: log, count: target.count, epoch: target.epoch + 1, sequence: 0 });",
     why: 'a dead letter is stored twice',
-    test,
+    workload,
   },
   {
-    name: 'stale ack accepted',
+    name: 'queues: stale ack accepted',
     file: 'src/delivery/queue.ts',
     old: 'slot?.leaseId === leaseId;',
     planted: 'true;',
     why: 'a slow worker settles a message that another worker holds',
-    test,
+    workload,
   },
   {
-    name: 'segment deleted before relocation is logged',
+    name: 'queues: segment deleted before relocation is logged',
     file: 'actors/queue-coordinator/retention.ts',
     old: 'this.#engine.whenCommitted(() => respond(lowest));',
     planted: 'respond(2 * expired.bytes < query.expiredBytes ? Math.max(before, lowest) : lowest);',
     why: 'a crash leaves queues with references to deleted records',
-    test,
+    workload,
   },
   {
-    name: 'due time rounded down',
+    name: 'queues: due time rounded down',
     file: 'actors/batcher.ts',
     old: 'deliverAt: message.deliverAt }',
     planted: 'deliverAt: message.deliverAt - (message.deliverAt % 1_000) }',
     why: 'a delayed message arrives early',
-    test,
+    workload,
   },
 ];

@@ -8,8 +8,7 @@ import type { Topic } from '../../../src/model/topic.ts';
 import type { Task } from '../../../src/testing/simulation/cluster.ts';
 import type { Broker } from './broker.ts';
 
-/** Returns the number of messages that had to be in a queue. */
-export function* bindingWorkload(broker: Broker, topic: Topic): Task<number> {
+export function* bindingWorkload(broker: Broker, topic: Topic): Task {
   const { cluster } = broker;
   const scope = topic.name;
   // Keeps the topic routed between bindings, without holding on to its records.
@@ -17,7 +16,7 @@ export function* bindingWorkload(broker: Broker, topic: Topic): Task<number> {
   yield* broker.call({ call: 'declareQueue', queue: sink, settings: { lengthMax: 0 } });
   yield* broker.call({ call: 'bind', queue: sink, topic: topic.id });
   const rounds: { queue: QueueRef; before: string[]; during: string[] }[] = [];
-  while (!broker.stopping) {
+  while (!broker.run.stopping) {
     const queue = { name: `${scope}-${rounds.length}`, scope };
     yield* broker.call({ call: 'declareQueue', queue });
     const before = yield* broker.publish(topic, 40);
@@ -34,5 +33,5 @@ export function* bindingWorkload(broker: Broker, topic: Topic): Task<number> {
     if (during.some((value) => !contents.has(value)))
       cluster.violate(`${queue.name} lacks a message that was published while it was bound`);
   }
-  return rounds.flatMap(({ during }) => during).length;
+  broker.run.mark('queues: message routed by a binding', rounds.flatMap(({ during }) => during).length);
 }

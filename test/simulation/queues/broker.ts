@@ -10,6 +10,7 @@ import { coordinatorOfPartition, coordinatorOfScope, type Delivery, type QueueRe
 import type { Topic, TopicSettings } from '../../../src/model/topic.ts';
 import type { QueueReply, SingleQueueRequest } from '../../../src/requests/queues.ts';
 import type { SimulatedCluster, Task } from '../../../src/testing/simulation/cluster.ts';
+import type { Run } from '../cluster/run.ts';
 
 type ReplyTo<R extends SingleQueueRequest> = Extract<QueueReply, { call: R['call'] }>;
 
@@ -19,22 +20,17 @@ export const textOf = ({ value }: MessageContent): string => Buffer.from(value ?
 
 export class Broker {
   readonly cluster: SimulatedCluster;
-  /** Set when the faults have ended. */
-  stopping = false;
+  readonly run: Run;
   readonly #logs = new Map<TopicId, PartitionId>();
   #published = 0;
 
-  constructor(cluster: SimulatedCluster) {
-    this.cluster = cluster;
+  constructor(run: Run) {
+    this.run = run;
+    this.cluster = run.cluster;
   }
 
   *createTopic(name: string, settings: Partial<TopicSettings> = {}): Task<Topic> {
-    const { topic } = yield* this.cluster.call(this.cluster.client(name), {
-      call: 'createTopic',
-      name,
-      partitions: 1,
-      settings,
-    });
+    const topic = yield* this.run.createTopic(name, 1, settings);
     this.#logs.set(topic.id, topic.partitions[0] as PartitionId);
     return topic;
   }

@@ -5,18 +5,19 @@ import type { Broker } from './broker.ts';
 
 const DELAY_MS_MAX = 4_000;
 
-/** Returns the number of confirmed messages. A lost one makes the simulation time out. */
-export function* delayWorkload(broker: Broker, topic: Topic): Task<number> {
+/** A lost message makes the simulation time out. */
+export function* delayWorkload(broker: Broker, topic: Topic): Task {
   const { cluster } = broker;
   const { clock, random } = cluster.world;
   const confirmed: string[] = [];
   for (;;) {
-    if (!broker.stopping)
+    if (!broker.run.stopping)
       confirmed.push(...(yield* broker.publish(topic, 2, { deliverAt: clock.now() + random.below(DELAY_MS_MAX) })));
     yield* cluster.sleep(0, 1_000);
     const arrived = yield* broker.contentsOf(topic);
     for (const value of arrived.keys())
       if (Number(value.split('@')[1]) > clock.now()) cluster.violate(`${value} arrived early, by ${clock.now()}`);
-    if (broker.stopping && confirmed.every((value) => arrived.has(value))) return confirmed.length;
+    if (broker.run.stopping && confirmed.every((value) => arrived.has(value)))
+      return broker.run.mark('queues: delayed message', confirmed.length);
   }
 }

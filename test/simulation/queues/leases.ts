@@ -21,8 +21,7 @@ const LEASE_MS = 1_500;
 const ID_SLACK_MS = 10;
 const WORKERS = 4;
 
-/** Returns the number of dead letters. */
-export function* leaseWorkload(broker: Broker, topic: Topic, deadLetters: Topic, indexed: boolean): Task<number> {
+export function* leaseWorkload(broker: Broker, topic: Topic, deadLetters: Topic, indexed: boolean): Task {
   const { cluster } = broker;
   const queue: QueueRef = indexed ? { name: topic.name } : { name: topic.name, topic: topic.id, partition: id(0) };
   const ordered = cluster.pick(['key', 'none'] as const);
@@ -36,7 +35,7 @@ export function* leaseWorkload(broker: Broker, topic: Topic, deadLetters: Topic,
   const confirmed: string[] = [];
   let empty = false;
   const workers = Array.from({ length: WORKERS }, () => cluster.spawn(work(broker, queue, leases, () => empty)));
-  while (!broker.stopping) {
+  while (!broker.run.stopping) {
     confirmed.push(...(yield* broker.publish(topic, 4)));
     yield* cluster.sleep(0, 800);
   }
@@ -54,7 +53,7 @@ export function* leaseWorkload(broker: Broker, topic: Topic, deadLetters: Topic,
       violate(`${textOf(lease)} is ${dead.has(textOf(lease)) ? 'a' : 'no'} dead letter after its ${lease.action}`);
   const acked = new Set(leases.filter(({ action, accepted }) => action === 'ack' && accepted !== false).map(textOf));
   for (const value of confirmed) if (!acked.has(value) && !dead.has(value)) violate(`${value} is lost`);
-  return dead.size;
+  broker.run.mark('queues: dead letter', dead.size);
 }
 
 function* work(broker: Broker, queue: QueueRef, history: Lease[], isDone: () => boolean): Task {

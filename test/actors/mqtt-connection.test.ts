@@ -1,0 +1,58 @@
+/** An MQTT connection whose first CONNECT attempt fails after it has reached a coordinator. */
+import test from 'ava';
+import { generate } from 'mqtt-packet';
+import type { PushConnection } from '../../actors/connection/push-connection.ts';
+import { HeapBudget } from '../../actors/heap-budget.ts';
+import { MqttConnection } from '../../actors/mqtt/connection.ts';
+import type { Address, Message } from '../../runtime/actor.ts';
+import { resolveSettings } from '../../src/config.ts';
+import { fault } from '../../src/model/faults.ts';
+import { GIB, MIB } from '../../src/model/limits.ts';
+import { mqttOptionsOf } from '../../src/settings/mqtt.ts';
+
+const { settings } = resolveSettings({ flags: {}, machine: { cores: 2, memoryBytes: GIB, terminal: false } });
+const CONNACK = '20020100';
+
+test('only the coordinator that accepted the CONNECT can send packets, and none before the CONNACK', (t) => {
+  const written: string[] = [];
+  const mailbox: Message[] = [];
+  const pending: ((reply: object) => void)[] = [];
+  const watched: Address[] = [];
+  const link = {
+    open: true,
+    socket: { remote: '127.0.0.1:1' },
+    services: { heapBudget: new HeapBudget(MIB) },
+    context: {
+      node: 1,
+      when: (start: (done: (value: unknown) => void) => void, wrap: (value: unknown) => Message) =>
+        start((value) => mailbox.push(wrap(value))),
+      after: (_ms: number, message: Message) => mailbox.push(message),
+      watch: (address: Address) => watched.push(address),
+    },
+    request: (_request: object, done: (reply: object) => void) => pending.push(done),
+    send: (views: Uint8Array[]) => written.push(Buffer.concat(views).toString('hex')),
+    established: () => undefined,
+  };
+  const connection = new MqttConnection(link as unknown as PushConnection, mqttOptionsOf(settings, 8 * MIB));
+  const former = { node: 2, name: 'queue-coordinator/37@2', incarnation: 1 } as Address;
+  const turn = (): void => {
+    for (const message of mailbox.splice(0)) connection.receive(message, former);
+    connection.afterTurn();
+  };
+  const push = (hex: string, from: Address): void =>
+    void connection.receive({ type: 'mqttPackets', packets: Buffer.from(hex, 'hex'), messages: 0 } as Message, from);
+
+  const connect = generate({ cmd: 'connect', clientId: 'device', clean: false, protocolVersion: 4 });
+  connection.frame(connect, 0, connection.measure(connect, 0));
+  turn();
+  pending.shift()?.({ call: 'refused', fault: fault('UNAVAILABLE', 'node 2 is unreachable') });
+  push('62020001', former);
+  turn();
+  t.deepEqual(written, []);
+
+  const result = { sessionPresent: true, persistent: true, hasNoLocal: false, mappings: [] };
+  pending.shift()?.({ call: 'queueCommand', result });
+  push('62020002', former);
+  push('62020003', watched[0] as Address);
+  t.deepEqual(written, [CONNACK, '62020003']);
+});

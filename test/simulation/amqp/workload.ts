@@ -1,0 +1,50 @@
+/** The AMQP workload: confirms, acks, transactions, dead letters, bindings and exclusive use. */
+import { AmqpConnection } from '../../../actors/amqp/connection.ts';
+import { amqpOptionsOf } from '../../../src/settings/amqp.ts';
+import type { ClusterWorkload } from '../cluster/workload.ts';
+import { bindings } from './bindings.ts';
+import { AMQP_PORT } from './client.ts';
+import { exclusiveConsumers, exclusiveQueues } from './exclusive.ts';
+import { jobs } from './jobs.ts';
+
+export const amqp: ClusterWorkload = {
+  name: 'amqp',
+  settings: { 'amqp.enabled': true },
+  listeners: [
+    {
+      name: 'amqp',
+      port: AMQP_PORT,
+      setup: (settings) => (init) => {
+        const options = amqpOptionsOf(settings, init.batchBytesLimit as number, '0.0.0');
+        return { createHandler: (link) => new AmqpConnection(link, options) };
+      },
+    },
+  ],
+  actors: /^(queue-coordinator|batcher|push-connection)\//,
+  crashPoints: {
+    moveFinished: 0.02,
+    window: 0.003,
+    'amqp.bound': 0.05,
+    'amqp.unbound': 0.05,
+    'amqp.queueDeleted': 0.1,
+  },
+  marks: [
+    'amqp: confirmed message',
+    'amqp: redelivery',
+    'amqp: commit',
+    'amqp: rollback',
+    'amqp: rejected message',
+    'amqp: expired message',
+    'amqp: message around a binding',
+    'amqp: exclusive delivery',
+    'amqp: exclusive queue',
+  ],
+  *start(run) {
+    return {
+      jobs: yield* jobs(run),
+      bindings: bindings(run),
+      'exclusive consumers': exclusiveConsumers(run),
+      'exclusive queues': exclusiveQueues(run),
+    };
+  },
+};

@@ -1,0 +1,139 @@
+/** Runs one seed of a workload on three simulated nodes: set-up, a calm start, faults, recovery and the final checks. */
+import { hash } from 'node:crypto';
+import type { NodeInit } from '../../../actors/node.ts';
+import type { Settings } from '../../../src/settings.ts';
+import { SimulatedCluster, type Task } from '../../../src/testing/simulation/cluster.ts';
+import { injectFaults, type SimulatedFault } from '../../../src/testing/simulation/faults.ts';
+import type { SimulatedListener } from '../../../src/testing/simulation/node.ts';
+import type { SimulationResult } from '../simulation.ts';
+import { CLIENT_HOST, RECOVERY_MS_MAX, Run } from './run.ts';
+
+export interface ClusterWorkload {
+  readonly name: string;
+  readonly settings?: Partial<Settings>;
+  readonly listeners?: readonly SimulatedListener[];
+  /** The names of the actors that get crashes of their own. */
+  readonly actors: RegExp;
+  /**
+   * Random faults rarely fall between the two writes of one operation. This is the chance that an actor crashes just
+   * before it writes a state record of the given type, or of the second type right after the first.
+   */
+  readonly crashPoints: Readonly<Record<string, number>>;
+  /** The cases that the clients count with {@link Run.mark}. A few seeds must reach them all. */
+  readonly marks: readonly string[];
+  /** Prepares the cluster and returns the clients by name. Each runs until {@link Run.stopping}, then checks its history. */
+  start(run: Run): Task<Record<string, Task>>;
+}
+
+/** The faults that no acknowledged operation may suffer from. Each seed has the first and a random part of the others. */
+export const NODE_FAULTS: readonly SimulatedFault[] = [
+  'process crash',
+  'power cut',
+  'power cut on all hosts',
+  'wiped disk',
+  'shard crash',
+  'actor crash',
+  'isolated node',
+  'one-way partition',
+  'message loss',
+  'slow disk',
+  'write error',
+  'clean restart',
+  'forced flushes',
+  'partition move',
+];
+export const OWN_FAULTS = ['crash of a workload actor', 'crash point', 'reset client connections'] as const;
+
+const CALM_MS = 3_000;
+const FAULTS_MS = 20_000;
+
+type Count = (fault: (typeof OWN_FAULTS)[number], where: string) => void;
+
+export function simulateWorkload(
+  workload: ClusterWorkload,
+  { seed, trace }: { readonly seed: number; readonly trace?: (line: string) => void },
+): SimulationResult {
+  const { settings = {}, listeners = [] } = workload;
+  const faults: Record<string, number> = {};
+  const count: Count = (fault, where) => {
+    cluster.trace(`fault: ${fault} at ${where}`);
+    faults[fault] = (faults[fault] ?? 0) + 1;
+  };
+  const reachPoint = (point: string): void => {
+    const probability = workload.crashPoints[point];
+    if (probability === undefined || run.phase !== 'faults' || !run.random.chance(probability)) return;
+    count('crash point', point);
+    throw new Error(`injected crash before ${point}`);
+  };
+  const adjustInit = (init: NodeInit): NodeInit => withCrashPoints(init, reachPoint);
+  const cluster: SimulatedCluster = new SimulatedCluster({ seed, trace, settings, listeners, adjustInit });
+  const run: Run = new Run(cluster);
+  const chosen = NODE_FAULTS.filter((_, index) => index === 0 || run.random.chance(0.4));
+  const clients = new Map<string, () => boolean>();
+
+  function* phases(): Task {
+    for (const [name, task] of Object.entries(yield* workload.start(run))) clients.set(name, cluster.spawn(task));
+    yield* cluster.sleep(CALM_MS);
+    run.phase = 'faults';
+    cluster.spawn(disturb(run, workload.actors, count));
+    yield* injectFaults(cluster, chosen, FAULTS_MS, faults);
+    run.phase = 'stopping';
+  }
+  cluster.runUntil(() => cluster.problems.length === 0, RECOVERY_MS_MAX, 'the cluster to form');
+  cluster.runUntil(cluster.spawn(phases()), 2 * RECOVERY_MS_MAX, 'the set-up and the faults to end');
+  for (const [name, isDone] of clients) cluster.runUntil(isDone, 3 * RECOVERY_MS_MAX, `the ${name} to finish`);
+
+  const { marks, random, now } = run;
+  return {
+    seed,
+    violations: cluster.violations,
+    chosen,
+    digest: hash('sha1', JSON.stringify([marks, now, random.next(), cluster.world.random.next()])).slice(0, 16),
+    simulatedMs: cluster.world.clock.monotonic(),
+    acked: Object.values(marks).reduce((sum, each) => sum + each, 0),
+    recordsRead: 0,
+    faults,
+    marks,
+  };
+}
+
+/** Crashes the workload's actors, and resets the connections of its clients. */
+function* disturb(run: Run, actors: RegExp, count: Count): Task {
+  const { cluster } = run;
+  for (yield* cluster.sleep(0, 4_000); !run.stopping; yield* cluster.sleep(0, 4_000)) {
+    const node = cluster.pick(cluster.nodes);
+    const cells = node.shards
+      .flatMap((shard) => [...shard.router.cells.values()])
+      .filter(({ name, context }) => context !== null && actors.test(name));
+    if (cells.length === 0 || run.random.chance(0.2)) {
+      count('reset client connections', node.name);
+      cluster.world.internet.reset(CLIENT_HOST, node.name);
+    } else {
+      const cell = cluster.pick(cells);
+      count('crash of a workload actor', `${cell.name} on ${node.name}`);
+      cell.crashed(new Error('injected crash'), 'injected');
+    }
+  }
+}
+
+interface StateRecord {
+  readonly type?: string;
+  /** In a record of a queue coordinator's extension. */
+  readonly name?: string;
+  readonly record?: StateRecord;
+}
+
+/** An extension's record is named like `mqtt.will`, or like `rocketmq` if it has no type. */
+function withCrashPoints(init: NodeInit, reach: (point: string) => void): NodeInit {
+  let previous = '';
+  const encode = (value: unknown): Uint8Array => {
+    const { type = '', name, record } = (value as (StateRecord | null)[])[2] ?? {};
+    const point = type === 'extension' ? [name, record?.type].filter(Boolean).join('.') : type;
+    const pair = `${previous} ${point}`;
+    previous = point;
+    reach(point);
+    reach(pair);
+    return init.codec.encode(value);
+  };
+  return { ...init, codec: { ...init.codec, encode } };
+}

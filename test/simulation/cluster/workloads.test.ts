@@ -1,0 +1,16 @@
+/** Runs a few seeds of each cluster workload. `npm run simulate:cluster -- --workload all` runs many more. */
+import test from 'ava';
+import { sized } from '../../support/long.ts';
+import { simulateWorkload } from './workload.ts';
+import { WORKLOADS } from './workloads.ts';
+
+for (const workload of WORKLOADS) {
+  test.serial(`the ${workload.name} workload passes under faults, and a seed reproduces its run`, (t) => {
+    const results = Array.from({ length: sized(1, 10) }, (_, index) => simulateWorkload(workload, { seed: index + 1 }));
+    for (const { seed, violations } of results)
+      t.deepEqual(violations, [], `npm run simulate:cluster -- --workload ${workload.name} --from ${seed} --trace`);
+    const unreached = workload.marks.filter((mark) => !results.some(({ marks }) => mark in marks));
+    t.deepEqual(unreached, []);
+    t.deepEqual(simulateWorkload(workload, { seed: 1 }), results[0]);
+  });
+}

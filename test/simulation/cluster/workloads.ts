@@ -1,0 +1,9 @@
+/** The workloads of the cluster simulation, besides the partition workload that `callboard/testing` exports. */
+import { amqp } from '../amqp/workload.ts';
+import { mqtt } from '../mqtt/workload.ts';
+import { queues } from '../queues/workload.ts';
+import { rocketmq } from '../rocketmq/workload.ts';
+import { transactions } from '../transactions/workload.ts';
+import type { ClusterWorkload } from './workload.ts';
+
+export const WORKLOADS: readonly ClusterWorkload[] = [queues, mqtt, amqp, rocketmq, transactions];

@@ -1,0 +1,59 @@
+/**
+ * Persistent sessions publish numbered messages. Checks that each subscriber receives every message, first in the order
+ * of its publisher, and a QoS 2 message only once, and that a shared subscription as a whole misses none.
+ */
+import type { Task } from '../../../src/testing/simulation/cluster.ts';
+import { type Run, Tally } from '../cluster/run.ts';
+import { persistent, Session } from './client.ts';
+
+/** Subscribes, and returns the task that publishes and checks. */
+export function* deliveries(run: Run): Task<Task> {
+  const published: string[] = [];
+  const recipients = new Map<string, Tally>();
+  for (const qos of [1, 2] as const) {
+    const hello = persistent(`subscriber-${qos}`, run.cluster.pick([4, 5]));
+    const properties = { ...hello.properties, receiveMaximum: run.cluster.pick([2, 100]) };
+    const session = new Session(run, { ...hello, properties });
+    recipients.set(session.name, checkOrder(run, session));
+    yield* session.subscribe('data/#', qos);
+  }
+  const shared = new Tally();
+  recipients.set('the shared subscription', shared);
+  for (const name of ['member-1', 'member-2']) {
+    const session = new Session(run, persistent(name));
+    session.onMessage = ({ payload }) => void (shared.add(String(payload)) === 1 && run.mark('mqtt: shared message'));
+    yield* session.subscribe('$share/group/data/#', 1);
+  }
+
+  function* publishAndCheck(): Task {
+    yield* run.all(([1, 2, 2] as const).map((qos, index) => publish(run, `publisher-${index}`, qos, published)));
+    for (const [name, received] of recipients)
+      yield* run.expectAll(`${name} never received`, () => received.lacking(published));
+  }
+  return publishAndCheck();
+}
+
+function* publish(run: Run, name: string, qos: 1 | 2, published: string[]): Task {
+  const session = new Session(run, persistent(name, run.cluster.pick([4, 5])));
+  for (let number = 1; !run.stopping; number++) {
+    published.push(`${name}#${number}`);
+    yield* session.publish(`data/${name}`, `${name}#${number}`, qos);
+    if (run.random.chance(0.5)) yield* run.cluster.sleep(0, 600);
+  }
+  yield* session.flush();
+  session.end();
+}
+
+function checkOrder(run: Run, session: Session): Tally {
+  const received = new Tally();
+  const latest = new Map<string, number>();
+  session.onMessage = ({ topic, payload, qos }) => {
+    const value = String(payload);
+    if (received.add(value) > 1) return run.check(qos < 2, `${session.name} received ${value} twice with QoS 2`);
+    const expected = (latest.get(topic) ?? 0) + 1;
+    run.check(value.endsWith(`#${expected}`), `${session.name} received ${value} before number ${expected}`);
+    latest.set(topic, expected);
+    run.mark(`mqtt: QoS ${qos} message`);
+  };
+  return received;
+}

@@ -1,0 +1,48 @@
+/** The MQTT workload: QoS 1 and 2, shared subscriptions, retained values, takeovers and wills, in MQTT 3.1.1 and 5. */
+import { mqttProtocol } from '../../../actors/mqtt/listener.ts';
+import { mqttOptionsOf } from '../../../src/settings/mqtt.ts';
+import type { ClusterWorkload } from '../cluster/workload.ts';
+import { MQTT_PORT } from './client.ts';
+import { deliveries } from './deliveries.ts';
+import { retained } from './retained.ts';
+import { takeover } from './takeover.ts';
+import { wills } from './wills.ts';
+
+export const mqtt: ClusterWorkload = {
+  name: 'mqtt',
+  settings: { 'mqtt.enabled': true },
+  listeners: [
+    {
+      name: 'mqtt',
+      port: MQTT_PORT,
+      setup: (settings) => (init) => mqttProtocol(mqttOptionsOf(settings, init.batchBytesLimit as number), 1),
+    },
+  ],
+  actors: /^(queue-coordinator|batcher|push-connection)\//,
+  crashPoints: {
+    moveFinished: 0.01,
+    'mqtt.received': 0.01,
+    'mqtt.released': 0.01,
+    'mqtt.inflight': 0.005,
+    'mqtt.retained': 0.02,
+    'mqtt.willEnded': 0.05,
+  },
+  marks: [
+    'mqtt: QoS 1 message',
+    'mqtt: QoS 2 message',
+    'mqtt: shared message',
+    'mqtt: resumed session',
+    'mqtt: retained value',
+    'mqtt: takeover',
+    'mqtt: published will',
+    'mqtt: cancelled will',
+  ],
+  *start(run) {
+    return {
+      deliveries: yield* deliveries(run),
+      wills: yield* wills(run),
+      'retained values': retained(run),
+      takeovers: takeover(run),
+    };
+  },
+};

@@ -1,0 +1,145 @@
+/** Bugs that the MQTT, AMQP, RocketMQ and Kafka transaction workloads of the cluster simulation must catch. */
+import type { PlantedBug } from './bugs.ts';
+
+const caughtBy = (workload: string, bugs: readonly PlantedBug[]): PlantedBug[] =>
+  bugs.map((bug) => ({ ...bug, name: `${workload}: ${bug.name}`, workload }));
+
+const mqtt = caughtBy('mqtt', [
+  {
+    name: 'inbound QoS 2 id not logged',
+    file: 'actors/mqtt/coordinator/exactly-once.ts',
+    old: "store.change(session, { type: 'received',",
+    planted: "store.apply({ client: session.client, type: 'received',",
+    why: 'a PUBLISH that is resent after a failover is stored twice',
+  },
+  {
+    name: 'PUBREL sent before the PUBREC is committed',
+    file: 'actors/mqtt/coordinator/outbox.ts',
+    old: 'this.#needsCommit ||= this.#inflight.isLogged;',
+    planted: '',
+    why: 'a subscriber receives a QoS 2 message again after a failover',
+  },
+  {
+    name: 'wills dropped at a failover',
+    file: 'actors/mqtt/coordinator/wills.ts',
+    old: "this.#schedule(will, graceEnd + will.delayMs, 'always');",
+    planted: 'this.#end(will);',
+    why: 'the will of a device that never returns is lost',
+  },
+  {
+    name: 'deletion of a retained value not logged',
+    file: 'actors/mqtt/coordinator/retained.ts',
+    old: "failure !== null) this.#propose({ type: 'retainedDeleted', name });",
+    planted: "failure !== null) this.apply({ type: 'retainedDeleted', name });",
+    why: 'a deleted value returns after a failover',
+  },
+  {
+    name: 'replaced connection left open',
+    file: 'actors/mqtt/coordinator/lifecycle.ts',
+    old: 'if (!isRetry)\n',
+    planted: 'if (false)\n',
+    why: 'two connections have one client id',
+  },
+]);
+
+const amqp = caughtBy('amqp', [
+  {
+    name: 'unknown outcome confirmed',
+    file: 'actors/amqp/publisher.ts',
+    old: '?? STATUS.nacked;',
+    planted: '?? STATUS.routed;',
+    why: 'a confirmed message is lost in a failover',
+  },
+  {
+    name: 'commit succeeds without its acks',
+    file: 'actors/amqp/channel.ts',
+    old: 'delivery.origin.epoch === this.#coordinator.epoch',
+    planted: 'delivery',
+    why: 'a message returns after its ack was committed',
+  },
+  {
+    name: 'exclusive queue outlives its connection',
+    file: 'actors/amqp/coordinator/extension.ts',
+    old: 'owner !== null && !connections.has(owner)',
+    planted: 'false',
+    why: 'the queue of a connection that ended during a failover is never deleted',
+  },
+  {
+    name: 'second exclusive consumer admitted',
+    file: 'actors/amqp/coordinator/channel-feed.ts',
+    old: 'const [other] = queue.consumers;',
+    planted: 'const [other] = [];',
+    why: 'two exclusive consumers share a queue',
+  },
+  {
+    name: 'redelivered flag lost at a failover',
+    file: 'actors/queue-coordinator.ts',
+    old: 'queue.beginRecovery();',
+    planted: '',
+    why: 'a consumer takes a repeated message for a new one',
+  },
+]);
+
+const rocketmq = caughtBy('rocketmq', [
+  {
+    name: 'queue lock not logged',
+    file: 'actors/rocketmq/registry.ts',
+    old: 'if (allowed) this.#host.propose(record);',
+    planted: 'if (allowed) this.apply(record);',
+    why: 'a queue has two orderly consumers after a failover',
+  },
+  {
+    name: 'failed offset commit acknowledged',
+    file: 'actors/rocketmq/remoting/offsets.ts',
+    old: "yield* commit(caller, groupName(fields.text('consumerGroup')),",
+    planted: "yield* ((...all) => attempt(commit(...all)))(caller, groupName(fields.text('consumerGroup')),",
+    why: 'the next consumer starts before the committed offset',
+  },
+  {
+    name: 'failed send-back acknowledged',
+    file: 'actors/rocketmq/remoting/connection.ts',
+    old: 'const failed = outcome instanceof RocketmqError;',
+    planted: 'if (code === 36) outcome = {};\nconst failed = outcome instanceof RocketmqError;',
+    why: 'a message that a consumer gave back is never retried',
+  },
+  {
+    name: 'rollback of a half message commits it',
+    file: 'actors/rocketmq/remoting/half-messages.ts',
+    old: 'transactionId, decision === DECISION.commit);',
+    planted: 'transactionId, true);',
+    why: 'a message is published although its local transaction failed',
+  },
+]);
+
+const transactions = caughtBy('transactions', [
+  {
+    name: 'markers not resumed after a failover',
+    file: 'actors/transactions.ts',
+    old: 'if (this.#log.loaded && !this.#awaitingEndRecord.has(one)) this.#markers.begin(one);',
+    planted: 'if (this.#log.loaded) this.#markersWritten(one);',
+    why: 'a decided transaction ends in only some of its partitions',
+  },
+  {
+    name: 'marker not resent to a new leader',
+    file: 'actors/transactions/markers.ts',
+    old: 'this.#inFlight.delete(target.request);',
+    planted: 'marking.targets.delete(target);',
+    why: 'a transaction stays open in a partition whose leader failed',
+  },
+  {
+    name: 'offsets of an aborted transaction committed',
+    file: 'actors/transactions/markers.ts',
+    old: 'group, producer, epoch, commit }',
+    planted: 'group, producer, epoch, commit: true }',
+    why: 'the next instance skips its input',
+  },
+  {
+    name: 'fenced instance accepted',
+    file: 'src/transaction/decide.ts',
+    old: '  if (txn.epoch !== request.epoch) return fenced(txn.id, request.epoch);\n',
+    planted: '',
+    why: 'a replaced instance ends the transaction of its successor',
+  },
+]);
+
+export const protocolBugs: readonly PlantedBug[] = [...mqtt, ...amqp, ...rocketmq, ...transactions];

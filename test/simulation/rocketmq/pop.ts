@@ -1,0 +1,64 @@
+/**
+ * POP consumers ack some messages and let others time out. Checks that a popped message stays invisible for its time,
+ * that an accepted ack is final, and that every confirmed message is delivered until it is acked.
+ */
+import { parseReceipt } from '../../../src/protocols/rocketmq/names.ts';
+import type { Task } from '../../../src/testing/simulation/cluster.ts';
+import { type Run, Tally } from '../cluster/run.ts';
+import { Client, messagesOf, STATUS } from './client.ts';
+
+const topic = 'popped';
+const consumerGroup = 'poppers';
+const INVISIBLE_MS = 1_500;
+
+interface Pop {
+  readonly body: string;
+  readonly popTime: number;
+  isAcked: boolean;
+}
+
+/** Creates the topic, and returns the task that sends, consumes and checks. */
+export function* pop(run: Run): Task<Task> {
+  yield* run.createTopic(topic);
+  const pops: Pop[] = [];
+  /** The messages whose ack was accepted or may have been. */
+  const finished = new Tally();
+
+  function* consume(client: Client): Task {
+    const request = { consumerGroup, topic, queueId: -1, maxMsgNums: 3, invisibleTime: INVISIBLE_MS, pollTime: 1_000 };
+    for (;;) {
+      for (const { body, properties } of messagesOf(yield* run.retry(() => client.attempt('pop', request)))) {
+        const extraInfo = properties.get('POP_CK') ?? '';
+        const popped = { body, popTime: parseReceipt(extraInfo).leaseId, isAcked: false };
+        pops.push(popped);
+        if (run.random.chance(0.15)) continue;
+        yield* run.cluster.sleep(0, run.random.chance(0.1) ? 2 * INVISIBLE_MS : 100);
+        const response = yield* client.request('ack', { consumerGroup, topic, extraInfo });
+        popped.isAcked = response?.code === STATUS.ok;
+        if (response?.code !== STATUS.staleHandle) finished.add(body);
+      }
+    }
+  }
+
+  function* runAndCheck(): Task {
+    const producer = new Client(run, 'pop producer');
+    const confirmed: string[] = [];
+    for (const number of [1, 2, 3]) run.cluster.spawn(consume(new Client(run, `popper-${number}`)));
+    for (let number = 1; !run.stopping; number++) {
+      if (yield* producer.send(topic, `task-${number}`)) confirmed.push(`task-${number}`);
+      yield* run.cluster.sleep(0, 400);
+    }
+    yield* run.expectAll('messages that are no longer delivered', () => finished.lacking(confirmed));
+    yield* run.cluster.sleep(2 * INVISIBLE_MS);
+    const latest = new Map<string, Pop>();
+    for (const popped of pops.toSorted((a, b) => a.popTime - b.popTime)) {
+      const { body, popTime } = popped;
+      const previous = latest.get(body);
+      latest.set(body, popped);
+      run.check(!previous?.isAcked, `${body} was popped after its ack`);
+      run.check(popTime >= (previous?.popTime ?? 0) + INVISIBLE_MS, `${body} was popped while it was invisible`);
+      run.mark(previous === undefined ? 'rocketmq: popped message' : 'rocketmq: message popped again');
+    }
+  }
+  return runAndCheck();
+}
