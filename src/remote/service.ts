@@ -36,27 +36,36 @@ const UPLOAD_COPIES = 3;
 const ORPHAN_ROUNDS = 120;
 /** Further obsolete objects are left to the collection of orphans. */
 const OBSOLETE_MAX = 100_000;
+/** How long a starting node waits for the store's verdict on its settings. */
+const PROBE_WAIT_MS = 3_000;
 
 function faultOf(error: unknown): Fault {
   const isCorrupt = error instanceof StoreError && error.kind === 'corrupt';
   return fault(isCorrupt ? 'DATA_DAMAGED' : 'STORAGE_FAILED', `remote storage failed: ${(error as Error).message}`);
 }
 
-/** Tries every operation. A store that is merely down must not keep the node from serving its local data. */
-async function checkAccess(store: ObjectStore, { settings, logger }: AdminHost): Promise<void> {
+/** Tries every operation. */
+async function probe(store: ObjectStore): Promise<void> {
   const key = `probe/${randomUUID()}`;
-  try {
-    await putVerified(store, key, Buffer.from(key));
-    await store.list('probe');
-    await store.delete(key);
-  } catch (error) {
-    const { kind, message } = error as StoreError;
-    if (kind !== 'unavailable') throw new Error(`cannot use remote.url ${settings['remote.url']}: ${message}`);
-    logger.warn(
-      { url: settings['remote.url'], error: message },
-      'the remote store is unavailable; uploads will be retried',
-    );
-  }
+  await putVerified(store, key, Buffer.from(key));
+  await store.list('probe');
+  await store.delete(key);
+}
+
+/** A store that is down or slow must not keep the node from serving its local data, so its probe ends in the background. */
+async function checkAccess(store: ObjectStore, { settings, logger }: AdminHost, stopping: AbortSignal): Promise<void> {
+  const url = settings['remote.url'];
+  const probed = probe(store).then(
+    () => null,
+    (error: StoreError) => error,
+  );
+  const early = await Promise.race([probed, sleep(PROBE_WAIT_MS, null, { ref: false })]);
+  if (early !== null && early.kind !== 'unavailable') throw new Error(`cannot use remote.url ${url}: ${early.message}`);
+  void probed.then((error) => {
+    if (error === null || stopping.aborted) return;
+    const problem = error.kind === 'unavailable' ? 'is unavailable' : 'rejects this node';
+    logger.warn({ url, error: error.message }, `the remote store ${problem}; uploads will be retried`);
+  });
 }
 
 export class RemoteService {
@@ -75,7 +84,7 @@ export class RemoteService {
     const stopping = new AbortController();
     try {
       const store = await openStore(host.settings, stopping.signal);
-      await checkAccess(store, host);
+      await checkAccess(store, host, stopping.signal);
       return new RemoteService(host, channel, store, stopping);
     } catch (error) {
       stopping.abort();

@@ -27,11 +27,17 @@ export const remoteRules = {
     url('an http or https URL', /^https?:\/\//),
     '',
   ),
-  'remote.region': setting('S3 region.', text, 'us-east-1'),
+  'remote.region': setting('S3 region. AWS_REGION or AWS_DEFAULT_REGION replaces the default.', text, 'us-east-1'),
   'remote.accessKey': setting("S3 access key id; empty uses the AWS SDK's default credentials.", optionalText, ''),
   'remote.secretKey': secret('S3 secret access key.'),
+  'remote.sessionToken': secret('S3 session token, for temporary credentials.'),
   'remote.user': setting('HDFS user name.', optionalText, ''),
   'remote.token': secret('HDFS delegation token, used instead of the user name.'),
+  'remote.tokenFile': setting(
+    'File with the HDFS delegation token. It is read again for every request.',
+    optionalText,
+    '',
+  ),
   'remote.timeoutMs': setting('Timeout of one request to the store.', time(100, 600_000), 20_000),
   'remote.intervalMs': setting(
     'Interval for uploading less than a full object, and for retention in the store.',
@@ -46,3 +52,14 @@ export const remoteRules = {
 };
 
 export type RemoteSettings = SettingsOf<typeof remoteRules>;
+
+export function checkRemote(
+  settings: RemoteSettings,
+  refuse: (key: keyof RemoteSettings, message: string) => void,
+): void {
+  const url = settings['remote.url'];
+  if (url.startsWith('s3:') && new URL(url).port !== '')
+    refuse('remote.url', `must name a bucket, not a server; it is ${url}. Put the server's address in remote.endpoint`);
+  if (settings['remote.token'] !== '' && settings['remote.tokenFile'] !== '')
+    refuse('remote.token', 'cannot be combined with remote.tokenFile');
+}

@@ -4,18 +4,22 @@ import { dirname, join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { type Attempt, nullIfMissing, type ObjectStore, StoreError } from './store.ts';
 
+/** As in the data directory: other local users cannot read the records. */
+const FOLDER_MODE = 0o750;
+const FILE_MODE = 0o640;
+
 function translate({ code = '', message }: NodeJS.ErrnoException): never {
   if (code === 'ENOENT') throw new StoreError('missing', message);
   throw new StoreError(['EACCES', 'EPERM', 'EROFS', 'ENOTDIR'].includes(code) ? 'rejected' : 'unavailable', message);
 }
 
 async function withFile<T>(path: string, flags: string, use: (file: FileHandle) => Promise<T>): Promise<T> {
-  const file = await open(path, flags);
+  const file = await open(path, flags, FILE_MODE);
   return use(file).finally(() => file.close());
 }
 
 async function writeDurably(path: string, bytes: Uint8Array): Promise<void> {
-  const firstCreated = (await mkdir(dirname(path), { recursive: true })) ?? path;
+  const firstCreated = (await mkdir(dirname(path), { recursive: true, mode: FOLDER_MODE })) ?? path;
   await withFile(path, 'w', async (file) => {
     await file.writeFile(bytes);
     await file.sync();

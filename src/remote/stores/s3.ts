@@ -3,13 +3,18 @@ import { createHash } from 'node:crypto';
 import { addAbortSignal, type Readable } from 'node:stream';
 import { S3, type S3ServiceException } from '@aws-sdk/client-s3';
 import type { RemoteSettings } from '../../settings/remote.ts';
-import { type Attempt, type ObjectStore, StoreError } from './store.ts';
+import { type Attempt, nullIfMissing, type ObjectStore, StoreError } from './store.ts';
 
-function translate({ name, message, $metadata }: Partial<S3ServiceException>): never {
+/** These have status 400 or 403, although a retry can succeed. The SDK corrects its clock and renews credentials. */
+const TEMPORARY =
+  /^(RequestTimeout|BadDigest|IncompleteBody|RequestTimeTooSkewed|RequestExpired|RequestInTheFuture|ExpiredToken|TokenRefreshRequired|SlowDown|Throttl|RequestThrottled|RequestLimitExceeded)/;
+
+function translate({ name = '', message, $metadata }: Partial<S3ServiceException>): never {
   const text = `${name}: ${message}`;
-  if (name === 'CredentialsProviderError' || name === 'NoSuchBucket') throw new StoreError('rejected', text);
-  // These have status 400, although a retry can succeed.
-  if (name === 'RequestTimeout' || name === 'BadDigest') throw new StoreError('unavailable', text);
+  if (name === 'NoSuchBucket') throw new StoreError('rejected', text);
+  // The SDK reports an outage of the credential service in the same way as a lack of credentials.
+  if (name === 'CredentialsProviderError' || TEMPORARY.test(name) || Object($metadata).clockSkewCorrected)
+    throw new StoreError('unavailable', text);
   throw StoreError.ofStatus($metadata?.httpStatusCode ?? 503, text);
 }
 
@@ -18,13 +23,15 @@ export function s3Store(url: URL, settings: RemoteSettings, attempt: Attempt, cl
     'remote.endpoint': endpoint,
     'remote.accessKey': accessKeyId,
     'remote.secretKey': secretAccessKey,
+    'remote.sessionToken': sessionToken,
   } = settings;
   if (!accessKeyId !== !secretAccessKey)
     throw new StoreError('rejected', 'remote.accessKey and remote.secretKey must be set together');
+  if (sessionToken && !accessKeyId) throw new StoreError('rejected', 'remote.sessionToken needs remote.accessKey');
   const client = new S3({
     region: settings['remote.region'],
     ...(endpoint && { endpoint, forcePathStyle: true }),
-    ...(accessKeyId && { credentials: { accessKeyId, secretAccessKey } }),
+    ...(accessKeyId && { credentials: { accessKeyId, secretAccessKey, ...(sessionToken && { sessionToken }) } }),
     maxAttempts: 1,
     // Many compatible servers lack the newer checksum headers.
     requestChecksumCalculation: 'WHEN_REQUIRED',
@@ -59,7 +66,8 @@ export function s3Store(url: URL, settings: RemoteSettings, attempt: Attempt, cl
       return names;
     },
     async delete(key) {
-      await send((options) => client.deleteObject(locate(key), options));
+      // AWS reports success for a missing key, but Google Cloud Storage responds with 404.
+      await send((options) => client.deleteObject(locate(key), options)).catch(nullIfMissing);
     },
   };
 }

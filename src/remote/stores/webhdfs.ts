@@ -1,4 +1,5 @@
 /** An object store on HDFS, through the WebHDFS REST API. */
+import { readFile } from 'node:fs/promises';
 import { type IncomingMessage, request as plainRequest } from 'node:http';
 import { request as secureRequest } from 'node:https';
 import { text } from 'node:stream/consumers';
@@ -16,9 +17,13 @@ async function bodyOf(response: Response): Promise<Buffer> {
   if (status < 400) return body;
   const text = body.toString('utf8', 0, 2_000);
   const message = `HTTP ${status}: ${/"message"\s*:\s*"([^"]{0,200})/.exec(text)?.[1] ?? response.statusText}`;
+  if (/InvalidToken/.test(text))
+    throw new StoreError(
+      'rejected',
+      `${message}; the delegation token has ended, so put a new one in remote.tokenFile`,
+    );
   // Every IOException has status 403, including those for safe mode and a standby name node.
-  if (status === 403 && !/AccessControl|Security|InvalidToken|Authoriz/.test(text))
-    throw new StoreError('unavailable', message);
+  if (status === 403 && !/AccessControl|Security|Authoriz/.test(text)) throw new StoreError('unavailable', message);
   throw StoreError.ofStatus(status, message);
 }
 
@@ -31,19 +36,28 @@ async function upload(url: string, bytes: Uint8Array, signal: AbortSignal): Prom
   return new Response(await text(response), { status: response.statusCode ?? 500 });
 }
 
+/** An outside job replaces the file before the token ends, so it is not cached. */
+async function loginOf(settings: RemoteSettings): Promise<Record<string, string>> {
+  const { 'remote.tokenFile': file, 'remote.token': token, 'remote.user': user } = settings;
+  if (file === '') return token ? { delegation: token } : { ...(user && { 'user.name': user }) };
+  const text = await readFile(file, 'utf8').catch(({ code }: NodeJS.ErrnoException) => {
+    throw new StoreError('rejected', `remote.tokenFile ${file} cannot be read (${code})`);
+  });
+  if (text.trim() === '') throw new StoreError('unavailable', `remote.tokenFile ${file} is empty`);
+  return { delegation: text.trim() };
+}
+
 export function webHdfsStore(url: URL, settings: RemoteSettings, attempt: Attempt): ObjectStore {
   const root = `${url.protocol === 'swebhdfs:' ? 'https' : 'http'}://${url.host}/webhdfs/v1${url.pathname.replace(/\/$/, '')}`;
-  const { 'remote.token': delegation, 'remote.user': user } = settings;
-  const login: Record<string, string> = delegation ? { delegation } : { ...(user && { 'user.name': user }) };
-  const locate = (key: string, query: Record<string, string>): string =>
-    `${root}/${key}?${new URLSearchParams({ ...query, ...login })}`;
+  const locate = async (key: string, query: Record<string, string>): Promise<string> =>
+    `${root}/${key}?${new URLSearchParams({ ...query, ...(await loginOf(settings)) })}`;
   const send = (method: string, key: string, query: Record<string, string>): Promise<Buffer> =>
-    attempt((signal) => fetch(locate(key, query), { method, signal }).then(bodyOf));
+    attempt(async (signal) => fetch(await locate(key, query), { method, signal }).then(bodyOf));
   return {
     // The name node gets no data. It redirects to the data node that takes it.
     put: (key, bytes) =>
       attempt(async (signal) => {
-        const redirect = await fetch(locate(key, { op: 'CREATE', overwrite: 'true' }), {
+        const redirect = await fetch(await locate(key, { op: 'CREATE', overwrite: 'true' }), {
           method: 'PUT',
           redirect: 'manual',
           signal,
@@ -70,7 +84,7 @@ export function webHdfsStore(url: URL, settings: RemoteSettings, attempt: Attemp
       }
     },
     async delete(key) {
-      await send('DELETE', key, { op: 'DELETE' });
+      await send('DELETE', key, { op: 'DELETE' }).catch(nullIfMissing);
     },
   };
 }
