@@ -1,13 +1,23 @@
 /** A NATS client connection that reconnects on demand and drops what is published meanwhile. The only user of `nats`. */
-import { Socket } from 'node:net';
-import { type NatsConnection as Client, type ConnectionOptions, connect } from 'nats';
+import { isIP, Socket } from 'node:net';
+import { type NatsConnection as Client, type ConnectionOptions, connect, Events } from 'nats';
+import { formatHostPort, parseHostPort } from '../../src/model/host-port.ts';
+import { limitedLookup } from './host-lookups.ts';
 import { PEER_FRAME_BYTES_MAX } from './peer-transport.ts';
 import type { Warn } from './rate-limited-log.ts';
 
 const RECONNECT_MS = 50;
+/** Applies if the client library looks up a name for each attempt. */
+const RECONNECT_BY_NAME_MS = 500;
+const NATS_PORT = 4222;
 const CONNECT_TIMEOUT_MS = 2_000;
 const PINGS_UNANSWERED_MAX = 4;
 const COPIED_BYTES_MAX = 8 * 1024;
+
+/** Shared by the connections of this thread. */
+const lookUp = limitedLookup();
+const addressOf = (server: string): { host: string; port?: number | undefined } =>
+  parseHostPort(server) ?? { host: server };
 
 export interface NatsConnectionOptions {
   readonly client: Pick<ConnectionOptions, 'servers' | 'token' | 'user' | 'pass' | 'tls' | 'pingInterval'>;
@@ -19,12 +29,14 @@ export interface NatsConnectionOptions {
 
 export class NatsConnection {
   readonly #options: NatsConnectionOptions;
+  readonly #servers: readonly string[];
   #client: Client | null = null;
   #connecting = false;
   #closed = false;
 
   constructor(options: NatsConnectionOptions) {
     this.#options = options;
+    this.#servers = [options.client.servers ?? []].flat();
     void this.#run();
   }
 
@@ -45,9 +57,11 @@ export class NatsConnection {
     if (this.#connecting || this.#closed) return;
     this.#connecting = true;
     const { client, subscriptions, disconnected, warn } = this.#options;
+    let delayMs = RECONNECT_MS;
     const reason = await this.#serve().catch((error: Error & { code?: string }) => {
       if (error.code !== 'CONNECTION_REFUSED' && error.code !== 'TIMEOUT')
         warn({ servers: client.servers, reason: error.message }, 'cluster connection failed');
+      if (this.#servers.some((server) => this.#dialsByName(server))) delayMs = RECONNECT_BY_NAME_MS;
       return error.message;
     });
     this.#client = null;
@@ -56,36 +70,94 @@ export class NatsConnection {
     setTimeout(() => {
       this.#connecting = false;
       if (subscriptions !== undefined) void this.#run();
-    }, RECONNECT_MS).unref();
+    }, delayMs).unref();
   }
 
+  /** Resolves when the connection ends without a successor. */
   async #serve(): Promise<string> {
+    this.#client = await this.#connectToAny(this.#servers);
+    if (this.#closed) await this.#client.close();
+    for (;;) {
+      const client: Client = this.#client;
+      const error = await client.closed();
+      if (client === this.#client) return error?.message ?? 'connection closed';
+    }
+  }
+
+  /** Starts at a random server. One in lame duck mode refuses new connections, so the next is tried. */
+  async #connectToAny(servers: readonly string[]): Promise<Client> {
+    const first = Math.floor(Math.random() * servers.length);
+    let failure: unknown;
+    for (const server of [...servers.slice(first), ...servers.slice(0, first)]) {
+      try {
+        return await this.#connectTo(server);
+      } catch (error) {
+        failure = error;
+      }
+    }
+    throw failure;
+  }
+
+  /** Without TLS options the server may still ask for TLS, and then only the dialled name can be checked. */
+  #dialsByName(server: string): boolean {
+    return this.#options.client.tls === undefined && isIP(addressOf(server).host) === 0;
+  }
+
+  async #connectTo(server: string): Promise<Client> {
+    const { client: options, subscriptions = {}, warn } = this.#options;
+    const { host, port = NATS_PORT } = addressOf(server);
+    const addresses = (await lookUp(host)).map((address) => formatHostPort(address, port));
     const client = await connect({
-      ...this.#options.client,
+      ...options,
+      servers: this.#dialsByName(server) ? server : addresses,
+      ...(options.tls && { tls: { ...options.tls, ...(isIP(host) === 0 && { servername: host }) } }),
       name: 'callboard',
       // The client's own reconnect would buffer frames of sessions that have ended.
       reconnect: false,
       // Its own resolver ignores the hosts file.
       resolve: false,
+      noRandomize: true,
       timeout: CONNECT_TIMEOUT_MS,
       maxPingOut: PINGS_UNANSWERED_MAX,
     });
     const payloadMax = client.info?.max_payload ?? 0;
-    if (this.#closed || payloadMax < PEER_FRAME_BYTES_MAX) {
+    if (payloadMax < PEER_FRAME_BYTES_MAX) {
       await client.close();
-      if (this.#closed) return 'closed';
       throw new Error(`the server's max_payload is ${payloadMax}; it must be at least ${PEER_FRAME_BYTES_MAX}`);
     }
-    for (const [subject, receive] of Object.entries(this.#options.subscriptions ?? {})) {
+    for (const [subject, receive] of Object.entries(subscriptions)) {
       client.subscribe(subject, {
         callback: (error, message) => {
           if (error === null) receive(message.subject, message.data);
-          else this.#options.warn({ subject, reason: error.message }, 'NATS subscription failed');
+          else warn({ subject, reason: error.message }, 'NATS subscription failed');
         },
       });
     }
-    this.#client = client;
-    return (await client.closed())?.message ?? 'connection closed';
+    void this.#watch(client, server);
+    return client;
+  }
+
+  async #watch(client: Client, server: string): Promise<void> {
+    const { warn } = this.#options;
+    for await (const { type, data, permissionContext: refused } of client.status()) {
+      if (type === Events.Error && refused)
+        warn({ server, operation: refused.operation, subject: refused.subject }, 'the NATS account lacks a permission');
+      else if (type === Events.Error) warn({ server, reason: data }, 'the NATS server reported an error');
+      else if (type === Events.LDM) {
+        warn({ server }, 'the NATS server is in lame duck mode; moving to another if there is one');
+        // If no other server accepts, the connection stays until this one closes it.
+        await this.#moveFrom(client, server).catch(() => undefined);
+      }
+    }
+  }
+
+  /** Subscribes at the next server before leaving this one, so that peers never find the subjects without a receiver. */
+  async #moveFrom(old: Client, server: string): Promise<void> {
+    const next = await this.#connectToAny(this.#servers.filter((other) => other !== server));
+    await next.flush();
+    if (this.#closed || this.#client !== old) return next.close();
+    this.#client = next;
+    await old.drain();
   }
 }
 

@@ -76,7 +76,7 @@ function direct(options: NatsTransportOptions, shard: number, warn: Warn): PeerT
         servers: formatHostPort(host, port + to.shard),
         token: options.credential,
         pingInterval: options.failureTimeoutMs,
-        ...(options.tls && { tls: { ...options.tls, handshakeFirst: true } }),
+        tls: options.tls && { ...options.tls, handshakeFirst: true },
       },
       disconnected: () => handlers?.unreachable(to, true),
       warn,

@@ -1,0 +1,78 @@
+/** What the NATS connection does with a server's errors and lame duck mode, and how often it looks up names. */
+import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import test, { type ExecutionContext } from 'ava';
+import { limitedLookup } from '../../../runtime/remote/host-lookups.ts';
+import { NatsConnection } from '../../../runtime/remote/nats-connection.ts';
+import { startNatsServers } from '../../support/nats-servers.ts';
+import { needs } from '../../support/optional.ts';
+import { until } from '../../support/until.ts';
+
+function open(t: ExecutionContext, urls: readonly string[], login = {}) {
+  const seen = { warnings: [] as string[], disconnections: 0, received: 0 };
+  const connection = new NatsConnection({
+    client: { servers: urls.map((url) => new URL(url).host), ...login },
+    subscriptions: { 'cb.own': () => void seen.received++ },
+    disconnected: () => void seen.disconnections++,
+    warn: (fields, message) => void seen.warnings.push(`${message} ${JSON.stringify(fields)}`),
+  });
+  t.teardown(() => connection.close());
+  const publishUntil = (what: string, condition: () => unknown) =>
+    until(what, () => {
+      connection.publish('cb.own', Buffer.of(1));
+      return condition();
+    });
+  return Object.assign(seen, { publishUntil });
+}
+
+needs('nats')('a subject that the account may not publish to is named in the log', async (t) => {
+  const folder = mkdtempSync(join(tmpdir(), 'callboard-nats-'));
+  t.teardown(() => rmSync(folder, { recursive: true }));
+  const user = { user: 'node', password: 'secret', permissions: { publish: { deny: 'cb.>' } } };
+  writeFileSync(join(folder, 'nats.conf'), JSON.stringify({ authorization: { users: [user] } }));
+  const nats = await startNatsServers(1, ['--config', join(folder, 'nats.conf')]);
+  t.teardown(nats.stop);
+  const client = open(t, nats.urls, { user: 'node', pass: 'secret' });
+  await client.publishUntil('a warning', () => client.warnings.length);
+  t.regex(client.warnings[0] ?? '', /lacks a permission .*"publish".*"cb.own"/);
+});
+
+needs('nats')('connections leave a server in lame duck mode without a disconnection', async (t) => {
+  const nats = await startNatsServers(2);
+  t.teardown(nats.stop);
+  // Each picks a random server, so some are on the first.
+  const clients = Array.from({ length: 24 }, () => open(t, nats.urls));
+  for (const client of clients) await client.publishUntil('it is connected', () => client.received);
+  nats.children[0]?.kill('SIGUSR2');
+  // The server exits once its last client has left.
+  await until('the server has drained', () => nats.children[0]?.exitCode !== null);
+  t.regex(clients.flatMap(({ warnings }) => warnings).join(), /lame duck/);
+  for (const client of clients) {
+    const before = client.received;
+    await client.publishUntil('it still receives', () => client.received > before);
+    t.is(client.disconnections, 0);
+  }
+});
+
+test('retries share lookups, which become rarer while a name is missing', async (t) => {
+  let [now, lookups, exists] = [0, 0, false];
+  const resolve = async (): Promise<string[]> => {
+    lookups++;
+    if (!exists) throw new Error('ENOTFOUND');
+    return ['192.0.2.1'];
+  };
+  const lookUp = limitedLookup(resolve, () => now);
+  const retryFor = async (ms: number): Promise<number> => {
+    lookups = 0;
+    for (const end = now + ms; now < end; now += 50) await Promise.allSettled([lookUp('peer'), lookUp('peer')]);
+    return lookups;
+  };
+  t.is(await retryFor(3_750), 4);
+  t.is(await retryFor(60_000), 15);
+  exists = true;
+  await retryFor(4_000);
+  t.is(await retryFor(10_000), 10);
+  t.deepEqual(await lookUp('peer'), ['192.0.2.1']);
+  t.deepEqual(await lookUp('::1'), ['::1']);
+});
