@@ -18,3 +18,13 @@ test('the lock file lists the optional packages of every platform', (t) => {
     'restore these entries of package-lock.json',
   );
 });
+
+test('every package of an installation supports the oldest Node that this one does', (t) => {
+  const { packages } = JSON.parse(readFileSync(join(root, 'package-lock.json'), 'utf8'));
+  const oldestMajor = (range = '0'): number =>
+    Math.min(...range.split('||').map((part) => Number(/\d+/.exec(part) ?? 0)));
+  const tooNew = Object.entries<{ dev?: boolean; engines?: { node?: string } }>(packages).filter(
+    ([, { dev, engines }]) => !dev && oldestMajor(engines?.node) > oldestMajor(packages[''].engines.node),
+  );
+  t.deepEqual(tooNew, [], "light-my-request is pinned for this reason: fastify's newest needs Node 22 through cookie");
+});
