@@ -10,15 +10,18 @@ import { resolve } from 'node:path';
 import { batchLimitOf, frameBudgetOf, minimumMemory, planMemory, shardsIn } from './memory.ts';
 import { FRAME_OVERHEAD_BYTES } from './model/limits.ts';
 import { didYouMean } from './model/nearest.ts';
+import { HIDDEN, hideUrlSecrets } from './model/printable.ts';
 import { checkConflicts as checkTopic } from './model/topic.ts';
 import { showBytes } from './model/units.ts';
 import { checkAuth } from './settings/auth.ts';
 import { checkCluster, defaultNodeId, isClustered } from './settings/cluster.ts';
 import { defaultOptionalProtocols, enabledListeners } from './settings/listeners.ts';
+import { checkRemote } from './settings/remote.ts';
 import {
   environmentName,
   flagName,
   type Machine,
+  publicValue,
   type Rule,
   rules,
   type SettingKey,
@@ -54,8 +57,6 @@ const COMMAND_NAMES = [
 const SERVICE_LINK = /^CALLBOARD(_\w+)?_(SERVICE_(HOST|PORT)(_\w+)?|PORT_\d+_(TCP|UDP|SCTP)(_\w+)?)$/;
 /** Kubernetes also injects CALLBOARD_KAFKA_PORT, which collides with a setting. Its value is a URL, not a number. */
 const SERVICE_ADDRESS = /^(tcp|udp|sctp):\/\//;
-
-const HIDDEN = '(hidden)';
 
 export interface Origin {
   readonly from: 'default' | 'file' | 'environment' | 'flag';
@@ -118,6 +119,11 @@ export function resolveSettings(sources: Sources): Resolved {
   const batchFrame = (values.get('topics.batchBytesMax') as number) + FRAME_OVERHEAD_BYTES;
   if (isDefault('limits.frameBytes'))
     values.set('limits.frameBytes', Math.max(values.get('limits.frameBytes') as number, batchFrame));
+  // An embedded node takes no settings from the environment, but the AWS SDK finds its credentials there.
+  const environment = sources.embedded ? process.env : (sources.environment ?? {});
+  const awsRegion = ['AWS_REGION', 'AWS_DEFAULT_REGION'].find((name) => environment[name]);
+  if (isDefault('remote.region') && awsRegion !== undefined)
+    take('environment', [{ key: 'remote.region', value: environment[awsRegion], where: awsRegion }]);
   const hasDefaultPort = values.get('native.port') === rules['native.port'].byDefault(sources.machine);
   defaultOptionalProtocols(values, isDefault, hasDefaultPort && sources.embedded !== true);
   const merged = Object.fromEntries(values) as Settings;
@@ -131,13 +137,16 @@ export function resolveSettings(sources: Sources): Resolved {
   return resolved;
 }
 
+const withoutSecrets = (_key: string, value: unknown): unknown =>
+  typeof value === 'string' ? hideUrlSecrets(value) : value;
+
 /** Returns the parsed value or an error message. */
 function check({ key, value }: Given): string | { readonly value: unknown } {
   if (!Object.hasOwn(rules, key)) return unknownName(key, settingKeys);
   const rule: Rule<unknown> = rules[key as SettingKey];
   const parsed = rule.parse(value);
   return parsed === undefined
-    ? `must be ${rule.allowed}; it is ${rule.secret ? HIDDEN : JSON.stringify(value)}`
+    ? `must be ${rule.allowed}; it is ${rule.secret ? HIDDEN : JSON.stringify(value, withoutSecrets)}`
     : { value: parsed };
 }
 
@@ -156,6 +165,7 @@ function checkConstraints({ settings, origins }: Resolved, problems: Problem[]):
   }
   checkPorts(settings, refuse);
   checkAuth(settings, refuse);
+  checkRemote(settings, refuse);
   checkCluster(settings, settings.insecure || isLoopback(settings['cluster.host']), refuse);
   checkGroupTimes(settings, refuse);
   const topic = checkTopic(topicDefaults(settings));
@@ -228,8 +238,7 @@ export function thisMachine(): Machine {
 /** Lists each setting's effective value and origin, for `callboard config`. */
 export function effectiveSettings({ settings, origins }: Resolved): SettingInForce[] {
   return settingKeys.map((key) => {
-    const rule: Rule<unknown> = rules[key];
-    const value = rule.secret && settings[key] !== '' ? HIDDEN : settings[key];
+    const value = publicValue(settings, key);
     return { key, value, text: showValue(key, value), ...origins[key] };
   });
 }

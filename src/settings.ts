@@ -6,6 +6,7 @@
 import { minimumMemory, shardsIn } from './memory.ts';
 import { GROUP_BOUNDS, type GroupBounds, type GroupTime, type TimeBounds } from './model/group-settings.ts';
 import { FRAME_BYTES_MAX, GIB, KIB, MIB } from './model/limits.ts';
+import { HIDDEN, hideUrlSecrets } from './model/printable.ts';
 import { TOPIC_DEFAULTS, TOPIC_SETTING_RULES, type TopicSettings } from './model/topic.ts';
 import { NO_UNITS, parseQuantity, showBytes, showQuantity, unitsHelp, unitsOf } from './model/units.ts';
 import { adminRules } from './settings/admin.ts';
@@ -310,6 +311,14 @@ export const settingDescriptions: readonly SettingDescription[] = settingKeys.ma
 /** Formats a value with its unit, such as `7d` or `64MiB`. */
 export function showValue(key: SettingKey, value: unknown): string {
   return key === 'memory' && typeof value === 'number' ? showBytes(value) : showQuantity(key, value);
+}
+
+/** A setting's value as it may be shown: without a secret, also one inside a URL. */
+export function publicValue(settings: Settings, key: SettingKey): unknown {
+  const { secret }: Rule<unknown> = rules[key];
+  const value = settings[key];
+  if (secret && value !== '') return HIDDEN;
+  return typeof value === 'string' ? hideUrlSecrets(value) : value;
 }
 
 /** Default and allowed session timeouts and heartbeat intervals for KIP-848 consumers. */

@@ -5,6 +5,7 @@
 import { writeSync } from 'node:fs';
 import { createRequire } from 'node:module';
 import type { Logger as Pino, LoggerOptions as PinoOptions } from 'pino';
+import { printable } from '../../src/model/printable.ts';
 import type { Logger } from '../ports.ts';
 
 type PinoModule = typeof import('pino');
@@ -56,7 +57,7 @@ function withoutPino({ fields: own, write = toStandardError }: LoggerOptions, wh
   const bare = (_: string, value: unknown): unknown => (value instanceof Error ? { message: value.message } : value);
   const writes = (level: LogLevel) => (fields: object, message?: string) => {
     const line = { level, time: new Date().toISOString(), ...own, ...fields, msg: message, pino: why.message };
-    write(`${JSON.stringify(line, bare)}\n`);
+    write(`${printable(JSON.stringify(line, bare))}\n`);
   };
   return { debug: writes('debug'), info: writes('info'), warn: writes('warn'), error: writes('error') };
 }
@@ -71,8 +72,8 @@ function openPino(options: LoggerOptions): Pino {
     serializers: { error: stdSerializers.err, err: stdSerializers.err },
   };
   const write = options.write ?? toStandardError;
-  const stream = options.format === 'json' ? { write } : { write: (line: string) => write(pretty(line)) };
-  return pino(settings, stream);
+  const format = options.format === 'json' ? json : pretty;
+  return pino(settings, { write: (line: string) => write(format(line)) });
 }
 
 /**
@@ -97,6 +98,9 @@ let tries = 0;
 /** True if the last line was only partly written and lacks its newline. */
 let wasCut = false;
 
+/** JSON itself leaves the control characters above U+007E as they are. */
+const json = (line: string): string => `${printable(line.trimEnd())}\n`;
+
 /** `12:34:56.789 WARN message key=value …`; a stack goes on lines of its own. */
 function pretty(line: string): string {
   const { time, level, msg, ...fields } = JSON.parse(line) as Record<string, unknown>;
@@ -106,10 +110,11 @@ function pretty(line: string): string {
   for (const [name, value] of Object.entries(fields)) {
     if (isError(value)) {
       words.push(`${name}=${value.message}`);
-      stack += `\n${value.stack}`;
+      // Only a frame starts a line. The other line feeds belong to the message.
+      for (const line of String(value.stack).split(/\n(?= {4}at )/)) stack += `\n${printable(line)}`;
     } else words.push(`${name}=${typeof value === 'string' ? value : JSON.stringify(value)}`);
   }
-  return `${words.join(' ')}${stack}\n`;
+  return `${printable(words.join(' '))}${stack}\n`;
 }
 
 function isError(value: unknown): value is { readonly message: string; readonly stack: string } {

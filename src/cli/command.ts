@@ -1,5 +1,6 @@
 /** The context, global options and output helpers that all commands share. */
 import { Command } from 'commander';
+import { printableLines } from '../model/printable.ts';
 import type { Console, Dependencies } from './dependencies.ts';
 import { DEFAULT_SERVER, parseServers } from './parse.ts';
 
@@ -31,7 +32,7 @@ export function globalsOf(
 /** Prints `value` as one line of JSON if `json` is set, otherwise prints `text()`. */
 export function print({ console }: CommandContext, json: boolean, value: unknown, text: () => string): void {
   const shown = json ? JSON.stringify(value) : text();
-  if (shown !== '') console.output.write(`${shown}\n`);
+  if (shown !== '') console.output.write(`${printableLines(shown)}\n`);
 }
 
 /** Commander argument parser for repeatable options. */

@@ -15,8 +15,8 @@ export function withCredentialOptions(root: Command): Command {
     .option('--client-key <file>', 'PEM private key of --client-cert');
 }
 
-/** Drops the byte order mark and the final newline that editors add. */
-export const trimSecret = (text: string): string => text.replace(/^\uFEFF|\r?\n$/g, '');
+/** Drops the byte order mark and the final line breaks that editors add. */
+export const trimSecret = (text: string): string => text.replace(/^\uFEFF|[\r\n]+$/g, '');
 
 function read(file: string): string {
   try {

@@ -2,8 +2,11 @@
  * CLI entry point: builds the command tree, runs one command, and converts the outcome to an exit code and error
  * message. Commands reach a node only through the client; node startup is injected.
  */
+
 import { setImmediate as turn } from 'node:timers/promises';
 import { Command, CommanderError, type Option } from 'commander';
+import { CallboardError } from '../client/errors.ts';
+import { printable, printableLines } from '../model/printable.ts';
 import type { CommandContext } from './command.ts';
 import { withCredentialOptions } from './credentials.ts';
 import type { Console, Dependencies } from './dependencies.ts';
@@ -164,7 +167,11 @@ function report(error: unknown, argv: readonly string[], console: Console): numb
   const given = argv[at] === '--server' ? argv[at + 1] : argv[at]?.slice('--server='.length);
   const server = (given ?? console.environment.CALLBOARD_SERVER) || DEFAULT_SERVER;
   const { exitCode, code, message, hint } = toFailure(error, server);
-  if (argv.includes('--json')) console.errors.write(`${JSON.stringify({ error: { code, message, hint } })}\n`);
-  else console.errors.write(`callboard: ${message}\n${hint === undefined ? '' : `${hint}\n`}`);
+  // A node's message can quote the text of other clients, and never has several lines of its own.
+  const shown = error instanceof CallboardError ? printable(message) : message;
+  const text = argv.includes('--json')
+    ? JSON.stringify({ error: { code, message, hint } })
+    : `callboard: ${shown}${hint === undefined ? '' : `\n${hint}`}`;
+  console.errors.write(`${printableLines(text)}\n`);
   return exitCode;
 }

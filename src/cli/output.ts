@@ -1,5 +1,6 @@
 /** Output helpers: buffered lines with backpressure, tables, and a progress line for terminals. */
 import type { Writable } from 'node:stream';
+import { printable } from '../model/printable.ts';
 import type { Console } from './dependencies.ts';
 
 /** Lines are buffered up to this size, because one system call per line would dominate the cost of `sub`. */
@@ -78,7 +79,7 @@ export function table(rows: readonly Row[]): string {
   const [first] = rows;
   if (!first) return '';
   const names = Object.keys(first);
-  const texts = rows.map((row) => names.map((name) => String(row[name] ?? '')));
+  const texts = rows.map((row) => names.map((name) => printable(String(row[name] ?? ''))));
   const widths = names.map((name, column) =>
     Math.max(name.length, ...texts.map((cells) => cells[column]?.length ?? 0)),
   );

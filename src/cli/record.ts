@@ -1,5 +1,6 @@
 /** Formats messages as text or JSON lines. Binary data is shown as base64, so no bytes are lost. */
 import type { Message } from '../client/message.ts';
+import { printable } from '../model/printable.ts';
 
 /** The JSON form of bytes: a string if they are valid UTF-8, otherwise an object with base64. */
 export type Shown = string | null | { readonly base64: string };
@@ -25,7 +26,7 @@ const CONTROL = /(?!\t)\p{Cc}/u;
 export function plain(bytes: Uint8Array | null): string {
   const shown = show(bytes);
   if (shown === null) return '';
-  return typeof shown === 'string' && !CONTROL.test(shown) ? shown : JSON.stringify(shown);
+  return typeof shown === 'string' && !CONTROL.test(shown) ? shown : printable(JSON.stringify(shown));
 }
 
 /** Formats tab-separated partition, offset, timestamp, key and value. */
@@ -37,7 +38,8 @@ export function messageLine({ partition, offset, timestamp, key, value }: Messag
 
 export function messageJson({ topic, partition, offset, timestamp, key, value, headers }: Message): string {
   const shown = headers.map((header) => ({ key: header.key, value: show(header.value) }));
-  return JSON.stringify({ topic, partition, offset, timestamp, key: show(key), value: show(value), headers: shown });
+  const json = { topic, partition, offset, timestamp, key: show(key), value: show(value), headers: shown };
+  return printable(JSON.stringify(json));
 }
 
 export type TimeFormat = (timestamp: number) => string;

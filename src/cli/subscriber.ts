@@ -1,4 +1,5 @@
 /** The read loops of `sub`: finds the topics and start offsets, and prints from readers or from a group consumer. */
+
 import { setMaxListeners } from 'node:events';
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { PartitionOffset } from '../client/admin.ts';
@@ -8,6 +9,7 @@ import type { Reader } from '../client/consumer/reader.ts';
 import { type CallboardError, toError } from '../client/errors.ts';
 import type { Message } from '../client/message.ts';
 import type { TimedPosition } from '../client/position.ts';
+import { printableLines } from '../model/printable.ts';
 import type { CommandContext } from './command.ts';
 import { CommandError, EXIT, usage } from './exit.ts';
 import { Lines } from './output.ts';
@@ -292,7 +294,7 @@ export class Subscriber {
   }
 
   #notify(line: string): void {
-    this.#context.console.errors.write(`${line}\n`);
+    this.#context.console.errors.write(`${printableLines(line)}\n`);
   }
 
   readonly #warn = ({ code, message }: CallboardError): void => {

@@ -1,6 +1,6 @@
 /** The cluster's key figures, and this node's status and settings. */
 import { CLUSTER } from '../../model/access.ts';
-import { type Rule, rules, type Settings, settingDescriptions, showValue } from '../../settings.ts';
+import { publicValue, type Settings, settingDescriptions, showValue } from '../../settings.ts';
 import { type Api, PAGE, page } from '../api.ts';
 import type { Core } from '../core.ts';
 import { replicationOf, total, totalsBy } from '../monitoring/collect.ts';
@@ -46,8 +46,7 @@ async function overview({ sampler }: Core, session: Session) {
 
 const describeSettings = (settings: Settings) =>
   settingDescriptions.map(({ key, description, defaultText, flag, environment }) => {
-    const rule: Rule<unknown> = rules[key];
-    const value = rule.secret && settings[key] !== '' ? '(hidden)' : showValue(key, settings[key]);
+    const value = showValue(key, publicValue(settings, key));
     return { key, value, default: defaultText, description, flag, environment };
   });
 

@@ -1,11 +1,13 @@
 /** `callboard archive`: finds, downloads and restores archived messages. */
 import type { Command } from 'commander';
+import { printable } from '../../model/printable.ts';
 import { callAdmin, withAdminUrl } from '../admin-api.ts';
 import { type CommandContext, command, globalsOf, print } from '../command.ts';
 import { CommandError, EXIT, usage } from '../exit.ts';
 import { table } from '../output.ts';
 import { parseCount } from '../parse.ts';
 import { parsePosition } from '../position.ts';
+import { plain } from '../record.ts';
 
 interface Archived {
   readonly partition: number;
@@ -109,11 +111,10 @@ function get(context: CommandContext): Command {
           EXIT.failed,
           `the archive of ${topic} has no offset ${offset} in partition ${partition}`,
         );
-      context.console.output.write(
-        globalsOf(self, context).json
-          ? `${JSON.stringify(message)}\n`
-          : Buffer.from(message.value ?? '', message.valueEncoding),
-      );
+      const { output } = context.console;
+      const value = Buffer.from(message.value ?? '', message.valueEncoding);
+      if (globalsOf(self, context).json) output.write(`${printable(JSON.stringify(message))}\n`);
+      else output.write(output.isTTY ? `${plain(value)}\n` : value);
     });
 }
 

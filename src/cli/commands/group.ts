@@ -1,6 +1,8 @@
 /** `callboard group`: lists, describes, resets and deletes consumer groups. The node computes the lag. */
+
 import { Command } from 'commander';
 import type { GroupDescription, GroupPartition, ResetPartition } from '../../client/admin.ts';
+import { printable } from '../../model/printable.ts';
 import { withTimedClient, withTimeout } from '../client.ts';
 import { type CommandContext, collect, command, globalsOf, print } from '../command.ts';
 import { EXIT } from '../exit.ts';
@@ -46,7 +48,7 @@ function describe(context: CommandContext): Command {
 }
 
 function describeText({ group, state, epoch, assignor, members, partitions }: GroupDescription): string {
-  const head = `${group}: ${state}, epoch ${epoch}, assignor ${assignor}`;
+  const head = printable(`${group}: ${state}, epoch ${epoch}, assignor ${assignor}`);
   const known = partitions.flatMap(({ lag }) => (lag === 'unknown' ? [] : [lag.messages]));
   const unknown = partitions.length - known.length;
   const total = known.reduce((sum, one) => sum + one, 0);

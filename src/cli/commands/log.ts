@@ -1,10 +1,12 @@
 /** `callboard log verify` and `log dump`: read-only inspection of a data folder, without a running node. */
+
 import { existsSync } from 'node:fs';
 import { join, resolve } from 'node:path';
 import type { Command } from 'commander';
 import { crc32c } from '../../client/checksum.ts';
 import { decompress } from '../../compression/compression.ts';
 import type { Finding } from '../../log/inspect/inspect.ts';
+import { printable } from '../../model/printable.ts';
 import { type CommandContext, collect, command } from '../command.ts';
 import type { Dependencies } from '../dependencies.ts';
 import { CommandError, EXIT, usage } from '../exit.ts';
@@ -43,7 +45,7 @@ async function verify(context: CommandContext, folder: string, json: boolean): P
       folder: diskFolder(folder),
       crc32c,
       signal: context.signal,
-      report: (finding) => void lines.add(json ? JSON.stringify(finding) : findingLine(finding)),
+      report: (finding) => void lines.add(printable(json ? JSON.stringify(finding) : findingLine(finding))),
       progress: (done, total) => {
         shown = `${bar(done, total)} of ${total} bytes`;
       },
@@ -117,7 +119,7 @@ async function dump(context: CommandContext, folder: string, flags: DumpFlags): 
     decompress,
     emit: (row) => {
       context.signal.throwIfAborted();
-      return lines.add(json ? JSON.stringify(row) : rowLine(row));
+      return lines.add(printable(json ? JSON.stringify(row) : rowLine(row)));
     },
   });
   await lines.end();
