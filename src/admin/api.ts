@@ -21,6 +21,8 @@ interface RouteOptions<Query, Body> {
   readonly access?: Access;
   readonly query?: Query;
   readonly body?: Body;
+  /** Numbers in the body that a double would change arrive as `ExactNumber`. */
+  readonly exactNumbers?: true;
   /** The status of a success. By default 200, or 204 if the handler returns nothing. */
   readonly status?: number;
 }
@@ -112,7 +114,7 @@ export class Api {
   }
 
   #method(method: Operation['method']): AddRoute {
-    return (path, { summary, access = 'admin', status, ...fields }, handler) => {
+    return (path, { summary, access = 'admin', status, exactNumbers, ...fields }, handler) => {
       const query = exactly(fields.query ?? {});
       const body = exactly(fields.body ?? {});
       this.operations.push({ method, path, summary, access, query, body: fields.body && body });
@@ -120,6 +122,7 @@ export class Api {
         method: method.toUpperCase(),
         url: `/api/v1${path}`,
         ...(access === 'public' ? { bodyLimit: PUBLIC_BODY_BYTES_MAX } : {}),
+        config: { exactNumbers },
         // This hook runs before the body is read.
         onRequest: async (request, reply) => {
           if (access !== 'public') this.#sessions.set(request, await this.sessionOf(request, reply, access));

@@ -1,5 +1,6 @@
 /** The fastify application of the admin API and the portal. It has no socket of its own: server.ts passes requests to it. */
 import { type FastifyInstance, fastify } from 'fastify';
+import { JSON_DEPTH_MAX, nestsTooDeep, parseExact } from '../model/json.ts';
 import { MIB } from '../model/limits.ts';
 import { Api } from './api.ts';
 import type { Core } from './core.ts';
@@ -34,7 +35,13 @@ export async function createApp(core: Core): Promise<FastifyInstance> {
   app.removeAllContentTypeParsers();
   app.addContentTypeParser<string>('*', { parseAs: 'string' }, (request, text, done) => {
     if (text === '') done(null, undefined);
-    else parseJson(request, text, (error, value) => done(error && invalid('body', 'is not valid JSON'), value));
+    else if (nestsTooDeep(text)) done(invalid('body', `nests more than ${JSON_DEPTH_MAX} levels deep`));
+    else
+      parseJson(request, text, (error, value) => {
+        if (error) done(invalid('body', 'is not valid JSON'));
+        else
+          done(null, Reflect.get(request.routeOptions.config, 'exactNumbers') ? parseExact(text.trimStart()) : value);
+      });
   });
   app.setErrorHandler((thrown: Error, request, reply) => {
     const error = toApiError(thrown);

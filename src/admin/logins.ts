@@ -6,7 +6,6 @@ import type { Credentials, Origin, Principal, ServiceSecurity } from '../model/a
 
 const TOKEN_PREFIX = 'login.';
 const LOGIN_MS = 12 * 3_600_000;
-/** The oldest login ends when there are more. */
 const LOGINS_MAX = 1_000;
 
 export class Logins {
@@ -36,8 +35,7 @@ export class Logins {
     const principal = await this.#authenticate({ type: 'password', user, password }, request);
     const expiresAt = Math.min(Date.now() + LOGIN_MS, principal.expiresAt ?? Number.POSITIVE_INFINITY);
     const token = TOKEN_PREFIX + Buffer.from(crypto.getRandomValues(new Uint8Array(32))).toString('base64url');
-    const [oldest = ''] = this.#principals.keys();
-    if (this.#principals.size >= LOGINS_MAX) this.#principals.delete(oldest);
+    if (this.#principals.size >= LOGINS_MAX) this.#makeRoom();
     this.#principals.set(token, { ...principal, expiresAt });
     return { token, expiresAt };
   }
@@ -45,6 +43,22 @@ export class Logins {
   close(request: IncomingMessage): void {
     const credentials = credentialsOf(request);
     if (credentials.type === 'token') this.#principals.delete(credentials.token);
+  }
+
+  /** Ends a login that is no longer valid, or else the oldest login of the user who has the most. */
+  #makeRoom(): void {
+    const tokensByUser = new Map<string, string[]>();
+    let most: string[] = [];
+    for (const [token, principal] of this.#principals) {
+      if (this.#security.revoked(principal)?.code === 'AUTHENTICATION_REQUIRED') {
+        this.#principals.delete(token);
+        return;
+      }
+      const tokens = tokensByUser.get(principal.user) ?? [];
+      tokensByUser.set(principal.user, tokens);
+      if (tokens.push(token) > most.length) most = tokens;
+    }
+    this.#principals.delete(most[0] as string);
   }
 
   async #authenticate(credentials: Credentials, request: IncomingMessage): Promise<Principal> {

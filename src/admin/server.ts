@@ -3,6 +3,7 @@
 import type { IncomingMessage, Server, ServerOptions, ServerResponse } from 'node:http';
 import { createRequire } from 'node:module';
 import type { AddressInfo, Socket } from 'node:net';
+import { Connections, REQUESTS_MAX, type RequestKind } from './connections.ts';
 import type { Metric, Metrics } from './metrics.ts';
 import { type AdminServices, Lazy } from './services.ts';
 
@@ -39,13 +40,6 @@ const HEADER_BYTES_MAX = 8 * 1024;
 const HEADER_MS_MAX = 5_000;
 /** Timeout for receiving a request, and for a client that does not read its response. */
 const REQUEST_MS_MAX = 10_000;
-/** Orchestrators and scrapers hold a handful of connections. */
-const CONNECTIONS_MAX = 64;
-/**
- * A connection with more pipelined requests than this is closed. One socket read can hold thousands of requests, and
- * each would render all metrics. Real scrapers send one at a time.
- */
-const PIPELINE_MAX = 8;
 /** Input is passed to the HTTP parser in slices of this size, so parsing stops soon after a connection is closed. */
 const PIECE_BYTES = 1024;
 /** API requests may wait for messages or for a failover. */
@@ -115,15 +109,16 @@ export async function startAdmin({ host, port, view, services, secure }: AdminOp
     connectionsCheckingInterval: 1_000,
     keepAliveTimeout: REQUEST_MS_MAX,
   });
-  server.maxConnections = CONNECTIONS_MAX;
   server.setTimeout(REQUEST_MS_MAX);
-  // Keep-alive clients could hold every slot forever. At the limit, close idle connections so that a retry succeeds.
-  server.on('drop', () => server.closeIdleConnections());
+  const connections = new Connections();
+  server.on('connection', (socket: Socket) => connections.accept(socket));
   server.on(secure ? 'secureConnection' : 'connection', readInPieces);
-  const waiting = new WeakMap<Socket, number>();
   server.on('request', (request, response) => {
-    if (!admit(request.socket, response, waiting)) return;
     const app = services?.serves(request) ? services : undefined;
+    const kind = kindOf(request, app !== undefined);
+    const admission = connections.admit(request, response, kind);
+    if (admission === 'full') refuseAsOverloaded(request, response, kind as RequestKind);
+    if (admission !== 'admitted') return;
     if (app) request.socket.setTimeout(API_MS_MAX);
     (app?.handle(request, response) ?? respond(request, response, view, () => scrape(request))).catch(
       (error: unknown) => {
@@ -160,16 +155,17 @@ function readInPieces(socket: Socket): void {
   });
 }
 
-/** Counts the request as in flight. Closes the connection and returns false if it exceeds the pipeline limit. */
-function admit(socket: Socket, response: ServerResponse, waiting: WeakMap<Socket, number>): boolean {
-  const before = waiting.get(socket) ?? 0;
-  if (socket.destroyed || before >= PIPELINE_MAX) {
-    socket.destroy();
-    return false;
-  }
-  waiting.set(socket, before + 1);
-  response.on('close', () => waiting.set(socket, (waiting.get(socket) ?? 1) - 1));
-  return true;
+function kindOf({ url = '' }: IncomingMessage, isApi: boolean): RequestKind | null {
+  const [path = ''] = url.split('?', 1);
+  if (!isApi) return path === '/metrics' ? 'metrics' : null;
+  return Number(new URLSearchParams(url.slice(path.length)).get('waitMs')) > 0 ? 'waiting read' : 'API';
+}
+
+/** The body has the error formats of both the API and the schema registry. */
+function refuseAsOverloaded(request: IncomingMessage, response: ServerResponse, kind: RequestKind): void {
+  const message = `the admin port is serving ${REQUESTS_MAX[kind]} ${kind} requests, which is its limit; retry shortly`;
+  response.setHeader('retry-after', 1).setHeader('connection', 'close');
+  send(request, response, json(503, { error: { code: 'OVERLOADED', message }, error_code: 503, message }));
 }
 
 async function respond(

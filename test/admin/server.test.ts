@@ -1,12 +1,16 @@
 /** Tests the admin server over HTTP: routes, error responses and limits. */
 import { spawnSync } from 'node:child_process';
 import { once } from 'node:events';
+import type { ServerResponse } from 'node:http';
 import { connect } from 'node:net';
 import test, { type ExecutionContext } from 'ava';
+import { CONNECTIONS_MAX, REQUESTS_MAX } from '../../src/admin/connections.ts';
 import { type Admin, type Metric, type NodeView, startAdmin } from '../../src/admin/server.ts';
+import type { AdminServices } from '../../src/admin/services.ts';
 import { LONG } from '../support/long.ts';
 import { freePort } from '../support/node.ts';
 import { needs } from '../support/optional.ts';
+import { until } from '../support/until.ts';
 
 interface Fixture {
   readonly admin: Admin;
@@ -160,25 +164,59 @@ needs('linux')('metrics are served when the process is out of file descriptors',
   t.regex(stdout, /^callboard_requests_total\{shard="0"\} 7$/m, stderr);
 });
 
-test('keep-alive clients at the connection limit do not lock out health probes', async (t) => {
-  const { admin, url } = await bench(t);
-  const crowd = Array.from({ length: 64 }, () => connect(admin.port, '127.0.0.1'));
-  t.teardown(() => {
-    for (const socket of crowd) socket.destroy();
+/** Opens connections that each send `request`, and collects the status lines that they receive. */
+async function crowd(t: ExecutionContext, port: number, count: number, request: string): Promise<string[]> {
+  const statuses: string[] = [];
+  for (let opened = 0; opened < count; opened++) {
+    const socket = connect(port, '127.0.0.1').on('error', () => {});
+    t.teardown(() => void socket.destroy());
+    socket.once('data', (bytes) => statuses.push(String(bytes).slice(9, 12)));
+    await once(socket, 'connect');
+    socket.write(request);
+  }
+  return statuses;
+}
+
+for (const [who, request] of [
+  ['keep-alive', 'GET /health/live HTTP/1.1\r\nhost: x\r\n\r\n'],
+  ['silent', ''],
+  ['slow', 'GET /health/li'],
+] as const)
+  test(`${who} clients beyond the connection limit do not lock out a health probe`, async (t) => {
+    const { admin, url } = await bench(t);
+    await crowd(t, admin.port, CONNECTIONS_MAX + 10, request);
+    t.is((await fetch(`${url}/health/live`)).status, 200);
   });
-  const answers = crowd.map((socket) => {
-    socket.on('error', () => {});
-    socket.write('GET /health/live HTTP/1.1\r\nhost: x\r\n\r\n');
-    return once(socket, 'data');
-  });
-  await Promise.all(answers);
-  // Retry, as a health probe does before it reports a failure.
-  const probe = (): Promise<number> =>
-    fetch(`${url}/health/live`).then(
-      ({ status }) => status,
-      () => 0,
-    );
-  t.true((await probe()) === 200 || (await probe()) === 200);
+
+test('waiting readers and other API requests each have a share, and leave room for probes', async (t) => {
+  const held: ServerResponse[] = [];
+  const services = {
+    start() {},
+    async close() {},
+    serves: ({ url = '' }) => url.startsWith('/api'),
+    handle: async (_request: unknown, response: ServerResponse) => void held.push(response),
+    labelledMetrics: async () => '',
+  } as unknown as AdminServices;
+  const view = { unready: () => null, metrics: () => [] };
+  const admin = await startAdmin({ host: '127.0.0.1', port: 0, view, services });
+  t.teardown(() => admin.close());
+  const status = async (path: string) => (await fetch(`http://127.0.0.1:${admin.port}${path}`)).status;
+  for (const [query, kind] of [
+    ['?wait%4Ds=5000', 'waiting read'],
+    ['?waitMs=0', 'API'],
+  ] as const) {
+    const refused = await crowd(t, admin.port, REQUESTS_MAX[kind] + 5, `GET /api${query} HTTP/1.1\r\nhost: x\r\n\r\n`);
+    await until('the surplus is refused', () => refused.length === 5);
+    t.deepEqual(new Set(refused), new Set(['503']));
+  }
+  await crowd(t, admin.port, CONNECTIONS_MAX, '');
+  for (const path of ['/health/live', '/health/ready', '/metrics']) t.is(await status(path), 200, path);
+  t.is(held.filter(({ destroyed }) => !destroyed).length, REQUESTS_MAX.API + REQUESTS_MAX['waiting read']);
+
+  for (const response of held.splice(0)) response.end();
+  const next = status('/api?waitMs=1');
+  (await until('a place is free again', () => held[0])).end();
+  t.is(await next, 200);
 });
 
 test('pipelined requests wait while the client is not reading responses', async (t) => {

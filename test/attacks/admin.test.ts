@@ -2,15 +2,16 @@
  * Abusive HTTP on the admin port: huge or slow headers, bodies, unknown methods and paths, long pipelines and many
  * connections. Each is rejected or closed while the node keeps serving.
  */
+
 import { connect, type Socket } from 'node:net';
 import test from 'ava';
+import { CONNECTIONS_MAX } from '../../src/admin/connections.ts';
 import { sized } from '../support/long.ts';
 import { attacks, type Bounds, SMALL, targetOf } from './target.ts';
 
 const target = targetOf(test);
 const LINE = 'GET /health/live HTTP/1.1\r\nhost: x\r\n';
 /** The admin server's connection limit. */
-const CONNECTIONS_MAX = 64;
 /** The admin server's timeout for a complete request header. */
 const HEADER_MS_MAX = 5_000;
 const KIB_64 = 'x'.repeat(65_536);
@@ -146,7 +147,7 @@ test.serial(
 test.serial(
   'many idle or slow connections time out, and the port recovers',
   attacks(target, SMALL, async (t, { node: { adminPort } }) => {
-    const connections = Array.from({ length: sized(150, 5_000) }, () => new HttpClient(adminPort));
+    const connections = Array.from({ length: sized(2 * CONNECTIONS_MAX, 5_000) }, () => new HttpClient(adminPort));
     const began = performance.now();
     const slow = connections.map((caller, number) => {
       let at = 0;

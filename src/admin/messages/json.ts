@@ -2,6 +2,7 @@
 import { isUtf8 } from 'node:buffer';
 import { type Static, Type } from '@sinclair/typebox';
 import type { Message, OutgoingMessage } from '../../client/message.ts';
+import { stringifyExact } from '../../model/json.ts';
 import { exactly, natural, oneOf, PAGE } from '../api.ts';
 import { invalid } from '../errors.ts';
 
@@ -63,7 +64,7 @@ export const NEW_MESSAGE = exactly({
 
 function decode(field: string, value: unknown, encoding: Encoding | undefined): Uint8Array | string | null {
   if (value === null || value === undefined) return null;
-  if (encoding !== 'base64') return typeof value === 'string' ? value : JSON.stringify(value);
+  if (encoding !== 'base64') return typeof value === 'string' ? value : stringifyExact(value);
   if (typeof value !== 'string' || !/^[A-Za-z0-9+/]*={0,2}$/.test(value) || value.length % 4 === 1)
     throw invalid(field, 'must be base64');
   return Buffer.from(value, 'base64');

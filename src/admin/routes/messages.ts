@@ -44,6 +44,7 @@ export function messageRoutes(api: Api): void {
     {
       summary: 'Send messages; each result has an offset or an error',
       access: 'delegated',
+      exactNumbers: true,
       body: { messages: Type.Array(NEW_MESSAGE, { minItems: 1, maxItems: 1_000 }) },
     },
     async ({ session, params, body }) => {

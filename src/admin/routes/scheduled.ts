@@ -46,6 +46,7 @@ export function scheduledRoutes(api: Api): void {
       summary: 'Schedule a message',
       access,
       status: 201,
+      exactNumbers: true,
       body: { topic: Type.String(), message: NEW_MESSAGE, ...DUE },
     },
     async ({ session, body }) =>
