@@ -288,7 +288,7 @@ async function serve(
   failure: Promise<Error>,
 ): Promise<Admin> {
   await system.start(plan);
-  await security.start();
+  await Promise.race([security.start(), failure.then((error) => Promise.reject(error))]);
   const admin = await serveAdmin(system, plan, host);
   try {
     await untilReady(system, listenersOf(plan), failure);

@@ -24,6 +24,10 @@ export class LoginThrottle {
     return waitMs;
   }
 
+  hasFailed(key: string): boolean {
+    return this.#failures.has(key);
+  }
+
   failed(key: string, now: number): void {
     const before = this.#failures.get(key);
     const delayMs = before === undefined ? FIRST_DELAY_MS : Math.min(DELAY_MS_MAX, 2 * before.delayMs);

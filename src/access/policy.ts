@@ -25,13 +25,16 @@ export interface ScramCredential {
   readonly serverKey: string;
 }
 
+/** A secret as it is, or encrypted: the nonce, ciphertext and tag in base64. */
+export type StoredSecret = string | { readonly keyId: string; readonly encrypted: string };
+
 export interface Account {
   readonly name: string;
   readonly admin: boolean;
   /** A random value. It is replaced together with a credential, which ends existing logins. */
   readonly stamp: string;
   readonly scram: Readonly<Partial<Record<ScramMechanism, ScramCredential>>>;
-  readonly signingKey?: string | undefined;
+  readonly signingKey?: StoredSecret | undefined;
 }
 
 export const documentKeys = {
@@ -90,7 +93,7 @@ class Revision<Value> {
 export class Policy {
   readonly version: number;
   /** Signs the tokens of the nodes' own services. Null until authentication has been enabled once. */
-  readonly secret: string | null;
+  readonly secret: StoredSecret | null;
   /** Each account with the version of its document. */
   readonly accounts: ReadonlyMap<string, Account & { readonly version: number }>;
   readonly topicModes: ReadonlyMap<string, TopicMode>;

@@ -1,5 +1,5 @@
 /** Validates changes to accounts, rules and bans, and turns them into document writes. Invalid changes throw a `Refusal`. */
-import { randomUUID } from 'node:crypto';
+import { randomBytes, randomUUID } from 'node:crypto';
 import { inRange, parseAddress, parseRange } from '../access/address-range.ts';
 import { type Account, documentKeys, type Policy } from '../access/policy.ts';
 import { checkRule, isUserName, USER_NAME_RULE } from '../access/rules.ts';
@@ -8,6 +8,7 @@ import { type AclRule, type Ban, CLUSTER, type Principal, TOPIC_MODES, type Topi
 import type { DocumentWrite } from '../model/metadata/documents.ts';
 import { checkName } from '../model/topic.ts';
 import type { AlterScramRequest, AlterUserRequest } from '../requests/access.ts';
+import type { Keyring } from './keyring.ts';
 import { credentialOf, type Passwords } from './passwords.ts';
 import { Refusal } from './refusal.ts';
 
@@ -33,6 +34,7 @@ export async function alterUser(
   policy: Policy,
   request: Omit<AlterUserRequest, 'call'>,
   passwords: Passwords,
+  keyring: Keyring,
 ): Promise<DocumentWrite> {
   const { name, create, password, signingKey } = request;
   const before = policy.accounts.get(name);
@@ -49,8 +51,35 @@ export async function alterUser(
     admin: request.admin ?? before?.admin ?? false,
     stamp: before === undefined || replacesSecret ? randomUUID() : before.stamp,
     scram: password === undefined ? (before?.scram ?? {}) : await passwords.credentialsFor(password),
-    signingKey: (signingKey ?? before?.signingKey) || undefined,
+    signingKey:
+      (signingKey ? keyring.seal(signingKey, documentKeys.user(name)) : (signingKey ?? before?.signingKey)) ||
+      undefined,
   });
+}
+
+export const newClusterSecret = (keyring: Keyring): DocumentWrite => ({
+  key: documentKeys.secret,
+  json: JSON.stringify(keyring.seal(randomBytes(32).toString('base64'), documentKeys.secret)),
+});
+
+/**
+ * Brings every stored secret under the keyring's first key. Logins continue.
+ * @throws MissingKey
+ */
+export function resealSecrets(policy: Policy, keyring: Keyring): DocumentWrite[] {
+  const writes: DocumentWrite[] = [];
+  if (policy.secret !== null && !keyring.isCurrent(policy.secret)) {
+    keyring.open(policy.secret, documentKeys.secret);
+    // Earlier records and backups still hold the old secret, and no client depends on it.
+    writes.push(newClusterSecret(keyring));
+  }
+  for (const { name, version: _, ...account } of policy.accounts.values()) {
+    if (account.signingKey === undefined || keyring.isCurrent(account.signingKey)) continue;
+    const document = documentKeys.user(name);
+    const signingKey = keyring.seal(keyring.open(account.signingKey, document), document);
+    writes.push(writeAccount(policy, name, { ...account, signingKey }));
+  }
+  return writes;
 }
 
 export function alterScram(policy: Policy, { name, changes }: AlterScramRequest): DocumentWrite {

@@ -1,15 +1,16 @@
 /** Turns credentials into a principal, using accounts, tokens, certificates and authenticator plugins. */
-import { createHmac, randomBytes } from 'node:crypto';
+import { createHash, createHmac, randomBytes } from 'node:crypto';
 import { setTimeout } from 'node:timers/promises';
 import type { SaslInput, SaslOutput } from '../../actors/requests/security.ts';
 import type { Logger } from '../../runtime/ports.ts';
 import { LoginThrottle } from '../access/login-throttle.ts';
-import type { Account, Policy } from '../access/policy.ts';
+import { type Account, documentKeys, type Policy } from '../access/policy.ts';
 import { isUserName, USER_NAME_RULE } from '../access/rules.ts';
 import type { Authenticator, Credentials, Origin, Principal } from '../model/access.ts';
 import { type AuthSettings, checkMechanism } from '../settings/auth.ts';
 import { identify } from './identify.ts';
 import type { JwtVerifier } from './jwt.ts';
+import type { Keyring } from './keyring.ts';
 import { decoyCredential, type Passwords, sameSecret } from './passwords.ts';
 import { loginFailure, Refusal } from './refusal.ts';
 import { checkAuthorizationId, finishScram, parseBearer, parsePlain, type ScramExchange, startScram } from './sasl.ts';
@@ -26,14 +27,15 @@ export interface LoginOptions {
   readonly settings: AuthSettings;
   readonly logger: Logger;
   readonly passwords: Passwords;
+  readonly keyring: Keyring;
   readonly verifyJwt: JwtVerifier | null;
   readonly authenticators: ReadonlySet<Authenticator>;
   readPolicy(): Promise<Policy>;
 }
 
-export function secretOf({ secret }: Policy): string {
+export function secretOf({ secret }: Policy, keyring: Keyring): string {
   if (secret === null) throw new Refusal('UNAVAILABLE', 'the node is starting');
-  return secret;
+  return keyring.open(secret, documentKeys.secret);
 }
 
 function admit(policy: Policy, principal: Principal): Principal {
@@ -59,7 +61,7 @@ export class Logins {
   /** @throws Refusal */
   async authenticate(credentials: Credentials, origin: Origin): Promise<Principal> {
     const policy = await this.#options.readPolicy();
-    const secret = secretOf(policy);
+    const secret = secretOf(policy, this.#options.keyring);
     if (credentials.type === 'none') {
       const principal = identify(this.#options.settings, origin);
       if (principal === null) throw new Refusal('AUTHENTICATION_REQUIRED', 'this node requires a login');
@@ -72,7 +74,10 @@ export class Logins {
       return this.authenticate({ type: 'token', token: credentials.password }, origin);
     this.#checkMechanism(MECHANISM_OF[credentials.type], origin);
     const user = credentials.type === 'token' ? '' : credentials.user;
-    return this.#attempt(policy, user, origin, () => this.#verify(policy.accounts.get(user), credentials, origin));
+    const keys = credentials.type === 'token' ? this.#tokenKeys(credentials.token) : [user];
+    return this.#attempt(policy, user, keys, origin, () =>
+      this.#verify(policy.accounts.get(user), credentials, origin),
+    );
   }
 
   /** @throws Refusal */
@@ -86,14 +91,15 @@ export class Logins {
     this.#checkMechanism(mechanism, origin);
     const policy = await this.#options.readPolicy();
     const lookUp = (user: string) =>
-      policy.accounts.get(user)?.scram[mechanism] ?? decoyCredential(mechanism, secretOf(policy), user);
+      policy.accounts.get(user)?.scram[mechanism] ??
+      decoyCredential(mechanism, secretOf(policy, this.#options.keyring), user);
     if (state === undefined) {
       const started = startScram(message, randomBytes(18).toString('hex'), lookUp);
       return { message: started.serverFirst, state: started };
     }
     const exchange = state as ScramExchange;
     let serverFinal = '';
-    const principal = await this.#attempt(policy, exchange.user, origin, async () => {
+    const principal = await this.#attempt(policy, exchange.user, [exchange.user], origin, async () => {
       serverFinal = finishScram(mechanism, exchange, message, lookUp(exchange.user));
       return identityOf(policy.accounts.get(exchange.user));
     });
@@ -105,16 +111,31 @@ export class Logins {
     if (reason !== null) throw loginFailure(reason);
   }
 
-  /** Applies bans and throttling. The key includes the user, so one misconfigured client does not lock out its whole host. */
+  /**
+   * A token names no user until it is verified, so it is throttled by its own hash. A plugin's tokens could be guessed,
+   * unlike a signature, so the first failure of each also counts for all of them.
+   */
+  #tokenKeys(token: string): string[] {
+    const own = `token ${createHash('sha256').update(token).digest('base64')}`;
+    return this.#options.verifyJwt !== null && JWT.test(token) ? [own] : [own, 'any token'];
+  }
+
+  /**
+   * Applies bans and throttling. One misconfigured client must not lock out its whole host.
+   * @param names what is throttled at this address, the narrowest first. Once that has failed, it alone counts.
+   */
   async #attempt(
     policy: Policy,
     user: string,
+    names: readonly string[],
     { address }: Origin,
     verify: () => Promise<Identity>,
   ): Promise<Principal> {
     if (user !== '' && !isUserName(user)) throw loginFailure(USER_NAME_RULE);
     admit(policy, { user, address });
-    const key = `${address} ${user}`;
+    const keys = names.map((name) => `${address} ${name}`);
+    if (this.#throttle.hasFailed(keys[0] as string)) keys.length = 1;
+    const key = keys.at(-1) as string;
     const waitMs = this.#throttle.reserve(key, performance.now());
     if (waitMs === null) throw new Refusal('TOO_MANY_REQUESTS', `too many failed logins from ${address}`);
     if (waitMs > 0) await setTimeout(waitMs);
@@ -126,18 +147,19 @@ export class Logins {
     } catch (error) {
       if (error instanceof Refusal && error.fault.retryable) throw error;
       const now = performance.now();
-      this.#throttle.failed(key, now);
+      for (const failed of keys) this.#throttle.failed(failed, now);
       if (now < this.#nextLogAt) throw error;
       this.#nextLogAt = now + LOG_INTERVAL_MS;
       // An unknown name may be a password that was typed into the wrong field.
-      this.#options.logger.warn({ address, user: policy.accounts.has(user) ? user : undefined }, 'login failed');
+      const known = policy.accounts.has(user) ? user : undefined;
+      this.#options.logger.warn({ address, user: known, reason: (error as Error).message }, 'login failed');
       throw error;
     }
   }
 
   /** Plugins are asked only about names without an account, and about tokens that the node cannot verify itself. */
   async #verify(account: Account | undefined, credentials: Credentials, origin: Origin): Promise<Identity> {
-    const { verifyJwt, passwords } = this.#options;
+    const { verifyJwt, passwords, keyring } = this.#options;
     if (credentials.type === 'token' && verifyJwt !== null && JWT.test(credentials.token))
       return verifyJwt(credentials.token);
     const external = account === undefined ? await this.#askPlugins(credentials, origin) : null;
@@ -146,7 +168,8 @@ export class Logins {
       return identityOf(account);
     if (credentials.type === 'signature' && account?.signingKey) {
       const { content, signature } = credentials;
-      const expected = createHmac('sha1', account.signingKey).update(content).digest();
+      const signingKey = keyring.open(account.signingKey, documentKeys.user(account.name));
+      const expected = createHmac('sha1', signingKey).update(content).digest();
       if (
         sameSecret(expected.toString('base64'), signature) ||
         sameSecret(expected.toString('hex'), signature.toLowerCase())
@@ -159,8 +182,8 @@ export class Logins {
   async #askPlugins(credentials: Credentials, origin: Origin): Promise<Identity | null> {
     for (const authenticator of this.#options.authenticators) {
       const timeout = setTimeout(PLUGIN_MS_MAX, 'late' as const, { ref: false });
-      const result = await Promise.race([authenticator(credentials, origin), timeout]).catch(() => {
-        throw loginFailure();
+      const result = await Promise.race([authenticator(credentials, origin), timeout]).catch((error: unknown) => {
+        throw error instanceof Refusal ? error : loginFailure();
       });
       if (result === 'late')
         throw new Refusal('UNAVAILABLE', `an authenticator did not respond within ${PLUGIN_MS_MAX} ms`);

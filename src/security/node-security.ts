@@ -18,7 +18,7 @@ import {
 import { type Fault, failed, ok, type Result } from '../model/faults.ts';
 import { id } from '../model/ids.ts';
 import type { AccessReply, AccessRequest } from '../requests/access.ts';
-import { keepsAuditLog, policyOptionsOf, tlsOf } from '../settings/auth.ts';
+import { hasEncryptionKeys, keepsAuditLog, policyOptionsOf, tlsOf } from '../settings/auth.ts';
 import { isClustered } from '../settings/cluster.ts';
 import type { Settings } from '../settings.ts';
 import { AuditLog } from './audit-log.ts';
@@ -54,19 +54,32 @@ export class NodeSecurity implements ServiceSecurity {
     );
   }
 
-  /** Call once the shards run. A cluster node finishes in the background, because it may have to wait for a quorum. */
+  /**
+   * Call once the shards run. A cluster node finishes in the background, because it may have to wait for a quorum.
+   * @throws if a key file is unusable, or a standalone node cannot decrypt its secrets.
+   */
   async start(): Promise<void> {
-    if (!this.enabled) return;
-    const service = await this.#load();
-    if (isClustered(this.#settings)) void this.#bootstrapCluster(service);
-    else showPassword(await service.bootstrap(false));
+    if (!this.enabled && !hasEncryptionKeys(this.#settings)) return;
+    const bootstrapped = this.#bootstrap(await this.#load());
+    if (!isClustered(this.#settings)) await bootstrapped;
   }
 
-  async #bootstrapCluster(service: SecurityService): Promise<void> {
+  /** A cluster node retries after any failure, because it may have seen outdated metadata or lost a race. */
+  async #bootstrap(service: SecurityService): Promise<void> {
+    let reported = '';
     for (let isRetry = false; !this.#closing.signal.aborted; isRetry = true) {
-      const result = await this.#run(() => service.bootstrap(isRetry));
-      if (result.ok) return showPassword(result.value);
-      await setTimeout(BOOTSTRAP_RETRY_MS, null, { ref: false });
+      try {
+        await service.reseal();
+        if (this.enabled) showPassword(await service.bootstrap(isRetry));
+        return;
+      } catch (error) {
+        // A missing key is retryable for clients, which can ask another node, but not for this node.
+        const isExpected = error instanceof Refusal && error.name !== 'MissingKey';
+        if (!isClustered(this.#settings) && !(isExpected && error.fault.retryable)) throw error;
+        if (!isExpected && String(error) !== reported) this.#logger.error({ error }, 'logins are unavailable');
+        reported = String(error);
+      }
+      await setTimeout(BOOTSTRAP_RETRY_MS, null, { ref: !isClustered(this.#settings) });
     }
   }
 

@@ -1,9 +1,9 @@
 /** The parts of the security service that load on first use: logins and the administration of accounts and rules. */
 import { randomBytes } from 'node:crypto';
-import { type Account, documentKeys } from '../access/policy.ts';
+import type { Account } from '../access/policy.ts';
 import { type Origin, type Principal, SCRAM_MECHANISMS } from '../model/access.ts';
 import type { AccessReply, AccessRequest, UserDescription } from '../requests/access.ts';
-import { acceptsSecrets, acceptsTokens } from '../settings/auth.ts';
+import { acceptsSecrets, acceptsTokens, hasEncryptionKeys } from '../settings/auth.ts';
 import type { AuditLog } from './audit-log.ts';
 import {
   alterBan,
@@ -11,16 +11,22 @@ import {
   alterUser,
   deleteUser,
   isActive,
+  newClusterSecret,
   removeRules,
+  resealSecrets,
   writeRule,
   writeTopicMode,
 } from './changes.ts';
 import type { JwtVerifier } from './jwt.ts';
+import { type Keyring, keyringOf } from './keyring.ts';
 import { type LoginOptions, Logins, secretOf } from './logins.ts';
 import { Passwords } from './passwords.ts';
 import { Refusal } from './refusal.ts';
 import { serviceToken } from './service-token.ts';
 import type { PolicyStore } from './store.ts';
+
+/** Keeps one change far below the size limit of a metadata record. */
+const RESEALED_PER_WRITE = 50;
 
 export interface ServiceOptions extends Pick<LoginOptions, 'settings' | 'logger' | 'authenticators'> {
   readonly store: PolicyStore;
@@ -31,7 +37,7 @@ export async function createService(options: ServiceOptions): Promise<SecuritySe
   const { settings } = options;
   return new SecurityService(
     options,
-    acceptsTokens(settings) ? (await import('./jwt.ts')).jwtVerifier(settings) : null,
+    acceptsTokens(settings) ? (await import('./jwt.ts')).jwtVerifier(settings, options.logger) : null,
   );
 }
 
@@ -45,17 +51,35 @@ function describeUser({ name, admin, scram, signingKey }: Account): UserDescript
 export class SecurityService {
   readonly logins: Logins;
   readonly #options: ServiceOptions;
+  readonly #keyring: Keyring;
   readonly #passwords = new Passwords();
   readonly #generatedPassword = randomBytes(16).toString('hex');
 
   constructor(options: ServiceOptions, verifyJwt: JwtVerifier | null) {
     this.#options = options;
+    this.#keyring = keyringOf(options.settings);
     this.logins = new Logins({
       ...options,
       verifyJwt,
+      keyring: this.#keyring,
       passwords: this.#passwords,
       readPolicy: () => options.store.read(),
     });
+  }
+
+  /**
+   * Encrypts the stored secrets with the current key. Safe to retry.
+   * @throws MissingKey
+   */
+  async reseal(): Promise<void> {
+    const { store, settings, logger } = this.#options;
+    // A node that has just started may lag behind its cluster. After a write, even one without effect, it does not.
+    if (hasEncryptionKeys(settings)) await store.write([{ key: 'barrier', json: null }]);
+    const writes = resealSecrets(await store.read(), this.#keyring);
+    for (let at = 0; at < writes.length; at += RESEALED_PER_WRITE)
+      await store.write(writes.slice(at, at + RESEALED_PER_WRITE));
+    if (hasEncryptionKeys(settings))
+      logger.info({ rewritten: writes.length }, 'all stored secrets use the first of the encryption keys');
   }
 
   /**
@@ -69,8 +93,10 @@ export class SecurityService {
       const password = settings['admin.password'] || this.#generatedPassword;
       const admin = { name: 'admin', create: !policy.accounts.has('admin'), admin: true, password };
       await store.write([
-        { key: documentKeys.secret, json: JSON.stringify(randomBytes(32).toString('base64')), ifVersion: 0 },
-        ...(policy.accounts.get('admin')?.admin ? [] : [await alterUser(policy, admin, this.#passwords)]),
+        { ...newClusterSecret(this.#keyring), ifVersion: 0 },
+        ...(policy.accounts.get('admin')?.admin
+          ? []
+          : [await alterUser(policy, admin, this.#passwords, this.#keyring)]),
       ]);
     } else if (!isRetry) return null;
     // A write that timed out may still have been committed, so the stored credential decides.
@@ -80,7 +106,7 @@ export class SecurityService {
   }
 
   async tokenFor(principal: Principal): Promise<string> {
-    return serviceToken(secretOf(await this.#options.store.read()), principal);
+    return serviceToken(secretOf(await this.#options.store.read(), this.#keyring), principal);
   }
 
   /** @throws Refusal */
@@ -100,7 +126,7 @@ export class SecurityService {
             'INVALID_REQUEST',
             'setting a password from another machine needs TLS or auth.allowCleartext',
           );
-        await store.write([await alterUser(policy, request, this.#passwords)]);
+        await store.write([await alterUser(policy, request, this.#passwords, this.#keyring)]);
         return { call };
       case 'alterScram':
         await store.write([alterScram(policy, request)]);

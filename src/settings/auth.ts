@@ -1,6 +1,7 @@
 /** The `auth.*`, `audit.*` and `tls.*` settings. */
 import { isConfidential, type Origin, SASL_MECHANISMS } from '../model/access.ts';
 import { LISTENERS } from '../model/listeners.ts';
+import { hideUrlSecrets } from '../model/printable.ts';
 import { boolean, list, optionalText, ratio, type SettingsOf, setting, splitList, text } from './parsers.ts';
 
 const MECHANISMS = [...SASL_MECHANISMS, 'CERTIFICATE', 'SIGNATURE'];
@@ -8,6 +9,9 @@ const MECHANISMS = [...SASL_MECHANISMS, 'CERTIFICATE', 'SIGNATURE'];
 const TLS_LISTENERS = [...LISTENERS.map(({ name }) => name).filter((name) => !name.includes('_')), 'admin'];
 /** RFC 7518, section 3.2. */
 const JWT_SECRET_CHARS_MIN = 32;
+const ENCRYPTION_KEY_CHARS_MIN = 32;
+/** In the first place of `auth.encryptionKeys`, this makes the node decrypt secrets but not encrypt them. */
+export const NO_ENCRYPTION = 'none';
 
 const listOf = (choices: readonly string[]) => list(choices.join(', '), (item) => choices.includes(item));
 
@@ -40,6 +44,15 @@ export const authRules = {
   'auth.jwtIssuer': setting('Required issuer (iss) of tokens.', optionalText, ''),
   'auth.jwtAudience': setting('Required audience (aud) of tokens.', optionalText, ''),
   'auth.jwtUserClaim': setting('Claim that holds the user name.', text, 'sub'),
+  'auth.encryptionKeys': {
+    ...setting(
+      'Keys for the signing keys and other secrets that the node stores. The first encrypts, and all decrypt.',
+      list('random keys', () => true),
+      '',
+    ),
+    secret: true,
+  },
+  'auth.encryptionKeysFile': setting('File with the keys of auth.encryptionKeys, one per line.', optionalText, ''),
   'audit.enabled': setting('Keep the audit log even if auth.enabled is off.', boolean, false),
   'tls.cert': setting(
     'PEM certificate chain file. Turns on TLS for all client listeners; reloaded when it changes.',
@@ -55,6 +68,15 @@ export type AuthSettings = SettingsOf<typeof authRules>;
 
 export const acceptsTokens = (settings: AuthSettings): boolean =>
   settings['auth.jwtKeys'] !== '' || settings['auth.jwtSecret'] !== '';
+
+export const hasEncryptionKeys = (settings: AuthSettings): boolean =>
+  settings['auth.encryptionKeys'] !== '' || settings['auth.encryptionKeysFile'] !== '';
+
+/** Returns the problem with the keys, or null. */
+export const checkEncryptionKeys = (keys: readonly string[]): string | null =>
+  keys.every((key) => key === NO_ENCRYPTION || (key.length >= ENCRYPTION_KEY_CHARS_MIN && !/\s/.test(key)))
+    ? null
+    : `must hold keys of at least ${ENCRYPTION_KEY_CHARS_MIN} characters without spaces, such as the output of "openssl rand -hex 32"`;
 
 export const keepsAuditLog = (settings: AuthSettings): boolean => settings['auth.enabled'] || settings['audit.enabled'];
 
@@ -94,9 +116,13 @@ export function checkAuth(settings: AuthSettings, refuse: (key: keyof AuthSettin
   if (secret !== '' && keys !== '') refuse('auth.jwtSecret', 'cannot be combined with auth.jwtKeys');
   if (acceptsTokens(settings) && !settings['auth.enabled'])
     refuse(keys === '' ? 'auth.jwtSecret' : 'auth.jwtKeys', 'has no effect without auth.enabled');
+  const keysProblem = checkEncryptionKeys(splitList(settings['auth.encryptionKeys']));
+  if (keysProblem !== null) refuse('auth.encryptionKeys', keysProblem);
+  if (settings['auth.encryptionKeys'] !== '' && settings['auth.encryptionKeysFile'] !== '')
+    refuse('auth.encryptionKeys', 'cannot be combined with auth.encryptionKeysFile');
   if (!/^https?:/.test(keys)) return;
   if (!URL.canParse(keys) || !isConfidential({ address: new URL(keys).hostname, encrypted: keys.startsWith('https:') }))
-    refuse('auth.jwtKeys', `must be an https URL unless it is on this machine; it is ${keys}`);
+    refuse('auth.jwtKeys', `must be an https URL unless it is on this machine; it is ${hideUrlSecrets(keys)}`);
   if (settings['auth.jwtAudience'] === '')
     refuse(
       'auth.jwtKeys',

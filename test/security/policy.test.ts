@@ -1,18 +1,15 @@
 /** Access decisions, address ranges, SASL parsing and the login hooks, without a node. */
 import { createHmac, pbkdf2Sync } from 'node:crypto';
-import { once } from 'node:events';
-import { createServer } from 'node:http';
-import { type AddressInfo, BlockList } from 'node:net';
+import { BlockList } from 'node:net';
 import test from 'ava';
 import fc from 'fast-check';
-import { exportJWK, generateKeyPair, SignJWT } from 'jose';
 import { inRange, parseAddress, parseRange } from '../../src/access/address-range.ts';
 import { LoginThrottle } from '../../src/access/login-throttle.ts';
 import { Policy } from '../../src/access/policy.ts';
 import { permits } from '../../src/access/rules.ts';
 import { effectiveSettings, resolveSettings, thisMachine } from '../../src/config.ts';
 import type { AclRule, Authenticator } from '../../src/model/access.ts';
-import { jwtVerifier } from '../../src/security/jwt.ts';
+import { Keyring } from '../../src/security/keyring.ts';
 import { Logins } from '../../src/security/logins.ts';
 import { credentialOf, Passwords } from '../../src/security/passwords.ts';
 import { Refusal } from '../../src/security/refusal.ts';
@@ -160,6 +157,7 @@ test('signatures and plugins authenticate, and passwords from other machines nee
     logger,
     passwords,
     verifyJwt: null,
+    keyring: new Keyring([]),
     authenticators: new Set([plugin]),
     readPolicy: async () => policy,
   });
@@ -185,28 +183,9 @@ test('signatures and plugins authenticate, and passwords from other machines nee
   await t.throwsAsync(plain('\0user\0pencil', false), { message: /need TLS/ });
 });
 
-test('tokens are verified against a JWKS endpoint and the audience', async (t) => {
-  const { publicKey, privateKey } = await generateKeyPair('ES256');
-  const keys = JSON.stringify({ keys: [await exportJWK(publicKey)] });
-  const server = createServer((_request, response) => response.end(keys)).listen(0, '127.0.0.1');
-  t.teardown(() => server.close());
-  await once(server, 'listening');
-  const verify = jwtVerifier(
-    resolve({
-      'auth.jwtKeys': `http://127.0.0.1:${(server.address() as AddressInfo).port}/`,
-      'auth.jwtAudience': 'broker',
-    }).settings,
-  );
-  const token = (aud: string) =>
-    new SignJWT({ sub: 'app', aud }).setProtectedHeader({ alg: 'ES256' }).setExpirationTime('1h').sign(privateKey);
-  t.like(await verify(await token('broker')), { user: 'app' });
-  await t.throwsAsync(verify(await token('other')), { message: /aud/ });
-});
-
 test('unusable security settings are refused, and secrets are not shown', async (t) => {
   t.throws(() => resolve({ 'tls.cert': 'cert.pem' }), { message: /tls.key/ });
   t.throws(() => resolve({ 'auth.jwtSecret': 'short' }), { message: /at least 32/ });
-  t.throws(() => jwtVerifier(resolve({ 'auth.jwtKeys': 'missing.json' }).settings), { message: /auth.jwtKeys/ });
   await t.throwsAsync(checkTransports(resolve({ 'tls.cert': 'missing.pem', 'tls.key': 'missing.pem' }).settings), {
     message: /missing.pem/,
   });

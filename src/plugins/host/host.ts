@@ -7,6 +7,7 @@ import { failed, ok } from '../../model/faults.ts';
 import type { NodeId } from '../../model/ids.ts';
 import type { Sample } from '../../model/metrics.ts';
 import { matchesTopic } from '../../model/plugins.ts';
+import { Refusal } from '../../security/refusal.ts';
 import { splitList } from '../../settings/parsers.ts';
 import type { Settings } from '../../settings.ts';
 import { type Ask, Broker } from '../broker.ts';
@@ -80,11 +81,15 @@ export class PluginHost {
   }
 
   /** The first plugin that accepts decides. A failed plugin accepts nobody, but does not lock out the node's accounts. */
+  /** @throws Refusal if no plugin accepts the login and one of them could not be asked. */
   async authenticate(login: Login): Promise<Identity | null> {
+    let isUndecided = false;
     for (const plugin of this.#enabled.filter(({ manifest }) => manifest.authenticates)) {
       const outcome = await plugin.call({ kind: 'authenticate', login }, new Uint8Array(0));
       if (outcome?.result.ok && outcome.result.value !== null) return outcome.result.value as Identity;
+      isUndecided ||= outcome === null || (!outcome.result.ok && outcome.result.fault.code === 'OVERLOADED');
     }
+    if (isUndecided) throw new Refusal('UNAVAILABLE', 'an authenticator is down or overloaded');
     return null;
   }
 
