@@ -125,7 +125,7 @@ test('a key file is read again, and a damaged one leaves the previous keys in us
 function loginWith(t: ExecutionContext, plugin: Authenticator) {
   const settings = settingsWith(keyFile(t, pem(first)));
   const secret = { key: 'secret', json: '"s"', version: 1 };
-  const policy = new Policy({ enabled: true, superusers: [], now: Date.now }, 1, [secret]);
+  const policy = new Policy({ enabled: true, superusers: [], userShare: 1, now: Date.now }, 1, [secret]);
   const logins = new Logins({
     settings,
     logger: quiet,
