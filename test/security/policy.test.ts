@@ -5,10 +5,11 @@ import test from 'ava';
 import fc from 'fast-check';
 import { inRange, parseAddress, parseRange } from '../../src/access/address-range.ts';
 import { LoginThrottle } from '../../src/access/login-throttle.ts';
-import { Policy } from '../../src/access/policy.ts';
+import { documentKeys, Policy } from '../../src/access/policy.ts';
 import { permits } from '../../src/access/rules.ts';
 import { effectiveSettings, resolveSettings, thisMachine } from '../../src/config.ts';
 import type { AclRule, Authenticator } from '../../src/model/access.ts';
+import { type DocumentChanges, Documents } from '../../src/model/metadata/documents.ts';
 import { Keyring } from '../../src/security/keyring.ts';
 import { Logins } from '../../src/security/logins.ts';
 import { credentialOf, Passwords } from '../../src/security/passwords.ts';
@@ -50,6 +51,37 @@ test('a deny rule overrides an allow rule, and both respect prefix, user and add
       allowed('orders', '11.0.0.1') ||
       allowed('orders', '10.1.2.3', 'other'),
   );
+});
+
+test('a policy that follows the changes equals one that parses everything, and leaves its base alone', (t) => {
+  const options = { enabled: true, superusers: [], userShare: 0.5, now: () => 0 };
+  const name = fc.constantFrom('a', 'b', 'c/d');
+  const entry = fc.oneof(
+    fc
+      .tuple(name, name)
+      .map(([user, name]) => rule({ user, name }))
+      .map((one) => [documentKeys.rule(one), one] as const),
+    fc.tuple(name, fc.boolean()).map(([name, admin]) => [documentKeys.user(name), { name, admin }] as const),
+    name.map((name) => [documentKeys.ban({ type: 'user', name }), { type: 'user', name }] as const),
+    name.map((name) => [documentKeys.topic(name), 'read-only'] as const),
+  );
+  const contents = ({ rules, bans, accounts, topicModes }: Policy) =>
+    [rules, bans, [...accounts], [...topicModes]].map((items) => items.map((item) => JSON.stringify(item)).sort());
+  const property = fc.property(fc.array(fc.tuple(entry, fc.boolean(), fc.boolean())), (steps) => {
+    const documents = new Documents();
+    let policy = new Policy(options);
+    for (const [[key, value], isDeleted, isRead] of steps) {
+      const record = documents.decide('auth', [{ key, json: isDeleted ? null : JSON.stringify(value) }]);
+      if (record.ok) documents.apply(record.value);
+      if (!isRead) continue;
+      const [base, before] = [policy, contents(policy)];
+      const { written, deleted } = documents.changesSince('auth', base.version) as DocumentChanges;
+      policy = new Policy(options, documents.version('auth'), written, { policy: base, deleted });
+      t.deepEqual(contents(policy), contents(new Policy(options, 1, documents.list('auth'))));
+      t.deepEqual(contents(base), before);
+    }
+  });
+  fc.assert(property, SEED);
 });
 
 test('bans and logins end at their time', (t) => {

@@ -6,10 +6,12 @@ import { clusterBugs } from './cluster-bugs.ts';
 import { protocolBugs } from './protocol-bugs.ts';
 import { queueBugs } from './queue-bugs.ts';
 import { raftBugs } from './raft-bugs.ts';
+import { rightsBugs } from './rights-bugs.ts';
 
 export const PLANTED_BUGS: readonly PlantedBug[] = [
   ...bugs,
   ...queueBugs,
+  ...rightsBugs,
   ...clusterBugs,
   ...raftBugs,
   ...protocolBugs,

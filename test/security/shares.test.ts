@@ -1,0 +1,77 @@
+/** A user who creates objects without end is stopped at its share, and another user can still create them. */
+import test from 'ava';
+import type { PartitionIndex } from '../../src/model/ids.ts';
+import { startNode } from '../../src/node.ts';
+import { REASON } from '../../src/protocols/mqtt/reasons.ts';
+import { batch } from '../support/kafka/requests.ts';
+import { JWT_SECRET, PASSWORD, rule, tokenFor } from '../support/secure-node.ts';
+import { SIGNING_KEY, User } from './model/user.ts';
+
+const node = await startNode({
+  engine: 'memory',
+  'auth.enabled': true,
+  'auth.jwtSecret': JWT_SECRET,
+  'auth.superusers': 'admin',
+  'auth.userShare': 0.0001,
+  'admin.password': PASSWORD,
+  'scheduler.messagesMax': 50_000,
+  'topics.partitions': 1,
+  'mqtt.port': 0,
+  'amqp.port': 0,
+  'rocketmq.port': 0,
+  'log.level': 'error',
+});
+const users: User[] = [];
+async function userNamed(name: string): Promise<User> {
+  users.push(new User(node, name, await tokenFor(name)));
+  return users.at(-1) as User;
+}
+const admin = await (await userNamed('admin')).native();
+const TYPES = ['topic', 'group', 'transaction', 'queue', 'exchange', 'mqtt', 'mqttClient'];
+await admin.access().addRules(TYPES.map((type) => rule('*', `all ${type}`)));
+const place = { topic: (await admin.admin().createTopic('t')).id, partition: 0 as PartitionIndex };
+test.after.always(async () => {
+  await Promise.all(users.map((user) => user.close()));
+  await node.stop();
+});
+
+const ATTEMPTS_MAX = 200;
+
+const CREATIONS: Record<string, (user: User, name: string) => Promise<unknown>> = {
+  topics: (user, name) => user.http('POST /topics', { name }),
+  partitions: (user, name) => user.http('POST /topics', { name, partitions: 60 }),
+  async 'automatic topics'(user, name) {
+    const [found] = (await (await user.native()).call({ call: 'resolve', names: [name], create: true })).topics;
+    if (found !== undefined && 'fault' in found) throw new Error(found.fault.message);
+  },
+  async 'RocketMQ topics'(user, name) {
+    const { code, remark } = await (await user.rocketmq()).send(name, 'text');
+    if (code !== 0) throw new Error(remark);
+  },
+  'named queues': (user, name) => user.http('POST /queues', { name, topics: ['t'] }),
+  'partition queues': async (user, name) =>
+    (await user.native()).call({ call: 'declareQueue', queue: { name, ...place } }),
+  'AMQP queues': async (user, name) => (await user.channel()).assertQueue(name),
+  exchanges: async (user, name) => (await user.channel()).assertExchange(name, 'direct'),
+  bindings: async (user, name) => (await user.channel()).bindExchange('amq.direct', 'amq.fanout', name),
+  'MQTT sessions': (user, clientId) => user.mqtt({ clientId }),
+  'delayed messages': async (user) =>
+    (await user.native()).call({ call: 'schedule', ...place, batch: batch(), times: [60_000], relative: true }),
+  'half messages': async (user, group) =>
+    (await user.native()).call({ call: 'prepareMessage', ...place, group, batch: batch() }),
+};
+
+for (const [index, [objects, create]] of Object.entries(CREATIONS).entries())
+  test.serial(`one user cannot take all ${objects}`, async (t) => {
+    const [greedy, other] = [await userNamed(`greedy${index}`), await userNamed(`other${index}`)];
+    for (const { name } of [greedy, other]) await admin.access().addUser(name, { signingKey: SIGNING_KEY });
+    let created = 0;
+    const createAll = async (): Promise<void> => {
+      for (; created < ATTEMPTS_MAX; created++) await create(greedy, `${greedy.name}-${created}`);
+    };
+    await t.throwsAsync(createAll, {
+      message: objects === 'MQTT sessions' ? `CONNACK ${REASON.quotaExceeded}` : /auth\.userShare/,
+    });
+    t.true(created > 0);
+    await t.notThrowsAsync(create(other, other.name));
+  });
