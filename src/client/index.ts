@@ -2,6 +2,7 @@
 /// <reference types="node" preserve="true" />
 
 export type { AclRule, Ban, TopicMode } from '../model/access.ts';
+export type { DelegationReport } from '../model/delegations.ts';
 export type { GroupLimits } from '../model/group-limits.ts';
 export type { ReplicaReport } from '../model/metadata/replicas.ts';
 export type { Backoff, QueueSettings, QueueTotals } from '../model/queue.ts';
@@ -16,7 +17,7 @@ export type {
   PartitionGroupStatus,
 } from '../requests/cluster.ts';
 export type { Acks, GroupSummary, Lag } from '../requests/request.ts';
-export { Access, type RuleOptions, type UserOptions } from './access.ts';
+export { Access, type DelegationSelection, type Delegations, type RuleOptions, type UserOptions } from './access.ts';
 export {
   Admin,
   type GroupDescription,
