@@ -10,6 +10,7 @@ import { originOf } from '../src/model/access.ts';
 import { assert } from '../src/model/assert.ts';
 import { type Fault, fault } from '../src/model/faults.ts';
 import { FRAME_MS_MAX, HELLO_MS_MAX, IDLE_MS_MAX, WRITE_MS_MAX } from '../src/model/limits.ts';
+import { OUTAGES } from '../src/model/metadata/health.ts';
 import { NumberMap } from '../src/model/number-map.ts';
 import type { ProtocolSession, SessionAction } from '../src/protocols/session.ts';
 import type { Reply, Request } from '../src/requests/request.ts';
@@ -20,6 +21,7 @@ import { ResponseWriter, type Writer } from './connection/response-writer.ts';
 import { CONNECTION_BYTES } from './heap-budget.ts';
 import { journalAddress } from './journal/contract.ts';
 import type { Continuation } from './messaging/continuation.ts';
+import type { OutOfService } from './metadata-cache/contract.ts';
 import { type Done, NO_HOLDS } from './requests/request-context.ts';
 import { type RequestServices, Requests, type RequestsMessage } from './requests/requests.ts';
 
@@ -27,6 +29,7 @@ export type Inbox =
   | FrameReaderMessage
   | RequestsMessage
   | Drain
+  | OutOfService
   | Continuation
   | { readonly type: 'retry' }
   | { readonly type: 'written'; readonly error: DiskError | null }
@@ -162,6 +165,11 @@ class Connection implements Actor<Inbox>, Writer, LoginOwner {
         break;
       case 'drain':
         this.#drain();
+        break;
+      case 'outOfService':
+        // Native clients learn of the outage from `routes`, and operators need their connections most now.
+        if (this.#session.redirects)
+          this.disconnect(fault('UNAVAILABLE', `the node is out of service: ${OUTAGES[message.outage]}`));
         break;
       default:
         if (this.#requests !== null) this.#requests.receive(message);

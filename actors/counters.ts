@@ -3,6 +3,7 @@
  */
 
 import { LISTENERS } from '../src/model/listeners.ts';
+import { OUTAGES } from '../src/model/metadata/health.ts';
 import { queueCounters } from './delivery/counters.ts';
 import { schedulerCounters } from './scheduler/counters.ts';
 
@@ -10,7 +11,11 @@ const connectionCounters = [
   { name: 'listeners', kind: 'gauge', help: 'Listeners that accept connections.' },
   ...perProtocol('connections', 'gauge', 'Connections that are open.'),
   ...perProtocol('connections_accepted', 'counter', 'Connections accepted.'),
-  ...perProtocol('connections_refused', 'counter', 'Connections refused because there were too many.'),
+  ...perProtocol(
+    'connections_refused',
+    'counter',
+    'Connections refused because there were too many, or the node was out of service.',
+  ),
   { name: 'requests', kind: 'counter', help: 'Requests decoded and dispatched.' },
   { name: 'requests_refused', kind: 'counter', help: 'Requests rejected as a whole with an error.' },
 ] as const;
@@ -39,7 +44,14 @@ function perProtocol(metric: string, kind: 'gauge' | 'counter', help: string) {
 }
 
 const clusterCounters = [
-  { name: 'cluster_ready', kind: 'gauge', help: '1 while this node is a registered, live member of a cluster.' },
+  { name: 'cluster_ready', kind: 'gauge', help: '1 while this node is a live member of a cluster and in service.' },
+  ...Object.keys(OUTAGES).map((cause) => ({
+    name: `cluster_node_fault.${cause}`,
+    metric: 'cluster_node_fault',
+    labels: { cause },
+    kind: 'gauge' as const,
+    help: '1 while this node cannot do its job for this reason.',
+  })),
   { name: 'cluster_controller', kind: 'gauge', help: '1 on the controller.' },
   { name: 'cluster_nodes_unreachable', kind: 'gauge', help: 'Cluster members that this node cannot reach.' },
   { name: 'replication_requests', kind: 'counter', help: 'Requests sent to other replicas.' },

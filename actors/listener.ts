@@ -184,11 +184,17 @@ class Listener implements Actor<Inbox> {
       return;
     }
     const isPush = typeof served !== 'function';
+    const session = isPush ? null : served(socket);
+    if (this.#init.requests.metadata?.outage && (isPush || session?.redirects)) {
+      this.#context.count(`connections_refused.${this.#protocol}`, 1);
+      socket.destroy();
+      return;
+    }
     const full =
       this.#connections >= this.#init.connectionsMax ||
       (isPush && served.admits?.(this.#context.monotonic()) === false);
     if (this.#draining || full || !this.#init.requests.heapBudget.take(CONNECTION_BYTES)) {
-      this.#refuse(socket, isPush ? null : served(socket));
+      this.#refuse(socket, session);
       return;
     }
     this.#connections++;
@@ -202,7 +208,7 @@ class Listener implements Actor<Inbox> {
     const common = { socket, services: this.#init.requests, frameBudget: this.#frameBudget };
     const init: ConnectionInit | PushConnectionInit = isPush
       ? { ...common, protocol: served }
-      : { ...common, session: served(socket) };
+      : { ...common, session: session as ProtocolSession };
     // The incarnation keeps keys unique: connections outlive their listener, and every listener counts from 1.
     const key = `${this.#context.shard}.${this.#context.self.incarnation}.${++this.#number}`;
     this.#context.watch(this.#context.spawn(isPush ? 'push-connection' : 'connection', key, init));

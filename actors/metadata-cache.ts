@@ -90,6 +90,7 @@ class MetadataCache implements Actor<Inbox> {
         message.run();
         break;
       case 'watchMetadata':
+      case 'outage':
       case 'readDocuments':
       case 'describeCluster':
       case 'resolve':
@@ -137,7 +138,7 @@ class MetadataCache implements Actor<Inbox> {
   // ---- requests
 
   #admit(message: MetadataRequest, from: Address): void {
-    if (this.#copy.loaded || message.type === 'watchMetadata') this.#serve(message, from);
+    if (this.#copy.loaded || message.type === 'watchMetadata' || message.type === 'outage') this.#serve(message, from);
     else if (message.type === 'subscribePartition') this.#partitions.set(message.partition, from);
     else if (this.#queued.length < QUEUED_MAX) this.#queued.push({ message, from });
     else this.#refuse(message, from, 'OVERLOADED', 'too many lookups are waiting for the catalog');
@@ -147,6 +148,9 @@ class MetadataCache implements Actor<Inbox> {
     switch (message.type) {
       case 'watchMetadata':
         this.#shared.watch(from);
+        break;
+      case 'outage':
+        this.#shared.setOutage(message.outage);
         break;
       case 'readDocuments':
         this.#shared.readDocuments(message, from);

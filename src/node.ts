@@ -30,6 +30,7 @@ import { planMemory } from './memory.ts';
 import { parseHostPort } from './model/host-port.ts';
 import { type Epoch, id, type NodeId, type Timestamp } from './model/ids.ts';
 import { type ListenerStatus, openListeners, usesQuic } from './model/listeners.ts';
+import { OUTAGES } from './model/metadata/health.ts';
 import { PluginService } from './plugins/service.ts';
 import { NodeSecurity } from './security/node-security.ts';
 import { checkTransports } from './security/transports.ts';
@@ -350,7 +351,7 @@ async function serveAdmin(system: System, plan: ShardPlan, host: AdminHost): Pro
   const view = {
     unready: () => {
       if (!isReady(system, listenersOf(plan))) return 'a shard is starting or stopping';
-      return isClustered(settings) && !hasJoined(system) ? 'the node has not joined its cluster' : null;
+      return isClustered(settings) && !hasJoined(system) ? whyNotInCluster(system) : null;
     },
     metrics: () =>
       system.counters.definitions.map((definition) => ({
@@ -379,6 +380,11 @@ const listenersOf = ({ settings, listeners }: ShardPlan): number =>
   );
 
 const hasJoined = (system: System): boolean => system.counters.total('cluster_ready') > 0;
+
+function whyNotInCluster({ counters }: System): string {
+  const [, text] = Object.entries(OUTAGES).find(([cause]) => counters.total(`cluster_node_fault.${cause}`) > 0) ?? [];
+  return text === undefined ? 'the node has not joined its cluster' : `the node is out of service: ${text}`;
+}
 
 const isReady = (system: System, listeners: number): boolean =>
   system.ready && system.counters.total('listeners') >= listeners;

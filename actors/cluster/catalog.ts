@@ -15,6 +15,7 @@ import { type Fault, fault } from '../../src/model/faults.ts';
 import type { NodeId } from '../../src/model/ids.ts';
 import { BLOCK_BYTES, MIB } from '../../src/model/limits.ts';
 import type { ClusterRecord } from '../../src/model/metadata/cluster.ts';
+import { isDisabling } from '../../src/model/metadata/health.ts';
 import { type CatalogRequest, type CatalogResponse, catalogAddress, type QuorumStatus } from '../catalog/contract.ts';
 import { Publisher } from '../catalog/publisher.ts';
 import {
@@ -70,6 +71,8 @@ class ClusterCatalog implements Actor<Inbox> {
   /** Log index by which the last change of a node's state was committed. */
   #nodesChangedAt = 0;
   #mustReconcile = false;
+  /** A write would hold up the handover of an impaired controller, so it proposes nothing before this time. */
+  #handoverUntil = 0;
   #queued: Pending[] = [];
   readonly #forwarded = new Map<number, Pending>();
   #requests = 0;
@@ -107,7 +110,7 @@ class ClusterCatalog implements Actor<Inbox> {
         this.#published.set(from.node, message.index);
         break;
       case 'report':
-        if (this.#detector.record(from.node, message)) this.#mustReconcile = true;
+        if (this.#detector.record(from.node, message)) this.#reported(from.node, message);
         break;
       case 'peersChanged':
         // A link reset may have lost the last report.
@@ -289,7 +292,17 @@ class ClusterCatalog implements Actor<Inbox> {
 
   // ---- the controller
 
+  #reported(node: NodeId, { impaired }: NodeReport): void {
+    this.#mustReconcile = true;
+    if (node !== this.#context.node || !this.#isController || !isDisabling(impaired)) return;
+    const { members } = this.#catalog.shared.cluster;
+    if (members.every((other) => !other.alive || this.#detector.impairmentOf(other))) return;
+    this.#tellRaft({ type: 'transferLeadership' });
+    this.#handoverUntil = this.#context.monotonic() + HANDOVER_WAIT_MS;
+  }
+
   #control(): void {
+    if (this.#context.monotonic() < this.#handoverUntil) return;
     if (this.#settleProposal === null && this.#mustReconcile) this.#reconcile();
     const { formed } = this.#catalog.shared.cluster.info;
     while (this.#settleProposal === null) {
@@ -302,9 +315,9 @@ class ClusterCatalog implements Actor<Inbox> {
   #reconcile(): void {
     this.#mustReconcile = false;
     const { cluster } = this.#catalog.shared;
-    const { seeds, migrated } = this.#init.cluster;
+    const { seeds, migrated, failureTimeoutMs } = this.#init.cluster;
     const { voters } = this.#raft;
-    const { isAlive, reaches } = this.#detector;
+    const { isAlive, impairmentOf, reaches } = this.#detector;
     const live = cluster.members.filter(({ alive }) => alive);
     const mayForm =
       !cluster.info.formed &&
@@ -315,8 +328,10 @@ class ClusterCatalog implements Actor<Inbox> {
     this.#reconciler.reconcile(draft, {
       controller: this.#context.node,
       now: this.#context.monotonic(),
+      failureTimeoutMs,
       mayForm,
       isAlive,
+      impairmentOf,
       isConfirmed: (node) => (this.#published.get(node) ?? 0) >= this.#nodesChangedAt,
       reaches,
     });
@@ -371,7 +386,9 @@ class ClusterCatalog implements Actor<Inbox> {
     settle?.(failure);
   }
 
-  #logChanges({ groups }: ClusterRecord): void {
+  #logChanges({ nodes, groups }: ClusterRecord): void {
+    for (const { id, impaired, alive } of nodes)
+      if (impaired) this.#context.log.warn({ peer: id, cause: impaired, fenced: !alive }, 'a node is impaired');
     for (const { id, leader, epoch, members, unclean } of groups) {
       const before = this.#catalog.shared.cluster.groups.get(id);
       const fields = { group: id, leader, epoch, members };

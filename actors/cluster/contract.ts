@@ -1,7 +1,8 @@
 /** The configuration of the cluster's control actors, and the messages between them. */
 import type { Address } from '../../runtime/actor.ts';
 import type { NodeId } from '../../src/model/ids.ts';
-import type { NodeRegistration } from '../../src/model/metadata/cluster.ts';
+import type { ClusterNode, NodeRegistration } from '../../src/model/metadata/cluster.ts';
+import type { Impairment } from '../../src/model/metadata/health.ts';
 import type { ShardMetadata } from '../../src/model/metadata/shared-metadata.ts';
 import type { RaftMessage, ServerId } from '../../src/raft/messages.ts';
 
@@ -30,6 +31,27 @@ export interface NodeReport {
   readonly incarnation: number;
   readonly reachable: readonly NodeId[];
   readonly stopping: boolean;
+  readonly impaired?: Impairment | undefined;
+}
+
+/** Between the `membership` actors of two nodes: what the sender's metadata says about the receiver. */
+export interface Standing extends Pick<ClusterNode, 'alive' | 'impaired'> {
+  readonly type: 'standing';
+  /** The version of that metadata. */
+  readonly version: number;
+}
+
+/** What the Raft actor shares with the other actors of shard 0. It outlives their restarts. */
+export class RaftStatus {
+  hasController: () => boolean = () => false;
+
+  static readonly #byShard = new WeakMap<ShardMetadata, RaftStatus>();
+
+  static of({ metadata }: ClusterInit): RaftStatus {
+    const status = RaftStatus.#byShard.get(metadata) ?? new RaftStatus();
+    RaftStatus.#byShard.set(metadata, status);
+    return status;
+  }
 }
 
 export type RaftRequest =
@@ -54,5 +76,7 @@ export interface RaftUpdate {
   readonly leader: NodeId | null;
   readonly voters: readonly ServerId[];
 }
+
+export const membershipAddress = (node: NodeId): Address<Standing> => ({ node, name: 'membership', incarnation: 0 });
 
 export const raftAddress = (node: NodeId): Address<RaftRequest> => ({ node, name: 'raft', incarnation: 0 });

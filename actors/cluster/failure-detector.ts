@@ -2,6 +2,7 @@
 import type { Context } from '../../runtime/actor.ts';
 import type { NodeId } from '../../src/model/ids.ts';
 import type { ClusterNode } from '../../src/model/metadata/cluster.ts';
+import type { Impairment } from '../../src/model/metadata/health.ts';
 import type { NodeReport } from './contract.ts';
 
 export class FailureDetector {
@@ -28,6 +29,11 @@ export class FailureDetector {
     const report = this.#reports.get(id);
     if (report?.incarnation === incarnation && this.#context.peers?.isReachable(id)) return !report.stopping;
     return alive && this.#isStarting(id);
+  };
+
+  readonly impairmentOf = ({ id, impaired }: ClusterNode): Impairment | undefined => {
+    const report = this.#reports.get(id);
+    return report === undefined ? impaired : report.impaired;
   };
 
   readonly reaches = (from: NodeId, to: NodeId): boolean =>

@@ -1,47 +1,80 @@
 /**
- * Registers the node whenever it or one of its shards has started, reports which peers it reaches, and hands over its
- * leaderships before a clean shutdown. Kind `membership`, started with a cluster node.
- * Lives on: shard 0. View: this node and its links.
+ * Registers the node whenever it or one of its shards has started, reports its health and which peers it reaches, takes
+ * it out of service while it cannot do its job, and hands over its leaderships before a clean shutdown. Kind
+ * `membership`, started with a cluster node.
+ * Lives on: shard 0. View: this node, its disk and its links.
  */
 import type { Actor, Address, Context, Down, Drain, PeersChanged } from '../../runtime/actor.ts';
 import { onNode } from '../../runtime/address.ts';
+import type { NodeId } from '../../src/model/ids.ts';
 import type { ClusterNode } from '../../src/model/metadata/cluster.ts';
+import { isDisabling, OUTAGES, type Outage } from '../../src/model/metadata/health.ts';
 import { type CatalogRequest, type CatalogResponse, catalogAddress } from '../catalog/contract.ts';
+import type { Continuation } from '../messaging/continuation.ts';
 import { type MetadataChanged, metadataCacheAddress } from '../metadata-cache/contract.ts';
-import type { ClusterInit, NodeReport } from './contract.ts';
+import { type ReplicationInit, ShardReplicas } from '../partition/replication/contract.ts';
+import { type ClusterInit, membershipAddress, type NodeReport, RaftStatus, type Standing } from './contract.ts';
+import { DiskProbe } from './disk-probe.ts';
+import { ServiceStatus } from './service-status.ts';
 
-type Inbox = MetadataChanged | CatalogResponse | PeersChanged | Down | Drain | { readonly type: 'tick' };
+type Inbox =
+  | MetadataChanged
+  | CatalogResponse
+  | Standing
+  | PeersChanged
+  | Down
+  | Drain
+  | Continuation
+  | { readonly type: 'tick' }
+  | { readonly type: 'checkHealth' };
+type MembershipInit = ClusterInit & ReplicationInit;
 
 const RETRY_MS = 50;
 /** Unchanged reports are repeated, because a link reset may have lost one. */
 const REPORT_MS = 500;
 const WARN_MS = 10_000;
+/** Health is checked four times per failure timeout, but disks are not held to a shorter timeout than the default. */
+const CHECK_MS_MIN = 250;
 
 export const makeMembership = (context: Context<Inbox>, _key: string, init: unknown): Actor<Inbox> =>
-  new Membership(context, init as ClusterInit);
+  new Membership(context, init as MembershipInit);
 
 class Membership implements Actor<Inbox> {
   readonly #context: Context<Inbox>;
-  readonly #init: ClusterInit;
+  readonly #init: MembershipInit;
+  readonly #probe: DiskProbe;
+  readonly #status: ServiceStatus;
   /** By the name of each shard's metadata cache. */
   readonly #shardTokens = new Map<string, string>();
+  /** What was last sent. Cleared to send it again. */
   #lastReport = '';
+  readonly #lastStandings = new Map<NodeId, ClusterNode>();
+  #lastOutage: Outage | null | undefined;
+  /** The cause that the log and the metrics show. */
+  #shownCause: Outage | null = null;
   #rejection: string | undefined;
   #warnAt: number;
   #stopDeadline: number | null = null;
 
-  constructor(context: Context<Inbox>, init: ClusterInit) {
+  constructor(context: Context<Inbox>, init: MembershipInit) {
     this.#context = context;
     this.#init = init;
     this.#warnAt = context.monotonic() + WARN_MS / 2;
+    this.#probe = new DiskProbe(context as Context<Continuation>);
+    this.#status = new ServiceStatus(context, init.metadata);
+    for (const cause of Object.keys(OUTAGES)) context.gauge(`cluster_node_fault.${cause}`, 0);
     this.#tick();
+    this.#checkHealth();
   }
 
   receive(message: Inbox, from: Address): void {
     if (message.type === 'tick') this.#tick();
+    else if (message.type === 'resume') message.run();
+    else if (message.type === 'checkHealth') this.#checkHealth();
+    else if (message.type === 'standing') this.#status.record(from.node, message);
     else if (message.type === 'metadataChanged') this.#shardTokens.set(from.name, message.shardToken ?? '');
     else if (message.type === 'down') this.#shardTokens.delete(message.address.name);
-    else if (message.type === 'peersChanged') this.#lastReport = '';
+    else if (message.type === 'peersChanged') this.#repeat();
     else if (message.type === 'refused' && !message.fault.retryable) this.#rejection = message.fault.message;
     else if (message.type === 'drain')
       this.#stopDeadline = this.#context.monotonic() + this.#init.cluster.failureTimeoutMs;
@@ -49,18 +82,23 @@ class Membership implements Actor<Inbox> {
 
   afterTurn(): void {
     const own = this.#registered;
+    if (this.#stopDeadline === null) this.#updateStatus(own !== undefined);
+    const { impairment, outage } = this.#status;
     const reachable = this.#context.peers?.status().flatMap((peer) => (peer.reachable ? [peer.node] : [])) ?? [];
     const report: NodeReport = {
       type: 'report',
       incarnation: own?.incarnation ?? 0,
       reachable,
       stopping: this.#stopDeadline !== null,
+      impaired: impairment,
     };
     const text = JSON.stringify(report);
     if (text !== this.#lastReport) this.#broadcast(report);
     this.#lastReport = text;
+    this.#sendStandings();
     const { info, members } = this.#init.metadata.cluster;
-    this.#context.gauge('cluster_ready', Number(info.formed && own?.alive === true));
+    const isInService = outage === null && !isDisabling(impairment);
+    this.#context.gauge('cluster_ready', Number(info.formed && own?.alive === true && isInService));
     this.#context.gauge('cluster_controller', Number(info.controller === this.#context.node));
     this.#context.gauge(
       'cluster_nodes_unreachable',
@@ -85,11 +123,56 @@ class Membership implements Actor<Inbox> {
     return [...this.#shardTokens.values()].sort();
   }
 
+  #checkHealth(): void {
+    this.#probe.tick();
+    this.#status.tick();
+    this.#context.after(Math.max(CHECK_MS_MIN, this.#init.cluster.failureTimeoutMs / 4), { type: 'checkHealth' });
+  }
+
+  #updateStatus(isRegistered: boolean): void {
+    const context = this.#context;
+    const isFull = ShardReplicas.of(this.#init).diskFull !== null;
+    const disk = this.#probe.impairment ?? (isFull ? 'disk-full' : undefined);
+    this.#status.update({ isRegistered, disk, hasController: RaftStatus.of(this.#init).hasController() });
+    const { outage, impairment } = this.#status;
+    if (outage !== this.#lastOutage)
+      for (let shard = 0; shard < context.shards; shard++)
+        context.send(metadataCacheAddress(context.node, shard), { type: 'outage', outage });
+    this.#lastOutage = outage;
+    const cause = outage ?? impairment ?? null;
+    if (cause === this.#shownCause) return;
+    if (this.#shownCause !== null) context.gauge(`cluster_node_fault.${this.#shownCause}`, 0);
+    this.#shownCause = cause;
+    if (cause === null) context.log.info({}, 'this node is sound again');
+    else {
+      context.gauge(`cluster_node_fault.${cause}`, 1);
+      context.log.warn({ cause }, `this node cannot do its job: ${OUTAGES[cause]}`);
+    }
+  }
+
+  #sendStandings(): void {
+    const { node, peers } = this.#context;
+    const { info, nodes } = this.#init.metadata.cluster;
+    for (const entry of nodes.values()) {
+      const { id, alive, impaired } = entry;
+      if (id === node || this.#lastStandings.get(id) === entry || !peers?.isReachable(id)) continue;
+      this.#lastStandings.set(id, entry);
+      const standing: Standing = { type: 'standing', version: info.version, alive, impaired };
+      this.#context.send(onNode(node, membershipAddress(id)), standing);
+    }
+  }
+
+  #repeat(): void {
+    this.#lastReport = '';
+    this.#lastStandings.clear();
+    this.#lastOutage = undefined;
+  }
+
   #tick(): void {
     const context = this.#context;
     const { registration, hostCrashed, seeds } = this.#init.cluster;
     const isRegistered = this.#registered !== undefined;
-    this.#lastReport = '';
+    this.#repeat();
     context.after(isRegistered || this.#rejection ? REPORT_MS : RETRY_MS, { type: 'tick' });
     if (isRegistered) return;
     for (let shard = 0; shard < context.shards; shard++) {

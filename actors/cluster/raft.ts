@@ -14,7 +14,7 @@ import { Raft } from '../../src/raft/raft.ts';
 import { catalogAddress } from '../catalog/contract.ts';
 import { type Continuation, IGNORE_RESULT, resume } from '../messaging/continuation.ts';
 import type { StateCodec } from '../state/record.ts';
-import { type ClusterInit, type RaftRequest, type RaftUpdate, raftAddress } from './contract.ts';
+import { type ClusterInit, type RaftRequest, RaftStatus, type RaftUpdate, raftAddress } from './contract.ts';
 
 type Inbox = RaftRequest | Continuation | PeersChanged | Drain;
 type RaftInit = ClusterInit & { readonly codec: StateCodec };
@@ -37,6 +37,7 @@ class RaftActor implements Actor<Inbox> {
   constructor(context: Context<Inbox>, init: RaftInit) {
     this.#context = context;
     this.#init = init;
+    RaftStatus.of(init).hasController = () => this.#raft?.trustsLeader() ?? false;
     context.disk.readAll(METADATA_LOG_PATH, (error, bytes) =>
       unlessFailed(error?.code === 'ENOENT' ? null : error, () => this.#start(bytes)),
     );
@@ -92,6 +93,10 @@ class RaftActor implements Actor<Inbox> {
     };
     if (write === null) release();
     else this.#write(write, release);
+  }
+
+  stopped(): void {
+    this.#raft = null;
   }
 
   inspect(): unknown {

@@ -6,8 +6,10 @@
 import type { Actor, Address, Context, Drain, Lease, Message, Timer } from '../../runtime/actor.ts';
 import type { DiskError, Socket } from '../../runtime/ports.ts';
 import { FRAME_MS_MAX, HELLO_MS_MAX, MIB, WRITE_MS_MAX } from '../../src/model/limits.ts';
+import { OUTAGES } from '../../src/model/metadata/health.ts';
 import type { Request } from '../../src/requests/request.ts';
 import { CONNECTION_BYTES } from '../heap-budget.ts';
+import type { OutOfService } from '../metadata-cache/contract.ts';
 import { type Done, NO_HOLDS, type RequestContext } from '../requests/request-context.ts';
 import { type RequestServices, Requests, type RequestsMessage } from '../requests/requests.ts';
 import type { FrameBudget } from './frame-budget.ts';
@@ -53,6 +55,7 @@ export interface PushConnectionInit {
 type Inbox =
   | RequestsMessage
   | Drain
+  | OutOfService
   | { readonly type: 'readable' }
   | { readonly type: 'written'; readonly error: DiskError | null }
   | { readonly type: 'tick' };
@@ -186,6 +189,9 @@ export class PushConnection implements Actor<Inbox>, Writer {
         break;
       case 'drain':
         this.#interrupt('shutdown', 'the node is stopping');
+        break;
+      case 'outOfService':
+        this.#interrupt('shutdown', `the node is out of service: ${OUTAGES[message.outage]}`);
         break;
       default:
         if (this.#handler.receive(message, from)) break;

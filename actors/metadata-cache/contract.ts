@@ -6,6 +6,7 @@ import type { Fault } from '../../src/model/faults.ts';
 import type { PartitionId, TopicId } from '../../src/model/ids.ts';
 import type { ClusterRecord } from '../../src/model/metadata/cluster.ts';
 import type { MetadataDocument } from '../../src/model/metadata/documents.ts';
+import type { Outage } from '../../src/model/metadata/health.ts';
 import type { Topic } from '../../src/model/topic.ts';
 import type { PartitionConfiguration } from '../partition/contract.ts';
 
@@ -15,6 +16,8 @@ export type MetadataRequest =
    * the cache and subscribe again if it goes down.
    */
   | { readonly type: 'watchMetadata' }
+  /** From `membership`: sets the shard's `outage`. No reply. */
+  | { readonly type: 'outage'; readonly outage: Outage | null }
   /** → `documents`. While the namespace has `knownVersion`, waits up to `waitMs` and then returns no documents. */
   | {
       readonly type: 'readDocuments';
@@ -45,6 +48,12 @@ export type MetadataRequest =
 export interface MetadataChanged {
   readonly type: 'metadataChanged';
   readonly shardToken: string | null;
+}
+
+/** To every connection, when the node can no longer serve its clients. */
+export interface OutOfService {
+  readonly type: 'outOfService';
+  readonly outage: Outage;
 }
 
 export type MetadataResponse =

@@ -1,9 +1,10 @@
 /** Keeps the shard's {@link ShardMetadata} up to date and notifies the actors that watch it. */
 import type { Address, Context } from '../../runtime/actor.ts';
+import type { Outage } from '../../src/model/metadata/health.ts';
 import type { ShardMetadata, SharedRecord } from '../../src/model/metadata/shared-metadata.ts';
 import type { CatalogPush } from '../catalog/contract.ts';
 import { resume } from '../messaging/continuation.ts';
-import type { MetadataRequest, MetadataResponse } from './contract.ts';
+import type { MetadataRequest, MetadataResponse, OutOfService } from './contract.ts';
 
 type ReadDocuments = Extract<MetadataRequest, { readonly type: 'readDocuments' }>;
 
@@ -42,6 +43,17 @@ export class SharedMetadataUpdater {
     for (const watcher of this.#watchers.values()) this.#notify(watcher);
     for (const [{ namespace, knownVersion }, respond] of this.#longPolls)
       if (documents.version(namespace) !== knownVersion) respond();
+  }
+
+  setOutage(outage: Outage | null): void {
+    if (outage === this.#metadata.outage) return;
+    this.#metadata.outage = outage;
+    if (outage === null) return;
+    // Connections do not watch the metadata, because there may be very many of them.
+    const { node } = this.#context;
+    for (const { name } of this.#context.listActors())
+      if (/^(push-)?connection\//.test(name))
+        this.#context.reply({ node, name, incarnation: 0 }, { type: 'outOfService', outage } satisfies OutOfService);
   }
 
   watch(watcher: Address): void {

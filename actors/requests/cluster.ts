@@ -49,13 +49,14 @@ function describeCluster(context: RequestContext, done: Done): void {
     catalogAddress(context.node),
     (request) => ({ type: 'describeQuorum', request }),
     (response) => {
-      const { cluster } = context.metadata;
+      const { cluster, outage } = context.metadata;
       // A node may never learn of its own removal, but the controller knows.
       const isMember = ({ id }: ClusterNode): boolean =>
         response.type !== 'quorum' || response.quorum.nodes.some(({ node }) => node === id);
       const status = {
         cluster: context.facts.cluster,
         node: context.node,
+        ...(outage && { outage }),
         nodes: cluster.members.filter(isMember).map((node) => nodeStatus(context, node)),
         groups: [...cluster.groups.values()].map((group) => groupStatus(context, group)),
         ...(response.type === 'quorum' ? { quorum: { ...response.quorum, at: context.now() } } : {}),
@@ -71,7 +72,7 @@ function describeCluster(context: RequestContext, done: Done): void {
 }
 
 function nodeStatus({ metadata: { cluster }, isReachable }: RequestContext, node: ClusterNode): NodeStatus {
-  const { id, name, rack, version, state, alive, shardTokens } = node;
+  const { id, name, rack, version, state, alive, impaired, shardTokens } = node;
   const partitionsWhere = (matches: (group: PartitionGroup) => boolean): number =>
     [...cluster.groups.values()].filter(matches).reduce((sum, group) => sum + cluster.partitionsOf(group.id).size, 0);
   return {
@@ -81,6 +82,7 @@ function nodeStatus({ metadata: { cluster }, isReachable }: RequestContext, node
     version,
     state,
     alive,
+    ...(impaired && { impaired }),
     reachable: isReachable(id),
     shards: shardTokens.length,
     leaders: partitionsWhere(({ leader }) => leader === id),
@@ -89,12 +91,14 @@ function nodeStatus({ metadata: { cluster }, isReachable }: RequestContext, node
 }
 
 function groupStatus(
-  { metadata: { cluster }, isReachable }: RequestContext,
+  { node: self, metadata: { cluster, outage }, isReachable }: RequestContext,
   group: PartitionGroup,
 ): PartitionGroupStatus {
   const { id, storage, leader, epoch, replicas, members, inSync, rebuilding } = group;
+  const canStore = (node: NodeId): boolean =>
+    !(node === self && outage !== null) && (cluster.nodes.get(node)?.impaired ?? 'link-broken') === 'link-broken';
   const isUp = (node: NodeId | null): boolean =>
-    isAlive(cluster, node) && isReachable(node) && !rebuilding.includes(node);
+    isAlive(cluster, node) && isReachable(node) && canStore(node) && !rebuilding.includes(node);
   const isAvailable = isUp(leader) && members.filter(isUp).length >= writeQuorum(members.length);
   const isComplete = replicas.every((node) => isUp(node) && inSync.includes(node) && members.includes(node));
   return {
@@ -214,6 +218,7 @@ function routes(context: RequestContext, topics: readonly TopicId[], done: Done)
   const isolated =
     metadata.clustered &&
     (controller === null ||
+      metadata.outage !== null ||
       hasLeft(metadata.cluster, context.node) ||
       !context.isReachable(controller) ||
       2 * reached < nodes.filter(({ alive }) => alive).length);

@@ -130,7 +130,7 @@ export class Raft {
     const isHeard = (server: ServerId): boolean =>
       server === id || now - (this.#progress.get(server)?.heardAt ?? now) < timeoutMs;
     if (this.role === 'leader' && !hasMajority(this.log.voters, isHeard)) this.#becomeFollower(this.term);
-    if (this.#trustsLeader() || !this.log.voters.includes(id)) return Number.POSITIVE_INFINITY;
+    if (this.trustsLeader() || !this.log.voters.includes(id)) return Number.POSITIVE_INFINITY;
     this.#campaignAt ??= now + random() * jitterMs;
     if (now >= this.#campaignAt) this.#campaign(true);
     return this.#campaignAt - now;
@@ -188,7 +188,7 @@ export class Raft {
 
   // ---- elections
 
-  #trustsLeader(): boolean {
+  trustsLeader(): boolean {
     const { now, timeoutMs, isConnected } = this.#options;
     if (this.role === 'leader') return true;
     return this.leader !== null && now() - this.#leaderHeardAt < timeoutMs && isConnected(this.leader);
@@ -236,7 +236,7 @@ export class Raft {
 
   #handleVoteRequest({ from, term, preVote, lastIndex, lastTerm }: Incoming<'requestVote'>): void {
     const isUpToDate = (lastTerm - this.log.lastTerm || lastIndex - this.log.lastIndex) >= 0;
-    const mayVote = preVote ? term > this.term && !this.#trustsLeader() : (this.#vote ?? from) === from;
+    const mayVote = preVote ? term > this.term && !this.trustsLeader() : (this.#vote ?? from) === from;
     const granted = isUpToDate && mayVote;
     if (granted && !preVote) this.#vote = from;
     if (granted) this.#postponeCampaign();

@@ -10,6 +10,8 @@ export interface NodeStatus extends Pick<ClusterNode, 'name' | 'rack' | 'version
   readonly node: number;
   /** As seen by the responding node. `alive` is the controller's opinion, which is stale without a quorum. */
   readonly reachable: boolean;
+  /** Why a running node cannot do its job; see docs/cluster.md. It is then not `alive` if the others can replace it. */
+  readonly impaired?: string;
   readonly shards: number;
   /** Numbers of partitions, including state logs. */
   readonly leaders: number;
@@ -54,6 +56,8 @@ export interface ClusterStatus {
   readonly cluster: string;
   /** The responding node. */
   readonly node: number;
+  /** Why the responding node is out of service. The rest of its answer may then be out of date. */
+  readonly outage?: string;
   /** Empty on a standalone node. */
   readonly nodes: readonly NodeStatus[];
   readonly groups: readonly PartitionGroupStatus[];

@@ -31,7 +31,9 @@ function controller(racks: string, replicas: number, storage: StorageClass = 'fs
       reconciler.reconcile(draft, {
         controller: 3 as NodeId,
         now,
+        failureTimeoutMs: 1_000,
         mayForm: true,
+        impairmentOf: () => undefined,
         isConfirmed: () => true,
         isAlive: ({ id }) => !down.includes(id),
         reaches: (from, to) => from !== cutOff && to !== cutOff,

@@ -196,7 +196,9 @@ export class Model {
         new Reconciler().reconcile(draft, {
           controller: id(1),
           now: 0,
+          failureTimeoutMs: 1_000,
           mayForm: true,
+          impairmentOf: () => undefined,
           isAlive,
           reaches: () => true,
           isConfirmed: () => true,

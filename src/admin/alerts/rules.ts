@@ -62,6 +62,16 @@ export const MEASURES = {
     unit: 'nodes down',
     read: ({ cluster }) => ofCluster(cluster.nodes.filter(({ alive }) => !alive).length),
   },
+  nodeImpairments: {
+    unit: 'impairment',
+    read: ({ cluster }) => ({
+      // The subject names the cause, so that the notification does.
+      values: new Map(
+        cluster.nodes.flatMap(({ node, impaired }) => (impaired ? [[`node-${node}/${impaired}`, 1]] : [])),
+      ),
+      complete: true,
+    }),
+  },
 } satisfies Record<string, { unit: string; read(snapshot: Snapshot): Measurement }>;
 
 export type Measure = keyof typeof MEASURES;
@@ -94,6 +104,7 @@ export const DEFAULT_RULES: readonly AlertRule[] = [
   rule('missing-replicas', 'underReplicatedPartitions', 0, 60_000, 'warning'),
   rule('unavailable-partitions', 'unavailablePartitions', 0, 15_000, 'critical'),
   rule('node-down', 'nodesDown', 0, 60_000, 'critical'),
+  rule('node-impaired', 'nodeImpairments', 0, 15_000, 'critical'),
 ];
 
 export const covers = ({ subject: pattern }: AlertRule, subject: string): boolean =>

@@ -56,8 +56,7 @@ export function applyCommand(draft: Draft, command: ClusterCommand): Fault | nul
 
 /** Whether a voluntary change of leader may choose this node. */
 export function canTakeOver(draft: Draft, group: PartitionGroup, node: NodeId): boolean {
-  const isActive = draft.isAlive(node) && draft.nodes.get(node)?.state === 'active';
-  return isActive && group.members.includes(node) && group.inSync.includes(node);
+  return draft.isFit(node) && group.members.includes(node) && group.inSync.includes(node);
 }
 
 function register(draft: Draft, { node, hostCrashed }: Command<'register'>): Fault | null {

@@ -45,6 +45,12 @@ export class Draft {
 
   readonly isAlive = (node: NodeId): boolean => this.nodes.get(node)?.alive ?? false;
 
+  /** Whether the node is a good place for a leader. */
+  readonly isFit = (id: NodeId): boolean => {
+    const node = this.nodes.get(id);
+    return node?.alive === true && node.state === 'active' && !node.impaired;
+  };
+
   group(id: number): PartitionGroup {
     const group = this.groups.get(id);
     assert(group !== undefined, `partition group ${id} exists`);
@@ -80,7 +86,7 @@ export class Draft {
       version: this.version,
       epoch: this.takeEpoch(),
       storage,
-      leader: inSync[0] ?? replicas[0] ?? null,
+      leader: inSync.find((node) => !this.nodes.get(node)?.impaired) ?? inSync[0] ?? replicas[0] ?? null,
       replicas,
       members: replicas,
       target: null,

@@ -10,23 +10,18 @@ import {
 } from '../../model/metadata/cluster.ts';
 import { canTakeOver } from './commands.ts';
 import { type Draft, isStable, sameNodes } from './draft.ts';
+import { NodeHealth, type NodeObservations } from './node-health.ts';
 import { defaultReplicas, place, resize, STATE_LOGS } from './placement.ts';
 
 /** A preferred leader returns after it has been in sync for this long. */
 const PREFERRED_LEADER_MS = 30_000;
 const MOVES_PER_NODE_MAX = 2;
 
-export interface Observations {
-  readonly controller: NodeId;
-  /** Monotonic time in ms. */
-  readonly now: number;
+export interface Observations extends NodeObservations {
   /** The initial nodes have registered and the voters are in place. */
   readonly mayForm: boolean;
-  isAlive(node: ClusterNode): boolean;
   /** The node has applied the last committed change of any node's state, so it was running after that change. */
   isConfirmed(node: NodeId): boolean;
-  /** Reachability may be one-way or non-transitive, so each node reports its own. */
-  reaches(from: NodeId, to: NodeId): boolean;
 }
 
 /** A node's identity in Raft. It includes the directory, because a node with a new disk has lost its votes. */
@@ -51,15 +46,18 @@ export function wantedVoters(state: ClusterState, voters: readonly string[]): st
 export class Reconciler {
   /** By group: since when its preferred leader could have taken over. */
   readonly #preferredSince = new Map<number, number>();
+  readonly #health = new NodeHealth();
 
   reconcile(draft: Draft, observed: Observations): void {
     if (draft.info.controller !== observed.controller) draft.info = { ...draft.info, controller: observed.controller };
+    const verdictOn = this.#health.assess(draft.base, observed);
     for (const node of draft.base.members) {
-      const alive = observed.isAlive(node);
+      const { alive, impaired } = verdictOn(node.id);
       const holdsReplicas = (): boolean => [...draft.groups.values()].some((group) => nodesOf(group).includes(node.id));
       if (node.state === 'removing' && node.id !== observed.controller && !holdsReplicas())
         draft.nodes.set(node.id, { ...node, state: 'removed', alive: false });
-      else if (alive !== node.alive) draft.nodes.set(node.id, { ...node, alive });
+      else if (alive !== node.alive || impaired !== node.impaired)
+        draft.nodes.set(node.id, { ...node, alive, impaired });
     }
     if (!draft.info.formed) {
       if (!observed.mayForm) return;
@@ -96,8 +94,11 @@ export class Reconciler {
     const candidates = candidatesOf(members);
     if (candidates[0] === undefined) {
       if (members.length % 2 === 1 || group.unclean) return;
+      // Shrinking to the end of a broken link that is about to give way would keep that node in service.
+      if (this.#health.isUndecided && members.every(draft.isAlive)) return;
       // R8: every commit is still on a write quorum of an even set without one member. The leader is dropped last.
-      for (const removed of members.toSorted((a, b) => Number(a === leader) - Number(b === leader))) {
+      const worth = (node: NodeId): number => (draft.nodes.get(node)?.impaired ? 0 : node === leader ? 2 : 1);
+      for (const removed of members.toSorted((a, b) => worth(a) - worth(b))) {
         const rest = members.filter((node) => node !== removed);
         const [next] = candidatesOf(rest);
         if (next === undefined || rest.some((node) => rebuilding.includes(node))) continue;
@@ -119,10 +120,7 @@ export class Reconciler {
     if (isPreferredWaiting) this.#preferredSince.set(id, since);
     else this.#preferredSince.delete(id);
     if (leader === null || !candidates.includes(leader)) draft.changeGroup(id, { leader: best ?? candidates[0] });
-    else if (
-      best !== undefined &&
-      (draft.nodes.get(leader)?.state !== 'active' || observed.now - since >= PREFERRED_LEADER_MS)
-    )
+    else if (best !== undefined && (!draft.isFit(leader) || observed.now - since >= PREFERRED_LEADER_MS))
       draft.changeGroup(id, { leader: best });
   }
 }

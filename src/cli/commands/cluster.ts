@@ -1,5 +1,6 @@
 /** `callboard cluster`: shows, rebalances and recovers a cluster. */
 import { Command } from 'commander';
+import { describeOutage } from '../../model/metadata/health.ts';
 import type { ActorStatus, ClusterStatus, NodeTree, PartitionGroupStatus, ShardTree } from '../../requests/cluster.ts';
 import { withTimedClient, withTimeout } from '../client.ts';
 import { type ClusterOperation, movesTable, pendingMoves, runOperation, withWait } from '../cluster-progress.ts';
@@ -23,20 +24,20 @@ function status(context: CommandContext): Command {
   });
 }
 
-function statusText({ cluster, node: self, nodes, groups, moves, quorum }: ClusterStatus): string {
+function statusText({ cluster, node: self, outage, nodes, groups, moves, quorum }: ClusterStatus): string {
   if (nodes.length === 0) return `Node ${self} is not part of a cluster; see --cluster-join.`;
   const roleOf = (id: number): string => {
     if (quorum === undefined) return '?';
     if (quorum.controller === id) return 'controller';
     return quorum.nodes.some(({ node, voter }) => node === id && voter) ? 'voter' : 'observer';
   };
-  const rows = nodes.map(({ node, name, rack, state, alive, reachable, version, leaders, replicas }) => ({
+  const rows = nodes.map(({ node, name, rack, state, alive, reachable, impaired, version, leaders, replicas }) => ({
     node,
     name,
     rack: rack || '-',
     role: roleOf(node),
     state,
-    health: !alive ? 'down' : reachable ? 'up' : 'unreachable',
+    health: impaired ?? (!alive ? 'down' : reachable ? 'up' : 'unreachable'),
     version,
     leaders,
     replicas,
@@ -44,7 +45,12 @@ function statusText({ cluster, node: self, nodes, groups, moves, quorum }: Clust
   const control = quorum
     ? `controller ${quorum.controller}, term ${quorum.term}`
     : `NO CONTROLLER; last state known to node ${self}`;
-  return [`cluster ${cluster}: ${control}`, table(rows), groupsTable(groups), movesTable(moves)]
+  const problems = nodes.flatMap(({ node, alive, impaired }) =>
+    impaired ? [`Node ${node} is ${alive ? 'impaired' : 'fenced'}: ${describeOutage(impaired)}.`] : [],
+  );
+  if (outage)
+    problems.push(`Node ${self}, which answered, is out of service: ${describeOutage(outage)}. Ask another node.`);
+  return [`cluster ${cluster}: ${control}`, table(rows), problems.join('\n'), groupsTable(groups), movesTable(moves)]
     .filter(Boolean)
     .join('\n\n');
 }

@@ -4,6 +4,7 @@
  */
 import type { Epoch, NodeId, PartitionId } from '../ids.ts';
 import type { TopicSettings } from '../topic.ts';
+import type { Impairment } from './health.ts';
 
 /** The newest set of formats that this release understands. A format is written once every node reports its level. */
 export const FEATURE_LEVEL = 1;
@@ -31,8 +32,9 @@ export interface ClusterNode extends NodeRegistration {
   /** Metadata version of the registration. */
   readonly incarnation: number;
   readonly state: 'active' | 'draining' | 'removing' | 'removed';
-  /** The controller's opinion. False also for a node that is shutting down. */
+  /** The controller's opinion. False also for a node that is shutting down, or impaired and therefore fenced. */
   readonly alive: boolean;
+  readonly impaired?: Impairment | undefined;
 }
 
 /** What "stored" means for a replica. */

@@ -4,6 +4,7 @@ import type { NodeId, PartitionId, TopicId } from '../ids.ts';
 import type { Topic } from '../topic.ts';
 import { type ClusterRecord, ClusterState } from './cluster.ts';
 import { Documents, type DocumentsRecord } from './documents.ts';
+import type { Outage } from './health.ts';
 
 export type SharedRecord = ClusterRecord | DocumentsRecord;
 
@@ -39,6 +40,8 @@ export class ShardMetadata extends SharedMetadata {
   readonly shardToken: string | null;
   /** False until the first copy has arrived; documents appear to be missing until then. */
   loaded = false;
+  /** Set while the node sends its clients elsewhere. The rest of the metadata may then be out of date. */
+  outage: Outage | null = null;
   /** Returns undefined if the topic does not exist. Supplied by the metadata cache. */
   topic: (topic: string | TopicId) => Topic | undefined = () => undefined;
   /** Whether this shard has just lost its link to the node. Supplied by the metadata cache. */

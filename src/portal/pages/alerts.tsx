@@ -19,6 +19,7 @@ const MEASURES: Readonly<Record<Measure, string>> = {
   underReplicatedPartitions: 'Under-replicated partitions',
   unavailablePartitions: 'Unavailable partitions',
   nodesDown: 'Nodes down',
+  nodeImpairments: 'Impaired nodes',
 };
 
 const fieldsOf = (rule?: Rule): Field[] => [

@@ -50,7 +50,8 @@ const Moves = ({ moves }: { moves: readonly MoveStatus[] }) => (
   />
 );
 
-function nodeState({ alive, reachable, state }: NodeStatus) {
+function nodeState({ alive, reachable, impaired, state }: NodeStatus) {
+  if (impaired) return <Badge tone="bad">{impaired}</Badge>;
   if (!alive || !reachable) return <Badge tone="bad">{alive ? 'unreachable' : 'down'}</Badge>;
   return <Badge tone={state === 'active' ? 'good' : 'warn'}>{state}</Badge>;
 }

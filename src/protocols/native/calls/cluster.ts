@@ -62,6 +62,7 @@ const nodeStatus = struct<NodeStatus>({
   state: oneOf('active', 'draining', 'removing', 'removed'),
   alive: flag,
   reachable: flag,
+  impaired: optional(anyString),
   shards: count,
   leaders: count,
   replicas: count,
@@ -107,6 +108,7 @@ const describeCluster: Call<'describeCluster'> = {
     struct<ClusterStatus>({
       cluster: anyString,
       node,
+      outage: optional(anyString),
       nodes: many(nodeStatus),
       groups: many(groupStatus),
       moves,

@@ -1,0 +1,27 @@
+/** The ways in which a running cluster node can be unable to do its job. The names are stored and shown to operators. */
+
+/** What the controller records about a node, which then leads only the partitions that no other node can. */
+export const IMPAIRMENTS = {
+  'disk-stalled': 'its disk does not complete writes in time',
+  'disk-failing': 'writes to its disk fail',
+  'disk-full': 'its disk is nearly full',
+  'metadata-stale': 'it does not keep up with the metadata log',
+  'link-broken': 'it cannot reach another live node',
+} as const;
+
+/** Why a node sends its clients to the other nodes. */
+export const OUTAGES = {
+  ...IMPAIRMENTS,
+  'cut-off': 'the controller cannot reach it',
+  'no-quorum': 'it reaches neither a controller nor a majority of the nodes',
+} as const;
+
+export type Impairment = keyof typeof IMPAIRMENTS;
+export type Outage = keyof typeof OUTAGES;
+
+/** A node in this state cannot serve any client, whether or not the controller knows. A full disk still serves reads. */
+export const isDisabling = (cause: Outage | undefined): boolean =>
+  cause === 'disk-stalled' || cause === 'disk-failing' || cause === 'metadata-stale';
+
+/** A newer node may report a cause that this release has no text for. */
+export const describeOutage = (cause: string): string => OUTAGES[cause as Outage] ?? cause;
