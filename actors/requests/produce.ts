@@ -25,6 +25,7 @@ import type { TopicIdPartition } from '../../src/requests/topic-id-partition.ts'
 import type { Refused } from '../messaging/request-tracker.ts';
 import { type PartitionRequest, type PartitionResponse, REFUSALS_ONLY } from '../partition/contract.ts';
 import { type Done, gather, NO_HOLDS, type RequestContext, redirection } from './request-context.ts';
+import { SequenceGaps } from './sequence-gaps.ts';
 import { partitionAt } from './topics.ts';
 
 type Part = ProduceRequest['parts'][number];
@@ -66,6 +67,7 @@ export class ProduceHandler {
   readonly #waiting: Entry[] = [];
   readonly #newProducers = new NewProducerTracker();
   readonly #audit = new TimestampAudit();
+  readonly #gaps = new SequenceGaps();
 
   constructor(context: RequestContext) {
     this.#context = context;
@@ -195,12 +197,14 @@ export class ProduceHandler {
       const written = prepared?.ok === true && prepared.value !== 'as it came' ? prepared.value : null;
       if (!where.ok || wrong !== null) {
         written?.lease?.release();
-        settle(index, { topic, partition, fault: wrong ?? fault('INTERNAL', 'no partition') });
+        const reason = wrong ?? fault('INTERNAL', 'no partition');
+        settle(index, { topic, partition, fault: this.#gaps.explain(part, reason) });
       } else {
         const batch = written ?? { bytes: part.batch, lease: lease?.retain() };
         const appendedAt = this.#stamp(part, entry, batch.bytes);
         this.#send(entry, batch, where.value, (response) => {
-          if (response.type === 'refused') settle(index, { topic, partition, fault: response.fault });
+          if (response.type === 'refused')
+            settle(index, { topic, partition, fault: this.#gaps.explain(part, response.fault) });
           else {
             const { baseOffset, begin: beginOffset } = response;
             const appended = { topic, partition, baseOffset, beginOffset };
