@@ -4,7 +4,7 @@ import { type Fault, failed, ok, type Result } from '../../model/faults.ts';
 import type { SessionAccess } from '../../requests/access.ts';
 import type { CreateAclsRequest } from './calls/create-acls.ts';
 import type { DescribeAclsRequest } from './calls/describe-acls.ts';
-import { errorOf, errors } from './faults.ts';
+import { controllerErrorOf, errorOf, errors } from './faults.ts';
 
 const ANY = 1;
 const PATTERNS = { match: 2, literal: 3, prefixed: 4 };
@@ -43,6 +43,12 @@ export function operationsOn(access: SessionAccess, type: keyof typeof ACTIONS_O
 export const NO_ERROR = { errorCode: errors.NONE, errorMessage: null };
 
 export const errorFields = ({ code, message }: Fault) => ({ errorCode: errorOf(code), errorMessage: message });
+
+/** For changes of rules and accounts. */
+export const controllerErrorFields = ({ code, message }: Fault) => ({
+  errorCode: controllerErrorOf(code),
+  errorMessage: message,
+});
 
 const nameOf = <K extends string>(codes: Partial<Record<K, number>>, code: number): K | undefined =>
   (Object.keys(codes) as K[]).find((name) => codes[name] === code);

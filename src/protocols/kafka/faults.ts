@@ -217,8 +217,19 @@ const coordinatorTable: Partial<Record<FaultCode, ErrorName>> = {
   STORAGE_FAILED: 'COORDINATOR_NOT_AVAILABLE',
 };
 
+/** Overrides for the APIs that change metadata. Admin clients retry only this code, after looking the controller up. */
+const controllerTable: Partial<Record<FaultCode, ErrorName>> = {
+  UNAVAILABLE: 'NOT_CONTROLLER',
+  NOT_LEADER: 'NOT_CONTROLLER',
+  OVERLOADED: 'NOT_CONTROLLER',
+  SHUTTING_DOWN: 'NOT_CONTROLLER',
+};
+
 /** The error code for topic and partition APIs. */
 export const errorOf = (code: FaultCode): ErrorCode => errors[table[code]];
+
+/** The error code for the APIs that Kafka's controller serves. */
+export const controllerErrorOf = (code: FaultCode): ErrorCode => errors[controllerTable[code] ?? table[code]];
 
 /** The error code for group and transaction APIs. */
 export const coordinatorErrorOf = (code: FaultCode): ErrorCode => errors[coordinatorTable[code] ?? table[code]];

@@ -6,7 +6,7 @@ import { failed, ok, type Result } from '../../../model/faults.ts';
 import type { QuotaChange } from '../../../model/quota.ts';
 import { type AlterClientQuotasRequest, alterClientQuotas } from '../calls/alter-client-quotas.ts';
 import { checkQuota, clientOf, isQuotaKey, quotaKeys } from '../config/quota-entities.ts';
-import { errorOf, errors } from '../faults.ts';
+import { controllerErrorOf, errors } from '../faults.ts';
 import { resultOf } from '../handler-steps.ts';
 import { findDuplicates, uniqueBy } from '../repeated-names.ts';
 import { service } from '../service.ts';
@@ -26,7 +26,7 @@ export const serveAlterClientQuotas = service(alterClientQuotas, function* ({ en
       const change = changes[index];
       const outcome = change?.ok === true ? resultOf<'alterQuota'>('alterQuota', replies[next++]) : change;
       if (outcome === undefined || outcome.ok) return { errorCode: errors.NONE, entity };
-      return { errorCode: errorOf(outcome.fault.code), errorMessage: outcome.fault.message, entity };
+      return { errorCode: controllerErrorOf(outcome.fault.code), errorMessage: outcome.fault.message, entity };
     }),
   };
 });

@@ -11,7 +11,7 @@ import { type ConfigEntry, configNames, configValue, type ParsedSettings, settin
 import { askDefaults, type Defaults, defaultsChangeOf, nodeConfigNames, scopeOf } from '../config/default-configs.ts';
 import { groupChangeOf, groupConfigNames } from '../config/group-configs.ts';
 import { shareChangeOf } from '../config/share-configs.ts';
-import { coordinatorErrorOf, errorOf, errors } from '../faults.ts';
+import { controllerErrorOf, coordinatorErrorOf, errors } from '../faults.ts';
 import { checkGroup } from '../group-names.ts';
 import { ask, type HandlerSteps, resultOf } from '../handler-steps.ts';
 import { lookUp } from '../look-up.ts';
@@ -188,7 +188,7 @@ const ALTERABLE: readonly number[] = [resourceTypes.topic, resourceTypes.group, 
 
 function plan(change: Change, { broker }: Peer): ValidChange | ResponseEntry {
   const { resourceType, resourceName, given } = change;
-  const refused = ({ code, message }: Fault): ResponseEntry => response(change, errorOf(code), message);
+  const refused = ({ code, message }: Fault): ResponseEntry => response(change, controllerErrorOf(code), message);
   if (!ALTERABLE.includes(resourceType))
     return response(change, errors.INVALID_REQUEST, 'resource type must be topic, group or broker');
   if (!given.ok) return refused(given.fault);
@@ -230,7 +230,7 @@ type ValidChange =
 function codeOf(one: ValidChange, cause: Fault): number {
   if (one.call === 'alterGroup') return coordinatorErrorOf(cause.code);
   if (one.call === 'alterTopic') return errorOfNamed(cause, one.name);
-  return cause.code === 'INVALID_SETTING' ? errors.INVALID_REQUEST : errorOf(cause.code);
+  return cause.code === 'INVALID_SETTING' ? errors.INVALID_REQUEST : controllerErrorOf(cause.code);
 }
 const faultOf = (result: Result<unknown>): Fault | undefined => (result.ok ? undefined : result.fault);
 

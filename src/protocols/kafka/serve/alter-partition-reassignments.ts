@@ -10,7 +10,7 @@ import {
   type AlterPartitionReassignmentsResponse,
   alterPartitionReassignments,
 } from '../calls/alter-partition-reassignments.ts';
-import { errorOf, errors } from '../faults.ts';
+import { controllerErrorOf, errors } from '../faults.ts';
 import { ask } from '../handler-steps.ts';
 import { lookUp } from '../look-up.ts';
 import type { Broker } from '../service.ts';
@@ -44,7 +44,7 @@ export const serveAlterPartitionReassignments = service(
     if (broker.topology !== undefined && moves.length > 0) {
       const changed = yield* ask<'changeCluster'>({ call: 'changeCluster', change: { kind: 'move', moves } });
       if (!changed.ok)
-        return { errorCode: errorOf(changed.fault.code), errorMessage: changed.fault.message, responses: [] };
+        return { errorCode: controllerErrorOf(changed.fault.code), errorMessage: changed.fault.message, responses: [] };
     }
     return { allowReplicationFactorChange, errorCode: errors.NONE, responses };
   },
@@ -58,7 +58,7 @@ function validate(
 ): ResponseEntry {
   const response = (errorCode: number, errorMessage: string | null) => ({ partitionIndex, errorCode, errorMessage });
   if (topic === undefined) return response(errors.UNKNOWN_SERVER_ERROR, null);
-  if (!topic.ok) return response(errorOf(topic.fault.code), topic.fault.message);
+  if (!topic.ok) return response(controllerErrorOf(topic.fault.code), topic.fault.message);
   const { name, partitions } = topic.value;
   if (partitions[partitionIndex] === undefined)
     return response(errors.UNKNOWN_TOPIC_OR_PARTITION, `${name} has ${partitions.length} partitions`);

@@ -1,7 +1,7 @@
 /** AlterUserScramCredentials (KIP-554). The changes to one user are atomic. */
 import { SCRAM_MECHANISMS } from '../../../model/access.ts';
 import type { SaltedPassword } from '../../../requests/access.ts';
-import { errorFields, NO_ERROR } from '../acls.ts';
+import { controllerErrorFields, NO_ERROR } from '../acls.ts';
 import { alterUserScramCredentials } from '../calls/alter-user-scram-credentials.ts';
 import { errors } from '../faults.ts';
 import { ask } from '../handler-steps.ts';
@@ -38,5 +38,5 @@ function* alter(name: string, requested: readonly Change[]) {
   const { code, message } = result.fault;
   return code === 'INVALID_REQUEST'
     ? { errorCode: errors.UNACCEPTABLE_CREDENTIAL, errorMessage: message }
-    : errorFields(result.fault);
+    : controllerErrorFields(result.fault);
 }

@@ -1,5 +1,5 @@
 /** CreateAcls. Each binding succeeds or fails on its own. */
-import { errorFields, NO_ERROR, ruleOf } from '../acls.ts';
+import { controllerErrorFields, NO_ERROR, ruleOf } from '../acls.ts';
 import { NO_AUTHORIZER } from '../broker-constants.ts';
 import { createAcls } from '../calls/create-acls.ts';
 import { ask } from '../handler-steps.ts';
@@ -15,7 +15,7 @@ export const serveCreateAcls = service(createAcls, function* ({ creations }, { a
   for (const rule of rules) {
     let result = rule.ok ? together : rule;
     if (rule.ok && retrySingly) result = yield* ask<'alterAcls'>({ call: 'alterAcls', add: [rule.value], remove: [] });
-    results.push(result.ok ? NO_ERROR : errorFields(result.fault));
+    results.push(result.ok ? NO_ERROR : controllerErrorFields(result.fault));
   }
   return { results };
 });

@@ -9,7 +9,7 @@ import {
   type CreatePartitionsResponse,
   createPartitions,
 } from '../calls/create-partitions.ts';
-import { errorOf, errors } from '../faults.ts';
+import { controllerErrorOf, errors } from '../faults.ts';
 import { resultOf } from '../handler-steps.ts';
 import { lookUp } from '../look-up.ts';
 import { findDuplicates, uniqueBy } from '../repeated-names.ts';
@@ -90,5 +90,5 @@ function refused(name: string, errorCode: number, errorMessage: string | null): 
 }
 
 function fromFault(name: string, { code, message }: Fault): ResponseEntry {
-  return refused(name, errorOf(code), message);
+  return refused(name, controllerErrorOf(code), message);
 }

@@ -1,5 +1,5 @@
 /** DeleteAcls: deletes the rules that match each filter. */
-import { bindingOf, errorFields, matchesFilter, NO_ERROR } from '../acls.ts';
+import { bindingOf, controllerErrorFields, matchesFilter, NO_ERROR } from '../acls.ts';
 import { NO_AUTHORIZER } from '../broker-constants.ts';
 import { deleteAcls } from '../calls/delete-acls.ts';
 import { ask } from '../handler-steps.ts';
@@ -18,7 +18,7 @@ export const serveDeleteAcls = service(deleteAcls, function* ({ filters }, { acc
         filterResults.push({ ...NO_ERROR, matchingAcls: remove.map((rule) => ({ ...NO_ERROR, ...bindingOf(rule) })) });
       else failure = result.fault;
     }
-    if (failure !== null) filterResults.push({ ...errorFields(failure), matchingAcls: [] });
+    if (failure !== null) filterResults.push({ ...controllerErrorFields(failure), matchingAcls: [] });
   }
   return { filterResults };
 });

@@ -5,7 +5,7 @@ import { failed, ok, type Result } from '../../../model/faults.ts';
 import type { Topic } from '../../../model/topic.ts';
 import { type DeleteTopicsResponse, deleteTopics } from '../calls/delete-topics.ts';
 import { NO_UUID } from '../codec/reader.ts';
-import { errorOf, errors } from '../faults.ts';
+import { controllerErrorOf, errors } from '../faults.ts';
 import { type HandlerSteps, resultOf } from '../handler-steps.ts';
 import { findDuplicates, uniqueBy } from '../repeated-names.ts';
 import { type Peer, service } from '../service.ts';
@@ -67,7 +67,7 @@ function response(
   deleted: Result<{ readonly topic: Topic }>,
   { topics }: Peer,
 ): ResponseEntry {
-  if (!deleted.ok) return refused(requested, errorOf(deleted.fault.code), deleted.fault.message);
+  if (!deleted.ok) return refused(requested, controllerErrorOf(deleted.fault.code), deleted.fault.message);
   topics.forget(name);
   return { name, topicId: topics.ids.uuidOf(deleted.value.topic.id), errorCode: errors.NONE };
 }

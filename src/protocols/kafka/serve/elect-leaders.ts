@@ -9,7 +9,7 @@ import { NO_NODE } from '../../../model/metadata/replicas.ts';
 import type { Topic } from '../../../model/topic.ts';
 import { errorFields } from '../acls.ts';
 import { electLeaders } from '../calls/elect-leaders.ts';
-import { errorOf, errors } from '../faults.ts';
+import { controllerErrorOf, errors } from '../faults.ts';
 import { ask } from '../handler-steps.ts';
 import { lookUp } from '../look-up.ts';
 import { type Broker, service } from '../service.ts';
@@ -24,7 +24,7 @@ export const serveElectLeaders = service(
     const denied = access.authorize('alter', CLUSTER);
     if (denied !== null) return { ...errorFields(denied), replicaElectionResults: [] };
     const listed = topicPartitions === null ? yield* ask<'topics'>({ call: 'topics' }) : ok({ topics: [] });
-    if (!listed.ok) return { errorCode: errorOf(listed.fault.code), replicaElectionResults: [] };
+    if (!listed.ok) return { errorCode: controllerErrorOf(listed.fault.code), replicaElectionResults: [] };
     const wanted =
       topicPartitions ??
       listed.value.topics.map(({ name, partitions }) => ({ topic: name, partitions: [...partitions.keys()] }));
@@ -75,7 +75,7 @@ function check(broker: Broker, type: number, topic: Result<Topic> | undefined, p
   if (type !== PREFERRED && type !== UNCLEAN)
     return entry(errors.INVALID_REQUEST, `ElectionType must be 0 or 1, got ${type}`);
   if (topic === undefined) return entry(errors.UNKNOWN_SERVER_ERROR, null);
-  if (!topic.ok) return entry(errorOf(topic.fault.code), topic.fault.message);
+  if (!topic.ok) return entry(controllerErrorOf(topic.fault.code), topic.fault.message);
   const { name, partitions } = topic.value;
   if (partitions[partitionId] === undefined)
     return entry(errors.UNKNOWN_TOPIC_OR_PARTITION, `${name} has ${partitions.length} partitions`);

@@ -3,7 +3,7 @@
 import { CLUSTER } from '../../../model/access.ts';
 import { errorFields } from '../acls.ts';
 import { listPartitionReassignments } from '../calls/list-partition-reassignments.ts';
-import { errorOf, errors } from '../faults.ts';
+import { controllerErrorOf, errors } from '../faults.ts';
 import { ask } from '../handler-steps.ts';
 import { service } from '../service.ts';
 import { placementOf } from '../topology.ts';
@@ -15,7 +15,8 @@ export const serveListPartitionReassignments = service(
     if (denied !== null) return { ...errorFields(denied), topics: [] };
     if (!broker.topology?.metadata.cluster.moving.size) return { errorCode: errors.NONE, topics: [] };
     const listed = yield* ask<'topics'>({ call: 'topics' });
-    if (!listed.ok) return { errorCode: errorOf(listed.fault.code), errorMessage: listed.fault.message, topics: [] };
+    if (!listed.ok)
+      return { errorCode: controllerErrorOf(listed.fault.code), errorMessage: listed.fault.message, topics: [] };
     const wanted =
       request.topics && new Map(request.topics.map(({ name, partitionIndexes }) => [name, new Set(partitionIndexes)]));
     const topics = listed.value.topics.map((topic) => ({
