@@ -317,7 +317,16 @@ export class PartitionWriter {
     );
   }
 
+  /**
+   * Producer state cannot be rebuilt from segments that are gone, so it is saved before they go. A failure must not keep
+   * retention from freeing space.
+   */
   #writeManifest(work: Work & { kind: 'manifest' }, done: OnDisk): void {
+    if (work.remove.length > 0) this.snapshot(() => this.#replaceManifest(work, done));
+    else this.#replaceManifest(work, done);
+  }
+
+  #replaceManifest(work: Work & { kind: 'manifest' }, done: OnDisk): void {
     const { disk } = this.#context;
     this.#makeFolder((error) => {
       if (error !== null) done(error);
