@@ -168,7 +168,7 @@ class Connection implements Actor<Inbox>, Writer, LoginOwner {
         break;
       case 'outOfService':
         // Native clients learn of the outage from `routes`, and operators need their connections most now.
-        if (this.#session.redirects)
+        if (this.#session.leavesOnOutage)
           this.disconnect(fault('UNAVAILABLE', `the node is out of service: ${OUTAGES[message.outage]}`));
         break;
       default:

@@ -3,6 +3,7 @@
 import { coordinatorOf } from '../../src/group/hash.ts';
 import { type HostPort, parseHostPort } from '../../src/model/host-port.ts';
 import { FRAME_BYTES_MAX, FRAME_OVERHEAD_BYTES } from '../../src/model/limits.ts';
+import { sharesAddress } from '../../src/model/metadata/endpoints.ts';
 import { KafkaSession } from '../../src/protocols/kafka/session.ts';
 import { transactionsOf } from '../../src/transaction/hash.ts';
 import type { ListenerInit, SessionFactory } from '../listener.ts';
@@ -13,7 +14,6 @@ export const outsideSessionFactory = (init: ListenerInit, node: number): Session
 export function kafkaSessionFactory(init: ListenerInit, node: number, listener = 'kafka'): SessionFactory {
   const advertised = listener === 'outside' ? init.outside : init.advertised;
   const { metadata } = init.requests;
-  const topology = metadata?.clustered ? { metadata, listener, coordinatorOf, transactionsOf } : undefined;
   const { version, folder: logDir } = init.requests.facts;
   const { defaults, autoCreate, offsetRetentionMs, migration, groupBounds, memoryEpoch, frameBytesMax } = init;
   const settings = { logDir, defaults, autoCreate, offsetRetentionMs, migration, groupBounds, memoryEpoch };
@@ -23,6 +23,15 @@ export function kafkaSessionFactory(init: ListenerInit, node: number, listener =
     const { host, port } = { ...parseHostPort(socket.local), ...withoutEmpty(advertised) };
     const listeners = describeListeners(init, parseHostPort(socket.local)?.host ?? '');
     const { cluster } = init.requests.facts;
+    const topology = metadata?.clustered
+      ? {
+          metadata,
+          listener,
+          relays: sharesAddress(metadata.cluster, metadata.node, listener),
+          coordinatorOf,
+          transactionsOf,
+        }
+      : undefined;
     const broker = { node, cluster, topology, version, host: host ?? '', port: port ?? 0, listeners, ...settings };
     return new KafkaSession(broker, frameBytesMax, Math.max(frameBytesMax, batchFrame));
   };

@@ -35,6 +35,8 @@ export interface ProtocolSession {
   readonly reportsThrottle: boolean;
   /** The protocol's clients find leaders themselves, so a request for another node is rejected instead of forwarded. */
   readonly redirects?: boolean;
+  /** The protocol cannot tell a client that the node is out of service, so its connection is closed instead. */
+  readonly leavesOnOutage?: boolean;
   /** True once the client has sent a valid request. The longer idle timeout applies from then on. */
   readonly established: boolean;
   /** Returns the frame's size, or 0 if more bytes are needed. A fault closes the connection. */

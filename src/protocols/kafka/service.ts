@@ -53,6 +53,8 @@ export interface Topology {
   readonly metadata: ShardMetadata;
   /** The listener that the client used. Other brokers are advertised with the same one. */
   readonly listener: string;
+  /** Clients cannot tell the nodes apart by address, so this one poses as the only broker and forwards their requests. */
+  readonly relays?: boolean;
   /** The state log of a group or transactional id. */
   coordinatorOf(group: string): number;
   transactionsOf(transaction: string): number;

@@ -64,7 +64,8 @@ const CONTROL_CHARACTERS = /\p{Cc}/gu;
 export class KafkaSession implements ProtocolSession {
   readonly headBytes = HEAD_BYTES;
   readonly reportsThrottle = true;
-  readonly redirects = true;
+  readonly redirects: boolean;
+  readonly leavesOnOutage = true;
   readonly #frameBytesMax: number;
   /** Size limit for one part of a split Produce request. */
   readonly #partBytesMax: number;
@@ -81,6 +82,7 @@ export class KafkaSession implements ProtocolSession {
   #splitResponse: SplitProduceResponse | null = null;
 
   constructor(broker: Broker, frameBytesMax: number, partBytesMax = frameBytesMax) {
+    this.redirects = !broker.topology?.relays;
     this.#frameBytesMax = frameBytesMax;
     this.#partBytesMax = partBytesMax;
     this.#peer = new ConnectedPeer(broker);

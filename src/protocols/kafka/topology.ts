@@ -24,14 +24,22 @@ export function allBrokers({ node, host, port, topology }: Broker): BrokerAddres
   });
 }
 
-export const liveBrokers = (broker: Broker): BrokerAddress[] => allBrokers(broker).filter(({ isFenced }) => !isFenced);
+const visibleBrokers = (broker: Broker): BrokerAddress[] =>
+  allBrokers(broker).filter(({ nodeId }) => !broker.topology?.relays || nodeId === broker.node);
+
+export const liveBrokers = (broker: Broker): BrokerAddress[] =>
+  visibleBrokers(broker).filter(({ isFenced }) => !isFenced);
+
+/** The broker to which clients send the requests for a leader. */
+export const brokerFor = ({ node, topology }: Broker, leader: number): number =>
+  topology?.relays && leader !== NO_NODE ? node : leader;
 
 /**
  * The brokers of a Metadata response. A failed one stays briefly, because librdkafka forgets a partition's new leader
  * for a second if the response that names it also removes the old one.
  */
 export const listedBrokers = (broker: Broker): BrokerAddress[] =>
-  allBrokers(broker).filter(
+  visibleBrokers(broker).filter(
     ({ nodeId, isFenced }) => !isFenced || broker.topology?.metadata.wasJustLost(nodeId as NodeId),
   );
 
@@ -71,7 +79,7 @@ export function describePartition(broker: Broker, topic: Topic, partitionIndex: 
   return {
     errorCode: leader === NO_NODE ? errors.LEADER_NOT_AVAILABLE : errors.NONE,
     partitionIndex,
-    leaderId: leader,
+    leaderId: brokerFor(broker, leader),
     leaderEpoch: epoch,
     replicaNodes: replicas,
     isrNodes: inSync,
@@ -112,7 +120,7 @@ export function checkAssignments(
  * replica in its rack. Followers serve only clients that name a rack, so that the others always find the leader.
  */
 export function routeFetch(
-  { metadata }: NonNullable<Broker['topology']>,
+  { metadata, relays }: NonNullable<Broker['topology']>,
   partition: PartitionId | undefined,
   clientEpoch: number,
   rack: string,
@@ -121,7 +129,7 @@ export function routeFetch(
   const placement = partition === undefined ? undefined : cluster.placementOf(partition);
   if (partition === undefined || placement === undefined) return errors.UNKNOWN_TOPIC_OR_PARTITION;
   const error = checkLeaderEpoch(clientEpoch, placement.epoch);
-  if (error !== null) return error;
+  if (error !== null || relays) return error;
   const { leader, inSync } = placement.group;
   if (leader !== node) return rack !== '' && inSync.includes(node) ? null : errors.NOT_LEADER_OR_FOLLOWER;
   if (rack === '' || cluster.nodes.get(node)?.rack === rack) return null;

@@ -1,11 +1,12 @@
 /** FindCoordinator: a group or transactional id is coordinated by the leader of its state log. */
 import type { PartitionId } from '../../../model/ids.ts';
+import { NO_NODE } from '../../../model/metadata/replicas.ts';
 import { errorFields } from '../acls.ts';
 import { findCoordinator } from '../calls/find-coordinator.ts';
 import { errors } from '../faults.ts';
 import { checkGroup } from '../group-names.ts';
 import { immediateService, type Peer } from '../service.ts';
-import { liveBrokers } from '../topology.ts';
+import { brokerFor, liveBrokers } from '../topology.ts';
 
 const GROUP = 0;
 const TRANSACTION = 1;
@@ -32,7 +33,7 @@ function find(key: string, type: number, { broker, access }: Peer) {
 
 function leaderOf(broker: Peer['broker'], log: number | undefined) {
   const leader = log === undefined ? broker.node : broker.topology?.metadata.leaderOf(log as PartitionId);
-  const address = liveBrokers(broker).find(({ nodeId }) => nodeId === leader);
+  const address = liveBrokers(broker).find(({ nodeId }) => nodeId === brokerFor(broker, leader ?? NO_NODE));
   if (address !== undefined) return { ...address, errorCode: errors.NONE, errorMessage: null };
   return {
     ...NOWHERE,
