@@ -59,6 +59,16 @@ const clusterCounters = [
   { name: 'replication_recoveries', kind: 'counter', help: 'Leader epochs that partitions began on this node.' },
   { name: 'replication_truncations', kind: 'counter', help: 'Uncommitted log tails that were discarded.' },
   { name: 'replication_resets', kind: 'counter', help: 'Replicas that discarded their log to copy it again.' },
+  {
+    name: 'replication_losses',
+    kind: 'counter',
+    help: 'Replicas and metadata logs that were found to have lost data.',
+  },
+  {
+    name: 'replication_set_aside_files',
+    kind: 'gauge',
+    help: 'Files of committed records that the cluster has lost and this node keeps.',
+  },
   { name: 'replication_repairs', kind: 'counter', help: 'Damaged segments repaired from another replica.' },
   { name: 'replication_checkpoints', kind: 'counter', help: 'Checkpoints written by replicas.' },
   { name: 'replication_elections_requested', kind: 'counter', help: 'Requests to replace this node as a leader.' },

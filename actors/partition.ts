@@ -238,8 +238,9 @@ class PartitionActor implements Actor<Inbox> {
       if (recovery.producers.rebuilt) this.#parts?.writer.snapshot(() => {});
     });
     this.#recovery = recovery;
-    if (this.#replication === null) recovery.begin();
-    else this.#replication.load(this.#log, (batches) => recovery.begin(batches));
+    const replication = this.#replication;
+    if (replication === null) recovery.begin();
+    else replication.load(this.#log, (batches) => recovery.begin(batches, (log) => replication.checkFlushed(log)));
   }
 
   #openInMemory(log: PartitionLog): void {
@@ -293,10 +294,14 @@ class PartitionActor implements Actor<Inbox> {
     parts.log.dropBare();
     this.#state = 'ready';
     this.#replica =
-      this.#replication?.start(parts, {
-        serve: (message, from) => this.#serve(parts, message, from),
-        refuse: (message, from, reason) => this.#refuse(message, from, reason),
-      }) ?? null;
+      this.#replication?.start(
+        parts,
+        {
+          serve: (message, from) => this.#serve(parts, message, from),
+          refuse: (message, from, reason) => this.#refuse(message, from, reason),
+        },
+        this.#identity,
+      ) ?? null;
     for (const { message, from } of this.#startupQueue.take()) this.#request(message, from);
     parts.maintenance.begin();
   }

@@ -11,6 +11,7 @@ import { Catalog } from '../../src/catalog/catalog.ts';
 import { Draft } from '../../src/catalog/cluster/draft.ts';
 import { nodeOfServer, Reconciler, serverIdOf, wantedVoters } from '../../src/catalog/cluster/reconciler.ts';
 import { type CatalogRecord, decodeCatalogRecord } from '../../src/catalog/record.ts';
+import { PARTITIONS_FOLDER, parsePartitionName } from '../../src/log/format/paths.ts';
 import { type Fault, fault } from '../../src/model/faults.ts';
 import type { NodeId } from '../../src/model/ids.ts';
 import { BLOCK_BYTES, MIB } from '../../src/model/limits.ts';
@@ -29,7 +30,7 @@ import {
 import type { CatalogInit } from '../catalog.ts';
 import { type Continuation, resume } from '../messaging/continuation.ts';
 import { Bootstrap, type BootstrapInit } from './bootstrap.ts';
-import { type NodeReport, type RaftRequest, type RaftUpdate, raftAddress } from './contract.ts';
+import { type NodeReport, type RaftRequest, RaftStatus, type RaftUpdate, raftAddress } from './contract.ts';
 import { decideInCluster } from './decisions.ts';
 import { FailureDetector } from './failure-detector.ts';
 
@@ -67,6 +68,8 @@ class ClusterCatalog implements Actor<Inbox> {
   #catalog = new Catalog();
   #bootstrap: Bootstrap | null = null;
   #raft: Pick<RaftUpdate, 'index' | 'term' | 'leader' | 'voters'> = { index: 0, term: 0, leader: null, voters: [] };
+  /** The highest partition id with a folder at the start, until the first update has been compared with it. */
+  #lastOnDisk = 0;
   #bytesSinceSnapshot = 0;
   /** Log index by which the last change of a node's state was committed. */
   #nodesChangedAt = 0;
@@ -86,7 +89,12 @@ class ClusterCatalog implements Actor<Inbox> {
     this.#init = init;
     this.#publisher = new Publisher(context, (shard) => resume(() => this.#publisher.push(shard)));
     this.#detector = new FailureDetector(context, init.cluster.failureTimeoutMs);
-    context.spawn('raft', '', init);
+    context.disk.list(PARTITIONS_FOLDER, (_missing, entries = []) =>
+      resume(() => {
+        this.#lastOnDisk = entries.reduce((last, { name }) => Math.max(last, parsePartitionName(name) ?? 0), 0);
+        context.spawn('raft', '', init);
+      }),
+    );
     this.#tick();
   }
 
@@ -185,11 +193,19 @@ class ClusterCatalog implements Actor<Inbox> {
       if (leader !== null) this.#context.log.info({ controller: leader, term }, 'controller elected');
     }
     if (index === 0) {
-      this.#bootstrap ??= new Bootstrap(this.#context as Context, this.#init);
-      if (!this.#init.cluster.migrated) this.#context.peers?.connect('', this.#init.cluster.seeds);
+      const { migrated, registration, seeds } = this.#init.cluster;
+      // A node that has lost its metadata log belongs to a cluster already.
+      const isNew = RaftStatus.of(this.#init).directory === registration.directory;
+      if (isNew) this.#bootstrap ??= new Bootstrap(this.#context as Context, this.#init);
+      if (!isNew || !migrated) this.#context.peers?.connect('', seeds);
+      this.#lastOnDisk = 0;
       return;
     }
     this.#applyEntries(snapshot, entries);
+    // A partition gets its folder only after its topic is committed here. Its id must not be given out again.
+    if (this.#lastOnDisk >= this.#catalog.nextPartition)
+      this.#tellRaft({ type: 'wentBack', evidence: `the metadata log is older than partition ${this.#lastOnDisk}` });
+    this.#lastOnDisk = 0;
     this.#configureRaft();
     if (entries.length > 0) this.#finishProposal(null);
     this.#reportPublished();
@@ -317,7 +333,7 @@ class ClusterCatalog implements Actor<Inbox> {
     const { cluster } = this.#catalog.shared;
     const { seeds, migrated, failureTimeoutMs } = this.#init.cluster;
     const { voters } = this.#raft;
-    const { isAlive, impairmentOf, reaches } = this.#detector;
+    const { isAlive, impairmentOf, setAsideBy, reaches } = this.#detector;
     const live = cluster.members.filter(({ alive }) => alive);
     const mayForm =
       !cluster.info.formed &&
@@ -332,6 +348,7 @@ class ClusterCatalog implements Actor<Inbox> {
       mayForm,
       isAlive,
       impairmentOf,
+      setAsideBy,
       isConfirmed: (node) => (this.#published.get(node) ?? 0) >= this.#nodesChangedAt,
       reaches,
     });

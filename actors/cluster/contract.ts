@@ -15,6 +15,8 @@ export interface ClusterConfig {
   readonly migrated: boolean;
   /** The host went down while the node was running, so data that was not fsynced may be lost. */
   readonly hostCrashed: boolean;
+  /** The latest starts of a node in this data folder, ending with this one. */
+  readonly starts: readonly number[];
   readonly heartbeatMs: number;
   readonly failureTimeoutMs: number;
 }
@@ -32,6 +34,8 @@ export interface NodeReport {
   readonly reachable: readonly NodeId[];
   readonly stopping: boolean;
   readonly impaired?: Impairment | undefined;
+  /** The number of files in `set-aside/`, once they have been counted. */
+  readonly setAside?: number | undefined;
 }
 
 /** Between the `membership` actors of two nodes: what the sender's metadata says about the receiver. */
@@ -43,6 +47,8 @@ export interface Standing extends Pick<ClusterNode, 'alive' | 'impaired'> {
 
 /** What the Raft actor shares with the other actors of shard 0. It outlives their restarts. */
 export class RaftStatus {
+  /** The `directory` under which the node votes and registers. Null until its files have been checked. */
+  directory: string | null = null;
   hasController: () => boolean = () => false;
 
   static readonly #byShard = new WeakMap<ShardMetadata, RaftStatus>();
@@ -55,7 +61,10 @@ export class RaftStatus {
 }
 
 export type RaftRequest =
-  | { readonly type: 'raft'; readonly message: RaftMessage }
+  /** `start`: the receiver's last registered start, as far as the sender knows. */
+  | { readonly type: 'raft'; readonly message: RaftMessage; readonly start?: number | undefined }
+  /** The catalog has found that the metadata log is older than other files. */
+  | { readonly type: 'wentBack'; readonly evidence: string }
   | { readonly type: 'bootstrap'; readonly data: Uint8Array }
   /** Dropped unless this server still leads in `term`. */
   | { readonly type: 'propose'; readonly term: number; readonly data: Uint8Array }

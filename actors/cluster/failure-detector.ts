@@ -36,6 +36,9 @@ export class FailureDetector {
     return report === undefined ? impaired : report.impaired;
   };
 
+  readonly setAsideBy = ({ id, setAside }: ClusterNode): number | undefined =>
+    (this.#reports.get(id)?.setAside ?? setAside) || undefined;
+
   readonly reaches = (from: NodeId, to: NodeId): boolean =>
     this.#isStarting(from) || this.#isStarting(to) || (this.#reports.get(from)?.reachable.includes(to) ?? true);
 

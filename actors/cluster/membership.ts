@@ -6,11 +6,13 @@
  */
 import type { Actor, Address, Context, Down, Drain, PeersChanged } from '../../runtime/actor.ts';
 import { onNode } from '../../runtime/address.ts';
+import { isSetAsideName, SET_ASIDE_FOLDER } from '../../src/log/format/set-aside.ts';
 import type { NodeId } from '../../src/model/ids.ts';
 import type { ClusterNode } from '../../src/model/metadata/cluster.ts';
+import { addressProblem } from '../../src/model/metadata/endpoints.ts';
 import { isDisabling, OUTAGES, type Outage } from '../../src/model/metadata/health.ts';
 import { type CatalogRequest, type CatalogResponse, catalogAddress } from '../catalog/contract.ts';
-import type { Continuation } from '../messaging/continuation.ts';
+import { type Continuation, resume } from '../messaging/continuation.ts';
 import { type MetadataChanged, metadataCacheAddress } from '../metadata-cache/contract.ts';
 import { type ReplicationInit, ShardReplicas } from '../partition/replication/contract.ts';
 import { type ClusterInit, membershipAddress, type NodeReport, RaftStatus, type Standing } from './contract.ts';
@@ -33,6 +35,7 @@ const RETRY_MS = 50;
 /** Unchanged reports are repeated, because a link reset may have lost one. */
 const REPORT_MS = 500;
 const WARN_MS = 10_000;
+const SET_ASIDE_MS = 2_000;
 /** Health is checked four times per failure timeout, but disks are not held to a shorter timeout than the default. */
 const CHECK_MS_MIN = 250;
 
@@ -52,6 +55,8 @@ class Membership implements Actor<Inbox> {
   #lastOutage: Outage | null | undefined;
   /** The cause that the log and the metrics show. */
   #shownCause: Outage | null = null;
+  #setAside: number | undefined;
+  #addressProblem: string | null = null;
   #rejection: string | undefined;
   #warnAt: number;
   #stopDeadline: number | null = null;
@@ -65,6 +70,7 @@ class Membership implements Actor<Inbox> {
     for (const cause of Object.keys(OUTAGES)) context.gauge(`cluster_node_fault.${cause}`, 0);
     this.#tick();
     this.#checkHealth();
+    this.#countSetAside();
   }
 
   receive(message: Inbox, from: Address): void {
@@ -91,6 +97,7 @@ class Membership implements Actor<Inbox> {
       reachable,
       stopping: this.#stopDeadline !== null,
       impaired: impairment,
+      setAside: this.#setAside,
     };
     const text = JSON.stringify(report);
     if (text !== this.#lastReport) this.#broadcast(report);
@@ -99,7 +106,10 @@ class Membership implements Actor<Inbox> {
     const { info, members } = this.#init.metadata.cluster;
     const isInService = outage === null && !isDisabling(impairment);
     this.#context.gauge('cluster_ready', Number(info.formed && own?.alive === true && isInService));
-    this.#context.gauge('cluster_controller', Number(info.controller === this.#context.node));
+    this.#context.gauge(
+      'cluster_controller',
+      Number(info.controller === this.#context.node && RaftStatus.of(this.#init).hasController()),
+    );
     this.#context.gauge(
       'cluster_nodes_unreachable',
       members.filter(({ id }) => !this.#context.peers?.isReachable(id)).length,
@@ -116,7 +126,8 @@ class Membership implements Actor<Inbox> {
   /** This node's entry, if it describes the shards that are running now. */
   get #registered(): ClusterNode | undefined {
     const own = this.#init.metadata.cluster.nodes.get(this.#context.node);
-    return own?.shardTokens.join() === this.#tokens.join() ? own : undefined;
+    const isCurrent = own?.directory === RaftStatus.of(this.#init).directory;
+    return isCurrent && own?.shardTokens.join() === this.#tokens.join() ? own : undefined;
   }
 
   get #tokens(): string[] {
@@ -127,6 +138,23 @@ class Membership implements Actor<Inbox> {
     this.#probe.tick();
     this.#status.tick();
     this.#context.after(Math.max(CHECK_MS_MIN, this.#init.cluster.failureTimeoutMs / 4), { type: 'checkHealth' });
+  }
+
+  /** Operators restore and delete these files, so they are counted again and again. */
+  #countSetAside(): void {
+    const context = this.#context;
+    context.disk.list(SET_ASIDE_FOLDER, (error, entries = []) =>
+      resume(() => {
+        if (error === null || error.code === 'ENOENT') {
+          this.#setAside = entries.filter(({ name }) => isSetAsideName(name)).length;
+          context.gauge('replication_set_aside_files', this.#setAside);
+        }
+        context.after(
+          SET_ASIDE_MS,
+          resume(() => this.#countSetAside()),
+        );
+      }),
+    );
   }
 
   #updateStatus(isRegistered: boolean): void {
@@ -170,11 +198,14 @@ class Membership implements Actor<Inbox> {
 
   #tick(): void {
     const context = this.#context;
-    const { registration, hostCrashed, seeds } = this.#init.cluster;
+    const { registration, hostCrashed, starts, seeds } = this.#init.cluster;
     const isRegistered = this.#registered !== undefined;
     this.#repeat();
     context.after(isRegistered || this.#rejection ? REPORT_MS : RETRY_MS, { type: 'tick' });
-    if (isRegistered) return;
+    if (isRegistered) {
+      this.#warnOfAddresses();
+      return;
+    }
     for (let shard = 0; shard < context.shards; shard++) {
       const cache = metadataCacheAddress(context.node, shard);
       if (this.#shardTokens.has(cache.name)) continue;
@@ -182,14 +213,23 @@ class Membership implements Actor<Inbox> {
       context.send(cache, { type: 'watchMetadata' });
     }
     // An unregistered node may not know the controller, so it asks every node.
-    const node = { ...registration, shardTokens: this.#tokens };
-    if (node.shardTokens.length === context.shards)
-      this.#broadcast({ type: 'cluster', request: 0, command: { kind: 'register', node, hostCrashed } });
+    const { directory } = RaftStatus.of(this.#init);
+    if (directory !== null && this.#shardTokens.size === context.shards) {
+      const node = { ...registration, directory, start: starts.at(-1), shardTokens: this.#tokens };
+      this.#broadcast({ type: 'cluster', request: 0, command: { kind: 'register', node, hostCrashed, starts } });
+    }
     if (context.monotonic() < this.#warnAt) return;
     this.#warnAt = context.monotonic() + WARN_MS;
     const connected = context.peers?.status().flatMap((peer) => (peer.connected ? [peer.name] : [])) ?? [];
     const unreachable = seeds.filter((name) => name !== registration.name && !connected.includes(name));
     context.log.warn({ unreachable, reason: this.#rejection }, 'waiting to join the cluster');
+  }
+
+  #warnOfAddresses(): void {
+    const { cluster, node } = this.#init.metadata;
+    const problem = addressProblem(cluster, node);
+    if (problem !== null && problem !== this.#addressProblem) this.#context.log.warn({}, problem);
+    this.#addressProblem = problem;
   }
 
   #broadcast(message: NodeReport | CatalogRequest): void {

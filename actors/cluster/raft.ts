@@ -5,19 +5,27 @@
  */
 import type { Actor, Context, Drain, PeersChanged, Timer } from '../../runtime/actor.ts';
 import { onNode } from '../../runtime/address.ts';
-import type { DiskError, DiskFile } from '../../runtime/ports.ts';
 import { nodeOfServer, serverIdOf } from '../../src/catalog/cluster/reconciler.ts';
-import { assert, unreachable } from '../../src/model/assert.ts';
-import { frameRecord, METADATA_LOG_PATH, readRecords } from '../../src/raft/file-format.ts';
-import type { RaftWrite, ServerId } from '../../src/raft/messages.ts';
+import { FatalError, unreachable } from '../../src/model/assert.ts';
+import { wentBack } from '../../src/model/metadata/cluster.ts';
+import { RaftLog } from '../../src/raft/log.ts';
+import type { RaftMessage, RaftWrite, ServerId } from '../../src/raft/messages.ts';
 import { Raft } from '../../src/raft/raft.ts';
 import { catalogAddress } from '../catalog/contract.ts';
-import { type Continuation, IGNORE_RESULT, resume } from '../messaging/continuation.ts';
+import { type Continuation, resume } from '../messaging/continuation.ts';
 import type { StateCodec } from '../state/record.ts';
 import { type ClusterInit, type RaftRequest, RaftStatus, type RaftUpdate, raftAddress } from './contract.ts';
+import { RaftStorage, type StoredRaft } from './raft-storage.ts';
 
 type Inbox = RaftRequest | Continuation | PeersChanged | Drain;
 type RaftInit = ClusterInit & { readonly codec: StateCodec };
+
+const ONLY_VOTER_ADVICE =
+  'Run "callboard cluster recover --data DIR" on the node with the newest metadata, or restore this folder from a backup.';
+const DIVERGED =
+  'this node has committed metadata that the other nodes have continued without, because a disk went back in time or ' +
+  'the quorum was recovered. Its data folder may hold the only copy of acknowledged records, so keep it. ' +
+  'See "When a disk goes back in time" in docs/cluster.md.';
 
 export const makeRaft = (context: Context<Inbox>, _key: string, init: unknown): Actor<Inbox> =>
   new RaftActor(context, init as RaftInit);
@@ -25,9 +33,11 @@ export const makeRaft = (context: Context<Inbox>, _key: string, init: unknown): 
 class RaftActor implements Actor<Inbox> {
   readonly #context: Context<Inbox>;
   readonly #init: RaftInit;
+  readonly #storage: RaftStorage;
+  readonly #status: RaftStatus;
   #raft: Raft | null = null;
-  #file: DiskFile | undefined;
-  #position = 0;
+  /** A loss that was found while running. */
+  #loss: string | null = null;
   #writing = false;
   #wantedVoters: readonly ServerId[] = [];
   #delivered: Pick<RaftUpdate, 'index' | 'term' | 'leader'> = { index: 0, term: -1, leader: null };
@@ -37,10 +47,10 @@ class RaftActor implements Actor<Inbox> {
   constructor(context: Context<Inbox>, init: RaftInit) {
     this.#context = context;
     this.#init = init;
-    RaftStatus.of(init).hasController = () => this.#raft?.trustsLeader() ?? false;
-    context.disk.readAll(METADATA_LOG_PATH, (error, bytes) =>
-      unlessFailed(error?.code === 'ENOENT' ? null : error, () => this.#start(bytes)),
-    );
+    this.#status = RaftStatus.of(init);
+    this.#status.hasController = () => this.#raft?.trustsLeader() ?? false;
+    this.#storage = new RaftStorage(context as Context<Continuation>, init.codec);
+    this.#storage.load((stored) => this.#loaded(stored));
   }
 
   receive(message: Inbox): void {
@@ -50,7 +60,10 @@ class RaftActor implements Actor<Inbox> {
         message.run();
         break;
       case 'raft':
-        raft?.step(message.message);
+        if (raft !== null) this.#step(raft, message);
+        break;
+      case 'wentBack':
+        this.#loss ??= message.evidence;
         break;
       case 'bootstrap':
         raft?.bootstrap(message.data);
@@ -80,19 +93,23 @@ class RaftActor implements Actor<Inbox> {
   afterTurn(): void {
     const raft = this.#raft;
     if (raft === null || this.#writing) return;
+    if (this.#loss !== null) {
+      this.#changeIdentity(this.#loss, this.#status.directory as string, [raft.state]);
+      this.#loss = null;
+      return;
+    }
     this.#wakeWithin(Math.min(raft.tick(), this.#init.cluster.failureTimeoutMs / 4));
     raft.reconfigure(this.#wantedVoters);
     const { write, messages } = raft.takeReady();
     const update = this.#takeUpdate(raft);
     const release = (): void => {
-      const { node } = this.#context;
       this.#writing = false;
-      for (const message of messages)
-        this.#context.send(onNode(node, raftAddress(nodeOfServer(message.to))), { type: 'raft', message });
-      if (update !== null) this.#context.reply(catalogAddress(node), update);
+      for (const message of messages) this.#send(message);
+      if (update !== null) this.#context.reply(catalogAddress(this.#context.node), update);
     };
+    this.#writing = true;
     if (write === null) release();
-    else this.#write(write, release);
+    else this.#storage.write(write, release);
   }
 
   stopped(): void {
@@ -104,16 +121,38 @@ class RaftActor implements Actor<Inbox> {
     return { role, term, commit, leader, voters: log?.voters };
   }
 
-  #start(file: Uint8Array | undefined): void {
+  #loaded({ directory = this.#init.cluster.registration.directory, writes, loss }: StoredRaft): void {
+    if (loss === null) this.#start(directory, writes ?? []);
+    // The shards have newer metadata than the file, and must never go back to an older version.
+    else if (this.#init.metadata.loaded) throw new FatalError(`${loss}. Start the node again to repair it.`);
+    else this.#changeIdentity(loss, directory, writes);
+  }
+
+  /**
+   * A server that has lost votes or entries must not count in a majority. Under a new identity it is a learner, like a
+   * node with a new disk, and its replicas are rebuilding. It keeps their files, so it copies only what they lack.
+   */
+  #changeIdentity(loss: string, before: string, writes: readonly RaftWrite[] | null): void {
     const context = this.#context;
-    const { codec, cluster } = this.#init;
-    const records = file === undefined ? [] : readRecords(file, codec.crc32c);
-    if (records === null)
-      throw new Error(
-        `${METADATA_LOG_PATH} is corrupt; start this node with an empty data folder to rebuild it from the others`,
-      );
+    const { registration, seeds } = this.#init.cluster;
+    const own = serverIdOf({ id: registration.id, directory: before });
+    const { voters } = new RaftLog(writes ?? []);
+    const isAlone = seeds.every((seed) => seed === registration.name);
+    if (voters.length === 0 ? isAlone : voters.every((voter) => voter === own))
+      throw new FatalError(`${loss}, and no other node has a vote. ${ONLY_VOTER_ADVICE}`);
+    context.count('replication_losses', 1);
+    context.log.error({ loss }, 'this node has lost data; it neither votes nor leads until it has caught up');
+    const directory = `${registration.directory}+${context.random.below(2 ** 47).toString(36)}`;
+    this.#raft = this.#status.directory = null;
+    this.#storage.changeIdentity(directory, writes === null, () => this.#start(directory, writes ?? []));
+  }
+
+  #start(directory: string, writes: readonly RaftWrite[]): void {
+    const context = this.#context;
+    const { cluster } = this.#init;
+    this.#status.directory = directory;
     const options = {
-      id: serverIdOf(cluster.registration),
+      id: serverIdOf({ id: context.node, directory }),
       timeoutMs: cluster.failureTimeoutMs,
       jitterMs: cluster.heartbeatMs,
       now: () => context.monotonic(),
@@ -121,10 +160,22 @@ class RaftActor implements Actor<Inbox> {
       isConnected: (server: ServerId) =>
         context.peers?.status().some(({ node, connected }) => connected && node === nodeOfServer(server)) ?? false,
     };
-    this.#raft = new Raft(
-      options,
-      records.map((record) => codec.decode(record) as RaftWrite),
-    );
+    this.#raft = new Raft(options, writes);
+  }
+
+  #step(raft: Raft, { message, start }: RaftRequest & { readonly type: 'raft' }): void {
+    if (message.to === raft.id && wentBack(this.#init.cluster.starts, start))
+      this.#loss ??= `the data folder is older than the last start of this node that node ${nodeOfServer(message.from)} knows`;
+    if (this.#loss === null) raft.step(message);
+    if (raft.hasDiverged) throw new FatalError(DIVERGED);
+  }
+
+  #send(message: RaftMessage): void {
+    const { node } = this.#context;
+    const peer = nodeOfServer(message.to);
+    const known = this.#init.metadata.cluster.nodes.get(peer);
+    const start = known && serverIdOf(known) === message.to ? known.start : undefined;
+    this.#context.send(onNode(node, raftAddress(peer)), { type: 'raft', message, start });
   }
 
   #wakeWithin(ms: number): void {
@@ -153,36 +204,4 @@ class RaftActor implements Actor<Inbox> {
     const snapshot = before.index < log.snapshot.index ? log.snapshot.data : null;
     return { type: 'committed', snapshot, entries, index, term, leader, voters: log.votersAt(index) };
   }
-
-  #write(write: RaftWrite, done: () => void): void {
-    const { disk } = this.#context;
-    const { codec } = this.#init;
-    const position = write.snapshot === undefined ? this.#position : 0;
-    const record = frameRecord(codec.encode(write), position, codec.crc32c);
-    this.#position = position + record.length;
-    this.#writing = true;
-    if (position > 0) {
-      assert(this.#file !== undefined, 'the first write creates the file');
-      disk.write(this.#file, [record], position, (error) => unlessFailed(error, done));
-      return;
-    }
-    if (this.#file !== undefined) disk.close(this.#file, IGNORE_RESULT);
-    disk.replace(METADATA_LOG_PATH, record, (error) => unlessFailed(error, () => this.#open(done)));
-  }
-
-  #open(done: () => void): void {
-    this.#context.disk.open(METADATA_LOG_PATH, { mode: 'write', durable: true }, (error, file) =>
-      unlessFailed(error, () => {
-        this.#file = file;
-        done();
-      }),
-    );
-  }
-}
-
-function unlessFailed(error: DiskError | null, next: () => void): Continuation {
-  return resume(() => {
-    if (error !== null) throw new Error(`cannot access ${METADATA_LOG_PATH}: ${error.message}`);
-    next();
-  });
 }

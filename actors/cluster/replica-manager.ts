@@ -1,6 +1,7 @@
 /**
  * Connects a shard's replicas with the controller. It tells partitions when their placement changes, and reports which
  * replicas of the groups and moves that this node leads have caught up (R7, R9). Shard 0 combines the shards' reports.
+ * It also writes the partitions' marks.
  * Kind `replica-manager`, keyed by shard, started with a cluster node. Lives on: every shard. View: its partitions.
  */
 import type { Actor, Address, Context, Down, Drain } from '../../runtime/actor.ts';
@@ -16,6 +17,7 @@ import {
 import type { NodeCommand } from '../../src/model/metadata/cluster-commands.ts';
 import type { ShardMetadata } from '../../src/model/metadata/shared-metadata.ts';
 import { type CatalogResponse, catalogAddress } from '../catalog/contract.ts';
+import type { Continuation } from '../messaging/continuation.ts';
 import { type MetadataChanged, metadataCacheAddress } from '../metadata-cache/contract.ts';
 import {
   type ManagerRequest,
@@ -25,6 +27,7 @@ import {
   replicaManagerAddress,
   ShardReplicas,
 } from '../partition/replication/contract.ts';
+import { MarkWriter } from '../partition/replication/marks.ts';
 import { CatchUps } from './catch-ups.ts';
 
 type GroupProgress = NodeCommand & { readonly kind: 'groupProgress' };
@@ -43,6 +46,7 @@ type Inbox =
   | CatalogResponse
   | Down
   | Drain
+  | Continuation
   | { readonly type: 'tick' };
 
 const TICK_MS = 250;
@@ -61,6 +65,7 @@ class ReplicaManager implements Actor<Inbox> {
   readonly #metadata: ShardMetadata;
   readonly #shard: ShardReplicas;
   readonly #catchUps: CatchUps;
+  readonly #marks: MarkWriter;
   /** The metadata that the open partitions were last told about. */
   #info: ClusterInfo | null = null;
   #wasRegistered = false;
@@ -80,12 +85,15 @@ class ReplicaManager implements Actor<Inbox> {
     this.#metadata = init.metadata;
     this.#shard = ShardReplicas.of(init);
     this.#catchUps = new CatchUps(context, init.metadata);
+    this.#marks = new MarkWriter(context as Context<Continuation>, this.#shard.marks, init.crc32c);
     this.#reports = Array.from({ length: context.shards }, () => []);
     this.#tick();
   }
 
   receive(message: Inbox, from: Address): void {
     if (message.type === 'tick') this.#tick();
+    else if (message.type === 'resume') message.run();
+    else if (message.type === 'marked') this.#marks.advance();
     else if (message.type === 'metadataChanged') this.#notifyPartitions();
     else if (message.type === 'shardProgress') this.#combine(message);
     else if (message.type === 'command') this.#command(message.command);
@@ -93,7 +101,7 @@ class ReplicaManager implements Actor<Inbox> {
     else if (message.type === 'reopen') this.#open(partitionOf(from));
     else if (message.type === 'elect') this.#elect(partitionOf(from));
     else if (message.type === 'down') this.#isSubscribed = false;
-    else if (message.type === 'drain') this.#context.stop();
+    else if (message.type === 'drain') this.#marks.finish(() => this.#context.stop());
     else if (message.type === 'caughtUp' && this.#catchUps.answered(message.request, partitionOf(from)))
       this.#isReportDue = true;
   }
@@ -122,6 +130,7 @@ class ReplicaManager implements Actor<Inbox> {
     for (const partition of this.#removed.splice(-REMOVALS_MAX)) this.#open(partition);
     context.gauge('replication_uncommitted_bytes', this.#shard.uncommittedBytes.total);
     this.#catchUps.retry();
+    this.#marks.advance();
     this.#isReportDue = true;
   }
 

@@ -47,9 +47,10 @@ export class ServiceStatus {
   }
 
   update(local: LocalState): void {
-    const isStale = local.isRegistered && this.#stale.ticks >= STALE_TICKS;
+    const { version, ticks } = this.#stale;
+    const isStale = local.isRegistered && ticks >= STALE_TICKS && version === this.#metadata.cluster.info.version;
     this.impairment = local.disk ?? (isStale ? 'metadata-stale' : undefined);
-    const trouble = isStale ? (this.impairment as Impairment) : this.#trouble(local);
+    const trouble = this.#trouble(local) ?? (isStale ? (this.impairment as Impairment) : null);
     if (trouble === null) this.#troubleTicks = 0;
     const graceTicks = local.isRegistered ? GRACE_TICKS : JOINING_GRACE_TICKS;
     const isCertain = this.outage !== null || this.impairment !== undefined || this.#troubleTicks > graceTicks;
@@ -58,7 +59,8 @@ export class ServiceStatus {
 
   /** A missing controller alone is no outage: the leaders continue while they have their quorums. */
   #trouble({ isRegistered, hasController, disk }: LocalState): Outage | null {
-    const { members } = this.#metadata.cluster;
+    const { members, nodes } = this.#metadata.cluster;
+    if (isRegistered && nodes.get(this.#context.node)?.state === 'removed') return 'removed';
     const reached = members.filter(({ id }) => this.#context.peers?.isReachable(id)).length;
     if (!hasController && 2 * reached <= members.length) return 'no-quorum';
     const { alive, impaired } = this.#newest();

@@ -6,7 +6,7 @@ import type { TailBatch } from '../../src/log/partition/replay.ts';
 import type { Producers } from '../../src/log/producers/producers.ts';
 import type { Fault } from '../../src/model/faults.ts';
 import type { TopicSettings } from '../../src/model/topic.ts';
-import type { PartitionRequest } from './contract.ts';
+import type { PartitionIdentity, PartitionRequest } from './contract.ts';
 import type { PartitionMaintenance } from './maintenance/maintenance.ts';
 import type { ReadHandler } from './read/read-handler.ts';
 import type { PartitionAppends } from './write/appends.ts';
@@ -33,11 +33,13 @@ export interface RequestHandler {
 export interface Replication {
   /** Prepares a log on disk for recovery, and yields the batches to replay before the journal's. */
   load(log: PartitionLog, done: (batches: readonly TailBatch[]) => void): void;
+  /** Called once recovery has read the manifest and the index. False if later batches must not be replayed onto them. */
+  checkFlushed(log: PartitionLog): boolean;
   /** Prepares a log in memory. */
   loadInMemory(log: PartitionLog): Producers;
   /** Returns true if the message belongs to replication. Called for every message, also before {@link start}. */
   receive(message: Message, from: Address): boolean;
-  start(parts: Parts, handler: RequestHandler): RunningReplica;
+  start(parts: Parts, handler: RequestHandler, identity: PartitionIdentity | null): RunningReplica;
   stopped(isDeleted: boolean): void;
 }
 

@@ -72,7 +72,7 @@ function describeCluster(context: RequestContext, done: Done): void {
 }
 
 function nodeStatus({ metadata: { cluster }, isReachable }: RequestContext, node: ClusterNode): NodeStatus {
-  const { id, name, rack, version, state, alive, impaired, shardTokens } = node;
+  const { id, name, rack, version, state, alive, impaired, setAside, shardTokens } = node;
   const partitionsWhere = (matches: (group: PartitionGroup) => boolean): number =>
     [...cluster.groups.values()].filter(matches).reduce((sum, group) => sum + cluster.partitionsOf(group.id).size, 0);
   return {
@@ -83,6 +83,7 @@ function nodeStatus({ metadata: { cluster }, isReachable }: RequestContext, node
     state,
     alive,
     ...(impaired && { impaired }),
+    ...(setAside && { setAside }),
     reachable: isReachable(id),
     shards: shardTokens.length,
     leaders: partitionsWhere(({ leader }) => leader === id),

@@ -306,6 +306,7 @@ export class StateLog<Entry> {
     else if (message.wake === 'send' && this.#outstanding !== null) this.#send(this.#outstanding);
     else if (this.#phase === 'loading' || this.#phase === 'isolated') this.#describe();
     else if (this.#phase === 'backoff') this.#ready();
+    else if (this.#phase === 'failed') this.#retryReplay();
   }
 
   #onResponse(response: PartitionResponse, from: Address): void {
@@ -378,16 +379,22 @@ export class StateLog<Entry> {
     this.#backoffMs = Math.min(this.#backoffMs * 2, BACKOFF_MS[1]);
   }
 
-  /** Fails permanently. An operator must intervene, because a restart would hit the same error. */
+  /** A replica is repaired from its peers, so its replay is tried again. On a standalone node, an operator must intervene. */
   #fail(reason: Fault): void {
     this.#phase = 'failed';
     this.#fault = reason;
     this.#turn++;
+    if (this.#metadata !== null) this.#backOff();
     this.#context.log.error({ log: this.#name, fault: reason.code }, reason.message);
     this.#machine.loaded();
   }
 
   // ---- replay
+
+  #retryReplay(): void {
+    this.#fault = null;
+    this.#load();
+  }
 
   #load(): void {
     this.#discardState('loading');

@@ -14,6 +14,17 @@ groups:
         labels: { severity: critical }
         annotations:
           summary: "The cluster has no controller, so its own alerts cannot fire either."
+      - alert: CallboardNodeImpaired
+        expr: max by (job, instance, cause) (callboard_cluster_node_fault) > 0
+        for: 30s
+        labels: { severity: critical }
+        annotations:
+          summary: "{{ $labels.instance }} cannot do its job: {{ $labels.cause }}."
+      - alert: CallboardRecordsSetAside
+        expr: sum by (job, instance) (callboard_replication_set_aside_files) > 0
+        labels: { severity: critical }
+        annotations:
+          summary: "{{ $labels.instance }} keeps committed records that the cluster has lost; see docs/cluster.md."
       - alert: CallboardPartitionsUnavailable
         expr: max by (job) (callboard_partitions_unavailable) > 0
         for: 30s

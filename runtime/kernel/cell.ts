@@ -7,7 +7,7 @@
  *                             └────▶ gone
  */
 
-import { assert } from '../../src/model/assert.ts';
+import { assert, FatalError } from '../../src/model/assert.ts';
 import type { Actor, ActorSummary, ActorVisitor, Address, Down, Drain, Kind, Message } from '../actor.ts';
 import { asArenaLease } from '../memory/arena-lease.ts';
 import type { TimerHandle } from '../ports.ts';
@@ -234,6 +234,10 @@ export class Cell implements KernelCell {
   /** Applies the supervision policy after the actor threw or one of its children escalated. */
   crashed(error: Error, during: string): void {
     if (this.#state !== 'running') return;
+    if (error instanceof FatalError) {
+      this.#host.failed(error);
+      return;
+    }
     const { ports } = this.#host;
     const now = ports.clock.monotonic();
     this.#crashes ??= new CrashHistory();

@@ -13,7 +13,7 @@ import { type DiskEffect, type DiskOperation, Faults } from './faults.ts';
 import { SimulatedFile } from './file.ts';
 import type { Inode } from './inode.ts';
 import type { SeededRandom } from './random.ts';
-import { Tree } from './tree.ts';
+import { type DiskBackup, Tree } from './tree.ts';
 
 export interface SimulatedDiskOptions {
   readonly clock: SimulatedClock;
@@ -43,8 +43,12 @@ interface InjectedFaults {
   readonly misdirect: boolean;
 }
 
+const HANG_POLL_MS = 100;
+
 export class SimulatedDisk implements Disk {
   readonly faults: Faults;
+  /** Data at rest has been flipped, cut or restored. */
+  wasTamperedWith = false;
   readonly #options: SimulatedDiskOptions;
   readonly #random: SeededRandom;
   readonly #latencyMs: readonly [number, number];
@@ -70,6 +74,7 @@ export class SimulatedDisk implements Disk {
     for (const call of this.#calls) if (this.#random.chance(0.5)) call.interrupted();
     const next = new SimulatedDisk(this.#options, this.faults);
     next.#capacityBytes = this.#capacityBytes;
+    next.wasTamperedWith = this.wasTamperedWith;
     next.#tree = kind === 'process' ? this.#tree : this.#tree.survivor(this.#random);
     return next;
   }
@@ -85,6 +90,7 @@ export class SimulatedDisk implements Disk {
 
   /** Flips one bit at rest. */
   flip(path: string, position: number, bit: number): void {
+    this.wasTamperedWith = true;
     this.#inode(path).flip(position, bit);
   }
 
@@ -92,8 +98,19 @@ export class SimulatedDisk implements Disk {
   cut(path: string, length: number): void {
     const inode = this.#inode(path);
     const before = inode.live.length;
+    this.wasTamperedWith = true;
     inode.cut(length);
     this.#tree.resized(inode, inode.live.length - before);
+  }
+
+  backUp(): DiskBackup {
+    return this.#tree.backUp();
+  }
+
+  /** Takes a file or folder back to the backup, which may lack it. No process may be using the disk. */
+  restore(backup: DiskBackup, path = '.'): void {
+    this.wasTamperedWith = true;
+    this.#tree.restore(backup, path);
   }
 
   /** Returns the file's current contents synchronously. */
@@ -275,14 +292,19 @@ export class SimulatedDisk implements Disk {
     for (const effect of effects) if (effect.kind === 'slow') ms += effect.ms;
     const call: Call = { interrupted };
     this.#calls.add(call);
-    this.#options.clock.after(ms, () => {
+    const complete = (): void => {
       if (this.#dead) return;
+      if (effects.some((effect) => effect.kind === 'hang' && effect.lasts())) {
+        this.#options.clock.after(HANG_POLL_MS, complete);
+        return;
+      }
       this.#calls.delete(call);
       const { error, value } = act(combineEffects(effects, operation, path));
       this.#options.trace?.(`${this.#options.clock.monotonic()} ${operation} ${path} ${error?.code ?? 'ok'}`);
       if (error === undefined) done(null, value as T);
       else done(error);
-    });
+    };
+    this.#options.clock.after(ms, complete);
   }
 
   // ---- effects

@@ -21,6 +21,8 @@ export type DiskEffect =
   /** Fails with `code`. A failed write may be partly applied; a failed sync loses its dirty pages. */
   | { readonly kind: 'error'; readonly code: DiskError['code'] }
   | { readonly kind: 'slow'; readonly ms: number }
+  /** Does not complete while `lasts` returns true. */
+  | { readonly kind: 'hang'; readonly lasts: () => boolean }
   /** Silently flips one bit of the data written or read. */
   | { readonly kind: 'flip' }
   /** Silently writes to another block of the file, or to the same position in another file. */

@@ -5,6 +5,7 @@
 import { diskError } from '../disk/disk-error.ts';
 import { folderOf } from '../disk/disk-rules.ts';
 import type { DiskError } from '../ports.ts';
+import type { SparseBytes } from './bytes.ts';
 import { Inode, POWER_LOSS_OUTCOMES, type PowerLossOutcome } from './inode.ts';
 import type { SeededRandom } from './random.ts';
 
@@ -14,6 +15,9 @@ export class Folder {
   readonly durable = new Map<string, Inode | Folder>();
 }
 type Node = Inode | Folder;
+
+/** The visible contents of every file, by path. */
+export type DiskBackup = ReadonlyMap<string, SparseBytes>;
 
 /** A directory change that is atomic across a power loss. */
 interface NameChange {
@@ -63,6 +67,27 @@ export class Tree {
   /** Returns all linked files, sorted by path. */
   files(): Inode[] {
     return filesBelow(this.root);
+  }
+
+  backUp(folder = this.root, prefix = ''): DiskBackup {
+    return new Map(
+      [...folder.entries]
+        .sort(byName)
+        .flatMap(([name, node]) =>
+          node instanceof Folder ? [...this.backUp(node, `${prefix}${name}/`)] : [[prefix + name, node.live.copy()]],
+        ),
+    );
+  }
+
+  /** Durably replaces a file or folder, or everything if `path` is `.`, with what the backup has of it. */
+  restore(backup: DiskBackup, path: string): void {
+    for (const removed of path === '.' ? [...this.root.entries.keys()] : [path]) this.remove(removed);
+    for (const [file, bytes] of backup) {
+      if (path !== '.' && file !== path && !file.startsWith(`${path}/`)) continue;
+      this.makeFolder(folderOf(file));
+      this.#name(this.find(folderOf(file)) as Folder, nameOf(file), new Inode(bytes.copy(), bytes.copy()));
+    }
+    for (const change of this.#pending.splice(0)) change.apply();
   }
 
   create(path: string): Found<Inode> {

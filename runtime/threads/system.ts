@@ -264,6 +264,11 @@ export class System {
       void this.#callAll((other) => other.control.shardDied(shard));
       return;
     }
+    // The error has crossed a thread, so only its name tells its class.
+    if (reason.name === 'FatalError') {
+      void this.stop(0).then(() => this.#options.failed(reason));
+      return;
+    }
     const verdict = this.#crashes.record(this.#options.supervision ?? shardSupervision, performance.now());
     this.#options.logger.error({ shard, incarnation: slot.incarnation, error: reason }, 'a shard died');
     if (verdict.directive === 'restart') {

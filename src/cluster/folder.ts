@@ -1,4 +1,4 @@
-/** The file `cluster.json`, which marks a data folder as a cluster node's and shows whether its host crashed (R9). */
+/** The file `cluster.json` marks a data folder as a cluster node's, lists its starts, and shows whether its host crashed (R9). */
 import { existsSync, readdirSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import {
@@ -8,6 +8,7 @@ import {
   raiseFormat,
   replaceFileDurably,
 } from '../../runtime/disk/data-directory.ts';
+import { MARKS_PATH } from '../log/format/marks.ts';
 import { JOURNAL_FOLDER, PARTITIONS_FOLDER, parseJournalName } from '../log/format/paths.ts';
 import { METADATA_LOG_PATH } from '../raft/file-format.ts';
 
@@ -16,14 +17,18 @@ interface ClusterFile {
   /** Empty where the operating system has no boot id. */
   readonly bootId: string;
   readonly clean: boolean;
+  /** Oldest first. The first is 0 until the list has been cut to its limit. */
+  readonly starts: readonly number[];
 }
 
+const STARTS_KEPT = 100;
 const REGISTRATION_POLL_MS = 500;
 const BOOT_ID_PATH = '/proc/sys/kernel/random/boot_id';
 
 export class ClusterFolder {
   readonly migrated: boolean;
   readonly hostCrashed: boolean;
+  readonly starts: readonly number[];
   readonly #path: string;
   readonly #bootId = existsSync(BOOT_ID_PATH) ? readFileSync(BOOT_ID_PATH, 'utf8').trim() : '';
   /** The evidence of a crash stays in the file until the controller has recorded it. */
@@ -40,7 +45,11 @@ export class ClusterFolder {
         'OTHER_CLUSTER',
         `${path} holds a standalone node's data. List this node first in cluster.join to keep the data, or use an empty folder.`,
       );
-    if (previous?.migrated === false && hasData && !existsSync(join(path, METADATA_LOG_PATH)))
+    if (
+      previous?.migrated === false &&
+      hasData &&
+      ![METADATA_LOG_PATH, MARKS_PATH].some((name) => existsSync(join(path, name)))
+    )
       throw new FolderError(
         'UNREADABLE',
         `${path} has lost ${METADATA_LOG_PATH}. Use an empty folder; the node copies its data from the others.`,
@@ -49,6 +58,8 @@ export class ClusterFolder {
     this.migrated = previous?.migrated ?? hasData;
     this.hostCrashed = previous?.clean === false && (this.#bootId === '' || previous.bootId !== this.#bootId);
     this.#keepsEvidence = this.hostCrashed;
+    const starts = previous?.starts ?? [0];
+    this.starts = [...starts, Math.max(folder.opening, (starts.at(-1) ?? 0) + 1)].slice(-STARTS_KEPT);
     raiseFormat(folder);
     this.#write(false);
   }
@@ -76,18 +87,24 @@ export class ClusterFolder {
   }
 
   #write(clean: boolean): void {
-    const file: ClusterFile = { migrated: this.migrated, bootId: this.#bootId, clean };
-    if (!this.#keepsEvidence) replaceFileDurably(this.#path, CLUSTER_FILE, `${JSON.stringify(file)}\n`);
+    const state = this.#keepsEvidence ? { bootId: '', clean: false } : { bootId: this.#bootId, clean };
+    const file: ClusterFile = { migrated: this.migrated, ...state, starts: this.starts };
+    replaceFileDurably(this.#path, CLUSTER_FILE, `${JSON.stringify(file)}\n`);
   }
 }
 
-/** An unreadable file counts as a host crash, which is the safe assumption. */
+/** An unreadable file counts as a host crash and as a restore, which are the safe assumptions. */
 function read(path: string): ClusterFile | null {
   if (!existsSync(path)) return null;
   try {
-    const { migrated, bootId, clean } = JSON.parse(readFileSync(path, 'utf8'));
-    return { migrated: migrated === true, bootId: String(bootId), clean: clean === true };
+    const { migrated, bootId, clean, starts = [0] } = JSON.parse(readFileSync(path, 'utf8'));
+    return {
+      migrated: migrated === true,
+      bootId: String(bootId),
+      clean: clean === true,
+      starts: [...starts].map(Number),
+    };
   } catch {
-    return { migrated: false, bootId: '', clean: false };
+    return { migrated: false, bootId: '', clean: false, starts: [0] };
   }
 }

@@ -53,8 +53,8 @@ export function planCluster(
     endpoints: endpointsOf(settings, name, ports),
   };
   const folder = new ClusterFolder(dataFolder, seeds[0] === name);
-  const { migrated, hostCrashed } = folder;
-  return { plan: { config: { ...timing, registration, seeds, migrated, hostCrashed }, transport }, folder };
+  const { migrated, hostCrashed, starts } = folder;
+  return { plan: { config: { ...timing, registration, seeds, migrated, hostCrashed, starts }, transport }, folder };
 }
 
 /** A listener on a wildcard address is advertised under the host of the node's name, unless a setting says otherwise. */

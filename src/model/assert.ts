@@ -14,3 +14,8 @@ export function assert(condition: unknown, message: string): asserts condition {
 export function unreachable(value: never): never {
   throw new AssertionError(`unexpected ${JSON.stringify(value)}`);
 }
+
+/** A fault that no restart of an actor or a shard can repair. It ends the process; the message says what to do. */
+export class FatalError extends Error {
+  override readonly name = 'FatalError';
+}

@@ -5,12 +5,23 @@
  *     length u32 | CRC-32C of the payload u32 | CRC-32C of these 8 bytes, seeded with the position u32 | payload
  *
  * Records start on block boundaries, so a torn append cannot damage the record before it.
+ *
+ * A node that has lost part of this file continues under a new identity, which `metadata.id` holds as one such record.
  */
 import { readUint32, writeInt32 } from '../model/bytes.ts';
 import type { Crc32c } from '../model/crc.ts';
 import { BLOCK_BYTES } from '../model/limits.ts';
+import type { RaftWrite } from './messages.ts';
 
 export const METADATA_LOG_PATH = 'metadata.log';
+export const METADATA_ID_PATH = 'metadata.id';
+
+/** The payload of a record. */
+export interface StoredWrite extends RaftWrite {
+  /** Counts the node's writes, for comparison with its mark. Absent in the records of earlier releases. */
+  readonly sequence?: number;
+}
+
 const HEADER_BYTES = 12;
 
 const framedLength = (payload: Uint8Array): number =>
@@ -37,6 +48,15 @@ export function readRecords(file: Uint8Array, crc32c: Crc32c): Uint8Array[] | nu
     position += payload === null ? BLOCK_BYTES : framedLength(payload);
   }
   return payloads.length === 0 ? null : payloads;
+}
+
+export const encodeIdentity = (directory: string, crc32c: Crc32c): Uint8Array =>
+  frameRecord(new TextEncoder().encode(directory), 0, crc32c);
+
+/** Returns null if the file is corrupt. */
+export function decodeIdentity(file: Uint8Array, crc32c: Crc32c): string | null {
+  const [payload] = readRecords(file, crc32c) ?? [];
+  return payload === undefined ? null : new TextDecoder().decode(payload);
 }
 
 function payloadAt(file: Uint8Array, position: number, crc32c: Crc32c): Uint8Array | null {

@@ -1,5 +1,6 @@
 /** A Raft log in memory: a snapshot, the entries after it, and which of them still have to be written. */
-import type { RaftEntry, RaftSnapshot, RaftWrite, ServerId } from './messages.ts';
+import { withTermsOf } from './history.ts';
+import type { RaftEntry, RaftSnapshot, RaftWrite, ServerId, TermStart } from './messages.ts';
 
 /** An entry stays until the next snapshot, so a small view must not keep a whole pooled buffer alive for that long. */
 const withOwnData = (entry: RaftEntry): RaftEntry =>
@@ -10,6 +11,7 @@ export class RaftLog {
   /** The latest configuration, committed or not. */
   voters: readonly ServerId[] = [];
   #entries: RaftEntry[] = [];
+  #terms: readonly TermStart[] | null = null;
   #unwrittenFrom = Number.POSITIVE_INFINITY;
   #isSnapshotUnwritten = true;
 
@@ -29,6 +31,16 @@ export class RaftLog {
     return this.#entries.at(-1)?.term ?? this.snapshot.term;
   }
 
+  get contents(): Pick<RaftWrite, 'snapshot' | 'firstIndex' | 'entries'> {
+    return { snapshot: this.snapshot, firstIndex: this.snapshot.index + 1, entries: this.#entries };
+  }
+
+  get terms(): readonly TermStart[] {
+    const { terms = [], term, index } = this.snapshot;
+    this.#terms ??= withTermsOf(terms, term, index + 1, this.#entries);
+    return this.#terms;
+  }
+
   entry(index: number): RaftEntry | undefined {
     return this.#entries[index - this.snapshot.index - 1];
   }
@@ -46,6 +58,7 @@ export class RaftLog {
   write(firstIndex: number, entries: readonly RaftEntry[]): void {
     this.#entries = this.#entries.slice(0, firstIndex - this.snapshot.index - 1).concat(entries.map(withOwnData));
     this.#unwrittenFrom = Math.min(this.#unwrittenFrom, firstIndex);
+    this.#terms = null;
     this.voters = this.votersAt(this.lastIndex);
   }
 
@@ -54,6 +67,7 @@ export class RaftLog {
     const matches = this.termAt(snapshot.index) === snapshot.term;
     this.#entries = matches ? this.#entries.slice(snapshot.index - this.snapshot.index) : [];
     this.snapshot = snapshot;
+    this.#terms = null;
     this.voters = this.votersAt(this.lastIndex);
     this.#isSnapshotUnwritten = true;
   }

@@ -9,7 +9,11 @@ export interface RaftEntry {
   readonly data?: Uint8Array;
   /** The new configuration, effective as soon as the entry is appended. */
   readonly voters?: readonly ServerId[];
+  /** On the no-op; see history.ts. */
+  readonly nonce?: number;
 }
+
+export type TermStart = readonly [term: number, firstIndex: number, nonce: number];
 
 /** The state machine after applying all entries up to `index`. */
 export interface RaftSnapshot {
@@ -17,6 +21,8 @@ export interface RaftSnapshot {
   readonly term: number;
   readonly voters: readonly ServerId[];
   readonly data: Uint8Array;
+  /** The latest terms up to `index`, oldest first. Absent in the snapshots of earlier releases. */
+  readonly terms?: readonly TermStart[];
 }
 
 /** A change of the durable state. With `snapshot`, it is the complete state. */
@@ -37,6 +43,8 @@ export type RaftBody =
       readonly kind: 'append';
       readonly previousIndex: number;
       readonly previousTerm: number;
+      /** The nonce with which that term began. */
+      readonly previousNonce?: number | undefined;
       readonly entries: readonly RaftEntry[];
       readonly commit: number;
     }

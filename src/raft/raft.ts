@@ -4,8 +4,9 @@
  */
 import { assert, unreachable } from '../model/assert.ts';
 import { KIB } from '../model/limits.ts';
+import { isOtherNonce, termStartAt } from './history.ts';
 import { RaftLog } from './log.ts';
-import type { RaftBody, RaftEntry, RaftMessage, RaftWrite, ServerId } from './messages.ts';
+import type { RaftBody, RaftEntry, RaftMessage, RaftSnapshot, RaftWrite, ServerId } from './messages.ts';
 
 const APPEND_BYTES_MAX = 256 * KIB;
 
@@ -48,6 +49,8 @@ export class Raft {
   commit = 0;
   leader: ServerId | null = null;
   role: 'follower' | 'preCandidate' | 'candidate' | 'leader' = 'follower';
+  /** The leader's log contradicts committed entries. The server must stop, and its state is unchanged. */
+  hasDiverged = false;
   readonly #options: RaftOptions;
   #vote: ServerId | null = null;
   #votes = new Set<ServerId>();
@@ -74,6 +77,15 @@ export class Raft {
     assert(this.log.lastIndex === 0, 'only an empty server can create a cluster');
     this.term = this.commit = 1;
     this.log.install({ index: 1, term: 1, voters: [this.#options.id], data });
+  }
+
+  get id(): ServerId {
+    return this.#options.id;
+  }
+
+  /** Everything that a server needs to start from this state. */
+  get state(): RaftWrite {
+    return { term: this.term, vote: this.#vote, commit: this.commit, ...this.log.contents };
   }
 
   /** The log position that each other server is known to have. Empty unless this server leads. */
@@ -119,8 +131,9 @@ export class Raft {
   /** Replaces the committed entries up to `index` by the state that they produce. */
   compact(index: number, data: Uint8Array): void {
     const term = this.log.termAt(index);
-    if (term !== undefined && index <= this.commit)
-      this.log.install({ index, term, voters: this.log.votersAt(index), data });
+    if (term === undefined || index > this.commit) return;
+    const terms = this.log.terms.filter(([, first]) => first <= index);
+    this.log.install({ index, term, voters: this.log.votersAt(index), data, terms });
   }
 
   /** Returns the time in ms until the next election attempt, or infinity. */
@@ -137,7 +150,7 @@ export class Raft {
   }
 
   step(message: RaftMessage): void {
-    if (message.to !== this.#options.id) return;
+    if (message.to !== this.#options.id || this.hasDiverged) return;
     // A pre-vote request and its grant carry a term that has not started.
     const isPreVote = 'preVote' in message && message.preVote && (message.kind === 'requestVote' || message.granted);
     if (message.term > this.term && !isPreVote) this.#becomeFollower(message.term);
@@ -160,9 +173,7 @@ export class Raft {
         break;
       case 'installSnapshot':
         this.#follow(message.from);
-        if (message.snapshot.index > this.commit) this.log.install(message.snapshot);
-        this.commit = Math.max(this.commit, message.snapshot.index);
-        this.#send(message.from, { kind: 'appended', accepted: true, index: message.snapshot.index });
+        this.#handleSnapshot(message.from, message.snapshot);
         break;
       case 'appended':
         this.#handleAppended(message);
@@ -252,7 +263,7 @@ export class Raft {
     else {
       this.role = 'leader';
       this.leader = this.#options.id;
-      this.#append({ term: this.term });
+      this.#append({ term: this.term, nonce: 1 + Math.floor(this.#options.random() * 2 ** 31) });
     }
   }
 
@@ -263,7 +274,29 @@ export class Raft {
     this.#advanceCommit();
   }
 
-  #handleAppend({ from, previousIndex, previousTerm, entries, commit }: Incoming<'append'>): void {
+  /** Whether the leader's entry at `index` proves that it and this server do not share a history. */
+  #contradicts(index: number, term: number, nonce: number | undefined): boolean {
+    if (index > this.log.lastIndex) return false;
+    const [ownTerm = this.log.termAt(index), , ownNonce] = termStartAt(this.log.terms, index) ?? [];
+    if (ownTerm === term) return isOtherNonce(ownNonce, nonce);
+    return ownTerm !== undefined && index <= this.commit;
+  }
+
+  #handleSnapshot(from: ServerId, snapshot: RaftSnapshot): void {
+    const shared = Math.min(snapshot.index, this.commit);
+    const [term, , nonce] = termStartAt(snapshot.terms ?? [], shared) ?? [];
+    this.hasDiverged = term !== undefined && this.#contradicts(shared, term, nonce);
+    if (this.hasDiverged) return;
+    if (snapshot.index > this.commit) this.log.install(snapshot);
+    this.commit = Math.max(this.commit, snapshot.index);
+    this.#send(from, { kind: 'appended', accepted: true, index: snapshot.index });
+  }
+
+  #handleAppend({ from, previousIndex, previousTerm, previousNonce, entries, commit }: Incoming<'append'>): void {
+    this.hasDiverged =
+      this.#contradicts(previousIndex, previousTerm, previousNonce) ||
+      entries.some(({ term, nonce }, at) => this.#contradicts(previousIndex + 1 + at, term, nonce));
+    if (this.hasDiverged) return;
     if (previousIndex > this.commit && this.log.termAt(previousIndex) !== previousTerm) {
       this.#send(from, { kind: 'appended', accepted: false, index: this.commit });
       return;
@@ -332,7 +365,8 @@ export class Raft {
       bytes += entry.data?.length ?? 0;
     }
     const previousTerm = this.log.termAt(previousIndex) as number;
-    return { kind: 'append', previousIndex, previousTerm, entries, commit: this.commit };
+    const previousNonce = termStartAt(this.log.terms, previousIndex)?.[2];
+    return { kind: 'append', previousIndex, previousTerm, previousNonce, entries, commit: this.commit };
   }
 
   #send(to: ServerId, body: RaftBody, term = this.term): void {

@@ -109,8 +109,11 @@ export interface ReplicaStore {
   append(range: Range): boolean;
   appendEpochMarker(epoch: Epoch): boolean;
   truncate(offset: Offset): boolean;
-  /** Discards the log and restarts the replica. */
-  reset(reset: Reset): void;
+  /**
+   * Discards the log and restarts the replica.
+   * @param divergedAt the source lacks the batches from here on, though some are committed. They are set aside first.
+   */
+  reset(reset: Reset, divergedAt: Offset | null): void;
   /** Lets the high watermark rise to `offset`, as far as the log is stored. */
   commit(offset: number): void;
   /** Raises the log start offset, at most to the high watermark. */

@@ -51,7 +51,7 @@ export class Receiver {
   #reset(reset: Reset): 'blocked' | 'mismatch' {
     const cursor = cursorOf(this.#store.log, reset.source, reset.epoch);
     if (cursor.next >= reset.start && !mustStartOver(cursor, reset.source)) return 'mismatch';
-    this.#store.reset(reset);
+    this.#store.reset(reset, cursor.diverged ? cursor.next : null);
     return 'blocked';
   }
 }

@@ -15,7 +15,7 @@ import {
 export interface Cursor {
   next: Offset;
   readonly purgedTo: Offset;
-  /** The receiver has committed batches that the source lacks, which takes an unclean recovery. */
+  /** The receiver has committed batches that the source lacks, after an unclean recovery or an undetected loss. */
   readonly diverged: boolean;
 }
 

@@ -12,6 +12,8 @@ export interface NodeStatus extends Pick<ClusterNode, 'name' | 'rack' | 'version
   readonly reachable: boolean;
   /** Why a running node cannot do its job; see docs/cluster.md. It is then not `alive` if the others can replace it. */
   readonly impaired?: string;
+  /** The number of files in which the node keeps committed records that the cluster has lost. */
+  readonly setAside?: number;
   readonly shards: number;
   /** Numbers of partitions, including state logs. */
   readonly leaders: number;

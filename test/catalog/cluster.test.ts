@@ -34,6 +34,7 @@ function controller(racks: string, replicas: number, storage: StorageClass = 'fs
         failureTimeoutMs: 1_000,
         mayForm: true,
         impairmentOf: () => undefined,
+        setAsideBy: () => undefined,
         isConfirmed: () => true,
         isAlive: ({ id }) => !down.includes(id),
         reaches: (from, to) => from !== cutOff && to !== cutOff,

@@ -18,6 +18,9 @@ interface Server {
 
 class Stage {
   readonly #servers = new Map<ServerId, Server>();
+  readonly #backups = new Map<ServerId, RaftWrite[]>();
+  /** Gives each leader its own nonce. Election delays have no random part. */
+  #draws = 0;
   readonly #printed = new Map<ServerId, string>();
   readonly #disconnected = new Set<ServerId>();
   #inFlight: RaftMessage[] = [];
@@ -47,6 +50,12 @@ class Stage {
       }
       case 'start':
         for (const id of words) this.#start(id, this.#servers.get(id)?.disk ?? []);
+        break;
+      case 'backup':
+        this.#backups.set(first, [...(this.#servers.get(first)?.disk ?? [])]);
+        break;
+      case 'restore':
+        this.#start(first, [...(this.#backups.get(first) ?? [])]);
         break;
       case 'bootstrap':
         this.#raft(first).bootstrap(NO_DATA);
@@ -104,7 +113,8 @@ class Stage {
   /** Starts a server from its disk, which discards everything that it has not written. */
   #start(id: ServerId, disk: RaftWrite[]): void {
     const isConnected = (server: ServerId): boolean => !this.#disconnected.has(server);
-    const raft = new Raft({ id, ...TIMING, now: () => this.#now, random: () => 0, isConnected }, disk);
+    const random = (): number => (this.#servers.get(id)?.raft.role === 'leader' ? ++this.#draws / 1_000 : 0);
+    const raft = new Raft({ id, ...TIMING, now: () => this.#now, random, isConnected }, disk);
     this.#servers.set(id, { raft, disk });
     this.#printed.delete(id);
   }
@@ -154,7 +164,8 @@ function formatEntry({ term, data, voters }: RaftEntry, index: number): string {
   return `${index}/${term}${content}`;
 }
 
-function formatServer({ raft: { role, leader, term, commit, log }, disk }: Server): string {
+function formatServer({ raft: { role, leader, term, commit, log, hasDiverged }, disk }: Server): string {
+  if (hasDiverged) return `stops, because the leader contradicts what it has committed up to ${commit}`;
   const { snapshot } = log;
   const entries = snapshot.index > 0 ? [`1-${snapshot.index}/${snapshot.term}`] : [];
   for (let index = snapshot.index + 1; index <= log.lastIndex; index++)

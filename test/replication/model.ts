@@ -199,6 +199,7 @@ export class Model {
           failureTimeoutMs: 1_000,
           mayForm: true,
           impairmentOf: () => undefined,
+          setAsideBy: () => undefined,
           isAlive,
           reaches: () => true,
           isConfirmed: () => true,

@@ -254,7 +254,7 @@ test('nearly full disks refuse writes, but a failover, reads and deletions still
   scenario.append(['a', 'b']);
   for (const node of NODES) scenario.disk(node).resize(scenario.disk(node).usedBytes + 32 * MIB);
   scenario.wait(2_500);
-  t.is(outcomeOf(scenario.ask(1, scenario.batch(['x']))), 'DISK_FULL');
+  t.is(outcomeOf(scenario.ask(scenario.leader, scenario.batch(['x']))), 'DISK_FULL');
   failOver(scenario);
   t.is(outcomeOf(scenario.ask(scenario.leader, { type: 'confirm', barrier: true })), 'found');
   t.is(outcomeOf(scenario.ask(scenario.leader, { type: 'trim', offset: id(1) })), 'trimmed');

@@ -52,6 +52,8 @@ export class ReadHandler {
   readonly reader: PartitionReader;
   /** Returns true if the remote store serves the read. */
   readRemote: ((message: Request<'read'>, from: Address) => boolean) | null = null;
+  /** Set on a replica: whether damaged batches may still be repaired from its peers. */
+  awaitsRepair: (() => boolean) | null = null;
   readonly #opened: Offset;
   readonly #context: Context<Continuation>;
   readonly #log: PartitionLog;
@@ -89,7 +91,12 @@ export class ReadHandler {
   }
 
   #refuse(to: Address, request: number, reason: Fault): void {
-    this.#reply(to, { type: 'refused', request, fault: reason });
+    // Consumers stop at DATA_DAMAGED and queues skip it, so it is reported only if the records are gone for good.
+    const isTemporary = reason.code === 'DATA_DAMAGED' && this.awaitsRepair?.();
+    const reported = isTemporary
+      ? failed('UNAVAILABLE', `${reason.message}; waiting for a repair from another replica`).fault
+      : reason;
+    this.#reply(to, { type: 'refused', request, fault: reported });
   }
 
   // ---- read

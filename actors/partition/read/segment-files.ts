@@ -120,7 +120,7 @@ export class SegmentFiles {
       resume(() => {
         if (file === undefined) {
           lease.release();
-          done(readFault(path, error), null);
+          done(this.#openFault(segment, path, error), null);
           return;
         }
         this.#readIndex(file, segment, end, lease, done);
@@ -207,7 +207,7 @@ export class SegmentFiles {
     this.#context.disk.open(path, { mode: 'read', direct: !cached }, (error, file) =>
       resume(() => {
         if (file === undefined) {
-          done(readFault(path, error), null);
+          done(this.#openFault(segment, path, error), null);
           return;
         }
         // Another read may have opened a file in the meantime.
@@ -216,6 +216,14 @@ export class SegmentFiles {
         done(null, this.#file);
       }),
     );
+  }
+
+  /** A replica repairs what is noted as damaged. A standalone node notes nothing, so that the file can be put back. */
+  #openFault(segment: Segment, path: string, error: DiskError | null): Fault {
+    const { base, indexedTo } = segment;
+    if (error?.code === 'ENOENT' && this.#log.replicated && indexedTo > base && this.#lost(segment) === null)
+      this.#damaged(base, indexedTo, `${path} is missing`);
+    return readFault(path, error);
   }
 
   #releaseFile(): void {

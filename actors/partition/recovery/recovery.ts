@@ -63,6 +63,7 @@ export class PartitionRecovery {
   /** Index of the next batch in `#tails[0]`. */
   #index = 0;
   #checkpointed: readonly TailBatch[] = [];
+  #checkFlushed: ((log: PartitionLog) => boolean) | undefined;
   /** A replica's high watermark according to the journal. */
   #committed = 0;
   /** The next batch, if it was written directly and is not committed. It must be in memory, where it can be truncated. */
@@ -81,8 +82,12 @@ export class PartitionRecovery {
     this.producers = new ProducersRecovery(context, log);
   }
 
-  /** @param checkpointed the batches of a replica's checkpoint, which precede those in the journal. */
-  begin(checkpointed: readonly TailBatch[] = []): void {
+  /**
+   * @param checkpointed the batches of a replica's checkpoint, which precede those in the journal.
+   * @param checkFlushed see `Replication.checkFlushed`.
+   */
+  begin(checkpointed: readonly TailBatch[] = [], checkFlushed?: (log: PartitionLog) => boolean): void {
+    this.#checkFlushed = checkFlushed;
     this.#checkpointed = checkpointed;
     const path = manifestPath(this.#log.partition);
     this.#context.disk.readAll(path, (error, bytes) =>
@@ -196,6 +201,8 @@ export class PartitionRecovery {
       resume(() => {
         if (bytes === undefined && error?.code !== 'ENOENT') this.#fail(path, error);
         this.#replay = new Replay(this.#log, this.#last);
+        // The offsets of corrupt index entries are known, so those are repaired like any other damage.
+        if (this.#suspectIndex === null && this.#checkFlushed?.(this.#log) === false) this.#checkpointed = [];
         const batches = this.#checkpointed.filter(({ entry }) => entry.next > this.#log.indexedTo());
         if (batches.length > 0)
           this.#tails.push({ type: 'tail', file: CHECKPOINT, batches, durable: 0 as Offset, lease: NO_MEMORY });

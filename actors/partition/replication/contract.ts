@@ -13,6 +13,7 @@ import type { ShardMetadata } from '../../../src/model/metadata/shared-metadata.
 import type { Range, ReplicaMessage } from '../../../src/replication/protocol.ts';
 import type { StorageInit } from '../../journal/contract.ts';
 import { partitionAddress } from '../contract.ts';
+import { PendingMarks } from './marks.ts';
 
 export type ReplicationInit = StorageInit & { readonly metadata: ShardMetadata };
 
@@ -44,7 +45,9 @@ export type ManagerRequest =
   /** The sending partition stops to complete a reset, and must be started again. */
   | { readonly type: 'reopen' }
   /** The sending partition keeps crashing or cannot write to its disk. */
-  | { readonly type: 'elect' };
+  | { readonly type: 'elect' }
+  /** There are new marks to write. */
+  | { readonly type: 'marked' };
 
 export const replicaAddress = (node: NodeId, partition: PartitionId): Address<PeerMessage | ReplicaNotice> =>
   partitionAddress(node, partition) as Address;
@@ -77,6 +80,7 @@ export class ShardReplicas {
   readonly lagging = new Map<PartitionId, readonly NodeId[]>();
   /** Bytes that wait in each peer's replicator. */
   readonly queuedBytes = new Map<NodeId, number>();
+  readonly marks = new PendingMarks();
   readonly uncommittedBytes = new SharedUsage();
   /** Bytes received from leaders and not yet appended. */
   readonly inboxBytes = new SharedUsage();

@@ -35,9 +35,13 @@ interface Run {
   next: Offset;
   entries: number;
   maxTimestamp: number;
+  /** The peers that have answered that they lack the range in question. */
+  lacking: number;
 }
 
 export class PartitionRepair {
+  /** Every other replica has answered that it has no intact copy of some damaged range. */
+  isHopeless = false;
   readonly #context: Context<Continuation>;
   readonly #parts: Parts;
   readonly #store: PartitionStore;
@@ -87,7 +91,7 @@ export class PartitionRepair {
       { partition: log.partition, base, generation: generation + 1 },
       buffer,
     );
-    const run = { segment, peers, output, buffer, next: base, entries: 0, maxTimestamp: -1 };
+    const run = { segment, peers, output, buffer, next: base, entries: 0, maxTimestamp: -1, lacking: 0 };
     this.#run = run;
     output.begin((error) => (error === null ? this.#copyNext(run) : this.#abort(run, error.message)));
   }
@@ -126,6 +130,7 @@ export class PartitionRepair {
 
   #ask(run: Run, wanted: Range, peers: readonly NodeId[]): void {
     if (peers[0] === undefined || this.#isStopped) {
+      this.isHopeless ||= run.lacking === run.peers.length;
       this.#abort(run, `no reachable replica has an intact copy of offset ${wanted.start}`);
       return;
     }
@@ -141,6 +146,7 @@ export class PartitionRepair {
     const { wanted, peers, timeout } = this.#request;
     this.#request = null;
     timeout.cancel();
+    if (range !== null && range.bytes === undefined) this.#run.lacking++;
     if (range?.bytes === undefined) this.#ask(this.#run, wanted, peers.slice(1));
     else this.#add(this.#run, range);
   }
@@ -153,6 +159,7 @@ export class PartitionRepair {
     const packed = pack(batches, { partition, segment: run.segment.base, position: run.output.bytes }, tools.crc32c);
     range.lease?.release();
     run.next = range.end;
+    run.lacking = 0;
     run.entries += batches.length;
     run.maxTimestamp = Math.max(run.maxTimestamp, packed.maxTimestamp);
     // The timer keeps many small ranges from nesting their callbacks.
@@ -193,6 +200,7 @@ export class PartitionRepair {
     this.#context.log.info({ partition: log.partition, segment: base }, 'repaired a segment from another replica');
     run.buffer.release();
     this.#run = null;
+    this.isHopeless &&= log.damaged.length > 0;
     this.#retryMs = RETRY_MS_MIN;
   }
 
@@ -206,7 +214,8 @@ export class PartitionRepair {
       this.#run = null;
       this.#attempts++;
       this.#backOff(this.#retryMs);
-      this.#retryMs = Math.min(2 * this.#retryMs, RETRY_MS_MAX);
+      // Reads wait for the repair, so it backs off far only when it cannot succeed.
+      this.#retryMs = Math.min(2 * this.#retryMs, this.isHopeless ? RETRY_MS_MAX : RESPONSE_MS_MAX);
     });
   }
 

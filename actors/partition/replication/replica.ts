@@ -1,6 +1,7 @@
 /** Runs the replication state machine of an open partition: feeds it metadata, messages and time, and routes requests. */
 import type { Address, Context } from '../../../runtime/actor.ts';
 import type { LogOrigin } from '../../../src/log/format/checkpoint.ts';
+import { type Mark, NO_MARK } from '../../../src/log/format/marks.ts';
 import { Producers } from '../../../src/log/producers/producers.ts';
 import { NO_EPOCHS } from '../../../src/model/epoch-history.ts';
 import { type Fault, fault } from '../../../src/model/faults.ts';
@@ -14,7 +15,7 @@ import { TICK_MS } from '../../../src/replication/progress.ts';
 import { Replica } from '../../../src/replication/replica.ts';
 import { type Continuation, resume } from '../../messaging/continuation.ts';
 import { FirstDeadline } from '../../messaging/first-deadline.ts';
-import type { PartitionRequest } from '../contract.ts';
+import type { PartitionIdentity, PartitionRequest } from '../contract.ts';
 import type { Parts, RequestHandler, RunningReplica } from '../parts.ts';
 import {
   type ManagerRequest,
@@ -59,6 +60,7 @@ export class PartitionReplica implements RunningReplica {
   readonly #repair: PartitionRepair;
   readonly #ticker: FirstDeadline;
   readonly #announcer: FirstDeadline;
+  readonly #mark: Mark = { ...NO_MARK };
   #topicSettings: TopicSettings;
   /** The metadata that `#placement` was taken from. */
   #seen: ClusterInfo | null = null;
@@ -83,6 +85,7 @@ export class PartitionReplica implements RunningReplica {
     parts: Parts,
     handler: RequestHandler,
     init: ReplicationInit,
+    identity: PartitionIdentity | null,
     hasLostData: boolean,
   ) {
     const { log, maintenance } = parts;
@@ -92,7 +95,13 @@ export class PartitionReplica implements RunningReplica {
     this.#init = init;
     this.#shard = ShardReplicas.of(init);
     this.#topicSettings = log.settings;
-    this.#store = new PartitionStore(context, parts, this.#shard, (origin) => this.#restart(origin));
+    this.#store = new PartitionStore(context, parts, this.#shard, {
+      restart: (origin) => this.#restart(origin),
+      name: () => ({
+        topic: (identity && init.metadata.topic(identity.topic)?.name) ?? '',
+        partition: identity?.index ?? log.partition,
+      }),
+    });
     this.#network = new PartitionNetwork(context, log.partition, this.#shard);
     this.#machine = new Replica(this.#store, this.#network, this.#shard.ledEpochs.get(log.partition) ?? -1);
     this.#repair = new PartitionRepair(context, parts, this.#store, this.#network);
@@ -105,6 +114,8 @@ export class PartitionReplica implements RunningReplica {
     if (hasLostData || (!isOnlyCopy && log.damaged.some(([, end]) => end > log.highWatermark)))
       this.#loss = { epoch: null };
     maintenance.compaction.isPostponed = () => !this.#repair.idle || this.#isBeingCopied;
+    parts.reads.awaitsRepair = () =>
+      log.damaged.length > 0 && !this.#repair.isHopeless && (this.#placement?.assigned.length ?? 0) > 1;
     if (log.logEndOffset === 0) this.#stopIfUnused();
     this.refresh();
   }
@@ -282,6 +293,30 @@ export class PartitionReplica implements RunningReplica {
     } else if (log.needsCheckpoint) this.#store.checkpoint(this.#dropsTail ? log.highWatermark : log.logEndOffset);
     else this.#replicate();
     if (!this.#ticker.isSet && this.#isWaiting) this.#ticker.within(TICK_MS);
+    if (!log.inMemory && !log.needsCheckpoint) this.#updateMark();
+  }
+
+  #updateMark(): void {
+    const { log, flushing } = this.#parts;
+    const mark = this.#mark;
+    const flushed = flushing.settled ? log.indexedTo() : mark.flushed;
+    const { durable, highWatermark, checkpoint } = log;
+    const committed = Math.min(highWatermark, durable);
+    if (
+      durable === mark.durable &&
+      committed === mark.committed &&
+      flushed === mark.flushed &&
+      checkpoint === mark.checkpoint
+    )
+      return;
+    mark.durable = durable;
+    mark.committed = committed;
+    mark.flushed = flushed;
+    mark.checkpoint = checkpoint;
+    const { marks } = this.#shard;
+    marks.byPartition.set(log.partition, mark);
+    if (!marks.isWatched) this.#tellManager({ type: 'marked' });
+    marks.isWatched = true;
   }
 
   get #isWaiting(): boolean {

@@ -1,6 +1,7 @@
 /** Adds replication to a partition actor: loads the replica's state, and holds its messages until the log is open. */
 import type { Actor, Address, Context, Down, Message } from '../../../runtime/actor.ts';
 import { CHECKPOINT_NUMBER_MAX } from '../../../src/log/format/checkpoint.ts';
+import { isAheadOf, NO_MARK } from '../../../src/log/format/marks.ts';
 import { checkpointPath } from '../../../src/log/format/paths.ts';
 import type { PartitionLog } from '../../../src/log/partition/partition-log.ts';
 import type { TailBatch } from '../../../src/log/partition/replay.ts';
@@ -9,9 +10,11 @@ import { assert } from '../../../src/model/assert.ts';
 import { CATALOG_PARTITION, id, type PartitionId } from '../../../src/model/ids.ts';
 import type { Continuation } from '../../messaging/continuation.ts';
 import { makePartition } from '../../partition.ts';
+import type { PartitionIdentity } from '../contract.ts';
 import type { Parts, Replication, RequestHandler } from '../parts.ts';
 import { loadCheckpoint } from './checkpoint-loader.ts';
 import { type PeerMessage, type ReplicaNotice, type ReplicationInit, ShardReplicas } from './contract.ts';
+import { readMark } from './marks.ts';
 import { PartitionReplica } from './replica.ts';
 
 type Inbox = PeerMessage | ReplicaNotice;
@@ -49,6 +52,7 @@ class PartitionReplication implements Replication {
   readonly #shard: ShardReplicas;
   readonly #early: (readonly [Inbox, Address])[] = [];
   #replica: PartitionReplica | null = null;
+  #mark = NO_MARK;
   #hasLostData = false;
 
   constructor(context: Context<Continuation>, partition: PartitionId, init: ReplicationInit) {
@@ -59,22 +63,65 @@ class PartitionReplication implements Replication {
   }
 
   load(log: PartitionLog, done: (batches: readonly TailBatch[]) => void): void {
-    loadCheckpoint(this.#context, log, (checkpoint) => {
-      if (typeof checkpoint !== 'string') {
+    readMark(this.#context, log.partition, log.tools.crc32c, (mark) =>
+      loadCheckpoint(this.#context, log, (checkpoint) => {
+        if (typeof checkpoint === 'string' || isAheadOf(mark, checkpoint.number)) {
+          const reason = typeof checkpoint === 'string' ? checkpoint : 'it is missing or out of date';
+          this.#context.log.error(
+            { file: checkpointPath(log.partition), reason },
+            'the checkpoint is damaged; keeping only the indexed records',
+          );
+          this.#abandonJournal(log);
+          done([]);
+          return;
+        }
+        if (mark.checkpoint === checkpoint.number) this.#mark = mark;
         log.checkpoint = checkpoint.number;
         log.checkpointEnd = checkpoint.batches.at(-1)?.entry.next ?? id(0);
         done(checkpoint.batches);
-        return;
-      }
+      }),
+    );
+  }
+
+  /** Replaying past a gap would leave the log without the epochs of the missing batches, which no repair can supply. */
+  checkFlushed(log: PartitionLog): boolean {
+    const { flushed } = this.#mark;
+    if (log.logEndOffset >= flushed || this.#isOnlyCopy) return true;
+    this.#context.log.error(
+      { partition: log.partition, from: log.logEndOffset, to: flushed - 1 },
+      'the replica has lost stored records of its segments; rebuilding it',
+    );
+    this.#mark = NO_MARK;
+    log.checkpointEnd = id(0);
+    this.#abandonJournal(log);
+    return false;
+  }
+
+  /** No journal entry has a number above the maximum, and the next one wraps around to a random value. */
+  #abandonJournal(log: PartitionLog): void {
+    log.checkpoint = CHECKPOINT_NUMBER_MAX + 1 + this.#context.random.below(CHECKPOINT_NUMBER_MAX);
+    this.#hasLostData = true;
+  }
+
+  /** No other node has anything to rebuild the replica from. */
+  get #isOnlyCopy(): boolean {
+    return this.#init.metadata.cluster.placementOf(this.#partition)?.assigned.length === 1;
+  }
+
+  #compareWithMark(log: PartitionLog): void {
+    const { durable, committed } = this.#mark;
+    if (log.logEndOffset < durable) {
       this.#context.log.error(
-        { file: checkpointPath(log.partition), reason: checkpoint },
-        'the checkpoint is damaged; keeping only the indexed records',
+        { partition: log.partition, from: log.logEndOffset, to: durable - 1 },
+        this.#isOnlyCopy
+          ? 'the only replica has lost stored records'
+          : 'the replica has lost stored records; rebuilding it',
       );
-      // No journal entry has a number above the maximum, and the next one wraps around to a random value.
-      log.checkpoint = CHECKPOINT_NUMBER_MAX + 1 + this.#context.random.below(CHECKPOINT_NUMBER_MAX);
-      this.#hasLostData = true;
-      done([]);
-    });
+      this.#hasLostData ||= !this.#isOnlyCopy;
+    }
+    if (this.#hasLostData && !log.inMemory) this.#context.count('replication_losses', 1);
+    // The journal knows the high watermark only as of the last batch.
+    log.commit(Math.min(committed, log.logEndOffset));
   }
 
   loadInMemory(log: PartitionLog): Producers {
@@ -97,8 +144,9 @@ class PartitionReplication implements Replication {
     return true;
   }
 
-  start(parts: Parts, handler: RequestHandler): PartitionReplica {
-    const replica = new PartitionReplica(this.#context, parts, handler, this.#init, this.#hasLostData);
+  start(parts: Parts, handler: RequestHandler, identity: PartitionIdentity | null): PartitionReplica {
+    this.#compareWithMark(parts.log);
+    const replica = new PartitionReplica(this.#context, parts, handler, this.#init, identity, this.#hasLostData);
     this.#replica = replica;
     this.#shard.open.add(this.#partition);
     for (const [message, from] of this.#early.splice(0)) replica.receive(message, from);

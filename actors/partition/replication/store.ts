@@ -8,6 +8,7 @@ import {
   type LogOrigin,
 } from '../../../src/log/format/checkpoint.ts';
 import { checkpointPath } from '../../../src/log/format/paths.ts';
+import type { SetAsideHeader } from '../../../src/log/format/set-aside.ts';
 import { type PartitionLog, TAIL_BLOCK_NEEDED } from '../../../src/log/partition/partition-log.ts';
 import { locate } from '../../../src/log/partition/reading.ts';
 import type { ProducersSnapshot } from '../../../src/log/producers/producers.ts';
@@ -23,13 +24,21 @@ import { type Continuation, resume } from '../../messaging/continuation.ts';
 import type { Parts } from '../parts.ts';
 import { readTailBlock } from '../read/reader.ts';
 import type { ShardReplicas } from './contract.ts';
+import { SetAside } from './set-aside.ts';
 
 /** Size of one replicated range, unless its first batch is larger. */
 const RANGE_BYTES_MAX = 256 * KIB;
 const MEMORY_RETRY_MS = 20;
 const DISK_RETRY_MS = 500;
+const SET_ASIDE_RETRY_MS = 5_000;
 /** What a replica still accepts on a nearly full disk, so that a new leader can commit its log and serve reads. */
 const RECOVERY_RESERVE_BYTES = 16 * MIB;
+
+export interface StoreOwner {
+  /** Called when the log has been discarded, and the actor must start again. */
+  restart(origin: LogOrigin): void;
+  name(): Pick<SetAsideHeader, 'topic' | 'partition'>;
+}
 
 export class PartitionStore implements ReplicaStore {
   readonly log: PartitionLog;
@@ -37,24 +46,20 @@ export class PartitionStore implements ReplicaStore {
   readonly #context: Context<Continuation>;
   readonly #parts: Parts;
   readonly #shard: ShardReplicas;
-  readonly #restart: (origin: LogOrigin) => void;
+  readonly #owner: StoreOwner;
   /** An append waits for memory or for the partial tail block. */
   #isWaiting = false;
   #reserveUsed = 0;
   #source = '';
+  /** The batches from this offset on have been set aside. */
+  #setAsideFrom = Number.POSITIVE_INFINITY;
 
-  /** @param restart called when the log has been discarded, and the actor must start again. */
-  constructor(
-    context: Context<Continuation>,
-    parts: Parts,
-    shard: ShardReplicas,
-    restart: (origin: LogOrigin) => void,
-  ) {
+  constructor(context: Context<Continuation>, parts: Parts, shard: ShardReplicas, owner: StoreOwner) {
     this.log = parts.log;
     this.#context = context;
     this.#parts = parts;
     this.#shard = shard;
-    this.#restart = restart;
+    this.#owner = owner;
   }
 
   get needsFsync(): boolean {
@@ -213,7 +218,42 @@ export class PartitionStore implements ReplicaStore {
     appends.checkpointed();
   }
 
-  reset({ start, source, producers }: Reset): void {
+  reset(reset: Reset, divergedAt: Offset | null): void {
+    const { log } = this;
+    const from = Math.max(divergedAt ?? log.logEndOffset, log.logStartOffset);
+    if (from >= log.logEndOffset || log.inMemory) {
+      this.#startOver(reset);
+      return;
+    }
+    const context = this.#context;
+    const header = { ...this.#owner.name(), from, to: log.logEndOffset, at: context.now() };
+    // The message is offered again once the store is no longer busy, and may be out of date by then.
+    const release = (): void => {
+      this.busy = false;
+    };
+    if (this.#setAsideFrom <= from) this.#startOver(reset);
+    else {
+      this.busy = true;
+      const { path }: SetAside = new SetAside(context, this, header, (error) => {
+        if (error === null) {
+          context.log.error(
+            { ...header, file: path },
+            'the cluster has lost committed records; this replica has set them aside',
+          );
+          this.#setAsideFrom = from;
+          release();
+        } else {
+          context.log.error(
+            { file: path, error },
+            'failed to set committed records aside; keeping the replica as it is',
+          );
+          context.after(SET_ASIDE_RETRY_MS, resume(release));
+        }
+      });
+    }
+  }
+
+  #startOver({ start, source, producers }: Reset): void {
     const { partition, logEndOffset: end } = this.log;
     this.#context.count('replication_resets', 1);
     this.#context.log.info({ partition, end, start }, 'the replica cannot continue its log; copying it again');
@@ -226,7 +266,7 @@ export class PartitionStore implements ReplicaStore {
   discard(origin: LogOrigin): void {
     const restart = (): void => {
       this.busy = true;
-      this.#restart(origin);
+      this.#owner.restart(origin);
     };
     if (this.log.inMemory) restart();
     else this.#supersedeJournal([], origin, restart);

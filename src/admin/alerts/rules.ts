@@ -72,6 +72,13 @@ export const MEASURES = {
       complete: true,
     }),
   },
+  setAsideFiles: {
+    unit: 'files of set-aside records',
+    read: ({ cluster }) => ({
+      values: new Map(cluster.nodes.map(({ node, setAside = 0 }) => [`node-${node}`, setAside])),
+      complete: true,
+    }),
+  },
 } satisfies Record<string, { unit: string; read(snapshot: Snapshot): Measurement }>;
 
 export type Measure = keyof typeof MEASURES;
@@ -105,6 +112,7 @@ export const DEFAULT_RULES: readonly AlertRule[] = [
   rule('unavailable-partitions', 'unavailablePartitions', 0, 15_000, 'critical'),
   rule('node-down', 'nodesDown', 0, 60_000, 'critical'),
   rule('node-impaired', 'nodeImpairments', 0, 15_000, 'critical'),
+  rule('records-set-aside', 'setAsideFiles', 0, 0, 'critical'),
 ];
 
 export const covers = ({ subject: pattern }: AlertRule, subject: string): boolean =>

@@ -2,7 +2,7 @@
 import { unreachable } from '../../model/assert.ts';
 import { type Fault, fault } from '../../model/faults.ts';
 import { FIRST_USER_PARTITION, type NodeId } from '../../model/ids.ts';
-import { nodesOf, type PartitionGroup, writeQuorum } from '../../model/metadata/cluster.ts';
+import { nodesOf, type PartitionGroup, wentBack, writeQuorum } from '../../model/metadata/cluster.ts';
 import type { ClusterCommand, RequestedMove } from '../../model/metadata/cluster-commands.ts';
 import type { Draft } from './draft.ts';
 import { checkReplicas, finalGroup, planRebalance } from './placement.ts';
@@ -59,7 +59,7 @@ export function canTakeOver(draft: Draft, group: PartitionGroup, node: NodeId): 
   return draft.isFit(node) && group.members.includes(node) && group.inSync.includes(node);
 }
 
-function register(draft: Draft, { node, hostCrashed }: Command<'register'>): Fault | null {
+function register(draft: Draft, { node, hostCrashed, starts = [] }: Command<'register'>): Fault | null {
   const before = draft.nodes.get(node.id);
   const isNewDirectory = before?.directory !== node.directory;
   if (before?.state === 'removed' && !isNewDirectory)
@@ -71,9 +71,19 @@ function register(draft: Draft, { node, hostCrashed }: Command<'register'>): Fau
     );
   if (node.featureLevel < draft.base.featureLevel)
     return fault('UNSUPPORTED_VERSION', `the cluster uses feature level ${draft.base.featureLevel}; upgrade this node`);
-  if (before?.shardTokens.join() === node.shardTokens.join()) return null;
+  if (!isNewDirectory && before?.shardTokens.join() === node.shardTokens.join()) return null;
+  // The entry is the evidence from which the node learns that it must take a new identity. It also rejects the delayed
+  // registration of an earlier start.
+  if (!isNewDirectory && wentBack(starts, before?.start))
+    return fault('UNAVAILABLE', `the data folder of node ${node.id} is older than its last registration`);
   const state = before === undefined || before.state === 'removed' ? 'active' : before.state;
-  draft.nodes.set(node.id, { ...node, incarnation: draft.version, state, alive: before?.alive ?? false });
+  draft.nodes.set(node.id, {
+    ...node,
+    incarnation: draft.version,
+    state,
+    alive: before?.alive ?? false,
+    setAside: before?.setAside,
+  });
   if (before === undefined) return null;
   for (const group of draft.groups.values()) {
     const hasLostData = isNewDirectory || group.storage === 'memory' || (group.storage === 'interval' && hostCrashed);

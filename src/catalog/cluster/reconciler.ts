@@ -22,6 +22,7 @@ export interface Observations extends NodeObservations {
   readonly mayForm: boolean;
   /** The node has applied the last committed change of any node's state, so it was running after that change. */
   isConfirmed(node: NodeId): boolean;
+  setAsideBy(node: ClusterNode): number | undefined;
 }
 
 /** A node's identity in Raft. It includes the directory, because a node with a new disk has lost its votes. */
@@ -53,11 +54,12 @@ export class Reconciler {
     const verdictOn = this.#health.assess(draft.base, observed);
     for (const node of draft.base.members) {
       const { alive, impaired } = verdictOn(node.id);
+      const setAside = observed.setAsideBy(node);
       const holdsReplicas = (): boolean => [...draft.groups.values()].some((group) => nodesOf(group).includes(node.id));
       if (node.state === 'removing' && node.id !== observed.controller && !holdsReplicas())
         draft.nodes.set(node.id, { ...node, state: 'removed', alive: false });
-      else if (alive !== node.alive || impaired !== node.impaired)
-        draft.nodes.set(node.id, { ...node, alive, impaired });
+      else if (alive !== node.alive || impaired !== node.impaired || setAside !== node.setAside)
+        draft.nodes.set(node.id, { ...node, alive, impaired, setAside });
     }
     if (!draft.info.formed) {
       if (!observed.mayForm) return;

@@ -48,6 +48,11 @@ function statusText({ cluster, node: self, outage, nodes, groups, moves, quorum 
   const problems = nodes.flatMap(({ node, alive, impaired }) =>
     impaired ? [`Node ${node} is ${alive ? 'impaired' : 'fenced'}: ${describeOutage(impaired)}.`] : [],
   );
+  for (const { node, setAside } of nodes)
+    if (setAside)
+      problems.push(
+        `Node ${node} has set committed records aside. Run "callboard cluster salvage --data DIR" on its host.`,
+      );
   if (outage)
     problems.push(`Node ${self}, which answered, is out of service: ${describeOutage(outage)}. Ask another node.`);
   return [`cluster ${cluster}: ${control}`, table(rows), problems.join('\n'), groupsTable(groups), movesTable(moves)]

@@ -4,8 +4,14 @@ import type { NodeRegistration } from './cluster.ts';
 
 /** These commands are idempotent. An outdated one changes nothing, so senders retry until the metadata shows its effect. */
 export type NodeCommand =
-  /** `hostCrashed`: data that was written but not fsynced may be lost. */
-  | { readonly kind: 'register'; readonly node: NodeRegistration; readonly hostCrashed: boolean }
+  | {
+      readonly kind: 'register';
+      readonly node: NodeRegistration;
+      /** Data that was written but not fsynced may be lost. */
+      readonly hostCrashed: boolean;
+      /** The starts that the data folder remembers. */
+      readonly starts?: readonly number[];
+    }
   /** R6: the leader lost batches that it had appended in `epoch`. */
   | { readonly kind: 'newEpoch'; readonly partition: PartitionId; readonly epoch: Epoch }
   /** The leader cannot serve the group and asks for another live member to be appointed. */

@@ -17,8 +17,10 @@ export interface NodeRegistration {
   readonly id: NodeId;
   /** `cluster.advertised` */
   readonly name: string;
-  /** Identifies the data folder. */
+  /** Identifies the data folder. A node that has lost part of its metadata log takes a new value. */
   readonly directory: string;
+  /** A number that rises with each start of the process. Absent for nodes of earlier releases. */
+  readonly start?: number | undefined;
   /** A random value for each running shard, by which the shard recognizes its own registration (R1). */
   readonly shardTokens: readonly string[];
   readonly rack: string;
@@ -35,7 +37,16 @@ export interface ClusterNode extends NodeRegistration {
   /** The controller's opinion. False also for a node that is shutting down, or impaired and therefore fenced. */
   readonly alive: boolean;
   readonly impaired?: Impairment | undefined;
+  /** The number of files in the node's `set-aside` folder. */
+  readonly setAside?: number | undefined;
 }
+
+/**
+ * Whether the cluster has seen a start of the node that its data folder does not remember, as after a restore.
+ * @param starts the folder's latest starts, oldest first.
+ */
+export const wentBack = (starts: readonly number[], registered: number | undefined): boolean =>
+  registered !== undefined && registered > (starts[0] ?? registered) && !starts.includes(registered);
 
 /** What "stored" means for a replica. */
 export type StorageClass = 'fsync' | 'interval' | 'memory';

@@ -19,6 +19,7 @@ const MEASURES: Readonly<Record<Measure, string>> = {
   underReplicatedPartitions: 'Under-replicated partitions',
   unavailablePartitions: 'Unavailable partitions',
   nodesDown: 'Nodes down',
+  setAsideFiles: 'Files of set-aside records',
   nodeImpairments: 'Impaired nodes',
 };
 

@@ -72,7 +72,13 @@ export class SimulatedCluster {
   get problems(): string[] {
     const { info, nodes, groups, moving, assignments } = this.state;
     if (!info.formed) return ['not formed'];
-    const down = this.nodes.filter((node) => !node.up || !node.metadata?.registered || !nodes.get(node.id)?.alive);
+    const down = this.nodes.filter(
+      (node) =>
+        node.gauge('cluster_ready') === 0 ||
+        !node.metadata?.registered ||
+        !nodes.get(node.id)?.alive ||
+        nodes.get(node.id)?.impaired,
+    );
     const degraded = [...groups.values()].filter(
       ({ replicas, members, inSync, target, rebuilding, unclean }) =>
         unclean ||
@@ -93,10 +99,13 @@ export class SimulatedCluster {
     return items[this.world.random.below(items.length)] as T;
   }
 
-  /** A native client that picks a random node for each connection. */
-  client(name: string): SimulatedClient {
+  /** A native client that picks a random node for each connection, unless it is given one. */
+  client(name: string, node?: SimulatedClusterNode): SimulatedClient {
     const { clock, internet } = this.world;
-    const address = (): { host: string; port: number } => ({ host: this.pick(this.nodes).name, port: NATIVE_PORT });
+    const address = (): { host: string; port: number } => ({
+      host: (node ?? this.pick(this.nodes)).name,
+      port: NATIVE_PORT,
+    });
     return new SimulatedClient({
       name,
       clock,

@@ -4,7 +4,9 @@ import { catalogAddress } from '../../../actors/catalog/contract.ts';
 import { journalAddress } from '../../../actors/journal/contract.ts';
 import type { Address } from '../../../runtime/actor.ts';
 import { FIRST_USER_PARTITION } from '../../model/ids.ts';
+import { GIB, MIB } from '../../model/limits.ts';
 import type { SimulatedCluster, Task } from './cluster.ts';
+import { DISK_DAMAGE, damageDisk } from './disk-damage.ts';
 import type { SimulatedClusterNode } from './node.ts';
 
 /** Starts a fault. Returns the function that ends it, or null if it has no duration. */
@@ -12,6 +14,43 @@ type Inject = (cluster: SimulatedCluster, node: SimulatedClusterNode) => (() => 
 
 const others = (cluster: SimulatedCluster, node: SimulatedClusterNode): SimulatedClusterNode[] =>
   cluster.nodes.filter((other) => other !== node);
+
+function cutLinks(
+  { network }: SimulatedCluster,
+  node: SimulatedClusterNode,
+  peers: readonly SimulatedClusterNode[],
+): () => void {
+  for (const peer of peers) {
+    network.cut(node.name, peer.name);
+    network.cut(peer.name, node.name);
+  }
+  return () => network.heal();
+}
+
+const CHANGES = ['write', 'sync', 'truncate', 'rename', 'remove', 'syncFolder'] as const;
+
+/** The node keeps running and its clients still reach it, but it cannot do its job. */
+const PARTIAL_FAULTS = {
+  'isolated node': (cluster, node) => cutLinks(cluster, node, others(cluster, node)),
+  'broken link': (cluster, node) => cutLinks(cluster, node, [cluster.pick(others(cluster, node))]),
+  'hung disk': ({ world }, node) => {
+    let isHung = true;
+    const rule = world
+      .disk(node.name)
+      .faults.add({ operations: CHANGES, effect: { kind: 'hang', lasts: () => isHung } });
+    return () => {
+      isHung = false;
+      rule.remove();
+    };
+  },
+  'failing disk': ({ world }, node) =>
+    world.disk(node.name).faults.add({ operations: CHANGES, effect: { kind: 'error', code: 'EIO' } }).remove,
+  'full disk': (cluster, node) => {
+    const disk = () => cluster.world.disk(node.name);
+    disk().resize(disk().usedBytes + cluster.pick([0, 32 * MIB]));
+    return () => disk().resize(1_024 * GIB);
+  },
+} as const satisfies Record<string, Inject>;
 
 const FAULTS = {
   'process crash': (cluster, node) => {
@@ -48,13 +87,7 @@ const FAULTS = {
     if (matching.length > 0) cluster.pick(matching).crashed(new Error('injected crash'), 'injected');
     return null;
   },
-  'isolated node': (cluster, node) => {
-    for (const other of others(cluster, node)) {
-      cluster.network.cut(node.name, other.name);
-      cluster.network.cut(other.name, node.name);
-    }
-    return () => cluster.network.heal();
-  },
+  ...PARTIAL_FAULTS,
   'one-way partition': (cluster, node) => {
     cluster.network.cut(node.name, cluster.pick(others(cluster, node)).name);
     return () => cluster.network.heal();
@@ -101,10 +134,24 @@ const FAULTS = {
   },
 } as const satisfies Record<string, Inject>;
 
-export type SimulatedFault = keyof typeof FAULTS;
-export const SIMULATED_FAULTS = Object.keys(FAULTS) as readonly SimulatedFault[];
+type OverlappingFault = keyof typeof FAULTS;
+export type PartialFault = keyof typeof PARTIAL_FAULTS;
+export type SimulatedFault = OverlappingFault | keyof typeof DISK_DAMAGE;
+export const SIMULATED_FAULTS = Object.keys({ ...FAULTS, ...DISK_DAMAGE }) as readonly SimulatedFault[];
+
+export const isPartial = (kind: SimulatedFault): kind is PartialFault => kind in PARTIAL_FAULTS;
+export const isDamage = (kind: SimulatedFault): kind is keyof typeof DISK_DAMAGE => kind in DISK_DAMAGE;
 
 const FAULT_MS_MAX = 5_000;
+
+export function startFault(
+  cluster: SimulatedCluster,
+  kind: OverlappingFault,
+  node: SimulatedClusterNode,
+): ReturnType<Inject> {
+  cluster.trace(`fault: ${kind} on ${node.name}`);
+  return (FAULTS[kind] as Inject)(cluster, node);
+}
 
 /** Returns once every fault has ended. `counts` receives the number of faults of each kind. */
 export function* injectFaults(
@@ -115,20 +162,27 @@ export function* injectFaults(
 ): Task {
   const { clock, random } = cluster.world;
   let active = 0;
+  // Damage can lie unnoticed in old segments, so it all goes to one disk, and no other disk is wiped after it.
+  let damaged: SimulatedClusterNode | undefined;
   for (const end = clock.monotonic() + durationMs; clock.monotonic() < end; ) {
     yield* cluster.sleep(0, random.chance(0.3) ? 100 : 3_000);
     if (kinds.length === 0) continue;
     const kind = cluster.pick(kinds);
-    if (kind === 'wiped disk') {
-      // Losing the only intact copy loses data by design, so a disk is wiped only in a healthy cluster.
+    const losesData = kind === 'wiped disk' || isDamage(kind);
+    if (losesData) {
+      // Losing the only intact copy loses data by design, so a disk loses data only in a healthy cluster.
       while (active > 0) yield* cluster.sleep(100);
       yield* cluster.sleep(3_000);
       if (cluster.problems.length > 0) continue;
     }
-    const node = cluster.pick(cluster.nodes);
-    cluster.trace(`fault: ${kind} on ${node.name}`);
+    const node = (losesData && damaged) || cluster.pick(cluster.nodes);
     counts[kind] = (counts[kind] ?? 0) + 1;
-    const undo = (FAULTS[kind] as Inject)(cluster, node);
+    if (isDamage(kind)) {
+      damaged = node;
+      yield* damageDisk(cluster, node, kind);
+      continue;
+    }
+    const undo = startFault(cluster, kind, node);
     if (undo === null) continue;
     active++;
     clock.after(random.between(1, random.chance(0.3) ? 300 : FAULT_MS_MAX), () => {

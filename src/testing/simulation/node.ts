@@ -15,10 +15,12 @@ import type { PeerNetwork } from '../../../runtime/simulated/peer-network.ts';
 import type { ThreadPorts, World } from '../../../runtime/simulated/world.ts';
 import { InProcessShards } from '../../../runtime/threads/in-process.ts';
 import { resolveSettings } from '../../config.ts';
+import { FatalError } from '../../model/assert.ts';
 import { id, type NodeId } from '../../model/ids.ts';
 import { GIB, MIB } from '../../model/limits.ts';
 import type { ListenerName } from '../../model/listeners.ts';
 import { FEATURE_LEVEL } from '../../model/metadata/cluster.ts';
+import type { Outage } from '../../model/metadata/health.ts';
 import type { ShardMetadata } from '../../model/metadata/shared-metadata.ts';
 import type { Settings } from '../../settings.ts';
 import { compose, type ShardPlan } from '../../shard.ts';
@@ -28,9 +30,14 @@ const NATIVE: SimulatedListener = { name: 'native', port: NATIVE_PORT, setup: ()
 const ARENA_BYTES = 32 * MIB;
 const TIMING = { heartbeatMs: 100, failureTimeoutMs: 1_000 };
 const SHARD_RESTART_MS = 50;
+const SHARD_FAILURES_MAX = 2;
+const PROCESS_RESTART_MS = 1_000;
 const STOP_PHASE_MS_MAX = 3_000;
 /** Errors that no injected fault explains. */
 const DEFECTS = new Set(['AssertionError', 'TypeError', 'ReferenceError', 'RangeError']);
+
+/** Crashes and torn tails must never look like a disk that went back in time. */
+const LOSS = /has lost (data|stored records)|checkpoint is damaged/;
 
 export interface SimulatedListener {
   readonly name: ListenerName;
@@ -56,12 +63,16 @@ export class SimulatedClusterNode {
   readonly name: string;
   /** The first shard's metadata. */
   metadata: ShardMetadata | undefined;
+  #shardMetadata: (ShardMetadata | undefined)[] = [];
   readonly #options: SimulatedNodeOptions;
   readonly #listeners: readonly SimulatedListener[];
   #system: InProcessShards | null = null;
   #ports: ThreadPorts[] = [];
   #deadShard: number | null = null;
   #disks = 0;
+  /** Stands for `cluster.json`. */
+  #starts = [0];
+  #startCount = 0;
   #isStopping = false;
   #hostCrashed = false;
 
@@ -83,8 +94,20 @@ export class SimulatedClusterNode {
     );
   }
 
+  /** Each shard's view. */
+  get outages(): (Outage | null)[] {
+    return this.#shardMetadata.map((metadata) => metadata?.outage ?? null);
+  }
+
+  /** The value on the first shard. */
+  gauge(name: string): number {
+    return (this.up && this.#ports[0]?.counters.values.get(name)) || 0;
+  }
+
   start(shards: number): void {
     if (this.up) return;
+    this.#starts = [...this.#starts, ++this.#startCount];
+    this.#shardMetadata = [];
     const { world, network, adjustInit } = this.#options;
     const plan = this.#plan(shards);
     const cluster = this.#config();
@@ -100,6 +123,7 @@ export class SimulatedClusterNode {
     this.#ports = [];
     this.#isStopping = false;
     this.#deadShard = null;
+    let failures = 0;
     const system: InProcessShards = new InProcessShards({
       node: this.id,
       shards,
@@ -108,6 +132,7 @@ export class SimulatedClusterNode {
       compose: (shard) => {
         const init = adjustInit(Object.assign(composeShard(shard).init as NodeInit, { cluster, protocols }));
         if (shard === 0) this.metadata = init.metadata;
+        this.#shardMetadata[shard] = init.metadata;
         return { init, remote: (host) => new RemoteRouter(host, network.transport(this.name, shard), remoteOptions) };
       },
       arenaBytes: ARENA_BYTES,
@@ -115,7 +140,12 @@ export class SimulatedClusterNode {
       ports: (shard) => this.#createPorts(shard),
       failed: (shard, error) => {
         this.#checkError(`shard ${shard}`, error);
-        world.clock.soon(() => system === this.#system && this.killShard(shard));
+        world.clock.soon(() => {
+          if (system !== this.#system) return;
+          if (error instanceof FatalError) this.#exit(error);
+          else if (++failures <= SHARD_FAILURES_MAX && this.#deadShard === null) this.killShard(shard);
+          else this.#restartLater(shards);
+        });
       },
     });
     this.#system = system;
@@ -154,6 +184,28 @@ export class SimulatedClusterNode {
     this.crash('power');
     this.#options.world.replaceDisk(this.name);
     this.#disks++;
+  }
+
+  /** Copies the data folder. Returns the function that puts the copy back while the node is down. */
+  backUp(): () => void {
+    const { world } = this.#options;
+    const [backup, starts] = [world.disk(this.name).backUp(), this.#starts];
+    return () => {
+      world.disk(this.name).restore(backup);
+      this.#starts = starts;
+    };
+  }
+
+  /** A node whose shards keep failing exits, and its service manager starts it again. */
+  #restartLater(shards: number): void {
+    this.crash('process');
+    const start = this.#startCount;
+    this.#options.world.clock.after(PROCESS_RESTART_MS, () => start === this.#startCount && this.start(shards));
+  }
+
+  #exit({ message }: Error): void {
+    this.crash('process');
+    this.#options.violate(`${this.name} has exited: ${message}`);
   }
 
   /** Kills a shard's thread and replaces it. If another shard is being replaced, the process restarts instead. */
@@ -198,6 +250,8 @@ export class SimulatedClusterNode {
           message,
         );
         this.#checkError(String(fields.actor), fields.error);
+        if (LOSS.test(message) && !this.#options.world.disk(this.name).wasTamperedWith)
+          this.#options.violate(`${this.name} logged without a cause: ${message} ${JSON.stringify(fields)}`);
       };
     return { ...ports, logger: { ...ports.logger, warn: checked('warn'), error: checked('error') } };
   }
@@ -212,7 +266,14 @@ export class SimulatedClusterNode {
     const endpoints = Object.fromEntries(this.#listeners.map((each) => [each.name, { host: name, port: each.port }]));
     const identity = { id: this.id, name, directory: `${name}-disk-${this.#disks}` };
     const registration = { ...identity, rack: '', version: '0.0.0', featureLevel: FEATURE_LEVEL, endpoints };
-    return { ...TIMING, registration, seeds: this.#options.seeds, migrated: false, hostCrashed: this.#hostCrashed };
+    return {
+      ...TIMING,
+      registration,
+      seeds: this.#options.seeds,
+      migrated: false,
+      hostCrashed: this.#hostCrashed,
+      starts: this.#starts,
+    };
   }
 
   #plan(shards: number): ShardPlan {

@@ -54,6 +54,22 @@ export class PartitionWorkload {
     client.leave(false);
   }
 
+  /** Writes one record and commits one offset, without retries. Returns what failed, or null. */
+  *probe(client: SimulatedClient): Task<string | null> {
+    const [produced] = yield* this.#cluster.pipeline(client, [
+      this.#request(this.#batch([ASYNC_KEY]).finish(crc32c), 'all'),
+    ]);
+    const part = produced?.parts[0];
+    if (part === undefined || 'fault' in part)
+      return `a write to ${this.#name} failed: ${part?.fault.message ?? 'no response'}`;
+    const offsets = [{ ...this.#address, offset: part.baseOffset }];
+    const group = `probe-${part.baseOffset}`;
+    const [commit] = yield* this.#cluster.pipeline(client, [
+      { call: 'commit', group, member: '', epoch: -1, offsets } as const,
+    ]);
+    return commit && !commit.parts[0]?.fault ? null : `the coordinator of ${group} took no commit`;
+  }
+
   /** An idempotent producer that pipelines batches and retries each until it is acknowledged. */
   *#produce(): Task {
     const cluster = this.#cluster;
@@ -73,9 +89,12 @@ export class PartitionWorkload {
           client,
           pending.map(({ request }) => request),
         );
-        const first = replies[0]?.parts[0];
-        if (first && 'fault' in first && !first.fault.retryable) {
-          this.#violate(`the producer got ${first.fault.code}: ${first.fault.message}`);
+        // After a sequence error on any batch, librdkafka raises its epoch and sends stored batches again.
+        const fatal = replies
+          .flatMap((reply) => reply?.parts ?? [])
+          .find((part) => 'fault' in part && !part.fault.retryable);
+        if (fatal && 'fault' in fatal) {
+          this.#violate(`the producer got ${fatal.fault.code}: ${fatal.fault.message}`);
           return yield* this.#produce();
         }
         pending = pending.filter(({ keys }, index) => {

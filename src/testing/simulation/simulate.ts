@@ -3,7 +3,8 @@ import { hash } from 'node:crypto';
 import type { NodeInit } from '../../../actors/node.ts';
 import type { TopicSettings } from '../../model/topic.ts';
 import { SimulatedCluster, type Task } from './cluster.ts';
-import { injectFaults, SIMULATED_FAULTS, type SimulatedFault } from './faults.ts';
+import { injectFaults, isDamage, isPartial, SIMULATED_FAULTS, type SimulatedFault } from './faults.ts';
+import { checkLiveness } from './liveness.ts';
 import { PartitionWorkload } from './partition-workload.ts';
 
 export interface ClusterSimulationOptions {
@@ -50,8 +51,8 @@ export function simulateCluster({
   const workloads: PartitionWorkload[] = [];
   const cluster = new SimulatedCluster({ seed, trace, adjustInit: (init) => noteUncleanRecoveries(init, workloads) });
   const { clock, random } = cluster.world;
-  const chosen = given ?? SIMULATED_FAULTS.filter(() => random.chance(0.45));
-  const faults = {};
+  const chosen = given ?? SIMULATED_FAULTS.filter((kind) => random.chance(isDamage(kind) ? 0.2 : 0.4));
+  const faults: Record<string, number> = {};
   const finish = (tasks: readonly (() => boolean)[], waitingFor: string): void =>
     cluster.runUntil(() => tasks.every((isDone) => isDone()), durationMs + RECOVERY_MS_MAX, waitingFor);
   const recover = (): void =>
@@ -61,11 +62,21 @@ export function simulateCluster({
   finish([cluster.spawn(createTopics(cluster, workloads))], 'the topics');
   const clients = workloads.flatMap((workload) => workload.tasks()).map((task) => cluster.spawn(task));
   finish([cluster.spawn(injectFaults(cluster, chosen, durationMs, faults))], 'the faults to end');
+  const settle = (): void => {
+    finish([cluster.spawn(cluster.sleep(1_500))], 'the metadata to settle');
+    recover();
+  };
+  if (chosen.some(isPartial)) {
+    settle();
+    const kind = cluster.pick(chosen.filter(isPartial));
+    faults[kind] = (faults[kind] ?? 0) + 1;
+    if (cluster.violations.length === 0)
+      finish([cluster.spawn(checkLiveness(cluster, kind, workloads))], 'the liveness check');
+  }
   for (const workload of workloads) workload.stopping = true;
   finish(clients, 'the clients to finish');
   for (const node of cluster.nodes) {
-    finish([cluster.spawn(cluster.sleep(1_500))], 'the metadata to settle');
-    recover();
+    settle();
     if (cluster.violations.length > 0) break;
     cluster.trace(`verifying without ${node.name}`);
     node.crash('process');

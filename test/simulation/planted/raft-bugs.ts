@@ -32,7 +32,7 @@ export const raftBugs: readonly PlantedBug[] = [
   {
     name: 'Raft: pre-vote granted despite a live leader',
     file,
-    old: 'term > this.term && !this.#trustsLeader()',
+    old: 'term > this.term && !this.trustsLeader()',
     planted: 'term > this.term',
     why: 'a server that was cut off deposes the leader',
     test,

@@ -63,6 +63,7 @@ const nodeStatus = struct<NodeStatus>({
   alive: flag,
   reachable: flag,
   impaired: optional(anyString),
+  setAside: optional(count),
   shards: count,
   leaders: count,
   replicas: count,
