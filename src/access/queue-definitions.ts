@@ -12,15 +12,12 @@ export interface Redefinition {
   readonly change: { readonly create?: 'native' | 'share'; readonly settings?: Partial<QueueSettings> };
 }
 
-/** The settings that decide which messages become dead letters, and where they go. */
+/** The settings that choose the dead-letter topic, or send messages there that no worker has failed on. */
 const DEAD_LETTER_SETTINGS = [
   'deadLetterTopic',
   'deadLetterExpired',
   'messageTtlMs',
-  'deliveriesMax',
   'leaseMs',
-  'poison',
-  'filter',
   'lengthMax',
   'lengthBytesMax',
   'overflow',
@@ -40,11 +37,15 @@ export function delegate(
   const target = next.settings.deadLetterTopic;
   if (!target) return ok(next);
   const caller = runAsOf(security, principal);
-  const denied = denyIndirect(security, caller, moveRights(security, next.name, sources, target));
-  if (denied !== null && changesDeadLetters(current, next)) return { ok: false, fault: denied };
+  const rights = moveRights(security, next.name, sources, target);
+  // Workers create queues without asking for the default topic, so a missing allow rule only parks their dead letters.
+  const isDefault = change.settings?.deadLetterTopic === undefined && target === deadLetterTopicOf(next.name);
+  const needed = rights.map((right) => (isDefault && right.action === 'write' ? { ...right, implied: true } : right));
+  const refusal = changesDeadLetters(current, next) ? denyIndirect(security, caller, needed) : null;
+  if (refusal !== null) return { ok: false, fault: refusal };
   const isReplaced =
     target !== current.settings.deadLetterTopic ||
-    (denied === null && isAbandoned(security, { current, next, change }));
+    (isAbandoned(security, { current, next, change }) && denyIndirect(security, caller, rights) === null);
   const runAs = isReplaced ? caller : current.runAs;
   return ok(runAs === undefined ? next : { ...next, runAs });
 }

@@ -346,11 +346,10 @@ export class Queue {
     return parked.length;
   }
 
-  /** Keeps a dead letter that may not be moved. Those that a limit has displaced are dropped, or it would not hold. */
+  /** Parks a dead letter that may not be moved. Expiry and overflow need no consumer, so only a limit bounds their number. */
   keepRefused(slot: Slot): void {
-    const expiredMax = Math.min(DEAD_MAX, this.settings.unackedMax / 2);
-    if (slot.reason === 'overflow' || (slot.reason === 'expired' && this.window.counts.parked >= expiredMax))
-      this.finish(slot, 'dropped');
+    const isFull = this.window.counts.parked >= Math.min(DEAD_MAX, this.settings.unackedMax / 2);
+    if (isFull && (slot.reason === 'overflow' || slot.reason === 'expired')) this.finish(slot, 'dropped');
     else this.window.transition(slot, 'parked');
   }
 

@@ -95,11 +95,17 @@ test.serial(
     const worker = await user('worker', 'read topic jobs', 'all group jobs', 'all group taken');
     const declare = (name: string) =>
       worker.http.attempt('POST /queues', { name, topics: ['jobs'], settings: EXPIRING });
-    t.is((await declare('taken')).status, 403);
-    t.true((await declare('jobs')).status < 300);
+    await access.addRules([
+      rule('worker', 'all group barred'),
+      { ...rule('worker', 'write topic barred.dlq'), effect: 'deny' },
+    ]);
+    t.is((await declare('barred')).status, 403);
+    for (const name of ['taken', 'jobs']) t.true((await declare(name)).status < 300);
     await topic('jobs.dlq');
     await admin.http.send('jobs', ['job']);
     await until(() => holds('jobs.dlq', 'job'));
+    await until(() => parked('taken'));
+    t.false(await holds('taken.dlq', 'job'));
   },
 );
 
@@ -112,6 +118,33 @@ test.serial('changing what a queue dead-letters needs the right on its topics, a
     [await alter({ deadLetterTopic: 'mine' }), await alter({ messageTtlMs: 1 }), await alter({ paused: true })],
     [403, 403, 200],
   );
+});
+
+test.serial('refused dead letters that expire are parked up to a limit, and counted beyond it', async (t) => {
+  await Promise.all([topic('ticks'), topic('closed')]);
+  const settings = { ...EXPIRING, unackedMax: 4, deadLetterTopic: 'closed' };
+  await admin.http('POST /queues', { name: 'ticks', topics: ['ticks'], settings });
+  await access.setTopicMode('closed', 'read-only');
+  await admin.http.send('ticks', [1, 2, 3, 4, 5].map(String));
+  const report = async () => (await client.call({ call: 'listQueues', name: 'ticks' })).queues[0];
+  t.like(await until(report, { accept: (queue) => queue?.totals.dropped === 3 }), { parked: 2, ready: 0 });
+});
+
+test.serial('a delayed message waits while its topic is read-only', async (t) => {
+  const { id } = await topic('frozen');
+  const place = { topic: id, partition: 0 as PartitionIndex };
+  const { handles } = await client.call({
+    call: 'schedule',
+    ...place,
+    batch: batch(),
+    times: [60_000],
+    relative: true,
+  });
+  await access.setTopicMode('frozen', 'read-only');
+  for (const handle of handles) await client.call({ call: 'reschedule', ...handle, to: 0 });
+  t.is((await client.call({ call: 'listScheduled', ...place, countMax: 1 })).total, 1);
+  await access.setTopicMode('frozen', 'read-write');
+  await until(() => holds('frozen', 'value'));
 });
 
 test.serial('a recorded user outlives its password, but not its account', async (t) => {

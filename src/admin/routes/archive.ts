@@ -34,6 +34,8 @@ const headsOf = async ({ broker }: Api): Promise<RemoteHead[]> =>
   (await broker.readDocuments(REMOTE_NAMESPACES.archive)).map(parseHead);
 
 async function search(api: Api, session: Session, topic: string, filter: Static<TObject<typeof FILTER>>) {
+  // Without authentication, the admin server loads the topic modes only when it is asked for them.
+  if (!api.broker.host.security.enabled) await session.call({ call: 'topicAccess', name: topic });
   session.require('read', { type: 'topic', name: topic });
   const { searchArchive } = api.broker.host;
   const { key, keyEncoding, from = 0, to = from } = filter;
@@ -42,7 +44,14 @@ async function search(api: Api, session: Session, topic: string, filter: Static<
   if (from > to) throw invalid('from', `is ${from}, later than to, ${to}`);
   if (!(await headsOf(api)).some(({ topicName }) => topicName === topic))
     throw notFound(`an archive of topic ${topic}`);
-  return searchArchive({ ...filter, topic, key: key === undefined ? undefined : Buffer.from(key, keyEncoding) });
+  const found = await searchArchive({
+    ...filter,
+    topic,
+    key: key === undefined ? undefined : Buffer.from(key, keyEncoding),
+  });
+  // A search can take long enough for the right to be revoked.
+  session.require('read', { type: 'topic', name: topic });
+  return found;
 }
 
 /** Covers the groups that the caller may see. */
