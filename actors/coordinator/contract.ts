@@ -1,7 +1,7 @@
 /** Requests and responses of the group coordinator actor. */
 
 import type { Address } from '../../runtime/actor.ts';
-import type { Principal } from '../../src/model/access.ts';
+import type { Allowance, Principal } from '../../src/model/access.ts';
 import type { Fault } from '../../src/model/faults.ts';
 import type { Epoch, PartitionId } from '../../src/model/ids.ts';
 import type { GroupReply, GroupRequest, SettleOffsetsRequest } from '../../src/requests/request.ts';
@@ -19,6 +19,8 @@ export type CoordinatorRequest = {
   readonly client: string;
   readonly host: string;
   readonly principal?: Principal;
+  /** Set if the request may create its group. */
+  readonly allowance?: Allowance;
   /** When the client's connection was opened, in Unix ms. */
   readonly openedAt: number;
   /** Identifies the transaction coordinator that sent a marker. */

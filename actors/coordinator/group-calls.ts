@@ -21,6 +21,7 @@ import { evictUnused, expire } from '../../src/group/offsets/expiry.ts';
 import { commitKafkaOffsets, dropOffsets, type Moment } from '../../src/group/offsets/kafka-commits.ts';
 import { commit, forgetTopics, resetMemoryTopicOffsets } from '../../src/group/offsets/offsets.ts';
 import type { GroupRecord } from '../../src/group/record.ts';
+import type { Allowance } from '../../src/model/access.ts';
 import { unreachable } from '../../src/model/assert.ts';
 import type { CoordinatorStateBudget } from '../../src/model/coordinator-state-budget.ts';
 import { type Fault, fault } from '../../src/model/faults.ts';
@@ -172,8 +173,13 @@ export class GroupCalls {
     this.#transactions.refuseHeld(reason);
   }
 
-  serve({ request, ask, client, host, principal, openedAt }: CoordinatorRequest, from: Address): void {
+  serve({ request, ask, client, host, principal, allowance, openedAt }: CoordinatorRequest, from: Address): void {
     if (this.#groups.unused.size > 0) this.#log.propose(evictUnused(this.#groups));
+    const exceeded = allowance !== undefined && 'group' in ask ? this.#checkShare(ask.group, allowance) : null;
+    if (exceeded !== null) {
+      this.#log.refuse({ request, from }, exceeded);
+      return;
+    }
     switch (ask.call) {
       case 'heartbeat':
         this.#heartbeat({ request, ask, from }, { client, host, principal }, openedAt);
@@ -226,6 +232,14 @@ export class GroupCalls {
       default:
         unreachable(ask);
     }
+  }
+
+  /** Unused groups make room, as they do at the coordinator's own limit. */
+  #checkShare(name: string, allowance: Allowance): Fault | null {
+    const groups = this.#groups;
+    if (groups.get(name) !== undefined || groups.creators.admit(name, allowance) === null) return null;
+    this.#log.propose(evictUnused(groups, true));
+    return groups.creators.admit(name, allowance);
   }
 
   /** Routes a classic-protocol request according to whether its group is classic or KIP-848. */

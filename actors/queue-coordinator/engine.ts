@@ -156,7 +156,9 @@ export class Engine implements QueueEnvironment {
   }
 
   checkShare(principal: Principal | undefined): Fault | null {
-    return principal === undefined ? null : this.init.queueBudget.checkShare(this.security.allowance(principal));
+    return principal === undefined
+      ? null
+      : this.init.queueBudget.checkShare(this.security.allowance(principal), 'QUEUE_FULL');
   }
 
   delete(queue: Queue): void {

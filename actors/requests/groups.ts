@@ -1,6 +1,7 @@
 /** Routes consumer group requests to the group's coordinator, and list requests to all coordinators. */
 
 import { coordinatorOf } from '../../src/group/hash.ts';
+import type { Allowance } from '../../src/model/access.ts';
 import type { Result } from '../../src/model/faults.ts';
 import { GROUP_PARTITIONS } from '../../src/model/ids.ts';
 import {
@@ -12,6 +13,7 @@ import {
 } from '../coordinator/contract.ts';
 import { leaderAddress } from '../messaging/leaders.ts';
 import {
+  allowanceOf,
   type Done,
   gatherWhole,
   NO_HOLDS,
@@ -25,6 +27,14 @@ type Answered = Extract<CoordinatorResponse, { readonly type: 'answered' }>;
 
 /** Requests that go to every coordinator. */
 type ListRequest = Extract<GroupRequest, { readonly call: 'groups' | 'alteredGroups' }>;
+
+const CREATING_CALLS: ReadonlySet<GroupRequest['call']> = new Set([
+  'heartbeat',
+  'joinGroup',
+  'commit',
+  'commitOffsets',
+  'commitInTransaction',
+] as const);
 
 export function groupCall(context: RequestContext, request: GroupRequest, done: Done): void {
   if (request.call === 'groups' || request.call === 'alteredGroups') {
@@ -77,6 +87,7 @@ function ask(
   then: (response: Result<GroupReply>) => void,
 ): void {
   const principal = request.call === 'heartbeat' ? context.principal?.() : undefined;
+  const allowance = CREATING_CALLS.has(request.call) ? creatorOf(context) : undefined;
   const number = context.tracker.ask<CoordinatorRequest, Answered>(
     leaderAddress(context.metadata, coordinator, coordinatorAddress),
     (asked) => ({
@@ -87,6 +98,7 @@ function ask(
       openedAt: context.openedAt,
       ask: request,
       ...(principal && { principal }),
+      ...(allowance && { allowance }),
     }),
     (response) => {
       context.longPolls.delete(number);
@@ -95,4 +107,12 @@ function ask(
     context.monotonic() + waitMs + RESPONSE_MS_MAX,
   );
   if (waitMs > 0) context.longPolls.add(number);
+}
+
+/** A RocketMQ connection has no single principal, so the account of its latest login is charged. */
+function creatorOf(context: RequestContext): Allowance | undefined {
+  const user = context.security?.enabled ? context.user?.() : undefined;
+  return user === undefined
+    ? undefined
+    : allowanceOf(context, context.principal?.() ?? { user, address: '', account: true });
 }

@@ -24,6 +24,7 @@ import {
   transactionsAddress,
 } from '../transactions/contract.ts';
 import {
+  allowanceOf,
   type Done,
   gather,
   gatherWhole,
@@ -42,10 +43,15 @@ export function transactionCall(context: RequestContext, request: CoordinatorCal
   switch (request.call) {
     case 'openProducer': {
       const { call: _, ...asked } = request;
-      ask(context, transactionsOf(asked.transaction), { ...asked, call: 'open', openedAt }, (result) => {
-        if (!result.ok) refuse(done, result.fault);
-        else if (result.value.call === 'open') done({ ...result.value, call: 'openProducer' }, NO_HOLDS);
-      });
+      ask(
+        context,
+        transactionsOf(asked.transaction),
+        { ...asked, call: 'open', openedAt, allowance: allowanceOf(context) },
+        (result) => {
+          if (!result.ok) refuse(done, result.fault);
+          else if (result.value.call === 'open') done({ ...result.value, call: 'openProducer' }, NO_HOLDS);
+        },
+      );
       break;
     }
     case 'endTransaction': {

@@ -2,6 +2,7 @@
 
 import type { Principal } from '../model/access.ts';
 import { CoordinatorStateBudget } from '../model/coordinator-state-budget.ts';
+import { Creators } from '../model/creators.ts';
 import { type Fault, fault, ok, type Result } from '../model/faults.ts';
 import {
   GROUP_BOUNDS,
@@ -45,6 +46,7 @@ export class Groups {
   #bytes = 0;
   /** In-memory rebalance state of the classic groups. */
   readonly classicGroups: ClassicGroups;
+  readonly creators: Creators;
 
   readonly #migration: Migration;
   readonly #budget: CoordinatorStateBudget;
@@ -62,11 +64,13 @@ export class Groups {
     this.#migration = migration;
     this.bounds = bounds;
     this.#budget = budget;
+    this.creators = new Creators(budget, { size: GROUPS_PER_COORDINATOR_MAX, unit: 'groups on this coordinator' });
   }
 
   /** Returns these groups' memory to the shared budget. Call when discarding this object. */
   dispose(): void {
     this.#budget.note(-this.#bytes);
+    this.creators.dispose();
     this.#bytes = 0;
   }
 
@@ -150,6 +154,7 @@ export class Groups {
     const more = (record.type === 'deleted' ? 0 : bytesOf(group)) - bytes;
     this.#bytes += more;
     this.#budget.note(more);
+    this.creators.resized(record.group, record.type === 'deleted' ? null : bytesOf(group));
     if (group.members.size > 0) this.#occupied.add(group);
     else this.#occupied.delete(group);
     if (group.forgettable && record.type !== 'deleted') this.#unused.add(group);

@@ -4,7 +4,7 @@
  */
 
 import type { Allowance } from './access.ts';
-import type { Fault } from './faults.ts';
+import type { Fault, FaultCode } from './faults.ts';
 import { Usage } from './usage.ts';
 export class CoordinatorStateBudget {
   readonly #bytesMax: number;
@@ -34,7 +34,7 @@ export class CoordinatorStateBudget {
   }
 
   /** Returns a fault if the user has filled its share. */
-  checkShare(allowance: Allowance | undefined): Fault | null {
-    return this.#users.check(allowance, 1, { size: this.#bytesMax, unit: 'bytes of queue memory', code: 'QUEUE_FULL' });
+  checkShare(allowance: Allowance | undefined, code: FaultCode): Fault | null {
+    return this.#users.check(allowance, 1, { size: this.#bytesMax, unit: 'bytes of coordinator memory', code });
   }
 }

@@ -8,6 +8,7 @@
  * batch (see {@link join}).
  */
 
+import type { Allowance } from '../model/access.ts';
 import type { Fault } from '../model/faults.ts';
 import { failed } from '../model/faults.ts';
 import { TRANSACTION_GROUPS_MAX, TRANSACTION_PARTITIONS_MAX, TRANSACTIONAL_ID_CHARS_MAX } from '../model/limits.ts';
@@ -55,6 +56,7 @@ export interface Open {
   readonly timeoutMs: number;
   /** The current id and epoch of a producer that is recovering from an error (KIP-360); -1 for a new instance. */
   readonly before: Writer;
+  readonly allowance?: Allowance | undefined;
 }
 
 export function open(all: Transactions, request: Open, world: World): Decision<Writer> {
@@ -69,6 +71,8 @@ export function open(all: Transactions, request: Open, world: World): Decision<W
   const txn = all.get(id);
   if (txn !== undefined) return reopen(txn, request, world);
   if (all.full) return refuse('INVALID_REQUEST', `cannot create ${id}: too many transactional ids`);
+  const exceeded = all.creators.admit(id, request.allowance);
+  if (exceeded !== null) return refuse(exceeded.code, exceeded.message);
   if (world.fresh === null) return NEEDS_PRODUCER;
   return opened(request, world, { producer: world.fresh, epoch: 0, lastProducer: NONE, lastEpoch: NONE });
 }

@@ -1,6 +1,7 @@
 /** All transactional ids of one coordinator. State changes by `apply` alone. */
 
 import { CoordinatorStateBudget } from '../model/coordinator-state-budget.ts';
+import { Creators } from '../model/creators.ts';
 import { TRANSACTIONS_PER_COORDINATOR_MAX } from '../model/limits.ts';
 import type { TransactionRecord } from './record.ts';
 import { Transaction } from './transaction.ts';
@@ -11,6 +12,7 @@ const TRANSACTION_BYTES = 208;
 const bytesOf = ({ id }: Transaction): number => TRANSACTION_BYTES + 2 * id.length;
 
 export class Transactions {
+  readonly creators: Creators;
   readonly #transactions = new Map<string, Transaction>();
   readonly #ongoing = new Set<Transaction>();
   readonly #ending = new Set<Transaction>();
@@ -18,12 +20,17 @@ export class Transactions {
 
   constructor(budget = new CoordinatorStateBudget()) {
     this.#budget = budget;
+    this.creators = new Creators(budget, {
+      size: TRANSACTIONS_PER_COORDINATOR_MAX,
+      unit: 'transactional ids on this coordinator',
+    });
   }
 
   /** Returns all memory to the shared budget. Call when discarding this object. */
   dispose(): void {
     for (const transaction of this.#transactions.values()) this.#budget.note(-bytesOf(transaction));
     this.#transactions.clear();
+    this.creators.dispose();
   }
 
   get size(): number {
@@ -61,6 +68,8 @@ export class Transactions {
       this.#transactions.set(transaction.id, transaction);
       this.#budget.note(bytesOf(transaction));
     }
+    if (known === undefined || record.type === 'expired')
+      this.creators.resized(transaction.id, record.type === 'expired' ? null : bytesOf(transaction));
     put(this.#ongoing, transaction, transaction.state === 'ongoing');
     put(this.#ending, transaction, transaction.ending);
   }

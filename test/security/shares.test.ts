@@ -55,6 +55,22 @@ const CREATIONS: Record<string, (user: User, name: string) => Promise<unknown>> 
   exchanges: async (user, name) => (await user.channel()).assertExchange(name, 'direct'),
   bindings: async (user, name) => (await user.channel()).bindExchange('amq.direct', 'amq.fanout', name),
   'MQTT sessions': (user, clientId) => user.mqtt({ clientId }),
+  async groups(user, consumerGroup) {
+    const { code, remark } = await (await user.rocketmq()).request(15, {
+      consumerGroup,
+      topic: 't',
+      queueId: 0,
+      commitOffset: 0,
+    });
+    if (code !== 0) throw new Error(remark);
+  },
+  'transactional ids': async (user, transaction) =>
+    (await user.native()).call({
+      call: 'openProducer',
+      transaction,
+      timeoutMs: 60_000,
+      before: { producer: -1, epoch: -1 },
+    }),
   'delayed messages': async (user) =>
     (await user.native()).call({ call: 'schedule', ...place, batch: batch(), times: [60_000], relative: true }),
   'half messages': async (user, group) =>

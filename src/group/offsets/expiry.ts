@@ -48,8 +48,8 @@ function isUnread(groups: Groups, topics: Topics, group: Group, key: PartitionKe
 const EVICTIONS_MAX = 1_000;
 
 /** At the group or memory limit, deletes the oldest groups without members or offsets so that they do not block new ones. */
-export function* evictUnused(groups: Groups): Steps {
-  if (!groups.full && !groups.atMemoryLimit) return null;
+export function* evictUnused(groups: Groups, isShareFull = false): Steps {
+  if (!isShareFull && !groups.full && !groups.atMemoryLimit) return null;
   let evicted = 0;
   for (const { name } of groups.unused) {
     if (!groups.forgettable(name)) continue;
