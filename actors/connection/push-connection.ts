@@ -243,12 +243,13 @@ export class PushConnection implements Actor<Inbox>, Writer {
     if (!isMuted) reader.read(this.#handler);
     // Time that input spends waiting for the broker does not count against the client.
     const isHeldBack = reader.hasInput && (isMuted || reader.starved || this.#handler.paused);
-    const isActive = isHeldBack || reader.frames > framesBefore;
+    // The input of a client that has gone must make progress, or a blocked publisher would keep its session for good.
+    const isActive = (isHeldBack && reader.closeReason === null) || reader.frames > framesBefore;
     if (isActive && this.#idleMs !== null) this.#idleAt = now + this.#idleMs;
     if (!reader.hasInput) this.#frameAt = NEVER;
     else if (isActive || this.#frameAt === NEVER) this.#frameAt = now + FRAME_MS_MAX;
 
-    if (reader.closeReason !== null && !isHeldBack) this.end(reader.closeReason);
+    if (reader.closeReason !== null && (!isHeldBack || now >= this.#frameAt)) this.end(reader.closeReason);
     else if (now >= this.#writeAt) this.end('the client is not reading');
     else if (now >= this.#frameAt) this.end(`a frame was still incomplete after ${FRAME_MS_MAX} ms`);
     else if (now >= this.#idleAt) this.#interrupt('idle', `timed out after ${this.#idleMs ?? HELLO_MS_MAX} ms`);

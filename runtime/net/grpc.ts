@@ -4,7 +4,7 @@ import type { Socket } from 'node:net';
 import { Duplex } from 'node:stream';
 import { Server, ServerCredentials, type ServerDuplexStream } from '@grpc/grpc-js';
 import { CALL_EVENT, CALL_HEADER_BYTES, decodeCallFrame, encodeCallFrame } from '../../src/model/call-frames.ts';
-import { MIB } from '../../src/model/limits.ts';
+import { FRAME_MS_MAX, KIB, MIB } from '../../src/model/limits.ts';
 import type { GrpcOptions } from '../ports.ts';
 
 type Call = ServerDuplexStream<Buffer, Buffer>;
@@ -15,6 +15,8 @@ const CALLS_MAX = 512;
 const UNSENT_BYTES_MAX = 8 * MIB;
 /** Limits the input of unfinished messages, which the library buffers for each call. */
 const UNPARSED_BYTES_MAX = 64 * MIB;
+/** More input than this without a complete message is not HTTP/2 control traffic, and starts the frame timeout. */
+const UNTIMED_BYTES_MAX = 256 * KIB;
 const CHECK_MS = 250;
 /** Allowance for the HTTP/2 headers and control frames that accompany a message. */
 const FRAMING_BYTES = 4_096;
@@ -29,6 +31,10 @@ class CallStream extends Duplex {
   #output: Buffer = NO_BYTES;
   #unsent = 0;
   #parsed = 0;
+  /** The socket's input count at the last complete message. */
+  #readAtMessage = 0;
+  /** Since when a large message has been incomplete, in monotonic ms. */
+  #incompleteSince = performance.now();
   #stalled: (() => void) | null = null;
 
   constructor(socket: Socket) {
@@ -36,7 +42,11 @@ class CallStream extends Duplex {
     this.#socket = socket;
     this.#timer = setInterval(() => {
       this.#parsed = Math.min(this.#parsed, socket.bytesRead);
-      if (socket.bytesRead - this.#parsed > UNPARSED_BYTES_MAX) this.destroy();
+      const now = performance.now();
+      if (this.#paused.size > 0 || socket.bytesRead - this.#readAtMessage <= UNTIMED_BYTES_MAX)
+        this.#incompleteSince = now;
+      if (socket.bytesRead - this.#parsed > UNPARSED_BYTES_MAX || now - this.#incompleteSince > FRAME_MS_MAX)
+        this.destroy();
     }, CHECK_MS).unref();
   }
 
@@ -49,6 +59,8 @@ class CallStream extends Duplex {
     emit(CALL_EVENT.open, Buffer.from(JSON.stringify({ method, metadata: call.metadata.getMap() })));
     call.on('data', (message: Buffer) => {
       this.#parsed += message.length + FRAMING_BYTES;
+      this.#readAtMessage = this.#socket.bytesRead;
+      this.#incompleteSince = performance.now();
       if (!emit(CALL_EVENT.message, message)) this.#paused.add(call.pause());
     });
     call.on('end', () => emit(CALL_EVENT.end));

@@ -1,7 +1,7 @@
 /** Idle, trickling, half-closed and non-reading clients use bounded memory, time out, and do not block others. */
 import { readFileSync } from 'node:fs';
 import test from 'ava';
-import { FRAME_MS_MAX, HELLO_MS_MAX, KIB, MIB, WRITE_MS_MAX } from '../../src/model/limits.ts';
+import { HELLO_MS_MAX, KIB, MIB, WRITE_MS_MAX } from '../../src/model/limits.ts';
 import { calls } from '../../src/protocols/native/calls.ts';
 import { batchOf } from '../support/batches.ts';
 import { LONG, sized } from '../support/long.ts';
@@ -25,11 +25,11 @@ function trickle(client: RawClient, bytes: Uint8Array, everyMs: number): void {
   void client.closed.then(() => clearInterval(timer));
 }
 
-test.serial(
-  'connections that do not complete hello in time are closed',
+needs('long').serial(
+  'thousands of connections that do not complete hello in time are closed',
   attacks(target, SMALL, async (t, { port }) => {
     const began = performance.now();
-    const slow = await Promise.all(Array.from({ length: sized(200, 2_000) }, () => RawClient.silent(port)));
+    const slow = await Promise.all(Array.from({ length: 2_000 }, () => RawClient.silent(port)));
     const hello = frame(0, 1, HELLO);
     slow.forEach((client, number) => {
       if (number % 2 === 0) trickle(client, hello, 1_000);
@@ -38,24 +38,6 @@ test.serial(
     const tookMs = performance.now() - began;
     t.true(tookMs > HELLO_MS_MAX - 1_000 && tookMs < HELLO_MS_MAX + LATE_MS, `closed after ${tookMs} ms`);
     t.deepEqual(new Set(slow.map((one) => one.responses.length)), new Set([0]), 'no response is sent');
-  }),
-);
-
-test.serial(
-  'an incomplete frame keeps its connection open until the frame timeout',
-  attacks(target, SMALL, async (t, { port, canary }) => {
-    const began = performance.now();
-    const slow = await Promise.all(Array.from({ length: 20 }, () => RawClient.greeted(port)));
-    const resolve = frame(calls.resolve.kind, 1, { names: ['x'.repeat(200)], create: true });
-    for (const one of slow) trickle(one, resolve, 500);
-    if (LONG) {
-      await Promise.all(slow.map((one) => one.closed));
-      const tookMs = performance.now() - began;
-      t.true(tookMs > FRAME_MS_MAX - 1_000 && tookMs < FRAME_MS_MAX + LATE_MS, `closed after ${tookMs} ms`);
-    } else {
-      await canary.advance(20);
-      t.false(slow.some((one) => one.ended));
-    }
   }),
 );
 

@@ -29,7 +29,7 @@ export function frame(type: number, channel: number, payload: Uint8Array, end = 
   return writer.take();
 }
 
-function encode(step: Step): Uint8Array {
+export function encode(step: Step): Uint8Array {
   if (step instanceof Uint8Array) return step;
   const [name, { channel = name.startsWith('connection.') ? 0 : 1, properties = {}, ...fields } = {}] = step;
   const zeros = Object.entries<FieldType>(METHODS[name][2]).map(([key, type]) => [key, ZERO[type]]);

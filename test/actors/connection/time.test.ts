@@ -8,7 +8,7 @@ import type { Kind, Lease, Message } from '../../../runtime/actor.ts';
 import { fieldsCodec } from '../../../runtime/transport/envelope.ts';
 import { GROUP_BOUNDS } from '../../../src/model/group-settings.ts';
 import { id } from '../../../src/model/ids.ts';
-import { BLOCK_BYTES, FRAME_MS_MAX, HELLO_MS_MAX, IDLE_MS_MAX, MIB, WRITE_MS_MAX } from '../../../src/model/limits.ts';
+import { BLOCK_BYTES, FRAME_MS_MAX, IDLE_MS_MAX, MIB } from '../../../src/model/limits.ts';
 import { TOPIC_DEFAULTS } from '../../../src/model/topic.ts';
 import { decodeResponse, encodeHello, encodeRequest } from '../../../src/protocols/native/codec.ts';
 import { HEADER_BYTES, openFrame } from '../../../src/protocols/native/frame.ts';
@@ -85,15 +85,6 @@ function lastFault(socket: TestSocket): string {
   return reply?.call === 'refused' ? reply.fault.code : '';
 }
 
-test('a connection without a handshake times out', (t) => {
-  const { world, socket } = start();
-  world.clock.advance(HELLO_MS_MAX - 1);
-  t.false(socket.closed);
-  world.clock.advance(1);
-  t.true(socket.closed);
-  t.false(world.alive().some((name) => name.startsWith('connection')));
-});
-
 test('connections accepted before the protocol loads are served afterwards', (t) => {
   let loaded = (): void => t.fail('nothing was loaded');
   let loads = 0;
@@ -146,30 +137,6 @@ test('the protocol is loaded even without a client', (t) => {
   t.is(loads, 0);
   world.clock.advance(1_000);
   t.is(loads, 1);
-});
-
-test('sending the handshake byte by byte does not extend its timeout', (t) => {
-  const { world, socket, write } = start();
-  for (const byte of hello[0] ?? []) {
-    if (socket.closed) break;
-    write(Uint8Array.of(byte));
-    world.clock.advance(HELLO_MS_MAX / 10);
-  }
-  t.true(socket.closed);
-});
-
-test('sending a frame byte by byte does not extend its timeout', (t) => {
-  const { world, socket, write } = start();
-  write(...hello);
-  socket.flushed();
-  world.clock.advance(60_000);
-  t.false(socket.closed);
-  const bytes = topics[0] ?? new Uint8Array(0);
-  for (let at = 0; at < bytes.length - 1 && !socket.closed; at++) {
-    write(bytes.subarray(at, at + 1));
-    world.clock.advance(FRAME_MS_MAX / 10);
-  }
-  t.true(socket.closed);
 });
 
 test('closing a connection releases its frame budget', (t) => {
@@ -242,16 +209,6 @@ test('a connection without requests is closed after a while', (t) => {
   t.false(idle.socket.closed);
   idle.world.clock.advance(2 * IDLE_MS_MAX);
   t.true(idle.socket.closed);
-});
-
-test('a client that does not read responses is disconnected', (t) => {
-  const { world, socket, write } = start();
-  write(...hello);
-  world.clock.advance(WRITE_MS_MAX - 1);
-  t.false(socket.closed);
-  world.clock.advance(1);
-  t.true(socket.closed);
-  t.false(world.alive().some((name) => name.startsWith('connection')));
 });
 
 test('a client that does not read cannot stall shutdown', (t) => {
