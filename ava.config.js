@@ -6,14 +6,26 @@ import { enablePrivateCompileCache } from './bin/compile-cache.js';
 enablePrivateCompileCache();
 
 /** These files take longest. They start first, so that the run does not end with one of them on its own. */
-const SLOW = /test.(package|cluster.lifecycle|simulation.simulation|cluster.workloads)\.test\.ts$/;
+const SLOW = [
+  'package',
+  'remote/stores',
+  'connections/real-limits',
+  'cluster/failover',
+  'cluster/lifecycle',
+  'cluster/simulation',
+  'cluster/workloads',
+  'simulation/simulation',
+  'maintenance/compaction',
+];
+const isSlow = (path) => SLOW.some((name) => path.replaceAll('\\', '/').endsWith(`/${name}.test.ts`));
 
 export default {
   extensions: ['ts'],
   files: ['test/**/*.test.ts'],
+  require: ['./test/support/preload.ts'],
   timeout: '300s',
   // Many files wait for timers or disks, so two share a core. The upper limit bounds the memory of their nodes.
   concurrency: Math.min(8, 2 * availableParallelism()),
-  sortTestFiles: (a, b) => SLOW.test(b) - SLOW.test(a) || a.localeCompare(b),
+  sortTestFiles: (a, b) => isSlow(b) - isSlow(a) || a.localeCompare(b),
   workerThreads: false,
 };

@@ -28,6 +28,8 @@ interface Runtime {
 }
 
 const test = anyTest as TestFn<Installed>;
+/** Building, packing and installing take over a minute of CPU time, and need the registry. */
+const inCi = needs<Installed>('ci').serial;
 const run = promisify(execFile);
 
 test.before(async (t) => {
@@ -39,7 +41,9 @@ test.before(async (t) => {
   await npm(['install', '--prefer-offline', '--no-audit', '--no-fund', join(folder, tarball)], folder);
 });
 
-test.after.always((t) => rmSync(t.context.folder, { recursive: true, force: true }));
+test.after.always(({ context: { folder } }) => {
+  if (folder !== undefined) rmSync(folder, { recursive: true, force: true });
+});
 
 /** Runs npm and includes its output in the error. */
 async function npm(args: readonly string[], cwd: string): Promise<void> {
@@ -103,7 +107,7 @@ const tsc = (cwd: string, args: string): Promise<unknown> =>
     cwd,
   });
 
-test.serial('the broker, the CLI, the portal, zstd and the README example work on every Node', async (t) => {
+inCi('the broker, the CLI, the portal, zstd and the README example work on every Node', async (t) => {
   const { folder, nodes } = t.context;
   const bin = join(folder, 'node_modules', 'callboard', 'bin', 'callboard.js');
   writeFileSync(join(folder, 'example.js'), exampleIn('README.md'));
@@ -138,7 +142,7 @@ test.serial('the broker, the CLI, the portal, zstd and the README example work o
   }
 });
 
-test.serial('the embedding example works with import and with require on every Node', async (t) => {
+inCi('the embedding example works with import and with require on every Node', async (t) => {
   const { folder, nodes } = t.context;
   const example = exampleIn('docs/getting-started.md');
   const required = example.replace(/^import (.*) from (.*);/gm, 'const $1 = require($2);');
@@ -158,13 +162,13 @@ needs<Installed>('long').serial('the client examples apply each message once acr
   runClientExamples(t, t.context.folder, process.execPath),
 );
 
-test.serial('the plugin examples run as documented, and the sinks survive a crash', async (t) => {
+inCi('the plugin examples run as documented, and the sinks survive a crash', async (t) => {
   const { folder, nodes } = t.context;
   // The other plugin tests cover the first, which is this process's own.
   for (const { path } of LONG ? nodes : nodes.slice(-1)) await runPluginExamples(t, folder, path);
 });
 
-test.serial('the types compile in ES module and CommonJS projects that install nothing else', async (t) => {
+inCi('the types compile in ES module and CommonJS projects that install nothing else', async (t) => {
   const { folder } = t.context;
   const program = `import { connect, type Message } from 'callboard'; import { startNode } from 'callboard/node';
     import { definePlugin } from 'callboard/plugin'; definePlugin({ name: 'typed' });
@@ -177,7 +181,7 @@ test.serial('the types compile in ES module and CommonJS projects that install n
   await t.notThrowsAsync(tsc(folder, '--strict --lib es2020 --module commonjs typed.cts'));
 });
 
-test.serial('the source uses only JavaScript built-ins that Node 20 has', async (t) => {
+inCi('the source uses only JavaScript built-ins that Node 20 has', async (t) => {
   await t.notThrowsAsync(
     tsc(root, '-p tsconfig.build.json --lib es2023,es2024.string,es2024.sharedmemory,esnext.disposable'),
   );

@@ -67,7 +67,7 @@ async function startPrometheus(t: ExecutionContext) {
   return apiClient(`http://${address}`);
 }
 
-needs('prometheus').serial(
+needs('ci', 'prometheus').serial(
   'Prometheus scrapes every node, evaluates the rules, and has data for every dashboard query',
   async (t) => {
     const server = await startPrometheus(t);

@@ -20,6 +20,7 @@ import { errors } from '../../src/protocols/kafka/faults.ts';
 import { append, fetched } from '../support/kafka/requests.ts';
 import { Wire } from '../support/kafka/wire.ts';
 import { sized } from '../support/long.ts';
+import { needs } from '../support/optional.ts';
 import { attacks, type Target, targetOf } from './target.ts';
 
 const target = targetOf(test);
@@ -127,7 +128,7 @@ const opening: readonly (readonly [name: string, settings: Readonly<Record<strin
   ['other-codec', { 'compression.type': 'uncompressed' }],
 ];
 
-test.serial(
+needs('ci').serial(
   'decompression bombs are rejected on produce and never stored',
   attacks(target, BOUNDS, async (t, on) =>
     withWire(on, async (wire) => {
@@ -144,7 +145,7 @@ test.serial(
   ),
 );
 
-test.serial(
+needs('ci').serial(
   'decompressing a large valid batch uses bounded memory',
   attacks(target, BOUNDS, async (t, on) =>
     withWire(on, async (wire) => {
@@ -176,7 +177,7 @@ async function stored(by: Wire, name: string): Promise<Buffer[]> {
 /** Skips the base offset and leader epoch, which the broker sets. */
 const asSent = (batch: Uint8Array): string => Buffer.from(batch.subarray(16)).toString('base64');
 
-test.serial(
+needs('ci').serial(
   'compaction keeps batches that it cannot decompress and compacts the others',
   attacks(target, BOUNDS, async (t, on) =>
     withWire(on, async (wire) => {

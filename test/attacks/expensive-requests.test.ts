@@ -2,6 +2,7 @@
 import test from 'ava';
 import { COMMIT_METADATA_CHARS_MAX, REQUESTS_IN_FLIGHT_MAX } from '../../src/model/limits.ts';
 import { sized } from '../support/long.ts';
+import { needs } from '../support/optional.ts';
 import { codeOf, type Fields, partsOf, RawClient } from './raw-client.ts';
 import { attacks, type Target, targetOf } from './target.ts';
 
@@ -17,7 +18,7 @@ async function withTopic(on: Target, partitions: number, run: (by: RawClient, to
 }
 
 for (const call of ['offsets', 'describeTopic'] as const)
-  test.serial(
+  needs('ci').serial(
     `each concurrent ${call} request for thousands of partitions succeeds or gets OVERLOADED`,
     attacks(target, { peakMib: 160, leftMib: 160 }, (t, on) =>
       withTopic(on, PARTITIONS, async (client, topic) => {
@@ -36,7 +37,7 @@ for (const call of ['offsets', 'describeTopic'] as const)
     ),
   );
 
-test.serial(
+needs('ci').serial(
   'large responses are not built while the client is not reading',
   attacks(target, { peakMib: 192, leftMib: 192 }, (t, on) =>
     withTopic(on, 2_000, async (client, topic) => {

@@ -3,6 +3,7 @@ import test from 'ava';
 import { FETCH_SESSIONS_MAX, MIB, PARTITIONS_PER_REQUEST_MAX, WAIT_MS_MAX } from '../../src/model/limits.ts';
 import { HELLO_KIND } from '../../src/protocols/native/calls/hello.ts';
 import { LONG, sized } from '../support/long.ts';
+import { needs } from '../support/optional.ts';
 import { codeOf, type Fields, frame, HELLO, partsOf, RawClient, type RawResponse } from './raw-client.ts';
 import { attacks, SMALL, type Target, targetOf } from './target.ts';
 
@@ -23,7 +24,7 @@ const codesOf = (responses: readonly RawResponse[]): Record<string, number> => {
   return counts;
 };
 
-test.serial(
+needs('ci').serial(
   'every repeated hello is rejected',
   attacks(target, SMALL, async (t, { port }) => {
     const client = await RawClient.greeted(port);
@@ -39,7 +40,7 @@ test.serial(
   }),
 );
 
-test.serial(
+needs('ci').serial(
   'short-lived connections leak nothing',
   attacks(target, SMALL, async (t, { port }) => {
     for (let opened = 0; opened < sized(250, 20_000); opened += 50) {
@@ -54,7 +55,7 @@ test.serial(
   }),
 );
 
-test.serial(
+needs('ci').serial(
   'connections over the limit get OVERLOADED while existing ones keep working',
   attacks(target, SMALL, async (t, { port }) => {
     const all = await Promise.all(
@@ -79,7 +80,7 @@ test.serial(
   }),
 );
 
-test.serial(
+needs('ci').serial(
   'requests over the in-flight limit are back-pressured, and each gets a response',
   attacks(target, { peakMib: 96, leftMib: 96 }, async (t, { port, canary }) => {
     const client = await RawClient.greeted(port);
@@ -96,7 +97,7 @@ test.serial(
   }),
 );
 
-test.serial(
+needs('ci').serial(
   'excessive wait times are rejected, and pending waits end with their connection',
   attacks(target, SMALL, async (t, { port }) => {
     const client = await RawClient.greeted(port);
@@ -114,7 +115,7 @@ test.serial(
   }),
 );
 
-test.serial(
+needs('ci').serial(
   'fetch sessions are limited, and at most two fetches wait per session',
   attacks(target, SMALL, async (t, { port }) => {
     const client = await RawClient.greeted(port);
@@ -130,7 +131,7 @@ test.serial(
   }),
 );
 
-test.serial(
+needs('ci').serial(
   'repeatedly adding and dropping session partitions leaks nothing',
   attacks(target, { peakMib: 128, leftMib: 128 }, async (t, { port }) => {
     const client = await RawClient.greeted(port);
@@ -153,7 +154,7 @@ test.serial(
   }),
 );
 
-test.serial(
+needs('ci').serial(
   'the cost of a request for unknown partitions is linear in its size',
   attacks(target, { peakMib: 96, leftMib: 96 }, async (t, on) => {
     const client = await RawClient.greeted(on.port);
@@ -200,7 +201,7 @@ async function joinAll(on: Target, members: number): Promise<RawResponse[]> {
   return responses;
 }
 
-test.serial(
+needs('ci').serial(
   'abandoned members expire, after which the group can be deleted',
   attacks(target, { peakMib: 96, leftMib: 96 }, async (t, on) => {
     const members = sized(200, 5_000);
@@ -216,7 +217,7 @@ test.serial(
   }),
 );
 
-test.serial(
+needs('ci').serial(
   'heartbeats from unknown members change nothing, whatever their epoch',
   attacks(target, SMALL, async (t, { port }) => {
     const client = await RawClient.greeted(port);

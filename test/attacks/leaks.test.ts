@@ -9,6 +9,7 @@ import { calls } from '../../src/protocols/native/calls.ts';
 import type { NativeCallName } from '../../src/requests/request.ts';
 import { batchOf, smallBatch } from '../support/batches.ts';
 import { sized } from '../support/long.ts';
+import { needs } from '../support/optional.ts';
 import { codeOf, frame, partsOf, RawClient } from './raw-client.ts';
 import { attacks, type Target, targetOf } from './target.ts';
 
@@ -110,7 +111,7 @@ function said(port: number, bytes: Uint8Array | string, heard: (piece: Buffer) =
   });
 }
 
-test.serial(
+needs('ci').serial(
   "responses never contain another client's data",
   attacks(target, { peakMib: 128, leftMib: 128 }, async (t, on) => {
     const heard = new LeakScanner();

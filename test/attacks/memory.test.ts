@@ -8,6 +8,7 @@ import test, { type ExecutionContext } from 'ava';
 import { KIB, MIB } from '../../src/model/limits.ts';
 import { batchOf } from '../support/batches.ts';
 import { sized } from '../support/long.ts';
+import { needs } from '../support/optional.ts';
 import { codeOf, type Fields, partsOf, RawClient } from './raw-client.ts';
 import { attacks, type Target, targetOf } from './target.ts';
 
@@ -94,12 +95,12 @@ async function largeBatches(t: ExecutionContext, on: Target): Promise<void> {
   t.is(await remove(on, 'large'), '');
 }
 
-test.serial(
+needs('ci').serial(
   'large batches from many connections use bounded memory',
   attacks(target, { peakMib: 232, leftMib: 232 }, largeBatches),
 );
 
-test.serial(
+needs('ci').serial(
   'slow consumers use bounded memory while producers write',
   attacks(target, { peakMib: 128, leftMib: 128 }, async (t, on) => {
     const topic = await create(on, 'sipped', 2);
@@ -111,7 +112,7 @@ test.serial(
   }),
 );
 
-test.serial(
+needs('ci').serial(
   'a thousand active partitions use bounded memory',
   attacks(target, { peakMib: 160, leftMib: 160 }, async (t, on) => {
     const topic = await create(on, 'many', 1_000);
@@ -136,7 +137,7 @@ async function storeInBoth(port: number, topic: number, bytes: Uint8Array, timeo
   return Promise.all(responses).finally(() => client.close());
 }
 
-test.serial(
+needs('ci').serial(
   'a full in-memory topic rejects writes without starving other topics',
   attacks(target, { peakMib: 160, leftMib: 160 }, async (t, on) => {
     const client = await RawClient.greeted(on.port);
@@ -162,7 +163,7 @@ test.serial(
 /** Higher by default, because the short run does not touch all arena pages the first time. */
 const AGAIN_MIB = sized(128, 48);
 
-test.serial(
+needs('ci').serial(
   'repeating the load reuses the memory',
   attacks(target, { peakMib: AGAIN_MIB, leftMib: AGAIN_MIB }, largeBatches),
 );

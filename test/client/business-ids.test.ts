@@ -1,16 +1,16 @@
-/** Moves a business id between two clusters: standalone nodes, or three nodes each with TEST_LONG. */
+/** Moves a business id between two clusters: standalone nodes, or three nodes each with TEST_CI. */
 import { setTimeout as sleep } from 'node:timers/promises';
 import test from 'ava';
 import { cli } from '../../src/cli/index.ts';
 import { BusinessId, connect } from '../../src/client/index.ts';
 import { startCluster } from '../../src/testing/cluster.ts';
 import { testConsole, testDependencies } from '../support/console.ts';
-import { LONG, sized } from '../support/long.ts';
+import { CI, sized } from '../support/long.ts';
 import { until } from '../support/until.ts';
 import { embedded, numbers, valuesIn } from './embedded.ts';
 
 async function start() {
-  if (!LONG) return embedded();
+  if (!CI) return embedded();
   const cluster = await startCluster({ settings: { 'cluster.failureTimeoutMs': 10_000 } });
   const client = await connect({ servers: cluster.servers });
   return { client, server: cluster.servers.join(), stop: () => client.close().finally(() => cluster.stop()) };

@@ -38,7 +38,11 @@ test('each Kubernetes pod has valid settings and finds itself in cluster.join', 
 });
 
 for (const [transport, need] of [['embedded'], ['nats.conf', 'nats']] as const) {
-  needs('openssl', need)(`two nodes replicate with a token and TLS: ${transport}`, async (t) => {
+  needs(
+    'ci',
+    'openssl',
+    need,
+  )(`two nodes replicate with a token and TLS: ${transport}`, async (t) => {
     const folder = mkdtempSync(join(tmpdir(), 'callboard-deploy-'));
     t.teardown(() => rmSync(folder, { recursive: true }));
     execFileSync(pathOf('make-secrets.sh'), { cwd: folder, stdio: 'ignore' });

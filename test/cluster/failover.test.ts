@@ -52,11 +52,11 @@ async function produceDuringKills(t: ExecutionContext, nats?: Awaited<ReturnType
   for (const { log } of cluster.nodes) t.is(log.match(/.*"level":"error".*/g), null);
 }
 
-needs('librdkafka').serial('embedded transport: nothing is lost or duplicated when nodes are killed', (t) =>
+needs('ci', 'librdkafka').serial('embedded transport: nothing is lost or duplicated when nodes are killed', (t) =>
   produceDuringKills(t),
 );
 
-needs('librdkafka', 'nats').serial(
+needs('ci', 'librdkafka', 'nats').serial(
   'NATS servers: nothing is lost or duplicated when nodes and a server are killed',
   async (t) => {
     const nats = await startNatsServers(3);

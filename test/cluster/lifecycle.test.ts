@@ -4,13 +4,13 @@ import { execFile } from 'node:child_process';
 import { rmSync } from 'node:fs';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { promisify } from 'node:util';
-import test from 'ava';
 import { connect } from '../../src/client/index.ts';
 import { startNode } from '../../src/node.ts';
 import { startCluster } from '../../src/testing/cluster.ts';
 import { restoreFolder } from '../compatibility/fixtures.ts';
 import { sized } from '../support/long.ts';
 import { BIN } from '../support/node.ts';
+import { needs } from '../support/optional.ts';
 import { until } from '../support/until.ts';
 
 const cli = async (...args: string[]) => (await promisify(execFile)(process.execPath, [BIN, ...args])).stdout;
@@ -34,7 +34,7 @@ async function contents(server: string) {
   return { messages: messages.trim().split('\n').sort(), offsets: partitions.map(({ committed }) => committed) };
 }
 
-test('a standalone folder becomes a cluster whose data outlives that folder and the quorum', async (t) => {
+needs('ci')('a standalone folder becomes a cluster whose data outlives that folder and the quorum', async (t) => {
   const [data, copy] = [restoreFolder(), restoreFolder()];
   for (const folder of [data, copy]) t.teardown(() => rmSync(folder, { recursive: true, force: true }));
   const standalone = await startNode({ ...STANDALONE, data: copy });

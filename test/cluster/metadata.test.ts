@@ -1,9 +1,9 @@
 /** The naming service of three real nodes: replication of metadata, controller failover, a lost disk and a lost quorum. */
 import { setTimeout as sleep } from 'node:timers/promises';
-import test from 'ava';
 import { type Admin, connect } from '../../src/client/index.ts';
 import { startCluster } from '../../src/testing/cluster.ts';
 import type { TestNode } from '../../src/testing/test-node.ts';
+import { needs } from '../support/optional.ts';
 
 async function withAdmin<T>(node: TestNode, use: (admin: Admin) => Promise<T>) {
   const client = await connect({ server: node.server });
@@ -19,19 +19,22 @@ async function create(node: TestNode, name: string) {
     await withAdmin(node, (admin) => admin.createTopic(name)).catch(() => sleep(100));
 }
 
-test('metadata survives the loss of the controller and its disk, and stays readable without a quorum', async (t) => {
-  const cluster = await startCluster({ settings: (node) => ({ shards: node === 2 ? 2 : 1 }) });
-  t.teardown(() => cluster.stop());
-  await create(cluster.node(3), 'a');
-  await cluster.node(1).wipe();
-  await create(cluster.node(2), 'b');
-  await cluster.restart(1);
-  t.deepEqual(await topicsOn(cluster.node(1)), ['a', 'b']);
+needs('ci')(
+  'metadata survives the loss of the controller and its disk, and stays readable without a quorum',
+  async (t) => {
+    const cluster = await startCluster({ settings: (node) => ({ shards: node === 2 ? 2 : 1 }) });
+    t.teardown(() => cluster.stop());
+    await create(cluster.node(3), 'a');
+    await cluster.node(1).wipe();
+    await create(cluster.node(2), 'b');
+    await cluster.restart(1);
+    t.deepEqual(await topicsOn(cluster.node(1)), ['a', 'b']);
 
-  await create(cluster.node(1), 'c');
-  await cluster.node(2).stop();
-  await create(cluster.node(1), 'd');
-  await cluster.kill(3);
-  t.deepEqual(await topicsOn(cluster.node(1)), ['a', 'b', 'c', 'd']);
-  for (const node of cluster.nodes) t.notRegex(node.log, /"level":"error"/);
-});
+    await create(cluster.node(1), 'c');
+    await cluster.node(2).stop();
+    await create(cluster.node(1), 'd');
+    await cluster.kill(3);
+    t.deepEqual(await topicsOn(cluster.node(1)), ['a', 'b', 'c', 'd']);
+    for (const node of cluster.nodes) t.notRegex(node.log, /"level":"error"/);
+  },
+);

@@ -2,7 +2,7 @@
 
 import test from 'ava';
 import { metadata } from '../../src/protocols/kafka/calls/metadata.ts';
-import { LONG } from '../support/long.ts';
+import { CI } from '../support/long.ts';
 import { until } from '../support/until.ts';
 import { openCluster } from './real-cluster.ts';
 import { settled } from './settled.ts';
@@ -26,7 +26,7 @@ test('an operator adds a node, moves partitions to it, and drains and removes an
   t.regex(await callboard('partition transfer pair 0 --to 3'), /on nodes 3, 4; node 3 leads/);
   t.regex(await callboard('topic describe pair'), /LEADER +REPLICAS.*\n +0 +\d+ +3 +3,4 /);
   t.regex(await callboard('cluster rebalance --dry-run'), /4,\d,\d +planned/);
-  if (LONG) {
+  if (CI) {
     t.regex(await callboard('cluster rebalance'), /planned[\s\S]*balanced/);
     t.regex(await callboard('cluster rebalance --dry-run'), /Nothing to move/);
   }

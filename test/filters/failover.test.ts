@@ -1,14 +1,14 @@
-/** Lookups, filters and half messages across the loss of each node. Three nodes under TEST_LONG, otherwise one. */
+/** Lookups, filters and half messages across the loss of each node. Three nodes under TEST_CI, otherwise one. */
 import test from 'ava';
 import { connect } from '../../src/client/index.ts';
 import { MIB } from '../../src/model/limits.ts';
 import { startCluster } from '../../src/testing/index.ts';
-import { sized } from '../support/long.ts';
+import { CI } from '../support/long.ts';
 import { until } from '../support/until.ts';
 import { indexFiles, range, sendOrders, valuesFound } from './orders.ts';
 
 test('results stay exact, and half messages are published once', async (t) => {
-  const nodes = sized(1, 3);
+  const nodes = CI ? 3 : 1;
   const cluster = await startCluster({
     nodes,
     settings: { 'scheduler.checkIntervalMs': 500, 'scheduler.checksMax': 1_000 },

@@ -2,7 +2,9 @@
 import { readdirSync, readFileSync, statSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import test, { type ExecutionContext } from 'ava';
+import { cli } from '../../src/cli/index.ts';
 import { type Client, connect } from '../../src/client/index.ts';
+import { testConsole, testDependencies } from '../support/console.ts';
 import { sized } from '../support/long.ts';
 import { callboard, TestNode } from '../support/node.ts';
 
@@ -101,7 +103,9 @@ test('verify detects a flipped bit in every file', async (t) => {
       writeFileSync(path, bytes);
     };
     flip();
-    const { code, stdout } = await callboard(['log', 'verify', node.data]);
+    const console = testConsole();
+    const code = await cli(['log', 'verify', node.data], testDependencies(), console);
+    const stdout = console.out();
     flip();
     t.is(code, 5, `${file}: ${stdout}`);
     t.true(stdout.includes(`damage: ${file} `), stdout);

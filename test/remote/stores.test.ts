@@ -27,16 +27,16 @@ import {
 
 const STORES = [
   ['folder', startFolder],
-  ['s3', startSeaweed, 'weed'],
+  ['s3', startSeaweed, 'ci', 'weed'],
   ['hdfs', startHdfs, 'hdfs'],
 ] as const;
 
-for (const [name, start, need] of STORES) {
+for (const [name, start, ...all] of STORES) {
   let starting: Promise<StoreServer> | undefined;
   const server = (): Promise<StoreServer> => (starting ??= start());
   test.after.always(async () => (await starting)?.stop());
 
-  needs(need).serial(`${name}: stores, reads, lists and deletes objects`, async (t) => {
+  needs(...all).serial(`${name}: stores, reads, lists and deletes objects`, async (t) => {
     const { store } = await server();
     const bytes = randomBytes(9 * MIB);
     await store.put('a/b/one', bytes);
@@ -55,7 +55,7 @@ for (const [name, start, need] of STORES) {
     t.deepEqual((await store.list('many')).sort(), names.sort());
   });
 
-  needs(need).serial(`${name}: a message that retention deleted is found, downloaded and restored`, async (t) => {
+  needs(...all).serial(`${name}: a message that retention deleted is found, downloaded and restored`, async (t) => {
     const { client, archive, stop } = await startBroker((await server()).settings);
     t.teardown(stop);
     await client.admin().createTopic('orders', { settings: { archive: true, segmentBytes: MIB } });
@@ -82,7 +82,7 @@ for (const [name, start, need] of STORES) {
   });
 
   if (name !== 'folder')
-    needs(need).serial(`${name}: wrong credentials stop the node from starting`, async (t) => {
+    needs(...all).serial(`${name}: wrong credentials stop the node from starting`, async (t) => {
       const settings = { ...(await server()).settings, 'remote.secretKey': 'wrong', 'remote.user': 'stranger' };
       await t.throwsAsync(startBroker(settings), { message: /cannot use remote.url .*(Signature|Permission denied)/ });
     });

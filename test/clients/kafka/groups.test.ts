@@ -106,8 +106,9 @@ for (const kind of memberKinds.filter((each) => each.static && !each.name.endsWi
     t.pass();
   });
 
+// Each starts a node of its own, so the repetitions for librdkafka are left to CI.
 for (const kind of memberKinds.filter((each) => each.givesUp !== true))
-  needs(kind.need)(`${kind.name}: commits survive a node kill, and members resume`, async (t) => {
+  needs(kind.need, kind.need && 'ci')(`${kind.name}: commits survive a node kill, and members resume`, async (t) => {
     const own = await TestNode.start({
       shards: 1,
       flags: ['--topics-partitions', String(PARTITIONS), '--log-level', 'error'],

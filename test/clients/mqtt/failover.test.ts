@@ -6,6 +6,7 @@ import { startCluster } from '../../../src/testing/index.ts';
 import { LONG, sized } from '../../support/long.ts';
 import { persistent, Wire, willOf } from '../../support/mqtt-wire.ts';
 import { TestNode } from '../../support/node.ts';
+import { needs } from '../../support/optional.ts';
 import { until } from '../../support/until.ts';
 
 test.serial('sessions, packet ids, retained messages and wills survive a snapshot and a kill', async (t) => {
@@ -37,7 +38,7 @@ test.serial('sessions, packet ids, retained messages and wills survive a snapsho
   await watcher.expectNothing();
 });
 
-test.serial('with a node of three killed under load, QoS 1 loses nothing and QoS 2 arrives once', async (t) => {
+needs('ci').serial('with a node of three killed under load, QoS 1 loses nothing and QoS 2 arrives once', async (t) => {
   const cluster = await startCluster({ settings: { 'mqtt.port': 0, 'cluster.failureTimeoutMs': 5_000 } });
   const clients: MqttClient[] = [];
   t.teardown(async () => {
