@@ -25,6 +25,11 @@ export function adminHostOf(
     logger,
     isController: () => system.ready && (!isClustered(settings) || system.counters.total('cluster_controller') > 0),
     ask: (node, name, message, timeoutMs) => system.ask({ node: id(node), name, incarnation: 0 }, message, timeoutMs),
+    async startSchemaProcess(memoryBytes, receive) {
+      const { startWorkerProcess } = await import('../runtime/processes/worker-process.ts');
+      const module = new URL(`./schema-process${import.meta.url.slice(-3)}`, import.meta.url);
+      return startWorkerProcess(module, memoryBytes, receive);
+    },
     async connect(principal) {
       const { connect } = await import('./client/client.ts');
       return connect({

@@ -37,6 +37,7 @@ type AddRoute = <Path extends string, Query extends TProperties, Body extends TP
     /** Absent on a public route. */
     readonly session: Session;
     readonly request: FastifyRequest;
+    readonly reply: FastifyReply;
   }) => Promise<unknown>,
 ) => void;
 
@@ -134,6 +135,7 @@ export class Api {
             body: validated('body', body, request.body ?? {}),
             session: this.#sessions.get(request) as Session,
             request,
+            reply,
           });
           return reply.code(status ?? (result === undefined ? 204 : 200)).send(result);
         },

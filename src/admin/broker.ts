@@ -9,7 +9,15 @@ import type { DocumentWrite, MetadataDocument } from '../model/metadata/document
 import type { ArchivePage, ArchiveQuery } from '../model/remote.ts';
 import type { MonitorQuery, MonitorResults } from '../requests/monitoring.ts';
 import type { ReplyOf, Request } from '../requests/request.ts';
+import type { JobRequest, JobResponse } from '../schemas/jobs.ts';
 import type { Settings } from '../settings.ts';
+
+export interface SchemaProcess {
+  send(request: JobRequest): void;
+  kill(reason: string): void;
+  /** Resolves with the reason. */
+  readonly ended: Promise<string>;
+}
 
 /** What the node provides. */
 export interface AdminHost {
@@ -19,6 +27,10 @@ export interface AdminHost {
   readonly logger: { warn(fields: Record<string, unknown>, message: string): void };
   /** Absent without `remote.url`. */
   readonly searchArchive?: ((query: ArchiveQuery) => Promise<ArchivePage<Message>>) | undefined;
+  readonly startSchemaProcess: (
+    memoryBytes: number,
+    receive: (response: JobResponse) => void,
+  ) => Promise<SchemaProcess>;
   /** True on the cluster's controller and on a standalone node. */
   isController(): boolean;
   ask(

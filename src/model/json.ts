@@ -53,10 +53,9 @@ function fitsDouble(literal: string): boolean {
 
 /**
  * Like `JSON.parse`, but a number that a double would change becomes an {@link ExactNumber}.
- * @throws SyntaxError, or RangeError if the text nests more than {@link JSON_DEPTH_MAX} levels.
+ * @throws SyntaxError
  */
 export function parseExact(text: string): unknown {
-  if (nestsTooDeep(text)) throw new RangeError(`the JSON nests more than ${JSON_DEPTH_MAX} levels deep`);
   const rounded: unknown = JSON.parse(text);
   // Node 20 does not show a reviver the source text. Parse a copy in which those numbers are strings, and compare.
   const token = /"|-?\d[\d.e+-]*/gi;

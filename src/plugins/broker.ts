@@ -72,8 +72,19 @@ export class Broker {
   }
 
   /** Returns no documents if the namespace still has `knownVersion` after `waitMs`. */
-  readDocuments(namespace: string, knownVersion = -1, waitMs = 0): Promise<OfType<MetadataResponse, 'documents'>> {
-    return this.ask(metadataCacheAddress(this.node, 0), { type: 'readDocuments', namespace, knownVersion, waitMs });
+  readDocuments(
+    namespace: string,
+    knownVersion = -1,
+    waitMs = 0,
+    changesOnly?: true,
+  ): Promise<OfType<MetadataResponse, 'documents'>> {
+    return this.ask(metadataCacheAddress(this.node, 0), {
+      type: 'readDocuments',
+      namespace,
+      knownVersion,
+      waitMs,
+      ...(changesOnly && { changesOnly }),
+    });
   }
 
   writeDocuments(

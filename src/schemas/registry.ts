@@ -1,8 +1,9 @@
-/** One version of the schema registry, with its queries. Error codes are those of Confluent's REST API. */
+/** A node's copy of the schema registry, with its queries. Error codes are those of Confluent's REST API. */
 import type { DocumentWrite, MetadataDocument } from '../model/metadata/documents.ts';
 import {
   type CompatibilityLevel,
   type Schema,
+  type SchemaBinding,
   type SchemaDocuments,
   type SubjectVersion,
   schemaDocumentKey,
@@ -45,37 +46,98 @@ const formats = {
   JSON: () => import('./formats/json.ts'),
   PROTOBUF: () => import('./formats/protobuf.ts'),
 };
-export const formatOf = async ({ schemaType }: Schema): Promise<SchemaFormat> => (await formats[schemaType]()).format;
+export const formatOf = async ({ schemaType }: Pick<Schema, 'schemaType'>): Promise<SchemaFormat> =>
+  (await formats[schemaType]()).format;
+
+export type TypedSource = SchemaSource & Pick<Schema, 'schemaType'>;
+
+export const sourceChars = ({ text, references }: SchemaSource): number =>
+  references.reduce((sum, reference) => sum + reference.text.length, text.length);
 
 const DOCUMENT_OVERHEAD_CHARS = 100;
 
 type Kind = keyof SchemaDocuments;
+export type SubjectsVersion = SubjectVersion & { readonly subject: string };
+
+/** A response to `readDocuments`. */
+export interface RegistryUpdate {
+  readonly version: number;
+  readonly documents: readonly MetadataDocument[];
+  /** Present if `documents` has only those that changed. */
+  readonly deleted?: readonly string[] | undefined;
+}
+
+export function splitKey(key: string): [kind: Kind, name: string] {
+  const slash = key.indexOf('/');
+  return [key.slice(0, slash) as Kind, key.slice(slash + 1)];
+}
+
+const LINKS = {
+  toId: (id: number) => `id ${id}`,
+  toVersion: (subject: string, version: number) => `version ${version} ${subject}`,
+  toSubject: (subject: string) => `subject ${subject}`,
+};
+
+/** What a document points at. */
+function linksOf(kind: Kind, value: unknown): string[] {
+  if (kind === 'subject') return (value as SubjectVersion[]).map(({ id }) => LINKS.toId(id));
+  if (kind === 'schema') return (value as Schema).references.map((one) => LINKS.toVersion(one.subject, one.version));
+  return kind === 'topic'
+    ? [...(value as SchemaBinding).key, ...(value as SchemaBinding).value].map(LINKS.toSubject)
+    : [];
+}
 
 export class Registry {
-  readonly #values: ReadonlyMap<string, unknown>;
+  readonly #documents = new Map<Kind, Map<string, { readonly value: unknown; readonly chars: number }>>();
+  /** The names of the documents that have each link. */
+  readonly #linked = new Map<string, Set<string>>();
   /** The version of the documents' namespace. */
-  readonly version: number;
+  version = 0;
   /** Total length of the documents. */
-  readonly chars: number;
+  chars = 0;
 
-  constructor(documents: readonly MetadataDocument[] = [], version = 0) {
-    this.#values = new Map(documents.map(({ key, json }) => [key, JSON.parse(json)]));
+  /** Takes time in proportion to the update. One that is outdated is ignored. */
+  apply({ version, documents, deleted }: RegistryUpdate): void {
+    if (version <= this.version) return;
     this.version = version;
-    this.chars = documents.reduce((sum, { key, json }) => sum + DOCUMENT_OVERHEAD_CHARS + key.length + json.length, 0);
+    if (deleted === undefined) {
+      this.#documents.clear();
+      this.#linked.clear();
+      this.chars = 0;
+    }
+    for (const key of deleted ?? []) this.#remove(...splitKey(key));
+    for (const { key, json } of documents) {
+      const [kind, name] = splitKey(key);
+      this.#remove(kind, name);
+      const document = { value: JSON.parse(json), chars: DOCUMENT_OVERHEAD_CHARS + key.length + json.length };
+      this.#documents.set(kind, (this.#documents.get(kind) ?? new Map()).set(name, document));
+      this.chars += document.chars;
+      for (const link of linksOf(kind, document.value))
+        this.#linked.set(link, (this.#linked.get(link) ?? new Set()).add(name));
+    }
   }
 
-  has(key: string): boolean {
-    return this.#values.has(key);
+  #remove(kind: Kind, name: string): void {
+    const document = this.#documents.get(kind)?.get(name);
+    if (document === undefined) return;
+    this.#documents.get(kind)?.delete(name);
+    this.chars -= document.chars;
+    for (const link of linksOf(kind, document.value)) {
+      const names = this.#linked.get(link);
+      if (names?.delete(name) && names.size === 0) this.#linked.delete(link);
+    }
   }
 
   get<K extends Kind>(kind: K, name: string | number): SchemaDocuments[K] | undefined {
-    return this.#values.get(schemaDocumentKey(kind, name)) as SchemaDocuments[K] | undefined;
+    return this.#documents.get(kind)?.get(String(name))?.value as SchemaDocuments[K] | undefined;
   }
 
-  entries<K extends Kind>(kind: K): [name: string, value: SchemaDocuments[K]][] {
-    const prefix = schemaDocumentKey(kind, '');
-    const found = [...this.#values].filter(([key]) => key.startsWith(prefix));
-    return found.map(([key, value]) => [key.slice(prefix.length), value as SchemaDocuments[K]]);
+  count(kind: Kind): number {
+    return this.#documents.get(kind)?.size ?? 0;
+  }
+
+  get lastId(): number {
+    return this.get('lastId', '') ?? 0;
   }
 
   schema(id: number): Schema {
@@ -105,30 +167,36 @@ export class Registry {
     return found;
   }
 
-  allVersions(withDeleted = false): (SubjectVersion & { readonly subject: string })[] {
-    const subjects = this.entries('subject').map(([subject]) => subject);
-    return subjects.sort().flatMap((subject) => this.history(subject, withDeleted).map((one) => ({ subject, ...one })));
+  allVersions(withDeleted = false): SubjectsVersion[] {
+    return this.#versionsOf(this.#documents.get('subject')?.keys() ?? [], withDeleted);
+  }
+
+  /** The versions that have this schema. */
+  usesOf(id: number, withDeleted = false): SubjectsVersion[] {
+    return this.#versionsOf(this.#linked.get(LINKS.toId(id)) ?? [], withDeleted).filter((one) => one.id === id);
+  }
+
+  #versionsOf(subjects: Iterable<string>, withDeleted: boolean): SubjectsVersion[] {
+    return [...subjects]
+      .sort()
+      .flatMap((subject) => this.history(subject, withDeleted).map((one) => ({ subject, ...one })));
   }
 
   /** Ids of the schemas that reference a version. */
   referencedBy(subject: string, version: number, withDeleted = false): number[] {
-    const ids = new Set(this.allVersions(withDeleted).map(({ id }) => id));
-    return [...ids].filter((id) =>
-      this.schema(id).references.some((one) => one.subject === subject && one.version === version),
-    );
+    const ids = [...(this.#linked.get(LINKS.toVersion(subject, version)) ?? [])].map(Number);
+    return ids.filter((id) => this.usesOf(id, withDeleted).length > 0);
   }
 
   topicsBoundTo(subject: string): string[] {
-    return this.entries('topic').flatMap(([topic, { key, value }]) =>
-      [...key, ...value].includes(subject) ? topic : [],
-    );
+    return [...(this.#linked.get(LINKS.toSubject(subject)) ?? [])];
   }
 
   compatibility(subject: string): CompatibilityLevel {
     return this.get('compatibility', subject) ?? this.get('compatibility', '') ?? 'BACKWARD';
   }
 
-  source(schema: Schema): SchemaSource {
+  source(schema: Schema): TypedSource {
     const texts = new Map<string, string>();
     const visit = ({ references }: Schema): void => {
       for (const { name, subject, version } of references) {
@@ -139,7 +207,8 @@ export class Registry {
       }
     };
     visit(schema);
-    return { text: schema.schema, references: [...texts].map(([name, text]) => ({ name, text })) };
+    const references = [...texts].map(([name, text]) => ({ name, text }));
+    return { schemaType: schema.schemaType, text: schema.schema, references };
   }
 }
 

@@ -19,9 +19,11 @@ async function subjectCheck(registry: Registry, subject: string, { encoding }: S
   for (const { id, version } of registry.versions(subject)) {
     const schema = registry.schema(id);
     const format = await formatOf(schema);
+    // The registry changes in place, so the texts are taken now.
+    const source = registry.source(schema);
     let validate: Validate | undefined;
     versions.set(id, (payload, framed) => {
-      validate ??= format.compile(registry.source(schema));
+      validate ??= format.compile(source);
       const problem = validate(payload, framed);
       return problem && `${subject} version ${version}: ${problem}`;
     });

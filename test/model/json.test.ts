@@ -30,5 +30,4 @@ test('only brackets outside strings count as nesting', (t) => {
   const nested = (depth: number, inner = '') => '['.repeat(depth) + inner + ']'.repeat(depth);
   t.false(nestsTooDeep(nested(JSON_DEPTH_MAX, JSON.stringify('\\"[{'))));
   t.true(nestsTooDeep(nested(JSON_DEPTH_MAX, '"]]\\\\",{}')));
-  t.throws(() => parseExact(nested(20_000)), { instanceOf: RangeError, message: /256 levels/ });
 });

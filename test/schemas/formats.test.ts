@@ -1,10 +1,9 @@
-/** Payload validation and compatibility rules of the three schema languages. */
+/** Payload validation of the two binary schema languages. */
 import test from 'ava';
 import avsc from 'avsc';
 import fc from 'fast-check';
 import protobufjs from 'protobufjs';
 import { format as avro } from '../../src/schemas/formats/avro.ts';
-import { format as json } from '../../src/schemas/formats/json.ts';
 import { format as protobuf } from '../../src/schemas/formats/protobuf.ts';
 import { serializeProtobuf } from '../../src/schemas/formats/protobuf-file.ts';
 
@@ -66,43 +65,4 @@ test('Protobuf checks wire types and required fields, with well-known imports', 
   t.is(validate(Buffer.from('0a020a00', 'hex'), false), 'field at.seconds: wire type is 2; expected 0 for int64');
   t.is(validate(Buffer.alloc(0), false), 'field at: is required');
   t.deepEqual(protobuf.decode(schema, Buffer.from('000a020805', 'hex')), { at: { seconds: '5' } });
-});
-
-test('Protobuf fields may be renamed and widened, but not change their encoding', (t) => {
-  const after = (from: string, to: string) =>
-    protobuf.incompatibilities(source(PROTO.replaceAll(from, to)), source(PROTO));
-  t.deepEqual(after('sint32 sizes', 'sint64 lengths'), []);
-  t.deepEqual(after('string name', 'int32 name'), ['field Item.name: int32 cannot read string']);
-  t.deepEqual(after('Item', 'Thing'), ['message shop.Item is missing']);
-});
-
-test('a JSON Schema can read a narrower one, but not the reverse', (t) => {
-  const closed = (properties: object) => ({ type: 'object', properties, additionalProperties: false });
-  const tree = (type: string) => ({
-    $ref: '#/$defs/node',
-    $defs: { node: closed({ size: { type }, next: { $ref: '#/$defs/node' } }) },
-  });
-  const pairs = [
-    [{ type: 'number' }, { type: 'integer' }],
-    [{ enum: [1, 2] }, { const: 1 }],
-    [{ items: { maxLength: 9 } }, { items: { maxLength: 5 } }],
-    [{}, { required: ['a'] }],
-    [{}, { properties: { a: { type: 'string' } } }],
-    [closed({ a: {}, b: {} }), closed({ a: {} })],
-    [{ anyOf: [{ type: 'null' }, { type: 'string' }] }, { type: 'string' }],
-    [tree('number'), tree('integer')],
-  ];
-  for (const [wide, narrow] of pairs) {
-    t.deepEqual(json.incompatibilities(source(wide), source(narrow)), []);
-    t.notDeepEqual(json.incompatibilities(source(narrow), source(wide)), [], JSON.stringify(narrow));
-  }
-});
-
-test('JSON errors give the path of the field', (t) => {
-  const schema = {
-    $schema: 'https://json-schema.org/draft/2020-12/schema',
-    $async: true,
-    prefixItems: [{ required: ['a'] }],
-  };
-  t.is(json.compile(source(schema))(Buffer.from('[{}]'), false), "field 0.a: must have required property 'a'");
 });

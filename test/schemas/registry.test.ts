@@ -78,6 +78,47 @@ test.serial('bad requests get the error codes that Confluent clients expect', as
   t.like(await bind('a', { value: ['bad'] }), { error: { message: "Subject 'bad' not found." } });
 });
 
+test.serial('other spellings of a schema share its id, also after a restart', async (t) => {
+  const { id } = await register('spelled', { ...record(ID), name: 'shop.Item' });
+  await node.kill();
+  await node.startAgain();
+  const other = { ...record({ ...ID, type: { type: 'int' } }), namespace: 'shop' };
+  t.like(await http('POST', '/registry/subjects/spelled', { schema: JSON.stringify(other) }), { id, version: 1 });
+  t.deepEqual(await register('respelled', other), { id, version: 1 });
+  t.like(await register('respelled', { ...other, doc: 'An item.' }), { id: Number(id) + 1, version: 2 });
+});
+
+test.serial('deletedOnly lists only deleted entries, and a config update may omit the level', async (t) => {
+  for (const subject of ['gone', 'partly'])
+    for (const doc of ['1', '2']) await register(subject, { ...record(ID), doc });
+  await http('DELETE', '/registry/subjects/gone');
+  await http('DELETE', '/registry/subjects/partly/versions/1');
+  t.deepEqual(await http('GET', '/registry/subjects?deletedOnly=true'), ['gone']);
+  t.deepEqual(await http('GET', '/registry/subjects/partly/versions?deletedOnly=true'), [1]);
+  await http('PUT', '/registry/config/partly', { compatibility: 'FULL' });
+  t.deepEqual(await http('PUT', '/registry/config/partly', { normalize: true }), { normalize: true });
+  t.deepEqual(await http('GET', '/registry/config/partly'), { compatibilityLevel: 'FULL' });
+  t.like(await http('PUT', '/registry/config/partly', { alias: 'other' }), { error_code: 42205 });
+});
+
+test.serial('deep JSON is a client error, and large numbers keep their digits', async (t) => {
+  const post = async (path: string, body: string) => (await fetch(base + path, { method: 'POST', body })).text();
+  const deep = '['.repeat(20_000) + ']'.repeat(20_000);
+  t.regex(await post('/api/v1/queues', `{"name":"q","topics":["t"],"settings":{"backoff":${deep}}}`), /256 levels/);
+  for (const schemaType of ['JSON', 'AVRO'])
+    t.like(await register('deep', {}, { schemaType, schema: `{"default":${deep}}` }), { error_code: 42201 });
+  const value = '{"id":1234567890123456789}';
+  await client.admin().createTopic('ids');
+  await post('/api/v1/topics/ids/messages', `{"messages":[{"value":${value},"timestamp":1.7e12}]}`);
+  t.deepEqual(await readTexts(client, 'ids', 1), [value]);
+  const { id } = await register('ids', {}, { schemaType: 'JSON' });
+  const framed = Buffer.concat([Buffer.of(0, 0, 0, 0, Number(id)), Buffer.from(value)]).toString('base64');
+  t.is(
+    await post('/api/v1/schemas/decode', `{"value":"${framed}"}`),
+    `{"id":${id},"schemaType":"JSON","value":${value}}`,
+  );
+});
+
 test.serial('a binding applies at once, to routed records too, and survives a crash', async (t) => {
   await register('priced', { properties: { price: { type: 'number' } }, required: ['price'] }, { schemaType: 'JSON' });
   await bind('orders.eu', { value: ['priced'] });
@@ -131,3 +172,19 @@ needs('serializers').serial("confluent-kafka's serializers round-trip, and a rej
   }
   t.regex(node.output, /rejected a record for \S+: .*field /);
 });
+
+needs('librdkafka').serial(
+  "confluent-kafka's serializers find the schemas that were registered from files",
+  async (t) => {
+    const script = fileURLToPath(new URL('./from-files.py', import.meta.url));
+    const { stdout } = await promisify(execFile)('python3', [script, node.kafka, base]);
+    const modes = ['lookup', 'auto', 'latest', 'fresh'];
+    const expected = { equal: true, error: null, versions: [1], sameId: true };
+    t.deepEqual(
+      JSON.parse(stdout),
+      Object.fromEntries(
+        ['avro', 'json', 'protobuf'].flatMap((type) => modes.map((mode) => [`${type}-${mode}`, expected])),
+      ),
+    );
+  },
+);

@@ -1,12 +1,13 @@
 /** Binds subjects to topics, decodes messages, and mounts the schema registry at /registry. */
 import { Type } from '@sinclair/typebox';
 import { checkName, isInternal } from '../../model/topic.ts';
-import { bind } from '../../schemas/changes.ts';
-import { documentWrite, formatOf, type Registry } from '../../schemas/registry.ts';
+import { bind, type Workspace } from '../../schemas/changes.ts';
+import { JobFailure } from '../../schemas/jobs.ts';
+import { documentWrite, type Registry } from '../../schemas/registry.ts';
 import { FRAME_BYTES, schemaIdOf } from '../../schemas/validator.ts';
 import { type Api, oneOf, PAGE, page } from '../api.ts';
 import { invalid, notFound } from '../errors.ts';
-import { confluentApi, SUBJECT } from '../schemas/confluent-api.ts';
+import { confluentApi, resourceOf, SUBJECT } from '../schemas/confluent-api.ts';
 import { RegistryStore } from '../schemas/store.ts';
 
 const subjects = (part: string) =>
@@ -25,26 +26,24 @@ function bindingOf(registry: Registry, topic: string) {
   return binding;
 }
 
-async function decode(registry: Registry, payload: Buffer): Promise<object> {
+/** Returns JSON text, so that numbers keep their digits. */
+async function decode({ registry, run }: Workspace, payload: Buffer): Promise<string> {
   const id = schemaIdOf(payload);
   if (id === null) throw invalid('value', 'does not start with a schema id');
-  const schema = registry.schema(id);
-  const format = await formatOf(schema);
-  try {
-    return {
-      id,
-      schemaType: schema.schemaType,
-      value: format.decode(registry.source(schema), payload.subarray(FRAME_BYTES)),
-    };
-  } catch (error) {
-    throw invalid('value', `cannot be decoded with schema ${id}: ${(error as Error).message}`);
-  }
+  const source = registry.source(registry.schema(id));
+  const value = await run('decode', source, payload.subarray(FRAME_BYTES)).catch((error: unknown) => {
+    throw error instanceof JobFailure
+      ? invalid('value', `cannot be decoded with schema ${id}: ${error.message}`)
+      : error;
+  });
+  return `{"id":${id},"schemaType":"${source.schemaType}","value":${value}}`;
 }
 
 export function schemaRoutes(api: Api): void {
   const store = new RegistryStore(api.broker);
   const access = 'delegated';
   api.fastify.register(confluentApi(api, store), { prefix: '/registry' });
+  api.fastify.addHook('onClose', async () => store.close());
 
   api.get(
     '/schemas',
@@ -69,7 +68,11 @@ export function schemaRoutes(api: Api): void {
       access,
       body: { value: Type.String({ description: 'Base64.' }) },
     },
-    async ({ body }) => decode(await store.read(), Buffer.from(body.value, 'base64')),
+    async ({ session, body, reply }) => {
+      const json = await decode(await store.workspaceOf(session.principal), Buffer.from(body.value, 'base64'));
+      reply.type('application/json');
+      return json;
+    },
   );
 
   api.get(
@@ -87,7 +90,12 @@ export function schemaRoutes(api: Api): void {
       session.require('alterConfigs', { type: 'topic', name });
       if (!checkName('topic', name).ok || isInternal(name)) throw invalid('name', 'must be the name of a user topic');
       if (body.value.length + body.key.length === 0) throw invalid('value', 'or key must name a subject');
-      const binding = await store.change((registry) => bind(registry, name, body));
+      const binding = await store.change(session.principal, ({ registry }) => {
+        // A binding restricts who may change and delete the subject, so it needs the same right as those.
+        for (const subject of [...body.value, ...body.key])
+          if (!registry.topicsBoundTo(subject).includes(name)) session.require('alterConfigs', resourceOf(subject));
+        return bind(registry, name, body);
+      });
       session.audit('bindSchema', 'topic', name);
       return binding;
     },
@@ -97,9 +105,10 @@ export function schemaRoutes(api: Api): void {
     { summary: 'Stop validating publishes to a topic', access },
     async ({ session, params: { name } }) => {
       session.require('alterConfigs', { type: 'topic', name });
-      await store.change((registry) => ({
+      await store.change(session.principal, ({ registry }) => ({
         result: bindingOf(registry, name),
         writes: [documentWrite('topic', name, null)],
+        isRemoval: true,
       }));
       session.audit('unbindSchema', 'topic', name);
     },

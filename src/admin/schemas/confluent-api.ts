@@ -1,18 +1,45 @@
 /** The REST API of Confluent's Schema Registry, as a fastify plugin. Any logged-in user may read it. */
 import { Type } from '@sinclair/typebox';
 import type { FastifyPluginAsync, FastifyRequest } from 'fastify';
-import { CLUSTER } from '../../model/access.ts';
+import { CLUSTER, type Resource } from '../../model/access.ts';
 import { KIB } from '../../model/limits.ts';
-import { COMPATIBILITY_LEVELS, SCHEMA_TYPES, type Schema, type SubjectVersion } from '../../model/metadata/schemas.ts';
-import { type Change, checkSchema, deleteVersions, idOf, incompatibilities, register } from '../../schemas/changes.ts';
-import { documentWrite, type Registry, RegistryError } from '../../schemas/registry.ts';
+import {
+  COMPATIBILITY_LEVELS,
+  isSerialized,
+  SCHEMA_TYPES,
+  type Schema,
+  type SubjectVersion,
+} from '../../model/metadata/schemas.ts';
+import {
+  type Change,
+  checkSchema,
+  deleteVersions,
+  findVersion,
+  incompatibilities,
+  pinned,
+  register,
+  type Workspace,
+} from '../../schemas/changes.ts';
+import { JobFailure } from '../../schemas/jobs.ts';
+import { documentWrite, RegistryError, type SubjectsVersion } from '../../schemas/registry.ts';
 import { type Api, oneOf, validated } from '../api.ts';
+import { mapConcurrently } from '../broker.ts';
 import { ApiError, toApiError } from '../errors.ts';
 import type { Session } from '../session.ts';
 import type { RegistryStore } from './store.ts';
 
 const CONTENT_TYPE = 'application/vnd.schemaregistry.v1+json';
 const SUBJECT_CHARS_MAX = 500;
+const UNSUPPORTED_CONFIG = [
+  'alias',
+  'compatibilityGroup',
+  'compatibilityPolicy',
+  'defaultMetadata',
+  'overrideMetadata',
+  'defaultRuleSet',
+  'overrideRuleSet',
+  'validateFields',
+];
 
 export const SUBJECT = Type.String({ minLength: 1, maxLength: SUBJECT_CHARS_MAX });
 const SCHEMA_BODY = Type.Object({
@@ -24,8 +51,7 @@ const SCHEMA_BODY = Type.Object({
   }),
 });
 
-interface Call {
-  readonly registry: Registry;
+interface Call extends Workspace {
   /** Empty on routes without a subject. */
   readonly subject: string;
   readonly params: { readonly id?: string; readonly version?: string };
@@ -34,25 +60,31 @@ interface Call {
   /** Whether a query parameter is `true`. */
   flag(name: string): boolean;
   /** Authorizes, applies and audits a change of the subject. */
-  change<T>(operation: string, decide: (registry: Registry) => Change<T> | Promise<Change<T>>): Promise<T>;
+  change<T>(operation: string, decide: () => Change<T> | Promise<Change<T>>): Promise<T>;
 }
 
-function submittedSchema({ body }: Call, registry: Registry): Promise<Schema> {
+function submittedSchema({ body, registry }: Call): Schema {
   if (body.ruleSet || Number(body.id) > 0)
     throw new RegistryError('notPermitted', 'Rule sets and imported ids are not supported');
   const given = Object.fromEntries(Object.entries(body).filter(([, value]) => value !== null && value !== ''));
   try {
-    return checkSchema(registry, validated('body', SCHEMA_BODY, given));
+    return pinned(registry, validated('body', SCHEMA_BODY, given));
   } catch (error) {
     throw new RegistryError('invalidSchema', (error as Error).message);
   }
 }
 
-async function schemaJson({ registry, query }: Call, id: number): Promise<Schema> {
+/** A Protobuf schema is returned as text or, on request, as a descriptor, whichever way it was registered. */
+async function schemaJson({ registry, query, run }: Call, id: number): Promise<Schema> {
   const schema = registry.schema(id);
-  if (query.format !== 'serialized' || schema.schemaType !== 'PROTOBUF') return schema;
-  const { serializeProtobuf } = await import('../../schemas/formats/protobuf-file.ts');
-  return { ...schema, schema: serializeProtobuf(registry.source(schema)) };
+  const wanted = query.format === 'serialized' ? 'serialized' : 'text';
+  if (schema.schemaType !== 'PROTOBUF' || isSerialized(schema.schema) === (wanted === 'serialized')) return schema;
+  const converted = await run('convertProtobuf', registry.source(schema), wanted).catch((error: unknown) => {
+    throw error instanceof JobFailure
+      ? new RegistryError('invalidSchema', `Cannot convert schema ${id}: ${error.message}`)
+      : error;
+  });
+  return { ...schema, schema: converted };
 }
 
 const versionJson = async (call: Call, { id, version }: SubjectVersion) => ({
@@ -63,10 +95,13 @@ const versionJson = async (call: Call, { id, version }: SubjectVersion) => ({
 });
 const namedVersion = ({ registry, subject, params, flag }: Call) =>
   registry.find(subject, params.version ?? '', flag('deleted'));
-const listedVersions = ({ registry, query, flag }: Call) =>
-  registry
-    .allVersions(flag('deleted'))
-    .filter(({ subject }) => subject.startsWith(String(query.subjectPrefix ?? '').replace(':*:', '')));
+const showsDeleted = ({ flag }: Call): boolean => flag('deleted') || flag('deletedOnly');
+const selected = <T extends SubjectVersion>({ flag }: Call, versions: readonly T[]): T[] =>
+  versions.filter(({ deleted }) => deleted || !flag('deletedOnly'));
+const listedVersions = (call: Call, versions: SubjectsVersion[] = call.registry.allVersions(showsDeleted(call))) =>
+  selected(call, versions).filter(({ subject }) =>
+    subject.startsWith(String(call.query.subjectPrefix ?? '').replace(':*:', '')),
+  );
 const subjectsOf = (versions: readonly { subject: string }[]): string[] => [
   ...new Set(versions.map(({ subject }) => subject)),
 ];
@@ -74,7 +109,10 @@ const subjectsOf = (versions: readonly { subject: string }[]): string[] => [
 function usesOfId(call: Call): { subject: string; version: number }[] {
   const wanted = Number(call.params.id);
   call.registry.schema(wanted);
-  return listedVersions(call).flatMap(({ id, subject, version }) => (id === wanted ? { subject, version } : []));
+  return listedVersions(call, call.registry.usesOf(wanted, showsDeleted(call))).map(({ subject, version }) => ({
+    subject,
+    version,
+  }));
 }
 
 function paged<T>({ query }: Call, items: readonly T[]): T[] {
@@ -87,7 +125,9 @@ async function testCompatibility(call: Call): Promise<object> {
   const { registry, subject, params } = call;
   const history = registry.history(subject);
   const versions = !params.version ? history : params.version === 'latest' ? history.slice(-1) : [namedVersion(call)];
-  const messages = await incompatibilities(registry, subject, await submittedSchema(call, registry), versions);
+  const schema = submittedSchema(call);
+  await checkSchema(call, schema);
+  const messages = await incompatibilities(call, subject, schema, versions);
   return { is_compatible: messages.length === 0, ...(call.flag('verbose') && { messages }) };
 }
 
@@ -95,6 +135,22 @@ function configJson({ registry, subject, flag }: Call): object {
   if (subject !== '' && !flag('defaultToGlobal') && registry.get('compatibility', subject) === undefined)
     throw new RegistryError('compatibilityNotConfigured', `Subject '${subject}' has no compatibility level of its own`);
   return { compatibilityLevel: registry.compatibility(subject) };
+}
+
+/** Members that are absent stay as they are. `normalize` needs no state, because schemas are always compared by meaning. */
+function putConfig({ change, subject, body }: Call): Promise<object> {
+  const unsupported = UNSUPPORTED_CONFIG.find((name) => body[name]);
+  if (unsupported !== undefined) throw new RegistryError('notPermitted', `${unsupported} is not supported`);
+  const given = body.compatibility ?? body.compatibilityLevel ?? undefined;
+  const compatibility = COMPATIBILITY_LEVELS.find(
+    (level) => typeof given === 'string' && level === given.toUpperCase(),
+  );
+  if (given !== undefined && compatibility === undefined)
+    throw new RegistryError('invalidCompatibility', `compatibility must be one of ${COMPATIBILITY_LEVELS.join(', ')}`);
+  return change('setCompatibility', () => ({
+    result: { compatibility, normalize: typeof body.normalize === 'boolean' ? body.normalize : undefined },
+    writes: compatibility === undefined ? [] : [documentWrite('compatibility', subject, compatibility)],
+  }));
 }
 
 /** A string is sent as it is, and any other result as JSON. */
@@ -107,15 +163,19 @@ const ROUTES: Readonly<Record<string, (call: Call) => unknown>> = {
     const versions = listedVersions(call).filter(
       ({ subject }, at, all) => !call.flag('latestOnly') || all[at + 1]?.subject !== subject,
     );
-    return paged(call, versions).map((one) => ({ ...one, ...call.registry.schema(one.id) }));
+    return mapConcurrently(paged(call, versions), async (one) => ({ ...one, ...(await schemaJson(call, one.id)) }));
   },
   'GET /schemas/ids/:id': (call) => schemaJson(call, Number(call.params.id)),
   'GET /schemas/ids/:id/schema': async (call) => (await schemaJson(call, Number(call.params.id))).schema,
   'GET /schemas/ids/:id/subjects': (call) => paged(call, subjectsOf(usesOfId(call))),
   'GET /schemas/ids/:id/versions': (call) => paged(call, usesOfId(call)),
-  'GET /subjects': (call) => paged(call, subjectsOf(listedVersions(call))),
+  'GET /subjects': (call) => {
+    const isListed = (subject: string): boolean =>
+      !call.flag('deletedOnly') || call.registry.history(subject).length === 0;
+    return paged(call, subjectsOf(listedVersions(call)).filter(isListed));
+  },
   'GET /subjects/:subject/versions': (call) =>
-    paged(call, call.registry.versions(call.subject, call.flag('deleted'))).map(({ version }) => version),
+    paged(call, selected(call, call.registry.versions(call.subject, showsDeleted(call)))).map(({ version }) => version),
   'GET /subjects/:subject/versions/:version': (call) => versionJson(call, namedVersion(call)),
   'GET /subjects/:subject/versions/:version/schema': async (call) =>
     (await schemaJson(call, namedVersion(call).id)).schema,
@@ -123,63 +183,50 @@ const ROUTES: Readonly<Record<string, (call: Call) => unknown>> = {
     call.registry.referencedBy(call.subject, namedVersion(call).version),
   'POST /subjects/:subject': async (call) => {
     const versions = call.registry.versions(call.subject, call.flag('deleted'));
-    const wanted = idOf(call.registry, await submittedSchema(call, call.registry));
-    const found = versions.findLast(({ id }) => id === wanted);
+    const found = await findVersion(call, versions, submittedSchema(call));
     if (found === undefined) throw new RegistryError('schemaNotFound', 'Schema not found');
     return versionJson(call, found);
   },
   'POST /subjects/:subject/versions': (call) =>
-    call.change('registerSchema', async (registry) =>
-      register(registry, call.subject, await submittedSchema(call, registry)),
-    ),
-  'DELETE /subjects/:subject': ({ change, subject, flag }) =>
-    change('deleteSubject', (registry) => deleteVersions(registry, subject, null, flag('permanent'))),
-  'DELETE /subjects/:subject/versions/:version': async ({ change, subject, params, flag }) =>
+    call.change('registerSchema', () => register(call, call.subject, submittedSchema(call))),
+  'DELETE /subjects/:subject': ({ change, registry, subject, flag }) =>
+    change('deleteSubject', () => deleteVersions(registry, subject, null, flag('permanent'))),
+  'DELETE /subjects/:subject/versions/:version': async ({ change, registry, subject, params, flag }) =>
     (
-      await change('deleteSchemaVersion', (registry) =>
+      await change('deleteSchemaVersion', () =>
         deleteVersions(registry, subject, params.version ?? '', flag('permanent')),
       )
     )[0],
   'POST /compatibility/subjects/:subject/versions/:version?': testCompatibility,
   'GET /config/:subject?': configJson,
-  'PUT /config/:subject?': ({ change, subject, body }) => {
-    const compatibility = COMPATIBILITY_LEVELS.find(
-      (level) => typeof body.compatibility === 'string' && level === body.compatibility.toUpperCase(),
-    );
-    if (compatibility === undefined)
-      throw new RegistryError(
-        'invalidCompatibility',
-        `compatibility must be one of ${COMPATIBILITY_LEVELS.join(', ')}`,
-      );
-    return change('setCompatibility', () => ({
-      result: { compatibility },
-      writes: [documentWrite('compatibility', subject, compatibility)],
-    }));
-  },
+  'PUT /config/:subject?': putConfig,
   'DELETE /config/:subject?': (call) =>
     call.change('resetCompatibility', () => ({
       result: configJson(call),
       writes: [documentWrite('compatibility', call.subject, null)],
+      isRemoval: true,
     })),
 };
 
+/** A subject has the rights of the topic that it is named after. */
+export const resourceOf = (subject: string): Resource => ({
+  type: 'topic',
+  name: subject.replace(/-(key|value)$/, ''),
+});
+
 /**
- * A subject has the rights of the topic that it is named after. Changing a bound subject changes what its topics
- * accept, so that needs the same right as changing their bindings.
+ * Changing a bound subject changes what its topics accept, so that needs the same right as changing their bindings. The
+ * subject's owner is exempt, or else the owner of a bound topic could lock the subject.
  */
 function changerOf(store: RegistryStore, session: Session, subject: string): Call['change'] {
   return async (operation, decide) => {
     if (subject === '') session.require('alterConfigs', CLUSTER);
-    else
-      session.require(operation === 'registerSchema' ? 'write' : 'alterConfigs', {
-        type: 'topic',
-        name: subject.replace(/-(key|value)$/, ''),
-      });
+    else session.require(operation === 'registerSchema' ? 'write' : 'alterConfigs', resourceOf(subject));
     let isChanged = false;
-    const result = await store.change(async (registry) => {
-      const change = await decide(registry);
+    const result = await store.change(session.principal, async ({ registry }) => {
+      const change = await decide();
       isChanged = change.writes.length > 0;
-      if (isChanged)
+      if (isChanged && !session.may('alterConfigs', resourceOf(subject)))
         for (const name of registry.topicsBoundTo(subject)) session.require('alterConfigs', { type: 'topic', name });
       return change;
     });
@@ -196,7 +243,7 @@ async function callOf(request: FastifyRequest, store: RegistryStore, session: Se
   const flag = (name: string): boolean => String(query[name]).toLowerCase() === 'true';
   const body = (typeof request.body === 'object' && (request.body as Call['body'])) || {};
   return {
-    registry: await store.read(),
+    ...(await store.workspaceOf(session.principal)),
     subject,
     params,
     query,

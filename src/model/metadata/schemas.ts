@@ -19,6 +19,9 @@ export interface Schema {
   readonly references: readonly { readonly name: string; readonly subject: string; readonly version: number }[];
 }
 
+/** A Protobuf schema is either `.proto` text or a FileDescriptorProto in base64. */
+export const isSerialized = (text: string): boolean => /^[A-Za-z0-9+/]+=*$/.test(text);
+
 export interface SubjectVersion {
   readonly version: number;
   readonly id: number;

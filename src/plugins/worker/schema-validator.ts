@@ -1,6 +1,6 @@
 /** The built-in interceptor that checks records against the schemas of their topic and of their route targets. */
 import { SCHEMAS_NAMESPACE } from '../../model/metadata/schemas.ts';
-import { Registry } from '../../schemas/registry.ts';
+import { Registry, splitKey } from '../../schemas/registry.ts';
 import { type CheckRecord, compileBinding } from '../../schemas/validator.ts';
 import { type Broker, LONG_POLL_MS } from '../broker.ts';
 import type { Plugin } from '../index.ts';
@@ -12,7 +12,7 @@ const DEADLINE_MS = 15_000;
 export class SchemaValidator {
   readonly #broker: Broker;
   readonly #checks = new Map<string, CheckRecord>();
-  #registry = new Registry();
+  readonly #registry = new Registry();
 
   readonly definition: Plugin<unknown> = {
     // Plugins cannot have a name like this.
@@ -43,13 +43,14 @@ export class SchemaValidator {
   /** Call before each batch, so that a schema can be used as soon as its registration has returned. */
   async catchUp(wanted: number): Promise<void> {
     while (this.#registry.version < wanted) {
-      const { documents, version } = await this.#broker.readDocuments(
-        SCHEMAS_NAMESPACE,
-        this.#registry.version,
-        LONG_POLL_MS,
-      );
-      if (version > this.#registry.version) this.#registry = new Registry(documents, version);
-      this.#checks.clear();
+      const update = await this.#broker.readDocuments(SCHEMAS_NAMESPACE, this.#registry.version, LONG_POLL_MS, true);
+      this.#registry.apply(update);
+      if (update.deleted === undefined) this.#checks.clear();
+      for (const key of [...update.documents.map((document) => document.key), ...(update.deleted ?? [])]) {
+        const [kind, name] = splitKey(key);
+        if (kind === 'topic') this.#checks.delete(name);
+        if (kind === 'subject') for (const topic of this.#registry.topicsBoundTo(name)) this.#checks.delete(topic);
+      }
     }
   }
 }

@@ -13,6 +13,10 @@ export interface SchemaSource {
 export type Validate = (payload: Buffer, framed: boolean) => string | null;
 
 export interface SchemaFormat {
+  /** Applies the rules for a new schema. Stored schemas may have been accepted under milder ones. @throws if it is invalid. */
+  check(source: SchemaSource): void;
+  /** Returns a text that is the same for all spellings of the schema. */
+  canonical(source: SchemaSource): string;
   /** @throws if the schema is invalid. */
   compile(source: SchemaSource): Validate;
   /** Converts a payload that followed a schema id to JSON data. @throws if it is invalid. */

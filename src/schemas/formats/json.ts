@@ -1,46 +1,55 @@
-/** JSON Schema, drafts 6, 7, 2019-09 and 2020-12. References resolve only within the registry, never over the network. */
+/** JSON Schema. */
 import { isUtf8 } from 'node:buffer';
-import { Ajv, type ErrorObject } from 'ajv';
-import { Ajv2019 } from 'ajv/dist/2019.js';
-import { Ajv2020 } from 'ajv/dist/2020.js';
-import formats from 'ajv-formats';
+import { JSON_DEPTH_MAX, nestsTooDeep, parseExact, stringifyExact } from '../../model/json.ts';
 import { describeProblem, type SchemaFormat } from './format.ts';
-import { jsonIncompatibilities } from './json-compatibility.ts';
+import { compareJsonSchemas } from './json-compatibility.ts';
+import { inPlace, LISTS, linkJsonSchema, MAPS, type Node, SINGLES } from './json-schema.ts';
+import { compileValidator } from './json-validator.ts';
 
-/** Removes `$schema`, because ajv knows only one spelling of each draft's URL. */
-function parse(text: string): { draft: string; schema: object | boolean } {
-  const parsed: unknown = JSON.parse(text);
-  if (typeof parsed === 'boolean') return { draft: '', schema: parsed };
-  if (typeof parsed !== 'object' || parsed === null || Array.isArray(parsed))
-    throw new Error('a JSON Schema must be an object or a boolean');
-  // With ajv's `$async` extension, validation would return a promise, which looks like success.
-  const { $schema = '', $async: _, ...schema } = parsed as Record<string, unknown>;
-  return { draft: String($schema), schema };
-}
-
-function describe({ instancePath, params, message = 'is invalid' }: ErrorObject): string {
-  const property = params.missingProperty ?? params.additionalProperty ?? params.unevaluatedProperty ?? [];
-  return describeProblem(instancePath.split('/').slice(1).concat(property), message);
+/** Refuses a schema that refers to itself without descending into the value, because validation would never end. */
+function refuseEndlessLoop(root: Node): void {
+  const finished = new Map<Node, boolean>();
+  const reachable = new Set([root]);
+  const visit = (node: Node): void => {
+    if (finished.get(node) === false) throw new Error('a reference leads back to itself for the same value');
+    if (typeof node === 'boolean' || finished.has(node)) return;
+    finished.set(node, false);
+    for (const part of inPlace(node)) visit(part);
+    finished.set(node, true);
+    const members = [...SINGLES, ...LISTS].flatMap((key) => node[key] ?? []);
+    for (const member of members.concat(MAPS.flatMap((key) => [...(node[key]?.values() ?? [])]))) reachable.add(member);
+  };
+  for (const node of reachable) visit(node);
 }
 
 export const format: SchemaFormat = {
-  compile({ text, references }) {
-    const { draft, schema } = parse(text);
-    const Validator = draft.includes('2020-12') ? Ajv2020 : draft.includes('2019-09') ? Ajv2019 : Ajv;
-    const ajv = new Validator({ strict: false, logger: false, ownProperties: true, inlineRefs: false });
-    formats.default(ajv);
-    for (const reference of references) ajv.addSchema(parse(reference.text).schema, reference.name);
-    const validate = ajv.compile(schema);
+  check(source) {
+    const root = linkJsonSchema(source);
+    refuseEndlessLoop(root);
+    compileValidator(root);
+  },
+  canonical: ({ text }) => stringifyExact(parseExact(text), true),
+  compile(source) {
+    const validate = compileValidator(linkJsonSchema(source));
     return (payload) => {
       if (!isUtf8(payload)) return 'not valid JSON: the text is not UTF-8';
       try {
-        return validate(JSON.parse(payload.toString())) ? null : describe(validate.errors?.[0] as ErrorObject);
+        return validate(payload.toString());
       } catch (error) {
+        if (error instanceof RangeError) return 'the value nests too deeply';
+        if (!(error instanceof SyntaxError)) return 'the validator failed on this value';
         // The parser's message can quote the payload, which must stay out of the node's log.
         return `not valid JSON${/ at position \d+/.exec((error as Error).message)?.[0] ?? ''}`;
       }
     };
   },
-  decode: (_source, payload) => JSON.parse(payload.toString()),
-  incompatibilities: jsonIncompatibilities,
+  decode(_source, payload) {
+    const text = payload.toString();
+    if (nestsTooDeep(text)) throw new Error(`it nests more than ${JSON_DEPTH_MAX} levels deep`);
+    return parseExact(text);
+  },
+  incompatibilities: (reader, writer) =>
+    compareJsonSchemas(linkJsonSchema(reader), linkJsonSchema(writer)).map(({ path, text }) =>
+      describeProblem(path, text),
+    ),
 };

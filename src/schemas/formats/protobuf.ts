@@ -1,28 +1,19 @@
-/** Protobuf validation and compatibility. Payloads are walked here, because protobufjs's decoder ignores wire types. */
+/** Protobuf schemas. Payloads are walked here, because protobufjs's decoder ignores wire types. */
 import { isUtf8 } from 'node:buffer';
 import protobuf from 'protobufjs';
 import { DEPTH_MAX, locateProblem, type SchemaFormat } from './format.ts';
-import { messagesIn, parseProtobuf } from './protobuf-file.ts';
+import { compareProtobuf } from './protobuf-compatibility.ts';
+import { FIELD_NUMBER_MAX, type MessageDescriptor } from './protobuf-descriptor.ts';
+import { linkProtobuf, messagesIn } from './protobuf-file.ts';
+import { entryFields, type Field } from './protobuf-options.ts';
+import { printProtobuf } from './protobuf-printer.ts';
 
 const VARINT = 0;
 const LENGTH_DELIMITED = 2;
 const START_GROUP = 3;
 const WIRE_TYPES: Readonly<Record<string, number>> = protobuf.types.basic;
-/** Types within a row can replace each other. */
-const INTERCHANGEABLE = [
-  ['int32', 'int64', 'uint32', 'uint64', 'bool', 'enum'],
-  ['sint32', 'sint64'],
-  ['fixed32', 'sfixed32'],
-  ['fixed64', 'sfixed64'],
-  ['string', 'bytes'],
-];
 
 type Path = (string | number)[];
-type Field = Pick<protobuf.Field, 'name' | 'type' | 'resolvedType'> & {
-  repeated?: boolean;
-  required?: boolean;
-  keyType?: string;
-};
 
 function checkMessage(fields: Readonly<Record<number, Field>>, bytes: Uint8Array, path: Path): void {
   if (path.length > DEPTH_MAX) throw new Error(`nested more than ${DEPTH_MAX} levels deep`);
@@ -46,12 +37,8 @@ function checkMessage(fields: Readonly<Record<number, Field>>, bytes: Uint8Array
   throw new Error('is required');
 }
 
-function checkField(
-  { type, resolvedType, keyType, repeated }: Field,
-  wireType: number,
-  reader: protobuf.Reader,
-  path: Path,
-): void {
+function checkField(field: Field, wireType: number, reader: protobuf.Reader, path: Path): void {
+  const { type, resolvedType, keyType, repeated } = field;
   const isMessage = resolvedType instanceof protobuf.Type;
   const expected = isMessage || keyType !== undefined ? LENGTH_DELIMITED : (WIRE_TYPES[type] ?? VARINT);
   if (repeated && wireType === LENGTH_DELIMITED && expected !== LENGTH_DELIMITED) {
@@ -60,53 +47,43 @@ function checkField(
   } else if (isMessage && wireType === START_GROUP) reader.skipType(wireType);
   else if (wireType !== expected) throw new Error(`wire type is ${wireType}; expected ${expected} for ${type}`);
   else if (keyType !== undefined) {
-    const entry = { 1: { name: 'key', type: keyType, resolvedType: null }, 2: { name: 'value', type, resolvedType } };
-    checkMessage(entry, reader.bytes(), path);
+    const [key, value] = entryFields(field);
+    checkMessage({ 1: key, 2: value }, reader.bytes(), path);
   } else if (isMessage) checkMessage(resolvedType.fieldsById, reader.bytes(), path);
   else if (type !== 'string') reader.skipType(wireType);
   else if (!isUtf8(reader.bytes())) throw new Error('the string is not UTF-8');
 }
 
 /** Reads Confluent's message indexes: a count, then one index per nesting level. An empty list means the first message. */
-function readMessageType(messages: protobuf.Type[], reader: protobuf.Reader): protobuf.Type {
+function readMessageType(messages: readonly protobuf.Type[], reader: protobuf.Reader): protobuf.Type {
   let candidates = messages;
   let type = messages[0];
   for (let left = reader.sint32(); left !== 0 && type !== undefined; left--) {
     type = candidates[reader.sint32()];
-    candidates = messagesIn(type?.nestedArray ?? []);
+    candidates = type ? messagesIn(type) : [];
   }
   if (type === undefined) throw new Error('the schema has no message with that index');
   return type;
 }
 
-function encodingOf({ type, resolvedType, keyType }: Field): string {
-  const name = resolvedType instanceof protobuf.Enum ? 'enum' : (resolvedType?.fullName ?? type);
-  return `${keyType ?? ''} ${INTERCHANGEABLE.find((row) => row.includes(name))?.[0] ?? name}`;
-}
-
-function* compareMessages(readers: protobuf.Type[], writers: protobuf.Type[]): Generator<string> {
-  for (const writer of writers) {
-    const reader = readers.find(({ fullName }) => fullName === writer.fullName);
-    if (reader === undefined) {
-      yield `message ${writer.fullName.slice(1)} is missing`;
-      continue;
+/** The rules of protoc that linking does not need. */
+function checkNumbers(messages: readonly MessageDescriptor[]): void {
+  for (const { name: owner, field, nestedType, reservedRange, reservedName } of messages) {
+    for (const { name, number } of field) {
+      if (!(number >= 1 && number <= FIELD_NUMBER_MAX))
+        throw new Error(`the number of ${owner}.${name} is ${number}; expected 1 to ${FIELD_NUMBER_MAX}`);
+      if (reservedName.includes(name) || reservedRange.some(({ start, end }) => number >= start && number < end))
+        throw new Error(`the name or number of ${owner}.${name} is reserved`);
     }
-    for (const field of reader.fieldsArray) {
-      const written = writer.fieldsById[field.id];
-      const name = `field ${reader.name}.${field.name}`;
-      if (field.required && !written?.required) yield `${name}: is required, but may be missing`;
-      if (written === undefined) continue;
-      if (encodingOf(field) !== encodingOf(written)) yield `${name}: ${field.type} cannot read ${written.type}`;
-      if (written.repeated && !field.repeated && field.type in protobuf.types.packed)
-        yield `${name}: cannot read a packed list`;
-    }
-    yield* compareMessages(messagesIn(reader.nestedArray), messagesIn(writer.nestedArray));
+    checkNumbers(nestedType);
   }
 }
 
 export const format: SchemaFormat = {
+  check: (source) => checkNumbers(linkProtobuf(source).descriptor.messageType),
+  canonical: (source) => printProtobuf(linkProtobuf(source)),
   compile(source) {
-    const messages = messagesIn(parseProtobuf(source).declared);
+    const { messages } = linkProtobuf(source);
     return (payload, framed) =>
       locateProblem((path) => {
         const reader = protobuf.Reader.create(payload);
@@ -117,10 +94,8 @@ export const format: SchemaFormat = {
   },
   decode(source, payload) {
     const reader = protobuf.Reader.create(payload);
-    const type = readMessageType(messagesIn(parseProtobuf(source).declared), reader);
+    const type = readMessageType(linkProtobuf(source).messages, reader);
     return type.toObject(type.decode(reader), { longs: String, enums: String, bytes: String, json: true });
   },
-  incompatibilities: (reader, writer) => [
-    ...compareMessages(messagesIn(parseProtobuf(reader).declared), messagesIn(parseProtobuf(writer).declared)),
-  ],
+  incompatibilities: (reader, writer) => compareProtobuf(linkProtobuf(reader).messages, linkProtobuf(writer).messages),
 };
