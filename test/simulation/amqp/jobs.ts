@@ -99,7 +99,7 @@ class Jobs {
   }
 
   /**
-   * Takes the oldest archived jobs again and again, without acks. They predate the faults: a newer message can be
+   * Holds the oldest archived job without acking it. That job predates the faults: a newer one can be
    * delivered as new by both a deposed coordinator and its successor.
    */
   *#peek(): Task {
@@ -109,12 +109,12 @@ class Jobs {
       const channel = yield* Channel.open(run, 'peeker');
       yield* channel.call('basic.qos', { prefetchCount: 1 });
       yield* channel.call('basic.consume', { queue: 'archive' });
-      for (const { body, redelivered } of yield* channel.receive()) {
-        run.check(seen.add(body) === 1 || redelivered, `${body} was redelivered without the flag`);
-        if (redelivered) run.mark('amqp: redelivery');
-      }
+      while (channel.open && !run.stopping)
+        for (const { body, redelivered } of yield* channel.receive()) {
+          run.check(seen.add(body) === 1 || redelivered, `${body} was redelivered without the flag`);
+          if (redelivered) run.mark('amqp: redelivery');
+        }
       yield* channel.call('connection.close');
-      yield* run.cluster.sleep(0, 1_000);
     }
   }
 
