@@ -88,6 +88,8 @@ class Checkout {
     const output = this.#node(['test/simulation/run.ts', ...flagsOf(bug), ...range]);
     const [, seed, violation] = /^seed (\d+) failed.*\n +(.*)/m.exec(output) ?? [];
     if (seed === undefined && !output.includes('all passed')) throw new Error(`the simulation did not run: ${output}`);
+    // An overloaded machine must not pass for a caught bug.
+    if (violation?.startsWith('no result')) throw new Error(`seed ${seed}: ${violation}`);
     return seed === undefined ? null : { seed: Number(seed), description: `seed ${seed}, ${violation?.slice(0, 200)}` };
   }
 
