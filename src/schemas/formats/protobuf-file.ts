@@ -115,7 +115,14 @@ class Linker {
     this.#encodeOptions(message, 'Message', type);
     for (const oneof of message.oneofDecl) this.#encodeOptions(oneof, 'Oneof', type);
     this.#addScope(file, type, message, message.nestedType);
-    for (const field of message.field) this.#addField(file, type, field, message);
+    for (const field of message.field) {
+      // Without an index, protobufjs would build one for every added field, which takes quadratic time.
+      Object.assign(type, { _fieldsById: {} });
+      this.#addField(file, type, field, message);
+    }
+    Object.assign(type, { _fieldsById: null });
+    // Building the real index throws if a number is used twice.
+    void type.fieldsById;
     return type;
   }
 
