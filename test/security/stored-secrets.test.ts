@@ -13,7 +13,10 @@ import type { DocumentWrite, MetadataDocument } from '../../src/model/metadata/d
 import { type NodeOptions, startNode } from '../../src/node.ts';
 import { Keyring } from '../../src/security/keyring.ts';
 import { NodeSecurity } from '../../src/security/node-security.ts';
+import { startCluster } from '../../src/testing/cluster.ts';
 import { apiClient, basic } from '../support/http.ts';
+import { needs } from '../support/optional.ts';
+import { until } from '../support/until.ts';
 
 const [OLD, NEW] = ['a'.repeat(32), 'b'.repeat(32)];
 const SIGNING_KEY = 'the-signing-key-of-app';
@@ -120,4 +123,24 @@ test('with a key file, no file of a real node holds a signing key, and the node 
   const rotated = await withFile(`${NEW}\n${OLD}\n`);
   const api = apiClient(`http://127.0.0.1:${rotated.admin.port}`, basic('admin', 'admin-password'));
   t.like(await api('GET /users?search=app').finally(rotated.stop), { items: [{ hasSigningKey: true }] });
+});
+
+needs('ci')('a cluster rotates its key one node at a time, and a node without the key says so', async (t) => {
+  const settings = { ...AUTH, 'auth.encryptionKeys': `${OLD},${NEW}`, 'cluster.failureTimeoutMs': 10_000 };
+  const cluster = await startCluster({ settings });
+  t.teardown(() => cluster.stop());
+  const status = async (id: number) =>
+    (await apiClient(cluster.node(id).adminUrl, basic('admin', 'admin-password')).attempt('GET /topics')).status;
+  const restartWith = async (id: number, keys: string, logged: RegExp): Promise<void> => {
+    const node = cluster.node(id);
+    await node.stop();
+    Object.assign(node, { log: '', settings: { ...node.settings, 'auth.encryptionKeys': keys } });
+    await cluster.restart(id);
+    await until(`node ${id} logs ${logged}`, () => logged.test(node.log));
+  };
+  await until('the first administrator exists', async () => (await status(1)) === 200);
+  await restartWith(1, `${NEW},${OLD}`, /"rewritten":1.*use the first of the encryption keys/);
+  for (const id of [1, 2]) await until(`node ${id} serves logins`, async () => (await status(id)) === 200);
+  await restartWith(3, OLD, /logins are unavailable/);
+  t.is(await status(3), 503);
 });
