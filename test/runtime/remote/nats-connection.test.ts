@@ -5,6 +5,7 @@ import { join } from 'node:path';
 import test, { type ExecutionContext } from 'ava';
 import { limitedLookup } from '../../../runtime/remote/host-lookups.ts';
 import { NatsConnection } from '../../../runtime/remote/nats-connection.ts';
+import { issue } from '../../support/certificates.ts';
 import { startNatsServers } from '../../support/nats-servers.ts';
 import { needs } from '../../support/optional.ts';
 import { until } from '../../support/until.ts';
@@ -36,6 +37,21 @@ needs('nats')('a subject that the account may not publish to is named in the log
   const client = open(t, nats.urls, { user: 'node', pass: 'secret' });
   await client.publishUntil('a warning', () => client.warnings.length);
   t.regex(client.warnings[0] ?? '', /lacks a permission .*"publish".*"cb.own"/);
+});
+
+needs('nats')('a TLS server is reached by its name, through whichever of its addresses listens', async (t) => {
+  const folder = mkdtempSync(join(tmpdir(), 'callboard-nats-'));
+  t.teardown(() => rmSync(folder, { recursive: true }));
+  const authority = issue('test authority');
+  const { cert, key } = issue('server', authority);
+  const file = join(folder, 'server.pem');
+  writeFileSync(file, `${cert}\n${key}`);
+  const nats = await startNatsServers(1, ['--tls', '--tlscert', file, '--tlskey', file]);
+  t.teardown(nats.stop);
+  const urls = nats.urls.map((url) => url.replace('127.0.0.1', 'localhost'));
+  const client = open(t, urls, { tls: { ca: authority.cert } });
+  await client.publishUntil('it receives', () => client.received);
+  t.deepEqual(client.warnings, []);
 });
 
 needs('nats')('connections leave a server in lame duck mode without a disconnection', async (t) => {
