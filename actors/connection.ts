@@ -53,6 +53,8 @@ const BUDGET_RETRY_MS = 250;
 const ORPHANS_MS_MAX = 5_000;
 /** Idle check interval. A connection without activity since the last check frees its caches. */
 const IDLE_CHECK_MS = 5_000;
+/** How long a client that connects to a node out of service may stay, to learn the addresses of the other nodes. */
+const REFERRAL_MS = 2_000;
 const NEVER = Number.POSITIVE_INFINITY;
 const TICK: Inbox = { type: 'tick' };
 
@@ -120,6 +122,8 @@ class Connection implements Actor<Inbox>, Writer, LoginOwner {
     this.#idleCheckAt = context.monotonic() + HELLO_MS_MAX;
     this.#reader = new FrameReader(context, socket, session, frameBudget, this.#writer);
     context.network.attach(socket, this.#reader);
+    const outage = services.metadata?.outage;
+    if (outage && session.leavesOnOutage) context.after(REFERRAL_MS, { type: 'outOfService', outage });
     this.#arm();
   }
 
@@ -168,7 +172,7 @@ class Connection implements Actor<Inbox>, Writer, LoginOwner {
         break;
       case 'outOfService':
         // Native clients learn of the outage from `routes`, and operators need their connections most now.
-        if (this.#session.leavesOnOutage)
+        if (this.#session.leavesOnOutage && this.#services.metadata?.outage)
           this.disconnect(fault('UNAVAILABLE', `the node is out of service: ${OUTAGES[message.outage]}`));
         break;
       default:

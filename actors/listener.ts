@@ -185,7 +185,7 @@ class Listener implements Actor<Inbox> {
     }
     const isPush = typeof served !== 'function';
     const session = isPush ? null : served(socket);
-    if (this.#init.requests.metadata?.outage && (isPush || session?.leavesOnOutage)) {
+    if (isPush && this.#init.requests.metadata?.outage) {
       this.#context.count(`connections_refused.${this.#protocol}`, 1);
       socket.destroy();
       return;

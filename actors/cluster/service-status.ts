@@ -10,7 +10,7 @@ import type { Standing } from './contract.ts';
 
 /** Sending clients away is costly, so a cause that may be a short pause of some node must last this long. */
 const GRACE_TICKS = 4;
-/** The same for a node that has not registered yet, whose peers may still be starting. */
+/** The same for a node that has not been in service yet, whose peers may still be starting. */
 const JOINING_GRACE_TICKS = 20;
 const STALE_TICKS = 12;
 
@@ -29,6 +29,7 @@ export class ServiceStatus {
   readonly #standings = new Map<NodeId, Standing>();
   #stale = { version: 0, ticks: 0 };
   #troubleTicks = 0;
+  #hasJoined = false;
 
   constructor(context: Context<never>, metadata: ShardMetadata) {
     this.#context = context;
@@ -50,9 +51,10 @@ export class ServiceStatus {
     const { version, ticks } = this.#stale;
     const isStale = local.isRegistered && ticks >= STALE_TICKS && version === this.#metadata.cluster.info.version;
     this.impairment = local.disk ?? (isStale ? 'metadata-stale' : undefined);
+    this.#hasJoined ||= local.isRegistered && this.#newest().alive;
     const trouble = this.#trouble(local) ?? (isStale ? (this.impairment as Impairment) : null);
     if (trouble === null) this.#troubleTicks = 0;
-    const graceTicks = local.isRegistered ? GRACE_TICKS : JOINING_GRACE_TICKS;
+    const graceTicks = this.#hasJoined ? GRACE_TICKS : JOINING_GRACE_TICKS;
     const isCertain = this.outage !== null || this.impairment !== undefined || this.#troubleTicks > graceTicks;
     this.outage = isCertain ? trouble : null;
   }
@@ -65,7 +67,7 @@ export class ServiceStatus {
     if (!hasController && 2 * reached <= members.length) return 'no-quorum';
     const { alive, impaired } = this.#newest();
     if (alive || (!isRegistered && hasController && disk === undefined)) return null;
-    return impaired ?? disk ?? 'cut-off';
+    return impaired ?? disk ?? (this.#hasJoined ? 'cut-off' : 'joining');
   }
 
   /** What the newest metadata within reach says about this node. */

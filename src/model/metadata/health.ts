@@ -13,6 +13,7 @@ export const IMPAIRMENTS = {
 export const OUTAGES = {
   ...IMPAIRMENTS,
   'cut-off': 'the controller cannot reach it',
+  joining: 'it has not joined its cluster',
   removed: 'it has been removed from the cluster',
   'no-quorum': 'it reaches neither a controller nor a majority of the nodes',
 } as const;

@@ -13,6 +13,7 @@ import type { Reply, Request } from '../../requests/request.ts';
 import type { ProtocolSession, SessionAction } from '../session.ts';
 import { apiVersions } from './calls/api-versions.ts';
 import { fetch } from './calls/fetch.ts';
+import { metadata } from './calls/metadata.ts';
 import { type ProduceResponse, produce } from './calls/produce.ts';
 import { buildResponse, decodeRequest, HEAD_BYTES, type Head, measure, readHead } from './codec/frame.ts';
 import { Writer } from './codec/writer.ts';
@@ -187,6 +188,8 @@ export class KafkaSession implements ProtocolSession {
     else if (service === undefined) this.#end(frame, head, fault('UNKNOWN_CALL', `unsupported API key ${head.key}`));
     else if (!isMember(this.#peer.broker))
       this.#end(frame, head, fault('UNAVAILABLE', 'the node is joining or has left the cluster'));
+    else if (!servesNow(this.#peer.broker, head.key))
+      this.#end(frame, head, fault('UNAVAILABLE', 'the node is out of service'));
     else if (head.version < service.versions[0] || head.version > service.versions[1])
       this.#wrongVersion(frame, head, service);
     else this.#dispatch(next, head, service, actions);
@@ -343,6 +346,10 @@ class ConnectedPeer implements Peer {
 }
 
 const isProduce = (request: Request): boolean => request.call === 'produce';
+
+/** A node that is out of service only names the other brokers, unless they share its address. */
+const servesNow = ({ topology }: Broker, key: number): boolean =>
+  !topology?.metadata.outage || (!topology.relays && (key === metadata.key || isAllowedBeforeLogin(key)));
 
 /** A connection from before the node knew its cluster would report wrong cluster and topic ids. */
 function isMember({ cluster: id, topology }: Broker): boolean {

@@ -15,12 +15,13 @@ export interface BrokerAddress {
   readonly isFenced: boolean;
 }
 
-/** Every node with the listener that this client uses. The responding node never reports itself as fenced. */
+/** Every node with the listener that this client uses. The responding node is fenced only while it is out of service. */
 export function allBrokers({ node, host, port, topology }: Broker): BrokerAddress[] {
   if (topology === undefined) return [{ nodeId: node, host, port, rack: null, isFenced: false }];
   return topology.metadata.cluster.members.flatMap(({ id, endpoints, rack, alive }) => {
     const endpoint = endpoints[topology.listener];
-    return endpoint ? [{ nodeId: id, ...endpoint, rack: rack || null, isFenced: !alive && id !== node }] : [];
+    const isFenced = id === node ? topology.metadata.outage !== null : !alive;
+    return endpoint ? [{ nodeId: id, ...endpoint, rack: rack || null, isFenced }] : [];
   });
 }
 
@@ -74,8 +75,10 @@ export function describePartition(broker: Broker, topic: Topic, partitionIndex: 
   const { leader: appointed, epoch, replicas, inSync } = placementOf(broker, topic, partitionIndex);
   // Clients ask as soon as the leader's connection closes, before the controller has replaced it. librdkafka asks again
   // quickly if there is no leader, but only after a second if it is given the dead one.
-  const leader = broker.topology?.metadata.wasJustLost(appointed as NodeId) ? NO_NODE : appointed;
-  const cluster = broker.topology?.metadata.cluster;
+  const metadata = broker.topology?.metadata;
+  const isGone = appointed === broker.node ? metadata?.outage : metadata?.wasJustLost(appointed as NodeId);
+  const leader = isGone ? NO_NODE : appointed;
+  const cluster = metadata?.cluster;
   return {
     errorCode: leader === NO_NODE ? errors.LEADER_NOT_AVAILABLE : errors.NONE,
     partitionIndex,

@@ -61,7 +61,9 @@ function* byName(peer: Peer, names: readonly string[], create: boolean): Handler
   return found.map((topic, index) => {
     const name = names[index] ?? '';
     if (topic.ok) return describe(topic.value, peer);
-    return missing(name, NO_UUID, errorOfNamed(topic.fault, name));
+    // A node that is out of service may not know the newest topics.
+    const isStale = topic.fault.code === 'UNKNOWN_TOPIC' && peer.broker.topology?.metadata.outage;
+    return missing(name, NO_UUID, isStale ? errors.LEADER_NOT_AVAILABLE : errorOfNamed(topic.fault, name));
   });
 }
 
