@@ -9,10 +9,12 @@ import { CommandError, EXIT, usage } from '../exit.ts';
 import { table } from '../output.ts';
 import { parseCount } from '../parse.ts';
 import { localClusterCommand } from './cluster-local.ts';
+import { salvageCommand } from './cluster-salvage.ts';
 
 export function clusterCommand(context: CommandContext): Command {
   const self = new Command('cluster').description('Inspect, rebalance and recover a cluster.');
-  for (const create of [status, tree, rebalance, recover, localClusterCommand]) self.addCommand(create(context));
+  for (const create of [status, tree, rebalance, recover, salvageCommand, localClusterCommand])
+    self.addCommand(create(context));
   return self;
 }
 

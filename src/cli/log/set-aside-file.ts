@@ -1,0 +1,62 @@
+/** Reads a file of `set-aside/` one batch at a time, because it may be as large as a partition. */
+import { crc32c } from '../../client/checksum.ts';
+import { decodeSetAsideHeader, type SetAsideHeader } from '../../log/format/set-aside.ts';
+import { BATCH_HEADER_BYTES, hasValidCrc, readBatchBytes, readProducerId, readRecordCount } from '../../model/batch.ts';
+import { isControl, isTransactional, readMarker } from '../../model/control.ts';
+import { KIB } from '../../model/limits.ts';
+import type { LogFile } from './files.ts';
+
+const HEADER_BYTES_MAX = 4 * KIB;
+
+interface Place {
+  readonly at: number;
+  readonly end: number;
+  readonly records: number;
+}
+
+export interface SetAsideContents extends SetAsideHeader {
+  /** The batches that a read_committed consumer would get, in their order. */
+  readonly committed: readonly Place[];
+  /** Records of transactions whose outcome is not in the file. */
+  readonly undecided: number;
+  /** The position from which the file is unreadable, or null. */
+  readonly damagedAt: number | null;
+}
+
+/** Returns an error message if the header is unreadable. */
+export async function scanSetAside(file: LogFile): Promise<SetAsideContents | string> {
+  const decoded = decodeSetAsideHeader(await file.range(0, HEADER_BYTES_MAX), crc32c);
+  if (typeof decoded === 'string') return decoded;
+  const committed: Place[] = [];
+  const open = new Map<number, Place[]>();
+  let at = decoded.batchesAt;
+  for (let batch = await batchAt(file, at); batch !== null; batch = await batchAt(file, at)) {
+    const place = { at, end: at + batch.length, records: readRecordCount(batch) };
+    const producer = readProducerId(batch);
+    const transaction = open.get(producer) ?? [];
+    if (isControl(batch)) {
+      if (readMarker(batch) === 'commit') for (const earlier of transaction) committed.push(earlier);
+      open.delete(producer);
+    } else if (isTransactional(batch)) {
+      transaction.push(place);
+      open.set(producer, transaction);
+    } else committed.push(place);
+    at = place.end;
+  }
+  return {
+    ...decoded.header,
+    committed: committed.sort((one, other) => one.at - other.at),
+    undecided: recordsIn([...open.values()].flat()),
+    damagedAt: at < file.size ? at : null,
+  };
+}
+
+export const recordsIn = (places: readonly Place[]): number => places.reduce((sum, { records }) => sum + records, 0);
+
+async function batchAt(file: LogFile, at: number): Promise<Uint8Array | null> {
+  const head = await file.range(at, at + BATCH_HEADER_BYTES);
+  const bytes = head.length < BATCH_HEADER_BYTES ? 0 : readBatchBytes(head);
+  if (bytes < BATCH_HEADER_BYTES || at + bytes > file.size) return null;
+  const batch = await file.range(at, at + bytes);
+  return hasValidCrc(batch, 0, crc32c) ? batch : null;
+}
