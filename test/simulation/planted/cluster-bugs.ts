@@ -3,6 +3,8 @@ import type { PlantedBug } from './bugs.ts';
 
 const MODEL = 'test/replication/model.test.ts';
 const SCENARIOS = 'test/replication/replicas.test.ts';
+const LOST_DATA = 'test/replication/lost-data.test.ts';
+const PARTLY_BROKEN = 'test/replication/partly-broken.test.ts';
 
 export const clusterBugs: readonly PlantedBug[] = [
   {
@@ -116,5 +118,45 @@ export const clusterBugs: readonly PlantedBug[] = [
     planted: 'entry',
     why: 'records return after a truncation or reset',
     test: SCENARIOS,
+  },
+  {
+    name: 'a replica that went back in time counts as intact',
+    file: 'actors/partition/replication/replica.ts',
+    old: 'mark.durable = durable;\n    mark.committed = committed;',
+    planted: '',
+    why: 'it forms a quorum that lacks acknowledged records',
+    test: LOST_DATA,
+  },
+  {
+    name: 'committed records are discarded without a copy',
+    file: 'src/replication/receiver.ts',
+    old: 'cursor.diverged ? cursor.next : null',
+    planted: 'null',
+    why: 'the last copy of acknowledged records is erased',
+    test: LOST_DATA,
+  },
+  {
+    name: "the controller ignores a node's impairment",
+    file: 'src/catalog/cluster/node-health.ts',
+    old: 'observed.impairmentOf(node)]',
+    planted: 'undefined]',
+    why: 'a node with a hung or full disk keeps leading',
+    test: PARTLY_BROKEN,
+  },
+  {
+    name: 'a node judges itself by its own metadata',
+    file: 'actors/cluster/service-status.ts',
+    old: 'this.#standings.set(peer, standing);',
+    planted: '',
+    why: 'a node that is cut off from the controller reports that it is ready',
+    test: PARTLY_BROKEN,
+  },
+  {
+    name: 'a state log that failed once stays failed',
+    file: 'actors/state/log.ts',
+    old: "else if (this.#phase === 'failed') this.#retryReplay();",
+    planted: '',
+    why: 'the coordinator does not return after the repair',
+    test: LOST_DATA,
   },
 ];
