@@ -1,6 +1,17 @@
 /** The options and the report of a chaos run, shared by the harness and the CLI. */
 
-export const CHAOS_SCENARIOS = ['kill-leader', 'partition', 'pause', 'slow-disk', 'restart'] as const;
+export const CHAOS_SCENARIOS = [
+  'kill-leader',
+  'partition',
+  'pause',
+  'slow-disk',
+  'restart',
+  'full-disk',
+  'hung-disk',
+  'broken-link',
+  'corrupt-file',
+  'restore-backup',
+] as const;
 export type ChaosScenario = (typeof CHAOS_SCENARIOS)[number];
 
 export interface ChaosOptions {

@@ -1,9 +1,10 @@
 /** A real cluster of local processes with fault injection that needs no root. */
 import { randomUUID } from 'node:crypto';
-import { mkdtemp, rm } from 'node:fs/promises';
+import { cp, lstat, mkdtemp, rm } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import type { Settings } from '../settings.ts';
+import { flipBit, largestSegment } from './disk-damage.ts';
 import { freePorts } from './free-ports.ts';
 import { NO_FAULTS } from './injected-faults.ts';
 import { TestNode } from './test-node.ts';
@@ -40,6 +41,7 @@ export class TestCluster {
   readonly #folder: string;
   readonly #settings: NonNullable<ClusterOptions['settings']>;
   readonly #name = randomUUID();
+  readonly #backedUp = new Set<number>();
 
   constructor(folder: string, settings: NonNullable<ClusterOptions['settings']>) {
     this.#folder = folder;
@@ -98,7 +100,56 @@ export class TestCluster {
     this.node(id).inject({ diskDelayMs: delayMs });
   }
 
-  /** Ends all pauses, partitions and disk delays, restarts killed nodes, and resolves once every node is ready. */
+  /** No write or fsync of the node completes until {@link heal}. */
+  hungDisk(id: number): void {
+    this.node(id).inject({ diskHung: true });
+  }
+
+  /** The node finds no free space, and its writes fail with ENOSPC, until {@link heal}. */
+  fullDisk(id: number): void {
+    this.node(id).inject({ diskFull: true });
+  }
+
+  /** Drops the traffic between two nodes, in addition to any other broken links. Both still reach the others. */
+  brokenLink(one: number, other: number): void {
+    if (one === other) throw new RangeError(`a link needs two different nodes, but both are ${one}`);
+    const ends = [this.node(one), this.node(other)] as const;
+    for (const [node, peer] of [ends, [ends[1], ends[0]] as const])
+      node.inject({ blocked: [...node.faults.blocked, nameOf(peer)] });
+  }
+
+  /**
+   * Stops the node and flips one bit in a file. The node stays down until {@link heal} or {@link restart}.
+   * @param file a path within the data folder. Default: the largest segment.
+   * @returns the path of the damaged file.
+   */
+  async corruptFile(id: number, file?: string): Promise<string> {
+    const node = this.node(id);
+    await node.stop();
+    const path = join(dataOf(node), file ?? (await largestSegment(dataOf(node))));
+    await flipBit(path);
+    return path;
+  }
+
+  /** Copies the node's data folder for {@link restoreBackup}. A running node is stopped for that, and started again. */
+  async backUp(id: number): Promise<void> {
+    const node = this.node(id);
+    const wasRunning = node.pid !== undefined;
+    await node.stop();
+    await replaceFolder(this.#backupOf(id), dataOf(node));
+    this.#backedUp.add(id);
+    if (wasRunning) await this.restart(id);
+  }
+
+  /** Kills the node and puts its latest backup in place. The node stays down until {@link heal} or {@link restart}. */
+  async restoreBackup(id: number): Promise<void> {
+    const node = this.node(id);
+    if (!this.#backedUp.has(id)) throw new Error(`node ${id} has no backup; call backUp(${id}) first`);
+    await node.kill();
+    await replaceFolder(dataOf(node), this.#backupOf(id));
+  }
+
+  /** Ends all pauses and all network and disk faults, starts the nodes that are down, and resolves once every node is ready. */
   async heal(): Promise<void> {
     for (const node of this.nodes) {
       node.resume();
@@ -112,6 +163,10 @@ export class TestCluster {
   async stop(): Promise<void> {
     await Promise.all(this.nodes.map((node) => node.kill()));
     await rm(this.#folder, { recursive: true, force: true });
+  }
+
+  #backupOf(id: number): string {
+    return join(this.#folder, `backup-${id}`);
   }
 
   async #createNode(id: number): Promise<TestNode> {
@@ -134,4 +189,11 @@ export class TestCluster {
   }
 }
 
+async function replaceFolder(target: string, source: string): Promise<void> {
+  await rm(target, { recursive: true, force: true });
+  // The lock of a killed node is a socket, which cannot be copied.
+  await cp(source, target, { recursive: true, filter: async (path) => !(await lstat(path)).isSocket() });
+}
+
+const dataOf = (node: TestNode): string => node.settings.data as string;
 const nameOf = (node: TestNode): string => node.settings['cluster.advertised'] as string;

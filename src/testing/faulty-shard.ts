@@ -1,8 +1,8 @@
 /** Entry point of a test node's shard: an ordinary cluster shard whose transport and disk obey injected faults. */
 import { BroadcastChannel, getEnvironmentData } from 'node:worker_threads';
-import type { Disk, Done } from '../../runtime/ports.ts';
 import type { Compose } from '../../runtime/threads/shard-host.ts';
 import { composeClusterShard } from '../cluster/shard.ts';
+import { injectInto } from './faulty-disk.ts';
 import { FAULT_CHANNEL, type InjectedFaults } from './injected-faults.ts';
 
 let faults = getEnvironmentData(FAULT_CHANNEL) as InjectedFaults;
@@ -12,16 +12,6 @@ channel.onmessage = (event) => {
 };
 channel.unref();
 
-const delayed = (done: Done): Done =>
-  faults.diskDelayMs === 0 ? done : (error) => void setTimeout(done, faults.diskDelayMs, error);
-
-function slowDown(disk: Disk): Disk {
-  const [write, sync] = [disk.write.bind(disk), disk.sync.bind(disk)];
-  disk.write = (file, views, position, done) => write(file, views, position, delayed(done));
-  disk.sync = (file, done) => sync(file, delayed(done));
-  return disk;
-}
-
 const composeWithPartitions = composeClusterShard((transport) => ({
   ...transport,
   send(to, frame) {
@@ -29,4 +19,7 @@ const composeWithPartitions = composeClusterShard((transport) => ({
   },
 }));
 
-export const compose: Compose = (plan, where) => ({ ...composeWithPartitions(plan, where), disk: slowDown });
+export const compose: Compose = (plan, where) => ({
+  ...composeWithPartitions(plan, where),
+  disk: (disk) => injectInto(disk, () => faults),
+});

@@ -7,6 +7,10 @@ export interface InjectedFaults {
   readonly blocked: readonly string[];
   /** Added to every disk write and fsync. */
   readonly diskDelayMs: number;
+  /** No write or fsync completes. */
+  readonly diskHung: boolean;
+  /** Writes fail with ENOSPC, and no space is free. */
+  readonly diskFull: boolean;
 }
 
-export const NO_FAULTS: InjectedFaults = { blocked: [], diskDelayMs: 0 };
+export const NO_FAULTS: InjectedFaults = { blocked: [], diskDelayMs: 0, diskHung: false, diskFull: false };

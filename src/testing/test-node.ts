@@ -42,6 +42,10 @@ export class TestNode {
     return `http://127.0.0.1:${this.settings['admin.port']}`;
   }
 
+  get faults(): InjectedFaults {
+    return this.#faults;
+  }
+
   /** Undefined while the node is down. */
   get pid(): number | undefined {
     return this.#child?.pid;

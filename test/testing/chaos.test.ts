@@ -7,6 +7,7 @@ import test from 'ava';
 import { chaosHtml } from '../../src/cli/chaos-report.ts';
 import { History } from '../../src/testing/chaos/history.ts';
 import { BIN } from '../support/node.ts';
+import { needs } from '../support/optional.ts';
 
 const folder = mkdtempSync(join(tmpdir(), 'callboard-chaos-'));
 test.after.always(() => rmSync(folder, { recursive: true }));
@@ -48,6 +49,16 @@ test('a consumer that commits too early is caught', async (t) => {
   );
   t.is(code, 1, stdout + stderr);
   t.regex(JSON.parse(stdout).failures.join(), /^the consumer never processed/);
+});
+
+needs('ci')('no message is lost to broken disks and links', async (t) => {
+  const scenarios = ['full-disk', 'hung-disk', 'broken-link', 'corrupt-file', 'restore-backup'];
+  const { code, stdout, stderr } = await chaos(`--scenario=${scenarios}`);
+  t.is(code, 0, stdout + stderr);
+  t.deepEqual(
+    JSON.parse(stdout).faults.map(({ kind }: { kind: string }) => kind),
+    scenarios,
+  );
 });
 
 test('an unknown scenario is a usage error that lists the known ones', async (t) => {

@@ -14,6 +14,10 @@ const PARTITIONS = 3;
 const MESSAGES_MAX = 5_000_000;
 /** Longer than the 45 s for which a Kafka group waits for a killed member. */
 const STALL_MS_MAX = 60_000;
+/** How long a node acknowledges records that its backup lacks. */
+const BACKUP_AGE_MS = 2_000;
+/** A partial fault lasts this much longer, because the cluster tolerates a short one. */
+const DETECTION_MS = 2_000;
 
 export const SCENARIOS: Readonly<Record<ChaosScenario, (cluster: TestCluster, node: number) => void | Promise<void>>> =
   {
@@ -22,6 +26,24 @@ export const SCENARIOS: Readonly<Record<ChaosScenario, (cluster: TestCluster, no
     pause: (cluster, node) => cluster.pause(node),
     'slow-disk': (cluster, node) => cluster.slowDisk(node, 200),
     restart: (cluster, node) => cluster.node(node).stop(),
+    'full-disk': (cluster, node) => {
+      cluster.fullDisk(node);
+      return sleep(DETECTION_MS);
+    },
+    'hung-disk': (cluster, node) => {
+      cluster.hungDisk(node);
+      return sleep(DETECTION_MS);
+    },
+    'broken-link': (cluster, node) => {
+      cluster.brokenLink(node, (node % cluster.nodes.length) + 1);
+      return sleep(DETECTION_MS);
+    },
+    'corrupt-file': async (cluster, node) => void (await cluster.corruptFile(node)),
+    'restore-backup': async (cluster, node) => {
+      await cluster.backUp(node);
+      await sleep(BACKUP_AGE_MS);
+      await cluster.restoreBackup(node);
+    },
   };
 
 /** @throws RangeError for invalid options. A failed check is reported in the result instead. */
