@@ -12,7 +12,7 @@ import { type Nodes, PASSWORD } from './nodes.ts';
 const load = (checkout: string, path: string) => import(pathToFileURL(join(checkout, path)).href);
 
 /** The contents of these depend on timing, or describe the internals of actors. */
-const VOLATILE = /(history\.\w+|History|busiestTopics|\.tree|\.shards\[\]|\.children|\.paths)(?=[.[]).*/;
+const VOLATILE = /(current\.\w+|history\.\w+|History|busiestTopics|\.tree|\.shards\[\]|\.children|\.paths)(?=[.[:]).*/;
 
 /** Every path with its prefixes. A null leaf has no type, so that a value of any type may replace it. */
 const stable = (paths: readonly string[]): string[] =>
