@@ -1,13 +1,12 @@
 /** An operator changes the nodes of a real cluster. */
 
-import test from 'ava';
 import { metadata } from '../../src/protocols/kafka/calls/metadata.ts';
-import { CI } from '../support/long.ts';
+import { needs } from '../support/optional.ts';
 import { until } from '../support/until.ts';
 import { openCluster } from './real-cluster.ts';
 import { settled } from './settled.ts';
 
-test('an operator adds a node, moves partitions to it, and drains and removes another', async (t) => {
+needs('ci')('an operator adds a node, moves partitions to it, and drains and removes another', async (t) => {
   const { cluster, client, admin, wire, callboard, createOn, consume, errorsLogged, close } = await openCluster();
   t.teardown(close);
   await callboard('topic create orders --partitions 3 --replicas 3 --min-insync-replicas 2');
@@ -26,10 +25,8 @@ test('an operator adds a node, moves partitions to it, and drains and removes an
   t.regex(await callboard('partition transfer pair 0 --to 3'), /on nodes 3, 4; node 3 leads/);
   t.regex(await callboard('topic describe pair'), /LEADER +REPLICAS.*\n +0 +\d+ +3 +3,4 /);
   t.regex(await callboard('cluster rebalance --dry-run'), /4,\d,\d +planned/);
-  if (CI) {
-    t.regex(await callboard('cluster rebalance'), /planned[\s\S]*balanced/);
-    t.regex(await callboard('cluster rebalance --dry-run'), /Nothing to move/);
-  }
+  t.regex(await callboard('cluster rebalance'), /planned[\s\S]*balanced/);
+  t.regex(await callboard('cluster rebalance --dry-run'), /Nothing to move/);
   t.regex(await callboard('node drain 1'), /leads 0 partitions and has 0 replicas/);
   t.regex(await callboard('node remove 1'), /Removed node 1/);
   await until(async () => (await wire(1)).request(metadata, 12, { topics: null }), {

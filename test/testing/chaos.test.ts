@@ -26,7 +26,7 @@ const chaos = (...args: string[]) =>
     );
   });
 
-test('a correct consumer passes, and the timeline shows the faults', async (t) => {
+needs('ci')('a correct consumer passes, and the timeline shows the faults', async (t) => {
   const { code, stdout, stderr } = await chaos(
     '--scenario=kill-leader,partition',
     '--html=ok.html',
@@ -39,7 +39,7 @@ test('a correct consumer passes, and the timeline shows the faults', async (t) =
   t.regex(readFileSync(join(folder, 'ok.html'), 'utf8'), /partition, node \d/);
 });
 
-test('a consumer that commits too early is caught', async (t) => {
+needs('ci')('a consumer that commits too early is caught', async (t) => {
   const { code, stdout, stderr } = await chaos(
     '--scenario=slow-disk,pause',
     '--',
