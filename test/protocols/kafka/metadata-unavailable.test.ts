@@ -58,5 +58,5 @@ test('APPEND does not treat an unreadable list as empty', (t) => {
     step = steps.next(step.value.map(replyTo));
   }
   t.deepEqual(requested, ['resolve'], 'nothing is altered');
-  t.like(step.value, { responses: [{ errorCode: errors.NOT_LEADER_OR_FOLLOWER }] });
+  t.like(step.value, { responses: [{ errorCode: errors.NOT_CONTROLLER }] });
 });
