@@ -290,7 +290,7 @@ async function serve(
 ): Promise<Admin> {
   await system.start(plan);
   await Promise.race([security.start(), failure.then((error) => Promise.reject(error))]);
-  const admin = await serveAdmin(system, plan, host);
+  const admin = await serveAdmin(system, plan, security, host);
   try {
     await untilReady(system, listenersOf(plan), failure);
     return admin;
@@ -346,11 +346,12 @@ function systemOf(
   };
 }
 
-async function serveAdmin(system: System, plan: ShardPlan, host: AdminHost): Promise<Admin> {
+async function serveAdmin(system: System, plan: ShardPlan, security: NodeSecurity, host: AdminHost): Promise<Admin> {
   const { settings } = plan;
   const view = {
     unready: () => {
       if (!isReady(system, listenersOf(plan))) return 'a shard is starting or stopping';
+      if (security.enabled && security.lacksKey) return 'the node lacks the key of the stored secrets';
       return isClustered(settings) && !hasJoined(system) ? whyNotInCluster(system) : null;
     },
     metrics: () =>

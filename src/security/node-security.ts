@@ -34,6 +34,8 @@ export class NodeSecurity implements ServiceSecurity {
   readonly enabled: boolean;
   /** Shard `n` calls this service on the channel `<channel>.<n>`. */
   readonly channel = `callboard-security.${crypto.randomUUID()}`;
+  /** The stored secrets are encrypted with a key that this node lacks, so it refuses logins. */
+  lacksKey = false;
   readonly #settings: Settings;
   readonly #logger: Logger;
   readonly #store: PolicyStore;
@@ -70,9 +72,11 @@ export class NodeSecurity implements ServiceSecurity {
     for (let isRetry = false; !this.#closing.signal.aborted; isRetry = true) {
       try {
         await service.reseal();
+        this.lacksKey = false;
         if (this.enabled) showPassword(await service.bootstrap(isRetry));
         return;
       } catch (error) {
+        this.lacksKey ||= (error as Error).name === 'MissingKey';
         // A missing key is retryable for clients, which can ask another node, but not for this node.
         const isExpected = error instanceof Refusal && error.name !== 'MissingKey';
         if (!isClustered(this.#settings) && !(isExpected && error.fault.retryable)) throw error;

@@ -135,7 +135,7 @@ needs('ci')('a cluster rotates its key one node at a time, and a node without th
     const node = cluster.node(id);
     await node.stop();
     Object.assign(node, { log: '', settings: { ...node.settings, 'auth.encryptionKeys': keys } });
-    await cluster.restart(id);
+    await node.start();
     await until(`node ${id} logs ${logged}`, () => logged.test(node.log));
   };
   await until('the first administrator exists', async () => (await status(1)) === 200);
@@ -143,4 +143,5 @@ needs('ci')('a cluster rotates its key one node at a time, and a node without th
   for (const id of [1, 2]) await until(`node ${id} serves logins`, async () => (await status(id)) === 200);
   await restartWith(3, OLD, /logins are unavailable/);
   t.is(await status(3), 503);
+  t.regex(await (await fetch(`${cluster.node(3).adminUrl}/health/ready`)).text(), /lacks the key/);
 });
