@@ -9,7 +9,8 @@ import type { Actor, Address, Context, Down, Drain, PeersChanged } from '../../r
 import { onNode } from '../../runtime/address.ts';
 import { Catalog } from '../../src/catalog/catalog.ts';
 import { Draft } from '../../src/catalog/cluster/draft.ts';
-import { nodeOfServer, Reconciler, serverIdOf, wantedVoters } from '../../src/catalog/cluster/reconciler.ts';
+import { Reconciler } from '../../src/catalog/cluster/reconciler.ts';
+import { Absences, nodeOfServer, serverIdOf, wantedVoters } from '../../src/catalog/cluster/voters.ts';
 import { type CatalogRecord, decodeCatalogRecord } from '../../src/catalog/record.ts';
 import { PARTITIONS_FOLDER, parsePartitionName } from '../../src/log/format/paths.ts';
 import { type Fault, fault } from '../../src/model/faults.ts';
@@ -64,6 +65,8 @@ class ClusterCatalog implements Actor<Inbox> {
   readonly #init: CatalogInit & BootstrapInit;
   readonly #publisher: Publisher;
   readonly #detector: FailureDetector;
+  readonly #absences = new Absences();
+  #absent: NodeId[] = [];
   #reconciler = new Reconciler();
   #catalog = new Catalog();
   #bootstrap: Bootstrap | null = null;
@@ -171,6 +174,9 @@ class ClusterCatalog implements Actor<Inbox> {
   #tick(): void {
     const now = this.#context.monotonic();
     this.#mustReconcile = true;
+    const before = this.#absent.join();
+    this.#absent = this.#absences.update(this.#catalog.shared.cluster, now);
+    if (this.#absent.join() !== before) this.#configureRaft();
     for (const pending of this.#queued) if (pending.deadline <= now) this.#refuse(pending, this.#whyWaiting());
     this.#queued = this.#queued.filter(({ deadline }) => deadline > now);
     this.#context.after(
@@ -221,7 +227,7 @@ class ClusterCatalog implements Actor<Inbox> {
     this.#tellRaft({
       type: 'configure',
       servers: [...cluster.members, ...removed].map(serverIdOf),
-      voters: wantedVoters(cluster, this.#raft.voters),
+      voters: wantedVoters(cluster, this.#raft.voters, this.#absent),
     });
   }
 
@@ -339,7 +345,7 @@ class ClusterCatalog implements Actor<Inbox> {
       !cluster.info.formed &&
       seeds.slice(0, migrated ? 1 : undefined).every((seed) => live.some(({ name }) => name === seed)) &&
       live.every((from) => live.every((to) => from === to || reaches(from.id, to.id))) &&
-      wantedVoters(cluster, voters).every((server) => voters.includes(server));
+      wantedVoters(cluster, voters, this.#absent).every((server) => voters.includes(server));
     const draft = new Draft(cluster);
     this.#reconciler.reconcile(draft, {
       controller: this.#context.node,
@@ -349,6 +355,8 @@ class ClusterCatalog implements Actor<Inbox> {
       isAlive,
       impairmentOf,
       setAsideBy,
+      defaultPartitions: () =>
+        [...this.#catalog.topics()].flatMap(({ settings, partitions }) => (settings.replicas ? [] : partitions)),
       isConfirmed: (node) => (this.#published.get(node) ?? 0) >= this.#nodesChangedAt,
       reaches,
     });

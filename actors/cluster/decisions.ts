@@ -18,8 +18,12 @@ export function decideInCluster(
 ): Result<Decision> {
   const draft = new Draft(catalog.shared.cluster);
   if (message.type === 'cluster') {
-    const moves = message.command.kind === 'rebalance' ? planRebalance(draft) : [];
-    const fault = applyCommand(draft, message.command);
+    const { command } = message;
+    const moves = command.kind === 'rebalance' ? planRebalance(draft) : [];
+    const fault = applyCommand(
+      draft,
+      command.kind !== 'rebalance' ? command : { kind: 'move', moves: command.dryRun ? [] : moves },
+    );
     if (fault !== null) return { ok: false, fault };
     return ok({
       records: draft.finish(),

@@ -5,7 +5,7 @@
  */
 import type { Actor, Context, Drain, PeersChanged, Timer } from '../../runtime/actor.ts';
 import { onNode } from '../../runtime/address.ts';
-import { nodeOfServer, serverIdOf } from '../../src/catalog/cluster/reconciler.ts';
+import { nodeOfServer, serverIdOf } from '../../src/catalog/cluster/voters.ts';
 import { FatalError, unreachable } from '../../src/model/assert.ts';
 import { wentBack } from '../../src/model/metadata/cluster.ts';
 import { RaftLog } from '../../src/raft/log.ts';

@@ -8,7 +8,7 @@ import { NodeRandom } from '../../runtime/platform/random.ts';
 import { decodeValue, encodeValue } from '../../runtime/transport/envelope.ts';
 import { Catalog } from '../catalog/catalog.ts';
 import { Draft } from '../catalog/cluster/draft.ts';
-import { nodeOfServer, serverIdOf } from '../catalog/cluster/reconciler.ts';
+import { nodeOfServer, serverIdOf } from '../catalog/cluster/voters.ts';
 import type { CatalogRecord } from '../catalog/record.ts';
 import type { QuorumRecovery } from '../cli/dependencies.ts';
 import { decodeMark, MARKS_PATH } from '../log/format/marks.ts';

@@ -2,8 +2,9 @@
 import test from 'ava';
 import { applyCommand } from '../../src/catalog/cluster/commands.ts';
 import { Draft } from '../../src/catalog/cluster/draft.ts';
-import { place, planRebalance } from '../../src/catalog/cluster/placement.ts';
-import { Reconciler, wantedVoters } from '../../src/catalog/cluster/reconciler.ts';
+import { finalGroup, place, planRebalance } from '../../src/catalog/cluster/placement.ts';
+import { Reconciler } from '../../src/catalog/cluster/reconciler.ts';
+import { Absences, nodeOfServer, wantedVoters } from '../../src/catalog/cluster/voters.ts';
 import type { NodeId, PartitionId } from '../../src/model/ids.ts';
 import {
   ClusterState,
@@ -36,6 +37,7 @@ function controller(racks: string, replicas: number, storage: StorageClass = 'fs
         impairmentOf: () => undefined,
         setAsideBy: () => undefined,
         isConfirmed: () => true,
+        defaultPartitions: () => ids(...Array.from({ length: 30 }, (_, index) => 64 + index)) as never,
         isAlive: ({ id }) => !down.includes(id),
         reaches: (from, to) => from !== cutOff && to !== cutOff,
       }),
@@ -77,6 +79,50 @@ test('there is one voter below three nodes, then three, and five from seven node
     [1, 2, 3, 6, 7].map((nodes) => wantedVoters(controller('a'.repeat(nodes), 1).state, []).length),
     [1, 1, 3, 3, 5],
   );
+});
+
+const votersOf = (state: ClusterState, current: number[], absent: NodeId[] = []): number[] =>
+  wantedVoters(
+    state,
+    current.map((node) => `${node}:first`),
+    absent,
+  )
+    .map(nodeOfServer)
+    .sort();
+
+test('voters spread over the racks, but never onto a node that is down', (t) => {
+  const { state, reconcile } = controller('aaabc', 3);
+  t.deepEqual(votersOf(state, [1, 2, 3]), [1, 4, 5]);
+  t.deepEqual(votersOf(state, [1, 2, 3, 4]), [1, 4, 5]);
+  t.deepEqual(votersOf(state, [3, 4, 5]), [3, 4, 5]);
+  reconcile({ down: [4, 5] });
+  t.deepEqual(votersOf(state, [1, 2, 3]), [1, 2, 3]);
+});
+
+test('a voter is replaced after a minute of absence, if another node is up', (t) => {
+  const { state, reconcile } = controller('aaaa', 3);
+  const absences = new Absences();
+  reconcile({ down: [2] });
+  for (const now of [0, 59_999]) t.deepEqual(votersOf(state, [1, 2, 3], absences.update(state, now)), [1, 2, 3]);
+  t.deepEqual(votersOf(state, [1, 2, 3], absences.update(state, 60_000)), [1, 3, 4]);
+  reconcile({ down: [2, 4] });
+  t.deepEqual(votersOf(state, [1, 2, 3], absences.update(state, 60_000)), [1, 2, 3]);
+  reconcile({ down: [] });
+  t.deepEqual(votersOf(state, [1, 3, 4], absences.update(state, 61_000)), [1, 3, 4]);
+});
+
+test('partitions with the default replica count grow with the cluster, and a later move to one node stands', (t) => {
+  const { state, change, register, reconcile } = controller('a', 1);
+  const replicasOf = (partition: number): number =>
+    change((draft) => finalGroup(draft, state.assignments.get(partition as PartitionId) as never).replicas.length);
+  for (const node of [2, 3]) {
+    register(node);
+    reconcile();
+    t.deepEqual([1, 64, 93, 94].map(replicasOf), [node, node, node, 1]);
+  }
+  change((draft) => applyCommand(draft, { kind: 'move', moves: [{ partition: 64 as PartitionId, replicas: ids(2) }] }));
+  reconcile();
+  t.is(replicasOf(64), 1);
 });
 
 for (const failure of [{ down: [1] }, { cutOff: 1 }]) {
@@ -147,7 +193,7 @@ test('rebalancing gives a new node its share, two moves at a time, and then plan
   register(4);
   reconcile();
   t.is(change(planRebalance).filter(({ partition, replicas }) => partition >= 64 && replicas?.[0] === 4).length, 15);
-  change((draft) => applyCommand(draft, { kind: 'rebalance', dryRun: false }));
+  change((draft) => applyCommand(draft, { kind: 'move', moves: planRebalance(draft) }));
   reconcile();
   t.is([...state.assignments.values()].filter(({ move }) => move?.phase === 'copying').length, 2);
   t.deepEqual(change(planRebalance), []);

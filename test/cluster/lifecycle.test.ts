@@ -59,7 +59,11 @@ needs('ci')('a standalone folder becomes a cluster whose data outlives that fold
   };
   const untilReplicated = () =>
     untilGroups((health, moves) => moves === 0 && health.every((each) => each === 'healthy'));
-  for (const { name } of await admin.listTopics()) await admin.alterTopic(name, { settings: { replicas: 3 } });
+  await until('three replicas', async () =>
+    (await admin.describeCluster()).groups.every(
+      ({ replicas, partitions }) => replicas.length === 3 || partitions === 0,
+    ),
+  );
   await untilReplicated();
 
   for (const node of cluster.nodes.slice(0, sized(1, 3))) {

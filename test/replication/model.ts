@@ -203,6 +203,7 @@ export class Model {
           isAlive,
           reaches: () => true,
           isConfirmed: () => true,
+          defaultPartitions: () => [],
         }),
       );
   }

@@ -5,12 +5,15 @@ import { FIRST_USER_PARTITION, type NodeId } from '../../model/ids.ts';
 import { nodesOf, type PartitionGroup, wentBack, writeQuorum } from '../../model/metadata/cluster.ts';
 import type { ClusterCommand, RequestedMove } from '../../model/metadata/cluster-commands.ts';
 import type { Draft } from './draft.ts';
-import { checkReplicas, finalGroup, planRebalance } from './placement.ts';
+import { checkReplicas, finalGroup } from './placement.ts';
 
 type Command<Kind> = ClusterCommand & { readonly kind: Kind };
 
-/** After a fault the draft must be discarded. */
-export function applyCommand(draft: Draft, command: ClusterCommand): Fault | null {
+/** After a fault the draft must be discarded. A rebalance arrives here as the moves of its plan. */
+export function applyCommand(
+  draft: Draft,
+  command: Exclude<ClusterCommand, { readonly kind: 'rebalance' }>,
+): Fault | null {
   switch (command.kind) {
     case 'register':
       return register(draft, command);
@@ -45,8 +48,6 @@ export function applyCommand(draft: Draft, command: ClusterCommand): Fault | nul
     case 'drain':
     case 'removeNode':
       return retire(draft, command);
-    case 'rebalance':
-      return command.dryRun ? null : move(draft, planRebalance(draft));
     case 'recover':
       return recover(draft, command.group);
     default:

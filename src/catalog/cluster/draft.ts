@@ -16,6 +16,9 @@ import {
 export const sameNodes = (a: readonly NodeId[], b: readonly NodeId[]): boolean =>
   a.length === b.length && a.every((node) => b.includes(node));
 
+export const sameOrder = (a: readonly NodeId[], b: readonly NodeId[]): boolean =>
+  a.length === b.length && a.every((node, index) => b[index] === node);
+
 /** No membership change or repair is in progress. Moves run only between stable groups (R7). */
 export const isStable = (group: PartitionGroup): boolean =>
   group.target === null && group.rebuilding.length === 0 && !group.unclean;
@@ -77,7 +80,7 @@ export class Draft {
   /** Finds or creates the group with exactly these replicas. */
   groupFor(replicas: readonly NodeId[], storage: StorageClass): PartitionGroup {
     for (const group of this.groups.values())
-      if (group.storage === storage && group.replicas.join() === replicas.join()) return group;
+      if (group.storage === storage && sameOrder(group.replicas, replicas)) return group;
     const id = this.info.nextGroup;
     this.info = { ...this.info, nextGroup: id + 1 };
     const inSync = replicas.filter(this.isAlive);

@@ -12,7 +12,7 @@ import {
 } from '../../model/metadata/cluster.ts';
 import type { RequestedMove } from '../../model/metadata/cluster-commands.ts';
 import type { Topic } from '../../model/topic.ts';
-import type { Draft } from './draft.ts';
+import { type Draft, sameOrder } from './draft.ts';
 
 /** More layouts spread a failed node's load further, but let more combinations of failures lose data. */
 const LAYOUTS_PER_LEADER_MAX = 6;
@@ -134,6 +134,20 @@ export function placeTopic(
   return null;
 }
 
+/** A layout, and how many more partitions it should get. */
+interface Slot {
+  readonly layout: NodeId[];
+  free: number;
+}
+
+function perGroup<T>(compute: (group: PartitionGroup) => T): (group: PartitionGroup) => T {
+  const known = new Map<PartitionGroup, T>();
+  return (group) => {
+    if (!known.has(group)) known.set(group, compute(group));
+    return known.get(group) as T;
+  };
+}
+
 /** Evens out the partitions of each replication factor and storage class over its layouts, copying little. */
 export function planRebalance(draft: Draft): RequestedMove[] {
   const classes = new Map<string, { partition: PartitionId; home: PartitionGroup }[]>();
@@ -152,16 +166,20 @@ export function planRebalance(draft: Draft): RequestedMove[] {
       layout,
       free: Math.ceil((partitions.length - index) / length),
     }));
+    // There are few groups and many partitions, so the slots are searched once per group.
+    const ownSlot = perGroup(({ replicas }) => slots.find(({ layout }) => sameOrder(layout, replicas)));
+    const nearestFirst = perGroup(({ replicas }) => {
+      const overlap = ({ layout }: Slot): number => layout.filter((node) => replicas.includes(node)).length;
+      return slots.toSorted((a, b) => overlap(b) - overlap(a));
+    });
     const misplaced = partitions.filter(({ home }) => {
-      const slot = slots.find(({ layout, free }) => free > 0 && layout.join() === home.replicas.join());
-      if (slot !== undefined) slot.free--;
-      return slot === undefined;
+      const slot = ownSlot(home);
+      if (slot === undefined || slot.free === 0) return true;
+      slot.free--;
+      return false;
     });
     for (const { partition, home } of misplaced) {
-      const overlap = (layout: NodeId[]): number => layout.filter((node) => home.replicas.includes(node)).length;
-      const best = slots
-        .filter(({ free }) => free > 0)
-        .reduce((a, b) => (overlap(a.layout) >= overlap(b.layout) ? a : b));
+      const best = nearestFirst(home).find(({ free }) => free > 0) as Slot;
       best.free--;
       moves.push({ partition, replicas: best.layout });
     }

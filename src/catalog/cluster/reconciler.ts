@@ -1,8 +1,7 @@
 /** The controller's own decisions: node liveness, leader appointments, membership changes and the start of moves. */
-import type { NodeId } from '../../model/ids.ts';
+import type { NodeId, PartitionId } from '../../model/ids.ts';
 import {
   type ClusterNode,
-  type ClusterState,
   nodesOf,
   type PartitionGroup,
   recoveryQuorum,
@@ -11,7 +10,7 @@ import {
 import { canTakeOver } from './commands.ts';
 import { type Draft, isStable, sameNodes } from './draft.ts';
 import { NodeHealth, type NodeObservations } from './node-health.ts';
-import { defaultReplicas, place, resize, STATE_LOGS } from './placement.ts';
+import { defaultReplicas, finalGroup, place, resize, STATE_LOGS } from './placement.ts';
 
 /** A preferred leader returns after it has been in sync for this long. */
 const PREFERRED_LEADER_MS = 30_000;
@@ -23,25 +22,8 @@ export interface Observations extends NodeObservations {
   /** The node has applied the last committed change of any node's state, so it was running after that change. */
   isConfirmed(node: NodeId): boolean;
   setAsideBy(node: ClusterNode): number | undefined;
-}
-
-/** A node's identity in Raft. It includes the directory, because a node with a new disk has lost its votes. */
-export const serverIdOf = ({ id, directory }: Pick<ClusterNode, 'id' | 'directory'>): string => `${id}:${directory}`;
-export const nodeOfServer = (server: string): NodeId => Number.parseInt(server, 10) as NodeId;
-
-/** One voter for one or two nodes, three from three nodes, five from seven. Current voters stay. */
-export function wantedVoters(state: ClusterState, voters: readonly string[]): string[] {
-  const nodes = state.members.filter((node) => node.state !== 'removing');
-  const count = nodes.length >= 7 ? 5 : nodes.length >= 3 ? 3 : 1;
-  const chosen: ClusterNode[] = [];
-  const cost = (node: ClusterNode): number =>
-    (node.state === 'active' ? 0 : 1_000) +
-    (voters.includes(serverIdOf(node)) ? 0 : 100) +
-    (node.alive ? 0 : 10) +
-    chosen.filter(({ rack }) => rack === node.rack).length;
-  while (chosen.length < count && nodes.length > 0)
-    chosen.push(...nodes.sort((a, b) => cost(a) - cost(b)).splice(0, 1));
-  return chosen.map(serverIdOf);
+  /** The partitions of the topics that name no replication factor. */
+  defaultPartitions(): readonly PartitionId[];
 }
 
 export class Reconciler {
@@ -82,7 +64,7 @@ export class Reconciler {
       this.#appointLeader(draft, draft.group(id), observed);
       changeMembers(draft, draft.group(id), observed);
     }
-    growStateLogs(draft);
+    growWithCluster(draft, observed);
     scheduleMoves(draft, observed);
   }
 
@@ -176,15 +158,18 @@ function changeMembers(draft: Draft, group: PartitionGroup, observed: Observatio
   }
 }
 
-function growStateLogs(draft: Draft): void {
+/** Topics grow only together with the state logs, so a later move to fewer replicas is respected. */
+function growWithCluster(draft: Draft, observed: Observations): void {
   const count = defaultReplicas(draft);
-  for (const partition of STATE_LOGS) {
+  const grow = (partition: PartitionId): boolean => {
     const assignment = draft.assignment(partition);
-    if (assignment === undefined || assignment.move !== undefined) continue;
-    const { replicas } = draft.group(assignment.group);
-    if (replicas.length < count)
-      draft.queueMove(assignment, draft.groupFor(resize(draft, replicas, count, partition), 'fsync').id);
-  }
+    if (assignment === undefined) return false;
+    const { replicas, storage } = finalGroup(draft, assignment);
+    if (replicas.length >= count) return false;
+    draft.queueMove(assignment, draft.groupFor(resize(draft, replicas, count, partition), storage).id);
+    return true;
+  };
+  if (STATE_LOGS.filter(grow).length > 0) for (const partition of observed.defaultPartitions()) grow(partition);
 }
 
 function scheduleMoves(draft: Draft, observed: Observations): void {

@@ -55,6 +55,9 @@ function statusText({ cluster, node: self, outage, nodes, groups, moves, quorum 
       problems.push(
         `Node ${node} has set committed records aside. Run "callboard cluster salvage --data DIR" on its host.`,
       );
+  const single = groups.reduce((sum, { replicas, partitions }) => sum + (replicas.length === 1 ? partitions : 0), 0);
+  if (single > 0 && nodes.length > 1)
+    problems.push(`Partitions with a single copy: ${single}. Add replicas with "callboard topic alter --replicas".`);
   if (outage)
     problems.push(`Node ${self}, which answered, is out of service: ${describeOutage(outage)}. Ask another node.`);
   return [`cluster ${cluster}: ${control}`, table(rows), problems.join('\n'), groupsTable(groups), movesTable(moves)]
