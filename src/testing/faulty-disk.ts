@@ -5,7 +5,7 @@ import type { InjectedFaults } from './injected-faults.ts';
 const HUNG_POLL_MS = 20;
 const NO_SPACE: DiskError = { code: 'ENOSPC', message: 'no space left on device' };
 
-/** Changes the disk in place. The faults are read anew for every operation. */
+/** Changes the disk in place. Every operation reads the current faults. */
 export function injectInto(disk: Disk, faults: () => InjectedFaults): Disk {
   const { write, sync, replace, space } = disk;
   const run = (start: (done: Done) => void, done: Done): void =>

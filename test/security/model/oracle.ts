@@ -19,7 +19,7 @@ export interface Rights {
 }
 
 export interface Route {
-  /** `store` and `publish` are the two directions of a mapping. A `binding` refers to a record, and a `copy` writes it anew. */
+  /** `store` and `publish` are the two directions of a mapping. A `binding` refers to a record, and a `copy` writes it again. */
   readonly kind: 'store' | 'publish' | 'binding' | 'copy';
   /** Names the feature in reports. */
   readonly feature: string;
