@@ -1,4 +1,5 @@
 /** A follower or learner during one epoch: answers the leader and acknowledges what it has stored. */
+import { assert } from '../model/assert.ts';
 import type { Epoch, NodeId } from '../model/ids.ts';
 import {
   type Acknowledgement,
@@ -39,6 +40,7 @@ export class Follower {
   receive(from: NodeId, message: ReplicaMessage): boolean {
     const store = this.#store;
     const { epoch } = message;
+    assert(epoch === this.#epoch, 'R1: a follower receives only messages of its epoch');
     if (message.type === 'fence') {
       this.#acknowledged = null;
       this.#network.respond(from, { type: 'fenced', epoch, position: positionOf(store.log) });

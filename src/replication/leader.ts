@@ -1,4 +1,5 @@
 /** A partition's leader during one epoch: recovers the log from a quorum (R2, R3), then replicates and commits it (R4). */
+import { assert } from '../model/assert.ts';
 import { commonPrefix, lastEpoch } from '../model/epoch-history.ts';
 import type { Epoch, NodeId } from '../model/ids.ts';
 import type { PartitionPlacement } from '../model/metadata/cluster.ts';
@@ -57,6 +58,7 @@ export class Leader {
 
   /** Applies a placement of the same epoch, which can only add replicas. */
   place(placement: PartitionPlacement): void {
+    assert(placement.epoch === this.epoch && placement.group.leader === this.#network.node, 'an epoch has one leader');
     this.#placement = placement;
     for (const node of placement.assigned)
       if (node !== this.#network.node && !this.followers.has(node))
@@ -116,6 +118,7 @@ export class Leader {
 
   /** Returns false if the message must be offered again. */
   receive(from: NodeId, message: ReplicaMessage): boolean {
+    assert(message.epoch === this.epoch, 'R1: a leader receives only messages of its epoch');
     const follower = this.followers.get(from);
     if (follower === undefined) return true;
     if (message.type === 'replicated') follower.acknowledge(message);
@@ -200,6 +203,7 @@ export class Leader {
       this.#recoveredLogStart = Math.max(this.#recoveredLogStart, Math.min(position.logStartOffset, shared));
       this.#supersedeTail(position);
     }
+    assert(committed <= log.logEndOffset, 'R3: the recovered log holds every committed batch');
     this.store.commit(committed);
     this.#needsMarker ||= committed < log.logEndOffset;
     this.#recoveredEnd = log.logEndOffset;
