@@ -17,13 +17,14 @@ export class Ledger {
   readonly acknowledged = new Set<number>();
   readonly received = new Set<number>();
   readonly errors: string[] = [];
-  /** The longest time between two acknowledgements, since it was last reset. */
+  /** The longest wait for the acknowledgement of a message, or for any, since it was last reset. */
   gapMs = 0;
+  readonly sentAt: number[] = [];
   #lastAt = performance.now();
 
   acknowledge(number: number): void {
     this.acknowledged.add(number);
-    this.gapMs = Math.max(this.gapMs, performance.now() - this.#lastAt);
+    this.gapMs = Math.max(this.gapMs, performance.now() - Math.min(this.#lastAt, this.sentAt[number] as number));
     this.#lastAt = performance.now();
   }
 

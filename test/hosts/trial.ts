@@ -48,6 +48,7 @@ export class Trial {
     const senders = this.#ledgers.map(([protocol, ledger]) => CLIENTS[protocol](names, ledger));
     let sent = 0;
     const load = setInterval(() => {
+      for (const [, ledger] of this.#ledgers) ledger.sentAt.push(performance.now());
       for (const send of senders) send(sent);
       sent++;
     }, SEND_MS);
