@@ -302,6 +302,8 @@ export interface Peers {
   isReachable(node: NodeId): boolean;
   /** The node became unreachable within the last 1.5 s, so clients are probably still failing over. */
   wasJustLost(node: NodeId): boolean;
+  /** Resets this shard's data links to the node, so that every actor that waits for one of its actors gets `down`. */
+  abandon(node: NodeId): void;
   /** Optionally hands back the `bytes` of a peer's message for reuse. The message must not be read afterwards. */
   recycle(bytes: Uint8Array): void;
 }

@@ -1,5 +1,6 @@
 /** Keeps the shard's {@link ShardMetadata} up to date and notifies the actors that watch it. */
 import type { Address, Context } from '../../runtime/actor.ts';
+import type { NodeId } from '../../src/model/ids.ts';
 import type { Outage } from '../../src/model/metadata/health.ts';
 import type { ShardMetadata, SharedRecord } from '../../src/model/metadata/shared-metadata.ts';
 import type { CatalogPush } from '../catalog/contract.ts';
@@ -8,6 +9,9 @@ import type { MetadataRequest, MetadataResponse, OutOfService } from './contract
 
 type ReadDocuments = Extract<MetadataRequest, { readonly type: 'readDocuments' }>;
 
+/** A node that is down without an impairment may be stopping cleanly, and gets this long to answer its requests. */
+const HANDOVER_MS = 2_000;
+
 export class SharedMetadataUpdater {
   readonly #context: Context;
   readonly #metadata: ShardMetadata;
@@ -15,6 +19,7 @@ export class SharedMetadataUpdater {
   readonly #watchers = new Map<string, Address>();
   readonly #longPolls = new Map<ReadDocuments, () => void>();
   #partialSnapshot: SharedRecord[] = [];
+  readonly #live = new Set<NodeId>();
 
   constructor(context: Context<never>, metadata: ShardMetadata, seeds: readonly string[]) {
     this.#context = context as Context;
@@ -43,6 +48,20 @@ export class SharedMetadataUpdater {
     for (const watcher of this.#watchers.values()) this.#notify(watcher);
     for (const [{ namespace, knownVersion }, respond] of this.#longPolls)
       if (documents.version(namespace) !== knownVersion) respond();
+    this.#abandonFencedNodes();
+  }
+
+  /** A fenced node may never apply the record that deposes it, so its actors would keep their callers waiting. */
+  #abandonFencedNodes(): void {
+    for (const { id, alive, impaired } of this.#metadata.cluster.nodes.values()) {
+      if (alive) this.#live.add(id);
+      else if (this.#live.delete(id) && id !== this.#context.node) {
+        const abandon = (): void => {
+          if (!this.#live.has(id)) this.#context.peers?.abandon(id);
+        };
+        this.#context.after(impaired ? 0 : HANDOVER_MS, resume(abandon));
+      }
+    }
   }
 
   setOutage(outage: Outage | null): void {

@@ -125,6 +125,10 @@ export class RemoteRouter implements Remote {
     return this.#peers.get(node)?.links.some((link) => link.wasJustLost) ?? false;
   }
 
+  abandon(node: NodeId): void {
+    for (const link of this.#peers.get(node)?.data ?? []) link.reset('the peer is out of service');
+  }
+
   recycle(bytes: Uint8Array): void {
     this.#owner.buffers.recycle(bytes);
   }
