@@ -13,7 +13,17 @@ export const schemaIdOf = (payload: Buffer): number | null =>
 type CheckPayload = (payload: Buffer) => string | null;
 export type CheckRecord = (record: { readonly key: Buffer | null; readonly value: Buffer | null }) => string | null;
 
-/** Compiles a version when the first payload needs it. */
+/** Thrown by a check, so that the caller can compile outside the record's time budget and then repeat the check. */
+export class NotCompiled extends Error {
+  readonly compile: () => unknown;
+
+  constructor(compile: () => unknown) {
+    super('the schema is not compiled yet');
+    this.compile = compile;
+  }
+}
+
+/** A version is compiled when the first payload needs it. */
 async function subjectCheck(registry: Registry, subject: string, { encoding }: SchemaBinding): Promise<CheckPayload> {
   const versions = new Map<number, Validate>();
   for (const { id, version } of registry.versions(subject)) {
@@ -22,8 +32,15 @@ async function subjectCheck(registry: Registry, subject: string, { encoding }: S
     // The registry changes in place, so the texts are taken now.
     const source = registry.source(schema);
     let validate: Validate | undefined;
+    const compile = (): void => {
+      try {
+        validate = format.compile(source);
+      } catch (error) {
+        validate = () => `the schema cannot be compiled: ${(error as Error).message}`;
+      }
+    };
     versions.set(id, (payload, framed) => {
-      validate ??= format.compile(source);
+      if (validate === undefined) throw new NotCompiled(compile);
       const problem = validate(payload, framed);
       return problem && `${subject} version ${version}: ${problem}`;
     });

@@ -156,6 +156,32 @@ test.serial('the options of a binding decide what is accepted', async (t) => {
   t.like(await http('POST', '/api/v1/plugins/route/disable'), { items: [{ state: 'disabled' }] });
 });
 
+test.serial('a record that is too costly to validate is rejected for good, and other topics go first', async (t) => {
+  await register('costly', { pattern: '^(a+)+$' }, { schemaType: 'JSON' });
+  for (const topic of ['costly', 'calm']) {
+    await bind(topic, { value: ['costly'] });
+    await producer.send({ topic, value: '"aaa"' });
+  }
+  const publish = (topic: string, value: string) =>
+    http('POST', `/api/v1/topics/${topic}/messages`, { messages: [{ value }] });
+  // Together they exceed the bytes that a plugin's process is sent at once.
+  const value = `"${'a'.repeat(40)}!"`.padEnd(400_000);
+  const senders = Array.from({ length: 8 }, () => client.producer());
+  let rejected = 0;
+  const costly = senders.map(async (sender) => {
+    const expected = { code: 'REJECTED_RECORD', message: /validation took more than \d+ ms.*pattern/ };
+    await t.throwsAsync(sender.send({ topic: 'costly', value }), expected);
+    rejected++;
+  });
+  await Promise.race(costly);
+  t.is((await publish('calm', '"aa"')).error, undefined);
+  t.true(rejected < senders.length - 2, `${rejected} costly records went first`);
+  await Promise.all(costly);
+  await producer.send({ topic: 'costly', value: '"a"' });
+  t.deepEqual(await readTexts(client, 'costly', 2), ['"aaa"', '"a"']);
+  t.notRegex(node.output, /within its deadline/);
+});
+
 needs('serializers').serial("confluent-kafka's serializers round-trip, and a rejection names the field", async (t) => {
   const script = fileURLToPath(new URL('./serializers.py', import.meta.url));
   const { stdout } = await promisify(execFile)('python3', [script, node.kafka, base]);

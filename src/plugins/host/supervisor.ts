@@ -14,12 +14,22 @@ const STABLE_MS = 10_000;
 const QUEUE_BYTES_MAX = 64 * MIB;
 /** Calls beyond this wait in the host, where they do not count against the plugin's memory. */
 const IN_FLIGHT_BYTES_MAX = 2 * MIB;
+/** The validator has a lane for each topic. One lane cannot use up these limits of all lanes together. */
+const LANES_QUEUE_BYTES_MAX = 2 * QUEUE_BYTES_MAX;
+const LANES_IN_FLIGHT_BYTES_MAX = 16 * IN_FLIGHT_BYTES_MAX;
 const CALL_OVERHEAD_BYTES = 4 * KIB;
 
 interface QueuedCall {
   readonly call: WorkerCall;
   readonly bytes: Uint8Array;
   readonly resolve: (outcome: PluginOutcome | null) => void;
+}
+
+/** Calls that are sent in order. A plugin has one lane. */
+interface Lane {
+  readonly queue: Fifo<QueuedCall>;
+  pendingBytes: number;
+  inFlightBytes: number;
 }
 
 async function loadInstance(options: WorkerOptions, services: HostServices): Promise<[PluginInstance, Manifest]> {
@@ -34,7 +44,7 @@ export class PluginSupervisor {
   readonly #options: WorkerOptions;
   readonly #services: HostServices;
   readonly #changed: () => void;
-  readonly #queue = new Fifo<QueuedCall>();
+  readonly #lanes = new Map<string, Lane>();
   #instance: PluginInstance | null;
   /** Serializes starts, reloads and stops. */
   #transition: Promise<unknown> = Promise.resolve();
@@ -92,14 +102,22 @@ export class PluginSupervisor {
 
   /** Resolves with null if the plugin is not running, or fails before it responds. */
   async call(call: WorkerCall, bytes: Uint8Array): Promise<PluginOutcome | null> {
-    if (this.#pendingBytes >= QUEUE_BYTES_MAX && call.kind !== 'partitionsChanged')
+    const name = this.#options.file === null && call.kind === 'intercept' ? call.topic : '';
+    const lane = this.#lanes.get(name) ?? { queue: new Fifo<QueuedCall>(), pendingBytes: 0, inFlightBytes: 0 };
+    const isFull = lane.pendingBytes >= QUEUE_BYTES_MAX || this.#pendingBytes >= LANES_QUEUE_BYTES_MAX;
+    if (isFull && call.kind !== 'partitionsChanged')
       return { result: failed('OVERLOADED', `too many calls are waiting for plugin ${this.manifest.name}`) };
-    this.#pendingBytes += CALL_OVERHEAD_BYTES + bytes.length;
+    const size = CALL_OVERHEAD_BYTES + bytes.length;
+    this.#lanes.set(name, lane);
+    lane.pendingBytes += size;
+    this.#pendingBytes += size;
     const outcome = await new Promise<PluginOutcome | null>((resolve) => {
-      this.#queue.push({ call, bytes, resolve });
-      this.#dispatch();
+      lane.queue.push({ call, bytes, resolve });
+      this.#dispatchLane(lane);
     });
-    this.#pendingBytes -= CALL_OVERHEAD_BYTES + bytes.length;
+    lane.pendingBytes -= size;
+    this.#pendingBytes -= size;
+    if (lane.pendingBytes === 0) this.#lanes.delete(name);
     return outcome;
   }
 
@@ -198,18 +216,31 @@ export class PluginSupervisor {
   }
 
   #dispatch(): void {
-    while (this.state !== 'starting' && this.#inFlightBytes < IN_FLIGHT_BYTES_MAX) {
-      const next = this.#queue.shift();
+    for (const lane of this.#lanes.values()) this.#dispatchLane(lane);
+  }
+
+  #dispatchLane(lane: Lane): void {
+    while (
+      this.state !== 'starting' &&
+      lane.inFlightBytes < IN_FLIGHT_BYTES_MAX &&
+      this.#inFlightBytes < LANES_IN_FLIGHT_BYTES_MAX
+    ) {
+      const next = lane.queue.shift();
       if (next === undefined) return;
-      if (this.state === 'running') void this.#send(this.#instance as PluginInstance, next);
+      if (this.state === 'running') void this.#send(this.#instance as PluginInstance, lane, next);
       else next.resolve(null);
     }
   }
 
-  async #send(instance: PluginInstance, { call, bytes, resolve }: QueuedCall): Promise<void> {
-    this.#inFlightBytes += CALL_OVERHEAD_BYTES + bytes.length;
+  async #send(instance: PluginInstance, lane: Lane, { call, bytes, resolve }: QueuedCall): Promise<void> {
+    const size = CALL_OVERHEAD_BYTES + bytes.length;
+    lane.inFlightBytes += size;
+    this.#inFlightBytes += size;
     resolve(await instance.call(call, bytes));
-    this.#inFlightBytes -= CALL_OVERHEAD_BYTES + bytes.length;
-    this.#dispatch();
+    const wasFull = this.#inFlightBytes >= LANES_IN_FLIGHT_BYTES_MAX;
+    lane.inFlightBytes -= size;
+    this.#inFlightBytes -= size;
+    if (wasFull) this.#dispatch();
+    else this.#dispatchLane(lane);
   }
 }

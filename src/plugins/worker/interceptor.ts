@@ -27,7 +27,7 @@ import { expect, listOf } from './definition.ts';
 import { buildBatch, messageAt, type TimedContent, toBuffer } from './records.ts';
 import { parseRoute, routeHeader } from './route-header.ts';
 
-const REASON_CHARS_MAX = 500;
+export const REASON_CHARS_MAX = 500;
 /** Charged against the batch limit for each record, so that tiny records cannot exhaust the heap. */
 const RECORD_OVERHEAD_BYTES = 128;
 const VERDICT_MEMBERS = ['key', 'value', 'headers', 'route', 'reject'];
@@ -41,7 +41,7 @@ export interface InterceptorSetup {
 }
 
 /** Validates the batch first, because rebuilding would give a corrupt one a valid checksum. */
-function openBody(batch: Uint8Array, bytesMax: number): Result<Uint8Array> {
+export function openBody(batch: Uint8Array, bytesMax: number): Result<Uint8Array> {
   const invalid = checkBatch(batch, crc32c);
   if (invalid !== null) return { ok: false, fault: invalid };
   const body = decompress(codecOf(readAttributes(batch)) ?? 'none', batch.subarray(BATCH_HEADER_BYTES), bytesMax);

@@ -28,10 +28,7 @@ async function load(options: WorkerOptions): Promise<RunningPlugin> {
   if (options.file !== null) return new RunningPlugin(await importPlugin(options.file), environment);
   const { SchemaValidator } = await import('./schema-validator.ts');
   const validator = new SchemaValidator(environment.broker);
-  return new RunningPlugin(validator.definition, {
-    ...environment,
-    beforeBatch: (call) => validator.catchUp(call.registryVersion),
-  });
+  return new RunningPlugin(validator.definition, { ...environment, validator });
 }
 
 async function receive(message: ToWorker): Promise<unknown> {

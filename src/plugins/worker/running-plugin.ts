@@ -1,6 +1,6 @@
 /** A loaded plugin inside its process: builds its context, and turns the host's calls into handlers of its actor. */
 import { deserialize, serialize } from 'node:v8';
-import type { PluginOutcome } from '../../../actors/plugins/contract.ts';
+import type { PluginOutcome, Rejection } from '../../../actors/plugins/contract.ts';
 import { ok } from '../../model/faults.ts';
 import type { NodeId } from '../../model/ids.ts';
 import { MIB } from '../../model/limits.ts';
@@ -14,6 +14,7 @@ import { expect, manifestOf, NAME, NAME_HELP } from './definition.ts';
 import { forwarderCursors } from './forwarder.ts';
 import { BatchInterception } from './interceptor.ts';
 import { Publisher } from './publisher.ts';
+import type { SchemaValidator } from './schema-validator.ts';
 import { DurableState } from './state.ts';
 import { Tailer } from './tailer.ts';
 
@@ -27,7 +28,8 @@ export interface WorkerEnvironment extends Pick<ActorServices, 'crash'> {
   readonly options: WorkerOptions;
   readonly broker: Broker;
   readonly log: ActorContext['log'];
-  readonly beforeBatch?: (call: ChainedIntercept) => Promise<void>;
+  /** Takes the batches if the plugin is the built-in validator. */
+  readonly validator?: SchemaValidator;
 }
 
 /** Resolves when the outcome has been written to the host. */
@@ -82,8 +84,10 @@ export class RunningPlugin {
   }
 
   handle(call: WorkerCall, bytes: Uint8Array, respond: Respond): Promise<unknown> {
+    const { validator } = this.#environment;
     switch (call.kind) {
       case 'intercept':
+        if (validator !== undefined) return this.#validate(validator, call, bytes).then(respond);
         return this.#actor.run((context) => this.#intercept(call, bytes, context, respond));
       case 'authenticate':
         return this.#actor.run(async (context) =>
@@ -124,23 +128,36 @@ export class RunningPlugin {
     context: ActorContext<unknown>,
     respond: Respond,
   ): Promise<void> {
-    const { broker, options, beforeBatch } = this.#environment;
+    const { broker } = this.#environment;
     const { intercept } = this.#definition;
     // The call may have been queued before a reload changed the topics.
     if (!intercept || !matchesTopic(this.manifest.intercepts, call.topic))
       return respond({ result: ok(call.rejected) });
-    await beforeBatch?.(call);
-    const batchBytesMax = Math.floor(options.memoryBytes * BATCH_MEMORY_SHARE);
+    const batchBytesMax = this.#batchBytesMax;
     const interception = new BatchInterception({ broker, manifest: this.manifest, intercept, batchBytesMax }, call);
     const outcome = await interception.run(batch, context);
-    const rejection = outcome.result.ok ? outcome.result.value[call.rejected.length] : undefined;
-    // Some clients, such as those of MQTT 3, never show the reason.
-    if (rejection !== undefined && performance.now() >= this.#nextLogAt) {
-      this.#nextLogAt = performance.now() + REJECTION_LOG_MS;
-      context.log.warn(`rejected a record for ${call.topic}: ${JSON.stringify(rejection[1])}`);
-    }
+    this.#logRejection(call, outcome);
     await respond(outcome);
     if (interception.failure !== null) throw interception.failure.error;
+  }
+
+  async #validate(validator: SchemaValidator, call: ChainedIntercept, batch: Uint8Array): Promise<PluginOutcome> {
+    const count = (metric: string, by = 1): void => this.#measure('counter', metric, by);
+    const outcome = await validator.validate(call, batch, this.#batchBytesMax, count);
+    this.#logRejection(call, outcome);
+    return outcome;
+  }
+
+  get #batchBytesMax(): number {
+    return Math.floor(this.#environment.options.memoryBytes * BATCH_MEMORY_SHARE);
+  }
+
+  /** Some clients, such as those of MQTT 3, never show the reason. */
+  #logRejection(call: ChainedIntercept, { result }: PluginOutcome<Rejection[]>): void {
+    const rejection = result.ok ? result.value[call.rejected.length] : undefined;
+    if (rejection === undefined || performance.now() < this.#nextLogAt) return;
+    this.#nextLogAt = performance.now() + REJECTION_LOG_MS;
+    this.#environment.log.warn(`rejected a record for ${call.topic}: ${JSON.stringify(rejection[1])}`);
   }
 
   async #send(from: ActorAddress, to: ActorAddress<never>, message: unknown): Promise<Delivery> {

@@ -1,9 +1,20 @@
-/** The built-in interceptor that checks records against the schemas of their topic and of their route targets. */
+/**
+ * The built-in interceptor that checks records against the schemas of their topic and of their route targets. Users
+ * choose the schemas, so topics take turns instead of sharing the mailbox of a plugin.
+ */
+import { setImmediate } from 'node:timers/promises';
+import type { PluginOutcome, Rejection } from '../../../actors/plugins/contract.ts';
+import { readRecordCount } from '../../model/batch.ts';
+import { ok } from '../../model/faults.ts';
 import { SCHEMAS_NAMESPACE } from '../../model/metadata/schemas.ts';
+import { Records } from '../../model/record.ts';
 import { Registry, splitKey } from '../../schemas/registry.ts';
-import { type CheckRecord, compileBinding } from '../../schemas/validator.ts';
+import { type CheckRecord, compileBinding, NotCompiled } from '../../schemas/validator.ts';
 import { type Broker, LONG_POLL_MS } from '../broker.ts';
-import type { Plugin } from '../index.ts';
+import type { ActorContext, InterceptedRecord, Plugin } from '../index.ts';
+import type { ChainedIntercept } from '../worker-protocol.ts';
+import { BatchValidation, type Problem } from './batch-validation.ts';
+import { openBody } from './interceptor.ts';
 import { parseRoute } from './route-header.ts';
 
 /** Leaves time to load a schema library and compile a large schema. */
@@ -13,35 +24,76 @@ export class SchemaValidator {
   readonly #broker: Broker;
   readonly #checks = new Map<string, CheckRecord>();
   readonly #registry = new Registry();
+  /** The last batch of each topic that has unfinished ones. */
+  readonly #lastBatches = new Map<string, Promise<unknown>>();
+  #lastTurn: Promise<unknown> = Promise.resolve();
 
   readonly definition: Plugin<unknown> = {
     // Plugins cannot have a name like this.
     name: '_schemas',
     deadlineMs: DEADLINE_MS,
-    intercept: {
-      topics: '*',
-      onFailure: 'closed',
-      handle: async (record, context) => {
-        for (const topic of [record.topic, ...record.headers.flatMap((header) => parseRoute(header)?.topic ?? [])]) {
-          const binding = this.#registry.get('topic', topic);
-          if (binding === undefined) continue;
-          if (!this.#checks.has(topic)) this.#checks.set(topic, await compileBinding(this.#registry, binding));
-          const problem = this.#checks.get(topic)?.(record);
-          if (!problem) continue;
-          context.count('records_invalid');
-          if (binding.onFailure === 'reject') return { reject: problem };
-        }
-        return undefined;
-      },
-    },
+    // Batches go to `validate` instead of the handler.
+    intercept: { topics: '*', onFailure: 'closed', handle: () => ({ reject: 'the record was not validated' }) },
   };
 
   constructor(broker: Broker) {
     this.#broker = broker;
   }
 
-  /** Call before each batch, so that a schema can be used as soon as its registration has returned. */
-  async catchUp(wanted: number): Promise<void> {
+  /** The batches of one topic finish in order. */
+  async validate(
+    call: ChainedIntercept,
+    batch: Uint8Array,
+    bytesMax: number,
+    count: ActorContext['count'],
+  ): Promise<PluginOutcome<Rejection[]>> {
+    const validation = new BatchValidation(call, (record, failure) => this.#findProblem(record, failure));
+    const takeTurn = async (): Promise<PluginOutcome<Rejection[]> | null> => {
+      await this.#catchUp(call.registryVersion);
+      // Opened for each turn, so that only one batch at a time is held uncompressed.
+      const body = openBody(batch, bytesMax);
+      if (!body.ok) return { result: body };
+      if (!(await validation.takeTurn(new Records(batch, body.value)))) return null;
+      const { rejections, invalidCount } = validation;
+      count('records_intercepted', readRecordCount(batch));
+      count('records_rejected', rejections.length);
+      if (invalidCount > 0) count('records_invalid', invalidCount);
+      return { result: ok([...call.rejected, ...rejections]) };
+    };
+    const finished = Promise.resolve(this.#lastBatches.get(call.topic)).then(() => this.#inTurns(takeTurn));
+    this.#lastBatches.set(call.topic, finished);
+    const outcome = await finished;
+    if (this.#lastBatches.get(call.topic) === finished) this.#lastBatches.delete(call.topic);
+    return outcome;
+  }
+
+  /** Repeats `takeTurn` until it has a result. The process receives calls and pings between turns. */
+  async #inTurns<T>(takeTurn: () => Promise<T | null>): Promise<T> {
+    for (;;) {
+      const turn = this.#lastTurn.then(() => setImmediate()).then(takeTurn);
+      this.#lastTurn = turn;
+      const result = await turn;
+      if (result !== null) return result;
+    }
+  }
+
+  #findProblem(record: InterceptedRecord, failure?: string): Problem | null {
+    let problem: Problem | null = null;
+    for (const topic of [record.topic, ...record.headers.flatMap((header) => parseRoute(header)?.topic ?? [])]) {
+      const binding = this.#registry.get('topic', topic);
+      if (binding === undefined) continue;
+      const check = this.#checks.get(topic);
+      if (check === undefined && failure === undefined)
+        throw new NotCompiled(async () => this.#checks.set(topic, await compileBinding(this.#registry, binding)));
+      const reason = failure ?? check?.(record);
+      if (reason) problem = { reason, rejects: binding.onFailure === 'reject' };
+      if (problem?.rejects) break;
+    }
+    return problem;
+  }
+
+  /** Runs before each turn, so that a schema can be used as soon as its registration has returned. */
+  async #catchUp(wanted: number): Promise<void> {
     while (this.#registry.version < wanted) {
       const update = await this.#broker.readDocuments(SCHEMAS_NAMESPACE, this.#registry.version, LONG_POLL_MS, true);
       this.#registry.apply(update);
