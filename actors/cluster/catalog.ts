@@ -7,6 +7,7 @@
  */
 import type { Actor, Address, Context, Down, Drain, PeersChanged } from '../../runtime/actor.ts';
 import { onNode } from '../../runtime/address.ts';
+import { AUTH_NAMESPACE } from '../../src/access/policy.ts';
 import { Catalog } from '../../src/catalog/catalog.ts';
 import { Draft } from '../../src/catalog/cluster/draft.ts';
 import { Reconciler } from '../../src/catalog/cluster/reconciler.ts';
@@ -17,6 +18,7 @@ import { type Fault, fault } from '../../src/model/faults.ts';
 import type { NodeId } from '../../src/model/ids.ts';
 import { BLOCK_BYTES, MIB } from '../../src/model/limits.ts';
 import type { ClusterRecord } from '../../src/model/metadata/cluster.ts';
+import { ERASE_HISTORY } from '../../src/model/metadata/documents.ts';
 import { isDisabling } from '../../src/model/metadata/health.ts';
 import { type CatalogRequest, type CatalogResponse, catalogAddress, type QuorumStatus } from '../catalog/contract.ts';
 import { Publisher } from '../catalog/publisher.ts';
@@ -56,6 +58,9 @@ const CONTROLLER_WAIT_MS = 5_000;
 const PROPAGATION_WAIT_MS = 1_000;
 const HANDOVER_WAIT_MS = 100;
 const SNAPSHOT_AFTER_BYTES = 4 * MIB;
+
+const replacesSecrets = (record: CatalogRecord): boolean =>
+  record.type === 'documents' && record.namespace === AUTH_NAMESPACE && record.deleted.includes(ERASE_HISTORY.key);
 
 export const makeClusterCatalog = (context: Context<Inbox>, _key: string, init: unknown): Actor<Inbox> =>
   new ClusterCatalog(context, init as CatalogInit & BootstrapInit);
@@ -251,7 +256,7 @@ class ClusterCatalog implements Actor<Inbox> {
     if (snapshot !== null) this.#publisher.begin(catalog.topics(), catalog.nextPartition, catalog.shared.snapshot());
     // An entry and its commit index each take at least one block of the file.
     for (const entry of entries) this.#bytesSinceSnapshot += entry.length + 2 * BLOCK_BYTES;
-    if (this.#bytesSinceSnapshot < SNAPSHOT_AFTER_BYTES) return;
+    if (this.#bytesSinceSnapshot < SNAPSHOT_AFTER_BYTES && !records.some(replacesSecrets)) return;
     const data = this.#init.codec.encode([...catalog.snapshot()]);
     this.#bytesSinceSnapshot = -data.length;
     this.#tellRaft({ type: 'compact', index: this.#raft.index, data });

@@ -53,6 +53,10 @@ export class Keyring {
     }
   }
 
+  get encrypts(): boolean {
+    return this.#currentId !== null;
+  }
+
   /** Whether {@link seal} would use the same key. */
   isCurrent(stored: StoredSecret): boolean {
     return (typeof stored === 'string' ? null : stored.keyId) === this.#currentId;

@@ -2,6 +2,7 @@
 import { randomBytes } from 'node:crypto';
 import type { Account } from '../access/policy.ts';
 import { type Origin, type Principal, SCRAM_MECHANISMS } from '../model/access.ts';
+import { ERASE_HISTORY } from '../model/metadata/documents.ts';
 import type { AccessReply, AccessRequest, UserDescription } from '../requests/access.ts';
 import { acceptsSecrets, acceptsTokens, hasEncryptionKeys } from '../settings/auth.ts';
 import type { AuditLog } from './audit-log.ts';
@@ -76,10 +77,14 @@ export class SecurityService {
     // A node that has just started may lag behind its cluster. After a write, even one without effect, it does not.
     if (hasEncryptionKeys(settings)) await store.write([{ key: 'barrier', json: null }]);
     const writes = resealSecrets(await store.read(), this.#keyring);
-    for (let at = 0; at < writes.length; at += RESEALED_PER_WRITE)
-      await store.write(writes.slice(at, at + RESEALED_PER_WRITE));
-    if (hasEncryptionKeys(settings))
-      logger.info({ rewritten: writes.length }, 'all stored secrets use the first of the encryption keys');
+    for (let at = 0; at < writes.length; at += RESEALED_PER_WRITE) {
+      const end = at + RESEALED_PER_WRITE;
+      await store.write([...writes.slice(at, end), ...(end >= writes.length ? [ERASE_HISTORY] : [])]);
+    }
+    const state = this.#keyring.encrypts
+      ? 'all stored secrets use the first of the encryption keys'
+      : 'stored secrets are not encrypted, because the first of the encryption keys is none';
+    if (hasEncryptionKeys(settings)) logger.info({ rewritten: writes.length }, state);
   }
 
   /**

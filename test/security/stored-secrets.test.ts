@@ -145,3 +145,31 @@ needs('ci')('a cluster rotates its key one node at a time, and a node without th
   t.is(await status(3), 503);
   t.regex(await (await fetch(`${cluster.node(3).adminUrl}/health/ready`)).text(), /lacks the key/);
 });
+
+needs('ci')('once a cluster encrypts, the metadata log of no node holds a plain signing key', async (t) => {
+  const settings = { ...AUTH, 'auth.encryptionKeys': `none,${NEW}`, 'cluster.failureTimeoutMs': 10_000 };
+  const cluster = await startCluster({ settings });
+  t.teardown(() => cluster.stop());
+  const node = cluster.node(1);
+  const api = apiClient(node.adminUrl, basic('admin', 'admin-password'));
+  await until('the first administrator exists', async () => (await api.attempt('GET /topics')).status === 200);
+  await until('the node reports plain secrets', () => node.log.includes('stored secrets are not encrypted'));
+  t.notRegex(node.log, /all stored secrets use/);
+  const client = await connect({ server: cluster.servers[0] as string, user: 'admin', password: 'admin-password' });
+  await client.access().addUser('app', { signingKey: SIGNING_KEY });
+  await client.close();
+  const logsWith = (text: string): number =>
+    cluster.nodes.filter((one) => readFileSync(join(one.settings.data as string, 'metadata.log')).includes(text))
+      .length;
+  await until('all logs hold the plain key', () => logsWith(SIGNING_KEY) === 3);
+
+  await cluster.node(3).stop();
+  await node.stop();
+  for (const one of [node, cluster.node(3)])
+    Object.assign(one, { settings: { ...one.settings, 'auth.encryptionKeys': NEW } });
+  await node.start();
+  await until('only the stopped node holds it', () => logsWith(SIGNING_KEY) === 1);
+  await cluster.node(3).start();
+  await until('the third node has compacted its log', () => logsWith(SIGNING_KEY) === 0);
+  t.is(logsWith('user/app'), 3);
+});

@@ -48,6 +48,12 @@ export interface DocumentWrite {
   readonly ifVersion?: number;
 }
 
+/**
+ * Part of a change, this makes each cluster node compact its metadata log, which erases the earlier versions of all
+ * documents. It deletes a document that never exists, so it has no effect on a node of an earlier release.
+ */
+export const ERASE_HISTORY: DocumentWrite = { key: 'erase-history', json: null };
+
 export interface DocumentsRecord {
   readonly type: 'documents';
   readonly namespace: string;
