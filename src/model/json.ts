@@ -34,6 +34,24 @@ export function nestsTooDeep(text: string): boolean {
   return false;
 }
 
+/** Replaces each comment outside strings with a space. An unclosed comment stays, so that parsing fails. */
+export function withoutComments(text: string): string {
+  let kept = '';
+  let copied = 0;
+  for (let at = 0; at < text.length; at++) {
+    if (text[at] === '"') at = endOfString(text, at) - 1;
+    else if (text[at] === '/' && (text[at + 1] === '/' || text[at + 1] === '*')) {
+      const closing = text[at + 1] === '/' ? '\n' : '*/';
+      const found = text.indexOf(closing, at + 2);
+      if (found < 0 && closing === '*/') break;
+      kept += `${text.slice(copied, at)} `;
+      copied = found < 0 ? text.length : found + closing.length;
+      at = copied - 1;
+    }
+  }
+  return kept + text.slice(copied);
+}
+
 /** Splits a JSON number into `digits` × 10^`exponent`. Equal numbers give equal parts. */
 export function decimalOf(literal: string): { digits: string; exponent: number } {
   const [, sign = '', whole = '', fraction = '', power = '0'] =

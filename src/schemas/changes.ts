@@ -1,5 +1,6 @@
 /** The rules for changing the schema registry. Each change returns the documents to write. */
 import { isDeepStrictEqual } from 'node:util';
+import { withoutComments } from '../model/json.ts';
 import { MIB } from '../model/limits.ts';
 import type { DocumentWrite } from '../model/metadata/documents.ts';
 import type { Schema, SchemaBinding, SubjectVersion } from '../model/metadata/schemas.ts';
@@ -38,7 +39,9 @@ export function pinned(registry: Registry, given: Schema): Schema {
       subject,
       version: registry.find(subject, version).version,
     }));
-    const schema = { schemaType: given.schemaType, schema: given.schema.trim(), references };
+    // Avro's Java library accepts comments, but the clients that fetch the schema may not.
+    const text = given.schemaType === 'AVRO' ? withoutComments(given.schema) : given.schema;
+    const schema = { schemaType: given.schemaType, schema: text.trim(), references };
     const chars = sourceChars(registry.source(schema));
     if (chars > SOURCE_CHARS_MAX)
       throw new Error(`with its references it has ${chars} characters; the limit is ${SOURCE_CHARS_MAX}`);
@@ -146,9 +149,14 @@ export function deleteVersions(
   if (!permanent && live.length === 0)
     throw new RegistryError(`${kind}SoftDeleted`, `The ${kind} is already soft-deleted; add permanent=true`);
   for (const target of targets) {
-    const [user] = registry.referencedBy(subject, target.version, permanent);
-    if (user !== undefined)
-      throw new RegistryError('referenced', `Schema ${user} references version ${target.version}`);
+    const [id] = registry.referencedBy(subject, target.version, permanent);
+    const [use] = id === undefined ? [] : registry.usesOf(id, permanent);
+    // Every user may read the registry, so the subject is no secret.
+    if (use !== undefined)
+      throw new RegistryError(
+        'referenced',
+        `Schema ${id} (${use.deleted ? 'soft-deleted ' : ''}version ${use.version} of subject '${use.subject}') references version ${target.version}`,
+      );
   }
   const kept = history.flatMap((one) =>
     !targets.includes(one) ? one : permanent ? [] : { ...one, deleted: true as const },

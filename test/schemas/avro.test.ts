@@ -2,6 +2,7 @@
 import test from 'ava';
 import avsc from 'avsc';
 import fc from 'fast-check';
+import { withoutComments } from '../../src/model/json.ts';
 import { format } from '../../src/schemas/formats/avro.ts';
 
 const source = (schema: unknown) => ({ text: JSON.stringify(schema), references: [] });
@@ -25,23 +26,24 @@ test('spellings of a schema have one canonical form, and other schemas another',
   t.is(new Set(variants.map((more) => canonical(record('R', field('int', more))))).size, variants.length);
 });
 
-test('a default must fit its type, to the last bit of a long', (t) => {
-  const check = (type: string, value: string) => () =>
-    format.check({
-      text: `{"type":"record","name":"R","fields":[{"name":"a","type":${type},"default":${value}}]}`,
-      references: [],
-    });
-  for (const value of ['9223372036854775807', '-9223372036854775808', '1e3']) t.notThrows(check('"long"', value));
-  t.notThrows(check('["null","string"]', '"x"'));
-  t.notThrows(check('"double"', '"NaN"'));
+test('a default stands in for a missing field only if it fits its type, to the last bit of a long', (t) => {
+  const check = (type: string, value: string) => {
+    const text = `{"type":"record","name":"R","fields":[{"name":"a","type":${type},"default":${value}}]}`;
+    format.check({ text, references: [] });
+    return format.incompatibilities({ text, references: [] }, source(record('R'))).join();
+  };
+  for (const value of ['9223372036854775807', '-9223372036854775808', '1e3']) t.is(check('"long"', value), '');
+  t.is(check('["null","string"]', '"x"'), '');
+  t.is(check('"double"', '"NaN"'), '');
   for (const [type, value] of [
     ['"long"', '9223372036854775808'],
     ['"int"', '2147483648'],
     ['"int"', '0.5'],
+    ['"string"', 'null'],
     ['["null","string"]', '1'],
     ['{"type":"array","items":"int"}', '["x"]'],
   ] as const)
-    t.throws(check(type, value), { message: /the default of R.a/ });
+    t.regex(check(type, value), /the default of R.a/);
 });
 
 test('invalid schemas are refused with the reason', (t) => {
@@ -127,4 +129,20 @@ test('a long beyond 2^53 is decoded to its digits', (t) => {
   t.is(decode('feffffffffffffffff01'), '9223372036854775807');
   t.is(decode('ffffffffffffffffff01'), '-9223372036854775808');
   t.is(decode('fdffffffffffff1f'), -Number.MAX_SAFE_INTEGER);
+});
+
+test('numbers that JSON lacks are decoded to their names', (t) => {
+  for (const type of ['float', 'double'])
+    for (const name of ['NaN', 'Infinity', '-Infinity'])
+      t.is(format.decode(source(type), avsc.Type.forSchema(type).toBuffer(Number(name))), name);
+});
+
+test('removing comments leaves the strings of a schema as they are', (t) => {
+  const text = fc.string({ unit: fc.constantFrom('/', '*', '"', '\\', 'a') });
+  const property = fc.property(text, text, (doc, comment) => {
+    const json = `/*${comment.replaceAll('/', '')}*/[${JSON.stringify(doc)}, //${comment}\n1]//${comment}`;
+    t.deepEqual(JSON.parse(withoutComments(json)), [doc, 1]);
+  });
+  fc.assert(property, { seed: 1 });
+  t.is(withoutComments('1 /* open'), '1 /* open');
 });

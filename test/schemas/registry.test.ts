@@ -58,7 +58,10 @@ test.serial('equal schemas share an id, and new versions must be compatible', as
 test.serial('deletion is soft first, and spares referenced versions', async (t) => {
   const references = [{ name: 'Item', subject: 'copy', version: -1 }];
   const { id } = await register('list', { type: 'array', items: 'Item' }, { references });
-  t.like(await http('DELETE', '/registry/subjects/copy'), { error_code: 42206 });
+  t.like(await http('DELETE', '/registry/subjects/copy'), {
+    error_code: 42206,
+    message: `Schema ${id} (version 1 of subject 'list') references version 1`,
+  });
   t.like(await http('DELETE', '/registry/subjects/list?permanent=true'), { error_code: 40405 });
   t.deepEqual(await http('DELETE', '/registry/subjects/list'), [1]);
   t.like(await http('GET', `/registry/schemas/ids/${id}`), { references: [{ version: 1 }] });
@@ -99,6 +102,28 @@ test.serial('deletedOnly lists only deleted entries, and a config update may omi
   t.deepEqual(await http('PUT', '/registry/config/partly', { normalize: true }), { normalize: true });
   t.deepEqual(await http('GET', '/registry/config/partly'), { compatibilityLevel: 'FULL' });
   t.like(await http('PUT', '/registry/config/partly', { alias: 'other' }), { error_code: 42205 });
+});
+
+test.serial("schemas that only Confluent's leniency allows are accepted, and returned as plain JSON", async (t) => {
+  const schema = { ...record({ name: 'größe', type: 'string', default: null }), namespace: 'my-co.x' };
+  const { id } = await register('lenient', {}, { schema: `/* An item. */ ${JSON.stringify(schema)} // The end.` });
+  t.deepEqual(await http('GET', `/registry/schemas/ids/${id}/schema`), schema);
+  t.deepEqual(await register('lenient', schema), { id, version: 1 });
+  const importing = (fields: string) => ({
+    schemaType: 'PROTOBUF',
+    schema: `syntax = "proto3"; import "missing.proto"; message M { ${fields} }`,
+  });
+  t.like(await register('importing', {}, importing('Missing a = 1;')), { error_code: 42201 });
+  t.like(await register('importing', {}, importing('')), { version: 1 });
+});
+
+test.serial('a subject keeps its compatibility level until it is deleted permanently', async (t) => {
+  await register('leveled', record(ID));
+  await http('PUT', '/registry/config/leveled', { compatibility: 'FULL' });
+  await http('DELETE', '/registry/subjects/leveled');
+  t.deepEqual(await http('GET', '/registry/config/leveled'), { compatibilityLevel: 'FULL' });
+  await http('DELETE', '/registry/subjects/leveled?permanent=true');
+  t.like(await http('GET', '/registry/config/leveled'), { error_code: 40408 });
 });
 
 test.serial('deep JSON is a client error, and large numbers keep their digits', async (t) => {

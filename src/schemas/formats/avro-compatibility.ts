@@ -1,5 +1,5 @@
 /** Decides whether Avro's schema resolution succeeds for everything that a writer can produce. */
-import { type AvroRecord, type AvroType, nameOf } from './avro-schema.ts';
+import { type AvroRecord, type AvroType, isValidDefault, nameOf } from './avro-schema.ts';
 import { type Problem, Proof, problem, within } from './proof.ts';
 
 /** By the writer's type. */
@@ -47,6 +47,9 @@ function compareFields(reader: AvroRecord, writer: AvroRecord, proof: Proof): Pr
     const name = `${unqualified(reader.name)}.${field.name}`;
     if (sources.length > 1) return within(name, problem('matches several fields through its aliases'));
     if (source !== undefined) return within(field.name, compareAvro(field.type, source.type, proof));
-    return field.default === undefined ? problem(`${name} has no default, but is missing`) : [];
+    if (field.default === undefined) return problem(`${name} has no default, but is missing`);
+    return isValidDefault(field.type, field.default)
+      ? []
+      : problem(`the default of ${name} is not a valid ${nameOf(field.type)}, but the field is missing`);
   });
 }

@@ -3,7 +3,8 @@ import { decimalOf, ExactNumber, parseExact } from '../../model/json.ts';
 import type { SchemaSource } from './format.ts';
 
 const PRIMITIVES = ['null', 'boolean', 'int', 'long', 'float', 'double', 'bytes', 'string'] as const;
-const NAME = /^[A-Za-z_]\w*$/;
+/** Wider than the specification, as in Avro's Java library. */
+const NAME = /^[\p{L}_][\p{L}\p{Nd}_]*$/u;
 
 interface Named {
   /** With its namespace, as are the aliases. */
@@ -99,7 +100,8 @@ class Parser {
   #named(json: Attributes, outerNamespace: string): Parsed {
     if (typeof json.name !== 'string') throw new Error(`the name of a ${json.type} is ${quote(json.name)}`);
     const name = qualify(json.name, json.namespace === undefined ? outerNamespace : String(json.namespace ?? ''));
-    for (const part of name.split('.')) checkName(part, `a part of the name ${name}`);
+    // Java's parser did not check namespaces before 1.12, so schemas with a hyphen there are common.
+    checkName(name.split('.').at(-1), `the last part of the name ${name}`);
     if (this.types.has(name)) throw new Error(`duplicate type name: ${name}`);
     const namespace = name.slice(0, Math.max(0, name.lastIndexOf('.')));
     const named = { name, aliases: aliasesOf(json).map((alias) => qualify(alias, namespace)) };
@@ -149,9 +151,8 @@ class Parser {
 export function parseAvro({ text, references }: SchemaSource) {
   const parser = new Parser();
   for (const reference of references) parser.parse(parseExact(reference.text), '');
-  const inherited = parser.types.size;
   const [type, canonical] = parser.parse(parseExact(text), '');
-  return { type, canonical, declared: [...parser.types.values()].slice(inherited) };
+  return { type, canonical };
 }
 
 function isInteger(value: unknown, bits: number): boolean {

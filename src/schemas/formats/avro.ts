@@ -2,7 +2,7 @@
 import { isUtf8 } from 'node:buffer';
 import { stringifyExact } from '../../model/json.ts';
 import { compareAvro } from './avro-compatibility.ts';
-import { type AvroType, isValidDefault, nameOf, parseAvro } from './avro-schema.ts';
+import { type AvroType, nameOf, parseAvro } from './avro-schema.ts';
 import { DEPTH_MAX, describeProblem, locateProblem, type SchemaFormat } from './format.ts';
 
 /** Values such as null take no bytes, so the payload's size alone does not limit their number. */
@@ -171,6 +171,8 @@ function decodeValue(reader: Reader, type: AvroType): unknown {
       return reader.exactLong();
     default: {
       const value = readPlain(reader, type);
+      // JSON has no NaN or infinity.
+      if (typeof value === 'number' && !Number.isFinite(value)) return String(value);
       return Buffer.isBuffer(value) ? value.toString(type.kind === 'string' ? 'utf8' : 'latin1') : value;
     }
   }
@@ -185,12 +187,7 @@ function checkPayload(type: AvroType, payload: Buffer, valuesMax = Number.POSITI
 }
 
 export const format: SchemaFormat = {
-  check(source) {
-    for (const type of parseAvro(source).declared)
-      for (const field of type.kind === 'record' ? type.fields : [])
-        if (field.default !== undefined && !isValidDefault(field.type, field.default))
-          throw new Error(`the default of ${nameOf(type)}.${field.name} is not a valid ${nameOf(field.type)}`);
-  },
+  check: (source) => void parseAvro(source),
   canonical: (source) => stringifyExact(parseAvro(source).canonical, true),
   compile(source) {
     const { type } = parseAvro(source);
