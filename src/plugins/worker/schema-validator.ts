@@ -2,7 +2,7 @@
  * The built-in interceptor that checks records against the schemas of their topic and of their route targets. Users
  * choose the schemas, so topics take turns instead of sharing the mailbox of a plugin.
  */
-import { setImmediate } from 'node:timers/promises';
+import { setImmediate, setTimeout } from 'node:timers/promises';
 import type { PluginOutcome, Rejection } from '../../../actors/plugins/contract.ts';
 import { readRecordCount } from '../../model/batch.ts';
 import { ok } from '../../model/faults.ts';
@@ -19,6 +19,12 @@ import { parseRoute } from './route-header.ts';
 
 /** Leaves time to load a schema library and compile a large schema. */
 const DEADLINE_MS = 15_000;
+/**
+ * One pass of the event loop reads only a pipe's worth of calls, so another topic's call could wait there for many
+ * long turns. A pause after each of them empties the pipe.
+ */
+const LONG_TURN_MS = 90;
+const PAUSE_MS = 25;
 
 export class SchemaValidator {
   readonly #broker: Broker;
@@ -27,6 +33,7 @@ export class SchemaValidator {
   /** The last batch of each topic that has unfinished ones. */
   readonly #lastBatches = new Map<string, Promise<unknown>>();
   #lastTurn: Promise<unknown> = Promise.resolve();
+  #lastTurnMs = 0;
 
   readonly definition: Plugin<unknown> = {
     // Plugins cannot have a name like this.
@@ -70,7 +77,13 @@ export class SchemaValidator {
   /** Repeats `takeTurn` until it has a result. The process receives calls and pings between turns. */
   async #inTurns<T>(takeTurn: () => Promise<T | null>): Promise<T> {
     for (;;) {
-      const turn = this.#lastTurn.then(() => setImmediate()).then(takeTurn);
+      const turn = this.#lastTurn.then(async () => {
+        await (this.#lastTurnMs < LONG_TURN_MS ? setImmediate() : setTimeout(PAUSE_MS));
+        const startedAt = performance.now();
+        const result = await takeTurn();
+        this.#lastTurnMs = performance.now() - startedAt;
+        return result;
+      });
       this.#lastTurn = turn;
       const result = await turn;
       if (result !== null) return result;
