@@ -80,6 +80,7 @@ export class RunningPlugin {
 
   async stop(): Promise<void> {
     await Promise.all(this.#tailers.map((tailer) => tailer.stop()));
+    await this.#environment.validator?.finishBatches();
     await this.#actor.stop();
   }
 

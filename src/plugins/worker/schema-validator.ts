@@ -74,6 +74,10 @@ export class SchemaValidator {
     return outcome;
   }
 
+  async finishBatches(): Promise<void> {
+    await Promise.all(this.#lastBatches.values());
+  }
+
   /** Repeats `takeTurn` until it has a result. The process receives calls and pings between turns. */
   async #inTurns<T>(takeTurn: () => Promise<T | null>): Promise<T> {
     for (;;) {
