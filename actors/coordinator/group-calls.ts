@@ -237,9 +237,9 @@ export class GroupCalls {
   /** Unused groups make room, as they do at the coordinator's own limit. */
   #checkShare(name: string, allowance: Allowance): Fault | null {
     const groups = this.#groups;
-    if (groups.get(name) !== undefined || groups.creators.admit(name, allowance) === null) return null;
+    if (groups.admit(name, allowance) === null) return null;
     this.#log.propose(evictUnused(groups, true));
-    return groups.creators.admit(name, allowance);
+    return groups.admit(name, allowance);
   }
 
   /** Routes a classic-protocol request according to whether its group is classic or KIP-848. */

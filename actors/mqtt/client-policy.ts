@@ -1,7 +1,7 @@
 /** Turns the topic names and filters of one client into the broker's: rewrites, `$` prefixes, mappings and rights. */
 
 import { delegationOf } from '../../src/access/indirect.ts';
-import type { Delegation, Principal, Security } from '../../src/model/access.ts';
+import type { Allowance, Delegation, Principal, Security } from '../../src/model/access.ts';
 import { failed, ok, type Result } from '../../src/model/faults.ts';
 import type { TopicId } from '../../src/model/ids.ts';
 import { keyOf, type Mapping, mappingOf } from '../../src/model/mqtt/mapping.ts';
@@ -15,6 +15,8 @@ import type { SubscribeCommand } from './contract.ts';
 import { authorizeName, holderOf, rightsOn } from './rights.ts';
 
 export interface Destination {
+  /** The topic name after rewriting. */
+  readonly name: string;
   readonly topic: TopicId;
   readonly key: Uint8Array | null;
   readonly delayMs: number;
@@ -38,6 +40,11 @@ export class ClientPolicy {
     this.principal = principal;
   }
 
+  /** Undefined if shares do not apply to the client. */
+  get allowance(): Allowance | undefined {
+    return this.#security.allowance(this.principal);
+  }
+
   /** Rewrites a topic name, and checks that the client may publish to the result. */
   publishName(given: string): Result<string> {
     const name = rewrite(this.#options.rewrite, 'publish', given, this.#placeholders);
@@ -56,6 +63,7 @@ export class ClientPolicy {
     if (!name.ok) return name;
     const mapping = mappingOf(this.mappings, name.value) as Mapping;
     const destination = {
+      name: name.value,
       topic: mapping.topic,
       key: keyOf(mapping, name.value),
       delayMs: Number(delayed?.[1] ?? 0) * 1_000,

@@ -4,6 +4,7 @@
  */
 import type { Address, Down, Message } from '../../runtime/actor.ts';
 import { LOGIN_FRAME_BYTES_MAX, NO_SECURITY, originOf, type Principal, type Security } from '../../src/model/access.ts';
+import { assert } from '../../src/model/assert.ts';
 import { type Fault, ok, type Result } from '../../src/model/faults.ts';
 import type { NewMessage, PublishOutcome } from '../../src/model/message.ts';
 import type { MqttOptions } from '../../src/model/mqtt/options.ts';
@@ -27,11 +28,14 @@ import { freshUuid } from '../uuid.ts';
 import { ClientPolicy } from './client-policy.ts';
 import {
   ACK,
+  type ClaimCommand,
+  type Claimed,
   type ConnectCommand,
   type Connected,
   type LinkCommand,
   MQTT_EXTENSION,
   OUTPUT_WINDOW_BYTES,
+  RETAINED_SCOPE,
   type SessionPush,
   type SubscribeCommand,
   type WillAction,
@@ -188,6 +192,16 @@ export class MqttConnection implements PushHandler, PipelineOwner {
       if (reply?.call === 'publish') done(reply.outcomes);
       else if (reply?.call === 'refused') done(messages.map(() => reply));
     });
+  }
+
+  claim(claims: ClaimCommand['claims'], done: (refusals: readonly (Fault | null)[]) => void): void {
+    const allowance = this.#session?.policy.allowance;
+    assert(allowance !== undefined, 'only a user with a share makes claims');
+    this.#ask(
+      { op: 'retained', filters: [], allowance, claims },
+      (result) => done(result.ok ? ((result.value as Claimed).refusals ?? []) : claims.map(() => result.fault)),
+      RETAINED_SCOPE,
+    );
   }
 
   command(command: LinkCommand, done: (result: unknown) => void): void {
@@ -358,8 +372,12 @@ export class MqttConnection implements PushHandler, PipelineOwner {
       this.#close(REASON.quotaExceeded, 'no memory is left for topic aliases and packet identifiers');
   }
 
-  #ask(command: ConnectCommand | LinkCommand, done: (result: Result<unknown>) => void): void {
-    this.#link.request({ call: 'queueCommand', extension: MQTT_EXTENSION, scope: this.client, command }, (reply) => {
+  #ask(
+    command: ConnectCommand | LinkCommand | ClaimCommand,
+    done: (result: Result<unknown>) => void,
+    scope = this.client,
+  ): void {
+    this.#link.request({ call: 'queueCommand', extension: MQTT_EXTENSION, scope, command }, (reply) => {
       if (reply?.call === 'queueCommand') done(ok(reply.result));
       else if (reply?.call === 'refused') done({ ok: false, fault: reply.fault });
     });

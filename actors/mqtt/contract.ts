@@ -2,7 +2,7 @@
  * The messages between MQTT connections and the queue coordinators that own the sessions. A connection is identified
  * by its actor address, so the commands of a connection that was taken over find no session.
  */
-import type { Principal } from '../../src/model/access.ts';
+import type { Allowance, Principal } from '../../src/model/access.ts';
 import type { Fault } from '../../src/model/faults.ts';
 import type { NewMessage } from '../../src/model/message.ts';
 import type { Mapping } from '../../src/model/mqtt/mapping.ts';
@@ -45,6 +45,26 @@ export interface SubscribeCommand {
   readonly subscriptionId: number;
   /** `refusal` is a reason code if the connection has already refused the filter, otherwise 0. */
   readonly filters: readonly { readonly filter: string; readonly options: number; readonly refusal: number }[];
+}
+
+/** The scope whose coordinator owns the retained messages. Part of the storage format. */
+export const RETAINED_SCOPE = '$retained';
+
+/**
+ * Asks for room in a user's share before retained messages are published. It has the form of a query without filters,
+ * so a coordinator of an earlier release answers it and refuses nothing. → {@link Claimed}
+ */
+export interface ClaimCommand {
+  readonly op: 'retained';
+  readonly filters: readonly [];
+  readonly allowance: Allowance;
+  /** `dueAt` is 0 unless the message is delayed. */
+  readonly claims: readonly (readonly [name: string, dueAt: number])[];
+}
+
+export interface Claimed {
+  /** In the order of the claims. */
+  readonly refusals?: readonly (Fault | null)[];
 }
 
 /** An inbound QoS 2 PUBLISH, or a PUBREL if `message` is null. */

@@ -3,18 +3,22 @@
  * Work for the session's coordinator takes another path, so it waits for everything before it, and the reverse.
  */
 import { assert } from '../../src/model/assert.ts';
+import type { Fault } from '../../src/model/faults.ts';
 import { KIB } from '../../src/model/limits.ts';
 import type { NewMessage, PublishOutcome } from '../../src/model/message.ts';
-import type { ExactlyOnceOutcome, ExactlyOnceStep, LinkCommand } from './contract.ts';
+import type { ClaimCommand, ExactlyOnceOutcome, ExactlyOnceStep, LinkCommand } from './contract.ts';
 
 /** The response that a packet is owed. Without a message, `outcome` is known in advance. */
 export interface Entry extends ExactlyOnceStep {
   readonly response: 'none' | 'puback' | 'pubrec' | 'pubcomp' | 'pingresp';
+  message: NewMessage | null;
   outcome: ExactlyOnceOutcome;
 }
 
 export interface PipelineOwner {
   publish(messages: NewMessage[], done: (outcomes: readonly PublishOutcome[]) => void): void;
+  /** `done` gets the refusals in the order of the claims. A missing one means that the claim was granted. */
+  claim(claims: ClaimCommand['claims'], done: (refusals: readonly (Fault | null)[]) => void): void;
   /** `done` gets undefined if the command failed, which also closes the connection. */
   command(command: LinkCommand, done: (result: unknown) => void): void;
   respond(entry: Entry): void;
@@ -24,7 +28,9 @@ interface Stage {
   readonly work: 'publish' | 'exactlyOnce' | LinkCommand;
   entries: Entry[];
   bytes: number;
-  state: 'waiting' | 'running' | 'done';
+  /** The retained messages that need room in the user's share before the stage can run. */
+  claims: { readonly entry: Entry; readonly name: string }[] | null;
+  state: 'waiting' | 'claiming' | 'claimed' | 'running' | 'done';
 }
 
 const STAGE_BYTES_MAX = 256 * KIB;
@@ -56,11 +62,16 @@ export class Pipeline {
     return this.#stages.some(({ work }) => work !== 'publish');
   }
 
-  add(work: 'publish' | 'exactlyOnce', entry: Entry, packetBytes: number): void {
+  /** @param claim the topic name, if the message is to be retained and counts against a share. */
+  add(work: 'publish' | 'exactlyOnce', entry: Entry, packetBytes: number, claim?: string): void {
     const last = this.#stages[this.#stages.length - 1];
     const stage =
       last?.work === work && last.state === 'waiting' && last.bytes < STAGE_BYTES_MAX ? last : this.#open(work, 0);
     stage.entries.push(entry);
+    if (claim !== undefined) {
+      stage.claims ??= [];
+      stage.claims.push({ entry, name: claim });
+    }
     stage.bytes += ENTRY_BYTES + packetBytes;
     this.bytes += ENTRY_BYTES + packetBytes;
   }
@@ -82,7 +93,7 @@ export class Pipeline {
   }
 
   #open(work: Stage['work'], bytes: number): Stage {
-    const stage: Stage = { work, entries: [], bytes: STAGE_BYTES + bytes, state: 'waiting' };
+    const stage: Stage = { work, entries: [], claims: null, bytes: STAGE_BYTES + bytes, state: 'waiting' };
     this.#stages.push(stage);
     this.bytes += stage.bytes;
     return stage;
@@ -90,12 +101,31 @@ export class Pipeline {
 
   #startReady(): void {
     for (const stage of this.#stages) {
+      if (stage.state === 'waiting' && stage.claims !== null) this.#claim(stage, stage.claims);
+      if (stage.state === 'claiming') return;
+      const isReady = stage.state === 'waiting' || stage.state === 'claimed';
       if (stage.work !== 'publish') {
-        if (stage === this.#stages[0] && stage.state === 'waiting') this.#command(stage, stage.work);
+        if (stage === this.#stages[0] && isReady) this.#command(stage, stage.work);
         return;
       }
-      if (stage.state === 'waiting') this.#publish(stage);
+      if (isReady) this.#publish(stage);
     }
+  }
+
+  #claim(stage: Stage, claims: NonNullable<Stage['claims']>): void {
+    stage.state = 'claiming';
+    this.#owner.claim(
+      claims.map(({ entry, name }) => [name, entry.message?.deliverAt ?? 0]),
+      (refusals) => {
+        for (const [index, { entry }] of claims.entries()) {
+          const refusal = refusals[index];
+          if (!refusal) continue;
+          entry.message = null;
+          entry.outcome = refusal;
+        }
+        stage.state = 'claimed';
+      },
+    );
   }
 
   #publish(stage: Stage): void {
@@ -116,11 +146,14 @@ export class Pipeline {
 
   #command(stage: Stage, work: 'exactlyOnce' | LinkCommand): void {
     stage.state = 'running';
-    const steps = stage.entries.map(({ packetId, message }) => ({ packetId, message }));
+    // A PUBLISH whose claim was refused has its outcome already.
+    const open = stage.entries.filter(({ message, response }) => message !== null || response === 'pubcomp');
+    const steps = open.map(({ packetId, message }) => ({ packetId, message }));
     this.#owner.command(work === 'exactlyOnce' ? { op: work, steps } : work, (result) => {
       if (result === undefined) stage.entries = [];
-      for (const [index, entry] of stage.entries.entries())
-        entry.outcome = (result as ExactlyOnceOutcome[])[index] as ExactlyOnceOutcome;
+      else
+        for (const [index, entry] of open.entries())
+          entry.outcome = (result as ExactlyOnceOutcome[])[index] as ExactlyOnceOutcome;
       stage.state = 'done';
     });
   }

@@ -60,7 +60,11 @@ export class Publisher {
     else if (!destination.ok) outcome = this.#version < 5 && isSystemName(name) ? outcome : destination.fault;
     else if (qos < 2 || this.#reserve(packetId)) message = this.#record(packet, destination.value, now);
     const work = qos === 2 && message !== null ? this.#qos2Work : 'publish';
-    this.#pipeline.add(work, { response: RESPONSES[qos], packetId, message, outcome }, packetBytes);
+    const entry = { response: RESPONSES[qos], packetId, message, outcome };
+    const retains = packet.retain && message !== null && packet.payload.length > 0;
+    const claim =
+      retains && destination.ok && this.#policy.allowance !== undefined ? destination.value.name : undefined;
+    this.#pipeline.add(work, entry, packetBytes, claim);
   }
 
   release(packetId: number): void {

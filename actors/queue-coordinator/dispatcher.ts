@@ -43,7 +43,7 @@ export class Dispatcher {
       const filter = this.#engine.filterOf(queue);
       const end = new Dispatch(queue, {
         now,
-        full,
+        full: full || this.#engine.exceedsShare(queue),
         filter,
         lookup: ({ log, logOffset }) => reader.lookup(log, logOffset, queue),
       }).run();

@@ -43,6 +43,8 @@ export type CoordinatorRecord =
 /** How long changes that no response waits for may stay unlogged. */
 const QUEUE_CHECKPOINT_MS = 50;
 const OFFSET_CHECKPOINT_MS = 1_000;
+/** A user's own publishers are blocked at its share. The margin takes the messages that they have in flight. */
+const BACKLOG_MARGIN = 1.1;
 
 export class Engine implements QueueEnvironment {
   readonly client: BrokerClient;
@@ -102,6 +104,13 @@ export class Engine implements QueueEnvironment {
 
   random(): number {
     return this.client.context.random.next();
+  }
+
+  exceedsShare({ runAs }: Queue): boolean {
+    const allowance = runAs && this.security.allowance(runAs);
+    if (allowance === undefined) return false;
+    const withMargin = { user: allowance.user, share: BACKLOG_MARGIN * allowance.share };
+    return this.init.queueBudget.checkShare(withMargin, 'QUEUE_FULL') !== null;
   }
 
   touch(queue: Queue): void {

@@ -5,7 +5,7 @@
 import type { Address, Context, Timer } from '../../runtime/actor.ts';
 import type { Review } from '../../src/access/review.ts';
 import type { Consumer, Enqueued, EnqueueOptions } from '../../src/delivery/consumer.ts';
-import type { Principal } from '../../src/model/access.ts';
+import type { Allowance, Principal } from '../../src/model/access.ts';
 import type { Fault, Result } from '../../src/model/faults.ts';
 import type { PartitionId, PartitionIndex, TopicId } from '../../src/model/ids.ts';
 import type {
@@ -103,6 +103,10 @@ export interface ExtensionHost<Entry = unknown> {
   charge(bytes: number, user?: string): void;
   /** Returns a fault if the user has filled its share of queue memory. */
   checkShare(principal: Principal | undefined): Fault | null;
+  /** Returns a fault if the user's share of queue memory has no room for these bytes. */
+  checkAllowance(allowance: Allowance | undefined, bytes: number): Fault | null;
+  /** Counts bytes against a user's share without charging them. */
+  attribute(user: string | undefined, bytes: number): void;
 
   /** Applies a record and logs it after a checkpoint. Everything logged in one callback is atomic. */
   propose(record: Entry): void;

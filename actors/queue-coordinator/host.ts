@@ -24,6 +24,8 @@ export function extensionHost(name: string, engine: Engine, router: Router, publ
     },
     charge: (bytes, user) => state.charge(bytes, user),
     checkShare: (principal) => engine.checkShare(principal),
+    checkAllowance: (allowance, bytes) => init.queueBudget.checkShare(allowance, 'QUEUE_FULL', bytes),
+    attribute: (user, bytes) => state.attribute(user, bytes),
     propose: (record) => engine.propose({ type: 'extension', name, record }),
     whenCommitted: (then) => engine.whenCommitted(then),
     after: (ms, run) => client.after(ms, run),

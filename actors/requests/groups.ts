@@ -4,6 +4,7 @@ import { coordinatorOf } from '../../src/group/hash.ts';
 import type { Allowance } from '../../src/model/access.ts';
 import type { Result } from '../../src/model/faults.ts';
 import { GROUP_PARTITIONS } from '../../src/model/ids.ts';
+import { accountOf } from '../../src/model/usage.ts';
 import {
   type CoordinatorRequest,
   type CoordinatorResponse,
@@ -112,7 +113,5 @@ function ask(
 /** A RocketMQ connection has no single principal, so the account of its latest login is charged. */
 function creatorOf(context: RequestContext): Allowance | undefined {
   const user = context.security?.enabled ? context.user?.() : undefined;
-  return user === undefined
-    ? undefined
-    : allowanceOf(context, context.principal?.() ?? { user, address: '', account: true });
+  return user === undefined ? undefined : allowanceOf(context, context.principal?.() ?? accountOf(user));
 }

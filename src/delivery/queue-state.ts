@@ -114,10 +114,11 @@ export class QueueState {
   charge(bytes: number, user?: string): void {
     this.#charged += bytes;
     this.#budget.note(bytes);
-    this.#attribute(user, bytes);
+    this.attribute(user, bytes);
   }
 
-  #attribute(user: string | undefined, bytes: number): void {
+  /** Counts bytes against a user without adding them to the whole. */
+  attribute(user: string | undefined, bytes: number): void {
     this.#users.add(user, bytes);
     this.#budget.attribute(user, bytes);
   }
@@ -125,13 +126,13 @@ export class QueueState {
   /** Brings a queue's share of the memory budget up to date. */
   recharge(queue: Queue): void {
     const bytes = this.has(queue) ? idleBytesOf(queue) + queue.window.memoryBytes : 0;
-    this.charge(bytes - queue.charged);
+    this.charge(bytes - queue.charged, queue.runAs?.user);
     queue.charged = bytes;
   }
 
   dispose(): void {
     this.charge(-this.#charged);
-    for (const [user, bytes] of this.#users.entries()) this.#attribute(user, -bytes);
+    for (const [user, bytes] of this.#users.entries()) this.attribute(user, -bytes);
   }
 
   /** @param transient the record is not logged, and neither is anything else about its queue. */
@@ -224,10 +225,10 @@ export class QueueState {
         { id, ref, settings, transient },
         start ? new PartitionBacklog(...start) : new IndexedBacklog(),
       );
-    this.#attribute(queue.runAs?.user, -idleBytesOf(queue));
+    this.attribute(queue.runAs?.user, -queue.charged);
     queue.settings = settings;
     queue.runAs = runAs;
-    this.#attribute(runAs?.user, idleBytesOf(queue));
+    this.attribute(runAs?.user, queue.charged);
     queue.throttledUntil = 0;
     this.queues.set(id, queue);
     this.#byRef.set(keyOf(ref), queue);
@@ -241,7 +242,6 @@ export class QueueState {
     if (queue === undefined) return;
     this.queues.delete(id);
     this.#byRef.delete(keyOf(queue.ref));
-    this.#attribute(queue.runAs?.user, -idleBytesOf(queue));
     this.recharge(queue);
   }
 

@@ -1,9 +1,9 @@
 /** A coordinator's groups, whose persisted state changes only through `apply`, and its index of existing topics. */
 
-import type { Principal } from '../model/access.ts';
+import type { Allowance, Principal } from '../model/access.ts';
 import { CoordinatorStateBudget } from '../model/coordinator-state-budget.ts';
 import { Creators } from '../model/creators.ts';
-import { type Fault, fault, ok, type Result } from '../model/faults.ts';
+import { type Fault, type FaultCode, fault, ok, type Result } from '../model/faults.ts';
 import {
   GROUP_BOUNDS,
   type GroupBounds,
@@ -23,7 +23,7 @@ import { PATTERN_TOO_COSTLY, Pattern } from './pattern.ts';
 import { type GroupRecord, splitRecord } from './record.ts';
 
 /** Returned for requests that would add state beyond the coordinator's memory limit. */
-export const MEMORY_LIMIT_REACHED: Fault = fault(
+const MEMORY_LIMIT_REACHED: Fault = fault(
   'OVERLOADED',
   'the coordinator has reached its memory limit for members and offsets; delete unused groups',
 );
@@ -106,6 +106,29 @@ export class Groups {
   /** The memory limit is reached: no members or offsets may be added. */
   get atMemoryLimit(): boolean {
     return this.#bytes >= GROUP_BYTES_PER_COORDINATOR_MAX;
+  }
+
+  /** Returns a fault if the group's creator has no room for more bytes of members and offsets. */
+  checkShare(name: string, bytes: number, code: FaultCode): Fault | null {
+    const budget = {
+      size: GROUP_BYTES_PER_COORDINATOR_MAX,
+      unit: 'bytes of members and offsets on this coordinator',
+      code,
+    };
+    return this.creators.checkGrowth(name, bytes, budget);
+  }
+
+  /** Returns a fault if the group may not get another member or subscription. */
+  checkMemory(name: string): Fault | null {
+    return this.atMemoryLimit ? MEMORY_LIMIT_REACHED : this.checkShare(name, 1, 'GROUP_FULL');
+  }
+
+  /** Call before a request that may create the group or make it grow. Only a new group can be refused. */
+  admit(name: string, allowance: Allowance): Fault | null {
+    const group = this.#groups.get(name);
+    if (group === undefined) return this.creators.admit(name, allowance);
+    this.creators.adopt(name, allowance, bytesOf(group));
+    return null;
   }
 
   /** True if the group has no members of either protocol. */

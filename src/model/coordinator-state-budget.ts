@@ -33,8 +33,8 @@ export class CoordinatorStateBudget {
     this.#users.add(user, bytes);
   }
 
-  /** Returns a fault if the user has filled its share. */
-  checkShare(allowance: Allowance | undefined, code: FaultCode): Fault | null {
-    return this.#users.check(allowance, 1, { size: this.#bytesMax, unit: 'bytes of coordinator memory', code });
+  /** Returns a fault if the user has no room in its share for `added` bytes. */
+  checkShare(allowance: Allowance | undefined, code: FaultCode, added = 1): Fault | null {
+    return this.#users.check(allowance, added, { size: this.#bytesMax, unit: 'bytes of coordinator memory', code });
   }
 }

@@ -1,6 +1,6 @@
 /**
  * Counts a coordinator's groups or transactional ids against the shares of the users who created them. It is not
- * stored, so the counts start again when the coordinator does.
+ * stored, so the counts start again when the coordinator does, and a group then counts against its next user.
  */
 import type { Allowance } from './access.ts';
 import type { CoordinatorStateBudget } from './coordinator-state-budget.ts';
@@ -14,8 +14,9 @@ export class Creators {
   readonly #memory: CoordinatorStateBudget;
   readonly #budget: Budget;
   readonly #counts = new Usage();
-  readonly #admitted = new Map<string, string>();
-  readonly #created = new Map<string, { readonly user: string; readonly bytes: number }>();
+  readonly #bytes = new Usage();
+  readonly #admitted = new Map<string, Allowance>();
+  readonly #created = new Map<string, { readonly allowance: Allowance; readonly bytes: number }>();
 
   constructor(memory: CoordinatorStateBudget, budget: Budget) {
     this.#memory = memory;
@@ -27,21 +28,42 @@ export class Creators {
     if (allowance === undefined) return null;
     const exceeded =
       this.#counts.check(allowance, 1, this.#budget) ?? this.#memory.checkShare(allowance, 'INVALID_REQUEST');
-    if (exceeded === null && this.#admitted.set(name, allowance.user).size > ADMITTED_MAX)
+    if (exceeded === null && this.#admitted.set(name, allowance).size > ADMITTED_MAX)
       this.#admitted.delete(this.#admitted.keys().next().value ?? '');
     return exceeded;
   }
 
+  /** Counts an existing object against this user, unless its creator is known. */
+  adopt(name: string, allowance: Allowance, bytes: number): void {
+    if (this.#created.has(name)) return;
+    this.#admitted.set(name, allowance);
+    this.resized(name, bytes);
+  }
+
+  /** The creator of an object that exists or has just been admitted. */
+  of(name: string): Allowance | undefined {
+    return this.#created.get(name)?.allowance ?? this.#admitted.get(name);
+  }
+
+  /** Returns a fault if the creator's shares, of this coordinator's `budget` and of the shard's, have no room. */
+  checkGrowth(name: string, bytes: number, budget: Required<Budget>): Fault | null {
+    const allowance = this.of(name);
+    return this.#bytes.check(allowance, bytes, budget) ?? this.#memory.checkShare(allowance, budget.code, bytes);
+  }
+
   /** @param bytes the object's present size; null if it was deleted. */
   resized(name: string, bytes: number | null): void {
-    const user = this.#created.get(name)?.user ?? this.#admitted.get(name);
-    if (user === undefined) return;
+    const allowance = this.of(name);
+    if (allowance === undefined) return;
+    const { user } = allowance;
     const before = this.#created.get(name)?.bytes;
     this.#admitted.delete(name);
     this.#counts.add(user, Number(bytes !== null) - Number(before !== undefined));
-    this.#memory.attribute(user, (bytes ?? 0) - (before ?? 0));
+    const growth = (bytes ?? 0) - (before ?? 0);
+    this.#bytes.add(user, growth);
+    this.#memory.attribute(user, growth);
     if (bytes === null) this.#created.delete(name);
-    else this.#created.set(name, { user, bytes });
+    else this.#created.set(name, { allowance, bytes });
   }
 
   dispose(): void {

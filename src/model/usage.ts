@@ -1,6 +1,9 @@
 /** Limits each user to a share of the budgets that all users draw on. */
-import type { Allowance } from './access.ts';
+import type { Allowance, Principal } from './access.ts';
 import { type Fault, type FaultCode, fault } from './faults.ts';
+
+/** Stands for a user of whom only the name is known, to look up its allowance. */
+export const accountOf = (user: string): Principal => ({ user, address: '', account: true });
 
 /** How much of one budget each user has taken. */
 export class Usage {

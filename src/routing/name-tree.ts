@@ -14,6 +14,11 @@ export class NameTree<T> {
   /** Estimated memory in use, without the values. */
   bytes = 0;
 
+  /** The memory of a name that shares no level with another. */
+  static bytesMaxOf(name: string): number {
+    return name.length + name.split('/').length * (NODE_BYTES + MAP_BYTES);
+  }
+
   get(name: string): T | undefined {
     let node: Node<T> | undefined = this.#root;
     for (const level of name.split('/')) node = node?.children?.get(level);

@@ -66,8 +66,9 @@ export function publishAll(
   /** An error closes the channel, so its later messages are not stored either. */
   const failures = new Map<ChannelId, Reason>();
   let target: ReturnType<typeof resolve> | undefined;
+  const isBlocked = host.full || host.checkShare(client.principal) !== null;
   const refusals = messages.map(([channel, exchange, routingKey, headers, body]) => {
-    if (host.full) return STATUS.blocked;
+    if (isBlocked) return STATUS.blocked;
     if (failures.has(channel)) return failures.get(channel);
     try {
       if (target?.exchange !== exchange || target.routingKey !== routingKey)

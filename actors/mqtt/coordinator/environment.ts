@@ -18,15 +18,14 @@ import {
 } from '../../queue-coordinator/contract.ts';
 import type { ExtensionHost } from '../../queue-coordinator/extension.ts';
 import type { RequestServices } from '../../requests/requests.ts';
-import { MQTT_EXTENSION } from '../contract.ts';
+import { MQTT_EXTENSION, RETAINED_SCOPE } from '../contract.ts';
 
 export type Respond<T = unknown> = (result: Result<T>) => void;
 
 export const ALL_COORDINATORS: readonly PartitionId[] = Array.from({ length: QUEUE_PARTITIONS }, (_, index) =>
   id(FIRST_QUEUE_PARTITION + index),
 );
-/** The coordinator that owns the retained messages. Part of the storage format. */
-export const RETAINED_COORDINATOR = coordinatorOfScope('$retained');
+export const RETAINED_COORDINATOR = coordinatorOfScope(RETAINED_SCOPE);
 export const RETRY_MS = 100;
 const REQUEST_MS_MAX = 8_000;
 

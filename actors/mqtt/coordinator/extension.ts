@@ -6,7 +6,7 @@ import type { StoredMessage } from '../../../src/model/message.ts';
 import type { MqttQuery, MqttStatistics } from '../../../src/model/mqtt/reports.ts';
 import { REASON } from '../../../src/protocols/mqtt/reasons.ts';
 import type { ExtensionHost, QueueExtension, QueueHandle } from '../../queue-coordinator/extension.ts';
-import type { ConnectCommand, LinkCommand } from '../contract.ts';
+import type { ClaimCommand, ConnectCommand, LinkCommand } from '../contract.ts';
 import { Environment, RETAINED_COORDINATOR, type Respond, refusal } from './environment.ts';
 import { receiveExactlyOnce } from './exactly-once.ts';
 import { type GroupCommand, type GroupRecord, Groups } from './groups.ts';
@@ -21,7 +21,7 @@ import { SystemTopics } from './system-topics.ts';
 import { type WillRecord, Wills } from './wills.ts';
 
 type MqttRecord = SourcesRecord | SessionRecord | WillRecord | GroupRecord | RetainedRecord;
-type Command = ConnectCommand | LinkCommand | SyncCommand | RetainedQuery | GroupCommand | MqttQuery;
+type Command = ConnectCommand | LinkCommand | SyncCommand | RetainedQuery | ClaimCommand | GroupCommand | MqttQuery;
 
 const SWEEP_INTERVAL_MS = 60_000;
 
@@ -141,7 +141,8 @@ export class MqttExtension implements QueueExtension<MqttRecord, Command> {
         break;
       }
       case 'retained':
-        this.#retained?.query(command, respond);
+        if ('claims' in command) this.#retained?.claim(command, respond);
+        else this.#retained?.query(command, respond);
         break;
       case 'statistics':
         respond(ok(this.#statistics()));

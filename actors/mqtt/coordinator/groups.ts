@@ -3,11 +3,13 @@
  * (section 4.8.2) is a queue that its members poll; an exclusive one is a group without a queue that admits one member.
  * The members' own coordinators have the last word on membership, so a lost `leave` is repaired by asking them.
  */
+
 import type { Address } from '../../../runtime/actor.ts';
 import type { Consumer } from '../../../src/delivery/consumer.ts';
 import { failed, ok } from '../../../src/model/faults.ts';
 import { OPTION, parseFilter } from '../../../src/model/mqtt/topics.ts';
 import { coordinatorOfScope, type Delivery } from '../../../src/model/queue.ts';
+import { accountOf } from '../../../src/model/usage.ts';
 import { tagPrefix, tagQos, tagRetain } from '../../../src/protocols/mqtt/delivery-tag.ts';
 import { NO_IDS } from '../../../src/routing/matcher.ts';
 import { MQTT_EXTENSION } from '../contract.ts';
@@ -25,7 +27,9 @@ export type GroupRecord = { readonly group: string } & (
 export type GroupCommand = {
   readonly group: string;
 } /** `join` → whether the client was admitted. `holds` goes to the client's coordinator → whether it is subscribed. */ & (
-  | { readonly op: 'join' | 'leave' | 'holds'; readonly client: string }
+  | { readonly op: 'leave' | 'holds'; readonly client: string }
+  /** The queue of a new shared subscription counts against the share of `user`. */
+  | { readonly op: 'join'; readonly client: string; readonly user?: string | undefined }
   /** → `Outgoing[]`, as soon as there are any. `owner` identifies the leases. */
   | { readonly op: 'poll'; readonly owner: string; readonly messages: number; readonly bytes: number }
   | { readonly op: 'ack'; readonly owner: string; readonly positions: readonly number[] }
@@ -107,7 +111,8 @@ export class Groups {
     const group = this.#groups.get(command.group);
     switch (command.op) {
       case 'join':
-        if (parseFilter(command.group)?.kind === 'shared') this.#joinShared(command.group, command.client, respond);
+        if (parseFilter(command.group)?.kind === 'shared')
+          this.#joinShared(command.group, command.client, command.user, respond);
         else this.#verify(command.group, () => this.#admit(command.group, command.client, false, respond));
         return;
       case 'holds':
@@ -155,25 +160,27 @@ export class Groups {
     gather([...members], check, then);
   }
 
-  #joinShared(group: string, client: string, respond: Respond<boolean>): void {
+  #joinShared(group: string, client: string, user: string | undefined, respond: Respond<boolean>): void {
     this.#sources.whenReady((unready) => {
       if (unready !== null) return respond(refusal(unready));
       this.joining++;
       this.#sources.follow((failure) => {
         this.joining--;
-        if (failure === null) this.#admit(group, client, true, respond);
+        if (failure === null) this.#admit(group, client, true, respond, user);
         else respond(refusal(failure));
       });
     });
   }
 
-  #admit(group: string, client: string, isShared: boolean, respond: Respond<boolean>): void {
+  #admit(group: string, client: string, isShared: boolean, respond: Respond<boolean>, user?: string): void {
     const { host, queueSettings } = this.#environment;
     const members = this.#groups.get(group)?.members;
     let isAdmitted = members?.has(client) || (!host.full && (isShared || members === undefined));
     if (isAdmitted && members === undefined) {
       const queue = isShared
-        ? host.declare({ name: 'shared', extension: MQTT_EXTENSION, scope: group }, queueSettings)
+        ? host.declare({ name: 'shared', extension: MQTT_EXTENSION, scope: group }, queueSettings, {
+            runAs: user === undefined ? undefined : accountOf(user),
+          })
         : ok(null);
       if (queue.ok) host.propose({ type: 'group', group, queue: queue.value?.id ?? null } satisfies GroupRecord);
       isAdmitted = queue.ok;

@@ -16,8 +16,9 @@ import { expiryOf, HEADER, qosOf } from '../../../src/protocols/mqtt/records.ts'
 import { NameTree } from '../../../src/routing/name-tree.ts';
 import { noteRefusal } from '../../delivery/refusals.ts';
 import type { QueueHandle } from '../../queue-coordinator/extension.ts';
-import { MQTT_EXTENSION } from '../contract.ts';
+import { type ClaimCommand, type Claimed, MQTT_EXTENSION, RETAINED_SCOPE } from '../contract.ts';
 import { type Environment, type Respond, refusal } from './environment.ts';
+import { ENTRY_BYTES, RetainedShares } from './retained-shares.ts';
 import type { Sources } from './sources.ts';
 
 interface Entry {
@@ -31,6 +32,8 @@ interface Entry {
   readonly offset: number;
   readonly sourceLog: PartitionId;
   readonly sourceOffset: number;
+  /** The user whose share it counts against. */
+  readonly user?: string;
 }
 
 export type RetainedRecord = Entry | { readonly type: 'retainedDeleted'; readonly name: string };
@@ -53,8 +56,7 @@ export interface RetainedMatches {
   readonly ends: readonly (readonly [log: PartitionId, offset: number])[];
 }
 
-const QUEUE = { name: 'retained', extension: MQTT_EXTENSION, scope: '$retained' };
-const ENTRY_BYTES = 150;
+const QUEUE = { name: 'retained', extension: MQTT_EXTENSION, scope: RETAINED_SCOPE };
 const MOVE_RETRY_MS = 20;
 /** Bounds the size of one reply. */
 const MATCHES_MAX = 250_000;
@@ -65,6 +67,7 @@ export class RetainedStore implements Consumer {
   readonly #environment: Environment;
   readonly #sources: Sources;
   readonly #index = new NameTree<Entry>();
+  readonly #shares: RetainedShares;
   #queue: QueueHandle | undefined;
   #pending: { readonly delivery: Delivery; readonly message: StoredMessage }[] = [];
   #processed = 0;
@@ -75,6 +78,7 @@ export class RetainedStore implements Consumer {
   constructor(environment: Environment, sources: Sources) {
     this.#environment = environment;
     this.#sources = sources;
+    this.#shares = new RetainedShares(environment, this.#index);
   }
 
   get size(): number {
@@ -83,8 +87,10 @@ export class RetainedStore implements Consumer {
 
   apply(record: RetainedRecord): void {
     const { bytes, size } = this.#index;
-    if (record.type === 'retained') this.#index.set(record.name, record);
-    else this.#index.delete(record.name);
+    this.#shares.recount(record.name, () => {
+      if (record.type === 'retained') this.#index.set(record.name, record);
+      else this.#index.delete(record.name);
+    });
     this.#environment.host.charge(this.#index.bytes - bytes + (this.size - size) * (ENTRY_BYTES + record.name.length));
   }
 
@@ -113,16 +119,31 @@ export class RetainedStore implements Consumer {
       if (failure !== null) return respond(refusal(failure));
       const logs = this.#sources.topics.flatMap((topic) => host.topics.get(topic)?.partitions ?? []);
       const ends = new Map(logs.map((log) => [log, host.routedTo(log) ?? 0]));
-      const answer = (): void => respond(ok({ matches: this.#match(filters, ends), ends: [...ends] }));
-      this.#queries.push({ afterProcessed: this.#processed + this.#backlog, answer });
-      this.drained();
+      this.#afterBacklog(() => respond(ok({ matches: this.#match(filters, ends), ends: [...ends] })));
     });
+  }
+
+  /** Refuses only after catching up with the log, because an acknowledged deletion may have made room. */
+  claim({ allowance, claims }: ClaimCommand, respond: Respond<Claimed>): void {
+    const first = claims.map((claim) => this.#shares.claim(allowance, ...claim));
+    const retry = (): void =>
+      respond(
+        ok({ refusals: claims.map((claim, index) => (first[index] ? this.#shares.claim(allowance, ...claim) : null)) }),
+      );
+    if (first.every((refused) => refused === null)) respond(ok({}));
+    else this.#environment.host.barrier(() => this.#afterBacklog(retry));
+  }
+
+  #afterBacklog(answer: () => void): void {
+    this.#queries.push({ afterProcessed: this.#processed + this.#backlog, answer });
+    this.drained();
   }
 
   /** Deletes expired messages, and forgets those whose topic is gone. */
   sweep(): void {
     const { host, now } = this.#environment;
     const topic = this.#sources.retainedTopic;
+    this.#shares.sweep();
     if (topic === undefined) return;
     for (const { name, expiresAt, topic: storedIn } of this.#index.values()) {
       if (expiresAt >= now && host.topics.get(storedIn) !== undefined) continue;
@@ -187,7 +208,6 @@ export class RetainedStore implements Consumer {
 
   /** Returns false if the message must wait, because too many moves are pending. */
   #process(message: StoredMessage, prefix: number): boolean {
-    const { host, options, security } = this.#environment;
     const { topic, log, logOffset: offset, headers } = message;
     const name = this.#sources.nameOf(prefix, message.key)?.text;
     const target = this.#sources.retainedTopic;
@@ -199,6 +219,15 @@ export class RetainedStore implements Consumer {
         this.#propose({ ...current, topic, log, offset });
       return true;
     }
+    if (!this.#retain(message, name, target)) return false;
+    if (message.value?.length) this.#shares.arrived(name);
+    return true;
+  }
+
+  #retain(message: StoredMessage, name: string, target: TopicId): boolean {
+    const { host, options, security } = this.#environment;
+    const { topic, log, logOffset: offset, headers } = message;
+    const current = this.#index.get(name);
     const denial =
       denyMapping(security, host.topics.get(topic), 'publish', { type: 'mqtt', name }) ??
       denyIndirect(security, undefined, [onTopic('write', options.retainedTopic)]);
@@ -211,6 +240,16 @@ export class RetainedStore implements Consumer {
       if (value !== null) host.context.count('mqtt_retained_refused', 1);
       return true;
     }
+    // Other protocols claim no name. Their records count against the user who mapped the topic.
+    const claimant = this.#shares.userOf(name);
+    const mappedBy = claimant === undefined && current === undefined ? host.topics.get(topic)?.mappedBy : undefined;
+    const exceeded = mappedBy && this.#shares.check(security.allowance(mappedBy), name);
+    if (exceeded) {
+      host.context.count('mqtt_retained_refused', 1);
+      noteRefusal(host.context, 'retained', name, exceeded);
+      return true;
+    }
+    const user = claimant ?? mappedBy?.user;
     // A record that another protocol wrote to the retained topic needs no copy.
     const copy = {
       topic: target,
@@ -234,6 +273,7 @@ export class RetainedStore implements Consumer {
         offset,
         sourceLog: log,
         sourceOffset: offset,
+        ...(user !== undefined && { user }),
       });
     return true;
   }

@@ -1,6 +1,6 @@
 /** The state of MQTT sessions, and the records that change it. A session that ends with its connection is not logged. */
 
-import { Usage } from '../../../src/model/usage.ts';
+import { accountOf, Usage } from '../../../src/model/usage.ts';
 import { Matcher } from '../../../src/routing/matcher.ts';
 import type { Subscriber, Subscription } from '../../../src/routing/subscription-table.ts';
 import type { ExtensionHost, QueueHandle } from '../../queue-coordinator/extension.ts';
@@ -119,6 +119,7 @@ export class SessionStore {
     const queue = this.#host.declare(queueRefOf(session), this.#queueSettings, {
       transient: !session.persistent,
       evenIfFull: true,
+      runAs: session.user === undefined ? undefined : accountOf(session.user),
     });
     if (!queue.ok) return null;
     session.queue = queue.value;

@@ -92,7 +92,7 @@ export class SharedFeed implements Feed {
     this.close();
     this.#environment.host.after(delayMs, () => {
       if (this.#subscription === undefined) return;
-      this.#ask({ op: 'join', group: this.group, client: this.#session.client }, () => {
+      this.#ask({ op: 'join', group: this.group, client: this.#session.client, user: this.#session.user }, () => {
         if (this.#subscription === undefined) return;
         SharedFeed.start(this.#environment, this.#session, this.#link, this.group);
         this.#link.outbox.flush();

@@ -133,7 +133,7 @@ export class Subscriptions {
   /** The session records the subscription first, because the group may ask for it at any time. */
   #join({ session, command }: Attempt, item: Item, done: (failure: Fault | null) => void): void {
     const group = item.prefix + item.filter;
-    const join: GroupCommand = { op: 'join', group, client: session.client };
+    const join: GroupCommand = { op: 'join', group, client: session.client, user: session.user };
     this.#store.change(session, {
       type: 'groupSubscribed',
       subscriptions: [[group, item.options, command.subscriptionId]],

@@ -148,7 +148,7 @@ export class ClassicGroup {
   }
 
   expect(id: string, until: number): void {
-    this.#shared.bytes += PENDING_MEMBER_BYTES;
+    this.#shared.charge(PENDING_MEMBER_BYTES);
     this.#pending.set(id, until);
   }
 
@@ -193,7 +193,7 @@ export class ClassicGroup {
 
   #removePending(id: string): boolean {
     if (!this.#pending.delete(id)) return false;
-    this.#shared.bytes -= PENDING_MEMBER_BYTES;
+    this.#shared.charge(-PENDING_MEMBER_BYTES);
     return true;
   }
 
@@ -409,10 +409,10 @@ export class ClassicGroup {
   }
 }
 
-/** State shared by all classic groups of a coordinator. */
+/** What a classic group gets from its coordinator. */
 export interface Shared {
-  /** Memory used by member metadata and assignments. */
-  bytes: number;
+  /** Accounts for the memory of member metadata and assignments. A negative value frees it. */
+  charge(bytes: number): void;
   /** How long the first rebalance of an empty group waits for more members. */
   readonly initialRebalanceMs: number;
 }
@@ -472,7 +472,7 @@ class ClassicMembers {
   add(member: ClassicMember): void {
     assert(!this.#members.has(member.id), `${member.id} is a member already`);
     this.#members.set(member.id, member);
-    this.#shared.bytes += bytesOf(member);
+    this.#shared.charge(bytesOf(member));
     this.#count(member.protocols, 1);
     if (member.instance !== null) this.#instances.set(member.instance, member.id);
     if (this.leader === '') this.leader = member.id;
@@ -480,18 +480,18 @@ class ClassicMembers {
 
   remove(member: ClassicMember): void {
     this.#members.delete(member.id);
-    this.#shared.bytes -= bytesOf(member);
+    this.#shared.charge(-bytesOf(member));
     this.#count(member.protocols, -1);
     if (member.instance !== null) this.#instances.delete(member.instance);
     if (this.leader === member.id) this.leader = this.#members.keys().next().value ?? '';
   }
 
   change(member: ClassicMember, change: Partial<ClassicMember>): void {
-    this.#shared.bytes -= bytesOf(member);
+    this.#shared.charge(-bytesOf(member));
     this.#count(member.protocols, -1);
     Object.assign(member, change);
     this.#count(member.protocols, 1);
-    this.#shared.bytes += bytesOf(member);
+    this.#shared.charge(bytesOf(member));
   }
 
   #count(protocols: readonly Protocol[], by: 1 | -1): void {

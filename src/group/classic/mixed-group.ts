@@ -9,7 +9,7 @@ import { CLIENT_ID_CHARS_MAX, GROUP_MEMBERS_MAX } from '../../model/limits.ts';
 import { refreshGroup, type Steps } from '../consumer/heartbeat.ts';
 import { isBehind, reconcile } from '../consumer/reconcile.ts';
 import { type Group, isClassicMember, type Member } from '../group.ts';
-import { type Groups, MEMORY_LIMIT_REACHED, type Topics } from '../groups.ts';
+import type { Groups, Topics } from '../groups.ts';
 import type { PartitionKey } from '../partition-sets.ts';
 import { resolvePartitions, subscriptionOf, toNamedPartitions } from './conversion.ts';
 import { CONSUMER, type MemberIdentity, NO_BYTES } from './member.ts';
@@ -110,7 +110,7 @@ function checkMembership(
     return fault('UNKNOWN_MEMBER', `group ${group.name} has no member ${request.member}`);
   if (group.members.size >= GROUP_MEMBERS_MAX)
     return fault('GROUP_FULL', `group ${group.name} has ${GROUP_MEMBERS_MAX} members`);
-  return groups.atMemoryLimit ? MEMORY_LIMIT_REACHED : null;
+  return groups.checkMemory(group.name);
 }
 
 function sameJoinParameters({ subscription }: Member, { protocols, sessionMs, rebalanceMs }: Join): boolean {

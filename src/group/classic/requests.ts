@@ -35,7 +35,11 @@ export function join(groups: Groups, params: Join, joiner: Joiner, now: number):
   const known = groups.classicGroups.get(params.group);
   if (known === undefined && params.member !== '')
     return fault('UNKNOWN_MEMBER', `group ${params.group} has no member ${params.member}`);
-  const classicGroup = groups.classicGroups.open(params.group, groups.get(params.group));
+  const classicGroup = groups.classicGroups.open(
+    params.group,
+    groups.get(params.group),
+    groups.creators.of(params.group),
+  );
   return params.member === ''
     ? joinNewMember(classicGroup, params, joiner, now)
     : rejoin(classicGroup, params, joiner, now);
@@ -82,7 +86,7 @@ function checkAdmission(groups: Groups, params: Join): Fault | null {
   const more = bytesOf({ ...params, ...NO_ASSIGNMENT }) - (before === undefined ? 0 : bytesOf(before));
   if (groups.classicGroups.bytes + more > GROUP_BYTES_MAX)
     return fault('GROUP_FULL', `group metadata would exceed the limit of ${GROUP_BYTES_MAX} bytes`);
-  return null;
+  return groups.classicGroups.checkShare(params.group, groups.creators.of(params.group), more);
 }
 
 // ---- new members
@@ -218,11 +222,9 @@ export function sync(groups: Groups, params: Sync, request: number, now: number)
     );
   if (classicGroup.phase === 'preparing')
     return fault('REBALANCE_IN_PROGRESS', `group ${params.group} is being rebalanced`);
-  if (classicGroup.phase === 'completing' && classicGroup.leader === member.id && assignmentsTooLarge(groups, params))
-    return fault(
-      'INVALID_REQUEST',
-      `assignments exceed ${MEMBER_BYTES_MAX} bytes per member or ${GROUP_BYTES_MAX} bytes in total`,
-    );
+  const assigns = classicGroup.phase === 'completing' && classicGroup.leader === member.id;
+  const tooLarge = assigns ? checkAssignments(groups, classicGroup, params) : null;
+  if (tooLarge !== null) return tooLarge;
   member.dueAt = now + member.sessionMs;
   classicGroup.synced(member);
   if (classicGroup.phase === 'stable') {
@@ -237,10 +239,24 @@ export function sync(groups: Groups, params: Sync, request: number, now: number)
   return null;
 }
 
-function assignmentsTooLarge({ classicGroups: barriers }: Groups, { assignments }: Sync): boolean {
-  let bytes = barriers.bytes;
+function checkAssignments(
+  { classicGroups, creators }: Groups,
+  { members }: ClassicGroup,
+  { group, assignments }: Sync,
+): Fault | null {
+  let bytes = 0;
   for (const { assignment } of assignments) bytes += assignment.length;
-  return bytes > GROUP_BYTES_MAX || assignments.some(({ assignment }) => assignment.length > MEMBER_BYTES_MAX);
+  if (
+    classicGroups.bytes + bytes > GROUP_BYTES_MAX ||
+    assignments.some(({ assignment }) => assignment.length > MEMBER_BYTES_MAX)
+  )
+    return fault(
+      'INVALID_REQUEST',
+      `assignments exceed ${MEMBER_BYTES_MAX} bytes per member or ${GROUP_BYTES_MAX} bytes in total`,
+    );
+  for (const { assignment } of members.values()) bytes -= assignment.length;
+  const exceeded = classicGroups.checkShare(group, creators.of(group), bytes);
+  return exceeded && fault('INVALID_REQUEST', exceeded.message);
 }
 
 /** Handles Heartbeat. The session is renewed even if the result is REBALANCE_IN_PROGRESS. */

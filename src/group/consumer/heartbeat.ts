@@ -13,7 +13,7 @@ import {
 } from '../../model/limits.ts';
 import { canUpgrade, downgrade, upgrade } from '../classic/conversion.ts';
 import { type Group, isClassicMember, type Member, samePrincipal, topicsBytes } from '../group.ts';
-import { type Groups, MEMORY_LIMIT_REACHED, type Topics } from '../groups.ts';
+import type { Groups, Topics } from '../groups.ts';
 import { fromTopicPartitions, isSubset, type PartitionKey } from '../partition-sets.ts';
 import { ASSIGNORS, type Assignor, type GroupRecord, type Subscription } from '../record.ts';
 import { intersects, reconcile, retarget } from './reconcile.ts';
@@ -151,7 +151,7 @@ function checkAdmission(groups: Groups, { group: name, member, instance }: Heart
   if (holder !== undefined || (group?.members ?? classicGroup?.members)?.has(member) === true) return null;
   if ((classicGroup ?? group)?.members.size === GROUP_MEMBERS_MAX)
     return fault('GROUP_FULL', `group ${name} has ${GROUP_MEMBERS_MAX} members`);
-  return groups.atMemoryLimit ? MEMORY_LIMIT_REACHED : null;
+  return groups.checkMemory(name);
 }
 
 /** Skipped records count as consumed, so members with different filters would lose each other's messages. */
@@ -225,7 +225,8 @@ function* report(groups: Groups, topics: Topics, request: Heartbeat, clientInfo:
   const stale = checkEpoch(member, request, owned);
   if (stale !== null) return stale;
   if (changes(request, member, clientInfo)) {
-    if (groups.atMemoryLimit) return MEMORY_LIMIT_REACHED;
+    const full = groups.checkMemory(group.name);
+    if (full !== null) return full;
     const subscription = subscribe(request, clientInfo, member.subscription);
     yield { group: group.name, type: 'member', member: member.id, subscription, replaces: null };
   }

@@ -13,7 +13,7 @@ import { type Group, isClassicMember, type Member } from '../group.ts';
 import type { Groups, Topics } from '../groups.ts';
 import { packPartitions, partitionKey } from '../partition-sets.ts';
 import type { CommittedEntry } from '../record.ts';
-import { type CommitDecision, checkCapacity } from './offsets.ts';
+import { type CommitDecision, capacityCheck } from './offsets.ts';
 
 /** The current time in ms: `now` is monotonic, `at` is Unix time. */
 export interface Moment {
@@ -33,10 +33,11 @@ export function commitKafkaOffsets(
   if (refused !== null) return { ok: false, fault: refused };
   const group = groups.get(request.group);
   const entries: CommittedEntry[] = [];
+  const checkCapacity = capacityCheck(groups, request.group);
   const parts = request.offsets.map((part) => {
     const { topic, partition, offset, metadata, leaderEpoch } = part;
     const before = group?.offsets.get(partitionKey(topic, partition));
-    const error = checkPart(topics, part) ?? checkCapacity(groups, before, metadata);
+    const error = checkPart(topics, part) ?? checkCapacity(before, metadata);
     if (error !== null) return { topic, partition, fault: error };
     entries.push([topic, partition, offset, metadata, leaderEpoch, at]);
     return { topic, partition };

@@ -10,6 +10,7 @@ import type { Committed, Group, Member } from '../group.ts';
 import type { Groups, Topics } from '../groups.ts';
 import { partitionKey, partitionOf, topicOf } from '../partition-sets.ts';
 import { type CommittedEntry, type GroupRecord, splitRecord } from '../record.ts';
+import { offsetBytes } from './pending.ts';
 
 interface Place {
   readonly topic: TopicId;
@@ -47,6 +48,7 @@ export function commit(
   const who = committer(groups, group, request);
   if (!who.ok) return who;
   const entries: CommittedEntry[] = [];
+  const checkCapacity = capacityCheck(groups, request.group);
   const parts = request.offsets.map((part) => {
     const { topic, partition, offset, metadata = '' } = part;
     const error = checkPart(topics, who.value, group, part);
@@ -56,7 +58,7 @@ export function commit(
       before === undefined ||
       offset > before.offset ||
       (offset === before.offset && (metadata !== before.metadata || at - before.at >= refreshMs));
-    const full = checkCapacity(groups, before, metadata);
+    const full = checkCapacity(before, metadata);
     if (full !== null) return { topic, partition, fault: full };
     if (changed) entries.push([topic, partition, offset, metadata, -1, at]);
     return { topic, partition };
@@ -65,10 +67,21 @@ export function commit(
   return ok({ record, parts });
 }
 
-/** Enforces the memory limit. A commit that needs no more memory than the one it replaces always passes. */
-export function checkCapacity(groups: Groups, before: Committed | undefined, metadata: string): Fault | null {
-  if (!groups.atMemoryLimit || (before !== undefined && metadata.length <= before.metadata.length)) return null;
-  return fault('OFFSETS_FULL', 'the coordinator has reached its memory limit for members and offsets');
+/**
+ * Enforces the memory limit and the creator's share for the offsets of one request. A commit that needs no more memory
+ * than the one it replaces always passes.
+ */
+export function capacityCheck(groups: Groups, group: string) {
+  let added = 0;
+  return (before: Committed | undefined, metadata: string): Fault | null => {
+    if (before !== undefined && metadata.length <= before.metadata.length) return null;
+    if (groups.atMemoryLimit)
+      return fault('OFFSETS_FULL', 'the coordinator has reached its memory limit for members and offsets');
+    const growth = offsetBytes(metadata) - (before === undefined ? 0 : offsetBytes(before.metadata));
+    const exceeded = groups.checkShare(group, added + growth, 'OFFSETS_FULL');
+    if (exceeded === null) added += growth;
+    return exceeded;
+  };
 }
 
 /** Validates the member id and epoch of an offset fetch, if given. Classic groups are not checked. */
