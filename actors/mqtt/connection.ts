@@ -199,7 +199,10 @@ export class MqttConnection implements PushHandler, PipelineOwner {
     assert(allowance !== undefined, 'only a user with a share makes claims');
     this.#ask(
       { op: 'retained', filters: [], allowance, claims },
-      (result) => done(result.ok ? ((result.value as Claimed).refusals ?? []) : claims.map(() => result.fault)),
+      (result) => {
+        if (!result.ok) this.#abandon(result.fault.message);
+        done(result.ok ? ((result.value as Claimed).refusals ?? []) : claims.map(() => result.fault));
+      },
       RETAINED_SCOPE,
     );
   }

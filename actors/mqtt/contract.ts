@@ -60,6 +60,8 @@ export interface ClaimCommand {
   readonly allowance: Allowance;
   /** `dueAt` is 0 unless the message is delayed. */
   readonly claims: readonly (readonly [name: string, dueAt: number])[];
+  /** The message is published whatever the answer, so the store itself must refuse to retain it. */
+  readonly isWill?: boolean;
 }
 
 export interface Claimed {

@@ -86,6 +86,17 @@ test.serial('of retained messages that are sent together, exactly the acknowledg
   t.deepEqual(await retainedUnder('burst', 2), ['burst/1=on', 'burst/2=on']);
 });
 
+test.serial('a retained message is kept, in order, if its publisher disconnects at once', async (t) => {
+  const wire = await (await userNamed('hasty')).mqtt();
+  const values = ['1', '', '2'].map((payload) => wire.message('hasty/state', payload, { ...RETAIN, qos: 0 }));
+  const watcher = await admin.mqtt();
+  await watcher.subscribe('hasty/state');
+  wire.send(...values, { cmd: 'disconnect' });
+  wire.socket.end();
+  t.deepEqual(await watcher.take(3), ['hasty/state=1', 'hasty/state=', 'hasty/state=2']);
+  t.deepEqual(await retainedUnder('hasty', 1), ['hasty/state=2']);
+});
+
 test.serial('delayed messages and wills are no way around the share of retained messages', async (t) => {
   const user = await userNamed('late');
   const wire = await user.mqtt({ will: { ...willOf('late/will'), retain: true } });
@@ -96,7 +107,7 @@ test.serial('delayed messages and wills are no way around the share of retained 
   wire.socket.destroy();
   t.deepEqual(await watcher.take(), ['late/will=gone']);
   t.deepEqual(await retainedUnder('late', 0), []);
-  t.is(await counted('mqtt_retained_refused'), 1);
+  t.is(await until(() => counted('mqtt_retained_refused')), 1);
 });
 
 test.serial('a will within the share is retained and counted', async (t) => {

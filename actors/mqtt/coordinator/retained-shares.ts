@@ -9,11 +9,13 @@ import { NameTree } from '../../../src/routing/name-tree.ts';
 import type { Environment } from './environment.ts';
 
 interface Claim {
-  readonly user: string;
+  /** Undefined if the claim is that of a will which has `exceeded` the share. */
+  readonly user: string | undefined;
+  readonly exceeded: Fault | null;
   /** Admitted messages that the store has not seen yet. */
   messages: number;
   /** When to assume that they were never stored, in Unix ms. */
-  until: number;
+  readonly until: number;
 }
 
 export const ENTRY_BYTES = 150;
@@ -47,19 +49,26 @@ export class RetainedShares {
   }
 
   /** @param dueAt when the message will be stored, in Unix ms. */
-  claim(allowance: Allowance, name: string, dueAt: number): Fault | null {
-    const until = Math.max(dueAt, this.#environment.now) + CLAIM_MS;
+  claim(allowance: Allowance, name: string, dueAt: number, isWill = false): Fault | null {
+    const { now, host } = this.#environment;
     const known = this.#claims.get(name);
-    if (known !== undefined) {
-      known.messages++;
-      known.until = Math.max(known.until, until);
-      return null;
-    }
-    const exceeded = this.#index.get(name) === undefined ? this.check(allowance, name) : null;
-    if (exceeded !== null) return exceeded;
-    this.recount(name, () => this.#claims.set(name, { user: this.userOf(name) ?? allowance.user, messages: 1, until }));
-    this.#environment.host.charge(CLAIM_BYTES + name.length);
+    const isNew = this.#index.get(name) === undefined && known?.user === undefined;
+    const exceeded = isNew ? this.check(allowance, name) : null;
+    if (exceeded !== null && !isWill) return exceeded;
+    const claim: Claim = {
+      user: exceeded === null ? (this.userOf(name) ?? allowance.user) : undefined,
+      exceeded,
+      messages: (known?.messages ?? 0) + 1,
+      until: Math.max(known?.until ?? 0, Math.max(dueAt, now) + CLAIM_MS),
+    };
+    this.recount(name, () => this.#claims.set(name, claim));
+    if (known === undefined) host.charge(CLAIM_BYTES + name.length);
     return null;
+  }
+
+  /** Why a will under this name may not be retained, if it may not. */
+  refusalOf(name: string): Fault | null {
+    return this.#claims.get(name)?.exceeded ?? null;
   }
 
   /** Call when the store has processed a message with a payload. */

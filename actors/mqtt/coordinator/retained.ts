@@ -124,8 +124,8 @@ export class RetainedStore implements Consumer {
   }
 
   /** Refuses only after catching up with the log, because an acknowledged deletion may have made room. */
-  claim({ allowance, claims }: ClaimCommand, respond: Respond<Claimed>): void {
-    const first = claims.map((claim) => this.#shares.claim(allowance, ...claim));
+  claim({ allowance, claims, isWill }: ClaimCommand, respond: Respond<Claimed>): void {
+    const first = claims.map((claim) => this.#shares.claim(allowance, ...claim, isWill));
     const retry = (): void =>
       respond(
         ok({ refusals: claims.map((claim, index) => (first[index] ? this.#shares.claim(allowance, ...claim) : null)) }),
@@ -243,7 +243,8 @@ export class RetainedStore implements Consumer {
     // Other protocols claim no name. Their records count against the user who mapped the topic.
     const claimant = this.#shares.userOf(name);
     const mappedBy = claimant === undefined && current === undefined ? host.topics.get(topic)?.mappedBy : undefined;
-    const exceeded = mappedBy && this.#shares.check(security.allowance(mappedBy), name);
+    const refusedWill = current === undefined ? this.#shares.refusalOf(name) : null;
+    const exceeded = refusedWill ?? (mappedBy && this.#shares.check(security.allowance(mappedBy), name));
     if (exceeded) {
       host.context.count('mqtt_retained_refused', 1);
       noteRefusal(host.context, 'retained', name, exceeded);

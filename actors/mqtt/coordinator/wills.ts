@@ -8,7 +8,7 @@ import type { ApplicationMessage } from '../../../src/protocols/mqtt/packets.ts'
 import { encodeProperties } from '../../../src/protocols/mqtt/properties.ts';
 import { headersOf } from '../../../src/protocols/mqtt/records.ts';
 import { noteRefusal } from '../../delivery/refusals.ts';
-import type { ClaimCommand, Claimed, ConnectCommand, WillAction } from '../contract.ts';
+import type { ClaimCommand, ConnectCommand, WillAction } from '../contract.ts';
 import { authorizeName, holderOf } from '../rights.ts';
 import { Deadlines } from './deadlines.ts';
 import { type Environment, RETAINED_COORDINATOR } from './environment.ts';
@@ -143,38 +143,31 @@ export class Wills {
       topic: mapping.topic,
       key: keyOf(mapping, message.topic),
       value: message.payload,
+      headers: headersOf(message, now, null),
     };
+    this.#claim(will);
     let isWaiting = true;
-    this.#claim(will, (retain) =>
-      host.intercept([{ ...record, headers: headersOf({ ...message, retain }, now, null) }], ([result]) => {
-        isWaiting = false;
-        if (result && this.#byId.get(will.id) === will)
-          this.#settle(will, result.ok ? host.move(result.value) : result.fault);
-      }),
-    );
-    // A reconnect must not cancel the will while a plugin or another coordinator has it.
+    host.intercept([record], ([result]) => {
+      isWaiting = false;
+      if (result && this.#byId.get(will.id) === will)
+        this.#settle(will, result.ok ? host.move(result.value) : result.fault);
+    });
+    // A reconnect must not cancel the will while a plugin has it.
     if (isWaiting) this.#schedule(will, now + INTERCEPT_RETRY_MS, 'never');
   }
 
-  /** Decides whether the will is retained. Beyond its user's share, it is still delivered. */
-  #claim({ message, runAs }: Will, then: (retain: boolean) => void): void {
-    const { host, security } = this.#environment;
-    const allowance = message.retain && message.payload.length > 0 && runAs ? security.allowance(runAs) : undefined;
-    if (allowance === undefined) {
-      then(message.retain);
-      return;
-    }
-    const command: ClaimCommand = { op: 'retained', filters: [], allowance, claims: [[message.topic, 0]] };
-    this.#environment.ask<Claimed>(RETAINED_COORDINATOR, command, (result) => {
-      // After a failure, the will is due again.
-      if (!result.ok) return;
-      const exceeded = result.value.refusals?.[0];
-      if (exceeded) {
-        host.context.count('mqtt_retained_refused', 1);
-        noteRefusal(host.context, 'retained', message.topic, exceeded);
-      }
-      then(!exceeded);
-    });
+  /** Does not wait for the answer, or the will could overwrite what its client retains after a reconnect. */
+  #claim({ message, runAs }: Will): void {
+    const allowance = runAs && this.#environment.security.allowance(runAs);
+    if (allowance === undefined || !message.retain || message.payload.length === 0) return;
+    const command: ClaimCommand = {
+      op: 'retained',
+      filters: [],
+      allowance,
+      claims: [[message.topic, 0]],
+      isWill: true,
+    };
+    this.#environment.ask(RETAINED_COORDINATOR, command);
   }
 
   #settle(will: Will, failure: Fault | null): void {
