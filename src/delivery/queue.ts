@@ -29,7 +29,7 @@ export interface QueueEnvironment {
   /** Sums over all queues, for metrics. */
   readonly totals: QueueTotals;
   random(): number;
-  /** Whether the queue's user has filled its share of queue memory, so that the backlog may not grow. */
+  /** Whether the queue's user has filled its share of queue memory. */
   exceedsShare(queue: Queue): boolean;
   /** Schedules the queue for dispatch and for the next checkpoint. */
   touch(queue: Queue): void;
@@ -187,16 +187,14 @@ export class Queue {
     const { overflow, priorityMax } = this.settings;
     const size = message.value?.length ?? 0;
     this.wake();
-    // The producers of a native queue have their acknowledgements already, so it cannot refuse.
-    const isOverShare = this.extension !== undefined && this.#environment.exceedsShare(this);
-    const hasNoRoom = isOverShare && overflow !== 'drop-unsent' && this.#refusesBacklog();
-    if (!rerouting && (hasNoRoom || this.refuses(size))) {
+    if (!rerouting && this.refuses(size)) {
       const moved =
         overflow === 'reject-publish-dlx' && 'batch' in message && this.#environment.deadLetterRefused(this, message);
       this.count(moved ? 'deadLettered' : 'dropped');
       return false;
     }
-    if ((full || isOverShare) && overflow === 'drop-unsent' && this.ready > this.#credit()) this.#dropOldest();
+    const mayDrop = overflow === 'drop-unsent' && this.ready > this.#credit();
+    if (mayDrop && (full || this.#environment.exceedsShare(this))) this.#dropOldest();
     const priority =
       priorityMax === 0 ? 0 : Math.min(priorityMax, headerNumber(message.headers, PROPERTY.priority) ?? 0);
     const position = backlog.lane(priorityMax - priority).end;
@@ -223,11 +221,6 @@ export class Queue {
     );
     // A time to live of zero means "only if a consumer is waiting".
     return Math.max(1, expiresAt === timestamp && this.window.backlog.indexed ? now : expiresAt);
-  }
-
-  /** A queue with a length limit stays as long as it is if it drops its head. */
-  #refusesBacklog(): boolean {
-    return this.ready >= this.#credit() && !this.#exceedsLimit(1, 0);
   }
 
   get #rejectsOverflow(): boolean {

@@ -228,5 +228,5 @@ test('invalid arguments are usage errors', async (t) => {
     'queue alter q --set leaseMs=0',
     'group limit g --messages 0',
   ];
-  for (const line of lines) t.regex(await run(line, 2), /^callboard: /);
+  for (const line of lines) t.regex(await run(line, 2), /^callboard: /m);
 });

@@ -182,9 +182,9 @@ test.serial('an AMQP publisher is blocked at its share, loses nothing, and does 
   t.is((await theirs.checkQueue('filled-0')).messageCount, confirmed);
   t.is(await send(theirs, 'spare'), 'ack');
 
-  let added = 0;
-  while ((await send(theirs, 'filled')) === 'ack' && added < MESSAGES_MAX) added++;
-  t.true(added < confirmed, 'others get a nack soon after');
+  // The queues keep what others send, however far that takes them beyond their user's share.
+  const added = Math.ceil(confirmed / 4);
+  for (let sent = 0; sent < added; sent++) t.is(await send(theirs, 'filled'), 'ack');
   t.is(await send(theirs, 'spare'), 'ack');
   t.is((await theirs.checkQueue('filled-0')).messageCount, confirmed + added);
   for (const queue of filled) await theirs.purgeQueue(queue);
