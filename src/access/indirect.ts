@@ -83,13 +83,18 @@ export function mappingRights(settings: Partial<TopicSettings>): Right[] {
   const mapped: Resource[] = [];
   if (isPrefix(mqttPrefix)) mapped.push({ type: 'mqtt', name: `${mqttPrefix}/#` });
   if (mapsExchange(settings)) mapped.push({ type: 'exchange', name: qualifiedName(vhostOf(settings), amqpExchange) });
-  return mapped.flatMap((resource) => [
-    { ...resource, action: 'read' },
-    { ...resource, action: 'write' },
-  ]);
+  return mapped.flatMap(readAndWrite);
 }
 
-/** Whether a message may pass between a mapped name and its topic. To store it, the mapping's user reads the name. */
+const readAndWrite = (resource: Resource): Right[] => [
+  { ...resource, action: 'read' },
+  { ...resource, action: 'write' },
+];
+
+/**
+ * Whether a message may pass between a mapped name and its topic. Storing one needs both rights, because the name's
+ * queues and subscribers receive it from the topic.
+ */
 export const denyMapping = (
   security: Authorizer,
   topic: Topic | undefined,
@@ -98,7 +103,11 @@ export const denyMapping = (
 ): Fault | null =>
   topic?.mappedBy === undefined
     ? null
-    : denyIndirect(security, topic.mappedBy, [{ ...name, action: direction === 'store' ? 'read' : 'write' }]);
+    : denyIndirect(
+        security,
+        topic.mappedBy,
+        direction === 'store' ? readAndWrite(name) : [{ ...name, action: 'write' }],
+      );
 
 /** A group's own topics need no rule beyond `read` on the group. */
 export const onGroupTopic = (action: Right['action'], group: string, topic: string): Right[] => [

@@ -186,6 +186,22 @@ test.serial('a mapping needs both rights on its names, also when only the virtua
   t.like((await access.delegations({ type: 'mapping' })).items, [{ name: 'own', user: 'team' }]);
 });
 
+for (const lost of ['read', 'write'])
+  test.serial(`publishes to mapped names are refused once the mapping's user has lost ${lost}`, async (t) => {
+    const name = `without-${lost}`;
+    const rights = (action: string) => [`${action} exchange ${name}`, `${action} mqtt ${name}/#`];
+    const mapper = await user(name, `all topic ${name}*`, ...rights('read'), ...rights('write'));
+    const [channel, device] = [await admin.channel(), await admin.mqtt()];
+    await channel.assertExchange(name, 'fanout');
+    await mapper.http('POST /topics', { name: `${name}.amqp`, settings: { amqpExchange: name } });
+    await mapper.http('POST /topics', { name: `${name}.mqtt`, settings: { mqttPrefix: name } });
+    await access.removeRules(rights(lost).map((right) => rule(name, right)));
+    t.is(await device.publish(`${name}/a`, 'text'), REASON.notAuthorized);
+    channel.publish(name, '', Buffer.from('text'));
+    await t.throwsAsync(channel.waitForConfirms());
+    t.deepEqual([await holds(`${name}.amqp`, 'text'), await holds(`${name}.mqtt`, 'text')], [false, false]);
+  });
+
 test.serial('declaring a binding again takes it over from a user who has lost the right', async (t) => {
   const rights = ['all queue inbox', 'read exchange amq.fanout'];
   const [old, next] = [await user('old', ...rights), await user('next', ...rights)];
