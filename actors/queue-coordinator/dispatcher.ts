@@ -1,5 +1,6 @@
 /** Serves the queues that changed during a turn: ends leases, delivers, expires, dead-letters, and sets their timers. */
 import type { Timer } from '../../runtime/actor.ts';
+import { declarersOf } from '../../src/access/indirect.ts';
 import { Dispatch } from '../../src/delivery/dispatch.ts';
 import type { Queue } from '../../src/delivery/queue.ts';
 import type { Engine } from './engine.ts';
@@ -76,7 +77,8 @@ export class Dispatcher {
     const { security, deadLetters } = this.#engine;
     const runAs = deadLetters.runAsOf(queue);
     // A ban can end without a change of the rules.
-    return JSON.stringify([security.version, runAs, runAs && security.revoked(runAs), queue.settings.deadLetterTopic]);
+    const revoked = runAs && declarersOf(runAs).map((user) => security.revoked(user));
+    return JSON.stringify([security.version, runAs, revoked, queue.settings.deadLetterTopic]);
   }
 
   /** Returns when to try again. */

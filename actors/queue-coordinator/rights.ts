@@ -1,6 +1,6 @@
 /** The rights that connections cannot check, because only the coordinator knows a queue's bindings and recorded user. */
 
-import { denyIndirect, moveRights, runAsOf } from '../../src/access/indirect.ts';
+import { addDeclarer, moveRights, runAsOf } from '../../src/access/indirect.ts';
 import { Review } from '../../src/access/review.ts';
 import type { Queue } from '../../src/delivery/queue.ts';
 import type { Principal, Right } from '../../src/model/access.ts';
@@ -48,7 +48,7 @@ const rightsOf = ({ security, state, client }: Engine, queue: Queue): Right[] =>
     queue.settings.deadLetterTopic,
   );
 
-/** The user that a declaration records: one that creates the queue, changes its dead-letter topic or takes it over. */
+/** The user that a declaration records: one that creates the queue, changes its dead-letter topic or asks for the same one. */
 export function declaringUser(
   engine: Engine,
   queue: Queue | undefined,
@@ -59,11 +59,8 @@ export function declaringUser(
   const target = settings?.deadLetterTopic;
   if (queue === undefined || (target !== undefined && target !== queue.settings.deadLetterTopic))
     return runAsOf(security, principal);
-  if (!target || queue.runAs === undefined || deadLetters.definitionOf(queue) !== undefined) return undefined;
-  const rights = rightsOf(engine, queue);
-  const takesOver =
-    denyIndirect(security, queue.runAs, rights) !== null && denyIndirect(security, principal, rights) === null;
-  return takesOver ? runAsOf(security, principal) : undefined;
+  if (!target || deadLetters.definitionOf(queue) !== undefined) return undefined;
+  return addDeclarer(security, queue.runAs, runAsOf(security, principal), rightsOf(engine, queue));
 }
 
 /** Named queues are left out, because their definitions hold their users. */

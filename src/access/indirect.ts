@@ -40,11 +40,43 @@ export function denyIndirect(
   runAs: Principal | undefined,
   rights: readonly Right[],
 ): Fault | null {
+  const denied = denyUser(security, runAs ?? UNRECORDED, rights);
+  if (denied === null) return null;
+  return runAs?.coDeclarers?.some((other) => denyUser(security, other, rights) === null) ? null : denied;
+}
+
+function denyUser(security: Authorizer, user: Principal, rights: readonly Right[]): Fault | null {
   for (const right of rights) {
-    const denied = security.authorize(runAs ?? UNRECORDED, right.action, right, right.implied);
+    const denied = security.authorize(user, right.action, right, right.implied);
     if (denied !== null) return denied;
   }
   return null;
+}
+
+/** Enough for the old and new credentials of two services. */
+const DECLARERS_MAX = 4;
+
+export const declarersOf = ({ coDeclarers = [], ...first }: Principal): Principal[] => [first, ...coDeclarers];
+
+/**
+ * Adds a user who declares an existing object again, so that the object survives a rotation of credentials. The first
+ * user stays first while it has the rights. Beyond the limit, users without them go, and then the oldest of the others.
+ * @returns the user to record, or undefined if nothing changes.
+ */
+export function addDeclarer(
+  security: Authorizer,
+  current: Principal | undefined,
+  next: Principal | undefined,
+  rights: readonly Right[],
+): Principal | undefined {
+  const isAllowed = (user: Principal): boolean => denyUser(security, user, rights) === null;
+  if (current === undefined || next === undefined || rights.length === 0 || !isAllowed(next)) return undefined;
+  const known = declarersOf(current);
+  if (known.some((other) => other.user === next.user && isAllowed(other))) return undefined;
+  const others = known.filter(({ user }) => user !== next.user);
+  const [first = next, ...allowed] = others.filter(isAllowed);
+  const rest = [...(first === next ? [] : [next]), ...allowed, ...others.filter((other) => !isAllowed(other))];
+  return rest.length === 0 ? first : { ...first, coDeclarers: rest.slice(0, DECLARERS_MAX - 1) };
 }
 
 /** {@link denyIndirect} for objects that are checked for every message, and whose rights never vary. */

@@ -3,7 +3,7 @@ import type { Principal, Security } from '../model/access.ts';
 import { ok, type Result } from '../model/faults.ts';
 import { deadLetterTopicOf, type QueueDefinition } from '../model/named-queue.ts';
 import { QUEUE_DEFAULTS, type QueueSettings } from '../model/queue.ts';
-import { denyIndirect, moveRights, runAsOf } from './indirect.ts';
+import { addDeclarer, denyIndirect, moveRights, runAsOf } from './indirect.ts';
 
 export interface Redefinition {
   readonly current: QueueDefinition;
@@ -25,7 +25,7 @@ const DEAD_LETTER_SETTINGS = [
 
 /**
  * Checks a change of the dead-letter settings, and records its user. The user who chose the dead-letter topic stays
- * until that changes. Once that user may no longer write there, the next one to ask for the same topic takes over.
+ * until that changes. Users who ask for the same topic are recorded beside it.
  * @param sources the topics of the queue.
  */
 export function delegate(
@@ -43,10 +43,11 @@ export function delegate(
   const needed = rights.map((right) => (isDefault && right.action === 'write' ? { ...right, implied: true } : right));
   const refusal = changesDeadLetters(current, next) ? denyIndirect(security, caller, needed) : null;
   if (refusal !== null) return { ok: false, fault: refusal };
-  const isReplaced =
-    target !== current.settings.deadLetterTopic ||
-    (isAbandoned(security, { current, next, change }) && denyIndirect(security, caller, rights) === null);
-  const runAs = isReplaced ? caller : current.runAs;
+  const joins = asksForSameTarget({ current, next, change }) && denyIndirect(security, caller, rights) === null;
+  const declarers = joins
+    ? addDeclarer(security, current.runAs, caller, moveRights(security, next.name, [], target))
+    : undefined;
+  const runAs = target === current.settings.deadLetterTopic ? (declarers ?? current.runAs) : caller;
   return ok(runAs === undefined ? next : { ...next, runAs });
 }
 
@@ -57,8 +58,13 @@ export const needsSources = (security: Security, redefinition: Redefinition): bo
 const changesDeadLetters = ({ settings: before }: QueueDefinition, { settings: after }: QueueDefinition): boolean =>
   DEAD_LETTER_SETTINGS.some((name) => (before[name] ?? QUEUE_DEFAULTS[name]) !== (after[name] ?? QUEUE_DEFAULTS[name]));
 
-function isAbandoned(security: Security, { current: { name, settings, runAs }, change }: Redefinition): boolean {
+function asksForSameTarget({ current: { name, settings }, change }: Redefinition): boolean {
   const asked = change.settings?.deadLetterTopic ?? (change.create === 'native' ? deadLetterTopicOf(name) : undefined);
-  if (runAs === undefined || asked === undefined || asked !== settings.deadLetterTopic) return false;
-  return denyIndirect(security, runAs, moveRights(security, name, [], asked)) !== null;
+  return asked !== undefined && asked === settings.deadLetterTopic;
+}
+
+function isAbandoned(security: Security, redefinition: Redefinition): boolean {
+  const { name, settings, runAs } = redefinition.current;
+  if (runAs === undefined || !asksForSameTarget(redefinition)) return false;
+  return denyIndirect(security, runAs, moveRights(security, name, [], settings.deadLetterTopic ?? '')) !== null;
 }

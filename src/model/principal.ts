@@ -13,4 +13,6 @@ export interface Principal {
   readonly internal?: true;
   /** Only in a recorded user, in place of `stamp`: the account must exist, but its password may change. */
   readonly account?: true;
+  /** Only in a recorded user: others who have declared the same object. The rights of any one of them suffice. */
+  readonly coDeclarers?: readonly Principal[];
 }

@@ -66,6 +66,11 @@ async function start(options: NodeOptions = {}) {
 const { node, admin, client, access, topic, user, holds, parked, refused, stop } = await start();
 test.after.always(stop);
 
+async function cli(...args: string[]): Promise<string> {
+  const env = { CALLBOARD_TOKEN: await tokenFor('admin') };
+  return (await callboard(args, { server: `127.0.0.1:${node.native.port}`, env })).stdout;
+}
+
 test.serial('a refused dead letter is parked and counted, and moves once the right is back', async (t) => {
   await Promise.all([topic('orders'), topic('failed')]);
   const shop = await user('shop', 'read topic orders', 'write topic failed', 'all group orders');
@@ -220,6 +225,37 @@ test.serial('declaring a binding again takes it over from a user who has lost th
   await bind(next);
   t.is(await publish(), 1);
   t.notRegex(JSON.stringify(await admin.http('GET /amqp/bindings')), /next/);
+});
+
+test.serial('AMQP objects work while one of their declarers has the rights', async (t) => {
+  const root = await admin.channel();
+  for (const name of ['first', 'second', 'visitor']) {
+    const channel = await (await user(name, 'all queue', 'all exchange')).channel();
+    await channel.assertExchange('entry', 'fanout', { alternateExchange: 'spare' });
+    for (const exchange of ['spare', 'inner', 'expired']) await channel.assertExchange(exchange, 'fanout');
+    await channel.assertQueue('brief', { messageTtl: 0, deadLetterExchange: 'expired' });
+    await channel.assertQueue('final');
+    await channel.bindExchange('inner', 'spare', '');
+    await channel.bindQueue('brief', 'inner', '');
+    await channel.bindQueue('final', 'expired', '');
+  }
+  t.notRegex(await cli('user', 'delete', 'first'), /entry|brief|final/);
+  t.notRegex(await cli('ban', 'add', 'visitor', '--type', 'user'), /entry|brief|final/);
+  root.publish('entry', '', Buffer.from('text'));
+  await until(async () => (await root.checkQueue('final')).messageCount === 1);
+  t.regex(await cli('ban', 'add', 'second', '--type', 'user'), /have stopped:.*exchange +entry .*acl assign/s);
+});
+
+test.serial("a native queue's dead letters move while one of its workers has the rights", async (t) => {
+  await topic('shifts');
+  for (const name of ['early', 'late']) {
+    const worker = await user(name, 'read topic shifts', 'all group shifts');
+    await worker.http('POST /queues', { name: 'shifts', topics: ['shifts'], settings: EXPIRING });
+  }
+  await access.deleteUser('early');
+  await admin.http.send('shifts', ['job']);
+  await until(() => holds('shifts.dlq', 'job'));
+  t.regex(await cli('user', 'delete', 'late'), /have stopped:.*group +shifts .*acl assign/s);
 });
 
 test.serial('a retained message stays as confidential as its topic after the mapping is removed', async (t) => {

@@ -35,9 +35,18 @@ export interface Finished {
 /** Runs a CLI command and returns its exit code and output. */
 export async function callboard(
   args: readonly string[],
-  options: { readonly input?: string; readonly server?: string; readonly bin?: string } = {},
+  options: {
+    readonly input?: string;
+    readonly server?: string;
+    readonly bin?: string;
+    readonly env?: NodeJS.ProcessEnv;
+  } = {},
 ): Promise<Finished> {
-  const env = options.server === undefined ? process.env : { ...process.env, CALLBOARD_SERVER: options.server };
+  const env = {
+    ...process.env,
+    ...options.env,
+    ...(options.server !== undefined && { CALLBOARD_SERVER: options.server }),
+  };
   const child = spawn(process.execPath, [options.bin ?? BIN, ...args], { stdio: ['pipe', 'pipe', 'pipe'], env });
   child.stdin.on('error', () => child.stdin.destroy());
   child.stdin.end(options.input ?? '');

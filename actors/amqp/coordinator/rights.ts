@@ -1,6 +1,6 @@
 /** The rights that AMQP's exchanges, queues and bindings need. */
-import { denyIndirect, denyMapping, onTopic } from '../../../src/access/indirect.ts';
-import type { Action, Principal, Right, Security } from '../../../src/model/access.ts';
+import { denyMapping, onTopic } from '../../../src/access/indirect.ts';
+import type { Action, Right, Security } from '../../../src/model/access.ts';
 import { qualifiedName } from '../../../src/model/amqp/mapping.ts';
 import type { Fault } from '../../../src/model/faults.ts';
 import type { ExchangeArguments, QueueArguments } from '../../../src/protocols/amqp/arguments.ts';
@@ -52,14 +52,3 @@ export const deadLetterRights = (target: Source, { name, args }: Declared<QueueA
   rightOn('read', 'queue', target.vhost, name),
   ...publishRights(target, args['x-dead-letter-exchange'] ?? ''),
 ];
-
-/** An application declares its topology at every start, which replaces a recorded user who has lost its rights. */
-export const takesOver = (
-  security: Security,
-  current: Principal | undefined,
-  next: Principal | undefined,
-  rights: readonly Right[],
-): next is Principal =>
-  next !== undefined &&
-  denyIndirect(security, current, rights) !== null &&
-  denyIndirect(security, next, rights) === null;

@@ -1,4 +1,5 @@
 /** The methods of the classes `exchange` and `queue`. They run after a barrier, so all earlier messages are routed. */
+import { addDeclarer } from '../../../src/access/indirect.ts';
 import {
   checkEquivalent,
   exchangeArguments,
@@ -10,7 +11,7 @@ import { type Binding, bindingId } from '../../../src/protocols/amqp/matchers.ts
 import type { Method } from '../../../src/protocols/amqp/methods.ts';
 import { REPLY_TO, type TopologyMethod } from '../contract.ts';
 import type { Client } from './client.ts';
-import { alternateRights, bindingRights, deadLetterRights, takesOver } from './rights.ts';
+import { alternateRights, bindingRights, deadLetterRights } from './rights.ts';
 import type { AmqpQueue, ExchangeDefinition, QueueDefinition } from './virtual-host.ts';
 
 /** Returns the reply, or throws an {@link AmqpError}. */
@@ -63,8 +64,8 @@ function declareExchange(client: Client, method: Method<'exchange.declare'>): vo
   if (existing !== undefined) {
     checkEquivalent(subject, comparable(definition), comparable(existing.definition));
     const rights = 'alternate-exchange' in definition.args ? alternateRights(vhost.name, definition) : [];
-    if (takesOver(client.environment.security, existing.definition.runAs, runAs, rights))
-      vhost.assign({ exchange: name }, runAs);
+    const declarers = addDeclarer(client.environment.security, existing.definition.runAs, runAs, rights);
+    if (declarers !== undefined) vhost.assign({ exchange: name }, declarers);
     return;
   }
   checkNotReserved('exchange', name);
@@ -114,11 +115,10 @@ function declareQueue(client: Client, method: Method<'queue.declare'>, serverNam
   if (existing !== undefined) {
     if (existing.definition.owner !== definition.owner) throw client.locked(name);
     checkEquivalent(subject, comparable(definition), comparable(existing.definition));
-    const { runAs } = client;
     const exchange = args['x-dead-letter-exchange'];
     const rights = exchange === undefined ? [] : deadLetterRights(client.targetOf(exchange), definition);
-    if (takesOver(client.environment.security, existing.handle.runAs, runAs, rights))
-      client.vhost.assignQueue(existing, runAs);
+    const declarers = addDeclarer(client.environment.security, existing.handle.runAs, client.runAs, rights);
+    if (declarers !== undefined) client.vhost.assignQueue(existing, declarers);
     return existing;
   }
   if (args['x-queue-type'] !== 'classic' && (!durable || autoDelete || serverNamed))
@@ -181,6 +181,11 @@ function changeBinding(client: Client, method: Extract<TopologyMethod, { routing
   const { runAs } = client;
   const existing = vhost.bindings.get(bindingId(binding));
   if (existing === undefined) vhost.bind({ ...binding, ...(runAs && { runAs }) });
-  else if (takesOver(client.environment.security, existing.runAs, runAs, bindingRights(vhost.name, binding)))
-    vhost.assign({ binding }, runAs);
+  const declarers = addDeclarer(
+    client.environment.security,
+    existing?.runAs,
+    runAs,
+    bindingRights(vhost.name, binding),
+  );
+  if (declarers !== undefined) vhost.assign({ binding }, declarers);
 }

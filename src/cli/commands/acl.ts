@@ -1,10 +1,11 @@
 /** `callboard acl`: grants, denies, revokes and lists rights, and shows or sets a topic's access. */
 import { type Command, Option } from 'commander';
-import type { DelegationSelection, Delegations } from '../../client/access.ts';
+import type { DelegationSelection } from '../../client/access.ts';
 import { ACTIONS, type AclRule, RESOURCE_TYPES, TOPIC_MODES, type TopicMode } from '../../model/access.ts';
 import { DELEGATION_TYPES } from '../../model/delegations.ts';
 import { accessAction } from '../access-action.ts';
 import { type CommandContext, command } from '../command.ts';
+import { delegationTable } from '../delegations.ts';
 import { CommandError, EXIT, usage } from '../exit.ts';
 import { table } from '../output.ts';
 
@@ -125,11 +126,6 @@ const selecting = (target: Command): Command =>
 function selectionOf(self: Command, name: string | undefined): DelegationSelection {
   const { type } = self.opts<DelegationSelection>();
   return { ...(type && { type }), ...(name !== undefined && { name }) };
-}
-
-function delegationTable({ items, more }: Delegations, ifEmpty: string): string {
-  const rows = items.map(({ type, name, user = '-', refusal = '' }) => ({ type, name, user, refusal }));
-  return rows.length === 0 ? ifEmpty : `${table(rows)}${more ? '\nThere are more.' : ''}`;
 }
 
 function delegations(context: CommandContext): Command {

@@ -3,6 +3,7 @@ import { type Command, Option } from 'commander';
 import type { Ban } from '../../model/access.ts';
 import { accessAction } from '../access-action.ts';
 import { type CommandContext, command } from '../command.ts';
+import { stoppedObjects } from '../delegations.ts';
 import { table } from '../output.ts';
 import { parseDuration } from '../parse.ts';
 
@@ -29,7 +30,8 @@ export function banCommand(context: CommandContext): Command {
     const ban = banOf(self);
     return async (access, limits) => {
       await access.ban(ban, limits);
-      return [ban, `Banned ${ban.name}.`];
+      const stopped = await stoppedObjects(access, limits);
+      return [ban, `Banned ${ban.name}.${stopped}`];
     };
   });
   const remove = accessAction(context, targetCommand('remove', 'Lift a ban.'), (self) => async (access, limits) => {

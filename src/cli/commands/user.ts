@@ -6,6 +6,7 @@ import type { UserOptions } from '../../client/index.ts';
 import { accessAction } from '../access-action.ts';
 import { type CommandContext, command } from '../command.ts';
 import { trimSecret } from '../credentials.ts';
+import { stoppedObjects } from '../delegations.ts';
 import { usage } from '../exit.ts';
 import { table } from '../output.ts';
 
@@ -112,6 +113,6 @@ function remove(context: CommandContext): Command {
   );
   return accessAction(context, target, ({ args: [name = ''] }) => async (access, limits) => {
     await access.deleteUser(name, limits);
-    return [{ name }, `Deleted ${name}.`];
+    return [{ name }, `Deleted ${name}.${await stoppedObjects(access, limits)}`];
   });
 }
