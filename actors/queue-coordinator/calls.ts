@@ -158,7 +158,8 @@ export class QueueCalls {
   }
 
   #report(queue: Queue, end: number): QueueReport {
-    return queue.report(end, this.#engine.state.bindingsOf(queue));
+    const parkedReason = this.#engine.deadLetters.parkedReason(queue);
+    return { ...queue.report(end, this.#engine.state.bindingsOf(queue)), ...(parkedReason && { parkedReason }) };
   }
 
   #serve(queue: Queue, request: SingleQueueRequest, caller: Caller): void {

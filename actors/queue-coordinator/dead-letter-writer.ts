@@ -20,12 +20,22 @@ const CREATE_RETRY_MS = 1_000;
 /** An expiry would hide the dead letter from the queues of its topic. */
 const REPLACED_HEADERS: ReadonlySet<string> = new Set([...Object.values(DEAD_LETTER), PROPERTY.expiresAt]);
 
+/** Why a queue's latest dead letter was refused. */
+interface Refusal {
+  readonly message: string;
+  /** The dead letter's source, if it was the creation of the dead-letter topic that failed. */
+  readonly uncreatedFor?: Source;
+}
+type Source = Pick<StoredMessage, 'topic'>;
+
 export class DeadLetterWriter {
   readonly #client: BrokerClient;
   readonly #security: Security;
   readonly #mover: Mover;
   readonly #extensions: ReadonlyMap<string, QueueExtension>;
-  readonly #creating = new Set<string>();
+  /** The recent attempts to create a topic, by topic and user, each with its refusal if it has one. */
+  readonly #creating = new Map<string, Fault | null>();
+  readonly #refusals = new WeakMap<Queue, Refusal>();
 
   constructor(client: BrokerClient, security: Security, mover: Mover, extensions: ReadonlyMap<string, QueueExtension>) {
     this.#client = client;
@@ -34,7 +44,7 @@ export class DeadLetterWriter {
     this.#extensions = extensions;
   }
 
-  /** `later`: try again shortly. `refused`: a right is missing, or the topic's settings do not allow the message. */
+  /** `later`: try again shortly. `refused`: a right is missing, or the topic cannot be created or take the message. */
   write(queue: Queue, letter: DeadLetter): 'moved' | 'discarded' | 'later' | 'refused' {
     const name = queue.settings.deadLetterTopic;
     if (name === '') return 'discarded';
@@ -42,14 +52,12 @@ export class DeadLetterWriter {
     const denied = extension?.denyDeadLetter
       ? extension.denyDeadLetter(queue, letter.message)
       : this.#deny(queue, letter.message);
-    if (denied !== null) {
-      noteRefusal(this.#client.context, 'dead_letter', queue.ref.name, denied);
-      return 'refused';
-    }
+    if (denied !== null) return this.#refuse(queue, denied);
     const topic = this.#client.topics.get(name);
     if (topic === undefined) {
-      this.#create(queue, letter.message);
-      return 'later';
+      const source = { topic: letter.message.topic };
+      const failure = this.#create(queue, source);
+      return failure === null ? 'later' : this.#refuse(queue, failure, source);
     }
     const content = extension?.deadLetter ? extension.deadLetter(queue, letter) : this.#withHistory(queue, letter);
     if (content === null) return 'discarded';
@@ -61,7 +69,30 @@ export class DeadLetterWriter {
       { queue: queue.ref.name, fault: refusal.code },
       `dead letter refused: ${refusal.message}`,
     );
+    this.#refusals.set(queue, { message: refusal.message });
     return 'refused';
+  }
+
+  #refuse(queue: Queue, refusal: Fault, uncreatedFor?: Source): 'refused' {
+    noteRefusal(this.#client.context, 'dead_letter', queue.ref.name, refusal);
+    this.#refusals.set(queue, { message: refusal.message, ...(uncreatedFor && { uncreatedFor }) });
+    return 'refused';
+  }
+
+  /** Why dead letters are parked, if any are. */
+  parkedReason(queue: Queue): string | undefined {
+    const refusal = this.#refusals.get(queue);
+    if (refusal === undefined || queue.window.counts.parked === 0) return undefined;
+    return [...queue.window.slots].some(({ state, reason }) => state === 'parked' && reason !== '')
+      ? refusal.message
+      : undefined;
+  }
+
+  /** Tries again to create the topic for which dead letters are parked, since a budget may have room by now. */
+  retryCreation(queue: Queue): void {
+    const source = this.#refusals.get(queue)?.uncreatedFor;
+    if (source === undefined || this.#client.topics.get(queue.settings.deadLetterTopic) !== undefined) return;
+    if (queue.extension !== undefined || this.#deny(queue, source) === null) this.#create(queue, source);
   }
 
   /** The parts of a named queue have the user of its definition, whichever worker has declared them. */
@@ -75,7 +106,7 @@ export class DeadLetterWriter {
     return (this.definitionOf(queue) ?? queue).runAs;
   }
 
-  #deny(queue: Queue, { topic }: StoredMessage): Fault | null {
+  #deny(queue: Queue, { topic }: Source): Fault | null {
     const source = this.#client.topics.get(topic)?.name;
     const rights = moveRights(this.#security, queue.ref.name, [source], queue.settings.deadLetterTopic);
     return denyIndirect(this.#security, this.runAsOf(queue), rights);
@@ -85,7 +116,7 @@ export class DeadLetterWriter {
   ensureTarget(
     name: string,
     user: Principal | undefined,
-    source: Pick<StoredMessage, 'topic'> | null | undefined,
+    source: Source | null | undefined,
     then: (topic: Result<Topic>) => void,
   ): void {
     const { topics } = this.#client;
@@ -94,18 +125,24 @@ export class DeadLetterWriter {
     topics.ensure(name, 1, { batchBytesMax, cleanup: 'delete' }, then, user && this.#security.allowance(user));
   }
 
-  #create(queue: Queue, source: StoredMessage): void {
+  /** Starts an attempt unless there is a recent one. Returns the fault of that one, if repeating it will not help. */
+  #create(queue: Queue, source: Source): Fault | null {
     const name = queue.settings.deadLetterTopic;
-    if (this.#creating.has(name)) return;
-    this.#creating.add(name);
-    this.ensureTarget(name, this.runAsOf(queue), source, (topic) => {
-      if (!topic.ok)
-        this.#client.context.log.warn(
-          { topic: name, fault: topic.fault.code },
-          'failed to create a dead-letter topic; retrying',
-        );
-      this.#client.after(CREATE_RETRY_MS, () => this.#creating.delete(name));
-    });
+    const runAs = this.runAsOf(queue);
+    const key = JSON.stringify([name, runAs?.user]);
+    if (!this.#creating.has(key)) {
+      this.#creating.set(key, null);
+      this.ensureTarget(name, runAs, source, (topic) => {
+        if (!topic.ok) {
+          const { code, retryable } = topic.fault;
+          const message = `failed to create the dead-letter topic ${name}: ${topic.fault.message}`;
+          if (retryable) this.#client.context.log.warn({ queue: queue.ref.name, fault: code }, `${message}; retrying`);
+          else this.#creating.set(key, { ...topic.fault, message });
+        }
+        this.#client.after(CREATE_RETRY_MS, () => this.#creating.delete(key));
+      });
+    }
+    return this.#creating.get(key) ?? null;
   }
 
   #withHistory(queue: Queue, { message, reason, error, deliveryCount }: DeadLetter): MessageContent {

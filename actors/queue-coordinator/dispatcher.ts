@@ -65,7 +65,8 @@ export class Dispatcher {
 
   /** Tries the parked dead letters again after a change of the rules, the user or the topic. Returns when to look next. */
   #retryRefused(queue: Queue): number {
-    const { now } = this.#engine;
+    const { now, deadLetters } = this.#engine;
+    deadLetters.retryCreation(queue);
     const conditions = this.#conditionsOf(queue);
     if (this.#refusedUnder.get(queue) === conditions) return now + RIGHTS_POLL_MS;
     this.#refusedUnder.set(queue, conditions);
@@ -74,11 +75,12 @@ export class Dispatcher {
   }
 
   #conditionsOf(queue: Queue): string {
-    const { security, deadLetters } = this.#engine;
+    const { security, deadLetters, client } = this.#engine;
     const runAs = deadLetters.runAsOf(queue);
     // A ban can end without a change of the rules.
     const revoked = runAs && declarersOf(runAs).map((user) => security.revoked(user));
-    return JSON.stringify([security.version, runAs, revoked, queue.settings.deadLetterTopic]);
+    const target = queue.settings.deadLetterTopic;
+    return JSON.stringify([security.version, runAs, revoked, target, client.topics.get(target)?.id]);
   }
 
   /** Returns when to try again. */

@@ -153,6 +153,8 @@ export interface QueueReport {
   readonly leased: number;
   readonly delayed: number;
   readonly parked: number;
+  /** Why the broker cannot move dead letters, while some are parked for that. */
+  readonly parkedReason?: string;
   readonly consumers: number;
   /** The lowest unfinished position. */
   readonly start: number;

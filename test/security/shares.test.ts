@@ -5,6 +5,7 @@ import { startNode } from '../../src/node.ts';
 import { REASON } from '../../src/protocols/mqtt/reasons.ts';
 import { batch } from '../support/kafka/requests.ts';
 import { JWT_SECRET, PASSWORD, rule, tokenFor } from '../support/secure-node.ts';
+import { until } from '../support/until.ts';
 import { SIGNING_KEY, User } from './model/user.ts';
 
 const node = await startNode({
@@ -36,6 +37,7 @@ test.after.always(async () => {
 });
 
 const ATTEMPTS_MAX = 200;
+const TOPICS_SHARE = 10;
 
 const CREATIONS: Record<string, (user: User, name: string) => Promise<unknown>> = {
   topics: (user, name) => user.http('POST /topics', { name }),
@@ -91,3 +93,20 @@ for (const [index, [objects, create]] of Object.entries(CREATIONS).entries())
     t.true(created > 0);
     await t.notThrowsAsync(create(other, other.name));
   });
+
+test.serial("dead letters are parked with a reason while their topic exceeds the user's share", async (t) => {
+  const owner = await userNamed('owner');
+  const queues = (await owner.native()).admin().queues;
+  for (let index = 0; index < TOPICS_SHARE; index++) await owner.http('POST /topics', { name: `owned-${index}` });
+  const settings = { lengthMax: 10, messageTtlMs: 0, deadLetterExpired: true };
+  await queues.declare('owned', { topics: 'owned-0', settings });
+  await owner.http.send('owned-0', ['text']);
+  const stuck = await until(() => queues.describe('owned'), { accept: ({ parked }) => parked === 1 });
+  t.regex(
+    stuck.parkedReason ?? '',
+    /^failed to create the dead-letter topic owned\.dlq: user owner may have 10 topics/,
+  );
+  await admin.admin().deleteTopic('owned-1');
+  const moved = await until(() => queues.describe('owned'), { accept: ({ totals }) => totals.deadLettered === 1 });
+  t.like(moved, { parked: 0, parkedReason: undefined });
+});

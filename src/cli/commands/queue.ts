@@ -98,7 +98,15 @@ const describe =
     return [queue, describeText(queue)];
   };
 
-function describeText({ name, topics, totals, settings, partitions, ...counts }: QueueDescription): string {
+function describeText({
+  name,
+  topics,
+  totals,
+  settings,
+  partitions,
+  parkedReason,
+  ...counts
+}: QueueDescription): string {
   const line = (values: object): string =>
     Object.entries(values)
       .map(([label, value]) => `${value} ${label}`)
@@ -108,7 +116,8 @@ function describeText({ name, topics, totals, settings, partitions, ...counts }:
     value: showQuantity(setting, value),
   }));
   const head = `${name} on ${topics.join(', ')}: ${line(counts)}\ntotal: ${line(totals)}`;
-  return [head, table(partitions.map((row) => ({ ...row }))), table(shown)].filter(Boolean).join('\n\n');
+  const parked = parkedReason && `Dead letters are parked: ${parkedReason}`;
+  return [head, parked, table(partitions.map((row) => ({ ...row }))), table(shown)].filter(Boolean).join('\n\n');
 }
 
 const alter =

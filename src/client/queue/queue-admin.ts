@@ -33,6 +33,8 @@ export type QueueCounts = Pick<QueueReport, 'ready' | 'leased' | 'delayed' | 'pa
 export interface QueueDescription extends QueueCounts {
   readonly name: string;
   readonly topics: readonly string[];
+  /** Why the broker cannot move dead letters, while some are parked for that. */
+  readonly parkedReason?: string;
   readonly settings: QueueSettings;
   readonly totals: Readonly<QueueTotals>;
   /** `start` is the lowest unfinished offset. Empty for a queue with priorities or a length limit. */
@@ -168,10 +170,12 @@ function describe(
         : [],
     )
     .sort((one, other) => one.topic.localeCompare(other.topic) || one.partition - other.partition);
+  const parkedReason = parts.find((part) => part.parkedReason !== undefined)?.parkedReason;
   return {
     name,
     topics: [...topics].map(nameOf).sort(),
     ...sums(COUNTS, parts),
+    ...(parkedReason && { parkedReason }),
     totals: sums(
       TOTALS,
       parts.map(({ totals }) => totals),

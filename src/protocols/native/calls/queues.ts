@@ -96,6 +96,7 @@ const report = struct<QueueReport>({
   leased: count,
   delayed: count,
   parked: count,
+  parkedReason: optional(anyString),
   consumers: count,
   start: natural(),
   bindings: all(natural<TopicId>()),
