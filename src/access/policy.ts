@@ -1,19 +1,20 @@
 /** One version of the accounts, rules, bans and topic modes, parsed from their metadata documents. Makes all access decisions. */
-import type {
-  AclRule,
-  Action,
-  Allowance,
-  Ban,
-  Principal,
-  Resource,
-  ResourceType,
-  ScramMechanism,
-  TopicMode,
+import {
+  type AclRule,
+  type Action,
+  type Allowance,
+  type Ban,
+  type Principal,
+  patternOf,
+  type Resource,
+  type ResourceType,
+  type ScramMechanism,
+  type TopicMode,
 } from '../model/access.ts';
 import { type Fault, type FaultCode, fault } from '../model/faults.ts';
 import type { MetadataDocument } from '../model/metadata/documents.ts';
 import { type AddressRange, inRange, parseAddress, parseRange } from './address-range.ts';
-import { permits } from './rules.ts';
+import { denyingRule, permits } from './rules.ts';
 
 export const AUTH_NAMESPACE = 'auth';
 
@@ -162,7 +163,11 @@ export class Policy {
     const { bannedUntil, stale } = this.#grantsOf(principal);
     if (bannedUntil > 0 && this.#options.now() < bannedUntil)
       return fault('BANNED', `user ${user} or address ${address} is banned`);
-    if (stale) return fault('AUTHENTICATION_REQUIRED', `the credentials of ${user} were changed or deleted`);
+    if (stale)
+      return fault(
+        'AUTHENTICATION_REQUIRED',
+        this.accounts.has(user) ? `the credentials of ${user} were changed` : `user ${user} was deleted`,
+      );
     if (expiresAt !== undefined && this.#options.now() >= expiresAt)
       return fault('AUTHENTICATION_REQUIRED', `the login of ${user} has expired`);
     return null;
@@ -176,7 +181,13 @@ export class Policy {
     const { superuser, rules } = this.#grantsOf(principal);
     if (!superuser && !permits(rules, principal.user, action, resource, implied)) {
       const target = type === 'cluster' ? 'the cluster' : `${type} ${name.slice(0, 255)}`;
-      return fault(DENIED[type] ?? 'ACCESS_DENIED', `user ${principal.user} has no ${action} right on ${target}`);
+      // A filter can be refused for a part of it, which its name does not reveal.
+      const rule = type === 'mqtt' ? denyingRule(rules, principal.user, action, resource) : undefined;
+      const cause = rule === undefined ? '' : `, because of the deny rule on ${patternOf(rule)}`;
+      return fault(
+        DENIED[type] ?? 'ACCESS_DENIED',
+        `user ${principal.user} has no ${action} right on ${target}${cause}`,
+      );
     }
     const mode = type === 'topic' ? this.topicModes.get(name) : undefined;
     return mode !== undefined && mode === BLOCKING_MODE[action]

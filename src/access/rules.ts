@@ -21,12 +21,22 @@ export function permits(
 ): boolean {
   let allowed = implied;
   for (const rule of rules) {
-    if (rule.type !== resource.type || !coversAction(rule, action) || !coversName(rule, user, resource.name)) continue;
+    if (!covers(rule, user, action, resource)) continue;
     if (rule.effect === 'deny') return false;
     allowed = true;
   }
   return allowed;
 }
+
+export const denyingRule = (
+  rules: readonly AclRule[],
+  user: string,
+  action: Action,
+  resource: Resource,
+): AclRule | undefined => rules.find((rule) => rule.effect === 'deny' && covers(rule, user, action, resource));
+
+const covers = (rule: AclRule, user: string, action: Action, { type, name }: Resource): boolean =>
+  rule.type === type && coversAction(rule, action) && coversName(rule, user, name);
 
 const coversAction = (rule: AclRule, action: Action): boolean =>
   rule.action === action ||

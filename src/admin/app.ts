@@ -53,6 +53,7 @@ export async function createApp(core: Core): Promise<FastifyInstance> {
         'www-authenticate',
         'sec-fetch-site' in request.headers || 'referer' in request.headers ? 'Bearer' : 'Basic realm="callboard"',
       );
+    if (error.code === 'OVERLOADED') reply.header('retry-after', 1);
     return reply.code(error.status).send({ error });
   });
   app.setNotFoundHandler(async ({ method, url }) => {

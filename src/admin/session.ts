@@ -9,8 +9,10 @@ import { CallboardError } from '../client/errors.ts';
 import type { Producer } from '../client/producer/producer.ts';
 import type { Action, Principal, Resource } from '../model/access.ts';
 import type { Topic } from '../model/topic.ts';
+import { Usage } from '../model/usage.ts';
 import type { ReplyOf, Request } from '../requests/request.ts';
 import type { AdminHost } from './broker.ts';
+import { REQUESTS_MAX } from './connections.ts';
 
 const IDLE_MS_MAX = 10_000;
 const IDLE_CLIENTS_MAX = 16;
@@ -21,6 +23,7 @@ const producers = new WeakMap<Client, Producer>();
 /** Keeps connections between the requests of a caller. */
 export class ClientPool {
   readonly host: AdminHost;
+  readonly waitingReads = new Usage();
   readonly #idle = new Map<Client, { caller: string; timer: NodeJS.Timeout }>();
   #closed = false;
 
@@ -82,6 +85,26 @@ export class Session {
   require(action: Action, resource: Resource): void {
     const denied = this.#pool.host.security.authorize(this.principal, action, resource);
     if (denied !== null) throw CallboardError.from(denied);
+  }
+
+  /** Runs a read that waits for messages. @throws CallboardError if the caller has its share of those in flight. */
+  async waiting<T>(read: () => Promise<T>): Promise<T> {
+    const { host, waitingReads } = this.#pool;
+    const allowance = host.security.allowance(this.principal);
+    const budget = {
+      size: REQUESTS_MAX['waiting read'],
+      unit: 'waiting reads',
+      code: 'OVERLOADED',
+      remedy: 'retry shortly',
+    } as const;
+    const exceeded = waitingReads.check(allowance, 1, budget);
+    if (exceeded !== null) throw CallboardError.from(exceeded);
+    waitingReads.add(allowance?.user, 1);
+    try {
+      return await read();
+    } finally {
+      waitingReads.add(allowance?.user, -1);
+    }
   }
 
   /** Records a change that did not go through the caller's connection. */

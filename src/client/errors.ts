@@ -47,17 +47,21 @@ export class CallboardError extends Error {
   /** A one-sentence suggested fix. */
   readonly hint: string;
 
-  constructor(code: FaultCode | ClientCode, message: string, options: { readonly cause?: unknown } = {}) {
+  constructor(
+    code: FaultCode | ClientCode,
+    message: string,
+    options: { readonly cause?: unknown; readonly hint?: string } = {},
+  ) {
     super(message, options.cause === undefined || options.cause === null ? undefined : { cause: options.cause });
     const kind = isClientCode(code) ? clientKinds[code] : fault(code, message);
     this.code = code;
     this.retryable = kind.retryable;
-    this.hint = kind.hint;
+    this.hint = options.hint || kind.hint;
   }
 
   /** Converts a fault returned by the node. */
   static from(refusal: Fault): CallboardError {
-    return new CallboardError(refusal.code, refusal.message);
+    return new CallboardError(refusal.code, refusal.message, { hint: refusal.hint });
   }
 }
 

@@ -60,6 +60,12 @@ export interface AclRule {
   readonly prefix: boolean;
 }
 
+/** A rule's name as it is shown to people. */
+export function patternOf({ name, prefix }: Pick<AclRule, 'name' | 'prefix'>): string {
+  if (prefix) return `${name}*`;
+  return name !== '*' && name.endsWith('*') ? `${name} (literal)` : name;
+}
+
 export interface Ban {
   readonly type: 'address' | 'user';
   /** An IP address, a CIDR range or a user name. */

@@ -175,6 +175,8 @@ export interface Fault {
   readonly records?: RecordFaults;
   /** Set on CORRUPT_BATCH if the checksum was valid: the client built the batch wrongly, and resending cannot help. */
   readonly malformed?: true;
+  /** Set if the user has filled its share of a budget. The code is one that nodes and clients of all releases know. */
+  readonly overShare?: true;
   /** Set on NOT_LEADER if the node that leads the partition is known. */
   readonly leader?: number;
 }

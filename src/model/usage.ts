@@ -5,6 +5,8 @@ import { type Fault, type FaultCode, fault } from './faults.ts';
 /** Stands for a user of whom only the name is known, to look up its allowance. */
 export const accountOf = (user: string): Principal => ({ user, address: '', account: true });
 
+const SHARE_HINT = 'Use less of this budget, or ask an administrator to raise auth.userShare.';
+
 /** How much of one budget each user has taken. */
 export class Usage {
   readonly #byUser = new Map<string, number>();
@@ -31,10 +33,13 @@ export class Usage {
     const { user, share } = allowance;
     const limit = Math.ceil(share * budget.size);
     if (this.of(user) + added <= limit) return null;
-    return fault(
-      budget.code ?? 'INVALID_REQUEST',
-      `user ${user} may have ${limit} ${budget.unit} and has ${this.of(user)}; delete some, or raise auth.userShare`,
+    const { unit, code, remedy = 'delete some' } = budget;
+    const asked = added > 1 ? `, has ${this.of(user)} and asked for ${added} more` : ` and has ${this.of(user)}`;
+    const exceeded = fault(
+      code ?? 'INVALID_REQUEST',
+      `user ${user} may have ${limit} ${unit}${asked}; ${remedy}, or raise auth.userShare`,
     );
+    return { ...exceeded, hint: SHARE_HINT, overShare: true };
   }
 }
 
@@ -43,4 +48,6 @@ export interface Budget {
   /** A plural noun, such as `topics`. */
   readonly unit: string;
   readonly code?: FaultCode;
+  /** What the user can do, by default `delete some`. */
+  readonly remedy?: string;
 }

@@ -195,7 +195,7 @@ for (const lost of ['read', 'write'])
   test.serial(`publishes to mapped names are refused once the mapping's user has lost ${lost}`, async (t) => {
     const name = `without-${lost}`;
     const rights = (action: string) => [`${action} exchange ${name}`, `${action} mqtt ${name}/#`];
-    const mapper = await user(name, `all topic ${name}*`, ...rights('read'), ...rights('write'));
+    const mapper = await user(name, 'all topic', ...rights('read'), ...rights('write'));
     const [channel, device] = [await admin.channel(), await admin.mqtt()];
     await channel.assertExchange(name, 'fanout');
     await mapper.http('POST /topics', { name: `${name}.amqp`, settings: { amqpExchange: name } });
@@ -256,6 +256,18 @@ test.serial("a native queue's dead letters move while one of its workers has the
   await admin.http.send('shifts', ['job']);
   await until(() => holds('shifts.dlq', 'job'));
   t.regex(await cli('user', 'delete', 'late'), /have stopped:.*group +shifts .*acl assign/s);
+});
+
+test.serial('a literal name that ends in * is listed and removed as such', async (t) => {
+  await access.addRules(
+    [false, true].map((prefix) => ({ ...rule('star', 'read topic'), name: prefix ? 'leg' : 'leg*', prefix })),
+  );
+  t.is((await cli('acl', 'list', 'star')).match(/leg\* \(literal\)/g)?.length, 1);
+  await cli('acl', 'remove', 'star', 'read', 'leg*', '--literal');
+  t.like(
+    (await access.rules()).filter(({ user }) => user === 'star'),
+    [{ name: 'leg', prefix: true }],
+  );
 });
 
 test.serial('a retained message stays as confidential as its topic after the mapping is removed', async (t) => {
@@ -332,6 +344,12 @@ test.serial('objects without a user keep working, and an assigned user survives 
     });
 
   t.regex((await cli('assign', 'owner')).stderr, /mapping +in +owner +user owner has no read right/);
+  await first.access.addRules([rule('owner', 'all queue'), rule('owner', 'all exchange')]);
+  const [unassigned = '', assigned = ''] = (await cli('assign', 'owner')).stderr.split('These were assigned:');
+  t.deepEqual(
+    [/mapping +in/.test(unassigned), /front/.test(unassigned), /exchange +front/.test(assigned)],
+    [true, false, true],
+  );
   const rights = ['topic', 'group', 'mqtt', 'queue', 'exchange'].map((type) => rule('owner', `all ${type}`));
   await first.access.addRules(rights);
   t.is((await cli('assign', 'owner')).code, 0);

@@ -4,11 +4,18 @@ import { BlockList } from 'node:net';
 import test from 'ava';
 import fc from 'fast-check';
 import { inRange, parseAddress, parseRange } from '../../src/access/address-range.ts';
+import { addDeclarer, declarersOf, denyIndirect, onTopic } from '../../src/access/indirect.ts';
 import { LoginThrottle } from '../../src/access/login-throttle.ts';
 import { documentKeys, Policy } from '../../src/access/policy.ts';
 import { permits } from '../../src/access/rules.ts';
 import { effectiveSettings, resolveSettings, thisMachine } from '../../src/config.ts';
-import type { AclRule, Authenticator } from '../../src/model/access.ts';
+import {
+  type AclRule,
+  type Authenticator,
+  type Authorizer,
+  NO_SECURITY,
+  type Principal,
+} from '../../src/model/access.ts';
 import { type DocumentChanges, Documents } from '../../src/model/metadata/documents.ts';
 import { Keyring } from '../../src/security/keyring.ts';
 import { Logins } from '../../src/security/logins.ts';
@@ -229,4 +236,37 @@ test('unusable security settings are refused, and secrets are not shown', async 
     ),
     /swordfish/,
   );
+});
+
+test('a refusal tells a deleted user from a changed password, and names the deny rule within a filter', (t) => {
+  const policy = policyOf({
+    'user/app': { name: 'app', stamp: 'new', scram: {} },
+    'rule/1': rule({ type: 'mqtt', name: 'kim/#' }),
+    'rule/2': rule({ type: 'mqtt', name: 'kim/sec/#', effect: 'deny' }),
+  });
+  const refusal = (user: string, stamp: string) =>
+    policy.authorize({ user, address: '', stamp }, 'read', { type: 'mqtt', name: 'kim/#' })?.message;
+  t.is(refusal('dora', 'old'), 'user dora was deleted');
+  t.is(refusal('app', 'old'), 'the credentials of app were changed');
+  t.is(refusal('app', 'new'), 'user app has no read right on mqtt kim/#, because of the deny rule on kim/sec/#');
+});
+
+test('an object records a bounded list of the declarers who have its rights', (t) => {
+  const names = ['a', 'b', 'c', 'd', 'e'];
+  const rights = [onTopic('read', 't')];
+  const allowing = (...users: string[]): Authorizer => {
+    const policy = policyOf(Object.fromEntries(users.map((user) => [`rule/${user}`, rule({ user })])));
+    return { ...NO_SECURITY, authorize: (...args) => policy.authorize(...args) };
+  };
+  const declare = (security: Authorizer, current: Principal, user: string) =>
+    addDeclarer(security, current, { user, address: '' }, rights) ?? current;
+  const usersOf = (runAs: Principal) => declarersOf(runAs).map(({ user }) => user);
+  const all = allowing(...names);
+  const runAs = names.reduce<Principal>((current, user) => declare(all, current, user), { user: 'a', address: '' });
+  t.deepEqual(usersOf(runAs), ['a', 'e', 'd', 'c']);
+  t.is(declare(all, runAs, 'd'), runAs);
+  t.is(declare(all, runAs, 'stranger'), runAs);
+  t.deepEqual(usersOf(declare(allowing('b', 'c'), runAs, 'b')), ['c', 'b', 'a', 'e']);
+  t.is(denyIndirect(allowing('c'), runAs, rights), null);
+  t.not(denyIndirect(allowing('b'), runAs, rights), null);
 });

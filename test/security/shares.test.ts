@@ -2,6 +2,10 @@
 import test from 'ava';
 import type { PartitionIndex } from '../../src/model/ids.ts';
 import { startNode } from '../../src/node.ts';
+import { createTopics } from '../../src/protocols/kafka/calls/create-topics.ts';
+import { metadata } from '../../src/protocols/kafka/calls/metadata.ts';
+import { NO_UUID } from '../../src/protocols/kafka/codec/reader.ts';
+import { errors } from '../../src/protocols/kafka/faults.ts';
 import { REASON } from '../../src/protocols/mqtt/reasons.ts';
 import { batch } from '../support/kafka/requests.ts';
 import { JWT_SECRET, PASSWORD, rule, tokenFor } from '../support/secure-node.ts';
@@ -109,4 +113,34 @@ test.serial("dead letters are parked with a reason while their topic exceeds the
   await admin.admin().deleteTopic('owned-1');
   const moved = await until(() => queues.describe('owned'), { accept: ({ totals }) => totals.deadLettered === 1 });
   t.like(moved, { parked: 0, parkedReason: undefined });
+});
+
+test.serial('a refusal says what was asked for, and is a policy violation for Kafka clients', async (t) => {
+  const wide = await userNamed('wide');
+  await t.throwsAsync(wide.http('POST /topics', { name: 'wide', partitions: 300 }), {
+    message: /may have 100 partitions, has 0 and asked for 300 more.*"hint":"Use less of this budget/,
+  });
+  for (let index = 0; index < TOPICS_SHARE; index++) await wide.http('POST /topics', { name: `wide-${index}` });
+  const kafka = await wide.kafka();
+  const name = 'wide-extra';
+  const found = await kafka.request(metadata, 4, {
+    topics: [{ name, topicId: NO_UUID }],
+    allowAutoTopicCreation: true,
+  });
+  const topics = [{ name, numPartitions: 1, replicationFactor: 1, assignments: [], configs: [] }];
+  const created = await kafka.request(createTopics, 4, { topics, timeoutMs: 5_000, validateOnly: false });
+  for (const response of [found, created]) t.is(response?.topics[0]?.errorCode, errors.POLICY_VIOLATION);
+});
+
+test.serial('one user cannot take all waiting HTTP reads', async (t) => {
+  const [greedy, other] = [await userNamed('reader'), await userNamed('neighbour')];
+  await admin.admin().createTopic('quiet');
+  const read = async ({ http }: User, waitMs: number, offset = 0) =>
+    (await http.attempt(`GET /topics/quiet/messages?waitMs=${waitMs}&offset=${offset}`)).status;
+  const reads = [read(greedy, 20_000), read(greedy, 20_000)];
+  t.is(await Promise.race(reads), 503);
+  t.is(await read(other, 1), 200);
+  await other.http.send('quiet', ['text']);
+  t.deepEqual((await Promise.all(reads)).sort(), [200, 503]);
+  t.is(await read(greedy, 1, 1), 200);
 });

@@ -74,7 +74,7 @@ async function readMessages(session: Session, name: string, query: ReadQuery) {
   const hasMore = (ranges: Range[]): boolean => ranges.some(({ low, high }) => low < high);
   let ranges = await rangesOf(session, topic, query);
   if (!backwards && query.waitMs > 0 && !hasMore(ranges)) {
-    await fetchOnce(session, topic, ranges, 1, query.waitMs);
+    await session.waiting(() => fetchOnce(session, topic, ranges, 1, query.waitMs));
     ranges = await rangesOf(session, topic, { ...query, cursor: cursorOf(ranges) });
   }
   const { messages, scanned } = await scan(session, topic, ranges, { ...query, backwards });

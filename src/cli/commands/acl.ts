@@ -1,7 +1,7 @@
 /** `callboard acl`: grants, denies, revokes and lists rights, and shows or sets a topic's access. */
 import { type Command, Option } from 'commander';
 import type { DelegationSelection } from '../../client/access.ts';
-import { ACTIONS, type AclRule, RESOURCE_TYPES, TOPIC_MODES, type TopicMode } from '../../model/access.ts';
+import { ACTIONS, type AclRule, patternOf, RESOURCE_TYPES, TOPIC_MODES, type TopicMode } from '../../model/access.ts';
 import { DELEGATION_TYPES } from '../../model/delegations.ts';
 import { accessAction } from '../access-action.ts';
 import { type CommandContext, command } from '../command.ts';
@@ -34,19 +34,22 @@ const ruleCommand = (name: string, summary: string): Command =>
     .argument('<actions>', `comma-separated: ${ACTION_NAMES.join(', ')}`)
     .argument('[name]', 'a name, a prefix followed by *, or * for all; omit it with --type cluster')
     .addOption(new Option('--type <type>', 'the type of the resource').choices(RESOURCE_TYPES).default('topic'))
-    .option('--address <range>', 'only for clients at this IP address or CIDR range', '*');
+    .option('--address <range>', 'only for clients at this IP address or CIDR range', '*')
+    .option('--literal', 'take a * in a longer name as part of that name');
 
 function rulesOf(self: Command, effect: AclRule['effect']): AclRule[] {
-  const { type, address } = self.opts<Pick<AclRule, 'type' | 'address'>>();
+  const { type, address, literal } = self.opts<Pick<AclRule, 'type' | 'address'> & { literal?: true }>();
   const [user = '', actions = '', pattern = type === 'cluster' ? type : ''] = self.args;
   if (pattern === '')
     throw usage(`the name of the ${type} is missing`, "Give a name, a prefix such as 'orders*', or '*'.");
-  if (/\*./.test(pattern)) throw usage(`"${pattern}" is not a valid pattern`, 'A * may only be the last character.');
-  const prefix = pattern.length > 1 && pattern.endsWith('*');
+  if (!literal && /\*./.test(pattern))
+    throw usage(`"${pattern}" is not a valid pattern`, 'A * may only be the last character.');
+  const prefix = !literal && pattern.length > 1 && pattern.endsWith('*');
+  const name = prefix ? pattern.slice(0, -1) : pattern;
   return actions.split(',').map((given) => {
-    const action = ACTION_NAMES.find((name) => name.toLowerCase() === given.toLowerCase());
+    const action = ACTION_NAMES.find((known) => known.toLowerCase() === given.toLowerCase());
     if (action === undefined) throw usage(`"${given}" is not an action`, `Use ${ACTION_NAMES.join(', ')}.`);
-    return { effect, user, address, action, type, name: prefix ? pattern.slice(0, -1) : pattern, prefix };
+    return { effect, user, address, action, type, name, prefix };
   });
 }
 
@@ -57,7 +60,7 @@ const ruleTable = (rules: readonly AclRule[]): string =>
       user,
       action,
       type,
-      name: prefix ? `${name}*` : name,
+      name: patternOf({ name, prefix }),
       address,
     })),
   );
@@ -150,12 +153,17 @@ function assign(context: CommandContext): Command {
     const found = await access.assign(user, selectionOf(self, name), limits);
     if (name !== undefined && found.items.length === 0)
       throw new CommandError(EXIT.refused, `nothing named ${name} takes a user`, 'See "callboard acl delegations".');
-    if (found.items.some(({ refusal }) => refusal !== undefined))
+    const refused = found.items.filter(({ refusal }) => refusal !== undefined);
+    if (refused.length > 0) {
+      const assigned = found.items.filter(({ refusal }) => refusal === undefined);
+      const others =
+        assigned.length === 0 ? '' : `\nThese were assigned:\n${delegationTable({ items: assigned, more: false }, '')}`;
       throw new CommandError(
         EXIT.refused,
-        `the objects with a refusal were not assigned:\n${delegationTable(found, '')}`,
+        `these objects were not assigned:\n${delegationTable({ ...found, items: refused }, '')}${others}`,
         `Give ${user} the missing rights, or assign another user.`,
       );
+    }
     return [found, delegationTable(found, 'Every object has a user.')];
   });
 }

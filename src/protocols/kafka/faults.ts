@@ -2,7 +2,7 @@
  * Maps every internal fault to a Kafka error code. The choice depends on which codes clients retry: the Java consumer
  * throws on unexpected fetch errors, and librdkafka gives up on unknown codes.
  */
-import type { FaultCode } from '../../model/faults.ts';
+import type { Fault, FaultCode } from '../../model/faults.ts';
 
 /** The Kafka error codes that the broker can return. */
 export const errors = {
@@ -230,6 +230,10 @@ export const errorOf = (code: FaultCode): ErrorCode => errors[table[code]];
 
 /** The error code for the APIs that Kafka's controller serves. */
 export const controllerErrorOf = (code: FaultCode): ErrorCode => errors[controllerTable[code] ?? table[code]];
+
+/** The error code for creating a topic or partitions. Kafka reports the refusal of a topic policy in the same way. */
+export const creationErrorOf = ({ code, overShare }: Fault): ErrorCode =>
+  overShare ? errors.POLICY_VIOLATION : controllerErrorOf(code);
 
 /** The error code for group and transaction APIs. */
 export const coordinatorErrorOf = (code: FaultCode): ErrorCode => errors[coordinatorTable[code] ?? table[code]];

@@ -9,7 +9,7 @@ import {
   type CreatePartitionsResponse,
   createPartitions,
 } from '../calls/create-partitions.ts';
-import { controllerErrorOf, errors } from '../faults.ts';
+import { creationErrorOf, errors } from '../faults.ts';
 import { resultOf } from '../handler-steps.ts';
 import { lookUp } from '../look-up.ts';
 import { findDuplicates, uniqueBy } from '../repeated-names.ts';
@@ -89,6 +89,6 @@ function refused(name: string, errorCode: number, errorMessage: string | null): 
   return { name, errorCode, errorMessage };
 }
 
-function fromFault(name: string, { code, message }: Fault): ResponseEntry {
-  return refused(name, controllerErrorOf(code), message);
+function fromFault(name: string, cause: Fault): ResponseEntry {
+  return refused(name, creationErrorOf(cause), cause.message);
 }

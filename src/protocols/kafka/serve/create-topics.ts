@@ -10,7 +10,7 @@ import { type CreateTopicsRequest, type CreateTopicsResponse, createTopics } fro
 import { NO_UUID } from '../codec/reader.ts';
 import { settingsOf } from '../config/configs.ts';
 import { askDefaults, type Defaults, showConfigs } from '../config/default-configs.ts';
-import { controllerErrorOf, type ErrorName, errors } from '../faults.ts';
+import { creationErrorOf, type ErrorName, errors } from '../faults.ts';
 import { type HandlerSteps, resultOf } from '../handler-steps.ts';
 import { findDuplicates, uniqueBy } from '../repeated-names.ts';
 import type { Broker } from '../service.ts';
@@ -30,7 +30,7 @@ class Rejection {
   }
 }
 const rejection = (name: ErrorName, message: string): Rejection => new Rejection(errors[name], message);
-const fromFault = ({ code, message }: Fault): Rejection => new Rejection(controllerErrorOf(code), message);
+const fromFault = (cause: Fault): Rejection => new Rejection(creationErrorOf(cause), cause.message);
 
 export const serveCreateTopics = service(createTopics, function* ({ topics: requested, validateOnly }, peer) {
   const duplicates = findDuplicates(requested.map(({ name }) => name));

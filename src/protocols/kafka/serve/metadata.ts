@@ -62,6 +62,7 @@ function* byName(peer: Peer, names: readonly string[], create: boolean): Handler
     const name = names[index] ?? '';
     if (topic.ok) return describe(topic.value, peer);
     // A node that is out of service may not know the newest topics.
+    if (topic.fault.overShare) return missing(name, NO_UUID, errors.POLICY_VIOLATION);
     const isStale = topic.fault.code === 'UNKNOWN_TOPIC' && peer.broker.topology?.metadata.outage;
     return missing(name, NO_UUID, isStale ? errors.LEADER_NOT_AVAILABLE : errorOfNamed(topic.fault, name));
   });
