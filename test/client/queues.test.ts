@@ -216,7 +216,8 @@ test('1,000 concurrent requests get their own replies, and errors and timeouts s
   await t.throwsAsync(client.request({ topic: 'double' }, { timeoutMs: 50 }), { code: 'TIMED_OUT' });
 });
 
-test('invalid arguments are usage errors', async (t) => {
+// Beside the busy tests, connecting can take so long that the CLI prints a notice first.
+test.serial('invalid arguments are usage errors', async (t) => {
   const lines = [
     'pub a b --delay soon',
     'pub a b --at 2027-02-30',
