@@ -200,6 +200,13 @@ for (const lost of ['read', 'write'])
     await channel.assertExchange(name, 'fanout');
     await mapper.http('POST /topics', { name: `${name}.amqp`, settings: { amqpExchange: name } });
     await mapper.http('POST /topics', { name: `${name}.mqtt`, settings: { mqttPrefix: name } });
+    // Open connections learn of a new mapping a moment later.
+    await until(async () => {
+      await device.publish(`${name}/a`, 'before');
+      channel.publish(name, '', Buffer.from('before'));
+      await channel.waitForConfirms();
+      return (await holds(`${name}.amqp`, 'before')) && holds(`${name}.mqtt`, 'before');
+    });
     await access.removeRules(rights(lost).map((right) => rule(name, right)));
     t.is(await device.publish(`${name}/a`, 'text'), REASON.notAuthorized);
     channel.publish(name, '', Buffer.from('text'));
