@@ -46,7 +46,7 @@ export class Creators {
   }
 
   /** Returns a fault if the creator's shares, of this coordinator's `budget` and of the shard's, have no room. */
-  checkGrowth(name: string, bytes: number, budget: Required<Budget>): Fault | null {
+  checkGrowth(name: string, bytes: number, budget: Required<Omit<Budget, 'remedy'>>): Fault | null {
     const allowance = this.of(name);
     return this.#bytes.check(allowance, bytes, budget) ?? this.#memory.checkShare(allowance, budget.code, bytes);
   }
