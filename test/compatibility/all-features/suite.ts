@@ -53,7 +53,8 @@ export async function checkRecording(layout: Layout): Promise<void> {
 
   test.serial('every route of the admin API keeps its status and keys, and metrics their names', async (t) => {
     t.deepEqual(missingNames(recorded.api, await apiKeys(nodes)), []);
-    // A metric appears with the first sample after its actor has started.
+    // A metric appears with its first sample. The validator's count of this rejection is the only plugin counter.
+    await t.throwsAsync(nodes.api('POST /topics/JSON/messages', { messages: [{ value: 'invalid' }] }));
     await until('all metrics', async () => missingNames(recorded.metrics, await metricTypes(nodes)), {
       accept: ({ length }) => length === 0,
     });
