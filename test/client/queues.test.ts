@@ -229,5 +229,5 @@ test.serial('invalid arguments are usage errors', async (t) => {
     'queue alter q --set leaseMs=0',
     'group limit g --messages 0',
   ];
-  for (const line of lines) t.regex(await run(line, 2), /^callboard: /m);
+  for (const line of lines) t.regex(await run(line, 2), /^callboard: /);
 });
