@@ -63,13 +63,21 @@ export class CommittedOffsets {
         if (committed.at < startedAt && topics.byInterval(topicOf(key))) this.#unverified.set(committed, NEVER);
   }
 
-  /** Adds the current leader epoch to offsets that need one and came without. */
-  withEpochs(decision: Result<CommitDecision>): Result<CommitDecision> {
-    if (!this.#state.metadata.clustered || !decision.ok || decision.value.record?.type !== 'offsets') return decision;
+  /**
+   * In a cluster, adds the current leader epoch to offsets that need one and came without. On a standalone node, a member
+   * that outlives a restart may commit its position in the lost log of an in-memory topic, which then counts as 0.
+   */
+  withEpochs(decision: Result<CommitDecision>, memoryEpoch: number): Result<CommitDecision> {
+    if (!decision.ok || decision.value.record?.type !== 'offsets') return decision;
     const { record } = decision.value;
-    const offsets = record.offsets.map(([topic, partition, offset, text, given, at]): CommittedEntry => {
-      const epoch = given >= 0 ? given : this.#volatileEpoch(topic as TopicId, partition as PartitionIndex);
-      return [topic, partition, offset, text, epoch, at];
+    const { metadata, topics } = this.#state;
+    const offsets = record.offsets.map((entry): CommittedEntry => {
+      const [topic, partition, offset, text, given, at] = entry;
+      if (metadata.clustered && given < 0)
+        return [topic, partition, offset, text, this.#volatileEpoch(topic as TopicId, partition as PartitionIndex), at];
+      // Some clients send 0 for an unknown epoch. No in-memory log has that one.
+      const isLost = !metadata.clustered && given > 0 && given < memoryEpoch && topics.inMemory(topic as TopicId);
+      return isLost ? [topic, partition, 0, text, -1, at] : entry;
     });
     return ok({ ...decision.value, record: { ...record, offsets } });
   }

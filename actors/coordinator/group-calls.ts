@@ -67,6 +67,8 @@ export interface GroupRules extends WithMetadata {
   readonly groupBounds: GroupBounds;
   /** Process start, in Unix ms. In-memory topics have no older records. */
   readonly startedAt: number;
+  /** The leader epoch of a standalone node's in-memory topics, which rises with each start. */
+  readonly memoryEpoch: number;
   /** Memory budget shared by the shard's group coordinators. */
   readonly groupBudget: CoordinatorStateBudget;
 }
@@ -201,7 +203,10 @@ export class GroupCalls {
         this.#log.decided(
           { request, from },
           'commitOffsets',
-          this.#committed.withEpochs(commitKafkaOffsets(this.#groups, this.topics, ask, this.#moment)),
+          this.#committed.withEpochs(
+            commitKafkaOffsets(this.#groups, this.topics, ask, this.#moment),
+            this.#rules.memoryEpoch,
+          ),
         );
         break;
       case 'dropOffsets':
@@ -456,6 +461,6 @@ export class GroupCalls {
   #commit({ ask, ...incoming }: Incoming<CommitRequest>): void {
     const { offsetRetentionMs } = this.#rules;
     const decision = commit(this.#groups, this.topics, ask, this.committedAt, offsetRetentionMs);
-    this.#log.decided(incoming, 'commit', this.#committed.withEpochs(decision));
+    this.#log.decided(incoming, 'commit', this.#committed.withEpochs(decision, this.#rules.memoryEpoch));
   }
 }

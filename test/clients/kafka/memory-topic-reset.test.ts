@@ -7,6 +7,7 @@ import { connect } from '../../../src/client/index.ts';
 import { describeTopicPartitions } from '../../../src/protocols/kafka/calls/describe-topic-partitions.ts';
 import { fetch } from '../../../src/protocols/kafka/calls/fetch.ts';
 import { listOffsets } from '../../../src/protocols/kafka/calls/list-offsets.ts';
+import { offsetCommit } from '../../../src/protocols/kafka/calls/offset-commit.ts';
 import { offsetForLeaderEpoch } from '../../../src/protocols/kafka/calls/offset-for-leader-epoch.ts';
 import { errors } from '../../../src/protocols/kafka/faults.ts';
 import { fetchRequest, fetchTopic, leaderEpochOf } from '../../support/kafka/requests.ts';
@@ -129,4 +130,24 @@ test('every API reports the same leader epoch, which increases on restart', asyn
     t.like(await client.begin(epoch), { errorCode });
     t.like(await client.end(epoch, now), { errorCode });
   }
+});
+
+test('a position in the lost log that is committed after the restart skips no record of the new one', async (t) => {
+  const node = await start(t);
+  await send(node, 'first', 5);
+  const before = await leaderEpochOf(TOPIC, await Wire.connect(node.kafkaPort));
+  await node.kill();
+  await node.startAgain();
+  await send(node, 'second', 20);
+  const wire = await Wire.connect(node.kafkaPort);
+  t.teardown(() => wire.end());
+  await using client = await connect({ server: node.server });
+  const commit = async (committedLeaderEpoch: number) => {
+    const partitions = [{ partitionIndex: 0, committedOffset: 5, committedLeaderEpoch, committedMetadata: '' }];
+    const group = { groupId: 'readers', generationIdOrMemberEpoch: -1, memberId: '', groupInstanceId: null };
+    await wire.request(offsetCommit, 8, { ...group, topics: [{ name: TOPIC, partitions }] } as never);
+    return (await client.admin().describeGroup('readers')).partitions[0]?.committed;
+  };
+  t.is(await commit(before), 0);
+  for (const epoch of [await leaderEpochOf(TOPIC, wire), -1, 0]) t.is(await commit(epoch), 5);
 });
