@@ -2,13 +2,17 @@
 
 import test from 'ava';
 import { simulateCluster } from '../../src/testing/simulation/simulate.ts';
-import { LONG } from '../support/long.ts';
+import { sized } from '../support/long.ts';
+import { needs } from '../support/optional.ts';
 
-test('a cluster loses, repeats and reorders nothing under faults, and a seed reproduces its run', (t) => {
-  const results = (LONG ? [1, 2, 3, 1] : [1, 1]).map((seed) => simulateCluster({ seed }));
-  for (const { seed, violations, acked } of results) {
+test('a cluster loses, repeats and reorders nothing under faults', (t) => {
+  for (let seed = 1; seed <= sized(1, 3); seed++) {
+    const { violations, acked } = simulateCluster({ seed });
     t.deepEqual(violations, [], `npm run simulate:cluster -- --from ${seed} --trace`);
     t.true(acked > 0);
   }
-  t.deepEqual(results.at(-1), results[0]);
+});
+
+needs('ci')('a seed reproduces its run', (t) => {
+  t.deepEqual(simulateCluster({ seed: 1 }), simulateCluster({ seed: 1 }));
 });

@@ -1,8 +1,9 @@
 /** Counts the byte copies and heap allocations that a produced batch costs a real node. */
+
 import { execFile } from 'node:child_process';
 import { fileURLToPath } from 'node:url';
 import { promisify } from 'node:util';
-import test from 'ava';
+import { needs } from '../support/optional.ts';
 import type { Copies, Said } from './costs-node.ts';
 
 const NODE = fileURLToPath(new URL('costs-node.ts', import.meta.url));
@@ -24,7 +25,7 @@ function timesOf({ produced, by }: Copies): Record<string, number> {
   return { ...times, others: others.reduce((sum, [, bytes]) => sum + bytes, 0) / produced };
 }
 
-test('a produced byte is copied twice, or three times if it goes through the journal', async (t) => {
+needs('ci')('a produced byte is copied twice, or three times if it goes through the journal', async (t) => {
   const { copies } = await measure('copies');
   for (const [kib, groups] of [
     [3, 1],
@@ -43,7 +44,7 @@ test('a produced byte is copied twice, or three times if it goes through the jou
   }
 });
 
-test('allocation per batch does not grow with the record count', async (t) => {
+needs('ci')('allocation per batch does not grow with the record count', async (t) => {
   const { heap } = await measure('heap');
   const one = heap?.[1] ?? Number.NaN;
   const thousand = heap?.[1_000] ?? Number.NaN;

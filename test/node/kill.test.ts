@@ -1,6 +1,7 @@
 /**
  * Runs `callboard pub` while the node is killed repeatedly. Every acknowledged line must be stored once, at its offset.
  */
+
 import { spawn } from 'node:child_process';
 import { createReadStream } from 'node:fs';
 import { mkdtemp, readFile, rm } from 'node:fs/promises';
@@ -9,9 +10,10 @@ import { join } from 'node:path';
 import { createInterface } from 'node:readline';
 import { Readable } from 'node:stream';
 import { setTimeout as pause } from 'node:timers/promises';
-import test, { type ExecutionContext } from 'ava';
+import type { ExecutionContext } from 'ava';
 import { sized } from '../support/long.ts';
 import { BIN, callboard, TestNode } from '../support/node.ts';
+import { needs } from '../support/optional.ts';
 
 const LINES = sized(20_000, 500_000);
 const KILLS = sized(2, 10);
@@ -26,7 +28,7 @@ async function countLines(path: string): Promise<number> {
   return count;
 }
 
-test('every acknowledged line survives repeated kills', async (t) => {
+needs('ci')('every acknowledged line survives repeated kills', async (t) => {
   const folder = await mkdtemp(join(tmpdir(), 'callboard-kill-'));
   const acks = join(folder, 'acks');
   const node = await TestNode.start({ shards: 2 });

@@ -1,4 +1,5 @@
 /** `log verify` and `log dump` on folders that a real node left after a clean stop or a kill. */
+
 import { readdirSync, readFileSync, statSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import test, { type ExecutionContext } from 'ava';
@@ -7,6 +8,7 @@ import { type Client, connect } from '../../src/client/index.ts';
 import { testConsole, testDependencies } from '../support/console.ts';
 import { sized } from '../support/long.ts';
 import { callboard, TestNode } from '../support/node.ts';
+import { needs } from '../support/optional.ts';
 
 async function startNode(t: ExecutionContext): Promise<TestNode> {
   const node = await TestNode.start({ shards: 2 });
@@ -64,7 +66,7 @@ test('after a clean stop, verify finds no damage and dump shows every record', a
   t.is(values.length, count);
 });
 
-test('after a kill during writes, verify finds no damage', async (t) => {
+needs('ci')('after a kill during writes, verify finds no damage', async (t) => {
   const node = await startNode(t);
   for (let round = 0; round < sized(1, 3); round++) {
     await publish(node);
@@ -81,7 +83,7 @@ test('after a kill during writes, verify finds no damage', async (t) => {
   }
 });
 
-test('verify detects a flipped bit in every file', async (t) => {
+needs('ci')('verify detects a flipped bit in every file', async (t) => {
   const node = await startNode(t);
   await publish(node);
   await node.stop();

@@ -4,6 +4,7 @@ import { execFileSync } from 'node:child_process';
 import { fileURLToPath } from 'node:url';
 import test from 'ava';
 import { LONG } from '../support/long.ts';
+import { needs } from '../support/optional.ts';
 import { simulate } from './simulation.ts';
 
 const RUN = fileURLToPath(new URL('run.ts', import.meta.url));
@@ -21,7 +22,7 @@ test('under random faults, no acknowledged record is lost and no read is rolled 
   t.true(faults > 12.5 * SEEDS.length, `only ${faults} faults were injected`);
 });
 
-test('a seed gives the same digest in another process', (t) => {
+needs('ci')('a seed gives the same digest in another process', (t) => {
   const printed = execFileSync(process.execPath, [RUN, '--from', '4', '--seeds', '1', '--digests'], {
     encoding: 'utf8',
   });

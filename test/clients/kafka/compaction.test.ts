@@ -19,7 +19,7 @@ import { append, fetched, produceRequest } from '../../support/kafka/requests.ts
 import { Wire } from '../../support/kafka/wire.ts';
 import { sized } from '../../support/long.ts';
 import { callboard, TestNode } from '../../support/node.ts';
-import { missing } from '../../support/optional.ts';
+import { missing, needs } from '../../support/optional.ts';
 import { until } from '../../support/until.ts';
 import type { Message, Stored } from './message.ts';
 import { readers } from './readers.ts';
@@ -261,7 +261,7 @@ function newestOf(all: readonly Pick<Message, 'key' | 'value'>[]): Map<string | 
   return new Map([...newest].filter(([, value]) => value !== null).sort());
 }
 
-test('all clients read the same compacted log after the node is killed repeatedly', async (t) => {
+needs('ci')('all clients read the same compacted log after the node is killed repeatedly', async (t) => {
   const own = await TestNode.start({ shards: 2, flags: ['--log-level', 'info', '--log-format', 'json'] });
   try {
     let by = await Wire.connect(own.kafkaPort);

@@ -2,6 +2,7 @@
  * Transactions with real clients while the node is killed. Consume-transform-produce must deliver each record exactly
  * once to read_committed consumers, atomically with the input offsets.
  */
+
 import { readdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
@@ -18,6 +19,7 @@ import { finish as end, open, read, write } from '../../support/kafka/transactio
 import { Wire } from '../../support/kafka/wire.ts';
 import { LONG } from '../../support/long.ts';
 import { TestNode } from '../../support/node.ts';
+import { needs } from '../../support/optional.ts';
 
 const MESSAGES = LONG ? 100_000 : 600;
 const PER_TRANSACTION = LONG ? 100 : 25;
@@ -152,7 +154,7 @@ async function finish(
 
 const expected = (): string[] => Array.from({ length: MESSAGES }, (_, index) => `copy of m ${index}`).sort();
 
-test('kafkajs copies each message exactly once while the node is killed repeatedly', async (t) => {
+needs('ci')('kafkajs copies each message exactly once while the node is killed repeatedly', async (t) => {
   const node = await TestNode.start({ flags: ['--log-level', 'warn'] });
   t.teardown(() => node.dispose());
   await withTopics(node);
@@ -255,7 +257,7 @@ async function consumed(node: TestNode, topic: string, group: string, count: num
   return found;
 }
 
-test.serial('aborted records stay hidden after the producer snapshot is corrupted', async (t) => {
+needs('ci').serial('aborted records stay hidden after the producer snapshot is corrupted', async (t) => {
   const node = await TestNode.start({ flags: ['--topics-partitions', '1', '--log-level', 'error'] });
   try {
     const client = await connect({ server: node.server });
