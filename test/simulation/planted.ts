@@ -10,6 +10,7 @@ import { join } from 'node:path';
 import { parseArgs } from 'node:util';
 import { PLANTED_BUGS, readSeeds, SEEDS_FILE } from './planted/all.ts';
 import type { PlantedBug } from './planted/bugs.ts';
+import { checkCounts, orRefuse, refuse } from './usage.ts';
 
 const ROOT = join(import.meta.dirname, '../..');
 const HELP = `Usage: npm run simulate:planted -- [options]
@@ -21,14 +22,18 @@ ${PLANTED_BUGS.map(({ name }) => `               ${name}`).join('\n')}
   --seeds N    maximum seeds to search per bug (default 200)
   --record     save the seeds that caught the bugs`;
 
-const { values } = parseArgs({
-  options: {
-    seeds: { type: 'string', default: '200' },
-    only: { type: 'string', default: '' },
-    record: { type: 'boolean', default: false },
-    help: { type: 'boolean', default: false },
-  },
-});
+const { values } = orRefuse(() =>
+  parseArgs({
+    options: {
+      seeds: { type: 'string', default: '200' },
+      only: { type: 'string', default: '' },
+      record: { type: 'boolean', default: false },
+      help: { type: 'boolean', default: false },
+    },
+  }),
+);
+
+checkCounts({ seeds: values.seeds });
 
 interface Failure {
   /** Absent if a test failed. */
@@ -113,7 +118,7 @@ function flagsOf({ workload, cluster }: PlantedBug): string[] {
 
 function main(): boolean {
   const bugs = PLANTED_BUGS.filter(({ name, file }) => name.includes(values.only) || file.includes(values.only));
-  if (bugs.length === 0) throw new Error(`--only is ${values.only}; no bug has that in its name or file`);
+  if (bugs.length === 0) refuse(`--only is ${values.only}; no bug has that in its name or file`);
   const checkout = new Checkout();
   let missed = 0;
   for (const bug of bugs) {

@@ -8,6 +8,7 @@ import { availableParallelism } from 'node:os';
 import { parseArgs } from 'node:util';
 import type { SimulationResult } from './simulation.ts';
 import { CLUSTER_SIMULATIONS, NODE_SIMULATION, type Simulation } from './simulations.ts';
+import { checkCounts, orRefuse, refuse } from './usage.ts';
 
 /** Minimum activity for a simulated hour to count. */
 const ACKED_PER_HOUR_LEAST = 10_000;
@@ -24,33 +25,38 @@ const SEED_MS_MAX = 240_000;
 const NODE_OPTIONS = [...process.execArgv, '--max-semi-space-size=64', '--no-flush-bytecode'];
 
 const HELP = `Usage: npm run simulate -- [options]
-Simulates a whole node under random faults, once per seed. The default 200 seeds take two to four minutes.
+       npm run simulate:cluster -- [options]
+Simulates one node or three under random faults. A seed takes a few seconds of one core.
 
-  --cluster        simulate three nodes instead of one
+  --cluster        simulate three nodes; simulate:cluster and --workload imply it
   --workload NAME  the cluster's workload, or all (default partitions):
                    ${CLUSTER_SIMULATIONS.map(({ name }) => name).join(', ')}
   --seeds N        number of seeds (default 200)
-  --hours H        run H simulated hours; 100 hours take 15 to 35 minutes
+  --hours H        run H simulated hours of one node
   --from S         the first seed (default 1)
   --until-failure  stop at the first failing seed
   --trace          run only the seed given by --from and print every event
   --digests        print the digest of each run, to check determinism`;
 
-const { values } = parseArgs({
-  options: {
-    cluster: { type: 'boolean', default: false },
-    workload: { type: 'string' },
-    seeds: { type: 'string', default: '200' },
-    from: { type: 'string', default: '1' },
-    hours: { type: 'string' },
-    trace: { type: 'boolean', default: false },
-    digests: { type: 'boolean', default: false },
-    'until-failure': { type: 'boolean', default: false },
-    help: { type: 'boolean', default: false },
-    // Internal: marks a worker process.
-    child: { type: 'boolean', default: false },
-  },
-});
+const { values } = orRefuse(() =>
+  parseArgs({
+    options: {
+      cluster: { type: 'boolean', default: false },
+      workload: { type: 'string' },
+      seeds: { type: 'string', default: '200' },
+      from: { type: 'string', default: '1' },
+      hours: { type: 'string' },
+      trace: { type: 'boolean', default: false },
+      digests: { type: 'boolean', default: false },
+      'until-failure': { type: 'boolean', default: false },
+      help: { type: 'boolean', default: false },
+      // Internal: marks a worker process.
+      child: { type: 'boolean', default: false },
+    },
+  }),
+);
+
+checkCounts({ seeds: values.seeds, from: values.from, hours: values.hours });
 
 const { workload = values.cluster ? 'partitions' : undefined } = values;
 const simulations =
@@ -60,10 +66,11 @@ const simulations =
 const [first] = simulations;
 
 if (values.help) console.log(HELP);
-else if (first === undefined || (values.trace && simulations.length > 1)) {
-  console.error(`--workload is ${workload}; expected one of ${CLUSTER_SIMULATIONS.map(({ name }) => name).join(', ')}`);
-  process.exitCode = 2;
-} else if (values.child) serve(first);
+else if (first === undefined)
+  refuse(`--workload is ${workload}; expected all, ${CLUSTER_SIMULATIONS.map(({ name }) => name).join(', ')}`);
+else if (values.trace && simulations.length > 1) refuse('--trace needs a single workload');
+else if (values.hours !== undefined && workload !== undefined) refuse('--hours is for one node; use --seeds');
+else if (values.child) serve(first);
 else if (values.trace) {
   const result = first.simulate({ seed: Number(values.from), trace: (line) => console.log(line) });
   console.log(JSON.stringify(result, null, 2));
@@ -214,7 +221,7 @@ function report({ coverage }: Simulation, results: readonly SimulationResult[], 
   );
   const [counting, whole] = hoursOf(results);
   const least = `${ACKED_PER_HOUR_LEAST} acknowledged operations and ${FAULTS_PER_HOUR_LEAST} faults`;
-  console.log(`${counting} of ${whole} whole hours count: ${least} at least in each`);
+  if (whole > 0) console.log(`${counting} of ${whole} simulated hours had at least ${least}`);
   const counts = counting >= Number(values.hours ?? whole);
   const failed = failures(results).map(({ seed }) => seed);
   console.log(failed.length === 0 ? 'all passed' : `failed: ${failed.sort((a, b) => a - b).join(' ')}`);
