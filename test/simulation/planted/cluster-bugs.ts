@@ -152,11 +152,11 @@ export const clusterBugs: readonly PlantedBug[] = [
     test: PARTLY_BROKEN,
   },
   {
-    name: 'a state log that failed once stays failed',
-    file: 'actors/state/log.ts',
-    old: "else if (this.#phase === 'failed') this.#retryReplay();",
-    planted: '',
-    why: 'the coordinator does not return after the repair',
+    name: 'damage that awaits a repair is reported as permanent',
+    file: 'actors/partition/read/read-handler.ts',
+    old: 'this.awaitsRepair?.()',
+    planted: 'false',
+    why: 'consumers stop at, and queues skip, records that a peer still has',
     test: LOST_DATA,
   },
 ];
