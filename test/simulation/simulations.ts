@@ -1,6 +1,6 @@
 /** Every simulation that run.ts offers. */
 import { SIMULATED_FAULTS, simulateCluster } from '../../src/testing/index.ts';
-import { NODE_FAULTS, OWN_FAULTS, simulateWorkload } from './cluster/workload.ts';
+import { OWN_FAULTS, simulateWorkload } from './cluster/workload.ts';
 import { WORKLOADS } from './cluster/workloads.ts';
 import { FAULTS } from './fault-injector.ts';
 import { MARKS } from './marks.ts';
@@ -28,7 +28,7 @@ export const CLUSTER_SIMULATIONS: readonly Simulation[] = [
     (workload): Simulation => ({
       name: workload.name,
       flags: ['--cluster', '--workload', workload.name],
-      coverage: [...NODE_FAULTS, ...OWN_FAULTS, ...workload.marks],
+      coverage: [...SIMULATED_FAULTS, ...OWN_FAULTS, ...workload.marks],
       simulate: (options) => simulateWorkload(workload, options),
     }),
   ),

@@ -3,6 +3,7 @@
 import { catalogAddress } from '../../../actors/catalog/contract.ts';
 import { journalAddress } from '../../../actors/journal/contract.ts';
 import type { Address } from '../../../runtime/actor.ts';
+import type { SeededRandom } from '../../../runtime/simulated/random.ts';
 import { FIRST_USER_PARTITION } from '../../model/ids.ts';
 import { GIB, MIB } from '../../model/limits.ts';
 import type { SimulatedCluster, Task } from './cluster.ts';
@@ -140,7 +141,11 @@ export type SimulatedFault = OverlappingFault | keyof typeof DISK_DAMAGE;
 export const SIMULATED_FAULTS = Object.keys({ ...FAULTS, ...DISK_DAMAGE }) as readonly SimulatedFault[];
 
 export const isPartial = (kind: SimulatedFault): kind is PartialFault => kind in PARTIAL_FAULTS;
-export const isDamage = (kind: SimulatedFault): kind is keyof typeof DISK_DAMAGE => kind in DISK_DAMAGE;
+const isDamage = (kind: SimulatedFault): kind is keyof typeof DISK_DAMAGE => kind in DISK_DAMAGE;
+
+/** A random part of the faults. Disk damage is rarer, because each case takes many simulated seconds. */
+export const chooseFaults = (random: SeededRandom): SimulatedFault[] =>
+  SIMULATED_FAULTS.filter((kind) => random.chance(isDamage(kind) ? 0.2 : 0.4));
 
 const FAULT_MS_MAX = 5_000;
 

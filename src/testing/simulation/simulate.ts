@@ -3,7 +3,7 @@ import { hash } from 'node:crypto';
 import type { NodeInit } from '../../../actors/node.ts';
 import type { TopicSettings } from '../../model/topic.ts';
 import { SimulatedCluster, type Task } from './cluster.ts';
-import { injectFaults, isDamage, isPartial, SIMULATED_FAULTS, type SimulatedFault } from './faults.ts';
+import { chooseFaults, injectFaults, isPartial, type SimulatedFault } from './faults.ts';
 import { checkLiveness } from './liveness.ts';
 import { PartitionWorkload } from './partition-workload.ts';
 
@@ -51,7 +51,7 @@ export function simulateCluster({
   const workloads: PartitionWorkload[] = [];
   const cluster = new SimulatedCluster({ seed, trace, adjustInit: (init) => noteUncleanRecoveries(init, workloads) });
   const { clock, random } = cluster.world;
-  const chosen = given ?? SIMULATED_FAULTS.filter((kind) => random.chance(isDamage(kind) ? 0.2 : 0.4));
+  const chosen = given ?? chooseFaults(random);
   const faults: Record<string, number> = {};
   const finish = (tasks: readonly (() => boolean)[], waitingFor: string): void =>
     cluster.runUntil(() => tasks.every((isDone) => isDone()), durationMs + RECOVERY_MS_MAX, waitingFor);

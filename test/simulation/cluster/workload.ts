@@ -3,7 +3,7 @@ import { hash } from 'node:crypto';
 import type { NodeInit } from '../../../actors/node.ts';
 import type { Settings } from '../../../src/settings.ts';
 import { SimulatedCluster, type Task } from '../../../src/testing/simulation/cluster.ts';
-import { injectFaults, type SimulatedFault } from '../../../src/testing/simulation/faults.ts';
+import { chooseFaults, injectFaults } from '../../../src/testing/simulation/faults.ts';
 import type { SimulatedListener } from '../../../src/testing/simulation/node.ts';
 import type { SimulationResult } from '../simulation.ts';
 import { CLIENT_HOST, RECOVERY_MS_MAX, Run } from './run.ts';
@@ -25,23 +25,6 @@ export interface ClusterWorkload {
   start(run: Run): Task<Record<string, Task>>;
 }
 
-/** The faults that no acknowledged operation may suffer from. Each seed has the first and a random part of the others. */
-export const NODE_FAULTS: readonly SimulatedFault[] = [
-  'process crash',
-  'power cut',
-  'power cut on all hosts',
-  'wiped disk',
-  'shard crash',
-  'actor crash',
-  'isolated node',
-  'one-way partition',
-  'message loss',
-  'slow disk',
-  'write error',
-  'clean restart',
-  'forced flushes',
-  'partition move',
-];
 export const OWN_FAULTS = ['crash of a workload actor', 'crash point', 'reset client connections'] as const;
 
 const CALM_MS = 3_000;
@@ -68,7 +51,7 @@ export function simulateWorkload(
   const adjustInit = (init: NodeInit): NodeInit => withCrashPoints(init, reachPoint);
   const cluster: SimulatedCluster = new SimulatedCluster({ seed, trace, settings, listeners, adjustInit });
   const run: Run = new Run(cluster);
-  const chosen = NODE_FAULTS.filter((_, index) => index === 0 || run.random.chance(0.4));
+  const chosen = [...new Set(['process crash', ...chooseFaults(run.random)] as const)];
   const clients = new Map<string, () => boolean>();
 
   function* phases(): Task {
