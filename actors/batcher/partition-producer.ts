@@ -11,6 +11,7 @@ import type { Fault, Result } from '../../src/model/faults.ts';
 import { id, type Offset, type PartitionId, type PartitionIndex, type ProducerId } from '../../src/model/ids.ts';
 import { KIB } from '../../src/model/limits.ts';
 import type { MessageContent, PublishOutcome } from '../../src/model/message.ts';
+import { isAlive } from '../../src/model/metadata/replicas.ts';
 import { TOPIC_DEFAULTS } from '../../src/model/topic.ts';
 import { type CatalogRequest, type CatalogResponse, catalogAddress } from '../catalog/contract.ts';
 import { type BrokerClient, RETRY_MS } from '../delivery/broker-client.ts';
@@ -117,12 +118,20 @@ export class PartitionProducer {
     );
   }
 
+  /** A leader with a full disk soon hands over to a replica that has room. Devices rarely retry a refused message. */
+  get #mayFindRoom(): boolean {
+    const { cluster } = this.#client.metadata;
+    const members = cluster.groupOf(this.#log)?.members ?? [];
+    return members.length > 1 && members.some((node) => isAlive(cluster, node) && !cluster.nodes.get(node)?.impaired);
+  }
+
   #refused(batch: Uint8Array, reason: Fault): void {
     const now = this.#client.context.monotonic();
     const hasTime = ({ publication }: Pending): boolean => now < publication.deadline;
     // A topic without fsync has lost earlier batches, and so does not have this one either.
     const lostSequence = reason.code === 'OUT_OF_ORDER_SEQUENCE';
-    const retry = (lostSequence || (reason.retryable && reason.code !== 'DISK_FULL')) && this.#inFlight.every(hasTime);
+    const isTemporary = reason.code === 'DISK_FULL' ? this.#mayFindRoom : reason.retryable;
+    const retry = (lostSequence || isTemporary) && this.#inFlight.every(hasTime);
     if (lostSequence || !retry) {
       // The new epoch also fences an abandoned batch that is still on its way.
       this.#sequence = 0;
