@@ -9,6 +9,7 @@ import type { Actor, Address, Context, Down, Drain, PeersChanged } from '../../r
 import { onNode } from '../../runtime/address.ts';
 import { AUTH_NAMESPACE } from '../../src/access/policy.ts';
 import { Catalog } from '../../src/catalog/catalog.ts';
+import { applyCommand } from '../../src/catalog/cluster/commands.ts';
 import { Draft } from '../../src/catalog/cluster/draft.ts';
 import { Reconciler } from '../../src/catalog/cluster/reconciler.ts';
 import { Absences, nodeOfServer, serverIdOf, wantedVoters } from '../../src/catalog/cluster/voters.ts';
@@ -18,6 +19,7 @@ import { type Fault, fault } from '../../src/model/faults.ts';
 import type { NodeId } from '../../src/model/ids.ts';
 import { BLOCK_BYTES, MIB } from '../../src/model/limits.ts';
 import type { ClusterRecord } from '../../src/model/metadata/cluster.ts';
+import type { NodeCommand } from '../../src/model/metadata/cluster-commands.ts';
 import { ERASE_HISTORY } from '../../src/model/metadata/documents.ts';
 import { isDisabling } from '../../src/model/metadata/health.ts';
 import { type CatalogRequest, type CatalogResponse, catalogAddress, type QuorumStatus } from '../catalog/contract.ts';
@@ -61,6 +63,9 @@ const SNAPSHOT_AFTER_BYTES = 4 * MIB;
 
 const replacesSecrets = (record: CatalogRecord): boolean =>
   record.type === 'documents' && record.namespace === AUTH_NAMESPACE && record.deleted.includes(ERASE_HISTORY.key);
+
+const moveProgressOf = ({ message }: Pending): (NodeCommand & { readonly kind: 'moveProgress' }) | null =>
+  message.type === 'cluster' && message.command.kind === 'moveProgress' ? message.command : null;
 
 export const makeClusterCatalog = (context: Context<Inbox>, _key: string, init: unknown): Actor<Inbox> =>
   new ClusterCatalog(context, init as CatalogInit & BootstrapInit);
@@ -335,8 +340,23 @@ class ClusterCatalog implements Actor<Inbox> {
     while (this.#settleProposal === null) {
       const next = this.#queued.findIndex(({ message }) => formed || message.type === 'cluster');
       if (next < 0) return;
-      this.#decide(this.#queued.splice(next, 1)[0] as Pending);
+      if (moveProgressOf(this.#queued[next] as Pending) !== null) this.#advanceMoves();
+      else this.#decide(this.#queued.splice(next, 1)[0] as Pending);
     }
+  }
+
+  /** Small partitions move by the hundred, so all the waiting reports share one entry. */
+  #advanceMoves(): void {
+    const draft = new Draft(this.#catalog.shared.cluster);
+    this.#queued = this.#queued.filter((pending) => {
+      const command = moveProgressOf(pending);
+      if (command === null) return true;
+      applyCommand(draft, command);
+      // The leader repeats its report until the metadata shows the effect, so the response need not wait for that.
+      this.#respond(pending.from, { type: 'clusterChanged', request: pending.message.request, moves: [] });
+      return false;
+    });
+    this.#propose(draft.finish(), () => undefined);
   }
 
   #reconcile(): void {

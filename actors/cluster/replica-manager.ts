@@ -231,15 +231,9 @@ class ReplicaManager implements Actor<Inbox> {
 
   #reportMoves(): void {
     const { cluster } = this.#metadata;
-    for (const partition of cluster.moving) {
+    for (const partition of cluster.running) {
       const move = cluster.assignments.get(partition)?.move;
-      if (
-        move === undefined ||
-        move.phase === 'queued' ||
-        !this.#isLocal(partition) ||
-        !this.#metadata.leads(partition)
-      )
-        continue;
+      if (move === undefined || !this.#isLocal(partition) || !this.#metadata.leads(partition)) continue;
       const epoch = cluster.placementOf(partition)?.epoch;
       const members = cluster.groups.get(move.group)?.members ?? [];
       const caughtUp = members.filter((node) =>

@@ -2,6 +2,7 @@
 
 import { denyIndirect, mappingRights, recordedUser } from '../../src/access/indirect.ts';
 import { fault, ok, type Result } from '../../src/model/faults.ts';
+import { listThrottles } from '../../src/model/metadata/throttles.ts';
 import { picked } from '../../src/model/topic-defaults.ts';
 import type {
   AlterDefaultsRequest,
@@ -131,7 +132,11 @@ export function defaultsCall(context: RequestContext, asked: DefaultsRequest | A
     (request) => defaultsMessage(asked, request),
     (response) => {
       if (response.type === 'refused') refuse(done, response.fault);
-      else if (asked.call === 'defaults') done({ call: 'defaults', altered: response.altered }, NO_HOLDS);
+      else if (asked.call === 'defaults')
+        done(
+          { call: 'defaults', altered: response.altered, throttles: listThrottles(context.metadata.documents) },
+          NO_HOLDS,
+        );
       else done({ call: 'alterDefaults' }, NO_HOLDS);
     },
     context.monotonic() + RESPONSE_MS_MAX,

@@ -1,6 +1,7 @@
 /** Handles the requests that describe and change the cluster. Descriptions work without a controller. */
 
 import { onNode } from '../../runtime/address.ts';
+import { type Fault, fault } from '../../src/model/faults.ts';
 import type { NodeId, PartitionId, TopicId } from '../../src/model/ids.ts';
 import {
   type ClusterNode,
@@ -11,6 +12,12 @@ import {
 } from '../../src/model/metadata/cluster.ts';
 import type { OperatorCommand } from '../../src/model/metadata/cluster-commands.ts';
 import { hasLeft, isAlive, liveNode } from '../../src/model/metadata/replicas.ts';
+import {
+  listThrottles,
+  type MoveThrottle,
+  THROTTLES_NAMESPACE,
+  throttleWrites,
+} from '../../src/model/metadata/throttles.ts';
 import type {
   ClusterChange,
   ClusterRequest,
@@ -49,7 +56,8 @@ function describeCluster(context: RequestContext, done: Done): void {
     catalogAddress(context.node),
     (request) => ({ type: 'describeQuorum', request }),
     (response) => {
-      const { cluster, outage } = context.metadata;
+      const { cluster, documents, outage } = context.metadata;
+      const throttles = listThrottles(documents);
       // A node may never learn of its own removal, but the controller knows.
       const isMember = ({ id }: ClusterNode): boolean =>
         response.type !== 'quorum' || response.quorum.nodes.some(({ node }) => node === id);
@@ -59,6 +67,7 @@ function describeCluster(context: RequestContext, done: Done): void {
         ...(outage && { outage }),
         nodes: cluster.members.filter(isMember).map((node) => nodeStatus(context, node)),
         groups: [...cluster.groups.values()].map((group) => groupStatus(context, group)),
+        ...(throttles.length > 0 && { throttles }),
         ...(response.type === 'quorum' ? { quorum: { ...response.quorum, at: context.now() } } : {}),
       };
       const running = [...cluster.moving].flatMap((partition) => {
@@ -155,7 +164,7 @@ function copiedFraction({ begin, appended, replicas = [] }: Described, to: reado
   return stored >= appended ? 1 : Math.max(0, (stored - begin) / (appended - begin));
 }
 
-function commandOf(change: ClusterChange): OperatorCommand {
+function commandOf(change: Exclude<ClusterChange, { readonly kind: 'throttle' }>): OperatorCommand {
   if (change.kind !== 'move') return change;
   return {
     kind: 'move',
@@ -164,6 +173,10 @@ function commandOf(change: ClusterChange): OperatorCommand {
 }
 
 function changeCluster(context: RequestContext, change: ClusterChange, done: Done): void {
+  if (change.kind === 'throttle') {
+    throttleMoves(context, change, done);
+    return;
+  }
   context.tracker.ask<CatalogRequest, Extract<CatalogResponse, { type: 'clusterChanged' }>>(
     catalogAddress(context.node),
     (request) => ({ type: 'cluster', request, command: commandOf(change) }),
@@ -179,6 +192,30 @@ function changeCluster(context: RequestContext, change: ClusterChange, done: Don
     },
     context.monotonic() + RESPONSE_MS_MAX,
   );
+}
+
+function throttleMoves(context: RequestContext, change: MoveThrottle, done: Done): void {
+  const writes = throttleWrites(change);
+  const invalid = writes.some(({ json }) => json !== null) ? checkThrottle(context, change) : null;
+  if (invalid !== null) refuse(done, invalid);
+  else
+    context.tracker.ask<CatalogRequest, CatalogResponse>(
+      catalogAddress(context.node),
+      (request) => ({ type: 'writeDocuments', request, namespace: THROTTLES_NAMESPACE, writes }),
+      (response) =>
+        response.type === 'refused'
+          ? refuse(done, response.fault)
+          : done({ call: 'changeCluster', moves: [] }, NO_HOLDS),
+      context.monotonic() + RESPONSE_MS_MAX,
+    );
+}
+
+function checkThrottle({ node: self, metadata: { cluster } }: RequestContext, { node }: MoveThrottle): Fault | null {
+  const ids: number[] = cluster.members.map(({ id }) => id);
+  if (node !== undefined && node !== self && !ids.includes(node))
+    return fault('INVALID_REQUEST', `node ${node} is not in the cluster; its nodes are ${ids.join(', ') || self}`);
+  const old = cluster.members.find(({ start }) => start === undefined);
+  return old ? fault('UNSUPPORTED_VERSION', `node ${old.id} cannot throttle moves; upgrade it first`) : null;
 }
 
 function clusterTree(context: RequestContext, done: Done): void {

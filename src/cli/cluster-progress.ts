@@ -51,6 +51,7 @@ async function follow(
       if (work === null) return;
       const down = status.nodes.filter(({ reachable }) => !reachable).map(({ node }) => node);
       line = down.length === 0 ? work : `${work}; unreachable nodes: ${down.join(', ')}`;
+      if (status.throttles) line += '; throttled, see "callboard cluster throttle"';
     }
   } catch (error) {
     throw signal.aborted

@@ -6,6 +6,7 @@
 import type { GroupLimits } from '../model/group-limits.ts';
 import type { NodeId, PartitionId } from '../model/ids.ts';
 import { id, type PartitionIndex } from '../model/ids.ts';
+import { NO_THROTTLE } from '../model/metadata/throttles.ts';
 import type { PluginAction, PluginStatus } from '../model/plugins.ts';
 import type { Topic, TopicSettings } from '../model/topic.ts';
 import type { ClusterChange, ClusterStatus, MoveStatus, NodeTree } from '../requests/cluster.ts';
@@ -276,6 +277,25 @@ export class Admin {
     ...call
   }: { readonly dryRun?: boolean } & CallOptions = {}): Promise<readonly MoveStatus[]> {
     return this.#change({ kind: 'rebalance', dryRun }, call);
+  }
+
+  /**
+   * Limits how fast each node sends, and how fast it receives, the backlog of partitions that move. It takes effect at
+   * once and stays until it is changed. {@link describeCluster} lists the throttles.
+   * @param bytesPerSecond 0 pauses the copies, and null removes the limit.
+   * @param node sets this node's own rate. Without it, the call sets the default for nodes that have none.
+   */
+  async throttleMoves(
+    bytesPerSecond: number | null,
+    { node, ...call }: { readonly node?: number } & CallOptions = {},
+  ): Promise<void> {
+    if (bytesPerSecond !== null && !(Number.isSafeInteger(bytesPerSecond) && bytesPerSecond >= 0))
+      throw new CallboardError(
+        'INVALID_OPTION',
+        `bytesPerSecond is ${bytesPerSecond}; give an integer from 0, or null`,
+      );
+    const rate = bytesPerSecond ?? NO_THROTTLE;
+    await this.#change({ kind: 'throttle', ...(node !== undefined && { node }), send: rate, receive: rate }, call);
   }
 
   /** Continues a partition group that has lost its quorum with its live replicas. Acknowledged data may be lost. */

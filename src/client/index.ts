@@ -5,6 +5,7 @@ export type { AclRule, Ban, TopicMode } from '../model/access.ts';
 export type { DelegationReport } from '../model/delegations.ts';
 export type { GroupLimits } from '../model/group-limits.ts';
 export type { ReplicaReport } from '../model/metadata/replicas.ts';
+export type { MoveThrottle } from '../model/metadata/throttles.ts';
 export type { Backoff, QueueSettings, QueueTotals } from '../model/queue.ts';
 export type { Topic, TopicSettings } from '../model/topic.ts';
 export type { AuditEntry, TopicAccess, UserDescription } from '../requests/access.ts';

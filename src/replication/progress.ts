@@ -1,7 +1,9 @@
 /** The leader's view of one other replica: what it has stored, what is in flight to it, and when to retry. */
 import type { NodeId } from '../model/ids.ts';
 import { MIB } from '../model/limits.ts';
+import type { PartitionPlacement } from '../model/metadata/cluster.ts';
 import type { Acknowledgement, LogPosition, ReplicaNetwork, Replicate, Reset } from './protocol.ts';
+import { isLearner } from './quorum.ts';
 import { type Cursor, cursorOf, mustStartOver, nextTransfer, replicateMessage, type Sender } from './transfer.ts';
 
 export const TICK_MS = 250;
@@ -12,6 +14,12 @@ const LAGGING_TICKS = 10_000 / TICK_MS;
 /** Limits on the ranges that were sent and are not yet stored. */
 const WINDOW_BYTES = 4 * MIB;
 export const WINDOW_RANGES = 256;
+/** Beyond this size, a learner's copy waits for one of its shard's few turns. */
+const LARGE_COPY_BYTES = 16 * MIB;
+
+interface ProgressOwner extends Sender {
+  readonly placement: PartitionPlacement;
+}
 
 export class Progress implements Acknowledgement {
   stored = -1;
@@ -21,11 +29,16 @@ export class Progress implements Acknowledgement {
   /** The response to the latest `fence`; null while it is awaited. */
   position: LogPosition | null = null;
   readonly #node: NodeId;
-  readonly #leader: Sender;
+  readonly #leader: ProgressOwner;
   readonly #network: ReplicaNetwork;
   #isFenceDue = true;
   #cursor: Cursor | null = null;
   #isReading = false;
+  /** The cursor has been at the end of the log since the last probe. */
+  #hasReachedEnd = false;
+  #copiedBytes = 0;
+  /** The last attempt to send was held back by the pacer, so the replica's silence means nothing. */
+  #isPaced = false;
   #inFlight: { readonly end: number; readonly bytes: number }[] = [];
   #inFlightBytes = 0;
   #sentRound = -1;
@@ -36,7 +49,7 @@ export class Progress implements Acknowledgement {
   #goal = 0;
   #behindTicks = 0;
 
-  constructor(node: NodeId, leader: Sender, network: ReplicaNetwork) {
+  constructor(node: NodeId, leader: ProgressOwner, network: ReplicaNetwork) {
     this.#node = node;
     this.#leader = leader;
     this.#network = network;
@@ -57,6 +70,11 @@ export class Progress implements Acknowledgement {
     );
   }
 
+  /** Whether the replica is a learner with a backlog that has yet to be sent. Only such a backlog is throttled. */
+  get isCopying(): boolean {
+    return !this.#hasReachedEnd && isLearner(this.#leader.placement, this.#node);
+  }
+
   get lacksHighWatermark(): boolean {
     return (
       this.#cursor !== null && this.#sentRound >= 0 && this.#sentHighWatermark < this.#leader.store.log.highWatermark
@@ -73,6 +91,8 @@ export class Progress implements Acknowledgement {
     this.position = null;
     this.#isFenceDue = true;
     this.#cursor = null;
+    this.#hasReachedEnd = false;
+    this.#isPaced = false;
     this.#inFlight = [];
     this.#inFlightBytes = 0;
     this.#silentTicks = 0;
@@ -94,7 +114,8 @@ export class Progress implements Acknowledgement {
   tick(): void {
     if (!this.isBehind) return;
     if (this.#behindTicks++ === 0) this.#goal = this.#leader.store.log.logEndOffset;
-    if (!this.#isReading && ++this.#silentTicks > RETRY_TICKS) this.probe();
+    const awaitsResponse = !this.#isReading && !(this.#isPaced && this.#inFlight.length === 0);
+    if (awaitsResponse && ++this.#silentTicks > RETRY_TICKS) this.probe();
   }
 
   fence(): void {
@@ -113,12 +134,25 @@ export class Progress implements Acknowledgement {
     while (this.#cursor === cursor && !this.#isReading) {
       const hasRoom = this.#inFlightBytes < WINDOW_BYTES && this.#inFlight.length < WINDOW_RANGES;
       const hasBatches = (hasRoom && cursor.next < log.logEndOffset) || mustStartOver(cursor, log);
+      this.#hasReachedEnd ||= !hasBatches && cursor.next >= log.logEndOffset;
       const hasNews = this.#sentRound < round || this.#sentLogStart < log.logStartOffset;
       if (!(hasBatches || hasNews) || !this.#network.maySend(this.#node)) return;
+      const isCopy = hasBatches && this.isCopying;
+      this.#isPaced = isCopy && !this.#network.mayCopy(this.#node, this.#copiedBytes > LARGE_COPY_BYTES);
+      if (this.#isPaced) return;
       this.#isReading = true;
-      if (hasBatches) nextTransfer(this.#leader, cursor, (message) => this.#send(cursor, message));
+      if (isCopy) nextTransfer(this.#leader, cursor, (message) => this.#sendCopy(cursor, message));
+      else if (hasBatches) nextTransfer(this.#leader, cursor, (message) => this.#send(cursor, message));
       else this.#send(cursor, replicateMessage(this.#leader, cursor.next, cursor.next));
     }
+  }
+
+  #sendCopy(cursor: Cursor, message: Replicate | Reset | null): void {
+    const { bytes, end = -1 } = message?.type === 'replicate' ? message : {};
+    const isLast = end >= this.#leader.store.log.logEndOffset;
+    this.#copiedBytes = isLast ? 0 : this.#copiedBytes + (bytes?.length ?? 0);
+    this.#network.copied(this.#node, bytes?.length ?? 0, isLast);
+    this.#send(cursor, message);
   }
 
   #send(cursor: Cursor, message: Replicate | Reset | null): void {

@@ -4,6 +4,10 @@
  */
 import type { EpochSpan } from '../model/epoch-history.ts';
 import type { Epoch, NodeId, Offset } from '../model/ids.ts';
+import { KIB } from '../model/limits.ts';
+
+/** Size of one replicated range, unless its first batch is larger. */
+export const RANGE_BYTES_MAX = 256 * KIB;
 
 export interface LogPosition extends EpochSpan {
   readonly logStartOffset: Offset;
@@ -128,6 +132,9 @@ export interface ReplicaNetwork {
   isReachable(node: NodeId): boolean;
   /** After returning false, the owner advances the state machine once there is room. */
   maySend(node: NodeId): boolean;
+  /** Whether the next range of a learner's backlog may be read now. If so, {@link copied} follows. */
+  mayCopy(node: NodeId, isLarge: boolean): boolean;
+  copied(node: NodeId, bytes: number, isLast: boolean): void;
   send(node: NodeId, message: ReplicaMessage): void;
   respond(node: NodeId, message: ReplicaMessage): void;
   /** A received payload has been copied or dropped, so its memory may be reused. */

@@ -35,3 +35,7 @@ export function hasRecoveryQuorum(placement: PartitionPlacement, responded: (nod
   const needed = unclean ? members.length : recoveryQuorum(members.length);
   return members.filter((node) => isIntact(placement, node) && responded(node)).length >= needed;
 }
+
+/** A learner receives the log, but is in no quorum yet (R7). */
+export const isLearner = ({ group, target }: PartitionPlacement, node: NodeId): boolean =>
+  !group.members.includes(node) && !target?.includes(node);

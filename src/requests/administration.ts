@@ -3,6 +3,7 @@
  * both.
  */
 import type { Offset, Timestamp } from '../model/ids.ts';
+import type { MoveThrottle } from '../model/metadata/throttles.ts';
 import type { Quota, QuotaChange } from '../model/quota.ts';
 import type { AlteredDefaults, DefaultsChange } from '../model/topic-defaults.ts';
 
@@ -42,6 +43,8 @@ export interface DefaultsRequest {
 export interface DefaultsReply {
   readonly call: 'defaults';
   readonly altered: AlteredDefaults;
+  /** Kafka describes them together with the defaults, as broker configs. */
+  readonly throttles: readonly MoveThrottle[];
 }
 export interface AlterDefaultsRequest {
   readonly call: 'alterDefaults';

@@ -3,6 +3,7 @@ import type { Fault } from '../model/faults.ts';
 import type { NodeId, PartitionId, TopicId } from '../model/ids.ts';
 import type { ClusterNode, PartitionMove, StorageClass } from '../model/metadata/cluster.ts';
 import type { OperatorCommand } from '../model/metadata/cluster-commands.ts';
+import type { MoveThrottle } from '../model/metadata/throttles.ts';
 
 // ---- status
 
@@ -64,6 +65,8 @@ export interface ClusterStatus {
   readonly nodes: readonly NodeStatus[];
   readonly groups: readonly PartitionGroupStatus[];
   readonly moves: readonly MoveStatus[];
+  /** Absent if moves are not throttled. */
+  readonly throttles?: readonly MoveThrottle[];
   /** Absent if no controller responded. */
   readonly quorum?: QuorumReport;
 }
@@ -77,7 +80,8 @@ export type ClusterChange =
       readonly kind: 'move';
       readonly moves: readonly { readonly partition: PartitionId; readonly replicas: readonly NodeId[] }[];
     }
-  | { readonly kind: 'preferLeaders'; readonly partitions: readonly PartitionId[] };
+  | { readonly kind: 'preferLeaders'; readonly partitions: readonly PartitionId[] }
+  | ({ readonly kind: 'throttle' } & MoveThrottle);
 
 // ---- supervision trees
 

@@ -233,7 +233,7 @@ export const RIGHTS: { readonly [C in CallName]: Rights<OfCall<Request, C>, OfCa
   plugins: { needs: (r) => onCluster(r.action === 'list' ? 'describe' : 'alter')(), audit: (r) => r.action !== 'list' },
   describeCluster: { needs: onCluster('describe') },
   clusterTree: { needs: onCluster('describe') },
-  changeCluster: { needs: onCluster('alter'), audit: true },
+  changeCluster: { needs: (r) => onCluster(r.change.kind === 'throttle' ? 'alterConfigs' : 'alter')(), audit: true },
   routes: { needs: loginOnly },
   catalogLog: { needs: onCluster('describe') },
   quotas: { needs: onCluster('describeConfigs') },

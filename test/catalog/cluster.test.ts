@@ -188,13 +188,18 @@ test('a newer node may join, but not an older one or a stranger with a taken id'
   t.regex(register(2, { name: 'stranger', directory: 'other' })?.message ?? '', /belongs to n2/);
 });
 
-test('rebalancing gives a new node its share, two moves at a time, and then plans nothing more', (t) => {
+test('rebalancing gives a new node its share, a limited number of moves at a time, and then plans nothing more', (t) => {
   const { state, change, register, reconcile } = controller('aaa', 3);
   register(4);
   reconcile();
   t.is(change(planRebalance).filter(({ partition, replicas }) => partition >= 64 && replicas?.[0] === 4).length, 15);
   change((draft) => applyCommand(draft, { kind: 'move', moves: planRebalance(draft) }));
   reconcile();
-  t.is([...state.assignments.values()].filter(({ move }) => move?.phase === 'copying').length, 2);
+  const arriving = (node: NodeId) =>
+    [...state.running].filter((id) =>
+      state.groups.get(state.assignments.get(id)?.move?.group ?? 0)?.members.includes(node),
+    );
+  t.is(Math.max(...ids(1, 2, 3, 4).map((node) => arriving(node).length)), 64);
+  t.true(state.running.size < state.moving.size);
   t.deepEqual(change(planRebalance), []);
 });

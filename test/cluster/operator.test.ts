@@ -20,7 +20,17 @@ needs('ci')('an operator adds a node, moves partitions to it, and drains and rem
   t.regex(await callboard('node remove 1', 4), /2 active nodes would remain/);
   t.regex(await callboard('partition move pair 0 --to 3,9', 4), /expected 1 to 5 different nodes/);
   await cluster.addNodes(1);
+  t.regex(await callboard('cluster throttle 1MB --node 9', 4), /node 9 is not in the cluster/);
+  t.regex(await callboard('cluster throttle fast', 2), /not a valid rate/);
+  t.regex(await callboard('cluster throttle 0 --node 4'), /4 +0\/s +0\/s/);
+  await callboard('partition move pair 0 --to 4,3 --no-wait');
+  await until(() => admin.describeCluster(), { accept: ({ moves }) => moves[0]?.phase === 'copying' });
+  t.regex(await callboard('cluster status'), /pair +0 +1,2 +4,3 .* 0%\n\nMoves are throttled/);
+  t.deepEqual(JSON.parse(await callboard('cluster throttle 2MiB/s --json')).throttles, [
+    { send: 2 ** 21, receive: 2 ** 21 },
+  ]);
   t.regex(await callboard('partition move pair 0 --to 4,3'), /on nodes 4, 3; node 4 leads/);
+  t.regex(await callboard('cluster throttle off'), /not throttled/);
   await settled(admin);
   t.regex(await callboard('partition transfer pair 0 --to 3'), /on nodes 3, 4; node 3 leads/);
   t.regex(await callboard('topic describe pair'), /LEADER +REPLICAS.*\n +0 +\d+ +3 +3,4 /);

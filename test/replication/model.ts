@@ -47,6 +47,8 @@ class ModelNode implements ReplicaNetwork {
 
   readonly isReachable = (): boolean => true;
   readonly maySend = (): boolean => true;
+  readonly mayCopy = (): boolean => true;
+  readonly copied = (): void => undefined;
   readonly send = (to: NodeId, message: ReplicaMessage): void =>
     this.#model.post(() => this.#model.deliver(this.node, to, message));
   readonly respond = this.send;

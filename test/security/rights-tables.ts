@@ -231,7 +231,10 @@ export function nativeRows(topic: number): Readonly<Record<string, readonly Row[
     node: describesCluster,
     describeCluster: describesCluster,
     clusterTree: describesCluster,
-    changeCluster: [['alter cluster', { change: { kind: 'preferLeaders', partitions: [] } }]],
+    changeCluster: [
+      ['alter cluster', { change: { kind: 'preferLeaders', partitions: [] } }],
+      ['alterConfigs cluster', { change: { kind: 'throttle', send: -1 } }],
+    ],
     routes: [['', { topics: [] }]],
     users: describesCluster,
     alterUser: [['alter cluster', { name: 'other', create: false }]],

@@ -10,6 +10,7 @@ import { FIRST_USER_PARTITION } from '../../../src/model/ids.ts';
 import { MIB } from '../../../src/model/limits.ts';
 import type { NodeCommand } from '../../../src/model/metadata/cluster-commands.ts';
 import type { ShardMetadata } from '../../../src/model/metadata/shared-metadata.ts';
+import { CopyPacer } from '../../../src/replication/copy-pacer.ts';
 import type { Range, ReplicaMessage } from '../../../src/replication/protocol.ts';
 import type { StorageInit } from '../../journal/contract.ts';
 import { partitionAddress } from '../contract.ts';
@@ -86,6 +87,11 @@ export class ShardReplicas {
   readonly inboxBytes = new SharedUsage();
   /** Set while free space is low. Replicas check it before they append, because they cannot take a batch back. */
   diskFull: Fault | null = null;
+  readonly pacer: CopyPacer;
+
+  constructor(metadata: ShardMetadata) {
+    this.pacer = new CopyPacer(metadata);
+  }
 
   /** Internal logs stay writable. */
   diskFullFor({ partition, inMemory }: PartitionLog): Fault | null {
@@ -95,7 +101,7 @@ export class ShardReplicas {
   static readonly #byShard = new WeakMap<ShardMetadata, ShardReplicas>();
 
   static of({ metadata }: ReplicationInit): ShardReplicas {
-    const replicas = ShardReplicas.#byShard.get(metadata) ?? new ShardReplicas();
+    const replicas = ShardReplicas.#byShard.get(metadata) ?? new ShardReplicas(metadata);
     ShardReplicas.#byShard.set(metadata, replicas);
     return replicas;
   }

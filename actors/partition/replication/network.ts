@@ -2,6 +2,7 @@
 import type { Address, Context, Message } from '../../../runtime/actor.ts';
 import { onNode } from '../../../runtime/address.ts';
 import type { NodeId, PartitionId } from '../../../src/model/ids.ts';
+import type { CopyPacer } from '../../../src/replication/copy-pacer.ts';
 import type { ReplicaNetwork } from '../../../src/replication/protocol.ts';
 import type { Continuation } from '../../messaging/continuation.ts';
 import {
@@ -27,6 +28,7 @@ export class PartitionNetwork implements ReplicaNetwork {
   readonly #context: Context<Continuation>;
   readonly #partition: PartitionId;
   readonly #queuedBytes: Map<NodeId, number>;
+  readonly #pacer: CopyPacer;
   readonly #routes = new Map<NodeId, Route>();
 
   constructor(context: Context<Continuation>, partition: PartitionId, shard: ShardReplicas) {
@@ -34,6 +36,7 @@ export class PartitionNetwork implements ReplicaNetwork {
     this.#context = context;
     this.#partition = partition;
     this.#queuedBytes = shard.queuedBytes;
+    this.#pacer = shard.pacer;
   }
 
   readonly isReachable = (node: NodeId): boolean => this.#context.peers?.isReachable(node) ?? false;
@@ -43,6 +46,14 @@ export class PartitionNetwork implements ReplicaNetwork {
     if (this.isReachable(node) && (route.hasTurn || (this.#queuedBytes.get(node) ?? 0) < QUEUED_BYTES_MAX)) return true;
     this.awaitPeer(node);
     return false;
+  }
+
+  mayCopy(node: NodeId, isLarge: boolean): boolean {
+    return this.#pacer.mayCopy(this.#partition, node, isLarge, this.#context.monotonic());
+  }
+
+  copied(node: NodeId, bytes: number, isLast: boolean): void {
+    this.#pacer.sent(this.#partition, node, bytes, isLast);
   }
 
   awaitPeer(node: NodeId): void {

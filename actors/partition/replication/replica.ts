@@ -346,7 +346,8 @@ export class PartitionReplica implements RunningReplica {
     if (this.#catchUps.length === 0) return;
     for (const catchUp of this.#catchUps.splice(0)) {
       catchUp.goal ??= this.#parts.log.logEndOffset;
-      if (leader.storedBy(catchUp.node) >= catchUp.goal)
+      // A slow copy reaches its goal long after the log has grown, and commits would then wait for the rest.
+      if (leader.storedBy(catchUp.node) >= catchUp.goal && !leader.followers.get(catchUp.node)?.isCopying)
         this.#tellManager({ type: 'caughtUp', request: catchUp.request });
       else this.#catchUps.push(catchUp);
     }

@@ -16,8 +16,14 @@ import { readBaseOffset } from '../../../src/model/batch.ts';
 import { epochMarkerBatch, isControl } from '../../../src/model/control.ts';
 import { epochsBefore } from '../../../src/model/epoch-history.ts';
 import type { Epoch, NodeId, Offset } from '../../../src/model/ids.ts';
-import { KIB, MIB } from '../../../src/model/limits.ts';
-import type { Batches, Range, ReplicaStore, Reset } from '../../../src/replication/protocol.ts';
+import { MIB } from '../../../src/model/limits.ts';
+import {
+  type Batches,
+  RANGE_BYTES_MAX,
+  type Range,
+  type ReplicaStore,
+  type Reset,
+} from '../../../src/replication/protocol.ts';
 import { batchesOfRange } from '../../../src/replication/range.ts';
 import { journalAddress } from '../../journal/contract.ts';
 import { type Continuation, resume } from '../../messaging/continuation.ts';
@@ -26,8 +32,6 @@ import { readTailBlock } from '../read/reader.ts';
 import type { ShardReplicas } from './contract.ts';
 import { SetAside } from './set-aside.ts';
 
-/** Size of one replicated range, unless its first batch is larger. */
-const RANGE_BYTES_MAX = 256 * KIB;
 const MEMORY_RETRY_MS = 20;
 const DISK_RETRY_MS = 500;
 const SET_ASIDE_RETRY_MS = 5_000;

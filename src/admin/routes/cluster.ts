@@ -1,6 +1,7 @@
 /** Nodes, partition groups and supervision trees, and the operator's commands for them. */
 import { Type } from '@sinclair/typebox';
 import { id, type NodeId } from '../../model/ids.ts';
+import { NO_THROTTLE } from '../../model/metadata/throttles.ts';
 import type { ClusterChange } from '../../requests/cluster.ts';
 import type { Api } from '../api.ts';
 import { invalid, notFound } from '../errors.ts';
@@ -33,6 +34,26 @@ export function clusterRoutes(api: Api): void {
     '/cluster/rebalance',
     { summary: 'Spread the partitions evenly', access, body: { dryRun: Type.Boolean({ default: false }) } },
     ({ session, body }) => change(session, { kind: 'rebalance', ...body }),
+  );
+
+  api.put(
+    '/cluster/throttle',
+    {
+      summary: 'Limit the bytes per second of moves, for one node or as the default',
+      access,
+      body: {
+        bytesPerSecond: Type.Integer({ minimum: 0, maximum: Number.MAX_SAFE_INTEGER }),
+        node: Type.Optional(NODE),
+      },
+    },
+    ({ session, body: { bytesPerSecond, ...scope } }) =>
+      change(session, { kind: 'throttle', ...scope, send: bytesPerSecond, receive: bytesPerSecond }),
+  );
+
+  api.delete(
+    '/cluster/throttle',
+    { summary: 'Remove the throttle of one node, or the default', access, query: { node: Type.Optional(NODE) } },
+    ({ session, query }) => change(session, { kind: 'throttle', ...query, send: NO_THROTTLE, receive: NO_THROTTLE }),
   );
 
   api.post(

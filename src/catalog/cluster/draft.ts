@@ -23,6 +23,8 @@ export const sameOrder = (a: readonly NodeId[], b: readonly NodeId[]): boolean =
 export const isStable = (group: PartitionGroup): boolean =>
   group.target === null && group.rebuilding.length === 0 && !group.unclean;
 
+export type MovingAssignment = PartitionAssignment & { readonly move: PartitionMove };
+
 export class Draft {
   /** The committed state, without this draft's changes. */
   readonly base: ClusterState;
@@ -64,10 +66,10 @@ export class Draft {
     return this.#assignments.get(partition) ?? this.base.assignments.get(partition);
   }
 
-  *moves(): Generator<PartitionAssignment & { readonly move: PartitionMove }> {
-    for (const partition of this.base.moving) {
+  *moves(among: Iterable<PartitionId> = this.base.moving): Generator<MovingAssignment> {
+    for (const partition of among) {
       const assignment = this.assignment(partition);
-      if (assignment?.move !== undefined) yield { ...assignment, move: assignment.move };
+      if (assignment?.move !== undefined) yield assignment as MovingAssignment;
     }
   }
 
@@ -117,7 +119,7 @@ export class Draft {
     if (forceNewEpoch || removesReplica || after.leader !== before.leader) after.epoch = this.takeEpoch();
     this.groups.set(id, after);
     if (isStable(after) && sameNodes(before.members, after.members)) return;
-    for (const assignment of this.moves())
+    for (const assignment of this.moves(this.base.running))
       if (assignment.group === id || assignment.move.group === id) this.queueMove(assignment, assignment.move.group);
   }
 

@@ -8,13 +8,14 @@ import {
   writeQuorum,
 } from '../../model/metadata/cluster.ts';
 import { canTakeOver } from './commands.ts';
-import { type Draft, isStable, sameNodes } from './draft.ts';
+import { type Draft, isStable, type MovingAssignment, sameNodes } from './draft.ts';
 import { NodeHealth, type NodeObservations } from './node-health.ts';
 import { defaultReplicas, finalGroup, place, resize, STATE_LOGS } from './placement.ts';
 
 /** A preferred leader returns after it has been in sync for this long. */
 const PREFERRED_LEADER_MS = 30_000;
-const MOVES_PER_NODE_MAX = 2;
+/** The controller does not know the partitions' sizes. Leaders let the large ones among these take turns. */
+const MOVES_PER_NODE_MAX = 64;
 
 export interface Observations extends NodeObservations {
   /** The initial nodes have registered and the voters are in place. */
@@ -49,7 +50,8 @@ export class Reconciler {
       if (draft.base.assignments.size === 0) place(draft, STATE_LOGS, defaultReplicas(draft), 'fsync');
       return;
     }
-    const destinations = new Set([...draft.moves()].map(({ move }) => move.group));
+    const destinations = new Set<number>();
+    for (const { move } of draft.moves()) destinations.add(move.group);
     for (const id of draft.base.groups.keys()) {
       const isEmpty = draft.base.partitionsOf(id).size === 0;
       if (isEmpty && !destinations.has(id)) {
@@ -174,26 +176,32 @@ function growWithCluster(draft: Draft, observed: Observations): void {
 
 function scheduleMoves(draft: Draft, observed: Observations): void {
   const running = new Map<NodeId, number>();
-  const moves = [...draft.moves()].sort(
-    (a, b) => Number(a.move.phase === 'queued') - Number(b.move.phase === 'queued'),
-  );
-  for (const assignment of moves) {
+  const mayRun = ({ group, move }: MovingAssignment): boolean => {
+    const [source, destination] = [draft.group(group), draft.group(move.group)];
+    return (
+      sameNodes(destination.members, destination.replicas) &&
+      isStable(source) &&
+      isStable(destination) &&
+      reachesQuorum(draft, observed, source.leader, destination.members)
+    );
+  };
+  const count = ({ move }: MovingAssignment): void => {
+    for (const node of draft.group(move.group).members) running.set(node, (running.get(node) ?? 0) + 1);
+  };
+  for (const assignment of draft.moves(draft.base.running)) {
+    if (assignment.move.phase === 'queued') continue;
+    if (mayRun(assignment)) count(assignment);
+    else draft.queueMove(assignment, assignment.move.group);
+  }
+  const full = new Set<number>();
+  for (const assignment of draft.moves()) {
     const { move } = assignment;
-    const [source, destination] = [draft.group(assignment.group), draft.group(move.group)];
-    const { members } = destination;
-    if (move.phase === 'queued' && members.some((node) => (running.get(node) ?? 0) >= MOVES_PER_NODE_MAX)) continue;
-    const isComplete = sameNodes(members, destination.replicas);
-    if (
-      !isComplete ||
-      !isStable(source) ||
-      !isStable(destination) ||
-      !reachesQuorum(draft, observed, source.leader, members)
-    ) {
-      draft.queueMove(assignment, move.group);
-      continue;
-    }
-    for (const node of members) running.set(node, (running.get(node) ?? 0) + 1);
-    if (move.phase === 'queued')
+    if (move.phase !== 'queued' || full.has(move.group)) continue;
+    if (draft.group(move.group).members.some((node) => (running.get(node) ?? 0) >= MOVES_PER_NODE_MAX))
+      full.add(move.group);
+    else if (mayRun(assignment)) {
+      count(assignment);
       draft.assign({ ...assignment, move: { ...move, phase: 'copying', version: draft.version } });
+    }
   }
 }

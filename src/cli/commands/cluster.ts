@@ -10,10 +10,11 @@ import { table } from '../output.ts';
 import { parseCount } from '../parse.ts';
 import { localClusterCommand } from './cluster-local.ts';
 import { salvageCommand } from './cluster-salvage.ts';
+import { throttleCommand, throttlesText } from './cluster-throttle.ts';
 
 export function clusterCommand(context: CommandContext): Command {
   const self = new Command('cluster').description('Inspect, rebalance and recover a cluster.');
-  for (const create of [status, tree, rebalance, recover, salvageCommand, localClusterCommand])
+  for (const create of [status, tree, rebalance, throttleCommand, recover, salvageCommand, localClusterCommand])
     self.addCommand(create(context));
   return self;
 }
@@ -26,7 +27,7 @@ function status(context: CommandContext): Command {
   });
 }
 
-function statusText({ cluster, node: self, outage, nodes, groups, moves, quorum }: ClusterStatus): string {
+function statusText({ cluster, node: self, outage, nodes, groups, moves, throttles, quorum }: ClusterStatus): string {
   if (nodes.length === 0) return `Node ${self} is not part of a cluster; see --cluster-join.`;
   const roleOf = (id: number): string => {
     if (quorum === undefined) return '?';
@@ -60,7 +61,14 @@ function statusText({ cluster, node: self, outage, nodes, groups, moves, quorum 
     problems.push(`Partitions with a single copy: ${single}. Add replicas with "callboard topic alter --replicas".`);
   if (outage)
     problems.push(`Node ${self}, which answered, is out of service: ${describeOutage(outage)}. Ask another node.`);
-  return [`cluster ${cluster}: ${control}`, table(rows), problems.join('\n'), groupsTable(groups), movesTable(moves)]
+  return [
+    `cluster ${cluster}: ${control}`,
+    table(rows),
+    problems.join('\n'),
+    groupsTable(groups),
+    movesTable(moves),
+    throttles && throttlesText(throttles),
+  ]
     .filter(Boolean)
     .join('\n\n');
 }

@@ -146,6 +146,8 @@ export class ClusterState {
   readonly assignments = new Map<PartitionId, PartitionAssignment>();
   /** Partitions whose assignment has a move. */
   readonly moving = new Set<PartitionId>();
+  /** Those of them whose move is no longer queued. */
+  readonly running = new Set<PartitionId>();
   readonly #partitionsByGroup = new Map<number, Set<PartitionId>>();
 
   /** The nodes that have not been removed, by id. */
@@ -191,6 +193,7 @@ export class ClusterState {
       this.assignments.set(partition, assignment);
       this.#partitionsByGroup.set(group, (this.#partitionsByGroup.get(group) ?? new Set<PartitionId>()).add(partition));
       if (move !== undefined) this.moving.add(partition);
+      if (move !== undefined && move.phase !== 'queued') this.running.add(partition);
     }
     for (const partition of record.removedPartitions) this.#unassign(partition);
     for (const group of record.removedGroups) {
@@ -219,5 +222,6 @@ export class ClusterState {
     this.#partitionsByGroup.get(this.assignments.get(partition)?.group ?? 0)?.delete(partition);
     this.assignments.delete(partition);
     this.moving.delete(partition);
+    this.running.delete(partition);
   }
 }

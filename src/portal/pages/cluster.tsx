@@ -1,10 +1,12 @@
 /** Nodes, partition groups and moves. */
+import { MIB } from '../../model/limits.ts';
+import type { MoveThrottle } from '../../model/metadata/throttles.ts';
 import type { ClusterStatus, MoveStatus, NodeStatus } from '../../requests/cluster.ts';
 import { request, useApi, withQuery } from '../api.ts';
 import { Action } from '../components/action.tsx';
 import { Badge, Bar, Card, Empty, Page, Pending } from '../components/layout.tsx';
 import { Table } from '../components/table.tsx';
-import { count } from '../format.ts';
+import { bytes, count } from '../format.ts';
 
 const HEALTH = { healthy: 'good', 'under-replicated': 'warn', unavailable: 'bad' } as const;
 
@@ -86,12 +88,39 @@ function nodeActions({ node, state }: NodeStatus) {
   );
 }
 
+const rate = (limit: number | undefined) => (limit === undefined ? '–' : `${bytes(limit)}/s`);
+
+const Throttles = ({ throttles }: { throttles: readonly MoveThrottle[] }) => (
+  <Table
+    rows={throttles}
+    rowKey={({ node = 0 }) => node}
+    columns={[
+      ['Node', ({ node }) => node ?? 'Default'],
+      ['Send', ({ send }) => rate(send), 'number'],
+      ['Receive', ({ receive }) => rate(receive), 'number'],
+      [
+        '',
+        ({ node }) => (
+          <Action
+            label="Remove"
+            title="Remove the throttle"
+            run={() => request('DELETE', withQuery('/cluster/throttle', { node }))}
+          >
+            {node ? 'The node uses the default rate again.' : 'Nodes without a rate of their own copy at full speed.'}
+          </Action>
+        ),
+        'actions',
+      ],
+    ]}
+  />
+);
+
 const rebalance = (dryRun: boolean) => request<{ moves: MoveStatus[] }>('POST', '/cluster/rebalance', { dryRun });
 
 export function ClusterPage() {
   const { data, error } = useApi<ClusterStatus>('/cluster');
   if (data === undefined) return <Pending error={error} />;
-  const { cluster, nodes, groups, moves, quorum } = data;
+  const { cluster, nodes, groups, moves, throttles, quorum } = data;
   if (nodes.length === 0)
     return (
       <Page title="Cluster" about={`Id ${cluster}`} error={error}>
@@ -108,14 +137,24 @@ export function ClusterPage() {
       about={`Id ${cluster}`}
       error={error}
       actions={
-        <Action
-          label="Rebalance"
-          kind="primary"
-          preview={async () => <Moves {...(await rebalance(true))} />}
-          run={() => rebalance(false)}
-        >
-          Moves partitions until the nodes have equal shares.
-        </Action>
+        <>
+          <Action
+            label="Throttle"
+            title="Throttle moves"
+            fields={[{ name: 'rate', label: 'MiB per second and node', type: 'number' }]}
+            run={({ rate }) => request('PUT', '/cluster/throttle', { bytesPerSecond: Math.round(Number(rate) * MIB) })}
+          >
+            Limits how fast nodes copy the partitions that move. 0 pauses the copies.
+          </Action>
+          <Action
+            label="Rebalance"
+            kind="primary"
+            preview={async () => <Moves {...(await rebalance(true))} />}
+            run={() => rebalance(false)}
+          >
+            Moves partitions until the nodes have equal shares.
+          </Action>
+        </>
       }
     >
       {!quorum && (
@@ -150,6 +189,11 @@ export function ClusterPage() {
       {moves.length > 0 && (
         <Card title="Moves">
           <Moves moves={moves} />
+        </Card>
+      )}
+      {throttles && (
+        <Card title="Move throttles">
+          <Throttles throttles={throttles} />
         </Card>
       )}
       <Card

@@ -5,7 +5,8 @@ import { journalAddress } from '../../../actors/journal/contract.ts';
 import type { Address } from '../../../runtime/actor.ts';
 import type { SeededRandom } from '../../../runtime/simulated/random.ts';
 import { FIRST_USER_PARTITION } from '../../model/ids.ts';
-import { GIB, MIB } from '../../model/limits.ts';
+import { GIB, KIB, MIB } from '../../model/limits.ts';
+import { THROTTLES_NAMESPACE, throttleWrites } from '../../model/metadata/throttles.ts';
 import type { SimulatedCluster, Task } from './cluster.ts';
 import { DISK_DAMAGE, damageDisk } from './disk-damage.ts';
 import type { SimulatedClusterNode } from './node.ts';
@@ -128,6 +129,14 @@ const FAULTS = {
     const partitions = [...cluster.state.assignments.keys()].filter((partition) => partition >= FIRST_USER_PARTITION);
     const replicas = [node, ...others(cluster, node)].slice(0, 2 + cluster.world.random.below(2)).map(({ id }) => id);
     const command = { kind: 'move', moves: [{ partition: cluster.pick(partitions), replicas }] } as const;
+    if (cluster.world.random.chance(0.3)) {
+      const writes = throttleWrites({ node: node.id, send: 32 * KIB, receive: 32 * KIB });
+      node.ask(
+        catalogAddress(node.id),
+        { type: 'writeDocuments', request: 0, namespace: THROTTLES_NAMESPACE, writes },
+        () => undefined,
+      );
+    }
     node.ask(catalogAddress(node.id), { type: 'cluster', request: 0, command }, ({ type }) =>
       cluster.trace(`${JSON.stringify(command)}: ${type}`),
     );

@@ -9,7 +9,7 @@ import { getTelemetrySubscriptions } from '../../../src/protocols/kafka/calls/ge
 import { listConfigResources } from '../../../src/protocols/kafka/calls/list-config-resources.ts';
 import { NO_UUID } from '../../../src/protocols/kafka/codec/reader.ts';
 import { errors } from '../../../src/protocols/kafka/faults.ts';
-import { alter, configValues, described, operations, resources } from '../../support/kafka/config-requests.ts';
+import { alter, altered, configValues, described, operations, resources } from '../../support/kafka/config-requests.ts';
 import { append, batch, newName, newTopic } from '../../support/kafka/requests.ts';
 import { inProcessNode } from './own-node.ts';
 
@@ -256,14 +256,27 @@ test('ListConfigResources filters by resource type', async (t) => {
   t.deepEqual([await list(1, METRICS), await list(0)], [[], []]);
 });
 
-test('replication throttle configs can be deleted, but a rate cannot be set', async (t) => {
+test('replication throttles are described while they are set, and a broker overrides the default', async (t) => {
   const client = await wire(t);
   const topic = await newTopic(client);
-  const [rate, replicas] = ['leader.replication.throttled.rate', 'follower.replication.throttled.replicas'] as const;
-  t.is(await alter(client, NODE, '1', [rate, DELETE, null]), errors.NONE);
-  t.is(await alter(client, TOPIC, topic, [replicas, DELETE, null]), errors.NONE);
-  t.is(await alter(client, NODE, '1', [rate, SET, '5']), errors.INVALID_REQUEST);
-  t.is(await alter(client, TOPIC, topic, [replicas, SET, '*']), errors.NONE);
+  const [send, receive] = ['leader.replication.throttled.rate', 'follower.replication.throttled.rate'] as const;
+  const logDirs = 'replica.alter.log.dirs.io.max.bytes.per.second';
+  const rates = (broker: string) => configValues(client, NODE, broker, [send, receive]);
+  t.is(await alter(client, TOPIC, topic, ['follower.replication.throttled.replicas', SET, '0:1']), errors.NONE);
+  t.is(await alter(client, NODE, '', [send, SET, '9223372036854775807'], [receive, SET, '700']), errors.NONE);
+  t.is(await alter(client, NODE, '1', [send, SET, ' 5 ']), errors.NONE);
+  t.like(await altered(client, NODE, '1', [[send, SET, '6']], true), { errorCode: errors.NONE });
+  for (const wrong of ['-1', 'fast', '1.5'])
+    t.is(await alter(client, NODE, '1', [send, SET, wrong]), errors.INVALID_REQUEST);
+  t.is(await alter(client, NODE, '1', [send, SET, '7'], [logDirs, SET, '7']), errors.INVALID_REQUEST);
+  t.deepEqual(await rates('1'), { [send]: '5', [receive]: '700' });
+  t.deepEqual(await rates(''), { [send]: '9223372036854775807', [receive]: '700' });
+  for (const broker of ['', '1'])
+    t.is(
+      await alter(client, NODE, broker, [send, DELETE, null], [receive, DELETE, null], [logDirs, DELETE, null]),
+      errors.NONE,
+    );
+  t.deepEqual(await rates('1'), {});
 });
 
 test('deleting an unsupported config does not fail the rest of the request', async (t) => {

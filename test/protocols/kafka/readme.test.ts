@@ -42,7 +42,7 @@ test('the error code table matches the code', (t) => {
 
 test('the config table matches the code', (t) => {
   const set = TOPIC_DEFAULTS;
-  const topics = showConfigs({ settings: set }, { set, altered: UNALTERED, inForce: set });
+  const topics = showConfigs({ settings: set }, { set, altered: UNALTERED, inForce: set, throttles: [] });
   // A config without a broker-level name is its own synonym.
   const names = topics.map(({ name, synonyms }) => [synonyms?.[0]?.name ?? '', name, topicConfigs.get(name)?.setting]);
   const rows = names.filter(([ofNode]) => nodeConfigNames.includes(ofNode ?? ''));

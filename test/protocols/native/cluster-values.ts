@@ -24,6 +24,7 @@ const change = fc.oneof(
   record({ kind: is('removeNode'), node: count, replaceWith: count }),
   record({ kind: is('rebalance'), dryRun: flag }),
   record({ kind: is('recover'), group: count }),
+  record({ kind: is('throttle'), node: is(1, 7), send: is(-1, 0, 2 ** 40), receive: count }),
 );
 
 export const clusterRequests = {
@@ -41,6 +42,7 @@ export const clusterReplies = {
     cluster: text,
     node: count,
     moves,
+    throttles: some({ node: is(1, 7), send: count }),
     nodes: some({
       node: count,
       name: text,

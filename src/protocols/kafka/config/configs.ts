@@ -89,6 +89,8 @@ function noEffect(type: ValueType, defaultValue: string, about = 'Stored for com
   return { ...type, setting: null, about, show: () => defaultValue, toSettings: () => ({}) };
 }
 
+const ALL_THROTTLED = 'Stored for compatibility; the throttled rates apply to every partition that moves.';
+
 export const topicConfigs: ReadonlyMap<string, Config> = new Map(
   Object.entries({
     'retention.ms': numeric('retentionMs', long(-1), 'Age after which records may be deleted; -1 is unlimited.'),
@@ -175,8 +177,8 @@ export const topicConfigs: ReadonlyMap<string, Config> = new Map(
     ),
     'compression.lz4.level': noEffect(int(1, 17), '9'),
     'compression.zstd.level': noEffect(int(-131_072, 22), '3'),
-    'leader.replication.throttled.replicas': noEffect(replicaList, ''),
-    'follower.replication.throttled.replicas': noEffect(replicaList, ''),
+    'leader.replication.throttled.replicas': noEffect(replicaList, '', ALL_THROTTLED),
+    'follower.replication.throttled.replicas': noEffect(replicaList, '', ALL_THROTTLED),
     'local.retention.ms': localRetention('localRetentionMs', 'Age after which uploaded segments leave the local disk.'),
     'local.retention.bytes': localRetention(
       'localRetentionBytes',

@@ -3,6 +3,7 @@
  * parses dynamic changes to those defaults.
  */
 import { failed, ok, type Result } from '../../../model/faults.ts';
+import type { MoveThrottle } from '../../../model/metadata/throttles.ts';
 import { TOPIC_DEFAULTS, type Topic, type TopicSettings } from '../../../model/topic.ts';
 import {
   type AlteredDefaults,
@@ -23,6 +24,7 @@ import {
   shown,
   topicConfigs,
 } from './configs.ts';
+import { throttleConfigNames } from './throttle-configs.ts';
 
 /** Topic config name → broker config name. */
 const nodeNames: Readonly<Record<string, string>> = {
@@ -50,7 +52,7 @@ const nodeConfigs: ReadonlyMap<string, Config> = new Map(
   }),
 );
 
-/** Broker configs that can be altered at runtime. */
+/** The topic defaults that can be altered at runtime. */
 export const nodeConfigNames: readonly string[] = [...nodeConfigs.keys()];
 
 export interface Defaults {
@@ -58,14 +60,15 @@ export interface Defaults {
   readonly set: TopicSettings;
   readonly altered: AlteredDefaults;
   readonly inForce: TopicSettings;
+  readonly throttles: readonly MoveThrottle[];
 }
 
 /** Fetches the current topic defaults from the catalog. */
 export function* askDefaults({ defaults: { settings: set } }: Broker): HandlerSteps<Result<Defaults>> {
   const reported = yield* ask<'defaults'>({ call: 'defaults' });
   if (!reported.ok) return reported;
-  const { altered } = reported.value;
-  return ok({ set: compatibleDefaults(altered, set), altered, inForce: effectiveDefaults(set, altered) });
+  const { altered, throttles } = reported.value;
+  return ok({ set: compatibleDefaults(altered, set), altered, inForce: effectiveDefaults(set, altered), throttles });
 }
 
 /**
@@ -131,23 +134,19 @@ export function scopeOf(resourceName: string, { node }: Broker): Result<Defaults
     : failed('INVALID_REQUEST', `broker resource name must be empty or ${node}, got ${shown(resourceName)}`);
 }
 
-/** Kafka's reassignment tool deletes these when a move completes. They cannot be set, so there is nothing to delete. */
-const THROTTLES = [
-  'leader.replication.throttled.rate',
-  'follower.replication.throttled.rate',
-  'replica.alter.log.dirs.io.max.bytes.per.second',
-];
+/** Kafka's reassignment tool deletes this when a move completes. A node has one data folder, so it cannot be set. */
+const LOG_DIRS_THROTTLE = 'replica.alter.log.dirs.io.max.bytes.per.second';
 
-/** Parses a change of broker configs. As in Kafka, every error is INVALID_REQUEST. */
+/** Parses the topic defaults among a change of broker configs. As in Kafka, every error is INVALID_REQUEST. */
 export function defaultsChangeOf(given: readonly ConfigEntry[], scope: DefaultsScope): Result<DefaultsChange> {
   let settings: DefaultsChange['settings'] = {};
   for (const { name, value } of given) {
-    if (value === null && THROTTLES.includes(name)) continue;
+    if (throttleConfigNames.includes(name) || (value === null && name === LOG_DIRS_THROTTLE)) continue;
     const config = nodeConfigs.get(name);
     if (config === undefined || config.setting === null)
       return failed(
         'INVALID_REQUEST',
-        `${shown(name)} cannot be altered at runtime; dynamic configs: ${nodeConfigNames.join(', ')}`,
+        `${shown(name)} cannot be altered at runtime; dynamic configs: ${[...nodeConfigNames, ...throttleConfigNames].join(', ')}`,
       );
     const text = value === null ? null : config.normalize(value.trim());
     if (text === undefined)

@@ -1,6 +1,7 @@
-/** AlterConfigs and IncrementalAlterConfigs, for topics, groups and the broker's topic defaults. */
+/** AlterConfigs and IncrementalAlterConfigs, for topics, groups and the broker's topic defaults and throttles. */
 import { type Fault, failed, ok, type Result } from '../../../model/faults.ts';
 import type { GroupSettingsChange } from '../../../model/group-settings.ts';
+import type { MoveThrottle } from '../../../model/metadata/throttles.ts';
 import type { DefaultsChange } from '../../../model/topic-defaults.ts';
 import type { DefineQueueRequest } from '../../../requests/named-queues.ts';
 import { resourceTypes } from '../broker-constants.ts';
@@ -11,6 +12,7 @@ import { type ConfigEntry, configNames, configValue, type ParsedSettings, settin
 import { askDefaults, type Defaults, defaultsChangeOf, nodeConfigNames, scopeOf } from '../config/default-configs.ts';
 import { groupChangeOf, groupConfigNames } from '../config/group-configs.ts';
 import { shareChangeOf } from '../config/share-configs.ts';
+import { throttleChangeOf, throttleConfigNames } from '../config/throttle-configs.ts';
 import { controllerErrorOf, coordinatorErrorOf, errors } from '../faults.ts';
 import { checkGroup } from '../group-names.ts';
 import { ask, type HandlerSteps, resultOf } from '../handler-steps.ts';
@@ -31,8 +33,6 @@ const LISTS: readonly string[] = [
   'leader.replication.throttled.replicas',
   'follower.replication.throttled.replicas',
 ];
-/** Broker throttle configs, which `kafka-reassign-partitions --verify` always deletes. */
-const THROTTLES = /^(leader|follower)\.replication\.throttled\.rate$|^replica\.alter\.log\.dirs\.io\.max/;
 /** Fixed at topic creation, so AlterConfigs does not reset it. */
 const ENGINE = 'callboard.engine';
 
@@ -81,7 +81,7 @@ export const serveIncrementalAlterConfigs = service(
 /** The configs that AlterConfigs resets when the request omits them. */
 function namesOf(resourceType: number): readonly string[] {
   if (resourceType === resourceTypes.topic) return configNames;
-  if (resourceType === resourceTypes.node) return nodeConfigNames;
+  if (resourceType === resourceTypes.node) return [...nodeConfigNames, ...throttleConfigNames];
   return resourceType === resourceTypes.group ? groupConfigNames : [];
 }
 
@@ -90,7 +90,7 @@ function namesOf(resourceType: number): readonly string[] {
  * source cluster, and an error would fail the whole change.
  */
 const isNeverSet = (resourceType: number, name: string): boolean =>
-  resourceType === resourceTypes.topic ? !configNames.includes(name) : THROTTLES.test(name);
+  resourceType === resourceTypes.topic && !configNames.includes(name);
 
 type Operation = IncrementalAlterConfigsRequest['resources'][number]['configs'][number];
 type Failure = ReturnType<typeof failed>;
@@ -205,7 +205,11 @@ function plan(change: Change, { broker }: Peer): ValidChange | ResponseEntry {
   if (resourceType === resourceTypes.node) {
     const scope = scopeOf(resourceName, broker);
     const altered = scope.ok ? defaultsChangeOf(given.value, scope.value) : scope;
-    return altered.ok ? { call: 'alterDefaults', change: altered.value } : refused(altered.fault);
+    if (!altered.ok) return refused(altered.fault);
+    const throttle = throttleChangeOf(given.value, resourceName === '' ? undefined : broker.node);
+    return throttle.ok
+      ? { call: 'alterDefaults', change: altered.value, throttle: throttle.value }
+      : refused(throttle.fault);
   }
   const error = checkGroup(resourceName);
   if (error !== null) return response(change, errors.INVALID_REQUEST, error.message);
@@ -219,7 +223,7 @@ function plan(change: Change, { broker }: Peer): ValidChange | ResponseEntry {
 /** A validated change, as an internal request. */
 type ValidChange =
   | ({ readonly call: 'alterTopic'; readonly name: string } & ParsedSettings)
-  | { readonly call: 'alterDefaults'; readonly change: DefaultsChange }
+  | { readonly call: 'alterDefaults'; readonly change: DefaultsChange; readonly throttle: MoveThrottle | null }
   | {
       readonly call: 'alterGroup';
       readonly group: string;
@@ -243,9 +247,15 @@ function* execute(
   const replies = yield valid.map((one) => ({ ...one, validateOnly }));
   for (const [index, one] of valid.entries()) {
     const result = resultOf(one.call, replies[index]);
-    const share = result.ok && one.call === 'alterGroup' ? one.share : null;
-    outcomes.set(one, faultOf(share === null ? result : yield* ask<'defineQueue'>({ ...share, validateOnly })));
+    outcomes.set(one, faultOf(result.ok ? yield* finish(one, validateOnly) : result));
   }
+}
+
+/** Applies the configs that are stored apart from the others of their resource. */
+function* finish(one: ValidChange, validateOnly: boolean): HandlerSteps<Result<unknown>> {
+  if (one.call === 'alterGroup' && one.share !== null) return yield* ask<'defineQueue'>({ ...one.share, validateOnly });
+  if (one.call !== 'alterDefaults' || one.throttle === null || validateOnly) return ok(null);
+  return yield* ask<'changeCluster'>({ call: 'changeCluster', change: { kind: 'throttle', ...one.throttle } });
 }
 
 function response(

@@ -19,6 +19,7 @@ import {
 } from '../config/default-configs.ts';
 import { showGroupConfigs } from '../config/group-configs.ts';
 import { showShareConfigs } from '../config/share-configs.ts';
+import { showThrottles } from '../config/throttle-configs.ts';
 import { coordinatorErrorOf, errorOf, errors } from '../faults.ts';
 import { checkGroup } from '../group-names.ts';
 import { type HandlerSteps, resultOf } from '../handler-steps.ts';
@@ -127,8 +128,16 @@ function describeOther(
     return refused(errors.INVALID_REQUEST, `resource type must be topic, group or broker, got ${resourceType}`);
   const scope = scopeOf(resourceName, broker);
   if (!scope.ok) return refused(errorOf(scope.fault.code), scope.fault.message);
-  if (scope.value === 'all') return known(defaults, showAlteredForAll);
-  return known(defaults, (inForce) => [...staticBrokerConfigs(broker, inForce.inForce), ...showDefaults(inForce)]);
+  if (scope.value === 'all')
+    return known(defaults, (current) => [
+      ...showAlteredForAll(current),
+      ...showThrottles(current.throttles, undefined),
+    ]);
+  return known(defaults, (current) => [
+    ...staticBrokerConfigs(broker, current.inForce),
+    ...showDefaults(current),
+    ...showThrottles(current.throttles, broker.node),
+  ]);
 }
 
 function show(

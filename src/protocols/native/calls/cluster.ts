@@ -3,6 +3,7 @@ import type { NodeId, PartitionId, TopicId } from '../../../model/ids.ts';
 import { NAMES_PER_REQUEST_MAX } from '../../../model/limits.ts';
 import { REPLICAS_MAX } from '../../../model/metadata/cluster.ts';
 import type { ReplicaReport } from '../../../model/metadata/replicas.ts';
+import { type MoveThrottle, NO_THROTTLE } from '../../../model/metadata/throttles.ts';
 import type {
   ActorStatus,
   ClusterChange,
@@ -93,6 +94,9 @@ const moves = many(
   }),
 );
 
+const rate = optional(integer(NO_THROTTLE, Number.MAX_SAFE_INTEGER));
+const throttle = { node: optional(integer(1, Number.MAX_SAFE_INTEGER)), send: rate, receive: rate };
+
 const quorum = struct<QuorumReport>({
   controller: node,
   term: count,
@@ -113,6 +117,7 @@ const describeCluster: Call<'describeCluster'> = {
       nodes: many(nodeStatus),
       groups: many(groupStatus),
       moves,
+      throttles: optional(many(struct<MoveThrottle>(throttle))),
       quorum: optional(quorum),
     }),
   ),
@@ -127,6 +132,7 @@ const changes: { readonly [Kind in ClusterChange['kind']]: Shape<Change<Kind>> }
   removeNode: struct<Change<'removeNode'>>({ kind: oneOf('removeNode'), node, replaceWith: optional(node) }),
   rebalance: struct({ kind: oneOf('rebalance'), dryRun: flag }),
   recover: struct({ kind: oneOf('recover'), group: count }),
+  throttle: struct<Change<'throttle'>>({ kind: oneOf('throttle'), ...throttle }),
 };
 const changeKind = oneOf(...(Object.keys(changes) as ClusterChange['kind'][]));
 const change: Shape<ClusterChange> = {
