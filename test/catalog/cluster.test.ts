@@ -74,6 +74,28 @@ test('replicas span the racks and leaders are spread evenly', (t) => {
   for (const node of state.nodes.keys()) t.is(groups().filter(({ leader }) => leader === node).length, 10);
 });
 
+for (const racks of ['aaaabbbbcccc', 'aaaaaabbbbbb', 'abcabc', 'aaaaaaaaaaaa'])
+  test(`every node of the racks ${racks} gets the same load, from placement and from a rebalance`, (t) => {
+    const { state, change, groups } = controller(racks, 3);
+    const loads = (layouts: (readonly NodeId[])[]) => {
+      const counts = (nodes: unknown[]) => [
+        ...new Set([...state.nodes.keys()].map((id) => nodes.filter((node) => node === id).length)),
+      ];
+      return { leaders: counts(layouts.map(([leader]) => leader)), replicas: counts(layouts.flat()) };
+    };
+    const even = { leaders: [60 / racks.length], replicas: [180 / racks.length] };
+    const placed = loads(groups().map(({ replicas }) => replicas));
+    t.deepEqual(placed.leaders, even.leaders);
+    // Placement also makes up for the state logs that are already there.
+    t.true(
+      placed.replicas.every((count) => Math.abs(count - 180 / racks.length) <= 2),
+      String(placed.replicas),
+    );
+    change((draft) => applyCommand(draft, { kind: 'move', moves: planRebalance(draft) }));
+    const topics = [...state.assignments.values()].filter(({ partition }) => partition >= 64);
+    t.deepEqual(loads(topics.map((assignment) => finalGroup(new Draft(state), assignment).replicas)), even);
+  });
+
 test('there is one voter below three nodes, then three, and five from seven nodes', (t) => {
   t.deepEqual(
     [1, 2, 3, 6, 7].map((nodes) => wantedVoters(controller('a'.repeat(nodes), 1).state, []).length),

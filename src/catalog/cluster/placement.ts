@@ -20,17 +20,24 @@ const LAYOUTS_PER_LEADER_MAX = 6;
 /** Every internal partition except the catalog's own log, which Raft replicates. */
 export const STATE_LOGS = Array.from({ length: FIRST_USER_PARTITION - 1 }, (_, index) => (index + 1) as PartitionId);
 
-/** The replica lists that automatic placement uses. Each spans as many racks as possible. */
-export function layouts(nodes: readonly ClusterNode[], replicas: number): NodeId[][] {
-  const found = new Map<string, NodeId[]>();
-  for (let shift = 0; shift < Math.min(Math.max(1, nodes.length - 1), LAYOUTS_PER_LEADER_MAX); shift++) {
-    for (const [index, leader] of nodes.entries()) {
-      const others = rotate(rotate(nodes, index).slice(1), shift);
-      const layout = extend([leader], others, replicas);
-      found.set(layout.join(), layout);
-    }
-  }
-  return [...found.values()];
+/**
+ * The replica lists that automatic placement uses, with the nodes taking turns as the leader. Each spans as many racks
+ * as possible, for which a list may have to appear more than once.
+ */
+function layouts(nodes: readonly ClusterNode[], replicas: number): NodeId[][] {
+  const ring = alternateRacks(nodes);
+  const shifts = Math.min(Math.max(1, nodes.length - 1), LAYOUTS_PER_LEADER_MAX);
+  return Array.from({ length: shifts }, (_, shift) =>
+    ring.map((leader, index) => extend([leader], rotate(rotate(ring, index).slice(1), shift), replicas)),
+  ).flat();
+}
+
+/** Followers are a leader's next neighbours in other racks. In id order, each rack's first node would get nearly all. */
+function alternateRacks(nodes: readonly ClusterNode[]): ClusterNode[] {
+  const ranks = new Map<ClusterNode, number>();
+  for (const rack of Map.groupBy(nodes, (node) => node.rack).values())
+    for (const [index, node] of rack.entries()) ranks.set(node, index / rack.length);
+  return nodes.toSorted((a, b) => (ranks.get(a) ?? 0) - (ranks.get(b) ?? 0));
 }
 
 const rotate = <T>(list: readonly T[], by: number): T[] => [...list.slice(by), ...list.slice(0, by)];
@@ -49,7 +56,7 @@ function extend(start: readonly ClusterNode[], candidates: readonly ClusterNode[
 /** Keeps as many of the current replicas as possible. `spread` varies which nodes are added. */
 export function resize(draft: Draft, current: readonly NodeId[], count: number, spread: number): NodeId[] {
   const kept = current.slice(0, count).flatMap((id) => draft.nodes.get(id) ?? []);
-  const candidates = eligibleNodes(draft, count);
+  const candidates = alternateRacks(eligibleNodes(draft, count));
   return extend(kept, rotate(candidates, spread % Math.max(1, candidates.length)), count);
 }
 
@@ -66,17 +73,17 @@ export const defaultReplicas = (draft: Draft): number =>
 
 /** Spreads the leaders of the partitions evenly, and fills the smallest groups first. */
 export function place(draft: Draft, partitions: readonly PartitionId[], replicas: number, storage: StorageClass): void {
-  const options = layouts(eligibleNodes(draft, replicas), replicas).map((layout) => {
-    const { id } = draft.groupFor(layout, storage);
-    return { group: id, leader: layout[0], size: draft.base.partitionsOf(id).size };
-  });
-  const led = new Map<NodeId | undefined, number>();
+  const groups = layouts(eligibleNodes(draft, replicas), replicas).map((layout) => draft.groupFor(layout, storage));
+  const leaders = new Map(groups.map(({ replicas: [node] }) => [node, { led: 0 }]));
+  const options = [...new Set(groups)].map(({ id, replicas: [node] }) => ({
+    group: id,
+    leader: leaders.get(node) ?? { led: 0 },
+    size: draft.base.partitionsOf(id).size,
+  }));
   for (const partition of partitions) {
-    const best = options.reduce((a, b) =>
-      ((led.get(a.leader) ?? 0) - (led.get(b.leader) ?? 0) || a.size - b.size) <= 0 ? a : b,
-    );
+    const best = options.reduce((a, b) => ((a.leader.led - b.leader.led || a.size - b.size) <= 0 ? a : b));
     best.size++;
-    led.set(best.leader, (led.get(best.leader) ?? 0) + 1);
+    best.leader.led++;
     draft.assign({ partition, group: best.group, minEpoch: 0 as Epoch });
   }
 }
@@ -140,6 +147,15 @@ interface Slot {
   free: number;
 }
 
+function slotsFor(all: readonly NodeId[][], partitions: number): Slot[] {
+  const slots = new Map<string, Slot>();
+  for (const [index, layout] of all.entries()) {
+    const free = (slots.get(layout.join())?.free ?? 0) + Math.ceil((partitions - index) / all.length);
+    slots.set(layout.join(), { layout, free });
+  }
+  return [...slots.values()];
+}
+
 function perGroup<T>(compute: (group: PartitionGroup) => T): (group: PartitionGroup) => T {
   const known = new Map<PartitionGroup, T>();
   return (group) => {
@@ -162,10 +178,7 @@ export function planRebalance(draft: Draft): RequestedMove[] {
   const moves: RequestedMove[] = [];
   for (const partitions of classes.values()) {
     const count = partitions[0]?.home.replicas.length ?? 1;
-    const slots = layouts(eligibleNodes(draft, count), count).map((layout, index, { length }) => ({
-      layout,
-      free: Math.ceil((partitions.length - index) / length),
-    }));
+    const slots = slotsFor(layouts(eligibleNodes(draft, count), count), partitions.length);
     // There are few groups and many partitions, so the slots are searched once per group.
     const ownSlot = perGroup(({ replicas }) => slots.find(({ layout }) => sameOrder(layout, replicas)));
     const nearestFirst = perGroup(({ replicas }) => {
