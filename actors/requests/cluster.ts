@@ -35,6 +35,7 @@ import { type ShardStatusRequest, type ShardTreeReport, shardStatusAddress } fro
 import { type Done, gather, NO_HOLDS, RESPONSE_MS_MAX, type RequestContext, refuse } from './request-context.ts';
 
 type Described = Extract<PartitionResponse, { readonly type: 'described' }>;
+type ControllerChange = Exclude<ClusterChange, { readonly kind: 'throttle' }>;
 interface Move {
   readonly partition: PartitionId;
   readonly to: readonly NodeId[];
@@ -43,12 +44,15 @@ interface Move {
 
 /** Operators ask for the status when nodes are failing, so it does not wait long for them. */
 const STATUS_WAIT_MS = 2_000;
+const RETRY_MS = 200;
+const ATTEMPTS_MAX = 5;
 
 export function clusterCall(context: RequestContext, request: ClusterRequest, done: Done): void {
   if (request.call === 'describeCluster') describeCluster(context, done);
-  else if (request.call === 'changeCluster') changeCluster(context, request.change, done);
   else if (request.call === 'clusterTree') clusterTree(context, done);
-  else routes(context, request.topics, done);
+  else if (request.call === 'routes') routes(context, request.topics, done);
+  else if (request.change.kind === 'throttle') throttleMoves(context, request.change, done);
+  else changeCluster(context, request.change, done);
 }
 
 function describeCluster(context: RequestContext, done: Done): void {
@@ -164,7 +168,7 @@ function copiedFraction({ begin, appended, replicas = [] }: Described, to: reado
   return stored >= appended ? 1 : Math.max(0, (stored - begin) / (appended - begin));
 }
 
-function commandOf(change: Exclude<ClusterChange, { readonly kind: 'throttle' }>): OperatorCommand {
+function commandOf(change: ControllerChange): OperatorCommand {
   if (change.kind !== 'move') return change;
   return {
     kind: 'move',
@@ -172,23 +176,25 @@ function commandOf(change: Exclude<ClusterChange, { readonly kind: 'throttle' }>
   };
 }
 
-function changeCluster(context: RequestContext, change: ClusterChange, done: Done): void {
-  if (change.kind === 'throttle') {
-    throttleMoves(context, change, done);
-    return;
-  }
+/**
+ * Repeats a command whose controller was lost. That is harmless except for `recover`, and it is common: a controller
+ * that is drained or removed steps down as soon as it has committed the command.
+ */
+function changeCluster(context: RequestContext, change: ControllerChange, done: Done, attempt = 1): void {
   context.tracker.ask<CatalogRequest, Extract<CatalogResponse, { type: 'clusterChanged' }>>(
     catalogAddress(context.node),
     (request) => ({ type: 'cluster', request, command: commandOf(change) }),
     (response) => {
-      if (response.type === 'refused') {
-        refuse(done, response.fault);
-        return;
-      }
-      const plan = response.moves.map(
-        ({ partition, replicas }): Move => ({ partition, to: replicas ?? [], phase: 'planned' }),
-      );
-      describeMoves(context, plan, done, (moves) => done({ call: 'changeCluster', moves }, NO_HOLDS));
+      if (response.type !== 'refused') {
+        const plan = response.moves.map(
+          ({ partition, replicas }): Move => ({ partition, to: replicas ?? [], phase: 'planned' }),
+        );
+        describeMoves(context, plan, done, (moves) => done({ call: 'changeCluster', moves }, NO_HOLDS));
+      } else if (attempt > 1 && change.kind === 'removeNode' && hasLeft(context.metadata.cluster, change.node))
+        done({ call: 'changeCluster', moves: [] }, NO_HOLDS);
+      else if (response.fault.code === 'UNAVAILABLE' && change.kind !== 'recover' && attempt < ATTEMPTS_MAX)
+        context.tracker.alarm(context.monotonic() + RETRY_MS, () => changeCluster(context, change, done, attempt + 1));
+      else refuse(done, response.fault);
     },
     context.monotonic() + RESPONSE_MS_MAX,
   );

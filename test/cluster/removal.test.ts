@@ -1,4 +1,4 @@
-/** A node learns of its own removal, in simulated time. */
+/** The removal of a node that is absent or fails meanwhile, in simulated time. */
 import test from 'ava';
 import { catalogAddress } from '../../actors/catalog/contract.ts';
 import { id, type NodeId } from '../../src/model/ids.ts';
@@ -40,3 +40,20 @@ for (const [how, leave] of Object.entries(ABSENCES))
       [1, 2, 4],
     );
   });
+
+test('a command succeeds although its controller is lost before it responds', (t) => {
+  const cluster = new SimulatedCluster({ seed: 1, nodes: 4 });
+  const runUntil = (condition: () => boolean) => cluster.runUntil(condition, 60_000, String(condition));
+  runUntil(() => cluster.problems.length === 0);
+  const controller = cluster.nodes.find(({ id }) => id === cluster.state.info.controller) as SimulatedClusterNode;
+  const contact = cluster.nodes.find((node) => node !== controller) as SimulatedClusterNode;
+  const outcomes: unknown[] = [];
+  const request = { call: 'changeCluster', change: { kind: 'removeNode', node: controller.id } } as const;
+  cluster.client('operator', contact).call(request, 10_000, (outcome) => outcomes.push(outcome));
+  cluster.world.clock.advanceUntil(() => cluster.state.nodes.get(controller.id)?.state === 'removing', 1_000);
+  controller.crash('process');
+  runUntil(() => outcomes.length > 0);
+  t.like(outcomes, [{ type: 'reply', reply: { call: 'changeCluster' } }]);
+  runUntil(() => cluster.state.nodes.get(controller.id)?.state === 'removed');
+  t.deepEqual(cluster.violations, []);
+});
