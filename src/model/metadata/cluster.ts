@@ -187,14 +187,7 @@ export class ClusterState {
     this.info = record.info;
     for (const node of record.nodes) this.nodes.set(node.id, node);
     for (const group of record.groups) this.groups.set(group.id, group);
-    for (const assignment of record.assignments) {
-      const { partition, group, move } = assignment;
-      this.#unassign(partition);
-      this.assignments.set(partition, assignment);
-      this.#partitionsByGroup.set(group, (this.#partitionsByGroup.get(group) ?? new Set<PartitionId>()).add(partition));
-      if (move !== undefined) this.moving.add(partition);
-      if (move !== undefined && move.phase !== 'queued') this.running.add(partition);
-    }
+    for (const assignment of record.assignments) this.#assign(assignment);
     for (const partition of record.removedPartitions) this.#unassign(partition);
     for (const group of record.removedGroups) {
       this.groups.delete(group);
@@ -216,6 +209,20 @@ export class ClusterState {
     const assignments = [...this.assignments.values()];
     for (let at = 0; at < assignments.length; at += SNAPSHOT_ASSIGNMENTS)
       yield { ...empty, assignments: assignments.slice(at, at + SNAPSHOT_ASSIGNMENTS) };
+  }
+
+  #assign(assignment: PartitionAssignment): void {
+    const { partition, group, move } = assignment;
+    const before = this.assignments.get(partition)?.group;
+    this.assignments.set(partition, assignment);
+    if (before !== group) {
+      this.#partitionsByGroup.get(before ?? 0)?.delete(partition);
+      this.#partitionsByGroup.set(group, (this.#partitionsByGroup.get(group) ?? new Set<PartitionId>()).add(partition));
+    }
+    if (move === undefined) this.moving.delete(partition);
+    else this.moving.add(partition);
+    if (move === undefined || move.phase === 'queued') this.running.delete(partition);
+    else this.running.add(partition);
   }
 
   #unassign(partition: PartitionId): void {

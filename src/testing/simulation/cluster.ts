@@ -15,6 +15,8 @@ export interface SimulatedClusterOptions
   readonly seed: number;
   /** Default: 3. */
   readonly nodes?: number;
+  /** The rack of each node, in order. Default: none. */
+  readonly racks?: readonly string[];
   /** Receives every log line, disk call and injected fault. */
   readonly trace?: ((line: string) => void) | undefined;
 }
@@ -31,6 +33,7 @@ export class SimulatedCluster {
   constructor({
     seed,
     nodes = 3,
+    racks = [],
     trace,
     settings = {},
     listeners = [],
@@ -48,6 +51,7 @@ export class SimulatedCluster {
           world,
           network,
           seeds,
+          rack: racks[index] ?? '',
           settings,
           listeners,
           adjustInit,

@@ -50,6 +50,7 @@ export interface SimulatedNodeOptions {
   readonly world: World;
   readonly network: PeerNetwork;
   readonly seeds: readonly string[];
+  readonly rack: string;
   readonly settings: Partial<Settings>;
   /** The listeners besides the native one. */
   readonly listeners: readonly SimulatedListener[];
@@ -265,7 +266,13 @@ export class SimulatedClusterNode {
     const { name } = this;
     const endpoints = Object.fromEntries(this.#listeners.map((each) => [each.name, { host: name, port: each.port }]));
     const identity = { id: this.id, name, directory: `${name}-disk-${this.#disks}` };
-    const registration = { ...identity, rack: '', version: '0.0.0', featureLevel: FEATURE_LEVEL, endpoints };
+    const registration = {
+      ...identity,
+      rack: this.#options.rack,
+      version: '0.0.0',
+      featureLevel: FEATURE_LEVEL,
+      endpoints,
+    };
     return {
       ...TIMING,
       registration,
