@@ -23,6 +23,7 @@ import { verifyPartition } from './verify-partition.ts';
 
 const IDENTITY_FILE = 'node.json';
 const OPENING_FILE = 'opening.json';
+const CLUSTER_FILES = ['cluster.json', 'metadata.log', 'metadata.id', 'marks', 'probe'];
 
 export interface VerifyOptions {
   readonly folder: LogFolder;
@@ -113,11 +114,8 @@ function reportUnknownFiles({ files, report }: Verification): void {
   for (const { path } of files) {
     // A running or killed node has a lease file, which holds no data.
     if (/^(lease\.[0-9a-f]+|audit\.log(\.\d)?|remote\.owner)$/.test(path)) continue;
-    if (
-      [IDENTITY_FILE, OPENING_FILE, 'cluster.json', 'metadata.log'].includes(path) ||
-      /^(journal|partitions\/\d+)\//.test(path)
-    )
-      continue;
+    if ([IDENTITY_FILE, OPENING_FILE, ...CLUSTER_FILES].includes(path)) continue;
+    if (/^(journal|set-aside|partitions\/\d+)\//.test(path)) continue;
     const [folder, name = ''] = path.split('/');
     const isOrphan = folder === PARTITIONS_FOLDER && parseOrphanName(name) !== null;
     const what = isOrphan ? 'was quarantined by the node: the partition is not in its catalog' : 'is not a log file';
