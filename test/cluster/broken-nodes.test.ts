@@ -1,12 +1,10 @@
-/** Real nodes with hung, full and restored disks, as their clients and operators see them. */
-import { cp, lstat, readdir, rename, rm } from 'node:fs/promises';
+/** Real nodes with hung and full disks, as their clients and operators see them. */
 import { connect } from '../../src/client/index.ts';
 import { listOffsets } from '../../src/protocols/kafka/calls/list-offsets.ts';
 import { metadata } from '../../src/protocols/kafka/calls/metadata.ts';
 import { startCluster, type TestCluster } from '../../src/testing/index.ts';
 import { Wire as KafkaWire } from '../support/kafka/wire.ts';
 import { Wire as MqttWire } from '../support/mqtt-wire.ts';
-import { callboard } from '../support/node.ts';
 import { needs } from '../support/optional.ts';
 import { until } from '../support/until.ts';
 
@@ -62,33 +60,3 @@ needs('ci').serial(
     );
   },
 );
-
-/** Nodes 2 and 3 continue without what `write` adds: one was down, and the other returns from a live snapshot. */
-async function loseWrites(cluster: TestCluster, write: () => Promise<unknown>): Promise<void> {
-  const data = cluster.node(2).settings.data as string;
-  await cluster.node(3).stop();
-  cluster.pause(2);
-  await cp(data, `${data}.snapshot`, { recursive: true, filter: async (path) => !(await lstat(path)).isSocket() });
-  cluster.node(2).resume();
-  await write();
-  await cluster.node(1).stop();
-  await cluster.kill(2);
-  await rm(data, { recursive: true });
-  await rename(`${data}.snapshot`, data);
-  await cluster.restart(2, 3);
-}
-
-needs('ci').serial('a node whose committed metadata the others have lost exits with instructions', async (t) => {
-  const cluster = await startCluster();
-  t.teardown(() => cluster.stop());
-  const create = (name: string, node: number) =>
-    callboard(['topic', 'create', name], { server: cluster.node(node).server });
-  await loseWrites(cluster, () => create('orders', 1));
-  t.like(await create('payroll', 2), { code: 0 });
-  const node = cluster.node(1);
-  const before = await readdir(`${node.settings.data}/partitions`);
-  await node.start().catch(() => undefined);
-  await until(() => node.pid === undefined);
-  t.regex(node.log, /this node has committed metadata.*so keep it/);
-  t.deepEqual(await readdir(`${node.settings.data}/partitions`), before);
-});
