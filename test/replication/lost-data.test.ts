@@ -214,6 +214,35 @@ test('a missing segment is repaired, and reads are retried meanwhile instead of 
   t.deepEqual(scenario.keys(1), LATE);
 });
 
+for (const isRestartedAgain of [false, true])
+  test(`a replica ${isRestartedAgain ? 'that restarts before its repair ' : ''}learns the producers of the corrupt batches that recovery skipped`, (t) => {
+    const scenario = new Scenario();
+    const from = (baseSequence: number) => ({
+      producer: { producerId: id<never>(7), producerEpoch: id<never>(0), baseSequence },
+    });
+    scenario.append(['first'], from(0));
+    // This one goes straight to its segment, so the journal has no copy.
+    const offset = scenario.append(['large'], { ...from(1), size: 300_000 });
+    scenario.append(['later']);
+    scenario.wait(100);
+    kill(scenario, 1);
+    scenario.disk(1).flip(...find(scenario, 1, /^partitions.*log$/, 'large'), 0);
+    if (isRestartedAgain) {
+      scenario.isolate(1);
+      scenario.cluster.start(scenario.node(1));
+      scenario.wait(1_000);
+      t.is(outcomeOf(scenario.ask(1, { type: 'describe' })), 'described');
+      scenario.stop(1);
+    }
+    scenario.heal();
+    scenario.catalog({ type: 'cluster', command: { kind: 'preferLeaders', partitions: null } });
+    scenario.wait(2_000);
+    t.is(scenario.leader, 1);
+    t.is(scenario.append(['large'], { ...from(1), size: 300_000 }), offset, 'the retry is recognized');
+    scenario.append(['next'], from(2));
+    t.deepEqual(scenario.keys(1), ['first', 'large', 'later', 'next']);
+  });
+
 test('a coordinator whose state log is damaged serves again after the repair', (t) => {
   const scenario = new Scenario();
   const { cluster } = scenario;

@@ -115,6 +115,14 @@ export class ProducersRecovery {
     this.#fedTo = entry.next;
   }
 
+  /** If corrupt batches were skipped, returns the state from which to recover again after their repair. */
+  lastComplete(): ProducersSnapshot | null {
+    const from = this.#from ?? id<Offset>(0);
+    if (!this.#log.damaged.some(([, end]) => end > from)) return null;
+    const snapshot = restoreProducers(this.#file, this.#log);
+    return (typeof snapshot === 'string' ? new Producers() : snapshot.producers).snapshot(from);
+  }
+
   /** Resets the state to the snapshot and replays the segments. */
   #read(done: () => void): void {
     const snapshot = restoreProducers(this.#file, this.#log);
@@ -183,6 +191,7 @@ function readProducers(
       const entry = segmentIndex.entry(index);
       const batch = bytes.subarray(at, at + entry.length);
       if (mismatch(entry, batch, 0, log.tools.crc32c) === null) producers.append(batch);
+      else reader.noteDamage(segmentIndex.bytes, index, 'the segment does not match its index');
       at += entry.length;
     }
     lease.release();

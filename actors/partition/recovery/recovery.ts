@@ -457,6 +457,7 @@ export class PartitionRecovery {
     log.needsCheckpoint = log.replicated && (torn > 0 || log.movedTo > log.highWatermark);
     this.producers.producers.truncate(this.#log.logEndOffset);
     this.producers.producers.commit(log.replicated ? log.highWatermark : log.logEndOffset);
+    if (log.replicated) log.lastCompleteProducers = this.producers.lastComplete();
     this.#log.writeEpoch = this.#recovered.era;
     this.#done(this.#manifest);
   }

@@ -43,7 +43,7 @@ export type ManagerRequest =
   | { readonly type: 'refuse'; readonly fault: Fault | null }
   | { readonly type: 'caughtUp'; readonly request: number }
   | { readonly type: 'command'; readonly command: NodeCommand }
-  /** The sending partition stops to complete a reset, and must be started again. */
+  /** The sending partition stops to complete a reset or a repair, and must be started again. */
   | { readonly type: 'reopen' }
   /** The sending partition keeps crashing or cannot write to its disk. */
   | { readonly type: 'elect' }

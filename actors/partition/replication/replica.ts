@@ -113,9 +113,9 @@ export class PartitionReplica implements RunningReplica {
     const isOnlyCopy = init.metadata.cluster.groupOf(log.partition)?.members.length === 1;
     if (hasLostData || (!isOnlyCopy && log.damaged.some(([, end]) => end > log.highWatermark)))
       this.#loss = { epoch: null };
-    maintenance.compaction.isPostponed = () => !this.#repair.idle || this.#isBeingCopied;
-    parts.reads.awaitsRepair = () =>
-      log.damaged.length > 0 && !this.#repair.isHopeless && (this.#placement?.assigned.length ?? 0) > 1;
+    maintenance.compaction.isPostponed = () =>
+      !this.#repair.idle || log.lastCompleteProducers !== null || this.#isBeingCopied;
+    parts.reads.awaitsRepair = () => log.damaged.length > 0 && this.#mayRepair;
     if (log.logEndOffset === 0) this.#stopIfUnused();
     this.refresh();
   }
@@ -125,7 +125,11 @@ export class PartitionReplica implements RunningReplica {
   }
 
   get isServing(): boolean {
-    return this.#machine.leader?.isServing === true;
+    return this.#machine.leader?.isServing === true && this.#parts.log.lastCompleteProducers === null;
+  }
+
+  get #mayRepair(): boolean {
+    return !this.#repair.isHopeless && (this.#placement?.assigned.length ?? 0) > 1;
   }
 
   inspect(): object {
@@ -235,7 +239,9 @@ export class PartitionReplica implements RunningReplica {
         from,
         fault(code, `the request has leader epoch ${leaderEpoch}; the partition has ${epoch}`),
       );
-    } else if (this.#requests !== null) this.#requests.admit(message, from);
+    } else if (this.#parts.log.lastCompleteProducers !== null && type !== 'describe' && type !== 'unwatch')
+      this.#handler.refuse(message, from, fault('UNAVAILABLE', 'the replica is repairing its most recent records'));
+    else if (this.#requests !== null) this.#requests.admit(message, from);
     else this.#admitAsFollower(message, from);
   }
 
@@ -337,6 +343,17 @@ export class PartitionReplica implements RunningReplica {
     if (this.#parts.log.damaged.length > 0) this.#repair.advance(this.#placement?.assigned ?? []);
     this.#releaseJournal();
     this.#store.shrinkCheckpoint();
+    if (this.#parts.log.lastCompleteProducers !== null) this.#completeProducers();
+  }
+
+  /** Without the skipped batches, a leader would refuse or repeat a producer's next batch and miss transaction markers. */
+  #completeProducers(): void {
+    const { log, flushing } = this.#parts;
+    const from = log.lastCompleteProducers?.upTo ?? 0;
+    if (this.#placement === undefined) return;
+    if (log.damaged.some(([, end]) => end > from)) {
+      if (!this.#mayRepair) log.lastCompleteProducers = null;
+    } else if (flushing.settled && this.idle) this.#restart(null);
   }
 
   #reportProgress(leader: Leader): void {
@@ -410,7 +427,7 @@ export class PartitionReplica implements RunningReplica {
     this.#context.after(UNUSED_MS, resume(check));
   }
 
-  #restart(origin: LogOrigin): void {
+  #restart(origin: LogOrigin | null): void {
     this.#origin = origin;
     this.close(this.#notLeader());
     this.#tellManager({ type: 'reopen' });

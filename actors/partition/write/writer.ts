@@ -386,12 +386,16 @@ export class PartitionWriter {
     const producers = this.#producers();
     // After a truncation even an empty snapshot is needed. Without one, recovery relies on the journal, which may still
     // hold the truncated batches.
-    const isNeedless = producers.isEmpty && !this.#log.keepsProducers && this.#log.writeEpoch === 1;
+    const isNeedless =
+      producers.isEmpty &&
+      this.#log.lastCompleteProducers === null &&
+      !this.#log.keepsProducers &&
+      this.#log.writeEpoch === 1;
     if (!changed && (isNeedless || upTo <= this.#snapshotTo)) {
       done(true);
       return;
     }
-    const state = producers.snapshot(upTo as Offset);
+    const state = this.#log.lastCompleteProducers ?? producers.snapshot(upTo as Offset);
     this.#makeFolder((folderError) => {
       if (folderError !== null) done(false);
       else

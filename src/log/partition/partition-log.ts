@@ -13,6 +13,7 @@ import type { Epoch, Offset, PartitionId } from '../../model/ids.ts';
 import { BATCH_BYTES_MAX, BLOCK_BYTES, KIB, MIB } from '../../model/limits.ts';
 import { segmentMsOf, type TopicSettings } from '../../model/topic.ts';
 import { DIRECT_FLAG, type Entry } from '../format/entry.ts';
+import type { ProducersSnapshot } from '../producers/producers.ts';
 import { Chunk, ceilBlock, floorBlock, type LeaseMemory } from './chunk.ts';
 import { DirectBatches } from './direct.ts';
 import { isSealed, openSegment, type Segment } from './segment.ts';
@@ -86,6 +87,11 @@ export class PartitionLog {
   movedTo = 0 as Offset;
   /** Whether a producer state file exists. */
   keepsProducers = false;
+  /**
+   * Set on a replica whose producer state is incomplete, because recovery had to skip corrupt batches. This is the last
+   * complete state, and no later one is stored until those batches are repaired.
+   */
+  lastCompleteProducers: ProducersSnapshot | null = null;
   /** Recovery estimated segment ages that have yet to be saved in the manifest. */
   hasUnsavedAges = false;
   /** The first batch since startup whose timestamp was too far ahead to count for retention. */
