@@ -41,7 +41,7 @@ export interface Manifest {
   readonly producers: boolean;
   /** Ascending and without gaps; only the last one may be open. */
   readonly segments: readonly SegmentRecord[];
-  /** Only in a cluster. Later epochs are recovered from the open segment's index and the journal. */
+  /** Only in a cluster. Later epochs are recovered from the journal, or from the open segment's index. */
   readonly epochs?: EpochHistory;
   /** Only in a cluster: compaction may have removed tombstones and transaction markers below this offset. */
   readonly purgedTo?: Offset;

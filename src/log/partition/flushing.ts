@@ -8,7 +8,7 @@
 
 import { assert } from '../../model/assert.ts';
 import { join } from '../../model/copy.ts';
-import { epochsBefore } from '../../model/epoch-history.ts';
+import { epochAt, epochsBefore, lastEpoch } from '../../model/epoch-history.ts';
 import type { Offset } from '../../model/ids.ts';
 import type { UnindexedBudget } from '../budgets.ts';
 import { ENTRY_BYTES } from '../format/entry.ts';
@@ -69,6 +69,8 @@ export class Flushing {
   #cleanOnDisk = false;
   #beginOnDisk: number;
   #cleanWanted = false;
+  /** The last epoch in the manifest that was last issued. */
+  #listedEpoch: number;
   #removed: Segment[] = [];
   /** Segments whose flush interval has elapsed. */
   #due: Segment[] = [];
@@ -86,6 +88,13 @@ export class Flushing {
     this.#budget = budget;
     this.#cleanOnDisk = manifest?.clean ?? false;
     this.#beginOnDisk = manifest?.begin ?? 0;
+    this.#listedEpoch = lastEpoch(manifest?.epochs ?? []);
+    this.#manifestDue = manifest !== null && this.#hasUnlistedEpoch;
+  }
+
+  /** If only the index knew where an epoch starts, a corrupt entry could not be matched with another replica's batch. */
+  get #hasUnlistedEpoch(): boolean {
+    return this.#log.replicated && epochAt(this.#log.epochs, this.#log.indexedTo() - 1) > this.#listedEpoch;
   }
 
   /** Requests a flush of everything below `offset`. */
@@ -324,6 +333,7 @@ export class Flushing {
     const segments = this.#manifestSegments().map((segment) => this.#record(segment));
     const { replicated, epochs, purgedTo } = this.#log;
     const replica = replicated && { epochs: epochsBefore(epochs, Math.max(begin, this.#log.indexedTo())), purgedTo };
+    if (replica) this.#listedEpoch = lastEpoch(replica.epochs);
     return {
       kind: 'manifest',
       bytes: encodeManifest({ partition, begin, clean, cleanedTo, producers, segments, ...replica }, tools.crc32c),
@@ -399,7 +409,7 @@ export class Flushing {
     segment.indexed = indexed;
     segment.indexedTo = indexedTo;
     segment.created = true;
-    if (isNew || isSealed(segment)) this.#manifestDue = true;
+    if (isNew || isSealed(segment) || this.#hasUnlistedEpoch) this.#manifestDue = true;
     this.#log.advanceHighWatermark();
   }
 }
