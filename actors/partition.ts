@@ -240,7 +240,10 @@ class PartitionActor implements Actor<Inbox> {
     this.#recovery = recovery;
     const replication = this.#replication;
     if (replication === null) recovery.begin();
-    else replication.load(this.#log, (batches) => recovery.begin(batches, (log) => replication.checkFlushed(log)));
+    else
+      replication.load(this.#log, (batches) =>
+        recovery.begin(batches, (...found) => replication.checkFlushed(...found)),
+      );
   }
 
   #openInMemory(log: PartitionLog): void {

@@ -4,7 +4,7 @@
  */
 import type { Context } from '../../runtime/actor.ts';
 import type { DiskError, DiskFile } from '../../runtime/ports.ts';
-import { NO_MARK } from '../../src/log/format/marks.ts';
+import { mayBeTorn, NO_MARK } from '../../src/log/format/marks.ts';
 import { assert } from '../../src/model/assert.ts';
 import { CATALOG_PARTITION } from '../../src/model/ids.ts';
 import {
@@ -28,6 +28,8 @@ export interface StoredRaft {
   readonly writes: readonly RaftWrite[] | null;
   /** Why the files cannot be trusted to hold every vote and entry that this server has acknowledged. */
   readonly loss: string | null;
+  /** Without its marks, the node cannot tell whether it has lost anything else. */
+  readonly hasLostMarks: boolean;
 }
 
 export class RaftStorage {
@@ -38,16 +40,19 @@ export class RaftStorage {
   #file: DiskFile | undefined;
   #position = 0;
   #sequence = 0;
+  #marked = 0;
 
   constructor(context: Context<Continuation>, codec: StateCodec) {
     this.#context = context;
     this.#codec = codec;
-    this.#markWriter = new MarkWriter(context, this.#marks, codec.crc32c);
+    this.#markWriter = new MarkWriter(context, this.#marks, codec.crc32c, ({ durable }) => {
+      this.#marked = durable;
+    });
   }
 
   load(done: (stored: StoredRaft) => void): void {
     const { crc32c, decode } = this.#codec;
-    readMark(this.#context, CATALOG_PARTITION, crc32c, ({ durable: marked }) =>
+    readMark(this.#context, CATALOG_PARTITION, crc32c, ({ durable: marked }, slot) =>
       this.#read(METADATA_ID_PATH, (identity) =>
         this.#read(METADATA_LOG_PATH, (file) => {
           const records = file === undefined ? [] : readRecords(file, crc32c);
@@ -55,11 +60,13 @@ export class RaftStorage {
           const directory = identity && decodeIdentity(identity, crc32c);
           const sequence = writes?.at(-1)?.sequence ?? 0;
           this.#sequence = Math.max(sequence, marked);
+          const hasLostMarks = marked < (writes?.at(-1)?.marked ?? 0) && !(marked === 0 && mayBeTorn(slot));
+          if (!hasLostMarks) this.#marked = writes?.at(-1)?.marked ?? 0;
           let loss: string | null = null;
           if (writes === null) loss = `${METADATA_LOG_PATH} is corrupt`;
           else if (sequence < marked) loss = `${METADATA_LOG_PATH} has lost its last ${marked - sequence} writes`;
           else if (directory === null) loss = `${METADATA_ID_PATH} is corrupt`;
-          done({ directory: directory ?? undefined, writes, loss });
+          done({ directory: directory ?? undefined, writes, loss, hasLostMarks });
         }),
       ),
     );
@@ -77,7 +84,7 @@ export class RaftStorage {
 
   write(write: RaftWrite, done: () => void): void {
     const { disk } = this.#context;
-    const stored: StoredWrite = { ...write, sequence: ++this.#sequence };
+    const stored: StoredWrite = { ...write, sequence: ++this.#sequence, marked: this.#marked };
     const position = write.snapshot === undefined ? this.#position : 0;
     const record = frameRecord(this.#codec.encode(stored), position, this.#codec.crc32c);
     const written = (): void => {

@@ -22,10 +22,11 @@ type RaftInit = ClusterInit & { readonly codec: StateCodec };
 
 const ONLY_VOTER_ADVICE =
   'Run "callboard cluster recover --data DIR" on the node with the newest metadata, or restore this folder from a backup.';
+const LOST_MARKS = 'the marks file is missing, corrupt or out of date';
 const DIVERGED =
   'this node has committed metadata that the other nodes have continued without, because a disk went back in time or ' +
   'the quorum was recovered. Its data folder may hold the only copy of acknowledged records, so keep it. ' +
-  'See "When a disk goes back in time" in docs/cluster.md.';
+  'Recover them with "callboard cluster salvage --data DIR --compare"; see "When a disk goes back in time" in docs/cluster.md.';
 
 export const makeRaft = (context: Context<Inbox>, _key: string, init: unknown): Actor<Inbox> =>
   new RaftActor(context, init as RaftInit);
@@ -121,7 +122,9 @@ class RaftActor implements Actor<Inbox> {
     return { role, term, commit, leader, voters: log?.voters };
   }
 
-  #loaded({ directory = this.#init.cluster.registration.directory, writes, loss }: StoredRaft): void {
+  #loaded(stored: StoredRaft): void {
+    const { directory = this.#init.cluster.registration.directory, writes, hasLostMarks } = stored;
+    const loss = stored.loss ?? (hasLostMarks && !this.#isOnlyVoter(directory, writes) ? LOST_MARKS : null);
     if (loss === null) this.#start(directory, writes ?? []);
     // The shards have newer metadata than the file, and must never go back to an older version.
     else if (this.#init.metadata.loaded) throw new FatalError(`${loss}. Start the node again to repair it.`);
@@ -134,17 +137,23 @@ class RaftActor implements Actor<Inbox> {
    */
   #changeIdentity(loss: string, before: string, writes: readonly RaftWrite[] | null): void {
     const context = this.#context;
-    const { registration, seeds } = this.#init.cluster;
-    const own = serverIdOf({ id: registration.id, directory: before });
-    const { voters } = new RaftLog(writes ?? []);
-    const isAlone = seeds.every((seed) => seed === registration.name);
-    if (voters.length === 0 ? isAlone : voters.every((voter) => voter === own))
+    const { registration } = this.#init.cluster;
+    if (this.#isOnlyVoter(before, writes))
       throw new FatalError(`${loss}, and no other node has a vote. ${ONLY_VOTER_ADVICE}`);
     context.count('replication_losses', 1);
     context.log.error({ loss }, 'this node has lost data; it neither votes nor leads until it has caught up');
     const directory = `${registration.directory}+${context.random.below(2 ** 47).toString(36)}`;
     this.#raft = this.#status.directory = null;
     this.#storage.changeIdentity(directory, writes === null, () => this.#start(directory, writes ?? []));
+  }
+
+  #isOnlyVoter(directory: string, writes: readonly RaftWrite[] | null): boolean {
+    const { registration, seeds } = this.#init.cluster;
+    const own = serverIdOf({ id: registration.id, directory });
+    const { voters } = new RaftLog(writes ?? []);
+    return voters.length === 0
+      ? seeds.every((seed) => seed === registration.name)
+      : voters.every((voter) => voter === own);
   }
 
   #start(directory: string, writes: readonly RaftWrite[]): void {

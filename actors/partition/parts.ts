@@ -34,7 +34,7 @@ export interface Replication {
   /** Prepares a log on disk for recovery, and yields the batches to replay before the journal's. */
   load(log: PartitionLog, done: (batches: readonly TailBatch[]) => void): void;
   /** Called once recovery has read the manifest and the index. False if later batches must not be replayed onto them. */
-  checkFlushed(log: PartitionLog): boolean;
+  checkFlushed(log: PartitionLog, hasLostEpochs: boolean): boolean;
   /** Prepares a log in memory. */
   loadInMemory(log: PartitionLog): Producers;
   /** Returns true if the message belongs to replication. Called for every message, also before {@link start}. */

@@ -21,6 +21,8 @@ interface ClusterFile {
   readonly starts: readonly number[];
 }
 
+/** A lost or unreadable file counts as a host crash and as a restore, which are the safe assumptions. */
+const LOST: ClusterFile = { migrated: false, bootId: '', clean: false, starts: [0] };
 const STARTS_KEPT = 100;
 const REGISTRATION_POLL_MS = 500;
 const BOOT_ID_PATH = '/proc/sys/kernel/random/boot_id';
@@ -39,7 +41,7 @@ export class ClusterFolder {
     const { path } = folder;
     const list = (name: string): string[] => (existsSync(join(path, name)) ? readdirSync(join(path, name)) : []);
     const hasData = list(PARTITIONS_FOLDER).length > 0 || list(JOURNAL_FOLDER).some(parseJournalName);
-    const previous = read(join(path, CLUSTER_FILE));
+    const previous = read(join(path, CLUSTER_FILE)) ?? (existsSync(join(path, METADATA_LOG_PATH)) ? LOST : null);
     if (previous === null && hasData && !isFirstNode)
       throw new FolderError(
         'OTHER_CLUSTER',
@@ -93,7 +95,6 @@ export class ClusterFolder {
   }
 }
 
-/** An unreadable file counts as a host crash and as a restore, which are the safe assumptions. */
 function read(path: string): ClusterFile | null {
   if (!existsSync(path)) return null;
   try {
@@ -105,6 +106,6 @@ function read(path: string): ClusterFile | null {
       starts: [...starts].map(Number),
     };
   } catch {
-    return { migrated: false, bootId: '', clean: false, starts: [0] };
+    return LOST;
   }
 }

@@ -20,6 +20,8 @@ export const METADATA_ID_PATH = 'metadata.id';
 export interface StoredWrite extends RaftWrite {
   /** Counts the node's writes, for comparison with its mark. Absent in the records of earlier releases. */
   readonly sequence?: number;
+  /** The mark was durably at least this high, so a lower one shows that the file of all marks went back in time. */
+  readonly marked?: number;
 }
 
 const HEADER_BYTES = 12;

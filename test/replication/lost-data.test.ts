@@ -2,9 +2,11 @@
 import { crc32c } from '@node-rs/crc32';
 import test from 'ava';
 import { coordinatorOf } from '../../src/group/hash.ts';
+import { ENTRY_BYTES } from '../../src/log/format/entry.ts';
 import { decodeSetAsideHeader } from '../../src/log/format/set-aside.ts';
 import { batchesIn, readBaseOffset } from '../../src/model/batch.ts';
 import { id } from '../../src/model/ids.ts';
+import { startFault } from '../../src/testing/simulation/faults.ts';
 import { outcomeOf, Scenario } from './scenario.ts';
 
 const LATE = ['late-1', 'late-2', 'late-3'];
@@ -61,6 +63,39 @@ const DAMAGE: Record<string, (scenario: Scenario) => () => void> = {
     return () => {
       scenario.stop(2);
       scenario.disk(2).restore(backup, 'partitions');
+    };
+  },
+  "loses a partition's folder and its marks": (scenario) => () => {
+    scenario.stop(2);
+    for (const path of ['marks', `partitions/${scenario.partition}`]) scenario.disk(2).restore(new Map(), path);
+  },
+  "loses a partition's folder and has garbage for marks": (scenario) => () => {
+    scenario.stop(2);
+    scenario.disk(2).restore(new Map(), `partitions/${scenario.partition}`);
+    for (let at = 0; at < scenario.disk(2).peek('marks').length; at += 4) scenario.disk(2).flip('marks', at, 3);
+  },
+  'has an old copy of everything but its metadata log': (scenario) => {
+    scenario.stop(2);
+    const backup = scenario.disk(2).backUp();
+    scenario.heal();
+    return () => {
+      scenario.stop(2);
+      for (const path of ['marks', 'partitions', 'journal']) scenario.disk(2).restore(backup, path);
+    };
+  },
+  "has another partition's files": (scenario) => {
+    const { partition } = scenario;
+    const [other] = scenario.createTopic('other', [[1, 2, 3]]);
+    scenario.partition = other as never;
+    for (let count = 0; count < 10; count++) scenario.append(['other']);
+    scenario.partition = partition;
+    return () => {
+      scenario.stop(2);
+      const files = [...scenario.disk(2).backUp()].map(
+        ([path, file]) => [path.replace(`/${other}/`, `/${partition}/`), file, path] as const,
+      );
+      const swapped = new Map(files.flatMap(([to, file, from]) => (to === from ? [] : [[to, file] as const])));
+      scenario.disk(2).restore(swapped, `partitions/${partition}`);
     };
   },
   'is restored from a backup': (scenario) => {
@@ -212,6 +247,32 @@ test('a missing segment is repaired, and reads are retried meanwhile instead of 
   t.is(outcomeOf(scenario.ask(1, { type: 'read', offset: id(0), bytesMax: 1_000, follower: true })), 'UNAVAILABLE');
   scenario.until(() => scenario.logged(/repaired a segment/));
   t.deepEqual(scenario.keys(1), LATE);
+});
+
+test('corrupt index entries are repaired even if an epoch began among them', (t) => {
+  const scenario = new Scenario();
+  const flush = () => {
+    scenario.wait(100);
+    const undo = startFault(scenario.cluster, 'forced flushes', scenario.node(1));
+    scenario.wait(1_000);
+    undo?.();
+  };
+  scenario.append(['early']);
+  flush();
+  scenario.catalog({
+    type: 'cluster',
+    command: { kind: 'newEpoch', partition: scenario.partition, epoch: scenario.placement.epoch },
+  });
+  for (const key of LATE) scenario.append([key]);
+  flush();
+  kill(scenario, 2);
+  scenario.disk(2).restore(new Map(), 'journal');
+  const [index = ''] = pathsOf(scenario, 2, new RegExp(`^partitions/${scenario.partition}/.*entries$`));
+  scenario.disk(2).flip(index, ENTRY_BYTES + 10, 0);
+  scenario.heal();
+  scenario.keys(2);
+  scenario.until(() => scenario.logged(/repaired a segment/));
+  t.deepEqual(scenario.keys(2), ['early', ...LATE]);
 });
 
 for (const isRestartedAgain of [false, true])

@@ -21,21 +21,25 @@ import { NO_EPOCHS, withBatch } from '../../../src/model/epoch-history.ts';
 import { id, type Offset, type PartitionId } from '../../../src/model/ids.ts';
 import { type Continuation, resume } from '../../messaging/continuation.ts';
 
-/** @param done receives null if there are no indexes, which means that all data is in the journal. */
+/**
+ * @param done receives null if there are no indexes, which means that all data is in the journal. `hasLostEpochs`: an
+ * index is corrupt too, so the leader epochs of some batches are unknown.
+ */
 export function rebuildManifest(
   context: Context<Continuation>,
   partition: PartitionId,
   crc32c: Crc32c,
-  done: (manifest: Manifest | null) => void,
+  done: (manifest: Manifest | null, hasLostEpochs: boolean) => void,
 ): void {
   const records: SegmentRecord[] = [];
   let begin: Offset = id(0);
   let epochs = NO_EPOCHS;
+  let hasLostEpochs = false;
   const read = (names: readonly SegmentName[]): void => {
     const [name, ...others] = names;
     if (name === undefined) {
       const manifest = joined(partition, begin, records);
-      done(manifest && { ...manifest, epochs });
+      done(manifest && { ...manifest, epochs }, hasLostEpochs);
       return;
     }
     const { base, generation } = name;
@@ -50,6 +54,7 @@ export function rebuildManifest(
             { partition, base, end: null },
             crc32c,
           );
+          hasLostEpochs ||= segmentIndex.validCount < segmentIndex.count + segmentIndex.lostAtEnd;
           if (records.length === 0) begin = beginOf(segmentIndex, name);
           records.push(recordOf(segmentIndex, name));
           read(others);

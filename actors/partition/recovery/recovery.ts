@@ -44,6 +44,8 @@ interface LostEntries {
   readonly recorded: Offset;
 }
 
+type CheckFlushed = (log: PartitionLog, hasLostEpochs: boolean) => boolean;
+
 /** Stands for the journal file's name when the batches come from a checkpoint. */
 const CHECKPOINT = 'checkpoint';
 
@@ -54,6 +56,7 @@ export class PartitionRecovery {
   readonly producers: ProducersRecovery;
   /** The manifest was corrupt and must be rewritten. */
   rebuilt = false;
+  #hasLostEpochs = false;
   #manifest: Manifest | null = null;
   /** The last indexed batch. */
   #last: Entry | null = null;
@@ -63,7 +66,7 @@ export class PartitionRecovery {
   /** Index of the next batch in `#tails[0]`. */
   #index = 0;
   #checkpointed: readonly TailBatch[] = [];
-  #checkFlushed: ((log: PartitionLog) => boolean) | undefined;
+  #checkFlushed: CheckFlushed | undefined;
   /** A replica's high watermark according to the journal. */
   #committed = 0;
   /** The next batch, if it was written directly and is not committed. It must be in memory, where it can be truncated. */
@@ -86,7 +89,7 @@ export class PartitionRecovery {
    * @param checkpointed the batches of a replica's checkpoint, which precede those in the journal.
    * @param checkFlushed see `Replication.checkFlushed`.
    */
-  begin(checkpointed: readonly TailBatch[] = [], checkFlushed?: (log: PartitionLog) => boolean): void {
+  begin(checkpointed: readonly TailBatch[] = [], checkFlushed?: CheckFlushed): void {
     this.#checkFlushed = checkFlushed;
     this.#checkpointed = checkpointed;
     const path = manifestPath(this.#log.partition);
@@ -102,16 +105,17 @@ export class PartitionRecovery {
   #decode(path: string, bytes: Uint8Array): void {
     const { partition, tools } = this.#log;
     const manifest = decodeManifest(bytes, tools.crc32c);
-    if (typeof manifest !== 'string') {
+    if (typeof manifest !== 'string' && manifest.partition === partition) {
       this.#syncName(manifest);
       return;
     }
     this.#context.log.error(
-      { file: path, reason: manifest },
+      { file: path, reason: typeof manifest === 'string' ? manifest : `it belongs to partition ${manifest.partition}` },
       'the manifest is damaged; rebuilding it from the segment indexes',
     );
-    rebuildManifest(this.#context, partition, tools.crc32c, (rebuilt) => {
+    rebuildManifest(this.#context, partition, tools.crc32c, (rebuilt, hasLostEpochs) => {
       this.rebuilt = true;
+      this.#hasLostEpochs = hasLostEpochs;
       this.#loadIndex(rebuilt);
     });
   }
@@ -201,8 +205,9 @@ export class PartitionRecovery {
       resume(() => {
         if (bytes === undefined && error?.code !== 'ENOENT') this.#fail(path, error);
         this.#replay = new Replay(this.#log, this.#last);
-        // The offsets of corrupt index entries are known, so those are repaired like any other damage.
-        if (this.#suspectIndex === null && this.#checkFlushed?.(this.#log) === false) this.#checkpointed = [];
+        // Corrupt index entries are repaired like any other damage, if the manifest still knows their epochs.
+        const isRepairable = this.#suspectIndex !== null && !this.rebuilt;
+        if (!isRepairable && this.#checkFlushed?.(this.#log, this.#hasLostEpochs) === false) this.#checkpointed = [];
         const batches = this.#checkpointed.filter(({ entry }) => entry.next > this.#log.indexedTo());
         if (batches.length > 0)
           this.#tails.push({ type: 'tail', file: CHECKPOINT, batches, durable: 0 as Offset, lease: NO_MEMORY });

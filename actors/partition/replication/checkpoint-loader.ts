@@ -24,7 +24,10 @@ export function loadCheckpoint(
 ): void {
   const { disk } = context;
   const loaded = (checkpoint: Checkpoint | string): void => {
-    if (typeof checkpoint === 'string' || checkpoint.reset === undefined) done(checkpoint);
+    if (typeof checkpoint === 'string') done(checkpoint);
+    else if (checkpoint.batches.some(({ entry }) => entry.partition !== log.partition))
+      done('it belongs to another partition');
+    else if (checkpoint.reset === undefined) done(checkpoint);
     else replaceFiles(context, log, checkpoint.number, checkpoint.reset, () => done(checkpoint));
   };
   disk.readAll(checkpointPath(log.partition), (error, bytes) =>

@@ -1,6 +1,6 @@
 /** Reads and writes the `marks` file, which reveals a replica whose files went back in time (R9). */
 import type { Context } from '../../../runtime/actor.ts';
-import type { DiskFile } from '../../../runtime/ports.ts';
+import type { DiskError, DiskFile } from '../../../runtime/ports.ts';
 import {
   decodeMark,
   encodeMark,
@@ -25,19 +25,19 @@ export function readMark(
   { disk }: Context<Continuation>,
   partition: PartitionId,
   crc32c: Crc32c,
-  done: (mark: Readonly<Mark>) => void,
+  done: (mark: Readonly<Mark>, slot: Uint8Array) => void,
 ): void {
   const bytes = new Uint8Array(MARK_BYTES);
   disk.open(MARKS_PATH, { mode: 'read' }, (error, file) =>
     resume(() => {
-      if (error?.code === 'ENOENT') done(NO_MARK);
+      if (error?.code === 'ENOENT') done(NO_MARK, bytes);
       else if (file === undefined) throw new Error(`cannot open ${MARKS_PATH}: ${error?.message}`);
       else
         disk.read(file, bytes, markPosition(partition), (failure, count) =>
           resume(() => {
             if (count === undefined) throw new Error(`cannot read ${MARKS_PATH}: ${failure?.message}`);
             disk.close(file, IGNORE_RESULT);
-            done(decodeMark(partition, bytes.subarray(0, count), crc32c));
+            done(decodeMark(partition, bytes.subarray(0, count), crc32c), bytes);
           }),
         );
     }),
@@ -56,6 +56,7 @@ export class MarkWriter {
   readonly #context: Context<Continuation>;
   readonly #pending: PendingMarks;
   readonly #crc32c: Crc32c;
+  readonly #onDurable: ((mark: Readonly<Mark>) => void) | undefined;
   #file: DiskFile | undefined;
   #isBusy = false;
   #isSyncDue = false;
@@ -63,7 +64,14 @@ export class MarkWriter {
   #creditedAt: number;
   #whenDone: (() => void) | null = null;
 
-  constructor(context: Context<Continuation>, pending: PendingMarks, crc32c: Crc32c) {
+  /** @param onDurable makes each write durable by itself, instead of within a second. */
+  constructor(
+    context: Context<Continuation>,
+    pending: PendingMarks,
+    crc32c: Crc32c,
+    onDurable?: (mark: Readonly<Mark>) => void,
+  ) {
+    this.#onDurable = onDurable;
     this.#context = context;
     this.#pending = pending;
     this.#crc32c = crc32c;
@@ -97,12 +105,15 @@ export class MarkWriter {
   }
 
   #open(): void {
-    this.#context.disk.open(MARKS_PATH, { mode: 'write' }, (_error, file) =>
-      resume(() => {
+    const { disk } = this.#context;
+    const named = (file: DiskFile, error: DiskError | null): void => {
+      if (error === null) {
         this.#file = file;
-        if (file === undefined) this.#failed();
-        else this.#context.disk.syncFolder('.', () => resume(this.#continue));
-      }),
+        this.#continue();
+      } else disk.close(file, () => resume(() => this.#failed()));
+    };
+    disk.open(MARKS_PATH, { mode: 'write', durable: this.#onDurable !== undefined }, (_error, file) =>
+      resume(() => (file ? disk.syncFolder('.', (error) => resume(() => named(file, error))) : this.#failed())),
     );
   }
 
@@ -112,14 +123,16 @@ export class MarkWriter {
     byPartition.delete(partition);
     this.#context.disk.write(file, [bytes], markPosition(partition), (error) =>
       resume(() => {
-        if (error === null) this.#continue();
-        else {
+        if (error === null) {
+          this.#onDurable?.(mark);
+          this.#continue();
+        } else {
           if (!byPartition.has(partition)) byPartition.set(partition, mark);
           this.#failed();
         }
       }),
     );
-    if (this.#isSyncDue) return;
+    if (this.#isSyncDue || this.#onDurable) return;
     this.#isSyncDue = true;
     const sync = (): void => {
       this.#isSyncDue = false;

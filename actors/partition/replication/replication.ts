@@ -84,11 +84,11 @@ class PartitionReplication implements Replication {
   }
 
   /** Replaying past a gap would leave the log without the epochs of the missing batches, which no repair can supply. */
-  checkFlushed(log: PartitionLog): boolean {
+  checkFlushed(log: PartitionLog, hasLostEpochs: boolean): boolean {
     const { flushed } = this.#mark;
-    if (log.logEndOffset >= flushed || this.#isOnlyCopy) return true;
+    if ((log.logEndOffset >= flushed && !hasLostEpochs) || this.#isOnlyCopy) return true;
     this.#context.log.error(
-      { partition: log.partition, from: log.logEndOffset, to: flushed - 1 },
+      { partition: log.partition, end: log.logEndOffset, expected: flushed, hasLostEpochs },
       'the replica has lost stored records of its segments; rebuilding it',
     );
     this.#mark = NO_MARK;

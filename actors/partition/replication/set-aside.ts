@@ -22,6 +22,8 @@ export class SetAside {
   readonly #done: (error: string | null) => void;
   #file: DiskFile | undefined;
   #position = 0;
+  /** Every batch so far was corrupt. No file is left in that case. */
+  isEmpty = true;
 
   /** @param done is called once the file is durable, or with the reason why it is not. */
   constructor(
@@ -76,6 +78,7 @@ export class SetAside {
       if (batches !== null) {
         const bytes = new Uint8Array(batches.payload.bytes ?? []);
         batches.payload.lease?.release();
+        this.isEmpty = false;
         this.#append(bytes, () => this.#copy(batches.next));
       } else if (damage !== null) this.#copy(damage[1]);
       else this.#finish(`offset ${offset} could not be read`);
@@ -84,6 +87,13 @@ export class SetAside {
 
   #install(): void {
     const { disk } = this.#context;
+    if (this.isEmpty) {
+      disk.remove(
+        this.#draft,
+        this.#then(() => this.#finish(null)),
+      );
+      return;
+    }
     const syncName = (): void =>
       disk.syncFolder(
         SET_ASIDE_FOLDER,

@@ -238,12 +238,14 @@ export class PartitionStore implements ReplicaStore {
     if (this.#setAsideFrom <= from) this.#startOver(reset);
     else {
       this.busy = true;
-      const { path }: SetAside = new SetAside(context, this, header, (error) => {
+      const copy: SetAside = new SetAside(context, this, header, (error) => {
+        const { path, isEmpty } = copy;
         if (error === null) {
-          context.log.error(
-            { ...header, file: path },
-            'the cluster has lost committed records; this replica has set them aside',
-          );
+          if (!isEmpty)
+            context.log.error(
+              { ...header, file: path },
+              'the cluster has lost committed records; this replica has set them aside',
+            );
           this.#setAsideFrom = from;
           release();
         } else {

@@ -56,3 +56,6 @@ export function isAheadOf({ checkpoint: marked }: Readonly<Mark>, checkpoint: nu
   if (marked === 0 || marked === checkpoint) return false;
   return checkpoint === 0 || (marked - checkpoint + CHECKPOINT_NUMBER_MAX) % CHECKPOINT_NUMBER_MAX < 1_024;
 }
+
+/** Whether an invalid slot of the metadata log may be the mix of two valid ones, which a crash can leave behind. */
+export const mayBeTorn = (slot: Uint8Array): boolean => slot.some(Boolean) && !slot.subarray(8, CRC_AT).some(Boolean);
