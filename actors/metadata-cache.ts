@@ -150,7 +150,7 @@ class MetadataCache implements Actor<Inbox> {
         this.#shared.watch(from);
         break;
       case 'outage':
-        this.#shared.setOutage(message.outage);
+        this.#shared.setOutage(message.outage, message.impairment);
         break;
       case 'readDocuments':
         this.#shared.readDocuments(message, from);

@@ -11,6 +11,7 @@ import type { Fault, Result } from '../../src/model/faults.ts';
 import { id, type Offset, type PartitionId, type PartitionIndex, type ProducerId } from '../../src/model/ids.ts';
 import { KIB } from '../../src/model/limits.ts';
 import type { MessageContent, PublishOutcome } from '../../src/model/message.ts';
+import { isUsable } from '../../src/model/metadata/health.ts';
 import { isAlive } from '../../src/model/metadata/replicas.ts';
 import { TOPIC_DEFAULTS } from '../../src/model/topic.ts';
 import { type CatalogRequest, type CatalogResponse, catalogAddress } from '../catalog/contract.ts';
@@ -122,7 +123,10 @@ export class PartitionProducer {
   get #mayFindRoom(): boolean {
     const { cluster } = this.#client.metadata;
     const members = cluster.groupOf(this.#log)?.members ?? [];
-    return members.length > 1 && members.some((node) => isAlive(cluster, node) && !cluster.nodes.get(node)?.impaired);
+    return (
+      members.length > 1 &&
+      members.some((node) => isAlive(cluster, node) && isUsable(cluster.nodes.get(node)?.impaired))
+    );
   }
 
   #refused(batch: Uint8Array, reason: Fault): void {

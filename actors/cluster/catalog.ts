@@ -326,7 +326,8 @@ class ClusterCatalog implements Actor<Inbox> {
 
   #reported(node: NodeId, { impaired }: NodeReport): void {
     this.#mustReconcile = true;
-    if (node !== this.#context.node || !this.#isController || !isDisabling(impaired)) return;
+    if (node !== this.#context.node || !this.#isController) return;
+    if (!isDisabling(impaired) && impaired !== 'disk-slow') return;
     const { members } = this.#catalog.shared.cluster;
     if (members.every((other) => !other.alive || this.#detector.impairmentOf(other))) return;
     this.#tellRaft({ type: 'transferLeadership' });

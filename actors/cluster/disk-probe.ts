@@ -13,9 +13,15 @@ const BLOCK = new Uint8Array(BLOCK_BYTES);
 const PROBE_EVERY_TICKS = 2;
 /** The disk is impaired when no probe has succeeded for this long, and sound again after as long without a slow one. */
 const VERDICT_TICKS = 8;
+const SLOW_TICKS = 3;
+/** A slow probe adds 2 to the score and a quick one takes 1 away. The disk is slow from this score until it is 0. */
+const SLOW_SCORE = 10;
 
 export class DiskProbe {
   impairment: Impairment | undefined;
+  /** Writes complete, but most take so long that the node makes a poor leader. */
+  isSlow = false;
+  #slowScore = 0;
   readonly #context: Context<Continuation>;
   #file: DiskFile | undefined;
   #isPending = false;
@@ -59,8 +65,11 @@ export class DiskProbe {
   #finish(error: DiskError | null): void {
     this.#isPending = false;
     this.#error = error;
-    if (error === null) this.#badTicks = 0;
-    else if (this.#file !== undefined) {
+    if (error === null) {
+      this.#slowScore = Math.max(0, Math.min(SLOW_SCORE, this.#slowScore + (this.#badTicks >= SLOW_TICKS ? 2 : -1)));
+      this.isSlow = this.#slowScore >= (this.isSlow ? 1 : SLOW_SCORE);
+      this.#badTicks = 0;
+    } else if (this.#file !== undefined) {
       this.#context.disk.close(this.#file, IGNORE_RESULT);
       this.#file = undefined;
     }

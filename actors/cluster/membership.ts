@@ -10,7 +10,7 @@ import { isSetAsideName, SET_ASIDE_FOLDER } from '../../src/log/format/set-aside
 import type { NodeId } from '../../src/model/ids.ts';
 import type { ClusterNode } from '../../src/model/metadata/cluster.ts';
 import { addressProblem } from '../../src/model/metadata/endpoints.ts';
-import { isDisabling, OUTAGES, type Outage } from '../../src/model/metadata/health.ts';
+import { type Impairment, isDisabling, OUTAGES, type Outage } from '../../src/model/metadata/health.ts';
 import { type CatalogRequest, type CatalogResponse, catalogAddress } from '../catalog/contract.ts';
 import { type Continuation, resume } from '../messaging/continuation.ts';
 import { type MetadataChanged, metadataCacheAddress } from '../metadata-cache/contract.ts';
@@ -52,7 +52,7 @@ class Membership implements Actor<Inbox> {
   /** What was last sent. Cleared to send it again. */
   #lastReport = '';
   readonly #lastStandings = new Map<NodeId, ClusterNode>();
-  #lastOutage: Outage | null | undefined;
+  #lastHealth = '';
   /** The cause that the log and the metrics show. */
   #shownCause: Outage | null = null;
   #setAside: number | undefined;
@@ -96,7 +96,7 @@ class Membership implements Actor<Inbox> {
       incarnation: own?.incarnation ?? 0,
       reachable,
       stopping: this.#stopDeadline !== null,
-      impaired: impairment,
+      impaired: this.#reportedImpairment,
       setAside: this.#setAside,
     };
     const text = JSON.stringify(report);
@@ -128,6 +128,10 @@ class Membership implements Actor<Inbox> {
     const own = this.#init.metadata.cluster.nodes.get(this.#context.node);
     const isCurrent = own?.directory === RaftStatus.of(this.#init).directory;
     return isCurrent && own?.shardTokens.join() === this.#tokens.join() ? own : undefined;
+  }
+
+  get #reportedImpairment(): Impairment | undefined {
+    return this.#status.impairment ?? (this.#probe.isSlow ? 'disk-slow' : undefined);
   }
 
   get #tokens(): string[] {
@@ -162,11 +166,13 @@ class Membership implements Actor<Inbox> {
     const isFull = ShardReplicas.of(this.#init).diskFull !== null;
     const disk = this.#probe.impairment ?? (isFull ? 'disk-full' : undefined);
     this.#status.update({ isRegistered, disk, hasController: RaftStatus.of(this.#init).hasController() });
-    const { outage, impairment } = this.#status;
-    if (outage !== this.#lastOutage)
+    const { outage } = this.#status;
+    const impairment = this.#reportedImpairment;
+    const health = `${outage} ${impairment}`;
+    if (health !== this.#lastHealth)
       for (let shard = 0; shard < context.shards; shard++)
-        context.send(metadataCacheAddress(context.node, shard), { type: 'outage', outage });
-    this.#lastOutage = outage;
+        context.send(metadataCacheAddress(context.node, shard), { type: 'outage', outage, impairment });
+    this.#lastHealth = health;
     const cause = outage ?? impairment ?? null;
     if (cause === this.#shownCause) return;
     if (this.#shownCause !== null) context.gauge(`cluster_node_fault.${this.#shownCause}`, 0);
@@ -193,7 +199,7 @@ class Membership implements Actor<Inbox> {
   #repeat(): void {
     this.#lastReport = '';
     this.#lastStandings.clear();
-    this.#lastOutage = undefined;
+    this.#lastHealth = '';
   }
 
   #tick(): void {

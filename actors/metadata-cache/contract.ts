@@ -6,7 +6,7 @@ import type { Fault } from '../../src/model/faults.ts';
 import type { PartitionId, TopicId } from '../../src/model/ids.ts';
 import type { ClusterRecord } from '../../src/model/metadata/cluster.ts';
 import type { MetadataDocument } from '../../src/model/metadata/documents.ts';
-import type { Outage } from '../../src/model/metadata/health.ts';
+import type { Impairment, Outage } from '../../src/model/metadata/health.ts';
 import type { Topic } from '../../src/model/topic.ts';
 import type { PartitionConfiguration } from '../partition/contract.ts';
 
@@ -17,7 +17,7 @@ export type MetadataRequest =
    */
   | { readonly type: 'watchMetadata' }
   /** From `membership`: sets the shard's `outage`. No reply. */
-  | { readonly type: 'outage'; readonly outage: Outage | null }
+  | { readonly type: 'outage'; readonly outage: Outage | null; readonly impairment: Impairment | undefined }
   /** → `documents`. While the namespace has `knownVersion`, waits up to `waitMs` and then returns no documents. */
   | {
       readonly type: 'readDocuments';

@@ -1,7 +1,7 @@
 /** Keeps the shard's {@link ShardMetadata} up to date and notifies the actors that watch it. */
 import type { Address, Context } from '../../runtime/actor.ts';
 import type { NodeId } from '../../src/model/ids.ts';
-import type { Outage } from '../../src/model/metadata/health.ts';
+import type { Impairment, Outage } from '../../src/model/metadata/health.ts';
 import type { ShardMetadata, SharedRecord } from '../../src/model/metadata/shared-metadata.ts';
 import type { CatalogPush } from '../catalog/contract.ts';
 import { resume } from '../messaging/continuation.ts';
@@ -64,7 +64,8 @@ export class SharedMetadataUpdater {
     }
   }
 
-  setOutage(outage: Outage | null): void {
+  setOutage(outage: Outage | null, impairment: Impairment | undefined): void {
+    this.#metadata.impairment = impairment;
     if (outage === this.#metadata.outage) return;
     this.#metadata.outage = outage;
     if (outage === null) return;

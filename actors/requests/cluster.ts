@@ -11,7 +11,9 @@ import {
   writeQuorum,
 } from '../../src/model/metadata/cluster.ts';
 import type { OperatorCommand } from '../../src/model/metadata/cluster-commands.ts';
+import { type Impairment, isUsable } from '../../src/model/metadata/health.ts';
 import { hasLeft, isAlive, liveNode } from '../../src/model/metadata/replicas.ts';
+import type { ShardMetadata } from '../../src/model/metadata/shared-metadata.ts';
 import {
   listThrottles,
   type MoveThrottle,
@@ -84,8 +86,13 @@ function describeCluster(context: RequestContext, done: Done): void {
   );
 }
 
-function nodeStatus({ metadata: { cluster }, isReachable }: RequestContext, node: ClusterNode): NodeStatus {
-  const { id, name, rack, version, state, alive, impaired, setAside, shardTokens } = node;
+const impairmentOf = ({ node: self, cluster, impairment }: ShardMetadata, node: NodeId): Impairment | undefined =>
+  (node === self ? impairment : undefined) ?? cluster.nodes.get(node)?.impaired;
+
+function nodeStatus({ metadata, isReachable }: RequestContext, node: ClusterNode): NodeStatus {
+  const { id, name, rack, version, state, alive, setAside, shardTokens } = node;
+  const { cluster } = metadata;
+  const impaired = impairmentOf(metadata, id);
   const partitionsWhere = (matches: (group: PartitionGroup) => boolean): number =>
     [...cluster.groups.values()].filter(matches).reduce((sum, group) => sum + cluster.partitionsOf(group.id).size, 0);
   return {
@@ -105,12 +112,15 @@ function nodeStatus({ metadata: { cluster }, isReachable }: RequestContext, node
 }
 
 function groupStatus(
-  { node: self, metadata: { cluster, outage }, isReachable }: RequestContext,
+  { node: self, metadata, isReachable }: RequestContext,
   group: PartitionGroup,
 ): PartitionGroupStatus {
   const { id, storage, leader, epoch, replicas, members, inSync, rebuilding } = group;
-  const canStore = (node: NodeId): boolean =>
-    !(node === self && outage !== null) && (cluster.nodes.get(node)?.impaired ?? 'link-broken') === 'link-broken';
+  const { cluster, outage } = metadata;
+  const canStore = (node: NodeId): boolean => {
+    const impaired = impairmentOf(metadata, node);
+    return !(node === self && outage !== null) && (isUsable(impaired) || impaired === 'link-broken');
+  };
   const isUp = (node: NodeId | null): boolean =>
     isAlive(cluster, node) && isReachable(node) && canStore(node) && !rebuilding.includes(node);
   const isAvailable = isUp(leader) && members.filter(isUp).length >= writeQuorum(members.length);

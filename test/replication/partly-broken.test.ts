@@ -123,6 +123,37 @@ test('when every disk is nearly full, every node stays in service', (t) => {
   t.deepEqual(scenario.keys(scenario.leader), ['kept']);
 });
 
+test('a node whose writes take a second hands over its leaderships and says why, but keeps its clients', (t) => {
+  const scenario = new Scenario();
+  const node = controllerOf(scenario);
+  const rule = scenario.disk(node).faults.add({ operations: ['write', 'sync'], effect: { kind: 'slow', ms: 1_000 } });
+  const leads = () => [...scenario.cluster.state.groups.values()].some(({ leader }) => leader === node);
+  scenario.wait(15_000);
+  t.like(entryOf(scenario, node), { alive: true, impaired: 'disk-slow' });
+  t.is(scenario.node(node).gauge('cluster_node_fault.disk-slow'), 1);
+  t.deepEqual([leads(), controllerOf(scenario) === node, ready(scenario)], [false, false, NODES]);
+  rule.remove();
+  scenario.until(leads);
+  t.is(entryOf(scenario, node)?.impaired, undefined);
+});
+
+test('a node names its hung disk in its status, even if there is no controller to record it', (t) => {
+  const scenario = new Scenario();
+  const node = controllerOf(scenario);
+  const [one = 0, other = 0] = NODES.filter((each) => each !== node);
+  scenario.cluster.network.cut(`n${one}`, `n${other}`);
+  named('hung disk')(scenario, node);
+  scenario.wait(FAILOVER_MS);
+  const { cluster } = scenario;
+  const operator = cluster.client('operator', scenario.node(node));
+  function* describe() {
+    const { nodes } = yield* cluster.call(operator, { call: 'describeCluster' });
+    t.is(nodes[node - 1]?.impaired, 'disk-stalled');
+  }
+  t.is(entryOf(scenario, node)?.impaired, undefined);
+  scenario.until(cluster.spawn(describe()));
+});
+
 test('slow disks change no leader, and a short cut sends no client away', (t) => {
   const scenario = new Scenario();
   const epochs = () => [...scenario.cluster.state.groups.values()].map(({ epoch }) => epoch);

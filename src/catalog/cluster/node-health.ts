@@ -4,7 +4,7 @@
  */
 import type { NodeId } from '../../model/ids.ts';
 import { type ClusterNode, type ClusterState, writeQuorum } from '../../model/metadata/cluster.ts';
-import { type Impairment, isDisabling } from '../../model/metadata/health.ts';
+import { type Impairment, isDisabling, isUsable } from '../../model/metadata/health.ts';
 
 export interface NodeObservations {
   readonly controller: NodeId;
@@ -31,7 +31,7 @@ export class NodeHealth {
   assess(state: ClusterState, observed: NodeObservations): (node: NodeId) => Verdict {
     const up = state.members.filter(observed.isAlive);
     const running: Running = new Map(up.map((node) => [node.id, observed.impairmentOf(node)]));
-    const sound = up.filter(({ id }) => running.get(id) === undefined);
+    const sound = up.filter(({ id }) => isUsable(running.get(id)));
     for (let links = this.#brokenLinks(sound, observed); links.length > 0; ) {
       const end = chooseEnd(state, links, running, observed.controller);
       running.set(end.id, 'link-broken');
@@ -39,7 +39,7 @@ export class NodeHealth {
     }
     return (node) => {
       const impaired = running.get(node);
-      return { alive: running.has(node) && (impaired === undefined || !canSpare(state, node, running)), impaired };
+      return { alive: running.has(node) && (isUsable(impaired) || !canSpare(state, node, running)), impaired };
     };
   }
 
@@ -88,7 +88,7 @@ function canSpare(state: ClusterState, node: NodeId, running: Running): boolean 
     if (!members.includes(node) || state.partitionsOf(id).size === 0) continue;
     if (members.length === 1 && isDisabling(running.get(node))) continue;
     const others = members.filter(
-      (other) => other !== node && running.has(other) && !running.get(other) && !rebuilding.includes(other),
+      (other) => other !== node && running.has(other) && isUsable(running.get(other)) && !rebuilding.includes(other),
     );
     // R8 lets one of two members continue alone.
     if (unclean || others.length < (members.length === 2 ? 1 : writeQuorum(members.length))) return false;

@@ -5,6 +5,7 @@ export const IMPAIRMENTS = {
   'disk-stalled': 'its disk does not complete writes in time',
   'disk-failing': 'writes to its disk fail',
   'disk-full': 'its disk is nearly full',
+  'disk-slow': 'its disk is very slow',
   'metadata-stale': 'it does not keep up with the metadata log',
   'link-broken': 'it cannot reach another live node',
 } as const;
@@ -24,6 +25,9 @@ export type Outage = keyof typeof OUTAGES;
 /** A node in this state cannot serve any client, whether or not the controller knows. A full disk still serves reads. */
 export const isDisabling = (cause: Outage | undefined): boolean =>
   cause === 'disk-stalled' || cause === 'disk-failing' || cause === 'metadata-stale';
+
+/** Whether the node can store replicas and serve clients as usual, even if it should not lead. */
+export const isUsable = (cause: Impairment | undefined): boolean => cause === undefined || cause === 'disk-slow';
 
 /** A newer node may report a cause that this release has no text for. */
 export const describeOutage = (cause: string): string => OUTAGES[cause as Outage] ?? cause;

@@ -4,7 +4,7 @@ import type { NodeId, PartitionId, TopicId } from '../ids.ts';
 import type { Topic } from '../topic.ts';
 import { type ClusterRecord, ClusterState } from './cluster.ts';
 import { Documents, type DocumentsRecord } from './documents.ts';
-import type { Outage } from './health.ts';
+import type { Impairment, Outage } from './health.ts';
 
 export type SharedRecord = ClusterRecord | DocumentsRecord;
 
@@ -42,6 +42,8 @@ export class ShardMetadata extends SharedMetadata {
   loaded = false;
   /** Set while the node sends its clients elsewhere. The rest of the metadata may then be out of date. */
   outage: Outage | null = null;
+  /** What the node reports about itself. Without a controller, the cluster state does not show it. */
+  impairment: Impairment | undefined;
   /** Returns undefined if the topic does not exist. Supplied by the metadata cache. */
   topic: (topic: string | TopicId) => Topic | undefined = () => undefined;
   /** Whether this shard has just lost its link to the node. Supplied by the metadata cache. */
