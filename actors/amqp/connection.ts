@@ -155,9 +155,9 @@ export class AmqpConnection implements PushHandler, ChannelOwner, LinkOwner {
     }
   }
 
-  interrupted(why: Interruption): void {
+  interrupted(why: Interruption, cause: string): void {
     if (why === 'shutdown' && this.#phase !== 'header')
-      this.#sendClose(reason('CONNECTION_FORCED', "broker forced connection closure with reason 'shutdown'"));
+      this.#sendClose(reason('CONNECTION_FORCED', `broker forced connection closure with reason 'shutdown': ${cause}`));
   }
 
   closed(): void {

@@ -30,7 +30,7 @@ export interface PushHandler extends Framing {
   /** Called once per turn before output is flushed, also when a write has completed. */
   afterTurn(): void;
   /** The last chance to send; the connection ends after this call. */
-  interrupted(why: Interruption): void;
+  interrupted(why: Interruption, reason: string): void;
   /** Called once, after the last frame, whichever side closed. */
   closed(reason: string): void;
   /** Frees shared resources after a stop or a crash. */
@@ -256,7 +256,7 @@ export class PushConnection implements Actor<Inbox>, Writer {
   }
 
   #interrupt(why: Interruption, reason: string): void {
-    if (this.open) this.#handler.interrupted(why);
+    if (this.open) this.#handler.interrupted(why, reason);
     this.end(reason);
   }
 

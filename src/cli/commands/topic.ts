@@ -4,7 +4,7 @@
 
 import { createInterface } from 'node:readline/promises';
 import { Command } from 'commander';
-import type { ReplicaReport } from '../../model/metadata/replicas.ts';
+import { NO_NODE, type ReplicaReport } from '../../model/metadata/replicas.ts';
 import type { Topic } from '../../model/topic.ts';
 import { showQuantity, showTime } from '../../model/units.ts';
 import type { DescribeTopicReply } from '../../requests/request.ts';
@@ -133,7 +133,14 @@ function describeText({ topic, partitions, placement }: Omit<DescribeTopicReply,
     const ranges = damaged.map(([first, last]) => `${first}..${last}`).join(', ');
     return { partition, begin, end, durable, bytes, segments, state: ranges === '' ? 'ok' : `damaged at ${ranges}` };
   });
-  const placed = rows.map((row, partition) => ({ partition, ...replicaColumns(placement?.[partition]), ...row }));
+  const placed = rows.map((row, partition) => ({
+    partition,
+    ...replicaColumns(placement?.[partition]),
+    ...row,
+    // Without a leader, the figures are those of one replica.
+    ...(placement?.[partition]?.leader === NO_NODE &&
+      row.state === 'ok' && { ...EMPTY_ROW, partition, state: 'no leader' }),
+  }));
   return [`${topic.name}, created ${new Date(topic.createdAt).toISOString()}`, ...settings, '', table(placed)].join(
     '\n',
   );
