@@ -126,16 +126,20 @@ function moveProgress(draft: Draft, { partition, epoch, moveVersion }: Command<'
 }
 
 function move(draft: Draft, moves: readonly RequestedMove[]): Fault | null {
+  // A rebalance has thousands of moves to the same few lists of replicas.
+  const groups = new Map<string, PartitionGroup>();
   for (const { partition, replicas } of moves) {
     const assignment = draft.assignment(partition);
     if (assignment === undefined) return fault('UNKNOWN_PARTITION', `partition ${partition} does not exist`);
-    const invalid = replicas && checkReplicas(draft, replicas);
-    if (invalid !== null) return invalid;
     // A cancellation keeps a pending change of durability.
     const current = draft.group(assignment.group);
     const { id, storage } = finalGroup(draft, assignment);
     const stays = replicas === null && storage === current.storage;
-    const destination = stays ? current : draft.groupFor(replicas ?? current.replicas, storage);
+    const key = `${storage} ${replicas ?? current.replicas}`;
+    const invalid = replicas === null || groups.has(key) ? null : checkReplicas(draft, replicas);
+    if (invalid !== null) return invalid;
+    const destination = stays ? current : (groups.get(key) ?? draft.groupFor(replicas ?? current.replicas, storage));
+    if (replicas !== null) groups.set(key, destination);
     if (destination.id !== id) draft.queueMove(assignment, destination.id);
   }
   return null;

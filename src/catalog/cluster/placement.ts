@@ -167,11 +167,12 @@ function perGroup<T>(compute: (group: PartitionGroup) => T): (group: PartitionGr
 /** Evens out the partitions of each replication factor and storage class over its layouts, copying little. */
 export function planRebalance(draft: Draft): RequestedMove[] {
   const classes = new Map<string, { partition: PartitionId; home: PartitionGroup }[]>();
+  const classOf = perGroup(({ storage, replicas }) => `${storage} ${replicas.length}`);
   for (const assignment of draft.base.assignments.values()) {
     const { partition } = assignment;
     const home = finalGroup(draft, assignment);
     // State logs are balanced separately, or they would make a node without topic data look busy.
-    const key = `${home.storage} ${home.replicas.length} ${partition < FIRST_USER_PARTITION}`;
+    const key = partition < FIRST_USER_PARTITION ? `state ${classOf(home)}` : classOf(home);
     if (!classes.has(key)) classes.set(key, []);
     classes.get(key)?.push({ partition, home });
   }
