@@ -1,5 +1,6 @@
 /** The clients of one partition in the cluster simulation, and the checks on what they observe. */
 import { crc32c } from '@node-rs/crc32';
+import { type PartitionRequest, type PartitionResponse, partitionAddress } from '../../../actors/partition/contract.ts';
 import { BATCH_HEADER_BYTES, batchesIn, readNextOffset } from '../../model/batch.ts';
 import { BatchBuilder } from '../../model/batch-builder.ts';
 import { id, type Offset, type PartitionId } from '../../model/ids.ts';
@@ -10,6 +11,7 @@ import type { Acks, ProduceRequest } from '../../requests/request.ts';
 import type { TopicIdPartition } from '../../requests/topic-id-partition.ts';
 import type { SimulatedClient } from './client.ts';
 import type { SimulatedCluster, Task } from './cluster.ts';
+import type { SimulatedClusterNode } from './node.ts';
 
 /** Key of the records sent with `acks: 'leader'`. A failover may lose them, and compaction removes most. */
 const ASYNC_KEY = 'async';
@@ -52,6 +54,37 @@ export class PartitionWorkload {
     if (end < this.#knownEnd) this.#violate(`the log ends at ${end}, but ${this.#knownEnd} was committed`);
     for (let offset = 0; offset < end; ) offset = yield* this.#fetch(client, offset);
     client.leave(false);
+  }
+
+  /** Reads each replica of a pair, so that unnoticed damage is repaired while the only other copy is still running. */
+  *readPair(): Task {
+    const cluster = this.#cluster;
+    const assigned = cluster.state.placementOf(this.id)?.assigned ?? [];
+    for (const node of cluster.nodes.filter((one) => assigned.length === 2 && assigned.includes(one.id))) {
+      for (let offset = 0, end = 1; offset < end; ) {
+        const log = yield* this.#ask(node, { type: 'describe', request: 0 });
+        if (log.type === 'described') [offset, end] = [Math.max(offset, log.begin), log.end];
+        const read = yield* this.#ask(node, {
+          type: 'read',
+          request: 0,
+          offset: id(offset),
+          bytesMax: MIB,
+          follower: true,
+        });
+        if (read.type === 'records' && read.next > offset) offset = read.next;
+        else yield* cluster.sleep(100);
+      }
+    }
+  }
+
+  *#ask(node: SimulatedClusterNode, request: PartitionRequest): Task<PartitionResponse> {
+    const responses: unknown[] = [];
+    yield (resume) =>
+      node.ask(partitionAddress(node.id, this.id), request, (response) => {
+        responses.push(response);
+        this.#cluster.world.clock.soon(resume);
+      });
+    return responses[0] as PartitionResponse;
   }
 
   /** Writes one record and commits one offset, without retries. Returns what failed, or null. */

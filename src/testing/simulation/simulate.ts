@@ -75,6 +75,11 @@ export function simulateCluster({
   }
   for (const workload of workloads) workload.stopping = true;
   finish(clients, 'the clients to finish');
+  settle();
+  finish(
+    workloads.map((workload) => cluster.spawn(workload.readPair())),
+    'both copies of each pair to be read',
+  );
   for (const node of cluster.nodes) {
     settle();
     if (cluster.violations.length > 0) break;
