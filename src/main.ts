@@ -13,6 +13,7 @@ const dependencies: Dependencies = {
   holderOf: async (folder) => (await import('../runtime/disk/lock.ts')).lockHolder(folder),
   runChaos: async (options) => (await import('./testing/chaos/run.ts')).runChaos(options),
   recoverQuorum: async (folder, apply) => (await import('./cluster/recover-quorum.ts')).recoverQuorum(folder, apply),
+  readFolderMetadata: async (folder) => (await import('./cluster/folder-metadata.ts')).readFolderMetadata(folder),
   startNode: async ({ settings, config }) => {
     const checked = (await loadSettings(settings, process.env, config)).settings;
     const { runNode } = await import('./node.ts');

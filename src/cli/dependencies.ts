@@ -6,6 +6,7 @@
 import type { Readable, Writable } from 'node:stream';
 import type { ChaosOptions, ChaosReport } from '../model/chaos.ts';
 import type { ListenerStatus } from '../model/listeners.ts';
+import type { Topic } from '../model/topic.ts';
 
 /** A setting's description for `--help`. */
 export interface SettingText {
@@ -92,6 +93,12 @@ export interface QuorumRecovery {
   readonly applied: boolean;
 }
 
+/** The cluster and its topics, as a node's data folder knows them. */
+export interface FolderMetadata {
+  readonly cluster: string;
+  readonly topics: readonly Topic[];
+}
+
 export interface Dependencies {
   readonly version: string;
   readonly settings: readonly SettingText[];
@@ -103,4 +110,6 @@ export interface Dependencies {
   startNode(flags: StartFlags): Promise<RunningNode>;
   runChaos(options: ChaosOptions): Promise<ChaosReport>;
   recoverQuorum(folder: string, apply: boolean): Promise<QuorumRecovery>;
+  /** Null if the folder has no readable metadata log. */
+  readFolderMetadata(folder: string): Promise<FolderMetadata | null>;
 }

@@ -5,8 +5,7 @@ import { crc32c } from '@node-rs/crc32';
 import { openFolder, replaceFileDurably } from '../../runtime/disk/data-directory.ts';
 import { NodeClock } from '../../runtime/platform/clock.ts';
 import { NodeRandom } from '../../runtime/platform/random.ts';
-import { decodeValue, encodeValue } from '../../runtime/transport/envelope.ts';
-import { Catalog } from '../catalog/catalog.ts';
+import { encodeValue } from '../../runtime/transport/envelope.ts';
 import { Draft } from '../catalog/cluster/draft.ts';
 import { nodeOfServer, serverIdOf } from '../catalog/cluster/voters.ts';
 import type { CatalogRecord } from '../catalog/record.ts';
@@ -20,10 +19,10 @@ import {
   frameRecord,
   METADATA_ID_PATH,
   METADATA_LOG_PATH,
-  readRecords,
   type StoredWrite,
 } from '../raft/file-format.ts';
 import { RaftLog } from '../raft/log.ts';
+import { readWrites, replayCatalog } from './folder-metadata.ts';
 
 /** Keeps the new entry's term apart from any term that the lost voters reached without this node. */
 const TERM_GAP = 1_000;
@@ -38,7 +37,7 @@ export async function recoverQuorum(path: string, apply: boolean): Promise<Quoru
   const { nodeId } = JSON.parse(readFileSync(join(path, 'node.json'), 'utf8'));
   const folder = await openFolder(path, { nodeId }, { clock: new NodeClock(), random: new NodeRandom() });
   try {
-    const writes = readRecords(readFileSync(file), crc32c)?.map((record) => decodeValue(record) as StoredWrite) ?? [];
+    const writes = readWrites(path);
     const log = new RaftLog(writes);
     const { lastIndex, lastTerm } = log;
     if (lastIndex === 0) throw new Error(`${file} is corrupt or empty; recover from another node`);
@@ -77,13 +76,4 @@ function skipIds(log: RaftLog, path: string): CatalogRecord[] {
   const draft = new Draft(catalog.shared.cluster);
   draft.info = { ...draft.info, nextEpoch: draft.info.nextEpoch + ID_GAP };
   return [{ type: 'ids', topic: catalog.nextTopic + ID_GAP, partition: next + ID_GAP }, ...draft.finish()];
-}
-
-/** The catalog after the entries up to `index`. */
-export function replayCatalog(log: RaftLog, index: number): Catalog {
-  const catalog = new Catalog();
-  const entries = log.contents.entries.slice(0, index - log.snapshot.index);
-  for (const { data } of [log.snapshot, ...entries])
-    for (const record of data?.length ? (decodeValue(data) as CatalogRecord[]) : []) catalog.apply(record);
-  return catalog;
 }

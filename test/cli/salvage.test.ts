@@ -55,7 +55,7 @@ async function read(topic: string, partition: number) {
   return messages;
 }
 
-test('committed records return to their partition once, and aborted and open transactions do not', async (t) => {
+test.serial('committed records return to their partition once, and aborted and open transactions do not', async (t) => {
   await client.admin().createTopic('orders', { partitions: 2 });
   await setAside('orders', 'orders', [
     inTransaction(1, 'committed'),
@@ -68,10 +68,10 @@ test('committed records return to their partition once, and aborted and open tra
   ]);
   t.regex(
     (await salvage('--topic', 'orders')).text,
-    /orders +1 +10 to 16 +2 .*1 more records of open.*Nothing was changed/s,
+    /orders +1 +10 to 16 +2 .*1 more records of open.*Nothing was published/s,
   );
   t.like(await salvage('--topic', 'orders', '--yes'), { code: 0 });
-  t.deepEqual(await salvage('--topic', 'orders', '--yes'), { code: 0, text: 'No records are set aside.\n' });
+  t.regex((await salvage('--topic', 'orders', '--yes')).text, /^No records (of orders )?are set aside/);
 
   const messages = await read('orders', 1);
   t.deepEqual(
@@ -88,7 +88,7 @@ test('committed records return to their partition once, and aborted and open tra
   t.true((await readdir(folder)).includes('orders.batches.salvaged'));
 });
 
-test('a damaged file is published up to the damage, into another topic, and the command says so', async (t) => {
+test.serial('a damaged file is published up to the damage, into another topic, and the command says so', async (t) => {
   await client.admin().createTopic('rescued', { partitions: 1 });
   const damaged = plain('damaged');
   damaged[damaged.length - 3] = 0;
@@ -102,9 +102,28 @@ test('a damaged file is published up to the damage, into another topic, and the 
   );
 });
 
-test('a file whose records are refused stays set aside', async (t) => {
+test.serial('a file whose records are refused stays set aside', async (t) => {
   await client.admin().createTopic('narrow', { partitions: 1 });
   await setAside('narrow', 'narrow', [plain('homeless')]);
   t.not((await salvage('--topic', 'narrow', '--yes')).code, 0);
   t.true((await readdir(folder)).includes('narrow.batches'));
+});
+
+test.serial('old values go back to a compacted topic only on request', async (t) => {
+  await client.admin().createTopic('prices', { partitions: 2, settings: { cleanup: 'compact' } });
+  await setAside('prices', 'prices', [plain('old')]);
+  t.regex((await salvage('--topic', 'prizes')).text, /No records of prizes are set aside, only of .*prices/);
+  t.regex((await salvage('--topic', 'prices', '--yes')).text, /prices is compacted/);
+  t.like(await salvage('--topic', 'prices', '--into', 'prices', '--yes'), { code: 0 });
+  t.true((await readdir(folder)).includes('prices.batches.salvaged'));
+});
+
+test.serial("another cluster's records are refused", async (t) => {
+  await client.admin().createTopic('foreign', { partitions: 2 });
+  await setAside('foreign', 'foreign', [plain('foreign')]);
+  const console = testConsole('', { CALLBOARD_SERVER: node.server });
+  const dependencies = { ...testDependencies(), readFolderMetadata: async () => ({ cluster: 'other', topics: [] }) };
+  t.is(await cli(['cluster', 'salvage', '--data', node.data, '--topic', 'foreign', '--yes'], dependencies, console), 4);
+  t.regex(console.err(), /belongs to cluster other/);
+  t.deepEqual(await read('foreign', 1), []);
 });

@@ -66,31 +66,61 @@ needs('ci').serial('records that were set aside raise an alert, and cluster salv
   t.notRegex(await run(server, `log verify ${settings.data}`), /is not a log file/);
 });
 
-needs('ci').serial('a node whose metadata the others have lost exits, and its topics can be copied back', async (t) => {
+needs('ci').serial('a node whose metadata the others have lost exits, and its records can be salvaged', async (t) => {
   const cluster = await startCluster();
   t.teardown(() => cluster.stop());
   const [node, { server }] = [cluster.node(1), cluster.node(2)];
   const { data } = node.settings;
-  await loseWrites(cluster, () => run(node.server, 'pub orders', 'first\nsecond\n'));
+  const salvage = `cluster salvage --data ${data}`;
+  const early = Array.from({ length: 300 }, (_, index) => `early-${index}`);
+  const lost = [...early.map((_, index) => `lost-${index}`), 'x'.repeat(400_000)];
+  await using client = await connect({ server: node.server });
+  const sendEach = async (values: string[]) => {
+    for (const value of values) await client.producer().send({ topic: 'orders', value });
+  };
+  for (const topic of ['orders', 'intact']) await client.admin().createTopic(topic, { partitions: 1 });
+  await sendEach(early);
+  await run(server, 'pub intact kept');
+  // The restart moves the early records from the journal to a segment.
+  await node.stop();
+  await cluster.restart(1);
+  await t.throwsAsync(run(server, `${salvage} --compare`), { message: /a node is running/ });
+  await loseWrites(cluster, async () => {
+    await client.admin().createTopic('new', { partitions: 1 });
+    await run(node.server, 'pub new', 'first\nsecond\n');
+    await sendEach(lost);
+  });
   await run(server, 'pub payroll salary');
+  await run(server, 'pub orders later');
   const before = await readdir(`${data}/partitions`);
   await node.start().catch(() => undefined);
   await until(() => node.pid === undefined);
-  t.regex(node.log, /this node has committed metadata.*so keep it/);
-  t.deepEqual(await readdir(`${data}/partitions`), before);
+  t.regex(node.log, /this node has committed metadata.*so keep it.*--compare/);
+  const after = await readdir(`${data}/partitions`);
+  t.deepEqual(
+    before.filter((name) => !after.includes(name)),
+    [],
+  );
+
+  t.regex(await run(server, salvage), /add --compare/);
+  const { files } = JSON.parse(await run(server, `${salvage} --compare --json`));
+  t.deepEqual(files.map(({ topic, records }: { topic: string; records: number }) => `${topic} ${records}`).sort(), [
+    'new 2',
+    `orders ${lost.length}`,
+  ]);
+  await t.throwsAsync(run(server, `${salvage} --yes`), { message: /no partition 0 of new/ });
+  await run(server, 'topic create new');
+  for (let runs = 0; runs < 2; runs++) await run(server, `${salvage} --compare --yes`);
+  t.deepEqual(await valuesIn(server, 'orders'), [...early, 'later', ...lost]);
+  t.deepEqual(await valuesIn(server, 'new'), ['first', 'second']);
 
   await run(server, `cluster recover --data ${data} --yes`);
   const port = await freePorts();
-  const alone = {
-    'cluster.join': `localhost:${port}`,
-    'cluster.advertised': `localhost:${port}`,
-    'cluster.port': port,
-  };
-  node.settings = { ...node.settings, ...alone, node: 1, 'cluster.token': 'another-token' };
+  const name = `localhost:${port}`;
+  const alone = { 'cluster.join': name, 'cluster.advertised': name, 'cluster.port': port, 'cluster.token': 'other' };
+  node.settings = { ...node.settings, ...alone, node: 1 };
   await cluster.restart(1);
   await until(() => run(node.server, 'cluster status'), { accept: (text) => text.match(/ down /g)?.length === 2 });
   await run(node.server, 'cluster recover --group all --yes');
-  await run(server, 'pub orders --input json', await run(node.server, 'sub orders -e --json'));
-  t.deepEqual((await valuesIn(server, 'orders')).sort(), ['first', 'second']);
-  t.deepEqual(await valuesIn(server, 'payroll'), ['salary']);
+  t.deepEqual(await valuesIn(node.server, 'orders'), [...early, ...lost], 'the folder runs as a cluster of its own');
 });

@@ -112,6 +112,7 @@ export function testDependencies(node: RunningNode = fakeNode(), started: unknow
     },
     runChaos: () => Promise.reject(new Error('not available in this test')),
     recoverQuorum: () => Promise.reject(new Error('not available in this test')),
+    readFolderMetadata: () => Promise.resolve(null),
     holderOf: () => Promise.resolve(null),
     startNode: (flags) => {
       started.push(flags);

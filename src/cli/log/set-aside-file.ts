@@ -1,12 +1,18 @@
 /** Reads a file of `set-aside/` one batch at a time, because it may be as large as a partition. */
 import { crc32c } from '../../client/checksum.ts';
+import { decompress } from '../../compression/compression.ts';
 import { decodeSetAsideHeader, type SetAsideHeader } from '../../log/format/set-aside.ts';
 import { BATCH_HEADER_BYTES, hasValidCrc, readBatchBytes, readProducerId, readRecordCount } from '../../model/batch.ts';
 import { isControl, isTransactional, readMarker } from '../../model/control.ts';
-import { KIB } from '../../model/limits.ts';
+import { KIB, MIB } from '../../model/limits.ts';
+import { openRecords, type Records } from '../../model/record.ts';
+import { CommandError, EXIT } from '../exit.ts';
 import type { LogFile } from './files.ts';
 
+/** A file with this ending no longer counts as set aside. */
+export const SALVAGED_SUFFIX = '.salvaged';
 const HEADER_BYTES_MAX = 4 * KIB;
+const RECORDS_BYTES_MAX = 128 * MIB;
 
 interface Place {
   readonly at: number;
@@ -52,6 +58,13 @@ export async function scanSetAside(file: LogFile): Promise<SetAsideContents | st
 }
 
 export const recordsIn = (places: readonly Place[]): number => places.reduce((sum, { records }) => sum + records, 0);
+
+/** @param where names the batch's place in an error. */
+export function openBatch(batch: Uint8Array, where: string): Records {
+  const opened = openRecords(batch, decompress, RECORDS_BYTES_MAX);
+  if (!opened.ok) throw new CommandError(EXIT.damaged, `${where}: ${opened.fault.message}`);
+  return opened.value;
+}
 
 async function batchAt(file: LogFile, at: number): Promise<Uint8Array | null> {
   const head = await file.range(at, at + BATCH_HEADER_BYTES);

@@ -129,6 +129,7 @@ async function run(
       Promise.resolve([{ key: 'data', value: path, text: path, from: 'default', where: 'default' }]),
     runChaos: () => Promise.reject(new Error('not available in this test')),
     recoverQuorum: () => Promise.reject(new Error('not available in this test')),
+    readFolderMetadata: () => Promise.resolve(null),
     holderOf: () => Promise.resolve(holder),
     startNode: () => Promise.reject(new Error('the log commands must not start a node')),
   };
