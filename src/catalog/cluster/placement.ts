@@ -35,8 +35,10 @@ function layouts(nodes: readonly ClusterNode[], replicas: number): NodeId[][] {
 /** Followers are a leader's next neighbours in other racks. In id order, each rack's first node would get nearly all. */
 function alternateRacks(nodes: readonly ClusterNode[]): ClusterNode[] {
   const ranks = new Map<ClusterNode, number>();
-  for (const rack of Map.groupBy(nodes, (node) => node.rack).values())
+  for (const name of new Set(nodes.map(({ rack }) => rack))) {
+    const rack = nodes.filter((node) => node.rack === name);
     for (const [index, node] of rack.entries()) ranks.set(node, index / rack.length);
+  }
   return nodes.toSorted((a, b) => (ranks.get(a) ?? 0) - (ranks.get(b) ?? 0));
 }
 
