@@ -25,7 +25,7 @@ needs('ci')('an operator adds a node, moves partitions to it, and drains and rem
   t.regex(await callboard('cluster throttle 0 --node 4'), /4 +0\/s +0\/s/);
   await callboard('partition move pair 0 --to 4,3 --no-wait');
   await until(() => admin.describeCluster(), { accept: ({ moves }) => moves[0]?.phase === 'copying' });
-  t.regex(await callboard('cluster status'), /pair +0 +1,2 +4,3 .* 0%\n\nMoves are throttled/);
+  t.regex(await callboard('cluster status'), /pair +0 +1,2 +4,3 .* 0 %\n\nMoves are throttled/);
   t.deepEqual(JSON.parse(await callboard('cluster throttle 2MiB/s --json')).throttles, [
     { send: 2 ** 21, receive: 2 ** 21 },
   ]);

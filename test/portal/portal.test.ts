@@ -5,6 +5,7 @@ import anyTest from 'ava';
 import fc from 'fast-check';
 import { startNode } from '../../src/node.ts';
 import { indentJson } from '../../src/portal/messages/decode.ts';
+import { startCluster } from '../../src/testing/index.ts';
 import { apiClient, basic } from '../support/http.ts';
 import { startFolder } from '../support/object-stores.ts';
 import { missing, needs } from '../support/optional.ts';
@@ -175,5 +176,26 @@ inBrowser('the forms for schemas, queues, delays, alerts and rights take effect'
   await visit('topics/jobs');
   await button('Details').click();
   await page.locator('.message').getByText('42', { exact: true }).waitFor();
+  t.deepEqual(problems, []);
+});
+
+needs('chromium', 'ci').serial('an operator throttles the moves of a cluster, and removes the throttle', async (t) => {
+  const cluster = await startCluster({ nodes: 1 });
+  t.teardown(() => cluster.stop());
+  const { adminUrl } = cluster.node(1);
+  const { page, visit, problems, close } = await openPortal(adminUrl);
+  t.teardown(close);
+  const throttles = async () => (await apiClient(adminUrl)('GET /cluster')).throttles;
+  await visit('cluster');
+  await page.getByRole('button', { name: 'Throttle', exact: true }).click();
+  await page.getByLabel(/^MiB per second/).fill('2.5');
+  await page.locator('dialog [type=submit]').click();
+  const row = page.getByRole('row').filter({ hasText: /Default.*2\.5/ });
+  await row.waitFor();
+  t.deepEqual(await throttles(), [{ send: 2_621_440, receive: 2_621_440 }]);
+  await row.getByRole('button', { name: 'Remove' }).click();
+  await page.locator('dialog [type=submit]').click();
+  await row.waitFor({ state: 'detached' });
+  t.is(await throttles(), undefined);
   t.deepEqual(problems, []);
 });

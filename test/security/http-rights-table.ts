@@ -138,6 +138,8 @@ const API: Record<string, HttpRow> = {
   'GET /cluster': [DESCRIBE],
   'GET /cluster/tree': [DESCRIBE],
   'POST /cluster/rebalance': [ALTER, STANDALONE],
+  'PUT /cluster/throttle': ['alterConfigs cluster', { body: { bytesPerSecond: 1_000 } }],
+  'DELETE /cluster/throttle': ['alterConfigs cluster'],
   'POST /cluster/nodes/:node/drain': [ALTER, STANDALONE],
   'DELETE /cluster/nodes/:node': [ALTER, STANDALONE],
   'PUT /topics/:topic/partitions/:partition/replicas': [
