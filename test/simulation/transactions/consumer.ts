@@ -18,10 +18,10 @@ export class Consumer {
   readonly records: string[] = [];
   /** The last response left nothing to read, and no transaction was open. */
   isAtEnd = false;
+  position = 0;
   readonly #run: Run;
   readonly #client: Client;
   readonly #place: TopicPartition;
-  #position = 0;
 
   constructor(run: Run, name: string, place: TopicPartition) {
     this.#run = run;
@@ -32,7 +32,7 @@ export class Consumer {
   /** Returns the new records. */
   *poll(): Task<string[]> {
     const { topic, partition } = this.#place;
-    const partitions = [{ partition, fetchOffset: this.#position, partitionMaxBytes: 2 * KIB }];
+    const partitions = [{ partition, fetchOffset: this.position, partitionMaxBytes: 2 * KIB }];
     const topics = [{ topic, topicId: NO_UUID, partitions }];
     const { error, response } = yield* this.#client.request(
       this.#place,
@@ -47,19 +47,19 @@ export class Consumer {
       },
       ({ errorCode, responses }) => errorCode || responses[0]?.partitions[0]?.errorCode,
     );
-    this.#run.check(error === 'NONE', `a fetch of partition ${partition} at ${this.#position} failed with ${error}`);
+    this.#run.check(error === 'NONE', `a fetch of partition ${partition} at ${this.position} failed with ${error}`);
     const part = response.responses[0]?.partitions[0];
     const aborted = (part?.abortedTransactions ?? []).toSorted((a, b) => a.firstOffset - b.firstOffset);
     const skipped = new Set<number | undefined>();
     const before = this.records.length;
     for (const batch of batchesIn(part?.records ?? new Uint8Array(0))) {
-      this.#position = readNextOffset(batch);
-      while ((aborted[0]?.firstOffset ?? this.#position) < this.#position) skipped.add(aborted.shift()?.producerId);
+      this.position = readNextOffset(batch);
+      while ((aborted[0]?.firstOffset ?? this.position) < this.position) skipped.add(aborted.shift()?.producerId);
       if (!isControl(batch)) {
         if (!skipped.has(readProducerId(batch))) this.#read(batch);
       } else if (readMarker(batch) === 'abort') skipped.delete(readProducerId(batch));
     }
-    this.isAtEnd = this.#position === part?.highWatermark;
+    this.isAtEnd = this.position === part?.highWatermark;
     return this.records.slice(before);
   }
 

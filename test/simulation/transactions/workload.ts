@@ -78,7 +78,9 @@ class Applications {
     const late = OUTPUTS.map((place) => new Consumer(run, 'late consumer', place));
     for (const consumer of late) run.cluster.spawn(this.#consume(consumer));
     yield* run.expectAll('partitions with a hanging transaction', () =>
-      OUTPUTS.map(({ partition }) => partition).filter((index) => !live[index]?.isAtEnd || !late[index]?.isAtEnd),
+      OUTPUTS.map(({ partition }) => partition).filter(
+        (index) => !late[index]?.isAtEnd || live[index]?.position !== late[index].position,
+      ),
     );
     const visible = new Tally();
     for (const [index, { records }] of late.entries()) {
