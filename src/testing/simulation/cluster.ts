@@ -21,7 +21,7 @@ export interface SimulatedClusterOptions
   readonly trace?: ((line: string) => void) | undefined;
 }
 
-const CALL_TIMEOUT_MS = 3_000;
+export const CALL_TIMEOUT_MS = 3_000;
 
 export class SimulatedCluster {
   readonly world: World;

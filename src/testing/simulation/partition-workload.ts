@@ -7,16 +7,17 @@ import { id, type Offset, type PartitionId } from '../../model/ids.ts';
 import { MIB } from '../../model/limits.ts';
 import { Records } from '../../model/record.ts';
 import type { Topic } from '../../model/topic.ts';
-import type { Acks, ProduceRequest } from '../../requests/request.ts';
+import type { Acks, ProduceRequest, Request } from '../../requests/request.ts';
 import type { TopicIdPartition } from '../../requests/topic-id-partition.ts';
 import type { SimulatedClient } from './client.ts';
-import type { SimulatedCluster, Task } from './cluster.ts';
+import { CALL_TIMEOUT_MS, type SimulatedCluster, type Task } from './cluster.ts';
 import type { SimulatedClusterNode } from './node.ts';
 
 /** Key of the records sent with `acks: 'leader'`. A failover may lose them, and compaction removes most. */
 const ASYNC_KEY = 'async';
 /** Large enough to bypass the journal. */
 const LARGE_VALUE = new Uint8Array(70_000);
+const REPAIR_MS = 500;
 
 export class PartitionWorkload {
   readonly id: PartitionId;
@@ -97,10 +98,25 @@ export class PartitionWorkload {
       return `a write to ${this.#name} failed: ${part?.fault.message ?? 'no response'}`;
     const offsets = [{ ...this.#address, offset: part.baseOffset }];
     const group = `probe-${part.baseOffset}`;
-    const [commit] = yield* this.#cluster.pipeline(client, [
-      { call: 'commit', group, member: '', epoch: -1, offsets } as const,
-    ]);
-    return commit && !commit.parts[0]?.fault ? null : `the coordinator of ${group} took no commit`;
+    const commit = { call: 'commit', group, member: '', epoch: -1, offsets } as const;
+    let failure = yield* this.#tryCommit(client, commit);
+    // The commit may be the first to read a state log that an earlier fault has damaged.
+    if (failure?.includes('waiting for a repair')) {
+      yield* this.#cluster.sleep(REPAIR_MS);
+      failure = yield* this.#tryCommit(client, commit);
+    }
+    return failure && `the coordinator of ${group} took no commit: ${failure}`;
+  }
+
+  *#tryCommit(client: SimulatedClient, commit: Request): Task<string | null> {
+    let failure: string | null = null;
+    yield (resume) =>
+      client.call(commit, CALL_TIMEOUT_MS, (outcome) => {
+        const isTaken = outcome.type === 'reply' && outcome.reply.call === 'commit' && !outcome.reply.parts[0]?.fault;
+        failure = isTaken ? null : JSON.stringify(outcome);
+        this.#cluster.world.clock.soon(resume);
+      });
+    return failure;
   }
 
   /** An idempotent producer that pipelines batches and retries each until it is acknowledged. */
