@@ -40,6 +40,7 @@ class RaftActor implements Actor<Inbox> {
   /** A loss that was found while running. */
   #loss: string | null = null;
   #writing = false;
+  #compaction: { readonly index: number; readonly data: Uint8Array; readonly dueAt: number } | null = null;
   #wantedVoters: readonly ServerId[] = [];
   #delivered: Pick<RaftUpdate, 'index' | 'term' | 'leader'> = { index: 0, term: -1, leader: null };
   #timer: Timer | null = null;
@@ -77,7 +78,7 @@ class RaftActor implements Actor<Inbox> {
         this.#wantedVoters = message.voters;
         break;
       case 'compact':
-        raft?.compact(message.index, message.data);
+        this.#compaction = { ...message, dueAt: this.#context.monotonic() + this.#init.cluster.failureTimeoutMs };
         break;
       case 'transferLeadership':
         raft?.transferLeadership();
@@ -101,6 +102,7 @@ class RaftActor implements Actor<Inbox> {
     }
     this.#wakeWithin(Math.min(raft.tick(), this.#init.cluster.failureTimeoutMs / 4));
     raft.reconfigure(this.#wantedVoters);
+    this.#compactIfDue(raft);
     const { write, messages } = raft.takeReady();
     const update = this.#takeUpdate(raft);
     const release = (): void => {
@@ -122,6 +124,15 @@ class RaftActor implements Actor<Inbox> {
     return { role, term, commit, leader, voters: log?.voters };
   }
 
+  /** A follower that is only an entry behind would otherwise need the snapshot, and loading a large one blocks its shard. */
+  #compactIfDue(raft: Raft): void {
+    if (this.#compaction === null) return;
+    const { index, data, dueAt } = this.#compaction;
+    if (raft.isAwaited(index) && this.#context.monotonic() < dueAt) return;
+    this.#compaction = null;
+    raft.compact(index, data);
+  }
+
   #loaded(stored: StoredRaft): void {
     const { directory = this.#init.cluster.registration.directory, writes, hasLostMarks } = stored;
     const loss = stored.loss ?? (hasLostMarks && !this.#isOnlyVoter(directory, writes) ? LOST_MARKS : null);
@@ -137,8 +148,9 @@ class RaftActor implements Actor<Inbox> {
    */
   #changeIdentity(loss: string, before: string, writes: readonly RaftWrite[] | null): void {
     const context = this.#context;
-    const { registration } = this.#init.cluster;
-    if (this.#isOnlyVoter(before, writes))
+    const { registration, seeds } = this.#init.cluster;
+    // What is left of the log may be from the cluster's first moments, when this node was its only voter.
+    if (seeds.length < 3 && this.#isOnlyVoter(before, writes))
       throw new FatalError(`${loss}, and no other node has a vote. ${ONLY_VOTER_ADVICE}`);
     context.count('replication_losses', 1);
     context.log.error({ loss }, 'this node has lost data; it neither votes nor leads until it has caught up');

@@ -136,6 +136,14 @@ export class Raft {
     this.log.install({ index, term, voters: this.log.votersAt(index), data, terms });
   }
 
+  /** Whether a follower that is responding has yet to store `index`. */
+  isAwaited(index: number): boolean {
+    const { timeoutMs, now } = this.#options;
+    const isBehind = ({ match, heardAt }: { match: number; heardAt: number }): boolean =>
+      match < index && now() - heardAt < timeoutMs;
+    return this.role === 'leader' && [...this.#progress.values()].some(isBehind);
+  }
+
   /** Returns the time in ms until the next election attempt, or infinity. */
   tick(): number {
     const { id, timeoutMs, jitterMs, random } = this.#options;

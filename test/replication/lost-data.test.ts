@@ -6,6 +6,7 @@ import { ENTRY_BYTES } from '../../src/log/format/entry.ts';
 import { decodeSetAsideHeader } from '../../src/log/format/set-aside.ts';
 import { batchesIn, readBaseOffset } from '../../src/model/batch.ts';
 import { id } from '../../src/model/ids.ts';
+import { BLOCK_BYTES } from '../../src/model/limits.ts';
 import { startFault } from '../../src/testing/simulation/faults.ts';
 import { outcomeOf, Scenario } from './scenario.ts';
 
@@ -330,4 +331,14 @@ test('a coordinator whose state log is damaged serves again after the repair', (
   scenario.until(cluster.spawn(fetchOffset()));
   t.is(committed, 5);
   t.true(scenario.logged(/repaired a segment/));
+});
+
+test("a first node whose metadata log is cut back to when it was the only voter takes the others' log", (t) => {
+  const scenario = new Scenario();
+  scenario.append(['kept']);
+  kill(scenario, 1);
+  scenario.disk(1).cut('metadata.log', 2 * BLOCK_BYTES);
+  scenario.heal();
+  t.true(scenario.logged(/n1 error this node has lost data/));
+  t.deepEqual(scenario.keys(1), ['kept']);
 });
