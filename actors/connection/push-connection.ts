@@ -5,14 +5,17 @@
  */
 import type { Actor, Address, Context, Drain, Lease, Message, Timer } from '../../runtime/actor.ts';
 import type { DiskError, Socket } from '../../runtime/ports.ts';
-import { FRAME_MS_MAX, HELLO_MS_MAX, MIB, WRITE_MS_MAX } from '../../src/model/limits.ts';
+import { FRAME_MS_MAX, HELLO_MS_MAX, KIB, MIB, WRITE_MS_MAX } from '../../src/model/limits.ts';
+import type { NewMessage } from '../../src/model/message.ts';
 import { OUTAGES } from '../../src/model/metadata/health.ts';
 import type { Request } from '../../src/requests/request.ts';
+import type { BatcherResponse } from '../batcher/contract.ts';
 import { CONNECTION_BYTES } from '../heap-budget.ts';
 import type { OutOfService } from '../metadata-cache/contract.ts';
 import { type Done, NO_HOLDS, type RequestContext } from '../requests/request-context.ts';
 import { type RequestServices, Requests, type RequestsMessage } from '../requests/requests.ts';
 import type { FrameBudget } from './frame-budget.ts';
+import { type BatcherWritable, type PublishReceiver, PushPublishes } from './push-publishes.ts';
 import { type Framing, PushReader } from './push-reader.ts';
 import { ResponseWriter, type Writer } from './response-writer.ts';
 
@@ -27,7 +30,7 @@ export interface PushHandler extends Framing {
   readonly busy: boolean;
   /** Handles a timer or another actor's message. Returning false passes it on to the request layer. */
   receive(message: Message, from: Address): boolean;
-  /** Called once per turn before output is flushed, also when a write has completed. */
+  /** Called once per turn before output is flushed. A turn follows every write of {@link BACKLOG_BYTES} or more. */
   afterTurn(): void;
   /** The last chance to send; the connection ends after this call. */
   interrupted(why: Interruption, reason: string): void;
@@ -54,6 +57,8 @@ export interface PushConnectionInit {
 
 type Inbox =
   | RequestsMessage
+  | BatcherResponse
+  | BatcherWritable
   | Drain
   | OutOfService
   | { readonly type: 'readable' }
@@ -65,6 +70,8 @@ const LINGER_MS_MAX = 3_000;
 const BUDGET_RETRY_MS = 250;
 /** Input is not parsed while this much output is waiting, so that a client that never reads cannot grow it. */
 const UNSENT_BYTES_MAX = 2 * MIB;
+/** A handler may hold back output once this much is unsent, so it gets a turn when that has been written. */
+const BACKLOG_BYTES = 16 * KIB;
 const NEVER = Number.POSITIVE_INFINITY;
 const READABLE: Inbox = { type: 'readable' };
 const TICK: Inbox = { type: 'tick' };
@@ -78,6 +85,7 @@ export class PushConnection implements Actor<Inbox>, Writer {
   readonly #reader: PushReader;
   readonly #writer = new ResponseWriter(this);
   #requests: Requests | null = null;
+  #publishes: PushPublishes | null = null;
   /** `ending`: writing the remaining output. `ended`: our side of the socket is closed. */
   #state: 'open' | 'ending' | 'ended' = 'open';
   #timer: Timer | null = null;
@@ -124,6 +132,13 @@ export class PushConnection implements Actor<Inbox>, Writer {
   send(views: readonly Uint8Array[], holds: readonly Lease[] = NO_HOLDS): void {
     if (this.open && views.length > 0) this.#writer.send(views, holds);
     else for (const hold of holds) hold.release();
+  }
+
+  /** Stores messages through the shard's batcher. Those for one partition keep the order of the calls. */
+  publish(messages: readonly NewMessage[], receiver: PublishReceiver): void {
+    this.context.count('requests', 1);
+    this.#publishes ??= new PushPublishes(this.context, this.services.meter);
+    this.#publishes.start(messages, receiver, this.context.monotonic());
   }
 
   /** Executes a request of the protocol-independent layer. `done` may be called synchronously. */
@@ -176,6 +191,16 @@ export class PushConnection implements Actor<Inbox>, Writer {
     switch (message.type) {
       case 'readable':
         break;
+      case 'published':
+        if (!this.#publishes?.answered(message)) this.#pass(message, from);
+        break;
+      case 'batcherWritable':
+        this.#publishes?.send();
+        break;
+      case 'down':
+        this.#publishes?.down(message);
+        this.#pass(message, from);
+        break;
       case 'written':
         if (message.error !== null) this.#writer.close();
         this.#writer.written();
@@ -185,6 +210,7 @@ export class PushConnection implements Actor<Inbox>, Writer {
       case 'tick':
         this.#timer?.cancel();
         this.#wakesAt = NEVER;
+        this.#publishes?.tick(this.context.monotonic());
         this.#requests?.tick(this.context.monotonic());
         break;
       case 'drain':
@@ -194,10 +220,14 @@ export class PushConnection implements Actor<Inbox>, Writer {
         this.#interrupt('shutdown', `the node is out of service: ${OUTAGES[message.outage]}`);
         break;
       default:
-        if (this.#handler.receive(message, from)) break;
-        if (this.#requests !== null) this.#requests.receive(message);
-        else (message as Message).lease?.release();
+        this.#pass(message, from);
     }
+  }
+
+  #pass(message: Message, from: Address): void {
+    if (this.#handler.receive(message, from)) return;
+    if (this.#requests !== null) this.#requests.receive(message as RequestsMessage);
+    else message.lease?.release();
   }
 
   afterTurn(): void {
@@ -206,8 +236,18 @@ export class PushConnection implements Actor<Inbox>, Writer {
     const wasPaused = this.#handler.paused;
     this.#handler.afterTurn();
     if (wasPaused && !this.#handler.paused) this.context.network.deliver(READABLE);
-    this.#writer.flush();
+    if (this.#writer.bytes > 0) this.#flush();
     if (this.open || !this.#finish(now)) this.#arm(now);
+  }
+
+  /** A small write usually completes at once, which saves the message for its completion. */
+  #flush(): void {
+    const hadBacklog = this.#writer.bytes >= BACKLOG_BYTES;
+    if (this.#writer.tryFlush(this.socket)) {
+      this.#requests?.written();
+      if (hadBacklog) this.context.network.deliver(READABLE);
+    }
+    this.#writer.flush();
   }
 
   write(views: readonly Uint8Array[]): void {
@@ -279,7 +319,7 @@ export class PushConnection implements Actor<Inbox>, Writer {
   #arm(now: number): void {
     const retryAt = this.#mutedUntil > now ? this.#mutedUntil : this.#reader.starved ? now + BUDGET_RETRY_MS : NEVER;
     const socketAt = this.open ? Math.min(this.#idleAt, this.#frameAt, this.#writeAt, retryAt) : this.#endAt;
-    const next = Math.min(socketAt, this.#requests?.nextDeadline ?? NEVER);
+    const next = Math.min(socketAt, this.#publishes?.nextDeadline ?? NEVER, this.#requests?.nextDeadline ?? NEVER);
     if (next >= this.#wakesAt) return;
     this.#timer?.cancel();
     this.#wakesAt = next;

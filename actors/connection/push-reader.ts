@@ -14,7 +14,7 @@ export interface Framing {
    * excessive size, it ends the connection and returns 0. May be called repeatedly for one frame.
    */
   measure(bytes: Uint8Array, at: number): number;
-  /** `bytes` never changes, so views stay valid. A view that is kept for long pins the whole read. */
+  /** `bytes` never changes, so views stay valid. A view that is kept for long pins the whole read or slab. */
   frame(bytes: Uint8Array, start: number, end: number): void;
 }
 
@@ -24,6 +24,22 @@ const QUEUED_BYTES_MAX = 16 * KIB;
 const CHUNK_OVERHEAD_BYTES = 128;
 /** Larger partial frames are charged to the listener's frame budget. */
 const UNBUDGETED_BYTES_MAX = 4 * KIB;
+
+const SLAB_BYTES = 8 * KIB;
+
+/** Small reads of all connections share a buffer, because allocating one for each costs more than handling its frame. */
+let slab = new Uint8Array(0);
+let slabUsed = 0;
+
+function copyToSlab(chunk: Uint8Array): Uint8Array {
+  if (slabUsed + chunk.length > slab.length) {
+    slab = new Uint8Array(Buffer.allocUnsafeSlow(SLAB_BYTES).buffer);
+    slabUsed = 0;
+  }
+  slab.set(chunk, slabUsed);
+  slabUsed += chunk.length;
+  return slab.subarray(slabUsed - chunk.length, slabUsed);
+}
 
 export class PushReader implements SocketHandlers, PartialFrame {
   readonly #socket: Socket;
@@ -57,7 +73,9 @@ export class PushReader implements SocketHandlers, PartialFrame {
 
   data(chunk: Uint8Array): void {
     if (this.#ended || chunk.length === 0) return;
-    this.#chunks.push(new Uint8Array(chunk));
+    // Input that queues up would pin a slab for each read.
+    const isShared = this.#chunks.length === 0 && chunk.length <= SLAB_BYTES / 4;
+    this.#chunks.push(isShared ? copyToSlab(chunk) : new Uint8Array(chunk));
     this.#queuedBytes += chunk.length + CHUNK_OVERHEAD_BYTES;
     this.#regulate();
     this.#wake();
