@@ -1,0 +1,48 @@
+/** Measures the actor messages and heap allocation that a load costs a node. Neither depends on the machine's speed. */
+import { type NodeOptions, TestNode } from './node.ts';
+import { until } from './until.ts';
+
+export interface Cost {
+  readonly messages: number;
+  /** Allocated on the heaps of the worker threads. */
+  readonly bytes: number;
+}
+
+const PROBE = new URL('cost-probe.ts', import.meta.url).href;
+
+export const startMeasuredNode = (options: NodeOptions = {}): Promise<TestNode> =>
+  TestNode.start({ shards: 1, ...options, preload: PROBE });
+
+async function totals(node: TestNode): Promise<Cost> {
+  const reports = (): string[] => node.output.match(/(?<=^allocated )\d+$/gm) ?? [];
+  const before = reports().length;
+  process.kill(node.pid, 'SIGUSR2');
+  await until(() => reports().length > before);
+  const metrics = await (await fetch(`http://127.0.0.1:${node.adminPort}/metrics`)).text();
+  const counts = metrics.match(/(?<=^callboard_actor_messages_total\S* )\S+$/gm) ?? [];
+  return { messages: counts.reduce((sum, count) => sum + Number(count), 0), bytes: Number(reports().at(-1)) };
+}
+
+/**
+ * Runs `load` several times and returns the lowest cost per operation, because compilation and background work only add.
+ * @param load performs `operations` operations and waits for them.
+ */
+export async function costOf(
+  node: TestNode,
+  operations: number,
+  load: () => Promise<unknown>,
+  rounds = 4,
+): Promise<Cost> {
+  let least: Cost = { messages: Number.POSITIVE_INFINITY, bytes: Number.POSITIVE_INFINITY };
+  let before = await totals(node);
+  for (let round = 0; round < rounds; round++) {
+    await load();
+    const after = await totals(node);
+    least = {
+      messages: Math.min(least.messages, (after.messages - before.messages) / operations),
+      bytes: Math.min(least.bytes, (after.bytes - before.bytes) / operations),
+    };
+    before = after;
+  }
+  return least;
+}
