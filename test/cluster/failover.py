@@ -66,3 +66,5 @@ report({
     "reordered": reordered,
     "offset": outsider.committed([TopicPartition("orders", 0)])[0].offset,
 })
+for client in (outsider, transactional, producer):
+    client.close()

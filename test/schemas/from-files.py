@@ -103,3 +103,5 @@ results = {
 nested = ProtobufSerializer(Line, new_client(), MODES["lookup"])(line, SerializationContext("protobuf-lookup", "value"))
 results["protobuf-lookup"]["error"] = results["protobuf-lookup"]["error"] or send("protobuf-lookup", nested)[0]
 print(json.dumps(results))
+producer.close()
+consumer.close()

@@ -53,3 +53,5 @@ results = [
     ),
 ]
 print(json.dumps(results))
+producer.close()
+consumer.close()

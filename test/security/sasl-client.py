@@ -15,3 +15,6 @@ for config in json.loads(sys.argv[1]):
     while not outcomes:
         producer.poll(0.05)
     print(outcomes[0].name() if outcomes[0] else "ok")
+    # A producer that is still reconnecting can crash the interpreter's exit. Closing waits for unsent records.
+    producer.purge()
+    producer.close()
