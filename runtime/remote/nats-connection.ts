@@ -1,8 +1,8 @@
-/** A NATS client connection that reconnects on demand and drops what is published meanwhile. The only user of `nats`. */
-import { isIP, Socket } from 'node:net';
-import { type NatsConnection as Client, type ConnectionOptions, connect, Events } from 'nats';
+/** A NATS client connection that reconnects on demand and drops what is published meanwhile. */
+import { isIP } from 'node:net';
 import { formatHostPort, parseHostPort } from '../../src/model/host-port.ts';
 import { limitedLookup } from './host-lookups.ts';
+import { type NatsClient as Client, type ConnectionOptions, connect, Events, publish } from './nats-client.ts';
 import { PEER_FRAME_BYTES_MAX } from './peer-transport.ts';
 import type { Warn } from './rate-limited-log.ts';
 
@@ -12,7 +12,6 @@ const RECONNECT_BY_NAME_MS = 500;
 const NATS_PORT = 4222;
 const CONNECT_TIMEOUT_MS = 2_000;
 const PINGS_UNANSWERED_MAX = 4;
-const COPIED_BYTES_MAX = 8 * 1024;
 
 /** Shared by the connections of this thread. */
 const lookUp = limitedLookup();
@@ -21,6 +20,7 @@ const addressOf = (server: string): { host: string; port?: number | undefined } 
 
 export interface NatsConnectionOptions {
   readonly client: Pick<ConnectionOptions, 'servers' | 'token' | 'user' | 'pass' | 'tls' | 'pingInterval'>;
+  /** A payload is only valid during the call. */
   readonly subscriptions?: Readonly<Record<string, (subject: string, payload: Uint8Array) => void>>;
   /** The connection was lost or could not be established. */
   readonly disconnected: (reason: string) => void;
@@ -43,8 +43,7 @@ export class NatsConnection {
   publish(subject: string, payload: Uint8Array, reply?: string): void {
     const client = this.#client;
     if (client === null || client.isClosed()) void this.#run();
-    else if (payload.length <= COPIED_BYTES_MAX || !publishInPlace(client, subject, payload, reply))
-      client.publish(subject, payload, reply ? { reply } : undefined);
+    else publish(client, subject, payload, reply);
   }
 
   close(): void {
@@ -107,19 +106,22 @@ export class NatsConnection {
     const { client: options, subscriptions = {}, warn } = this.#options;
     const { host, port = NATS_PORT } = addressOf(server);
     const addresses = (await lookUp(host)).map((address) => formatHostPort(address, port));
-    const client = await connect({
-      ...options,
-      servers: this.#dialsByName(server) ? server : addresses,
-      ...(options.tls && { tls: { ...options.tls, ...(isIP(host) === 0 && { servername: host }) } }),
-      name: 'callboard',
-      // The client's own reconnect would buffer frames of sessions that have ended.
-      reconnect: false,
-      // Its own resolver ignores the hosts file.
-      resolve: false,
-      noRandomize: true,
-      timeout: CONNECT_TIMEOUT_MS,
-      maxPingOut: PINGS_UNANSWERED_MAX,
-    });
+    const client = await connect(
+      {
+        ...options,
+        servers: this.#dialsByName(server) ? server : addresses,
+        ...(options.tls && { tls: { ...options.tls, ...(isIP(host) === 0 && { servername: host }) } }),
+        name: 'callboard',
+        // The client's own reconnect would buffer frames of sessions that have ended.
+        reconnect: false,
+        // Its own resolver ignores the hosts file.
+        resolve: false,
+        noRandomize: true,
+        timeout: CONNECT_TIMEOUT_MS,
+        maxPingOut: PINGS_UNANSWERED_MAX,
+      },
+      this.#options.subscriptions !== undefined,
+    );
     const payloadMax = client.info?.max_payload ?? 0;
     if (payloadMax < PEER_FRAME_BYTES_MAX) {
       await client.close();
@@ -159,25 +161,4 @@ export class NatsConnection {
     this.#client = next;
     await old.drain();
   }
-}
-
-interface ClientInternals {
-  readonly protocol?: { readonly transport?: { readonly socket?: unknown }; flushPending?(): void };
-}
-
-/**
- * The client's `publish` copies each payload into a new buffer, which keeps the garbage collector busy. This writes to
- * its socket instead. The socket is undocumented, so the result is false if it is not found.
- */
-function publishInPlace(client: Client, subject: string, payload: Uint8Array, reply: string | undefined): boolean {
-  const { protocol } = client as ClientInternals;
-  const socket = protocol?.transport?.socket;
-  if (!(socket instanceof Socket) || !socket.writable || protocol?.flushPending === undefined) return false;
-  socket.cork();
-  protocol.flushPending();
-  socket.write(`PUB ${reply ? `${subject} ${reply}` : subject} ${payload.length}\r\n`);
-  socket.write(payload);
-  socket.write('\r\n');
-  socket.uncork();
-  return true;
 }

@@ -1,6 +1,7 @@
 /**
  * `npm run bench:cluster -- [--warm-ups 5] [--rounds 3] [--records 300000] [--only embedded,nats-server,kafka]`
  * compares three replicas with Kafka's. It needs nats-server, Python with confluent-kafka, and the tools of `bench:kafka`.
+ * `--throughput` leaves out the failovers and the idle partitions.
  */
 import { execFile } from 'node:child_process';
 import { homedir } from 'node:os';
@@ -8,7 +9,7 @@ import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { parseArgs, promisify } from 'node:util';
 import kafkajs from 'kafkajs';
-import { install } from '../kafka/tools.ts';
+import { install, installPerformance } from '../kafka/tools.ts';
 import { short, showSpread, spread, table } from '../stats.ts';
 import { cpuSecondsOf, memoryMib } from '../usage.ts';
 import { type BenchCluster, callboard, kafka } from './clusters.ts';
@@ -20,9 +21,11 @@ const { values } = parseArgs({
     rounds: { type: 'string', default: '3' },
     records: { type: 'string', default: '300000' },
     only: { type: 'string', default: 'embedded,nats-server,kafka' },
+    throughput: { type: 'boolean', default: false },
   },
 });
-const tools = install(join(homedir(), '.cache', 'callboard-bench'), console.error);
+const toolsFolder = join(homedir(), '.cache', 'callboard-bench');
+const loadGenerator = installPerformance(toolsFolder, console.error);
 const execute = promisify(execFile);
 const cpuOf = (pids: number[]) => pids.reduce((sum, pid) => sum + cpuSecondsOf(pid), 0);
 
@@ -43,9 +46,10 @@ async function produce(cluster: BenchCluster) {
   // Kafka leaves its data in the page cache, and writing that back would slow the next run.
   await execute('sync');
   const before = cpuOf(cluster.pids());
+  const natsBefore = cpuOf(cluster.pids().slice(3));
   const load = ['-P', '-b', cluster.brokers.join(), '-t', 'load', '-s', '1024', '-a', '-1', '-q', '-X', 'linger.ms=5'];
   // The tool sometimes miscounts its sends and exits with 1, so its delivery report decides.
-  const { stdout, stderr } = await execute(tools.performance, [...load, '-c', values.records]).catch((error) => error);
+  const { stdout, stderr } = await execute(loadGenerator, [...load, '-c', values.records]).catch((error) => error);
   const rate = new RegExp(`${values.records} delivered .*, 0 failed\\) in \\d+ms: (\\d+) msgs/s`).exec(stdout)?.[1];
   if (rate === undefined) throw new Error(`${cluster.name}: ${stdout}${stderr}`);
   // A majority acknowledges, so the third replica may still be copying. That work counts too.
@@ -54,7 +58,12 @@ async function produce(cluster: BenchCluster) {
     await sleep(500);
     [previous, used] = [used, cpuOf(cluster.pids())];
   }
-  return { mibPerSecond: Number(rate) / 1024, cpuPerGb: (used - before) / (Number(values.records) * 1024e-9) };
+  const gigabytes = Number(values.records) * 1024e-9;
+  return {
+    mibPerSecond: Number(rate) / 1024,
+    cpuPerGb: (used - before) / gigabytes,
+    natsCpuPerGb: (cpuOf(cluster.pids().slice(3)) - natsBefore) / gigabytes,
+  };
 }
 
 async function ackGaps(cluster: BenchCluster) {
@@ -93,7 +102,10 @@ const names = values.only.split(',');
 const entries: { cluster: BenchCluster; runs: Awaited<ReturnType<typeof produce>>[] }[] = [];
 try {
   for (const name of names)
-    entries.push({ cluster: await (name === 'kafka' ? kafka(tools) : callboard(name)), runs: [] });
+    entries.push({
+      cluster: await (name === 'kafka' ? kafka(install(toolsFolder, console.error)) : callboard(name)),
+      runs: [],
+    });
   for (const { cluster } of entries) await createTopic(cluster, 'load', 6);
   for (let round = 1 - Number(values['warm-ups']); round <= Number(values.rounds); round++) {
     for (const { cluster, runs } of entries) {
@@ -104,13 +116,31 @@ try {
   }
   const rows: string[][] = [];
   for (const { cluster, runs } of entries.toReversed()) {
-    const columns = [runs.map((run) => run.mibPerSecond), runs.map((run) => run.cpuPerGb), await ackGaps(cluster)];
+    const columns = [
+      runs.map((run) => run.mibPerSecond),
+      runs.map((run) => run.cpuPerGb),
+      runs.map((run) => run.natsCpuPerGb),
+    ];
+    if (!values.throughput) columns.push(await ackGaps(cluster));
     rows.unshift([cluster.name, ...columns.map((column) => showSpread(spread(column)))]);
     await cluster.stop();
   }
-  console.log(table(['Three replicas', 'MiB/s', 'Server CPU s/GB', 'Ack gap, ms'], rows));
+  console.log(
+    table(
+      [
+        'Three replicas',
+        'MiB/s',
+        'Server CPU s/GB',
+        'Of which nats-server',
+        ...(values.throughput ? [] : ['Ack gap, ms']),
+      ],
+      rows,
+    ),
+  );
 } finally {
   await Promise.all(entries.map(({ cluster }) => cluster.stop()));
 }
-const idleRows = await Promise.all(names.filter((name) => name !== 'kafka').map(idle));
-console.log(`\n${table(['10,000 idle partitions', '% of a core per node', 'Largest node, MiB'], idleRows)}`);
+if (!values.throughput) {
+  const idleRows = await Promise.all(names.filter((name) => name !== 'kafka').map(idle));
+  console.log(`\n${table(['10,000 idle partitions', '% of a core per node', 'Largest node, MiB'], idleRows)}`);
+}

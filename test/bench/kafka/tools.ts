@@ -31,7 +31,7 @@ export function install(into: string, say: (text: string) => void): Tools {
   mkdirSync(folder, { recursive: true });
   once(folder, 'broker', say, (target) => maven(target, brokerPom()));
   const clients = installClients(folder, say);
-  once(folder, 'librdkafka', say, buildPerformance);
+  const performance = installPerformance(folder, say);
   const latency = join(folder, 'latency');
   run('go', ['build', '-o', latency, '.'], { cwd: import.meta.dirname });
   const senders = join(folder, 'senders');
@@ -42,11 +42,18 @@ export function install(into: string, say: (text: string) => void): Tools {
     folder,
     broker: join(folder, 'broker', '*'),
     clients,
-    performance: join(folder, 'librdkafka', 'rdkafka_performance'),
+    performance,
     latency,
     senders,
     logging,
   };
+}
+
+/** @returns the path of rdkafka_performance. */
+export function installPerformance(folder: string, say: (text: string) => void): string {
+  mkdirSync(folder, { recursive: true });
+  once(folder, 'librdkafka', say, buildPerformance);
+  return join(folder, 'librdkafka', 'rdkafka_performance');
 }
 
 /** @returns the class path of the Java client and of Kafka's command line tools. */
