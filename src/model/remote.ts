@@ -68,10 +68,17 @@ export interface RemoteRecords {
   readonly next: Offset;
 }
 
+/** Counts the borrowers of a piece of shared memory. The owner sets it to 0 before it reuses the memory. */
+export type Loan = Int32Array;
+
+/** Returns false if the memory was taken back, in which case everything that was read from it must be discarded. */
+export const returnLoan = (loan: Loan | undefined): boolean => loan === undefined || Atomics.sub(loan, 0, 1) > 0;
+
 export interface RemoteResults {
   sync: RemoteHead;
   trim: RemoteHead;
-  read: RemoteRecords;
+  /** With a loan, the bytes are a view of the service's memory. */
+  read: RemoteRecords & { readonly loan?: Loan };
   find: { readonly offset: Offset; readonly timestamp: number } | null;
 }
 

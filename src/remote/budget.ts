@@ -8,10 +8,6 @@ export class TransferBudget {
     this.#bytesMax = bytesMax;
   }
 
-  get isFull(): boolean {
-    return this.#waiting.length > 0;
-  }
-
   async run<T>(bytes: number, transfer: () => Promise<T>): Promise<T> {
     await new Promise<void>((start) => {
       this.#waiting.push({ bytes, start });

@@ -28,7 +28,7 @@ import { openStore } from './stores/open.ts';
 import { type ObjectStore, putVerified, StoreError } from './stores/store.ts';
 import { RemoteWriter } from './writer.ts';
 
-/** The share of the node's memory for the read cache, and again for uploads. */
+/** The share of the node's memory for the download ring, and again for uploads. */
 const MEMORY_SHARE = 1 / 32;
 /** An upload holds its batches, the object, and the copy that is read back. */
 const UPLOAD_COPIES = 3;
@@ -155,8 +155,8 @@ export class RemoteService {
         this.#writer.sync(call),
       );
     const records = await this.#reader.read(call.head, call.offset, call.bytesMax);
-    // Posting a view copies its whole buffer.
-    return 2 * records.bytes.length > records.bytes.buffer.byteLength
+    // Posting a view copies its whole buffer, unless that is shared.
+    return records.loan !== undefined || 2 * records.bytes.length > records.bytes.buffer.byteLength
       ? records
       : { ...records, bytes: new Uint8Array(records.bytes) };
   }

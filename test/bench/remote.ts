@@ -1,18 +1,24 @@
 /**
  * Reads a tiered topic from SeaweedFS with a Kafka client, checks every byte, and compares the rate with a plain download.
- * Needs `weed` and `kcat`. The argument is the topic's size in MiB.
+ * Needs `weed` and `kcat`. The arguments are the topic's size in MiB, which must be far above the broker's 32 MiB of
+ * cache, and the number of alternating rounds.
  */
 import assert from 'node:assert/strict';
 import { execFileSync, spawn } from 'node:child_process';
 import { MIB } from '../../src/model/limits.ts';
 import { contentOf, numbered, offloaded, range, startBroker, VALUE_BYTES } from '../remote/harness.ts';
 import { startSeaweed } from '../support/object-stores.ts';
+import { short, showSpread, spread, table } from './stats.ts';
+import { cpuSecondsOf, memoryMib } from './usage.ts';
 
 const sizeMib = Number(process.argv[2] ?? 512);
+const rounds = Number(process.argv[3] ?? 3);
+const gigabytes = (sizeMib * MIB) / 1e9;
 const PER_MIB = MIB / VALUE_BYTES;
 const server = await startSeaweed();
 const { settings, store } = server;
 const { client, node, data, stop } = await startBroker({ ...settings, 'remote.intervalMs': 5_000 });
+const pid = node.pid as number;
 
 /** `transfer` returns the bytes that it moved. */
 async function mibPerSecond(transfer: () => Promise<number>): Promise<number> {
@@ -64,6 +70,7 @@ try {
   await client
     .admin()
     .createTopic('cold', { settings: { tiered: true, segmentBytes: 16 * MIB, localRetentionBytes: 0 } });
+  const cpuBefore = cpuSecondsOf(pid);
   const producer = client.producer();
   for (let mib = 0; mib < sizeMib; mib += 4)
     await producer.sendBatch(
@@ -73,12 +80,19 @@ try {
   console.log(
     `${sizeMib} MiB written, ${Number.parseInt(String(execFileSync('du', ['-sm', data])), 10)} MiB on local disk`,
   );
-  const cold = await mibPerSecond(consume);
-  console.log(
-    `cold read, verified: ${cold} MiB/s; resident memory: ${String(execFileSync('ps', ['-o', 'rss=', String(node.pid)])).trim()} KiB`,
-  );
-  const plain = await mibPerSecond(download);
-  console.log(`plain download: ${plain} MiB/s; ratio: ${(cold / plain).toFixed(2)}`);
+  console.log(`writing and uploading: ${short((cpuSecondsOf(pid) - cpuBefore) / gigabytes)} CPU s/GB in the broker`);
+  const runs: number[][] = [];
+  for (let round = 1; round <= rounds; round++) {
+    const before = cpuSecondsOf(pid);
+    const cold = await mibPerSecond(consume);
+    const cpu = (cpuSecondsOf(pid) - before) / gigabytes;
+    const plain = await mibPerSecond(download);
+    console.error(`round ${round}: cold read ${cold} MiB/s at ${short(cpu)} CPU s/GB, download ${plain} MiB/s`);
+    runs.push([cold, plain, cold / plain, cpu]);
+  }
+  const columns = ['Cold read, verified, MiB/s', 'Plain download, MiB/s', 'Ratio', 'Broker CPU s/GB'];
+  console.log(table(columns, [columns.map((_, at) => showSpread(spread(runs.map((run) => run[at] as number))))]));
+  console.log(`The broker's resident memory: ${short(memoryMib(pid, 'VmRSS'))} MiB`);
 } finally {
   await stop();
   await server.stop();

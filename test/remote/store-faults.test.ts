@@ -62,6 +62,23 @@ test('S3: a request is signed again with the clock of the store, and carries the
   t.is(String(await store.get('a/b')), 'session');
 });
 
+for (const kind of ['S3', 'HDFS'])
+  test(`${kind}: a download into given memory starts over after a broken or stalled response`, async (t) => {
+    let requests = 0;
+    const listener: RequestListener = (_request, response) => {
+      response.writeHead(206, { 'content-length': 6 });
+      if (++requests === 1) response.write('xxx', () => response.destroy());
+      else if (requests === 2) response.write('yyyy');
+      else response.end('intact');
+    };
+    const flags =
+      kind === 'S3' ? await s3(t, listener) : { 'remote.url': `webhdfs://${await serve(t, listener)}/root` };
+    const store = await open(t, { ...flags, 'remote.timeoutMs': 2_000 });
+    const memory = Buffer.alloc(7, '.');
+    t.is(String(await store.get('a/b', [10, 6], memory)), 'intact');
+    t.is(String(memory), 'intact.');
+  });
+
 test('a store that does not answer does not hold up the start for its timeout', async (t) => {
   const node = await startNode({ engine: 'memory', ...(await s3(t, () => {})), 'remote.timeoutMs': 600_000 });
   t.is((await fetch(`http://127.0.0.1:${node.admin.port}/health/ready`).finally(node.stop)).status, 200);

@@ -45,6 +45,16 @@ for (const [name, start, ...all] of STORES) {
     t.true((await store.get('a/b/one')).equals(bytes));
     t.deepEqual(await store.get('a/b/one', [5, 7]), bytes.subarray(5, 12));
     t.deepEqual(await store.get('a/b/one', [bytes.length - 2, 7]), bytes.subarray(-2));
+    const memory = Buffer.from(new SharedArrayBuffer(4 * MIB));
+    const into = memory.subarray(1, -1);
+    for (const [range, expected] of [
+      [[MIB, into.length], bytes.subarray(MIB, MIB + into.length)],
+      [[bytes.length - 2, 7], bytes.subarray(-2)],
+      [undefined, bytes.subarray(0, into.length)],
+    ] as const) {
+      const result = await store.get('a/b/one', range, into);
+      t.true(result.equals(expected) && result.buffer === memory.buffer && memory[0] === 0 && memory.at(-1) === 0);
+    }
     t.deepEqual(await store.list('a/b'), ['one']);
     for (const key of ['a/b/one', 'a/b/one', 'a/b']) await store.delete(key);
     t.like(await t.throwsAsync(store.get('a/b/one')), { kind: 'missing' });

@@ -3,6 +3,7 @@ import type { Address, Context } from '../../../runtime/actor.ts';
 import { newestTime } from '../../../src/log/partition/reading.ts';
 import { copyBytes } from '../../../src/model/copy.ts';
 import { type Fault, fault } from '../../../src/model/faults.ts';
+import { type RemoteResults, returnLoan } from '../../../src/model/remote.ts';
 import type { Continuation } from '../../messaging/continuation.ts';
 import type { PartitionRequest, PartitionResponse } from '../contract.ts';
 import type { Parts } from '../parts.ts';
@@ -35,17 +36,27 @@ export class TierRequests {
     const { head } = this.#tier;
     if (offset < log.firstOffset || offset >= this.#localBegin) return false;
     this.#tier.call({ type: 'read', head, offset, bytesMax }, (result) => {
-      if (offset < log.firstOffset) return reads.read(message, from);
-      if (!result.ok && head.root !== this.#tier.head.root && result.fault.code === 'STORAGE_FAILED')
-        return reads.readNothing(message, from);
-      if (!result.ok) return this.#refuse(message, from, result.fault);
-      const lease = this.#context.lease(result.value.bytes.length);
-      if (lease === null)
-        return this.#refuse(message, from, fault('OVERLOADED', 'no memory is free for a remote read'));
-      copyBytes(lease.bytes, 0, result.value.bytes);
-      reads.replyRecords(message, from, { bytes: lease.bytes, lease, next: result.value.next }, result.value.aborted);
+      if (offset < log.firstOffset) {
+        if (result.ok) returnLoan(result.value.loan);
+        reads.read(message, from);
+      } else if (result.ok) this.#reply(message, from, result.value);
+      else if (head.root !== this.#tier.head.root && result.fault.code === 'STORAGE_FAILED')
+        reads.readNothing(message, from);
+      else this.#refuse(message, from, result.fault);
     });
     return true;
+  }
+
+  #reply(message: Request<'read'>, from: Address, { bytes, next, aborted, loan }: RemoteResults['read']): void {
+    const lease = this.#context.lease(bytes.length);
+    if (lease !== null) copyBytes(lease.bytes, 0, bytes);
+    const isIntact = returnLoan(loan);
+    if (lease === null) this.#refuse(message, from, fault('OVERLOADED', 'no memory is free for a remote read'));
+    else if (isIntact) this.#parts.reads.replyRecords(message, from, { bytes: lease.bytes, lease, next }, aborted);
+    else {
+      lease.release();
+      this.#refuse(message, from, fault('OVERLOADED', 'a remote read waited too long for its shard'));
+    }
   }
 
   /** Returns false if the local log should answer. */

@@ -18,6 +18,17 @@ async function withFile<T>(path: string, flags: string, use: (file: FileHandle) 
   return use(file).finally(() => file.close());
 }
 
+/** A network file system may return less than was asked for. */
+async function readFully(file: FileHandle, position: number, into: Buffer): Promise<Buffer> {
+  let filled = 0;
+  while (filled < into.length) {
+    const { bytesRead } = await file.read(into, filled, into.length - filled, position + filled);
+    if (bytesRead === 0) break;
+    filled += bytesRead;
+  }
+  return into.subarray(0, filled);
+}
+
 async function writeDurably(path: string, bytes: Uint8Array): Promise<void> {
   const firstCreated = (await mkdir(dirname(path), { recursive: true, mode: FOLDER_MODE })) ?? path;
   await withFile(path, 'w', async (file) => {
@@ -36,13 +47,11 @@ export function folderStore(url: URL, attempt: Attempt): ObjectStore {
     attempt(() => run(join(root, key)).catch(translate));
   return {
     put: (key, bytes) => at(key, (path) => writeDurably(path, bytes)),
-    get: (key, range) =>
+    get: (key, range, into) =>
       at(key, (path) =>
         withFile(path, 'r', async (file) => {
-          if (range === undefined) return file.readFile();
-          const [position, length] = range;
-          const { buffer, bytesRead } = await file.read(Buffer.allocUnsafe(length), 0, length, position);
-          return buffer.subarray(0, bytesRead);
+          const [position, length] = range ?? [0, (await file.stat()).size];
+          return readFully(file, position, into?.subarray(0, length) ?? Buffer.allocUnsafe(length));
         }),
       ),
     list: async (folder) => (await at(folder, (path) => readdir(path)).catch(nullIfMissing)) ?? [],

@@ -3,7 +3,7 @@ import { createHash } from 'node:crypto';
 import { addAbortSignal, type Readable } from 'node:stream';
 import { S3, type S3ServiceException } from '@aws-sdk/client-s3';
 import type { RemoteSettings } from '../../settings/remote.ts';
-import { type Attempt, nullIfMissing, type ObjectStore, StoreError } from './store.ts';
+import { type Attempt, nullIfMissing, type ObjectStore, readBody, StoreError } from './store.ts';
 
 /** These have status 400 or 403, although a retry can succeed. The SDK corrects its clock and renews credentials. */
 const TEMPORARY =
@@ -48,11 +48,11 @@ export function s3Store(url: URL, settings: RemoteSettings, attempt: Attempt, cl
       const ContentMD5 = createHash('md5').update(Body).digest('base64');
       await send((options) => client.putObject({ ...locate(key), Body, ContentMD5 }, options));
     },
-    get: (key, range) =>
+    get: (key, range, into) =>
       send(async (options) => {
         const Range = range && `bytes=${range[0]}-${range[0] + range[1] - 1}`;
         const { Body } = await client.getObject({ ...locate(key), Range }, options);
-        return Buffer.concat(await addAbortSignal(options.abortSignal, Body as Readable).toArray());
+        return readBody(addAbortSignal(options.abortSignal, Body as Readable), into);
       }),
     async list(folder) {
       const Prefix = `${locate(folder).Key}/`;

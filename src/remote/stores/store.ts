@@ -1,12 +1,19 @@
 /** The object store interface. Keys are `folder/name`, and no key is ever written with two different contents. */
+import type { Readable } from 'node:stream';
+import { finished } from 'node:stream/promises';
+import { copyBytes } from '../../model/copy.ts';
 
 export type ByteRange = readonly [position: number, length: number];
 
 export interface ObjectStore {
   /** Resolves once the object is durable. A failed call may leave all or part of it behind. */
   put(key: string, bytes: Uint8Array): Promise<void>;
-  /** The result is shorter than the range if the object ends inside it. */
-  get(key: string, range?: ByteRange): Promise<Buffer>;
+  /**
+   * The result is shorter than the range if the object ends inside it.
+   * @param into memory to use instead of a new buffer. Bytes beyond its length are dropped. Once the call has ended, with
+   *   or without success, nothing more is written to it.
+   */
+  get(key: string, range?: ByteRange, into?: Buffer): Promise<Buffer>;
   /** The names in a folder, in any order; none if it does not exist. */
   list(folder: string): Promise<string[]>;
   /** Deletes an object or an empty folder. Succeeds if it does not exist. */
@@ -33,6 +40,20 @@ export class StoreError extends Error {
   }
 }
 
+/** Reads a response body, for {@link ObjectStore.get}. */
+export async function readBody(body: Readable, into: Buffer | undefined): Promise<Buffer> {
+  if (into === undefined) return Buffer.concat(await body.toArray());
+  let filled = 0;
+  // Iterating would concatenate the chunks that are waiting.
+  const copy = (chunk: Buffer): void => {
+    const part = chunk.subarray(0, into.length - filled);
+    copyBytes(into, filled, part);
+    filled += part.length;
+  };
+  await finished(body.on('data', copy)).finally(() => body.off('data', copy));
+  return into.subarray(0, filled);
+}
+
 /** For `catch`. */
 export function nullIfMissing(error: unknown): null {
   if (error instanceof StoreError && error.kind === 'missing') return null;
@@ -42,5 +63,7 @@ export function nullIfMissing(error: unknown): null {
 /** Reads the object back, because not every store checks what it receives. */
 export async function putVerified(store: ObjectStore, key: string, bytes: Uint8Array): Promise<void> {
   await store.put(key, bytes);
-  if (!(await store.get(key)).equals(bytes)) throw new StoreError('corrupt', `${key} differs from what was uploaded`);
+  // One byte more reveals an object that is too long.
+  const stored = await store.get(key, undefined, Buffer.allocUnsafe(bytes.length + 1));
+  if (!stored.equals(bytes)) throw new StoreError('corrupt', `${key} differs from what was uploaded`);
 }

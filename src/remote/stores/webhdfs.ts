@@ -2,17 +2,20 @@
 import { readFile } from 'node:fs/promises';
 import { type IncomingMessage, request as plainRequest } from 'node:http';
 import { request as secureRequest } from 'node:https';
+import { Readable } from 'node:stream';
 import { text } from 'node:stream/consumers';
 import type { RemoteSettings } from '../../settings/remote.ts';
-import { type Attempt, nullIfMissing, type ObjectStore, StoreError } from './store.ts';
+import { type Attempt, nullIfMissing, type ObjectStore, readBody, StoreError } from './store.ts';
 
 interface Listing {
   readonly partialListing: { FileStatuses: { FileStatus: { pathSuffix: string }[] } };
   readonly remainingEntries: number;
 }
 
-async function bodyOf(response: Response): Promise<Buffer> {
+async function bodyOf(response: Response, into?: Buffer): Promise<Buffer> {
   const { status } = response;
+  if (status < 400 && into !== undefined && response.body !== null)
+    return readBody(Readable.fromWeb(response.body), into);
   const body = Buffer.from(await response.arrayBuffer());
   if (status < 400) return body;
   const text = body.toString('utf8', 0, 2_000);
@@ -51,8 +54,8 @@ export function webHdfsStore(url: URL, settings: RemoteSettings, attempt: Attemp
   const root = `${url.protocol === 'swebhdfs:' ? 'https' : 'http'}://${url.host}/webhdfs/v1${url.pathname.replace(/\/$/, '')}`;
   const locate = async (key: string, query: Record<string, string>): Promise<string> =>
     `${root}/${key}?${new URLSearchParams({ ...query, ...(await loginOf(settings)) })}`;
-  const send = (method: string, key: string, query: Record<string, string>): Promise<Buffer> =>
-    attempt(async (signal) => fetch(await locate(key, query), { method, signal }).then(bodyOf));
+  const send = (method: string, key: string, query: Record<string, string>, into?: Buffer): Promise<Buffer> =>
+    attempt(async (signal) => bodyOf(await fetch(await locate(key, query), { method, signal }), into));
   return {
     // The name node gets no data. It redirects to the data node that takes it.
     put: (key, bytes) =>
@@ -68,8 +71,8 @@ export function webHdfsStore(url: URL, settings: RemoteSettings, attempt: Attemp
           throw new StoreError('rejected', `${url.host} is not a WebHDFS server: it sent no redirect`);
         await upload(location, bytes, signal).then(bodyOf);
       }),
-    get: (key, range) =>
-      send('GET', key, { op: 'OPEN', ...(range && { offset: String(range[0]), length: String(range[1]) }) }),
+    get: (key, range, into) =>
+      send('GET', key, { op: 'OPEN', ...(range && { offset: String(range[0]), length: String(range[1]) }) }, into),
     async list(folder) {
       const names: string[] = [];
       for (;;) {
