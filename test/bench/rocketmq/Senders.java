@@ -3,7 +3,7 @@ import java.util.concurrent.*;
 import org.apache.rocketmq.client.producer.*;
 import org.apache.rocketmq.common.message.Message;
 
-/** Arguments: senders, seconds, runs, and name servers. Prints a line per run, with each server's messages per second. */
+/** Arguments: senders, seconds, runs, and name servers. Prints a line per run: the server's index, messages, seconds. */
 public class Senders {
   public static void main(String[] args) {
     try {
@@ -41,9 +41,8 @@ public class Senders {
           return sent;
         };
         for (var sent : pool.invokeAll(Collections.nCopies(senders, sender))) total += sent.get();
-        System.out.print(Math.round(total * 1e9 / (System.nanoTime() - start)) + " ");
+        System.out.println(producers.indexOf(producer) + " " + total + " " + (System.nanoTime() - start) / 1e9);
       }
-      System.out.println();
     }
   }
 }

@@ -1,16 +1,21 @@
 /** `npm run bench:rocketmq`: blocking sends from RocketMQ's Java client, in turns with another broker. */
-import { execFile, execFileSync } from 'node:child_process';
+import { spawn } from 'node:child_process';
+import { once } from 'node:events';
 import { homedir } from 'node:os';
 import { join } from 'node:path';
-import { parseArgs, promisify } from 'node:util';
+import { createInterface } from 'node:readline';
+import { parseArgs } from 'node:util';
 import { freePorts } from '../../../src/testing/free-ports.ts';
 import { compileWith } from '../../clients/rocketmq/java.ts';
 import { TestNode } from '../../support/node.ts';
+import { short, showSpread, spread, table } from '../stats.ts';
+import { cpuSecondsOf, memoryMib } from '../usage.ts';
 
 const HELP = `Usage: npm run bench:rocketmq -- [options]
 Threads of one producer send 1 KiB messages and wait for each. Callboard runs with one shard and fsync. Needs Java and Maven.
 
-  --peer PORT     also measure the RocketMQ whose name server listens on this port of 127.0.0.1
+  --peer PORT     also measure the RocketMQ whose name server listens on this port of 127.0.0.1;
+                  PORT,PID adds the CPU time of its broker process
   --senders N     threads (default 64)
   --seconds N     length of a run (default 2.5)
   --runs N        measured runs per broker, after as many for warming up (default 3)
@@ -30,31 +35,35 @@ const { values } = parseArgs({
 if (values.help) console.log(HELP);
 else {
   const classPath = compileWith('rocketmq-5', values.tools, join(import.meta.dirname, 'Senders.java'));
-  const ports = { Callboard: String(await freePorts()), ...(values.peer && { RocketMQ: values.peer }) };
-  const node = await TestNode.start({ shards: 1, flags: ['--rocketmq-port', ports.Callboard, '--log-level', 'warn'] });
+  const port = String(await freePorts());
+  const node = await TestNode.start({ shards: 1, flags: ['--rocketmq-port', port, '--log-level', 'warn'] });
+  const [peerPort, peerPid] = values.peer?.split(',') ?? [];
+  const brokers = [
+    { name: 'Callboard', port, pid: node.pid },
+    ...(peerPort ? [{ name: 'RocketMQ', port: peerPort, pid: Number(peerPid) }] : []),
+  ].map((broker) => ({ ...broker, cpuSeconds: 0, rates: [] as number[], microseconds: [] as number[] }));
   try {
     const runs = Number(values.runs);
-    const args = [
-      values.senders,
-      values.seconds,
-      String(2 * runs),
-      ...Object.values(ports).map((port) => `127.0.0.1:${port}`),
-    ];
-    const { stdout } = await promisify(execFile)('java', [
-      `-Duser.home=${values.tools}`,
-      '-cp',
-      classPath,
-      'Senders',
-      ...args,
-    ]);
-    const lines = stdout.trim().split('\n').slice(-runs);
-    console.log('| Broker | Messages/s, median | Range |\n|---|---|---|');
-    for (const [column, name] of Object.keys(ports).entries()) {
-      const rates = lines.map((line) => Number(line.split(' ')[column])).sort((a, b) => a - b);
-      console.log(`| ${name} | ${rates[rates.length >> 1]} | ${rates[0]} to ${rates.at(-1)} |`);
+    const servers = brokers.map((broker) => `127.0.0.1:${broker.port}`);
+    const args = [values.senders, values.seconds, String(2 * runs), ...servers];
+    const java = spawn('java', [`-Duser.home=${values.tools}`, '-cp', classPath, 'Senders', ...args], {
+      stdio: ['ignore', 'pipe', 'inherit'],
+    });
+    const exited = once(java, 'exit');
+    for await (const line of createInterface(java.stdout)) {
+      const [index = 0, messages = 0, seconds = 0] = line.split(' ').map(Number);
+      const broker = brokers[index] as (typeof brokers)[number];
+      broker.rates.push(messages / seconds);
+      if (broker.pid) broker.microseconds.push((1e6 * (cpuSecondsOf(broker.pid) - broker.cpuSeconds)) / messages);
+      for (const each of brokers) if (each.pid) each.cpuSeconds = cpuSecondsOf(each.pid);
     }
-    const residentKib = Number(execFileSync('ps', ['-o', 'rss=', '-p', String(node.pid)]));
-    console.log(`Callboard's resident memory: ${Math.round(residentKib / 1_024)} MiB`);
+    if ((await exited)[0] !== 0) throw new Error('the Java client failed');
+    const show = (all: number[]): string => (all.length === 0 ? '' : showSpread(spread(all.slice(-runs))));
+    const rows = brokers.map(({ name, rates, microseconds }) => [name, show(rates), show(microseconds)]);
+    const [own, peer] = brokers;
+    if (own && peer) rows.push(['Ratio', show(own.rates.map((rate, run) => rate / (peer.rates[run] as number))), '']);
+    console.log(table(['Broker', 'Messages/s', 'Broker CPU µs per message'], rows));
+    console.log(`Callboard's resident memory: ${short(memoryMib(node.pid, 'VmRSS'))} MiB`);
   } finally {
     await node.dispose();
   }
