@@ -270,7 +270,7 @@ class PartitionActor implements Actor<Inbox> {
       progressed: () => this.#advance(),
       failed: (error) => appends.abandon(error),
     });
-    const reads = new ReadHandler(this.#context, log, producers.transactions, this.#init);
+    const reads = new ReadHandler(this.#context, log, producers.transactions, this.#identity, this.#init);
     const maintenance = new PartitionMaintenance(this.#context, {
       identity: this.#identity,
       log,

@@ -84,6 +84,7 @@ class QueueCoordinator implements Actor, StateMachine<CoordinatorRecord> {
     if (message.type === 'queueRequest' || message.type === 'retentionQuery') this.#admit(message as Incoming, from);
     else if (message.type === 'drain') this.#drain();
     else if (this.#phase === 'draining') message.lease?.release();
+    else if (message.type === 'sharedReadEnded') engine.reader.wakeJoined();
     else this.#client.receive(message);
     if (message.type === 'down' && this.#phase === 'serving') {
       const { address } = message as Down;
@@ -127,6 +128,7 @@ class QueueCoordinator implements Actor, StateMachine<CoordinatorRecord> {
 
   stopped(): void {
     this.#parts.engine.state.dispose();
+    this.#parts.engine.reader.close();
   }
 
   // ---- StateMachine
@@ -200,6 +202,7 @@ class QueueCoordinator implements Actor, StateMachine<CoordinatorRecord> {
     dispatcher.run();
     publisher.confirm();
     router.advanceBarriers();
+    publisher.flush();
     if (!(engine.endTurn() || router.busy) || this.#turnRequested) return;
     this.#turnRequested = true;
     const nextTurn = resume(() => {

@@ -13,10 +13,12 @@ import { KIB } from '../../src/model/limits.ts';
 import type { MessageContent, PublishOutcome } from '../../src/model/message.ts';
 import { isUsable } from '../../src/model/metadata/health.ts';
 import { isAlive } from '../../src/model/metadata/replicas.ts';
-import { TOPIC_DEFAULTS } from '../../src/model/topic.ts';
+import type { RecordHeader } from '../../src/model/record.ts';
+import { TOPIC_DEFAULTS, type TopicSettings } from '../../src/model/topic.ts';
 import { type CatalogRequest, type CatalogResponse, catalogAddress } from '../catalog/contract.ts';
 import { type BrokerClient, RETRY_MS } from '../delivery/broker-client.ts';
 import { resume } from '../messaging/continuation.ts';
+import { Tickets } from './tickets.ts';
 
 /** One `publish` request. */
 export interface Publication {
@@ -43,6 +45,7 @@ export class PartitionProducer {
   readonly #crc32c: Crc32c;
   readonly #log: PartitionId;
   readonly #partition: PartitionIndex;
+  readonly #tickets: Tickets;
   readonly #queued: Pending[] = [];
   #inFlight: Pending[] = [];
   #producerId: ProducerId | null = null;
@@ -54,6 +57,7 @@ export class PartitionProducer {
     this.#crc32c = crc32c;
     this.#log = log;
     this.#partition = partition;
+    this.#tickets = new Tickets(client, log, partition);
   }
 
   add(pending: Pending): void {
@@ -61,15 +65,21 @@ export class PartitionProducer {
   }
 
   flush(): void {
-    const [first] = this.#queued;
-    if (first === undefined || this.#inFlight.length > 0) return;
-    const { context, topics } = this.#client;
-    const settings = topics.ownerOf(this.#log)?.topic.settings ?? TOPIC_DEFAULTS;
+    if (this.#queued.length === 0 || this.#inFlight.length > 0) return;
+    const settings = this.#client.topics.ownerOf(this.#log)?.topic.settings ?? TOPIC_DEFAULTS;
     this.#inFlight = this.#queued.splice(0, countFitting(this.#queued, Math.min(BATCH_BYTES, settings.batchBytesMax)));
+    this.#tickets.take((ticket) => this.#build(settings, ticket));
+  }
+
+  #build(settings: TopicSettings, ticket: RecordHeader | null): void {
+    const { context } = this.#client;
+    const first = this.#inFlight[0] as Pending;
     const builder = first.size > BATCH_BYTES ? new BatchBuilder() : sharedBuilder;
     builder.clear();
-    for (const { timestamp, message } of this.#inFlight)
-      builder.add(timestamp, message.key, message.value, message.headers);
+    for (const pending of this.#inFlight) {
+      const { key, value, headers } = pending.message;
+      builder.add(pending.timestamp, key, value, pending === first && ticket !== null ? [...headers, ticket] : headers);
+    }
     const batch = builder.finish(this.#crc32c);
     const send = (bytes: Uint8Array): void => {
       if (settings.timestamps === 'append') stampTime(bytes, context.now(), this.#crc32c);

@@ -25,9 +25,18 @@ export type PartitionReply<Type extends PartitionResponse['type']> =
   | Extract<PartitionResponse, { type: Type }>
   | Refused;
 
+export interface ConfirmListener {
+  /** Gets null if the topic was deleted. */
+  answered(found: Extract<PartitionResponse, { type: 'found' }> | null): void;
+  /** Called at most once, before `answered`, when the caller should go on without the partition. */
+  absent(): void;
+}
+
 /** Delay before a failed request is repeated. */
 export const RETRY_MS = 100;
 const TIMEOUT_MS = 10_000;
+/** How long the partitions of an ordered topic wait for one that is unavailable; enough for a failover. */
+const ORDER_WAIT_MS = 20_000;
 /** Longer than the batcher keeps trying. */
 const PUBLISH_TIMEOUT_MS = 60_000;
 
@@ -107,6 +116,27 @@ export class BrokerClient {
         if (response.type === 'found' || !response.fault.retryable || this.context.monotonic() >= deadline)
           then(response);
         else this.after(RETRY_MS, () => this.find(log, at, then, deadline));
+      },
+    );
+  }
+
+  /**
+   * Asks a partition of an ordered topic for its high watermark until it responds. On a standalone node it is never
+   * absent, because it can only be starting.
+   */
+  confirm(log: PartitionId, listener: ConfirmListener, absentAt = this.context.monotonic() + ORDER_WAIT_MS): void {
+    this.partition<'found'>(
+      log,
+      (request) => ({ type: 'confirm', request }),
+      (response) => {
+        if (response.type === 'found') return listener.answered(response);
+        if (this.topics.ownerOf(log) === undefined) return listener.answered(null);
+        const isAbsent = this.metadata.clustered && this.context.monotonic() >= absentAt;
+        this.after(RETRY_MS, () => this.confirm(log, listener, isAbsent ? Number.POSITIVE_INFINITY : absentAt));
+        if (!isAbsent) return;
+        this.context.log.warn({ partition: log, fault: response.fault.code }, 'ordering goes on without a partition');
+        this.context.count('queue_order_timeouts', 1);
+        listener.absent();
       },
     );
   }

@@ -28,5 +28,10 @@ export const queueCounters = [
   })),
   { name: 'queue_memory_bytes', kind: 'gauge', help: 'Estimated memory of queue indexes, leases and sessions.' },
   { name: 'queue_records_relocated', kind: 'counter', help: 'Unconsumed records copied out of the way of retention.' },
+  {
+    name: 'queue_order_timeouts',
+    kind: 'counter',
+    help: 'Times that MQTT or AMQP messages stopped waiting for an unavailable partition of their topic.',
+  },
   { name: 'messages_published', kind: 'counter', help: 'Single messages that the broker batched and committed.' },
 ] as const;

@@ -1,13 +1,14 @@
 /** Appends messages exactly once on behalf of a state log's owner. See src/delivery/move.ts for the logged state. */
 import { admit, countFitting } from '../../src/delivery/admission.ts';
 import { type MovedMessage, type MoveRecord, Moves, type MoveTarget, pendingBytesOf } from '../../src/delivery/move.ts';
+import { isOrdered } from '../../src/delivery/order.ts';
 import { assert } from '../../src/model/assert.ts';
 import { BatchBuilder } from '../../src/model/batch-builder.ts';
 import { stampTime } from '../../src/model/batch-policy.ts';
 import { brokerProducerId } from '../../src/model/broker-producer.ts';
 import type { Crc32c } from '../../src/model/crc.ts';
 import { type Fault, fault } from '../../src/model/faults.ts';
-import { id, type PartitionId } from '../../src/model/ids.ts';
+import { id, type PartitionId, type PartitionIndex } from '../../src/model/ids.ts';
 import { KIB, MIB } from '../../src/model/limits.ts';
 import type { NewMessage, RecordLocation } from '../../src/model/message.ts';
 import { textHeader } from '../../src/model/properties.ts';
@@ -50,7 +51,11 @@ export class Mover {
   /** A retryable fault means that too many moves are pending. */
   move(source: NewMessage & { readonly valueFrom?: RecordLocation }, appended?: () => void): Fault | null {
     const { topics, context } = this.#owner.client;
-    const admitted = admit(source, topics.get(source.topic), context.now(), this.#owner.log);
+    const topic = topics.get(source.topic);
+    // Partition 0 is the one that needs no tickets.
+    const placed =
+      topic !== undefined && isOrdered(topic.settings) ? { ...source, partition: id<PartitionIndex>(0) } : source;
+    const admitted = admit(placed, topic, context.now(), this.#owner.log);
     if ('code' in admitted) return admitted;
     const { log: target, timestamp, size } = admitted;
     const from = (source.value?.length ?? 0) > INLINE_BYTES_MAX ? source.valueFrom : undefined;
@@ -72,6 +77,20 @@ export class Mover {
     if (appended !== undefined) this.#callbacks.set(message, appended);
     this.#owner.propose({ type: 'moveQueued', target, message });
     return null;
+  }
+
+  /** Calls back once the moves that are pending now have ended; at once if there are none. */
+  whenMoved(then: () => void): void {
+    const lasts = [...this.state.targets.values()].flatMap(({ messages }) => messages.at(-1) ?? []);
+    let missing = lasts.length;
+    if (missing === 0) then();
+    for (const last of lasts) {
+      const earlier = this.#callbacks.get(last);
+      this.#callbacks.set(last, () => {
+        earlier?.();
+        if (--missing === 0) then();
+      });
+    }
   }
 
   /** Starts a batch for each idle target, or resumes the one that an earlier leader started. */

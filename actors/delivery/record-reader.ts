@@ -1,4 +1,9 @@
-/** Reads committed records into the shard's cache, and waits at the end of a log. Failed reads are repeated on demand. */
+/**
+ * Reads committed records into the shard's cache, and waits at the end of a log. A wait returns the next records, so a
+ * reader that keeps up costs one request per commit, and the shard's readers share it. Failed reads are repeated on demand.
+ */
+import type { Message } from '../../runtime/actor.ts';
+import { isOrdered, needsTicket } from '../../src/delivery/order.ts';
 import type { Lookup, RecordCache } from '../../src/delivery/record-cache.ts';
 import { type BatchBodies, decodeSpan, hasCompressedBatch, type LogRead } from '../../src/delivery/record-decoding.ts';
 import { FIRST_USER_PARTITION, id, type Offset, type PartitionId } from '../../src/model/ids.ts';
@@ -6,35 +11,37 @@ import { KIB } from '../../src/model/limits.ts';
 import type { RecordLocation, StoredMessage } from '../../src/model/message.ts';
 import { resume } from '../messaging/continuation.ts';
 import { type BrokerClient, type PartitionReply, RETRY_MS } from './broker-client.ts';
+import { EndQuery, Load, type Participant, SharedReads, type Waiter } from './shared-reads.ts';
 
-export interface Waiter {
-  wake(): void;
-}
+export type { Waiter };
 
-interface Load {
-  readonly log: PartitionId;
-  readonly offset: Offset;
-  readonly waiters: Set<Waiter>;
-  state: 'loading' | 'end';
-}
+/** From another reader of the shard. The actor must call {@link RecordReader.wakeJoined}. */
+const SHARED_READ_ENDED: Message = { type: 'sharedReadEnded' };
 
 const READ_BYTES = 256 * KIB;
+/** The cache must have room for a read of each partition of an ordered topic, and decoding multiplies its size. */
+const CACHE_BYTES_PER_READ_BYTE = 16;
 /** Per log, so that an unavailable partition does not hold up the others. */
 const READS_MAX = 2;
 const WATCH_MS = 30_000;
 const GAP_BYTES = 2 * KIB;
+const NONE_ABORTED: LogRead['aborted'] = [];
 
-export class RecordReader {
+export class RecordReader implements Participant {
   /** Returns false, and wakes the waiter later, while a log must not be read. */
   mayRead: (log: PartitionId, waiter: Waiter) => boolean = () => true;
   readonly #client: BrokerClient;
   readonly #cache: RecordCache;
-  readonly #loads = new Map<string, Load>();
+  readonly #shared: SharedReads;
   readonly #reads = new Map<PartitionId, { active: number; readonly queued: Load[] }>();
+  /** Waiters whose requests another reader has completed. */
+  #joined: Waiter[] = [];
+  #isClosed = false;
 
   constructor(client: BrokerClient, cache: RecordCache) {
     this.#client = client;
     this.#cache = cache;
+    this.#shared = SharedReads.of(cache);
   }
 
   lookup(log: PartitionId, offset: number, waiter: Waiter): Lookup {
@@ -43,14 +50,13 @@ export class RecordReader {
     if (!this.mayRead(log, waiter)) return 'loading';
     const cached = this.#cache.get(log, offset);
     if (cached !== undefined) return cached;
-    const key = `${log}:${offset}`;
-    const pending = this.#loads.get(key);
-    pending?.waiters.add(waiter);
-    if (pending !== undefined) return pending.state;
-    const load: Load = { log, offset: id(offset), waiters: new Set([waiter]), state: 'loading' };
-    this.#loads.set(key, load);
-    this.#read(load);
-    return 'loading';
+    let load = this.#shared.loadAt(log, offset);
+    if (load === undefined) {
+      load = this.#open(log, offset);
+      this.#read(load);
+    }
+    load.join(waiter, this);
+    return load.state;
   }
 
   /** Calls back with null if the record does not exist; synchronously if it is cached. */
@@ -93,6 +99,100 @@ export class RecordReader {
     waiter.wake();
   }
 
+  /** Discards what the shard knows about a log that has lost records. */
+  forget(log: PartitionId): void {
+    this.#cache.forget(log);
+    this.#shared.ends.delete(log);
+  }
+
+  // ---- ordered topics
+
+  /** If the log is partition 0 of an ordered topic, the number of partitions that it has reported. Otherwise 1. */
+  widthOf(log: PartitionId): number {
+    const width = this.#shared.widths.get(log);
+    const topic = width === undefined ? undefined : this.#client.topics.ownerOf(log)?.topic;
+    return topic !== undefined && isOrdered(topic.settings) ? (width as number) : 1;
+  }
+
+  /** A high watermark that was requested after the span with this `readAt` was read. After null, the waiter is woken. */
+  endSince(log: PartitionId, readAt: number, waiter: Waiter): number | null {
+    const end = this.#shared.ends.get(log);
+    if (end !== undefined && end.askedAt >= readAt) return end.offset;
+    this.#queryEnd(log).join(waiter, this);
+    return null;
+  }
+
+  /** Whether a partition of an ordered topic has been unavailable for too long to wait for it. */
+  isAbsent(log: PartitionId): boolean {
+    return this.#shared.endQueries.get(log)?.isOverdue ?? false;
+  }
+
+  #queryEnd(log: PartitionId): EndQuery {
+    const { endQueries, ends } = this.#shared;
+    const pending = endQueries.get(log);
+    if (pending !== undefined) return pending;
+    const query = new EndQuery(this);
+    const askedAt = this.#cache.reads;
+    endQueries.set(log, query);
+    this.#client.confirm(log, {
+      answered: (found) => {
+        endQueries.delete(log);
+        if (found !== null) ends.set(log, { offset: found.offset, askedAt });
+        this.#noteWidth(log, found?.width);
+        query.wakeAll();
+      },
+      absent: () => {
+        query.isOverdue = true;
+        query.wakeAll();
+      },
+    });
+    return query;
+  }
+
+  #noteWidth(log: PartitionId, width = 1): void {
+    if (width > 1 && width > (this.#shared.widths.get(log) ?? 1)) this.#shared.widths.set(log, width);
+  }
+
+  /** The number of partitions that are read together with this one. */
+  #mergedWith(log: PartitionId): number {
+    const topic = this.#client.topics.ownerOf(log)?.topic;
+    return topic !== undefined && isOrdered(topic.settings) ? topic.partitions.length : 1;
+  }
+
+  // ---- sharing
+
+  wakeLater(waiter: Waiter): void {
+    const { context } = this.#client;
+    if (!this.#isClosed && this.#joined.push(waiter) === 1) context.reply(context.self, SHARED_READ_ENDED);
+  }
+
+  wakeJoined(): void {
+    const waiters = this.#joined;
+    this.#joined = [];
+    for (const waiter of waiters) waiter.wake();
+  }
+
+  /** Call when the actor has stopped. */
+  close(): void {
+    this.#isClosed = true;
+    this.#shared.abandon(this);
+  }
+
+  // ---- loads
+
+  #open(log: PartitionId, offset: number): Load {
+    const load = new Load(this, log, offset);
+    this.#shared.add(load);
+    return load;
+  }
+
+  #readBytes(log: PartitionId): number {
+    const width = this.#mergedWith(log);
+    return width === 1
+      ? READ_BYTES
+      : Math.min(READ_BYTES, Math.ceil(this.#cache.bytesMax / (CACHE_BYTES_PER_READ_BYTE * width)));
+  }
+
   #read(load: Load): void {
     const { log, offset } = load;
     const reads = this.#reads.get(log) ?? { active: 0, queued: [] };
@@ -104,7 +204,7 @@ export class RecordReader {
     reads.active++;
     this.#client.partition<'records'>(
       log,
-      (request) => ({ type: 'read', request, offset, bytesMax: READ_BYTES }),
+      (request) => ({ type: 'read', request, offset: id(offset), bytesMax: this.#readBytes(log) }),
       (response) => {
         this.#received(load, response);
         reads.active--;
@@ -126,45 +226,57 @@ export class RecordReader {
       return;
     }
     const { log, offset: first } = load;
-    if (this.#cache.get(log, first) !== undefined) this.#finish(load);
+    this.#noteWidth(log, response.width);
+    if (this.#cache.spanAt(log, first) !== undefined) this.#finish(load);
     else if (response.bytes.length > 0) {
       const owner = this.#client.topics.ownerOf(log);
-      const bytes = new Uint8Array(response.bytes);
-      this.#decode(load, {
+      this.#decode(load, response.stable, {
         log,
         first,
-        bytes,
+        bytes: new Uint8Array(response.bytes),
         topic: owner?.topic.id ?? id(0),
         partition: owner?.index ?? id(0),
-        aborted: response.aborted ?? [],
+        aborted: response.aborted ?? NONE_ABORTED,
+        ticketed: owner !== undefined && needsTicket(owner.topic, owner.index),
       });
     } else if (response.next > first) this.#gap(load, response.next, false);
     else this.#watch(load);
     response.lease?.release();
   }
 
-  #decode(load: Load, read: LogRead): void {
-    const store = (bodies?: BatchBodies): void => {
-      this.#cache.add(decodeSpan(read, bodies));
-      this.#finish(load);
-    };
-    if (!hasCompressedBatch(read.bytes)) store();
+  #decode(load: Load, end: number, read: LogRead): void {
+    if (!hasCompressedBatch(read.bytes)) this.#store(load, end, read);
     else
       this.#client.context.run('decompressBatches', read.bytes, (error, bodies) =>
-        resume(() => (error === null ? store(bodies as BatchBodies) : this.#retry(load))),
+        resume(() => (error === null ? this.#store(load, end, read, bodies as BatchBodies) : this.#retry(load))),
       );
   }
 
+  /** A read that reached the end of the log is followed by a wait, which saves the empty read that would find the end. */
+  #store(load: Load, end: number, read: LogRead, bodies?: BatchBodies): void {
+    const { log } = load;
+    const decoded = decodeSpan(read, bodies);
+    const { next } = decoded;
+    this.#cache.add(decoded);
+    const isNew = this.#cache.spanAt(log, next) === undefined && this.#shared.loadAt(log, next) === undefined;
+    if (next >= end && isNew && load.isAwaited) this.#watch(this.#open(log, next));
+    this.#finish(load);
+  }
+
   #watch(load: Load): void {
-    const leader = this.#client.leaderOf(load.log);
+    const { log, offset } = load;
+    const leader = this.#client.leaderOf(log);
     this.#client.ask(
       leader,
-      (request) => ({ type: 'watch' as const, request, offset: load.offset }),
-      (response: PartitionReply<'ready'>) => {
-        if (response.type === 'ready') return this.#finish(load);
-        if (response.fault.code !== 'TIMED_OUT') return this.#retry(load);
-        this.#client.tracker.tell(leader, { type: 'unwatch', request: response.request });
-        this.#finish(load);
+      (request) => ({ type: 'watch' as const, request, offset: id<Offset>(offset), bytesMax: this.#readBytes(log) }),
+      (response: PartitionReply<'records' | 'ready'>) => {
+        load.state = 'loading';
+        if (response.type === 'ready') this.#finish(load);
+        else if (response.type === 'records' || response.fault.code !== 'TIMED_OUT') this.#received(load, response);
+        else {
+          this.#client.tracker.tell(leader, { type: 'unwatch', request: response.request });
+          this.#finish(load);
+        }
       },
       WATCH_MS,
     );
@@ -173,7 +285,7 @@ export class RecordReader {
 
   #reachedEnd(load: Load): void {
     load.state = 'end';
-    for (const waiter of [...load.waiters]) waiter.wake();
+    load.wakeAll();
   }
 
   #skipLost(load: Load): void {
@@ -202,11 +314,13 @@ export class RecordReader {
 
   #retry(load: Load): void {
     load.state = 'loading';
+    // Starts the time after which the other partitions stop waiting for this one.
+    if (this.#mergedWith(load.log) > 1) this.#queryEnd(load.log);
     this.#client.after(RETRY_MS, () => this.#finish(load));
   }
 
-  #finish({ log, offset, waiters }: Load): void {
-    this.#loads.delete(`${log}:${offset}`);
-    for (const waiter of waiters) waiter.wake();
+  #finish(load: Load): void {
+    this.#shared.remove(load);
+    load.wakeAll();
   }
 }

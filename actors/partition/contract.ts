@@ -7,6 +7,7 @@ import type { Aborted } from '../../src/log/producers/transactions.ts';
 import type { Fault } from '../../src/model/faults.ts';
 import type { Epoch, NodeId, Offset, PartitionId, PartitionIndex, Timestamp, TopicId } from '../../src/model/ids.ts';
 import { MIB } from '../../src/model/limits.ts';
+import type { Ticket } from '../../src/model/message.ts';
 import { TOPIC_DEFAULTS, type TopicSettings } from '../../src/model/topic.ts';
 import type { ProducerReport } from '../../src/requests/transactions.ts';
 
@@ -79,8 +80,16 @@ type PartitionCall =
     } & Isolation)
   /** Optional hint that fetched records were written to the socket, so read-ahead can continue. No reply. */
   | { readonly type: 'taken'; readonly request: number }
-  /** → `ready` once data at or above `offset` is readable. At most one watch per sender and request number. */
-  | ({ readonly type: 'watch'; readonly request: number; readonly offset: Offset } & Isolation)
+  /**
+   * → `ready` once data at or above `offset` is readable. At most one watch per sender and request number. With
+   * `bytesMax`, the partition may reply as to a `read` instead.
+   */
+  | ({
+      readonly type: 'watch';
+      readonly request: number;
+      readonly offset: Offset;
+      readonly bytesMax?: number;
+    } & Isolation)
   | { readonly type: 'unwatch'; readonly request: number }
   /** Looks up an offset by position or timestamp → `found`. */
   | ({
@@ -90,7 +99,7 @@ type PartitionCall =
     } & Isolation)
   /**
    * Checks with a write quorum that this replica still leads → `found`, with the high watermark and the current epoch.
-   * A `barrier` first commits the whole log in the current epoch.
+   * A `barrier` first commits the whole log in the current epoch. Partition 0 of an ordered topic adds a ticket.
    */
   | { readonly type: 'confirm'; readonly request: number; readonly barrier?: boolean }
   /** → `found`: the greatest epoch that is not above `epoch`, and its end offset. Both are -1 for a future epoch. */
@@ -122,6 +131,8 @@ export type PartitionResponse =
       readonly next: Offset;
       readonly bytes: Uint8Array;
       readonly lease?: Lease;
+      /** From partition 0 of an ordered topic: its number of partitions, if there are several. */
+      readonly width?: number;
     }
   | { readonly type: 'ready'; readonly request: number }
   | {
@@ -130,6 +141,9 @@ export type PartitionResponse =
       readonly offset: Offset;
       readonly timestamp: number;
       readonly epoch?: Epoch;
+      /** From partition 0 of an ordered topic: its number of partitions. */
+      readonly width?: number;
+      readonly ticket?: Ticket;
     }
   | {
       readonly type: 'measured';

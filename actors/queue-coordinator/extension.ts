@@ -99,6 +99,8 @@ export interface ExtensionHost<Entry = unknown> {
   readonly full: boolean;
   /** The records being routed may have been delivered before a recovery. */
   readonly rerouting: boolean;
+  /** Routing waits for consumers, because queue memory is used up. */
+  readonly stalled: boolean;
   /** Charges the extension's own state to queue memory. A negative value frees it. */
   charge(bytes: number, user?: string): void;
   /** Returns a fault if the user has filled its share of queue memory. */
@@ -132,6 +134,11 @@ export interface ExtensionHost<Entry = unknown> {
   barrier(then: (failure: Fault | null) => void): void;
   /** The next offset to route; undefined if the partition is not followed. */
   routedTo(partition: PartitionId): number | undefined;
+  /**
+   * Routes no record of a partition from this offset on; infinity lifts the limit. Not logged. The limits of an ordered
+   * topic must be offsets at which another coordinator has been, and while partition 0 has one, the default is 0.
+   */
+  limit(partition: PartitionId, offset: number): void;
   /** Publishes through the batcher. Calls back, in order, once the messages are committed and routed here. */
   publish(messages: readonly NewMessage[], then: (outcomes: RoutedOutcome[]) => void): void;
   /**
@@ -139,6 +146,8 @@ export interface ExtensionHost<Entry = unknown> {
    * @param appended not called after a recovery, although the move still completes.
    */
   move(message: NewMessage & { readonly valueFrom?: RecordLocation }, appended?: () => void): Fault | null;
+  /** Calls back once all pending moves are appended, including those from before a recovery. May call back at once. */
+  whenMoved(then: () => void): void;
   /** A client's message must pass through this before `move`, which applies no plugins or schemas. May call back at once. */
   intercept(messages: readonly NewMessage[], then: (results: readonly Result<NewMessage>[]) => void): void;
 }
@@ -151,9 +160,17 @@ export interface QueueExtension<Entry = unknown, Command = unknown> {
   loaded?(): void;
   /** Handles `queueCommand`. `respond` sends at once, so wrap it in `whenCommitted` where that matters. */
   command(command: Command, from: Address, respond: (result: Result<unknown>) => void): void;
-  /** The matcher. Only the first `add` for a queue counts. It may declare a new queue, but not propose or move. */
-  route?(message: StoredMessage, add: (queue: QueueHandle, options?: EnqueueOptions) => void): void;
-  /** Called after a turn's calls of `route`. */
+  /**
+   * The matcher. It may declare a new queue, but not propose or move.
+   * @param add returns false if a length limit refuses the message. Only the first call for a queue counts.
+   * @returns what the queues of other coordinators did with the message, if it matches any.
+   */
+  route?(
+    message: StoredMessage,
+    add: (queue: QueueHandle, options?: EnqueueOptions) => boolean,
+    // biome-ignore lint/suspicious/noConfusingVoidType: most matchers return nothing.
+  ): 'accepted' | 'rejected' | void;
+  /** Called after a turn's calls of `route`. It may propose. */
   routed?(): void;
   /** Builds the dead letter for an own queue that has a `deadLetterTopic`. Null discards the message. */
   deadLetter?(

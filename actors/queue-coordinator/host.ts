@@ -22,6 +22,9 @@ export function extensionHost(name: string, engine: Engine, router: Router, publ
     get rerouting() {
       return engine.rerouting;
     },
+    get stalled() {
+      return router.paused;
+    },
     charge: (bytes, user) => state.charge(bytes, user),
     checkShare: (principal) => engine.checkShare(principal),
     checkAllowance: (allowance, bytes) => init.queueBudget.checkShare(allowance, 'QUEUE_FULL', bytes),
@@ -40,8 +43,10 @@ export function extensionHost(name: string, engine: Engine, router: Router, publ
     unfollow: (topic) => router.unfollow(name, topic),
     barrier: (then) => router.barrier(then),
     routedTo: (partition) => state.routed.get(partition),
+    limit: (partition, offset) => router.limit(partition, offset),
     publish: (messages, then) => publisher.publish(messages, then),
     intercept: (messages, then) => engine.client.intercept(messages, then),
+    whenMoved: (then) => engine.mover.whenMoved(then),
     move: (message, appended) => engine.mover.move(message, appended),
   };
 }

@@ -35,7 +35,7 @@ export class LossGuard {
   }
 
   #check(log: PartitionId, known: number | undefined, epoch: number): void {
-    const { client, init, state } = this.#engine;
+    const { client, reader, state } = this.#engine;
     const waiters = new Set<Waiter>();
     this.#checking.set(log, waiters);
     const finish = (): void => {
@@ -45,7 +45,7 @@ export class LossGuard {
     const received = (response: PartitionReply<'found' | 'described'>): void => {
       if (response.type === 'refused') return void client.after(RETRY_MS, finish);
       const end = response.type === 'found' ? response.offset : response.opened;
-      init.recordCache.forget(log);
+      reader.forget(log);
       if (known === undefined || end < 0) this.#engine.propose({ type: 'epoch', log, epoch });
       else {
         this.#engine.propose({ type: 'epoch', log, epoch, end });

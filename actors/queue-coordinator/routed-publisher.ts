@@ -4,9 +4,12 @@ import type { NewMessage, PublishOutcome, StoredMessage } from '../../src/model/
 import type { Engine } from './engine.ts';
 import type { RoutedOutcome } from './extension.ts';
 
+type Respond = (outcomes: RoutedOutcome[]) => void;
+
+/** The messages of one turn, which are one request to the batcher. */
 interface Publish {
-  readonly messages: readonly NewMessage[];
-  readonly respond: (outcomes: RoutedOutcome[]) => void;
+  readonly messages: NewMessage[];
+  readonly callers: { readonly end: number; readonly respond: Respond }[];
   /** Earlier notes cannot be about these messages. */
   readonly firstNote: number;
   outcomes: readonly PublishOutcome[] | null;
@@ -18,6 +21,7 @@ const NOTES_MAX = 100_000;
 export class RoutedPublisher {
   readonly #engine: Engine;
   readonly #pending: Publish[] = [];
+  #open: Publish | null = null;
   /** A record may be routed before its offset is known here, so unusual results are kept while publishes are pending. */
   readonly #notes = new Map<string, { readonly number: number; readonly rejected: boolean }>();
   #noted = 0;
@@ -28,10 +32,19 @@ export class RoutedPublisher {
     this.#engine = engine;
   }
 
-  publish(messages: readonly NewMessage[], respond: Publish['respond']): void {
-    const publish: Publish = { messages, respond, firstNote: this.#noted, outcomes: null };
+  publish(messages: readonly NewMessage[], respond: Respond): void {
+    this.#open ??= { messages: [], callers: [], firstNote: this.#noted, outcomes: null };
+    for (const message of messages) this.#open.messages.push(message);
+    this.#open.callers.push({ end: this.#open.messages.length, respond });
+  }
+
+  /** Call at the end of a turn. */
+  flush(): void {
+    const publish = this.#open;
+    if (publish === null) return;
+    this.#open = null;
     this.#pending.push(publish);
-    this.#engine.client.publish(messages, (outcomes) => {
+    this.#engine.client.publish(publish.messages, (outcomes) => {
       publish.outcomes = outcomes;
     });
   }
@@ -48,7 +61,11 @@ export class RoutedPublisher {
     for (const publish of this.#pending) {
       const outcomes = this.#resultOf(publish);
       if (outcomes === null) break;
-      publish.respond(outcomes);
+      let start = 0;
+      for (const { end, respond } of publish.callers) {
+        respond(outcomes.slice(start, end));
+        start = end;
+      }
       confirmed++;
     }
     this.#pending.splice(0, confirmed);
@@ -64,8 +81,8 @@ export class RoutedPublisher {
     if (outcomes === null) return null;
     const { client, state } = this.#engine;
     const results: RoutedOutcome[] = [];
-    for (const [index, { topic }] of messages.entries()) {
-      const outcome = outcomes[index] as PublishOutcome;
+    for (const { topic } of messages) {
+      const outcome = outcomes[results.length] as PublishOutcome;
       if (!('offset' in outcome)) {
         results.push({ ...outcome, queues: false, rejected: false });
         continue;

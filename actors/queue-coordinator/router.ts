@@ -3,16 +3,18 @@
  * the lag: it fetches the end offsets from the partition leaders and completes once routing has passed them.
  */
 import type { EnqueueOptions } from '../../src/delivery/consumer.ts';
+import { isOrdered } from '../../src/delivery/order.ts';
 import type { Queue } from '../../src/delivery/queue.ts';
 import type { Follower } from '../../src/delivery/queue-state.ts';
 import { type Fault, fault } from '../../src/model/faults.ts';
 import type { PartitionId, TopicId } from '../../src/model/ids.ts';
 import type { StoredMessage } from '../../src/model/message.ts';
+import type { Topic } from '../../src/model/topic.ts';
 import { RETRY_MS } from '../delivery/broker-client.ts';
-import type { Waiter } from '../delivery/record-reader.ts';
 import { FirstDeadline } from '../messaging/first-deadline.ts';
 import type { Engine } from './engine.ts';
-import type { QueueExtension, QueueHandle } from './extension.ts';
+import type { QueueHandle } from './extension.ts';
+import { Source } from './source.ts';
 
 interface BarrierRequest {
   /** Topics to include although they may not be followed yet. */
@@ -26,11 +28,12 @@ interface BarrierRound {
   readonly ends: Map<PartitionId, number>;
   missing: number;
   failure: Fault | null;
+  /** An ordered topic has partitions that the round did not know of. */
+  isStale: boolean;
 }
 
 /** Records and index entries per turn. */
 const WORK_PER_TURN = 20_000;
-const RUN_MESSAGES_MAX = 1_000;
 /** Index entries that force a checkpoint, so that it fits one batch of the state log. */
 const UNLOGGED_ENTRIES_MAX = 50_000;
 /** Queues whose consumers keep up continue to work when queue memory is full. */
@@ -40,8 +43,9 @@ export class Router {
   /** Told about each record that reached no queue or was refused by one. */
   onUndelivered: (message: StoredMessage, rejected: boolean) => void = () => {};
   readonly #engine: Engine;
-  readonly #waiters = new Map<PartitionId, Waiter>();
-  readonly #readable = new Set<PartitionId>();
+  readonly #sources = new Map<PartitionId, Source>();
+  readonly #readable = new Set<Source>();
+  readonly #limits = new Map<PartitionId, number>();
   readonly #requests: BarrierRequest[] = [];
   readonly #resumeTimer: FirstDeadline;
   #round: BarrierRound | null = null;
@@ -49,7 +53,8 @@ export class Router {
   #blockedBy: Queue | null = null;
   #work = 0;
   #unlogged = 0;
-  /** The record being routed, and its result so far. */
+  /** The record being routed, the followers of its topic, and its result so far. */
+  #followers: ReadonlySet<Follower> = new Set();
   #message: StoredMessage | null = null;
   #stamp = 0;
   #matched = false;
@@ -60,13 +65,13 @@ export class Router {
     this.#resumeTimer = new FirstDeadline(engine.client.context, () => {});
   }
 
-  get #paused(): boolean {
+  get paused(): boolean {
     const queue = this.#blockedBy;
     return queue !== null && this.#engine.full && queue.ready > BACKLOG_WHEN_FULL && this.#engine.state.has(queue);
   }
 
   get busy(): boolean {
-    return (this.#readable.size > 0 && !this.#paused) || (this.#round === null && this.#requests.length > 0);
+    return (this.#readable.size > 0 && !this.paused) || (this.#round === null && this.#requests.length > 0);
   }
 
   get pendingBarriers(): number {
@@ -76,9 +81,9 @@ export class Router {
   /** Routes again from the checkpoint. */
   start(): void {
     const engine = this.#engine;
-    for (const log of engine.state.routed.keys()) this.#readable.add(log);
+    for (const source of this.#sources.values()) source.wake();
     this.barrier((failure) => {
-      if (failure !== null || this.#paused) engine.client.after(RETRY_MS, () => this.start());
+      if (failure !== null || this.paused) engine.client.after(RETRY_MS, () => this.start());
       else {
         engine.rerouting = false;
         for (const queue of engine.state.queues.values()) queue.endRecovery();
@@ -98,7 +103,7 @@ export class Router {
       const added = topics.filter((topic) => !state.followers.get(topic)?.has(follower));
       if (failure !== null) return then(failure);
       if (unknown !== undefined) return then(fault('UNKNOWN_TOPIC', `topic ${unknown} does not exist`));
-      if (this.#paused && added.length > 0) return then(fault('QUEUE_FULL', 'queue memory is full'));
+      if (this.paused && added.length > 0) return then(fault('QUEUE_FULL', 'queue memory is full'));
       for (const topic of added) {
         this.#engine.propose({ type: 'followed', topic, follower });
         this.#open(topic, ends);
@@ -124,24 +129,37 @@ export class Router {
     }
   }
 
+  limit(log: PartitionId, offset: number): void {
+    if (offset === (this.#limits.get(log) ?? Number.POSITIVE_INFINITY)) return;
+    if (offset === Number.POSITIVE_INFINITY) this.#limits.delete(log);
+    else this.#limits.set(log, offset);
+    this.#sources.get(log)?.reset();
+  }
+
   /** Call after a log's routed offset has moved back. */
   rewound(log: PartitionId, end: number): void {
-    this.#readable.add(log);
+    this.#sources.get(log)?.reset();
     if ((this.#round?.ends.get(log) ?? 0) > end) this.#round?.ends.set(log, end);
   }
 
   #open(topic: TopicId, starts: ReadonlyMap<PartitionId, number>): void {
     const { state, client } = this.#engine;
-    const logs = client.topics.get(topic)?.partitions.filter((log) => !state.routed.has(log)) ?? [];
-    if (logs.length > 0)
-      this.#engine.propose({ type: 'routed', offsets: logs.map((log) => [log, starts.get(log) ?? 0]) });
-    for (const log of logs) this.#readable.add(log);
+    const { partitions, settings } = client.topics.get(topic) as Topic;
+    const added = partitions.filter((log) => !state.routed.has(log));
+    if (added.length > 0)
+      this.#engine.propose({ type: 'routed', offsets: added.map((log) => [log, starts.get(log) ?? 0]) });
+    for (const logs of isOrdered(settings) ? [partitions] : partitions.map((log) => [log])) {
+      if (this.#sources.get(logs[0] as PartitionId)?.logs.length === logs.length) continue;
+      const source = new Source(this.#engine, logs, { readable: this.#readable, limits: this.#limits });
+      for (const log of logs) this.#sources.set(log, source);
+      source.wake();
+    }
   }
 
   #closeUnfollowed(): void {
     const logs = [...this.#engine.state.routed.keys()].filter((log) => this.#followersOf(log) === undefined);
     this.#engine.propose({ type: 'routed', offsets: logs.map((log) => [log, -1]) });
-    for (const log of logs) this.#waiters.delete(log);
+    for (const log of logs) this.#sources.delete(log);
   }
 
   #followersOf(log: PartitionId): ReadonlySet<Follower> | undefined {
@@ -152,81 +170,63 @@ export class Router {
   // ---- routing
 
   route(): void {
-    if (!this.#paused) this.#blockedBy = null;
+    if (!this.paused) this.#blockedBy = null;
     this.#work = 0;
-    for (const log of this.#readable) {
-      if (this.#paused || this.#work >= WORK_PER_TURN) break;
-      this.#readable.delete(log);
-      this.#routeLog(log);
+    for (const source of this.#readable) {
+      if (this.paused || this.#work >= WORK_PER_TURN) break;
+      this.#readable.delete(source);
+      this.#routeSource(source);
     }
     if (this.#work > 0) for (const extension of this.#engine.extensions.values()) extension.routed?.();
     // Other coordinators may free the memory, so check again in a later turn.
-    if (this.#paused) this.#resumeTimer.within(RETRY_MS);
+    if (this.paused) this.#resumeTimer.within(RETRY_MS);
     if (this.#unlogged < UNLOGGED_ENTRIES_MAX) return;
     this.#unlogged = 0;
     this.#engine.checkpoint();
   }
 
-  #routeLog(log: PartitionId): void {
-    const { state, reader, client } = this.#engine;
-    const start = state.routed.get(log);
+  #routeSource(source: Source): void {
+    const log = source.logs[0] as PartitionId;
     const followers = this.#followersOf(log);
-    if (start === undefined || followers === undefined) return;
-    const waiter = this.#waiters.get(log) ?? { wake: () => void this.#readable.add(log) };
-    this.#waiters.set(log, waiter);
-    let offset = start;
-    for (;;) {
-      if (this.#paused || this.#work++ >= WORK_PER_TURN) {
-        waiter.wake();
-        break;
-      }
-      const found = reader.lookup(log, offset, waiter);
-      if (typeof found === 'string') break;
-      if ('next' in found && found.lost) client.context.count('queue_messages.dropped', found.next - offset);
-      offset = 'next' in found ? found.next : this.#routeRun(found, followers);
-    }
-    if (offset === start) return;
-    state.routed.set(log, offset);
-    state.changedOffsets.add(log);
+    if (followers === undefined || this.#sources.get(log) !== source) return;
+    this.#followers = followers;
+    this.#work++;
+    source.read(this.#routeMessage);
   }
 
-  /** Routes at least the first message, and returns the next offset. */
-  #routeRun(first: StoredMessage, followers: ReadonlySet<Follower>): number {
-    const { init, extensions } = this.#engine;
-    const resolved = [...followers].map((one) => (typeof one === 'string' ? extensions.get(one) : one));
-    let next = first.logOffset;
-    for (const message of init.recordCache.runFrom(first, RUN_MESSAGES_MAX)) {
-      this.#routeMessage(message, resolved);
-      next = message.logOffset + 1;
-      if (this.#paused || this.#work++ >= WORK_PER_TURN) break;
-    }
-    return next;
-  }
-
-  #routeMessage(message: StoredMessage, followers: readonly (QueueExtension | number | undefined)[]): void {
-    const { state } = this.#engine;
+  /** Returns false if routing must stop for this turn. */
+  readonly #routeMessage = (message: StoredMessage): boolean => {
+    const { state, extensions } = this.#engine;
     this.#message = message;
     this.#stamp++;
     this.#matched = false;
     this.#rejected = false;
-    for (const follower of followers) {
-      if (typeof follower !== 'number') follower?.route?.(message, this.#add);
-      else this.#add(state.queues.get(follower));
+    for (const follower of this.#followers) {
+      if (typeof follower === 'number') {
+        this.#add(state.queues.get(follower));
+        continue;
+      }
+      const elsewhere = extensions.get(follower)?.route?.(message, this.#add);
+      this.#matched ||= elsewhere !== undefined;
+      this.#rejected ||= elsewhere === 'rejected';
     }
     this.#message = null;
     if (!this.#matched || this.#rejected) this.onUndelivered(message, this.#rejected);
-  }
+    return ++this.#work < WORK_PER_TURN && !this.paused;
+  };
 
-  readonly #add = (handle: QueueHandle | undefined, options?: EnqueueOptions): void => {
+  readonly #add = (handle: QueueHandle | undefined, options?: EnqueueOptions): boolean => {
     const queue = handle as Queue | undefined;
-    if (queue === undefined || queue.routingStamp === this.#stamp) return;
+    if (queue === undefined || queue.routingStamp === this.#stamp) return true;
     queue.routingStamp = this.#stamp;
     this.#matched = true;
     this.#work++;
     this.#unlogged++;
-    if (!queue.enqueue(this.#message as StoredMessage, options)) this.#rejected = true;
+    const isAccepted = queue.enqueue(this.#message as StoredMessage, options);
+    if (!isAccepted) this.#rejected = true;
     else if (this.#engine.full && queue.settings.overflow !== 'drop-unsent' && queue.ready > BACKLOG_WHEN_FULL)
       this.#blockedBy = queue;
+    return isAccepted;
   };
 
   // ---- barriers
@@ -236,12 +236,13 @@ export class Router {
     const round = this.#round;
     if (round === null || round.missing > 0) return;
     const { routed } = this.#engine.state;
-    if (round.failure === null && !this.#paused)
+    if (round.failure === null && !this.paused)
       for (const [log, end] of round.ends) if ((routed.get(log) ?? end) < end) return;
     // A partition that is unfollowed and followed again in this round must not be read twice.
     for (const [log, offset] of routed) round.ends.set(log, offset);
     this.#round = null;
-    for (const { passed } of round.requests) passed(round.failure, round.ends);
+    if (round.isStale) this.#requests.unshift(...round.requests);
+    else for (const { passed } of round.requests) passed(round.failure, round.ends);
   }
 
   #beginRound(): BarrierRound {
@@ -252,13 +253,21 @@ export class Router {
       ...state.routed.keys(),
       ...[...topics].flatMap((topic) => client.topics.get(topic)?.partitions ?? []),
     ]);
-    const round: BarrierRound = { requests, ends: new Map(), missing: logs.size, failure: null };
-    for (const log of logs)
+    for (const log of logs) if (reader.isAbsent(log) && state.routed.has(log)) logs.delete(log);
+    const round: BarrierRound = { requests, ends: new Map(), missing: logs.size, failure: null, isStale: false };
+    for (const log of logs) {
+      const width = client.topics.ownerOf(log)?.topic.partitions.length ?? 1;
       reader.find(log, 'end', (response) => {
+        if (response.type === 'found' && (response.width ?? 1) > width) {
+          round.isStale = true;
+          client.after(RETRY_MS, () => round.missing--);
+          return;
+        }
         round.missing--;
         if (response.type === 'found') round.ends.set(log, response.offset);
         else if (response.fault.code !== 'UNKNOWN_PARTITION') round.failure = response.fault;
       });
+    }
     return round;
   }
 }

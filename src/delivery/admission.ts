@@ -6,6 +6,7 @@ import type { PartitionId, PartitionIndex } from '../model/ids.ts';
 import { partitionOfKey } from '../model/key-hash.ts';
 import type { NewMessage } from '../model/message.ts';
 import { isCompacted, type Topic } from '../model/topic.ts';
+import { isOrdered, needsTicket, TICKET_BYTES_MAX } from './order.ts';
 
 export interface Admitted {
   readonly log: PartitionId;
@@ -15,19 +16,28 @@ export interface Admitted {
   readonly size: number;
 }
 
+/** In an ordered topic, a delayed message goes to partition 0 because the scheduler takes no tickets. */
+function partitionOf(
+  { partition, key, deliverAt }: NewMessage,
+  { partitions, settings }: Topic,
+  spread: number,
+): number {
+  if (isOrdered(settings)) return deliverAt === undefined ? (partition ?? 0) : 0;
+  const count = partitions.length;
+  return partition ?? (key === null || count === 1 ? spread % count : partitionOfKey(key, count));
+}
+
 /** @param spread chooses the partition of a message that has no key. */
 export function admit(message: NewMessage, topic: Topic | undefined, now: number, spread: number): Admitted | Fault {
   if (topic === undefined) return fault('UNKNOWN_TOPIC', `topic ${message.topic} does not exist`);
   const { key, value, headers, timestamp = now } = message;
   const { name, partitions, settings } = topic;
   const count = partitions.length;
-  const partition =
-    message.partition ??
-    ((key === null || count === 1 ? spread % count : partitionOfKey(key, count)) as PartitionIndex);
+  const partition = partitionOf(message, topic, spread) as PartitionIndex;
   const log = partitions[partition];
   if (log === undefined)
     return fault('UNKNOWN_PARTITION', `topic ${name} has partitions 0 to ${count - 1}, not ${partition}`);
-  const size = recordBytesMax(key, value, headers);
+  const size = recordBytesMax(key, value, headers) + (needsTicket(topic, partition) ? TICKET_BYTES_MAX : 0);
   if (BATCH_HEADER_BYTES + size > settings.batchBytesMax)
     return fault(
       'BATCH_TOO_LARGE',

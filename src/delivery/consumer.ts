@@ -27,6 +27,8 @@ export interface Consumer {
   deliver(messages: Delivery[], stored: StoredMessage[]): void;
   /** The queue has nothing to deliver now, and is not waiting for a read. */
   drained?(): void;
+  /** No consumer of the queue has credit left. */
+  starved?(): void;
   /** The queue was deleted or cannot be read. */
   cancelled(reason: Fault): void;
 }

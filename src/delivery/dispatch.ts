@@ -90,6 +90,7 @@ export class Dispatch {
     for (const { consumer, deliveries, messages } of rounds) consumer.deliver(deliveries, messages);
     if (end !== 'loading' && end !== 'yield')
       for (const consumer of queue.consumers) if (end !== 'no credit' || consumer.once) consumer.drained?.();
+    if (end === 'no credit') for (const consumer of queue.consumers) consumer.starved?.();
     return end;
   }
 

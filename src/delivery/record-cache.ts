@@ -18,79 +18,97 @@ export interface Gap {
 export type Lookup = StoredMessage | Gap | 'loading' | 'end';
 
 /** All messages from offset `first` up to `next`. */
-export interface Span extends Gap {
+export interface Decoded extends Gap {
   readonly log: PartitionId;
   readonly first: number;
   readonly messages: readonly StoredMessage[];
   readonly memoryBytes: number;
 }
 
-/** The number of leading items for which `isBefore` holds. */
-function partitionPoint<T>(items: readonly T[], isBefore: (item: T) => boolean): number {
+export interface Span extends Decoded {
+  /** The cache's count of reads, including this one. */
+  readonly readAt: number;
+}
+
+/** The number of leading items whose `bound` is at most `offset`. */
+function countUpTo<T>(items: readonly T[], bound: (item: T) => number, offset: number): number {
   let low = 0;
   for (let high = items.length; low < high; ) {
     const middle = (low + high) >> 1;
-    if (isBefore(items[middle] as T)) low = middle + 1;
+    if (bound(items[middle] as T) <= offset) low = middle + 1;
     else high = middle;
   }
   return low;
 }
 
+const offsetOf = ({ logOffset }: StoredMessage): number => logOffset;
+const nextOf = ({ next }: Span): number => next;
+
+/** The index of the span's first message at or after an offset. */
+export function indexIn({ first, messages }: Span, offset: number): number {
+  const guess = offset - first;
+  return messages[guess]?.logOffset === offset ? guess : countUpTo(messages, offsetOf, offset - 1);
+}
+
 export class RecordCache {
-  readonly #bytesMax: number;
+  readonly bytesMax: number;
+  /** Counts the added spans. It tells whether a request was sent before or after a span was read. */
+  reads = 0;
   /** Sorted, and without overlaps. */
   readonly #byLog = new Map<PartitionId, Span[]>();
-  readonly #byAge = new Set<Span>();
+  #byAge: Span[] = [];
   #bytes = 0;
 
   constructor(bytesMax: number) {
-    this.#bytesMax = bytesMax;
+    this.bytesMax = bytesMax;
   }
 
   get(log: PartitionId, offset: number): StoredMessage | Gap | undefined {
-    const spans = this.#byLog.get(log);
-    const span = spans?.[partitionPoint(spans, ({ next }) => next <= offset)];
-    if (span === undefined || span.first > offset) return undefined;
-    const { messages } = span;
-    let message = messages[offset - span.first];
-    if (message?.logOffset !== offset)
-      message = messages[partitionPoint(messages, ({ logOffset }) => logOffset < offset)];
+    const span = this.spanAt(log, offset);
+    if (span === undefined) return undefined;
+    const message = span.messages[indexIn(span, offset)];
     return message?.logOffset === offset ? message : { next: message?.logOffset ?? span.next, lost: span.lost };
   }
 
-  /** A cached message and those that were read with it, up to `countMax`. Saves a lookup for each. */
-  runFrom({ log, logOffset: offset }: StoredMessage, countMax: number): readonly StoredMessage[] {
-    const spans = this.#byLog.get(log) as Span[];
-    const { messages } = spans[partitionPoint(spans, ({ next }) => next <= offset)] as Span;
-    const at = partitionPoint(messages, ({ logOffset }) => logOffset < offset);
-    return messages.slice(at, at + countMax);
+  spanAt(log: PartitionId, offset: number): Span | undefined {
+    const spans = this.#byLog.get(log);
+    const span = spans?.[spanIndex(spans, offset)];
+    return span !== undefined && span.first <= offset ? span : undefined;
   }
 
   /** The new span is kept even if it alone exceeds the limit. */
-  add(read: Span): void {
-    if (this.get(read.log, read.first) !== undefined) return;
-    for (const oldest of this.#byAge) {
-      if (this.#bytes + read.memoryBytes <= this.#bytesMax) break;
-      this.#remove(oldest);
-    }
-    const spans = this.#byLog.get(read.log) ?? [];
-    const at = partitionPoint(spans, ({ first }) => first < read.first);
-    const span = { ...read, next: Math.min(read.next, spans[at]?.first ?? read.next) };
-    spans.splice(at, 0, span);
-    this.#byLog.set(span.log, spans);
-    this.#byAge.add(span);
-    this.#bytes += span.memoryBytes;
+  add({ log, first, next, lost, messages, memoryBytes }: Decoded): void {
+    if (this.spanAt(log, first) !== undefined) return;
+    while (this.#byAge.length > 0 && this.#bytes + memoryBytes > this.bytesMax) this.#evict();
+    const spans = this.#byLog.get(log) ?? [];
+    const at = spanIndex(spans, first);
+    const end = Math.min(next, spans[at]?.first ?? next);
+    const span = { log, first, next: end, lost, messages, memoryBytes, readAt: ++this.reads };
+    if (at === spans.length) spans.push(span);
+    else spans.splice(at, 0, span);
+    this.#byLog.set(log, spans);
+    this.#byAge.push(span);
+    this.#bytes += memoryBytes;
   }
 
   forget(log: PartitionId): void {
-    for (const span of [...(this.#byLog.get(log) ?? [])]) this.#remove(span);
+    for (const { memoryBytes } of this.#byLog.get(log) ?? []) this.#bytes -= memoryBytes;
+    if (this.#byLog.delete(log)) this.#byAge = this.#byAge.filter((span) => span.log !== log);
   }
 
-  #remove(span: Span): void {
+  #evict(): void {
+    const span = this.#byAge.shift() as Span;
     const spans = this.#byLog.get(span.log) as Span[];
-    spans.splice(spans.indexOf(span), 1);
+    if (spans[0] === span) spans.shift();
+    else spans.splice(spanIndex(spans, span.first), 1);
     if (spans.length === 0) this.#byLog.delete(span.log);
-    this.#byAge.delete(span);
     this.#bytes -= span.memoryBytes;
   }
+}
+
+/** The index of the first span that ends after an offset. Most readers are at the end of the log. */
+function spanIndex(spans: readonly Span[], offset: number): number {
+  const last = spans[spans.length - 1];
+  if (last === undefined || last.next <= offset) return spans.length;
+  return last.first <= offset ? spans.length - 1 : countUpTo(spans, nextOf, offset);
 }

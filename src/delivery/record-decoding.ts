@@ -11,11 +11,12 @@ import {
 import { isControl, isTransactional } from '../model/control.ts';
 import { id, type PartitionId, type PartitionIndex, type TopicId } from '../model/ids.ts';
 import { DECOMPRESSED_BYTES_MAX, MIB } from '../model/limits.ts';
-import type { StoredMessage } from '../model/message.ts';
+import type { StoredMessage, Ticket } from '../model/message.ts';
 import { headerText, textHeader } from '../model/properties.ts';
 import { RELOCATION_LOG } from '../model/queue.ts';
 import { type Decompress, type RecordHeader, Records } from '../model/record.ts';
-import type { Span } from './record-cache.ts';
+import { ticketOf } from './order.ts';
+import type { Decoded } from './record-cache.ts';
 
 export interface LogRead {
   readonly log: PartitionId;
@@ -24,6 +25,8 @@ export interface LogRead {
   readonly first: number;
   readonly bytes: Uint8Array;
   readonly aborted: readonly (readonly [producer: number, first: number])[];
+  /** The batches may carry tickets. */
+  readonly ticketed?: boolean;
 }
 
 /** The records section of each of a read's leading batches. */
@@ -58,7 +61,7 @@ export function decompressBodies(bytes: Uint8Array, decompress: Decompress): Bat
 }
 
 /** Covers at least one offset. Unreadable records get a span of their own. */
-export function decodeSpan(read: LogRead, bodies?: BatchBodies): Span {
+export function decodeSpan(read: LogRead, bodies?: BatchBodies): Decoded {
   const { log, topic, partition, first } = read;
   const messages: StoredMessage[] = [];
   let { aborted } = read;
@@ -66,7 +69,7 @@ export function decodeSpan(read: LogRead, bodies?: BatchBodies): Span {
   let bufferBytes = SPAN_BYTES + read.bytes.length;
   let decodedBytes = 0;
   let index = 0;
-  const span = (end: number, lost = false): Span => ({
+  const span = (end: number, lost = false): Decoded => ({
     log,
     first,
     next: end,
@@ -74,7 +77,7 @@ export function decodeSpan(read: LogRead, bodies?: BatchBodies): Span {
     messages,
     memoryBytes: bufferBytes + decodedBytes,
   });
-  const unreadable = (batch: Uint8Array): Span => (next > first ? span(next) : span(readNextOffset(batch), true));
+  const unreadable = (batch: Uint8Array): Decoded => (next > first ? span(next) : span(readNextOffset(batch), true));
   for (const batch of batchesIn(read.bytes)) {
     const body = bodies === undefined ? 'uncompressed' : bodies[index++];
     if (body === undefined) break;
@@ -85,10 +88,25 @@ export function decodeSpan(read: LogRead, bodies?: BatchBodies): Span {
     else if (!isTransactional(batch) || !aborted.some(covers)) {
       if (body !== 'uncompressed') bufferBytes += body.length;
       const records = new Records(batch, body === 'uncompressed' ? batch.subarray(BATCH_HEADER_BYTES) : body);
-      while (records.next()) {
+      let ticket: Ticket | null = null;
+      for (let isFirst = true; records.next(); isFirst = false) {
+        if (isFirst && read.ticketed) ticket = ticketOf(records.sharedHeaders);
         if (records.offset < first) continue;
-        const { offset, timestamp, sharedKey: key, value, sharedHeaders: headers } = records;
-        const message = { topic, partition, offset, timestamp, key, value, headers, log, logOffset: offset, batch };
+        const { offset, timestamp, sharedKey: key, value, sharedHeaders } = records;
+        const headers = isFirst && ticket !== null ? sharedHeaders.slice(0, -1) : sharedHeaders;
+        const message = {
+          topic,
+          partition,
+          offset,
+          timestamp,
+          key,
+          value,
+          headers,
+          log,
+          logOffset: offset,
+          batch,
+          ticket,
+        };
         messages.push(log === RELOCATION_LOG ? withOrigin(message) : message);
         next = offset + 1;
         decodedBytes += MESSAGE_BYTES + headers.length * HEADER_BYTES;

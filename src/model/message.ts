@@ -44,10 +44,19 @@ export interface RecordLocation {
   readonly logOffset: number;
 }
 
+/** Places a batch among those of its topic's other partitions. See src/delivery/order.ts. */
+export interface Ticket {
+  readonly epoch: number;
+  readonly serial: number;
+  /** The high watermark of partition 0. */
+  readonly offset: number;
+}
+
 /** A decoded record. One object is shared by the actors of a shard, so it must not be modified. */
 export interface StoredMessage extends PublishedMessage, RecordLocation {
   /** The batch that contains the record, as stored. */
   readonly batch: Uint8Array;
+  readonly ticket: Ticket | null;
 }
 
 /** The bytes that a message counts against credit and response limits. */

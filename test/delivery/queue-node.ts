@@ -99,6 +99,11 @@ export class QueueNode {
     return this.topic(name);
   }
 
+  widen(name: string, partitions: number): Topic {
+    this.ask(catalogAddress(NODE), { type: 'alter', name, partitions, settings: {} });
+    return this.topic(name);
+  }
+
   topic(topic: string | number): Topic {
     const response = this.ask<MetadataResponse>(metadataCacheAddress(NODE, 0), {
       type: 'resolve',

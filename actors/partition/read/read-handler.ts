@@ -23,18 +23,17 @@ import type { Codecs } from '../../../src/model/batch-policy.ts';
 import { endOfEpoch, epochAt } from '../../../src/model/epoch-history.ts';
 import { type Fault, failed, fault, ok } from '../../../src/model/faults.ts';
 import { type Epoch, id, type Offset } from '../../../src/model/ids.ts';
+import type { StorageInit } from '../../journal/contract.ts';
 import { type Continuation, resume } from '../../messaging/continuation.ts';
-import type { PartitionRequest, PartitionResponse, ReplicaProgress } from '../contract.ts';
-import type { ReadBudget } from './read-ahead.ts';
+import type { PartitionIdentity, PartitionRequest, PartitionResponse, ReplicaProgress } from '../contract.ts';
 import { PartitionReader } from './reader.ts';
+import { Sequencer } from './sequencer.ts';
 
 type Request<Type extends PartitionRequest['type']> = PartitionRequest & { readonly type: Type };
 
 interface Watcher {
   readonly from: Address;
-  readonly request: number;
-  readonly offset: Offset;
-  readonly uncommitted: boolean;
+  readonly message: Request<'watch'>;
 }
 /** Callbacks of a timestamp lookup. */
 interface Search {
@@ -58,6 +57,7 @@ export class ReadHandler {
   readonly #context: Context<Continuation>;
   readonly #log: PartitionLog;
   readonly #transactions: PartitionTransactions;
+  readonly #sequencer: Sequencer | null;
   /** In arrival order. */
   #watchers: Watcher[] = [];
   /** Incarnations of monitored readers, by actor name. Kept after a watch fires because most readers watch again. */
@@ -67,12 +67,14 @@ export class ReadHandler {
     context: Context<Continuation>,
     log: PartitionLog,
     transactions: PartitionTransactions,
-    budget: ReadBudget,
+    identity: PartitionIdentity | null,
+    init: StorageInit,
   ) {
     this.#context = context;
     this.#log = log;
     this.#transactions = transactions;
-    this.reader = new PartitionReader(context, log, budget);
+    this.reader = new PartitionReader(context, log, init);
+    this.#sequencer = identity?.index === 0 ? new Sequencer(context, log, identity.topic, init) : null;
     this.#opened = log.logEndOffset;
   }
 
@@ -133,7 +135,10 @@ export class ReadHandler {
   ): void {
     const { firstOffset: begin, highWatermark: end } = this.#log;
     const aborted = uncommitted ? NONE_ABORTED : (remoteAborted ?? this.#transactions.aborted(offset, read.next));
-    const result = aborted.length === 0 ? read : { ...read, aborted };
+    const width = this.#sequencer?.width ?? 1;
+    let result: typeof read & { aborted?: readonly Aborted[]; width?: number } = read;
+    if (aborted.length > 0) result = { ...result, aborted };
+    if (width > 1) result = { ...result, width };
     this.#reply(from, { type: 'records', request, begin, end, stable: this.#stable, ...result });
   }
 
@@ -156,9 +161,10 @@ export class ReadHandler {
 
   // ---- watch
 
-  watch({ request, offset, uncommitted = false }: Request<'watch'>, from: Address): void {
-    if (offset < this.#readLimit({ uncommitted })) {
-      this.#reply(from, { type: 'ready', request });
+  watch(message: Request<'watch'>, from: Address): void {
+    const { request, offset } = message;
+    if (offset < this.#readLimit(message)) {
+      this.#fire(message, from);
       return;
     }
     if (this.#watchers.length >= WATCHERS_MAX) {
@@ -169,16 +175,22 @@ export class ReadHandler {
       this.#readers.set(from.name, from.incarnation);
       this.#context.watch(from);
     }
-    this.#watchers.push({ from, request, offset, uncommitted });
+    this.#watchers.push({ from, message });
+  }
+
+  /** A partition with a remote store checks each read against it first, so its watchers must send their own. */
+  #fire({ request, offset, bytesMax, uncommitted = false }: Request<'watch'>, from: Address): void {
+    if (bytesMax === undefined || this.readRemote !== null) this.#reply(from, { type: 'ready', request });
+    else this.read({ type: 'read', request, offset, bytesMax, uncommitted }, from);
   }
 
   unwatch(request: number, from: Address): void {
-    const at = this.#watchers.findIndex((watcher) => watcher.request === request && isSame(watcher.from, from));
+    const at = this.#watchers.findIndex((watcher) => watcher.message.request === request && isSame(watcher.from, from));
     if (at >= 0) this.#watchers.splice(at, 1);
   }
 
   refuseWatches(reason: Fault): void {
-    for (const { from, request } of this.#watchers.splice(0)) this.#refuse(from, request, reason);
+    for (const { from, message } of this.#watchers.splice(0)) this.#refuse(from, message.request, reason);
   }
 
   /** Drops the watches of a terminated reader. */
@@ -195,8 +207,8 @@ export class ReadHandler {
     const stable = this.#stable;
     let kept = 0;
     for (const watcher of this.#watchers) {
-      const { from, request, offset, uncommitted } = watcher;
-      if (offset < (uncommitted ? committed : stable)) this.#reply(from, { type: 'ready', request });
+      const { from, message } = watcher;
+      if (message.offset < (message.uncommitted ? committed : stable)) this.#fire(message, from);
       else this.#watchers[kept++] = watcher;
     }
     this.#watchers.length = kept;
@@ -207,6 +219,7 @@ export class ReadHandler {
   find(message: Request<'find'>, from: Address): void {
     const { request, at } = message;
     const seen = this.#readLimit(message);
+    const width = this.#sequencer?.width ?? 1;
     const found = (offset: Offset, timestamp: number): void => {
       const isSeen = offset < seen;
       this.#reply(from, {
@@ -215,6 +228,7 @@ export class ReadHandler {
         offset: isSeen ? offset : seen,
         timestamp: isSeen ? timestamp : -1,
         ...(this.#log.replicated && { epoch: this.#epochAt(Math.min(offset, seen)) }),
+        ...(width > 1 && { width }),
       });
     };
     const refuse = (problem: Fault): void => this.#refuse(from, request, problem);
@@ -227,7 +241,9 @@ export class ReadHandler {
 
   confirm(request: number, from: Address): void {
     const { highWatermark: offset, epoch } = this.#log;
-    this.#reply(from, { type: 'found', request, offset, timestamp: -1, epoch });
+    const sequencer = this.#sequencer;
+    const order = sequencer?.isActive && { width: sequencer.width, ticket: sequencer.issue() };
+    this.#reply(from, { type: 'found', request, offset, timestamp: -1, epoch, ...order });
   }
 
   epochEnd({ request, epoch: wanted }: Request<'epochEnd'>, from: Address): void {

@@ -54,4 +54,20 @@ export const queueBugs: readonly PlantedBug[] = [
     why: 'a delayed message arrives early',
     workload,
   },
+  {
+    name: 'queues: order ignores the tickets',
+    file: 'src/delivery/order.ts',
+    old: 'a.ticket.serial - b.ticket.serial',
+    planted: 'a.partition - b.partition',
+    why: 'a backlog is routed partition by partition',
+    workload,
+  },
+  {
+    name: 'queues: order trusts an old end offset',
+    file: 'actors/delivery/record-reader.ts',
+    old: 'end !== undefined && end.askedAt >= readAt',
+    planted: 'end !== undefined',
+    why: 'a message overtakes one whose partition is failing over',
+    workload,
+  },
 ];

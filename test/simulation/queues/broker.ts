@@ -4,7 +4,7 @@ import { leaderAddress } from '../../../actors/messaging/leaders.ts';
 import { type QueueCoordinatorResponse, queueCoordinatorAddress } from '../../../actors/queue-coordinator/contract.ts';
 import type { Address, Message } from '../../../runtime/actor.ts';
 import { id, type PartitionId, type TopicId } from '../../../src/model/ids.ts';
-import type { MessageContent } from '../../../src/model/message.ts';
+import type { MessageContent, NewMessage } from '../../../src/model/message.ts';
 import type { ShardMetadata } from '../../../src/model/metadata/shared-metadata.ts';
 import { coordinatorOfPartition, coordinatorOfScope, type Delivery, type QueueRef } from '../../../src/model/queue.ts';
 import type { Topic, TopicSettings } from '../../../src/model/topic.ts';
@@ -44,6 +44,11 @@ export class Broker {
       headers: [],
       ...options,
     }));
+    return yield* this.send(messages);
+  }
+
+  /** Returns the confirmed values. */
+  *send(messages: readonly NewMessage[]): Task<string[]> {
     const response = yield* this.#ask<BatcherResponse>(({ node }) => batcherAddress(node, 0), {
       type: 'publish',
       messages,

@@ -1,18 +1,26 @@
-/** The queue workload: leases, bindings and delayed messages, through the actors' own messages. */
+/** The queue workload: leases, bindings, order and delayed messages, through the actors' own messages. */
+import { VHOST_TOPIC_MARK } from '../../../src/model/amqp/mapping.ts';
 import type { ClusterWorkload } from '../cluster/workload.ts';
 import { bindingWorkload } from './bindings.ts';
 import { Broker } from './broker.ts';
 import { delayWorkload } from './delays.ts';
 import { leaseWorkload } from './leases.ts';
+import { orderWorkload } from './order.ts';
 
 /** Decompression makes routing lag behind the confirms. */
 const ROUTED = { compression: 'gzip', keepUnconsumed: true, retentionMs: 1_000, segmentMs: 1_000 } as const;
+const ORDERED = { amqpExchange: VHOST_TOPIC_MARK } as const;
 
 export const queues: ClusterWorkload = {
   name: 'queues',
   actors: /^(queue-coordinator|scheduler|batcher)\//,
   crashPoints: { moveFinished: 0.1, relocated: 0.3, 'unfollowed window': 0.5 },
-  marks: ['queues: dead letter', 'queues: message routed by a binding', 'queues: delayed message'],
+  marks: [
+    'queues: dead letter',
+    'queues: message routed by a binding',
+    'queues: delayed message',
+    'queues: order across partitions',
+  ],
   *start(run) {
     const broker = new Broker(run);
     const [shared, sharedDead] = [yield* broker.createTopic('shared'), yield* broker.createTopic('shared.dlq')];
@@ -21,6 +29,7 @@ export const queues: ClusterWorkload = {
       'workers of the partition queue': leaseWorkload(broker, shared, sharedDead, false),
       'workers of the indexed queue': leaseWorkload(broker, indexed, indexedDead, true),
       bindings: bindingWorkload(broker, yield* broker.createTopic('routed', ROUTED)),
+      order: orderWorkload(broker, yield* broker.createTopic('ordered', ORDERED)),
       'delayed messages': delayWorkload(broker, yield* broker.createTopic('delayed')),
     };
   },

@@ -1,0 +1,113 @@
+/**
+ * The requests to partitions that the queue coordinators of a shard have in common. The first reader that needs a result
+ * sends the request and owns it. Others join it, and the owner wakes them.
+ */
+import type { RecordCache } from '../../src/delivery/record-cache.ts';
+import type { PartitionId } from '../../src/model/ids.ts';
+
+export interface Waiter {
+  wake(): void;
+}
+
+/** One coordinator's reader, as the others see it. */
+export interface Participant {
+  /** Wakes the waiter in a turn of the participant's own actor. */
+  wakeLater(waiter: Waiter): void;
+}
+
+export class SharedRequest {
+  readonly owner: Participant;
+  readonly #waiters = new Map<Waiter, Participant>();
+
+  constructor(owner: Participant) {
+    this.owner = owner;
+  }
+
+  get isAwaited(): boolean {
+    return this.#waiters.size > 0;
+  }
+
+  join(waiter: Waiter, participant: Participant): void {
+    this.#waiters.set(waiter, participant);
+  }
+
+  /** Only the owner calls this. A waiter may join again while it is woken, which changes nothing. */
+  wakeAll(): void {
+    for (const [waiter, participant] of this.#waiters) {
+      if (participant === this.owner) waiter.wake();
+      else participant.wakeLater(waiter);
+    }
+  }
+
+  /** For an owner that has stopped. */
+  wakeOthers(): void {
+    for (const [waiter, participant] of this.#waiters) if (participant !== this.owner) participant.wakeLater(waiter);
+  }
+}
+
+/** A read, or a wait at the end of a log. */
+export class Load extends SharedRequest {
+  readonly log: PartitionId;
+  readonly offset: number;
+  state: 'loading' | 'end' = 'loading';
+
+  constructor(owner: Participant, log: PartitionId, offset: number) {
+    super(owner);
+    this.log = log;
+    this.offset = offset;
+  }
+}
+
+/** A request for a partition's high watermark. */
+export class EndQuery extends SharedRequest {
+  /** The partition has been unavailable for too long, so readers go on without it until it responds. */
+  isOverdue = false;
+}
+
+const shards = new WeakMap<RecordCache, SharedReads>();
+
+export class SharedReads {
+  readonly endQueries = new Map<PartitionId, EndQuery>();
+  /** Each reported end, with the cache's count of reads when it was requested. */
+  readonly ends = new Map<PartitionId, { readonly offset: number; readonly askedAt: number }>();
+  /** The number of partitions of each ordered topic, as its partition 0 reported it. */
+  readonly widths = new Map<PartitionId, number>();
+  readonly #loads = new Map<PartitionId, Map<number, Load>>();
+
+  static of(cache: RecordCache): SharedReads {
+    const shared = shards.get(cache) ?? new SharedReads();
+    shards.set(cache, shared);
+    return shared;
+  }
+
+  loadAt(log: PartitionId, offset: number): Load | undefined {
+    return this.#loads.get(log)?.get(offset);
+  }
+
+  add(load: Load): void {
+    const loads = this.#loads.get(load.log);
+    if (loads === undefined) this.#loads.set(load.log, new Map([[load.offset, load]]));
+    else loads.set(load.offset, load);
+  }
+
+  remove({ log, offset }: Load): void {
+    const loads = this.#loads.get(log);
+    loads?.delete(offset);
+    if (loads?.size === 0) this.#loads.delete(log);
+  }
+
+  /** Ends the requests of an owner that has stopped, so that those who joined them send their own. */
+  abandon(owner: Participant): void {
+    for (const loads of this.#loads.values())
+      for (const load of loads.values()) {
+        if (load.owner !== owner) continue;
+        this.remove(load);
+        load.wakeOthers();
+      }
+    for (const [log, query] of this.endQueries) {
+      if (query.owner !== owner) continue;
+      this.endQueries.delete(log);
+      query.wakeOthers();
+    }
+  }
+}

@@ -1,0 +1,158 @@
+/**
+ * Reads the records that are to be routed, in order, from one partition or from all partitions of an ordered topic.
+ * The lowest of the partitions' next records comes first (src/delivery/order.ts). A partition that has no next record
+ * must first report its end, because a record that it committed earlier may still be on its way.
+ */
+import { type Position, precedes } from '../../src/delivery/order.ts';
+import { indexIn, type Span } from '../../src/delivery/record-cache.ts';
+import type { PartitionId } from '../../src/model/ids.ts';
+import type { StoredMessage } from '../../src/model/message.ts';
+import type { Waiter } from '../delivery/record-reader.ts';
+import type { Engine } from './engine.ts';
+
+/** What the order needs of a partition's next record. It is kept because the cache may not hold all of them at once. */
+interface Head extends Position {
+  readonly log: PartitionId;
+  /** The records below `next` were known to be committed when the cache's count of reads was `readAt`. */
+  readonly next: number;
+  readonly readAt: number;
+}
+
+/** What the router shares with its sources. */
+export interface Schedule {
+  /** A source adds itself when it may have more to read. */
+  readonly readable: Set<Source>;
+  /** The offsets at which an extension has stopped routing. */
+  readonly limits: ReadonlyMap<PartitionId, number>;
+}
+
+/** Routes a message, and returns false to stop after it. */
+type Visit = (message: StoredMessage) => boolean;
+
+const UNLIMITED = Number.POSITIVE_INFINITY;
+
+export class Source implements Waiter {
+  readonly logs: readonly PartitionId[];
+  readonly #engine: Engine;
+  readonly #schedule: Schedule;
+  readonly #heads = new Map<PartitionId, Head>();
+
+  constructor(engine: Engine, logs: readonly PartitionId[], schedule: Schedule) {
+    this.#engine = engine;
+    this.logs = logs;
+    this.#schedule = schedule;
+  }
+
+  wake(): void {
+    this.#schedule.readable.add(this);
+  }
+
+  /** Call after a log's routed offset or limit has changed. */
+  reset(): void {
+    this.#heads.clear();
+    this.wake();
+  }
+
+  read(visit: Visit): void {
+    const { logs } = this;
+    const first = logs[0] as PartitionId;
+    // The topic has gained partitions. The router replaces this source when it learns of them.
+    if (this.#engine.reader.widthOf(first) > logs.length) return;
+    if (logs.length > 1) this.#merge(visit);
+    else
+      for (let span = this.#spanOf(first); span !== null && this.#run(span, span.next, null, visit); )
+        span = this.#spanOf(first);
+  }
+
+  #merge(visit: Visit): void {
+    for (;;) {
+      let lowest: Head | null = null;
+      let rival: Head | null = null;
+      for (const log of this.logs) {
+        const head = this.#heads.get(log) ?? this.#findHead(log);
+        if (head === null) continue;
+        if (lowest === null || precedes(head, lowest)) {
+          rival = lowest;
+          lowest = head;
+        } else if (rival === null || precedes(head, rival)) rival = head;
+      }
+      if (lowest === null || !this.#areOthersRouted(lowest)) return;
+      const span = this.#spanOf(lowest.log);
+      if (span === null && this.#heads.has(lowest.log) && !this.#engine.reader.isAbsent(lowest.log)) return;
+      const isCurrent = this.#heads.delete(lowest.log);
+      if (span !== null && isCurrent && !this.#run(span, lowest.next, rival, visit)) return;
+    }
+  }
+
+  #findHead(log: PartitionId): Head | null {
+    const span = this.#spanOf(log);
+    if (span === null) return null;
+    const logOffset = this.#routed(log);
+    const { partition, ticket } = span.messages[indexIn(span, logOffset)] as StoredMessage;
+    const head = { log, partition, logOffset, ticket, next: span.next, readAt: span.readAt };
+    this.#heads.set(log, head);
+    return head;
+  }
+
+  /** Whether the partitions without a head are routed up to an end that they reported after `head` was read. */
+  #areOthersRouted({ readAt }: Head): boolean {
+    const { reader } = this.#engine;
+    let areRouted = true;
+    for (const log of this.logs) {
+      if (this.#heads.has(log)) continue;
+      const limit = this.#limitOf(log);
+      const end = limit === UNLIMITED ? reader.endSince(log, readAt, this) : limit;
+      if ((end === null || this.#routed(log) < end) && !reader.isAbsent(log)) areRouted = false;
+    }
+    return areRouted;
+  }
+
+  /** Skips gaps, and returns the span that has the log's next record. After null, the source is woken. */
+  #spanOf(log: PartitionId): Span | null {
+    const { reader, init, client } = this.#engine;
+    const limit = this.#limitOf(log);
+    for (let offset = this.#routed(log); offset < limit; offset = this.#routed(log)) {
+      const found = reader.lookup(log, offset, this);
+      if (typeof found === 'string') return null;
+      if (!('next' in found)) return init.recordCache.spanAt(log, offset) as Span;
+      const next = Math.min(found.next, limit);
+      if (found.lost) client.context.count('queue_messages.dropped', next - offset);
+      this.#heads.delete(log);
+      this.#advance(log, next);
+    }
+    return null;
+  }
+
+  /** Visits the span's records below `next` that `rival` does not precede. Returns false if `visit` stopped it. */
+  #run(span: Span, next: number, rival: Head | null, visit: Visit): boolean {
+    const { log, messages } = span;
+    const end = Math.min(next, span.next, this.#limitOf(log));
+    let index = indexIn(span, this.#routed(log));
+    let message = messages[index] as StoredMessage;
+    let goesOn = visit(message);
+    for (let following = messages[++index]; goesOn && following !== undefined; following = messages[++index]) {
+      if (following.logOffset >= end || (rival !== null && precedes(rival, following))) break;
+      message = following;
+      goesOn = visit(message);
+    }
+    this.#advance(log, message.logOffset + 1);
+    if (!goesOn) this.wake();
+    return goesOn;
+  }
+
+  #limitOf(log: PartitionId): number {
+    const { limits } = this.#schedule;
+    if (limits.size === 0) return UNLIMITED;
+    return limits.get(log) ?? (limits.has(this.logs[0] as PartitionId) ? 0 : UNLIMITED);
+  }
+
+  #routed(log: PartitionId): number {
+    return this.#engine.state.routed.get(log) as number;
+  }
+
+  #advance(log: PartitionId, offset: number): void {
+    const { routed, changedOffsets } = this.#engine.state;
+    routed.set(log, offset);
+    changedOffsets.add(log);
+  }
+}
