@@ -91,6 +91,7 @@ test('a header that imitates a ticket is delivered, and does not move its messag
 test('only a well-formed last header is a ticket', (t) => {
   const ticket = { epoch: 3, serial: 2 ** 52, offset: 17 };
   const header = ticketHeader(ticket);
+  t.deepEqual(header, textHeader('callboard.ticket', '3.4503599627370496.17'), 'the stored form');
   t.deepEqual(ticketOf([textHeader('a', 'b'), header]), ticket);
   t.is(ticketOf([header, textHeader('a', 'b')]), null);
   t.is(ticketOf([{ ...header, value: null }]), null);
@@ -104,7 +105,7 @@ test('each shard of a standalone node publishes to a partition of its own', (t) 
     (shard) => topic.partitions[partitionOfShard(topic, new ShardMetadata(NODE), { shard, shards: 4 })],
   );
   t.deepEqual(
-    logs.map((log = 0) => log % 4),
+    logs.map((log) => Number(log) % 4),
     [0, 1, 2, 3],
   );
 });
