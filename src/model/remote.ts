@@ -71,9 +71,6 @@ export interface RemoteRecords {
 /** Counts the borrowers of a piece of shared memory. The owner sets it to 0 before it reuses the memory. */
 export type Loan = Int32Array;
 
-/** Returns false if the memory was taken back, in which case everything that was read from it must be discarded. */
-export const returnLoan = (loan: Loan | undefined): boolean => loan === undefined || Atomics.sub(loan, 0, 1) > 0;
-
 export interface RemoteResults {
   sync: RemoteHead;
   trim: RemoteHead;
@@ -87,6 +84,8 @@ export interface RemotePort {
   readonly intervalMs: number;
   readonly backlogBytesMax: number;
   call(call: RemoteCall, done: (result: Result<unknown>) => void): void;
+  /** Returns false if the memory was taken back, in which case everything that was read from it must be discarded. */
+  returnLoan(loan: Loan | undefined): boolean;
 }
 
 /** All bounds are inclusive. */

@@ -3,6 +3,7 @@ import { failed, type Result } from '../model/faults.ts';
 import type { RemoteCall, RemotePort } from '../model/remote.ts';
 import { openChannel } from '../security/channel.ts';
 import type { RemoteSettings } from '../settings/remote.ts';
+import { returnLoan } from './download-ring.ts';
 
 /** Per shard. Changes need no limit, because each remote log has at most one in progress. */
 const PENDING_READS_MAX = 1_024;
@@ -18,6 +19,7 @@ export function remotePort(name: string, settings: RemoteSettings): RemotePort {
   return {
     intervalMs: settings['remote.intervalMs'],
     backlogBytesMax: settings['remote.backlogBytesMax'],
+    returnLoan,
     call(call: RemoteCall, done) {
       const weight = call.type === 'read' || call.type === 'find' ? 1 : 0;
       if (reads + weight > PENDING_READS_MAX)

@@ -8,6 +8,9 @@ import type { Loan } from '../model/remote.ts';
 const LOAN_MS_MAX = 5_000;
 const EXTENTS_MAX = 2_048;
 
+/** Returns false if the memory was taken back, in which case everything that was read from it must be discarded. */
+export const returnLoan = (loan: Loan | undefined): boolean => loan === undefined || Atomics.sub(loan, 0, 1) > 0;
+
 /** The part of the ring that one request fills. */
 export class Extent {
   readonly bytes: Buffer;

@@ -3,6 +3,7 @@ import type { Context } from '../../../runtime/actor.ts';
 import { type Fault, failed, type Result } from '../../../src/model/faults.ts';
 import type { PartitionId } from '../../../src/model/ids.ts';
 import {
+  type Loan,
   parseHead,
   REMOTE_NAMESPACES,
   type RemoteCall,
@@ -71,6 +72,10 @@ export class RemoteLog {
           : done(failed('STORAGE_FAILED', 'the topic uses remote storage, but this node has no remote.url')),
       (result) => resume(() => then(result as Result<never>)),
     );
+  }
+
+  returnLoan(loan: Loan | undefined): boolean {
+    return this.#init.remote?.returnLoan(loan) === true;
   }
 
   change(call: Extract<RemoteCall, { type: 'sync' | 'trim' }>, then: (failure: Fault | null) => void): void {

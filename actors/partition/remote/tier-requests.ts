@@ -3,7 +3,7 @@ import type { Address, Context } from '../../../runtime/actor.ts';
 import { newestTime } from '../../../src/log/partition/reading.ts';
 import { copyBytes } from '../../../src/model/copy.ts';
 import { type Fault, fault } from '../../../src/model/faults.ts';
-import { type RemoteResults, returnLoan } from '../../../src/model/remote.ts';
+import type { RemoteResults } from '../../../src/model/remote.ts';
 import type { Continuation } from '../../messaging/continuation.ts';
 import type { PartitionRequest, PartitionResponse } from '../contract.ts';
 import type { Parts } from '../parts.ts';
@@ -37,7 +37,7 @@ export class TierRequests {
     if (offset < log.firstOffset || offset >= this.#localBegin) return false;
     this.#tier.call({ type: 'read', head, offset, bytesMax }, (result) => {
       if (offset < log.firstOffset) {
-        if (result.ok) returnLoan(result.value.loan);
+        if (result.ok) this.#tier.returnLoan(result.value.loan);
         reads.read(message, from);
       } else if (result.ok) this.#reply(message, from, result.value);
       else if (head.root !== this.#tier.head.root && result.fault.code === 'STORAGE_FAILED')
@@ -50,7 +50,7 @@ export class TierRequests {
   #reply(message: Request<'read'>, from: Address, { bytes, next, aborted, loan }: RemoteResults['read']): void {
     const lease = this.#context.lease(bytes.length);
     if (lease !== null) copyBytes(lease.bytes, 0, bytes);
-    const isIntact = returnLoan(loan);
+    const isIntact = this.#tier.returnLoan(loan);
     if (lease === null) this.#refuse(message, from, fault('OVERLOADED', 'no memory is free for a remote read'));
     else if (isIntact) this.#parts.reads.replyRecords(message, from, { bytes: lease.bytes, lease, next }, aborted);
     else {
