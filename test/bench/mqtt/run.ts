@@ -1,66 +1,144 @@
-/** `npm run bench:mqtt`: MQTT throughput in turns with other brokers, or the memory of many sessions. */
-import { execFileSync } from 'node:child_process';
+/** `npm run bench:mqtt`: MQTT rates and CPU time in turns with other brokers, or the memory of many sessions. */
+import { setTimeout as sleep } from 'node:timers/promises';
 import { parseArgs } from 'node:util';
 import { freePorts } from '../../../src/testing/free-ports.ts';
+import { type Load, LoadGenerator } from '../../support/mqtt-load.ts';
 import { TestNode } from '../../support/node.ts';
-import { createSessions, measureRate } from './load.ts';
+import { showSpread, spread, table } from '../stats.ts';
+import { cpuSecondsOf, memoryMib } from '../usage.ts';
+import { createSessions } from './sessions.ts';
 
 const HELP = `Usage: npm run bench:mqtt -- [options]
-Ten publishers send 100-byte messages to one subscriber each. Callboard runs with one shard and fsync.
+Publishers send 100-byte messages to subscribers with clean sessions. Callboard fsyncs each message.
 
-  --peer NAME=PORT  also measure a broker that listens on 127.0.0.1; may be given several times
-  --seconds N       length of a run (default 1.2)
-  --runs N          runs per broker and QoS (default 3)
-  --window N        undelivered messages per publisher (default 100)
-  --sessions N      instead, create N offline sessions with ten subscriptions each and print the resident memory`;
+Workloads:
+  qos0       10 publishers to 10 subscribers at QoS 0, with 100 messages in flight each
+  pipelined  the same at QoS 1
+  devices    500 publishers to 10 subscribers at QoS 1, with one message in flight each
+  steady     one publisher to one subscriber at QoS 0, at 1,000 messages per second
+
+  --only NAME             run only this workload; may be given several times
+  --peer NAME=PORT[,PID]  also measure a broker that listens on 127.0.0.1; may be given several times
+  --seconds N             length of a run (default 2)
+  --runs N                runs per broker and workload, after one for warm-up (default 3)
+  --shards N              Callboard's shards (default 1)
+  --sessions N            instead, create N offline sessions with ten subscriptions each and print the resident memory`;
+
+interface Workload extends Load {
+  /** Per publisher. If absent, only the window limits the rate. */
+  readonly perSecond?: number;
+}
+
+interface Broker {
+  readonly name: string;
+  readonly port: number;
+  readonly pid: number | undefined;
+}
+
+const WORKLOADS: Readonly<Record<string, Workload>> = {
+  qos0: { publishers: 10, subscribers: 10, qos: 0, window: 100 },
+  pipelined: { publishers: 10, subscribers: 10, qos: 1, window: 100 },
+  devices: { publishers: 500, subscribers: 10, qos: 1, window: 1 },
+  steady: { publishers: 1, subscribers: 1, qos: 0, window: 1_000, perSecond: 1_000 },
+};
+const SETTLE_MS = 300;
 
 const { values } = parseArgs({
   options: {
+    only: { type: 'string', multiple: true, default: Object.keys(WORKLOADS) },
     peer: { type: 'string', multiple: true, default: [] },
-    seconds: { type: 'string', default: '1.2' },
+    seconds: { type: 'string', default: '2' },
     runs: { type: 'string', default: '3' },
-    window: { type: 'string', default: '100' },
+    shards: { type: 'string', default: '1' },
     sessions: { type: 'string' },
     help: { type: 'boolean' },
   },
 });
 
-async function compare(ownPort: number): Promise<void> {
-  const brokers = [`Callboard=${ownPort}`, ...values.peer]
-    .map((text) => text.split('='))
-    .map(([name, port]) => ({ name, port: Number(port) }));
-  console.log('| Broker | QoS | Messages/s, median | Range |\n|---|---|---|---|');
-  for (const qos of [0, 1] as const) {
-    const load = { pairs: 10, qos, window: Number(values.window), seconds: Number(values.seconds) };
-    const series = brokers.map((broker) => ({ ...broker, rates: [] as number[] }));
+function workloadOf(name: string): Workload {
+  if (!Object.hasOwn(WORKLOADS, name))
+    throw new Error(`--only takes ${Object.keys(WORKLOADS).join(', ')}; got ${name}`);
+  return WORKLOADS[name] as Workload;
+}
+
+function peerOf(text: string): Broker {
+  const [, name, port, pid] = /^(.+)=(\d+)(?:,(\d+))?$/.exec(text) ?? [];
+  if (name === undefined) throw new Error(`--peer takes NAME=PORT or NAME=PORT,PID; got ${text}`);
+  return { name, port: Number(port), pid: pid === undefined ? undefined : Number(pid) };
+}
+
+/** Follows the clock rather than counting ticks, because timers fire late. */
+function pace(generator: LoadGenerator, perSecond: number): NodeJS.Timeout {
+  const startedAt = performance.now();
+  let allowed = 0;
+  return setInterval(() => {
+    const due = Math.floor(((performance.now() - startedAt) * perSecond) / 1_000);
+    generator.allow(due - allowed);
+    allowed = due;
+  }, 1);
+}
+
+/** Returns messages per second, and the broker's and the generator's CPU time per message in µs. */
+async function measure({ port, pid }: Broker, workload: Workload): Promise<number[]> {
+  const generator = await LoadGenerator.connect(port, workload);
+  const timer = workload.perSecond === undefined ? undefined : pace(generator, workload.perSecond);
+  if (timer === undefined) generator.allow(Number.POSITIVE_INFINITY);
+  const sample = async (afterMs: number) => {
+    await generator.orFail(sleep(afterMs));
+    const broker = pid === undefined ? Number.NaN : cpuSecondsOf(pid);
+    return { ms: performance.now(), messages: generator.completed, broker, own: cpuSecondsOf(process.pid) };
+  };
+  try {
+    const [start, end] = [await sample(SETTLE_MS), await sample(1_000 * Number(values.seconds))];
+    const messages = end.messages - start.messages;
+    const perMessage = (seconds: number): number => (1e6 * seconds) / messages;
+    return [
+      (1_000 * messages) / (end.ms - start.ms),
+      perMessage(end.broker - start.broker),
+      perMessage(end.own - start.own),
+    ];
+  } finally {
+    clearInterval(timer);
+    generator.close();
+  }
+}
+
+async function compare(brokers: readonly Broker[]): Promise<void> {
+  const lines: string[][] = [];
+  for (const name of values.only) {
+    const series = brokers.map((broker) => ({ broker, runs: [] as number[][] }));
     for (let run = 0; run <= Number(values.runs); run++)
-      for (const { port, rates } of series) rates.push(Math.round(await measureRate(port, load)));
-    for (const { name, rates } of series) {
+      for (const { broker, runs } of series) runs.push(await measure(broker, workloadOf(name)));
+    for (const { broker, runs } of series) {
       // The first run is the warm-up.
-      const sorted = rates.slice(1).sort((a, b) => a - b);
-      console.log(`| ${name} | ${qos} | ${sorted[sorted.length >> 1]} | ${sorted[0]} to ${sorted.at(-1)} |`);
+      const column = (index: number): string => showSpread(spread(runs.slice(1).map((run) => run[index] as number)));
+      lines.push([name, broker.name, column(0), broker.pid === undefined ? '–' : column(1), column(2)]);
     }
+  }
+  console.log(table(['Workload', 'Broker', 'Messages/s', 'CPU µs per message', "The generator's"], lines));
+}
+
+/** The steps separate the cost of a session from that of buffers, which fill only once. */
+async function fillWithSessions(port: number, pid: number, total: number): Promise<void> {
+  let created = 0;
+  for (const share of [0, 0.25, 0.5, 0.75, 1]) {
+    const count = Math.round(share * total);
+    await createSessions(port, created, count);
+    created = count;
+    console.log(`${count} sessions: ${Math.round(memoryMib(pid, 'VmRSS'))} MiB resident`);
   }
 }
 
 if (values.help) console.log(HELP);
 else {
+  values.only.forEach(workloadOf);
+  const peers = values.peer.map(peerOf);
   const port = await freePorts();
-  const node = await TestNode.start({ shards: 1, flags: ['--mqtt-port', String(port), '--log-level', 'warn'] });
-  const residentMib = (): number =>
-    Math.round(Number(execFileSync('ps', ['-o', 'rss=', '-p', String(node.pid)])) / 1_024);
+  const flags = ['--mqtt-port', String(port), '--log-level', 'warn'];
+  const node = await TestNode.start({ shards: Number(values.shards), flags });
   try {
-    if (values.sessions === undefined) await compare(port);
-    else {
-      let created = 0;
-      // The steps separate the cost of a session from that of buffers, which fill only once.
-      for (const share of [0, 0.25, 0.5, 0.75, 1]) {
-        const count = Math.round(share * Number(values.sessions));
-        await createSessions(port, created, count);
-        created = count;
-        console.log(`${count} sessions: ${residentMib()} MiB resident`);
-      }
-    }
+    if (values.sessions === undefined) await compare([{ name: 'Callboard', port, pid: node.pid }, ...peers]);
+    else await fillWithSessions(port, node.pid, Number(values.sessions));
   } finally {
     await node.dispose();
   }
