@@ -105,6 +105,8 @@ export class PushPublishes {
     else previous.next = pending.next;
     if (pending === this.#last) this.#last = previous;
     if (pending === this.#unsent) this.#unsent = pending.next;
+    // A finished entry in the old generation would keep all its successors from being collected young.
+    pending.next = null;
     this.#meter?.completed('publish', null, this.#context.monotonic() - pending.startedAt);
     pending.receiver.published(outcomes);
   }

@@ -18,6 +18,8 @@ export interface Destination {
   /** The topic name after rewriting. */
   readonly name: string;
   readonly topic: TopicId;
+  /** False for the broker's own topic. */
+  readonly isMapped: boolean;
   readonly key: Uint8Array | null;
   readonly delayMs: number;
   /** Only for a delayed message. */
@@ -26,12 +28,21 @@ export interface Destination {
 
 type CheckedFilter = SubscribeCommand['filters'][number];
 
+/** A longer name is not kept between turns. */
+const REMEMBERED_CHARS_MAX = 256;
+
 export class ClientPolicy {
   readonly #options: MqttOptions;
   readonly #security: Security;
   readonly #placeholders: Placeholders;
   readonly principal: Principal;
-  mappings: readonly Mapping[] = [];
+  #mappings: readonly Mapping[] = [];
+  /** The last name published to, because most clients repeat it. */
+  #lastName = '';
+  #last: Result<Destination> | null = null;
+  /** The version of the rules under which `#last` was decided, and whether that was checked in this turn. */
+  #lastVersion = 0;
+  #isLastChecked = false;
 
   constructor(options: MqttOptions, security: Security, principal: Principal, placeholders: Placeholders) {
     this.#options = options;
@@ -45,6 +56,19 @@ export class ClientPolicy {
     return this.#security.allowance(this.principal);
   }
 
+  remap(mappings: readonly Mapping[]): void {
+    this.#mappings = mappings;
+    this.#last = null;
+  }
+
+  /** Rights can change between turns. A mapped topic's also depend on its recorded user, so they are checked anew. */
+  endTurn(): void {
+    this.#isLastChecked = false;
+    if (this.#last?.ok && !this.#last.value.isMapped && this.#lastName.length <= REMEMBERED_CHARS_MAX) return;
+    this.#last = null;
+    this.#lastName = '';
+  }
+
   /** Rewrites a topic name, and checks that the client may publish to the result. */
   publishName(given: string): Result<string> {
     const name = rewrite(this.#options.rewrite, 'publish', given, this.#placeholders);
@@ -53,23 +77,38 @@ export class ClientPolicy {
     if (name.startsWith('$delayed/'))
       return failed('INVALID_NAME', 'a delay takes the form $delayed/<seconds>/<topic name>, and only in PUBLISH');
     if (isSystemName(name)) return failed('ACCESS_DENIED', '$SYS is read-only');
-    const denial = authorizeName(this.#security, this.principal, 'write', name, holderOf(this.mappings, name));
+    const denial = authorizeName(this.#security, this.principal, 'write', name, holderOf(this.#mappings, name));
     return denial === null ? ok(name) : { ok: false, fault: denial };
   }
 
   destination(given: string): Result<Destination> {
+    if (this.#last === null || given !== this.#lastName || !(this.#isLastChecked || this.#hasSameRights())) {
+      this.#last = this.#resolve(given);
+      this.#lastName = given;
+      this.#lastVersion = this.#security.version;
+    }
+    this.#isLastChecked = true;
+    return this.#last;
+  }
+
+  #hasSameRights(): boolean {
+    return this.#lastVersion === this.#security.version && this.#security.revoked(this.principal) === null;
+  }
+
+  #resolve(given: string): Result<Destination> {
     const delayed = given[0] === '$' ? /^\$delayed\/(\d{1,9})\//.exec(given) : null;
     const name = this.publishName(delayed === null ? given : given.slice(delayed[0].length));
     if (!name.ok) return name;
-    const mapping = mappingOf(this.mappings, name.value) as Mapping;
+    const mapping = mappingOf(this.#mappings, name.value) as Mapping;
     const destination = {
       name: name.value,
       topic: mapping.topic,
+      isMapped: mapping.prefix !== '',
       key: keyOf(mapping, name.value),
       delayMs: Number(delayed?.[1] ?? 0) * 1_000,
     };
     if (delayed === null) return ok(destination);
-    const rights = rightsOn('write', name.value, holderOf(this.mappings, name.value));
+    const rights = rightsOn('write', name.value, holderOf(this.#mappings, name.value));
     return ok({ ...destination, delegation: delegationOf(this.#security, this.principal, rights) });
   }
 
@@ -100,7 +139,7 @@ export class ClientPolicy {
     const parsed = parseFilter(filter);
     if (parsed === null || isTooDeep(parsed.filter)) return { filter: '', options, refusal: REASON.filterInvalid };
     // Outside a mapped prefix, a filter can match the records of several topics. Each delivery is checked anyway.
-    const holder = holderOf(this.mappings, parsed.filter);
+    const holder = holderOf(this.#mappings, parsed.filter);
     const denial = authorizeName(
       this.#security,
       this.principal,

@@ -6,7 +6,7 @@ import type { Address, Down, Message } from '../../runtime/actor.ts';
 import { LOGIN_FRAME_BYTES_MAX, NO_SECURITY, originOf, type Principal, type Security } from '../../src/model/access.ts';
 import { assert } from '../../src/model/assert.ts';
 import { type Fault, ok, type Result } from '../../src/model/faults.ts';
-import type { NewMessage, PublishOutcome } from '../../src/model/message.ts';
+import type { NewMessage } from '../../src/model/message.ts';
 import type { MqttOptions } from '../../src/model/mqtt/options.ts';
 import { OPTION } from '../../src/model/mqtt/topics.ts';
 import { coordinatorOfScope } from '../../src/model/queue.ts';
@@ -22,8 +22,9 @@ import {
   reasonOf,
 } from '../../src/protocols/mqtt/reasons.ts';
 import type { Interruption, PushConnection, PushHandler } from '../connection/push-connection.ts';
+import type { PublishReceiver } from '../connection/push-publishes.ts';
 import { leaderAddress, metadataOf } from '../messaging/leaders.ts';
-import { queueCoordinatorAddress } from '../queue-coordinator/contract.ts';
+import { NO_REPLY, type QueueCoordinatorRequest, queueCoordinatorAddress } from '../queue-coordinator/contract.ts';
 import { freshUuid } from '../uuid.ts';
 import { ClientPolicy } from './client-policy.ts';
 import {
@@ -49,15 +50,16 @@ type Step = { readonly type: 'mqttStep'; readonly run: () => void };
 /** A CONNECT waits about five seconds for a coordinator that is starting or moving. */
 const CONNECT_ATTEMPTS = 25;
 const CONNECT_RETRY_MS = 200;
-/** Reading pauses while the coordinator has not taken this many reports. */
-const REPORTS_IN_FLIGHT_MAX = 8;
+/** The coordinator confirms only every fourth report. Reading pauses while this many are unconfirmed. */
+const REPORTS_PER_CONFIRMATION = 4;
+const REPORTS_IN_FLIGHT_MAX = 2 * REPORTS_PER_CONFIRMATION;
 /** Memory that the fixed cost of a connection already covers. */
 const PREPAID_BYTES = 2_048;
 
 interface Session {
   readonly policy: ClientPolicy;
   readonly publisher: Publisher;
-  readonly coordinator: string;
+  readonly coordinator: Address<QueueCoordinatorRequest>;
   readonly endsWithConnection: boolean;
 }
 
@@ -130,14 +132,14 @@ export class MqttConnection implements PushHandler, PipelineOwner {
       case 'mqttPackets':
         // A CONNECT attempt that failed here may have succeeded at a coordinator. Its packets would precede the CONNACK
         // [MQTT-3.2.0-1], or carry packet ids that the session now uses for other messages.
-        if (from.name !== this.#session?.coordinator) return true;
+        if (from.name !== this.#session?.coordinator.name) return true;
         this.#flush();
         this.#link.send([message.packets]);
         this.#unreportedBytes += message.packets.length;
         if (message.messages > 0) this.#link.services.meter?.sent(message.messages, message.packets.length);
         return true;
       case 'mqttMappings':
-        if (this.#session !== null) this.#session.policy.mappings = message.mappings;
+        this.#session?.policy.remap(message.mappings);
         return true;
       case 'mqttClose':
         this.#close(message.reason, message.text);
@@ -146,7 +148,7 @@ export class MqttConnection implements PushHandler, PipelineOwner {
         if (this.#link.open) message.run();
         return true;
       default:
-        if (message.type === 'down' && message.address.name === this.#session?.coordinator)
+        if (message.type === 'down' && message.address.name === this.#session?.coordinator.name)
           this.#abandon('the session is moving; reconnect to resume it');
         return false;
     }
@@ -154,7 +156,7 @@ export class MqttConnection implements PushHandler, PipelineOwner {
 
   afterTurn(): void {
     this.#now = 0;
-    this.#session?.publisher.endTurn();
+    this.#session?.policy.endTurn();
     this.#report();
     this.#pipeline.advance();
     this.#account();
@@ -187,11 +189,8 @@ export class MqttConnection implements PushHandler, PipelineOwner {
 
   // ---- for the pipeline
 
-  publish(messages: NewMessage[], done: (outcomes: readonly PublishOutcome[]) => void): void {
-    this.#link.request({ call: 'publish', messages }, (reply) => {
-      if (reply?.call === 'publish') done(reply.outcomes);
-      else if (reply?.call === 'refused') done(messages.map(() => reply));
-    });
+  publish(messages: readonly NewMessage[], receiver: PublishReceiver): void {
+    this.#link.publish(messages, receiver);
   }
 
   claim(claims: ClaimCommand['claims'], done: (refusals: readonly (Fault | null)[]) => void): void {
@@ -200,7 +199,7 @@ export class MqttConnection implements PushHandler, PipelineOwner {
     this.#ask(
       { op: 'retained', filters: [], allowance, claims },
       (result) => {
-        if (!result.ok) this.#abandon(result.fault.message);
+        if (!result.ok) this.#failed(result.fault);
         done(result.ok ? ((result.value as Claimed).refusals ?? []) : claims.map(() => result.fault));
       },
       RETAINED_SCOPE,
@@ -209,7 +208,7 @@ export class MqttConnection implements PushHandler, PipelineOwner {
 
   command(command: LinkCommand, done: (result: unknown) => void): void {
     this.#ask(command, (result) => {
-      if (!result.ok) this.#abandon(result.fault.message);
+      if (!result.ok) this.#failed(result.fault);
       done(result.ok ? result.value : undefined);
     });
   }
@@ -226,7 +225,7 @@ export class MqttConnection implements PushHandler, PipelineOwner {
     if (response === 'pubrec') this.#session?.publisher.forget(packetId);
     if (typeof outcome === 'number') this.#encoder.ack(response, packetId, outcome);
     // Clients resend after a reconnect, but never after a negative acknowledgement.
-    else if (outcome.retryable && reasonOf(outcome) === REASON.implementationSpecific) this.#abandon(outcome.message);
+    else if (outcome.retryable && reasonOf(outcome) === REASON.implementationSpecific) this.#failed(outcome);
     else if (this.#decoder.version === 5) this.#encoder.ack(response, packetId, reasonOf(outcome), outcome.message);
     else this.#close(reasonOf(outcome), outcome.message);
   }
@@ -275,7 +274,7 @@ export class MqttConnection implements PushHandler, PipelineOwner {
     this.#ask(command, (result) => {
       if (result.ok) {
         context.watch(coordinator);
-        this.#connected(terms, policy, coordinator.name, result.value as Connected);
+        this.#connected(terms, policy, coordinator, result.value as Connected);
       } else if (
         result.fault.retryable &&
         connectReasonOf(result.fault) === REASON.serverUnavailable &&
@@ -289,10 +288,15 @@ export class MqttConnection implements PushHandler, PipelineOwner {
     });
   }
 
-  #connected({ command, idleMs, connack }: Terms, policy: ClientPolicy, coordinator: string, session: Connected): void {
+  #connected(
+    { command, idleMs, connack }: Terms,
+    policy: ClientPolicy,
+    coordinator: Session['coordinator'],
+    session: Connected,
+  ): void {
     const publisher = new Publisher(this.#options, policy, this.#pipeline, command.version, session.persistent);
     if (session.hasNoLocal) publisher.origin = this.client;
-    policy.mappings = session.mappings;
+    policy.remap(session.mappings);
     this.#session = { policy, publisher, coordinator, endsWithConnection: command.sessionExpiry === 0 };
     if (command.will !== null) this.#will = 'publish';
     this.#encoder.connack(REASON.success, session.sessionPresent, connack);
@@ -353,14 +357,29 @@ export class MqttConnection implements PushHandler, PipelineOwner {
   }
 
   #report(): void {
+    const session = this.#session;
+    if (session === null) return;
     const hasDrained = this.#link.unsentBytes < OUTPUT_WINDOW_BYTES / 2;
     const writtenBytes = hasDrained ? this.#unreportedBytes : 0;
     if (this.#acks.length === 0 && (writtenBytes < OUTPUT_WINDOW_BYTES / 4 || !this.#link.open)) return;
     const acks = this.#acks;
     this.#acks = [];
     this.#unreportedBytes -= writtenBytes;
-    this.#reportsInFlight++;
-    this.command({ op: 'progress', acks, writtenBytes }, () => this.#reportsInFlight--);
+    const command: LinkCommand = { op: 'progress', acks, writtenBytes };
+    if (++this.#reportsInFlight % REPORTS_PER_CONFIRMATION === 0) this.#reportAndConfirm(command);
+    else
+      this.#link.requestContext.tracker.tell(session.coordinator, {
+        type: 'queueRequest',
+        request: NO_REPLY,
+        ask: { call: 'queueCommand', extension: MQTT_EXTENSION, scope: this.client, command },
+      });
+  }
+
+  #reportAndConfirm(command: LinkCommand): void {
+    this.#ask(command, (result) => {
+      this.#reportsInFlight -= REPORTS_PER_CONFIRMATION;
+      if (!result.ok) this.#abandon(result.fault.message);
+    });
   }
 
   /** Charges the shard's heap budget. Without room, reading waits for the connection's work in progress. */
@@ -409,6 +428,11 @@ export class MqttConnection implements PushHandler, PipelineOwner {
     this.#link.context.count('mqtt_protocol_errors', 1);
     this.#encoder.version = this.#decoder.version ?? this.#encoder.version;
     this.#violation = error;
+  }
+
+  #failed({ message }: Fault): void {
+    this.#pipeline.abort();
+    this.#abandon(message);
   }
 
   /** Closes for a reason that is not the client's fault. */

@@ -1,11 +1,13 @@
 /**
- * Executes a connection's packets in order. Consecutive publishes form batches, several of which may be in flight.
- * Work for the session's coordinator takes another path, so it waits for everything before it, and the reverse.
+ * Executes a connection's packets in order. Consecutive publishes form stages, several of which may be in flight.
+ * Work that takes another path, to the session's coordinator or to another partition, waits for everything before it,
+ * and the reverse.
  */
 import { assert } from '../../src/model/assert.ts';
 import type { Fault } from '../../src/model/faults.ts';
 import { KIB } from '../../src/model/limits.ts';
 import type { NewMessage, PublishOutcome } from '../../src/model/message.ts';
+import type { PublishReceiver } from '../connection/push-publishes.ts';
 import type { ClaimCommand, ExactlyOnceOutcome, ExactlyOnceStep, LinkCommand } from './contract.ts';
 
 /** The response that a packet is owed. Without a message, `outcome` is known in advance. */
@@ -16,7 +18,7 @@ export interface Entry extends ExactlyOnceStep {
 }
 
 export interface PipelineOwner {
-  publish(messages: NewMessage[], done: (outcomes: readonly PublishOutcome[]) => void): void;
+  publish(messages: readonly NewMessage[], receiver: PublishReceiver): void;
   /** `done` gets the refusals in the order of the claims. A missing one means that the claim was granted. */
   claim(claims: ClaimCommand['claims'], done: (refusals: readonly (Fault | null)[]) => void): void;
   /** `done` gets undefined if the command failed, which also closes the connection. */
@@ -24,25 +26,45 @@ export interface PipelineOwner {
   respond(entry: Entry): void;
 }
 
-interface Stage {
-  readonly work: 'publish' | 'exactlyOnce' | LinkCommand;
-  entries: Entry[];
-  bytes: number;
-  /** The retained messages that need room in the user's share before the stage can run. */
-  claims: { readonly entry: Entry; readonly name: string }[] | null;
-  state: 'waiting' | 'claiming' | 'claimed' | 'running' | 'done';
-}
-
 const STAGE_BYTES_MAX = 256 * KIB;
 /** The connection stops reading at this backlog. */
 const BYTES_MAX = 1024 * KIB;
-/** Heap costs on top of the packet's size. */
+/** Heap costs on top of the packet's size. The payloads of a stage pin the slab of their socket read. */
 const ENTRY_BYTES = 256;
 const STAGE_BYTES = 8 * KIB;
 
+const messageOf = ({ message }: Entry): NewMessage | null => message;
+
+class Stage implements PublishReceiver {
+  /** A `fence` does nothing, but separates the publishes before it from those after it. */
+  readonly work: 'publish' | 'exactlyOnce' | 'fence' | LinkCommand;
+  entries: Entry[];
+  bytes = 0;
+  /** The retained messages that need room in the user's share before the stage can run. */
+  claims: { readonly entry: Entry; readonly name: string }[] | null = null;
+  state: 'waiting' | 'claiming' | 'claimed' | 'running' | 'done' = 'waiting';
+  next: Stage | null = null;
+
+  constructor(work: Stage['work'], entries: Entry[]) {
+    this.work = work;
+    this.entries = entries;
+  }
+
+  published(outcomes: readonly PublishOutcome[]): void {
+    let count = 0;
+    for (const entry of this.entries) {
+      const outcome = entry.message === null ? undefined : outcomes[count++];
+      if (outcome !== undefined && 'fault' in outcome) entry.outcome = outcome.fault;
+    }
+    assert(outcomes.length === count, 'a message without an outcome would be acknowledged');
+    this.state = 'done';
+  }
+}
+
 export class Pipeline {
   readonly #owner: PipelineOwner;
-  readonly #stages: Stage[] = [];
+  #first: Stage | null = null;
+  #last: Stage | null = null;
   /** Estimated memory of the unfinished packets. */
   bytes = 0;
 
@@ -51,7 +73,7 @@ export class Pipeline {
   }
 
   get idle(): boolean {
-    return this.#stages.length === 0;
+    return this.#first === null;
   }
 
   get full(): boolean {
@@ -59,53 +81,78 @@ export class Pipeline {
   }
 
   get needsSession(): boolean {
-    return this.#stages.some(({ work }) => work !== 'publish');
+    let stage = this.#first;
+    while (stage?.work === 'publish' || stage?.work === 'fence') stage = stage.next;
+    return stage !== null;
   }
 
   /** @param claim the topic name, if the message is to be retained and counts against a share. */
   add(work: 'publish' | 'exactlyOnce', entry: Entry, packetBytes: number, claim?: string): void {
-    const last = this.#stages[this.#stages.length - 1];
-    const stage =
-      last?.work === work && last.state === 'waiting' && last.bytes < STAGE_BYTES_MAX ? last : this.#open(work, 0);
-    stage.entries.push(entry);
+    let stage = this.#last;
+    if (stage?.work === work && stage.state === 'waiting' && stage.bytes < STAGE_BYTES_MAX) stage.entries.push(entry);
+    else stage = this.#append(new Stage(work, [entry]));
     if (claim !== undefined) {
       stage.claims ??= [];
       stage.claims.push({ entry, name: claim });
     }
-    stage.bytes += ENTRY_BYTES + packetBytes;
-    this.bytes += ENTRY_BYTES + packetBytes;
+    this.#charge(stage, ENTRY_BYTES + packetBytes);
   }
 
   addCommand(command: LinkCommand, packetBytes: number): void {
-    this.#open(command, packetBytes);
+    this.#charge(this.#append(new Stage(command, [])), packetBytes);
+  }
+
+  /** Later publishes start only after the earlier ones have finished. */
+  addFence(): void {
+    if (!this.idle) this.#append(new Stage('fence', []));
   }
 
   /** Responds to finished work and starts what may run now. */
   advance(): void {
     do {
-      for (let head = this.#stages[0]; head?.state === 'done'; head = this.#stages[0]) {
-        this.#stages.shift();
-        this.bytes -= head.bytes;
-        for (const entry of head.entries) this.#owner.respond(entry);
+      for (let stage = this.#first; stage?.state === 'done'; stage = this.#first) {
+        this.#first = stage.next;
+        if (this.#first === null) this.#last = null;
+        // A finished stage in the old generation would keep all its successors from being collected young.
+        stage.next = null;
+        this.bytes -= stage.bytes;
+        for (const entry of stage.entries) this.#owner.respond(entry);
       }
       this.#startReady();
-    } while (this.#stages[0]?.state === 'done');
+    } while (this.#first?.state === 'done');
   }
 
-  #open(work: Stage['work'], bytes: number): Stage {
-    const stage: Stage = { work, entries: [], claims: null, bytes: STAGE_BYTES + bytes, state: 'waiting' };
-    this.#stages.push(stage);
-    this.bytes += stage.bytes;
+  /** Drops the packets that have not started. They would overtake a failed message that the client sends again. */
+  abort(): void {
+    for (let stage = this.#first; stage !== null; stage = stage.next) {
+      if (stage.state === 'running' || stage.state === 'done') continue;
+      stage.entries = [];
+      stage.state = 'done';
+    }
+  }
+
+  #append(stage: Stage): Stage {
+    if (this.#last === null) this.#first = stage;
+    else this.#last.next = stage;
+    this.#last = stage;
+    this.#charge(stage, STAGE_BYTES);
     return stage;
   }
 
+  #charge(stage: Stage, bytes: number): void {
+    stage.bytes += bytes;
+    this.bytes += bytes;
+  }
+
   #startReady(): void {
-    for (const stage of this.#stages) {
+    for (let stage = this.#first; stage !== null; stage = stage.next) {
       if (stage.state === 'waiting' && stage.claims !== null) this.#claim(stage, stage.claims);
       if (stage.state === 'claiming') return;
       const isReady = stage.state === 'waiting' || stage.state === 'claimed';
       if (stage.work !== 'publish') {
-        if (stage === this.#stages[0] && isReady) this.#command(stage, stage.work);
+        if (stage !== this.#first || !isReady) return;
+        if (stage.work === 'fence') stage.state = 'done';
+        else this.#command(stage, stage.work);
         return;
       }
       if (isReady) this.#publish(stage);
@@ -123,25 +170,16 @@ export class Pipeline {
           entry.message = null;
           entry.outcome = refusal;
         }
-        stage.state = 'claimed';
+        if (stage.state === 'claiming') stage.state = 'claimed';
       },
     );
   }
 
   #publish(stage: Stage): void {
-    const messages: NewMessage[] = [];
-    for (const { message } of stage.entries) if (message !== null) messages.push(message);
+    const all = stage.entries.map(messageOf);
+    const messages = all.includes(null) ? all.filter((message) => message !== null) : (all as NewMessage[]);
     stage.state = messages.length === 0 ? 'done' : 'running';
-    if (messages.length === 0) return;
-    this.#owner.publish(messages, (outcomes) => {
-      assert(outcomes.length === messages.length, 'a message without an outcome would be acknowledged');
-      let next = 0;
-      for (const entry of stage.entries) {
-        const outcome = entry.message === null ? undefined : outcomes[next++];
-        if (outcome !== undefined && 'fault' in outcome) entry.outcome = outcome.fault;
-      }
-      stage.state = 'done';
-    });
+    if (messages.length > 0) this.#owner.publish(messages, stage);
   }
 
   #command(stage: Stage, work: 'exactlyOnce' | LinkCommand): void {

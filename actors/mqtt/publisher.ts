@@ -1,5 +1,4 @@
 /** The inbound messages of one connection: topic aliases, QoS 2 packet ids, and the acknowledgements that are owed. */
-import type { Result } from '../../src/model/faults.ts';
 import { KIB } from '../../src/model/limits.ts';
 import type { NewMessage } from '../../src/model/message.ts';
 import type { MqttOptions } from '../../src/model/mqtt/options.ts';
@@ -27,8 +26,6 @@ export class Publisher {
   #unreleased: Set<number> | null = null;
   #aliases: Map<number, string> | null = null;
   #aliasChars = 0;
-  #lastName = '';
-  #lastDestination: Result<Destination> | null = null;
   /** The client id, once the session has a No Local subscription. */
   origin: string | null = null;
 
@@ -49,10 +46,7 @@ export class Publisher {
   publish(packet: Publish, packetBytes: number, now: number): void {
     const { qos, packetId } = packet;
     const name = this.#resolveAlias(packet);
-    if (this.#lastDestination === null || name !== this.#lastName)
-      this.#lastDestination = this.#policy.destination(name);
-    this.#lastName = name;
-    const destination = this.#lastDestination;
+    const destination = this.#policy.destination(name);
     let message: NewMessage | null = null;
     let outcome: Entry['outcome'] = REASON.success;
     if (hasInvalidPayload(packet)) outcome = REASON.payloadFormatInvalid;
@@ -75,12 +69,6 @@ export class Publisher {
   /** Makes the next PUBLISH with this id a new message [MQTT-4.3.3-9]. Returns false if the id was not in use. */
   forget(packetId: number): boolean {
     return this.#unreleased?.delete(packetId) ?? false;
-  }
-
-  /** Rights and mappings may change between turns. */
-  endTurn(): void {
-    this.#lastDestination = null;
-    this.#lastName = '';
   }
 
   #record(packet: Publish, { topic, key, delayMs, delegation }: Destination, now: number): NewMessage {

@@ -52,10 +52,10 @@ export class Inflight {
     return this.#states.get(packetId);
   }
 
-  freeId(alsoInUse: ReadonlyMap<number, unknown> | null): number {
-    assert(this.size + (alsoInUse?.size ?? 0) < PACKET_ID_MAX, 'every packet id is in use');
+  freeId(alsoInUse: Pick<ReadonlySet<number>, 'has' | 'size'>): number {
+    assert(this.size + alsoInUse.size < PACKET_ID_MAX, 'every packet id is in use');
     do this.#lastId = (this.#lastId % PACKET_ID_MAX) + 1;
-    while (this.#states.has(this.#lastId) || alsoInUse?.has(this.#lastId));
+    while (this.#states.has(this.#lastId) || alsoInUse.has(this.#lastId));
     return this.#lastId;
   }
 

@@ -12,6 +12,7 @@ import { NO_PROPERTIES, PACKET_ID_MAX, type Properties, type Qos } from '../../.
 import { REASON } from '../../../src/protocols/mqtt/reasons.ts';
 import { expiryOf, isPlain, propertiesOf } from '../../../src/protocols/mqtt/records.ts';
 import { ACK, type ConnectCommand, OUTPUT_WINDOW_BYTES, type SessionPush } from '../contract.ts';
+import { BorrowedIds } from './borrowed-ids.ts';
 import type { Environment } from './environment.ts';
 import { type Inflight, isExactlyOnce, positionOf, RELEASED } from './inflight.ts';
 import { LatencyProbe } from './latency-probe.ts';
@@ -56,8 +57,7 @@ export class Outbox {
   #aliases: Map<string, number> | null = null;
   /** Messages that wait for the Receive Maximum. */
   #waiting: { readonly feed: Feed; readonly message: Outgoing }[] = [];
-  /** Unacknowledged QoS 1 messages that are not in the session's queue. */
-  #borrowed: Map<number, { readonly feed: Feed; readonly position: number }> | null = null;
+  readonly #borrowed = new BorrowedIds();
   /** The packet ids, by position, of the previous connection's messages that are not resent yet. */
   #toResend: Map<number, number> | null = null;
   #windowBytes = OUTPUT_WINDOW_BYTES;
@@ -94,7 +94,7 @@ export class Outbox {
   }
 
   get unacknowledged(): number {
-    return this.#inflight.size + (this.#borrowed?.size ?? 0);
+    return this.#inflight.size + this.#borrowed.size;
   }
 
   /** The previous connection's messages go first. */
@@ -192,38 +192,35 @@ export class Outbox {
     } else if (isOwn) {
       this.#inflight.sent(packetId, position, qos);
       this.#needsCommit ||= qos === 2 && this.#inflight.isLogged;
-    } else this.#borrowed = (this.#borrowed ?? new Map()).set(packetId, { feed, position });
+    } else this.#borrowed.add(packetId, feed, position);
   }
 
-  #encode(
-    { topic, payload, headers, qos, retain, ids }: Outgoing,
-    packetId: number,
-    dup: boolean,
-    now: number,
-  ): boolean {
+  #encode(message: Outgoing, packetId: number, dup: boolean, now: number): boolean {
+    const hasProperties = this.encoder.version === 5 && (message.ids.length > 0 || !isPlain(message.headers));
+    const properties = hasProperties ? this.#propertiesOf(message, now) : NO_PROPERTIES;
+    const isSent =
+      (this.#aliasesMax > 0 && this.#encodeAliased(message, properties, packetId, dup)) ||
+      this.encoder.publish(message, properties, packetId, dup);
+    if (isSent) this.#published++;
+    else this.#environment.host.context.count('mqtt_messages_skipped', 1); // [MQTT-3.1.2-25]
+    return isSent;
+  }
+
+  #propertiesOf({ headers, ids }: Outgoing, now: number): Properties {
     const { context } = this.#environment.host;
-    let properties: Properties = NO_PROPERTIES;
-    if (this.encoder.version === 5 && (ids.length > 0 || !isPlain(headers)))
-      properties = {
-        ...propertiesOf(headers, now, () => context.count('mqtt_properties_omitted', 1)),
-        subscriptionIds: ids,
-      };
-    const message = { topic, payload, qos, retain, properties };
+    return { ...propertiesOf(headers, now, () => context.count('mqtt_properties_omitted', 1)), subscriptionIds: ids };
+  }
+
+  /** Returns false, and writes nothing, if no alias is free or the packet would be too large with one. */
+  #encodeAliased(message: Outgoing, properties: Properties, packetId: number, dup: boolean): boolean {
+    const { topic } = message;
     const known = this.#aliases?.get(topic);
     const topicAlias = known ?? (this.#aliases?.size ?? 0) + 1;
-    const isAliased =
-      topicAlias <= this.#aliasesMax &&
-      topic.length <= ALIASED_CHARS_MAX &&
-      this.encoder.publish(
-        { ...message, topic: known ? '' : topic, properties: { ...properties, topicAlias } },
-        packetId,
-        dup,
-      );
-    if (isAliased) this.#aliases = (this.#aliases ?? new Map()).set(topic, topicAlias);
-    const isSent = isAliased || this.encoder.publish(message, packetId, dup);
-    if (isSent) this.#published++;
-    else context.count('mqtt_messages_skipped', 1); // [MQTT-3.1.2-25]
-    return isSent;
+    if (topicAlias > this.#aliasesMax || topic.length > ALIASED_CHARS_MAX) return false;
+    const aliased = known === undefined ? message : { ...message, topic: '' };
+    if (!this.encoder.publish(aliased, { ...properties, topicAlias }, packetId, dup)) return false;
+    this.#aliases = (this.#aliases ?? new Map()).set(topic, topicAlias);
+    return true;
   }
 
   /** An acknowledgement that does not fit the state of its packet id is ignored: it may predate a failover. */
@@ -231,8 +228,7 @@ export class Outbox {
     const state = this.#inflight.get(packetId);
     this.#probe.acknowledged(packetId, now);
     if (state === undefined) {
-      const borrowed = this.#borrowed?.get(packetId);
-      if (kind === ACK.puback && this.#borrowed?.delete(packetId)) borrowed?.feed.finished(borrowed.position);
+      if (kind === ACK.puback) this.#borrowed.acknowledged(packetId);
       else if (kind === ACK.pubrec) this.encoder.ack('pubrel', packetId, REASON.packetIdNotFound);
     } else if (state === RELEASED) {
       if (kind === ACK.pubcomp) this.#inflight.delete(packetId);

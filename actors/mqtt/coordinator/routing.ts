@@ -16,19 +16,9 @@ import type { Subscriptions } from './subscriptions.ts';
 
 type Add = (queue: QueueHandle, options?: EnqueueOptions) => void;
 
-/** What follows from a record's key and headers, which consecutive records often share. */
-interface Route {
-  readonly first: StoredMessage;
-  /** Undefined if the topic carries no MQTT messages. */
-  readonly prefix: number | undefined;
-  readonly name: TopicName | null;
-  readonly qos: number;
-  readonly retain: boolean;
-  readonly matches: readonly Match<Recipient>[];
-}
-
 /** Beyond this, messages go through the queues, whose work the router spreads over turns. */
 const BYPASSES_PER_TURN = 20_000;
+const NO_MATCHES: readonly Match<Recipient>[] = [];
 
 export class Routing {
   readonly #environment: Environment;
@@ -37,7 +27,16 @@ export class Routing {
   readonly #subscriptions: Subscriptions;
   readonly #retained: RetainedStore | null;
   readonly #unflushed = new Set<Outbox>();
-  #last: Route | null = null;
+  /** The last record matched in this turn. The fields below follow from its topic, key and headers, which runs share. */
+  #last: StoredMessage | null = null;
+  /** Undefined if the topic carries no MQTT messages. */
+  #prefix: number | undefined;
+  #name: TopicName | null = null;
+  #qos = 0;
+  #retain = false;
+  /** Set if the publisher has a No Local subscription here. */
+  #publisher: Session | undefined;
+  #matches = NO_MATCHES;
   #bypassesLeft = 0;
   #now = 0;
 
@@ -55,49 +54,66 @@ export class Routing {
     this.#retained = retained;
   }
 
+  /** Every coordinator with a subscription sees every record, so one that matches nothing must cost little. */
   route(message: StoredMessage, add: Add): void {
-    const route = this.#routeOf(message);
-    const { prefix, name, retain, matches } = route;
-    if (this.#retained !== null) this.#passToStore(this.#retained, route, add);
+    const last = this.#last;
+    if (last === null) this.#beginTurn();
+    if (last === null || last.key !== message.key || last.headers !== message.headers || last.topic !== message.topic)
+      this.#match(message);
+    const prefix = this.#prefix;
+    const name = this.#name;
+    if (this.#retained !== null) this.#passToStore(this.#retained, message, add);
     if (prefix === undefined || name === null) return;
-    if (retain) this.#subscriptions.noteRetained(message, name.text);
-    for (const { subscriber, qos: granted, retainAsPublished, ids } of matches) {
-      const qos = Math.min(granted, route.qos);
-      const tag = tagOf(qos, retain && retainAsPublished, prefix, ids);
+    if (this.#retain) this.#subscriptions.noteRetained(message, name.text);
+    if (this.#matches.length > 0) this.#deliver(message, prefix, name, add);
+  }
+
+  endTurn(): void {
+    this.#last = null;
+    this.#matches = NO_MATCHES;
+    this.#publisher = undefined;
+    if (this.#unflushed.size === 0) return;
+    for (const outbox of this.#unflushed) outbox.flush();
+    this.#unflushed.clear();
+  }
+
+  #beginTurn(): void {
+    this.#now = this.#environment.now;
+    this.#bypassesLeft = this.#environment.host.rerouting ? 0 : BYPASSES_PER_TURN;
+  }
+
+  #match(message: StoredMessage): void {
+    const { topic, key, headers } = message;
+    if (topic !== this.#last?.topic) this.#prefix = this.#sources.prefixOf(topic);
+    if (headers !== this.#last?.headers) this.#readHeaders(headers);
+    this.#last = message;
+    this.#name = this.#prefix === undefined ? null : this.#sources.nameOf(this.#prefix, key);
+    this.#matches = this.#name === null ? NO_MATCHES : this.#store.matcher.match(this.#name.levels, this.#publisher);
+  }
+
+  #readHeaders(headers: StoredMessage['headers']): void {
+    this.#qos = qosOf(headers);
+    this.#retain = isRetained(headers);
+    this.#publisher = isPlain(headers)
+      ? undefined
+      : this.#store.sessions.get(headerText(headers, HEADER.clientId) ?? '');
+  }
+
+  #deliver(message: StoredMessage, prefix: number, name: TopicName, add: Add): void {
+    for (const { subscriber, qos: granted, retainAsPublished, ids } of this.#matches) {
+      const qos = Math.min(granted, this.#qos);
+      const tag = tagOf(qos, this.#retain && retainAsPublished, prefix, ids);
       const queue =
         'client' in subscriber ? this.#sendOrQueue(subscriber as Session, message, name, qos, tag) : subscriber.queue;
       if (queue !== null) add(queue, { tag, transient: qos === 0 });
     }
   }
 
-  endTurn(): void {
-    this.#last = null;
-    if (this.#unflushed.size === 0) return;
-    for (const outbox of this.#unflushed) outbox.flush();
-    this.#unflushed.clear();
-  }
-
-  #routeOf(message: StoredMessage): Route {
-    const { topic, key, headers } = message;
-    const last = this.#last;
-    if (last === null) {
-      this.#now = this.#environment.now;
-      this.#bypassesLeft = this.#environment.host.rerouting ? 0 : BYPASSES_PER_TURN;
-    } else if (last.first.key === key && last.first.headers === headers && last.first.topic === topic) return last;
-    const prefix = this.#sources.prefixOf(topic);
-    const name = prefix === undefined ? null : this.#sources.nameOf(prefix, key);
-    const publisher = isPlain(headers)
-      ? undefined
-      : this.#store.sessions.get(headerText(headers, HEADER.clientId) ?? '');
-    const matches = name === null ? [] : this.#store.matcher.match(name.levels, publisher);
-    this.#last = { first: message, prefix, name, qos: qosOf(headers), retain: isRetained(headers), matches };
-    return this.#last;
-  }
-
   /** The store's coordinator reads every record, so it also does the counting. */
-  #passToStore(store: RetainedStore, { first, prefix, name, retain }: Route, add: Add): void {
-    if (prefix === undefined ? first.topic === this.#sources.retainedTopic : retain) store.enqueue(prefix ?? 0, add);
-    if (name !== null) store.received++;
+  #passToStore(store: RetainedStore, { topic }: StoredMessage, add: Add): void {
+    const prefix = this.#prefix;
+    if (prefix === undefined ? topic === this.#sources.retainedTopic : this.#retain) store.enqueue(prefix ?? 0, add);
+    if (this.#name !== null) store.received++;
     else if (prefix !== undefined) this.#environment.host.context.count('mqtt_messages_skipped', 1);
   }
 

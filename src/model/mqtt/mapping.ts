@@ -1,5 +1,6 @@
 /** The `mqttPrefix` topic setting, which decides where the messages of an MQTT topic name are stored. */
 import type { TopicId } from '../ids.ts';
+import { utf8Bytes, writeUtf8 } from '../text.ts';
 import { isTopicName } from './topics.ts';
 
 /** These values mark the two topics that the broker creates, so that an older topic of the same name is not adopted. */
@@ -31,7 +32,11 @@ export const prefixesOverlap = (a: string, b: string): boolean =>
 export const mappingOf = (mappings: readonly Mapping[], name: string): Mapping | undefined =>
   mappings.find(({ prefix }) => prefix === '' || covers(prefix, name));
 
-/** A name that equals its prefix has no key. */
+/** A name that equals its prefix has no key. The result pins no pooled buffer, so a connection may keep it. */
 export function keyOf({ prefix }: Mapping, name: string): Uint8Array | null {
-  return name === prefix ? null : Buffer.from(prefix === '' ? name : name.slice(prefix.length + 1));
+  if (name === prefix) return null;
+  const text = prefix === '' ? name : name.slice(prefix.length + 1);
+  const key = new Uint8Array(utf8Bytes(text));
+  writeUtf8(key, 0, text, key.length);
+  return key;
 }

@@ -46,6 +46,8 @@ const REASONS = {
   auth: [0x18, 0x19],
 };
 
+const sharedReader = new WireReader();
+
 export class Decoder {
   /** Set as soon as CONNECT names it, so that an error later in that packet is reported in the right format. */
   version: Version | null = null;
@@ -80,7 +82,14 @@ export class Decoder {
 
   /** Binary fields of the result are views of `bytes`. */
   decode(bytes: Uint8Array, start: number, end: number): ClientPacket {
-    const reader = new WireReader(bytes, start, end);
+    sharedReader.reset(bytes, start, end);
+    const packet = this.#packet(sharedReader);
+    // The reader must not keep a large packet in memory.
+    sharedReader.reset();
+    return packet;
+  }
+
+  #packet(reader: WireReader): ClientPacket {
     const first = reader.byte();
     reader.varint(this.version === 5);
     const type = first >> 4;

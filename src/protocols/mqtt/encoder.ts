@@ -24,7 +24,12 @@ export class Encoder {
   }
 
   /** Returns false, and writes nothing, if the packet would be too large for the client [MQTT-3.1.2-24]. */
-  publish({ topic, payload, qos, retain, properties }: ApplicationMessage, packetId: number, dup: boolean): boolean {
+  publish(
+    { topic, payload, qos, retain }: Omit<ApplicationMessage, 'properties'>,
+    properties: Readonly<Properties>,
+    packetId: number,
+    dup: boolean,
+  ): boolean {
     const encoded = this.version === 5 ? encodeProperties(properties) : null;
     const topicBytes = utf8Bytes(topic);
     const length = 2 + topicBytes + (qos > 0 ? 2 : 0) + prefixedSize(encoded) + payload.length;

@@ -30,11 +30,11 @@ export const varintSize = (value: number): number =>
 
 /** Every method throws an `MqttError` if the field is malformed or crosses `end`. */
 export class WireReader {
-  readonly #bytes: Uint8Array;
-  at: number;
-  end: number;
+  #bytes: Uint8Array = EMPTY;
+  at = 0;
+  end = 0;
 
-  constructor(bytes: Uint8Array, at: number, end: number) {
+  reset(bytes: Uint8Array = EMPTY, at = 0, end = 0): void {
     this.#bytes = bytes;
     this.at = at;
     this.end = end;
@@ -101,7 +101,7 @@ export class WireWriter {
   length = 0;
 
   take(): Uint8Array {
-    const written = this.#bytes.subarray(0, this.length);
+    const written = this.length === this.#bytes.length ? this.#bytes : this.#bytes.subarray(0, this.length);
     this.#lastLength = Math.min(this.length, 0x1_0000);
     this.#bytes = EMPTY;
     this.length = 0;
@@ -149,11 +149,15 @@ export class WireWriter {
   #extend(length: number): number {
     const at = this.length;
     this.length += length;
-    if (this.length > this.#bytes.length) {
-      const larger = Buffer.allocUnsafe(Math.max(this.length + 32, 2 * at, this.#lastLength));
-      larger.set(this.#bytes);
-      this.#bytes = larger;
-    }
+    if (this.length > this.#bytes.length) this.#grow(at);
     return at;
+  }
+
+  /** Output often has the same size as the last, such as one acknowledgement. */
+  #grow(used: number): void {
+    const size = this.length <= this.#lastLength ? this.#lastLength : Math.max(this.length + 32, 2 * used);
+    const larger = Buffer.allocUnsafe(size);
+    if (used > 0) larger.set(this.#bytes);
+    this.#bytes = larger;
   }
 }

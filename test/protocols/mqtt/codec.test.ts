@@ -59,7 +59,7 @@ test('a PUBLISH from mqtt-packet decodes to its fields and encodes to the same b
     );
     const encoder = new Encoder();
     encoder.version = version;
-    encoder.publish(decoded, decoded.packetId, false);
+    encoder.publish(decoded, decoded.properties, decoded.packetId, false);
     t.true(bytes.equals(encoder.output.take()));
   });
   fc.assert(property, SEEDED);
