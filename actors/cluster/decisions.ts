@@ -5,6 +5,7 @@ import { Draft } from '../../src/catalog/cluster/draft.ts';
 import { placeTopic, planRebalance } from '../../src/catalog/cluster/placement.ts';
 import type { TopicDefaults } from '../../src/catalog/decide.ts';
 import type { CatalogRecord } from '../../src/catalog/record.ts';
+import { MERGING_LEVEL, needsMerging } from '../../src/delivery/width.ts';
 import { ok, type Result } from '../../src/model/faults.ts';
 import type { Topic } from '../../src/model/topic.ts';
 import { applyDefaults } from '../../src/model/topic-defaults.ts';
@@ -23,6 +24,7 @@ export function decideInCluster(
     const fault = applyCommand(
       draft,
       command.kind !== 'rebalance' ? command : { kind: 'move', moves: command.dryRun ? [] : moves },
+      command.kind === 'register' && [...catalog.topics()].some(needsMerging) ? MERGING_LEVEL : 1,
     );
     if (fault !== null) return { ok: false, fault };
     return ok({

@@ -8,7 +8,7 @@ import { stampTime } from '../../src/model/batch-policy.ts';
 import { brokerProducerId } from '../../src/model/broker-producer.ts';
 import type { Crc32c } from '../../src/model/crc.ts';
 import { type Fault, fault } from '../../src/model/faults.ts';
-import { id, type PartitionId, type PartitionIndex } from '../../src/model/ids.ts';
+import { id, type PartitionId, type PartitionIndex, type TopicId } from '../../src/model/ids.ts';
 import { KIB, MIB } from '../../src/model/limits.ts';
 import type { NewMessage, RecordLocation } from '../../src/model/message.ts';
 import { textHeader } from '../../src/model/properties.ts';
@@ -42,7 +42,7 @@ export class Mover {
   readonly state = new Moves();
   readonly #owner: MoverOwner;
   readonly #sending = new Set<PartitionId>();
-  readonly #callbacks = new Map<MovedMessage, () => void>();
+  readonly #callbacks = new Map<MovedMessage, (() => void)[]>();
 
   constructor(owner: MoverOwner) {
     this.#owner = owner;
@@ -74,23 +74,34 @@ export class Mover {
     const headers = source.headers.map((header) => ({ key: header.key, value: copy(header.value) }));
     const reference = from && { valueFrom: { log: from.log, logOffset: from.logOffset } };
     const message = { key: copy(source.key), value: copy(value), headers, timestamp, size, ...reference };
-    if (appended !== undefined) this.#callbacks.set(message, appended);
+    if (appended !== undefined) this.#callbacks.set(message, [appended]);
     this.#owner.propose({ type: 'moveQueued', target, message });
     return null;
   }
 
-  /** Calls back once the moves that are pending now have ended; at once if there are none. */
-  whenMoved(then: () => void): void {
-    const lasts = [...this.state.targets.values()].flatMap(({ messages }) => messages.at(-1) ?? []);
+  isMovingTo(topic: TopicId): boolean {
+    return this.#lastMoves(topic).length > 0;
+  }
+
+  /** Calls back once the moves that are pending now, to any topic by default, have ended; at once if there are none. */
+  whenMoved(then: () => void, topic?: TopicId): void {
+    const lasts = this.#lastMoves(topic);
     let missing = lasts.length;
     if (missing === 0) then();
     for (const last of lasts) {
-      const earlier = this.#callbacks.get(last);
-      this.#callbacks.set(last, () => {
-        earlier?.();
-        if (--missing === 0) then();
-      });
+      const callbacks = this.#callbacks.get(last) ?? [];
+      callbacks.push(() => void (--missing === 0 && then()));
+      this.#callbacks.set(last, callbacks);
     }
+  }
+
+  /** The last pending message of each target. */
+  #lastMoves(topic: TopicId | undefined): MovedMessage[] {
+    if (this.state.bytes === 0) return [];
+    const { topics } = this.#owner.client;
+    return [...this.state.targets]
+      .filter(([log]) => topic === undefined || topics.ownerOf(log)?.topic.id === topic)
+      .flatMap(([, { messages }]) => messages.at(-1) ?? []);
   }
 
   /** Starts a batch for each idle target, or resumes the one that an earlier leader started. */
@@ -170,7 +181,7 @@ export class Mover {
     this.#owner.propose(record);
     this.#sending.delete(record.target);
     for (const message of messages) {
-      this.#callbacks.get(message)?.();
+      for (const then of this.#callbacks.get(message) ?? []) then();
       this.#callbacks.delete(message);
     }
   }

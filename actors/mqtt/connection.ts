@@ -42,6 +42,7 @@ import {
   type WillAction,
 } from './contract.ts';
 import { credentialsOf, grantedExpiry, negotiate, type Terms } from './handshake.ts';
+import type { Partitioner } from './partitioner.ts';
 import { type Entry, Pipeline, type PipelineOwner } from './pipeline.ts';
 import { Publisher } from './publisher.ts';
 
@@ -66,6 +67,7 @@ interface Session {
 export class MqttConnection implements PushHandler, PipelineOwner {
   readonly #link: PushConnection;
   readonly #options: MqttOptions;
+  readonly #partitioner: Partitioner;
   readonly #security: Security;
   readonly #decoder: Decoder;
   readonly #encoder = new Encoder();
@@ -83,12 +85,14 @@ export class MqttConnection implements PushHandler, PipelineOwner {
   #now = 0;
   #will: WillAction = 'discard';
   #finalExpiry: number | null = null;
-  #detach: 'unneeded' | 'due' | 'sent' = 'unneeded';
+  /** `draining`: the session is detached, and the coordinator waits to hear that the last publishes have finished. */
+  #detach: 'unneeded' | 'due' | 'draining' | 'sent' = 'unneeded';
   client = '';
 
-  constructor(link: PushConnection, options: MqttOptions) {
+  constructor(link: PushConnection, options: MqttOptions, partitioner: Partitioner) {
     this.#link = link;
     this.#options = options;
+    this.#partitioner = partitioner;
     this.#security = link.services.security ?? NO_SECURITY;
     this.#decoder = new Decoder(options.packetBytesMax, this.#security.enabled ? LOGIN_FRAME_BYTES_MAX : undefined);
   }
@@ -164,7 +168,7 @@ export class MqttConnection implements PushHandler, PipelineOwner {
     if (revoked) this.#close(REASON.notAuthorized, revoked.message);
     if (this.#violation !== null && this.#pipeline.idle) this.#close(this.#violation.reason, this.#violation.message);
     this.#flush();
-    if (this.#detach === 'due') this.#detachSession();
+    if (this.#detach === 'due' || this.#detach === 'draining') this.#detachSession();
   }
 
   interrupted(why: Interruption): void {
@@ -294,7 +298,7 @@ export class MqttConnection implements PushHandler, PipelineOwner {
     coordinator: Session['coordinator'],
     session: Connected,
   ): void {
-    const publisher = new Publisher(this.#options, policy, this.#pipeline, command.version, session.persistent);
+    const publisher = new Publisher(this.#options, policy, this.#pipeline, this.#partitioner, command.version, session);
     if (session.hasNoLocal) publisher.origin = this.client;
     policy.remap(session.mappings);
     this.#session = { policy, publisher, coordinator, endsWithConnection: command.sessionExpiry === 0 };
@@ -458,10 +462,11 @@ export class MqttConnection implements PushHandler, PipelineOwner {
   /** A will must follow the client's last messages. Otherwise, detach early, before the client can reconnect. */
   #detachSession(): void {
     this.#report();
-    if (this.#will === 'discard' ? this.#pipeline.needsSession : !this.#pipeline.idle) return;
-    this.#detach = 'sent';
-    this.#ask({ op: 'disconnect', will: this.#will, sessionExpiry: this.#finalExpiry }, () => {
-      this.#detach = 'unneeded';
+    const isDraining = !this.#pipeline.idle;
+    if (isDraining && (this.#will !== 'discard' || this.#pipeline.needsSession || this.#detach === 'draining')) return;
+    this.#detach = isDraining ? 'draining' : 'sent';
+    this.#ask({ op: 'disconnect', will: this.#will, sessionExpiry: this.#finalExpiry, isDraining }, () => {
+      if (!isDraining) this.#detach = 'unneeded';
     });
   }
 }

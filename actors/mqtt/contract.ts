@@ -4,6 +4,7 @@
  */
 import type { Allowance, Principal } from '../../src/model/access.ts';
 import type { Fault } from '../../src/model/faults.ts';
+import type { TopicId } from '../../src/model/ids.ts';
 import type { NewMessage } from '../../src/model/message.ts';
 import type { Mapping } from '../../src/model/mqtt/mapping.ts';
 import type { ApplicationMessage, Version } from '../../src/protocols/mqtt/packets.ts';
@@ -35,6 +36,8 @@ export interface Connected {
   readonly persistent: boolean;
   readonly hasNoLocal: boolean;
   readonly mappings: readonly Mapping[];
+  /** The first publish to each of these topics must follow a `handover`. Absent in earlier releases. */
+  readonly unsettled?: readonly TopicId[];
 }
 
 /** The coordinator sends the SUBACK, so that it precedes the subscription's messages. */
@@ -88,7 +91,15 @@ export type LinkCommand =
   | { readonly op: 'exactlyOnce'; readonly steps: readonly ExactlyOnceStep[] }
   /** Reports the client's acknowledgements, and returns `writtenBytes` to the output window. */
   | { readonly op: 'progress'; readonly acks: readonly number[]; readonly writtenBytes: number }
-  | { readonly op: 'disconnect'; readonly will: WillAction; readonly sessionExpiry: number | null };
+  /** Answered once the topic has the messages of the client's earlier connections. */
+  | { readonly op: 'handover'; readonly topic: TopicId }
+  /** With `isDraining`, publishes are still in flight, and the command is sent again when they have finished. */
+  | {
+      readonly op: 'disconnect';
+      readonly will: WillAction;
+      readonly sessionExpiry: number | null;
+      readonly isDraining?: boolean;
+    };
 
 /** `postpone`: the broker ended the connection, so the client gets time to reconnect first. */
 export type WillAction = 'publish' | 'postpone' | 'discard';

@@ -1,4 +1,5 @@
-/** The inbound messages of one connection: topic aliases, QoS 2 packet ids, and the acknowledgements that are owed. */
+/** The inbound messages of one connection: topic aliases, partitions, QoS 2 packet ids, and the acknowledgements owed. */
+import type { PartitionIndex, TopicId } from '../../src/model/ids.ts';
 import { KIB } from '../../src/model/limits.ts';
 import type { NewMessage } from '../../src/model/message.ts';
 import type { MqttOptions } from '../../src/model/mqtt/options.ts';
@@ -7,7 +8,9 @@ import type { Publish, Version } from '../../src/protocols/mqtt/packets.ts';
 import { MqttError, protocolError, REASON } from '../../src/protocols/mqtt/reasons.ts';
 import { headersOf } from '../../src/protocols/mqtt/records.ts';
 import type { ClientPolicy, Destination } from './client-policy.ts';
+import type { Connected } from './contract.ts';
 import { hasInvalidPayload } from './handshake.ts';
+import { FIRST_PARTITION, type Partitioner } from './partitioner.ts';
 import type { Entry, Pipeline } from './pipeline.ts';
 
 const RESPONSES = ['none', 'puback', 'pubrec'] as const;
@@ -19,6 +22,7 @@ export class Publisher {
   readonly #options: MqttOptions;
   readonly #policy: ClientPolicy;
   readonly #pipeline: Pipeline;
+  readonly #partitioner: Partitioner;
   readonly #version: Version;
   /** The coordinator detects the duplicates of a persistent session, because they span connections. */
   readonly #qos2Work: 'exactlyOnce' | 'publish';
@@ -26,14 +30,28 @@ export class Publisher {
   #unreleased: Set<number> | null = null;
   #aliases: Map<number, string> | null = null;
   #aliasChars = 0;
+  /** The topics that may still get messages from the client's earlier connections. */
+  #unsettled: Set<TopicId> | null;
+  /** The partition of the broker's topic that the last message went to, and whether a retained one has chosen it. */
+  #partition = FIRST_PARTITION;
+  #isPinned = false;
   /** The client id, once the session has a No Local subscription. */
   origin: string | null = null;
 
-  constructor(options: MqttOptions, policy: ClientPolicy, pipeline: Pipeline, version: Version, persistent: boolean) {
+  constructor(
+    options: MqttOptions,
+    policy: ClientPolicy,
+    pipeline: Pipeline,
+    partitioner: Partitioner,
+    version: Version,
+    { persistent, unsettled }: Connected,
+  ) {
     this.#options = options;
     this.#policy = policy;
     this.#pipeline = pipeline;
+    this.#partitioner = partitioner;
     this.#version = version;
+    this.#unsettled = unsettled?.length ? new Set(unsettled) : null;
     this.#qos2Work = persistent ? 'exactlyOnce' : 'publish';
   }
 
@@ -71,9 +89,26 @@ export class Publisher {
     return this.#unreleased?.delete(packetId) ?? false;
   }
 
-  #record(packet: Publish, { topic, key, delayMs, delegation }: Destination, now: number): NewMessage {
-    const message = { topic, key, value: packet.payload, headers: headersOf(packet, now + delayMs, this.origin) };
-    return delayMs === 0 ? message : { ...message, deliverAt: Math.ceil(now + delayMs), delegation };
+  /** Also makes the pipeline wait for whatever the record must not overtake. */
+  #record(packet: Publish, { topic, key, isMapped, delayMs, delegation }: Destination, now: number): NewMessage {
+    const { payload: value, retain } = packet;
+    const headers = headersOf(packet, delayMs === 0 ? now : now + delayMs, this.origin);
+    if (delayMs > 0) return { topic, key, value, headers, deliverAt: Math.ceil(now + delayMs), delegation };
+    if (this.#unsettled?.delete(topic)) this.#pipeline.addCommand({ op: 'handover', topic }, 0);
+    if (isMapped) return { topic, key, value, headers };
+    return { topic, key, value, headers, partition: this.#choosePartition(topic, retain) };
+  }
+
+  /**
+   * Retained messages go to the first partition, so that all coordinators agree on which is the last. A change of
+   * partition waits for the messages in flight, so a busy publisher stays there instead of changing back and forth.
+   */
+  #choosePartition(topic: TopicId, retain: boolean): PartitionIndex {
+    this.#isPinned = retain || (this.#isPinned && !this.#pipeline.idle);
+    const partition = this.#isPinned ? FIRST_PARTITION : this.#partitioner.partitionOf(topic);
+    if (partition !== this.#partition) this.#pipeline.addFence();
+    this.#partition = partition;
+    return partition;
   }
 
   /** Returns false for a duplicate [MQTT-4.3.3-10]. */

@@ -146,8 +146,10 @@ export interface ExtensionHost<Entry = unknown> {
    * @param appended not called after a recovery, although the move still completes.
    */
   move(message: NewMessage & { readonly valueFrom?: RecordLocation }, appended?: () => void): Fault | null;
-  /** Calls back once all pending moves are appended, including those from before a recovery. May call back at once. */
-  whenMoved(then: () => void): void;
+  /** Whether a move to the topic is pending, including one from before a recovery. */
+  isMovingTo(topic: TopicId): boolean;
+  /** Calls back once the pending moves, to all topics by default, are appended. May call back at once. */
+  whenMoved(then: () => void, topic?: TopicId): void;
   /** A client's message must pass through this before `move`, which applies no plugins or schemas. May call back at once. */
   intercept(messages: readonly NewMessage[], then: (results: readonly Result<NewMessage>[]) => void): void;
 }

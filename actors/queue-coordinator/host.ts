@@ -46,7 +46,8 @@ export function extensionHost(name: string, engine: Engine, router: Router, publ
     limit: (partition, offset) => router.limit(partition, offset),
     publish: (messages, then) => publisher.publish(messages, then),
     intercept: (messages, then) => engine.client.intercept(messages, then),
-    whenMoved: (then) => engine.mover.whenMoved(then),
+    isMovingTo: (topic) => engine.mover.isMovingTo(topic),
+    whenMoved: (then, topic) => engine.mover.whenMoved(then, topic),
     move: (message, appended) => engine.mover.move(message, appended),
   };
 }

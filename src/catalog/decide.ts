@@ -1,5 +1,6 @@
 /** Validates catalog requests and returns the records that implement them, without changing state. */
 
+import { allNodesMerge, needsMerging } from '../delivery/width.ts';
 import type { Allowance, Principal } from '../model/access.ts';
 import { mapSameExchange, mapsExchange } from '../model/amqp/mapping.ts';
 import { unreachable } from '../model/assert.ts';
@@ -197,6 +198,11 @@ function store(
   changed: Topic,
   allowance: Allowance | undefined,
 ): Result<CatalogDecision> {
+  if (needsMerging(changed) && !(before && needsMerging(before)) && !allNodesMerge(catalog.shared))
+    return failed(
+      'INVALID_SETTING',
+      `topic ${changed.name} can have only one partition while a node runs an earlier release; upgrade all nodes first`,
+    );
   const { topics, partitions, remoteLogs } = catalog.usage;
   const count = changed.partitions.length;
   const had = before?.partitions.length ?? 0;

@@ -36,7 +36,7 @@ export class Environment {
   readonly security: Security;
   /** For the queues of sessions and shared subscriptions. */
   readonly queueSettings: Partial<QueueSettings>;
-  readonly #metadata: ShardMetadata;
+  readonly metadata: ShardMetadata;
   /** PUBLISH packets since this coordinator started. */
   sent = 0;
 
@@ -47,7 +47,7 @@ export class Environment {
     this.services = init.requests;
     this.security = init.requests.security ?? NO_SECURITY;
     this.queueSettings = { deliveriesMax: -1, lengthMax: init.mqtt.queuedMessagesMax, overflow: 'drop-unsent' };
-    this.#metadata = metadataOf(host.context, init.requests);
+    this.metadata = metadataOf(host.context, init.requests);
   }
 
   get now(): number {
@@ -57,7 +57,7 @@ export class Environment {
   /** Sends a command to the MQTT extension of a coordinator, which may be this one. Commands arrive in order. */
   ask<T>(log: PartitionId, command: object, then: Respond<T> = () => {}, waitMs = REQUEST_MS_MAX): void {
     this.host.tracker.ask<QueueCoordinatorRequest, QueueCoordinatorResponse>(
-      leaderAddress(this.#metadata, log, queueCoordinatorAddress),
+      leaderAddress(this.metadata, log, queueCoordinatorAddress),
       (request) => ({
         type: 'queueRequest',
         request,

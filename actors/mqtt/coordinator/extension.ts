@@ -10,6 +10,7 @@ import type { ClaimCommand, ConnectCommand, LinkCommand } from '../contract.ts';
 import { Environment, RETAINED_COORDINATOR, type Respond, refusal } from './environment.ts';
 import { receiveExactlyOnce } from './exactly-once.ts';
 import { type GroupCommand, type GroupRecord, Groups } from './groups.ts';
+import { Handover } from './handover.ts';
 import { Lifecycle } from './lifecycle.ts';
 import { describeSession, listSessions } from './reports.ts';
 import { type RetainedQuery, type RetainedRecord, RetainedStore } from './retained.ts';
@@ -29,6 +30,7 @@ export class MqttExtension implements QueueExtension<MqttRecord, Command> {
   readonly #environment: Environment;
   readonly #sources: Sources;
   readonly #store: SessionStore;
+  readonly #handover: Handover;
   readonly #wills: Wills;
   readonly #groups: Groups;
   readonly #lifecycle: Lifecycle;
@@ -53,9 +55,10 @@ export class MqttExtension implements QueueExtension<MqttRecord, Command> {
     this.#environment = environment;
     this.#store = store;
     this.#sources = sources;
-    this.#wills = new Wills(environment, sources);
+    this.#handover = new Handover(host);
+    this.#wills = new Wills(environment, sources, this.#handover);
     this.#groups = new Groups(environment, sources, store);
-    this.#lifecycle = new Lifecycle(environment, sources, store, this.#wills);
+    this.#lifecycle = new Lifecycle(environment, sources, store, this.#wills, this.#handover);
     this.#system = new SystemTopics(environment, store);
     this.#subscriptions = new Subscriptions(environment, sources, store, this.#system);
     this.#retained = host.log === RETAINED_COORDINATOR ? new RetainedStore(environment, sources) : null;
@@ -109,6 +112,7 @@ export class MqttExtension implements QueueExtension<MqttRecord, Command> {
   /** A connection that ends by itself detaches first, so this one has crashed or become unreachable. */
   down(address: Address): void {
     const session = this.#lifecycle.connected.get(address.name);
+    this.#handover.drained(address);
     session?.link?.outbox.push({ type: 'mqttClose', reason: REASON.serverBusy, text: 'the session was unreachable' });
     if (session !== undefined) this.#lifecycle.disconnect(session, 'postpone');
     else if (address.name.startsWith('queue-coordinator/')) this.#groups.coordinatorDown(address);
@@ -161,15 +165,21 @@ export class MqttExtension implements QueueExtension<MqttRecord, Command> {
   #linkCommand(command: LinkCommand, from: Address, respond: Respond): void {
     const { host } = this.#environment;
     const session = this.#lifecycle.connected.get(from.name);
+    if (command.op === 'disconnect' && !command.isDraining) this.#handover.drained(from);
     // Waiting for the commit lets the notice of a takeover arrive first.
     if (!session?.link) host.whenCommitted(() => respond(failed('UNAVAILABLE', 'the connection has lost its session')));
     else if (command.op === 'subscribe') this.#subscriptions.subscribe(session, session.link, command, respond);
     else if (command.op === 'unsubscribe')
       this.#subscriptions.unsubscribe(session, session.link, command.packetId, command.filters, respond);
     else if (command.op === 'exactlyOnce') receiveExactlyOnce(host, this.#store, session, command.steps, respond);
-    else {
-      if (command.op === 'progress') session.link.outbox.progress(command.acks, command.writtenBytes);
-      else this.#lifecycle.disconnect(session, command.will, command.sessionExpiry ?? session.expiry);
+    else if (command.op === 'handover')
+      this.#handover.whenSettled(session.client, command.topic, () => respond(ok(null)));
+    else if (command.op === 'progress') {
+      session.link.outbox.progress(command.acks, command.writtenBytes);
+      respond(ok(null));
+    } else {
+      if (command.isDraining) this.#handover.draining(from, session.client);
+      this.#lifecycle.disconnect(session, command.will, command.sessionExpiry ?? session.expiry);
       respond(ok(null));
     }
   }

@@ -12,6 +12,7 @@ import { Deadlines } from './deadlines.ts';
 import { type Environment, type Respond, refusal } from './environment.ts';
 import { FlappingDetector } from './flapping.ts';
 import type { GroupCommand } from './groups.ts';
+import type { Handover } from './handover.ts';
 import { Outbox } from './outbox.ts';
 import type { Link, Session, SessionStore } from './session.ts';
 import { SessionFeed } from './session-feed.ts';
@@ -32,14 +33,16 @@ export class Lifecycle {
   readonly #sources: Sources;
   readonly #store: SessionStore;
   readonly #wills: Wills;
+  readonly #handover: Handover;
   readonly #flapping: FlappingDetector;
   readonly #expiries: Deadlines<Session>;
 
-  constructor(environment: Environment, sources: Sources, store: SessionStore, wills: Wills) {
+  constructor(environment: Environment, sources: Sources, store: SessionStore, wills: Wills, handover: Handover) {
     this.#environment = environment;
     this.#sources = sources;
     this.#store = store;
     this.#wills = wills;
+    this.#handover = handover;
     this.#flapping = new FlappingDetector(environment.options);
     this.#expiries = new Deadlines(environment.host, (session) => this.#end(session));
   }
@@ -103,10 +106,12 @@ export class Lifecycle {
     const link = this.#link(session, command, from);
     const { mappings } = this.#sources;
     const hasNoLocal = this.#store.matcher.table.of(session).some(({ options }) => (options & OPTION.noLocal) !== 0);
+    const unsettled = this.#handover.unsettled(clientId, this.#sources.topics);
+    const { persistent } = session;
     // No packet may precede the CONNACK [MQTT-3.2.0-1].
     link.outbox.requireCommit();
     link.outbox.afterOutput(() =>
-      respond(ok({ sessionPresent: resumed !== undefined, persistent: session.persistent, hasNoLocal, mappings })),
+      respond(ok({ sessionPresent: resumed !== undefined, persistent, hasNoLocal, mappings, unsettled })),
     );
     if (session.queue !== null) link.feed.consume(session.queue);
     for (const group of session.groups?.keys() ?? [])
@@ -146,6 +151,7 @@ export class Lifecycle {
             text: 'another connection has this client id',
           }),
         );
+      if (!isRetry) this.#handover.draining(outbox.address, clientId);
       this.disconnect(current, isRetry ? 'discard' : 'publish');
     }
     const session = this.#store.sessions.get(clientId);

@@ -2,6 +2,7 @@
  * The topics that carry MQTT messages. A coordinator gives its publishers a new mapping only after all coordinators
  * read the new topic, and keeps reading an unmapped topic for a while, so a change of mapping loses no message.
  */
+import { defaultWidth } from '../../../src/delivery/width.ts';
 import { type Fault, fault, ok, type Result } from '../../../src/model/faults.ts';
 import { id, type TopicId } from '../../../src/model/ids.ts';
 import { DEFAULT_TOPIC_MARK, isPrefix, type Mapping, RETAINED_TOPIC_MARK } from '../../../src/model/mqtt/mapping.ts';
@@ -175,7 +176,8 @@ export class Sources {
   }
 
   #createTopics(): void {
-    const { host, options } = this.#environment;
+    const { host, options, metadata } = this.#environment;
+    const width = defaultWidth(metadata, host.context.shards);
     const check = (topic: Result<Topic>, mark: string | undefined): Fault | null => {
       if (!topic.ok) return topic.fault;
       if (topic.value.settings.mqttPrefix === mark) return null;
@@ -186,7 +188,9 @@ export class Sources {
     gather(
       options.presets,
       ([name, settings], done: Done) =>
-        host.topics.ensure(name, 1, settings, (topic) => done(check(topic, settings.mqttPrefix))),
+        host.topics.ensure(name, name === options.topic ? width : 1, settings, (topic) =>
+          done(check(topic, settings.mqttPrefix)),
+        ),
       (failures) => (failures.some(Boolean) ? this.#finish(failures.find(Boolean) ?? null) : this.#announce()),
     );
   }

@@ -12,6 +12,7 @@ import type { ClaimCommand, ConnectCommand, WillAction } from '../contract.ts';
 import { authorizeName, holderOf } from '../rights.ts';
 import { Deadlines } from './deadlines.ts';
 import { type Environment, RETAINED_COORDINATOR } from './environment.ts';
+import type { Handover } from './handover.ts';
 import type { Sources } from './sources.ts';
 
 interface Will {
@@ -53,21 +54,24 @@ const delayOf = ({ properties }: ApplicationMessage, sessionExpiry: number): num
 export class Wills {
   readonly #environment: Environment;
   readonly #sources: Sources;
+  readonly #handover: Handover;
   readonly #byId = new Map<number, Will>();
   /** The will of each client's latest connection. */
   readonly #byClient = new Map<string, Will>();
   readonly #deadlines: Deadlines<Will>;
   #lastId = 0;
 
-  constructor(environment: Environment, sources: Sources) {
+  constructor(environment: Environment, sources: Sources, handover: Handover) {
     this.#environment = environment;
     this.#sources = sources;
+    this.#handover = handover;
     this.#deadlines = new Deadlines(environment.host, (will) => this.#publish(will));
   }
 
   apply(record: WillRecord): void {
     const will =
       record.type === 'will' ? { ...record, message: copyOf(record.message) } : (this.#byId.get(record.id) as Will);
+    const wasHeld = record.type !== 'will' && will.cancel === 'never';
     if (record.type === 'will') {
       this.#byId.set(will.id, will);
       this.#byClient.set(will.client, will);
@@ -81,6 +85,10 @@ export class Wills {
       if (this.#byClient.get(will.client) === will) this.#byClient.delete(will.client);
       this.#environment.host.charge(-bytesOf(will), will.runAs?.user);
     }
+    // A will that can no longer be cancelled precedes the client's next message.
+    const isHeld = record.type !== 'willEnded' && will.cancel === 'never';
+    if (isHeld && !wasHeld) this.#handover.hold(will.client);
+    if (wasHeld && !isHeld) this.#handover.release(will.client);
   }
 
   snapshot(): Iterable<WillRecord> {

@@ -9,14 +9,18 @@ import { checkReplicas, finalGroup } from './placement.ts';
 
 type Command<Kind> = ClusterCommand & { readonly kind: Kind };
 
-/** After a fault the draft must be discarded. A rebalance arrives here as the moves of its plan. */
+/**
+ * After a fault the draft must be discarded. A rebalance arrives here as the moves of its plan.
+ * @param levelInUse the feature level that the topics need. A node of that level may join a newer cluster.
+ */
 export function applyCommand(
   draft: Draft,
   command: Exclude<ClusterCommand, { readonly kind: 'rebalance' }>,
+  levelInUse = 1,
 ): Fault | null {
   switch (command.kind) {
     case 'register':
-      return register(draft, command);
+      return register(draft, command, levelInUse);
     case 'newEpoch': {
       const assignment = draft.assignment(command.partition);
       if (assignment && draft.base.placementOf(command.partition)?.epoch === command.epoch)
@@ -60,7 +64,11 @@ export function canTakeOver(draft: Draft, group: PartitionGroup, node: NodeId): 
   return draft.isFit(node) && group.members.includes(node) && group.inSync.includes(node);
 }
 
-function register(draft: Draft, { node, hostCrashed, starts = [] }: Command<'register'>): Fault | null {
+function register(
+  draft: Draft,
+  { node, hostCrashed, starts = [] }: Command<'register'>,
+  levelInUse: number,
+): Fault | null {
   const before = draft.nodes.get(node.id);
   const isNewDirectory = before?.directory !== node.directory;
   if (before?.state === 'removed' && !isNewDirectory)
@@ -70,7 +78,7 @@ function register(draft: Draft, { node, hostCrashed, starts = [] }: Command<'reg
       'INVALID_REQUEST',
       `node id ${node.id} belongs to ${before.name}; start this node with another --node`,
     );
-  if (node.featureLevel < draft.base.featureLevel)
+  if (node.featureLevel < Math.min(draft.base.featureLevel, levelInUse))
     return fault('UNSUPPORTED_VERSION', `the cluster uses feature level ${draft.base.featureLevel}; upgrade this node`);
   if (!isNewDirectory && before?.shardTokens.join() === node.shardTokens.join()) return null;
   // The entry is the evidence from which the node learns that it must take a new identity. It also rejects the delayed

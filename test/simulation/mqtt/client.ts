@@ -126,6 +126,14 @@ export class Session {
     this.#send({ cmd: 'publish', topic, payload, qos, retain, dup: false, messageId });
   }
 
+  /** Returns right after the last PUBACK or PUBREC. */
+  *accepted(): Task {
+    const isAccepted = (): boolean => [...this.#outbound.values()].every(({ cmd }) => cmd !== 'publish');
+    while (!isAccepted())
+      if (this.#link?.connection.open) yield* this.#link.connection.wait(isAccepted, 1_000);
+      else yield* this.#run.cluster.sleep(20);
+  }
+
   /** Returns once every message is acknowledged. */
   *flush(): Task {
     yield* this.#run.expectAll(`${this.name} has unacknowledged packets`, () =>

@@ -37,7 +37,8 @@ function* publish(run: Run, name: string, qos: 1 | 2, published: string[]): Task
   const session = new Session(run, persistent(name, run.cluster.pick([4, 5])));
   for (let number = 1; !run.stopping; number++) {
     published.push(`${name}#${number}`);
-    yield* session.publish(`data/${name}`, `${name}#${number}`, qos);
+    // A retained message takes another partition than the others.
+    yield* session.publish(`data/${name}`, `${name}#${number}`, qos, run.random.chance(0.2));
     if (run.random.chance(0.5)) yield* run.cluster.sleep(0, 600);
   }
   yield* session.flush();

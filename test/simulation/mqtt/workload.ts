@@ -1,9 +1,10 @@
-/** The MQTT workload: QoS 1 and 2, shared subscriptions, retained values, takeovers and wills, in MQTT 3.1.1 and 5. */
+/** The MQTT workload: QoS 1 and 2, shared subscriptions, retained values, takeovers, wills and order across partitions. */
 import { mqttProtocol } from '../../../actors/mqtt/listener.ts';
 import { mqttOptionsOf } from '../../../src/settings/mqtt.ts';
 import type { ClusterWorkload } from '../cluster/workload.ts';
 import { MQTT_PORT } from './client.ts';
 import { deliveries } from './deliveries.ts';
+import { races, relay, returns, widening } from './order.ts';
 import { retained } from './retained.ts';
 import { takeover } from './takeover.ts';
 import { wills } from './wills.ts';
@@ -36,11 +37,20 @@ export const mqtt: ClusterWorkload = {
     'mqtt: takeover',
     'mqtt: published will',
     'mqtt: cancelled will',
+    'mqtt: widened topic',
+    'mqtt: relayed message',
+    'mqtt: will before a return',
+    'mqtt: farewell before a return',
+    'mqtt: contested retained value',
   ],
   *start(run) {
     return {
+      widening: yield* widening(run),
       deliveries: yield* deliveries(run),
       wills: yield* wills(run),
+      relay: yield* relay(run),
+      returns: yield* returns(run),
+      'retained races': yield* races(run),
       'retained values': retained(run),
       takeovers: takeover(run),
     };

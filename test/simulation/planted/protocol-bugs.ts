@@ -40,6 +40,27 @@ const mqtt = caughtBy('mqtt', [
     planted: 'if (false)\n',
     why: 'two connections have one client id',
   },
+  {
+    name: 'partition changed with messages in flight',
+    file: 'actors/mqtt/publisher.ts',
+    old: 'if (partition !== this.#partition) this.#pipeline.addFence();',
+    planted: '',
+    why: "a publisher's message overtakes an earlier one in another partition",
+  },
+  {
+    name: 'no handover between connections',
+    file: 'actors/mqtt/coordinator/handover.ts',
+    old: 'this.#host.whenMoved(then, topic);',
+    planted: 'then();',
+    why: 'a will arrives after the first message of the next connection',
+  },
+  {
+    name: 'retained messages spread over partitions',
+    file: 'actors/mqtt/publisher.ts',
+    old: 'this.#isPinned = retain || (this.#isPinned && !this.#pipeline.idle);',
+    planted: '',
+    why: 'the last value that a subscriber receives is not the retained one',
+  },
 ]);
 
 const amqp = caughtBy('amqp', [

@@ -1,14 +1,15 @@
 /** An MQTT connection whose first CONNECT attempt fails after it has reached a coordinator. */
 import test from 'ava';
 import { generate } from 'mqtt-packet';
-import type { PushConnection } from '../../actors/connection/push-connection.ts';
-import { HeapBudget } from '../../actors/heap-budget.ts';
-import { MqttConnection } from '../../actors/mqtt/connection.ts';
-import type { Address, Message } from '../../runtime/actor.ts';
-import { resolveSettings } from '../../src/config.ts';
-import { fault } from '../../src/model/faults.ts';
-import { GIB, MIB } from '../../src/model/limits.ts';
-import { mqttOptionsOf } from '../../src/settings/mqtt.ts';
+import type { PushConnection } from '../../../actors/connection/push-connection.ts';
+import { HeapBudget } from '../../../actors/heap-budget.ts';
+import { MqttConnection } from '../../../actors/mqtt/connection.ts';
+import type { Partitioner } from '../../../actors/mqtt/partitioner.ts';
+import type { Address, Message } from '../../../runtime/actor.ts';
+import { resolveSettings } from '../../../src/config.ts';
+import { fault } from '../../../src/model/faults.ts';
+import { GIB, MIB } from '../../../src/model/limits.ts';
+import { mqttOptionsOf } from '../../../src/settings/mqtt.ts';
 
 const { settings } = resolveSettings({ flags: {}, machine: { cores: 2, memoryBytes: GIB, terminal: false } });
 const CONNACK = '20020100';
@@ -33,7 +34,11 @@ test('only the coordinator that accepted the CONNECT can send packets, and none 
     send: (views: Uint8Array[]) => written.push(Buffer.concat(views).toString('hex')),
     established: () => undefined,
   };
-  const connection = new MqttConnection(link as unknown as PushConnection, mqttOptionsOf(settings, 8 * MIB));
+  const connection = new MqttConnection(
+    link as unknown as PushConnection,
+    mqttOptionsOf(settings, 8 * MIB),
+    {} as Partitioner,
+  );
   const former = { node: 2, name: 'queue-coordinator/37@2', incarnation: 1 } as Address;
   const turn = (): void => {
     for (const message of mailbox.splice(0)) connection.receive(message, former);

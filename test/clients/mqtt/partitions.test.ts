@@ -1,0 +1,77 @@
+/** The MQTT topic on several shards: how many partitions it gets, and the order of messages across them. */
+import test from 'ava';
+import { connect } from '../../../src/client/index.ts';
+import { persistent, startMqttNode, type Wire, willOf } from '../../support/mqtt-wire.ts';
+
+const node = await startMqttNode({ shards: 2 });
+const client = await connect({ server: node.server });
+test.after.always(async () => {
+  await client.close();
+  await node.stop();
+});
+
+const numbers = (count: number): number[] => Array.from({ length: count }, (_, index) => index);
+/** The operating system assigns connections to shards, so it takes many to be sure of reaching both. */
+const connectMany = (): Promise<Wire[]> => Promise.all(numbers(30).map(() => node.connect()));
+
+test.serial('a node with one shard stores everything in one partition', async (t) => {
+  const small = await startMqttNode({ shards: 1 });
+  t.teardown(() => small.stop());
+  await small.connect();
+  await using admin = await connect({ server: small.server });
+  t.is((await admin.admin().describeTopic('mqtt')).partitions.length, 1);
+});
+
+test.serial(
+  'each shard stores the messages of its publishers, and a backlog keeps the order of their acks',
+  async (t) => {
+    await (await node.subscriber('relay', persistent('offline'))).disconnect();
+    const online = await node.subscriber('relay');
+    const publishers = await connectMany();
+    for (const number of numbers(90)) await publishers[number % 30]?.publish('relay', String(number));
+
+    const expected = numbers(90).map((number) => `relay=${number}`);
+    t.deepEqual(await online.take(90), expected);
+    t.deepEqual(await (await node.connect(persistent('offline'))).take(90), expected);
+    const { partitions } = await client.admin().describeTopic('mqtt');
+    t.is(partitions.length, 2);
+    // Elsewhere the first shard accepts all connections.
+    if (process.platform === 'linux') t.true(partitions.every((partition) => 'end' in partition && partition.end > 0));
+  },
+);
+
+test.serial('pipelined messages keep their order across retained ones, and subscribers see no ticket', async (t) => {
+  const subscriber = await node.subscriber('mixed/+');
+  for (const [index, publisher] of (await connectMany()).entries())
+    publisher.send(
+      ...numbers(8).map((number) => publisher.message(`mixed/${index}`, String(number), { retain: number === 4 })),
+    );
+  const received = new Map<string, number[]>();
+  for (let left = 30 * 8; left > 0; left--) {
+    const { topic, payload, properties } = await subscriber.next('publish');
+    received.set(topic, [...(received.get(topic) ?? []), Number(payload)]);
+    t.is(properties?.userProperties, undefined);
+  }
+  t.deepEqual(
+    [...received.values()],
+    numbers(30).map(() => numbers(8)),
+  );
+});
+
+test.serial('the will and the last messages of a connection precede those of the next', async (t) => {
+  const subscriber = await node.subscriber('presence');
+  for (const round of numbers(10)) {
+    const first = await node.connect({ clientId: 'device', will: willOf('presence') });
+    const second = await node.connect({ clientId: 'device' });
+    second.send(...numbers(6).map((n) => second.message('presence', `${round}.${n}`, { qos: 0, retain: n > 2 })));
+    await second.disconnect();
+    const third = await node.connect({ clientId: 'device' });
+    await third.publish('presence', 'back');
+    const expected = ['gone', ...numbers(6).map((n) => `${round}.${n}`), 'back'];
+    t.deepEqual(
+      await subscriber.take(8),
+      expected.map((payload) => `presence=${payload}`),
+    );
+    await Promise.all([first.closed(), third.disconnect()]);
+  }
+});

@@ -1,0 +1,68 @@
+/** An ordered topic has several partitions only while every node of the cluster can merge them. */
+import test from 'ava';
+import { decideInCluster } from '../../actors/cluster/decisions.ts';
+import { Catalog } from '../../src/catalog/catalog.ts';
+import { type CatalogChange, decideChange } from '../../src/catalog/decide.ts';
+import { defaultWidth } from '../../src/delivery/width.ts';
+import type { Result } from '../../src/model/faults.ts';
+import { id, type NodeId } from '../../src/model/ids.ts';
+import { DEFAULT_TOPIC_MARK } from '../../src/model/mqtt/mapping.ts';
+import { TOPIC_DEFAULTS } from '../../src/model/topic.ts';
+
+const DEFAULTS = { partitions: 4, settings: TOPIC_DEFAULTS };
+
+/** One node for each feature level. The functions return the fault's code, or null. */
+function clusterOf(...levels: number[]) {
+  const catalog = new Catalog();
+  let starts = 0;
+  const commit = (decision: Result<{ readonly records: readonly Parameters<Catalog['apply']>[0][] }>) => {
+    for (const record of decision.ok ? decision.value.records : []) catalog.apply(record);
+    return decision.ok ? null : decision.fault.code;
+  };
+  const register = (number: number, featureLevel: number) => {
+    const identity = { id: id<NodeId>(number), name: `n${number}`, directory: 'first', rack: '', version: '' };
+    const node = { ...identity, shardTokens: [String(++starts)], featureLevel, endpoints: {} };
+    const command = { kind: 'register', node, hostCrashed: false } as const;
+    return commit(decideInCluster(catalog, { type: 'cluster', request: 0, command }, DEFAULTS, 1));
+  };
+  const change = (given: CatalogChange) => commit(decideChange(catalog, given, DEFAULTS, 1));
+  for (const [index, level] of levels.entries()) register(index + 1, level);
+  return {
+    register,
+    width: (shards: number) => defaultWidth(catalog.shared, shards),
+    create: (partitions: number, mqttPrefix = DEFAULT_TOPIC_MARK) =>
+      change({
+        type: 'create',
+        name: mqttPrefix.replace('$', ''),
+        partitions,
+        settings: { mqttPrefix },
+        onDemand: false,
+      }),
+    widen: (partitions: number) => change({ type: 'alter', name: 'default', partitions, settings: {} }),
+  };
+}
+
+test('the default is one partition for each shard of each node, up to 16', (t) => {
+  t.deepEqual([1, 4].map(clusterOf().width), [1, 4]);
+  t.deepEqual([1, 4, 8].map(clusterOf(2, 2, 2).width), [3, 12, 16]);
+});
+
+test('an ordered topic keeps one partition until the last node is upgraded', (t) => {
+  const { create, widen, register, width } = clusterOf(2, 1, 2);
+  t.is(width(4), 1);
+  t.is(create(3), 'INVALID_SETTING');
+  t.is(create(3, 'mapped'), null);
+  t.is(create(1), null);
+  t.is(widen(3), 'INVALID_SETTING');
+  t.is(register(2, 2), null);
+  t.is(widen(3), null);
+});
+
+test('a node of the earlier release may join until an ordered topic has several partitions', (t) => {
+  const narrow = clusterOf(2, 2);
+  narrow.create(1);
+  t.is(narrow.register(3, 1), null);
+  const wide = clusterOf(2, 2);
+  wide.create(2);
+  t.is(wide.register(3, 1), 'UNSUPPORTED_VERSION');
+});
