@@ -1,7 +1,6 @@
 /** Appends messages exactly once on behalf of a state log's owner. See src/delivery/move.ts for the logged state. */
 import { admit, countFitting } from '../../src/delivery/admission.ts';
 import { type MovedMessage, type MoveRecord, Moves, type MoveTarget, pendingBytesOf } from '../../src/delivery/move.ts';
-import { isOrdered } from '../../src/delivery/order.ts';
 import { assert } from '../../src/model/assert.ts';
 import { BatchBuilder } from '../../src/model/batch-builder.ts';
 import { stampTime } from '../../src/model/batch-policy.ts';
@@ -11,6 +10,7 @@ import { type Fault, fault } from '../../src/model/faults.ts';
 import { id, type PartitionId, type PartitionIndex, type TopicId } from '../../src/model/ids.ts';
 import { KIB, MIB } from '../../src/model/limits.ts';
 import type { NewMessage, RecordLocation } from '../../src/model/message.ts';
+import { isOrdered } from '../../src/model/ordered-topics.ts';
 import { textHeader } from '../../src/model/properties.ts';
 import { type BrokerClient, RETRY_MS } from './broker-client.ts';
 import type { RecordReader } from './record-reader.ts';

@@ -3,12 +3,13 @@
  * reader that keeps up costs one request per commit, and the shard's readers share it. Failed reads are repeated on demand.
  */
 import type { Message } from '../../runtime/actor.ts';
-import { isOrdered, needsTicket } from '../../src/delivery/order.ts';
+import { needsTicket } from '../../src/delivery/order.ts';
 import type { Lookup, RecordCache } from '../../src/delivery/record-cache.ts';
 import { type BatchBodies, decodeSpan, hasCompressedBatch, type LogRead } from '../../src/delivery/record-decoding.ts';
 import { FIRST_USER_PARTITION, id, type Offset, type PartitionId } from '../../src/model/ids.ts';
 import { KIB } from '../../src/model/limits.ts';
 import type { RecordLocation, StoredMessage } from '../../src/model/message.ts';
+import { isOrdered } from '../../src/model/ordered-topics.ts';
 import { resume } from '../messaging/continuation.ts';
 import { type BrokerClient, type PartitionReply, RETRY_MS } from './broker-client.ts';
 import { EndQuery, Load, type Participant, SharedReads, type Waiter } from './shared-reads.ts';

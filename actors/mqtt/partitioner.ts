@@ -1,9 +1,9 @@
 /** Chooses the partition of the MQTT topic to which the connections of one listener publish. */
 import type { Context } from '../../runtime/actor.ts';
 import { partitionOfShard } from '../../src/delivery/order.ts';
-import { allNodesMerge } from '../../src/delivery/width.ts';
 import { id, type PartitionIndex, type TopicId } from '../../src/model/ids.ts';
 import type { ShardMetadata } from '../../src/model/metadata/shared-metadata.ts';
+import { allNodesMerge } from '../../src/model/ordered-topics.ts';
 import type { Topic } from '../../src/model/topic.ts';
 
 export const FIRST_PARTITION: PartitionIndex = id(0);

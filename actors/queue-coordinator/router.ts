@@ -3,12 +3,12 @@
  * the lag: it fetches the end offsets from the partition leaders and completes once routing has passed them.
  */
 import type { EnqueueOptions } from '../../src/delivery/consumer.ts';
-import { isOrdered } from '../../src/delivery/order.ts';
 import type { Queue } from '../../src/delivery/queue.ts';
 import type { Follower } from '../../src/delivery/queue-state.ts';
 import { type Fault, fault } from '../../src/model/faults.ts';
 import type { PartitionId, TopicId } from '../../src/model/ids.ts';
 import type { StoredMessage } from '../../src/model/message.ts';
+import { isOrdered } from '../../src/model/ordered-topics.ts';
 import type { Topic } from '../../src/model/topic.ts';
 import { RETRY_MS } from '../delivery/broker-client.ts';
 import { FirstDeadline } from '../messaging/first-deadline.ts';

@@ -1,6 +1,5 @@
 /** Validates catalog requests and returns the records that implement them, without changing state. */
 
-import { allNodesMerge, needsMerging } from '../delivery/width.ts';
 import type { Allowance, Principal } from '../model/access.ts';
 import { mapSameExchange, mapsExchange } from '../model/amqp/mapping.ts';
 import { unreachable } from '../model/assert.ts';
@@ -10,6 +9,7 @@ import { CLIENT_ID_CHARS_MAX, PARTITIONS_MAX, PARTITIONS_PER_TOPIC_MAX, TOPICS_M
 import { REMOTE_LOGS_MAX } from '../model/metadata/documents.ts';
 import { prefixesOverlap } from '../model/mqtt/mapping.ts';
 import { deadLetterTopicOf, definitionOf } from '../model/named-queue.ts';
+import { allNodesMerge, isOrdered, needsMerging } from '../model/ordered-topics.ts';
 import { QUOTAS_MAX, type Quota, type QuotaChange } from '../model/quota.ts';
 import { quoteShort } from '../model/text.ts';
 import {
@@ -78,6 +78,9 @@ export interface CatalogDecision {
 
 /** Producer ids reserved per log record. A restart wastes at most one block of the 2^53 ids. */
 export const PRODUCER_BLOCK = 1_000;
+
+/** Divisible by every shard count up to 16 except 11 and 13. */
+const SHARD_CYCLE = 5_040;
 
 export function decideChange(
   catalog: Catalog,
@@ -293,7 +296,7 @@ function alter(catalog: Catalog, change: Alter, defaults: TopicDefaults): Result
     ...unchanged,
     ...mergeConfigText(configText, change.configText, [...byDefault, ...namesOf(settings.value)]),
     ...(change.mappedBy && { mappedBy: change.mappedBy }),
-    partitions: [...before.partitions, ...freshPartitions(catalog, count - had)],
+    partitions: [...before.partitions, ...freshPartitions(catalog, count - had, idsToSkip(catalog, before))],
     settings: all,
     own,
     version: before.version + 1,
@@ -335,8 +338,14 @@ function checkCapacity(catalog: Catalog, topics: number, partitions: number): Fa
   return failed('INVALID_REQUEST', `the node would have ${sum} partitions; the limit is ${PARTITIONS_MAX}`).fault;
 }
 
-function freshPartitions(catalog: Catalog, count: number): PartitionId[] {
-  return Array.from({ length: count }, (_, index) => id<PartitionId>(catalog.nextPartition + index));
+function freshPartitions(catalog: Catalog, count: number, skipped = 0): PartitionId[] {
+  return Array.from({ length: count }, (_, index) => id<PartitionId>(catalog.nextPartition + skipped + index));
+}
+
+/** A partition's id decides its shard, so an ordered topic continues its own cycle over the shards when it is widened. */
+function idsToSkip({ nextPartition }: Catalog, { settings, partitions }: Topic): number {
+  const behind = (nextPartition - (partitions.at(-1) as number) - 1) % SHARD_CYCLE;
+  return isOrdered(settings) && behind > 0 ? SHARD_CYCLE - behind : 0;
 }
 
 function sameTopic(a: Topic, b: Topic): boolean {

@@ -5,8 +5,9 @@ import { type Fault, fault } from '../model/faults.ts';
 import type { PartitionId, PartitionIndex } from '../model/ids.ts';
 import { partitionOfKey } from '../model/key-hash.ts';
 import type { NewMessage } from '../model/message.ts';
+import { isOrdered } from '../model/ordered-topics.ts';
 import { isCompacted, type Topic } from '../model/topic.ts';
-import { isOrdered, needsTicket, TICKET_BYTES_MAX } from './order.ts';
+import { needsTicket, TICKET_BYTES_MAX } from './order.ts';
 
 export interface Admitted {
   readonly log: PartitionId;

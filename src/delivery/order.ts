@@ -8,14 +8,13 @@
  * Tickets need not rise within a partition. If A was committed before B was published, A and everything before it in its
  * partition have lower tickets than B, so a reader that always takes the lowest next record takes A first.
  */
-import { VHOST_TOPIC_MARK } from '../model/amqp/mapping.ts';
 import { id, type PartitionId, type PartitionIndex } from '../model/ids.ts';
 import type { StoredMessage, Ticket } from '../model/message.ts';
 import type { ShardMetadata } from '../model/metadata/shared-metadata.ts';
-import { DEFAULT_TOPIC_MARK } from '../model/mqtt/mapping.ts';
+import { isOrdered } from '../model/ordered-topics.ts';
 import { headerText, textHeader } from '../model/properties.ts';
 import type { RecordHeader } from '../model/record.ts';
-import type { Topic, TopicSettings } from '../model/topic.ts';
+import type { Topic } from '../model/topic.ts';
 
 /** The last header of a batch's first record: `epoch.serial.offset`. Part of the storage format. */
 const TICKET_HEADER = 'callboard.ticket';
@@ -24,10 +23,6 @@ const TICKET_TEXT = /^(\d{1,10})\.(\d{1,16})\.(\d{1,16})$/;
 export const TICKET_BYTES_MAX = 72;
 
 export type Position = Pick<StoredMessage, 'partition' | 'logOffset' | 'ticket'>;
-
-/** True for the topics in which the broker stores MQTT and AMQP messages by default. */
-export const isOrdered = ({ mqttPrefix, amqpExchange }: TopicSettings): boolean =>
-  mqttPrefix === DEFAULT_TOPIC_MARK || amqpExchange === VHOST_TOPIC_MARK;
 
 export const needsTicket = ({ settings }: Topic, partition: number): boolean => partition > 0 && isOrdered(settings);
 

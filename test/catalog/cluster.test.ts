@@ -9,6 +9,7 @@ import type { NodeId, PartitionId } from '../../src/model/ids.ts';
 import {
   ClusterState,
   type NodeRegistration,
+  type PartitionAssignment,
   type PartitionGroup,
   type StorageClass,
 } from '../../src/model/metadata/cluster.ts';
@@ -199,6 +200,27 @@ test('after two lost disks, only groups that do not fsync recover on their own',
     for (const node of [1, 2]) register(node, { directory: 'second' });
     reconcile();
     t.is(group().unclean, storage !== 'fsync');
+  }
+});
+
+test('the partitions of an ordered topic reach every shard of every node, also if they are added later', (t) => {
+  for (const [racks, shards] of [
+    ['aa', 2],
+    ['aa', 4],
+    ['aaa', 1],
+    ['aaa', 3],
+    ['aaaa', 2],
+    ['aaaa', 4],
+  ] as const) {
+    const { state, change, register, reconcile } = controller(racks, 2);
+    for (let node = 1; node <= racks.length; node++) register(node, { shardTokens: [...'abcd'.slice(0, shards)] });
+    reconcile();
+    const partitions = Array.from({ length: racks.length * shards }, (_, index) => (201 + index) as PartitionId);
+    change((draft) => place(draft, partitions.slice(0, 1), 2, 'fsync'));
+    const existing = [state.assignments.get(201 as PartitionId) as PartitionAssignment];
+    change((draft) => place(draft, partitions.slice(1), 2, 'fsync', existing, true));
+    const places = partitions.map((partition) => `${state.groupOf(partition)?.replicas[0]}.${partition % shards}`);
+    t.is(new Set(places).size, partitions.length, `${racks.length} nodes with ${shards} shards: ${places}`);
   }
 });
 

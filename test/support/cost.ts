@@ -13,14 +13,18 @@ const PROBE = new URL('cost-probe.ts', import.meta.url).href;
 export const startMeasuredNode = (options: NodeOptions = {}): Promise<TestNode> =>
   TestNode.start({ shards: 1, ...options, preload: PROBE });
 
-async function totals(node: TestNode): Promise<Cost> {
+async function allocatedBytes(node: TestNode): Promise<number> {
   const reports = (): string[] => node.output.match(/(?<=^allocated )\d+$/gm) ?? [];
   const before = reports().length;
   process.kill(node.pid, 'SIGUSR2');
   await until(() => reports().length > before);
+  return Number(reports().at(-1));
+}
+
+async function actorMessages(node: TestNode): Promise<number> {
   const metrics = await (await fetch(`http://127.0.0.1:${node.adminPort}/metrics`)).text();
   const counts = metrics.match(/(?<=^callboard_actor_messages_total\S* )\S+$/gm) ?? [];
-  return { messages: counts.reduce((sum, count) => sum + Number(count), 0), bytes: Number(reports().at(-1)) };
+  return counts.reduce((sum, count) => sum + Number(count), 0);
 }
 
 /**
@@ -34,15 +38,15 @@ export async function costOf(
   rounds = 4,
 ): Promise<Cost> {
   let least: Cost = { messages: Number.POSITIVE_INFINITY, bytes: Number.POSITIVE_INFINITY };
-  let before = await totals(node);
   for (let round = 0; round < rounds; round++) {
+    // Reading the metrics allocates, so it stays outside the interval in which the bytes are counted.
+    const before = { messages: await actorMessages(node), bytes: await allocatedBytes(node) };
     await load();
-    const after = await totals(node);
+    const after = { bytes: await allocatedBytes(node), messages: await actorMessages(node) };
     least = {
       messages: Math.min(least.messages, (after.messages - before.messages) / operations),
       bytes: Math.min(least.bytes, (after.bytes - before.bytes) / operations),
     };
-    before = after;
   }
   return least;
 }

@@ -1,5 +1,8 @@
 /** The packet ids of a connection's unacknowledged QoS 1 messages that are not in its session's queue. */
-import type { Feed } from './outbox.ts';
+
+interface Feed {
+  finished(position: number): void;
+}
 
 interface Source {
   readonly feed: Feed;

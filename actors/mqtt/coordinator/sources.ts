@@ -2,10 +2,11 @@
  * The topics that carry MQTT messages. A coordinator gives its publishers a new mapping only after all coordinators
  * read the new topic, and keeps reading an unmapped topic for a while, so a change of mapping loses no message.
  */
-import { defaultWidth } from '../../../src/delivery/width.ts';
+
 import { type Fault, fault, ok, type Result } from '../../../src/model/faults.ts';
 import { id, type TopicId } from '../../../src/model/ids.ts';
 import { DEFAULT_TOPIC_MARK, isPrefix, type Mapping, RETAINED_TOPIC_MARK } from '../../../src/model/mqtt/mapping.ts';
+import { defaultWidth } from '../../../src/model/ordered-topics.ts';
 import { headerText } from '../../../src/model/properties.ts';
 import type { RecordHeader } from '../../../src/model/record.ts';
 import type { Topic } from '../../../src/model/topic.ts';

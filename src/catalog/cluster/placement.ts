@@ -11,6 +11,7 @@ import {
   storageClassOf,
 } from '../../model/metadata/cluster.ts';
 import type { RequestedMove } from '../../model/metadata/cluster-commands.ts';
+import { isOrdered } from '../../model/ordered-topics.ts';
 import type { Topic } from '../../model/topic.ts';
 import { type Draft, sameOrder } from './draft.ts';
 
@@ -73,19 +74,57 @@ function eligibleNodes(draft: Draft, count: number): ClusterNode[] {
 export const defaultReplicas = (draft: Draft): number =>
   Math.min(REPLICAS_DEFAULT, eligibleNodes(draft, REPLICAS_DEFAULT).length);
 
-/** Spreads the leaders of the partitions evenly, and fills the smallest groups first. */
-export function place(draft: Draft, partitions: readonly PartitionId[], replicas: number, storage: StorageClass): void {
+/** Counts the partitions of one topic that a node leads, by shard. */
+class LeaderLoad {
+  readonly #byShard: number[];
+  #total = 0;
+
+  constructor(shards: number) {
+    this.#byShard = new Array<number>(shards).fill(0);
+  }
+
+  add(partition: PartitionId): void {
+    this.#byShard[partition % this.#byShard.length] = this.#beside(partition) + 1;
+    this.#total++;
+  }
+
+  /** Negative if this node is the better leader for the partition. */
+  compare(other: LeaderLoad, partition: PartitionId): number {
+    return this.#beside(partition) - other.#beside(partition) || this.#total - other.#total;
+  }
+
+  /** The partitions on the shard that this one would get. */
+  #beside(partition: PartitionId): number {
+    return this.#byShard[partition % this.#byShard.length] as number;
+  }
+}
+
+/**
+ * Spreads the leaders of the partitions evenly over the nodes, and fills the smallest groups first.
+ * @param existing the topic's other partitions.
+ * @param byShard spreads them over the shards of the nodes instead.
+ */
+export function place(
+  draft: Draft,
+  partitions: readonly PartitionId[],
+  replicas: number,
+  storage: StorageClass,
+  existing: readonly PartitionAssignment[] = [],
+  byShard = false,
+): void {
   const groups = layouts(eligibleNodes(draft, replicas), replicas).map((layout) => draft.groupFor(layout, storage));
-  const leaders = new Map(groups.map(({ replicas: [node] }) => [node, { led: 0 }]));
+  const shardsOf = (node: NodeId): number => (byShard && draft.nodes.get(node)?.shardTokens.length) || 1;
+  const leaders = new Map(groups.map(({ replicas: [node] }) => [node, new LeaderLoad(shardsOf(node as NodeId))]));
+  for (const assignment of existing) leaders.get(finalGroup(draft, assignment).replicas[0])?.add(assignment.partition);
   const options = [...new Set(groups)].map(({ id, replicas: [node] }) => ({
     group: id,
-    leader: leaders.get(node) ?? { led: 0 },
+    leader: leaders.get(node) as LeaderLoad,
     size: draft.base.partitionsOf(id).size,
   }));
   for (const partition of partitions) {
-    const best = options.reduce((a, b) => ((a.leader.led - b.leader.led || a.size - b.size) <= 0 ? a : b));
+    const best = options.reduce((a, b) => ((a.leader.compare(b.leader, partition) || a.size - b.size) <= 0 ? a : b));
     best.size++;
-    best.leader.led++;
+    best.leader.add(partition);
     draft.assign({ partition, group: best.group, minEpoch: 0 as Epoch });
   }
 }
@@ -131,7 +170,7 @@ export function placeTopic(
   }
   const added = topic.partitions.slice(existing.length);
   if (explicit === undefined) {
-    if (added.length > 0) place(draft, added, count, storage);
+    if (added.length > 0) place(draft, added, count, storage, existing, isOrdered(topic.settings));
     return null;
   }
   for (const [index, partition] of added.entries()) {

@@ -2,7 +2,6 @@
 import test from 'ava';
 import fc from 'fast-check';
 import { BorrowedIds } from '../../../actors/mqtt/coordinator/borrowed-ids.ts';
-import type { Feed } from '../../../actors/mqtt/coordinator/outbox.ts';
 
 const IDS = 12;
 
@@ -13,7 +12,7 @@ test('ids may wrap around and be acknowledged in any order, and each feed is tol
       const ids = new BorrowedIds();
       const model = new Map<number, number>();
       const [finished, expected]: [number[], number[]] = [[], []];
-      const feed = { finished: (position: number) => void finished.push(position) } as Feed;
+      const feed = { finished: (position: number) => void finished.push(position) };
       let last = 0;
       for (const [index, next] of steps.entries()) {
         if (typeof next === 'number') {

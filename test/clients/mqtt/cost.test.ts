@@ -17,13 +17,13 @@ const cost = test.macro(async (t, load: Load, each: number, messagesMax: number,
   t.true(bytes <= bytesMax, `${bytes} bytes`);
 });
 
-test.serial('pipelined messages', cost, { publishers: 10, subscribers: 10, qos: 1, window: 100 }, 2_000, 100, 1e5);
+test.serial('pipelined messages', cost, { publishers: 10, subscribers: 10, qos: 1, window: 100 }, 2_000, 0.3, 2_400);
 test.serial(
   'devices with one message in flight',
   cost,
   { publishers: 200, subscribers: 4, qos: 1, window: 1 },
   30,
-  100,
-  1e5,
+  4.5,
+  6_500,
 );
-test.serial('a lone message', cost, { publishers: 1, subscribers: 1, qos: 1, window: 1 }, 100, 100, 1e5);
+test.serial('a lone message', cost, { publishers: 1, subscribers: 1, qos: 1, window: 1 }, 200, 17, 70_000);

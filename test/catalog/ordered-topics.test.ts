@@ -3,10 +3,10 @@ import test from 'ava';
 import { decideInCluster } from '../../actors/cluster/decisions.ts';
 import { Catalog } from '../../src/catalog/catalog.ts';
 import { type CatalogChange, decideChange } from '../../src/catalog/decide.ts';
-import { defaultWidth } from '../../src/delivery/width.ts';
 import type { Result } from '../../src/model/faults.ts';
 import { id, type NodeId } from '../../src/model/ids.ts';
 import { DEFAULT_TOPIC_MARK } from '../../src/model/mqtt/mapping.ts';
+import { defaultWidth } from '../../src/model/ordered-topics.ts';
 import { TOPIC_DEFAULTS } from '../../src/model/topic.ts';
 
 const DEFAULTS = { partitions: 4, settings: TOPIC_DEFAULTS };
@@ -29,6 +29,7 @@ function clusterOf(...levels: number[]) {
   for (const [index, level] of levels.entries()) register(index + 1, level);
   return {
     register,
+    partitions: () => catalog.topic('default')?.partitions ?? [],
     width: (shards: number) => defaultWidth(catalog.shared, shards),
     create: (partitions: number, mqttPrefix = DEFAULT_TOPIC_MARK) =>
       change({
@@ -56,6 +57,16 @@ test('an ordered topic keeps one partition until the last node is upgraded', (t)
   t.is(widen(3), 'INVALID_SETTING');
   t.is(register(2, 2), null);
   t.is(widen(3), null);
+});
+
+test('a widened topic has a partition on every shard, whatever was created in between', (t) => {
+  for (const shards of [2, 3, 4, 7, 8]) {
+    const { create, widen, partitions } = clusterOf();
+    create(1);
+    create(shards - 1, 'mapped');
+    widen(shards);
+    t.is(new Set(partitions().map((partition) => partition % shards)).size, shards);
+  }
 });
 
 test('a node of the earlier release may join until an ordered topic has several partitions', (t) => {

@@ -1,12 +1,17 @@
-/** How many partitions the broker's own MQTT and AMQP topics get, and when a cluster may have more than one. */
-import type { SharedMetadata } from '../model/metadata/shared-metadata.ts';
-import type { Topic } from '../model/topic.ts';
-import { isOrdered } from './order.ts';
+/** The broker's own MQTT and AMQP topics: how many partitions they get, and when a cluster may have more than one. */
+import { VHOST_TOPIC_MARK } from './amqp/mapping.ts';
+import type { SharedMetadata } from './metadata/shared-metadata.ts';
+import { DEFAULT_TOPIC_MARK } from './mqtt/mapping.ts';
+import type { Topic, TopicSettings } from './topic.ts';
 
 /** From this feature level on, queue coordinators merge the partitions of an ordered topic. */
 export const MERGING_LEVEL = 2;
 /** Readers ask each idle partition for its end, so more partitions than this cost more than they gain. */
 const DEFAULT_WIDTH_MAX = 16;
+
+/** True for the topics in which the broker stores MQTT and AMQP messages by default. */
+export const isOrdered = ({ mqttPrefix, amqpExchange }: TopicSettings): boolean =>
+  mqttPrefix === DEFAULT_TOPIC_MARK || amqpExchange === VHOST_TOPIC_MARK;
 
 export const allNodesMerge = ({ cluster }: SharedMetadata): boolean => cluster.featureLevel >= MERGING_LEVEL;
 
