@@ -183,8 +183,7 @@ class QueueCoordinator implements Actor, StateMachine<CoordinatorRecord> {
   #start(): void {
     const { engine, router } = this.#parts;
     this.#phase = 'serving';
-    // Metrics must not count replayed events again.
-    engine.totals.dropped = 0;
+    engine.replaying = false;
     for (const queue of engine.state.queues.values()) {
       queue.beginRecovery();
       queue.wake();

@@ -258,7 +258,7 @@ export class RecordReader implements Participant {
     const { log } = load;
     const decoded = decodeSpan(read, bodies);
     const { next } = decoded;
-    this.#cache.add(decoded);
+    this.#cache.add(decoded, next >= end);
     const isNew = this.#cache.spanAt(log, next) === undefined && this.#shared.loadAt(log, next) === undefined;
     if (next >= end && isNew && load.isAwaited) this.#watch(this.#open(log, next));
     this.#finish(load);

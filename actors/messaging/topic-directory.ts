@@ -8,6 +8,11 @@ import { type CatalogRequest, type CatalogResponse, catalogAddress } from '../ca
 import { type MetadataRequest, type MetadataResponse, metadataCacheAddress } from '../metadata-cache/contract.ts';
 import type { RequestTracker } from './request-tracker.ts';
 
+interface Owner {
+  readonly topic: Topic;
+  readonly index: PartitionIndex;
+}
+
 const TIMEOUT_MS = 10_000;
 const RETRY_MS = 200;
 
@@ -19,7 +24,7 @@ export class TopicDirectory {
   readonly #topics = new Map<TopicId, Topic>();
   /** Filled on demand, because an actor uses few of a node's topics. */
   readonly #names = new Map<string, TopicId>();
-  readonly #partitions = new Map<PartitionId, { topic: Topic; index: PartitionIndex } | undefined>();
+  readonly #partitions = new Map<PartitionId, Owner | undefined>();
   #changed: (deleted: boolean) => void = () => {};
   #following = false;
 
@@ -41,18 +46,26 @@ export class TopicDirectory {
 
   get(topic: TopicId | string): Topic | undefined {
     if (typeof topic === 'number') return this.#topics.get(topic);
-    const found =
-      this.#topics.get(this.#names.get(topic) as TopicId) ?? [...this.all()].find(({ name }) => name === topic);
-    if (found !== undefined) this.#names.set(topic, found.id);
+    return this.#topics.get(this.#names.get(topic) as TopicId) ?? this.#findName(topic);
+  }
+
+  ownerOf(partition: PartitionId): Owner | undefined {
+    return (
+      this.#partitions.get(partition) ?? (this.#partitions.has(partition) ? undefined : this.#findOwner(partition))
+    );
+  }
+
+  #findName(name: string): Topic | undefined {
+    const found = [...this.all()].find((topic) => topic.name === name);
+    if (found !== undefined) this.#names.set(name, found.id);
     return found;
   }
 
-  ownerOf(partition: PartitionId): { readonly topic: Topic; readonly index: PartitionIndex } | undefined {
-    if (!this.#partitions.has(partition)) {
-      const topic = [...this.all()].find(({ partitions }) => partitions.includes(partition));
-      this.#partitions.set(partition, topic && { topic, index: id(topic.partitions.indexOf(partition)) });
-    }
-    return this.#partitions.get(partition);
+  #findOwner(partition: PartitionId): Owner | undefined {
+    const topic = [...this.all()].find(({ partitions }) => partitions.includes(partition));
+    const owner = topic && { topic, index: id<PartitionIndex>(topic.partitions.indexOf(partition)) };
+    this.#partitions.set(partition, owner);
+    return owner;
   }
 
   /** Asks the metadata cache, for a topic whose notification may still be on its way. */

@@ -34,20 +34,15 @@ export class Dispatcher {
   }
 
   #serve(queue: Queue): void {
-    const { now, full, reader, state } = this.#engine;
+    const { init, state } = this.#engine;
     const { window } = queue;
     // A consumer may propose a record, whose checkpoint must include this queue.
     if (!queue.transient) state.changedQueues.add(queue);
     queue.endDue();
     let wakeAt = NEVER;
     if (queue.consumers.length > 0) {
-      const filter = this.#engine.filterOf(queue);
-      const end = new Dispatch(queue, {
-        now,
-        full: full || this.#engine.exceedsShare(queue),
-        filter,
-        lookup: ({ log, logOffset }) => reader.lookup(log, logOffset, queue),
-      }).run();
+      const end = new Dispatch(queue, this.#engine).run();
+      if (end !== 'drained' && (queue.ready > 0 || !window.backlog.indexed)) init.recordCache.keepTail();
       if (end === 'yield') queue.wake();
       else if (end === 'throttled') wakeAt = Math.ceil(queue.throttledUntil);
       if (!state.has(queue)) return;

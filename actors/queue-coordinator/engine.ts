@@ -3,10 +3,11 @@
  * as records. Routing, leases and acks take effect at once and are logged by checkpoints. Every write ends with a
  * checkpoint, so the log always describes one moment.
  */
+import type { DispatchSource } from '../../src/delivery/dispatch.ts';
 import { isMoveRecord, type MoveRecord } from '../../src/delivery/move.ts';
-import { emptyTotals, type Queue, type QueueEnvironment } from '../../src/delivery/queue.ts';
+import type { Queue, QueueEnvironment } from '../../src/delivery/queue.ts';
 import { type QueueRecord, QueueState } from '../../src/delivery/queue-state.ts';
-import type { RecordCache } from '../../src/delivery/record-cache.ts';
+import type { Lookup, RecordCache } from '../../src/delivery/record-cache.ts';
 import { NO_SECURITY, type Principal, type Security } from '../../src/model/access.ts';
 import type { CoordinatorStateBudget } from '../../src/model/coordinator-state-budget.ts';
 import { type Fault, failed, fault, ok, type Result } from '../../src/model/faults.ts';
@@ -14,7 +15,7 @@ import { compileFilter, type Filter } from '../../src/model/filter/filter.ts';
 import type { PartitionId } from '../../src/model/ids.ts';
 import type { StoredMessage } from '../../src/model/message.ts';
 import type { ShardMetadata } from '../../src/model/metadata/shared-metadata.ts';
-import type { QueueRef, QueueSettings } from '../../src/model/queue.ts';
+import type { QueueRef, QueueSettings, QueueTotals } from '../../src/model/queue.ts';
 import { mergeQueueSettings, overriddenSettings } from '../../src/model/queue-settings.ts';
 import type { BrokerClient } from '../delivery/broker-client.ts';
 import { Mover } from '../delivery/mover.ts';
@@ -46,7 +47,16 @@ const OFFSET_CHECKPOINT_MS = 1_000;
 /** A user's own publishers are blocked at its share. The margin takes the messages that they have in flight. */
 const BACKLOG_MARGIN = 1.1;
 
-export class Engine implements QueueEnvironment {
+const COUNTERS: Readonly<Record<keyof QueueTotals, string>> = {
+  delivered: 'queue_messages.delivered',
+  acked: 'queue_messages.acked',
+  retried: 'queue_messages.retried',
+  expired: 'queue_messages.expired',
+  deadLettered: 'queue_messages.deadLettered',
+  dropped: 'queue_messages.dropped',
+};
+
+export class Engine implements QueueEnvironment, DispatchSource {
   readonly client: BrokerClient;
   readonly init: QueueCoordinatorInit;
   readonly log: PartitionId;
@@ -58,7 +68,8 @@ export class Engine implements QueueEnvironment {
   readonly extensions = new Map<string, QueueExtension>();
   /** Queues to dispatch at the end of the turn. */
   touched = new Set<Queue>();
-  readonly totals = emptyTotals();
+  /** Metrics must not count replayed events again. */
+  replaying = true;
   now = 0;
   rerouting = true;
   /** Callbacks that wait for a commit. */
@@ -106,6 +117,10 @@ export class Engine implements QueueEnvironment {
     return this.client.context.random.next();
   }
 
+  count(total: keyof QueueTotals, messages: number): void {
+    if (messages > 0 && !this.replaying) this.client.context.count(COUNTERS[total], messages);
+  }
+
   exceedsShare({ runAs }: Queue): boolean {
     const allowance = runAs && this.security.allowance(runAs);
     if (allowance === undefined) return false;
@@ -118,8 +133,31 @@ export class Engine implements QueueEnvironment {
     if (!queue.transient) this.state.changedQueues.add(queue);
   }
 
+  untouch(queue: Queue): void {
+    this.touched.delete(queue);
+  }
+
   deadLetterRefused(queue: Queue, message: StoredMessage): boolean {
     return this.deadLetters.write(queue, { message, reason: 'overflow', error: '', deliveryCount: 0 }) === 'moved';
+  }
+
+  // ---- DispatchSource
+
+  isFullFor(queue: Queue): boolean {
+    return this.full || this.exceedsShare(queue);
+  }
+
+  filterOf({ settings }: Queue): Filter | undefined {
+    if (settings.filter === '') return undefined;
+    if (!this.#filters.has(settings)) {
+      const compiled = compileFilter(settings.filter);
+      if (compiled.ok) this.#filters.set(settings, compiled.value);
+    }
+    return this.#filters.get(settings);
+  }
+
+  lookup(log: PartitionId, offset: number, queue: Queue): Lookup {
+    return this.reader.lookup(log, offset, queue);
   }
 
   // ---- definitions
@@ -174,18 +212,10 @@ export class Engine implements QueueEnvironment {
     if (!this.state.has(queue)) return;
     if (queue.transient) this.state.apply({ type: 'deleted', id: queue.id });
     else this.propose({ type: 'deleted', id: queue.id });
-    this.totals.dropped += queue.ready;
+    this.count('dropped', queue.ready);
     queue.wake();
     const reason = fault('UNKNOWN_QUEUE', `queue ${queue.ref.name} was deleted`);
     for (const consumer of queue.consumers) consumer.cancelled(reason);
-  }
-
-  filterOf({ settings }: Queue): Filter | undefined {
-    if (settings.filter !== '' && !this.#filters.has(settings)) {
-      const compiled = compileFilter(settings.filter);
-      if (compiled.ok) this.#filters.set(settings, compiled.value);
-    }
-    return this.#filters.get(settings);
   }
 
   // ---- state log
@@ -234,6 +264,7 @@ export class Engine implements QueueEnvironment {
   }
 
   runCommitted(): void {
+    if (this.#committed.length === 0) return;
     for (const callbacks of this.#committed.splice(0)) {
       this.awaitingCommit -= callbacks.length;
       for (const then of callbacks) then();
@@ -243,21 +274,19 @@ export class Engine implements QueueEnvironment {
   /** Returns true if work is left for another turn. */
   endTurn(): boolean {
     this.mover.flush();
-    if (this.#waiting.length > 0) {
-      this.checkpoint();
-      const callbacks = this.#waiting.splice(0);
-      this.#stateLog.whenCommitted((failure) => {
-        if (failure === null) this.#committed.push(callbacks);
-      });
-    }
+    if (this.#waiting.length > 0) this.#commitWaiting();
     this.seal();
     if (this.state.changedQueues.size > 0) this.#checkpointTimer.within(QUEUE_CHECKPOINT_MS);
     else if (this.state.changedOffsets.size > 0) this.#checkpointTimer.within(OFFSET_CHECKPOINT_MS);
-    for (const name of Object.keys(this.totals) as (keyof typeof this.totals)[]) {
-      if (this.totals[name] > 0) this.client.context.count(`queue_messages.${name}`, this.totals[name]);
-      this.totals[name] = 0;
-    }
     this.client.context.gauge('queue_memory_bytes', this.init.queueBudget.bytes);
     return this.touched.size > 0 || this.#committed.length > 0;
+  }
+
+  #commitWaiting(): void {
+    this.checkpoint();
+    const callbacks = this.#waiting.splice(0);
+    this.#stateLog.whenCommitted((failure) => {
+      if (failure === null) this.#committed.push(callbacks);
+    });
   }
 }

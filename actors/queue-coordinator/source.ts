@@ -135,6 +135,7 @@ export class Source implements Waiter {
       message = following;
       goesOn = visit(message);
     }
+    if (index >= messages.length) span.isPassed = true;
     this.#advance(log, message.logOffset + 1);
     if (!goesOn) this.wake();
     return goesOn;

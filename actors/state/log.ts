@@ -184,7 +184,7 @@ export class StateLog<Entry> {
 
   /** Call after each message. The records that it proposed are written atomically, provided they fit one batch. */
   flush(): void {
-    if (this.#phase !== 'ready') return;
+    if (this.#phase !== 'ready' || this.#proposals.idle) return;
     this.#proposals.endStep();
     const next = this.#proposals.next(this.#context.now());
     if (next !== null) this.#send({ type: 'append', request: this.#nextRequest(), acks: 'all', bytes: next.bytes });

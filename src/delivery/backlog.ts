@@ -8,6 +8,10 @@ export const laneOf = (position: number): number => Math.floor(position / LANE_P
 
 export type Backlog = PartitionBacklog | IndexedBacklog;
 
+export interface EntrySink {
+  open(entry: IndexEntry): void;
+}
+
 /** The rest of a partition. It stores only an offset, and does not know where the partition ends. */
 export class PartitionBacklog {
   readonly indexed = false;
@@ -26,9 +30,9 @@ export class PartitionBacklog {
     return this.#entryAt(this.next);
   }
 
-  /** Removes the positions up to `last`, and passes those below `first` to `keep`. */
-  cut(first: number, last: number, keep: (entry: IndexEntry) => void): void {
-    for (; this.next < first; this.next++) keep(this.peek());
+  /** Removes the positions up to `last`, and passes those below `first` to the window. */
+  cut(first: number, last: number, window: EntrySink): void {
+    for (; this.next < first; this.next++) window.open(this.peek());
     this.next = Math.max(this.next, last + 1);
   }
 
@@ -50,21 +54,25 @@ export class PartitionBacklog {
   }
 }
 
+const addLength = (sum: number, lane: QueueIndex): number => sum + lane.length;
+const addBytes = (sum: number, lane: QueueIndex): number => sum + lane.bytes;
+const addMemory = (sum: number, lane: QueueIndex): number => sum + lane.memoryBytes;
+
 export class IndexedBacklog {
   readonly indexed = true;
   /** The lanes that have been used, in order. */
   lanes: readonly QueueIndex[] = [];
 
   get length(): number {
-    return this.lanes.reduce((sum, lane) => sum + lane.length, 0);
+    return this.lanes.reduce(addLength, 0);
   }
 
   get bytes(): number {
-    return this.lanes.reduce((sum, lane) => sum + lane.bytes, 0);
+    return this.lanes.reduce(addBytes, 0);
   }
 
   get memoryBytes(): number {
-    return this.lanes.reduce((sum, lane) => sum + lane.memoryBytes, 0);
+    return this.lanes.reduce(addMemory, 0);
   }
 
   lane(number: number): QueueIndex {
@@ -76,15 +84,16 @@ export class IndexedBacklog {
   }
 
   peek(): IndexEntry | undefined {
-    return this.lanes.find(({ length }) => length > 0)?.peek();
+    for (const lane of this.lanes) if (lane.length > 0) return lane.peek();
+    return undefined;
   }
 
-  cut(first: number, last: number, keep: (entry: IndexEntry) => void): void {
+  cut(first: number, last: number, window: EntrySink): void {
     const lane = this.#find(laneOf(last));
     if (lane === undefined) return;
     for (let entry = lane.peek(); entry !== undefined && entry.position <= last; entry = lane.peek()) {
       lane.shift();
-      if (entry.position < first) keep(entry);
+      if (entry.position < first) window.open(entry);
     }
   }
 
@@ -101,6 +110,7 @@ export class IndexedBacklog {
   }
 
   #find(number: number): QueueIndex | undefined {
-    return this.lanes.find(({ end }) => laneOf(end) === number);
+    for (const lane of this.lanes) if (laneOf(lane.end) === number) return lane;
+    return undefined;
   }
 }

@@ -1,7 +1,8 @@
 /** One round of handing a queue's messages to its consumers, within their credit and the queue's limits. */
 import { assert } from '../model/assert.ts';
+import type { PartitionId } from '../model/ids.ts';
 import { MIB } from '../model/limits.ts';
-import { contentBytes, type RecordLocation, type StoredMessage } from '../model/message.ts';
+import { contentBytes, type StoredMessage } from '../model/message.ts';
 import type { Delivery } from '../model/queue.ts';
 import type { Consumer } from './consumer.ts';
 import { creditOf, type Queue } from './queue.ts';
@@ -11,20 +12,32 @@ import type { Slot } from './window.ts';
 
 export interface DispatchSource {
   readonly now: number;
-  /** Queue memory is used up, so windows must stay small. */
-  readonly full: boolean;
-  readonly filter: ((message: StoredMessage) => boolean) | undefined;
-  lookup(location: RecordLocation): Lookup;
+  /** Queue memory is used up for this queue, so its window must stay small. */
+  isFullFor(queue: Queue): boolean;
+  filterOf(queue: Queue): ((message: StoredMessage) => boolean) | undefined;
+  /** After `loading` or `end`, it wakes the queue. */
+  lookup(log: PartitionId, offset: number, queue: Queue): Lookup;
 }
 
 /** Why a round ended. `yield`: it used its share of the turn and should be repeated. */
 export type DispatchEnd = 'no credit' | 'drained' | 'loading' | 'throttled' | 'yield';
+
+/** What one consumer gets in a round. */
+interface Share {
+  readonly consumer: Consumer;
+  readonly slots: Slot[];
+  readonly messages: StoredMessage[];
+  deliveries: Delivery[] | null;
+}
 
 const STEPS_MAX = 10_000;
 const BYTES_MAX = 2 * MIB;
 const WINDOW_MAX_WHEN_FULL = 1_000;
 /** A rate-limited queue saves up unused allowance for this long. */
 const BURST_MS = 200;
+
+const hasCredit = (consumer: Consumer): boolean => creditOf(consumer) > 0;
+const topPriority = (max: number, { priority = 0 }: Consumer): number => Math.max(max, priority);
 
 export function deliveryOf(
   message: StoredMessage,
@@ -64,45 +77,54 @@ function digestOf(key: Uint8Array): string {
 export class Dispatch {
   readonly #queue: Queue;
   readonly #source: DispatchSource;
-  readonly #leased = new Map<Consumer, { slots: Slot[]; messages: StoredMessage[] }>();
-  #lastServed: Consumer | null = null;
+  readonly #filter: ReturnType<DispatchSource['filterOf']>;
+  readonly #isFull: boolean;
+  /** Undefined until the second consumer is served, because most rounds serve at most one. */
+  #byConsumer: Map<Consumer, Share> | undefined;
+  #first: Share | null = null;
+  #last: Share | null = null;
   #steps = 0;
   #bytes = 0;
 
   constructor(queue: Queue, source: DispatchSource) {
     this.#queue = queue;
     this.#source = source;
+    this.#filter = source.filterOf(queue);
+    this.#isFull = source.isFullFor(queue);
   }
 
   run(): DispatchEnd {
     const queue = this.#queue;
     const end = queue.stopped ? 'drained' : this.#leaseAll();
-    if (this.#lastServed !== null && queue.consumers.length > 1 && !queue.settings.singleActiveConsumer) {
-      const next = queue.consumers.indexOf(this.#lastServed) + 1;
+    if (this.#last !== null && queue.consumers.length > 1 && !queue.settings.singleActiveConsumer) {
+      const next = queue.consumers.indexOf(this.#last.consumer) + 1;
       queue.consumers = [...queue.consumers.slice(next), ...queue.consumers.slice(0, next)];
     }
-    // Consumers may change the queue, so they are called only after all leases are complete.
-    const rounds = [...this.#leased].map(([consumer, { slots, messages }]) => ({
-      consumer,
-      messages,
-      deliveries: this.#complete(consumer, slots, messages),
-    }));
-    for (const { consumer, deliveries, messages } of rounds) consumer.deliver(deliveries, messages);
+    if (this.#first !== null) this.#deliver(this.#byConsumer ? [...this.#byConsumer.values()] : [this.#first]);
+    // Consumers that settle during a delivery wake the queue again.
+    if (end === 'drained' && queue.window.backlog.indexed && queue.ready === 0) queue.rest();
     if (end !== 'loading' && end !== 'yield')
       for (const consumer of queue.consumers) if (end !== 'no credit' || consumer.once) consumer.drained?.();
     if (end === 'no credit') for (const consumer of queue.consumers) consumer.starved?.();
     return end;
   }
 
+  /** Consumers may change the queue, so they are called only after all leases are complete. */
+  #deliver(shares: readonly Share[]): void {
+    for (const share of shares) share.deliveries = this.#complete(share);
+    for (const { consumer, deliveries, messages } of shares) consumer.deliver(deliveries as Delivery[], messages);
+  }
+
+  /** The consumers of the highest priority that have credit take turns. */
   #leaseAll(): DispatchEnd {
     const { consumers, settings } = this.#queue;
-    let eligible = settings.singleActiveConsumer ? consumers.slice(0, 1) : consumers;
+    let eligible = settings.singleActiveConsumer && consumers.length > 1 ? consumers.slice(0, 1) : consumers;
     for (;;) {
-      eligible = eligible.filter((consumer) => creditOf(consumer) > 0);
+      if (!eligible.every(hasCredit)) eligible = eligible.filter(hasCredit);
       if (eligible.length === 0) return 'no credit';
-      const top = eligible.reduce((max, { priority = 0 }) => Math.max(max, priority), Number.NEGATIVE_INFINITY);
+      const top = eligible.reduce(topPriority, Number.NEGATIVE_INFINITY);
       for (const consumer of eligible) {
-        while ((consumer.priority ?? 0) === top && creditOf(consumer) > 0) {
+        while ((consumer.priority ?? 0) === top && hasCredit(consumer)) {
           const end = this.#leaseNext(consumer);
           if (end !== null) return end;
           if (!consumer.once && eligible.length > 1) break;
@@ -115,14 +137,14 @@ export class Dispatch {
   #leaseNext(consumer: Consumer): DispatchEnd | null {
     const queue = this.#queue;
     const { window } = queue;
-    const { now, filter } = this.#source;
+    const { now } = this.#source;
     const ordered = queue.settings.ordered !== 'none';
     if (queue.throttledUntil > now) return 'throttled';
     while (this.#steps++ < STEPS_MAX && this.#bytes < BYTES_MAX) {
       if (ordered && !this.#assignKeys()) return 'loading';
       const entry = this.#candidate();
       if (entry === undefined) return 'drained';
-      const message = this.#source.lookup(entry);
+      const message = this.#source.lookup(entry.log, entry.logOffset, queue);
       if (typeof message === 'string') return message === 'end' ? 'drained' : 'loading';
       if ('next' in message) {
         this.#skip(entry, message);
@@ -131,7 +153,7 @@ export class Dispatch {
       const slot = window.reach(entry.position) as Slot;
       if (ordered && !this.#assignKeys()) return 'loading';
       const expiresAt = window.backlog.indexed ? entry.expiresAt : queue.expiryOf(message);
-      if (filter?.(message) === false) window.finish(slot);
+      if (this.#filter?.(message) === false) window.finish(slot);
       else if (slot.state !== 'ready') continue;
       else if (expiresAt > 0 && expiresAt < now) queue.discard(slot, 'expired');
       else {
@@ -146,7 +168,7 @@ export class Dispatch {
     const { window, settings } = this.#queue;
     const returned = window.firstReady()?.entry;
     const sizeMax = settings.ordered === 'all' ? 1 : settings.unackedMax;
-    if (window.size >= sizeMax || (this.#source.full && window.size >= WINDOW_MAX_WHEN_FULL)) return returned;
+    if (window.size >= sizeMax || (window.size >= WINDOW_MAX_WHEN_FULL && this.#isFull)) return returned;
     const fresh = window.backlog.peek();
     return returned === undefined || (fresh !== undefined && fresh.position < returned.position) ? fresh : returned;
   }
@@ -155,7 +177,7 @@ export class Dispatch {
   #assignKeys(): boolean {
     const { window, settings } = this.#queue;
     for (const slot of window.unkeyed) {
-      const message = this.#source.lookup(slot.entry);
+      const message = this.#source.lookup(slot.entry.log, slot.entry.logOffset, this.#queue);
       if (typeof message === 'string') return false;
       if (settings.ordered === 'all') window.assignKey(slot, '');
       else window.assignKey(slot, 'next' in message || message.key === null ? null : digestOf(message.key));
@@ -187,14 +209,21 @@ export class Dispatch {
     slot.deliveries++;
     slot.owner = consumer.owner;
     this.#queue.window.transition(slot, 'leased', leaseMs ? this.#source.now + leaseMs : 0);
-    this.#lastServed = consumer;
-    const leased = this.#leased.get(consumer);
+    const share = this.#last?.consumer === consumer ? this.#last : this.#byConsumer?.get(consumer);
     if (!consumer.wholeBatches) this.#bytes += bytes;
-    else if (leased !== undefined && leased.messages.at(-1)?.batch !== message.batch)
-      this.#bytes += message.batch.length;
-    leased?.slots.push(slot);
-    leased?.messages.push(message);
-    if (leased === undefined) this.#leased.set(consumer, { slots: [slot], messages: [message] });
+    else if (share !== undefined && share.messages.at(-1)?.batch !== message.batch) this.#bytes += message.batch.length;
+    share?.slots.push(slot);
+    share?.messages.push(message);
+    this.#last = share ?? this.#begin({ consumer, slots: [slot], messages: [message], deliveries: null });
+  }
+
+  #begin(share: Share): Share {
+    if (this.#first === null) this.#first = share;
+    else {
+      this.#byConsumer ??= new Map([[this.#first.consumer, this.#first]]);
+      this.#byConsumer.set(share.consumer, share);
+    }
+    return share;
   }
 
   #throttle(bytes: number): void {
@@ -205,17 +234,20 @@ export class Dispatch {
       queue.throttledUntil = Math.max(queue.throttledUntil, this.#source.now - BURST_MS) + 1_000 * seconds;
   }
 
-  #complete(consumer: Consumer, slots: Slot[], messages: StoredMessage[]): Delivery[] {
+  #complete({ consumer, slots, messages }: Share): Delivery[] {
     const queue = this.#queue;
-    const repeated = slots.map(({ leaseId, entry }) => leaseId > 0 || queue.mayHaveDelivered(entry.position));
-    queue.assignLeaseId(slots);
+    const leaseId = queue.nextLeaseId(slots);
+    const size = queue.window.size;
     queue.count('delivered', slots.length);
     if (consumer.once) queue.unsubscribe(consumer);
-    const size = queue.window.size;
-    for (const slot of slots) if (consumer.autoAck || slot.entry.transient) queue.finish(slot, 'acked');
+    const deliveries = slots.map((slot, index) => {
+      const { entry } = slot;
+      const isRepeated = slot.leaseId > 0 || queue.mayHaveDelivered(entry.position);
+      slot.leaseId = leaseId;
+      if (consumer.autoAck || entry.transient) queue.finish(slot, 'acked');
+      return deliveryOf(messages[index] as StoredMessage, entry, leaseId, slot.deliveries, isRepeated);
+    });
     if (queue.window.size < size && (queue.ready > 0 || !queue.window.backlog.indexed)) queue.wake();
-    return slots.map(({ entry, leaseId, deliveries }, index) =>
-      deliveryOf(messages[index] as StoredMessage, entry, leaseId, deliveries, repeated[index] === true),
-    );
+    return deliveries;
   }
 }

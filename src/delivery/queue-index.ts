@@ -127,7 +127,8 @@ export class QueueIndex {
   peek(): IndexEntry | undefined {
     while (this.#head.length === 0 && this.length > 0) {
       const block = this.#blocks.shift();
-      this.#head = (block === undefined ? this.#tail.splice(0) : unpackEntries(block.packed)).reverse();
+      if (block !== undefined) this.#head = unpackEntries(block.packed).reverse();
+      else while (this.#tail.length > 0) this.#head.push(this.#tail.pop() as IndexEntry);
     }
     return this.#head.at(-1);
   }

@@ -16,7 +16,7 @@ import type {
 import { retryDelayMs } from '../model/queue-settings.ts';
 import { type Backlog, laneOf } from './backlog.ts';
 import type { Consumer, Enqueued, EnqueueOptions } from './consumer.ts';
-import { type IndexEntry, isInRange, type LogRange } from './queue-index.ts';
+import { isInRange, type LogRange, type QueueIndex } from './queue-index.ts';
 import { DeliveryWindow, type Slot } from './window.ts';
 
 export interface QueueEnvironment {
@@ -26,13 +26,15 @@ export interface QueueEnvironment {
   readonly full: boolean;
   /** The records being routed may have been confirmed and delivered before a recovery. */
   readonly rerouting: boolean;
-  /** Sums over all queues, for metrics. */
-  readonly totals: QueueTotals;
+  /** Adds to the sums over all queues, for metrics. */
+  count(total: keyof QueueTotals, messages: number): void;
   random(): number;
   /** Whether the queue's user has filled its share of queue memory. */
   exceedsShare(queue: Queue): boolean;
   /** Schedules the queue for dispatch and for the next checkpoint. */
   touch(queue: Queue): void;
+  /** Cancels the dispatch that `touch` has scheduled. */
+  untouch(queue: Queue): void;
   /** Dead-letters a message that never entered the queue. Returns false if it was discarded. */
   deadLetterRefused(queue: Queue, message: StoredMessage): boolean;
 }
@@ -41,8 +43,9 @@ const ERROR_CHARS_MAX = 1_000;
 /** Expiry and eviction pause while this many dead letters wait to be moved. */
 const DEAD_MAX = 1_000;
 const EXPIRED_PER_TURN_MAX = 10_000;
+const NO_OPTIONS: EnqueueOptions = {};
 
-export const emptyTotals = (): QueueTotals => ({
+const emptyTotals = (): QueueTotals => ({
   delivered: 0,
   acked: 0,
   retried: 0,
@@ -117,9 +120,14 @@ export class Queue {
     this.#environment.touch(this);
   }
 
+  /** Call during a dispatch that leaves nothing to deliver, which makes another one needless. */
+  rest(): void {
+    this.#environment.untouch(this);
+  }
+
   count(total: keyof QueueTotals, messages = 1): void {
     this.totals[total] += messages;
-    this.#environment.totals[total] += messages;
+    this.#environment.count(total, messages);
     if (total === 'dropped' && messages > 0) this.changed = true;
   }
 
@@ -173,14 +181,14 @@ export class Queue {
 
   mayHaveDelivered(position: number): boolean {
     if (this.#recovered === null) return false;
-    return (
-      this.#recovered === 'all' || this.#recovered.some((end) => position < end && laneOf(end) === laneOf(position))
-    );
+    if (this.#recovered === 'all') return true;
+    for (const end of this.#recovered) if (position < end && laneOf(end) === laneOf(position)) return true;
+    return false;
   }
 
   // ---- admission
 
-  enqueue(message: Enqueued, { tag = 0, transient = false }: EnqueueOptions = {}): boolean {
+  enqueue(message: Enqueued, { tag = 0, transient = false }: EnqueueOptions = NO_OPTIONS): boolean {
     const { backlog } = this.window;
     const { rerouting, full } = this.#environment;
     if (!backlog.indexed || (transient && (rerouting || this.consumers.length === 0))) return true;
@@ -243,11 +251,12 @@ export class Queue {
   #credit(): number {
     const { ordered, singleActiveConsumer, unackedMax } = this.settings;
     if (this.stopped || ordered !== 'none' || this.throttledUntil > this.#environment.now) return 0;
-    const active = singleActiveConsumer ? this.consumers.slice(0, 1) : this.consumers;
-    return Math.min(
-      Math.max(0, unackedMax - this.window.size),
-      active.reduce((sum, consumer) => sum + creditOf(consumer), 0),
-    );
+    let credit = 0;
+    for (const consumer of this.consumers) {
+      credit += creditOf(consumer);
+      if (singleActiveConsumer) break;
+    }
+    return Math.min(Math.max(0, unackedMax - this.window.size), credit);
   }
 
   /** Drops from the lowest priority. Returns false if there is nothing to drop. */
@@ -282,8 +291,9 @@ export class Queue {
     const slots = held.value;
     const { action, delayMs, reason } = settlement;
     const { now } = this.#environment;
-    if (action === 'extend' && settlement.renewId) this.assignLeaseId(slots);
+    const renewedId = action === 'extend' && settlement.renewId ? this.nextLeaseId(slots) : undefined;
     for (const slot of slots) {
+      slot.leaseId = renewedId ?? slot.leaseId;
       if (reason !== undefined) this.window.setError(slot, reason.slice(0, ERROR_CHARS_MAX));
       if (action === 'ack') this.finish(slot, 'acked');
       else if (action === 'reject') this.discard(slot, 'rejected');
@@ -298,12 +308,12 @@ export class Queue {
     return ok(slots[0]?.leaseId ?? 0);
   }
 
-  /** Gives the slots one new lease id. */
-  assignLeaseId(slots: readonly Slot[]): void {
+  /** Returns a lease id that is higher than the earlier ones of these slots. */
+  nextLeaseId(slots: readonly Slot[]): number {
     let leaseId = Math.max(this.#environment.now, this.settings.ordered === 'none' ? 0 : this.lastLeaseId + 1);
     for (const slot of slots) leaseId = Math.max(leaseId, slot.leaseId + 1);
-    for (const slot of slots) slot.leaseId = leaseId;
     this.lastLeaseId = leaseId;
+    return leaseId;
   }
 
   release(owner: string): void {
@@ -402,21 +412,18 @@ export class Queue {
   /** Removes expired and excess messages from the head. Returns when to call again, in Unix ms. */
   trimHead(): number {
     const { backlog } = this.window;
-    let next = this.#expire(() => this.window.firstReady()?.entry);
+    let next = this.#expire(null);
     if (!backlog.indexed) return next;
-    for (const lane of backlog.lanes)
-      next = Math.min(
-        next,
-        this.#expire(() => lane.peek()),
-      );
+    for (const lane of backlog.lanes) next = Math.min(next, this.#expire(lane));
     while (!this.#rejectsOverflow && this.#exceedsLimit(0, 0)) if (!this.#dropOldest()) break;
     return next;
   }
 
-  #expire(head: () => IndexEntry | undefined): number {
+  /** @param lane null for the messages that have returned to the window. */
+  #expire(lane: QueueIndex | null): number {
     const { now } = this.#environment;
     for (let left = EXPIRED_PER_TURN_MAX; left > 0; left--) {
-      const entry = head();
+      const entry = lane === null ? this.window.firstReady()?.entry : lane.peek();
       if (entry === undefined || entry.expiresAt === 0 || this.window.counts.dead >= DEAD_MAX)
         return Number.POSITIVE_INFINITY;
       if (entry.expiresAt >= now) return entry.expiresAt + 1;

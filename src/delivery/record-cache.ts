@@ -1,4 +1,9 @@
-/** Recently read records, decoded once for all queue coordinators of a shard. The oldest reads are evicted first. */
+/**
+ * Recently read records, decoded once for all queue coordinators of a shard. The oldest reads are evicted first.
+ *
+ * Records at the end of a log are usually delivered at once and never needed again. Keeping them would move them to the
+ * old generation, where collecting them costs more than all their routing. So they leave early, unless a queue lags.
+ */
 
 import type { PartitionId } from '../model/ids.ts';
 import { MIB } from '../model/limits.ts';
@@ -6,6 +11,11 @@ import type { StoredMessage } from '../model/message.ts';
 
 /** A larger cache would mostly hold delivered messages and slow down garbage collection. */
 export const RECORD_CACHE_BYTES_MAX = 16 * MIB;
+
+/** How much is kept of the reads at the ends of logs: enough for readers that are a few commits behind the first. */
+const TAIL_SPANS_MIN = 2;
+const TAIL_SPANS_MAX = 32;
+const TAIL_BYTES_MAX = MIB;
 
 /** There is no message from the requested offset up to `next`. */
 export interface Gap {
@@ -28,6 +38,8 @@ export interface Decoded extends Gap {
 export interface Span extends Decoded {
   /** The cache's count of reads, including this one. */
   readonly readAt: number;
+  /** A reader has reached the last message. */
+  isPassed: boolean;
 }
 
 /** The number of leading items whose `bound` is at most `offset`. */
@@ -56,8 +68,11 @@ export class RecordCache {
   reads = 0;
   /** Sorted, and without overlaps. */
   readonly #byLog = new Map<PartitionId, Span[]>();
-  #byAge: Span[] = [];
+  /** Each span is in one of these two, oldest first. */
+  #kept: Span[] = [];
+  readonly #tail: Span[] = [];
   #bytes = 0;
+  #tailBytes = 0;
 
   constructor(bytesMax: number) {
     this.bytesMax = bytesMax;
@@ -66,7 +81,9 @@ export class RecordCache {
   get(log: PartitionId, offset: number): StoredMessage | Gap | undefined {
     const span = this.spanAt(log, offset);
     if (span === undefined) return undefined;
-    const message = span.messages[indexIn(span, offset)];
+    const index = indexIn(span, offset);
+    const message = span.messages[index];
+    if (index >= span.messages.length - 1) span.isPassed = true;
     return message?.logOffset === offset ? message : { next: message?.logOffset ?? span.next, lost: span.lost };
   }
 
@@ -76,28 +93,55 @@ export class RecordCache {
     return span !== undefined && span.first <= offset ? span : undefined;
   }
 
-  /** The new span is kept even if it alone exceeds the limit. */
-  add({ log, first, next, lost, messages, memoryBytes }: Decoded): void {
+  /**
+   * The new span is kept even if it alone exceeds the limit.
+   * @param isTail it was read at the end of its log.
+   */
+  add({ log, first, next, lost, messages, memoryBytes }: Decoded, isTail = false): void {
     if (this.spanAt(log, first) !== undefined) return;
-    while (this.#byAge.length > 0 && this.#bytes + memoryBytes > this.bytesMax) this.#evict();
+    while (this.#bytes > 0 && this.#bytes + memoryBytes > this.bytesMax)
+      this.#remove(this.#kept.shift() ?? this.#shiftTail());
     const spans = this.#byLog.get(log) ?? [];
     const at = spanIndex(spans, first);
     const end = Math.min(next, spans[at]?.first ?? next);
-    const span = { log, first, next: end, lost, messages, memoryBytes, readAt: ++this.reads };
+    const span = { log, first, next: end, lost, messages, memoryBytes, readAt: ++this.reads, isPassed: false };
     if (at === spans.length) spans.push(span);
     else spans.splice(at, 0, span);
-    this.#byLog.set(log, spans);
-    this.#byAge.push(span);
+    if (spans.length === 1) this.#byLog.set(log, spans);
     this.#bytes += memoryBytes;
+    if (isTail) this.#addTail(span);
+    else this.#kept.push(span);
+  }
+
+  /** Call when a queue has messages that it cannot deliver yet, so that it need not read them again. */
+  keepTail(): void {
+    while (this.#tail.length > 0) this.#kept.push(this.#shiftTail());
   }
 
   forget(log: PartitionId): void {
+    this.keepTail();
     for (const { memoryBytes } of this.#byLog.get(log) ?? []) this.#bytes -= memoryBytes;
-    if (this.#byLog.delete(log)) this.#byAge = this.#byAge.filter((span) => span.log !== log);
+    if (this.#byLog.delete(log)) this.#kept = this.#kept.filter((span) => span.log !== log);
   }
 
-  #evict(): void {
-    const span = this.#byAge.shift() as Span;
+  #addTail(span: Span): void {
+    const tail = this.#tail;
+    tail.push(span);
+    this.#tailBytes += span.memoryBytes;
+    while (tail.length > TAIL_SPANS_MAX || (tail.length > TAIL_SPANS_MIN && this.#tailBytes > TAIL_BYTES_MAX)) {
+      const oldest = this.#shiftTail();
+      if (oldest.isPassed) this.#remove(oldest);
+      else this.#kept.push(oldest);
+    }
+  }
+
+  #shiftTail(): Span {
+    const span = this.#tail.shift() as Span;
+    this.#tailBytes -= span.memoryBytes;
+    return span;
+  }
+
+  #remove(span: Span): void {
     const spans = this.#byLog.get(span.log) as Span[];
     if (spans[0] === span) spans.shift();
     else spans.splice(spanIndex(spans, span.first), 1);

@@ -1,6 +1,7 @@
 /** Turns a read_committed read into messages, and defines the records of the relocation log. */
 import {
   BATCH_HEADER_BYTES,
+  batchEnd,
   batchesIn,
   codecOf,
   readAttributes,
@@ -32,6 +33,12 @@ export interface LogRead {
 /** The records section of each of a read's leading batches. */
 export type BatchBodies = readonly (Uint8Array | 'uncompressed' | 'unreadable')[];
 
+type Decoding = Omit<Decoded, 'next' | 'messages' | 'memoryBytes'> & {
+  next: number;
+  messages: StoredMessage[];
+  memoryBytes: number;
+};
+
 /** Heap estimates. Decoding stops at the limit, because a small batch can hold very many records. */
 const SPAN_BYTES = 2_048;
 const MESSAGE_BYTES = 320;
@@ -40,7 +47,8 @@ const DECODED_BYTES_MAX = 2 * MIB;
 const ORIGIN = 'callboard.origin';
 
 export function hasCompressedBatch(bytes: Uint8Array): boolean {
-  for (const batch of batchesIn(bytes)) if (codecOf(readAttributes(batch)) !== 'none') return true;
+  for (let at = 0, end = batchEnd(bytes, 0); end > 0; at = end, end = batchEnd(bytes, at))
+    if (codecOf(readAttributes(bytes, at)) !== 'none') return true;
   return false;
 }
 
@@ -62,61 +70,55 @@ export function decompressBodies(bytes: Uint8Array, decompress: Decompress): Bat
 
 /** Covers at least one offset. Unreadable records get a span of their own. */
 export function decodeSpan(read: LogRead, bodies?: BatchBodies): Decoded {
-  const { log, topic, partition, first } = read;
-  const messages: StoredMessage[] = [];
+  const { log, first, bytes } = read;
+  const span: Decoding = { log, first, next: first, lost: false, messages: [], memoryBytes: SPAN_BYTES + bytes.length };
   let { aborted } = read;
-  let next = first;
-  let bufferBytes = SPAN_BYTES + read.bytes.length;
-  let decodedBytes = 0;
-  let index = 0;
-  const span = (end: number, lost = false): Decoded => ({
-    log,
-    first,
-    next: end,
-    lost,
-    messages,
-    memoryBytes: bufferBytes + decodedBytes,
-  });
-  const unreadable = (batch: Uint8Array): Decoded => (next > first ? span(next) : span(readNextOffset(batch), true));
-  for (const batch of batchesIn(read.bytes)) {
-    const body = bodies === undefined ? 'uncompressed' : bodies[index++];
+  let bytesMax = span.memoryBytes + DECODED_BYTES_MAX;
+  for (let at = 0, end = batchEnd(bytes, 0), index = 0; end > 0; at = end, end = batchEnd(bytes, at), index++) {
+    const batch = end - at === bytes.length ? bytes : bytes.subarray(at, end);
+    const body = bodies === undefined ? 'uncompressed' : bodies[index];
     if (body === undefined) break;
-    if (body === 'unreadable') return unreadable(batch);
-    const covers = ([producer, start]: LogRead['aborted'][number]): boolean =>
-      producer === readProducerId(batch) && start <= readBaseOffset(batch);
-    if (isControl(batch)) aborted = aborted.filter((transaction) => !covers(transaction));
-    else if (!isTransactional(batch) || !aborted.some(covers)) {
-      if (body !== 'uncompressed') bufferBytes += body.length;
+    if (body === 'unreadable') return endBefore(span, batch);
+    if (isControl(batch)) aborted = notCovering(aborted, batch);
+    else if (!isTransactional(batch) || notCovering(aborted, batch).length === aborted.length) {
+      const bodyBytes = body === 'uncompressed' ? 0 : body.length;
+      span.memoryBytes += bodyBytes;
+      bytesMax += bodyBytes;
       const records = new Records(batch, body === 'uncompressed' ? batch.subarray(BATCH_HEADER_BYTES) : body);
-      let ticket: Ticket | null = null;
-      for (let isFirst = true; records.next(); isFirst = false) {
-        if (isFirst && read.ticketed) ticket = ticketOf(records.sharedHeaders);
-        if (records.offset < first) continue;
-        const { offset, timestamp, sharedKey: key, value, sharedHeaders } = records;
-        const headers = isFirst && ticket !== null ? sharedHeaders.slice(0, -1) : sharedHeaders;
-        const message = {
-          topic,
-          partition,
-          offset,
-          timestamp,
-          key,
-          value,
-          headers,
-          log,
-          logOffset: offset,
-          batch,
-          ticket,
-        };
-        messages.push(log === RELOCATION_LOG ? withOrigin(message) : message);
-        next = offset + 1;
-        decodedBytes += MESSAGE_BYTES + headers.length * HEADER_BYTES;
-        if (decodedBytes >= DECODED_BYTES_MAX) return span(next);
-      }
-      if (records.damaged) return unreadable(batch);
+      if (!addMessages(span, read, batch, records, bytesMax)) return span;
+      if (records.damaged) return endBefore(span, batch);
     }
-    next = Math.max(next, readNextOffset(batch));
+    span.next = Math.max(span.next, readNextOffset(batch));
   }
-  return span(next);
+  return span;
+}
+
+/** Returns false if it stopped because the span has reached `bytesMax`. */
+function addMessages(span: Decoding, read: LogRead, batch: Uint8Array, records: Records, bytesMax: number): boolean {
+  const { log, topic, partition, first } = read;
+  let ticket: Ticket | null = null;
+  for (let isFirst = true; records.next(); isFirst = false) {
+    if (isFirst && read.ticketed) ticket = ticketOf(records.sharedHeaders);
+    if (records.offset < first) continue;
+    const { offset, timestamp, sharedKey: key, value, sharedHeaders } = records;
+    const headers = isFirst && ticket !== null ? sharedHeaders.slice(0, -1) : sharedHeaders;
+    const message = { topic, partition, offset, timestamp, key, value, headers, log, logOffset: offset, batch, ticket };
+    span.messages.push(log === RELOCATION_LOG ? withOrigin(message) : message);
+    span.next = offset + 1;
+    span.memoryBytes += MESSAGE_BYTES + headers.length * HEADER_BYTES;
+    if (span.memoryBytes >= bytesMax) return false;
+  }
+  return true;
+}
+
+/** The aborted transactions that the batch does not belong to. */
+function notCovering(aborted: LogRead['aborted'], batch: Uint8Array): LogRead['aborted'] {
+  return aborted.filter(([producer, start]) => producer !== readProducerId(batch) || start > readBaseOffset(batch));
+}
+
+/** Ends a span at an unreadable batch. If that leaves it empty, it stands for the lost batch. */
+function endBefore(span: Decoded, batch: Uint8Array): Decoded {
+  return span.next > span.first ? span : { ...span, next: readNextOffset(batch), lost: true };
 }
 
 /** The headers of a message's copy in the relocation log. The last one says where and when it was published. */

@@ -7,7 +7,7 @@
  */
 import { assert } from '../model/assert.ts';
 import type { DeadLetterReason } from '../model/queue.ts';
-import { type Backlog, laneOf } from './backlog.ts';
+import { type Backlog, type EntrySink, laneOf } from './backlog.ts';
 import { popPosition, pushPosition } from './position-heap.ts';
 import {
   addUsage,
@@ -64,7 +64,7 @@ const SLOTS_PER_RECORD = 1_000;
 const NO_SLOTS: readonly Slot[] = [];
 const byPosition = (a: Slot, b: Slot): number => a.entry.position - b.entry.position;
 
-export class DeliveryWindow {
+export class DeliveryWindow implements EntrySink {
   readonly backlog: Backlog;
   readonly counts: Record<SlotState, number> = { ready: 0, blocked: 0, leased: 0, delayed: 0, parked: 0, dead: 0 };
   /** Bytes of the ready and blocked slots. */
@@ -153,7 +153,7 @@ export class DeliveryWindow {
 
   /** Extends the window to a position. Returns undefined if that message is finished. */
   reach(position: number): Slot | undefined {
-    this.backlog.cut(position + 1, position, (entry) => this.#open(entry));
+    this.backlog.cut(position + 1, position, this);
     return this.get(position);
   }
 
@@ -178,7 +178,7 @@ export class DeliveryWindow {
 
   /** Finishes positions at the head of the backlog. */
   skip(first: number, last: number): void {
-    this.backlog.cut(first, last, (entry) => this.#open(entry));
+    this.backlog.cut(first, last, this);
     this.#logFinished(first, last);
   }
 
@@ -263,11 +263,11 @@ export class DeliveryWindow {
 
   apply({ added, slots, ends = [], finished = [], states = [] }: WindowChange): void {
     for (const entry of added ? unpackEntries(added) : []) if (!entry.transient) this.#push(entry);
-    for (const entry of slots ? unpackEntries(slots) : []) if (!entry.transient) this.#open(entry);
+    for (const entry of slots ? unpackEntries(slots) : []) if (!entry.transient) this.open(entry);
     if (this.backlog.indexed) for (const end of ends) this.backlog.lane(laneOf(end)).end = end;
     for (const [first, last] of finished) {
       for (const slot of this.#between(first, last)) this.#close(slot);
-      this.backlog.cut(first, last, (entry) => this.#open(entry));
+      this.backlog.cut(first, last, this);
     }
     for (const [first, last, [state, deliveries, leaseId, until, owner, reason, error]] of states) {
       this.reach(last);
@@ -306,7 +306,8 @@ export class DeliveryWindow {
     if (lane !== null && entry.position >= lane.end) lane.push(entry);
   }
 
-  #open(entry: IndexEntry): void {
+  /** Takes an entry that has left the backlog. */
+  open(entry: IndexEntry): void {
     const slot: Slot = {
       entry,
       state: 'ready',

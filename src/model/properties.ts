@@ -41,7 +41,11 @@ export function textHeader(key: string, value: string | number): RecordHeader {
 
 /** The value of the last header with this name. */
 export function headerBytes(headers: readonly RecordHeader[], name: string): Uint8Array | undefined {
-  return headers.findLast(({ key }) => key === name)?.value ?? undefined;
+  for (let index = headers.length - 1; index >= 0; index--) {
+    const { key, value } = headers[index] as RecordHeader;
+    if (key === name) return value ?? undefined;
+  }
+  return undefined;
 }
 
 export function headerText(headers: readonly RecordHeader[], name: string): string | undefined {
