@@ -85,6 +85,8 @@ export class Caller {
   /** @param queues creates a missing topic with this many queues, if auto-creation is on. */
   *topic(name: string, action: Action, queues?: number): Task<Topic> {
     this.require(action, 'topic', name);
+    const known = this.knownTopic(name);
+    if (known !== undefined) return known;
     const found = yield* this.lookUp(name);
     if (found.ok || found.fault.code !== 'UNKNOWN_TOPIC') return unwrap(found);
     if (groupOfRetryTopic(name) !== null && this.may('read', 'topic', name)) return yield* this.ensureTopic(name, 1);
@@ -93,12 +95,18 @@ export class Caller {
     return yield* this.ensureTopic(name, queues);
   }
 
+  /** The topic, if this connection has looked it up before. Checks no rights. */
+  knownTopic(name: string | TopicId): Topic | undefined {
+    const { topicIds, connection } = this.session;
+    const topicId = typeof name === 'string' ? topicIds.get(name) : name;
+    return topicId === undefined ? undefined : connection.requestContext.topics.known(topicId);
+  }
+
   /** Checks no rights. */
   *lookUp(name: string | TopicId): Task<Result<Topic>> {
     const { topicIds, connection } = this.session;
     const { topics } = connection.requestContext;
-    const topicId = typeof name === 'string' ? topicIds.get(name) : name;
-    const known = topicId === undefined ? undefined : topics.known(topicId);
+    const known = this.knownTopic(name);
     if (known !== undefined) return { ok: true, value: known };
     const found = yield* wait<Result<Topic>>((then) => topics.byName(name, false, then));
     if (found.ok) remember(topicIds, found.value.name, found.value.id);

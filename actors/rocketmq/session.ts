@@ -7,9 +7,9 @@ import { IDLE_MS_MAX, KIB, MIB } from '../../src/model/limits.ts';
 import type { NewMessage, PublishOutcome } from '../../src/model/message.ts';
 import type { RocketmqOptions } from '../../src/model/rocketmq.ts';
 import { errorOf, RocketmqError, unwrap } from '../../src/protocols/rocketmq/errors.ts';
-import type { PublishReply } from '../../src/requests/queues.ts';
-import type { RefusedReply, ReplyOf, Request } from '../../src/requests/request.ts';
+import type { ReplyOf, Request } from '../../src/requests/request.ts';
 import type { PushConnection } from '../connection/push-connection.ts';
+import type { PublishReceiver } from '../connection/push-publishes.ts';
 import { type Continuation, resume } from '../messaging/continuation.ts';
 import { type Task, wait } from '../messaging/task.ts';
 import type { Done } from '../requests/request-context.ts';
@@ -19,6 +19,10 @@ export interface BodyTools {
   crc32(bytes: Uint8Array): number;
   md5(bytes: Uint8Array): string;
   decompressBody(codec: 'zlib' | 'lz4' | 'zstd', bytes: Uint8Array, bytesMax: number): Result<Uint8Array>;
+}
+
+export interface Publish extends PublishReceiver {
+  readonly messages: readonly NewMessage[];
 }
 
 /** A push consumer keeps one pull open for each of its queues. */
@@ -55,9 +59,9 @@ export class Session {
   user: string | undefined;
   /** One client process shares a connection among producers and consumers with different access keys. */
   readonly #logins = new Map<string, Principal>();
-  readonly #publishes: { messages: readonly NewMessage[]; done(outcomes: PublishOutcome[]): void }[] = [];
-  readonly #output: Uint8Array[] = [];
   readonly #waitingReads: (() => void)[] = [];
+  #publishes: Publish[] = [];
+  #output: Uint8Array[] = [];
   #loggingIn = 0;
   #requests = 0;
   #reads = 0;
@@ -86,18 +90,29 @@ export class Session {
 
   /** Runs the task of a client's request, which occupies `bytes`. */
   start<T>(bytes: number, task: Task<T>, done: (outcome: T | RocketmqError) => void): void {
-    if (this.#requests >= REQUESTS_MAX || !this.reserve(REQUEST_BYTES + bytes)) {
+    if (!this.admit(bytes)) {
       done(new RocketmqError('busy', `too many requests are in flight; this connection has ${this.#requests}`));
       return;
     }
-    this.#requests++;
-    this.#inputBytes += bytes;
     run(task, (outcome) => {
-      this.#requests--;
-      this.#inputBytes -= bytes;
-      this.release(REQUEST_BYTES + bytes);
+      this.finish(bytes, 1);
       done(outcome);
     });
+  }
+
+  /** Counts a request as in flight, unless that would exceed a limit. */
+  admit(bytes: number): boolean {
+    if (this.#requests >= REQUESTS_MAX || !this.reserve(REQUEST_BYTES + bytes)) return false;
+    this.#requests++;
+    this.#inputBytes += bytes;
+    return true;
+  }
+
+  /** @param bytes of all those requests together. */
+  finish(bytes: number, requests: number): void {
+    this.#requests -= requests;
+    this.#inputBytes -= bytes;
+    this.release(requests * REQUEST_BYTES + bytes);
   }
 
   /** Counts further bytes as input while a task runs, such as those that decompression has added. */
@@ -123,12 +138,16 @@ export class Session {
     this.connection.services.heapBudget.release(bytes);
   }
 
-  /** Verifies the first signature of each access key. An empty key leaves only the client certificate. */
+  /** Undefined unless the access key has a login that is still valid. */
+  principalOf(accessKey: string): Principal | undefined {
+    const known = this.#logins.get(this.security.enabled ? accessKey : '');
+    return known !== undefined && this.security.revoked(known) === null ? known : undefined;
+  }
+
+  /** Verifies the signature of an access key that has no login yet. An empty key leaves only the client certificate. */
   *login(accessKey: string, signed: () => { content: Uint8Array; signature: string }): Task<Principal> {
     const { security, connection } = this;
     const user = security.enabled ? accessKey : '';
-    const known = this.#logins.get(user);
-    if (known !== undefined && security.revoked(known) === null) return known;
     const credentials: Credentials = user === '' ? { type: 'none' } : { type: 'signature', user, ...signed() };
     this.#loggingIn++;
     const result = yield* wait<Result<Principal>>((then) =>
@@ -150,9 +169,19 @@ export class Session {
     return replyOf<R>((done) => this.connection.request(request, done));
   }
 
+  /** Checks no rights. */
+  publish(messages: readonly NewMessage[]): Task<readonly PublishOutcome[]> {
+    return wait((published) => this.enqueue({ messages, published }));
+  }
+
   /** Checks no rights. The messages of one turn share a request to the batcher. */
-  publish(messages: readonly NewMessage[]): Task<PublishOutcome[]> {
-    return wait((done) => this.#publishes.push({ messages, done }));
+  enqueue(publish: Publish): void {
+    this.#publishes.push(publish);
+  }
+
+  /** More messages may be added to this one. */
+  get lastEnqueued(): Publish | undefined {
+    return this.#publishes.at(-1);
   }
 
   sleep(ms: number): Task {
@@ -189,17 +218,27 @@ export class Session {
   }
 
   #flush(): void {
-    const frames = this.#output.splice(0);
+    if (this.#output.length === 0) return;
+    const frames = this.#output;
+    this.#output = [];
     this.connection.send(frames.length > 1 ? [Buffer.concat(frames)] : frames);
   }
 
   #publishPending(): void {
-    const pending = this.#publishes.splice(0);
-    this.connection.request({ call: 'publish', messages: pending.flatMap(({ messages }) => messages) }, (given) => {
-      const reply = given as PublishReply | RefusedReply;
-      let next = 0;
-      for (const { messages, done } of pending)
-        done(messages.map(() => (reply.call === 'refused' ? reply : (reply.outcomes[next++] as PublishOutcome))));
-    });
+    const pending = this.#publishes;
+    this.#publishes = [];
+    const only = pending.length === 1 ? pending[0] : undefined;
+    const messages = only?.messages ?? pending.flatMap((publish) => publish.messages);
+    const { meter } = this.connection.services;
+    for (const { value } of messages) meter?.received(1, value?.length ?? 0);
+    this.connection.publish(messages, only ?? { published: (outcomes) => distribute(pending, outcomes) });
+  }
+}
+
+function distribute(publishes: readonly Publish[], outcomes: readonly PublishOutcome[]): void {
+  let next = 0;
+  for (const publish of publishes) {
+    publish.published(outcomes.slice(next, next + publish.messages.length));
+    next += publish.messages.length;
   }
 }

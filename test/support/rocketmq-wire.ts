@@ -37,6 +37,19 @@ export function messagesOf({ body }: Command) {
 
 export const bodiesOf = (response: Command): string[] => messagesOf(response).map(({ body }) => body);
 
+/** The JSON header of a send, as version 5.5.0 of the Java client writes it. */
+export const javaSendHeader = (topic: string, queueId: number, opaque: number): string =>
+  `{"code":310,"extFields":{"a":"group","b":"${topic}","c":"TBW102","d":"4","e":"${queueId}","f":"0","g":"1798258191626",` +
+  '"h":"0","i":"UNIQ_KEY\\u00017F0000014B4630946E0981A3BD0A0000\\u0002WAIT\\u0001true\\u0002","j":"0","k":"false","m":"false",' +
+  `"n":"callboard"},"flag":0,"language":"JAVA","opaque":${opaque},"serializeTypeCurrentRPC":"JSON","version":513}`;
+
+export function frameOf(jsonHeader: string | Buffer, body: Uint8Array): Buffer {
+  const frame = Buffer.concat([Buffer.alloc(8), Buffer.from(jsonHeader), body]);
+  frame.writeUInt32BE(frame.length - 4, 0);
+  frame.writeUInt32BE(frame.length - 8 - body.length, 4);
+  return frame;
+}
+
 export class Remoting {
   readonly socket: Socket;
   readonly closed: Promise<unknown>;
@@ -86,6 +99,11 @@ export class Remoting {
       this.#pending.set(opaque, resolve);
       void this.closed.then(() => reject(new Error(`the connection closed during request ${code}`)));
     });
+  }
+
+  /** For a request that was written to the socket directly. */
+  response(opaque: number): Promise<Command> {
+    return new Promise((resolve) => this.#pending.set(opaque, resolve));
   }
 
   send(

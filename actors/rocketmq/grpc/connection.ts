@@ -1,5 +1,6 @@
 /** The gRPC side of a push connection. The transport has already turned HTTP/2 into call frames. */
 import type { Message } from '../../../runtime/actor.ts';
+import { readUint32 } from '../../../src/model/bytes.ts';
 import {
   CALL_EVENT,
   CALL_HEADER_BYTES,
@@ -73,7 +74,7 @@ export class GrpcConnection implements PushHandler {
   }
 
   measure(bytes: Uint8Array, at: number): number {
-    return bytes.length - at < CALL_HEADER_BYTES ? 0 : bufferOf(bytes, at).readUInt32BE(0);
+    return bytes.length - at < CALL_HEADER_BYTES ? 0 : readUint32(bytes, at);
   }
 
   frame(bytes: Uint8Array, start: number, end: number): void {
@@ -129,7 +130,9 @@ export class GrpcConnection implements PushHandler {
     const { authorization = '', 'x-mq-date-time': signed = '' } = call.metadata;
     const [, accessKey = '', signature = ''] =
       AUTHORIZATION.exec(authorization.slice(0, AUTHORIZATION_CHARS_MAX)) ?? [];
-    const principal = yield* this.#session.login(accessKey, () => ({ content: Buffer.from(signed), signature }));
+    const principal =
+      this.#session.principalOf(accessKey) ??
+      (yield* this.#session.login(accessKey, () => ({ content: Buffer.from(signed), signature })));
     const [requestType, responseType] = METHODS[method] as unknown as [Type<GrpcRequest<M>>, Type<GrpcResponse<M>>];
     const write = (response: GrpcResponse<M>): void => this.#write(call, responseType.write(response));
     const handler: Method<M> = GRPC_HANDLERS[method];

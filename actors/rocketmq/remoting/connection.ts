@@ -1,10 +1,12 @@
 /** The remoting side of a push connection: splits frames, logs clients in, and dispatches requests by code. */
 import type { Down, Message } from '../../../runtime/actor.ts';
+import { readUint32 } from '../../../src/model/bytes.ts';
 import { MIB } from '../../../src/model/limits.ts';
 import { RocketmqError } from '../../../src/protocols/rocketmq/errors.ts';
 import {
   type Command,
   decodeFrame,
+  type Envelope,
   encodeFrame,
   FLAG,
   measureFrame,
@@ -13,6 +15,7 @@ import {
   signedContent,
 } from '../../../src/protocols/rocketmq/frame.ts';
 import { wireName } from '../../../src/protocols/rocketmq/names.ts';
+import { SEND_V2 } from '../../../src/protocols/rocketmq/plain-send.ts';
 import { bufferOf } from '../../../src/protocols/rocketmq/reader.ts';
 import type { PushHandler } from '../../connection/push-connection.ts';
 import type { Task } from '../../messaging/task.ts';
@@ -22,6 +25,7 @@ import type { RegistryNotice } from '../registry.ts';
 import type { Session } from '../session.ts';
 import { HANDLERS } from './handlers.ts';
 import { oneWayFrame, Peer, TO_CLIENT } from './peer.ts';
+import { PlainSends } from './plain-sends.ts';
 
 /** Clients without a configured name server ask this URL for one. As a frame length, "GET " would be over 1 GiB. */
 const HTTP_GET = 0x47_45_54_20;
@@ -32,10 +36,12 @@ const UNSENT_BYTES_MAX = 64 * MIB;
 export class RemotingConnection implements PushHandler {
   readonly #session: Session;
   readonly #peer: Peer;
+  readonly #plainSends: PlainSends;
 
   constructor(session: Session) {
     this.#session = session;
     this.#peer = new Peer(session);
+    this.#plainSends = new PlainSends(this.#peer, (request, error) => this.#respond(request, SEND_V2, error));
   }
 
   get client(): string {
@@ -56,32 +62,30 @@ export class RemotingConnection implements PushHandler {
 
   measure(bytes: Uint8Array, at: number): number {
     if (bytes.length - at < PREFIX_BYTES) return 0;
-    const prefix = bufferOf(bytes, at);
-    if (prefix.readUInt32BE(0) !== HTTP_GET)
-      return this.#orClose(() => measureFrame(prefix, this.#session.options.bodyBytesMax)) ?? 0;
-    if (prefix.length >= DISCOVERY.length) this.#answerHttp(prefix.toString('latin1', 0, DISCOVERY.length));
-    return 0;
+    if (readUint32(bytes, at) === HTTP_GET) {
+      if (bytes.length - at >= DISCOVERY.length)
+        this.#answerHttp(bufferOf(bytes, at, at + DISCOVERY.length).toString('latin1'));
+      return 0;
+    }
+    try {
+      return measureFrame(bytes, this.#session.options.bodyBytesMax, at);
+    } catch (error) {
+      this.#closeMalformed(error);
+      return 0;
+    }
   }
 
   frame(bytes: Uint8Array, start: number, end: number): void {
-    const command = this.#orClose(() => decodeFrame(bufferOf(bytes, start, end)));
-    if (command === undefined || command.flag & FLAG.response) return;
-    const { opaque, binary, flag, code } = command;
-    this.#session.start(end - start, this.#serve(command), (outcome) => {
-      const failed = outcome instanceof RocketmqError;
-      if ((flag & FLAG.oneWay) === 0)
-        this.#session.send(
-          encodeFrame(
-            { opaque, binary, flag: FLAG.response },
-            failed ? { code: outcome.remotingCode, remark: outcome.message } : outcome,
-          ),
-        );
-      else if (failed)
-        this.#session.connection.context.log.debug(
-          { code, error: outcome.message },
-          'a one-way RocketMQ request failed',
-        );
-    });
+    if (this.#plainSends.serve(bytes, start, end)) return;
+    let command: Command;
+    try {
+      command = decodeFrame(bufferOf(bytes, start, end));
+    } catch (error) {
+      this.#closeMalformed(error);
+      return;
+    }
+    if (command.flag & FLAG.response) return;
+    this.#session.start(end - start, this.#serve(command), (outcome) => this.#respond(command, command.code, outcome));
   }
 
   receive(given: Message): boolean {
@@ -124,12 +128,28 @@ export class RemotingConnection implements PushHandler {
     const { code, fields, body } = command;
     const handler = HANDLERS.get(code);
     if (handler === undefined) throw new RocketmqError('unsupported', `request type ${code} not supported`);
-    const principal = yield* this.#session.login(fields.text('AccessKey', ''), () => ({
-      content: signedContent(command),
-      signature: fields.text('Signature', ''),
-    }));
+    const accessKey = fields.text('AccessKey', '');
+    const principal =
+      this.#session.principalOf(accessKey) ??
+      (yield* this.#session.login(accessKey, () => ({
+        content: signedContent(command),
+        signature: fields.text('Signature', ''),
+      })));
     const response = handler({ command, fields, body, peer: this.#peer, caller: new Caller(this.#session, principal) });
     return 'next' in response ? yield* response : response;
+  }
+
+  #respond({ opaque, binary, flag }: Envelope, code: number, outcome: Outgoing | RocketmqError): void {
+    const failed = outcome instanceof RocketmqError;
+    if ((flag & FLAG.oneWay) === 0)
+      this.#session.send(
+        encodeFrame(
+          { opaque, binary, flag: FLAG.response },
+          failed ? { code: outcome.remotingCode, remark: outcome.message } : outcome,
+        ),
+      );
+    else if (failed)
+      this.#session.connection.context.log.debug({ code, error: outcome.message }, 'a one-way RocketMQ request failed');
   }
 
   #push(frame: Uint8Array): void {
@@ -139,16 +159,11 @@ export class RemotingConnection implements PushHandler {
   }
 
   /** A malformed frame has no request number to respond to. */
-  #orClose<T>(parse: () => T): T | undefined {
-    try {
-      return parse();
-    } catch (error) {
-      if (!(error instanceof RocketmqError)) throw error;
-      const { connection } = this.#session;
-      connection.context.log.debug({ remote: this.#peer.remote, error: error.message }, 'malformed RocketMQ frame');
-      connection.end(error.message);
-      return undefined;
-    }
+  #closeMalformed(error: unknown): void {
+    if (!(error instanceof RocketmqError)) throw error;
+    const { connection } = this.#session;
+    connection.context.log.debug({ remote: this.#peer.remote, error: error.message }, 'malformed RocketMQ frame');
+    connection.end(error.message);
   }
 
   #answerHttp(start: string): void {

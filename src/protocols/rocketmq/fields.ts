@@ -50,11 +50,11 @@ export class Fields {
 
   /** A non-negative safe integer. */
   count(name: string, fallback?: number): number {
-    return parseInteger(name, this.text(name, fallback));
+    return this.#integer(name, fallback, 0, Number.MAX_SAFE_INTEGER);
   }
 
   int32(name: string, fallback?: number): number {
-    return parseInteger(name, this.text(name, fallback), -INT32_MAX - 1, INT32_MAX);
+    return this.#integer(name, fallback, -INT32_MAX - 1, INT32_MAX);
   }
 
   /** A Java long, clamped to the safe integers from -1 up. Clients use Long.MAX_VALUE for "no limit". */
@@ -83,6 +83,13 @@ export class Fields {
 
   counts(name: string): number[] {
     return this.#list(name).map((item) => new Fields({ [name]: item }).count(name));
+  }
+
+  #integer(name: string, fallback: number | undefined, min: number, max: number): number {
+    const value = this.#get(name) ?? fallback;
+    // Adding 0 turns -0 into 0.
+    if (typeof value === 'number' && Number.isInteger(value) && value >= min && value <= max) return value + 0;
+    return parseInteger(name, typeof value === 'string' ? value : this.text(name, fallback), min, max);
   }
 
   #list(name: string): unknown[] {

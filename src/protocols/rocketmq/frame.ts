@@ -1,4 +1,5 @@
 /** Remoting frames: `length i32 | header type u8 | header length u24 | header | body`. A header is JSON or binary. */
+import { readUint32 } from '../../model/bytes.ts';
 import { ENVELOPE_BYTES } from '../../model/rocketmq.ts';
 import { invalid } from './errors.ts';
 import { Fields } from './fields.ts';
@@ -7,7 +8,7 @@ import { Reader } from './reader.ts';
 export const PREFIX_BYTES = 8;
 export const FLAG = { response: 1, oneWay: 2 } as const;
 /** RocketMQ 5.0.0 in the numbering of MQVersion. Clients refuse SQL92 filters if the broker seems older than 4.1. */
-const VERSION = 413;
+export const VERSION = 413;
 const JSON_HEADER = 0;
 const BINARY_HEADER = 1;
 
@@ -38,13 +39,14 @@ export interface Outgoing {
 const LANGUAGES = 'JAVA CPP DOTNET PYTHON DELPHI ERLANG RUBY OTHER HTTP GO PHP OMS RUST'.split(' ');
 
 /** Checks the first {@link PREFIX_BYTES} of a frame, and returns its size. */
-export function measureFrame(prefix: Buffer, bodyBytesMax: number): number {
-  const size = 4 + prefix.readUInt32BE(0);
-  const headerBytes = prefix.readUIntBE(5, 3);
+export function measureFrame(bytes: Uint8Array, bodyBytesMax: number, at = 0): number {
+  const size = 4 + readUint32(bytes, at);
+  const type = bytes[at + 4] as number;
+  const headerBytes = readUint32(bytes, at + 4) & 0xff_ffff;
   const sizeMax = bodyBytesMax + ENVELOPE_BYTES;
   const headerMax = Math.min(ENVELOPE_BYTES, size - PREFIX_BYTES);
   if (size > sizeMax) throw invalid(`the frame has ${size} bytes; the limit is ${sizeMax}`);
-  if (prefix.readUInt8(4) > BINARY_HEADER) throw invalid(`the header type is ${prefix[4]}; expected 0 or 1`);
+  if (type > BINARY_HEADER) throw invalid(`the header type is ${type}; expected 0 or 1`);
   if (headerBytes > headerMax) throw invalid(`the header has ${headerBytes} bytes; at most ${headerMax} fit`);
   return size;
 }

@@ -32,12 +32,14 @@ export const messageQueue = (topic: string, queueId: number) => ({
   topic: wireName(topic),
 });
 
+export const hasPhysicalOffset = (log: number, offset: number): boolean => log < 2 ** 23 && offset < 2 ** 40;
+
 /**
  * The stand-in for RocketMQ's commit log offset: 23 bits of partition id and 40 bits of offset. A record beyond those
  * gets 0, which names no message.
  */
 export const physicalOffset = (log: number, offset: number): bigint =>
-  log < 2 ** 23 && offset < 2 ** 40 ? (BigInt(log) << 40n) | BigInt(offset) : 0n;
+  hasPhysicalOffset(log, offset) ? (BigInt(log) << 40n) | BigInt(offset) : 0n;
 
 export const splitPhysicalOffset = (physical: bigint) => ({
   log: id<PartitionId>(Number(physical >> 40n)),

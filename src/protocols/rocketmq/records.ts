@@ -16,7 +16,7 @@ export interface RocketMessage {
 }
 
 /** The wire format has a signed 16-bit length. The rest is reserved for properties that the broker adds. */
-const PROPERTIES_BYTES_MAX = 31_000;
+export const PROPERTIES_BYTES_MAX = 31_000;
 export const SHARDING_KEY = '__SHARDINGKEY';
 const DETAIL = { flag: 'rocketmq.flag', bornHost: 'rocketmq.born-host', reconsumeTimes: 'rocketmq.reconsume-times' };
 
@@ -57,6 +57,12 @@ const TRANSIENT = new Set([
 
 const header = (key: string, value: string | number): RecordHeader => ({ key, value: Buffer.from(String(value)) });
 
+export const bornHostHeader = (host: string): RecordHeader => header(DETAIL.bornHost, host);
+
+/** Null if the property is not stored. */
+export const headerKeyOf = (property: string): string | null =>
+  HEADER_OF.get(property) ?? (TRANSIENT.has(property) ? null : userHeaderName(property, RESERVED));
+
 export function checkProperties({ properties }: RocketMessage): void {
   let bytes = 0;
   for (const [name, value] of properties) bytes += Buffer.byteLength(name) + Buffer.byteLength(value) + 2;
@@ -68,11 +74,12 @@ export function checkProperties({ properties }: RocketMessage): void {
 }
 
 export function toRecord(message: RocketMessage): MessageContent {
-  const headers = [header(PROPERTY.timestamp, message.bornAt), header(DETAIL.bornHost, message.bornHost)];
+  const headers = [header(PROPERTY.timestamp, message.bornAt), bornHostHeader(message.bornHost)];
   let key: Uint8Array | null = null;
   for (const [name, value] of message.properties) {
+    const headerKey = headerKeyOf(name);
     if (name === SHARDING_KEY) key = Buffer.from(value);
-    else if (!TRANSIENT.has(name)) headers.push(header(HEADER_OF.get(name) ?? userHeaderName(name, RESERVED), value));
+    else if (headerKey !== null) headers.push(header(headerKey, value));
   }
   if (message.flag !== 0) headers.push(header(DETAIL.flag, message.flag));
   if (message.reconsumeTimes !== 0) headers.push(header(DETAIL.reconsumeTimes, message.reconsumeTimes));

@@ -132,6 +132,20 @@ test.serial('a right that is withdrawn during a long poll stops the delivery', a
   t.is((await pulling).code, 16);
 });
 
+test.serial('sends that arrive together are checked for their own users, with their present rights', async (t) => {
+  const [writer, reader] = [await userWith('all topic shared'), await userWith('read topic shared')];
+  const sendAs = async (...names: string[]): Promise<number[]> => {
+    wire.socket.cork();
+    const responses = names.map((user) => as(user).send('shared', 'x'));
+    wire.socket.uncork();
+    return (await Promise.all(responses)).map(({ code }) => code);
+  };
+  t.deepEqual([await sendAs(writer), await sendAs(reader)], [[0], [16]]);
+  t.deepEqual(await sendAs(writer, reader, writer, ''), [0, 16, 0, 16]);
+  await broker.access.addRules([{ ...rule(writer, 'write topic shared'), effect: 'deny' }]);
+  t.deepEqual(await sendAs(writer, writer), [16, 16]);
+});
+
 test.serial('every gRPC method checks its rights', async (t) => {
   const session = connect(`https://127.0.0.1:${portOf(broker.node, 'rocketmq_grpc')}`, broker.tls);
   t.teardown(() => session.destroy());

@@ -124,6 +124,14 @@ const rocketmq = caughtBy('rocketmq', [
     why: 'a message that a consumer gave back is never retried',
   },
   {
+    name: 'plain send overtakes another',
+    file: 'actors/rocketmq/session.ts',
+    old: 'return this.#publishes.at(-1);',
+    planted: 'return this.#publishes[0];',
+    why: 'sends that arrive together are stored out of order',
+    test: 'test/clients/rocketmq/sends.test.ts',
+  },
+  {
     name: 'rollback of a half message commits it',
     file: 'actors/rocketmq/remoting/half-messages.ts',
     old: 'transactionId, decision === DECISION.commit);',
