@@ -68,6 +68,7 @@ export class Records {
   #valueBytes = -1;
   #headersAt = 0;
   #headerCount = 0;
+  #headerReader: VarintReader | null = null;
   #lastKey: Uint8Array | null = null;
   #lastHeaders: { readonly encoded: Uint8Array | null; readonly decoded: readonly RecordHeader[] } | null = null;
 
@@ -129,7 +130,7 @@ export class Records {
   get headers(): readonly RecordHeader[] {
     const headers: RecordHeader[] = [];
     if (this.#headerCount === 0) return headers;
-    const reader = new VarintReader().over(this.#body, this.#headersAt, this.#body.length);
+    const reader = this.#readerOfHeaders();
     for (let left = this.#headerCount; left > 0; left--) {
       const keyBytes = reader.varint();
       const key = decoder.decode(view(this.#body, reader.skip(keyBytes), keyBytes) ?? undefined);
@@ -137,6 +138,21 @@ export class Records {
       headers.push({ key, value: view(this.#body, skipNullable(reader, valueBytes), valueBytes) });
     }
     return headers;
+  }
+
+  /** The value of the last header with this key, without decoding the others. */
+  header(key: Uint8Array): Uint8Array | null {
+    if (this.#headerCount === 0) return null;
+    const reader = this.#readerOfHeaders();
+    let value: Uint8Array | null = null;
+    for (let left = this.#headerCount; left > 0; left--) {
+      const keyBytes = reader.varint();
+      const matches = this.#repeats(key, reader.skip(keyBytes), keyBytes);
+      const valueBytes = reader.varint();
+      const valueAt = skipNullable(reader, valueBytes);
+      if (matches) value = view(this.#body, valueAt, valueBytes);
+    }
+    return value;
   }
 
   /** Like `key`, but returns the same view again while the key repeats, so that readers can compare by identity. */
@@ -151,6 +167,11 @@ export class Records {
     if (this.#lastHeaders === null || !this.#repeats(this.#lastHeaders.encoded, this.#headersAt, length))
       this.#lastHeaders = { encoded: view(this.#body, this.#headersAt, length), decoded: this.headers };
     return this.#lastHeaders.decoded;
+  }
+
+  #readerOfHeaders(): VarintReader {
+    this.#headerReader ??= new VarintReader();
+    return this.#headerReader.over(this.#body, this.#headersAt, this.#body.length);
   }
 
   #repeats(known: Uint8Array | null, at: number, length: number): boolean {

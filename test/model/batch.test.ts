@@ -8,6 +8,8 @@ import { BatchBuilder, type BatchOptions, recordBytesMax } from '../../src/model
 import { checkBatch } from '../../src/model/batch-check.ts';
 import { writeInt32 } from '../../src/model/bytes.ts';
 import { type Epoch, id, type Offset, type ProducerEpoch, type ProducerId } from '../../src/model/ids.ts';
+import { headerBytes } from '../../src/model/properties.ts';
+import { Records } from '../../src/model/record.ts';
 import { batchOf, bytesOf, recordsOf, smallBatch, someRecords } from '../support/batches.ts';
 
 /** Two records at 1503229838908 ms and 168 ms later, laid out by hand from Kafka's documentation of the format. */
@@ -102,6 +104,20 @@ for (const codec of codecs) {
     );
   });
 }
+
+test('a single header is found as among the decoded ones, where the last of a name counts', (t) => {
+  const name = fc.constantFrom('', 'a', 'b', 'ab', 'ä');
+  const headers = fc.array(fc.record({ key: name, value: fc.option(fc.uint8Array()) }));
+  fc.assert(
+    fc.property(headers, name, (given, wanted) => {
+      const batch = batchOf([{ timestamp: 1, key: 'a', value: 'b', headers: given }]);
+      const records = new Records(batch, batch.subarray(batches.BATCH_HEADER_BYTES));
+      records.next();
+      t.deepEqual(records.header(Buffer.from(wanted)), headerBytes(records.headers, wanted) ?? null);
+    }),
+    { seed: 1 },
+  );
+});
 
 test('producer fields can be set at build time or afterwards', (t) => {
   const producer = {

@@ -4,7 +4,7 @@ import { readCrc, readNextOffset } from '../../model/batch.ts';
 import { isControl } from '../../model/control.ts';
 import { extraKeys } from '../../model/filter/query.ts';
 import { murmur2 } from '../../model/key-hash.ts';
-import { headerBytes, PROPERTY } from '../../model/properties.ts';
+import { PROPERTY } from '../../model/properties.ts';
 import { type Decompress, Records } from '../../model/record.ts';
 import { packEntries } from './key-run.ts';
 import { openBatches } from './open-batches.ts';
@@ -18,6 +18,9 @@ export interface KeyEntries {
 
 /** A job ends after the batch that reaches this many keys. A single batch with more is indexed under {@link ANY_KEY}. */
 const KEYS_MAX = 2 ** 17;
+
+const MESSAGE_ID = new TextEncoder().encode(PROPERTY.messageId);
+const KEYS = new TextEncoder().encode(PROPERTY.keys);
 
 /** Every lookup also reads the batches with this hash, which no key has. */
 export const ANY_KEY = 0;
@@ -49,9 +52,9 @@ function addKeys(records: Records, pairs: number[]): boolean {
   const add = (key: Uint8Array | null | undefined): boolean =>
     !key || pairs.push(hashKey(key), records.offset) <= lengthMax;
   while (records.next()) {
-    const headers = records.sharedHeaders;
-    if (!add(records.key) || !add(headerBytes(headers, PROPERTY.messageId))) return false;
-    if (headers.length > 0) for (const word of extraKeys(headers)) if (!add(word)) return false;
+    if (!add(records.key) || !add(records.header(MESSAGE_ID))) return false;
+    const words = records.header(KEYS);
+    if (words !== null) for (const word of extraKeys(words)) if (!add(word)) return false;
   }
   return true;
 }

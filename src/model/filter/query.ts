@@ -25,9 +25,8 @@ export const QUERY_CHARS_MAX = 4_096;
 
 const SPACE = 0x20;
 
-/** The words of the `keys` header. */
-export function* extraKeys(headers: readonly RecordHeader[]): Generator<Uint8Array> {
-  const words = headerBytes(headers, PROPERTY.keys);
+/** Splits the value of a `keys` header. */
+export function* extraKeys(words: Uint8Array | undefined): Generator<Uint8Array> {
   for (let start = 0; words !== undefined && start < words.length; ) {
     const space = words.indexOf(SPACE, start);
     const end = space < 0 ? words.length : space;
@@ -41,7 +40,7 @@ const equal = (wanted: Uint8Array, bytes: Uint8Array | null | undefined): boolea
 
 function hasKey(record: Searchable, key: Uint8Array): boolean {
   if (equal(key, record.key)) return true;
-  for (const word of extraKeys(record.headers)) if (equal(key, word)) return true;
+  for (const word of extraKeys(headerBytes(record.headers, PROPERTY.keys))) if (equal(key, word)) return true;
   return false;
 }
 
