@@ -52,6 +52,7 @@ export class PushReader implements SocketHandlers, PartialFrame {
   #partial: Uint8Array | null = null;
   #socketPaused = false;
   #ended = false;
+  #awaitsRead = false;
   filled = 0;
   /** Number of frames delivered so far. */
   frames = 0;
@@ -78,6 +79,9 @@ export class PushReader implements SocketHandlers, PartialFrame {
     this.#chunks.push(isShared ? copyToSlab(chunk) : new Uint8Array(chunk));
     this.#queuedBytes += chunk.length + CHUNK_OVERHEAD_BYTES;
     this.#regulate();
+    // TLS and gRPC deliver many chunks between two turns.
+    if (this.#awaitsRead) return;
+    this.#awaitsRead = true;
     this.#wake();
   }
 
@@ -98,6 +102,7 @@ export class PushReader implements SocketHandlers, PartialFrame {
 
   /** Delivers complete frames until the input runs out or `framing` pauses. */
   read(framing: Framing): void {
+    this.#awaitsRead = false;
     if (this.starved && framing.paused) this.#budget.release(this);
     this.starved = false;
     for (let chunk = this.#chunks[0]; chunk !== undefined && !framing.paused; chunk = this.#chunks[0]) {

@@ -12,12 +12,12 @@ export interface CallOpening {
   readonly metadata: Readonly<Record<string, string | undefined>>;
 }
 
-export function encodeCallFrame(call: number, event: number, payload: Uint8Array = new Uint8Array(0)): Uint8Array {
-  const frame = Buffer.allocUnsafe(CALL_HEADER_BYTES + payload.length);
+export function encodeCallFrame(call: number, event: number, payload?: Uint8Array): Uint8Array {
+  const frame = Buffer.allocUnsafe(CALL_HEADER_BYTES + (payload?.length ?? 0));
   frame.writeUInt32BE(frame.length, 0);
   frame.writeUInt32BE(call, 4);
   frame[8] = event;
-  frame.set(payload, CALL_HEADER_BYTES);
+  if (payload !== undefined) frame.set(payload, CALL_HEADER_BYTES);
   return frame;
 }
 

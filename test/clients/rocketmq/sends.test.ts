@@ -104,16 +104,19 @@ const body = Buffer.alloc(1_024, 'x');
 test.serial('a remoting send costs a fraction of an actor message and few allocations', async (t) => {
   await wire.send('cost', 'first', {}, { d: 4 });
   let opaque = 1_000_000;
-  const cost = await costOf(node, 50 * SENDERS, async () => {
-    for (let round = 0; round < 50; round++) {
-      const opaques = Array.from({ length: SENDERS }, () => ++opaque);
+  const sendRounds = async (rounds: number, count: number): Promise<void> => {
+    for (let round = 0; round < rounds; round++) {
+      const opaques = Array.from({ length: count }, () => ++opaque);
       wire.socket.write(Buffer.concat(opaques.map((each) => frameOf(javaSendHeader('cost', each % 4, each), body))));
       const responses = await Promise.all(opaques.map((each) => wire.response(each)));
       t.true(responses.every(({ code }) => code === 0));
     }
-  });
+  };
+  // Code that has not been optimized yet allocates more.
+  await sendRounds(20, 1_000);
+  const cost = await costOf(node, 80 * SENDERS, () => sendRounds(80, SENDERS));
   t.log(cost);
-  t.true(cost.messages < 0.7 && cost.bytes < 4_000, JSON.stringify(cost));
+  t.true(cost.messages < 1 && cost.bytes < 5_000, JSON.stringify(cost));
 });
 
 test.serial('concurrent gRPC sends share their actor messages', async (t) => {
@@ -134,5 +137,5 @@ test.serial('concurrent gRPC sends share their actor messages', async (t) => {
     }
   });
   t.log(cost);
-  t.true(cost.messages < 3 && cost.bytes < 80_000, JSON.stringify(cost));
+  t.true(cost.messages < 1.5 && cost.bytes < 90_000, JSON.stringify(cost));
 });

@@ -89,11 +89,21 @@ test('damaged input is decoded or refused, and causes no other exception', (t) =
 test('the protobuf codec agrees with protobufjs', (t) => {
   const type = message({ number: [1, int], texts: [20, string, 'repeated'] });
   fc.assert(
-    fc.property(fc.maxSafeInteger(), name, (number, text) => {
-      const expected = Buffer.from(protobuf.Writer.create().uint32(8).int64(number).uint32(162).string(text).finish());
-      t.true(expected.equals(type.write({ number, texts: [text] })));
-      t.deepEqual(decode(type, expected), { number, texts: [text] });
-    }),
+    fc.property(
+      fc.oneof(
+        fc.maxSafeInteger(),
+        fc.nat(300),
+        fc.nat(52).map((bits) => 2 ** bits - (bits % 2)),
+      ),
+      name,
+      (number, text) => {
+        const expected = Buffer.from(
+          protobuf.Writer.create().uint32(8).int64(number).uint32(162).string(text).finish(),
+        );
+        t.true(expected.equals(type.write({ number, texts: [text] })));
+        t.deepEqual(decode(type, expected), { number, texts: [text] });
+      },
+    ),
     RUNS,
   );
 });

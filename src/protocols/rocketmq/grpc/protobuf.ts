@@ -27,9 +27,15 @@ type Shape<Fields extends Record<string, Field>> = {
 
 function readVarint(reader: Reader): number {
   let byte = reader.byte();
-  if (byte < 0x80) return byte;
-  let value = BigInt(byte & 0x7f);
-  for (let shift = 7n; byte >= 0x80; shift += 7n) {
+  let low = byte & 0x7f;
+  // The first seven bytes fit a safe integer.
+  for (let unit = 2 ** 7; byte >= 0x80 && unit < 2 ** 49; unit *= 2 ** 7) {
+    byte = reader.byte();
+    low += (byte & 0x7f) * unit;
+  }
+  if (byte < 0x80) return low;
+  let value = BigInt(low);
+  for (let shift = 49n; byte >= 0x80; shift += 7n) {
     if (shift > 63n) throw invalid('a varint is longer than 10 bytes');
     byte = reader.byte();
     value |= BigInt(byte & 0x7f) << shift;
@@ -37,7 +43,12 @@ function readVarint(reader: Reader): number {
   return Number(BigInt.asIntN(64, value));
 }
 
+/** Nearly all tags and lengths take one byte. */
+const SHORT_VARINTS = Array.from({ length: 0x80 }, (_, value) => Uint8Array.of(value));
+
 function varint(value: number): Uint8Array {
+  const short = SHORT_VARINTS[value];
+  if (short !== undefined) return short;
   const out: number[] = [];
   let rest = BigInt.asUintN(64, BigInt(value));
   for (; rest >= 0x80n; rest >>= 7n) out.push(Number(rest & 0x7fn) | 0x80);
@@ -112,7 +123,9 @@ export function message<const Fields extends Record<string, Field>>(fields: Fiel
         if (values[name] === undefined) continue;
         for (const value of label === undefined ? [values[name]] : (values[name] as unknown[])) {
           const encoded = type.write(value);
-          parts.push(varint(tag), ...(type.wire === WIRE.delimited ? [varint(encoded.length)] : []), encoded);
+          parts.push(varint(tag));
+          if (type.wire === WIRE.delimited) parts.push(varint(encoded.length));
+          parts.push(encoded);
         }
       }
       return Buffer.concat(parts);
