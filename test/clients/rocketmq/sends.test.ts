@@ -25,6 +25,12 @@ const native = await connect({ server: `127.0.0.1:${node.port}` });
 
 test.after.always(() => native.close().finally(() => node.dispose()));
 
+/** Stores a first message in a topic that exists already, after which the connection knows the topic. */
+async function start(topic: string, settings = {}): Promise<void> {
+  await native.admin().createTopic(topic, { partitions: 1, settings });
+  await wire.send(topic, 'first');
+}
+
 /** Everything that `send` sends arrives in one read. */
 function together<T>(send: () => Promise<T>[]): Promise<T[]> {
   wire.socket.cork();
@@ -34,7 +40,7 @@ function together<T>(send: () => Promise<T>[]): Promise<T[]> {
 }
 
 test.serial('plain sends and others keep their order, and get their own offsets', async (t) => {
-  await Promise.all([wire.send('mixed', '0'), wire.send('other', '0')]);
+  await Promise.all([start('mixed'), start('other')]);
   const numbers = Array.from({ length: 24 }, (_, index) => index + 1);
   const topicOf = (number: number): string => (number % 7 === 0 ? 'other' : 'mixed');
   const responses = await together(() =>
@@ -51,8 +57,7 @@ test.serial('plain sends and others keep their order, and get their own offsets'
 });
 
 test.serial('a refused send does not affect those around it', async (t) => {
-  await native.admin().createTopic('strict', { partitions: 1, settings: { batchBytesMax: 1_024 } });
-  await wire.send('strict', 'first');
+  await start('strict', { batchBytesMax: 1_024 });
   const responses = await together(() => [
     wire.send('strict', 'a'),
     wire.send('strict', 'no such queue', {}, { e: 1 }),
@@ -74,7 +79,7 @@ test.serial('a refused send does not affect those around it', async (t) => {
 });
 
 test.serial('a one-way send is stored and not answered', async (t) => {
-  await wire.send('one-way', 'first');
+  await start('one-way');
   const fields = { b: 'one-way', e: 0 };
   const answer = wire.response(-1).then(() => 'answered');
   wire.socket.write(
