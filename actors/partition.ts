@@ -394,7 +394,7 @@ class PartitionActor implements Actor<Inbox> {
         reads.find(message, from);
         break;
       case 'confirm':
-        reads.confirm(message.request, from);
+        reads.confirm(message, from);
         break;
       case 'epochEnd':
         reads.epochEnd(message, from);

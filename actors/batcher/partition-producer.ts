@@ -110,8 +110,10 @@ export class PartitionProducer {
       this.#sequence = (this.#sequence + committed.length) % (SEQUENCE_MAX + 1);
       this.#client.context.count('messages_published', committed.length);
       let offset: number = response.baseOffset;
-      for (const { publication, index } of committed)
-        publication.settle(index, { partition: this.#partition, offset: offset++ as Offset });
+      this.#tickets.report(offset + committed.length, () => {
+        for (const { publication, index } of committed)
+          publication.settle(index, { partition: this.#partition, offset: offset++ as Offset });
+      });
       this.flush();
     });
   }

@@ -1,8 +1,9 @@
-/** Gets the tickets for one partition's batches from the topic's sequencer. See src/delivery/order.ts. */
+/** Gets tickets for a partition's batches from the sequencer, and reports their ends. See src/delivery/order.ts. */
 import { needsTicket, ticketHeader } from '../../src/delivery/order.ts';
 import type { PartitionId, PartitionIndex } from '../../src/model/ids.ts';
+import type { Ticket } from '../../src/model/message.ts';
 import type { RecordHeader } from '../../src/model/record.ts';
-import { type BrokerClient, RETRY_MS } from '../delivery/broker-client.ts';
+import { type BrokerClient, type Confirmation, RETRY_MS } from '../delivery/broker-client.ts';
 
 export class Tickets {
   readonly #client: BrokerClient;
@@ -22,23 +23,43 @@ export class Tickets {
    * @param then gets the header that ends the first record; at once if there is none to wait for.
    */
   take(then: (header: RecordHeader | null) => void): void {
-    const client = this.#client;
-    const topic = client.topics.ownerOf(this.#log)?.topic;
-    if (topic === undefined || !needsTicket(topic, this.#partition) || this.#absent) {
-      then(null);
-      return;
-    }
-    client.confirm(topic.partitions[0] as PartitionId, {
-      answered: (found) => {
-        if (this.#absent) this.#absent = false;
+    const sequencer = this.#sequencer;
+    if (sequencer === undefined) then(null);
+    else
+      this.#ask(sequencer, undefined, (ticket) => {
+        if (ticket === undefined) then(null);
+        else if (this.#partition < ticket.ends.length) then(ticketHeader(ticket));
         // Readers learn of new partitions from the sequencer, so it must know this one first.
-        else if (found?.width !== undefined && found.width <= this.#partition)
-          client.after(RETRY_MS, () => this.take(then));
-        else then(found?.ticket === undefined ? null : ticketHeader(found.ticket));
+        else this.#client.after(RETRY_MS, () => this.take(then));
+      });
+  }
+
+  /** Call when a batch is committed. Its messages may be confirmed once this calls back. */
+  report(end: number, then: () => void): void {
+    const sequencer = this.#sequencer;
+    if (sequencer === undefined) then();
+    else this.#ask(sequencer, [this.#partition, end], then);
+  }
+
+  get #sequencer(): PartitionId | undefined {
+    const topic = this.#client.topics.ownerOf(this.#log)?.topic;
+    return topic !== undefined && needsTicket(topic, this.#partition) && !this.#absent
+      ? topic.partitions[0]
+      : undefined;
+  }
+
+  #ask(sequencer: PartitionId, committed: Confirmation['committed'], then: (ticket?: Ticket) => void): void {
+    let isWaiting = true;
+    this.#client.confirm(sequencer, {
+      committed,
+      answered: (found) => {
+        this.#absent = false;
+        if (isWaiting) then(found?.ticket);
       },
       absent: () => {
         this.#absent = true;
-        then(null);
+        isWaiting = false;
+        then();
       },
     });
   }

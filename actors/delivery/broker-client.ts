@@ -25,7 +25,8 @@ export type PartitionReply<Type extends PartitionResponse['type']> =
   | Extract<PartitionResponse, { type: Type }>
   | Refused;
 
-export interface ConfirmListener {
+export interface Confirmation {
+  readonly committed?: (PartitionRequest & { type: 'confirm' })['committed'];
   /** Gets null if the topic was deleted. */
   answered(found: Extract<PartitionResponse, { type: 'found' }> | null): void;
   /** Called at most once, before `answered`, when the caller should go on without the partition. */
@@ -124,19 +125,20 @@ export class BrokerClient {
    * Asks a partition of an ordered topic for its high watermark until it responds. On a standalone node it is never
    * absent, because it can only be starting.
    */
-  confirm(log: PartitionId, listener: ConfirmListener, absentAt = this.context.monotonic() + ORDER_WAIT_MS): void {
+  confirm(log: PartitionId, confirmation: Confirmation, absentAt = this.context.monotonic() + ORDER_WAIT_MS): void {
+    const { committed } = confirmation;
     this.partition<'found'>(
       log,
-      (request) => ({ type: 'confirm', request }),
+      (request) => ({ type: 'confirm', request, ...(committed && { committed }) }),
       (response) => {
-        if (response.type === 'found') return listener.answered(response);
-        if (this.topics.ownerOf(log) === undefined) return listener.answered(null);
+        if (response.type === 'found') return confirmation.answered(response);
+        if (this.topics.ownerOf(log) === undefined) return confirmation.answered(null);
         const isAbsent = this.metadata.clustered && this.context.monotonic() >= absentAt;
-        this.after(RETRY_MS, () => this.confirm(log, listener, isAbsent ? Number.POSITIVE_INFINITY : absentAt));
+        this.after(RETRY_MS, () => this.confirm(log, confirmation, isAbsent ? Number.POSITIVE_INFINITY : absentAt));
         if (!isAbsent) return;
         this.context.log.warn({ partition: log, fault: response.fault.code }, 'ordering goes on without a partition');
         this.context.count('queue_order_timeouts', 1);
-        listener.absent();
+        confirmation.absent();
       },
     );
   }

@@ -8,7 +8,7 @@ import type { Lookup, RecordCache } from '../../src/delivery/record-cache.ts';
 import { type BatchBodies, decodeSpan, hasCompressedBatch, type LogRead } from '../../src/delivery/record-decoding.ts';
 import { FIRST_USER_PARTITION, id, type Offset, type PartitionId } from '../../src/model/ids.ts';
 import { KIB } from '../../src/model/limits.ts';
-import type { RecordLocation, StoredMessage } from '../../src/model/message.ts';
+import type { RecordLocation, StoredMessage, Ticket } from '../../src/model/message.ts';
 import { isOrdered } from '../../src/model/ordered-topics.ts';
 import { resume } from '../messaging/continuation.ts';
 import { type BrokerClient, type PartitionReply, RETRY_MS } from './broker-client.ts';
@@ -27,6 +27,9 @@ const READS_MAX = 2;
 const WATCH_MS = 30_000;
 const GAP_BYTES = 2 * KIB;
 const NONE_ABORTED: LogRead['aborted'] = [];
+
+/** What is needed of a `records` reply after its lease is released. */
+type Reply = { readonly stable: number; readonly ticket?: Ticket | undefined };
 
 export class RecordReader implements Participant {
   /** Returns false, and wakes the waiter later, while a log must not be read. */
@@ -123,6 +126,11 @@ export class RecordReader implements Participant {
     return null;
   }
 
+  /** Whether records may be on their way from a log. That is not assumed while it is being asked whether it is there. */
+  isReading(log: PartitionId, offset: number, waiter: Waiter): boolean {
+    return this.lookup(log, offset, waiter) === 'loading' && !this.#shared.endQueries.has(log);
+  }
+
   /** Whether a partition of an ordered topic has been unavailable for too long to wait for it. */
   isAbsent(log: PartitionId): boolean {
     return this.#shared.endQueries.get(log)?.isOverdue ?? false;
@@ -139,7 +147,7 @@ export class RecordReader implements Participant {
       answered: (found) => {
         endQueries.delete(log);
         if (found !== null) ends.set(log, { offset: found.offset, askedAt });
-        this.#noteWidth(log, found?.width);
+        this.#noteWidth(log, found?.ticket);
         query.wakeAll();
       },
       absent: () => {
@@ -150,7 +158,8 @@ export class RecordReader implements Participant {
     return query;
   }
 
-  #noteWidth(log: PartitionId, width = 1): void {
+  #noteWidth(log: PartitionId, ticket: Ticket | undefined): void {
+    const width = ticket?.ends.length ?? 1;
     if (width > 1 && width > (this.#shared.widths.get(log) ?? 1)) this.#shared.widths.set(log, width);
   }
 
@@ -227,11 +236,11 @@ export class RecordReader implements Participant {
       return;
     }
     const { log, offset: first } = load;
-    this.#noteWidth(log, response.width);
+    this.#noteWidth(log, response.ticket);
     if (this.#cache.spanAt(log, first) !== undefined) this.#finish(load);
     else if (response.bytes.length > 0) {
       const owner = this.#client.topics.ownerOf(log);
-      this.#decode(load, response.stable, {
+      this.#decode(load, response, {
         log,
         first,
         bytes: new Uint8Array(response.bytes),
@@ -245,20 +254,22 @@ export class RecordReader implements Participant {
     response.lease?.release();
   }
 
-  #decode(load: Load, end: number, read: LogRead): void {
-    if (!hasCompressedBatch(read.bytes)) this.#store(load, end, read);
+  #decode(load: Load, { stable, ticket }: Reply, read: LogRead): void {
+    if (!hasCompressedBatch(read.bytes)) this.#store(load, { stable, ticket }, read);
     else
       this.#client.context.run('decompressBatches', read.bytes, (error, bodies) =>
-        resume(() => (error === null ? this.#store(load, end, read, bodies as BatchBodies) : this.#retry(load))),
+        resume(() =>
+          error === null ? this.#store(load, { stable, ticket }, read, bodies as BatchBodies) : this.#retry(load),
+        ),
       );
   }
 
   /** A read that reached the end of the log is followed by a wait, which saves the empty read that would find the end. */
-  #store(load: Load, end: number, read: LogRead, bodies?: BatchBodies): void {
+  #store(load: Load, { stable: end, ticket }: Reply, read: LogRead, bodies?: BatchBodies): void {
     const { log } = load;
     const decoded = decodeSpan(read, bodies);
     const { next } = decoded;
-    this.#cache.add(decoded, next >= end);
+    this.#cache.add(decoded, next >= end, ticket);
     const isNew = this.#cache.spanAt(log, next) === undefined && this.#shared.loadAt(log, next) === undefined;
     if (next >= end && isNew && load.isAwaited) this.#watch(this.#open(log, next));
     this.#finish(load);

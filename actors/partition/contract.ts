@@ -101,7 +101,13 @@ type PartitionCall =
    * Checks with a write quorum that this replica still leads → `found`, with the high watermark and the current epoch.
    * A `barrier` first commits the whole log in the current epoch. Partition 0 of an ordered topic adds a ticket.
    */
-  | { readonly type: 'confirm'; readonly request: number; readonly barrier?: boolean }
+  | {
+      readonly type: 'confirm';
+      readonly request: number;
+      readonly barrier?: boolean;
+      /** For partition 0 of an ordered topic: the end of a batch that another of its partitions has committed. */
+      readonly committed?: readonly [partition: PartitionIndex, end: number];
+    }
   /** → `found`: the greatest epoch that is not above `epoch`, and its end offset. Both are -1 for a future epoch. */
   | { readonly type: 'epochEnd'; readonly request: number; readonly epoch: number }
   /** Lists the producer states → `producers`. */
@@ -131,8 +137,8 @@ export type PartitionResponse =
       readonly next: Offset;
       readonly bytes: Uint8Array;
       readonly lease?: Lease;
-      /** From partition 0 of an ordered topic: its number of partitions, if there are several. */
-      readonly width?: number;
+      /** From partition 0 of an ordered topic that has several. */
+      readonly ticket?: Ticket;
     }
   | { readonly type: 'ready'; readonly request: number }
   | {
@@ -141,8 +147,7 @@ export type PartitionResponse =
       readonly offset: Offset;
       readonly timestamp: number;
       readonly epoch?: Epoch;
-      /** From partition 0 of an ordered topic: its number of partitions. */
-      readonly width?: number;
+      /** From partition 0 of an ordered topic. */
       readonly ticket?: Ticket;
     }
   | {

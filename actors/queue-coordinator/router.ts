@@ -258,7 +258,7 @@ export class Router {
     for (const log of logs) {
       const width = client.topics.ownerOf(log)?.topic.partitions.length ?? 1;
       reader.find(log, 'end', (response) => {
-        if (response.type === 'found' && (response.width ?? 1) > width) {
+        if (response.type === 'found' && (response.ticket?.ends.length ?? 1) > width) {
           round.isStale = true;
           client.after(RETRY_MS, () => round.missing--);
           return;

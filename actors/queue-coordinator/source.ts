@@ -1,12 +1,12 @@
 /**
  * Reads the records that are to be routed, in order, from one partition or from all partitions of an ordered topic.
  * The lowest of the partitions' next records comes first (src/delivery/order.ts). A partition that has no next record
- * must first report its end, because a record that it committed earlier may still be on its way.
+ * may still owe an earlier one. Usually the ticket rules that out; otherwise the partition is asked for its end.
  */
-import { type Position, precedes } from '../../src/delivery/order.ts';
+import { isSameLife, type Position, precedes } from '../../src/delivery/order.ts';
 import { indexIn, type Span } from '../../src/delivery/record-cache.ts';
 import type { PartitionId } from '../../src/model/ids.ts';
-import type { StoredMessage } from '../../src/model/message.ts';
+import type { StoredMessage, Ticket } from '../../src/model/message.ts';
 import type { Waiter } from '../delivery/record-reader.ts';
 import type { Engine } from './engine.ts';
 
@@ -16,6 +16,8 @@ interface Head extends Position {
   /** The records below `next` were known to be committed when the cache's count of reads was `readAt`. */
   readonly next: number;
   readonly readAt: number;
+  /** A ticket that was issued after the record was published. */
+  readonly later: Ticket | null;
 }
 
 /** What the router shares with its sources. */
@@ -36,6 +38,8 @@ export class Source implements Waiter {
   readonly #engine: Engine;
   readonly #schedule: Schedule;
   readonly #heads = new Map<PartitionId, Head>();
+  /** The first head that had a ticket from the sequencer's present life. */
+  #life: { readonly ticket: Ticket; readonly readAt: number } | null = null;
 
   constructor(engine: Engine, logs: readonly PartitionId[], schedule: Schedule) {
     this.#engine = engine;
@@ -89,22 +93,47 @@ export class Source implements Waiter {
     if (span === null) return null;
     const logOffset = this.#routed(log);
     const { partition, ticket } = span.messages[indexIn(span, logOffset)] as StoredMessage;
-    const head = { log, partition, logOffset, ticket, next: span.next, readAt: span.readAt };
+    const head = {
+      log,
+      partition,
+      logOffset,
+      ticket,
+      next: span.next,
+      readAt: span.readAt,
+      later: ticket ?? span.ticket,
+    };
     this.#heads.set(log, head);
     return head;
   }
 
-  /** Whether the partitions without a head are routed up to an end that they reported after `head` was read. */
-  #areOthersRouted({ readAt }: Head): boolean {
+  /** Whether the partitions without a head have no record left that was confirmed before `head` was published. */
+  #areOthersRouted(head: Head): boolean {
     const { reader } = this.#engine;
     let areRouted = true;
-    for (const log of this.logs) {
-      if (this.#heads.has(log)) continue;
-      const limit = this.#limitOf(log);
-      const end = limit === UNLIMITED ? reader.endSince(log, readAt, this) : limit;
-      if ((end === null || this.#routed(log) < end) && !reader.isAbsent(log)) areRouted = false;
+    for (let index = 0; index < this.logs.length; index++) {
+      const log = this.logs[index] as PartitionId;
+      if (!this.#heads.has(log) && !this.#isRouted(log, index, head) && !reader.isAbsent(log)) areRouted = false;
     }
     return areRouted;
+  }
+
+  #isRouted(log: PartitionId, index: number, { later, readAt }: Head): boolean {
+    const { reader } = this.#engine;
+    const routed = this.#routed(log);
+    const limit = this.#limitOf(log);
+    if (limit !== UNLIMITED) return routed >= limit;
+    // The sequencer knows only what was reported in its present life. One answer of the partition covers the time before.
+    const isCovered = later?.ends.length === this.logs.length && routed >= (later.ends[index] as number);
+    const end =
+      isCovered && index === 0 ? 0 : reader.endSince(log, isCovered ? this.#lifeOf(later, readAt) : readAt, this);
+    // A record that is not confirmed yet may have been delivered elsewhere, and have caused this one.
+    return end !== null && routed >= end && !(isCovered && reader.isReading(log, routed, this));
+  }
+
+  /** When the first ticket from this life of the sequencer was read. */
+  #lifeOf(ticket: Ticket, readAt: number): number {
+    if (this.#life === null || !isSameLife(this.#life.ticket, ticket)) this.#life = { ticket, readAt };
+    return this.#life.readAt;
   }
 
   /** Skips gaps, and returns the span that has the log's next record. After null, the source is woken. */
@@ -123,7 +152,7 @@ export class Source implements Waiter {
     return null;
   }
 
-  /** Visits the span's records below `next` that `rival` does not precede. Returns false if `visit` stopped it. */
+  /** Visits the records below `next` that share a ticket and do not follow `rival`. Returns false if `visit` stopped it. */
   #run(span: Span, next: number, rival: Head | null, visit: Visit): boolean {
     const { log, messages } = span;
     const end = Math.min(next, span.next, this.#limitOf(log));
@@ -131,7 +160,8 @@ export class Source implements Waiter {
     let message = messages[index] as StoredMessage;
     let goesOn = visit(message);
     for (let following = messages[++index]; goesOn && following !== undefined; following = messages[++index]) {
-      if (following.logOffset >= end || (rival !== null && precedes(rival, following))) break;
+      if (following.logOffset >= end || following.ticket !== message.ticket) break;
+      if (rival !== null && precedes(rival, following)) break;
       message = following;
       goesOn = visit(message);
     }

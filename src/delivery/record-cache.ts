@@ -7,7 +7,7 @@
 
 import type { PartitionId } from '../model/ids.ts';
 import { MIB } from '../model/limits.ts';
-import type { StoredMessage } from '../model/message.ts';
+import type { StoredMessage, Ticket } from '../model/message.ts';
 
 /** A larger cache would mostly hold delivered messages and slow down garbage collection. */
 export const RECORD_CACHE_BYTES_MAX = 16 * MIB;
@@ -38,6 +38,8 @@ export interface Decoded extends Gap {
 export interface Span extends Decoded {
   /** The cache's count of reads, including this one. */
   readonly readAt: number;
+  /** The ticket with which partition 0 of an ordered topic answered the read. */
+  readonly ticket: Ticket | null;
   /** A reader has reached the last message. */
   isPassed: boolean;
 }
@@ -97,14 +99,14 @@ export class RecordCache {
    * The new span is kept even if it alone exceeds the limit.
    * @param isTail it was read at the end of its log.
    */
-  add({ log, first, next, lost, messages, memoryBytes }: Decoded, isTail = false): void {
+  add({ log, first, next, lost, messages, memoryBytes }: Decoded, isTail = false, ticket: Ticket | null = null): void {
     if (this.spanAt(log, first) !== undefined) return;
     while (this.#bytes > 0 && this.#bytes + memoryBytes > this.bytesMax)
       this.#remove(this.#kept.shift() ?? this.#shiftTail());
     const spans = this.#byLog.get(log) ?? [];
     const at = spanIndex(spans, first);
     const end = Math.min(next, spans[at]?.first ?? next);
-    const span = { log, first, next: end, lost, messages, memoryBytes, readAt: ++this.reads, isPassed: false };
+    const span = { log, first, next: end, lost, messages, memoryBytes, readAt: ++this.reads, ticket, isPassed: false };
     if (at === spans.length) spans.push(span);
     else spans.splice(at, 0, span);
     if (spans.length === 1) this.#byLog.set(log, spans);

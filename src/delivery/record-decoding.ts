@@ -43,6 +43,8 @@ type Decoding = Omit<Decoded, 'next' | 'messages' | 'memoryBytes'> & {
 const SPAN_BYTES = 2_048;
 const MESSAGE_BYTES = 320;
 const HEADER_BYTES = 180;
+const TICKET_BYTES = 200;
+const NUMBER_BYTES = 8;
 const DECODED_BYTES_MAX = 2 * MIB;
 const ORIGIN = 'callboard.origin';
 
@@ -98,7 +100,10 @@ function addMessages(span: Decoding, read: LogRead, batch: Uint8Array, records: 
   const { log, topic, partition, first } = read;
   let ticket: Ticket | null = null;
   for (let isFirst = true; records.next(); isFirst = false) {
-    if (isFirst && read.ticketed) ticket = ticketOf(records.sharedHeaders);
+    if (isFirst && read.ticketed) {
+      ticket = ticketOf(records.sharedHeaders);
+      span.memoryBytes += TICKET_BYTES + NUMBER_BYTES * (ticket?.ends.length ?? 0);
+    }
     if (records.offset < first) continue;
     const { offset, timestamp, sharedKey: key, value, sharedHeaders } = records;
     const headers = isFirst && ticket !== null ? sharedHeaders.slice(0, -1) : sharedHeaders;

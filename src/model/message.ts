@@ -47,9 +47,11 @@ export interface RecordLocation {
 /** Places a batch among those of its topic's other partitions. See src/delivery/order.ts. */
 export interface Ticket {
   readonly epoch: number;
+  /** The serial at which the sequencer started. With the epoch, it identifies one life of the sequencer. */
+  readonly since: number;
   readonly serial: number;
-  /** The high watermark of partition 0. */
-  readonly offset: number;
+  /** For each partition, the end of the batches that were reported in this life. For partition 0, its high watermark. */
+  readonly ends: readonly number[];
 }
 
 /** A decoded record. One object is shared by the actors of a shard, so it must not be modified. */

@@ -1,8 +1,9 @@
 /** The order across the partitions of a topic, on a standalone node in simulated time. */
 import test from 'ava';
-import { partitionOfShard, ticketHeader, ticketOf } from '../../src/delivery/order.ts';
+import { partitionOfShard, ticketBytesMax, ticketHeader, ticketOf } from '../../src/delivery/order.ts';
 import { RecordCache } from '../../src/delivery/record-cache.ts';
 import { VHOST_TOPIC_MARK } from '../../src/model/amqp/mapping.ts';
+import { recordBytesMax } from '../../src/model/batch-builder.ts';
 import { id, type PartitionIndex } from '../../src/model/ids.ts';
 import { ShardMetadata } from '../../src/model/metadata/shared-metadata.ts';
 import { textHeader } from '../../src/model/properties.ts';
@@ -76,7 +77,7 @@ test('a message without a partition and a delayed message go to partition 0', (t
 
 test('a header that imitates a ticket is delivered, and does not move its message', (t) => {
   const { node, topic, queue } = setUp(3);
-  const forged = ticketHeader({ epoch: 0, serial: 0, offset: 0 });
+  const forged = ticketHeader({ epoch: 0, since: 0, serial: 0, ends: [0, 0, 0] });
   const first = publishInTurn(node, topic, 'first', [2]);
   node.publish(topic, [{ ...content('forged'), headers: [forged], partition: id(1) }]);
   node.powerCut();
@@ -89,14 +90,20 @@ test('a header that imitates a ticket is delivered, and does not move its messag
 });
 
 test('only a well-formed last header is a ticket', (t) => {
-  const ticket = { epoch: 3, serial: 2 ** 52, offset: 17 };
+  const ticket = { epoch: 3, since: 1, serial: 2 ** 52, ends: [17, 0, 300] };
   const header = ticketHeader(ticket);
-  t.deepEqual(header, textHeader('callboard.ticket', '3.4503599627370496.17'), 'the stored form');
+  const stored = Buffer.from('060280808080808080102200d804', 'hex');
+  t.deepEqual(header, { key: 'callboard.ticket', value: stored });
   t.deepEqual(ticketOf([textHeader('a', 'b'), header]), ticket);
   t.is(ticketOf([header, textHeader('a', 'b')]), null);
-  t.is(ticketOf([{ ...header, value: null }]), null);
-  for (const text of ['', '1.2', '1.2.3.4', '1.-2.3', '1.2e9.3', `1.${'9'.repeat(400)}.3`])
-    t.is(ticketOf([textHeader(header.key, text)]), null);
+  for (const value of [null, stored.subarray(0, 10), stored.subarray(0, -1), Buffer.alloc(40, 0xff)])
+    t.is(ticketOf([{ ...header, value }]), null);
+});
+
+test('the largest ticket fits the room that a message leaves for it', (t) => {
+  const large = Number.MAX_SAFE_INTEGER;
+  const header = ticketHeader({ epoch: large, since: large, serial: large, ends: Array(64).fill(large) });
+  t.true(recordBytesMax(null, null, [header]) - recordBytesMax(null, null, []) <= ticketBytesMax(64));
 });
 
 test('each shard of a standalone node publishes to a partition of its own', (t) => {

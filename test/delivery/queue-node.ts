@@ -55,6 +55,8 @@ export function content(
 export class QueueNode {
   readonly world = new World({ seed: 1, jobs });
   readonly pushed: QueuePush[] = [];
+  /** The types of the messages that the queue coordinators have received. */
+  readonly received: string[] = [];
   readonly #overrides: Partial<NodeInit>;
   readonly #responses = new Map<number, Message>();
   readonly #crashes: unknown[] = [];
@@ -76,6 +78,15 @@ export class QueueNode {
   wait(ms: number): void {
     this.world.clock.advance(ms);
     assert.deepEqual(this.#crashes, []);
+  }
+
+  crashCoordinator(queue: QueueRef): void {
+    const log = coordinatorOfScope(queue.name);
+    this.#system
+      .shard(log % SHARDS)
+      .router.cells.get(`queue-coordinator/${log}`)
+      ?.crashed(new Error('injected'), 'test');
+    this.#crashes.length = 0;
   }
 
   /** Ends the actor that sends the requests, as a closed connection does. */
@@ -213,10 +224,21 @@ export class QueueNode {
     const client: Kind = { make, supervision: fromLog, place: () => 0, begins: 'demand', mailboxMax: 1_000 };
     const noteCrash = ({ error }: { readonly error?: unknown }): void =>
       void (error instanceof Error && this.#crashes.push(error));
+    const tree = preloaded(composed(0).tree);
+    const coordinator = tree['queue-coordinator'] as Kind;
+    const observed: Kind['make'] = (...parameters) => {
+      const actor = coordinator.make(...parameters);
+      const receive = actor.receive.bind(actor);
+      actor.receive = (message: Message, from) => {
+        this.received.push(message.type);
+        receive(message as never, from);
+      };
+      return actor;
+    };
     const system = new InProcessShards({
       node: NODE,
       shards: SHARDS,
-      tree: { ...preloaded(composed(0).tree), client },
+      tree: { ...tree, client, 'queue-coordinator': { ...coordinator, make: observed } },
       init: null,
       compose: (shard) => ({ init: { ...(composed(shard).init as NodeInit), ...this.#overrides } }),
       arenaBytes: plan.arenaBytes,

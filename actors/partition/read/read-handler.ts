@@ -23,6 +23,7 @@ import type { Codecs } from '../../../src/model/batch-policy.ts';
 import { endOfEpoch, epochAt } from '../../../src/model/epoch-history.ts';
 import { type Fault, failed, fault, ok } from '../../../src/model/faults.ts';
 import { type Epoch, id, type Offset } from '../../../src/model/ids.ts';
+import type { Ticket } from '../../../src/model/message.ts';
 import type { StorageInit } from '../../journal/contract.ts';
 import { type Continuation, resume } from '../../messaging/continuation.ts';
 import type { PartitionIdentity, PartitionRequest, PartitionResponse, ReplicaProgress } from '../contract.ts';
@@ -135,10 +136,10 @@ export class ReadHandler {
   ): void {
     const { firstOffset: begin, highWatermark: end } = this.#log;
     const aborted = uncommitted ? NONE_ABORTED : (remoteAborted ?? this.#transactions.aborted(offset, read.next));
-    const width = this.#sequencer?.width ?? 1;
-    let result: typeof read & { aborted?: readonly Aborted[]; width?: number } = read;
+    const ticket = this.#sequencer?.issueIfWide();
+    let result: typeof read & { aborted?: readonly Aborted[]; ticket?: Ticket } = read;
     if (aborted.length > 0) result = { ...result, aborted };
-    if (width > 1) result = { ...result, width };
+    if (ticket !== undefined) result = { ...result, ticket };
     this.#reply(from, { type: 'records', request, begin, end, stable: this.#stable, ...result });
   }
 
@@ -219,7 +220,7 @@ export class ReadHandler {
   find(message: Request<'find'>, from: Address): void {
     const { request, at } = message;
     const seen = this.#readLimit(message);
-    const width = this.#sequencer?.width ?? 1;
+    const ticket = this.#sequencer?.issueIfWide();
     const found = (offset: Offset, timestamp: number): void => {
       const isSeen = offset < seen;
       this.#reply(from, {
@@ -228,7 +229,7 @@ export class ReadHandler {
         offset: isSeen ? offset : seen,
         timestamp: isSeen ? timestamp : -1,
         ...(this.#log.replicated && { epoch: this.#epochAt(Math.min(offset, seen)) }),
-        ...(width > 1 && { width }),
+        ...(ticket && { ticket }),
       });
     };
     const refuse = (problem: Fault): void => this.#refuse(from, request, problem);
@@ -239,11 +240,11 @@ export class ReadHandler {
     else this.#findTime(at, search);
   }
 
-  confirm(request: number, from: Address): void {
+  confirm({ request, committed }: Request<'confirm'>, from: Address): void {
     const { highWatermark: offset, epoch } = this.#log;
-    const sequencer = this.#sequencer;
-    const order = sequencer?.isActive && { width: sequencer.width, ticket: sequencer.issue() };
-    this.#reply(from, { type: 'found', request, offset, timestamp: -1, epoch, ...order });
+    if (committed !== undefined) this.#sequencer?.report(...committed);
+    const ticket = committed === undefined ? this.#sequencer?.issue() : undefined;
+    this.#reply(from, { type: 'found', request, offset, timestamp: -1, epoch, ...(ticket && { ticket }) });
   }
 
   epochEnd({ request, epoch: wanted }: Request<'epochEnd'>, from: Address): void {

@@ -11,6 +11,8 @@ export class Sequencer {
   readonly #log: PartitionLog;
   readonly #topic: TopicId;
   readonly #init: StorageInit;
+  readonly #since: number;
+  readonly #ends: number[] = [];
   #serial = 0;
 
   constructor(context: Context<never>, log: PartitionLog, topic: TopicId, init: StorageInit) {
@@ -18,24 +20,36 @@ export class Sequencer {
     this.#log = log;
     this.#topic = topic;
     this.#init = init;
+    this.#since = this.#nextSerial();
   }
 
-  get isActive(): boolean {
-    return isOrdered(this.#log.settings);
+  /** Undefined unless the topic is ordered and has several partitions, so that other replies carry nothing more. */
+  issueIfWide(): Ticket | undefined {
+    return this.#width > 1 ? this.issue() : undefined;
   }
 
-  /** The number of partitions that share an order. Tickets are valid only for these. */
-  get width(): number {
-    return this.isActive ? (this.#init.metadata?.topic(this.#topic)?.partitions.length ?? 1) : 1;
-  }
-
-  /**
-   * In a cluster, a leader that restarts has a new epoch. A standalone node counts its starts instead, and the serial
-   * follows the process's monotonic clock, so that it also rises across a restart of this actor or its shard.
-   */
-  issue(): Ticket {
+  /** Undefined unless the topic is ordered. In a cluster, a leader that restarts has a new epoch; a standalone node counts its starts. */
+  issue(): Ticket | undefined {
+    const width = this.#width;
+    if (width === 0) return undefined;
     const { replicated, epoch, highWatermark } = this.#log;
+    const ends = [highWatermark as number];
+    while (ends.length < width) ends.push(this.#ends[ends.length] ?? 0);
+    return { epoch: replicated ? epoch : this.#init.memoryEpoch, since: this.#since, serial: this.#nextSerial(), ends };
+  }
+
+  report(partition: number, end: number): void {
+    this.#ends[partition] = Math.max(this.#ends[partition] ?? 0, end);
+  }
+
+  /** The number of partitions that share an order. */
+  get #width(): number {
+    return isOrdered(this.#log.settings) ? (this.#init.metadata?.topic(this.#topic)?.partitions.length ?? 1) : 0;
+  }
+
+  /** Follows the process's monotonic clock, so that it also rises across a restart of this actor or its shard. */
+  #nextSerial(): number {
     this.#serial = Math.max(this.#serial + 1, Math.floor(1_000 * this.#context.monotonic()));
-    return { epoch: replicated ? epoch : this.#init.memoryEpoch, serial: this.#serial, offset: highWatermark };
+    return this.#serial;
   }
 }

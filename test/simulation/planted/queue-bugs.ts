@@ -70,4 +70,12 @@ export const queueBugs: readonly PlantedBug[] = [
     why: 'a message overtakes one whose partition is failing over',
     workload,
   },
+  {
+    name: 'queues: order confirms a batch without reporting its end',
+    file: 'actors/batcher/tickets.ts',
+    old: 'else this.#ask(sequencer, [this.#partition, end], then);',
+    planted: 'else then();',
+    why: 'readers do not wait for the partition',
+    workload,
+  },
 ];
