@@ -121,7 +121,6 @@ class MetadataCache implements Actor<Inbox> {
       case 'documentsWritten':
       case 'clusterChanged':
       case 'quorum':
-      case 'limits':
       case 'charged':
       case 'quotas':
       case 'defaults':

@@ -7,7 +7,7 @@ import type { NodeId, ProducerEpoch, ProducerId, TopicId } from '../../src/model
 import type { ClusterCommand, RequestedMove } from '../../src/model/metadata/cluster-commands.ts';
 import type { DocumentWrite } from '../../src/model/metadata/documents.ts';
 import type { SharedRecord } from '../../src/model/metadata/shared-metadata.ts';
-import type { Quota, QuotaChange, QuotaKind, QuotaLimits } from '../../src/model/quota.ts';
+import type { Quota, QuotaChange, QuotaKind } from '../../src/model/quota.ts';
 import type { ConfigTextChange, OwnSettings, Topic, TopicSettings } from '../../src/model/topic.ts';
 import type { AlteredDefaults, DefaultsChange } from '../../src/model/topic-defaults.ts';
 
@@ -58,8 +58,6 @@ export type CatalogRequest =
   | { readonly type: 'describeQuorum'; readonly request: number }
   /** → `producer` */
   | { readonly type: 'producer'; readonly request: number }
-  /** → `limits`: the quotas that apply to a client. */
-  | { readonly type: 'limits'; readonly request: number; readonly client: string }
   /** → `charged`. Records a client's usage, in bytes or ms. */
   | {
       readonly type: 'charge';
@@ -110,7 +108,6 @@ export type CatalogResponse =
       readonly producerId: ProducerId;
       readonly epoch: ProducerEpoch;
     }
-  | { readonly type: 'limits'; readonly request: number; readonly limits: QuotaLimits }
   /** The client must be throttled for `throttleMs`. */
   | { readonly type: 'charged'; readonly request: number; readonly throttleMs: number }
   | { readonly type: 'quotas'; readonly request: number; readonly quotas: readonly Quota[] }

@@ -16,7 +16,7 @@ import type { Topic } from '../../src/model/topic.ts';
 import type { CatalogRequest, CatalogResponse } from './contract.ts';
 import type { Publisher } from './publisher.ts';
 
-const QUERIES = ['limits', 'charge', 'quotas', 'defaults'] as const;
+const QUERIES = ['charge', 'quotas', 'defaults'] as const;
 
 export type ClientRequest = Exclude<CatalogRequest, { readonly type: 'subscribe' | 'applied' }>;
 /** Requests that any node answers from its own copy. */
@@ -36,23 +36,12 @@ export const isValidateOnly = (message: Mutation): boolean =>
 
 export function answerQuery({ quotas, defaults, shared }: Catalog, message: Query, monotonic: number): CatalogResponse {
   const { request } = message;
-  // Each live node enforces an equal share of a quota, so that no usage has to cross the network.
-  const nodes = Math.max(1, shared.cluster.members.filter(({ alive }) => alive).length);
   switch (message.type) {
-    case 'limits': {
-      const { client } = message;
-      const [produce, fetch] = [quotas.rateOf(client, 'produce'), quotas.rateOf(client, 'fetch')];
-      return {
-        type: 'limits',
-        request,
-        limits: { produce, fetch: fetch && Math.ceil(fetch / nodes), request: quotas.rateOf(client, 'request') },
-      };
-    }
     case 'charge':
       return {
         type: 'charged',
         request,
-        throttleMs: quotas.charge(message.client, message.kind, message.amount * nodes, monotonic),
+        throttleMs: quotas.charge(message.client, message.kind, message.amount * shared.quotaShares, monotonic),
       };
     case 'quotas':
       return { type: 'quotas', request, quotas: [...quotas.all()] };
@@ -121,7 +110,7 @@ export function stageRecord(
   const { nextPartition } = catalog;
   const inheriting: Topic[] = before ? [...catalog.topics()].filter((topic) => !before.has(topic)) : [];
   return (publisher) => {
-    if (record.type === 'cluster' || record.type === 'documents') publisher.publishShared(record);
+    if (record.type === 'cluster' || record.type === 'documents' || record.type === 'quota') publisher.publishShared(record);
     else if (removed !== undefined) publisher.publish('gone', removed, nextPartition);
     else publisher.publishAll(record.type === 'topic' ? [record.topic] : inheriting, nextPartition);
   };

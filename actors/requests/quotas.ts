@@ -1,29 +1,31 @@
 /**
- * Enforces client quotas on one connection. Usage is reported to the catalog, which sums it across connections and
- * returns the throttle time; clients without quotas report nothing. Request time counts only work in the connection
- * actor, not in partitions, coordinators or the socket.
+ * Enforces client quotas on one connection. Limits come from the shard's metadata. Usage is reported to the catalog,
+ * which sums it across connections and returns the throttle time; clients without quotas report nothing. Request time
+ * counts only work in the connection actor, not in the produce stage, partitions, coordinators or the socket.
  */
 import { failed } from '../../src/model/faults.ts';
+import type { Quotas } from '../../src/model/metadata/quotas.ts';
 import type { QuotaKind, QuotaLimits } from '../../src/model/quota.ts';
 import { USER_MARK } from '../../src/model/quota.ts';
 import type { AlterQuotaRequest, QuotasRequest } from '../../src/requests/request.ts';
 import { type CatalogRequest, type CatalogResponse, catalogAddress } from '../catalog/contract.ts';
 import { type Done, NO_HOLDS, RESPONSE_MS_MAX, type RequestContext, refuse } from './request-context.ts';
 
-type Limits = Extract<CatalogResponse, { readonly type: 'limits' }>;
 type Charged = Extract<CatalogResponse, { readonly type: 'charged' }>;
-type Quotas = Extract<CatalogResponse, { readonly type: 'quotas' }>;
+type Listed = Extract<CatalogResponse, { readonly type: 'quotas' }>;
 
-/** Refresh interval for the cached limits. */
-const LOOK_UP_MS = 1_000;
 const NONE: QuotaLimits = { produce: null, fetch: null, request: null };
 
 export class ClientQuotas {
   readonly #context: RequestContext;
-  #client: string | null = null;
-  #limits = NONE;
-  #lookUpAt = 0;
-  #refreshing = false;
+  /** The limits, and what they were derived from. */
+  #known: {
+    readonly quotas: Quotas;
+    readonly version: number;
+    readonly client: string;
+    readonly user: string | undefined;
+    readonly limits: QuotaLimits;
+  } | null = null;
   /** Processing time that has not been charged yet. */
   #spentMs = 0;
 
@@ -31,35 +33,19 @@ export class ClientQuotas {
     this.#context = context;
   }
 
-  /** The most recently fetched limits. */
   get limits(): QuotaLimits {
-    return this.#limits;
-  }
-
-  /** Called for each request; refreshes the limits if they are stale or the client id changed. */
-  lookUp(): void {
+    const { quotas } = this.#context.metadata;
+    if (quotas.isEmpty) return NONE;
+    const { version } = quotas;
     const client = this.#context.client();
-    if (client !== this.#client) {
-      this.#client = client;
-      // The old limits stay until the refresh, or alternating client ids would escape the user's quota.
-      this.#lookUpAt = 0;
-    }
-    const now = this.#context.monotonic();
-    if (now >= this.#lookUpAt && !this.#refreshing) this.#lookUp(now);
-  }
-
-  #lookUp(now: number): void {
-    this.#refreshing = true;
-    this.#lookUpAt = now + LOOK_UP_MS;
-    this.#context.tracker.ask<CatalogRequest, Limits>(
-      catalogAddress(this.#context.node),
-      (request) => ({ type: 'limits', request, client: this.#subject }),
-      (response) => {
-        this.#refreshing = false;
-        if (response.type === 'limits') this.#limits = response.limits;
-      },
-      now + RESPONSE_MS_MAX,
-    );
+    const user = this.#context.user?.();
+    const known = this.#known;
+    if (known?.quotas === quotas && known.version === version && known.client === client && known.user === user)
+      return known.limits;
+    const rate = (kind: QuotaKind): number | null => quotas.rateOf(this.#subject, kind);
+    const limits = { produce: rate('produce'), fetch: rate('fetch'), request: rate('request') };
+    this.#known = { quotas, version, client, user, limits };
+    return limits;
   }
 
   /** Runs `run` and counts its duration toward the request quota. */
@@ -73,7 +59,7 @@ export class ClientQuotas {
   settle(then: (throttleMs: number) => void): void {
     const spentMs = this.#spentMs;
     this.#spentMs = 0;
-    if (this.#limits.request === null) then(0);
+    if (this.limits.request === null) then(0);
     else this.charge('request', spentMs, then);
   }
 
@@ -84,7 +70,7 @@ export class ClientQuotas {
 
   /** Caps a response at one second's quota, because the client's other connections may fetch at the same time. */
   get fetchBytesMax(): number {
-    return this.#limits.fetch ?? Number.POSITIVE_INFINITY;
+    return Math.ceil((this.limits.fetch ?? Number.POSITIVE_INFINITY) / this.#context.metadata.quotaShares);
   }
 
   /** Charges usage, mutes the connection if needed, and passes the throttle time to `then`. */
@@ -123,7 +109,7 @@ export function quotaCall(context: RequestContext, request: QuotasRequest | Alte
 }
 
 function quotas(context: RequestContext, done: Done): void {
-  context.tracker.ask<CatalogRequest, Quotas>(
+  context.tracker.ask<CatalogRequest, Listed>(
     catalogAddress(context.node),
     (request) => ({ type: 'quotas', request }),
     (response) => {
@@ -135,7 +121,7 @@ function quotas(context: RequestContext, done: Done): void {
 }
 
 function alterQuota(context: RequestContext, { change, validateOnly }: AlterQuotaRequest, done: Done): void {
-  context.tracker.ask<CatalogRequest, Quotas>(
+  context.tracker.ask<CatalogRequest, Listed>(
     catalogAddress(context.node),
     (request) => ({ type: 'alterQuota', request, change, validateOnly }),
     (response) => {

@@ -136,7 +136,6 @@ export class Requests {
 
   /** Executes a request and takes ownership of `lease`, which pins its frame. */
   start(request: Request, lease: Lease | undefined, done: Done): void {
-    this.#quotas.lookUp();
     if (request.call === 'produce') {
       this.#produce(request, lease, done);
       return;

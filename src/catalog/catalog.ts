@@ -5,11 +5,11 @@
 
 import { assert, unreachable } from '../model/assert.ts';
 import { FIRST_USER_PARTITION, id, type PartitionId, type ProducerId, type TopicId } from '../model/ids.ts';
+import type { Quotas } from '../model/metadata/quotas.ts';
 import { SharedMetadata } from '../model/metadata/shared-metadata.ts';
 import { remoteLogsOf, TOPIC_DEFAULTS, type Topic } from '../model/topic.ts';
 import { type AlteredDefaults, applyDefaults, DEFAULTS_SCOPES, UNALTERED } from '../model/topic-defaults.ts';
 import { Usage } from '../model/usage.ts';
-import { Quotas } from './quotas.ts';
 import type { CatalogRecord } from './record.ts';
 
 /** Topic and producer ids start at 1, so that protocols can use 0 for "none". */
@@ -19,7 +19,6 @@ const FIRST_PRODUCER = 1;
 export class Catalog {
   readonly #topics = new Map<TopicId, Topic>();
   readonly #byName = new Map<string, Topic>();
-  readonly quotas = new Quotas();
   readonly shared = new SharedMetadata();
   /** What the topics of each user take. */
   readonly usage = { topics: new Usage(), partitions: new Usage(), remoteLogs: new Usage() };
@@ -42,6 +41,10 @@ export class Catalog {
 
   topicById(topic: TopicId): Topic | undefined {
     return this.#topics.get(topic);
+  }
+
+  get quotas(): Quotas {
+    return this.shared.quotas;
   }
 
   get topicCount(): number {
@@ -92,15 +95,13 @@ export class Catalog {
         this.#nextTopic = Math.max(this.#nextTopic, record.topic);
         this.#nextPartition = Math.max(this.#nextPartition, record.partition);
         break;
-      case 'quota':
-        this.quotas.put(record.quota);
-        break;
       case 'defaults':
         this.#defaults = { ...this.#defaults, [record.scope]: record.settings };
         for (const topic of this.#topics.values()) this.#put(applyDefaults(topic, record.changed ?? {}));
         break;
       case 'cluster':
       case 'documents':
+      case 'quota':
         this.shared.apply(record);
         break;
       case 'producers':
@@ -130,7 +131,6 @@ export class Catalog {
   *snapshot(): Generator<CatalogRecord> {
     yield { type: 'ids', topic: this.#nextTopic, partition: this.#nextPartition };
     yield { type: 'producers', next: this.#nextProducer };
-    for (const quota of this.quotas.all()) yield { type: 'quota', quota };
     for (const scope of DEFAULTS_SCOPES) yield { type: 'defaults', scope, settings: this.#defaults[scope] };
     for (const topic of this.#topics.values()) yield { type: 'topic', topic };
     yield* this.shared.snapshot();

@@ -5,7 +5,6 @@
 
 import type { TopicId } from '../model/ids.ts';
 import type { SharedRecord } from '../model/metadata/shared-metadata.ts';
-import type { Quota } from '../model/quota.ts';
 import type { Topic, TopicSettings } from '../model/topic.ts';
 import type { DefaultsScope } from '../model/topic-defaults.ts';
 
@@ -16,8 +15,6 @@ export type CatalogRecord =
   | { readonly type: 'topicGone'; readonly id: TopicId }
   /** The next unused ids. Written in snapshots, so that the ids of deleted topics are not reused. */
   | { readonly type: 'ids'; readonly topic: number; readonly partition: number }
-  /** Replaces a client's quota. A quota without limits removes it. */
-  | { readonly type: 'quota'; readonly quota: Quota }
   /**
    * Replaces all overridden topic defaults of one scope. `changed` holds the new values for topics that inherit them;
    * it is absent in snapshots and older logs.

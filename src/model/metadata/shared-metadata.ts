@@ -1,32 +1,42 @@
-/** The part of the metadata that actors read synchronously: the cluster state and the documents. */
+/** The part of the metadata that actors read synchronously: the cluster state, the documents and the quotas. */
 import { type Fault, fault } from '../faults.ts';
 import type { NodeId, PartitionId, TopicId } from '../ids.ts';
 import type { Topic } from '../topic.ts';
 import { type ClusterRecord, ClusterState } from './cluster.ts';
 import { Documents, type DocumentsRecord } from './documents.ts';
 import type { Impairment, Outage } from './health.ts';
+import { type QuotaRecord, Quotas } from './quotas.ts';
 
-export type SharedRecord = ClusterRecord | DocumentsRecord;
+export type SharedRecord = ClusterRecord | DocumentsRecord | QuotaRecord;
 
 export class SharedMetadata {
-  /** Both objects are replaced by {@link restore}, so read them from here each time. Empty on a standalone node. */
+  /** These objects are replaced by {@link restore}, so read them from here each time. Empty on a standalone node. */
   cluster = new ClusterState();
   documents = new Documents();
+  quotas = new Quotas();
+
+  /** Each live node enforces an equal share of a quota, so that no usage has to cross the network. */
+  get quotaShares(): number {
+    return Math.max(1, this.cluster.members.filter(({ alive }) => alive).length);
+  }
 
   apply(record: SharedRecord): void {
     if (record.type === 'cluster') this.cluster.apply(record);
-    else this.documents.apply(record);
+    else if (record.type === 'documents') this.documents.apply(record);
+    else this.quotas.put(record.quota);
   }
 
   restore(snapshot: Iterable<SharedRecord>): void {
     this.cluster = new ClusterState();
     this.documents = new Documents();
+    this.quotas = new Quotas();
     for (const record of snapshot) this.apply(record);
   }
 
   *snapshot(): Generator<SharedRecord> {
     yield* this.cluster.snapshot();
     yield* this.documents.snapshot();
+    for (const quota of this.quotas.all()) yield { type: 'quota', quota };
   }
 }
 

@@ -2,9 +2,9 @@
 import test from 'ava';
 import { Catalog } from '../../src/catalog/catalog.ts';
 import { decideQuota } from '../../src/catalog/decide.ts';
-import { Quotas } from '../../src/catalog/quotas.ts';
+import { Quotas } from '../../src/model/metadata/quotas.ts';
 import { DEBT_MS_MAX, QUOTAS_MAX, type QuotaChange, THROTTLE_MS_MAX } from '../../src/model/quota.ts';
-import { replayed } from './replayed.ts';
+import { replayed } from '../catalog/replayed.ts';
 
 test('a client quota overrides the default quota, separately for each kind', (t) => {
   const quotas = new Quotas();

@@ -1,8 +1,8 @@
 /**
- * Client quotas, enforced with a token bucket per client and quota kind. Quotas are persisted; usage is kept only in
- * memory.
+ * Client quotas, enforced with a token bucket per client and quota kind. Quotas are persisted and copied to every shard.
+ * Only the catalog counts usage, in memory.
  */
-import { DEBT_MS_MAX, QUOTAS_MAX, type Quota, type QuotaKind, THROTTLE_MS_MAX, USER_MARK } from '../model/quota.ts';
+import { DEBT_MS_MAX, QUOTAS_MAX, type Quota, type QuotaKind, THROTTLE_MS_MAX, USER_MARK } from '../quota.ts';
 
 /** Bucket capacity, expressed as time at the client's rate. */
 const BURST_MS = 250;
@@ -21,9 +21,21 @@ interface Bucket {
 
 const names = { produce: 'produceRate', fetch: 'fetchRate', request: 'requestPercentage' } as const;
 
+/** Replaces a client's quota. A quota without limits removes it. */
+export interface QuotaRecord {
+  readonly type: 'quota';
+  readonly quota: Quota;
+}
+
 export class Quotas {
+  /** Increases with every change. */
+  version = 0;
   readonly #quotas = new Map<string | null, Quota>();
   readonly #buckets = new Map<string, Bucket>();
+
+  get isEmpty(): boolean {
+    return this.#quotas.size === 0;
+  }
 
   get full(): boolean {
     return this.#quotas.size >= QUOTAS_MAX;
@@ -40,6 +52,7 @@ export class Quotas {
   /** Replaces the client's quota. A quota without limits removes the entry. */
   put(quota: Quota): void {
     const { client, ...bounds } = quota;
+    this.version++;
     if (Object.keys(bounds).length === 0) this.#quotas.delete(client);
     else this.#quotas.set(client, quota);
   }
