@@ -19,7 +19,7 @@ const dependencies: Dependencies = {
     const { runNode } = await import('./node.ts');
     const node = await runNode(checked);
     const { keepCompiled, tuneEngine } = await import('../runtime/threads/v8-tuning.ts');
-    tuneEngine(checked);
+    tuneEngine();
     keepCompiled();
     return node;
   },

@@ -12,19 +12,16 @@ const FLAGS = [
   // With hundreds of requests waiting for the disk, V8 takes request objects for long-lived and allocates them in the
   // old generation, where only a full collection frees them.
   '--no-allocation-site-pretenuring',
+  // By default, a small heap under load gets full collections back to back, which keep the helper threads busy. This lets
+  // it grow further between them, still within its limit.
+  '--heap-growing-percent=300',
 ] as const;
 
-/** These settings enable libraries that allocate a buffer for everything they receive. */
-const ALLOCATING = ['cluster.nats', 'tls.cert'] as const;
-
 /** Call after startup. Changing flags invalidates cached code, including Node's own, which would cost 20 ms. */
-export function tuneEngine(settings: Partial<Record<(typeof ALLOCATING)[number], string>> = {}): void {
+export function tuneEngine(): void {
   // V8 prints an error for an unknown flag, and Node 20 has no Maglev compiler.
   const hasMaglev = Number.parseInt(process.versions.node, 10) >= 22;
   for (const flag of FLAGS) if (hasMaglev || !flag.includes('maglev')) setFlagsFromString(flag);
-  // A stream of new buffers causes back-to-back full collections by default. This lets a heap grow further between
-  // them, still within its limit.
-  if (ALLOCATING.some((key) => settings[key])) setFlagsFromString('--heap-growing-percent=300');
 }
 
 /** Delay before the compile cache is flushed. All startup code has been compiled by then. */
