@@ -36,7 +36,7 @@ function forged(sequence: number): Uint8Array {
     durable: id(2),
     flags: 0,
   };
-  writeEntry(entry, 0, place, INDEX_SEED, crc32c);
+  writeEntry(entry, 0, place, INDEX_SEED);
   const writer = new GroupWriter(new Uint8Array(64 * KIB), crc32c);
   writer.begin(1);
   writer.copyIntoGroup(entry, body);

@@ -90,8 +90,7 @@ export function writeSegment(
   const segment = new Uint8Array(Math.ceil((end.position + end.length) / BLOCK_BYTES) * BLOCK_BYTES);
   for (const { entry, bytes: batch } of all) segment.set(batch, entry.position);
   const segmentIndex = new Uint8Array(indexed.length * ENTRY_BYTES);
-  for (const [index, { entry }] of indexed.entries())
-    writeEntry(segmentIndex, index * ENTRY_BYTES, entry, INDEX_SEED, crc32c);
+  for (const [index, { entry }] of indexed.entries()) writeEntry(segmentIndex, index * ENTRY_BYTES, entry, INDEX_SEED);
   folder.files.set(paths.segmentPath(first.partition, first.segment), segment);
   folder.files.set(paths.segmentIndexPath(first.partition, first.segment), segmentIndex);
   const { segment: base, maxTimestamp } = first;
@@ -105,7 +104,7 @@ export function groupOf(batches: readonly Placed[], sequence: number, number: nu
   writer.begin(batches.length);
   for (const { entry, bytes } of batches) {
     const plain = new Uint8Array(ENTRY_BYTES);
-    writeEntry(plain, 0, entry, INDEX_SEED, crc32c);
+    writeEntry(plain, 0, entry, INDEX_SEED);
     writer.copyIntoGroup(plain, (entry.flags & DIRECT_FLAG) === 0 ? bytes : null);
   }
   return writer.finish({ shard: 0, shards: 1, sequence, number, durable, continued: false }).slice();

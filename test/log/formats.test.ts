@@ -51,7 +51,7 @@ test('an entry is read back as it was written', (t) => {
   fc.assert(
     fc.property(entries, whole(2 ** 32 - 1), whole(100), (entry, seed, at) => {
       const bytes = new Uint8Array(at + ENTRY_BYTES);
-      writeEntry(bytes, at, entry, seed, crc32c);
+      writeEntry(bytes, at, entry, seed);
       t.true(isEntryValid(bytes, at, seed, crc32c));
       t.deepEqual(readEntry(bytes, at), entry);
     }),
@@ -62,7 +62,7 @@ test('an entry is read back as it was written', (t) => {
 test('an entry fails its checksum after any bit flip or with another seed', (t) => {
   const [entry] = fc.sample(entries, 1);
   const bytes = new Uint8Array(ENTRY_BYTES);
-  writeEntry(bytes, 0, entry as Entry, INDEX_SEED, crc32c);
+  writeEntry(bytes, 0, entry as Entry, INDEX_SEED);
   for (let bit = 0; bit < ENTRY_BYTES * 8; bit++) {
     bytes[bit >> 3] = (bytes[bit >> 3] as number) ^ (1 << (bit & 7));
     t.false(isEntryValid(bytes, 0, INDEX_SEED, crc32c));
@@ -83,7 +83,7 @@ function group(sizes: readonly (number | null)[]): { bytes: Uint8Array; bodies: 
     const fields = { partition: id(i), base: id(10), next: id(12), segment: id(0), position: 0, epoch: id(0) };
     const flags = body === null ? DIRECT_FLAG : 0;
     const rest = { length: body?.length ?? 100_000, maxTimestamp: -1, crc: 7, durable: id(3), flags };
-    writeEntry(bytes, 0, { ...fields, ...rest } as unknown as Entry, INDEX_SEED, crc32c);
+    writeEntry(bytes, 0, { ...fields, ...rest } as unknown as Entry, INDEX_SEED);
     writer.copyIntoGroup(bytes, body);
   }
   return { bytes: writer.finish(place).slice(), bodies };

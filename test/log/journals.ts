@@ -30,7 +30,7 @@ export function store(partition: number, base: number, rest: Partial<Store<strin
   const entry = new Uint8Array(ENTRY_BYTES);
   const place = { partition: id<PartitionId>(partition), base, next: base + 1, segment: 0, position: 0, durable: 0 };
   const fields = { ...place, length: body.length, epoch: 0, maxTimestamp: 1, crc: 0, flags: 0 };
-  writeEntry(entry, 0, fields as never, INDEX_SEED, crc32c);
+  writeEntry(entry, 0, fields as never, INDEX_SEED);
   const client = `client ${partition}`;
   return { partition: place.partition, era: 1, entry, body, memory: null, flushIntervalMs: 0, client, ...rest };
 }

@@ -156,7 +156,7 @@ export class PartitionRepair {
     // The first batch may begin before the log start offset.
     const from = Math.max(run.next, Math.min(range.start, readBaseOffset(range.bytes as Uint8Array))) as Offset;
     const batches = [...batchesOfRange(range, from, tools.crc32c)];
-    const packed = pack(batches, { partition, segment: run.segment.base, position: run.output.bytes }, tools.crc32c);
+    const packed = pack(batches, { partition, segment: run.segment.base, position: run.output.bytes });
     range.lease?.release();
     run.next = range.end;
     run.lacking = 0;

@@ -162,7 +162,7 @@ export function filterPiece(piece: FilterPiece, tools: CompactionTools): Filtere
   }
   return {
     bad,
-    ...pack(kept, piece, tools.crc32c),
+    ...pack(kept, piece),
     tombstonesUntil,
     removed,
     open: [...open],
@@ -290,7 +290,6 @@ function* batchesOf(bytes: Uint8Array): Generator<Uint8Array, void, undefined> {
 export function pack(
   batches: readonly Uint8Array[],
   { partition, segment, position }: Pick<FilterPiece, 'partition' | 'segment' | 'position'>,
-  crc32c: Crc32c,
 ): Pick<Filtered, 'bytes' | 'entries' | 'maxTimestamp'> {
   const bytes = new Uint8Array(batches.reduce((sum, batch) => sum + batch.length, 0));
   const entries = new Uint8Array(batches.length * ENTRY_BYTES);
@@ -312,7 +311,7 @@ export function pack(
       durable: readNextOffset(batch),
       flags: COMPACTED_FLAG,
     };
-    writeEntry(entries, index * ENTRY_BYTES, entry, INDEX_SEED, crc32c);
+    writeEntry(entries, index * ENTRY_BYTES, entry, INDEX_SEED);
     maxTimestamp = Math.max(maxTimestamp, entry.maxTimestamp);
     at += batch.length;
   }

@@ -24,7 +24,7 @@ import {
   readMagic,
 } from '../../model/batch.ts';
 import { readInt32, readInt64, readUint32, writeInt16, writeInt32, writeInt64 } from '../../model/bytes.ts';
-import type { Crc32c } from '../../model/crc.ts';
+import { type Crc32c, shortCrc32c } from '../../model/crc.ts';
 import type { Epoch, Offset, PartitionId } from '../../model/ids.ts';
 
 export const ENTRY_BYTES = 64;
@@ -61,7 +61,7 @@ export interface Entry {
 }
 
 /** Writes `entry` at `at`, with a checksum seeded by `seed`. */
-export function writeEntry(into: Uint8Array, at: number, entry: Entry, seed: number, crc32c: Crc32c): void {
+export function writeEntry(into: Uint8Array, at: number, entry: Entry, seed: number): void {
   writeInt64(into, at, entry.partition);
   if (entry.checkpoint !== undefined) writeInt16(into, at, entry.checkpoint);
   writeInt64(into, at + 8, entry.base);
@@ -73,12 +73,16 @@ export function writeEntry(into: Uint8Array, at: number, entry: Entry, seed: num
   writeInt32(into, at + 48, entry.next - entry.base - 1);
   writeInt32(into, at + 52, entry.epoch);
   writeInt32(into, at + 56, entry.crc);
-  sealEntry(into, at, seed, crc32c);
+  writeInt32(into, at + CHECKED_BYTES, shortCrc32c(into, at, at + CHECKED_BYTES, seed));
 }
 
-/** Recomputes the checksum with `seed`, to move an entry between the journal and a segment index. */
-export function sealEntry(bytes: Uint8Array, at: number, seed: number, crc32c: Crc32c): void {
-  writeInt32(bytes, at + CHECKED_BYTES, crc32c(bytes.subarray(at, at + CHECKED_BYTES), seed));
+const ZEROS = new Uint8Array(CHECKED_BYTES);
+
+/** Changes the checksums of a table of entries from {@link INDEX_SEED} to `seed`. A CRC is linear, so all change alike. */
+export function reseedEntries(bytes: Uint8Array, from: number, count: number, seed: number): void {
+  const change = shortCrc32c(ZEROS, 0, CHECKED_BYTES, seed) ^ shortCrc32c(ZEROS, 0, CHECKED_BYTES, INDEX_SEED);
+  for (let at = from + CHECKED_BYTES; at < from + count * ENTRY_BYTES; at += ENTRY_BYTES)
+    writeInt32(bytes, at, readInt32(bytes, at) ^ change);
 }
 
 /** Verifies the checksum of the entry at `at`. */

@@ -58,7 +58,7 @@ export class SegmentIndex {
       }
       const isGap = entry.base > next && (count < index || (entry.flags & COMPACTED_FLAG) === 0);
       if (isGap && prefix < 0) prefix = index;
-      if (isGap) this.#fill(count, index, next, entry, crc32c);
+      if (isGap) this.#fill(count, index, next, entry);
       if ((entry.flags & DAMAGED_FLAG) !== 0) this.damaged.push([entry.base, entry.next]);
       count = index + 1;
       next = entry.next;
@@ -71,11 +71,11 @@ export class SegmentIndex {
   }
 
   /** Replaces the corrupt entries [from, to) with empty placeholders that each span the whole lost range. */
-  #fill(from: number, to: number, base: Offset, successor: Entry, crc32c: Crc32c): void {
+  #fill(from: number, to: number, base: Offset, successor: Entry): void {
     this.damaged.push([base, successor.base]);
     for (let index = from; index < to; index++) {
       const lost = { ...successor, base, next: successor.base, length: 0, flags: DAMAGED_FLAG };
-      writeEntry(this.bytes, index * ENTRY_BYTES, lost, INDEX_SEED, crc32c);
+      writeEntry(this.bytes, index * ENTRY_BYTES, lost, INDEX_SEED);
     }
   }
 

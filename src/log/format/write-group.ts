@@ -15,7 +15,7 @@ import { readInt64, readUint32, writeInt32, writeInt64 } from '../../model/bytes
 import { copyBytes } from '../../model/copy.ts';
 import type { Crc32c } from '../../model/crc.ts';
 import { BLOCK_BYTES } from '../../model/limits.ts';
-import { DIRECT_FLAG, ENTRY_BYTES, isEntryValid, readEntryFlags, readEntryLength, sealEntry } from './entry.ts';
+import { DIRECT_FLAG, ENTRY_BYTES, isEntryValid, readEntryFlags, readEntryLength, reseedEntries } from './entry.ts';
 
 export const GROUP_MAGIC = 0x43424a31;
 export const GROUP_HEADER_BYTES = 64;
@@ -71,7 +71,7 @@ export class GroupWriter {
     this.#bodies = 0;
   }
 
-  /** Copies a batch from its chunk into the group. `body` is null for an entry with DIRECT_FLAG. */
+  /** Copies a batch from its chunk into the group. `entry` is checksummed for a segment index, and `body` is null if it has DIRECT_FLAG. */
   copyIntoGroup(entry: Uint8Array, body: Uint8Array | null): void {
     this.#memory.set(entry, GROUP_HEADER_BYTES + this.#count * ENTRY_BYTES);
     this.#count++;
@@ -84,7 +84,7 @@ export class GroupWriter {
   finish(place: Omit<GroupHeader, 'count' | 'bodyBytes'>): Uint8Array {
     const memory = this.#memory;
     const seed = groupSeed(place.sequence, place.number, this.#crc32c);
-    for (let i = 0; i < this.#count; i++) sealEntry(memory, GROUP_HEADER_BYTES + i * ENTRY_BYTES, seed, this.#crc32c);
+    reseedEntries(memory, GROUP_HEADER_BYTES, this.#count, seed);
     const tableEnd = GROUP_HEADER_BYTES + this.#count * ENTRY_BYTES;
     const mirror = tableEnd + this.#bodies;
     memory.copyWithin(mirror, GROUP_HEADER_BYTES, tableEnd);

@@ -5,7 +5,6 @@
 import { assert } from '../../model/assert.ts';
 import { stampBatch } from '../../model/batch.ts';
 import { copyBytes } from '../../model/copy.ts';
-import type { Crc32c } from '../../model/crc.ts';
 import type { Offset } from '../../model/ids.ts';
 import { BLOCK_BYTES } from '../../model/limits.ts';
 import {
@@ -35,8 +34,9 @@ export type LeaseMemory = (length: number) => Memory | null;
 export const floorBlock = (position: number): number => position - (position % BLOCK_BYTES);
 export const ceilBlock = (position: number): number => floorBlock(position + BLOCK_BYTES - 1);
 
-/** Initial capacity of the entry table, which doubles when full. */
-const ENTRIES_FIRST = 4;
+/** The entry table is sized for a chunk full of batches like its first, up to this many. It doubles when full. */
+const ENTRIES_EXPECTED_MAX = 64;
+const NO_ENTRIES = new Uint8Array(0);
 
 export class Chunk {
   readonly segment: Segment;
@@ -53,7 +53,7 @@ export class Chunk {
   count = 0;
   /** Set by truncation. An in-flight write may still read the removed bytes, so they must not be overwritten. */
   #isClosed = false;
-  entries = new Uint8Array(ENTRIES_FIRST * ENTRY_BYTES);
+  entries = NO_ENTRIES;
 
   /**
    * @param memory whole blocks, including a spare one for {@link copyOfLastBlock}.
@@ -97,24 +97,25 @@ export class Chunk {
   }
 
   /** Copies a batch in and sets its base offset and leader epoch. Any gap before `entry.position` is zeroed. */
-  copyIntoChunk(batch: Uint8Array, entry: Entry, crc32c: Crc32c): void {
+  copyIntoChunk(batch: Uint8Array, entry: Entry): void {
     const bytes = this.memory.bytes;
     const at = entry.position - this.start;
     assert(entry.position >= this.used && at + batch.length <= bytes.length, 'no room in the chunk');
     if (entry.position > this.used) bytes.fill(0, this.used - this.start, at);
     copyBytes(bytes, at, batch);
     if ((entry.flags & DAMAGED_FLAG) === 0) stampBatch(bytes, at, entry.base, entry.epoch);
-    this.note(entry, crc32c);
+    this.note(entry);
   }
 
   /** Adds the index entry of a batch whose bytes are already in place. */
-  note(entry: Entry, crc32c: Crc32c): void {
+  note(entry: Entry): void {
     if (this.entries.length === this.count * ENTRY_BYTES) {
-      const larger = new Uint8Array(2 * this.entries.length);
+      const expected = Math.min(Math.ceil(this.memory.bytes.length / entry.length), ENTRIES_EXPECTED_MAX);
+      const larger = new Uint8Array(Math.max(2 * this.count, expected, 1) * ENTRY_BYTES);
       larger.set(this.entries);
       this.entries = larger;
     }
-    writeEntry(this.entries, this.count * ENTRY_BYTES, entry, INDEX_SEED, crc32c);
+    writeEntry(this.entries, this.count * ENTRY_BYTES, entry, INDEX_SEED);
     this.count++;
     this.used = entry.position + entry.length;
     this.next = entry.next;
@@ -150,6 +151,8 @@ export class Chunk {
 
   /** Index of the first entry that ends after `offset`; `count` if there is none. */
   indexOf(offset: number): number {
+    // Most searches are for the newest batch.
+    if (this.count > 0 && offset === this.baseAt(this.count - 1)) return this.count - 1;
     return findEntry(this.entries, this.count, offset);
   }
 

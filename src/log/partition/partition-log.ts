@@ -193,7 +193,7 @@ export class PartitionLog {
 
   /** Copies a batch into `chunk` at the position in `entry`, and extends the log. */
   place(chunk: Chunk, batch: Uint8Array, entry: Entry): void {
-    chunk.copyIntoChunk(batch, entry, this.tools.crc32c);
+    chunk.copyIntoChunk(batch, entry);
     this.grow(chunk.segment, entry);
   }
 

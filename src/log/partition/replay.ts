@@ -255,7 +255,7 @@ export class Replay {
     const place = inPlace ? {} : { segment: segment.base, position: segment.bytes, length: 0 };
     const chunk = new Chunk(segment, NO_MEMORY, this.#log.logEndOffset, NO_MEMORY.bytes);
     const noted = { ...entry, ...place, flags };
-    chunk.note(noted, this.#log.tools.crc32c);
+    chunk.note(noted);
     this.#log.chunks.push(chunk);
     this.#log.grow(segment, noted);
     noteReplayed(segment, null, now);

@@ -55,7 +55,7 @@ function pieceOf(batches: readonly Uint8Array[]): { bytes: Uint8Array; entries: 
     const base = readBaseOffset(batch);
     const place = { partition: id(64), base, next: readNextOffset(batch), segment: id(0), position } as never as object;
     const about = { length: batch.length, epoch: 0, maxTimestamp: 0, crc: readCrc(batch), durable: 0, flags: 0 };
-    writeEntry(entries, index * ENTRY_BYTES, { ...place, ...about } as never, INDEX_SEED, crc32c);
+    writeEntry(entries, index * ENTRY_BYTES, { ...place, ...about } as never, INDEX_SEED);
     position += batch.length;
   }
   return { bytes: Uint8Array.from(Buffer.concat(batches)), entries };

@@ -11,11 +11,7 @@ const batches = fc.array(
   fc.uint8Array({ maxLength: 50 }).map((value): CheckpointBatch => {
     const builder = new BatchBuilder(256);
     builder.add(1, null, value);
-    const { entries, bytes } = pack(
-      [builder.finish(crc32c)],
-      { partition: id(64), segment: id(0), position: 0 },
-      crc32c,
-    );
+    const { entries, bytes } = pack([builder.finish(crc32c)], { partition: id(64), segment: id(0), position: 0 });
     return [entries, bytes];
   }),
   { maxLength: 4 },
