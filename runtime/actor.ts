@@ -23,9 +23,9 @@ import type {
 export interface Message {
   readonly type: string;
   /** Raw payload, sent after the msgpack-encoded fields. It lies inside `lease`, or else the receiver owns it. */
-  readonly bytes?: Uint8Array;
+  readonly bytes?: Uint8Array | undefined;
   /** The shared memory that holds `bytes`. Ownership passes to the receiver, which must release it exactly once. */
-  readonly lease?: Lease;
+  readonly lease?: Lease | undefined;
 }
 
 declare const inbox: unique symbol;
@@ -45,6 +45,8 @@ export interface Lease {
   retain(): Lease;
   /** @throws AssertionError when released twice. */
   release(): void;
+  /** Small leases share a slot. Each of them then also holds the others' bytes, so one message can carry them all. */
+  sharesSlot?(other: Lease): boolean;
 }
 
 export type Sent = 'sent' | 'full';
@@ -112,6 +114,13 @@ export interface Context<In extends Message = Message> {
    * an incarnation that has ended becomes a dead letter.
    */
   reply<Answer extends Message>(to: Address<never>, message: Answer): void;
+  /**
+   * Like `send` and `reply`, but an idle actor on this shard with an empty mailbox handles the message inside the call,
+   * which saves a later visit to its memory. Its `afterTurn` still runs later, and if it throws, only it crashes. The
+   * sender is not idle, so it is never re-entered, but the state that it shares with other actors must be consistent.
+   */
+  sendNow<To extends Message>(to: Address<To>, message: To): Sent;
+  replyNow<Answer extends Message>(to: Address<never>, message: Answer): void;
   /** After `send` returned `full`, delivers `message` to this actor when a retry may succeed. */
   whenWritable(to: Address<never>, message: In): void;
   /** Delivers `message` to this actor after at least `ms`. The timer is cancelled when the actor ends. */
@@ -205,7 +214,7 @@ export interface ActorNetwork<In extends Message> {
   close(listening: Listening, toMessage: (error: null) => In): void;
   /**
    * Takes ownership of the socket and starts reading. The handlers run in the socket's callback, outside `receive`.
-   * They must copy the chunk, and may call `lease`, pause the socket and {@link deliver} a message. If they throw, the
+   * They must copy the chunk, and may call `lease`, pause the socket, `send` and {@link deliver} a message. If they throw, the
    * actor crashes.
    */
   attach(socket: Socket, handlers: SocketHandlers): void;

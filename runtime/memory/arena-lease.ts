@@ -34,6 +34,10 @@ export class ArenaLease implements Lease {
     return another;
   }
 
+  sharesSlot(other: Lease): boolean {
+    return other instanceof ArenaLease && other.slot === this.slot && other.home === this.home;
+  }
+
   /** Transfers ownership of the lease. */
   moveTo(keeper: LeaseKeeper | null): void {
     this.#keeper?.forget(this);

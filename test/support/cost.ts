@@ -3,7 +3,10 @@ import { type NodeOptions, TestNode } from './node.ts';
 import { until } from './until.ts';
 
 export interface Cost {
+  /** Taken from mailboxes. */
   readonly messages: number;
+  /** Handled inside their senders' calls. */
+  readonly immediate: number;
   /** Allocated on the heaps of the worker threads. */
   readonly bytes: number;
 }
@@ -21,10 +24,14 @@ async function allocatedBytes(node: TestNode): Promise<number> {
   return Number(reports().at(-1));
 }
 
-async function actorMessages(node: TestNode): Promise<number> {
+async function actorMessages(node: TestNode): Promise<Omit<Cost, 'bytes'>> {
   const metrics = await (await fetch(`http://127.0.0.1:${node.adminPort}/metrics`)).text();
-  const counts = metrics.match(/(?<=^callboard_actor_messages_total\S* )\S+$/gm) ?? [];
-  return counts.reduce((sum, count) => sum + Number(count), 0);
+  const sum = (name: string): number =>
+    (metrics.match(new RegExp(`(?<=^callboard_${name}_total\\S* )\\S+$`, 'gm')) ?? []).reduce(
+      (all, one) => all + Number(one),
+      0,
+    );
+  return { messages: sum('actor_messages'), immediate: sum('actor_immediate_messages') };
 }
 
 /**
@@ -37,16 +44,18 @@ export async function costOf(
   load: () => Promise<unknown>,
   rounds = 4,
 ): Promise<Cost> {
-  let least: Cost = { messages: Number.POSITIVE_INFINITY, bytes: Number.POSITIVE_INFINITY };
+  const least = {
+    messages: Number.POSITIVE_INFINITY,
+    immediate: Number.POSITIVE_INFINITY,
+    bytes: Number.POSITIVE_INFINITY,
+  };
   for (let round = 0; round < rounds; round++) {
-    // Reading the metrics allocates, so it stays outside the interval in which the bytes are counted.
-    const before = { messages: await actorMessages(node), bytes: await allocatedBytes(node) };
+    // Reading the metrics allocates much, so it stays outside the span that is measured for bytes.
+    const before = { ...(await actorMessages(node)), bytes: await allocatedBytes(node) };
     await load();
-    const after = { bytes: await allocatedBytes(node), messages: await actorMessages(node) };
-    least = {
-      messages: Math.min(least.messages, (after.messages - before.messages) / operations),
-      bytes: Math.min(least.bytes, (after.bytes - before.bytes) / operations),
-    };
+    const after = { bytes: await allocatedBytes(node), ...(await actorMessages(node)) };
+    for (const key of ['messages', 'immediate', 'bytes'] as const)
+      least[key] = Math.min(least[key], (after[key] - before[key]) / operations);
   }
   return least;
 }

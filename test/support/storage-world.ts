@@ -13,7 +13,7 @@ import { PageCachePolicy } from '../../actors/partition/read/page-cache-policy.t
 import { ReadAheadBudget } from '../../actors/partition/read/read-ahead.ts';
 import { makePartition, PARTITION_DRAIN_RESTARTS } from '../../actors/partition.ts';
 import type { TransactionsRequest } from '../../actors/transactions/contract.ts';
-import type { Actor, Address, Context, Lease, Message, Supervision, Tree } from '../../runtime/actor.ts';
+import type { Actor, Address, Context, Message, Supervision, Tree } from '../../runtime/actor.ts';
 import { deadLetters } from '../../runtime/dead-letters.ts';
 import type { Logger } from '../../runtime/ports.ts';
 import type { CrashKind, SimulatedDisk } from '../../runtime/simulated/disk.ts';
@@ -62,7 +62,7 @@ export function records(bytes: Uint8Array): [number, string][] {
   return found;
 }
 
-type Heard = Message & { readonly request?: number; readonly lease?: Lease };
+type Heard = Message & { readonly request?: number };
 
 export class StorageWorld {
   readonly world: World;
@@ -248,12 +248,7 @@ export class StorageWorld {
     };
   }
 
-  #heard(message: {
-    readonly type: string;
-    readonly request?: number;
-    readonly lease?: Lease;
-    readonly bytes?: Uint8Array;
-  }): void {
+  #heard(message: Heard): void {
     if (message.request === undefined) return;
     const { lease, ...rest } = message;
     const copied = message.bytes === undefined ? rest : { ...rest, bytes: message.bytes.slice() };
