@@ -194,6 +194,7 @@ class JournalActor implements Actor<Inbox> {
     const journal = this.#journal;
     if (journal === null) return;
     const { outbox } = journal;
+    if (outbox.length === 0 && !this.#draining) return;
     // An effect can append further effects to the outbox.
     for (let next = 0; next < outbox.length; next++) this.#effect(journal, outbox[next] as JournalEffect<Address>);
     outbox.length = 0;
@@ -232,7 +233,7 @@ class JournalActor implements Actor<Inbox> {
         break;
       case 'stored': {
         const { era, upTo, durable } = effect;
-        this.#context.reply(effect.client, { type: 'stored', era, upTo, durable } as JournalResponse);
+        this.#context.replyNow(effect.client, { type: 'stored', era, upTo, durable } as JournalResponse);
         break;
       }
       case 'failed':

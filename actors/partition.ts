@@ -85,6 +85,8 @@ class PartitionActor implements Actor<Inbox> {
   readonly #replication: Replication | null;
   #replica: RunningReplica | null = null;
   #remote: PartitionRemote | null = null;
+  /** Every message of this turn was an `append`. */
+  #hasOnlyAppended = false;
   #drainRequested = false;
   /** After a crash, shutdown waits for recovery: acknowledged batches may not be durable yet. */
   #mustRecover = false;
@@ -102,6 +104,7 @@ class PartitionActor implements Actor<Inbox> {
   }
 
   receive(message: Inbox, from: Address): void {
+    if (message.type !== 'append') this.#hasOnlyAppended = false;
     if (this.#replication?.receive(message, from)) return;
     switch (message.type) {
       case 'resume':
@@ -151,8 +154,12 @@ class PartitionActor implements Actor<Inbox> {
     }
   }
 
+  /** Batches that have only gone to the journal need nothing more until it replies. */
   afterTurn(): void {
-    this.#advance();
+    const log = this.#log;
+    const awaitsJournal = this.#replication === null && log?.inMemory === false && log.direct.next === null;
+    if (!(this.#hasOnlyAppended && awaitsJournal)) this.#advance();
+    this.#hasOnlyAppended = true;
   }
 
   stopped(): void {
@@ -267,7 +274,7 @@ class PartitionActor implements Actor<Inbox> {
       tailBlockNeeded: () => readTailBlock(this.#context, log, reads.reader, () => appends.retryPending()),
     });
     const writer = new PartitionWriter(this.#context, log, flushing, () => producers, this.#init.pace, {
-      progressed: () => this.#advance(),
+      progressed: this.#progressed,
       failed: (error) => appends.abandon(error),
     });
     const reads = new ReadHandler(this.#context, log, producers.transactions, this.#identity, this.#init);
@@ -443,9 +450,11 @@ class PartitionActor implements Actor<Inbox> {
     if (parts.log.logStartOffset > logStartOffset) this.#replica?.advance();
     parts.writer.pump();
     parts.maintenance.completeTrims();
-    this.#claim.settle(parts.log, parts.flushing, parts.writer, () => this.#advance());
+    this.#claim.settle(parts.log, parts.flushing, parts.writer, this.#progressed);
     if (this.#drainRequested && this.#state !== 'listing') this.#drain(parts);
   }
+
+  readonly #progressed = (): void => this.#advance();
 
   /** Clean shutdown: flushes all data to segments, then marks the manifest clean. */
   #drain(parts: Parts): void {

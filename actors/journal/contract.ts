@@ -25,8 +25,8 @@ export type JournalRequest =
       readonly partition: PartitionId;
       readonly era: number;
       readonly entry: Uint8Array;
-      readonly bytes?: Uint8Array;
-      readonly lease?: Lease;
+      readonly bytes?: Uint8Array | undefined;
+      readonly lease?: Lease | undefined;
       readonly flushIntervalMs: number;
     }
   /** Replays the partition's batches → any number of `tail`, each acknowledged by `tailTaken`, then `recovered`. */

@@ -265,9 +265,9 @@ export class PartitionAppends {
       return;
     }
     this.#pending.placed();
-    const { chunk, index, entry } = placed.value;
+    const { chunk, entry } = placed.value;
     if (!isControl(message.bytes)) this.enqueued.add(entry.next - entry.base, message.bytes.length);
-    this.#producers.append(chunk.batchAt(index));
+    this.#producers.append(chunk.memory.bytes, entry.position - chunk.start);
     if (message.acks !== 'none') this.#waiters.placed(waiterOf(message, from, entry.base, entry.next));
     message.lease?.release();
     this.store();
@@ -298,7 +298,9 @@ export class PartitionAppends {
     }
     if (this.#blocked) return;
     const { chunks } = this.#log;
-    for (let at = chunks.findLastIndex(({ next }) => next <= this.#storedTo) + 1; at < chunks.length; at++) {
+    let at = chunks.length;
+    while (at > 0 && (chunks[at - 1] as Chunk).next > this.#storedTo) at--;
+    for (; at < chunks.length; at++) {
       const chunk = chunks[at] as Chunk;
       for (let index = chunk.indexOf(this.#storedTo); index < chunk.count; index++)
         if (!this.#storeOne(chunk, index)) return;
@@ -308,18 +310,14 @@ export class PartitionAppends {
   #storeOne(chunk: Chunk, index: number): boolean {
     const isDirect = (readEntryFlags(chunk.entries, index * ENTRY_BYTES) & DIRECT_FLAG) !== 0;
     const { durability, flushIntervalMs } = this.#log.settings;
-    const body = isDirect ? null : chunk.batchAt(index);
-    const needsFsync = durability === 'fsync' || (body !== null && isControl(body));
+    const bytes = isDirect ? undefined : chunk.batchAt(index);
+    const needsFsync = durability === 'fsync' || (bytes !== undefined && isControl(bytes));
     const { partition, writeEpoch: era } = this.#log;
     const within = needsFsync ? 0 : flushIntervalMs;
     const entry = chunk.entryBytes(index);
-    const lease = body === null ? null : chunk.memory.retain();
-    // Two literals, because an object spread would cost more than the send.
-    const message: JournalRequest =
-      body === null || lease === null
-        ? { type: 'store', partition, era, entry, flushIntervalMs: within }
-        : { type: 'store', partition, era, entry, flushIntervalMs: within, bytes: body, lease };
-    if (this.#context.send(this.#journal, message) === 'full') {
+    const lease = isDirect ? undefined : chunk.memory.retain();
+    const message: JournalRequest = { type: 'store', partition, era, entry, flushIntervalMs: within, bytes, lease };
+    if (this.#context.sendNow(this.#journal, message) === 'full') {
       lease?.release();
       this.#blocked = true;
       this.#context.whenWritable(

@@ -98,6 +98,7 @@ export class PartitionWriter {
 
   /** Starts the next operations, if any are ready. */
   pump(): void {
+    if (this.#flushing.isIdle) return;
     if (!this.#backingOff && !this.#isSyncing) this.#startSync();
     if (!this.#backingOff && !this.#isWriting) this.#startWrite();
   }

@@ -157,6 +157,14 @@ export class Flushing {
     this.#log.unwrite(segment);
   }
 
+  /** A quick test for the usual case, in which batches only gather in the active segment and there is no work. */
+  get isIdle(): boolean {
+    const { active, segments, direct } = this.#log;
+    if (this.#manifestDue || this.#failed !== null || this.#due.length > 0 || direct.syncedTo !== null) return false;
+    if (active === undefined || this.#wanted > active.indexedTo || this.#isOverdue(active)) return false;
+    return segments.length === 1 || isSealed(segments[segments.length - 2] as Segment);
+  }
+
   /** Returns the next segment write, or null. */
   nextWrite(): Work | null {
     // The manifest's clean flag must be cleared before the first write.
