@@ -1,5 +1,6 @@
 /**
- * Collects single messages from a shard's connections into batches. Kind `batcher`, keyed by shard, started on demand.
+ * Collects single messages from a shard's connections into batches, which it gives to the shard's produce stage. Kind
+ * `batcher`, keyed by shard, started on demand.
  * Lives on: every shard. View: the messages that are not committed yet.
  */
 
@@ -9,11 +10,13 @@ import type { Crc32c } from '../src/model/crc.ts';
 import { fault, ok, type Result } from '../src/model/faults.ts';
 import type { PartitionId } from '../src/model/ids.ts';
 import { MIB } from '../src/model/limits.ts';
-import { contentBytes, type NewMessage, type PublishOutcome } from '../src/model/message.ts';
+import { contentBytes, type NewMessage } from '../src/model/message.ts';
 import type { ShardMetadata } from '../src/model/metadata/shared-metadata.ts';
+import type { Topic } from '../src/model/topic.ts';
 import type { BatcherRequest, BatcherResponse, Intercepted } from './batcher/contract.ts';
 import { publishDelayed } from './batcher/delayed.ts';
-import { PartitionProducer, type Publication } from './batcher/partition-producer.ts';
+import { PartitionProducer } from './batcher/partition-producer.ts';
+import { Publication } from './batcher/publication.ts';
 import { BrokerClient } from './delivery/broker-client.ts';
 import { MessageInterceptor } from './plugins/message-interceptor.ts';
 import type { WithPlugins } from './plugins/shard-plugins.ts';
@@ -30,14 +33,6 @@ const MESSAGE_BYTES = 500;
 /** How long a message is retried; enough for a failover. */
 const TIMEOUT_MS = 20_000;
 
-interface Waiting {
-  readonly messages: readonly NewMessage[];
-  readonly interceptor: MessageInterceptor | undefined;
-  /** Receives each message after interception. */
-  readonly proceed: (index: number, result: Result<NewMessage>, now: number) => void;
-  lookedUp: boolean;
-}
-
 export function makeBatcher(context: Context, _key: string, init: unknown): Actor {
   return new Batcher(context, init as BatcherInit);
 }
@@ -47,8 +42,8 @@ class Batcher implements Actor {
   readonly #crc32c: Crc32c;
   readonly #producers = new Map<PartitionId, PartitionProducer>();
   readonly #unflushed = new Set<PartitionProducer>();
-  /** Requests wait here, in order, while a topic is looked up. */
-  readonly #waiting: Waiting[] = [];
+  /** Requests wait here, in order, until the end of the turn or of a topic lookup. */
+  #waiting: Publication[] = [];
   readonly #interceptors: Record<'clients' | 'plugins', MessageInterceptor> | undefined;
   #lookingUp = false;
   #pendingBytes = 0;
@@ -76,8 +71,10 @@ class Batcher implements Actor {
 
   afterTurn(): void {
     if (this.#client.topics.loaded && !this.#lookingUp && this.#waiting.length > 0) this.#admitWaiting();
-    for (const producer of this.#unflushed) producer.flush();
-    this.#unflushed.clear();
+    if (this.#unflushed.size > 0) {
+      for (const producer of this.#unflushed) producer.flush();
+      this.#unflushed.clear();
+    }
     this.#client.afterTurn();
   }
 
@@ -85,79 +82,102 @@ class Batcher implements Actor {
     return { partitions: this.#producers.size, pendingBytes: this.#pendingBytes };
   }
 
-  #accept({ request, messages, fromPlugin, interceptOnly }: BatcherRequest, from: Address): void {
-    const { context } = this.#client;
-    const interceptor = this.#interceptors?.[fromPlugin ? 'plugins' : 'clients'];
-    if (interceptOnly) {
-      const proceed = gather<Result<NewMessage>>(messages.length, (results) =>
-        context.reply<Intercepted>(from, { type: 'intercepted', request, results }),
-      );
-      this.#waiting.push({ messages, interceptor, proceed, lookedUp: false });
-      return;
-    }
-    const respond = (outcomes: readonly PublishOutcome[]): void =>
-      context.reply(from, { type: 'published', request, outcomes } satisfies BatcherResponse);
-    if (this.#pendingBytes >= PENDING_BYTES_MAX) {
-      const refusal = { fault: fault('OVERLOADED', 'too many published messages are waiting to be committed') };
-      respond(messages.map(() => refusal));
-      return;
-    }
-    const bytes = messages.reduce((sum, message) => sum + MESSAGE_BYTES + contentBytes(message), 0);
+  #accept(request: BatcherRequest, from: Address): void {
+    const { messages, interceptOnly } = request;
+    const isRefused = !interceptOnly && this.#pendingBytes >= PENDING_BYTES_MAX;
+    let bytes = 0;
+    if (!interceptOnly) for (const message of messages) bytes += MESSAGE_BYTES + contentBytes(message);
     this.#pendingBytes += bytes;
-    const settle = gather<PublishOutcome>(messages.length, (outcomes) => {
-      this.#pendingBytes -= bytes;
-      respond(outcomes);
-    });
-    const publication = { settle, deadline: context.monotonic() + TIMEOUT_MS };
-    const proceed: Waiting['proceed'] = (index, result, now) =>
-      result.ok ? this.#admit(publication, index, result.value, now) : settle(index, { fault: result.fault });
-    this.#waiting.push({ messages, interceptor, proceed, lookedUp: false });
+    const publication = new Publication(request, from, bytes, this.#published);
+    if (isRefused) {
+      const refusal = { fault: fault('OVERLOADED', 'too many published messages are waiting to be committed') };
+      for (const index of messages.keys()) publication.settle(index, refusal);
+    } else if (messages.length > 0 || interceptOnly) this.#waiting.push(publication);
+    if (messages.length === 0 && !interceptOnly) this.#published(publication);
   }
 
+  readonly #published = ({ from, request: { request }, outcomes, bytes }: Publication): void => {
+    this.#pendingBytes -= bytes;
+    this.#client.context.reply<BatcherResponse>(from, { type: 'published', request, outcomes });
+  };
+
   #admitWaiting(): void {
-    const { topics, context } = this.#client;
+    const { context } = this.#client;
     const now = context.now();
+    const deadline = context.monotonic() + TIMEOUT_MS;
+    const intercepts = this.#interceptors?.clients.active || this.#interceptors?.plugins.active;
     let admitted = 0;
     this.#turns++;
     for (const publication of this.#waiting) {
-      const unknown = publication.messages.find(({ topic }) => topics.get(topic) === undefined);
-      if (unknown !== undefined && !publication.lookedUp) {
-        publication.lookedUp = true;
-        this.#lookingUp = true;
-        topics.refresh(unknown.topic, () => {
-          this.#lookingUp = false;
-        });
-        break;
-      }
-      for (const [index, message] of publication.messages.entries()) this.#intercept(publication, index, message, now);
+      if (!publication.isLookedUp && this.#lookUpTopic(publication)) break;
+      publication.deadline = deadline;
+      const { messages, interceptOnly } = publication.request;
+      if (intercepts || interceptOnly) this.#intercept(publication, now);
+      else
+        for (let index = 0; index < messages.length; index++)
+          this.#admit(publication, index, messages[index] as NewMessage, now);
       admitted++;
     }
-    this.#waiting.splice(0, admitted);
+    this.#waiting = this.#waiting.slice(admitted);
     this.#interceptors?.clients.flush();
     this.#interceptors?.plugins.flush();
   }
 
-  #intercept({ interceptor, proceed }: Waiting, index: number, message: NewMessage, now: number): void {
-    const topic = interceptor?.active ? this.#client.topics.get(message.topic) : undefined;
-    if (topic !== undefined && interceptor?.applies(topic.id, topic.name))
-      interceptor.add(message, topic.name, (result) => proceed(index, result, now));
-    else proceed(index, ok(message), now);
+  /** Returns true if the publication must wait, because the batcher may not have heard of a new topic yet. */
+  #lookUpTopic(publication: Publication): boolean {
+    const { topics } = this.#client;
+    for (const { topic } of publication.request.messages) {
+      if (topics.get(topic) !== undefined) continue;
+      publication.isLookedUp = true;
+      this.#lookingUp = true;
+      topics.refresh(topic, () => {
+        this.#lookingUp = false;
+      });
+      return true;
+    }
+    return false;
+  }
+
+  #intercept(publication: Publication, now: number): void {
+    const { context, topics } = this.#client;
+    const { request, messages, fromPlugin, interceptOnly } = publication.request;
+    const interceptor = this.#interceptors?.[fromPlugin ? 'plugins' : 'clients'];
+    const proceed = interceptOnly
+      ? gather<Result<NewMessage>>(messages.length, (results) =>
+          context.reply<Intercepted>(publication.from, { type: 'intercepted', request, results }),
+        )
+      : (index: number, result: Result<NewMessage>): void =>
+          result.ok
+            ? this.#admit(publication, index, result.value, now)
+            : publication.settle(index, { fault: result.fault });
+    for (const [index, message] of messages.entries()) {
+      const topic = interceptor?.active ? topics.get(message.topic) : undefined;
+      if (topic !== undefined && interceptor?.applies(topic.id, topic.name))
+        interceptor.add(message, topic.name, (result) => proceed(index, result));
+      else proceed(index, ok(message));
+    }
   }
 
   #admit(publication: Publication, index: number, message: NewMessage, now: number): void {
-    const admitted = admit(message, this.#client.topics.get(message.topic), now, this.#turns);
+    const topic = this.#client.topics.get(message.topic);
+    const admitted = admit(message, topic, now, this.#turns);
     if ('code' in admitted) publication.settle(index, { fault: admitted });
-    else if (message.deliverAt !== undefined) {
-      const delayed = { ...message, ...admitted, deliverAt: message.deliverAt };
-      publishDelayed(this.#client, this.#crc32c, delayed, publication.deadline, (outcome) =>
-        publication.settle(index, outcome),
-      );
-    } else {
+    else if (message.deliverAt !== undefined)
+      this.#delay(publication, index, { ...message, ...admitted, deliverAt: message.deliverAt });
+    else {
       const { log, partition, timestamp, size } = admitted;
-      const producer = this.#producers.get(log) ?? new PartitionProducer(this.#client, this.#crc32c, log, partition);
-      this.#producers.set(log, producer);
-      producer.add({ publication, index, message, timestamp, size });
-      this.#unflushed.add(producer);
+      let producer = this.#producers.get(log);
+      if (producer === undefined) {
+        producer = new PartitionProducer(this.#client, this.#crc32c, (topic as Topic).id, log, partition);
+        this.#producers.set(log, producer);
+      }
+      if (producer.add({ publication, index, message, timestamp, size })) this.#unflushed.add(producer);
     }
+  }
+
+  #delay(publication: Publication, index: number, message: Parameters<typeof publishDelayed>[2]): void {
+    publishDelayed(this.#client, this.#crc32c, message, publication.deadline, (outcome) =>
+      publication.settle(index, outcome),
+    );
   }
 }

@@ -4,7 +4,7 @@
  * listener.
  * Lives on: the shard that accepted it. View: one client.
  */
-import type { Actor, Context, Drain, Lease, Timer } from '../runtime/actor.ts';
+import type { Actor, Context, Down, Drain, Lease, Timer } from '../runtime/actor.ts';
 import type { DiskError, Socket } from '../runtime/ports.ts';
 import { originOf } from '../src/model/access.ts';
 import { assert } from '../src/model/assert.ts';
@@ -13,21 +13,31 @@ import { FRAME_MS_MAX, HELLO_MS_MAX, IDLE_MS_MAX, WRITE_MS_MAX } from '../src/mo
 import { OUTAGES } from '../src/model/metadata/health.ts';
 import { NumberMap } from '../src/model/number-map.ts';
 import type { ProtocolSession, SessionAction } from '../src/protocols/session.ts';
-import type { Reply, Request } from '../src/requests/request.ts';
+import type { ControlRequest, Reply } from '../src/requests/request.ts';
 import type { FrameBudget } from './connection/frame-budget.ts';
-import { FrameReader, type FrameReaderMessage, FrameWatch } from './connection/frame-reader.ts';
+import {
+  type Frame,
+  type FrameOwner,
+  FrameReader,
+  type FrameReaderMessage,
+  FrameWatch,
+} from './connection/frame-reader.ts';
 import { Login, type LoginOwner } from './connection/login.ts';
+import { ConnectionProduces, type ProducesOwner } from './connection/produces.ts';
 import { ResponseWriter, type Writer } from './connection/response-writer.ts';
 import { CONNECTION_BYTES } from './heap-budget.ts';
 import { journalAddress } from './journal/contract.ts';
 import type { Continuation } from './messaging/continuation.ts';
+import { downFault } from './messaging/request-tracker.ts';
 import type { OutOfService } from './metadata-cache/contract.ts';
-import { type Done, NO_HOLDS } from './requests/request-context.ts';
+import type { Produced } from './produce/contract.ts';
+import { type Done, NO_HOLDS, refuse } from './requests/request-context.ts';
 import { type RequestServices, Requests, type RequestsMessage } from './requests/requests.ts';
 
 export type Inbox =
   | FrameReaderMessage
   | RequestsMessage
+  | Produced
   | Drain
   | OutOfService
   | Continuation
@@ -55,6 +65,7 @@ const ORPHANS_MS_MAX = 5_000;
 const IDLE_CHECK_MS = 5_000;
 /** How long a client that connects to a node out of service may stay, to learn the addresses of the other nodes. */
 const REFERRAL_MS = 2_000;
+const STOPPING = fault('SHUTTING_DOWN', 'the node is stopping');
 const NEVER = Number.POSITIVE_INFINITY;
 const TICK: Inbox = { type: 'tick' };
 
@@ -67,13 +78,13 @@ type State = 'open' | 'draining' | 'ending' | 'gone';
 /** The state of one request frame until its response is queued. */
 interface Exchange {
   readonly frameBytes: number;
-  /** Pins the frame's buffer. Absent for small frames and after ownership passed to the request. */
+  /** Pins the frame's buffer. Absent for small frames and once the request has started. */
   lease: Lease | undefined;
   /** Pins the buffers that the response refers to. */
   holds: readonly Lease[];
 }
 
-class Connection implements Actor<Inbox>, Writer, LoginOwner {
+class Connection implements Actor<Inbox>, Writer, LoginOwner, FrameOwner, ProducesOwner {
   readonly #context: Context<Inbox>;
   readonly #socket: Socket;
   readonly #session: ProtocolSession;
@@ -84,6 +95,10 @@ class Connection implements Actor<Inbox>, Writer, LoginOwner {
   #requests: Requests | null = null;
   /** Request numbering survives idle periods, so that a late reply cannot match a newer request. */
   #lastRequest = 0;
+  /** Created lazily and freed when idle. */
+  #produces: ConnectionProduces | null = null;
+  /** Frames of a serial protocol that wait for earlier responses. */
+  #waiting: Frame[] | null = null;
   readonly #writer: ResponseWriter;
   readonly #reader: FrameReader;
   #state: State = 'open';
@@ -105,7 +120,7 @@ class Connection implements Actor<Inbox>, Writer, LoginOwner {
   #idle = false;
   readonly #frameWatch = new FrameWatch();
   #writeAt = NEVER;
-  #writeTimeoutMs = WRITE_MS_MAX;
+  #isStopping = false;
   #endAt = NEVER;
   /** End of quota throttling; no frames are read before it. */
   #muteEndsAt = NEVER;
@@ -120,7 +135,7 @@ class Connection implements Actor<Inbox>, Writer, LoginOwner {
     if (this.#login !== undefined) session.useAccess?.(this.#login);
     this.#openedAt = context.now();
     this.#idleCheckAt = context.monotonic() + HELLO_MS_MAX;
-    this.#reader = new FrameReader(context, socket, session, frameBudget, this.#writer);
+    this.#reader = new FrameReader(context, socket, session, frameBudget, this.#writer, this);
     context.network.attach(socket, this.#reader);
     const outage = services.metadata?.outage;
     if (outage && session.leavesOnOutage) context.after(REFERRAL_MS, { type: 'outOfService', outage });
@@ -128,14 +143,25 @@ class Connection implements Actor<Inbox>, Writer, LoginOwner {
   }
 
   receive(message: Inbox): void {
-    if (this.#requests?.counted === true) this.#requests.timed(() => this.#receive(message));
+    if (this.throttle?.counted) this.#receiveTimed(message);
     else this.#receive(message);
+  }
+
+  #receiveTimed(message: Inbox): void {
+    this.#requests?.timed(() => this.#receive(message));
   }
 
   #receive(message: Inbox): void {
     switch (message.type) {
       case 'frame':
-        this.#frame(message.bytes, message.lease);
+        this.#frame(message);
+        break;
+      case 'produced':
+        this.#produces?.produced(message);
+        break;
+      case 'down':
+        if (message.address.name.startsWith('produce/')) this.#stageDown(message);
+        else this.#requests?.receive(message);
         break;
       case 'broken':
         this.#endWithError(message.fault, this.#session.refuse(Uint8Array.from(message.head), message.fault));
@@ -183,10 +209,12 @@ class Connection implements Actor<Inbox>, Writer, LoginOwner {
 
   /** Flushes responses, advances shutdown and resumes reading. */
   afterTurn(): void {
+    this.#produces?.respond();
+    if (this.#waiting !== null) this.#startWaitingTimed(this.#waiting);
     if (this.#writer.tryFlush(this.#socket)) this.#written(null);
     this.#writer.flush();
     if (this.#state === 'gone') {
-      if (this.#inFlight === 0 && !this.#writer.writing) this.#context.stop();
+      if (this.#isFinished && !this.#writer.writing) this.#context.stop();
     } else if (this.#state !== 'open') this.#finish();
     this.#reader.resume();
     this.#arm();
@@ -200,7 +228,12 @@ class Connection implements Actor<Inbox>, Writer, LoginOwner {
   }
 
   get #inFlight(): number {
-    return this.#exchanges?.size ?? 0;
+    return this.#reader.inFlight;
+  }
+
+  /** A shutdown does not wait for requests that get no response. The produce stage outlives the connection. */
+  get #isFinished(): boolean {
+    return this.#inFlight === (this.#isStopping ? (this.#produces?.silent ?? 0) : 0);
   }
 
   inspect(): unknown {
@@ -230,16 +263,50 @@ class Connection implements Actor<Inbox>, Writer, LoginOwner {
     this.#context.after(BUDGET_RETRY_MS, { type: 'retry' });
   }
 
-  #frame(bytes: Uint8Array, lease: Lease | undefined): void {
-    if (this.#state === 'ending' || this.#state === 'gone') {
-      lease?.release();
-      this.#reader.finished(bytes.length);
-      return;
+  /** Runs in the socket's callback. A produce request that nothing precedes needs no turn of this actor to start. */
+  startsAtOnce(bytes: Uint8Array, lease: Lease | undefined): boolean {
+    const started = (this.#produces?.inFlight ?? 0) + (this.#session.isSerial ? 0 : (this.#exchanges?.size ?? 0));
+    if (this.#reader.inFlight > started || !this.#session.isProduce(bytes) || this.throttle?.counted) return false;
+    this.#produce(bytes, lease);
+    return true;
+  }
+
+  #frame(frame: Frame): void {
+    if (this.#state === 'gone') this.#drop(frame);
+    else if (this.#waiting !== null) this.#waiting.push(frame);
+    else if (!this.#start(frame)) this.#waiting = [frame];
+  }
+
+  #startWaitingTimed(waiting: Frame[]): void {
+    if (this.throttle?.counted) this.#requests?.timed(() => this.#startWaiting(waiting));
+    else this.#startWaiting(waiting);
+  }
+
+  #startWaiting(waiting: Frame[]): void {
+    while (waiting[0] !== undefined && this.#start(waiting[0])) waiting.shift();
+    if (waiting.length === 0) this.#waiting = null;
+  }
+
+  /** Returns false if the frame must wait for earlier responses. */
+  #start(frame: Frame): boolean {
+    const { bytes, lease } = frame;
+    const { isSerial } = this.#session;
+    if (this.#state === 'ending') this.#drop(frame);
+    else if (isSerial && this.#exchanges?.size) return false;
+    else if (this.#session.isProduce(bytes)) this.#produce(bytes, lease);
+    else if (isSerial && this.#produces?.inFlight) return false;
+    else {
+      const number = ++this.#lastFrame;
+      this.#exchanges ??= new NumberMap();
+      this.#exchanges.set(number, { frameBytes: bytes.length, lease, holds: NO_HOLDS });
+      this.#performAll(this.#session.take(bytes, number, this.throttle?.counted === true));
     }
-    const number = ++this.#lastFrame;
-    this.#exchanges ??= new NumberMap();
-    this.#exchanges.set(number, { frameBytes: bytes.length, lease, holds: NO_HOLDS });
-    this.#performAll(this.#session.take(bytes, number, this.#requests?.counted === true));
+    return true;
+  }
+
+  #drop({ bytes, lease }: Frame): void {
+    lease?.release();
+    this.#reader.finished(bytes.length);
   }
 
   #performAll(actions: readonly SessionAction[]): void {
@@ -260,17 +327,17 @@ class Connection implements Actor<Inbox>, Writer, LoginOwner {
     }
     this.#exchanges?.take(action.frame);
     // Many clients stay idle for a long time after the handshake.
-    if (this.#requests === null && this.#inFlight === 0) this.#exchanges = null;
+    if (this.#requests === null && this.#exchanges?.size === 0) this.#exchanges = null;
     exchange.lease?.release();
     this.#reader.finished(exchange.frameBytes);
     if (action.type === 'end') this.#endWithError(action.fault, action.views);
     else if (action.views.length > 0) this.#writer.send(action.views, exchange.holds);
     else assert(exchange.holds.length === 0, 'an empty response must not hold buffers');
-    if (!this.#session.reportsThrottle) this.#requests?.settle();
+    if (!this.#session.reportsThrottle) this.throttle?.settle();
   }
 
-  #dispatch(exchange: Exchange, { frame, ask, request, last }: SessionAction & { readonly type: 'ask' }): void {
-    assert(last || request.call !== 'produce', 'a produce request must be the last user of its frame');
+  #dispatch(exchange: Exchange, { frame, ask, request }: SessionAction & { readonly type: 'ask' }): void {
+    assert(request.call !== 'produce', 'a produce request must go to the produce stage');
     const { call } = request;
     const startedAt = this.#context.monotonic();
     this.#services.meter?.started(request);
@@ -280,20 +347,51 @@ class Connection implements Actor<Inbox>, Writer, LoginOwner {
       if (holds.length > 0) exchange.holds = exchange.holds.length === 0 ? holds : [...exchange.holds, ...holds];
       this.#performAll(this.#session.reply(frame, ask, reply));
     };
+    exchange.lease?.release();
+    exchange.lease = undefined;
     if (this.#state === 'draining') {
-      reply({ call: 'refused', fault: fault('SHUTTING_DOWN', 'the node is stopping') }, NO_HOLDS);
+      refuse(reply, STOPPING);
       return;
     }
-    if (request.call !== 'throttle') this.#context.count('requests', 1);
-    const lease = last ? exchange.lease : undefined;
-    if (last) exchange.lease = undefined;
-    if (this.#login === undefined) this.execute(request, lease, reply);
-    else this.#login.start(request, lease, reply);
+    if (call !== 'throttle') this.#context.count('requests', 1);
+    if (this.#login === undefined) this.execute(request, reply);
+    else this.#login.start(request, reply);
   }
 
-  execute(request: Request, lease: Lease | undefined, done: Done): void {
+  execute(request: ControlRequest, done: Done): void {
     this.#requests ??= this.#makeRequests();
-    this.#requests.start(request, lease, done);
+    this.#requests.start(request, done);
+  }
+
+  #produce(bytes: Uint8Array, lease: Lease | undefined): void {
+    const call = this.#session.produce(bytes);
+    const producer = call.request === null ? undefined : this.#login?.producer();
+    this.#produces ??= new ConnectionProduces(this.#context, this.#session, this.#services, this);
+    if (this.#state === 'draining') this.#produces.refuse(call, bytes.length, lease, STOPPING, false);
+    else if (producer && 'code' in producer) this.#produces.refuse(call, bytes.length, lease, producer, true);
+    else this.#produces.submit(call, bytes.length, lease, producer);
+  }
+
+  /** The outcome of the requests that the stage had is unknown, as it is for a client whose connection closes. */
+  #stageDown(message: Down): void {
+    this.#produces?.respond();
+    if (this.#produces?.inFlight) this.disconnect(downFault(message));
+    this.#produces?.close();
+    this.#produces = null;
+  }
+
+  get throttle(): Requests | null {
+    if (this.#services.metadata?.quotas.isEmpty !== false) return null;
+    this.#requests ??= this.#makeRequests();
+    return this.#requests;
+  }
+
+  finished(frameBytes: number): void {
+    this.#reader.finished(frameBytes);
+  }
+
+  respond(views: readonly Uint8Array[]): void {
+    if (this.#state !== 'ending') this.#writer.sendTransient(this.#socket, views);
   }
 
   disconnect(reason: Fault): void {
@@ -311,20 +409,22 @@ class Connection implements Actor<Inbox>, Writer, LoginOwner {
       client: () => this.#session.client,
       unsentBytes: () => this.#writer.bytes,
       mute: (ms) => this.#mute(ms),
-      end: (why) => this.#endWithError(why, []),
     });
   }
 
   /** Starts a socket write and its timeout. */
   write(views: readonly Uint8Array[]): void {
-    this.#writeAt = Math.min(this.#writeAt, this.#context.monotonic() + this.#writeTimeoutMs);
+    this.#writeAt = Math.min(
+      this.#writeAt,
+      this.#context.monotonic() + (this.#isStopping ? LINGER_MS_MAX : WRITE_MS_MAX),
+    );
     this.#context.network.write(this.#socket, views, (error) => ({ type: 'written', error }));
   }
 
   #written(error: DiskError | null): void {
     if (error !== null) this.#writer.close();
     this.#writer.written();
-    if (this.#writeTimeoutMs === WRITE_MS_MAX || this.#writer.bytes === 0) this.#writeAt = NEVER;
+    if (!this.#isStopping || this.#writer.bytes === 0) this.#writeAt = NEVER;
     this.#requests?.written();
   }
 
@@ -346,7 +446,7 @@ class Connection implements Actor<Inbox>, Writer, LoginOwner {
   #drain(): void {
     // All remaining writes share one short timeout, so that a slow client cannot use up the shutdown time that storage
     // needs.
-    this.#writeTimeoutMs = LINGER_MS_MAX;
+    this.#isStopping = true;
     if (this.#writer.writing) this.#writeAt = Math.min(this.#writeAt, this.#context.monotonic() + LINGER_MS_MAX);
     if (this.#state !== 'open') return;
     this.#state = 'draining';
@@ -370,7 +470,7 @@ class Connection implements Actor<Inbox>, Writer, LoginOwner {
 
   /** Half-closes the socket once all responses are written. */
   #finish(): void {
-    const answered = this.#state === 'ending' || this.#inFlight === 0;
+    const answered = this.#state === 'ending' || this.#isFinished;
     if (this.#finished || !answered || this.#writer.bytes > 0 || this.#writer.writing) return;
     this.#finished = true;
     this.#writer.close();
@@ -428,6 +528,8 @@ class Connection implements Actor<Inbox>, Writer, LoginOwner {
   #freeCaches(): void {
     this.#exchanges = null;
     this.#session.rest();
+    this.#produces?.close();
+    this.#produces = null;
     if (this.#requests?.idle !== true) return;
     this.#lastRequest = this.#requests.end();
     this.#requests = null;

@@ -14,7 +14,7 @@ import {
   type MonitorResults,
   SLOW_CLIENT_BYTES,
 } from '../src/requests/monitoring.ts';
-import type { ReplyOf, Request } from '../src/requests/request.ts';
+import type { ControlRequest, ReplyOf } from '../src/requests/request.ts';
 import type { ListenerInit } from './listener.ts';
 import { Requests, type RequestsMessage } from './requests/requests.ts';
 
@@ -44,7 +44,6 @@ class Monitor implements Actor<Inbox> {
       client: () => 'callboard-monitor',
       unsentBytes: () => 0,
       mute: () => {},
-      end: () => context.stop(),
     });
   }
 
@@ -69,9 +68,9 @@ class Monitor implements Actor<Inbox> {
   #query({ request, query }: Query, from: Address): void {
     const respond = (result: unknown): void => this.#context.reply(from, { type: 'monitored', request, result });
     const refuse = (fault: Fault): void => this.#context.reply(from, { type: 'refused', request, fault });
-    const call = <R extends Request>(call: R, resultOf: (reply: ReplyOf<R['call']>) => unknown): void => {
+    const call = <R extends ControlRequest>(call: R, resultOf: (reply: ReplyOf<R['call']>) => unknown): void => {
       this.#pending++;
-      this.#requests.start(call, undefined, (reply) => {
+      this.#requests.start(call, (reply) => {
         this.#pending--;
         if (reply?.call === 'refused') refuse(reply.fault);
         else respond(resultOf(reply as ReplyOf<R['call']>));

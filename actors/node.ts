@@ -17,6 +17,7 @@ import { makeLookup } from './lookup.ts';
 import { type MetadataCacheInit, makeMetadataCache } from './metadata-cache.ts';
 import { makePartition, PARTITION_DRAIN_RESTARTS } from './partition.ts';
 import { pluginGateway } from './plugins/gateway.ts';
+import { makeProduceStage, type ProduceInit } from './produce.ts';
 import type { QueueCoordinatorInit } from './queue-coordinator/engine.ts';
 import type { SchedulerInit } from './scheduler.ts';
 import { makeShardStatus } from './shard-status.ts';
@@ -29,6 +30,7 @@ export type NodeInit = CatalogInit &
   CoordinatorInit &
   MetadataCacheInit &
   ListenerInit &
+  ProduceInit &
   QueueCoordinatorInit &
   SchedulerInit &
   StorageInit &
@@ -92,6 +94,15 @@ const queueKinds = (lazy: LazyKinds): Tree => ({
   starter: { make: makeStarter, supervision: fromLog, place: () => 0, begins: 'start', mailboxMax: 16, stops: 0 },
 });
 
+/** Its mailbox needs no limit of its own, because every sender limits the requests that it has in flight. */
+export const produceStage: Kind = {
+  make: makeProduceStage,
+  supervision: fromLog,
+  place: onShardOfKey,
+  begins: 'demand',
+  mailboxMax: Number.POSITIVE_INFINITY,
+};
+
 const connection: Kind = { make: makeConnection, supervision: oneClient, begins: 'spawn', mailboxMax: 1_024, stops: 1 };
 
 /**
@@ -119,6 +130,7 @@ export function nodeTree(
       mailboxMax: 65_536,
       stops: 9,
     },
+    produce: produceStage,
     janitor: {
       make: makeJanitor,
       supervision: fromLog,

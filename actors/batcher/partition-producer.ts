@@ -2,30 +2,35 @@
  * The batcher's idempotent producer for one partition. One batch is in flight, and the messages that arrive meanwhile
  * form the next, so a retry neither duplicates nor reorders.
  */
+
+import type { Address } from '../../runtime/actor.ts';
 import { countFitting } from '../../src/delivery/admission.ts';
 import { SEQUENCE_MAX, stampProducer } from '../../src/model/batch.ts';
 import { BatchBuilder } from '../../src/model/batch-builder.ts';
-import { batchPolicyOf, type PreparedBatch, stampTime } from '../../src/model/batch-policy.ts';
+import { copyBytes } from '../../src/model/copy.ts';
 import type { Crc32c } from '../../src/model/crc.ts';
-import type { Fault, Result } from '../../src/model/faults.ts';
-import { id, type Offset, type PartitionId, type PartitionIndex, type ProducerId } from '../../src/model/ids.ts';
+import { type Fault, fault } from '../../src/model/faults.ts';
+import {
+  id,
+  type Offset,
+  type PartitionId,
+  type PartitionIndex,
+  type ProducerId,
+  type TopicId,
+} from '../../src/model/ids.ts';
 import { KIB } from '../../src/model/limits.ts';
-import type { MessageContent, PublishOutcome } from '../../src/model/message.ts';
+import type { MessageContent } from '../../src/model/message.ts';
 import { isUsable } from '../../src/model/metadata/health.ts';
 import { isAlive } from '../../src/model/metadata/replicas.ts';
 import type { RecordHeader } from '../../src/model/record.ts';
-import { TOPIC_DEFAULTS, type TopicSettings } from '../../src/model/topic.ts';
+import { TOPIC_DEFAULTS } from '../../src/model/topic.ts';
+import type { ProduceReply, RefusedReply } from '../../src/requests/request.ts';
 import { type CatalogRequest, type CatalogResponse, catalogAddress } from '../catalog/contract.ts';
 import { type BrokerClient, RETRY_MS } from '../delivery/broker-client.ts';
-import { resume } from '../messaging/continuation.ts';
+import { type Produce, type Produced, produceAddress } from '../produce/contract.ts';
+import { ProduceSource } from '../produce/source.ts';
+import type { Publication } from './publication.ts';
 import { Tickets } from './tickets.ts';
-
-/** One `publish` request. */
-export interface Publication {
-  /** Monotonic ms. */
-  readonly deadline: number;
-  settle(index: number, outcome: PublishOutcome): void;
-}
 
 interface Pending {
   readonly publication: Publication;
@@ -36,6 +41,7 @@ interface Pending {
 }
 
 const BATCH_BYTES = 512 * KIB;
+const ATTEMPT_MS = 10_000;
 const EPOCH_MAX = 0x7fff;
 /** An oversized message gets its own builder, so that this one's buffer stays small. */
 const sharedBuilder = new BatchBuilder();
@@ -43,6 +49,9 @@ const sharedBuilder = new BatchBuilder();
 export class PartitionProducer {
   readonly #client: BrokerClient;
   readonly #crc32c: Crc32c;
+  readonly #stage: Address<Produce>;
+  readonly #source = new ProduceSource('broker');
+  readonly #topic: TopicId;
   readonly #log: PartitionId;
   readonly #partition: PartitionIndex;
   readonly #tickets: Tickets;
@@ -52,27 +61,29 @@ export class PartitionProducer {
   #epoch = 0;
   #sequence = 0;
 
-  constructor(client: BrokerClient, crc32c: Crc32c, log: PartitionId, partition: PartitionIndex) {
+  constructor(client: BrokerClient, crc32c: Crc32c, topic: TopicId, log: PartitionId, partition: PartitionIndex) {
     this.#client = client;
     this.#crc32c = crc32c;
+    this.#stage = produceAddress(client.context.node, client.context.shard);
+    this.#topic = topic;
     this.#log = log;
     this.#partition = partition;
     this.#tickets = new Tickets(client, log, partition);
   }
 
-  add(pending: Pending): void {
-    this.#queued.push(pending);
+  /** Returns true if this is the first message of the next batch. */
+  add(pending: Pending): boolean {
+    return this.#queued.push(pending) === 1;
   }
 
   flush(): void {
     if (this.#queued.length === 0 || this.#inFlight.length > 0) return;
     const settings = this.#client.topics.ownerOf(this.#log)?.topic.settings ?? TOPIC_DEFAULTS;
     this.#inFlight = this.#queued.splice(0, countFitting(this.#queued, Math.min(BATCH_BYTES, settings.batchBytesMax)));
-    this.#tickets.take((ticket) => this.#build(settings, ticket));
+    this.#tickets.take((ticket) => this.#build(ticket));
   }
 
-  #build(settings: TopicSettings, ticket: RecordHeader | null): void {
-    const { context } = this.#client;
+  #build(ticket: RecordHeader | null): void {
     const first = this.#inFlight[0] as Pending;
     const builder = first.size > BATCH_BYTES ? new BatchBuilder() : sharedBuilder;
     builder.clear();
@@ -80,18 +91,7 @@ export class PartitionProducer {
       const { key, value, headers } = pending.message;
       builder.add(pending.timestamp, key, value, pending === first && ticket !== null ? [...headers, ticket] : headers);
     }
-    const batch = builder.finish(this.#crc32c);
-    const send = (bytes: Uint8Array): void => {
-      if (settings.timestamps === 'append') stampTime(bytes, context.now(), this.#crc32c);
-      this.#send(bytes);
-    };
-    if (settings.compression === 'producer' || settings.compression === 'none') send(batch);
-    else
-      context.run('prepareBatch', { batch, demands: batchPolicyOf(settings, context.now(), 1) }, (error, result) => {
-        // The messages are valid, so a batch that cannot be compressed is stored as it is.
-        const prepared = error === null ? (result as Result<PreparedBatch>) : null;
-        return resume(() => send(prepared?.ok && typeof prepared.value !== 'string' ? prepared.value : batch));
-      });
+    this.#send(builder.finish(this.#crc32c));
   }
 
   #send(batch: Uint8Array): void {
@@ -104,18 +104,39 @@ export class PartitionProducer {
       { producerId: this.#producerId, producerEpoch: id(this.#epoch), baseSequence: this.#sequence },
       this.#crc32c,
     );
-    this.#client.append(this.#log, batch, (response) => {
-      if (response.type === 'refused') return this.#refused(batch, response.fault);
-      const committed = this.#inFlight.splice(0);
-      this.#sequence = (this.#sequence + committed.length) % (SEQUENCE_MAX + 1);
-      this.#client.context.count('messages_published', committed.length);
-      let offset: number = response.baseOffset;
-      this.#tickets.report(offset + committed.length, () => {
-        for (const { publication, index } of committed)
-          publication.settle(index, { partition: this.#partition, offset: offset++ as Offset });
-      });
-      this.flush();
+    const { context } = this.#client;
+    const lease = context.lease(batch.length);
+    if (lease === null) {
+      this.#refused(batch, fault('OVERLOADED', 'no memory is free for a batch'));
+      return;
+    }
+    copyBytes(lease.bytes, 0, batch);
+    const parts = [{ topic: this.#topic, partition: this.#partition, batch: lease.bytes }];
+    const ask = { call: 'produce', acks: 'all', timeoutMs: ATTEMPT_MS, parts } as const;
+    this.#client.ask<Produce, Produced>(
+      this.#stage,
+      (request) => ({ type: 'produce', request, ask, source: this.#source, principal: undefined, lease }),
+      (response) => {
+        const reply = response.type === 'refused' ? response : (response.reply as ProduceReply | RefusedReply);
+        const outcome = 'parts' in reply ? (reply.parts[0] as ProduceReply['parts'][number]) : reply;
+        if ('fault' in outcome) this.#refused(batch, outcome.fault);
+        else this.#committed(outcome.baseOffset);
+      },
+      2 * ATTEMPT_MS,
+    );
+  }
+
+  #committed(baseOffset: Offset): void {
+    const committed = this.#inFlight;
+    this.#inFlight = [];
+    this.#sequence = (this.#sequence + committed.length) % (SEQUENCE_MAX + 1);
+    this.#client.context.count('messages_published', committed.length);
+    let offset: number = baseOffset;
+    this.#tickets.report(offset + committed.length, () => {
+      for (const { publication, index } of committed)
+        publication.settle(index, { partition: this.#partition, offset: offset++ as Offset });
     });
+    this.flush();
   }
 
   #register(batch: Uint8Array): void {

@@ -110,7 +110,8 @@ export function stageRecord(
   const { nextPartition } = catalog;
   const inheriting: Topic[] = before ? [...catalog.topics()].filter((topic) => !before.has(topic)) : [];
   return (publisher) => {
-    if (record.type === 'cluster' || record.type === 'documents' || record.type === 'quota') publisher.publishShared(record);
+    if (record.type === 'cluster' || record.type === 'documents' || record.type === 'quota')
+      publisher.publishShared(record);
     else if (removed !== undefined) publisher.publish('gone', removed, nextPartition);
     else publisher.publishAll(record.type === 'topic' ? [record.topic] : inheriting, nextPartition);
   };

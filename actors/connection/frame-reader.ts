@@ -1,6 +1,6 @@
 /**
  * Assembles socket data into frames and delivers them to the connection actor. Runs in the socket callback, so it only
- * copies, counts and enqueues. Pauses the socket when memory is low, too much is in flight or the client is throttled.
+ * copies, counts and hands over. Pauses the socket when memory is low, too much is in flight or the client is throttled.
  */
 import type { Context, Lease } from '../../runtime/actor.ts';
 import type { Socket, SocketHandlers } from '../../runtime/ports.ts';
@@ -10,15 +10,27 @@ import {
   OUTBOX_BYTES_MAX,
   REQUEST_BYTES_IN_FLIGHT_MAX,
   REQUESTS_IN_FLIGHT_MAX,
+  SHORT_FRAME_BYTES_MAX,
 } from '../../src/model/limits.ts';
 import { Assembler, type FrameSink, type FrameSplitter, type Progress } from '../../src/protocols/frame-assembler.ts';
 import type { ProtocolSession } from '../../src/protocols/session.ts';
 import type { FrameBudget, PartialFrame } from './frame-budget.ts';
 import type { ResponseWriter } from './response-writer.ts';
 
+/** A complete frame; counts as in flight until {@link FrameReader.finished}. */
+export interface Frame {
+  readonly type: 'frame';
+  readonly bytes: Uint8Array;
+  readonly lease: Lease | undefined;
+}
+
+export interface FrameOwner {
+  /** Offers a frame before it becomes a message. On true, the owner has taken it and its lease. */
+  startsAtOnce(bytes: Uint8Array, lease: Lease | undefined): boolean;
+}
+
 export type FrameReaderMessage =
-  /** A complete frame; counts as in flight until {@link FrameReader.finished}. */
-  | { readonly type: 'frame'; readonly bytes: Uint8Array; readonly lease?: Lease }
+  | Frame
   /** A framing error, which ends the session. */
   | { readonly type: 'broken'; readonly fault: Fault; readonly head: readonly number[] }
   /** A frame is partly received; starts the frame timeout. */
@@ -39,6 +51,7 @@ export class FrameReader implements SocketHandlers, PartialFrame, FrameSink<Leas
   readonly #assembler: Assembler<Lease>;
   readonly #budget: FrameBudget;
   readonly #writer: ResponseWriter;
+  readonly #owner: FrameOwner;
   /** Events waiting for mailbox capacity, in order. */
   #undelivered: FrameReaderMessage[] | null = null;
   /** Set while the client is throttled; no frames are accepted. */
@@ -57,7 +70,9 @@ export class FrameReader implements SocketHandlers, PartialFrame, FrameSink<Leas
     session: ProtocolSession,
     budget: FrameBudget,
     writer: ResponseWriter,
+    owner: FrameOwner,
   ) {
+    this.#owner = owner;
     this.#context = context;
     this.#socket = socket;
     this.#session = session;
@@ -176,11 +191,10 @@ export class FrameReader implements SocketHandlers, PartialFrame, FrameSink<Leas
 
   take(frame: Uint8Array, lease: Lease | undefined): boolean {
     // A complete frame leaves the budget, since a slow client can no longer pin it.
-    if (lease !== undefined) this.#budget.release(this);
+    if (frame.length > SHORT_FRAME_BYTES_MAX) this.#budget.release(this);
     if (!this.#admits) return false;
-    const message: FrameReaderMessage =
-      lease === undefined ? { type: 'frame', bytes: frame } : { type: 'frame', bytes: frame, lease };
-    if (this.#context.network.deliver(message) === 'full') return false;
+    const isStarted = this.#owner.startsAtOnce(frame, lease);
+    if (!isStarted && this.#context.network.deliver({ type: 'frame', bytes: frame, lease }) === 'full') return false;
     this.#requests++;
     this.#bytes += frame.length;
     return true;

@@ -1,5 +1,5 @@
-/** The login of a request-response connection. Every request passes through here before it is executed. */
-import type { Context, Lease } from '../../runtime/actor.ts';
+/** The login of a request-response connection. Every request passes through here before it is executed. The produce stage checks the rights of a produce request. */
+import type { Context } from '../../runtime/actor.ts';
 import type { Action, Origin, Principal, Resource, SaslMechanism } from '../../src/model/access.ts';
 import { type Fault, fault, type Result } from '../../src/model/faults.ts';
 import type { TopicId } from '../../src/model/ids.ts';
@@ -9,15 +9,15 @@ import {
   isAccessRequest,
   type SessionAccess,
 } from '../../src/requests/access.ts';
-import type { Request } from '../../src/requests/request.ts';
+import type { ControlRequest } from '../../src/requests/request.ts';
 import { type Continuation, resume } from '../messaging/continuation.ts';
 import { type Done, NO_HOLDS, refuse } from '../requests/request-context.ts';
 import { denyRead, guardRequest } from '../requests/request-guard.ts';
 import type { ConnectionSecurity, SaslOutput } from '../requests/security.ts';
 
 export interface LoginOwner {
-  /** Executes a permitted request and takes ownership of the lease. */
-  execute(request: Request, lease: Lease | undefined, done: Done): void;
+  /** Executes a permitted request. */
+  execute(request: ControlRequest, done: Done): void;
   /** Closes the connection after the responses that are ready. */
   disconnect(reason: Fault): void;
 }
@@ -79,36 +79,31 @@ export class Login implements SessionAccess {
     return this.#principal === null ? NOT_LOGGED_IN : denyRead(this.#security, this.#principal, topic);
   }
 
-  start(request: Request, lease: Lease | undefined, done: Done): void {
+  start(request: ControlRequest, done: Done): void {
     const principal = this.#principal;
     const { rejection } = this;
-    if (request.call === 'authenticate') {
-      lease?.release();
-      this.#authenticate(request, done);
-    } else if (request.call === 'throttle') this.#owner.execute(request, lease, done);
-    else if (principal === null || rejection !== null) {
-      lease?.release();
-      this.#reject(rejection ?? NOT_LOGGED_IN, done);
-    } else if (this.#held !== null || (this.#security.policy === null && (this.enabled || request.call === 'produce')))
-      this.#hold(request, lease, done);
-    else this.#guard(principal, request, lease, done);
+    if (request.call === 'authenticate') this.#authenticate(request, done);
+    else if (request.call === 'throttle') this.#owner.execute(request, done);
+    else if (principal === null || rejection !== null) this.#reject(rejection ?? NOT_LOGGED_IN, done);
+    else if (this.#held !== null || (this.#security.policy === null && this.enabled)) this.#hold(request, done);
+    else this.#guard(principal, request, done);
   }
 
-  #guard(principal: Principal, request: Request, lease: Lease | undefined, done: Done): void {
+  /** The principal of a produce request, or the reason to refuse the request and close the connection. */
+  producer(): Principal | Fault {
     this.#used = true;
-    let unused = lease;
+    return this.rejection ?? (this.#principal as Principal);
+  }
+
+  #guard(principal: Principal, request: ControlRequest, done: Done): void {
+    this.#used = true;
     guardRequest(this.#security, principal, request, done, (permitted, respond) => {
-      if (isAccessRequest(permitted)) {
-        this.#context.when<Result<AccessReply>>(
-          (finish) => this.#security.execute(permitted, { ...this.#origin, ...principal }, finish),
-          (result) => resume(() => (result.ok ? respond(result.value, NO_HOLDS) : refuse(respond, result.fault))),
-        );
-        return;
-      }
-      unused = undefined;
-      this.#owner.execute(permitted, lease, respond);
+      if (!isAccessRequest(permitted)) return this.#owner.execute(permitted, respond);
+      this.#context.when<Result<AccessReply>>(
+        (finish) => this.#security.execute(permitted, { ...this.#origin, ...principal }, finish),
+        (result) => resume(() => (result.ok ? respond(result.value, NO_HOLDS) : refuse(respond, result.fault))),
+      );
     });
-    unused?.release();
   }
 
   #hold(...request: Parameters<LoginOwner['execute']>): void {
@@ -124,12 +119,9 @@ export class Login implements SessionAccess {
   #startHeld(): void {
     const held = this.#held ?? [];
     this.#held = null;
-    for (const [request, lease, done] of held) {
-      if (this.#security.policy !== null) this.start(request, lease, done);
-      else {
-        lease?.release();
-        refuse(done, fault('UNAVAILABLE', 'the node has not loaded its metadata yet'));
-      }
+    for (const [request, done] of held) {
+      if (this.#security.policy !== null) this.start(request, done);
+      else refuse(done, fault('UNAVAILABLE', 'the node has not loaded its metadata yet'));
     }
   }
 

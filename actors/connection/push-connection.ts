@@ -8,7 +8,7 @@ import type { DiskError, Socket } from '../../runtime/ports.ts';
 import { FRAME_MS_MAX, HELLO_MS_MAX, KIB, MIB, WRITE_MS_MAX } from '../../src/model/limits.ts';
 import type { NewMessage } from '../../src/model/message.ts';
 import { OUTAGES } from '../../src/model/metadata/health.ts';
-import type { Request } from '../../src/requests/request.ts';
+import type { ControlRequest } from '../../src/requests/request.ts';
 import type { BatcherResponse } from '../batcher/contract.ts';
 import { CONNECTION_BYTES } from '../heap-budget.ts';
 import type { OutOfService } from '../metadata-cache/contract.ts';
@@ -142,11 +142,11 @@ export class PushConnection implements Actor<Inbox>, Writer {
   }
 
   /** Executes a request of the protocol-independent layer. `done` may be called synchronously. */
-  request(request: Request, done: Done): void {
+  request(request: ControlRequest, done: Done): void {
     this.context.count('requests', 1);
     const startedAt = this.context.monotonic();
     this.services.meter?.started(request);
-    this.#requestLayer().start(request, undefined, (reply, holds) => {
+    this.#requestLayer().start(request, (reply, holds) => {
       this.services.meter?.completed(request.call, reply, this.context.monotonic() - startedAt);
       done(reply, holds);
     });
@@ -165,7 +165,6 @@ export class PushConnection implements Actor<Inbox>, Writer {
       user: () => this.#handler.user,
       unsentBytes: () => this.#writer.bytes,
       mute: (ms) => this.mute(ms),
-      end: (why) => this.end(why.message),
     });
     return this.#requests;
   }

@@ -5,6 +5,7 @@
 
 import type { Lease } from '../../runtime/actor.ts';
 import type { Socket } from '../../runtime/ports.ts';
+import { join } from '../../src/model/copy.ts';
 import { KIB, WRITE_BYTES_MAX } from '../../src/model/limits.ts';
 
 interface Piece {
@@ -51,6 +52,15 @@ export class ResponseWriter {
     const last = views.length - 1;
     for (let index = 0; index <= last; index++)
       this.#enqueue(views[index] as Uint8Array, index === last ? holds : NO_HOLDS);
+  }
+
+  /** Like {@link send}, for views that must not be kept. They are written at once if possible, and otherwise copied. */
+  sendTransient(socket: Pick<Socket, 'tryWrite'>, views: readonly Uint8Array[]): void {
+    if (this.#closed || views.length === 0) return;
+    const written = this.#bytes === 0 ? (socket.tryWrite?.(views) ?? 0) : 0;
+    let bytes = 0;
+    for (const view of views) bytes += view.length;
+    if (written < bytes) this.#enqueue(join(views).subarray(written), NO_HOLDS);
   }
 
   /** Tries to write a short queue synchronously. Returns true if any bytes were written; {@link flush} sends the rest. */

@@ -183,11 +183,7 @@ export class RequestTracker {
     }
     const asked = this.#pendingWhere((open) => open.peer === peer);
     const settles = asked.map((request) => this.#take(request)?.settle);
-    const { address, reason } = message;
-    const why = fault(
-      'UNAVAILABLE',
-      `${address.name}: ${reason === 'unreachable' ? `node ${address.node} is unreachable` : reason}`,
-    );
+    const why = downFault(message);
     for (let i = 0; i < asked.length; i++) settles[i]?.(refused(asked[i] ?? 0, why));
     for (const { left } of dropped) left?.();
   }
@@ -287,7 +283,14 @@ function refused(request: number, why: Fault): Refused {
   return { type: 'refused', request, fault: why };
 }
 
-function lateFault(sent: boolean, name: string): Fault {
+/** The fault of a request whose target has terminated. */
+export function downFault({ address, reason }: Down): Fault {
+  const what = reason === 'unreachable' ? `node ${address.node} is unreachable` : reason;
+  return fault('UNAVAILABLE', `${address.name}: ${what}`);
+}
+
+/** The fault of a request that has timed out, before or after it was sent. */
+export function lateFault(sent: boolean, name: string): Fault {
   return sent
     ? fault('TIMED_OUT', `${name} did not respond in time`)
     : fault('OVERLOADED', `the mailbox of ${name} stayed full until the request timed out`);

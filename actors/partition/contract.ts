@@ -28,8 +28,8 @@ export interface ReplicaProgress {
   readonly inSync: boolean;
 }
 
-/** Request number for an acks=0 append whose sender wants a reply only on failure. */
-export const REFUSALS_ONLY = -1;
+/** The request number with which nodes of release 0.1.0 forward an acks=0 append, to get a reply only on failure. */
+const REFUSALS_ONLY = -1;
 
 /** True if the append gets no reply, even on failure. */
 export const isSilent = ({ acks, request }: { readonly acks: Acks; readonly request: number }): boolean =>
@@ -50,13 +50,13 @@ type PartitionCall =
       readonly request: number;
       readonly acks: Acks;
       readonly bytes: Uint8Array;
-      readonly lease?: Lease;
+      readonly lease?: Lease | undefined;
       /**
        * Set for transactional batches. With `joins`, the first batch adds the partition to the transaction (KIP-890).
        */
-      readonly transaction?: { readonly id: string; readonly joins: boolean };
+      readonly transaction?: { readonly id: string; readonly joins: boolean } | undefined;
       /** The producer's first batch for this partition was sent earlier and is not acknowledged yet. */
-      readonly follows?: true;
+      readonly follows?: true | undefined;
     }
   /**
    * Writes a transaction marker → `appended`, once committed, or immediately if the producer has no open transaction.

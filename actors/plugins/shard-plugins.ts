@@ -1,5 +1,6 @@
 /** A shard's view of the node's plugins and schema bindings, and its way to call them. */
-import type { Context } from '../../runtime/actor.ts';
+import type { Context, Lease } from '../../runtime/actor.ts';
+import { type Fault, fault, ok, type Result } from '../../src/model/faults.ts';
 import { SCHEMAS_NAMESPACE, schemaDocumentKey } from '../../src/model/metadata/schemas.ts';
 import type { ShardMetadata } from '../../src/model/metadata/shared-metadata.ts';
 import { type BrokerEvent, matchesTopic, type PluginHooks } from '../../src/model/plugins.ts';
@@ -11,11 +12,17 @@ import {
   type PluginOutcome,
   type PluginResult,
   pluginGatewayAddress,
+  type Rejection,
 } from './contract.ts';
 
 export interface WithPlugins {
   readonly requests?: { readonly plugins?: ShardPlugins };
 }
+
+const rejectionFault = ([at, reason]: Rejection): Fault => ({
+  ...fault('REJECTED_RECORD', `record ${at}: ${reason}`),
+  records: { count: 1, named: [{ at, why: 'unsound' }] },
+});
 
 export class ShardPlugins {
   readonly #metadata: ShardMetadata;
@@ -54,6 +61,23 @@ export class ShardPlugins {
       (response) => then(response.type === 'refused' ? { result: { ok: false, fault: response.fault } } : response),
       deadline,
     );
+  }
+
+  /** Takes ownership of the lease. `then` gets the rewritten batch, or undefined if no record has changed. */
+  interceptBatch(
+    tracker: RequestTracker,
+    call: InterceptCall,
+    batch: Uint8Array,
+    lease: Lease | undefined,
+    deadline: number,
+    then: (result: Result<Uint8Array | undefined>) => void,
+  ): void {
+    const fields = lease ? { call, bytes: batch, lease } : { call, payload: batch };
+    this.call<readonly Rejection[]>(tracker, fields, deadline, ({ result, batch: rewritten }) => {
+      const rejection = result.ok ? result.value[0] : undefined;
+      if (rejection !== undefined) then({ ok: false, fault: rejectionFault(rejection) });
+      else then(result.ok ? ok(rewritten) : result);
+    });
   }
 
   /** Events are best effort: one is dropped if the gateway's mailbox is full. */

@@ -51,8 +51,6 @@ export interface RequestContext {
   unsentBytes(): number;
   /** Stops reading from the client for `ms`. */
   mute(ms: number): void;
-  /** Closes the connection, which is how a failed acks=0 produce is reported. */
-  end(why: Fault): void;
   /** When the connection was opened, ms since 1970. */
   readonly openedAt: number;
   /** The client's address, for display. */

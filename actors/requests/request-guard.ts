@@ -2,16 +2,21 @@
 import { type Action, CLUSTER, type Principal } from '../../src/model/access.ts';
 import { type Fault, fault } from '../../src/model/faults.ts';
 import type { TopicId } from '../../src/model/ids.ts';
-import type { Reply, Request, ResolveRequest } from '../../src/requests/request.ts';
+import type { ControlRequest, Reply, ResolveRequest } from '../../src/requests/request.ts';
 import { type Need, RIGHTS, type Rights } from '../../src/requests/rights.ts';
 import type { TopicIdPartition } from '../../src/requests/topic-id-partition.ts';
 import { type Done, NO_HOLDS, refuse } from './request-context.ts';
 import type { ConnectionSecurity } from './security.ts';
 
-type Run = (request: Request, done: Done) => void;
+type Run = (request: ControlRequest, done: Done) => void;
 type Check = (need: Need) => Fault | null;
 
-function check(security: ConnectionSecurity, principal: Principal, { action, type, name: given }: Need): Fault | null {
+/** Returns the reason if the principal lacks the right. */
+export function checkRight(
+  security: ConnectionSecurity,
+  principal: Principal,
+  { action, type, name: given }: Need,
+): Fault | null {
   const name = typeof given === 'string' ? given : security.topic(given)?.name;
   if (name === undefined) return fault('UNKNOWN_TOPIC', `there is no topic with id ${given}`);
   const denied = security.authorize(principal, action, { type, name });
@@ -30,14 +35,14 @@ export function denyRead(security: ConnectionSecurity, principal: Principal, top
   const revoked = security.revoked(principal);
   // Retriable, because a client whose login expired during a long poll can log in again.
   if (revoked !== null) return fault('UNAVAILABLE', revoked.message);
-  return check(security, principal, { action: 'read', type: 'topic', name: topic });
+  return checkRight(security, principal, { action: 'read', type: 'topic', name: topic });
 }
 
 /** Passes the permitted part of the request to `run`, synchronously, or completes the request without calling it. */
 export function guardRequest(
   security: ConnectionSecurity,
   principal: Principal,
-  request: Request,
+  request: ControlRequest,
   done: Done,
   run: Run,
 ): void {
@@ -47,7 +52,7 @@ export function guardRequest(
     run(request, respond);
     return;
   }
-  const deny: Check = (need) => check(security, principal, need);
+  const deny: Check = (need) => checkRight(security, principal, need);
   let denied = security.revoked(principal);
   for (const need of rights.needs(request)) denied ??= deny(need);
   const filtered = filtering(rights, deny, respond);
@@ -75,12 +80,13 @@ function interleave<D, T>(denials: readonly (D | null)[], results: readonly T[])
   return denials.map((denial) => denial ?? (results[next++] as T));
 }
 
-const partitionsOf = (request: Request, list: string): readonly TopicIdPartition[] => Reflect.get(request, list) ?? [];
+const partitionsOf = (request: ControlRequest, list: string): readonly TopicIdPartition[] =>
+  Reflect.get(request, list) ?? [];
 
 function guardPartitions(
   [list, action]: readonly [string, Action],
   deny: Check,
-  request: Request,
+  request: ControlRequest,
   done: Done,
   run: Run,
 ): void {
@@ -89,9 +95,7 @@ function guardPartitions(
     const denied = deny({ action, type: 'topic', name: topic });
     return denied && { topic, partition, fault: denied };
   });
-  const first = denials.find((denial) => denial !== null);
-  if (first === undefined) run(request, done);
-  else if (request.call === 'produce' && request.acks === 'none') refuse(done, first.fault);
+  if (denials.every((denial) => denial === null)) run(request, done);
   else if (!denials.includes(null)) done({ call: request.call, parts: denials } as Reply, NO_HOLDS);
   else
     run({ ...request, [list]: partitions.filter((_, index) => denials[index] === null) }, (reply, holds) => {
@@ -121,12 +125,12 @@ function guardResolve(security: ConnectionSecurity, deny: Check, request: Resolv
   );
 }
 
-function isAudited({ audit }: Rights, request: Request): boolean {
+function isAudited({ audit }: Rights, request: ControlRequest): boolean {
   if (audit === undefined || ('validateOnly' in request && request.validateOnly)) return false;
   return audit === true || audit(request);
 }
 
-function audited(security: ConnectionSecurity, principal: Principal, request: Request, done: Done): Done {
+function audited(security: ConnectionSecurity, principal: Principal, request: ControlRequest, done: Done): Done {
   const { call: operation, principal: _, ...details } = { principal, ...request };
   const { needs, each } = RIGHTS[operation] as Rights;
   const topic = each && partitionsOf(request, each[0])[0]?.topic;

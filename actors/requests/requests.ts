@@ -1,20 +1,20 @@
 /**
- * Dispatches one connection's decoded requests to their handlers, for any protocol, and applies quotas and memory
- * budgets. Every request completes exactly once.
+ * Dispatches one connection's decoded requests, except produce, to their handlers, for any protocol, and applies quotas
+ * and memory budgets. Every request completes exactly once.
  */
 
-import type { Address, Context, Down, Lease } from '../../runtime/actor.ts';
+import type { Address, Context, Down } from '../../runtime/actor.ts';
 import type { Crc32c } from '../../src/model/crc.ts';
 import { fault } from '../../src/model/faults.ts';
 import { isAccessRequest } from '../../src/requests/access.ts';
-import type { FetchRequest, ProduceRequest, Reply, Request } from '../../src/requests/request.ts';
+import type { ControlRequest, FetchRequest, Reply } from '../../src/requests/request.ts';
 import type { CatalogResponse } from '../catalog/contract.ts';
 import type { CoordinatorResponse } from '../coordinator/contract.ts';
 import type { HeapBudget } from '../heap-budget.ts';
 import { metadataOf, type WithMetadata } from '../messaging/leaders.ts';
 import { RequestTracker, type RequestTrackerMessage } from '../messaging/request-tracker.ts';
 import { type MetadataResponse, metadataCacheAddress } from '../metadata-cache/contract.ts';
-import { type PartitionResponse, REFUSALS_ONLY } from '../partition/contract.ts';
+import type { PartitionResponse } from '../partition/contract.ts';
 import type { PluginResult } from '../plugins/contract.ts';
 import type { ShardPlugins } from '../plugins/shard-plugins.ts';
 import type { TransactionsResponse } from '../transactions/contract.ts';
@@ -30,8 +30,7 @@ import { findMessages } from './lookup.ts';
 import { namedQueueCall } from './named-queues/calls.ts';
 import { node } from './node.ts';
 import { partitionCall } from './partitions.ts';
-import { InterceptedProduces, pluginsCall } from './plugins.ts';
-import { ProduceHandler } from './produce.ts';
+import { pluginsCall, scheduleIntercepted } from './plugins.ts';
 import { isQueueRequest, publish, queueCall } from './queues.ts';
 import { ClientQuotas, quotaCall } from './quotas.ts';
 import {
@@ -71,13 +70,12 @@ export type NumberedAnswer = Extract<
 /** Messages that the owning actor must pass to {@link Requests.receive}. */
 export type RequestsMessage = NumberedAnswer | MetadataChange | RequestTrackerMessage | JobDone;
 
-type ControlRequest = Exclude<Request, { readonly call: 'produce' | 'fetch' }>;
+type Forwarded = Exclude<ControlRequest, FetchRequest>;
 
 export class Requests {
   readonly #context: RequestContext;
   readonly #inFlightBudget: InFlightBudget;
   readonly #largeResponses: LargeResponses;
-  readonly #produces: InterceptedProduces;
   readonly #fetches: Fetches;
   readonly #quotas: ClientQuotas;
   /** Set when the connection is closing; fetches then no longer wait for data. */
@@ -90,7 +88,7 @@ export class Requests {
     services: RequestServices,
     connection: Pick<
       RequestContext,
-      'host' | 'openedAt' | 'redirects' | 'client' | 'user' | 'principal' | 'denyRead' | 'unsentBytes' | 'mute' | 'end'
+      'host' | 'openedAt' | 'redirects' | 'client' | 'user' | 'principal' | 'denyRead' | 'unsentBytes' | 'mute'
     >,
   ) {
     const tracker = new RequestTracker(context, lastRequest, services.heapBudget.caches);
@@ -116,7 +114,6 @@ export class Requests {
       now: () => context.now(),
       freshId: () => freshUuid(context.random),
     };
-    this.#produces = new InterceptedProduces(this.#context, new ProduceHandler(this.#context));
     this.#fetches = new Fetches(this.#context);
     this.#quotas = new ClientQuotas(this.#context);
   }
@@ -134,31 +131,13 @@ export class Requests {
     this.#context.tracker.tick(now);
   }
 
-  /** Executes a request and takes ownership of `lease`, which pins its frame. */
-  start(request: Request, lease: Lease | undefined, done: Done): void {
-    if (request.call === 'produce') {
-      this.#produce(request, lease, done);
-      return;
-    }
-    lease?.release();
+  start(request: ControlRequest, done: Done): void {
     if (request.call === 'fetch') this.#fetch(request, done);
     else this.#ask(request, done);
   }
 
-  #produce(request: ProduceRequest, lease: Lease | undefined, done: Done): void {
-    const places = request.parts.length;
-    const respond = this.#inFlightBudget.take(places, this.#charged(request, done));
-    if (respond !== null) {
-      this.#produces.start(request, lease, respond);
-      return;
-    }
-    lease?.release();
-    if (request.acks === 'none' && request.tellRefused !== true) done(null, NO_HOLDS);
-    else refuse(done, tooManyInFlight(places));
-  }
-
   /** Reserves budget before queueing, because a decoded request is many times larger than its frame. */
-  #ask(request: ControlRequest, done: Done): void {
+  #ask(request: Forwarded, done: Done): void {
     const places = partitionCountOf(request);
     const respond = this.#inFlightBudget.take(places, done);
     if (respond === null) refuse(done, tooManyInFlight(places));
@@ -181,15 +160,12 @@ export class Requests {
     if (this.counted) this.#quotas.settle(() => undefined);
   }
 
-  /** With a produce quota, delays the response until the bytes are charged, and adds the throttle time to it. */
-  #charged(request: ProduceRequest, done: Done): Done {
-    if (this.#quotas.limits.produce === null) return done;
-    const sent = producedBytes(request);
-    return (reply, holds) => {
-      this.#quotas.charge('produce', sent, (throttleMs) => {
-        done(reply?.call === 'produce' && throttleMs > 0 ? { ...reply, throttleMs } : reply, holds);
-      });
-    };
+  /** Charges a produce request's bytes and time, and passes the larger throttle time to `then`, at once if there is no quota. */
+  chargeProduce(bytes: number, then: (throttleMs: number) => void): void {
+    this.#quotas.settle((byTimeMs) => {
+      if (this.#quotas.limits.produce === null) then(byTimeMs);
+      else this.#quotas.charge('produce', bytes, (byBytesMs) => then(Math.max(byTimeMs, byBytesMs)));
+    });
   }
 
   /** A throttled client gets an empty response immediately, but its session changes still apply. */
@@ -233,8 +209,7 @@ export class Requests {
         this.#context.tracker.receive(message);
         break;
       default:
-        if (message.type === 'refused' && message.request === REFUSALS_ONLY) this.#context.end(message.fault);
-        else if (!this.#context.tracker.answered(message) && message.type === 'records') message.lease?.release();
+        if (!this.#context.tracker.answered(message) && message.type === 'records') message.lease?.release();
     }
   }
 
@@ -278,7 +253,7 @@ export class Requests {
     return metadataCacheAddress(this.#context.node, this.#context.shard) as Address<never>;
   }
 
-  #forward(request: ControlRequest, done: Done): void {
+  #forward(request: Forwarded, done: Done): void {
     if (request.call === 'authenticate' || isAccessRequest(request)) {
       refuse(done, fault('UNKNOWN_CALL', `${request.call} needs the security service`));
       return;
@@ -330,7 +305,7 @@ export class Requests {
         break;
       case 'schedule':
       case 'prepareMessage':
-        this.#produces.schedule(request, done);
+        scheduleIntercepted(context, request, done);
         break;
       case 'cancelScheduled':
       case 'reschedule':
@@ -373,10 +348,6 @@ export class Requests {
         else groupCall(context, request, done);
     }
   }
-}
-
-function producedBytes({ parts }: ProduceRequest): number {
-  return parts.reduce((sum, { batch }) => sum + batch.length, 0);
 }
 
 function fetchedBytes(reply: Reply | null): number {

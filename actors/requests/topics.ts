@@ -5,7 +5,7 @@
 
 import type { Address } from '../../runtime/actor.ts';
 import type { Allowance } from '../../src/model/access.ts';
-import { failed, type Result } from '../../src/model/faults.ts';
+import { type Fault, fault, type Result } from '../../src/model/faults.ts';
 import type { PartitionId, TopicId } from '../../src/model/ids.ts';
 import type { ShardMetadata } from '../../src/model/metadata/shared-metadata.ts';
 import type { Topic } from '../../src/model/topic.ts';
@@ -128,10 +128,8 @@ export class Topics {
 /** Returns the partition id for an index, or UNKNOWN_PARTITION. */
 export function partitionAt(topic: Topic, place: TopicIdPartition): Result<PartitionId> {
   const id = topic.partitions[place.partition];
-  if (id !== undefined) return { ok: true, value: id };
-  const count = topic.partitions.length;
-  return failed(
-    'UNKNOWN_PARTITION',
-    `topic ${topic.name} has ${count} partitions; partition ${place.partition} does not exist`,
-  );
+  return id === undefined ? { ok: false, fault: noSuchPartition(topic, place.partition) } : { ok: true, value: id };
 }
+
+export const noSuchPartition = ({ name, partitions }: Topic, index: number): Fault =>
+  fault('UNKNOWN_PARTITION', `topic ${name} has ${partitions.length} partitions; partition ${index} does not exist`);

@@ -5,7 +5,7 @@ import type { Fault } from '../../src/model/faults.ts';
 import type { TopicId } from '../../src/model/ids.ts';
 import { type EmitMetric, LATENCY_BOUNDS_MS } from '../../src/model/metrics.ts';
 import type { AcquireReply } from '../../src/requests/queues.ts';
-import type { FetchReply, ProduceReply, ProduceRequest, Reply, Request } from '../../src/requests/request.ts';
+import type { FetchReply, ProduceReply, ProduceRequest, Reply, Request, TopicKey } from '../../src/requests/request.ts';
 
 export class Volume {
   messages = 0;
@@ -62,7 +62,7 @@ export class ProtocolMeter {
   }
 
   /** Call before a request is executed: afterwards the memory of its batches may be in other use. */
-  started(request: Request): void {
+  started(request: Request | ProduceRequest<TopicKey>): void {
     if (request.call === 'produce') this.#producing(request);
     else if (request.call === 'schedule') this.received(request.times.length, request.batch.length);
     else if (request.call === 'publish' || request.call === 'enqueue')
@@ -79,7 +79,7 @@ export class ProtocolMeter {
     else if (reply?.call === 'refused') this.failed(reply.fault);
   }
 
-  #producing({ parts }: ProduceRequest): void {
+  #producing({ parts }: ProduceRequest<TopicKey>): void {
     for (const { batch } of parts)
       if (batchEnd(batch, 0) > 0) this.received(Math.max(0, readRecordCount(batch)), batch.length);
   }

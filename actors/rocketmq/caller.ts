@@ -15,7 +15,7 @@ import { ENVELOPE_BYTES } from '../../src/model/rocketmq.ts';
 import type { Topic } from '../../src/model/topic.ts';
 import { errorOf, invalid, RocketmqError, unwrap } from '../../src/protocols/rocketmq/errors.ts';
 import { groupOfRetryTopic } from '../../src/protocols/rocketmq/names.ts';
-import type { CreateTopicRequest, ReplyOf, Request } from '../../src/requests/request.ts';
+import type { ControlRequest, CreateTopicRequest, ReplyOf } from '../../src/requests/request.ts';
 import type { TopicIdPartition } from '../../src/requests/topic-id-partition.ts';
 import { type Task, wait } from '../messaging/task.ts';
 import { guardRequest } from '../requests/request-guard.ts';
@@ -55,7 +55,7 @@ export class Caller {
   }
 
   /** Executes an internal request, subject to the table of rights. */
-  call<R extends Request>(request: R): Task<ReplyOf<R['call']>> {
+  call<R extends ControlRequest>(request: R): Task<ReplyOf<R['call']>> {
     const { connection } = this.session;
     const { security } = connection.services;
     if (security === undefined) return this.session.call(request);

@@ -7,7 +7,7 @@ import { IDLE_MS_MAX, KIB, MIB } from '../../src/model/limits.ts';
 import type { NewMessage, PublishOutcome } from '../../src/model/message.ts';
 import type { RocketmqOptions } from '../../src/model/rocketmq.ts';
 import { errorOf, RocketmqError, unwrap } from '../../src/protocols/rocketmq/errors.ts';
-import type { ReplyOf, Request } from '../../src/requests/request.ts';
+import type { ControlRequest, ReplyOf } from '../../src/requests/request.ts';
 import type { PushConnection } from '../connection/push-connection.ts';
 import type { PublishReceiver } from '../connection/push-publishes.ts';
 import { type Continuation, resume } from '../messaging/continuation.ts';
@@ -43,7 +43,7 @@ export function remember<K, V>(cache: Map<K, V>, key: K, value: V, entriesMax = 
 }
 
 /** Runs an operation of the request layer, and throws if it is refused. */
-export function* replyOf<R extends Request>(start: (done: Done) => void): Task<ReplyOf<R['call']>> {
+export function* replyOf<R extends ControlRequest>(start: (done: Done) => void): Task<ReplyOf<R['call']>> {
   const reply = yield* wait<Parameters<Done>[0]>(start);
   if (reply?.call === 'refused') throw errorOf(reply.fault);
   return reply as ReplyOf<R['call']>;
@@ -165,7 +165,7 @@ export class Session {
   }
 
   /** Checks no rights. */
-  call<R extends Request>(request: R): Task<ReplyOf<R['call']>> {
+  call<R extends ControlRequest>(request: R): Task<ReplyOf<R['call']>> {
     return replyOf<R>((done) => this.connection.request(request, done));
   }
 

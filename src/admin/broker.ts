@@ -8,7 +8,7 @@ import type { Fault } from '../model/faults.ts';
 import type { DocumentWrite, MetadataDocument } from '../model/metadata/documents.ts';
 import type { ArchivePage, ArchiveQuery } from '../model/remote.ts';
 import type { MonitorQuery, MonitorResults } from '../requests/monitoring.ts';
-import type { ReplyOf, Request } from '../requests/request.ts';
+import type { ControlRequest, ReplyOf } from '../requests/request.ts';
 import type { JobRequest, JobResponse } from '../schemas/jobs.ts';
 import type { Settings } from '../settings.ts';
 
@@ -52,7 +52,7 @@ export interface ShardRef {
 const MONITOR_MS_MAX = 4_000;
 
 /** A monitor runs large requests one at a time, so those that can wait for other nodes go to monitors of their own. */
-const MONITOR_SUFFIXES: Partial<Record<Request['call'], string>> = {
+const MONITOR_SUFFIXES: Partial<Record<ControlRequest['call'], string>> = {
   describeCluster: '.cluster',
   groups: '.groups',
   describeGroup: '.groups',
@@ -91,7 +91,7 @@ export class Broker {
   }
 
   /** Executes a request that only reads state, without opening a connection. */
-  call<R extends Request>(request: R, node = this.settings.node): Promise<ReplyOf<R['call']>> {
+  call<R extends ControlRequest>(request: R, node = this.settings.node): Promise<ReplyOf<R['call']>> {
     return this.monitor({ kind: 'call', request }, { node }) as Promise<ReplyOf<R['call']>>;
   }
 

@@ -42,6 +42,7 @@ export const readEpoch = (bytes: Uint8Array, at = 0): Epoch => readInt32(bytes, 
 export const readMagic = (bytes: Uint8Array, at = 0): number => bytes[at + 16] ?? 0;
 export const readCrc = (bytes: Uint8Array, at = 0): number => readUint32(bytes, at + 17);
 export const readAttributes = (bytes: Uint8Array, at = 0): number => readInt16(bytes, at + 21);
+export const isCompressed = (bytes: Uint8Array): boolean => (readAttributes(bytes) & CODEC_MASK) !== 0;
 export const readLastOffsetDelta = (bytes: Uint8Array, at = 0): number => readInt32(bytes, at + 23);
 /** Returns -1 if the producer set no timestamp. */
 export const readBaseTimestamp = (bytes: Uint8Array, at = 0): Timestamp => readInt64(bytes, at + 27) as Timestamp;

@@ -186,6 +186,8 @@ export interface RecordFaults {
   readonly count: number;
   /** Details of the first invalid records. */
   readonly named: readonly RecordFault[];
+  /** The name of their topic, which a request may have given by id. */
+  readonly topic?: string;
 }
 /** `at` is the record's index in its batch. For `unsound` (malformed) records, the fault's message has the reason. */
 export type RecordFault = { readonly at: number } & (

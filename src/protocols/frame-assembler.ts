@@ -136,12 +136,22 @@ export class Assembler<M extends Memory> {
   #run(chunk: Uint8Array): Progress {
     let at = 0;
     for (;;) {
+      if (this.#frame === null && this.#headFilled === 0) {
+        const length = this.#takeShort(at === 0 ? chunk : chunk.subarray(at));
+        at += length;
+        if (this.#frame !== null) {
+          this.#keep(chunk, at);
+          return NOT_TAKEN;
+        }
+        if (length > 0 && at === chunk.length) return OPEN;
+        if (length > 0) continue;
+      }
       if (this.#frame === null) {
         const isWhole = this.#headFilled === 0 && chunk.length - at >= this.#headBytes;
         const from = at;
         at += isWhole ? this.#headBytes : this.#fillHead(chunk, at);
         const head = isWhole ? chunk.subarray(from, at) : this.#head.subarray(0, this.#headFilled);
-        const opened = this.#allocate(head, chunk.length - at);
+        const opened = this.#allocate(head);
         // Keep the header too: it is measured again once memory is available.
         if (opened === NO_MEMORY) this.#keep(chunk, isWhole ? from : at);
         if (opened.type === 'broken') return this.#startSplit(opened, chunk.subarray(at));
@@ -149,13 +159,30 @@ export class Assembler<M extends Memory> {
       }
       if (this.#frame !== null) {
         at += this.#copyIntoFrame(this.#frame, chunk, at);
-        if (this.#filled === this.#frame.length && !this.#deliver(this.#frame)) {
+        if (this.#filled === this.#frame.length && !this.#deliver(this.#frame, this.#lease)) {
           this.#keep(chunk, at);
           return NOT_TAKEN;
         }
       }
       if (at === chunk.length) return OPEN;
     }
+  }
+
+  /**
+   * Copies out a short frame that has arrived whole, and returns its length; 0 if `rest` starts with anything else. The
+   * frame is kept only if the sink declines it. Short frames share a memory block, which a slow sender must not pin.
+   */
+  #takeShort(rest: Uint8Array): number {
+    const length = rest.length < this.#headBytes ? null : this.#sink.measure(rest);
+    if (!length?.ok || length.value > Math.min(rest.length, SHORT_FRAME_BYTES_MAX)) return 0;
+    const lease = this.#sink.leaseShort(length.value) ?? undefined;
+    const frame = lease?.bytes ?? new Uint8Array(length.value);
+    this.#copyIntoFrame(frame, rest, 0);
+    if (!this.#deliver(frame, lease)) {
+      this.#frame = frame;
+      this.#lease = lease;
+    }
+    return length.value;
   }
 
   #fillHead(chunk: Uint8Array, at: number): number {
@@ -166,26 +193,19 @@ export class Assembler<M extends Memory> {
     return length;
   }
 
-  /**
-   * Allocates the frame once its header is complete. The second argument counts the bytes received after the header.
-   */
-  #allocate(head: Uint8Array, available: number): Progress {
+  /** Allocates the frame once its header is complete. A short one, which arrives in pieces, stays on the heap. */
+  #allocate(head: Uint8Array): Progress {
     const length = this.#sink.measure(head);
     if (!length.ok) return { type: 'broken', fault: length.fault, head };
     if (head.length < this.#headBytes) return OPEN;
     const isShort = length.value <= SHORT_FRAME_BYTES_MAX;
-    const lease = isShort ? this.#leaseShort(length.value, head.length + available) : this.#sink.lease(length.value);
+    const lease = isShort ? null : this.#sink.lease(length.value);
     if (lease === null && !isShort) return NO_MEMORY;
     this.#lease = lease ?? undefined;
     this.#frame = lease?.bytes ?? new Uint8Array(length.value);
     this.#frame.set(head);
     this.#filled = head.length;
     return OPEN;
-  }
-
-  /** Short frames share a memory block. A partial frame gets no lease, so that a slow sender cannot pin the block. */
-  #leaseShort(length: number, available: number): M | null {
-    return available < length ? null : this.#sink.leaseShort(length);
   }
 
   #copyIntoFrame(frame: Uint8Array, chunk: Uint8Array, at: number): number {
@@ -197,8 +217,8 @@ export class Assembler<M extends Memory> {
     return length;
   }
 
-  #deliver(frame: Uint8Array): boolean {
-    if (!this.#sink.take(frame, this.#lease)) return false;
+  #deliver(frame: Uint8Array, lease: M | undefined): boolean {
+    if (!this.#sink.take(frame, lease)) return false;
     this.#frame = null;
     this.#lease = undefined;
     this.#headFilled = 0;

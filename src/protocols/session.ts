@@ -4,33 +4,40 @@
  */
 import type { Fault, Result } from '../model/faults.ts';
 import type { SessionAccess } from '../requests/access.ts';
-import type { Reply, Request } from '../requests/request.ts';
+import type { ProduceReply, ProduceRequest, RefusedReply, Reply, Request, TopicKey } from '../requests/request.ts';
 import type { FrameSplitter } from './frame-assembler.ts';
 
 /** An action for the connection, performed in order. `frame` is the number passed to {@link ProtocolSession.take}. */
 export type SessionAction =
-  /**
-   * Execute a request and pass its reply, with `ask`, to {@link ProtocolSession.reply}. `last` means that the frame's
-   * memory is no longer needed, except for this request's batches. It is always set for a produce.
-   */
-  | {
-      readonly type: 'ask';
-      readonly frame: number;
-      readonly ask: number;
-      readonly request: Request;
-      readonly last: boolean;
-    }
+  /** Execute a request and pass its reply, with `ask`, to {@link ProtocolSession.reply}. This frees the frame's memory. */
+  | { readonly type: 'ask'; readonly frame: number; readonly ask: number; readonly request: Request }
   /** Send the response and finish the frame. `views` is empty if the client expects no response. */
   | { readonly type: 'answer'; readonly frame: number; readonly views: readonly Uint8Array[] }
   /** Send a final error response and close the connection. */
   | { readonly type: 'end'; readonly frame: number; readonly fault: Fault; readonly views: readonly Uint8Array[] };
 
-/** A frame may produce several internal requests. The protocol decides the order of responses. */
+/** A decoded produce frame, which also knows how to respond. */
+export interface ProduceCall {
+  /** Its batches are views of the frame. Null if the frame has nothing to store. */
+  readonly request: ProduceRequest<TopicKey> | null;
+  /**
+   * Encodes the response, which is empty if the client expects none. Its buffers may be shared with other connections,
+   * so what cannot be written at once must be copied. With `fault`, the connection closes afterwards.
+   */
+  respond(reply: ProduceReply | RefusedReply | null): { readonly views: readonly Uint8Array[]; readonly fault?: Fault };
+}
+
+/** A frame may produce several internal requests. */
 export interface ProtocolSession {
   /** Number of header bytes that {@link ProtocolSession.measure} needs. */
   readonly headBytes: number;
   /** Client id, for logs and group descriptions. */
   readonly client: string;
+  /**
+   * Responses keep the order of their requests. A request starts when the previous one has its response, except that
+   * consecutive produce requests run concurrently.
+   */
+  readonly isSerial: boolean;
   /** Whether responses can carry a throttle time. */
   readonly reportsThrottle: boolean;
   /** The protocol's clients find leaders themselves, so a request for another node is rejected instead of forwarded. */
@@ -39,18 +46,19 @@ export interface ProtocolSession {
   readonly leavesOnOutage?: boolean;
   /** True once the client has sent a valid request. The longer idle timeout applies from then on. */
   readonly established: boolean;
-  /** Returns the frame's size, or 0 if more bytes are needed. A fault closes the connection. */
+  /** Returns the size of the frame that `head` starts with, or 0 if more bytes are needed. A fault closes the connection. */
   measure(head: Uint8Array): Result<number>;
   /** Returns a splitter for an oversized frame, if the protocol can process it in parts. */
   splitter?(head: Uint8Array): FrameSplitter | null;
+  /** Whether the frame is for {@link ProtocolSession.produce} instead of {@link ProtocolSession.take}. */
+  isProduce(frame: Uint8Array): boolean;
+  produce(frame: Uint8Array): ProduceCall;
   /**
-   * Handles a complete frame, whose bytes stay valid until it is finished or its `last` request is issued. `counted`
+   * Handles a complete frame, whose bytes stay valid until it is finished or its first request is issued. `counted`
    * means that a request-time quota applies: a protocol that reports throttling issues `throttle` before responding.
    */
   take(frame: Uint8Array, number: number, counted: boolean): readonly SessionAction[];
-  /**
-   * Handles a reply, which is null for a produce without acks. Its buffers stay valid until the response is written.
-   */
+  /** Handles a reply. Its buffers stay valid until the response is written. */
   reply(frame: number, ask: number, reply: Reply | null): readonly SessionAction[];
   /** Called before the first frame, except in the simulator. */
   useAccess?(access: SessionAccess): void;

@@ -1,6 +1,6 @@
 /** The messages between the admin server and the `monitor` actor of a shard. */
 import type { Sample } from '../model/metrics.ts';
-import type { Reply, Request } from './request.ts';
+import type { ControlRequest, Reply } from './request.ts';
 
 /** A client with more unsent output than this is not keeping up. */
 export const SLOW_CLIENT_BYTES = 256 * 1024;
@@ -31,7 +31,7 @@ export type MonitorQuery =
   | ({ readonly kind: 'clients' } & ClientQuery)
   | { readonly kind: 'disconnect'; readonly actor: string }
   /** Executes a request whose reply has no records, without checking rights. */
-  | { readonly kind: 'call'; readonly request: Request };
+  | { readonly kind: 'call'; readonly request: ControlRequest };
 
 export interface MonitorResults {
   readonly samples: readonly Sample[];

@@ -1,6 +1,6 @@
 /**
  * The internal request API. Every protocol translates its frames to and from these values, and actors/connection.ts
- * executes them. Protocols resolve topic names to ids first. The property names are also the native protocol's wire
+ * executes them. Protocols resolve topic names to ids first, except to produce. The property names are also the native protocol's wire
  * keys.
  */
 
@@ -67,20 +67,25 @@ export type Acks = 'none' | 'leader' | 'all';
 
 // ---- produce: `validate → append → replicate → commit → reply`
 
-export interface ProduceRequest {
+/** A topic's id or its name. */
+export type TopicKey = TopicId | string;
+
+export interface ProduceRequest<Key extends TopicKey = TopicId> {
   readonly call: 'produce';
   readonly acks: Acks;
   /** The request fails with TIMED_OUT after this time; 1 to WAIT_MS_MAX. */
   readonly timeoutMs: number;
-  /** Reply even with acks `none` if a batch is rejected immediately, so that the protocol can signal the error. */
+  /** Reply even with acks `none` if a batch is rejected, so that the protocol can signal the error. */
   readonly tellRefused?: boolean;
   /** Set for transactional batches. With `joins`, a partition's first batch adds it to the transaction (KIP-890). */
-  readonly transaction?: { readonly id: string; readonly joins: boolean };
+  readonly transaction?: { readonly id: string; readonly joins: boolean } | undefined;
   /** At most one part for each partition. */
-  readonly parts: readonly (TopicIdPartition & {
+  readonly parts: readonly {
+    readonly topic: Key;
+    readonly partition: PartitionIndex;
     /** Exactly one record batch of version 2. */
     readonly batch: Uint8Array;
-  })[];
+  }[];
 }
 export interface ProduceReply {
   readonly call: 'produce';
@@ -352,6 +357,9 @@ export type GroupReply =
   | GroupSettingsReply
   | AlteredGroupsReply
   | AlterGroupReply;
+
+/** Every request but produce, which goes to the shard's produce stage. */
+export type ControlRequest = Exclude<Request, ProduceRequest>;
 
 export type Request =
   | PublishRequest

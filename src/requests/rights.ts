@@ -4,7 +4,7 @@ import { type Action, CLUSTER, type ResourceType } from '../model/access.ts';
 import type { TopicId } from '../model/ids.ts';
 import type { QueueRef } from '../model/queue.ts';
 import type { DefineQueueRequest } from './named-queues.ts';
-import type { CallName, Reply, Request } from './request.ts';
+import type { CallName, ProduceRequest, Reply, Request } from './request.ts';
 
 export interface Need {
   readonly action: Action;
@@ -30,6 +30,7 @@ export interface Rights<Q = Request, R = Reply> {
 }
 
 const need = (action: Action, type: ResourceType, name: string | TopicId): Need => ({ action, type, name });
+const NO_NEEDS: readonly Need[] = [];
 const loginOnly = (): Need[] => [];
 const onCluster = (action: Action) => (): Need[] => [need(action, 'cluster', CLUSTER.name)];
 const onTopic = (action: Action) => (r: { readonly name: string }) => [need(action, 'topic', r.name)];
@@ -55,12 +56,16 @@ const onTarget = (topic: string | undefined): Need[] => (topic ? [need('write', 
 /** Unlike `Extract`, this also selects a member that serves several calls. */
 type OfCall<T, C> = T extends { readonly call: infer Calls } ? (C extends Calls ? T : never) : never;
 
+/** The produce stage enforces this row of the table. */
+export const PRODUCE_RIGHTS = {
+  needs: ({ transaction }: Pick<ProduceRequest, 'transaction'>): readonly Need[] =>
+    transaction === undefined ? NO_NEEDS : [need('write', 'transaction', transaction.id)],
+  each: ['parts', 'write'],
+} as const;
+
 export const RIGHTS: { readonly [C in CallName]: Rights<OfCall<Request, C>, OfCall<Reply, C>> } = {
   // records
-  produce: {
-    needs: (r) => (r.transaction === undefined ? [] : [need('write', 'transaction', r.transaction.id)]),
-    each: ['parts', 'write'],
-  },
+  produce: PRODUCE_RIGHTS,
   // A fetch session outlives its request, so it checks the read right at every read.
   fetch: { needs: loginOnly },
   offsets: { needs: loginOnly, each: ['parts', 'describe'] },

@@ -15,22 +15,12 @@ import type {
   NodeReply,
   OffsetsReply,
   ProduceReply,
-  ProduceRequest,
   RefusedReply,
   ResolveReply,
 } from '../../src/requests/request.ts';
 import { until } from '../support/until.ts';
-import { batchOf, ConnectionWorld, SOME_GROUP } from './connection/world.ts';
+import { batchOf, inWorld, place, produce, SOME_GROUP } from './connection/world.ts';
 
-const place = (partition: number, topic = 1) => ({ topic: id<never>(topic), partition: id<never>(partition) });
-const produce = (
-  ...parts: readonly (readonly [partition: number, batch: Uint8Array, topic?: number])[]
-): ProduceRequest => ({
-  call: 'produce',
-  acks: 'all',
-  timeoutMs: 60_000,
-  parts: parts.map(([partition, batch, topic]) => ({ ...place(partition, topic), batch })),
-});
 const fetchOf = (fields: Partial<FetchRequest>): FetchRequest => ({
   call: 'fetch',
   session: 0,
@@ -43,16 +33,6 @@ const fetchOf = (fields: Partial<FetchRequest>): FetchRequest => ({
 });
 const add = (partition: number, offset = 0) => ({ ...place(partition), offset: id<never>(offset), bytesMax: 8 << 20 });
 const pause = (ms: number): Promise<void> => new Promise((resolve) => setTimeout(resolve, ms));
-
-async function inWorld(run: (world: ConnectionWorld) => Promise<void>, options = {}): Promise<void> {
-  const world = new ConnectionWorld(options);
-  try {
-    await run(world);
-    if (world.failures.length > 0) throw new Error(world.failures.join('\n'));
-  } finally {
-    await world.close();
-  }
-}
 
 test('small and large batches produced to two shards can be fetched', async (t) => {
   await inWorld(async (world) => {

@@ -166,7 +166,7 @@ test.serial('Kafka: allocation for malformed frames is linear in their size', (t
     const hostile = bodies.map(([what, body]): Hostile => [`${call.name}: ${what}`, (bytes) => frame(body(bytes))]);
     most = Math.max(
       most,
-      validate(t, hostile, (bytes) => kafka().take(bytes, 1)),
+      validate(t, hostile, (bytes) => (call.key === 0 ? kafka().produce(bytes) : kafka().take(bytes, 1))),
     );
   }
   t.log(`at most ${most.toFixed(1)} bytes of heap for a byte, short frames included`);

@@ -4,7 +4,7 @@ import { connect } from 'node:tls';
 import test, { type ExecutionContext } from 'ava';
 import { FrameAssembler } from '../../src/client/network/assembler.ts';
 import { measureResponse, readResponse, writeHello, writeRequest } from '../../src/client/network/wire.ts';
-import { serviceOf } from '../../src/protocols/kafka/serve/index.ts';
+import { SUPPORTED } from '../../src/protocols/kafka/serve/index.ts';
 import { calls } from '../../src/protocols/native/calls.ts';
 import type { Request } from '../../src/requests/request.ts';
 import { issue } from '../support/certificates.ts';
@@ -17,11 +17,7 @@ const secure = await secureNode();
 await secure.addUser('app');
 const certificate = issue('app', secure.authority);
 const NATIVE_ROWS = nativeRows((await secure.admin.admin().createTopic('t')).id);
-const services = new Map(
-  Array.from({ length: 128 }, (_, key) => serviceOf(key) ?? [])
-    .flat()
-    .map((service) => [service.call.name, service]),
-);
+const services = new Map(SUPPORTED.map((service) => [service.call.name, service]));
 
 async function sendKafka(user: string | null, name: string, [, request, options]: Row): Promise<string> {
   const service = services.get(name);

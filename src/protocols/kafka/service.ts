@@ -85,21 +85,17 @@ export interface Service {
   readonly call: AnyCall;
   /** Lowest and highest supported version. */
   readonly versions: readonly [number, number];
-  /**
-   * Keeps the frame's memory valid until its batches are submitted for append. Other handlers must copy any bytes that
-   * they need before their first yield.
-   */
-  readonly readsFrame: boolean;
+  /** The handler must copy any bytes that it needs from the frame before its first yield. */
   serve(request: unknown, peer: Peer, version: number): Steps;
 }
 
 export function service<Q extends Members, S extends Members>(
   call: Call<Q, S>,
   serve: (request: ReadOf<Q>, peer: Peer, version: number) => HandlerSteps<WriteOf<S> | Disconnect | null>,
-  { versions = call.versions, readsFrame = false }: Partial<Pick<Service, 'versions' | 'readsFrame'>> = {},
+  { versions = call.versions }: Partial<Pick<Service, 'versions'>> = {},
 ): Service {
   // The cast is safe: the session decodes the request with this API's codec.
-  return { call, versions, readsFrame, serve: serve as Service['serve'] };
+  return { call, versions, serve: serve as Service['serve'] };
 }
 
 /** Defines a handler that responds immediately, without internal requests. */
@@ -112,5 +108,5 @@ export function immediateService<Q extends Members, S extends Members>(
     const value = response(request as ReadOf<Q>, peer, version);
     return { next: () => ({ done: true, value }) };
   };
-  return { call, versions: call.versions, readsFrame: false, serve };
+  return { call, versions: call.versions, serve };
 }

@@ -1,69 +1,56 @@
 /**
  * Protocol state of one Kafka connection, free of I/O. As in Kafka, requests run one at a time and responses keep their
- * order. Produce requests are pipelined: the next request starts as soon as the batches have been submitted.
+ * order. Only consecutive Produce requests run concurrently.
  */
 
 import { LOGIN_FRAME_BYTES_MAX } from '../../model/access.ts';
 import { assert } from '../../model/assert.ts';
+import { readInt16 } from '../../model/bytes.ts';
 import { type Fault, fault, type Result } from '../../model/faults.ts';
 import { CLIENT_ID_CHARS_MAX } from '../../model/limits.ts';
 import { hasLeft } from '../../model/metadata/replicas.ts';
 import { OPEN_ACCESS, type SessionAccess } from '../../requests/access.ts';
 import type { Reply, Request } from '../../requests/request.ts';
-import type { ProtocolSession, SessionAction } from '../session.ts';
+import type { ProduceCall, ProtocolSession, SessionAction } from '../session.ts';
 import { apiVersions } from './calls/api-versions.ts';
 import { fetch } from './calls/fetch.ts';
 import { metadata } from './calls/metadata.ts';
-import { type ProduceResponse, produce } from './calls/produce.ts';
-import { buildResponse, decodeRequest, HEAD_BYTES, type Head, measure, readHead } from './codec/frame.ts';
+import { produce } from './calls/produce.ts';
+import { buildResponse, decodeRequest, HEAD_BYTES, type Head, KEY_AT, measure, readHead } from './codec/frame.ts';
 import { Writer } from './codec/writer.ts';
 import { errorOf } from './faults.ts';
 import { KafkaFetchSession } from './fetch-session.ts';
 import type { Steps } from './handler-steps.ts';
 import { ProduceSplitter, partKeys, SplitProduceResponse } from './long-produce.ts';
+import { servedProduce } from './produce-codec.ts';
 import { serviceOf, tooNew } from './serve/index.ts';
-import { partServices } from './serve/produce-parts.ts';
+import { KafkaProduceCall } from './serve/produce.ts';
+import { producePart } from './serve/produce-parts.ts';
 import { isAllowedBeforeLogin, serveBareSasl, serveSaslAuthenticate } from './serve/sasl.ts';
 import { type Broker, Disconnect, type Peer, type Service } from './service.ts';
 import { TopicNames } from './topic-names.ts';
 
-/** A request that has started and whose response has not been sent. */
+/** The request that is being served. */
 interface Running {
   readonly frame: number;
   readonly head: Head;
-  /** Undefined if the request was rejected before reaching a handler. */
-  readonly call: { readonly service: Service; readonly serving: Steps } | undefined;
+  readonly service: Service;
+  readonly serving: Steps;
   replies: (Reply | undefined)[];
   missing: number;
   /** A request-time quota applies, so the response needs a throttle time. */
   readonly counted: boolean;
   /** The response, held until the throttle time is known. */
   value: unknown;
-  /** The request no longer blocks the next one from starting. */
-  handedOver: boolean;
-  /** Set on completion, and sent after all earlier responses. */
-  outcome: Outcome | undefined;
 }
-/** A request that has not started yet. */
-interface Waiting {
-  readonly frame: number;
-  readonly bytes: Uint8Array;
-  readonly counted: boolean;
-}
-type Outcome =
-  | { readonly type: 'answer'; readonly views: readonly Uint8Array[] }
-  /** Result of one part of a split Produce request, sent with the last part. Null with acks=0. */
-  | { readonly type: 'part'; readonly value: ProduceResponse | null }
-  | { readonly type: 'end'; readonly fault: Fault };
 
 const EMPTY: readonly Uint8Array[] = [];
-/** Placeholder reply for a produce with acks=0. */
-const NO_REPLY: Reply = { call: 'produce', parts: [] };
 const THROTTLE: Request = { call: 'throttle' };
 const CONTROL_CHARACTERS = /\p{Cc}/gu;
 
 export class KafkaSession implements ProtocolSession {
   readonly headBytes = HEAD_BYTES;
+  readonly isSerial = true;
   readonly reportsThrottle = true;
   readonly redirects: boolean;
   readonly leavesOnOutage = true;
@@ -72,9 +59,7 @@ export class KafkaSession implements ProtocolSession {
   readonly #partBytesMax: number;
   readonly #writer = new Writer();
   readonly #peer: ConnectedPeer;
-  readonly #waiting: Waiting[] = [];
-  /** In request order. */
-  readonly #running: Running[] = [];
+  #running: Running | null = null;
   #begun = false;
   /**
    * Parts emitted by the splitter and not yet processed. Prevents clients from using the pseudo API keys themselves.
@@ -123,96 +108,62 @@ export class KafkaSession implements ProtocolSession {
     this.#writer.rest();
   }
 
+  /** Includes the parts of a split request, whose keys are negative. */
+  isProduce(frame: Uint8Array): boolean {
+    return readInt16(frame, KEY_AT) <= produce.key && !this.#peer.sasl?.bare;
+  }
+
+  /** Produce responses have no top-level error code, so a request that cannot be served closes the connection. */
+  produce(bytes: Uint8Array): ProduceCall {
+    const head = readHead(bytes);
+    const isPart = head.key < 0;
+    const isKnown = !isPart || (this.#partsDue > 0 && Object.values<number>(partKeys).includes(head.key));
+    if (isPart && this.#partsDue > 0) this.#partsDue--;
+    const rejection = this.#rejection(head, isKnown) ?? checkVersion(head, produce, produce.versions);
+    if (rejection !== null) return closing(rejection);
+    const opened = decodeRequest(servedProduce, head.version, bytes);
+    if (!opened.ok) return closing(opened.fault);
+    this.#establish(opened.value.client);
+    if (!isPart) return new KafkaProduceCall(head, opened.value.request, this.#peer);
+    const response = this.#splitResponse ?? new SplitProduceResponse();
+    this.#splitResponse = head.key === partKeys.end ? null : response;
+    return producePart(head, opened.value.request, this.#peer, response);
+  }
+
   take(bytes: Uint8Array, frame: number, counted = false): readonly SessionAction[] {
-    this.#waiting.push({ frame, bytes, counted });
-    const actions: SessionAction[] = [];
-    this.#advance(actions);
-    return actions;
+    assert(this.#running === null, 'the previous request has no response yet');
+    const head = readHead(bytes);
+    if (this.#peer.sasl?.bare)
+      return this.#begin(frame, head, serveSaslAuthenticate, serveBareSasl(bytes, this.#peer), false);
+    const service = serviceOf(head.key);
+    const rejection = this.#rejection(head, service !== undefined);
+    if (rejection !== null || service === undefined) return end(frame, rejection as Fault);
+    const wrongVersion = checkVersion(head, service.call, service.versions);
+    if (wrongVersion !== null) return this.#wrongVersion(frame, head, service, wrongVersion);
+    const opened = decodeRequest(service.call, head.version, bytes);
+    if (!opened.ok) return end(frame, opened.fault);
+    this.#establish(opened.value.client);
+    const serving = service.serve(opened.value.request, this.#peer, head.version);
+    // Fetch is throttled before it runs, so that a client over its quota gets no records.
+    return this.#begin(frame, head, service, serving, counted && service.call !== fetch);
   }
 
   reply(frame: number, index: number, reply: Reply | null): readonly SessionAction[] {
-    const running = this.#running.find((one) => one.frame === frame);
-    assert(running !== undefined && running.missing > 0, 'received a reply that no request is waiting for');
-    running.replies[index] = reply ?? NO_REPLY;
+    const running = this.#running;
+    assert(running?.frame === frame && running.missing > 0, 'received a reply that no request is waiting for');
+    running.replies[index] = reply ?? undefined;
     if (--running.missing > 0) return [];
-    const actions: SessionAction[] = [];
-    if (running.value === undefined) this.#step(running, actions);
-    else this.#applyThrottle(running, reply);
-    this.#advance(actions);
-    return actions;
+    return running.value === undefined ? this.#step(running) : this.#applyThrottle(running, reply);
   }
 
-  /** Sends completed responses in order, and starts waiting requests until one blocks. */
-  #advance(actions: SessionAction[]): void {
-    for (;;) {
-      this.#flushResponses(actions);
-      if (this.#running.at(-1)?.handedOver === false) return;
-      const next = this.#waiting.shift();
-      if (next === undefined) return;
-      this.#begin(next, actions);
-    }
-  }
-
-  #flushResponses(actions: SessionAction[]): void {
-    for (let first = this.#running[0]; first?.outcome !== undefined; first = this.#running[0]) {
-      this.#running.shift();
-      const { frame, head, outcome } = first;
-      if (outcome?.type === 'end') actions.push({ type: 'end', frame, fault: outcome.fault, views: EMPTY });
-      else if (outcome?.type === 'part')
-        actions.push({ type: 'answer', frame, views: this.#gather(head, outcome.value) });
-      else actions.push({ type: 'answer', frame, views: outcome?.views ?? EMPTY });
-    }
-  }
-
-  /** Accumulates the results of a split Produce request, and encodes the response after the last part. */
-  #gather(head: Head, value: ProduceResponse | null): readonly Uint8Array[] {
-    this.#splitResponse ??= new SplitProduceResponse();
-    const response = this.#splitResponse;
-    if (value !== null) response.add(value);
-    if (head.key !== partKeys.end) return EMPTY;
-    this.#splitResponse = null;
-    return value === null ? EMPTY : buildResponse(this.#writer, produce, head, response.whole);
-  }
-
-  #begin(next: Waiting, actions: SessionAction[]): void {
-    const { frame } = next;
-    const head = readHead(next.bytes);
-    if (this.#peer.sasl?.bare) {
-      const call = { service: serveSaslAuthenticate, serving: serveBareSasl(next.bytes, this.#peer) };
-      this.#step(this.#push({ frame, head, call, outcome: undefined }), actions);
-      return;
-    }
-    const rejection = isAllowedBeforeLogin(head.key) ? null : this.#peer.access.rejection;
-    const service = head.key < 0 ? this.#partService(head.key) : serviceOf(head.key);
-    if (rejection !== null) this.#end(frame, head, rejection);
-    else if (service === undefined) this.#end(frame, head, fault('UNKNOWN_CALL', `unsupported API key ${head.key}`));
-    else if (!isMember(this.#peer.broker))
-      this.#end(frame, head, fault('UNAVAILABLE', 'the node is joining or has left the cluster'));
-    else if (!servesNow(this.#peer.broker, head.key))
-      this.#end(frame, head, fault('UNAVAILABLE', 'the node is out of service'));
-    else if (head.version < service.versions[0] || head.version > service.versions[1])
-      this.#wrongVersion(frame, head, service);
-    else this.#dispatch(next, head, service, actions);
-  }
-
-  #partService(key: number): Service | undefined {
-    if (this.#partsDue === 0) return undefined;
-    this.#partsDue--;
-    return partServices.get(key);
-  }
-
-  #dispatch({ frame, bytes, counted }: Waiting, head: Head, service: Service, actions: SessionAction[]): void {
-    const opened = decodeRequest(service.call, head.version, bytes);
-    if (!opened.ok) {
-      this.#end(frame, head, opened.fault);
-      return;
-    }
-    this.#begun = true;
-    this.#setClientId(opened.value.client);
-    const serving = service.serve(opened.value.request, this.#peer, head.version);
-    // Fetch is throttled before it runs, so that a client over its quota gets no records.
-    const reportsThrottle = counted && service.call !== fetch;
-    this.#step(this.#push({ frame, head, call: { service, serving }, outcome: undefined }, reportsThrottle), actions);
+  /** Why the connection must close instead of serving a request, if it must. */
+  #rejection({ key }: Head, isKnown: boolean): Fault | null {
+    const { access, broker } = this.#peer;
+    const rejection = isAllowedBeforeLogin(key) ? null : access.rejection;
+    if (rejection !== null) return rejection;
+    if (!isKnown) return fault('UNKNOWN_CALL', `unsupported API key ${key}`);
+    if (!isMember(broker)) return fault('UNAVAILABLE', 'the node is joining or has left the cluster');
+    return servesNow(broker, key) ? null : fault('UNAVAILABLE', 'the node is out of service');
   }
 
   /**
@@ -220,102 +171,63 @@ export class KafkaSession implements ProtocolSession {
    * nearest supported version. If that version has no top-level error code, the connection closes, because per-item
    * errors would require decoding the request.
    */
-  #wrongVersion(frame: number, { key, version, correlation }: Head, { call, versions: [first, last] }: Service): void {
+  #wrongVersion(
+    frame: number,
+    { version, correlation }: Head,
+    { call, versions }: Service,
+    cause: Fault,
+  ): SessionAction[] {
     const asksVersions = call.key === apiVersions.key;
-    const nearest = asksVersions || version < first ? first : last;
-    const cause = fault(
-      'UNSUPPORTED_VERSION',
-      `unsupported ${call.name} version ${version}; supported: ${first} to ${last}`,
-    );
-    const head = { key, version: nearest, correlation };
-    if (!call.hasError(nearest)) {
-      this.#end(frame, head, cause);
-      return;
-    }
+    const nearest = asksVersions || version < versions[0] ? versions[0] : versions[1];
+    if (!call.hasError(nearest)) return end(frame, cause);
     const rejection = asksVersions ? tooNew() : { errorCode: errorOf(cause.code), errorMessage: cause.message };
     // Omitted fields get their defaults. The message is encoded only if the version has that field.
-    const views = buildResponse(this.#writer, call, head, rejection as never);
-    this.#push({ frame, head, call: undefined, outcome: { type: 'answer', views } });
+    const views = buildResponse(this.#writer, call, { version: nearest, correlation }, rejection as never);
+    return [{ type: 'answer', frame, views }];
   }
 
-  #end(frame: number, head: Head, cause: Fault): void {
-    this.#push({ frame, head, call: undefined, outcome: { type: 'end', fault: cause } });
-  }
-
-  #push(
-    { frame, head, call, outcome }: Pick<Running, 'frame' | 'head' | 'call' | 'outcome'>,
-    counted = false,
-  ): Running {
-    const running: Running = {
-      frame,
-      head,
-      call,
-      outcome,
-      counted,
-      value: undefined,
-      replies: [],
-      missing: 0,
-      handedOver: true,
-    };
-    this.#running.push(running);
-    return running;
+  #begin(frame: number, head: Head, service: Service, serving: Steps, counted: boolean): SessionAction[] {
+    this.#running = { frame, head, service, serving, counted, value: undefined, replies: [], missing: 0 };
+    return this.#step(this.#running);
   }
 
   /** Resumes the handler until it yields more requests or returns its response. */
-  #step(running: Running, actions: SessionAction[]): void {
-    const { call } = running;
-    assert(call !== undefined, 'cannot resume a request that has no handler');
-    let step = call.serving.next(running.replies as readonly Reply[]);
-    while (step.done !== true && step.value.length === 0) step = call.serving.next([]);
-    if (step.done === true) this.#served(running, step.value, actions);
-    else this.#ask(running, step.value, call.service, actions);
+  #step(running: Running): SessionAction[] {
+    let step = running.serving.next(running.replies as readonly Reply[]);
+    while (step.done !== true && step.value.length === 0) step = running.serving.next([]);
+    if (step.done !== true) return this.#ask(running, step.value);
+    const { value } = step;
+    if (!running.counted || value instanceof Disconnect || value instanceof Uint8Array)
+      return this.#complete(running, value);
+    running.value = value;
+    return this.#ask(running, [THROTTLE]);
   }
 
-  #ask(running: Running, requests: readonly Request[], service: Service, actions: SessionAction[]): void {
+  #ask(running: Running, requests: readonly Request[]): SessionAction[] {
     running.replies = new Array<Reply | undefined>(requests.length);
     running.missing = requests.length;
-    running.handedOver = requests.some(isProduce);
-    const last = running.handedOver || !service.readsFrame;
-    requests.forEach((request, index) => {
-      actions.push({ type: 'ask', frame: running.frame, ask: index, request, last });
-    });
-  }
-
-  #served(running: Running, value: unknown, actions: SessionAction[]): void {
-    running.handedOver = true;
-    if (value instanceof Disconnect) running.outcome = { type: 'end', fault: value.fault };
-    else if (value instanceof Uint8Array) running.outcome = { type: 'answer', views: [value] };
-    else if (!running.counted) this.#complete(running, value);
-    else {
-      running.value = value;
-      running.missing = 1;
-      actions.push({ type: 'ask', frame: running.frame, ask: 0, request: THROTTLE, last: true });
-    }
+    return requests.map((request, ask) => ({ type: 'ask', frame: running.frame, ask, request }));
   }
 
   /** Completes a response with the larger of the byte-rate and request-time throttles. */
-  #applyThrottle(running: Running, reply: Reply | null): void {
+  #applyThrottle(running: Running, reply: Reply | null): SessionAction[] {
     const value = running.value as { readonly throttleTimeMs?: number } | null;
     const throttleMs = reply?.call === 'throttle' ? reply.throttleMs : 0;
     const throttleTimeMs = Math.max(value?.throttleTimeMs ?? 0, throttleMs);
-    this.#complete(running, value === null ? null : { ...value, throttleTimeMs });
+    return this.#complete(running, value === null ? null : { ...value, throttleTimeMs });
   }
 
-  #complete(running: Running, value: unknown): void {
-    const { call, head } = running;
-    assert(call !== undefined, 'cannot complete a request that has no handler');
-    if (head.key < 0) {
-      running.outcome = { type: 'part', value: value as ProduceResponse | null };
-      return;
-    }
-    const views = value === null ? EMPTY : buildResponse(this.#writer, call.service.call, head, value as never);
-    running.outcome = { type: 'answer', views };
+  #complete({ frame, head, service }: Running, value: unknown): SessionAction[] {
+    this.#running = null;
+    if (value instanceof Disconnect) return end(frame, value.fault);
+    if (value instanceof Uint8Array) return [{ type: 'answer', frame, views: [value] }];
+    const views = value === null ? EMPTY : buildResponse(this.#writer, service.call, head, value as never);
+    return [{ type: 'answer', frame, views }];
   }
 
-  /**
-   * Stores the client id, truncated and with control characters replaced, because it appears in logs and CLI output.
-   */
-  #setClientId(client: string): void {
+  /** Stores the client id, truncated and with control characters replaced, because it appears in logs and CLI output. */
+  #establish(client: string): void {
+    this.#begun = true;
     if (client !== this.#peer.client)
       this.#peer.client = client.slice(0, CLIENT_ID_CHARS_MAX).replaceAll(CONTROL_CHARACTERS, '?');
   }
@@ -345,7 +257,16 @@ class ConnectedPeer implements Peer {
   }
 }
 
-const isProduce = (request: Request): boolean => request.call === 'produce';
+const end = (frame: number, cause: Fault): SessionAction[] => [{ type: 'end', frame, fault: cause, views: EMPTY }];
+const closing = (cause: Fault): ProduceCall => ({ request: null, respond: () => ({ views: EMPTY, fault: cause }) });
+
+function checkVersion({ version }: Head, { name }: Service['call'], versions: Service['versions']): Fault | null {
+  if (version >= versions[0] && version <= versions[1]) return null;
+  return fault(
+    'UNSUPPORTED_VERSION',
+    `unsupported ${name} version ${version}; supported: ${versions[0]} to ${versions[1]}`,
+  );
+}
 
 /** A node that is out of service only names the other brokers, unless they share its address. */
 const servesNow = ({ topology }: Broker, key: number): boolean =>

@@ -17,6 +17,8 @@ import { FIELDS_BYTES_MAX } from '../../model/limits.ts';
 
 export const FRAME_VERSION = 1;
 export const HEADER_BYTES = 16;
+/** Position of the kind. */
+export const KIND_AT = 5;
 /** Header bytes included in the length prefix. */
 const COUNTED_HEADER_BYTES = HEADER_BYTES - 4;
 /** Set in the kind of every response. */
@@ -66,7 +68,7 @@ function checkHeader(head: Uint8Array, counted: number): Fault | null {
   const fields = u32(head, 12);
   if (fields > counted - COUNTED_HEADER_BYTES)
     return fault('BAD_FRAME', `fields of ${fields} bytes do not fit in the frame`);
-  if (fields > FIELDS_BYTES_MAX && ((head[5] ?? 0) & RESPONSE_BIT) === 0)
+  if (fields > FIELDS_BYTES_MAX && ((head[KIND_AT] ?? 0) & RESPONSE_BIT) === 0)
     return fault('FRAME_TOO_LARGE', `fields of ${fields} bytes; the limit is ${FIELDS_BYTES_MAX}`);
   return null;
 }
@@ -79,7 +81,7 @@ export function openFrame(bytes: Uint8Array): Result<Frame> {
     return failed('BAD_FRAME', `frame has ${bytes.length} bytes but declares ${length.value}`);
   const fieldsEnd = HEADER_BYTES + u32(bytes, 12);
   return ok({
-    kind: bytes[5] ?? 0,
+    kind: bytes[KIND_AT] ?? 0,
     correlation: u32(bytes, 8),
     fields: bytes.subarray(HEADER_BYTES, fieldsEnd),
     raw: bytes.subarray(fieldsEnd),
@@ -99,7 +101,7 @@ export function buildFrame(
   const head = Buffer.allocUnsafe(HEADER_BYTES + fields.length);
   putU32(head, 0, COUNTED_HEADER_BYTES + fields.length + rawBytes);
   head[4] = FRAME_VERSION;
-  head[5] = kind;
+  head[KIND_AT] = kind;
   head[6] = 0;
   head[7] = 0;
   putU32(head, 8, correlation);

@@ -7,9 +7,10 @@ import { LOGIN_FRAME_BYTES_MAX } from '../../model/access.ts';
 import { type Fault, fault, type Result } from '../../model/faults.ts';
 import { FRAME_BYTES_BEFORE_HELLO_MAX } from '../../model/limits.ts';
 import { OPEN_ACCESS, type SessionAccess } from '../../requests/access.ts';
-import type { Reply } from '../../requests/request.ts';
-import type { ProtocolSession, SessionAction } from '../session.ts';
+import type { ProduceRequest, Reply } from '../../requests/request.ts';
+import type { ProduceCall, ProtocolSession, SessionAction } from '../session.ts';
 import type { Hello, HelloAnswer } from './calls/hello.ts';
+import { produce } from './calls/produce.ts';
 import { decodeRequest, encodeFault, encodeHelloResponse, encodeReply } from './codec.ts';
 import {
   correlationOf,
@@ -17,6 +18,7 @@ import {
   FRAME_VERSION,
   type Frame,
   HEADER_BYTES,
+  KIND_AT,
   measure,
   openFrame,
 } from './frame.ts';
@@ -26,6 +28,7 @@ export type About = Omit<HelloAnswer, 'version'>;
 
 export class NativeSession implements ProtocolSession {
   readonly headBytes = HEADER_BYTES;
+  readonly isSerial = false;
   readonly reportsThrottle = false;
   readonly #codec: FieldsCodec;
   readonly #about: About;
@@ -55,6 +58,19 @@ export class NativeSession implements ProtocolSession {
     return measure(head, this.#access.user === undefined ? Math.min(cap, LOGIN_FRAME_BYTES_MAX) : cap);
   }
 
+  isProduce(frame: Uint8Array): boolean {
+    return frame[KIND_AT] === produce.kind;
+  }
+
+  produce(bytes: Uint8Array): ProduceCall {
+    const action = this.take(bytes, 0)[0] as SessionAction;
+    if (action.type !== 'ask') return { request: null, respond: () => action };
+    return {
+      request: action.request as ProduceRequest,
+      respond: (reply) => ({ views: reply === null ? [] : encodeReply(this.#codec, action.ask, reply) }),
+    };
+  }
+
   take(bytes: Uint8Array, number: number): readonly SessionAction[] {
     const frame = openFrame(bytes);
     if (!frame.ok) return this.#end(number, correlationOf(bytes), frame.fault);
@@ -64,7 +80,7 @@ export class NativeSession implements ProtocolSession {
     if (decoded.value.type === 'hello') return this.#handleHello(number, correlation, decoded.value.hello);
     if (this.#client === undefined)
       return this.#end(number, correlation, fault('HELLO_REQUIRED', 'the first frame must be a hello'));
-    return [{ type: 'ask', frame: number, ask: correlation, request: decoded.value.request, last: true }];
+    return [{ type: 'ask', frame: number, ask: correlation, request: decoded.value.request }];
   }
 
   /** Sends each response as soon as it is ready, regardless of request order. */

@@ -83,7 +83,7 @@ const FAULTS = {
       /^partition/,
       /^partition/,
       /^replica/,
-      /^(catalog|raft|membership|metadata-cache|coordinator)/,
+      /^(catalog|raft|membership|metadata-cache|coordinator|produce)/,
     ]);
     const matching = cells.filter(({ name }) => kind.test(name));
     if (matching.length > 0) cluster.pick(matching).crashed(new Error('injected crash'), 'injected');

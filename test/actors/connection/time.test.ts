@@ -4,6 +4,7 @@ import { makeConnection } from '../../../actors/connection.ts';
 import { HeapBudget } from '../../../actors/heap-budget.ts';
 import { nativeSessionFactory } from '../../../actors/listener/native.ts';
 import { type ListenerInit, type LoadProtocol, makeListener } from '../../../actors/listener.ts';
+import { produceStage } from '../../../actors/node.ts';
 import type { Kind, Lease, Message } from '../../../runtime/actor.ts';
 import { fieldsCodec } from '../../../runtime/transport/envelope.ts';
 import { GROUP_BOUNDS } from '../../../src/model/group-settings.ts';
@@ -55,6 +56,7 @@ function start(
       keys: () => ['0.native'],
       mailboxMax: 10,
     },
+    produce: { ...produceStage, make: (context, key) => produceStage.make(context, key, init) },
     connection: {
       make: makeConnection as Kind['make'],
       supervision: restart,

@@ -10,6 +10,7 @@ import { HeapBudget } from '../../../actors/heap-budget.ts';
 import { nativeSessionFactory } from '../../../actors/listener/native.ts';
 import { type ListenerInit, makeListener } from '../../../actors/listener.ts';
 import type { MetadataRequest } from '../../../actors/metadata-cache/contract.ts';
+import { produceStage } from '../../../actors/node.ts';
 import type { PartitionRequest, PartitionResponse } from '../../../actors/partition/contract.ts';
 import { makeShardStatus } from '../../../actors/shard-status.ts';
 import type { Actor, Address, Context, Kind, Tree } from '../../../runtime/actor.ts';
@@ -25,10 +26,11 @@ import { fault } from '../../../src/model/faults.ts';
 import { GROUP_BOUNDS } from '../../../src/model/group-settings.ts';
 import { id, type NodeId, type TopicId } from '../../../src/model/ids.ts';
 import { MIB } from '../../../src/model/limits.ts';
+import { ShardMetadata } from '../../../src/model/metadata/shared-metadata.ts';
 import { TOPIC_DEFAULTS, type Topic } from '../../../src/model/topic.ts';
 import { decodeResponse, encodeHello, encodeRequest } from '../../../src/protocols/native/codec.ts';
 import { openFrame } from '../../../src/protocols/native/frame.ts';
-import type { Reply, Request } from '../../../src/requests/request.ts';
+import type { ProduceRequest, Reply, Request } from '../../../src/requests/request.ts';
 import { FakeLog } from '../fake-partition.ts';
 
 const SHARDS = 2;
@@ -74,6 +76,9 @@ export class ConnectionWorld {
   /** Coordinator requests waiting for the test to reply. */
   readonly asked: { readonly message: CoordinatorRequest; answer(reply: object): void }[] = [];
   readonly failures: string[] = [];
+  /** Summed over the shards. */
+  readonly counters = new Map<string, number>();
+  readonly metadata = new ShardMetadata(id(1));
   leasesFull = false;
   readonly shards: InProcessShards;
   /** Shared by all shards. */
@@ -85,6 +90,8 @@ export class ConnectionWorld {
     this.heapBudget = new HeapBudget(options.heapBudgetBytes ?? 64 * MIB);
     const listen = { host: '127.0.0.1', port: 0, shared: false };
     const facts = { version: '1.2.3', cluster: 'test', startedAt: id<never>(5), folder: '/data', direct: true };
+    const { metadata } = this;
+    metadata.topic = (key) => this.topics.find((topic) => topic.id === key || topic.name === key);
     this.#init = {
       listeners: { native: listen },
       advertised: { host: '' },
@@ -100,7 +107,12 @@ export class ConnectionWorld {
       frameBytesMax: 4 * MIB,
       frameBudgetBytes: 64 * 1024 * 1024,
       fields: fieldsCodec,
-      requests: { crc32c: (bytes, seed) => crc32c(bytes as Buffer, seed), facts, heapBudget: this.heapBudget },
+      requests: {
+        crc32c: (bytes, seed) => crc32c(bytes as Buffer, seed),
+        facts,
+        heapBudget: this.heapBudget,
+        metadata,
+      },
     };
     this.shards = new InProcessShards({
       node: id<NodeId>(1),
@@ -109,7 +121,7 @@ export class ConnectionWorld {
       init: this.#init,
       arenaBytes: options.arenaBytes ?? 32 * MIB,
       pipeBytes: 1 << 18,
-      ports: (shard) => ports(options.spaceless?.includes(shard) === true),
+      ports: (shard) => ports(options.spaceless?.includes(shard) === true, this.counters),
       failed: (shard, error) => this.failures.push(`${shard}: ${error.stack}`),
     });
     this.shards.start();
@@ -135,6 +147,10 @@ export class ConnectionWorld {
       .shard(shard)
       .inspect()
       .actors.find((actor) => actor.name === name)?.view;
+  }
+
+  crash(name: string, shard = 0): void {
+    this.shards.shard(shard).router.cells.get(name)?.crashed(new Error('injected failure'), 'a test');
   }
 
   connections(shard = 0): number {
@@ -184,6 +200,7 @@ export class ConnectionWorld {
         mailboxMax: 1_000,
         stops: 1,
       },
+      produce: produceStage,
       'shard-status': kindOf(makeShardStatus as never, {}),
       'metadata-cache': kindOf(
         (context) => this.#metadataCache(context),
@@ -239,7 +256,7 @@ export class ConnectionWorld {
     const request = type === 'unwatch' ? 0 : message.request;
     const begin = id<never>(log.begin);
     const end = id<never>(log.committed);
-    if (type === 'append') log.append(message, (reply) => message.acks === 'all' && answer(reply));
+    if (type === 'append') log.append(message, answer);
     else if (type === 'watch') log.watch(message.offset, () => answer({ type: 'ready', request }));
     else if (type === 'unwatch') this.unwatched.push(message.request);
     else if (type === 'find')
@@ -283,7 +300,7 @@ export class ConnectionWorld {
   }
 }
 
-function ports(spaceless: boolean): Ports {
+function ports(spaceless: boolean, counters: Map<string, number>): Ports {
   const silent = (): void => {};
   const logger: Logger = { debug: silent, info: silent, warn: silent, error: silent };
   const disk = {
@@ -299,7 +316,7 @@ function ports(spaceless: boolean): Ports {
     network: new NodeNetwork(silent) as Network,
     pool: { run: silent },
     logger,
-    counters: { add: silent, set: silent },
+    counters: { add: (name, by) => void counters.set(name, (counters.get(name) ?? 0) + by), set: silent },
   };
 }
 
@@ -391,4 +408,24 @@ export function batchOf(records: number, valueBytes = 10): Uint8Array {
   const builder = new BatchBuilder();
   for (let n = 0; n < records; n++) builder.add(1_000 + n, `key ${n}`, new Uint8Array(valueBytes).fill(n));
   return builder.finish((bytes, seed) => crc32c(bytes as Buffer, seed));
+}
+
+export const place = (partition: number, topic = 1) => ({ topic: id<never>(topic), partition: id<never>(partition) });
+export const produce = (
+  ...parts: readonly (readonly [partition: number, batch: Uint8Array, topic?: number])[]
+): ProduceRequest => ({
+  call: 'produce',
+  acks: 'all',
+  timeoutMs: 60_000,
+  parts: parts.map(([partition, batch, topic]) => ({ ...place(partition, topic), batch })),
+});
+
+export async function inWorld(run: (world: ConnectionWorld) => Promise<void>, options = {}): Promise<void> {
+  const world = new ConnectionWorld(options);
+  try {
+    await run(world);
+    if (world.failures.length > 0) throw new Error(world.failures.join('\n'));
+  } finally {
+    await world.close();
+  }
 }

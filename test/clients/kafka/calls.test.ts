@@ -114,6 +114,28 @@ test('pipelined produce requests are stored in order, and acks=0 gets no respons
   t.is(read.parts[0]?.highWatermark, 150);
 });
 
+test('a request between pipelined produce requests runs after the earlier and before the later ones', async (t) => {
+  const client = await wire(t);
+  const name = await newTopic(client);
+  const write = (acks: number) => client.frame(produce, 9, produceRequest(name, batch(), 0, acks));
+  const topics = [{ name, partitions: [{ partitionIndex: 0, timestamp: -1 }] }];
+  const end = () => client.frame(listOffsets, 1, { replicaId: -1, isolationLevel: 0, topics });
+  const before = client.correlationIds.length;
+  client.send(Buffer.concat([write(0), write(0), end(), write(0), end(), write(-1)]));
+  const endOf = (response: Uint8Array | null): number =>
+    Number(
+      Buffer.from(response ?? [])
+        .subarray(-8)
+        .readBigInt64BE(),
+    );
+  const [first, second] = [endOf(await client.nextResponse()), endOf(await client.nextResponse())];
+  await client.nextResponse();
+  t.true(first > 0);
+  t.is(2 * second, 3 * first);
+  const [one = 0, ...others] = client.correlationIds.slice(before);
+  t.deepEqual(others, [one + 2, one + 3]);
+});
+
 test('an invalid produce request gets a specific error code and stores nothing', async (t) => {
   const client = await wire(t);
   const name = await newTopic(client);

@@ -20,7 +20,7 @@ export const amqp: ClusterWorkload = {
       },
     },
   ],
-  actors: /^(queue-coordinator|batcher|push-connection)\//,
+  actors: /^(produce|queue-coordinator|batcher|push-connection)\//,
   crashPoints: {
     moveFinished: 0.02,
     window: 0.003,

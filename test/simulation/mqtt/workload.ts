@@ -19,7 +19,7 @@ export const mqtt: ClusterWorkload = {
       setup: (settings) => (init) => mqttProtocol(mqttOptionsOf(settings, init.batchBytesLimit as number), 1),
     },
   ],
-  actors: /^(queue-coordinator|batcher|push-connection)\//,
+  actors: /^(produce|queue-coordinator|batcher|push-connection)\//,
   crashPoints: {
     moveFinished: 0.01,
     'mqtt.received': 0.01,

@@ -13,7 +13,7 @@ const ORDERED = { amqpExchange: VHOST_TOPIC_MARK } as const;
 
 export const queues: ClusterWorkload = {
   name: 'queues',
-  actors: /^(queue-coordinator|scheduler|batcher)\//,
+  actors: /^(produce|queue-coordinator|scheduler|batcher)\//,
   crashPoints: { moveFinished: 0.1, relocated: 0.3, 'unfollowed window': 0.5 },
   marks: [
     'queues: dead letter',

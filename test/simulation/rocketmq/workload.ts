@@ -25,7 +25,7 @@ export const rocketmq: ClusterWorkload = {
         rocketmqProtocol('remoting', rocketmqOptionsOf(settings, init.batchBytesLimit as number), tools),
     },
   ],
-  actors: /^(queue-coordinator|coordinator|scheduler|batcher|push-connection)\//,
+  actors: /^(produce|queue-coordinator|coordinator|scheduler|batcher|push-connection)\//,
   crashPoints: { rocketmq: 0.05, moveFinished: 0.03, half: 0.03, decided: 0.03, window: 0.01 },
   marks: [
     'rocketmq: confirmed message',

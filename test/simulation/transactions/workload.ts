@@ -32,7 +32,7 @@ export const transactions: ClusterWorkload = {
   name: 'transactions',
   settings: { 'kafka.enabled': true },
   listeners: [{ name: 'kafka', port: KAFKA_PORT, setup: () => kafkaSessionFactory }],
-  actors: /^(transactions|coordinator|connection)\//,
+  actors: /^(produce|transactions|coordinator|connection)\//,
   crashPoints: { ending: 0.03, ended: 0.05, settled: 0.03 },
   marks: [
     'transactions: commit in version 1',

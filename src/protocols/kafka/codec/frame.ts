@@ -11,6 +11,7 @@
  *
  * A response has length, correlation and, in flexible versions of all calls but ApiVersions, tagged fields.
  */
+import { readInt16, readInt32 } from '../../../model/bytes.ts';
 import { failed, ok, type Result } from '../../../model/faults.ts';
 import type { AnyCall, RequestOf, ResponseOf } from './call.ts';
 import { Reader } from './reader.ts';
@@ -19,6 +20,8 @@ import type { Writer } from './writer.ts';
 
 /** Size of the length, API key, version and correlation id. */
 export const HEAD_BYTES = 12;
+/** Position of the API key. */
+export const KEY_AT = 4;
 /** Smallest valid value of the length prefix. */
 const LEAST_BYTES = 8;
 /** ApiVersions response headers never have tagged fields, because no version has been negotiated yet. */
@@ -27,7 +30,7 @@ export const API_VERSIONS_KEY = 18;
 /** Returns the frame's size including its length prefix, or 0 if fewer than four bytes have arrived. */
 export function measure(head: Uint8Array, frameBytesMax: number): Result<number> {
   if (head.length < 4) return ok(0);
-  const counted = new Reader(head).int32();
+  const counted = readInt32(head, 0);
   if (counted < LEAST_BYTES) return failed('BAD_FRAME', `frame length ${counted} is below ${LEAST_BYTES}`);
   if (counted + 4 > frameBytesMax) return failed('FRAME_TOO_LARGE', tooLong(counted, frameBytesMax));
   return ok(counted + 4);
@@ -49,8 +52,11 @@ export interface Head {
 
 /** `frame` must be complete, with the size that {@link measure} returned. */
 export function readHead(frame: Uint8Array): Head {
-  const reader = new Reader(frame, 4);
-  return { key: reader.int16(), version: reader.int16(), correlation: reader.int32() };
+  return {
+    key: readInt16(frame, KEY_AT),
+    version: readInt16(frame, KEY_AT + 2),
+    correlation: readInt32(frame, KEY_AT + 4),
+  };
 }
 
 /** A decoded request. Its bytes and records fields are views into the frame. */
@@ -68,7 +74,7 @@ export function decodeRequest<C extends AnyCall>(
   const reader = new Reader(frame, HEAD_BYTES);
   const length = reader.stringLength(false);
   const client = length < 0 ? '' : reader.text(length);
-  if (version >= call.flexible) reader.tagged([], {});
+  if (version >= call.flexible) reader.skipTagged();
   const codec = call.request.at(version) as Codec<RequestOf<C>, never>;
   const request = codec.read(reader);
   if (reader.failed) return failed('BAD_FRAME', `malformed ${call.name} request (version ${version})`);

@@ -26,6 +26,8 @@ export const NO_UUID = '00000000000000000000000000000000';
 
 /** ASCII strings up to this size are decoded inline; longer ones use TextDecoder. */
 const SHORT_STRING_BYTES = 32;
+const NO_TAGS: readonly TaggedField[] = [];
+const NO_VALUES: Values = Object.freeze({});
 const EMPTY = new Uint8Array(0);
 /** Scratch buffer for character codes. */
 const codes: number[] = [];
@@ -188,6 +190,11 @@ export class Reader {
       else this.#sized(size, known, tag, values);
       last = tag;
     }
+  }
+
+  /** Skips tagged fields of which none is known. */
+  skipTagged(): void {
+    this.tagged(NO_TAGS, NO_VALUES);
   }
 
   /** Reads one tagged field, which must consume exactly its declared size. */

@@ -18,17 +18,16 @@ const scratch = new DataView(new ArrayBuffer(8));
 export class Writer {
   #bytes: Uint8Array = EMPTY;
   #position = 0;
-  /** Start of the message, and of the slice not yet added to {@link #views}. */
-  #start = 0;
+  /** Start of the slice not yet added to {@link #views}. */
   #pieceStart = 0;
-  #views: Uint8Array[] = [];
+  /** Null until the message has a view of records. */
+  #views: Uint8Array[] | null = null;
   #viewBytes = 0;
 
   /** Starts a message, reserving four bytes for its length. */
   begin(): void {
-    this.#start = this.#position;
     this.#pieceStart = this.#position;
-    this.#views = [];
+    this.#views = null;
     this.#viewBytes = 0;
     this.#need(4);
     this.#position += 4;
@@ -36,12 +35,11 @@ export class Writer {
 
   /** Fills in the length prefix and returns the message as buffers to write in order. */
   finish(): readonly Uint8Array[] {
-    const head = this.#views[0];
-    const views = this.#views;
-    if (this.#position > this.#pieceStart) views.push(this.#bytes.subarray(this.#pieceStart, this.#position));
-    const length = this.#viewBytes + this.#position - this.#pieceStart - 4;
-    writeInt32(head ?? this.#bytes, head === undefined ? this.#start : 0, length);
-    this.#views = [];
+    const last = this.#bytes.subarray(this.#pieceStart, this.#position);
+    const views = this.#views ?? [last];
+    if (this.#views !== null && last.length > 0) views.push(last);
+    writeInt32(views[0] as Uint8Array, 0, this.#viewBytes + last.length - 4);
+    this.#views = null;
     return views;
   }
 
@@ -125,6 +123,7 @@ export class Writer {
   view(value: Uint8Array): void {
     if (value.length === 0) return;
     const piece = this.#bytes.subarray(this.#pieceStart, this.#position);
+    this.#views ??= [];
     if (piece.length > 0) this.#views.push(piece);
     this.#views.push(value);
     this.#viewBytes += piece.length + value.length;
@@ -156,7 +155,6 @@ export class Writer {
     const blockBytes = Math.min(BLOCK_BYTES_MAX, Math.max(BLOCK_BYTES_FIRST, 2 * this.#bytes.length));
     const block = new Uint8Array(Math.max(blockBytes, 2 * (piece.length + length)));
     block.set(piece);
-    if (this.#views.length === 0) this.#start = 0;
     this.#pieceStart = 0;
     this.#position = piece.length;
     this.#bytes = block;

@@ -7,7 +7,7 @@ import { immediateService, type Service } from '../service.ts';
 const SOFTWARE = /^[a-zA-Z0-9](?:[a-zA-Z0-9\-.]*[a-zA-Z0-9])?$/;
 
 /** @param services returns all handlers. Evaluated lazily, because the list includes this one. */
-export function apiVersionsOf(services: () => Iterable<Service>): Service {
+export function apiVersionsOf(services: () => Iterable<Pick<Service, 'call' | 'versions'>>): Service {
   let apiKeys: ApiVersionsResponse['apiKeys'] | undefined;
   return immediateService(
     apiVersions,
@@ -44,7 +44,7 @@ function featuresOf(version: number): Partial<ApiVersionsResponse> {
   };
 }
 
-export function keysOf(services: Iterable<Service>): ApiVersionsResponse['apiKeys'] {
+export function keysOf(services: Iterable<Pick<Service, 'call' | 'versions'>>): ApiVersionsResponse['apiKeys'] {
   return [...services]
     .map(({ call, versions: [minVersion, maxVersion] }) => ({ apiKey: call.key, minVersion, maxVersion }))
     .sort((one, other) => one.apiKey - other.apiKey);

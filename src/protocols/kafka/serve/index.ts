@@ -1,5 +1,6 @@
 /** The table of Kafka request handlers, from which the ApiVersions response is derived. */
 import type { ApiVersionsResponse } from '../calls/api-versions.ts';
+import { produce } from '../calls/produce.ts';
 import { errors } from '../faults.ts';
 import type { Service } from '../service.ts';
 import { serveShareAcknowledge, serveShareFetch } from '../share/delivery.ts';
@@ -56,7 +57,6 @@ import { serveOffsetCommit } from './offset-commit.ts';
 import { serveOffsetDelete } from './offset-delete.ts';
 import { serveOffsetFetch } from './offset-fetch.ts';
 import { serveOffsetForLeaderEpoch } from './offset-for-leader-epoch.ts';
-import { serveProduce } from './produce.ts';
 import { servePushTelemetry } from './push-telemetry.ts';
 import { serveSaslAuthenticate, serveSaslHandshake } from './sasl.ts';
 import { serveSyncGroup } from './sync-group.ts';
@@ -64,12 +64,11 @@ import { serveTxnOffsetCommit } from './txn-offset-commit.ts';
 import { serveWriteTxnMarkers } from './write-txn-markers.ts';
 
 const services: readonly Service[] = [
-  serveProduce,
   serveFetch,
   serveListOffsets,
   serveMetadata,
   serveFindCoordinator,
-  apiVersionsOf(() => byKey.values()),
+  apiVersionsOf(() => SUPPORTED),
   serveInitProducerId,
   serveAddPartitionsToTxn,
   serveAddOffsetsToTxn,
@@ -128,6 +127,12 @@ const services: readonly Service[] = [
   servePushTelemetry,
 ];
 
+/** Produce has no handler here, because the session gives it to the produce stage. */
+export const SUPPORTED: readonly Pick<Service, 'call' | 'versions'>[] = [
+  { call: produce, versions: produce.versions },
+  ...services,
+];
+
 const byKey: ReadonlyMap<number, Service> = new Map(services.map((one) => [one.call.key, one]));
 
 /** Returns undefined for an unsupported API key. */
@@ -137,5 +142,5 @@ export function serviceOf(key: number): Service | undefined {
 
 /** The version 0 response to an ApiVersions request of an unsupported version. */
 export function tooNew(): ApiVersionsResponse {
-  return { errorCode: errors.UNSUPPORTED_VERSION, apiKeys: keysOf(services) };
+  return { errorCode: errors.UNSUPPORTED_VERSION, apiKeys: keysOf(SUPPORTED) };
 }

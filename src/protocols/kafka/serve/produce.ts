@@ -5,24 +5,26 @@
 import { batchEnd, CODEC_MASK, readAttributes, readMagic } from '../../../model/batch.ts';
 import { isTransactional } from '../../../model/control.ts';
 import type { Fault } from '../../../model/faults.ts';
-import type { PartitionIndex, TopicId } from '../../../model/ids.ts';
 import { WAIT_MS_MAX } from '../../../model/limits.ts';
-import type { Acks, ProduceReply, ProduceRequest } from '../../../requests/request.ts';
-import type { TopicIdPartition } from '../../../requests/topic-id-partition.ts';
-import { type ProduceRequest as KafkaProduce, type ProduceResponse, produce } from '../calls/produce.ts';
+import type { Acks, ProduceReply, ProduceRequest, RefusedReply, TopicKey } from '../../../requests/request.ts';
+import type { ProduceCall } from '../../session.ts';
+import type { ProduceRequest as KafkaProduce, ProduceResponse } from '../calls/produce.ts';
+import { buildResponse, type Head } from '../codec/frame.ts';
+import { Writer } from '../codec/writer.ts';
 import { type ErrorCode, errors } from '../faults.ts';
-import type { HandlerSteps } from '../handler-steps.ts';
-import { lookUpIds } from '../look-up.ts';
+import { FIRST_BY_ID, servedProduce } from '../produce-codec.ts';
 import { recordErrorsOf } from '../record-errors.ts';
-import { findDuplicates } from '../repeated-names.ts';
-import { Disconnect, type Peer, service } from '../service.ts';
-import { invalid, type TopicRef } from '../topic-names.ts';
+import { Disconnect, type Peer } from '../service.ts';
+import { invalid } from '../topic-names.ts';
 
-type ResponseEntry = ProduceResponse['responses'][number]['partitionResponses'][number];
-type Part = ProduceRequest['parts'][number];
+/** Null if the client expects no response. */
+export type ProduceOutcome = ProduceResponse | Disconnect | null;
+type TopicResponse = ProduceResponse['responses'][number];
+type ResponseEntry = TopicResponse['partitionResponses'][number];
+type Part = ProduceRequest<TopicKey>['parts'][number];
 type Topics = KafkaProduce['topicData'];
+type Batch = Topics[number]['partitionData'][number];
 
-const FIRST_BY_ID = 13;
 const FIRST_WITH_ZSTD = 7;
 const JOINS_SINCE = 12;
 const ABORTABLE_SINCE = 11;
@@ -31,161 +33,144 @@ const ZSTD = 4;
 const DISK_MS_MIN = 1_000;
 /** Bytes needed to read the magic byte, in every message format. */
 const MAGIC_END = 17;
-const ACKS: Readonly<Record<number, Acks>> = { 0: 'none', 1: 'leader', [-1]: 'all' };
+/** For the values -1, 0 and 1. */
+const ACKS: readonly Acks[] = ['all', 'none', 'leader'];
 
-export const serveProduce = service(
-  produce,
-  function* (request, peer, version) {
-    const { topicData, timeoutMs } = request;
-    const acks = ACKS[request.acks];
-    if (acks === undefined) return refuseAll(topicData, errors.INVALID_REQUIRED_ACKS, 'acks must be 0, 1 or -1');
-    if (request.transactionalId !== null && acks === 'none')
+/** Shared by all connections, so that a response touches no buffer of its own. */
+const writer = new Writer();
+const NO_RESPONSE = { views: [] } as const;
+const NOTHING_STORED: ProduceReply = { call: 'produce', parts: [] };
+
+/** Encodes the outcome of a Produce request. */
+export function encodeProduceResponse(head: Head, outcome: ProduceOutcome): ReturnType<ProduceCall['respond']> {
+  if (outcome === null) return NO_RESPONSE;
+  if (outcome instanceof Disconnect) return { views: [], fault: outcome.fault };
+  return { views: buildResponse(writer, servedProduce, head, outcome) };
+}
+
+export class KafkaProduceCall implements ProduceCall {
+  readonly request: ProduceRequest<TopicKey> | null = null;
+  readonly #head: Head;
+  readonly #decoded: KafkaProduce;
+  readonly #peer: Peer;
+  /** The batches that were not submitted. Null stands for a repeated partition, which gets no entry of its own. */
+  #rejected: Map<Batch, ResponseEntry | null> | null = null;
+  /** Number of the reply's parts that the response has used. */
+  #answered = 0;
+
+  constructor(head: Head, decoded: KafkaProduce, peer: Peer) {
+    this.#head = head;
+    this.#decoded = decoded;
+    this.#peer = peer;
+    const { transactionalId: id, timeoutMs } = decoded;
+    const acks = acksOf(decoded.acks);
+    if (acks === undefined || (id !== null && acks === 'none')) return;
+    const parts = this.#parts();
+    if (parts.length === 0) return;
+    // Newer clients add a partition to the transaction implicitly, by producing to it (KIP-890).
+    const transaction = id === null ? undefined : { id, joins: head.version >= JOINS_SINCE };
+    this.request = { call: 'produce', acks, timeoutMs: clamp(timeoutMs), parts, tellRefused: true, transaction };
+  }
+
+  respond(reply: ProduceReply | RefusedReply | null): ReturnType<ProduceCall['respond']> {
+    return encodeProduceResponse(this.#head, this.outcome(reply ?? NOTHING_STORED));
+  }
+
+  /** With acks=0 there is no response, so a rejected batch is signalled by closing the connection. */
+  outcome(reply: ProduceReply | RefusedReply): ProduceOutcome {
+    const { acks, transactionalId, topicData } = this.#decoded;
+    if (acksOf(acks) === undefined)
+      return refuseAll(topicData, errors.INVALID_REQUIRED_ACKS, 'acks must be 0, 1 or -1');
+    if (acks === 0 && transactionalId !== null)
       return new Disconnect(invalid('a transactional produce cannot use acks=0'));
-    const transaction = transactionOf(request.transactionalId, version);
-    let throttleTimeMs = 0;
-    const plan = yield* planProduce(topicData, peer, version, request.transactionalId !== null);
-    if (plan.parts.length > 0) {
-      const [reply] = yield [
-        { call: 'produce', acks, timeoutMs: clamp(timeoutMs), parts: plan.parts, tellRefused: true, ...transaction },
-      ];
-      if (reply?.call === 'produce') throttleTimeMs = reply.throttleMs ?? 0;
-      const outcome = reply?.call === 'refused' ? reply.fault : (reply as ProduceReply).parts;
-      plan.settle(outcome, yield* namesOf(outcome));
+    const all = topicData.map((topic) => this.#topicResponse(topic, reply));
+    const responses = all.every(hasPartitions) ? all : all.filter(hasPartitions);
+    if (acks !== 0) return { responses, throttleTimeMs: reply.call === 'produce' ? (reply.throttleMs ?? 0) : 0 };
+    const failed = responses
+      .flatMap((topic) => topic.partitionResponses)
+      .find(({ errorCode }) => errorCode !== errors.NONE);
+    if (failed === undefined) return null;
+    return new Disconnect(
+      invalid(`a batch sent with acks=0 was rejected: ${failed.errorMessage ?? `error ${failed.errorCode}`}`),
+    );
+  }
+
+  /** The batches that pass Kafka's own checks, in request order. */
+  #parts(): Part[] {
+    const { topicData, transactionalId } = this.#decoded;
+    const byId = this.#head.version >= FIRST_BY_ID;
+    const duplicates = duplicatePartitions(topicData, byId);
+    // Sized in advance, because the first push to an empty array reserves room for 17 elements.
+    const parts = new Array<Part>(topicData.reduce((sum, { partitionData }) => sum + partitionData.length, 0));
+    let count = 0;
+    for (const { name, topicId, partitionData } of topicData) {
+      const topic = byId ? this.#peer.topics.ids.topicOf(topicId) : name;
+      for (const batch of partitionData) {
+        const { index, records } = batch;
+        let error = validate(index, records, this.#head.version, transactionalId !== null);
+        const duplicate = duplicates?.get(keyOf(byId ? topicId : name, index));
+        if (duplicate !== undefined) error = errors.INVALID_REQUEST;
+        if (topic === undefined) error = errors.UNKNOWN_TOPIC_ID;
+        if (error === null) parts[count++] = { topic, partition: index, batch: records } as Part;
+        else {
+          this.#rejected ??= new Map();
+          const isRepeated = duplicate !== undefined && duplicate !== batch;
+          this.#rejected.set(batch, isRepeated ? null : failure(index, error, reasons.get(error) ?? null));
+        }
+      }
     }
-    return acks === 'none' ? withoutAcks(plan) : { responses: plan.responses, throttleTimeMs };
-  },
-  { readsFrame: true },
-);
+    return count === parts.length ? parts : parts.slice(0, count);
+  }
 
-/** Looks up the names of topics with rejected records. Error messages need them even if the request used ids. */
-function* namesOf(outcome: ProduceReply['parts'] | Fault): HandlerSteps<ReadonlyMap<TopicId, string>> {
-  const names = new Map<TopicId, string>();
-  if ('code' in outcome) return names;
-  const error = outcome.filter((part) => 'fault' in part && part.fault.records !== undefined);
-  if (error.length === 0) return names;
-  for (const one of yield* lookUpIds([...new Set(error.map(({ topic }) => topic))]))
-    if (one.ok) names.set(one.value.id, one.value.name);
-  return names;
+  #topicResponse({ name, topicId, partitionData }: Topics[number], reply: ProduceReply | RefusedReply): TopicResponse {
+    const entries = partitionData.map((batch) => {
+      const rejected = this.#rejected?.get(batch);
+      if (rejected !== undefined) return rejected;
+      // The reply to acks=0 is empty if every batch was stored.
+      const outcome = reply.call === 'refused' ? reply : reply.parts[this.#answered++];
+      if (outcome === undefined) return null;
+      return 'fault' in outcome ? this.#failed(name, batch.index, outcome.fault) : stored(outcome);
+    });
+    const partitionResponses = entries.includes(null) ? entries.filter((entry) => entry !== null) : entries;
+    return { name, topicId, partitionResponses: partitionResponses as ResponseEntry[] };
+  }
+
+  #failed(name: string, index: number, cause: Fault): ResponseEntry {
+    const { records } = cause;
+    if (records !== undefined)
+      return { index, baseOffset: -1, ...recordErrorsOf(cause, records, `${records.topic ?? name}-${index}`) };
+    // Clients retry CORRUPT_MESSAGE, which only helps if the batch was damaged in transit.
+    if (cause.malformed === true) return failure(index, errors.INVALID_RECORD, cause.message);
+    const byId = this.#head.version >= FIRST_BY_ID;
+    const code = transactional(cause, this.#head.version) ?? this.#peer.topics.errorOf(cause, { name, id: '' }, byId);
+    return failure(index, code, cause.message);
+  }
 }
 
-/** Newer clients add a partition to the transaction implicitly, by producing to it (KIP-890). */
-function transactionOf(id: string | null, version: number): Pick<ProduceRequest, 'transaction'> {
-  return id === null ? {} : { transaction: { id, joins: version >= JOINS_SINCE } };
-}
+const hasPartitions = ({ partitionResponses }: TopicResponse): boolean => partitionResponses.length > 0;
+const acksOf = (acks: number): Acks | undefined => ACKS[acks + 1];
 
 /** In Kafka the timeout covers only replication, so a tiny value must not fail the local write. */
 const clamp = (timeoutMs: number): number => Math.min(Math.max(timeoutMs, DISK_MS_MIN), WAIT_MS_MAX);
 
-/** With acks=0 there is no response, so a rejected batch is signalled by closing the connection. */
-function withoutAcks({ refused }: ProducePlan): Disconnect | null {
-  return refused === undefined ? null : new Disconnect(invalid(`a batch sent with acks=0 was rejected: ${refused}`));
-}
-
-/** The batches to append, and the response entry that belongs to each. */
-class ProducePlan {
-  readonly parts: Part[] = [];
-  readonly responses: { name: string; topicId: string; partitionResponses: ResponseEntry[] }[] = [];
-  readonly #pending: { readonly answers: ResponseEntry[]; readonly at: number; readonly topic: TopicRef }[] = [];
-  readonly #peer: Peer;
-  readonly #version: number;
-  readonly #byId: boolean;
-
-  /** The first error message, if any batch was rejected. */
-  get refused(): string | undefined {
-    for (const { partitionResponses } of this.responses)
-      for (const { errorCode, errorMessage } of partitionResponses)
-        if (errorCode !== errors.NONE) return errorMessage ?? `error ${errorCode}`;
-    return undefined;
-  }
-
-  constructor(peer: Peer, version: number) {
-    this.#peer = peer;
-    this.#version = version;
-    this.#byId = version >= FIRST_BY_ID;
-  }
-
-  /** Adds a batch and reserves its response entry, in request order. */
-  open(topic: TopicRef, responses: ResponseEntry[], part: Part): void {
-    this.#pending.push({ answers: responses, at: responses.length, topic });
-    // Default to success: with acks=0, successful appends get no reply.
-    responses.push({ index: part.partition, errorCode: errors.NONE, baseOffset: -1 });
-    this.parts.push(part);
-  }
-
-  settle(outcome: ProduceReply['parts'] | Fault, names: ReadonlyMap<TopicId, string>): void {
-    this.#pending.forEach(({ answers: responses, at, topic }, index) => {
-      const part = 'code' in outcome ? { fault: outcome } : outcome[index];
-      const place = this.parts[index];
-      if (part === undefined || place === undefined) return;
-      responses[at] = 'fault' in part ? this.#failed(place, part.fault, topic, names.get(place.topic)) : done(part);
-    });
-  }
-
-  #failed({ partition }: TopicIdPartition, cause: Fault, topic: TopicRef, name = topic.name): ResponseEntry {
-    if (cause.records !== undefined)
-      return { index: partition, baseOffset: -1, ...recordErrorsOf(cause, cause.records, `${name}-${partition}`) };
-    // Clients retry CORRUPT_MESSAGE, which only helps if the batch was damaged in transit.
-    if (cause.malformed === true) return failure(partition, errors.INVALID_RECORD, cause.message);
-    const code = transactional(cause, this.#version) ?? this.#peer.topics.errorOf(cause, topic, this.#byId);
-    return failure(partition, code, cause.message);
-  }
-}
-
-function* planProduce(
-  topicData: Topics,
-  peer: Peer,
-  version: number,
-  transactional: boolean,
-): HandlerSteps<ProducePlan> {
-  const byId = version >= FIRST_BY_ID;
-  const plan = new ProducePlan(peer, version);
-  const named = topicData.map(({ name, topicId }) => ({ name, id: topicId }));
-  const found = yield* peer.topics.locate(named, byId);
-  const duplicates = duplicatePartitions(topicData, byId);
-  const reported = new Set<string>();
-  topicData.forEach(({ name, topicId, partitionData }, index) => {
-    const partitionResponses: ResponseEntry[] = [];
-    const topic = found[index];
-    for (const { index: partition, records } of partitionData) {
-      let error = validate(partition, records, version, transactional);
-      if (duplicates.size > 0) {
-        const key = keyOf(byId ? topicId : name, partition);
-        if (reported.has(key)) continue;
-        reported.add(key);
-        if (duplicates.has(key)) error = errors.INVALID_REQUEST;
-      }
-      if (topic?.ok !== true) {
-        const code =
-          topic === undefined
-            ? errors.UNKNOWN_SERVER_ERROR
-            : peer.topics.errorOf(topic.fault, { name, id: topicId }, byId);
-        partitionResponses.push(failure(partition, code, topic?.fault.message ?? null));
-      } else if (error !== null || records === null) {
-        partitionResponses.push(failure(partition, error ?? errors.INVALID_RECORD, reasons.get(error) ?? null));
-      } else
-        plan.open({ name, id: topicId }, partitionResponses, {
-          topic: topic.value,
-          partition: partition as PartitionIndex,
-          batch: records,
-        });
-    }
-    if (partitionResponses.length > 0) plan.responses.push({ name, topicId, partitionResponses });
-  });
-  return plan;
-}
-
 const keyOf = (topic: string, partition: number): string => `${topic}/${partition}`;
-const NO_DUPLICATES: ReadonlySet<string> = new Set();
 
-/** Finds repeated partitions. They are rejected, because the response could report only one batch's outcome. */
-function duplicatePartitions(topicData: Topics, byId: boolean): ReadonlySet<string> {
-  const [first] = topicData;
-  if (topicData.length === 1 && first !== undefined && areDistinct(first.partitionData)) return NO_DUPLICATES;
-  return findDuplicates(
-    topicData.flatMap(({ name, topicId, partitionData }) =>
-      partitionData.map(({ index }) => keyOf(byId ? topicId : name, index)),
-    ),
-  );
+/**
+ * Finds repeated partitions, each with its first batch. They are rejected, because the response could report only one
+ * batch's outcome.
+ */
+function duplicatePartitions(topicData: Topics, byId: boolean): ReadonlyMap<string, Batch> | null {
+  if (topicData.length === 1 && areDistinct((topicData[0] as Topics[number]).partitionData)) return null;
+  const firsts = new Map<string, Batch>();
+  const repeated = new Map<string, Batch>();
+  for (const { name, topicId, partitionData } of topicData)
+    for (const batch of partitionData) {
+      const key = keyOf(byId ? topicId : name, batch.index);
+      const first = firsts.get(key);
+      if (first === undefined) firsts.set(key, batch);
+      else repeated.set(key, first);
+    }
+  return repeated.size === 0 ? null : repeated;
 }
 
 /** Up to this many partitions, pairwise comparison is cheaper than building string keys. */
@@ -193,6 +178,7 @@ const COMPARED_MAX = 16;
 
 /** Fast path: true if the list is short and has no repeated partition. */
 function areDistinct(partitionData: Topics[number]['partitionData']): boolean {
+  if (partitionData.length === 1) return true;
   if (partitionData.length > COMPARED_MAX) return false;
   return partitionData.every(({ index }, at) => {
     for (let before = 0; before < at; before++) if (partitionData[before]?.index === index) return false;
@@ -220,6 +206,7 @@ function validate(
 
 const reasons = new Map<ErrorCode | null, string>([
   [errors.UNKNOWN_TOPIC_OR_PARTITION, 'partition index must not be negative'],
+  [errors.UNKNOWN_TOPIC_ID, 'unknown topic id'],
   [errors.INVALID_RECORD, 'each partition must have exactly one complete record batch of version 2'],
   [errors.UNSUPPORTED_COMPRESSION_TYPE, 'zstd requires Produce version 7 or later'],
   [errors.INVALID_REQUEST, 'duplicate partition in the request'],
@@ -238,13 +225,13 @@ function failure(index: number, errorCode: number, errorMessage: string | null):
   return { index, errorCode, baseOffset: -1, errorMessage };
 }
 
-function done(part: Exclude<ProduceReply['parts'][number], { readonly fault: Fault }>): ResponseEntry {
+function stored(part: Exclude<ProduceReply['parts'][number], { readonly fault: Fault }>): ResponseEntry {
   return {
     index: part.partition,
     errorCode: errors.NONE,
     baseOffset: part.baseOffset,
+    logAppendTimeMs: part.appendedAt ?? -1,
     logStartOffset: part.beginOffset,
-    ...(part.appendedAt === undefined ? {} : { logAppendTimeMs: part.appendedAt }),
   };
 }
 

@@ -1,6 +1,6 @@
 /** Sequence errors that only follow from a temporary failure are not reported as such. */
 import test from 'ava';
-import { SequenceGaps } from '../../../actors/requests/sequence-gaps.ts';
+import { SequenceGaps } from '../../../actors/produce/sequence-gaps.ts';
 import { fault } from '../../../src/model/faults.ts';
 import { id } from '../../../src/model/ids.ts';
 

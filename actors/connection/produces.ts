@@ -1,0 +1,173 @@
+/**
+ * A connection's produce requests: hands each to the shard's produce stage, and sends the responses. It keeps them in a
+ * linked list, because touching a connection's own tables costs more than all the rest of a small request.
+ */
+import type { Context, Lease } from '../../runtime/actor.ts';
+import type { Principal } from '../../src/model/access.ts';
+import type { Fault } from '../../src/model/faults.ts';
+import type { ProduceCall, ProtocolSession } from '../../src/protocols/session.ts';
+import { type Produce, type Produced, produceAddress } from '../produce/contract.ts';
+import { ProduceSource } from '../produce/source.ts';
+import type { RequestServices, Requests } from '../requests/requests.ts';
+
+export interface ProducesOwner {
+  /** The request layer if the client has a quota, otherwise null. */
+  readonly throttle: Requests | null;
+  /** The request's frame is no longer in flight. */
+  finished(frameBytes: number): void;
+  /** The views must be written or copied at once. */
+  respond(views: readonly Uint8Array[]): void;
+  disconnect(reason: Fault): void;
+}
+
+/** A request until its response is sent. It is also the message to the stage. */
+class Pending implements Produce {
+  readonly type = 'produce';
+  readonly request = 0;
+  readonly ask: Produce['ask'];
+  readonly source: ProduceSource;
+  readonly lease: Lease | undefined;
+  readonly call: ProduceCall;
+  readonly frameBytes: number;
+  readonly startedAt: number;
+  principal: Principal | undefined = undefined;
+  /** Undefined until the outcome is known. */
+  reply: Produced['reply'] | undefined = undefined;
+  /** Closes the connection after the response. */
+  ending: Fault | null = null;
+  next: Pending | null = null;
+
+  constructor(call: ProduceCall, source: ProduceSource, frameBytes: number, lease: Lease | undefined, now: number) {
+    this.ask = call.request ?? NOTHING;
+    this.source = source;
+    this.lease = lease;
+    this.call = call;
+    this.frameBytes = frameBytes;
+    this.startedAt = now;
+  }
+}
+
+const NOTHING: Produce['ask'] = { call: 'produce', acks: 'all', timeoutMs: 0, parts: [] };
+
+export class ConnectionProduces {
+  /** Number of requests whose response has not been sent. */
+  inFlight = 0;
+  /** Number of those whose client expects none. */
+  silent = 0;
+  readonly #context: Context<Produced>;
+  readonly #meter: RequestServices['meter'];
+  readonly #owner: ProducesOwner;
+  readonly #stage: ReturnType<typeof produceAddress>;
+  readonly #source: ProduceSource;
+  readonly #isSerial: boolean;
+  #frameBytes = 0;
+  /** The requests in the order of their responses. Unless the protocol is serial, they join it when they are complete. */
+  #first: Pending | null = null;
+  #last: Pending | null = null;
+
+  constructor(context: Context<Produced>, session: ProtocolSession, services: RequestServices, owner: ProducesOwner) {
+    this.#context = context;
+    this.#meter = services.meter;
+    this.#owner = owner;
+    this.#stage = produceAddress(context.node, context.shard);
+    this.#source = new ProduceSource(session.redirects ? 'redirected' : 'forwarded');
+    this.#isSerial = session.isSerial;
+    context.watch(this.#stage);
+  }
+
+  /** Takes ownership of the lease. May be called from the socket's callback. */
+  submit(call: ProduceCall, frameBytes: number, lease: Lease | undefined, principal: Principal | undefined): void {
+    const pending = this.#begin(call, frameBytes, lease);
+    pending.principal = principal;
+    this.#context.send(this.#stage, pending);
+  }
+
+  /** Like {@link submit}, for a request that must not be stored. */
+  refuse(call: ProduceCall, frameBytes: number, lease: Lease | undefined, fault: Fault, closes: boolean): void {
+    const produce = this.#begin(call, frameBytes, undefined);
+    lease?.release();
+    if (closes) produce.ending = fault;
+    const refused: Produced = { type: 'produced', request: 0, produce, reply: { call: 'refused', fault } };
+    this.#context.reply(this.#context.self, refused);
+  }
+
+  #begin(call: ProduceCall, frameBytes: number, lease: Lease | undefined): Pending {
+    const pending = new Pending(call, this.#source, frameBytes, lease, this.#context.monotonic());
+    this.inFlight++;
+    this.#frameBytes += frameBytes;
+    if (pending.ask.acks === 'none') this.silent++;
+    if (this.#isSerial) this.#enlist(pending);
+    this.#meter?.started(pending.ask);
+    this.#context.count('requests', 1);
+    return pending;
+  }
+
+  #enlist(pending: Pending): void {
+    if (this.#last === null) this.#first = pending;
+    else this.#last.next = pending;
+    this.#last = pending;
+  }
+
+  /** Under a quota, the response waits until the request is charged, and carries the throttle time. */
+  produced({ produce, reply }: Produced): void {
+    if (produce.source !== this.#source) return;
+    const pending = produce as Pending;
+    const { throttle } = this.#owner;
+    if (throttle === null) {
+      this.#complete(pending, reply);
+      return;
+    }
+    const bytes = pending.ask.parts.reduce((sum, { batch }) => sum + batch.length, 0);
+    throttle.chargeProduce(bytes, (throttleMs) =>
+      this.#complete(pending, reply?.call === 'produce' && throttleMs > 0 ? { ...reply, throttleMs } : reply),
+    );
+  }
+
+  #complete(pending: Pending, reply: Produced['reply']): void {
+    pending.reply = reply;
+    if (!this.#isSerial) this.#enlist(pending);
+  }
+
+  /** Sends the responses that are due, in one write. */
+  respond(): void {
+    if (this.#first?.reply === undefined) return;
+    const now = this.#context.monotonic();
+    let views: readonly Uint8Array[] | null = null;
+    let more: Uint8Array[] | null = null;
+    let ending: Fault | null = null;
+    for (let pending: Pending | null = this.#first; pending?.reply !== undefined; pending = this.#first) {
+      this.#finish(pending, now);
+      if (ending !== null) continue;
+      const response = pending.call.respond(pending.reply);
+      ending = pending.ending ?? response.fault ?? null;
+      if (views === null) views = response.views;
+      else {
+        more ??= [...views];
+        more.push(...response.views);
+      }
+    }
+    this.#owner.respond(more ?? (views as readonly Uint8Array[]));
+    if (ending !== null) this.#owner.disconnect(ending);
+  }
+
+  #finish({ next, ask, reply = null, frameBytes, startedAt }: Pending, now: number): void {
+    this.#first = next;
+    if (next === null) this.#last = null;
+    this.inFlight--;
+    this.#frameBytes -= frameBytes;
+    if (ask.acks === 'none') this.silent--;
+    this.#meter?.completed('produce', reply, now - startedAt);
+    if (reply?.call === 'refused') this.#context.count('requests_refused', 1);
+    this.#owner.finished(frameBytes);
+  }
+
+  /**
+   * Ends the use of this object. Requests still in flight are given up, and those that the stage has not started never will
+   * be, because they could overtake the retries of lost ones.
+   */
+  close(): void {
+    this.#source.isClosed = true;
+    this.#context.unwatch(this.#stage);
+    for (let left = this.inFlight; left > 0; left--) this.#owner.finished(left === 1 ? this.#frameBytes : 0);
+  }
+}

@@ -1,0 +1,197 @@
+/**
+ * Decides whether a request's batches may be stored: finds their partitions, checks the rights, runs the interceptors and
+ * validates them. Each step either finishes at once or leaves the submission waiting.
+ */
+
+import type { Context } from '../../runtime/actor.ts';
+import { BATCH_HEADER_BYTES, isCompressed, readProducerId } from '../../src/model/batch.ts';
+import { checkBatch } from '../../src/model/batch-check.ts';
+import {
+  type BatchPolicy,
+  batchPolicyOf,
+  checkBatchPolicy,
+  inspectsRecords,
+  needsJob,
+  type PreparedBatch,
+} from '../../src/model/batch-policy.ts';
+import { isBrokerProducer } from '../../src/model/broker-producer.ts';
+import { copyBytes } from '../../src/model/copy.ts';
+import { type Fault, fault, type Result } from '../../src/model/faults.ts';
+import type { ShardMetadata } from '../../src/model/metadata/shared-metadata.ts';
+import type { AuditResult } from '../../src/model/timestamp-audit.ts';
+import type { Topic } from '../../src/model/topic.ts';
+import { PRODUCE_RIGHTS } from '../../src/requests/rights.ts';
+import type { RequestTracker } from '../messaging/request-tracker.ts';
+import type { Jobs } from '../requests/jobs.ts';
+import { checkRight } from '../requests/request-guard.ts';
+import type { RequestServices } from '../requests/requests.ts';
+import { noSuchPartition, Topics } from '../requests/topics.ts';
+import { NO_LOG, type Slot, type Submission } from './submission.ts';
+
+export interface AdmissionTools {
+  readonly context: Context<never>;
+  readonly services: RequestServices;
+  readonly metadata: ShardMetadata;
+  readonly tracker: RequestTracker;
+  readonly jobs: Jobs;
+  /** Called when a submission has nothing left to wait for. */
+  resume(submission: Submission): void;
+}
+
+const ANY_RECORDS = { keyed: false, timeLeast: Number.NEGATIVE_INFINITY, timeMost: Number.POSITIVE_INFINITY };
+
+export class Admission {
+  readonly #tools: AdmissionTools;
+  readonly #topics: Topics;
+
+  constructor(tools: AdmissionTools) {
+    const { context, tracker, metadata } = tools;
+    this.#tools = tools;
+    this.#topics = new Topics(tracker, metadata, context.shard, () => context.monotonic());
+  }
+
+  /** Finds the topics. For an unknown one, the metadata cache waits until it is loaded and gives the reason. */
+  locate(submission: Submission): void {
+    for (const slot of submission.slots) {
+      slot.topic = this.#tools.metadata.topic(slot.key);
+      if (slot.topic === undefined) this.#lookUp(slot);
+    }
+  }
+
+  #lookUp(slot: Slot): void {
+    const found = this.#awaiting(slot.submission, (topic: Result<Topic>) => {
+      if (topic.ok) slot.topic = topic.value;
+      else slot.fault = topic.fault;
+    });
+    this.#topics.byName(slot.key, false, found);
+  }
+
+  /** Checks the rights and the partition indexes, and starts the interceptors. */
+  screen(submission: Submission): void {
+    this.#authorize(submission);
+    const intercepts = submission.message.source.kind !== 'broker' && this.#tools.services.plugins?.mayIntercept;
+    for (const slot of submission.slots) {
+      if (slot.fault !== null) continue;
+      const topic = slot.topic as Topic;
+      slot.log = topic.partitions[slot.partition] ?? NO_LOG;
+      if (slot.log === NO_LOG) slot.fault = noSuchPartition(topic, slot.partition);
+      else if (intercepts) this.#intercept(slot, topic);
+    }
+  }
+
+  /** A denial replaces a failed lookup, so that it does not reveal whether the topic exists. */
+  #authorize(submission: Submission): void {
+    const { security } = this.#tools.services;
+    const { ask, source, principal } = submission.message;
+    if (security === undefined || principal === undefined) return;
+    const { policy } = security;
+    if (policy === null) submission.refuse(fault('UNAVAILABLE', 'the node has not loaded its metadata yet'));
+    if (!policy?.restricts) return;
+    const { needs, each } = PRODUCE_RIGHTS;
+    for (const need of needs(ask)) {
+      const denied = checkRight(security, principal, need);
+      if (denied !== null) submission.refuse(denied);
+    }
+    const writable = source.writableTopics(principal, policy.version);
+    for (const slot of submission.slots) {
+      if (writable.has(slot.key)) continue;
+      const denied = checkRight(security, principal, { action: each[1], type: 'topic', name: slot.key });
+      if (denied === null && slot.topic !== undefined) writable.add(slot.key);
+      if (denied === null) continue;
+      slot.fault = denied;
+      // Without acks, only a refusal of the whole request reaches the client.
+      if (ask.acks === 'none') submission.refuse(denied);
+    }
+  }
+
+  /** A rewritten batch keeps its producer id, epoch, sequence and record count, so it is deduplicated like any other. */
+  #intercept(slot: Slot, topic: Topic): void {
+    const { services, tracker } = this.#tools;
+    const call = services.plugins?.interceptCall(topic.name, false);
+    if (!call) return;
+    const intercepted = this.#awaiting(slot.submission, (result: Result<Uint8Array | undefined>) => {
+      if (!result.ok) slot.fault = result.fault;
+      else if (result.value !== undefined) slot.fault = this.#replace(slot, result.value);
+    });
+    services.plugins?.interceptBatch(tracker, call, slot.bytes, slot.lease?.retain(), slot.deadline, intercepted);
+  }
+
+  /** Checks the batches and applies their topics' settings. Compressed batches are opened on a job thread. */
+  validate(submission: Submission): void {
+    const { slots, message } = submission;
+    const isOwn = message.source.kind === 'broker';
+    const now = this.#tools.context.now();
+    let audited: Slot[] | null = null;
+    for (const slot of slots) {
+      if (!isOwn) slot.fault ??= this.#check(slot.bytes);
+      if (slot.fault !== null) continue;
+      const { settings } = slot.topic as Topic;
+      const demanded = batchPolicyOf(settings, now, slots.length);
+      const policy = isOwn && demanded !== null ? { ...demanded, ...ANY_RECORDS } : demanded;
+      if (policy !== null && needsJob(slot.bytes, policy)) this.#prepare(slot, policy, isOwn);
+      else if (policy !== null && inspectsRecords(policy))
+        slot.fault = checkBatchPolicy(slot.bytes, slot.bytes.subarray(BATCH_HEADER_BYTES), policy);
+      else if (
+        settings.timestamps === 'create' &&
+        isCompressed(slot.bytes) &&
+        message.source.audit.selects(slot.bytes, now)
+      ) {
+        audited ??= [];
+        audited.push(slot);
+      }
+    }
+    if (audited !== null) this.#auditTimestamps(submission, audited);
+  }
+
+  #check(batch: Uint8Array): Fault | null {
+    if (batch.length >= BATCH_HEADER_BYTES && isBrokerProducer(readProducerId(batch)))
+      return fault('UNKNOWN_PRODUCER', `producer id ${readProducerId(batch)} is reserved for the broker`);
+    return checkBatch(batch, this.#tools.services.crc32c);
+  }
+
+  /** @param isValid the batch is stored as it is if it cannot be compressed. */
+  #prepare(slot: Slot, policy: BatchPolicy, isValid: boolean): void {
+    const prepared = this.#awaiting(slot.submission, (result: Result<PreparedBatch>) => {
+      if (result.ok && result.value === 'as it came') return;
+      const failure = result.ok ? this.#replace(slot, result.value as Uint8Array) : result.fault;
+      if (!isValid) slot.fault = failure;
+    });
+    this.#tools.jobs.run('prepareBatch', { batch: slot.bytes, demands: policy }, (failure, result) =>
+      prepared(failure === null ? (result as Result<PreparedBatch>) : { ok: false, fault: failure }),
+    );
+  }
+
+  /** Verifies the max timestamps of compressed batches, in one job per request. */
+  #auditTimestamps(submission: Submission, slots: readonly Slot[]): void {
+    const { context, services, jobs } = this.#tools;
+    const { audit } = submission.message.source;
+    const audited = this.#awaiting(submission, (results: readonly AuditResult[]) => {
+      for (const [index, slot] of slots.entries())
+        slot.fault = audit.apply(slot.bytes, results[index] ?? null, context.now(), services.crc32c);
+    });
+    const batches = slots.map(({ bytes }) => bytes);
+    jobs.run('auditTimestamps', batches, (failure, result) =>
+      audited(failure === null ? (result as AuditResult[]) : []),
+    );
+  }
+
+  /** Copies a rewritten batch into arena memory. */
+  #replace(slot: Slot, bytes: Uint8Array): Fault | null {
+    const lease = this.#tools.context.lease(bytes.length);
+    if (lease === null) return fault('OVERLOADED', 'no memory is free for a rewritten batch');
+    copyBytes(lease.bytes, 0, bytes);
+    slot.lease?.release();
+    slot.lease = lease;
+    slot.bytes = lease.bytes;
+    return null;
+  }
+
+  /** Makes the submission wait until the returned function has been called, which must happen in a later message. */
+  #awaiting<T>(submission: Submission, apply: (result: T) => void): (result: T) => void {
+    submission.waits++;
+    return (result) => {
+      apply(result);
+      if (--submission.waits === 0) this.#tools.resume(submission);
+    };
+  }
+}
