@@ -197,7 +197,7 @@ class QueueCoordinator implements Actor, StateMachine<CoordinatorRecord> {
     const { engine, router, dispatcher, publisher } = this.#parts;
     engine.now = this.#context.now();
     engine.runCommitted();
-    router.route();
+    router.route(publisher.isWaiting);
     dispatcher.run();
     publisher.confirm();
     router.advanceBarriers();

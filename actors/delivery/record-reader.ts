@@ -264,14 +264,17 @@ export class RecordReader implements Participant {
       );
   }
 
-  /** A read that reached the end of the log is followed by a wait, which saves the empty read that would find the end. */
+  /**
+   * A read that reached the end of the log is followed by a wait, which saves the empty read that would find the end.
+   * An owner that has stopped following the log leaves that to the others.
+   */
   #store(load: Load, { stable: end, ticket }: Reply, read: LogRead, bodies?: BatchBodies): void {
     const { log } = load;
     const decoded = decodeSpan(read, bodies);
     const { next } = decoded;
     this.#cache.add(decoded, next >= end, ticket);
     const isNew = this.#cache.spanAt(log, next) === undefined && this.#shared.loadAt(log, next) === undefined;
-    if (next >= end && isNew && load.isAwaited) this.#watch(this.#open(log, next));
+    if (next >= end && isNew && load.isAwaitedByOwner) this.#watch(this.#open(log, next));
     this.#finish(load);
   }
 

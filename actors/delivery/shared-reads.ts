@@ -17,18 +17,16 @@ export interface Participant {
 
 export class SharedRequest {
   readonly owner: Participant;
+  isAwaitedByOwner = false;
   readonly #waiters = new Map<Waiter, Participant>();
 
   constructor(owner: Participant) {
     this.owner = owner;
   }
 
-  get isAwaited(): boolean {
-    return this.#waiters.size > 0;
-  }
-
   join(waiter: Waiter, participant: Participant): void {
     this.#waiters.set(waiter, participant);
+    this.isAwaitedByOwner ||= participant === this.owner;
   }
 
   /** Only the owner calls this. A waiter may join again while it is woken, which changes nothing. */

@@ -172,6 +172,8 @@ export interface QueueExtension<Entry = unknown, Command = unknown> {
     add: (queue: QueueHandle, options?: EnqueueOptions) => boolean,
     // biome-ignore lint/suspicious/noConfusingVoidType: most matchers return nothing.
   ): 'accepted' | 'rejected' | void;
+  /** No client waits for the records now, so routing may lag by 20 ms. It must turn false only through a barrier. */
+  readonly mayLag?: boolean;
   /** Called after a turn's calls of `route`. It may propose. */
   routed?(): void;
   /** Builds the dead letter for an own queue that has a `deadLetterTopic`. Null discards the message. */

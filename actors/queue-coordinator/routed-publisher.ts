@@ -32,6 +32,10 @@ export class RoutedPublisher {
     this.#engine = engine;
   }
 
+  get isWaiting(): boolean {
+    return this.#pending.length > 0;
+  }
+
   publish(messages: readonly NewMessage[], respond: Respond): void {
     this.#open ??= { messages: [], callers: [], firstNote: this.#noted, outcomes: null };
     for (const message of messages) this.#open.messages.push(message);

@@ -7,6 +7,7 @@ import type { Queue } from '../../src/delivery/queue.ts';
 import type { Follower } from '../../src/delivery/queue-state.ts';
 import { type Fault, fault } from '../../src/model/faults.ts';
 import type { PartitionId, TopicId } from '../../src/model/ids.ts';
+import { KIB } from '../../src/model/limits.ts';
 import type { StoredMessage } from '../../src/model/message.ts';
 import { isOrdered } from '../../src/model/ordered-topics.ts';
 import type { Topic } from '../../src/model/topic.ts';
@@ -39,6 +40,12 @@ const UNLOGGED_ENTRIES_MAX = 50_000;
 /** Queues whose consumers keep up continue to work when queue memory is full. */
 const BACKLOG_WHEN_FULL = 100;
 
+/** A router whose followers may lag rests after a turn that routed little, instead of waking for each commit. */
+const REST_MS = 20;
+const LIGHT_TURN_BYTES = 32 * KIB;
+/** Added to the size of each record. */
+const RECORD_BYTES = KIB;
+
 export class Router {
   /** Told about each record that reached no queue or was refused by one. */
   onUndelivered: (message: StoredMessage, rejected: boolean) => void = () => {};
@@ -51,7 +58,9 @@ export class Router {
   #round: BarrierRound | null = null;
   /** The queue that routing waits for, because memory is full and it may not drop messages. */
   #blockedBy: Queue | null = null;
+  #isResting = false;
   #work = 0;
+  #bytes = 0;
   #unlogged = 0;
   /** The record being routed, the followers of its topic, and its result so far. */
   #followers: ReadonlySet<Follower> = new Set();
@@ -62,7 +71,9 @@ export class Router {
 
   constructor(engine: Engine) {
     this.#engine = engine;
-    this.#resumeTimer = new FirstDeadline(engine.client.context, () => {});
+    this.#resumeTimer = new FirstDeadline(engine.client.context, () => {
+      this.#isResting = false;
+    });
   }
 
   get paused(): boolean {
@@ -71,7 +82,10 @@ export class Router {
   }
 
   get busy(): boolean {
-    return (this.#readable.size > 0 && !this.paused) || (this.#round === null && this.#requests.length > 0);
+    return (
+      (this.#readable.size > 0 && !this.paused && !this.#isResting) ||
+      (this.#round === null && this.#requests.length > 0)
+    );
   }
 
   get pendingBarriers(): number {
@@ -169,20 +183,36 @@ export class Router {
 
   // ---- routing
 
-  route(): void {
+  /** @param isAwaited a publisher waits for its messages to be routed. */
+  route(isAwaited: boolean): void {
+    const isUrgent = isAwaited || this.#round !== null || this.#requests.length > 0;
+    if (this.#isResting && !isUrgent) return;
     if (!this.paused) this.#blockedBy = null;
     this.#work = 0;
+    this.#bytes = 0;
+    let isAtEnd = true;
     for (const source of this.#readable) {
       if (this.paused || this.#work >= WORK_PER_TURN) break;
       this.#readable.delete(source);
       this.#routeSource(source);
+      isAtEnd &&= source.isAtEnd;
     }
+    this.#isResting = !isUrgent && isAtEnd && this.#bytes > 0 && this.#bytes <= LIGHT_TURN_BYTES && this.#mayLag();
+    if (this.#isResting) this.#resumeTimer.within(REST_MS);
     if (this.#work > 0) for (const extension of this.#engine.extensions.values()) extension.routed?.();
     // Other coordinators may free the memory, so check again in a later turn.
     if (this.paused) this.#resumeTimer.within(RETRY_MS);
     if (this.#unlogged < UNLOGGED_ENTRIES_MAX) return;
     this.#unlogged = 0;
     this.#engine.checkpoint();
+  }
+
+  #mayLag(): boolean {
+    const { state, extensions } = this.#engine;
+    for (const followers of state.followers.values())
+      for (const follower of followers)
+        if (typeof follower === 'number' || !extensions.get(follower)?.mayLag) return false;
+    return true;
   }
 
   #routeSource(source: Source): void {
@@ -211,6 +241,7 @@ export class Router {
       this.#rejected ||= elsewhere === 'rejected';
     }
     this.#message = null;
+    this.#bytes += RECORD_BYTES + (message.value?.length ?? 0);
     if (!this.#matched || this.#rejected) this.onUndelivered(message, this.#rejected);
     return ++this.#work < WORK_PER_TURN && !this.paused;
   };

@@ -35,6 +35,8 @@ const UNLIMITED = Number.POSITIVE_INFINITY;
 
 export class Source implements Waiter {
   readonly logs: readonly PartitionId[];
+  /** The last call of {@link read} left no read in flight. */
+  isAtEnd = false;
   readonly #engine: Engine;
   readonly #schedule: Schedule;
   readonly #heads = new Map<PartitionId, Head>();
@@ -60,6 +62,7 @@ export class Source implements Waiter {
   read(visit: Visit): void {
     const { logs } = this;
     const first = logs[0] as PartitionId;
+    this.isAtEnd = true;
     // The topic has gained partitions. The router replaces this source when it learns of them.
     if (this.#engine.reader.widthOf(first) > logs.length) return;
     if (logs.length > 1) this.#merge(visit);
@@ -142,6 +145,7 @@ export class Source implements Waiter {
     const limit = this.#limitOf(log);
     for (let offset = this.#routed(log); offset < limit; offset = this.#routed(log)) {
       const found = reader.lookup(log, offset, this);
+      if (found === 'loading') this.isAtEnd = false;
       if (typeof found === 'string') return null;
       if (!('next' in found)) return init.recordCache.spanAt(log, offset) as Span;
       const next = Math.min(found.next, limit);

@@ -44,9 +44,7 @@ export class MqttExtension implements QueueExtension<MqttRecord, Command> {
     const environment = new Environment(host);
     const store = new SessionStore(environment);
     const sources = new Sources(environment, {
-      needsRecords: () =>
-        this.#retained !== null ||
-        store.matcher.table.size + this.#subscriptions.attempts.size + this.#groups.joining > 0,
+      needsRecords: () => this.#retained !== null || !this.mayLag,
       announced: (mappings) => {
         for (const { link } of this.#lifecycle.connected.values())
           link?.outbox.afterOutput(() => link.outbox.push({ type: 'mqttMappings', mappings }));
@@ -120,6 +118,11 @@ export class MqttExtension implements QueueExtension<MqttRecord, Command> {
 
   route(message: StoredMessage, add: (queue: QueueHandle, options?: EnqueueOptions) => void): void {
     this.#routing.route(message, add);
+  }
+
+  /** Without subscriptions, only the retained store reads records, and its queries wait for a barrier. */
+  get mayLag(): boolean {
+    return this.#store.matcher.table.size + this.#subscriptions.attempts.size + this.#groups.joining === 0;
   }
 
   routed(): void {
