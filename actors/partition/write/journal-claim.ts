@@ -39,14 +39,14 @@ export class JournalClaim {
     if (!inMemory) this.#send({ type: 'ends', partition: this.#partition, at: end });
   }
 
-  /** Once the requested flush is complete, snapshots producer state, notifies the journal and calls `then`. */
+  /** Once the requested flush is complete, snapshots producer state if that is due, notifies the journal and calls `then`. */
   settle(log: PartitionLog, flushing: Flushing, writer: PartitionWriter, then: () => void): void {
     const upTo = this.wanted;
     if (upTo === 0 || this.busy || !flushing.reached(upTo)) return;
     // The journal allows no cache when memory is low. The last chunk may be large, so it is freed too.
     if (log.cacheBytesMax === 0) log.releaseIdleMemory(true);
     else log.evict(log.cacheBytesMax);
-    this.#snapshot(writer, (done) => {
+    const finish = (done: boolean): void => {
       if (!done) return;
       // Check again: `upTo` can exceed the log end offset, so it may cover batches appended during the snapshot.
       if (flushing.reached(upTo)) {
@@ -55,7 +55,9 @@ export class JournalClaim {
         if (log.cacheBytesMax < KEEP_OPEN_CACHE_BYTES_MIN) writer.closeFiles();
       }
       then();
-    });
+    };
+    if (writer.mayDeferSnapshot) finish(true);
+    else this.#snapshot(writer, finish);
   }
 
   /** Releases the journaled data at shutdown, once everything below `end` is in segments. */

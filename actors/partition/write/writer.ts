@@ -18,6 +18,7 @@ import type { PartitionLog } from '../../../src/log/partition/partition-log.ts';
 import { isSealed, type Segment } from '../../../src/log/partition/segment.ts';
 import type { Producers } from '../../../src/log/producers/producers.ts';
 import type { Offset, PartitionId } from '../../../src/model/ids.ts';
+import { KIB, MIB } from '../../../src/model/limits.ts';
 import { type Continuation, IGNORE_RESULT, resume } from '../../messaging/continuation.ts';
 import { FirstDeadline } from '../../messaging/first-deadline.ts';
 import { ProducersFile } from './producers-file.ts';
@@ -43,6 +44,10 @@ interface OpenFile {
 
 /** Backoff after a retriable disk error, such as a full disk. */
 const RETRY_MS = 1_000;
+/** A snapshot of up to this many producers follows every flush. Each further one lets it lag by more of the log. */
+const SNAPSHOT_PRODUCERS_FREE = 16;
+const SNAPSHOT_LAG_BYTES_EACH = 4 * KIB;
+const SNAPSHOT_LAG_BYTES_MAX = 8 * MIB;
 
 export class PartitionWriter {
   readonly #context: Context<Continuation>;
@@ -64,6 +69,8 @@ export class PartitionWriter {
   /** The newest segments' files, open while they are in use. */
   readonly #files = new Map<string, OpenFile>();
   #snapshotTo = -1;
+  /** The log's size when this incarnation last wrote the producer snapshot. */
+  #snapshotLogBytes = Number.NEGATIVE_INFINITY;
 
   constructor(
     context: Context<Continuation>,
@@ -378,6 +385,16 @@ export class PartitionWriter {
   }
 
   /**
+   * Whether a flush may leave the producer snapshot as it is. With hundreds of producers, it would be larger than the batches
+   * that each flush writes. Recovery reads the batches after the snapshot from the segments.
+   */
+  get mayDeferSnapshot(): boolean {
+    const grownBytes = this.#log.sizeBytes - this.#snapshotLogBytes;
+    const producers = this.#producers().size - SNAPSHOT_PRODUCERS_FREE;
+    return grownBytes >= 0 && grownBytes < Math.min(producers * SNAPSHOT_LAG_BYTES_EACH, SNAPSHOT_LAG_BYTES_MAX);
+  }
+
+  /**
    * Persists producer state as of the last indexed offset, so that the journal can discard earlier batches.
    * @param done receives false on failure; the journal then keeps the batches and asks again.
    * @param changed forces a write at an unchanged offset, and discards the previous snapshot.
@@ -410,6 +427,7 @@ export class PartitionWriter {
   /** Records in the manifest that a snapshot exists, so that recovery can detect a missing one. */
   #onSnapshotWritten(upTo: number): void {
     this.#snapshotTo = upTo;
+    this.#snapshotLogBytes = this.#log.sizeBytes;
     if (this.#log.keepsProducers) return;
     this.#log.keepsProducers = true;
     this.#flushing.manifestDue();
