@@ -1,9 +1,12 @@
 /** Starts Callboard or Apache Kafka with default settings and manages topics over the Kafka protocol. */
 import { mkdirSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
+import { connect } from '../../../src/client/index.ts';
 import { createTopics } from '../../../src/protocols/kafka/calls/create-topics.ts';
 import { deleteTopics } from '../../../src/protocols/kafka/calls/delete-topics.ts';
 import { metadata } from '../../../src/protocols/kafka/calls/metadata.ts';
+import { saslAuthenticate } from '../../../src/protocols/kafka/calls/sasl-authenticate.ts';
+import { saslHandshake } from '../../../src/protocols/kafka/calls/sasl-handshake.ts';
 import { NO_UUID } from '../../../src/protocols/kafka/codec/reader.ts';
 import { Wire } from '../../support/kafka/wire.ts';
 import { BIN, freePort } from '../../support/node.ts';
@@ -39,10 +42,15 @@ export interface BrokerOptions {
   readonly nodeFlags: readonly string[];
   /** Further flags for `callboard start`. */
   readonly flags?: readonly string[];
+  /** Callboard requires a login, and {@link ACCOUNT} may write to every topic. */
+  readonly hasAccounts?: boolean | undefined;
 }
+
+export const ACCOUNT = { user: 'sender', password: 'a-benchmark-password' } as const;
 
 export class Broker extends ServerProcess<BrokerName> {
   readonly #options: BrokerOptions;
+  #nativePort = 0;
 
   constructor(name: BrokerName, options: BrokerOptions) {
     super(name, options.below);
@@ -51,6 +59,10 @@ export class Broker extends ServerProcess<BrokerName> {
 
   get address(): string {
     return `127.0.0.1:${this.#options.tls?.port ?? this.port}`;
+  }
+
+  get hasAccounts(): boolean {
+    return this.#options.hasAccounts === true;
   }
 
   /** Connection arguments for rdkafka_performance. */
@@ -62,20 +74,45 @@ export class Broker extends ServerProcess<BrokerName> {
   /** Returns ms from spawn until Metadata lists the broker and, if `topic` is given, a leader for each partition. */
   async start(topic?: string): Promise<number> {
     const [program, args] = await this.#command();
-    const answers = (): Promise<boolean> => hasLeaders(this.port, topic);
-    return await this.run({ program, args, cwd: this.folder, answers, pollMs: POLL_MS });
+    const answers = (): Promise<boolean> => this.#hasLeaders(topic);
+    const startMs = await this.run({ program, args, cwd: this.folder, answers, pollMs: POLL_MS });
+    if (this.hasAccounts) await this.#addAccount();
+    return startMs;
+  }
+
+  async #addAccount(): Promise<void> {
+    const { user, password } = ACCOUNT;
+    const client = await connect({ server: `127.0.0.1:${this.#nativePort}`, user: 'admin', password });
+    await client.access().addUser(user, { password });
+    await client.access().addRules([{ user, action: 'write', type: 'topic', name: '*' }]);
+    await client.close();
+  }
+
+  async #connect(): Promise<Wire> {
+    const wire = await Wire.connect(this.port);
+    if (!this.hasAccounts) return wire;
+    await wire.request(saslHandshake, 1, { mechanism: 'PLAIN' });
+    await wire.request(saslAuthenticate, 2, { authBytes: Buffer.from(`\0admin\0${ACCOUNT.password}`) });
+    return wire;
+  }
+
+  async #hasLeaders(topic: string | undefined): Promise<boolean> {
+    const wire = await this.#connect().catch(() => null);
+    return wire !== null && (await hasLeaders(wire, topic));
   }
 
   async #command(): Promise<[string, string[]]> {
     if (this.name === 'kafka') return await this.#kafka();
     if (this.port === 0) this.port = await freePort();
+    if (this.hasAccounts) this.#nativePort ||= await freePort();
     if (this.name === 'callboard') return this.#callboard();
     return [process.execPath, [CEILING, JSON.stringify([this.port, join(this.folder, 'data')])]];
   }
 
   #callboard(): [string, string[]] {
-    const ports = ['--kafka-port', String(this.port), '--native-port', '0', '--admin-port', '0'];
+    const ports = ['--kafka-port', String(this.port), '--native-port', String(this.#nativePort), '--admin-port', '0'];
     const args = [BIN, 'start', '--data', join(this.folder, 'data'), ...ports, '--log-level', 'warn'];
+    if (this.hasAccounts) args.push('--auth-enabled', `--admin-password=${ACCOUNT.password}`);
     const { tls } = this.#options;
     if (tls)
       args.push(
@@ -106,20 +143,20 @@ export class Broker extends ServerProcess<BrokerName> {
   async createTopic(name: string, partitions: number, settings: Readonly<Record<string, string>>): Promise<void> {
     const configs = Object.entries(settings).map(([key, value]) => ({ name: key, value }));
     const topic = { name, numPartitions: partitions, replicationFactor: 1, assignments: [], configs };
-    const wire = await Wire.connect(this.port);
+    const wire = await this.#connect();
     const asked = wire.request(createTopics, 7, { topics: [topic], timeoutMs: 30_000, validateOnly: false });
     const response = await inTime(wire, asked);
     const [made] = response?.topics ?? [];
     if (made?.errorCode !== 0) throw new Error(`${this.name}: failed to create ${name}: ${made?.errorMessage}`);
     const deadline = performance.now() + RESPONSE_MS_MAX;
-    while (!(await hasLeaders(this.port, name))) {
+    while (!(await this.#hasLeaders(name))) {
       if (performance.now() > deadline) throw new Error(`${this.name}: ${name} got no leaders`);
       await new Promise((resolve) => setTimeout(resolve, POLL_MS));
     }
   }
 
   async deleteTopic(name: string): Promise<void> {
-    const wire = await Wire.connect(this.port);
+    const wire = await this.#connect();
     await inTime(wire, wire.request(deleteTopics, 1, { topicNames: [name], timeoutMs: 30_000 }));
   }
 }
@@ -137,9 +174,7 @@ async function inTime<Answer>(wire: Wire, response: Promise<Answer | null>): Pro
 }
 
 /** True if Metadata lists a broker and a leader for every partition of the topic. */
-async function hasLeaders(port: number, topic: string | undefined): Promise<boolean> {
-  const wire = await Wire.connect(port).catch(() => null);
-  if (wire === null) return false;
+async function hasLeaders(wire: Wire, topic: string | undefined): Promise<boolean> {
   const asked = wire.request(metadata, 1, { topics: topic === undefined ? [] : [{ name: topic, topicId: NO_UUID }] });
   const response = await inTime(wire, asked);
   if (response === null || response.brokers.length === 0) return false;

@@ -3,7 +3,7 @@ import { spawn } from 'node:child_process';
 import { existsSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { endedChildrenCpuSeconds, machineSeconds } from '../usage.ts';
-import type { Broker } from './broker.ts';
+import { ACCOUNT, type Broker } from './broker.ts';
 import type { Tools } from './tools.ts';
 
 /** The measurements of one run; which are present depends on the load. */
@@ -118,6 +118,7 @@ export async function consume(language: Language, load: Load): Promise<Figures> 
 export async function sendSynchronously(load: Load): Promise<Figures> {
   const { tools, broker, topic: topics, partitions, bytes: size, records } = load;
   const args = goFlags({ broker: broker.address, topics, partitions, size, records });
+  if (broker.hasAccounts) args.push(...goFlags(ACCOUNT), '-idempotent');
   const figures = await measured(load, [tools.senders, args], /^(\d+) messages\/s/m, (text) => ({
     achieved: Number(text),
   }));

@@ -47,7 +47,10 @@ export async function runSeries(series: Series, context: RunContext): Promise<vo
   try {
     for (const side of series.sides)
       if (side.flags !== undefined)
-        dedicated.set(side, new Broker(side.broker, { ...context.options, flags: side.flags }));
+        dedicated.set(
+          side,
+          new Broker(side.broker, { ...context.options, flags: side.flags, hasAccounts: side.hasAccounts }),
+        );
     for (const broker of dedicated.values()) await broker.start();
     await runRounds(series, context, (side) => dedicated.get(side) ?? context.brokers[side.broker]);
   } finally {

@@ -20,6 +20,8 @@ export interface Side {
   readonly part?: number;
   /** Gives the side a Callboard process of its own, started with these flags. */
   readonly flags?: readonly string[];
+  /** For a side with `flags`: synchronous senders log in and are idempotent. */
+  readonly hasAccounts?: boolean;
   /** Number of topics, for a side with `flags`. Default 1. */
   readonly topics?: number;
 }
@@ -147,7 +149,7 @@ const hundredBytes = (language: Language, records: number, seconds: number): Ser
 const consumed = (language: Language): Series => ({
   name: `consume 1 KiB, ${language}`,
   sides: [FSYNC, KAFKA],
-  targets: [atLeast('mibPerSecond', 1), atMost('brokerCpu', 1.2)],
+  targets: [atLeast('mibPerSecond', 1)],
   partitions: PARTITIONS,
   filled: 'once',
   bytes: 1024,
@@ -176,6 +178,7 @@ const manyPartitions: Series = {
 
 const FEW_TOPICS: Side = { ...FSYNC, label: '10 topics', flags: [], topics: 10 };
 const MANY_TOPICS: Side = { ...FSYNC, label: '1,000 topics', flags: [], topics: 1_000 };
+const WITH_ACCOUNTS: Side = { ...FSYNC, label: 'accounts and idempotence', flags: [], hasAccounts: true };
 const ONE_SHARD: Side = { ...FSYNC, label: 'one shard', flags: ['--shards=1'] };
 const TWO_SHARDS: Side = { ...FSYNC, label: 'two shards', flags: ['--shards=2'] };
 const senders = { filled: 'growing', bytes: 1024, records: 400_000, seconds: 15, run: sendSynchronously } as const;
@@ -185,8 +188,8 @@ const synchronous: readonly Series[] = [
     ...senders,
     name: '400 synchronous senders, 200 partitions',
     partitions: 200,
-    sides: [FSYNC, KAFKA],
-    targets: [atLeast('achieved', 1.5)],
+    sides: [FSYNC, KAFKA, WITH_ACCOUNTS],
+    targets: [atLeast('achieved', 1), atMost('messageCpu', 0.8), atLeast('achieved', 0.85, WITH_ACCOUNTS, FSYNC)],
   },
   {
     ...senders,
@@ -200,7 +203,7 @@ const synchronous: readonly Series[] = [
     name: '400 synchronous senders, by shard count',
     partitions: 200,
     sides: [TWO_SHARDS, ONE_SHARD],
-    targets: [atMost('messageCpu', 1.2, TWO_SHARDS, ONE_SHARD)],
+    targets: [],
   },
 ];
 

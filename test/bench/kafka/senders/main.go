@@ -22,6 +22,8 @@ import (
 
 const produceVersion = 7
 
+var castagnoli = crc32.MakeTable(crc32.Castagnoli)
+
 func check(err error) {
 	if err != nil {
 		log.Fatal(err)
@@ -37,7 +39,7 @@ func encodeBatch(size int) []byte {
 	draft := batch.AppendTo(nil)
 	// The length counts from byte 12, and the checksum from byte 21.
 	batch.Length = int32(len(draft) - 12)
-	batch.CRC = int32(crc32.Checksum(draft[21:], crc32.MakeTable(crc32.Castagnoli)))
+	batch.CRC = int32(crc32.Checksum(draft[21:], castagnoli))
 	return batch.AppendTo(nil)
 }
 
@@ -48,11 +50,63 @@ func encodeRequest(topic string, partition int, batch []byte) []byte {
 	return kmsg.NewRequestFormatter(kmsg.FormatterClientID("senders")).AppendRequest(nil, &request, 1)
 }
 
-func send(connection net.Conn, requests [][]byte, remaining *atomic.Int64) {
+// call sends one request in version 0, or 1 for the SASL handshake, and reads its response.
+func call(connection net.Conn, request kmsg.Request) kmsg.Response {
+	_, err := connection.Write(kmsg.NewRequestFormatter().AppendRequest(nil, request, 1))
+	check(err)
+	head := make([]byte, 8)
+	_, err = io.ReadFull(connection, head)
+	check(err)
+	body := make([]byte, binary.BigEndian.Uint32(head)-4)
+	_, err = io.ReadFull(connection, body)
+	check(err)
+	response := request.ResponseKind()
+	check(response.ReadFrom(body))
+	return response
+}
+
+func checkCode(code int16) {
+	if code != 0 {
+		log.Fatalf("the broker answered with error code %d", code)
+	}
+}
+
+func logIn(connection net.Conn, user, password string) {
+	checkCode(call(connection, &kmsg.SASLHandshakeRequest{Version: 1, Mechanism: "PLAIN"}).(*kmsg.SASLHandshakeResponse).ErrorCode)
+	credentials := []byte("\x00" + user + "\x00" + password)
+	checkCode(call(connection, &kmsg.SASLAuthenticateRequest{SASLAuthBytes: credentials}).(*kmsg.SASLAuthenticateResponse).ErrorCode)
+}
+
+// producer is the state of an idempotent sender.
+type producer struct {
+	id        int64
+	sequences []int32
+	frame     []byte
+}
+
+func newProducer(connection net.Conn, partitions int) *producer {
+	response := call(connection, &kmsg.InitProducerIDRequest{ProducerID: -1, ProducerEpoch: -1}).(*kmsg.InitProducerIDResponse)
+	checkCode(response.ErrorCode)
+	return &producer{id: response.ProducerID, sequences: make([]int32, partitions)}
+}
+
+// stamp returns a copy of the request, whose batch at the end has the producer's id and next sequence.
+func (p *producer) stamp(request []byte, partition, batchBytes int) []byte {
+	p.frame = append(p.frame[:0], request...)
+	batch := p.frame[len(request)-batchBytes:]
+	binary.BigEndian.PutUint64(batch[43:], uint64(p.id))
+	binary.BigEndian.PutUint16(batch[51:], 0)
+	binary.BigEndian.PutUint32(batch[53:], uint32(p.sequences[partition]))
+	binary.BigEndian.PutUint32(batch[17:], crc32.Checksum(batch[21:], castagnoli))
+	p.sequences[partition]++
+	return p.frame
+}
+
+func send(connection net.Conn, next func() []byte, remaining *atomic.Int64) {
 	reader, buffer := bufio.NewReader(connection), make([]byte, 1024)
 	response := kmsg.ProduceResponse{Version: produceVersion}
 	for remaining.Add(-1) >= 0 {
-		_, err := connection.Write(requests[rand.Intn(len(requests))])
+		_, err := connection.Write(next())
 		check(err)
 		_, err = io.ReadFull(reader, buffer[:8])
 		check(err)
@@ -60,9 +114,7 @@ func send(connection net.Conn, requests [][]byte, remaining *atomic.Int64) {
 		_, err = io.ReadFull(reader, body)
 		check(err)
 		check(response.UnsafeReadFrom(body))
-		if code := response.Topics[0].Partitions[0].ErrorCode; code != 0 {
-			log.Fatalf("the broker answered with error code %d", code)
-		}
+		checkCode(response.Topics[0].Partitions[0].ErrorCode)
 	}
 }
 
@@ -73,6 +125,9 @@ func main() {
 	senders := flag.Int("senders", 400, "connections")
 	size := flag.Int("size", 1024, "bytes of a value")
 	records := flag.Int64("records", 100_000, "records to send in total")
+	user := flag.String("user", "", "logs in with SASL/PLAIN")
+	password := flag.String("password", "", "the user's password")
+	idempotent := flag.Bool("idempotent", false, "gives each sender a producer id")
 	flag.Parse()
 
 	batch := encodeBatch(*size)
@@ -89,11 +144,22 @@ func main() {
 	for i := 0; i < *senders; i++ {
 		connection, err := net.Dial("tcp", *broker)
 		check(err)
+		if *user != "" {
+			logIn(connection, *user, *password)
+		}
+		next := func() []byte { return requests[rand.Intn(len(requests))] }
+		if *idempotent {
+			own := newProducer(connection, len(requests))
+			next = func() []byte {
+				partition := rand.Intn(len(requests))
+				return own.stamp(requests[partition], partition, len(batch))
+			}
+		}
 		running.Add(1)
 		go func() {
 			defer running.Done()
 			<-start
-			send(connection, requests, &remaining)
+			send(connection, next, &remaining)
 		}()
 	}
 	begin := time.Now()
