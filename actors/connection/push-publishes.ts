@@ -107,7 +107,7 @@ export class PushPublishes {
     if (pending === this.#unsent) this.#unsent = pending.next;
     // A finished entry in the old generation would keep all its successors from being collected young.
     pending.next = null;
-    this.#meter?.completed('publish', null, this.#context.monotonic() - pending.startedAt);
+    this.#meter?.completed('produce', null, this.#context.monotonic() - pending.startedAt);
     pending.receiver.published(outcomes);
   }
 }

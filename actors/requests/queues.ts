@@ -1,10 +1,9 @@
-/** Sends `publish` to the shard's batcher, and queue requests to the leaders of their coordinators. */
+/** Sends queue requests to the leaders of their coordinators. */
 import { ok, type Result } from '../../src/model/faults.ts';
 import type { PartitionId } from '../../src/model/ids.ts';
 import { coordinatorOfPartition, coordinatorOfScope } from '../../src/model/queue.ts';
-import type { PublishRequest, QueueReply, QueueRequest } from '../../src/requests/queues.ts';
+import type { QueueReply, QueueRequest } from '../../src/requests/queues.ts';
 import type { Request } from '../../src/requests/request.ts';
-import { type BatcherRequest, type BatcherResponse, batcherAddress } from '../batcher/contract.ts';
 import { queueLogsInUse } from '../delivery/in-use.ts';
 import { leaderAddress } from '../messaging/leaders.ts';
 import {
@@ -38,18 +37,6 @@ const QUEUE_CALLS: Record<QueueRequest['call'], true> = {
 };
 
 export const isQueueRequest = (request: Request): request is QueueRequest => Object.hasOwn(QUEUE_CALLS, request.call);
-
-export function publish(context: RequestContext, { messages }: PublishRequest, done: Done): void {
-  context.tracker.ask<BatcherRequest, BatcherResponse>(
-    batcherAddress(context.node, context.shard),
-    (request) => ({ type: 'publish', request, messages }),
-    (response) =>
-      response.type === 'refused'
-        ? refuse(done, response.fault)
-        : done({ call: 'publish', outcomes: response.outcomes }, NO_HOLDS),
-    context.monotonic() + RESPONSE_MS_MAX,
-  );
-}
 
 export function queueCall(context: RequestContext, request: QueueRequest, done: Done): void {
   const respond = (reply: Result<QueueReply>): void =>

@@ -31,7 +31,7 @@ import { namedQueueCall } from './named-queues/calls.ts';
 import { node } from './node.ts';
 import { partitionCall } from './partitions.ts';
 import { pluginsCall, scheduleIntercepted } from './plugins.ts';
-import { isQueueRequest, publish, queueCall } from './queues.ts';
+import { isQueueRequest, queueCall } from './queues.ts';
 import { ClientQuotas, quotaCall } from './quotas.ts';
 import {
   type Done,
@@ -336,9 +336,6 @@ export class Requests {
         break;
       case 'plugins':
         pluginsCall(context, request, done);
-        break;
-      case 'publish':
-        publish(context, request, done);
         break;
       case 'node':
         node(context, done);

@@ -65,12 +65,11 @@ export class ProtocolMeter {
   started(request: Request | ProduceRequest<TopicKey>): void {
     if (request.call === 'produce') this.#producing(request);
     else if (request.call === 'schedule') this.received(request.times.length, request.batch.length);
-    else if (request.call === 'publish' || request.call === 'enqueue')
-      for (const { value } of request.messages) this.received(1, value?.length ?? 0);
+    else if (request.call === 'enqueue') for (const { value } of request.messages) this.received(1, value?.length ?? 0);
   }
 
   completed(call: Request['call'], reply: Reply | null, ms: number): void {
-    if (call === 'produce' || call === 'publish' || call === 'enqueue') this.#latency.produce.record(ms);
+    if (call === 'produce' || call === 'enqueue') this.#latency.produce.record(ms);
     else if (call === 'fetch' || call === 'acquire') this.#latency.fetch.record(ms);
     else this.#latency.other.record(ms);
     if (reply?.call === 'produce') this.#produced(reply);

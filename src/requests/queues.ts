@@ -1,4 +1,4 @@
-/** The internal requests for publishing single messages and for queues. */
+/** The internal requests for queues. */
 
 import type { Principal } from '../model/access.ts';
 import type { Fault } from '../model/faults.ts';
@@ -6,17 +6,6 @@ import type { TopicId } from '../model/ids.ts';
 import type { NewMessage, PublishOutcome } from '../model/message.ts';
 import type { Delivery, MessageLease, QueueRef, QueueReport, QueueSettings, Settlement } from '../model/queue.ts';
 import type { OffsetAt } from './topic-id-partition.ts';
-
-/** One sender's messages reach a partition in order. Each succeeds or fails on its own. */
-export interface PublishRequest {
-  readonly call: 'publish';
-  readonly messages: readonly NewMessage[];
-}
-
-export interface PublishReply {
-  readonly call: 'publish';
-  readonly outcomes: readonly PublishOutcome[];
-}
 
 export interface QueueDeclaration {
   /** Merged into the settings of an existing queue. `ordered` and `priorityMax` cannot change. */

@@ -51,7 +51,7 @@ import type {
 import type { FindMessagesReply, FindMessagesRequest } from './lookup.ts';
 import type { NamedQueueReply, NamedQueueRequest, ShareGroupReply, ShareGroupRequest } from './named-queues.ts';
 import type { PluginsReply, PluginsRequest } from './plugins.ts';
-import type { PublishReply, PublishRequest, QueueReply, QueueRequest } from './queues.ts';
+import type { QueueReply, QueueRequest } from './queues.ts';
 import type { SchedulingReply, SchedulingRequest } from './scheduling.ts';
 import type { OffsetAt, TopicIdPartition } from './topic-id-partition.ts';
 import type { TransactionReply, TransactionRequest } from './transactions.ts';
@@ -362,7 +362,6 @@ export type GroupReply =
 export type ControlRequest = Exclude<Request, ProduceRequest>;
 
 export type Request =
-  | PublishRequest
   | QueueRequest
   | PluginsRequest
   | AuthenticateRequest
@@ -390,7 +389,6 @@ export type Request =
   | NodeRequest;
 
 export type Reply =
-  | PublishReply
   | QueueReply
   | PluginsReply
   | AuthenticateReply
@@ -434,7 +432,6 @@ export type NativeCallName = Exclude<
   | 'describeQueue'
   | 'deleteQueue'
   | 'queueCommand'
-  | 'publish'
   | AdministrationRequest['call']
   | Exclude<TransactionRequest['call'], 'openProducer' | 'endTransaction'>
   | 'groupSettings'

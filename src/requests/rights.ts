@@ -122,7 +122,6 @@ export const RIGHTS: { readonly [C in CallName]: Rights<OfCall<Request, C>, OfCa
   alterGroup: { needs: onGroup('alterConfigs'), audit: true },
   deleteGroup: { needs: onGroup('delete'), audit: true },
   // queues
-  publish: { needs: (r) => onTopics('write', r.messages) },
   enqueue: { needs: (r) => onTopics('write', r.messages) },
   declareQueue: { needs: (r) => [...onQueue('read')(r), ...onTarget(r.settings?.deadLetterTopic)] },
   acquire: { needs: (r) => [...onQueue('read')(r), ...onTarget(r.declare?.settings?.deadLetterTopic)] },
