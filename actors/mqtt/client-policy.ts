@@ -51,6 +51,10 @@ export class ClientPolicy {
     this.principal = principal;
   }
 
+  get client(): string {
+    return this.#placeholders.clientid;
+  }
+
   /** Undefined if shares do not apply to the client. */
   get allowance(): Allowance | undefined {
     return this.#security.allowance(this.principal);

@@ -203,7 +203,7 @@ export class MqttConnection implements PushHandler, PipelineOwner {
     this.#ask(
       { op: 'retained', filters: [], allowance, claims },
       (result) => {
-        if (!result.ok) this.#failed(result.fault);
+        if (!result.ok) this.#abandon(result.fault.message);
         done(result.ok ? ((result.value as Claimed).refusals ?? []) : claims.map(() => result.fault));
       },
       RETAINED_SCOPE,
@@ -212,7 +212,7 @@ export class MqttConnection implements PushHandler, PipelineOwner {
 
   command(command: LinkCommand, done: (result: unknown) => void): void {
     this.#ask(command, (result) => {
-      if (!result.ok) this.#failed(result.fault);
+      if (!result.ok) this.#abandon(result.fault.message);
       done(result.ok ? result.value : undefined);
     });
   }
@@ -228,9 +228,11 @@ export class MqttConnection implements PushHandler, PipelineOwner {
     if (response === 'none') return;
     if (response === 'pubrec') this.#session?.publisher.forget(packetId);
     if (typeof outcome === 'number') this.#encoder.ack(response, packetId, outcome);
-    // Clients resend after a reconnect, but never after a negative acknowledgement.
-    else if (outcome.retryable && reasonOf(outcome) === REASON.implementationSpecific) this.#failed(outcome);
-    else if (this.#decoder.version === 5) this.#encoder.ack(response, packetId, reasonOf(outcome), outcome.message);
+    else if (outcome.retryable && reasonOf(outcome) === REASON.implementationSpecific) {
+      // Clients resend after a reconnect, but never after a negative acknowledgement.
+      this.#pipeline.abort();
+      this.#abandon(outcome.message);
+    } else if (this.#decoder.version === 5) this.#encoder.ack(response, packetId, reasonOf(outcome), outcome.message);
     else this.#close(reasonOf(outcome), outcome.message);
   }
 
@@ -432,11 +434,6 @@ export class MqttConnection implements PushHandler, PipelineOwner {
     this.#link.context.count('mqtt_protocol_errors', 1);
     this.#encoder.version = this.#decoder.version ?? this.#encoder.version;
     this.#violation = error;
-  }
-
-  #failed({ message }: Fault): void {
-    this.#pipeline.abort();
-    this.#abandon(message);
   }
 
   /** Closes for a reason that is not the client's fault. */

@@ -91,8 +91,8 @@ export type LinkCommand =
   | { readonly op: 'exactlyOnce'; readonly steps: readonly ExactlyOnceStep[] }
   /** Reports the client's acknowledgements, and returns `writtenBytes` to the output window. */
   | { readonly op: 'progress'; readonly acks: readonly number[]; readonly writtenBytes: number }
-  /** Answered once the topic has the messages of the client's earlier connections. */
-  | { readonly op: 'handover'; readonly topic: TopicId }
+  /** Answered once the topic has the messages of the client's earlier connections. It needs no session. */
+  | { readonly op: 'handover'; readonly client: string; readonly topic: TopicId }
   /** With `isDraining`, publishes are still in flight, and the command is sent again when they have finished. */
   | {
       readonly op: 'disconnect';

@@ -81,9 +81,9 @@ export class Pipeline {
   }
 
   get needsSession(): boolean {
-    let stage = this.#first;
-    while (stage?.work === 'publish' || stage?.work === 'fence') stage = stage.next;
-    return stage !== null;
+    for (let stage = this.#first; stage !== null; stage = stage.next)
+      if (typeof stage.work === 'string' ? stage.work === 'exactlyOnce' : stage.work.op !== 'handover') return true;
+    return false;
   }
 
   /** @param claim the topic name, if the message is to be retained and counts against a share. */
@@ -122,7 +122,7 @@ export class Pipeline {
     } while (this.#first?.state === 'done');
   }
 
-  /** Drops the packets that have not started. They would overtake a failed message that the client sends again. */
+  /** Drops the packets that have not started. They could overtake an earlier message whose fate is unknown. */
   abort(): void {
     for (let stage = this.#first; stage !== null; stage = stage.next) {
       if (stage.state === 'running' || stage.state === 'done') continue;
@@ -188,8 +188,10 @@ export class Pipeline {
     const open = stage.entries.filter(({ message, response }) => message !== null || response === 'pubcomp');
     const steps = open.map(({ packetId, message }) => ({ packetId, message }));
     this.#owner.command(work === 'exactlyOnce' ? { op: work, steps } : work, (result) => {
-      if (result === undefined) stage.entries = [];
-      else
+      if (result === undefined) {
+        stage.entries = [];
+        if (work === 'exactlyOnce' || work.op === 'handover') this.abort();
+      } else
         for (const [index, entry] of open.entries())
           entry.outcome = (result as ExactlyOnceOutcome[])[index] as ExactlyOnceOutcome;
       stage.state = 'done';

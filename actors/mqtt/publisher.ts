@@ -94,7 +94,8 @@ export class Publisher {
     const { payload: value, retain } = packet;
     const headers = headersOf(packet, delayMs === 0 ? now : now + delayMs, this.origin);
     if (delayMs > 0) return { topic, key, value, headers, deliverAt: Math.ceil(now + delayMs), delegation };
-    if (this.#unsettled?.delete(topic)) this.#pipeline.addCommand({ op: 'handover', topic }, 0);
+    if (this.#unsettled?.delete(topic))
+      this.#pipeline.addCommand({ op: 'handover', client: this.#policy.client, topic }, 0);
     if (isMapped) return { topic, key, value, headers };
     return { topic, key, value, headers, partition: this.#choosePartition(topic, retain) };
   }

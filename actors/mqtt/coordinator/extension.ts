@@ -110,7 +110,7 @@ export class MqttExtension implements QueueExtension<MqttRecord, Command> {
   /** A connection that ends by itself detaches first, so this one has crashed or become unreachable. */
   down(address: Address): void {
     const session = this.#lifecycle.connected.get(address.name);
-    this.#handover.drained(address);
+    this.#handover.release(address.name);
     session?.link?.outbox.push({ type: 'mqttClose', reason: REASON.serverBusy, text: 'the session was unreachable' });
     if (session !== undefined) this.#lifecycle.disconnect(session, 'postpone');
     else if (address.name.startsWith('queue-coordinator/')) this.#groups.coordinatorDown(address);
@@ -151,6 +151,9 @@ export class MqttExtension implements QueueExtension<MqttRecord, Command> {
         if ('claims' in command) this.#retained?.claim(command, respond);
         else this.#retained?.query(command, respond);
         break;
+      case 'handover':
+        this.#handover.whenSettled(from.name, command.client, command.topic, () => respond(ok(null)));
+        break;
       case 'statistics':
         respond(ok(this.#statistics()));
         break;
@@ -165,23 +168,21 @@ export class MqttExtension implements QueueExtension<MqttRecord, Command> {
     }
   }
 
-  #linkCommand(command: LinkCommand, from: Address, respond: Respond): void {
+  #linkCommand(command: Exclude<LinkCommand, { readonly op: 'handover' }>, from: Address, respond: Respond): void {
     const { host } = this.#environment;
     const session = this.#lifecycle.connected.get(from.name);
-    if (command.op === 'disconnect' && !command.isDraining) this.#handover.drained(from);
+    if (command.op === 'disconnect' && !command.isDraining) this.#handover.release(from.name);
     // Waiting for the commit lets the notice of a takeover arrive first.
     if (!session?.link) host.whenCommitted(() => respond(failed('UNAVAILABLE', 'the connection has lost its session')));
     else if (command.op === 'subscribe') this.#subscriptions.subscribe(session, session.link, command, respond);
     else if (command.op === 'unsubscribe')
       this.#subscriptions.unsubscribe(session, session.link, command.packetId, command.filters, respond);
     else if (command.op === 'exactlyOnce') receiveExactlyOnce(host, this.#store, session, command.steps, respond);
-    else if (command.op === 'handover')
-      this.#handover.whenSettled(session.client, command.topic, () => respond(ok(null)));
     else if (command.op === 'progress') {
       session.link.outbox.progress(command.acks, command.writtenBytes);
       respond(ok(null));
     } else {
-      if (command.isDraining) this.#handover.draining(from, session.client);
+      if (command.isDraining) this.#handover.hold(from.name, session.client);
       this.#lifecycle.disconnect(session, command.will, command.sessionExpiry ?? session.expiry);
       respond(ok(null));
     }

@@ -2,62 +2,65 @@
  * Keeps a client's order from one connection to the next. The earlier connection may leave publishes in flight, a will
  * or QoS 2 messages behind, which take other paths to the log. The next connection publishes only once they are stored.
  */
-import type { Address } from '../../../runtime/actor.ts';
 import type { TopicId } from '../../../src/model/ids.ts';
 import type { ExtensionHost } from '../../queue-coordinator/extension.ts';
 
-interface Holds {
-  count: number;
+/** The name of a connection actor that has lost its session, or the id of a will that is due. */
+type Holder = string | number;
+
+interface Hold {
+  readonly client: string;
+  /** Called when this hold and all the client's earlier ones have ended. */
   readonly waiting: (() => void)[];
 }
 
 export class Handover {
-  readonly #host: ExtensionHost;
-  readonly #holds = new Map<string, Holds>();
-  /** The client of each connection actor that has lost its session and may still be publishing. */
-  readonly #draining = new Map<string, string>();
+  readonly #host: Pick<ExtensionHost, 'isMovingTo' | 'whenMoved'>;
+  readonly #holds = new Map<Holder, Hold>();
+  /** Oldest first. */
+  readonly #byClient = new Map<string, Hold[]>();
 
-  constructor(host: ExtensionHost) {
+  constructor(host: Pick<ExtensionHost, 'isMovingTo' | 'whenMoved'>) {
     this.#host = host;
   }
 
-  /** The client has a message that has not reached the log or the mover yet, until {@link Handover.release}. */
-  hold(client: string): void {
-    const holds = this.#holds.get(client) ?? { count: 0, waiting: [] };
-    holds.count++;
-    this.#holds.set(client, holds);
+  /** The holder has messages of the client that have not reached the log or the mover yet. Idempotent. */
+  hold(holder: Holder, client: string): void {
+    if (this.#holds.has(holder)) return;
+    const hold = { client, waiting: [] };
+    this.#holds.set(holder, hold);
+    if (this.#byClient.get(client)?.push(hold) === undefined) this.#byClient.set(client, [hold]);
   }
 
-  release(client: string): void {
-    const holds = this.#holds.get(client);
-    if (holds === undefined || --holds.count > 0) return;
-    this.#holds.delete(client);
-    for (const then of holds.waiting) then();
-  }
-
-  /** The connection must be watched, so that its end also counts as {@link Handover.drained}. */
-  draining({ name }: Address, client: string): void {
-    if (this.#draining.has(name)) return;
-    this.#draining.set(name, client);
-    this.hold(client);
-  }
-
-  drained({ name }: Address): void {
-    const client = this.#draining.get(name);
-    this.#draining.delete(name);
-    if (client !== undefined) this.release(client);
+  release(holder: Holder): void {
+    const hold = this.#holds.get(holder);
+    if (hold === undefined) return;
+    this.#holds.delete(holder);
+    const holds = this.#byClient.get(hold.client) as Hold[];
+    const index = holds.indexOf(hold);
+    holds.splice(index, 1);
+    if (holds.length === 0) this.#byClient.delete(hold.client);
+    for (const then of hold.waiting) after(holds[index - 1], then);
   }
 
   /** Those of the topics that may still get a message from the client's earlier connections. */
   unsettled(client: string, topics: readonly TopicId[]): readonly TopicId[] {
-    return this.#holds.has(client) ? topics : topics.filter((topic) => this.#host.isMovingTo(topic));
+    return this.#byClient.has(client) ? topics : topics.filter((topic) => this.#host.isMovingTo(topic));
   }
 
-  /** Moves do not name their client, so this waits for all that are pending to the topic. */
-  whenSettled(client: string, topic: TopicId, then: () => void): void {
-    const afterHolds = (): void => this.#host.whenMoved(then, topic);
-    const holds = this.#holds.get(client);
-    if (holds === undefined) afterHolds();
-    else holds.waiting.push(afterHolds);
+  /**
+   * A connection that has already been replaced waits only for its predecessors. Moves do not name their client, so it
+   * then waits for all that are pending to the topic.
+   */
+  whenSettled(connection: string, client: string, topic: TopicId, then: () => void): void {
+    const holds = this.#byClient.get(client) ?? [];
+    const own = this.#holds.get(connection);
+    const previous = own === undefined ? holds.at(-1) : holds[holds.indexOf(own) - 1];
+    after(previous, () => this.#host.whenMoved(then, topic));
   }
+}
+
+function after(hold: Hold | undefined, then: () => void): void {
+  if (hold === undefined) then();
+  else hold.waiting.push(then);
 }

@@ -151,7 +151,7 @@ export class Lifecycle {
             text: 'another connection has this client id',
           }),
         );
-      if (!isRetry) this.#handover.draining(outbox.address, clientId);
+      if (!isRetry) this.#handover.hold(outbox.address.name, clientId);
       this.disconnect(current, isRetry ? 'discard' : 'publish');
     }
     const session = this.#store.sessions.get(clientId);

@@ -71,7 +71,6 @@ export class Wills {
   apply(record: WillRecord): void {
     const will =
       record.type === 'will' ? { ...record, message: copyOf(record.message) } : (this.#byId.get(record.id) as Will);
-    const wasHeld = record.type !== 'will' && will.cancel === 'never';
     if (record.type === 'will') {
       this.#byId.set(will.id, will);
       this.#byClient.set(will.client, will);
@@ -86,9 +85,8 @@ export class Wills {
       this.#environment.host.charge(-bytesOf(will), will.runAs?.user);
     }
     // A will that can no longer be cancelled precedes the client's next message.
-    const isHeld = record.type !== 'willEnded' && will.cancel === 'never';
-    if (isHeld && !wasHeld) this.#handover.hold(will.client);
-    if (wasHeld && !isHeld) this.#handover.release(will.client);
+    if (record.type === 'willEnded') this.#handover.release(will.id);
+    else if (will.cancel === 'never') this.#handover.hold(will.id, will.client);
   }
 
   snapshot(): Iterable<WillRecord> {

@@ -75,3 +75,18 @@ test.serial('the will and the last messages of a connection precede those of the
     await Promise.all([first.closed(), third.disconnect()]);
   }
 });
+
+test.serial('a client that reconnects at once loses no message that it sent before DISCONNECT', async (t) => {
+  const subscriber = await node.subscriber('hasty');
+  const expected = numbers(10).flatMap((round) => numbers(4).map((number) => `${round}.${number}`));
+  for (const round of numbers(10)) {
+    const wire = await node.connect({ clientId: 'hasty' });
+    const payloads = expected.slice(4 * round, 4 * round + 4);
+    wire.send(...payloads.map((payload, index) => wire.message('hasty', payload, { qos: 0, retain: index === 3 })));
+    await wire.disconnect();
+  }
+  t.deepEqual(
+    await subscriber.take(40),
+    expected.map((payload) => `hasty=${payload}`),
+  );
+});

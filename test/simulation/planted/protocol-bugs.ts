@@ -50,8 +50,8 @@ const mqtt = caughtBy('mqtt', [
   {
     name: 'no handover between connections',
     file: 'actors/mqtt/coordinator/handover.ts',
-    old: 'this.#host.whenMoved(then, topic);',
-    planted: 'then();',
+    old: 'this.#host.whenMoved(then, topic)',
+    planted: 'then()',
     why: 'a will arrives after the first message of the next connection',
   },
   {
