@@ -27,10 +27,10 @@ import { TOPIC_DEFAULTS } from '../../src/model/topic.ts';
 import type { ProduceReply, RefusedReply } from '../../src/requests/request.ts';
 import { type CatalogRequest, type CatalogResponse, catalogAddress } from '../catalog/contract.ts';
 import { type BrokerClient, RETRY_MS } from '../delivery/broker-client.ts';
+import { Tickets } from '../delivery/tickets.ts';
 import { type Produce, type Produced, produceAddress } from '../produce/contract.ts';
 import { ProduceSource } from '../produce/source.ts';
 import type { Publication } from './publication.ts';
-import { Tickets } from './tickets.ts';
 
 interface Pending {
   readonly publication: Publication;

@@ -1,19 +1,21 @@
 /** Appends messages exactly once on behalf of a state log's owner. See src/delivery/move.ts for the logged state. */
 import { admit, countFitting } from '../../src/delivery/admission.ts';
 import { type MovedMessage, type MoveRecord, Moves, type MoveTarget, pendingBytesOf } from '../../src/delivery/move.ts';
+import { needsTicket } from '../../src/delivery/order.ts';
 import { assert } from '../../src/model/assert.ts';
 import { BatchBuilder } from '../../src/model/batch-builder.ts';
 import { stampTime } from '../../src/model/batch-policy.ts';
 import { brokerProducerId } from '../../src/model/broker-producer.ts';
 import type { Crc32c } from '../../src/model/crc.ts';
 import { type Fault, fault } from '../../src/model/faults.ts';
-import { id, type PartitionId, type PartitionIndex, type TopicId } from '../../src/model/ids.ts';
+import { id, type PartitionId, type TopicId } from '../../src/model/ids.ts';
 import { KIB, MIB } from '../../src/model/limits.ts';
 import type { NewMessage, RecordLocation } from '../../src/model/message.ts';
-import { isOrdered } from '../../src/model/ordered-topics.ts';
 import { textHeader } from '../../src/model/properties.ts';
+import type { RecordHeader } from '../../src/model/record.ts';
 import { type BrokerClient, RETRY_MS } from './broker-client.ts';
 import type { RecordReader } from './record-reader.ts';
+import { Tickets } from './tickets.ts';
 
 export interface MoverOwner {
   readonly client: BrokerClient;
@@ -42,6 +44,7 @@ export class Mover {
   readonly state = new Moves();
   readonly #owner: MoverOwner;
   readonly #sending = new Set<PartitionId>();
+  readonly #tickets = new Map<PartitionId, Tickets>();
   readonly #callbacks = new Map<MovedMessage, (() => void)[]>();
 
   constructor(owner: MoverOwner) {
@@ -51,11 +54,7 @@ export class Mover {
   /** A retryable fault means that too many moves are pending. */
   move(source: NewMessage & { readonly valueFrom?: RecordLocation }, appended?: () => void): Fault | null {
     const { topics, context } = this.#owner.client;
-    const topic = topics.get(source.topic);
-    // Partition 0 is the one that needs no tickets.
-    const placed =
-      topic !== undefined && isOrdered(topic.settings) ? { ...source, partition: id<PartitionIndex>(0) } : source;
-    const admitted = admit(placed, topic, context.now(), this.#owner.log);
+    const admitted = admit(source, topics.get(source.topic), context.now(), this.#owner.log);
     if ('code' in admitted) return admitted;
     const { log: target, timestamp, size } = admitted;
     const from = (source.value?.length ?? 0) > INLINE_BYTES_MAX ? source.valueFrom : undefined;
@@ -121,11 +120,21 @@ export class Mover {
           sequence: target.sequence,
         });
       }
-      this.#owner.whenCommitted(() => this.#build(log, target));
+      this.#owner.whenCommitted(() => this.#ticketsOf(log).take((ticket) => this.#build(log, target, ticket)));
     }
   }
 
-  #build(log: PartitionId, target: MoveTarget): void {
+  /** Only the targets that need tickets are remembered. */
+  #ticketsOf(log: PartitionId): Tickets {
+    const { client } = this.#owner;
+    const owner = client.topics.ownerOf(log);
+    const tickets = this.#tickets.get(log) ?? new Tickets(client, log, owner?.index ?? id(0));
+    if (owner !== undefined && needsTicket(owner.topic, owner.index)) this.#tickets.set(log, tickets);
+    else this.#tickets.delete(log);
+    return tickets;
+  }
+
+  #build(log: PartitionId, target: MoveTarget, ticket: RecordHeader | null): void {
     const { reader, crc32c, client } = this.#owner;
     const messages = target.messages.slice(0, target.count);
     assert(target.count > 0 && messages.length === target.count, 'a batch in flight must keep its messages');
@@ -135,12 +144,9 @@ export class Mover {
         const builder = new BatchBuilder();
         for (const message of messages) {
           const source = message.valueFrom === undefined ? message : sources.shift();
-          builder.add(
-            message.timestamp,
-            message.key,
-            source?.value ?? null,
-            source ? message.headers : [...message.headers, VALUE_LOST],
-          );
+          const headers = source ? [...message.headers] : [...message.headers, VALUE_LOST];
+          if (ticket !== null && builder.count === 0) headers.push(ticket);
+          builder.add(message.timestamp, message.key, source?.value ?? null, headers);
         }
         const producerId = brokerProducerId(this.#owner.log);
         const batch = builder.finish(crc32c, {
@@ -162,7 +168,9 @@ export class Mover {
     }
     client.append(log, batch, (response) => {
       if (response.type === 'appended')
-        this.#finish({ type: 'moveFinished', target: log }, target.messages.slice(0, target.count));
+        this.#ticketsOf(log).report(response.baseOffset + target.count, () =>
+          this.#finish({ type: 'moveFinished', target: log }, target.messages.slice(0, target.count)),
+        );
       else if (response.fault.code === 'OUT_OF_ORDER_SEQUENCE') {
         // The target has lost earlier batches, so it cannot have this one. A deposed leader fails to commit this record.
         this.#finish(

@@ -42,7 +42,6 @@ import {
   type WillAction,
 } from './contract.ts';
 import { credentialsOf, grantedExpiry, negotiate, type Terms } from './handshake.ts';
-import type { Partitioner } from './partitioner.ts';
 import { type Entry, Pipeline, type PipelineOwner } from './pipeline.ts';
 import { Publisher } from './publisher.ts';
 
@@ -67,7 +66,6 @@ interface Session {
 export class MqttConnection implements PushHandler, PipelineOwner {
   readonly #link: PushConnection;
   readonly #options: MqttOptions;
-  readonly #partitioner: Partitioner;
   readonly #security: Security;
   readonly #decoder: Decoder;
   readonly #encoder = new Encoder();
@@ -89,10 +87,9 @@ export class MqttConnection implements PushHandler, PipelineOwner {
   #detach: 'unneeded' | 'due' | 'draining' | 'sent' = 'unneeded';
   client = '';
 
-  constructor(link: PushConnection, options: MqttOptions, partitioner: Partitioner) {
+  constructor(link: PushConnection, options: MqttOptions) {
     this.#link = link;
     this.#options = options;
-    this.#partitioner = partitioner;
     this.#security = link.services.security ?? NO_SECURITY;
     this.#decoder = new Decoder(options.packetBytesMax, this.#security.enabled ? LOGIN_FRAME_BYTES_MAX : undefined);
   }
@@ -300,7 +297,8 @@ export class MqttConnection implements PushHandler, PipelineOwner {
     coordinator: Session['coordinator'],
     session: Connected,
   ): void {
-    const publisher = new Publisher(this.#options, policy, this.#pipeline, this.#partitioner, command.version, session);
+    const metadata = metadataOf(this.#link.context, this.#link.services);
+    const publisher = new Publisher(this.#options, policy, this.#pipeline, metadata, command.version, session);
     if (session.hasNoLocal) publisher.origin = this.client;
     policy.remap(session.mappings);
     this.#session = { policy, publisher, coordinator, endsWithConnection: command.sessionExpiry === 0 };

@@ -1,21 +1,15 @@
 /** Creates the handlers of MQTT connections, and limits the rate at which they are accepted. */
 import type { MqttOptions } from '../../src/model/mqtt/options.ts';
 import type { PushProtocol } from '../connection/push-connection.ts';
-import { metadataOf } from '../messaging/leaders.ts';
 import { MqttConnection } from './connection.ts';
-import { Partitioner } from './partitioner.ts';
 
 /** @param shards the number of shards that accept connections. */
 export function mqttProtocol(options: MqttOptions, shards: number): PushProtocol {
   const perSecond = Math.ceil(options.connectionsPerSecondMax / shards);
   let tokens = perSecond;
   let refilledAt = 0;
-  let partitioner: Partitioner | undefined;
   return {
-    createHandler(link) {
-      partitioner ??= new Partitioner(metadataOf(link.context, link.services), link.context);
-      return new MqttConnection(link, options, partitioner);
-    },
+    createHandler: (connection) => new MqttConnection(connection, options),
     admits(now) {
       if (perSecond === 0) return true;
       tokens = Math.min(perSecond, tokens + ((now - refilledAt) * perSecond) / 1_000);

@@ -2,7 +2,9 @@
 import type { PartitionIndex, TopicId } from '../../src/model/ids.ts';
 import { KIB } from '../../src/model/limits.ts';
 import type { NewMessage } from '../../src/model/message.ts';
+import type { ShardMetadata } from '../../src/model/metadata/shared-metadata.ts';
 import type { MqttOptions } from '../../src/model/mqtt/options.ts';
+import { partitionOfClient, RETAINED_PARTITION } from '../../src/model/mqtt/partitions.ts';
 import { isSystemName } from '../../src/model/mqtt/topics.ts';
 import type { Publish, Version } from '../../src/protocols/mqtt/packets.ts';
 import { MqttError, protocolError, REASON } from '../../src/protocols/mqtt/reasons.ts';
@@ -10,7 +12,6 @@ import { headersOf } from '../../src/protocols/mqtt/records.ts';
 import type { ClientPolicy, Destination } from './client-policy.ts';
 import type { Connected } from './contract.ts';
 import { hasInvalidPayload } from './handshake.ts';
-import { FIRST_PARTITION, type Partitioner } from './partitioner.ts';
 import type { Entry, Pipeline } from './pipeline.ts';
 
 const RESPONSES = ['none', 'puback', 'pubrec'] as const;
@@ -22,7 +23,7 @@ export class Publisher {
   readonly #options: MqttOptions;
   readonly #policy: ClientPolicy;
   readonly #pipeline: Pipeline;
-  readonly #partitioner: Partitioner;
+  readonly #metadata: ShardMetadata;
   readonly #version: Version;
   /** The coordinator detects the duplicates of a persistent session, because they span connections. */
   readonly #qos2Work: 'exactlyOnce' | 'publish';
@@ -32,9 +33,10 @@ export class Publisher {
   #aliasChars = 0;
   /** The topics that may still get messages from the client's earlier connections. */
   #unsettled: Set<TopicId> | null;
-  /** The partition of the broker's topic that the last message went to, and whether a retained one has chosen it. */
-  #partition = FIRST_PARTITION;
-  #isPinned = false;
+  /** Of the broker's topic: its number of partitions, the client's own, and the one that took the last message. */
+  #partitions = 0;
+  #ownPartition = RETAINED_PARTITION;
+  #lastPartition: PartitionIndex | null = null;
   /** The client id, once the session has a No Local subscription. */
   origin: string | null = null;
 
@@ -42,14 +44,14 @@ export class Publisher {
     options: MqttOptions,
     policy: ClientPolicy,
     pipeline: Pipeline,
-    partitioner: Partitioner,
+    metadata: ShardMetadata,
     version: Version,
     { persistent, unsettled }: Connected,
   ) {
     this.#options = options;
     this.#policy = policy;
     this.#pipeline = pipeline;
-    this.#partitioner = partitioner;
+    this.#metadata = metadata;
     this.#version = version;
     this.#unsettled = unsettled?.length ? new Set(unsettled) : null;
     this.#qos2Work = persistent ? 'exactlyOnce' : 'publish';
@@ -100,15 +102,16 @@ export class Publisher {
     return { topic, key, value, headers, partition: this.#choosePartition(topic, retain) };
   }
 
-  /**
-   * Retained messages go to the first partition, so that all coordinators agree on which is the last. A change of
-   * partition waits for the messages in flight, so a busy publisher stays there instead of changing back and forth.
-   */
+  /** A change of partition waits for the messages in flight. */
   #choosePartition(topic: TopicId, retain: boolean): PartitionIndex {
-    this.#isPinned = retain || (this.#isPinned && !this.#pipeline.idle);
-    const partition = this.#isPinned ? FIRST_PARTITION : this.#partitioner.partitionOf(topic);
-    if (partition !== this.#partition) this.#pipeline.addFence();
-    this.#partition = partition;
+    const partitions = this.#metadata.topic(topic)?.partitions.length ?? 1;
+    if (partitions !== this.#partitions) {
+      this.#partitions = partitions;
+      this.#ownPartition = partitionOfClient(this.#policy.client, partitions, this.#metadata);
+    }
+    const partition = retain ? RETAINED_PARTITION : this.#ownPartition;
+    if (partition !== (this.#lastPartition ?? partition)) this.#pipeline.addFence();
+    this.#lastPartition = partition;
     return partition;
   }
 

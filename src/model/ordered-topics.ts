@@ -6,7 +6,7 @@ import type { Topic, TopicSettings } from './topic.ts';
 
 /** From this feature level on, queue coordinators merge the partitions of an ordered topic. */
 export const MERGING_LEVEL = 2;
-/** Every ticket and every barrier covers all partitions, so more than this cost more than they gain. */
+/** Every shard writes to every partition, so more partitions than this make the batches too small. */
 const DEFAULT_WIDTH_MAX = 16;
 
 /** True for the topics in which the broker stores MQTT and AMQP messages by default. */

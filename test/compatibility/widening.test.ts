@@ -9,8 +9,7 @@ import { sessionOf } from './all-features/contents.ts';
 import { type Layout, PASSWORD, startNodes } from './all-features/nodes.ts';
 import { restoreFolder } from './fixtures.ts';
 
-/** Enough connections to reach both shards of a node. */
-const PUBLISHERS = 24;
+const PUBLISHERS = 12;
 
 async function widen(t: ExecutionContext, layout: Layout, shards: number): Promise<void> {
   const folder = restoreFolder(`all-features-${layout}`);
@@ -29,7 +28,8 @@ async function widen(t: ExecutionContext, layout: Layout, shards: number): Promi
       retryErrors: true,
     });
   const publishers: Wire[] = [];
-  while (publishers.length < PUBLISHERS) publishers.push(await open(publishers.length));
+  while (publishers.length < PUBLISHERS)
+    publishers.push(await open(publishers.length, { clientId: `p${publishers.length}` }));
   t.is((await admin.describeTopic('mqtt')).partitions.length, 1);
 
   const expected = ['home/hall=21', 'home/door=open'];
@@ -48,7 +48,7 @@ async function widen(t: ExecutionContext, layout: Layout, shards: number): Promi
   await reader.subscribe('home/hall');
   t.deepEqual(await reader.take(), ['home/hall=21']);
   const { partitions } = await admin.describeTopic('mqtt');
-  if (process.platform === 'linux') t.true(partitions.every((partition) => 'end' in partition && partition.end > 0));
+  t.true(partitions.every((partition) => 'end' in partition && partition.end > 0));
 }
 
 test.serial('a standalone node with two shards', (t) => widen(t, 'standalone', 2));

@@ -54,7 +54,8 @@ export function receiveExactlyOnce(
     const result = intercepted.get(message) as Result<NewMessage>;
     if (!result.ok) return result.fault;
     const failure = host.move(result.value, settled);
-    if (failure !== null) return failure.code === 'OVERLOADED' ? null : failure;
+    // The connection's node may have heard of a new partition first.
+    if (failure !== null) return failure.code === 'OVERLOADED' || failure.code === 'UNKNOWN_PARTITION' ? null : failure;
     open++;
     return accept(packetId);
   };

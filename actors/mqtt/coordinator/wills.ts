@@ -3,7 +3,9 @@
 import { recordedUser } from '../../../src/access/indirect.ts';
 import type { Principal } from '../../../src/model/access.ts';
 import type { Fault } from '../../../src/model/faults.ts';
+import type { PartitionIndex, TopicId } from '../../../src/model/ids.ts';
 import { keyOf, mappingOf } from '../../../src/model/mqtt/mapping.ts';
+import { partitionOfClient, RETAINED_PARTITION } from '../../../src/model/mqtt/partitions.ts';
 import type { ApplicationMessage } from '../../../src/protocols/mqtt/packets.ts';
 import { encodeProperties } from '../../../src/protocols/mqtt/properties.ts';
 import { headersOf } from '../../../src/protocols/mqtt/records.ts';
@@ -150,6 +152,7 @@ export class Wills {
       key: keyOf(mapping, message.topic),
       value: message.payload,
       headers: headersOf(message, now, null),
+      ...(mapping.prefix === '' && { partition: this.#partitionOf(will, mapping.topic) }),
     };
     this.#claim(will);
     let isWaiting = true;
@@ -160,6 +163,12 @@ export class Wills {
     });
     // A reconnect must not cancel the will while a plugin has it.
     if (isWaiting) this.#schedule(will, now + INTERCEPT_RETRY_MS, 'never');
+  }
+
+  #partitionOf({ client, message }: Will, topic: TopicId): PartitionIndex {
+    const { host, metadata } = this.#environment;
+    const partitions = host.topics.get(topic)?.partitions.length ?? 1;
+    return message.retain ? RETAINED_PARTITION : partitionOfClient(client, partitions, metadata);
   }
 
   /** Does not wait for the answer, or the will could overwrite what its client retains after a reconnect. */

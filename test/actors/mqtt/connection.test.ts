@@ -4,7 +4,6 @@ import { generate } from 'mqtt-packet';
 import type { PushConnection } from '../../../actors/connection/push-connection.ts';
 import { HeapBudget } from '../../../actors/heap-budget.ts';
 import { MqttConnection } from '../../../actors/mqtt/connection.ts';
-import type { Partitioner } from '../../../actors/mqtt/partitioner.ts';
 import type { Address, Message } from '../../../runtime/actor.ts';
 import { resolveSettings } from '../../../src/config.ts';
 import { fault } from '../../../src/model/faults.ts';
@@ -34,11 +33,7 @@ test('only the coordinator that accepted the CONNECT can send packets, and none 
     send: (views: Uint8Array[]) => written.push(Buffer.concat(views).toString('hex')),
     established: () => undefined,
   };
-  const connection = new MqttConnection(
-    link as unknown as PushConnection,
-    mqttOptionsOf(settings, 8 * MIB),
-    {} as Partitioner,
-  );
+  const connection = new MqttConnection(link as unknown as PushConnection, mqttOptionsOf(settings, 8 * MIB));
   const former = { node: 2, name: 'queue-coordinator/37@2', incarnation: 1 } as Address;
   const turn = (): void => {
     for (const message of mailbox.splice(0)) connection.receive(message, former);

@@ -2,7 +2,6 @@
 import test from 'ava';
 import { ClientPolicy } from '../../../actors/mqtt/client-policy.ts';
 import type { Connected } from '../../../actors/mqtt/contract.ts';
-import type { Partitioner } from '../../../actors/mqtt/partitioner.ts';
 import { Pipeline } from '../../../actors/mqtt/pipeline.ts';
 import { Publisher } from '../../../actors/mqtt/publisher.ts';
 import { resolveSettings } from '../../../src/config.ts';
@@ -10,6 +9,8 @@ import { NO_SECURITY } from '../../../src/model/access.ts';
 import { type Fault, fault } from '../../../src/model/faults.ts';
 import { id, type TopicId } from '../../../src/model/ids.ts';
 import { GIB, MIB } from '../../../src/model/limits.ts';
+import { ShardMetadata } from '../../../src/model/metadata/shared-metadata.ts';
+import type { Topic } from '../../../src/model/topic.ts';
 import { NO_PROPERTIES } from '../../../src/protocols/mqtt/packets.ts';
 import { mqttOptionsOf } from '../../../src/settings/mqtt.ts';
 
@@ -17,8 +18,11 @@ const { settings } = resolveSettings({ flags: {}, machine: { cores: 2, memoryByt
 const options = mqttOptionsOf(settings, 8 * MIB);
 const [OWN, MAPPED] = [id<TopicId>(1), id<TopicId>(2)];
 
+/** Its hash gives partition 3 of 4, and 5 of 6. */
+const CLIENT = 'device-27';
+
 function connect(unsettled: readonly TopicId[] = []) {
-  const world = { partition: 3, version: 0, denial: null as Fault | null, revoked: null as Fault | null };
+  const world = { partitions: 4, version: 0, denial: null as Fault | null, revoked: null as Fault | null };
   const started: string[] = [];
   const responses: string[] = [];
   const running: ((failure?: Fault) => void)[] = [];
@@ -50,14 +54,15 @@ function connect(unsettled: readonly TopicId[] = []) {
     options,
     security,
     { user: '', address: '' },
-    { clientid: '', username: '', host: '' },
+    { clientid: CLIENT, username: '', host: '' },
   );
   policy.remap([
     { topic: MAPPED, topicName: 'mapped', prefix: 'mapped' },
     { topic: OWN, topicName: 'mqtt', prefix: '' },
   ]);
-  const partitioner = { partitionOf: () => world.partition } as unknown as Partitioner;
-  const publisher = new Publisher(options, policy, pipeline, partitioner, 5, { unsettled } as Connected);
+  const metadata = new ShardMetadata(id(1));
+  metadata.topic = () => ({ partitions: { length: world.partitions } }) as Topic;
+  const publisher = new Publisher(options, policy, pipeline, metadata, 5, { unsettled } as Connected);
   let packetId = 0;
   return {
     world,
@@ -97,21 +102,21 @@ test('publishes to one partition run side by side, and are acknowledged in order
 test('a publisher changes to a new partition only after its earlier messages are stored', (t) => {
   const { publish, finish, started, world } = connect();
   publish('a');
-  world.partition = 5;
+  world.partitions = 6;
   publish('a');
   t.deepEqual(started, ['1@3']);
   finish(0);
   t.deepEqual(started, ['1@3', '2@5']);
 });
 
-test('a retained message takes its publisher to the first partition until it is idle', (t) => {
+test('retained messages go to the first partition, and each change of partition waits', (t) => {
   const { publish, finish, started } = connect();
-  publish('a', 'retained', 'a', 'retained', 'a');
+  publish('a', 'retained', 'retained', 'a');
   t.deepEqual(started, ['1@3']);
   finish(0);
+  t.deepEqual(started, ['1@3', '2@0 3@0']);
   finish(1);
-  publish('a');
-  t.deepEqual(started, ['1@3', '2@0 3@0 4@0 5@0', '6@3']);
+  t.deepEqual(started, ['1@3', '2@0 3@0', '4@3']);
 });
 
 test('the messages that wait behind a failed one are dropped unanswered', (t) => {

@@ -1,7 +1,9 @@
 /** The MQTT topic on several shards: how many partitions it gets, and the order of messages across them. */
 import test from 'ava';
 import { connect } from '../../../src/client/index.ts';
+import { partitionOfKey } from '../../../src/model/key-hash.ts';
 import { persistent, startMqttNode, type Wire, willOf } from '../../support/mqtt-wire.ts';
+import { read } from '../../support/plugins.ts';
 
 const node = await startMqttNode({ shards: 2 });
 const client = await connect({ server: node.server });
@@ -11,8 +13,7 @@ test.after.always(async () => {
 });
 
 const numbers = (count: number): number[] => Array.from({ length: count }, (_, index) => index);
-/** The operating system assigns connections to shards, so it takes many to be sure of reaching both. */
-const connectMany = (): Promise<Wire[]> => Promise.all(numbers(30).map(() => node.connect()));
+const connectMany = (): Promise<Wire[]> => Promise.all(numbers(30).map((n) => node.connect({ clientId: `many-${n}` })));
 
 test.serial('a node with one shard stores everything in one partition', async (t) => {
   const small = await startMqttNode({ shards: 1 });
@@ -23,7 +24,7 @@ test.serial('a node with one shard stores everything in one partition', async (t
 });
 
 test.serial(
-  'each shard stores the messages of its publishers, and a backlog keeps the order of their acks',
+  'publishers spread over a partition for each shard, and a backlog keeps the order of their acks',
   async (t) => {
     await (await node.subscriber('relay', persistent('offline'))).disconnect();
     const online = await node.subscriber('relay');
@@ -35,8 +36,7 @@ test.serial(
     t.deepEqual(await (await node.connect(persistent('offline'))).take(90), expected);
     const { partitions } = await client.admin().describeTopic('mqtt');
     t.is(partitions.length, 2);
-    // Elsewhere the first shard accepts all connections.
-    if (process.platform === 'linux') t.true(partitions.every((partition) => 'end' in partition && partition.end > 0));
+    t.true(partitions.every((partition) => 'end' in partition && partition.end > 0));
   },
 );
 
@@ -90,3 +90,32 @@ test.serial('a client that reconnects at once loses no message that it sent befo
     expected.map((payload) => `hasty=${payload}`),
   );
 });
+
+test.serial(
+  'a consumer of the topic gets all unretained messages of a client from one partition, in order',
+  async (t) => {
+    const watcher = await node.subscriber('logged/+');
+    const clients = ['left', 'right', 'up', 'down'];
+    const expected = numbers(5).flatMap((round) => [`${round}.0`, `${round}.1`, `${round}.2`, 'gone']);
+    for (const clientId of clients)
+      for (const round of numbers(5)) {
+        const wire = await node.connect({ ...persistent(clientId), will: willOf(`logged/${clientId}`) });
+        for (const qos of [0, 1, 2] as const) await wire.publish(`logged/${clientId}`, `${round}.${qos}`, { qos });
+        wire.socket.destroy();
+      }
+    await watcher.take(clients.length * expected.length);
+
+    const { partitions } = await client.admin().describeTopic('mqtt');
+    const total = partitions.reduce((sum, partition) => sum + ('end' in partition ? partition.end : 0), 0);
+    const records = await read(client, 'mqtt', total);
+    const homes = clients.map((clientId) => partitionOfKey(Buffer.from(clientId), 2));
+    t.is(new Set(homes).size, 2);
+    for (const [index, clientId] of clients.entries())
+      t.deepEqual(
+        records
+          .filter(({ key }) => String(key) === `logged/${clientId}`)
+          .map((record) => [record.partition, record.text()]),
+        expected.map((text) => [homes[index], text]),
+      );
+  },
+);

@@ -43,8 +43,8 @@ const mqtt = caughtBy('mqtt', [
   {
     name: 'partition changed with messages in flight',
     file: 'actors/mqtt/publisher.ts',
-    old: 'if (partition !== this.#partition) this.#pipeline.addFence();',
-    planted: '',
+    old: 'this.#pipeline.addFence();',
+    planted: ';',
     why: "a publisher's message overtakes an earlier one in another partition",
   },
   {
@@ -57,8 +57,8 @@ const mqtt = caughtBy('mqtt', [
   {
     name: 'retained messages spread over partitions',
     file: 'actors/mqtt/publisher.ts',
-    old: 'this.#isPinned = retain || (this.#isPinned && !this.#pipeline.idle);',
-    planted: '',
+    old: 'retain ? RETAINED_PARTITION : this.#ownPartition',
+    planted: 'this.#ownPartition',
     why: 'the last value that a subscriber receives is not the retained one',
   },
 ]);

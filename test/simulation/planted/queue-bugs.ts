@@ -72,7 +72,7 @@ export const queueBugs: readonly PlantedBug[] = [
   },
   {
     name: 'queues: order confirms a batch without reporting its end',
-    file: 'actors/batcher/tickets.ts',
+    file: 'actors/delivery/tickets.ts',
     old: 'else this.#ask(sequencer, [this.#partition, end], then);',
     planted: 'else then();',
     why: 'readers do not wait for the partition',

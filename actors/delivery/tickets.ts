@@ -3,7 +3,7 @@ import { needsTicket, ticketHeader } from '../../src/delivery/order.ts';
 import type { PartitionId, PartitionIndex } from '../../src/model/ids.ts';
 import type { Ticket } from '../../src/model/message.ts';
 import type { RecordHeader } from '../../src/model/record.ts';
-import { type BrokerClient, type Confirmation, RETRY_MS } from '../delivery/broker-client.ts';
+import { type BrokerClient, type Confirmation, RETRY_MS } from './broker-client.ts';
 
 export class Tickets {
   readonly #client: BrokerClient;
