@@ -20,24 +20,17 @@ import {
 import { TopicDirectory } from '../messaging/topic-directory.ts';
 import { type PartitionRequest, type PartitionResponse, partitionAddress } from '../partition/contract.ts';
 import type { ShardPlugins, WithPlugins } from '../plugins/shard-plugins.ts';
+import { type Confirmation, Confirmations } from './confirmations.ts';
 
 export type PartitionReply<Type extends PartitionResponse['type']> =
   | Extract<PartitionResponse, { type: Type }>
   | Refused;
 
-export interface Confirmation {
-  readonly committed?: (PartitionRequest & { type: 'confirm' })['committed'];
-  /** Gets null if the topic was deleted. */
-  answered(found: Extract<PartitionResponse, { type: 'found' }> | null): void;
-  /** Called at most once, before `answered`, when the caller should go on without the partition. */
-  absent(): void;
-}
+export type { Confirmation };
 
 /** Delay before a failed request is repeated. */
 export const RETRY_MS = 100;
 const TIMEOUT_MS = 10_000;
-/** How long the partitions of an ordered topic wait for one that is unavailable; enough for a failover. */
-const ORDER_WAIT_MS = 20_000;
 /** Longer than the batcher keeps trying. */
 const PUBLISH_TIMEOUT_MS = 60_000;
 
@@ -48,6 +41,7 @@ export class BrokerClient {
   /** Empty until it is started. */
   readonly topics: TopicDirectory;
   readonly #plugins: ShardPlugins | undefined;
+  readonly #confirmations = new Confirmations(this);
   readonly #timer: FirstDeadline;
   #armedFor = Number.POSITIVE_INFINITY;
 
@@ -73,6 +67,7 @@ export class BrokerClient {
   }
 
   afterTurn(): void {
+    this.#confirmations.flush();
     if (this.tracker.nextDeadline >= this.#armedFor) return;
     this.#armedFor = this.tracker.nextDeadline;
     this.#timer.within(Math.max(1, Math.ceil(this.#armedFor - this.context.monotonic())));
@@ -121,26 +116,9 @@ export class BrokerClient {
     );
   }
 
-  /**
-   * Asks a partition of an ordered topic for its high watermark until it responds. On a standalone node it is never
-   * absent, because it can only be starting.
-   */
-  confirm(log: PartitionId, confirmation: Confirmation, absentAt = this.context.monotonic() + ORDER_WAIT_MS): void {
-    const { committed } = confirmation;
-    this.partition<'found'>(
-      log,
-      (request) => ({ type: 'confirm', request, ...(committed && { committed }) }),
-      (response) => {
-        if (response.type === 'found') return confirmation.answered(response);
-        if (this.topics.ownerOf(log) === undefined) return confirmation.answered(null);
-        const isAbsent = this.metadata.clustered && this.context.monotonic() >= absentAt;
-        this.after(RETRY_MS, () => this.confirm(log, confirmation, isAbsent ? Number.POSITIVE_INFINITY : absentAt));
-        if (!isAbsent) return;
-        this.context.log.warn({ partition: log, fault: response.fault.code }, 'ordering goes on without a partition');
-        this.context.count('queue_order_timeouts', 1);
-        confirmation.absent();
-      },
-    );
+  /** Asks a partition of an ordered topic for its high watermark, at the end of the turn and until it responds. */
+  confirm(log: PartitionId, confirmation: Confirmation): void {
+    this.#confirmations.add(log, confirmation);
   }
 
   /** One attempt to commit a copy of the batch. */

@@ -105,8 +105,8 @@ type PartitionCall =
       readonly type: 'confirm';
       readonly request: number;
       readonly barrier?: boolean;
-      /** For partition 0 of an ordered topic: the end of a batch that another of its partitions has committed. */
-      readonly committed?: readonly [partition: PartitionIndex, end: number];
+      /** For partition 0 of an ordered topic: the ends of batches that its other partitions have committed. */
+      readonly committed?: readonly (readonly [partition: PartitionIndex, end: number])[];
     }
   /** → `found`: the greatest epoch that is not above `epoch`, and its end offset. Both are -1 for a future epoch. */
   | { readonly type: 'epochEnd'; readonly request: number; readonly epoch: number }

@@ -1,12 +1,15 @@
 /** The order across the partitions of a topic, on a standalone node in simulated time. */
 import test from 'ava';
+import { partitionAddress } from '../../actors/partition/contract.ts';
 import { partitionOfShard, ticketBytesMax, ticketHeader, ticketOf } from '../../src/delivery/order.ts';
 import { RecordCache } from '../../src/delivery/record-cache.ts';
 import { VHOST_TOPIC_MARK } from '../../src/model/amqp/mapping.ts';
+import { BATCH_HEADER_BYTES } from '../../src/model/batch.ts';
 import { recordBytesMax } from '../../src/model/batch-builder.ts';
 import { id, type PartitionIndex } from '../../src/model/ids.ts';
 import { ShardMetadata } from '../../src/model/metadata/shared-metadata.ts';
 import { textHeader } from '../../src/model/properties.ts';
+import { Records } from '../../src/model/record.ts';
 import type { Topic, TopicSettings } from '../../src/model/topic.ts';
 import { content, NODE, QueueNode, valuesOf } from './queue-node.ts';
 
@@ -62,6 +65,25 @@ test('a backlog is routed in order although the cache holds only one read', (t) 
   const values = publishInTurn(node, topic, 'value', SCATTERED);
   node.powerCut();
   t.deepEqual(valuesOf(node.drain(queue)), values);
+});
+
+test('the batches of one turn share a ticket', (t) => {
+  const { node, topic } = setUp(4);
+  node.publish(
+    topic,
+    [1, 2, 3].map((index) => ({ ...content('value'), partition: id<PartitionIndex>(index) })),
+  );
+  const [first, ...others] = topic.partitions.slice(1).map((log) => {
+    const { bytes } = node.ask<{ bytes: Uint8Array }>(partitionAddress(NODE, log), {
+      type: 'read',
+      offset: 0,
+      bytesMax: 1,
+    });
+    const records = new Records(bytes, bytes.subarray(BATCH_HEADER_BYTES));
+    return records.next() ? ticketOf(records.headers) : null;
+  });
+  t.like(first, { ends: [0, 0, 0, 0] });
+  t.deepEqual(others, [first, first]);
 });
 
 test('a message without a partition and a delayed message go to partition 0', (t) => {

@@ -240,10 +240,10 @@ export class ReadHandler {
     else this.#findTime(at, search);
   }
 
-  confirm({ request, committed }: Request<'confirm'>, from: Address): void {
+  confirm({ request, committed = [] }: Request<'confirm'>, from: Address): void {
     const { highWatermark: offset, epoch } = this.#log;
-    if (committed !== undefined) this.#sequencer?.report(...committed);
-    const ticket = committed === undefined ? this.#sequencer?.issue() : undefined;
+    for (const [partition, end] of committed) this.#sequencer?.report(partition, end);
+    const ticket = this.#sequencer?.issue();
     this.#reply(from, { type: 'found', request, offset, timestamp: -1, epoch, ...(ticket && { ticket }) });
   }
 
