@@ -1,19 +1,26 @@
 /** Reads process and machine CPU and memory use from /proc. Linux only. */
-import { readFileSync, writeFileSync } from 'node:fs';
+import { readdirSync, readFileSync, writeFileSync } from 'node:fs';
 
 /** USER_HZ, the unit of CPU times in /proc. */
 const TICKS_PER_SECOND = 100;
 
 /** Fields of /proc/PID/stat after the name, which may contain spaces. Index 0 is field 3 in proc(5). */
-function statFields(pid: number | 'self'): string[] {
+function statFields(pid: number | string): string[] {
   const stat = readFileSync(`/proc/${pid}/stat`, 'utf8');
   return stat.slice(stat.lastIndexOf(')') + 2).split(' ');
 }
 
 /** User plus system CPU time of all threads. */
-export function cpuSecondsOf(pid: number): number {
+export function cpuSecondsOf(pid: number | `${number}/task/${string}`): number {
   const fields = statFields(pid);
   return (Number(fields[11]) + Number(fields[12])) / TICKS_PER_SECOND;
+}
+
+/** The CPU time of each shard's thread, by thread id. Empty if the version of Node.js does not name its threads. */
+export function shardCpuSeconds(pid: number): Map<string, number> {
+  const threads = readdirSync(`/proc/${pid}/task`).map((thread) => `${pid}/task/${thread}` as const);
+  const shards = threads.filter((thread) => readFileSync(`/proc/${thread}/comm`, 'utf8').startsWith('shard '));
+  return new Map(shards.map((thread) => [thread, cpuSecondsOf(thread)]));
 }
 
 /** User plus system CPU time of this process's exited children. */

@@ -1,0 +1,3 @@
+module callboard/bench/amqp
+
+go 1.22
