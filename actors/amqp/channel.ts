@@ -1,4 +1,4 @@
-/** One AMQP channel: its delivery tags, consumers, confirms and transaction. Queues and exchanges are the coordinator's. */
+/** One AMQP channel: its delivery tags, consumers, confirms and transaction. Queues and exchanges are the coordinators'. */
 import type { AmqpOptions } from '../../src/model/amqp/options.ts';
 import { MIB } from '../../src/model/limits.ts';
 import { PROPERTY, textHeader } from '../../src/model/properties.ts';
@@ -19,6 +19,7 @@ import type { Method, MethodName } from '../../src/protocols/amqp/methods.ts';
 import { HEADER } from '../../src/protocols/amqp/properties.ts';
 import { memoized, type Reader, shortText } from '../../src/protocols/amqp/wire.ts';
 import type { PushConnection } from '../connection/push-connection.ts';
+import { ChannelLinks } from './channel-links.ts';
 import {
   type Answer,
   type AttachCommand,
@@ -35,6 +36,7 @@ import {
   type TopologyMethod,
 } from './contract.ts';
 import type { CoordinatorLink } from './coordinator-link.ts';
+import type { Coordinators } from './coordinators.ts';
 import type { PendingPublish, Publisher, PublishingChannel } from './publisher.ts';
 import { type Unacked, UnackedDeliveries } from './unacked.ts';
 
@@ -46,10 +48,15 @@ export interface ChannelOwner {
   readonly user: string | undefined;
   /** Stops reading, and runs the step once all earlier messages have their outcome. */
   afterPublishes(step: () => void): void;
-  /** Stops reading until the coordinator has answered. */
-  call(command: SessionCommand, done: (answer: Answer) => void): void;
+  /** Stops reading until the returned function is called. */
+  pauseUntil<Values extends unknown[]>(done: (...values: Values) => void): (...values: Values) => void;
   fail(why: Reason, cause?: MethodName): void;
   forget(channel: Channel): void;
+}
+
+interface Consumer {
+  readonly command: ConsumeCommand;
+  readonly link: CoordinatorLink;
 }
 
 interface Transaction {
@@ -74,9 +81,9 @@ export class Channel implements PublishingChannel {
   readonly id: ChannelId;
   readonly number: number;
   readonly #owner: ChannelOwner;
-  readonly #coordinator: CoordinatorLink;
+  readonly #links: ChannelLinks;
   readonly #publisher: Publisher;
-  readonly #consumers = new Map<number, ConsumeCommand>();
+  readonly #consumers = new Map<number, Consumer>();
   readonly #unacked = new UnackedDeliveries();
   readonly #confirms: { readonly name: 'basic.ack' | 'basic.nack'; readonly first: number; last: number }[] = [];
   #incoming: IncomingMessage | null = null;
@@ -87,19 +94,18 @@ export class Channel implements PublishingChannel {
   #lastConsumer = 0;
   #lastQueue = '';
   #prefetch = 0;
-  #sharedPrefetch = 0;
   #consumerBytes = 0;
   /** False once the broker has sent `channel.close`. */
   open = true;
 
   constructor(
     owner: ChannelOwner,
-    session: { coordinator: CoordinatorLink; publisher: Publisher },
+    session: { coordinators: Coordinators; publisher: Publisher },
     id: ChannelId,
     number: number,
   ) {
     this.#owner = owner;
-    this.#coordinator = session.coordinator;
+    this.#links = new ChannelLinks(session.coordinators, id);
     this.#publisher = session.publisher;
     this.id = id;
     this.number = number;
@@ -126,16 +132,19 @@ export class Channel implements PublishingChannel {
     }
   }
 
-  /** The commands that restore the channel at a new coordinator. */
-  resumption(): AttachCommand['resume'] {
+  /** The commands that restore the channel in a new session. */
+  resumption(link: CoordinatorLink): AttachCommand['resume'] {
     for (const { origin, position } of this.#unacked.values()) {
       const consumer = this.#consumers.get(origin.consumer);
-      if (consumer !== undefined && consumer.resumeAt !== null)
-        consumer.resumeAt = Math.min(consumer.resumeAt, position);
+      if (consumer?.link === link && consumer.command.resumeAt !== null)
+        consumer.command.resumeAt = Math.min(consumer.command.resumeAt, position);
     }
-    return this.open
-      ? [{ op: 'prefetch', channel: this.id, count: this.#sharedPrefetch }, ...this.#consumers.values()]
-      : [];
+    const consumers = [...this.#consumers.values()].filter((consumer) => consumer.link === link);
+    return this.open ? [...this.#links.resumption(link), ...consumers.map(({ command }) => command)] : [];
+  }
+
+  lendCredit(): void {
+    this.#links.lend();
   }
 
   checkAckTimeout(now: number): void {
@@ -201,8 +210,7 @@ export class Channel implements PublishingChannel {
       case 'basic.recover':
       case 'basic.recover-async':
         if (!method.requeue) throw new AmqpError('NOT_IMPLEMENTED', 'requeue=false');
-        for (const { origin, position } of this.#unacked.take(0, true))
-          this.#coordinator.settle(origin, position, 'nack');
+        for (const { origin, position } of this.#unacked.take(0, true)) this.#links.settle(origin, position, 'nack');
         if (method.name === 'basic.recover') this.#send({ name: 'basic.recover-ok' });
         break;
       case 'confirm.select':
@@ -228,7 +236,10 @@ export class Channel implements PublishingChannel {
         break;
       case 'channel.close':
         this.#owner.forget(this);
-        this.#owner.call({ op: 'closeChannel', channel: this.id }, () => this.#send({ name: 'channel.close-ok' }));
+        this.#links.callAll(
+          { op: 'closeChannel', channel: this.id },
+          this.#owner.pauseUntil(() => this.#send({ name: 'channel.close-ok' })),
+        );
         break;
       case 'access.request':
         this.#send({ name: 'access.request-ok', ticket: 1 });
@@ -337,12 +348,13 @@ export class Channel implements PublishingChannel {
     for (const entry of publishes) this.#publisher.add(entry);
     this.#owner.afterPublishes(() => {
       if (!this.open) return;
-      for (const { delivery, action } of settled) this.#coordinator.settle(delivery.origin, delivery.position, action);
-      this.#call(method, { op: 'commit' }, () => {
-        if (settled.every(({ delivery }) => delivery.origin.epoch === this.#coordinator.epoch))
+      for (const { delivery, action } of settled) this.#links.settle(delivery.origin, delivery.position, action);
+      const committed = this.#expect(method, () => {
+        if (settled.every(({ delivery }) => this.#links.isCurrent(delivery.origin)))
           this.#send({ name: 'tx.commit-ok' });
         else this.#fail(PARTIAL_COMMIT, method.name);
       });
+      this.#links.callAll({ op: 'commit' }, committed);
     });
   }
 
@@ -352,8 +364,10 @@ export class Channel implements PublishingChannel {
     const { prefetchSize, prefetchCount: count } = method;
     if (prefetchSize !== 0) throw new AmqpError('NOT_IMPLEMENTED', `prefetch_size!=0 (${prefetchSize})`);
     if (method.global || this.#owner.traits.sharesPrefetch) {
-      this.#sharedPrefetch = count;
-      this.#call(method, { op: 'prefetch', channel: this.id, count }, () => this.#send({ name: 'basic.qos-ok' }));
+      this.#links.setPrefetch(
+        count,
+        this.#expect(method, () => this.#send({ name: 'basic.qos-ok' })),
+      );
     } else {
       this.#prefetch = count;
       this.#send({ name: 'basic.qos-ok' });
@@ -379,24 +393,28 @@ export class Channel implements PublishingChannel {
       forReplies,
       resumeAt: null,
     };
-    this.#call(given, command, ({ startsAt = null }) => {
-      this.#consumers.set(command.consumer, { ...command, resumeAt: startsAt });
-      this.#consumerBytes += CONSUMER_BYTES + given.args.length;
-      this.#reply(given, { name: 'basic.consume-ok', consumerTag });
-    });
+    const start = (): void =>
+      this.#call(given, command, ({ startsAt = null }, link) => {
+        this.#consumers.set(command.consumer, { command: { ...command, resumeAt: startsAt }, link });
+        this.#consumerBytes += CONSUMER_BYTES + given.args.length;
+        this.#reply(given, { name: 'basic.consume-ok', consumerTag });
+      });
+    if (given.noAck) start();
+    else this.#links.expectConsumer(this.#expect(given, start));
   }
 
   #cancel(method: Method<'basic.cancel'>): void {
     const { consumerTag } = method;
     const found = this.#findConsumer((consumer) => consumer.method.consumerTag === consumerTag);
-    this.#call(method, { op: 'cancel', channel: this.id, consumer: found?.consumer ?? 0 }, () => {
+    const cancelled = this.#expect(method, () => {
       if (found !== undefined) this.#removeConsumer(found);
       this.#reply(method, { name: 'basic.cancel-ok', consumerTag });
     });
+    this.#links.callAll({ op: 'cancel', channel: this.id, consumer: found?.consumer ?? 0 }, cancelled);
   }
 
   #findConsumer(matches: (consumer: ConsumeCommand) => boolean): ConsumeCommand | undefined {
-    return [...this.#consumers.values()].find(matches);
+    return [...this.#consumers.values()].find(({ command }) => matches(command))?.command;
   }
 
   #removeConsumer({ consumer, method }: ConsumeCommand): void {
@@ -418,8 +436,9 @@ export class Channel implements PublishingChannel {
 
   pushed(push: SessionPush): void {
     const { origin } = push;
-    const consumer = this.#consumers.get(origin.consumer);
-    if (consumer === undefined || !this.open) return;
+    const consumer = this.#consumers.get(origin.consumer)?.command;
+    if (push.type === 'amqpStarved' && this.open) this.#links.starved(origin);
+    if (push.type === 'amqpStarved' || consumer === undefined || !this.open) return;
     const { consumerTag, noAck } = consumer.method;
     if (push.type === 'amqpCancelled') {
       this.#removeConsumer(consumer);
@@ -429,6 +448,7 @@ export class Channel implements PublishingChannel {
     }
     const deliveredAt = this.#owner.link.context.monotonic();
     this.#owner.output.reserve(push.cost);
+    if (!noAck) this.#links.delivered(origin, push.messages.length);
     for (const message of push.messages) {
       const [position, redelivered, exchange, routingKey] = message;
       const tag = ++this.#lastTag;
@@ -448,7 +468,7 @@ export class Channel implements PublishingChannel {
 
   #settle(tag: number, multiple: boolean, action: SettledRange['action']): void {
     for (const delivery of this.#unacked.take(tag, multiple)) {
-      if (this.#transaction === null) this.#coordinator.settle(delivery.origin, delivery.position, action);
+      if (this.#transaction === null) this.#links.settle(delivery.origin, delivery.position, action);
       else this.#growTransaction(this.#transaction, UNACKED_BYTES).settled.push({ delivery, action });
     }
   }
@@ -465,11 +485,16 @@ export class Channel implements PublishingChannel {
     return prefix + Buffer.from(this.#owner.link.context.random.bytes(16)).toString('base64url');
   }
 
-  #call({ name }: Method, command: SessionCommand, done: (answer: Answer) => void): void {
-    this.#owner.call(command, (answer) => {
-      if (!this.open) this.#coordinator.channelFailed(this.id);
+  #call(method: Method, command: SessionCommand, done: (answer: Answer, link: CoordinatorLink) => void): void {
+    this.#links.call(command, this.#expect(method, done));
+  }
+
+  /** Stops reading until the returned function gets the answer to a method. */
+  #expect<Rest extends unknown[]>({ name }: Method, done: (answer: Answer, ...rest: Rest) => void) {
+    return this.#owner.pauseUntil((answer: Answer, ...rest: Rest) => {
+      if (!this.open) this.#links.failed();
       else if (answer.error) this.#fail(answer.error, name);
-      else done(answer);
+      else done(answer, ...rest);
     });
   }
 
@@ -488,7 +513,7 @@ export class Channel implements PublishingChannel {
       this.open = false;
       this.#incoming = null;
       this.#transaction = null;
-      this.#coordinator.channelFailed(this.id);
+      this.#links.failed();
       this.#owner.link.context.count('amqp_channel_errors', 1);
       this.#owner.output.close(this.number, why, cause);
     }

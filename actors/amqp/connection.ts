@@ -24,8 +24,9 @@ import { bufferOf, EMPTY, Reader } from '../../src/protocols/amqp/wire.ts';
 import type { Interruption, PushConnection, PushHandler } from '../connection/push-connection.ts';
 import { freshUuid } from '../uuid.ts';
 import { Channel, type ChannelOwner } from './channel.ts';
-import type { Answer, ChannelId, SessionCommand, SessionPush } from './contract.ts';
-import { CoordinatorLink, type LinkOwner } from './coordinator-link.ts';
+import type { ChannelId, SessionPush } from './contract.ts';
+import type { CoordinatorLink, LinkOwner } from './coordinator-link.ts';
+import { Coordinators } from './coordinators.ts';
 import { Publisher } from './publisher.ts';
 
 type Step = { readonly type: 'amqpStep'; readonly run: () => void };
@@ -35,7 +36,7 @@ type Phase = 'header' | 'connection.start-ok' | 'connection.tune-ok' | 'connecti
 
 interface Session {
   readonly vhost: string;
-  readonly coordinator: CoordinatorLink;
+  readonly coordinators: Coordinators;
   readonly publisher: Publisher;
 }
 
@@ -117,19 +118,22 @@ export class AmqpConnection implements PushHandler, ChannelOwner, LinkOwner {
 
   receive(untyped: Message): boolean {
     const message = untyped as SessionPush | Step | Down;
-    const coordinator = this.#session?.coordinator;
+    const coordinators = this.#session?.coordinators;
     switch (message.type) {
       case 'amqpStep':
         message.run();
         return true;
       case 'amqpDeliveries':
-      case 'amqpCancelled':
-        if (message.origin.epoch !== coordinator?.epoch || this.#phase === 'closing') return true;
-        if ('cost' in message) coordinator.unreported += message.cost;
+      case 'amqpStarved':
+      case 'amqpCancelled': {
+        const link = coordinators?.linkOf(message.origin);
+        if (message.origin.epoch !== link?.epoch || this.#phase === 'closing') return true;
+        if ('cost' in message) link.unreported += message.cost;
         this.#byId.get(message.origin.channel)?.pushed(message);
         return true;
+      }
       default:
-        if (message.type === 'down') coordinator?.down(message.address);
+        if (message.type === 'down') coordinators?.down(message.address);
         return false;
     }
   }
@@ -141,15 +145,16 @@ export class AmqpConnection implements PushHandler, ChannelOwner, LinkOwner {
       if (next !== null) this.#afterPublishes = null;
       next?.();
       this.#account(session);
+      if (session.coordinators.isSpread) for (const channel of this.#byId.values()) channel.lendCredit();
       const revoked = this.#security.revoked(this.#principal as Principal);
       if (revoked) this.fail(reason('CONNECTION_FORCED', revoked.message));
     }
     this.#flush();
-    session?.coordinator.report();
+    session?.coordinators.report();
     session?.publisher.flush();
     if (this.#detach === 'due' && session?.publisher.idle) {
       this.#detach = 'sent';
-      session.coordinator.call({ op: 'detach' }, () => {
+      session.coordinators.detach(() => {
         this.#detach = 'unneeded';
       });
     }
@@ -172,27 +177,28 @@ export class AmqpConnection implements PushHandler, ChannelOwner, LinkOwner {
     return { user: this.user, vhost: this.#session?.vhost, channels: this.#byId.size };
   }
 
-  // ---- for channels, the publisher and the coordinator link
+  // ---- for channels, the publisher and the coordinator links
 
   afterPublishes(run: () => void): void {
     if (this.#session?.publisher.idle === false) this.#afterPublishes = run;
     else run();
   }
 
-  call(command: SessionCommand, done: (answer: Answer) => void): void {
+  pauseUntil<Values extends unknown[]>(done: (...values: Values) => void): (...values: Values) => void {
     this.#awaitsAnswer = true;
-    this.#session?.coordinator.call(command, (answer) => {
+    return (...values) => {
       this.#awaitsAnswer = false;
-      done(answer);
-    });
+      done(...values);
+    };
   }
 
   after(ms: number, run: () => void): void {
     this.link.context.after(ms, step(run));
   }
 
-  attachment(): ReturnType<LinkOwner['attachment']> {
-    const resume = this.#phase === 'closing' ? [] : [...this.#byId.values()].flatMap((channel) => channel.resumption());
+  attachment(link: CoordinatorLink): ReturnType<LinkOwner['attachment']> {
+    const resume =
+      this.#phase === 'closing' ? [] : [...this.#byId.values()].flatMap((channel) => channel.resumption(link));
     return { connection: this.#id, principal: this.#principal as Principal, resume };
   }
 
@@ -304,20 +310,23 @@ export class AmqpConnection implements PushHandler, ChannelOwner, LinkOwner {
   #updateSecret({ secret }: Method<'connection.update-secret'>): void {
     this.#authenticate(
       { type: 'password', user: this.user ?? '', password: bufferOf(secret).toString() },
-      (principal) =>
-        this.call({ op: 'login', principal }, () => this.output.method(0, { name: 'connection.update-secret-ok' })),
+      (principal) => {
+        const { coordinators } = this.#session as Session;
+        const confirm = this.pauseUntil(() => this.output.method(0, { name: 'connection.update-secret-ok' }));
+        coordinators.call([...coordinators.links], { op: 'login', principal }, confirm);
+      },
     );
   }
 
   #open(vhost: string): void {
     const { vhosts, ackTimeoutMs } = this.options;
     if (!vhosts.has(vhost)) throw new AmqpError('NOT_ALLOWED', `vhost ${vhost} not found; see the setting amqp.vhosts`);
-    const coordinator = new CoordinatorLink(this, vhost);
-    this.#session = { vhost, coordinator, publisher: new Publisher(this, coordinator) };
+    const coordinators = new Coordinators(this, vhost);
+    this.#session = { vhost, coordinators, publisher: new Publisher(this, coordinators) };
     this.#phase = 'running';
     this.#awaitsAnswer = true;
     this.link.established(Number.POSITIVE_INFINITY);
-    coordinator.whenAttached(() => {
+    coordinators.primary.whenAttached(() => {
       const heartbeatMs = this.#tuning.heartbeat * 1_000;
       this.#awaitsAnswer = false;
       this.output.method(0, { name: 'connection.open-ok', knownHosts: '' });
@@ -387,7 +396,7 @@ export class AmqpConnection implements PushHandler, ChannelOwner, LinkOwner {
     else
       this.afterPublishes(() => {
         this.#byId.clear();
-        this.call({ op: 'detach' }, confirm);
+        this.#session?.coordinators.detach(this.pauseUntil(confirm));
       });
   }
 

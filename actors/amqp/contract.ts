@@ -1,5 +1,6 @@
-/** The messages between an AMQP connection and the queue coordinator that owns its virtual host. */
+/** The messages between an AMQP connection and the queue coordinators of its virtual host. */
 import type { Principal } from '../../src/model/access.ts';
+import type { PartitionId } from '../../src/model/ids.ts';
 import { MIB } from '../../src/model/limits.ts';
 import type { RecordHeader } from '../../src/model/record.ts';
 import type { Reason } from '../../src/protocols/amqp/errors.ts';
@@ -36,6 +37,14 @@ export interface PrefetchCommand {
   readonly op: 'prefetch';
   readonly channel: ChannelId;
   readonly count: number;
+  /** The consumers may be at several coordinators, so the connection applies the limit, and lends credit on request. */
+  readonly borrows: boolean;
+}
+
+export interface TopologyCommand {
+  readonly op: 'topology';
+  readonly method: TopologyMethod;
+  readonly serverNamed: boolean;
 }
 
 /** Starts a session. It replaces the connection's earlier one, whose unacked messages return to their queues. */
@@ -80,7 +89,9 @@ export type SessionCommand =
   | ConsumeCommand
   | PrefetchCommand
   | ProgressCommand
-  | { readonly op: 'topology'; readonly method: TopologyMethod; readonly serverNamed: boolean }
+  | TopologyCommand
+  /** Answered once the credit is used or given up, and so after the deliveries that it has allowed. */
+  | { readonly op: 'lend'; readonly channel: ChannelId; readonly count: number }
   | { readonly op: 'publish'; readonly messages: readonly Publish[] }
   | { readonly op: 'get'; readonly channel: ChannelId; readonly queue: string; readonly noAck: boolean }
   | { readonly op: 'cancel'; readonly channel: ChannelId; readonly consumer: number }
@@ -91,6 +102,8 @@ export type SessionCommand =
   | { readonly op: 'detach' };
 
 export interface DeliveryOrigin {
+  /** The coordinator. Absent if that is the primary on a node of an earlier release. */
+  readonly log?: PartitionId;
   readonly epoch: number;
   readonly channel: ChannelId;
   /** 0 for `basic.get`. */
@@ -111,6 +124,10 @@ export type Outgoing = readonly [
 export interface Answer {
   readonly error?: Reason;
   readonly reply?: Method;
+  /** From the primary, for `attach`. */
+  readonly secondaries?: readonly PartitionId[];
+  /** From the primary, for `get` and `consume`: the command must be sent to this secondary. */
+  readonly at?: PartitionId;
   readonly statuses?: readonly PublishStatus[];
   readonly got?: { readonly origin: DeliveryOrigin; readonly message: Outgoing; readonly messageCount: number };
   /** The first position of a stream consumer. */
@@ -124,5 +141,7 @@ export type SessionPush =
       readonly messages: readonly Outgoing[];
       readonly cost: number;
     }
+  /** A channel that borrows its credit has messages to deliver. */
+  | { readonly type: 'amqpStarved'; readonly origin: DeliveryOrigin }
   /** With an error, the channel is closed too. */
   | { readonly type: 'amqpCancelled'; readonly origin: DeliveryOrigin; readonly error: Reason | null };

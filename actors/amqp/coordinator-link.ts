@@ -1,11 +1,15 @@
-/** A connection's session at its coordinator. If the coordinator moves, the link attaches again in a new epoch. */
+/** A connection's session at one coordinator. If the coordinator moves, the link attaches again in a new epoch. */
 import type { Address } from '../../runtime/actor.ts';
-import { ok, type Result } from '../../src/model/faults.ts';
-import { coordinatorOfScope } from '../../src/model/queue.ts';
+import type { PartitionId } from '../../src/model/ids.ts';
 import { type Reason, reason } from '../../src/protocols/amqp/errors.ts';
 import type { PushConnection } from '../connection/push-connection.ts';
 import { leaderAddress, metadataOf } from '../messaging/leaders.ts';
-import { queueCoordinatorAddress } from '../queue-coordinator/contract.ts';
+import {
+  type QueueCoordinatorRequest,
+  type QueueCoordinatorResponse,
+  queueCoordinatorAddress,
+} from '../queue-coordinator/contract.ts';
+import { RESPONSE_MS_MAX } from '../requests/request-context.ts';
 import {
   AMQP_EXTENSION,
   type Answer,
@@ -19,7 +23,7 @@ import {
 
 export interface LinkOwner {
   readonly link: PushConnection;
-  attachment(): Pick<AttachCommand, 'connection' | 'principal' | 'resume'>;
+  attachment(link: CoordinatorLink): Pick<AttachCommand, 'connection' | 'principal' | 'resume'>;
   after(ms: number, run: () => void): void;
   fail(why: Reason): void;
 }
@@ -29,21 +33,29 @@ const RETRY_MS = 200;
 const UNAVAILABLE_MS_MAX = 30_000;
 const CALL_ATTEMPTS = 5;
 
+const answerOf = (response: QueueCoordinatorResponse): Answer | null =>
+  response.type === 'refused' ? null : (response.reply as { result: Answer }).result;
+
 export class CoordinatorLink {
+  readonly log: PartitionId;
   readonly #owner: LinkOwner;
   readonly #vhost: string;
   readonly #waiting: (() => void)[] = [];
   readonly #settled: SettledRange[] = [];
   readonly #closed: ChannelId[] = [];
-  #address: Pick<Address, 'node' | 'name'> | null = null;
+  readonly #awaitingReports: (() => void)[] = [];
+  #address: Address<QueueCoordinatorRequest> | null = null;
   #reportsInFlight = 0;
   epoch = 0;
+  /** If this is the primary: the secondaries that it had when the session began. */
+  secondaries: readonly PartitionId[] = [];
   /** The cost of the deliveries that have not been reported as written. */
   unreported = 0;
 
-  constructor(owner: LinkOwner, vhost: string) {
+  constructor(owner: LinkOwner, vhost: string, log: PartitionId) {
     this.#owner = owner;
     this.#vhost = vhost;
+    this.log = log;
     this.#attach(owner.link.context.monotonic());
   }
 
@@ -56,12 +68,12 @@ export class CoordinatorLink {
     else this.#waiting.push(then);
   }
 
-  /** Sends a command once. The answer is null if its outcome is unknown. */
+  /** Sends a command once, while attached. The answer is null if its outcome is unknown. */
   send(command: SessionCommand, done: (answer: Answer | null) => void): void {
     const { epoch } = this;
-    this.#request(command, (result) => {
-      if (!result.ok && epoch === this.epoch) this.#lost();
-      done(result.ok ? result.value : null);
+    this.#request(this.#address as Address<QueueCoordinatorRequest>, command, (response) => {
+      if (response.type === 'refused' && epoch === this.epoch) this.#lost();
+      done(answerOf(response));
     });
   }
 
@@ -99,10 +111,16 @@ export class CoordinatorLink {
     if (this.#settled.length + this.#closed.length === 0 && written < OUTPUT_WINDOW_BYTES / 4) return;
     this.unreported -= written;
     this.#reportsInFlight++;
-    this.send(
-      { op: 'progress', settled: this.#settled.splice(0), closed: this.#closed.splice(0), written },
-      () => this.#reportsInFlight--,
-    );
+    this.send({ op: 'progress', settled: this.#settled.splice(0), closed: this.#closed.splice(0), written }, () => {
+      if (--this.#reportsInFlight === 0) for (const then of this.#awaitingReports.splice(0)) then();
+    });
+  }
+
+  /** Calls back once the coordinator has the settlements so far, or the session has ended. */
+  whenReported(then: () => void): void {
+    this.report(true);
+    if (this.#reportsInFlight === 0) then();
+    else this.#awaitingReports.push(then);
   }
 
   down({ name, node }: Address): void {
@@ -119,14 +137,12 @@ export class CoordinatorLink {
 
   #attach(since: number): void {
     const { context, services } = this.#owner.link;
-    const address = leaderAddress(
-      metadataOf(context, services),
-      coordinatorOfScope(this.#vhost),
-      queueCoordinatorAddress,
-    );
-    this.#request({ op: 'attach', vhost: this.#vhost, epoch: this.epoch, ...this.#owner.attachment() }, (result) => {
-      if (result.ok) {
+    const address = leaderAddress(metadataOf(context, services), this.log, queueCoordinatorAddress);
+    const command = { op: 'attach', vhost: this.#vhost, epoch: this.epoch, ...this.#owner.attachment(this) } as const;
+    this.#request(address, command, (result) => {
+      if (result.type !== 'refused') {
         this.#address = address;
+        this.secondaries = answerOf(result)?.secondaries ?? [];
         context.watch(address);
         for (const then of this.#waiting.splice(0)) this.whenAttached(then);
       } else if (result.fault.retryable && context.monotonic() < since + UNAVAILABLE_MS_MAX) this.#lost(since);
@@ -138,13 +154,19 @@ export class CoordinatorLink {
     return reason('INTERNAL_ERROR', `vhost '${this.#vhost}' is down: ${detail}`);
   }
 
-  #request(command: SessionCommand | AttachCommand, done: (result: Result<Answer>) => void): void {
-    this.#owner.link.request(
-      { call: 'queueCommand', extension: AMQP_EXTENSION, scope: this.#vhost, command },
-      (reply) => {
-        if (reply?.call === 'queueCommand') done(ok(reply.result as Answer));
-        else if (reply?.call === 'refused') done({ ok: false, fault: reply.fault });
-      },
+  #request(
+    to: Address<QueueCoordinatorRequest>,
+    command: SessionCommand | AttachCommand,
+    done: (response: QueueCoordinatorResponse) => void,
+  ): void {
+    const { context, requestContext } = this.#owner.link;
+    const ask = { call: 'queueCommand', extension: AMQP_EXTENSION, scope: this.#vhost, command } as const;
+    context.count('requests', 1);
+    requestContext.tracker.ask<QueueCoordinatorRequest, QueueCoordinatorResponse>(
+      to,
+      (request) => ({ type: 'queueRequest', request, ask }),
+      done,
+      context.monotonic() + RESPONSE_MS_MAX,
     );
   }
 }

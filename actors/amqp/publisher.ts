@@ -1,8 +1,9 @@
-/** Sends a connection's messages to the coordinator. One batch is in flight, and later messages form the next. */
+/** Sends a connection's messages to the nearest coordinator. One batch is in flight, and later messages form the next. */
 import { assert } from '../../src/model/assert.ts';
 import { MIB } from '../../src/model/limits.ts';
 import { type Publish, type PublishStatus, STATUS } from './contract.ts';
 import type { CoordinatorLink, LinkOwner } from './coordinator-link.ts';
+import type { Coordinators } from './coordinators.ts';
 
 export interface PublishingChannel {
   readonly open: boolean;
@@ -29,16 +30,17 @@ const BLOCKED_RETRY_MS = 250;
 
 export class Publisher {
   readonly #owner: Owner;
-  readonly #coordinator: CoordinatorLink;
+  readonly #coordinators: Coordinators;
+  #link: CoordinatorLink | null = null;
   #queued: PendingPublish[] = [];
   #busy = false;
   #blocked = false;
   /** Memory of the messages that have no outcome yet. */
   bytes = 0;
 
-  constructor(owner: Owner, coordinator: CoordinatorLink) {
+  constructor(owner: Owner, coordinators: Coordinators) {
     this.#owner = owner;
-    this.#coordinator = coordinator;
+    this.#coordinators = coordinators;
   }
 
   get idle(): boolean {
@@ -55,13 +57,15 @@ export class Publisher {
   }
 
   flush(): void {
-    if (this.#busy || this.#queued.length === 0 || !this.#coordinator.attached) return;
+    if (this.#busy || this.#queued.length === 0) return;
+    this.#link ??= this.#coordinators.nearest();
+    if (!this.#link.attached) return;
     let count = 0;
     for (let bytes = 0; count < this.#queued.length && bytes < BATCH_BYTES; count++)
       bytes += (this.#queued[count] as PendingPublish).bytes;
     const batch = this.#queued.splice(0, count);
     this.#busy = true;
-    this.#coordinator.send({ op: 'publish', messages: batch.map(({ message }) => message) }, (answer) =>
+    this.#link.send({ op: 'publish', messages: batch.map(({ message }) => message) }, (answer) =>
       this.#completed(batch, answer?.statuses ?? []),
     );
   }

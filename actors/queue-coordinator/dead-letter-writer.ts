@@ -52,7 +52,7 @@ export class DeadLetterWriter {
     const denied = extension?.denyDeadLetter
       ? extension.denyDeadLetter(queue, letter.message)
       : this.#deny(queue, letter.message);
-    if (denied !== null) return this.#refuse(queue, denied);
+    if (denied !== null) return denied.code === 'UNAVAILABLE' ? 'later' : this.#refuse(queue, denied);
     const topic = this.#client.topics.get(name);
     if (topic === undefined) {
       const source = { topic: letter.message.topic };

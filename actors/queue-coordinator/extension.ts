@@ -182,7 +182,7 @@ export interface QueueExtension<Entry = unknown, Command = unknown> {
     letter: DeadLetter,
   ): (MessageContent & { topic?: TopicId; partition?: PartitionIndex }) | null;
 
-  /** Returns null if the queue's recorded user may move the message now. Needed along with `deadLetter`. */
+  /** Returns null if the queue's recorded user may move the message now, and UNAVAILABLE to be asked again. */
   denyDeadLetter?(queue: QueueHandle, message: StoredMessage): Fault | null;
   /** Visits the objects that have a recorded user. */
   review?(review: Review): void;

@@ -105,7 +105,7 @@ export class Dispatch {
     if (end === 'drained' && queue.window.backlog.indexed && queue.ready === 0) queue.rest();
     if (end !== 'loading' && end !== 'yield')
       for (const consumer of queue.consumers) if (end !== 'no credit' || consumer.once) consumer.drained?.();
-    if (end === 'no credit') for (const consumer of queue.consumers) consumer.starved?.();
+    if (end === 'no credit') for (const consumer of this.#active) consumer.starved?.();
     return end;
   }
 
@@ -115,10 +115,14 @@ export class Dispatch {
     for (const { consumer, deliveries, messages } of shares) consumer.deliver(deliveries as Delivery[], messages);
   }
 
+  get #active(): readonly Consumer[] {
+    const { consumers, settings } = this.#queue;
+    return settings.singleActiveConsumer && consumers.length > 1 ? consumers.slice(0, 1) : consumers;
+  }
+
   /** The consumers of the highest priority that have credit take turns. */
   #leaseAll(): DispatchEnd {
-    const { consumers, settings } = this.#queue;
-    let eligible = settings.singleActiveConsumer && consumers.length > 1 ? consumers.slice(0, 1) : consumers;
+    let eligible = this.#active;
     for (;;) {
       if (!eligible.every(hasCredit)) eligible = eligible.filter(hasCredit);
       if (eligible.length === 0) return 'no credit';

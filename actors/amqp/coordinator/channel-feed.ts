@@ -1,6 +1,6 @@
 /** The coordinator's side of a channel: its consumers, their prefetch limits and their leases. */
 
-import type { Consumer, Credit } from '../../../src/delivery/consumer.ts';
+import type { Consumer } from '../../../src/delivery/consumer.ts';
 import { assert } from '../../../src/model/assert.ts';
 import { contentBytes } from '../../../src/model/message.ts';
 import type { Delivery } from '../../../src/model/queue.ts';
@@ -15,64 +15,50 @@ import {
   type ConsumeCommand,
   type DeliveryOrigin,
   type Outgoing,
+  type PrefetchCommand,
   REPLY_TO,
   type SettledRange,
 } from '../contract.ts';
+import { ChannelCredit } from './channel-credit.ts';
 import type { Client } from './client.ts';
 import { exchangeOf, routingKeyOf } from './sources.ts';
 import { StreamCursor } from './stream-cursor.ts';
-import type { AmqpQueue, QueueConsumer } from './virtual-host.ts';
+import type { LocalQueue, QueueConsumer } from './virtual-host.ts';
 
-type Subscription = Consumer & QueueConsumer & { readonly queue: AmqpQueue; cursor: StreamCursor | null };
+type Subscription = Consumer & QueueConsumer & { readonly queue: LocalQueue; cursor: StreamCursor | null };
 
 const UNLIMITED = Number.POSITIVE_INFINITY;
-/** Stands for a channel prefetch of 0. It is finite, so that the credit still counts unacked messages. */
-const NO_PREFETCH = 2 ** 29;
 const CONSUMERS_PER_QUEUE_MAX = 10_000;
 const CONSUMER_BYTES = 1_000;
 /** What a delivery's frames add to its content, roughly. */
 const FRAMING_BYTES = 100;
 
-/** Limits messages by the channel's prefetch, and bytes by the connection's output window. */
-class ChannelCredit implements Credit {
-  readonly #window: Credit;
-  messages = NO_PREFETCH;
-
-  constructor(window: Credit) {
-    this.#window = window;
-  }
-
-  get bytes(): number {
-    return this.#window.bytes;
-  }
-
-  set bytes(bytes: number) {
-    this.#window.bytes = bytes;
-  }
-}
-
 export class ChannelFeed {
   readonly #client: Client;
   readonly #id: ChannelId;
   readonly #owner: string;
-  readonly #credit: Credit;
+  readonly #credit: ChannelCredit;
   readonly #subscriptions = new Map<number, Subscription>();
   /** The number of unacked messages, by queue id. */
   readonly #leased = new Map<number, number>();
-  #prefetch = NO_PREFETCH;
   #abortGet: (() => void) | null = null;
 
   constructor(client: Client, id: ChannelId) {
     this.#client = client;
     this.#id = id;
     this.#owner = `${client.connection}/${id}`;
-    this.#credit = new ChannelCredit(client.window);
+    this.#credit = new ChannelCredit(client.window, () =>
+      client.push({ type: 'amqpStarved', origin: this.#originOf(0, 0) }),
+    );
   }
 
-  setPrefetch(count: number): void {
-    this.#credit.messages += (count || NO_PREFETCH) - this.#prefetch;
-    this.#prefetch = count || NO_PREFETCH;
+  setPrefetch(command: PrefetchCommand): void {
+    this.#credit.setLimit(command);
     this.wake();
+  }
+
+  borrow(count: number, done: () => void): void {
+    this.#credit.borrow(count, done);
   }
 
   wake(): void {
@@ -86,7 +72,7 @@ export class ChannelFeed {
     const { noAck, exclusive, queue: name } = command.method;
     const args = consumerArguments(command.method.args, client.vhost.describe('queue', name), host.context.now());
     const queue = this.#admit(command);
-    const origin = this.#originOf(command.consumer, queue);
+    const origin = this.#originOf(command.consumer, queue.handle.id);
     const subscription: Subscription = {
       queue,
       exclusive,
@@ -96,7 +82,15 @@ export class ChannelFeed {
       credit: { messages: noAck ? UNLIMITED : command.prefetch || UNLIMITED, bytes: UNLIMITED },
       sharedCredit: noAck ? client.window : this.#credit,
       wake: () => (subscription.cursor ?? queue.handle).wake(),
-      deliver: (deliveries) => this.#deliver(origin, queue, deliveries, noAck),
+      deliver: (deliveries) => {
+        this.#credit.served(subscription, noAck ? 0 : deliveries.length);
+        this.#deliver(origin, queue, deliveries, noAck);
+      },
+      drained: () => this.#credit.idle(subscription, false),
+      starved: () => {
+        const hasMessages = subscription.cursor?.isBehind ?? queue.handle.ready > 0;
+        this.#credit.idle(subscription, !noAck && hasMessages && subscription.credit.messages > 0);
+      },
       cancelled: () => this.#revoke(origin, null),
     };
     this.#subscriptions.set(command.consumer, subscription);
@@ -117,13 +111,13 @@ export class ChannelFeed {
     return { startsAt: subscription.cursor.position };
   }
 
-  #admit({ method: { queue: name, exclusive, noAck }, forReplies, prefetch }: ConsumeCommand): AmqpQueue {
+  #admit({ method: { queue: name, exclusive, noAck }, forReplies, prefetch }: ConsumeCommand): LocalQueue {
     const client = this.#client;
     const subject = client.vhost.describe('queue', name);
     if (!forReplies) client.require('read', 'queue', name);
     else if (!client.vhost.queues.has(name))
       client.createQueue({ name, durable: false, autoDelete: true, owner: client.connection, args: {} });
-    const queue = client.queue(name);
+    const queue = client.localQueue(name);
     const [other] = queue.consumers;
     if (other?.exclusive || (exclusive && (other !== undefined || queue.handle.settings.singleActiveConsumer)))
       throw new AmqpError('ACCESS_REFUSED', `${subject} in exclusive use`);
@@ -131,30 +125,32 @@ export class ChannelFeed {
       throw new AmqpError('PRECONDITION_FAILED', `${subject} has ${CONSUMERS_PER_QUEUE_MAX} consumers`);
     if (queue.isStream && noAck)
       throw new AmqpError('NOT_IMPLEMENTED', 'automatic acknowledgement not supported by stream queues');
-    if (queue.isStream && prefetch === 0 && this.#prefetch === NO_PREFETCH)
+    if (queue.isStream && prefetch === 0 && !this.#credit.isLimited)
       throw new AmqpError('PRECONDITION_FAILED', `consumer prefetch count is not set for stream ${subject}`);
     return queue;
   }
 
-  /** The channel keeps the consumer's unacked messages. */
-  cancel(consumer: number, autoDelete = true): void {
+  /** Returns the consumer's queue. The channel keeps its unacked messages. */
+  cancel(consumer: number, autoDelete = true): LocalQueue | undefined {
     const subscription = this.#subscriptions.get(consumer);
-    if (subscription === undefined) return;
+    if (subscription === undefined) return undefined;
     const { vhost, environment } = this.#client;
     const { queue } = subscription;
     this.#subscriptions.delete(consumer);
     subscription.cursor?.close();
+    this.#credit.idle(subscription, false);
     queue.handle.unsubscribe(subscription);
     queue.consumers.delete(subscription);
     environment.host.charge(-CONSUMER_BYTES);
     vhost.touch(queue);
     if (autoDelete) vhost.deleteIfUnused(queue);
+    return queue;
   }
 
   get(name: string, noAck: boolean, respond: (answer: Answer) => void): void {
     assert(this.#abortGet === null, 'a channel runs one basic.get at a time');
     this.#client.require('read', 'queue', name);
-    const queue = this.#client.queue(name);
+    const queue = this.#client.localQueue(name);
     if (queue.isStream) throw new AmqpError('NOT_IMPLEMENTED', 'basic.get not supported by stream queues');
     const finish = (answer: Answer = {}): void => {
       this.#abortGet = null;
@@ -170,7 +166,11 @@ export class ChannelFeed {
         if (!Array.isArray(taken)) finish({ error: taken });
         else
           finish({
-            got: { origin: this.#originOf(0, queue), message: taken[0] as Outgoing, messageCount: queue.handle.ready },
+            got: {
+              origin: this.#originOf(0, queue.handle.id),
+              message: taken[0] as Outgoing,
+              messageCount: queue.handle.ready,
+            },
           });
       },
       drained: finish,
@@ -189,9 +189,8 @@ export class ChannelFeed {
       for (let position = first; position <= last; position++) this.#settleOne(queue, position, action);
     this.#countLeases(origin.queue, -count);
     if (origin.consumer === 0) return;
-    const wasExhausted = this.#credit.messages <= 0;
+    const wasExhausted = this.#credit.settled(count);
     const subscription = this.#subscriptions.get(origin.consumer);
-    this.#credit.messages += count;
     if (subscription !== undefined) subscription.credit.messages += count;
     (wasExhausted ? this : subscription)?.wake();
   }
@@ -203,7 +202,7 @@ export class ChannelFeed {
     for (const id of this.#leased.keys()) this.#client.environment.host.queue(id)?.release(this.#owner);
   }
 
-  #deliver(origin: DeliveryOrigin, queue: AmqpQueue, deliveries: readonly Delivery[], noAck: boolean): void {
+  #deliver(origin: DeliveryOrigin, queue: LocalQueue, deliveries: readonly Delivery[], noAck: boolean): void {
     const client = this.#client;
     const charged = deliveries.reduce((sum, delivery) => sum + contentBytes(delivery), 0);
     const framing = FRAMING_BYTES * deliveries.length;
@@ -219,7 +218,7 @@ export class ChannelFeed {
   }
 
   /** Rights are checked for each delivery. Without them, the messages go back to the queue. */
-  #take(queue: AmqpQueue, deliveries: readonly Delivery[], noAck: boolean): Outgoing[] | Reason {
+  #take(queue: LocalQueue, deliveries: readonly Delivery[], noAck: boolean): Outgoing[] | Reason {
     const { name } = queue.definition;
     try {
       if (!name.startsWith(REPLY_TO)) this.#client.require('read', 'queue', name);
@@ -233,7 +232,7 @@ export class ChannelFeed {
     }
   }
 
-  #outgoing({ isStream, definition }: AmqpQueue, delivery: Delivery): Outgoing {
+  #outgoing({ isStream, definition }: LocalQueue, delivery: Delivery): Outgoing {
     const { position, redelivered, deliveryCount } = delivery;
     const source = this.#client.environment.sources.get(delivery.tag);
     this.#client.requireTopic('read', source);
@@ -251,7 +250,7 @@ export class ChannelFeed {
     ];
   }
 
-  #settleOne({ handle }: AmqpQueue, position: number, action: SettledRange['action'] | 'release'): void {
+  #settleOne({ handle }: LocalQueue, position: number, action: SettledRange['action'] | 'release'): void {
     handle.settle({ first: position, last: position, action }, this.#owner);
   }
 
@@ -266,7 +265,8 @@ export class ChannelFeed {
     this.#client.push({ type: 'amqpCancelled', origin, error });
   }
 
-  #originOf(consumer: number, { handle }: AmqpQueue): DeliveryOrigin {
-    return { epoch: this.#client.epoch, channel: this.#id, consumer, queue: handle.id };
+  #originOf(consumer: number, queue: number): DeliveryOrigin {
+    const { epoch, environment } = this.#client;
+    return { log: environment.host.log, epoch, channel: this.#id, consumer, queue };
   }
 }

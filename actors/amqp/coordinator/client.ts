@@ -2,22 +2,20 @@
 import type { Address } from '../../../runtime/actor.ts';
 import { runAsOf } from '../../../src/access/indirect.ts';
 import type { Credit } from '../../../src/delivery/consumer.ts';
-import type { Action, Principal, Right, Security } from '../../../src/model/access.ts';
+import type { Action, Principal, Right } from '../../../src/model/access.ts';
+import { assert } from '../../../src/model/assert.ts';
 import { AmqpError } from '../../../src/protocols/amqp/errors.ts';
-import type { ExtensionHost } from '../../queue-coordinator/extension.ts';
 import { type AttachCommand, OUTPUT_WINDOW_BYTES, type SessionPush } from '../contract.ts';
+import type { Environment } from './environment.ts';
+import { Primary } from './primary.ts';
 import { rightOn, topicRight } from './rights.ts';
-import type { Source, Sources } from './sources.ts';
-import type { AmqpQueue, QueueDefinition, VirtualHost } from './virtual-host.ts';
-
-export interface Environment {
-  readonly host: ExtensionHost;
-  readonly sources: Sources;
-  readonly security: Security;
-}
+import type { Role } from './role.ts';
+import type { Source } from './sources.ts';
+import { type AmqpQueue, isLocal, type LocalQueue, type QueueDefinition, type VirtualHost } from './virtual-host.ts';
 
 export class Client {
   readonly environment: Environment;
+  readonly role: Role;
   readonly vhost: VirtualHost;
   readonly address: Address;
   readonly connection: string;
@@ -25,13 +23,20 @@ export class Client {
   readonly window: Credit = { messages: Number.POSITIVE_INFINITY, bytes: OUTPUT_WINDOW_BYTES };
   principal: Principal;
 
-  constructor(environment: Environment, vhost: VirtualHost, address: Address, command: AttachCommand) {
-    this.environment = environment;
-    this.vhost = vhost;
+  constructor(role: Role, address: Address, command: AttachCommand) {
+    this.environment = role.environment;
+    this.role = role;
+    this.vhost = role.vhost;
     this.address = address;
     this.connection = command.connection;
     this.epoch = command.epoch;
     this.principal = command.principal;
+  }
+
+  /** For the commands that only the primary gets. */
+  get primary(): Primary {
+    assert(this.role instanceof Primary, 'a secondary got a command for the primary');
+    return this.role;
   }
 
   /** The user that new objects record. */
@@ -46,9 +51,20 @@ export class Client {
   /** Throws unless the queue exists and is not another connection's. */
   queue(name: string): AmqpQueue {
     const queue = this.vhost.queues.get(name);
-    if (queue === undefined) throw new AmqpError('NOT_FOUND', `no ${this.vhost.describe('queue', name)}`);
+    if (queue === undefined || queue.abandoned) throw this.#missing(name);
     if ((queue.definition.owner ?? this.connection) !== this.connection) throw this.locked(name);
     return queue;
+  }
+
+  /** A queue that is not here has been deleted since the primary named this coordinator. */
+  localQueue(name: string): LocalQueue {
+    const queue = this.queue(name);
+    if (!isLocal(queue)) throw this.#missing(name);
+    return queue;
+  }
+
+  #missing(name: string): AmqpError {
+    return new AmqpError('NOT_FOUND', `no ${this.vhost.describe('queue', name)}`);
   }
 
   locked(name: string): AmqpError {
@@ -59,7 +75,12 @@ export class Client {
   }
 
   createQueue(definition: QueueDefinition): AmqpQueue {
-    return this.vhost.createQueue(definition, this.targetOf(null).topicName, this.runAs);
+    return this.vhost.createQueue(
+      definition,
+      this.targetOf(null).topicName,
+      this.runAs,
+      this.primary.place(definition),
+    );
   }
 
   targetOf(exchange: string | null): Source {

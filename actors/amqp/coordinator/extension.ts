@@ -1,4 +1,4 @@
-/** The AMQP extension of a queue coordinator. It owns whole virtual hosts, and the sessions of their connections. */
+/** The AMQP extension of a queue coordinator: its roles in virtual hosts, and the sessions of connections. */
 import type { Address } from '../../../runtime/actor.ts';
 import { denyIndirect } from '../../../src/access/indirect.ts';
 import type { Review } from '../../../src/access/review.ts';
@@ -6,25 +6,35 @@ import type { EnqueueOptions } from '../../../src/delivery/consumer.ts';
 import { NO_SECURITY, type Security } from '../../../src/model/access.ts';
 import type { AmqpOptions } from '../../../src/model/amqp/options.ts';
 import type { AmqpQuery } from '../../../src/model/amqp/reports.ts';
-import { type Fault, ok, type Result } from '../../../src/model/faults.ts';
+import { type Fault, fault, ok, type Result } from '../../../src/model/faults.ts';
 import type { NewMessage, StoredMessage } from '../../../src/model/message.ts';
-import { recordDeath } from '../../../src/protocols/amqp/deaths.ts';
-import { copyKeysOf, HEADER } from '../../../src/protocols/amqp/properties.ts';
-import { shortText } from '../../../src/protocols/amqp/wire.ts';
+import { coordinatorOfScope } from '../../../src/model/queue.ts';
+import { recordDeath, skipsQueue } from '../../../src/protocols/amqp/deaths.ts';
 import { noteRefusal } from '../../delivery/refusals.ts';
-import type { WithMetadata } from '../../messaging/leaders.ts';
+import { metadataOf, type WithMetadata } from '../../messaging/leaders.ts';
 import type { DeadLetter, ExtensionHost, QueueExtension, QueueHandle } from '../../queue-coordinator/extension.ts';
 import type { AttachCommand, SessionCommand } from '../contract.ts';
-import { Client, type Environment } from './client.ts';
+import { Client } from './client.ts';
+import type { Environment } from './environment.ts';
+import type { HistoryRecord } from './history.ts';
+import { Primary } from './primary.ts';
 import { listTopology, reviewVirtualHost } from './reports.ts';
 import { deadLetterRights, denySource, topicRight } from './rights.ts';
-import { NO_SESSION, Session } from './session.ts';
-import { addressedTo, exchangeOf, routingKeyOf, Sources, type SourcesRecord } from './sources.ts';
-import { type AmqpQueue, type TopologyRecord, VirtualHost } from './virtual-host.ts';
+import type { Role } from './role.ts';
+import { Secondary, type SecondaryRecord } from './secondary.ts';
+import { NO_SESSION, Session, unlessFailed } from './session.ts';
+import { addressedTo, exchangeOf, routingKeyOf, routingKeysOf, Sources, type SourcesRecord } from './sources.ts';
+import type { PeerCommand } from './sync.ts';
+import { type AmqpQueue, isLocal } from './virtual-host.ts';
 
+type RoleRecord = HistoryRecord | SecondaryRecord;
 /** `started` tells the restart of a standalone node from that of the coordinator alone. */
-type AmqpRecord = SourcesRecord | TopologyRecord | { readonly type: 'started'; readonly at: number };
-type Command = AttachCommand | SessionCommand | AmqpQuery;
+type AmqpRecord =
+  | SourcesRecord
+  | (RoleRecord & { readonly vhost: string })
+  | { readonly type: 'started'; readonly at: number };
+type Command = AttachCommand | SessionCommand | PeerCommand | AmqpQuery;
+type Elsewhere = 'accepted' | 'rejected' | undefined;
 type Respond = (result: Result<unknown>) => void;
 
 interface Init extends WithMetadata {
@@ -36,21 +46,26 @@ interface Init extends WithMetadata {
 /** After a failover, connections have this long to reclaim their exclusive and auto-delete queues. */
 const RECLAIM_MS = 10_000;
 
-const keyOf = ({ node, name }: Address): string => `${node}/${name}`;
+const NOT_AGREED = fault('UNAVAILABLE', 'not all coordinators follow the topic of the dead-letter exchange yet');
 
 export class AmqpExtension implements QueueExtension<AmqpRecord, Command> {
   readonly #init: Init;
   readonly #environment: Environment;
-  readonly #vhosts = new Map<string, VirtualHost>();
+  readonly #roles = new Map<string, Role>();
+  readonly #primaries: Primary[] = [];
+  /** By the name of the connection's actor, which includes its node. */
   readonly #sessions = new Map<string, Session>();
   readonly #grownStreams = new Set<AmqpQueue>();
   #startedAt: number | null = null;
 
   constructor(host: ExtensionHost) {
     this.#init = host.init as Init;
+    const metadata = metadataOf(host.context, this.#init);
+    const serves = (vhost: string): boolean => this.#roles.has(vhost) || coordinatorOfScope(vhost) === host.log;
     this.#environment = {
       host,
-      sources: new Sources(host, this.#init.amqp),
+      metadata,
+      sources: new Sources(host, metadata, this.#init.amqp, serves, () => this.#advance()),
       security: this.#init.requests?.security ?? NO_SECURITY,
     };
   }
@@ -58,97 +73,117 @@ export class AmqpExtension implements QueueExtension<AmqpRecord, Command> {
   apply(record: AmqpRecord): void {
     if (record.type === 'sources') this.#environment.sources.apply(record);
     else if (record.type === 'started') this.#startedAt = record.at;
-    else this.#vhost(record.vhost).apply(record);
+    else this.#role(record.vhost).apply(record);
   }
 
   *snapshot(): Generator<AmqpRecord> {
     if (this.#startedAt !== null) yield { type: 'started', at: this.#startedAt };
     yield* this.#environment.sources.snapshot();
-    for (const vhost of this.#vhosts.values()) yield* vhost.snapshot();
+    for (const [vhost, role] of this.#roles)
+      for (const record of role.snapshot()) yield { ...(record as RoleRecord), vhost };
   }
 
   loaded(): void {
-    if (this.#startedAt === null) return;
+    if (this.#startedAt === null && this.#roles.size === 0) return;
     this.#recover();
     this.#environment.sources.loaded();
+    for (const primary of this.#primaries) primary.loaded();
+    this.#advance();
   }
 
   topicsChanged(): void {
     this.#environment.sources.topicsChanged();
+    this.#advance();
   }
 
   command(command: Command, from: Address, respond: Respond): void {
-    const { host, sources } = this.#environment;
-    const session = this.#sessions.get(keyOf(from));
-    if (command.op === 'list') respond(ok(listTopology(this.#vhosts.get(command.vhost), sources, command)));
-    else if (command.op === 'attach')
-      sources.whenReady(command.vhost, (failure) =>
-        failure === null ? this.#attach(command, from, respond) : respond({ ok: false, fault: failure }),
-      );
-    else if (command.op === 'detach') {
-      this.down(from);
-      host.whenCommitted(() => respond(ok({})));
-    } else if (session === undefined) respond(NO_SESSION);
-    else session.handle(command, respond);
+    switch (command.op) {
+      case 'list':
+        listTopology(this.#roles.get(command.vhost) as Primary | undefined, command, respond);
+        break;
+      case 'attach':
+        this.#role(command.vhost).whenReady(unlessFailed(respond, () => this.#attach(command, from, respond)));
+        break;
+      case 'detach':
+        this.#detach(from, respond);
+        break;
+      case 'sync':
+        (this.#role(command.vhost) as Secondary).sync(command, respond);
+        break;
+      case 'inspect':
+        (this.#role(command.vhost) as Secondary).inspect(command, respond);
+        break;
+      case 'abandon':
+        (this.#role(command.vhost) as Primary).deleteAbandoned(command.queue, respond);
+        break;
+      default: {
+        const session = this.#sessions.get(from.name);
+        if (session === undefined) respond(NO_SESSION);
+        else session.handle(command, respond);
+      }
+    }
   }
 
   down(address: Address): void {
-    const session = this.#sessions.get(keyOf(address));
-    if (session === undefined) return;
-    const { vhost, connection } = session.client;
-    this.#sessions.delete(keyOf(address));
-    session.close(true);
-    for (const queue of vhost.owned.get(connection) ?? []) vhost.deleteQueue(queue);
-  }
-
-  route(message: StoredMessage, add: (queue: QueueHandle, options?: EnqueueOptions) => void): void {
-    const { host, sources, security } = this.#environment;
-    const tag = sources.tagOf(message.topic);
-    if (tag === undefined) return;
-    const source = sources.get(tag);
-    const denial = denySource(security, source, 'publish');
-    if (denial !== null) {
-      noteRefusal(host.context, 'mapping', source.topicName, denial);
+    const session = this.#sessions.get(address.name);
+    if (session === undefined) {
+      for (const primary of this.#primaries) primary.down(address);
       return;
     }
-    const vhost = this.#vhosts.get(source.vhost);
+    const { role, vhost, connection } = session.client;
+    this.#sessions.delete(address.name);
+    session.close(true);
+    if (role instanceof Primary) for (const queue of vhost.owned.get(connection) ?? []) vhost.deleteQueue(queue);
+  }
+
+  route(message: StoredMessage, add: (queue: QueueHandle, options?: EnqueueOptions) => boolean): Elsewhere {
+    const { host, sources, security } = this.#environment;
+    const tag = sources.tagOf(message.topic);
+    if (tag === undefined) return undefined;
+    const source = sources.get(tag);
+    const denial = denySource(security, source, 'publish');
+    if (denial !== null) noteRefusal(host.context, 'mapping', source.topicName, denial);
+    const role = denial === null ? this.#roles.get(source.vhost) : undefined;
+    if (role === undefined) return undefined;
     const { headers } = message;
-    const skipped = headers.filter(({ key }) => key === HEADER.skipQueue).map(({ value }) => shortText(value));
-    vhost?.route(
-      exchangeOf(source, message),
-      [routingKeyOf(source, message), ...copyKeysOf(headers)],
-      headers,
-      (name) => {
-        const queue = vhost.queues.get(name);
-        if (queue === undefined || skipped.includes(name)) return;
-        add(queue.handle, { tag });
-        if (queue.isStream) this.#grownStreams.add(queue);
-      },
-    );
+    let elsewhere: Elsewhere;
+    role.vhost.route(exchangeOf(source, message), routingKeysOf(source, message), headers, (name) => {
+      const queue = role.vhost.queues.get(name);
+      if (queue === undefined || skipsQueue(headers, name)) return;
+      if (!isLocal(queue)) elsewhere = elsewhere === 'rejected' ? elsewhere : role.routedElsewhere(queue, message);
+      else if (!add(queue.handle, { tag })) (role as Primary).refused(message);
+      else if (queue.isStream) this.#grownStreams.add(queue);
+    });
+    return elsewhere;
   }
 
   routed(): void {
-    for (const { consumers } of this.#grownStreams) for (const consumer of consumers) consumer.wake();
-    this.#grownStreams.clear();
+    if (this.#grownStreams.size > 0) {
+      for (const { consumers } of this.#grownStreams) for (const consumer of consumers) consumer.wake();
+      this.#grownStreams.clear();
+    }
+    this.#advance();
   }
 
   denyDeadLetter(handle: QueueHandle, message: StoredMessage): Fault | null {
     const { sources, security } = this.#environment;
-    const vhost = this.#vhost((handle.ref as { scope: string }).scope);
+    const role = this.#role((handle.ref as { scope: string }).scope);
+    const { vhost } = role;
     const { definition } = vhost.queuesById.get(handle.id) as AmqpQueue;
     const target = sources.targetOf(vhost.name, definition.args['x-dead-letter-exchange'] ?? '');
     if (target === undefined) return null;
+    if (target.exchange !== null && !role.isAgreed(target.topic)) return NOT_AGREED;
     const rights = [topicRight('read', sources.latestOf(message.topic)), ...deadLetterRights(target, definition)];
     return denyIndirect(security, handle.runAs, rights) ?? denySource(security, target, 'store');
   }
 
   review(review: Review): void {
-    for (const vhost of this.#vhosts.values()) reviewVirtualHost(review, vhost, this.#environment.sources);
+    for (const { vhost } of this.#primaries) reviewVirtualHost(review, vhost, this.#environment.sources);
   }
 
   deadLetter(handle: QueueHandle, { message, reason }: DeadLetter): NewMessage | null {
     const { host, sources } = this.#environment;
-    const vhost = this.#vhost((handle.ref as { scope: string }).scope);
+    const { vhost } = this.#role((handle.ref as { scope: string }).scope);
     const { name: queue, args } = (vhost.queuesById.get(handle.id) as AmqpQueue).definition;
     const { 'x-dead-letter-exchange': exchange = '', 'x-dead-letter-routing-key': newKey } = args;
     const target = sources.targetOf(vhost.name, exchange);
@@ -167,15 +202,30 @@ export class AmqpExtension implements QueueExtension<AmqpRecord, Command> {
   }
 
   #attach(command: AttachCommand, from: Address, respond: Respond): void {
-    const earlier = this.#sessions.get(keyOf(from));
+    const earlier = this.#sessions.get(from.name);
+    const role = this.#role(command.vhost);
     if (earlier?.client.connection === command.connection) earlier.close(false);
-    else this.down(from);
+    else if (earlier !== undefined) this.down(from);
     if (this.#startedAt === null) this.#logStart();
-    const session = new Session(new Client(this.#environment, this.#vhost(command.vhost), from, command));
-    this.#sessions.set(keyOf(from), session);
+    const session = new Session(new Client(role, from, command));
+    this.#sessions.set(from.name, session);
     this.#environment.host.watch(from);
-    respond(ok({}));
+    respond(ok(role instanceof Primary ? { secondaries: role.secondaries } : {}));
     session.resume(command);
+  }
+
+  #detach(from: Address, respond: Respond): void {
+    const role = this.#sessions.get(from.name)?.client.role;
+    const done = (): void => respond(ok({}));
+    if (role === undefined) this.#environment.host.whenCommitted(done);
+    else {
+      this.down(from);
+      role.whenSettled(unlessFailed(respond, done));
+    }
+  }
+
+  #advance(): void {
+    for (const role of this.#roles.values()) role.advance();
   }
 
   /** Waits for a barrier, because confirmed messages may still have to pass through a transient exchange. */
@@ -185,8 +235,8 @@ export class AmqpExtension implements QueueExtension<AmqpRecord, Command> {
       if (failure !== null) return void host.after(1_000, () => this.#recover());
       const hasRestarted = !this.#init.metadata?.clustered && this.#startedAt !== this.#init.startedAt;
       if (hasRestarted) this.#deleteTransient();
-      for (const vhost of this.#vhosts.values())
-        for (const queue of vhost.queues.values()) {
+      for (const { vhost } of this.#roles.values())
+        for (const queue of vhost.queuesById.values()) {
           const expiresMs = queue.definition.args['x-expires'];
           if (expiresMs !== undefined) vhost.touch(queue, Math.max(expiresMs, RECLAIM_MS));
         }
@@ -195,7 +245,7 @@ export class AmqpExtension implements QueueExtension<AmqpRecord, Command> {
   }
 
   #deleteTransient(): void {
-    for (const vhost of this.#vhosts.values()) {
+    for (const { vhost } of this.#primaries) {
       for (const queue of vhost.queues.values()) if (!queue.definition.durable) vhost.deleteQueue(queue);
       for (const exchange of vhost.exchanges.values()) if (!exchange.definition.durable) vhost.deleteExchange(exchange);
     }
@@ -204,21 +254,24 @@ export class AmqpExtension implements QueueExtension<AmqpRecord, Command> {
 
   #deleteUnclaimed(): void {
     const connections = new Set([...this.#sessions.values()].map(({ client }) => client.connection));
-    for (const vhost of this.#vhosts.values())
-      for (const queue of vhost.queues.values()) {
-        const { owner, durable } = queue.definition;
-        if (owner !== null && !connections.has(owner)) vhost.deleteQueue(queue);
-        else if (!durable) vhost.deleteIfUnused(queue);
-      }
+    for (const { vhost } of this.#primaries)
+      for (const [owner, queues] of vhost.owned)
+        if (!connections.has(owner)) for (const queue of queues) vhost.deleteQueue(queue);
+    for (const { vhost } of this.#roles.values())
+      for (const queue of vhost.queuesById.values()) if (!queue.definition.durable) vhost.deleteIfUnused(queue);
   }
 
   #logStart(): void {
     this.#environment.host.propose({ type: 'started', at: this.#init.startedAt } satisfies AmqpRecord);
   }
 
-  #vhost(name: string): VirtualHost {
-    const vhost = this.#vhosts.get(name) ?? new VirtualHost(this.#environment.host, this.#environment.security, name);
-    this.#vhosts.set(name, vhost);
-    return vhost;
+  #role(vhost: string): Role {
+    const known = this.#roles.get(vhost);
+    if (known !== undefined) return known;
+    const isPrimary = coordinatorOfScope(vhost) === this.#environment.host.log;
+    const role = new (isPrimary ? Primary : Secondary)(this.#environment, vhost);
+    this.#roles.set(vhost, role);
+    if (role instanceof Primary) this.#primaries.push(role);
+    return role;
   }
 }

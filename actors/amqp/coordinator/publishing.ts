@@ -1,16 +1,18 @@
 /** Checks a connection's messages against their exchanges, stores them, and reports how they were routed. */
 
 import { delegationOf, denyIndirect } from '../../../src/access/indirect.ts';
+import type { Right } from '../../../src/model/access.ts';
+import { ok, type Result } from '../../../src/model/faults.ts';
 import type { NewMessage } from '../../../src/model/message.ts';
 import { headerNumber, PROPERTY, textHeader } from '../../../src/model/properties.ts';
 import { DELAYED_TYPE } from '../../../src/protocols/amqp/arguments.ts';
 import { AmqpError, type Reason, reason, reasonOf } from '../../../src/protocols/amqp/errors.ts';
 import { HEADER } from '../../../src/protocols/amqp/properties.ts';
 import type { RoutedOutcome } from '../../queue-coordinator/extension.ts';
-import { type ChannelId, type Publish, type PublishStatus, STATUS } from '../contract.ts';
+import { type Answer, type ChannelId, type Publish, type PublishStatus, STATUS } from '../contract.ts';
 import type { Client } from './client.ts';
 import { denySource, publishRights } from './rights.ts';
-import { addressedTo } from './sources.ts';
+import { addressedTo, type Source } from './sources.ts';
 
 const BLOCKING_FAULTS: ReadonlySet<string> = new Set(['QUEUE_FULL', 'DISK_FULL', 'SCHEDULER_FULL', 'OVERLOADED']);
 
@@ -24,65 +26,95 @@ function statusOf(outcome: RoutedOutcome): PublishStatus {
   return outcome.queues || 'handle' in outcome ? STATUS.routed : STATUS.unroutable;
 }
 
-function resolve(client: Client, exchange: string, routingKey: string) {
-  const { security } = client.environment;
-  const target = client.targetOf(exchange);
-  const rights = publishRights(target, exchange);
-  const denial = denyIndirect(security, client.principal, rights) ?? denySource(security, target, 'store');
-  if (denial !== null) throw new AmqpError('ACCESS_REFUSED', denial.message);
-  const { internal, type } = client.vhost.exchange(exchange).definition;
-  if (internal)
-    throw new AmqpError('ACCESS_REFUSED', `cannot publish to internal ${client.vhost.describe('exchange', exchange)}`);
-  return {
-    exchange,
-    routingKey,
-    delays: type === DELAYED_TYPE,
-    delegation: type === DELAYED_TYPE ? delegationOf(security, client.principal, rights) : undefined,
-    recordOf: addressedTo(target, exchange, routingKey),
-  };
+/** Where the messages for one exchange and routing key are stored. */
+interface Target {
+  readonly exchange: string;
+  readonly routingKey: string;
+  readonly source: Source;
+  readonly rights: readonly Right[];
+  readonly recordOf: ReturnType<typeof addressedTo>;
 }
 
-/** Applies `x-delay` and `expiration`. The time to live starts when the delay ends. */
-function timed(record: NewMessage, { delays, delegation }: ReturnType<typeof resolve>, now: number): NewMessage {
-  const delayMs = delays ? (headerNumber(record.headers, 'x-delay') ?? 0) : 0;
-  const ttlMs = headerNumber(record.headers, HEADER.expiration);
-  const due = delayMs > 0 ? { ...record, deliverAt: now + delayMs, delegation } : record;
-  if (ttlMs === undefined) return due;
-  return {
-    ...due,
-    timestamp: now,
-    headers: [...record.headers, textHeader(PROPERTY.expiresAt, now + delayMs + ttlMs)],
-  };
-}
+const ROUTED: Result<Answer> = ok({ statuses: [STATUS.routed] });
 
-export function publishAll(
-  client: Client,
-  messages: readonly Publish[],
-  done: (statuses: PublishStatus[]) => void,
-): void {
-  const { host } = client.environment;
-  const now = Math.floor(host.context.now());
-  const records: NewMessage[] = [];
-  /** An error closes the channel, so its later messages are not stored either. */
-  const failures = new Map<ChannelId, Reason>();
-  let target: ReturnType<typeof resolve> | undefined;
-  const isBlocked = host.full || host.checkShare(client.principal) !== null;
-  const refusals = messages.map(([channel, exchange, routingKey, headers, body]) => {
-    if (isBlocked) return STATUS.blocked;
-    if (failures.has(channel)) return failures.get(channel);
-    try {
-      if (target?.exchange !== exchange || target.routingKey !== routingKey)
-        target = resolve(client, exchange, routingKey);
-      records.push(timed(target.recordOf(headers, body), target, now));
-    } catch (error) {
-      failures.set(channel, reasonOf(error));
+export class Publishing {
+  readonly #client: Client;
+  /** That of the latest message, which the next one mostly shares. */
+  #target: Target | undefined;
+
+  constructor(client: Client) {
+    this.#client = client;
+  }
+
+  /** The connection has no other messages in flight, so it keeps its order even if the partition changes. */
+  store(messages: readonly Publish[], respond: (answer: Result<Answer>) => void): void {
+    const client = this.#client;
+    if (client.role.isBlocked(client.principal)) {
+      respond(ok({ statuses: messages.map(() => STATUS.blocked) }));
+      return;
     }
-    return failures.get(channel);
-  });
-  const finish = (outcomes: readonly RoutedOutcome[]): void => {
-    let next = 0;
-    done(refusals.map((refusal) => refusal ?? statusOf(outcomes[next++] as RoutedOutcome)));
-  };
-  if (records.length === 0) finish([]);
-  else host.publish(records, finish);
+    const records: NewMessage[] = [];
+    /** An error closes the channel, so its later messages are not stored either. */
+    let failures: Map<ChannelId, { readonly from: number; readonly why: Reason }> | undefined;
+    let target: Target | undefined;
+    for (let index = 0; index < messages.length; index++) {
+      const [channel, exchange, routingKey, headers, body] = messages[index] as Publish;
+      if (failures?.has(channel)) continue;
+      try {
+        if (target?.exchange !== exchange || target.routingKey !== routingKey)
+          target = this.#resolve(exchange, routingKey);
+        records.push(this.#timed(target.recordOf(headers, body, client.role.partitionIn(target.source)), target));
+      } catch (error) {
+        failures = (failures ?? new Map()).set(channel, { from: index, why: reasonOf(error) });
+      }
+    }
+    const finish = (outcomes: readonly RoutedOutcome[]): void => {
+      let next = 0;
+      const statuses = messages.map(([channel], index) => {
+        const failure = failures?.get(channel);
+        return failure && index >= failure.from ? failure.why : statusOf(outcomes[next++] as RoutedOutcome);
+      });
+      respond(statuses.length === 1 && statuses[0] === STATUS.routed ? ROUTED : ok({ statuses }));
+    };
+    if (records.length === 0) finish([]);
+    else client.environment.host.publish(records, finish);
+  }
+
+  #resolve(exchange: string, routingKey: string): Target {
+    const client = this.#client;
+    const { security } = client.environment;
+    const source = client.targetOf(exchange);
+    let target = this.#target;
+    if (target?.exchange !== exchange || target.routingKey !== routingKey || target.source !== source) {
+      const rights = publishRights(source, exchange);
+      target = { exchange, routingKey, source, rights, recordOf: addressedTo(source, exchange, routingKey) };
+      this.#target = target;
+    }
+    const denial = denyIndirect(security, client.principal, target.rights) ?? denySource(security, source, 'store');
+    if (denial !== null) throw new AmqpError('ACCESS_REFUSED', denial.message);
+    if (client.vhost.exchange(exchange).definition.internal)
+      throw new AmqpError(
+        'ACCESS_REFUSED',
+        `cannot publish to internal ${client.vhost.describe('exchange', exchange)}`,
+      );
+    return target;
+  }
+
+  /** Applies `x-delay` and `expiration`. The time to live starts when the delay ends. */
+  #timed(record: NewMessage, { exchange, rights }: Target): NewMessage {
+    const { vhost, environment, principal } = this.#client;
+    const delays = vhost.exchange(exchange).definition.type === DELAYED_TYPE;
+    const delayMs = delays ? (headerNumber(record.headers, 'x-delay') ?? 0) : 0;
+    const ttlMs = headerNumber(record.headers, HEADER.expiration);
+    if (delayMs <= 0 && ttlMs === undefined) return record;
+    const now = Math.floor(environment.host.context.now());
+    const delegation = delayMs > 0 ? delegationOf(environment.security, principal, rights) : undefined;
+    const due = delayMs > 0 ? { ...record, deliverAt: now + delayMs, delegation } : record;
+    if (ttlMs === undefined) return due;
+    return {
+      ...due,
+      timestamp: now,
+      headers: [...record.headers, textHeader(PROPERTY.expiresAt, now + delayMs + ttlMs)],
+    };
+  }
 }

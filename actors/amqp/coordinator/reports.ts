@@ -3,52 +3,79 @@
 import type { Review } from '../../../src/access/review.ts';
 import { qualifiedName } from '../../../src/model/amqp/mapping.ts';
 import type { AmqpQuery, AmqpRows } from '../../../src/model/amqp/reports.ts';
+import { ok, type Result } from '../../../src/model/faults.ts';
+import { gather } from '../../requests/request-context.ts';
 import { REPLY_TO } from '../contract.ts';
+import type { Primary } from './primary.ts';
 import { alternateRights, bindingRights, deadLetterRights } from './rights.ts';
 import type { Sources } from './sources.ts';
-import type { VirtualHost } from './virtual-host.ts';
+import { NO_COUNTS, type QueueCounts } from './sync.ts';
+import { type AmqpQueue, countsOf, declarerOf, type Exchange, isLocal, type VirtualHost } from './virtual-host.ts';
+
+type RemoteCounts = Map<AmqpQueue, QueueCounts | undefined>;
 
 export function listTopology(
-  vhost: VirtualHost | undefined,
-  sources: Sources,
+  primary: Primary | undefined,
   { kind, search, offset, limit }: AmqpQuery,
-) {
-  const page = <Item>(all: ReadonlyMap<string, Item>, rowOf: (item: Item) => AmqpRows[keyof AmqpRows]) => {
+  respond: (page: Result<{ items: AmqpRows[keyof AmqpRows][]; total: number }>) => void,
+): void {
+  const page = <Item>(all: ReadonlyMap<string, Item>) => {
     const keys = [...all.keys()]
       .filter((key) => key.toLowerCase().includes(search.toLowerCase()) && !key.startsWith(REPLY_TO))
       .sort();
-    return { items: keys.slice(offset, offset + limit).map((key) => rowOf(all.get(key) as Item)), total: keys.length };
+    return { items: keys.slice(offset, offset + limit).map((key) => all.get(key) as Item), total: keys.length };
   };
-  if (vhost === undefined) return { items: [], total: 0 };
-  if (kind === 'bindings') return page(vhost.bindings, ({ args: _, runAs: __, ...row }) => row);
-  if (kind === 'exchanges')
-    return page(vhost.exchanges, ({ definition: { name, type, durable }, outgoing }) => ({
-      name,
-      type,
-      durable,
-      bindings: outgoing.size,
-      topic: sources.targetOf(vhost.name, name)?.topicName ?? '',
-    }));
-  return page(vhost.queues, ({ definition: { name, args, durable, autoDelete, owner }, handle, consumers }) => ({
-    name,
-    type: args['x-queue-type'] ?? 'classic',
-    durable,
-    autoDelete,
-    exclusive: owner !== null,
-    ready: handle.ready,
-    unacked: handle.report(0, []).leased,
-    consumers: consumers.size,
-  }));
+  if (primary === undefined) respond(ok({ items: [], total: 0 }));
+  else if (kind === 'bindings') {
+    const { items, total } = page(primary.vhost.bindings);
+    respond(ok({ items: items.map(({ args: _, runAs: __, ...row }) => row), total }));
+  } else if (kind === 'exchanges') {
+    const { items, total } = page(primary.vhost.exchanges);
+    respond(ok({ items: items.map((exchange) => exchangeRow(primary, exchange)), total }));
+  } else {
+    const { items, total } = page(primary.vhost.queues);
+    countAll(primary, items, (counts) =>
+      respond(counts.ok ? ok({ items: items.map((queue) => queueRow(queue, counts.value)), total }) : counts),
+    );
+  }
+}
+
+function exchangeRow({ vhost, environment }: Primary, { definition, outgoing }: Exchange): AmqpRows['exchanges'] {
+  const { name, type, durable } = definition;
+  const topic = environment.sources.targetOf(vhost.name, name)?.topicName ?? '';
+  return { name, type, durable, bindings: outgoing.size, topic };
+}
+
+function queueRow(queue: AmqpQueue, remote: RemoteCounts): AmqpRows['queues'] {
+  const { name, args, durable, autoDelete, owner } = queue.definition;
+  const { ready, unacked, consumers } = isLocal(queue) ? countsOf(queue) : (remote.get(queue) ?? NO_COUNTS);
+  const type = args['x-queue-type'] ?? 'classic';
+  return { name, type, durable, autoDelete, exclusive: owner !== null, ready, unacked, consumers };
+}
+
+function countAll(primary: Primary, queues: readonly AmqpQueue[], then: (counts: Result<RemoteCounts>) => void): void {
+  const counts: RemoteCounts = new Map();
+  const groups = primary.secondaries
+    .map((log) => queues.filter(({ remote }) => remote?.at === log))
+    .filter((group) => group.length > 0);
+  const settle = gather<Result<unknown>>(groups.length, (results) =>
+    then(results.find((result) => !result.ok) ?? ok(counts)),
+  );
+  for (const [index, group] of groups.entries())
+    primary.inspect(group, 'count', (result) => {
+      if (result.ok) for (const [at, queue] of group.entries()) counts.set(queue, result.value[at]);
+      settle(index, result);
+    });
 }
 
 export function reviewVirtualHost(review: Review, vhost: VirtualHost, sources: Sources): void {
   const named = (name: string): string => qualifiedName(vhost.name, name);
   for (const queue of vhost.queues.values()) {
-    const { definition, handle } = queue;
+    const { definition } = queue;
     const exchange = definition.args['x-dead-letter-exchange'];
     const target = exchange === undefined ? undefined : sources.targetOf(vhost.name, exchange);
     const runAs =
-      target && review.visit('queue', named(definition.name), handle.runAs, deadLetterRights(target, definition));
+      target && review.visit('queue', named(definition.name), declarerOf(queue), deadLetterRights(target, definition));
     if (runAs !== undefined) vhost.assignQueue(queue, runAs);
   }
   for (const { definition } of vhost.exchanges.values()) {

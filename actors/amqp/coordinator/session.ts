@@ -1,48 +1,68 @@
 /** Executes the commands of one connection. */
-import { type Fault, failed, ok, type Result } from '../../../src/model/faults.ts';
+import { failed, ok, type Result } from '../../../src/model/faults.ts';
 import { reasonOf } from '../../../src/protocols/amqp/errors.ts';
-import type { Answer, AttachCommand, ChannelId, ProgressCommand, SessionCommand } from '../contract.ts';
+import type {
+  Answer,
+  AttachCommand,
+  ChannelId,
+  ProgressCommand,
+  SessionCommand,
+  TopologyCommand,
+} from '../contract.ts';
 import { ChannelFeed } from './channel-feed.ts';
 import type { Client } from './client.ts';
-import { publishAll } from './publishing.ts';
-import { executeTopology } from './topology.ts';
+import { Primary } from './primary.ts';
+import { Publishing } from './publishing.ts';
+import type { Done } from './role.ts';
+import { NO_COUNTS } from './sync.ts';
+import { executeTopology, type Inspected } from './topology.ts';
 
 type Command = Exclude<SessionCommand, { op: 'detach' }>;
 
+type Respond = (result: Result<Answer>) => void;
+
+const DONE = ok({});
 export const NO_SESSION = failed('UNAVAILABLE', 'the connection has lost its session');
+
+const queueOf = (command: Command & { op: 'get' | 'consume' }): string =>
+  command.op === 'get' ? command.queue : command.method.queue;
+
+export const unlessFailed =
+  (respond: (result: Result<never>) => void, then: () => void): Done =>
+  (failure) =>
+    failure === null ? then() : respond({ ok: false, fault: failure });
 
 export class Session {
   readonly client: Client;
   readonly #channels = new Map<ChannelId, ChannelFeed>();
+  readonly #publishing: Publishing;
   #closed = false;
 
   constructor(client: Client) {
     this.client = client;
+    this.#publishing = new Publishing(client);
   }
 
   /** Registers the consumers of an earlier session, and cancels those that are no longer possible. */
   resume({ resume, epoch }: AttachCommand): void {
     for (const command of resume)
-      this.#attempt(command, ({ error }) => {
+      this.#attempt(command, (answer) => {
+        const error = answer.ok ? answer.value.error : undefined;
         if (error === undefined || command.op !== 'consume') return;
-        const origin = { epoch, channel: command.channel, consumer: command.consumer, queue: 0 };
+        const { log } = this.client.environment.host;
+        const origin = { log, epoch, channel: command.channel, consumer: command.consumer, queue: 0 };
         this.client.push({ type: 'amqpCancelled', origin, error: error.replyCode === 404 ? null : error });
       });
   }
 
-  handle(command: Command, respond: (result: Result<Answer>) => void): void {
-    const { environment, vhost } = this.client;
-    const run = (failure: Fault | null): void => {
-      if (failure !== null) respond({ ok: false, fault: failure });
-      else if (this.#closed) respond(NO_SESSION);
-      else this.#attempt(command, (answer) => respond(ok(answer)));
-    };
-    if (command.op === 'publish') environment.sources.whenReady(vhost.name, run);
-    else if (this.#needsBarrier(command))
-      environment.sources.whenReady(vhost.name, (failure) =>
-        failure === null ? environment.host.barrier(run) : run(failure),
-      );
-    else run(null);
+  handle(command: Command, respond: Respond): void {
+    const { role, environment } = this.client;
+    const needsBarrier = this.#needsBarrier(command);
+    if (!needsBarrier && (command.op !== 'publish' || role.ready)) this.#attempt(command, respond);
+    else {
+      const run = unlessFailed(respond, () => this.#attempt(command, respond));
+      role.whenReady(needsBarrier ? unlessFailed(respond, () => environment.host.barrier(run)) : run);
+    }
   }
 
   close(autoDelete: boolean): void {
@@ -50,16 +70,20 @@ export class Session {
     for (const channel of this.#channels.values()) channel.close(autoDelete);
   }
 
+  /** A secondary needs none, because the primary has waited for it before sending the connection there. */
   #needsBarrier(command: Command): boolean {
-    const { queues } = this.client.vhost;
-    if (command.op === 'get') return queues.get(command.queue)?.handle.ready === 0;
-    if (command.op === 'consume') return queues.get(command.method.queue)?.isStream === true;
-    return command.op === 'topology';
+    const { role, vhost } = this.client;
+    if (command.op !== 'get' && command.op !== 'consume') return command.op === 'topology';
+    const queue = role instanceof Primary ? vhost.queues.get(queueOf(command)) : undefined;
+    if (queue === undefined) return false;
+    return queue.handle === null || (command.op === 'get' ? queue.handle.ready === 0 : queue.isStream);
   }
 
-  #attempt(command: Command, respond: (answer: Answer) => void): void {
+  #attempt(command: Command, respond: Respond, inspected?: Inspected): void {
     try {
-      this.#execute(command, respond);
+      if (this.#closed) respond(NO_SESSION);
+      else if (command.op === 'topology') this.#changeTopology(command, respond, inspected);
+      else if (!this.#redirects(command, respond)) this.#execute(command, respond);
     } catch (thrown) {
       const error = reasonOf(thrown);
       if (command.op === 'topology' && error.replyCode === 403) {
@@ -67,49 +91,80 @@ export class Session {
         if ('queue' in method) this.client.audit(method.name, 'queue', method.queue, 'ACCESS_DENIED');
         else this.client.audit(method.name, 'exchange', method.exchange, 'ACCESS_DENIED');
       }
-      respond({ error });
+      respond(ok({ error }));
     }
   }
 
-  #execute(command: Command, respond: (answer: Answer) => void): void {
+  /** Sends the consumer of a secondary's queue there, once that has all the messages that the primary has routed. */
+  #redirects(command: Command, respond: Respond): boolean {
+    const { role, vhost } = this.client;
+    if ((command.op !== 'get' && command.op !== 'consume') || !(role instanceof Primary)) return false;
+    const at = vhost.queues.get(queueOf(command))?.remote?.at;
+    if (at === undefined) return false;
+    role.whenCaughtUp(
+      at,
+      unlessFailed(respond, () => respond(ok({ at }))),
+    );
+    return true;
+  }
+
+  #changeTopology(command: TopologyCommand, respond: Respond, inspected?: Inspected): void {
+    const result = executeTopology(this.client, command, inspected);
+    if ('name' in result) {
+      this.#settle(respond, { reply: result });
+      return;
+    }
+    const { queue, action } = result;
+    const { arrivals } = queue;
+    this.client.primary.inspect([queue], action, (counts) =>
+      counts.ok
+        ? this.#attempt(command, respond, { ...NO_COUNTS, ...counts.value[0], queue, arrivals })
+        : respond(counts),
+    );
+  }
+
+  #settle(respond: Respond, answer: Answer = {}): void {
+    this.client.role.whenSettled(unlessFailed(respond, () => respond(ok(answer))));
+  }
+
+  #execute(command: Exclude<Command, TopologyCommand>, respond: Respond): void {
     const { client } = this;
-    const commit = (answer: Answer = {}): void => client.environment.host.whenCommitted(() => respond(answer));
     switch (command.op) {
       case 'publish':
-        publishAll(client, command.messages, (statuses) => respond({ statuses }));
+        this.#publishing.store(command.messages, respond);
         break;
       case 'progress':
         this.#progress(command);
-        respond({});
-        break;
-      case 'topology':
-        commit({ reply: executeTopology(client, command.method, command.serverNamed) });
+        respond(DONE);
         break;
       // The answer must precede the first delivery, so it does not wait for a commit.
       case 'consume':
-        respond(this.#channel(command.channel).consume(command));
+        respond(ok(this.#channel(command.channel).consume(command)));
         break;
       case 'get':
-        this.#channel(command.channel).get(command.queue, command.noAck, respond);
+        this.#channel(command.channel).get(command.queue, command.noAck, (answer) => respond(ok(answer)));
         break;
       case 'prefetch':
-        this.#channel(command.channel).setPrefetch(command.count);
-        respond({});
+        this.#channel(command.channel).setPrefetch(command);
+        respond(DONE);
+        break;
+      case 'lend':
+        this.#channel(command.channel).borrow(command.count, () => respond(DONE));
         break;
       case 'cancel':
-        this.#channels.get(command.channel)?.cancel(command.consumer);
-        respond({});
+        if (this.#channels.get(command.channel)?.cancel(command.consumer)?.definition.autoDelete) this.#settle(respond);
+        else respond(DONE);
         break;
       case 'closeChannel':
         this.#closeChannel(command.channel);
-        commit();
+        this.#settle(respond);
         break;
       case 'login':
         client.principal = command.principal;
-        respond({});
+        respond(DONE);
         break;
       case 'commit':
-        commit();
+        client.environment.host.whenCommitted(() => respond(DONE));
         break;
     }
   }

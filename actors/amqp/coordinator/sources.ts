@@ -2,15 +2,17 @@
  * The topics that carry AMQP messages: one for each virtual host, and those that name an exchange. A new topic is read
  * before publishers switch to it, and an unmapped one for a while afterwards, so a change loses no message.
  */
+
 import { mapsExchange, VHOST_TOPIC_MARK, vhostOf } from '../../../src/model/amqp/mapping.ts';
 import type { AmqpOptions } from '../../../src/model/amqp/options.ts';
 import { type Fault, fault } from '../../../src/model/faults.ts';
-import type { TopicId } from '../../../src/model/ids.ts';
+import type { PartitionIndex, TopicId } from '../../../src/model/ids.ts';
 import type { MessageContent, NewMessage } from '../../../src/model/message.ts';
+import type { ShardMetadata } from '../../../src/model/metadata/shared-metadata.ts';
+import { defaultWidth } from '../../../src/model/ordered-topics.ts';
 import { headerBytes } from '../../../src/model/properties.ts';
-import { coordinatorOfScope } from '../../../src/model/queue.ts';
 import type { RecordHeader } from '../../../src/model/record.ts';
-import { HEADER } from '../../../src/protocols/amqp/properties.ts';
+import { copyKeysOf, HEADER } from '../../../src/protocols/amqp/properties.ts';
 import { shortText } from '../../../src/protocols/amqp/wire.ts';
 import type { ExtensionHost } from '../../queue-coordinator/extension.ts';
 
@@ -43,6 +45,12 @@ const translated = ({ swapsSeparators }: Source, key: string): string =>
 export const routingKeyOf = (source: Source, { key }: MessageContent): string =>
   translated(source, shortText(key) ?? '');
 
+/** The routing key, and those in the `CC` and `BCC` headers. */
+export function routingKeysOf(source: Source, message: MessageContent): string[] {
+  const copies = copyKeysOf(message.headers);
+  return copies.length === 0 ? [routingKeyOf(source, message)] : [routingKeyOf(source, message), ...copies];
+}
+
 export const exchangeOf = (source: Source, { headers }: MessageContent): string =>
   source.exchange ?? shortText(headerBytes(headers, HEADER.exchange)) ?? '';
 
@@ -51,8 +59,9 @@ export function addressedTo(target: Source, exchange: string, routingKey: string
   const key = routingKey === '' ? null : Buffer.from(translated(target, routingKey));
   const header =
     target.exchange === null && exchange !== '' ? { key: HEADER.exchange, value: Buffer.from(exchange) } : null;
-  return (headers: readonly RecordHeader[], value: Uint8Array | null): NewMessage => ({
+  return (headers: readonly RecordHeader[], value: Uint8Array | null, partition?: PartitionIndex): NewMessage => ({
     topic: target.topic,
+    partition: partition as PartitionIndex,
     key,
     value,
     headers: header === null ? headers : [...headers, header],
@@ -61,16 +70,37 @@ export function addressedTo(target: Source, exchange: string, routingKey: string
 
 export class Sources {
   readonly #host: ExtensionHost;
+  readonly #metadata: ShardMetadata;
   readonly #options: AmqpOptions;
+  readonly #serves: (vhost: string) => boolean;
+  readonly #changed: () => void;
   #all: readonly Source[] = [];
   #routed = new Map<TopicId, number>();
   /** The sources in the catalog, and those to which publishers write. They differ until the new topics are followed. */
   #latest: readonly Source[] = [];
   #current = this.#latest;
 
-  constructor(host: ExtensionHost, options: AmqpOptions) {
+  /**
+   * @param serves whether this is a coordinator of the virtual host.
+   * @param changed called when the routed topics have changed.
+   */
+  constructor(
+    host: ExtensionHost,
+    metadata: ShardMetadata,
+    options: AmqpOptions,
+    serves: (vhost: string) => boolean,
+    changed: () => void,
+  ) {
     this.#host = host;
+    this.#metadata = metadata;
     this.#options = options;
+    this.#serves = serves;
+    this.#changed = changed;
+  }
+
+  /** The sources to which publishers write. */
+  get current(): readonly Source[] {
+    return this.#current;
   }
 
   apply({ all, routed }: SourcesRecord): void {
@@ -87,6 +117,13 @@ export class Sources {
     return this.#routed.get(topic);
   }
 
+  /** The topics of a virtual host that are routed. */
+  followed(vhost: string): TopicId[] {
+    const topics: TopicId[] = [];
+    for (const [topic, tag] of this.#routed) if (this.get(tag).vhost === vhost) topics.push(topic);
+    return topics;
+  }
+
   get(tag: number): Source {
     return this.#all[tag] as Source;
   }
@@ -97,25 +134,34 @@ export class Sources {
 
   /** Where the messages of an exchange are stored. */
   targetOf(vhost: string, exchange: string | null): Source | undefined {
-    const own = this.#current.find((source) => source.exchange === exchange && source.vhost === vhost);
-    return own ?? (exchange === null ? undefined : this.targetOf(vhost, null));
+    for (const source of this.#current) if (source.exchange === exchange && source.vhost === vhost) return source;
+    return exchange === null ? undefined : this.targetOf(vhost, null);
+  }
+
+  isReady(vhost: string): boolean {
+    return this.#current === this.#latest && this.targetOf(vhost, null) !== undefined;
   }
 
   /** Creates the virtual host's topic if necessary, and calls back once all mapped topics are read. */
   whenReady(vhost: string, then: Done): void {
     const preset = this.#options.vhosts.get(vhost);
     if (preset === undefined) then(fault('INVALID_SETTING', 'amqp.vhosts must be the same on all nodes'));
-    else if (this.#current === this.#latest && this.targetOf(vhost, null) !== undefined) then(null);
+    else if (this.isReady(vhost)) then(null);
     else
-      this.#host.topics.ensure(preset[0], 1, preset[1], (topic) => {
-        if (!topic.ok) return then(topic.fault);
-        this.#refresh();
-        if (this.#latest.some((source) => source.vhost === vhost && source.exchange === null))
-          return this.#follow((failure) => (failure === null ? this.whenReady(vhost, then) : then(failure)));
-        const message = `topic ${preset[0]} exists and was not created for AMQP; choose another name with amqp.topic`;
-        this.#host.context.log.error({ topic: preset[0] }, message);
-        then(fault('INVALID_SETTING', message));
-      });
+      this.#host.topics.ensure(
+        preset[0],
+        defaultWidth(this.#metadata, this.#host.context.shards),
+        preset[1],
+        (topic) => {
+          if (!topic.ok) return then(topic.fault);
+          this.#refresh();
+          if (this.#latest.some((source) => source.vhost === vhost && source.exchange === null))
+            return this.#follow((failure) => (failure === null ? this.whenReady(vhost, then) : then(failure)));
+          const message = `topic ${preset[0]} exists and was not created for AMQP; choose another name with amqp.topic`;
+          this.#host.context.log.error({ topic: preset[0] }, message);
+          then(fault('INVALID_SETTING', message));
+        },
+      );
   }
 
   /** Dead letters may be due before the first barrier has passed. */
@@ -136,7 +182,7 @@ export class Sources {
     for (const { id: topic, name: topicName, settings } of this.#host.topics.all()) {
       const { amqpExchange, mqttPrefix } = settings;
       const vhost = vhostOf(settings);
-      if (!amqpExchange || coordinatorOfScope(vhost) !== this.#host.log) continue;
+      if (!amqpExchange || !this.#serves(vhost)) continue;
       if (mapsExchange(settings) || topicName === this.#options.vhosts.get(vhost)?.[0])
         sources.push({
           topic,
@@ -169,10 +215,12 @@ export class Sources {
     const unmapped = [...this.#routed].filter(([old]) => !sources.some(({ topic }) => topic === old));
     this.#host.propose({ type: 'sources', all, routed: [...unmapped, ...routed] } satisfies SourcesRecord);
     this.#current = sources;
+    this.#changed();
     const forget: Done = (failure) => {
       if (failure !== null || this.#latest !== sources) return;
       for (const [topic] of unmapped) this.#host.unfollow(topic);
       this.#host.propose({ type: 'sources', all, routed } satisfies SourcesRecord);
+      this.#changed();
     };
     if (unmapped.length > 0) this.#host.after(UNMAPPED_GRACE_MS, () => this.#host.barrier(forget));
   }

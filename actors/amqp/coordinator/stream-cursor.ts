@@ -28,9 +28,18 @@ export class StreamCursor {
     this.position = resumeAt ?? Math.max(0, this.position);
   }
 
+  get isBehind(): boolean {
+    const { start, ready } = this.#queue.report(0, []);
+    return ready > 0 && this.position < start + ready;
+  }
+
   wake(): void {
     const credit = creditOf(this.#consumer);
-    if (this.#state !== 'idle' || credit === 0) return;
+    if (this.#state !== 'idle') return;
+    if (credit === 0) {
+      this.#consumer.starved?.();
+      return;
+    }
     this.#state = 'reading';
     const count = this.#since > 0 ? READ_MESSAGES_MAX : Math.min(credit, READ_MESSAGES_MAX);
     this.#host.after(0, () =>
@@ -60,5 +69,6 @@ export class StreamCursor {
     }
     if (messages.length > 0) this.#consumer.deliver(messages, []);
     if (read.length > 0) this.wake();
+    else this.#consumer.drained?.();
   }
 }

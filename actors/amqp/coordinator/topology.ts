@@ -9,13 +9,37 @@ import {
 import { AmqpError } from '../../../src/protocols/amqp/errors.ts';
 import { type Binding, bindingId } from '../../../src/protocols/amqp/matchers.ts';
 import type { Method } from '../../../src/protocols/amqp/methods.ts';
-import { REPLY_TO, type TopologyMethod } from '../contract.ts';
+import { REPLY_TO, type TopologyCommand, type TopologyMethod } from '../contract.ts';
 import type { Client } from './client.ts';
 import { alternateRights, bindingRights, deadLetterRights } from './rights.ts';
-import type { AmqpQueue, ExchangeDefinition, QueueDefinition } from './virtual-host.ts';
+import type { QueueAction, QueueCounts } from './sync.ts';
+import {
+  type AmqpQueue,
+  countsOf,
+  declarerOf,
+  type ExchangeDefinition,
+  isLocal,
+  type QueueDefinition,
+} from './virtual-host.ts';
+
+/** Asks for the counts of a secondary's queue. The method is then executed again, with the {@link Inspected} result. */
+export interface Inspection {
+  readonly queue: AmqpQueue;
+  readonly action: QueueAction;
+}
+
+export interface Inspected extends QueueCounts {
+  readonly queue: AmqpQueue;
+  /** The queue's `arrivals` before it was counted. */
+  readonly arrivals: number;
+}
 
 /** Returns the reply, or throws an {@link AmqpError}. */
-export function executeTopology(client: Client, method: TopologyMethod, serverNamed: boolean): Method {
+export function executeTopology(
+  client: Client,
+  { method, serverNamed }: TopologyCommand,
+  inspected?: Inspected,
+): Method | Inspection {
   switch (method.name) {
     case 'exchange.declare':
       checkNotDefault(method.exchange);
@@ -28,11 +52,11 @@ export function executeTopology(client: Client, method: TopologyMethod, serverNa
       deleteExchange(client, method);
       return { name: 'exchange.delete-ok' };
     case 'queue.declare':
-      return { name: 'queue.declare-ok', queue: method.queue, ...countsOf(client, method, serverNamed) };
+      return answerDeclare(client, method, serverNamed, inspected);
     case 'queue.delete':
-      return { name: 'queue.delete-ok', messageCount: deleteQueue(client, method) };
+      return deleteQueue(client, method, inspected);
     case 'queue.purge':
-      return { name: 'queue.purge-ok', messageCount: purgeQueue(client, method) };
+      return purgeQueue(client, method, inspected);
     default:
       changeBinding(client, method);
       return { name: `${method.name}-ok` };
@@ -92,16 +116,31 @@ function deleteExchange(client: Client, method: Method<'exchange.delete'>): void
   if (exchange.definition.durable) client.audit(method.name, 'exchange', name);
 }
 
-function countsOf(client: Client, method: Method<'queue.declare'>, serverNamed: boolean) {
+function answerDeclare(
+  client: Client,
+  method: Method<'queue.declare'>,
+  serverNamed: boolean,
+  inspected?: Inspected,
+): Method | Inspection {
   const name = method.queue;
+  const exists = client.vhost.queues.has(name);
+  const reply = (messageCount: number, consumerCount: number): Method => ({
+    name: 'queue.declare-ok',
+    queue: name,
+    messageCount,
+    consumerCount,
+  });
   // An RPC server declares a reply address to learn whether the caller is still there.
   const isReplyAddress = name.startsWith(REPLY_TO);
-  if (name === REPLY_TO || (isReplyAddress && client.vhost.queues.has(name)))
-    return { messageCount: 0, consumerCount: 1 };
+  if (name === REPLY_TO || (isReplyAddress && exists)) return reply(0, 1);
   if (!isReplyAddress) client.require(method.passive ? 'describe' : 'create', 'queue', name);
   const queue = method.passive || isReplyAddress ? client.queue(name) : declareQueue(client, method, serverNamed);
-  client.vhost.touch(queue);
-  return { messageCount: queue.handle.ready, consumerCount: queue.consumers.size };
+  if (isLocal(queue)) {
+    client.vhost.touch(queue);
+    return reply(queue.handle.ready, queue.consumers.size);
+  }
+  if (!exists) return reply(0, 0);
+  return inspected?.queue === queue ? reply(inspected.ready, inspected.consumers) : { queue, action: 'touch' };
 }
 
 function declareQueue(client: Client, method: Method<'queue.declare'>, serverNamed: boolean): AmqpQueue {
@@ -117,7 +156,7 @@ function declareQueue(client: Client, method: Method<'queue.declare'>, serverNam
     checkEquivalent(subject, comparable(definition), comparable(existing.definition));
     const exchange = args['x-dead-letter-exchange'];
     const rights = exchange === undefined ? [] : deadLetterRights(client.targetOf(exchange), definition);
-    const declarers = addDeclarer(client.environment.security, existing.handle.runAs, client.runAs, rights);
+    const declarers = addDeclarer(client.environment.security, declarerOf(existing), client.runAs, rights);
     if (declarers !== undefined) client.vhost.assignQueue(existing, declarers);
     return existing;
   }
@@ -135,28 +174,32 @@ function declareQueue(client: Client, method: Method<'queue.declare'>, serverNam
   return queue;
 }
 
-function deleteQueue(client: Client, method: Method<'queue.delete'>): number {
+function deleteQueue(client: Client, method: Method<'queue.delete'>, inspected?: Inspected): Method | Inspection {
   const { vhost } = client;
   const name = method.queue;
   client.require('delete', 'queue', name);
-  if (!vhost.queues.has(name)) return 0;
+  if (!vhost.queues.has(name)) return { name: 'queue.delete-ok', messageCount: 0 };
   const queue = client.queue(name);
-  const { ready } = queue.handle;
-  if (method.ifEmpty && ready > 0)
+  const counts = isLocal(queue) ? countsOf(queue) : inspected?.queue === queue ? inspected : undefined;
+  if (counts === undefined) return { queue, action: 'count' };
+  const hasGrown = counts === inspected && queue.arrivals > inspected.arrivals;
+  if (method.ifEmpty && (counts.ready > 0 || hasGrown))
     throw new AmqpError('PRECONDITION_FAILED', `${vhost.describe('queue', name)} not empty`);
-  if (method.ifUnused && queue.consumers.size > 0)
+  if (method.ifUnused && counts.consumers > 0)
     throw new AmqpError('PRECONDITION_FAILED', `${vhost.describe('queue', name)} in use`);
   vhost.deleteQueue(queue);
   if (queue.definition.durable) client.audit(method.name, 'queue', name);
-  return ready;
+  return { name: 'queue.delete-ok', messageCount: counts.ready };
 }
 
-function purgeQueue(client: Client, method: Method<'queue.purge'>): number {
+function purgeQueue(client: Client, method: Method<'queue.purge'>, inspected?: Inspected): Method | Inspection {
   client.require('read', 'queue', method.queue);
-  const { isStream, definition, handle } = client.queue(method.queue);
-  if (isStream) throw new AmqpError('NOT_IMPLEMENTED', 'queue.purge not supported by stream queues');
-  if (definition.durable) client.audit(method.name, 'queue', method.queue);
-  return handle.purge();
+  const queue = client.queue(method.queue);
+  if (queue.isStream) throw new AmqpError('NOT_IMPLEMENTED', 'queue.purge not supported by stream queues');
+  const messageCount = queue.handle?.purge() ?? (inspected?.queue === queue ? inspected.ready : undefined);
+  if (messageCount === undefined) return { queue, action: 'purge' };
+  if (queue.definition.durable) client.audit(method.name, 'queue', method.queue);
+  return { name: 'queue.purge-ok', messageCount };
 }
 
 function changeBinding(client: Client, method: Extract<TopologyMethod, { routingKey: string }>): void {

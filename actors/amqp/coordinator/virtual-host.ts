@@ -1,9 +1,16 @@
-/** The exchanges, queues and bindings of a virtual host, their records in the state log, and routing through them. */
+/**
+ * The exchanges, queues and bindings of a virtual host, their records in the state log, and routing through them. Each
+ * of its coordinators has all of the definitions, but the messages and consumers of only its own queues.
+ */
 import type { Timer } from '../../../runtime/actor.ts';
 import { RepeatedChecks } from '../../../src/access/indirect.ts';
-import type { Principal, Security } from '../../../src/model/access.ts';
+import type { Principal } from '../../../src/model/access.ts';
 import { qualifiedName } from '../../../src/model/amqp/mapping.ts';
+import { assert } from '../../../src/model/assert.ts';
 import type { Fault } from '../../../src/model/faults.ts';
+import type { PartitionId } from '../../../src/model/ids.ts';
+import { coordinatorOfScope } from '../../../src/model/queue.ts';
+import { mergeQueueSettings } from '../../../src/model/queue-settings.ts';
 import type { RecordHeader } from '../../../src/model/record.ts';
 import {
   EXCHANGE_TYPES,
@@ -16,6 +23,7 @@ import { type Binding, bindingId, createMatcher, type Matcher } from '../../../s
 import { noteRefusal } from '../../delivery/refusals.ts';
 import type { ExtensionHost, QueueHandle } from '../../queue-coordinator/extension.ts';
 import { AMQP_EXTENSION } from '../contract.ts';
+import type { Environment } from './environment.ts';
 import { alternateRights, bindingRights } from './rights.ts';
 
 interface Definition<Arguments> {
@@ -39,9 +47,18 @@ export interface QueueDefinition extends Definition<QueueArguments> {
   readonly hadConsumer?: true;
 }
 
-type Change =
+/** Set for a queue that a secondary holds. */
+export interface Placement {
+  readonly at: PartitionId;
+  /** The name of the virtual host's topic. */
+  readonly topic: string;
+  readonly runAs?: Principal;
+}
+
+/** Part of the storage format. A queue's `id` has a meaning only in the log of the coordinator that holds it. */
+export type Change =
   | { readonly type: 'exchange'; readonly definition: ExchangeDefinition }
-  | { readonly type: 'queue'; readonly definition: QueueDefinition; readonly id: number }
+  | { readonly type: 'queue'; readonly definition: QueueDefinition; readonly id: number; readonly remote?: Placement }
   | { readonly type: 'exchangeDeleted' | 'queueDeleted'; readonly name: string }
   | { readonly type: 'bound' | 'unbound'; readonly binding: Binding }
   /** Replaces a recorded user. Earlier releases ignore it. */
@@ -49,7 +66,15 @@ type Change =
 
 type Assignee = { readonly exchange: string } | { readonly binding: Binding };
 
-export type TopologyRecord = Change & { readonly vhost: string };
+/** The coordinator's role in the virtual host. */
+export interface TopologyOwner {
+  /** A coordinator of the virtual host has used up its queue memory. */
+  readonly full: boolean;
+  /** Logs the change, which applies it. */
+  propose(change: Change): void;
+  /** Deletes a queue that has expired or lost its last consumer. */
+  discard(queue: LocalQueue): void;
+}
 
 export interface Exchange {
   readonly definition: ExchangeDefinition;
@@ -66,14 +91,33 @@ export interface QueueConsumer {
 
 export interface AmqpQueue {
   definition: QueueDefinition;
-  readonly handle: QueueHandle;
+  remote: Placement | undefined;
+  /** Null if another coordinator holds the queue. */
+  readonly handle: QueueHandle | null;
   readonly isStream: boolean;
   /** The user whose share the definition counts against. */
   readonly chargedTo: string | undefined;
   readonly incoming: Set<Binding>;
   readonly consumers: Set<QueueConsumer>;
   expiry: Timer | null;
+  /** At a secondary: the queue waits for its deletion. */
+  abandoned: boolean;
+  /** At the primary: the messages that it has routed to a secondary's queue. */
+  arrivals: number;
 }
+
+export type LocalQueue = AmqpQueue & { readonly handle: QueueHandle };
+
+export const isLocal = (queue: AmqpQueue): queue is LocalQueue => queue.handle !== null;
+
+export const declarerOf = ({ handle, remote }: AmqpQueue): Principal | undefined => (handle ?? remote)?.runAs;
+
+export const countsOf = ({ handle, consumers, abandoned }: LocalQueue) => ({
+  ready: handle.ready,
+  unacked: handle.report(0, []).leased,
+  consumers: consumers.size,
+  abandoned,
+});
 
 const PREDECLARED = new Map([
   ['', 'direct'],
@@ -89,18 +133,26 @@ const bindingBytes = (id: string, { routingKey, args }: Binding): number =>
 
 export class VirtualHost {
   readonly name: string;
+  readonly primary: PartitionId;
   readonly exchanges = new Map<string, Exchange>();
   readonly queues = new Map<string, AmqpQueue>();
-  readonly queuesById = new Map<number, AmqpQueue>();
+  readonly queuesById = new Map<number, LocalQueue>();
+  /** The number of queues of each coordinator. */
+  readonly sizes = new Map<PartitionId, number>();
+  /** The users whose shares the local queues have counted against. */
+  readonly declarers = new Map<string, Principal>();
   readonly bindings = new Map<string, Binding>();
   /** The exclusive queues of each connection. */
   readonly owned = new Map<string, Set<AmqpQueue>>();
-  readonly #host: ExtensionHost<TopologyRecord>;
+  readonly #host: ExtensionHost;
+  readonly #owner: TopologyOwner;
   readonly #bindingChecks: RepeatedChecks<Binding>;
   readonly #alternateChecks: RepeatedChecks<ExchangeDefinition>;
 
-  constructor(host: ExtensionHost, security: Security, name: string) {
+  constructor({ host, security }: Environment, name: string, owner: TopologyOwner) {
     this.#host = host;
+    this.#owner = owner;
+    this.primary = coordinatorOfScope(name);
     this.#bindingChecks = new RepeatedChecks(security, (binding) => bindingRights(name, binding));
     this.#alternateChecks = new RepeatedChecks(security, (definition) => alternateRights(name, definition));
     this.name = name;
@@ -156,82 +208,107 @@ export class VirtualHost {
   // ---- changes
 
   #checkMemory(runAs: Principal | undefined): void {
-    if (this.#host.full) throw new AmqpError('PRECONDITION_FAILED', 'queue memory is full; consume or delete queues');
+    if (this.#owner.full) throw new AmqpError('PRECONDITION_FAILED', 'queue memory is full; consume or delete queues');
     const exceeded = this.#host.checkShare(runAs);
     if (exceeded !== null) throw new AmqpError('PRECONDITION_FAILED', exceeded.message);
   }
 
   createExchange(definition: ExchangeDefinition): void {
     this.#checkMemory(definition.runAs);
-    this.#propose({ type: 'exchange', definition });
+    this.execute({ type: 'exchange', definition });
   }
 
-  /** @param topic the virtual host's topic. */
-  createQueue(definition: QueueDefinition, topic: string, runAs: Principal | undefined): AmqpQueue {
-    const ref = { name: qualifiedName(this.name, definition.name), extension: AMQP_EXTENSION, scope: this.name };
-    const handle = this.#host.declare(ref, queueSettingsOf(definition.args, topic), { runAs });
-    if (!handle.ok) throw new AmqpError('PRECONDITION_FAILED', handle.fault.message);
-    this.#propose({ type: 'queue', definition, id: handle.value.id });
+  /**
+   * @param topic the virtual host's topic.
+   * @param at the secondary that is to hold the queue.
+   */
+  createQueue(definition: QueueDefinition, topic: string, runAs: Principal | undefined, at?: PartitionId): AmqpQueue {
+    this.#checkMemory(runAs);
+    const settings = mergeQueueSettings(undefined, queueSettingsOf(definition.args, topic), true);
+    if (!settings.ok) throw new AmqpError('PRECONDITION_FAILED', settings.fault.message);
+    const id = at === undefined ? this.#declare(definition, topic, runAs) : 0;
+    this.execute({ type: 'queue', definition, id, ...(at && { remote: { at, topic, ...(runAs && { runAs }) } }) });
     return this.queues.get(definition.name) as AmqpQueue;
   }
 
   /** The binding must be new. */
   bind(binding: Binding): void {
     this.#checkMemory(binding.runAs);
-    this.#propose({ type: 'bound', binding });
+    this.execute({ type: 'bound', binding });
   }
 
   assign(assignee: Assignee, runAs: Principal): void {
-    this.#propose({ type: 'assigned', ...assignee, runAs });
+    this.execute({ type: 'assigned', ...assignee, runAs });
   }
 
-  assignQueue({ handle }: AmqpQueue, runAs: Principal): void {
-    this.#host.declare(handle.ref, {}, { runAs });
+  assignQueue({ definition, handle, remote }: AmqpQueue, runAs: Principal): void {
+    if (handle !== null) this.#host.declare(handle.ref, {}, { runAs });
+    else this.execute({ type: 'queue', definition, id: 0, remote: { ...(remote as Placement), runAs } });
   }
 
   unbind(binding: Binding): void {
     if (!this.bindings.has(bindingId(binding))) return;
-    this.#propose({ type: 'unbound', binding });
+    this.execute({ type: 'unbound', binding });
     this.#autoDeleteSources([binding]);
   }
 
   deleteExchange({ definition, incoming }: Exchange): void {
     const removed = [...incoming];
-    this.#propose({ type: 'exchangeDeleted', name: definition.name });
+    this.execute({ type: 'exchangeDeleted', name: definition.name });
     this.#autoDeleteSources(removed);
   }
 
   deleteQueue(queue: AmqpQueue): void {
     const removed = [...queue.incoming];
-    this.#propose({ type: 'queueDeleted', name: queue.definition.name });
-    for (const consumer of queue.consumers) consumer.cancelled();
-    queue.expiry?.cancel();
-    this.#host.delete(queue.handle);
+    this.execute({ type: 'queueDeleted', name: queue.definition.name });
     this.#autoDeleteSources(removed);
   }
 
-  addConsumer(queue: AmqpQueue, consumer: QueueConsumer): void {
-    const { definition, handle } = queue;
+  /** Logs a change that has been checked, and creates or deletes the local queue that it concerns. */
+  execute(change: Change): void {
+    const deleted = change.type === 'queueDeleted' ? this.queues.get(change.name) : undefined;
+    if (change.type === 'queue' && change.remote?.at === this.#host.log) {
+      const id = this.#declare(change.definition, change.remote.topic, change.remote.runAs);
+      this.#owner.propose({ ...change, id });
+      this.touch(this.queuesById.get(id) as LocalQueue);
+    } else this.#owner.propose(change);
+    if (deleted === undefined || !isLocal(deleted)) return;
+    for (const consumer of deleted.consumers) consumer.cancelled();
+    deleted.expiry?.cancel();
+    this.#host.delete(deleted.handle);
+  }
+
+  #declare({ name, args }: QueueDefinition, topic: string, runAs: Principal | undefined): number {
+    const ref = { name: qualifiedName(this.name, name), extension: AMQP_EXTENSION, scope: this.name };
+    const handle = this.#host.declare(ref, queueSettingsOf(args, topic), { runAs, evenIfFull: true });
+    assert(handle.ok, 'the settings of a queue were not checked');
+    return handle.value.id;
+  }
+
+  addConsumer(queue: LocalQueue, consumer: QueueConsumer): void {
+    const { definition } = queue;
     queue.consumers.add(consumer);
     queue.expiry?.cancel();
-    if (definition.autoDelete && !definition.hadConsumer)
-      this.#propose({ type: 'queue', definition: { ...definition, hadConsumer: true }, id: handle.id });
+    if (!definition.autoDelete || definition.hadConsumer) return;
+    // The other coordinators need not know.
+    const change = { ...this.#recordOf(queue), definition: { ...definition, hadConsumer: true } };
+    this.#host.propose({ ...change, vhost: this.name });
   }
 
   /** Deletes an auto-delete queue that has lost its last consumer. */
-  deleteIfUnused(queue: AmqpQueue): void {
+  deleteIfUnused(queue: LocalQueue): void {
     if (queue.definition.hadConsumer && queue.consumers.size === 0 && this.queuesById.has(queue.handle.id))
-      this.deleteQueue(queue);
+      this.#owner.discard(queue);
   }
 
   /** Restarts the `x-expires` timer. */
-  touch(queue: AmqpQueue, remainingMs = queue.definition.args['x-expires']): void {
+  touch(queue: LocalQueue, remainingMs = queue.definition.args['x-expires']): void {
     queue.expiry?.cancel();
     if (remainingMs === undefined || queue.consumers.size > 0) return;
     const timer = this.#host.after(Math.min(TIMER_MS_MAX, remainingMs), () => {
       if (queue.expiry !== timer || queue.consumers.size > 0 || !this.queuesById.has(queue.handle.id)) return;
       if (remainingMs > TIMER_MS_MAX) this.touch(queue, remainingMs - TIMER_MS_MAX);
-      else this.deleteQueue(queue);
+      else this.#owner.discard(queue);
     });
     queue.expiry = timer;
   }
@@ -241,23 +318,19 @@ export class VirtualHost {
       const exchange = this.exchanges.get(source);
       if (!exchange?.definition.autoDelete || exchange.outgoing.size > 0) continue;
       for (const binding of exchange.incoming) removed.push(binding);
-      this.#propose({ type: 'exchangeDeleted', name: source });
+      this.execute({ type: 'exchangeDeleted', name: source });
     }
   }
 
   // ---- state log
 
-  #propose(change: Change): void {
-    this.#host.propose({ ...change, vhost: this.name });
-  }
-
   apply(change: Change): void {
     switch (change.type) {
       case 'exchange':
-        this.#addExchange(change.definition);
+        this.#addExchange({ ...change.definition });
         break;
       case 'queue':
-        this.#setQueue(change.definition, change.id);
+        this.#setQueue(change);
         break;
       case 'bound':
         this.#addBinding({ ...change.binding, args: new Uint8Array(change.binding.args) });
@@ -277,12 +350,15 @@ export class VirtualHost {
     }
   }
 
-  *snapshot(): Generator<TopologyRecord> {
-    const vhost = this.name;
+  *snapshot(): Generator<Change> {
     for (const [name, { definition }] of this.exchanges)
-      if (!PREDECLARED.has(name)) yield { type: 'exchange', vhost, definition };
-    for (const [id, { definition }] of this.queuesById) yield { type: 'queue', vhost, definition, id };
-    for (const binding of this.bindings.values()) yield { type: 'bound', vhost, binding };
+      if (!PREDECLARED.has(name)) yield { type: 'exchange', definition };
+    for (const queue of this.queues.values()) yield this.#recordOf(queue);
+    for (const binding of this.bindings.values()) yield { type: 'bound', binding };
+  }
+
+  #recordOf({ definition, handle, remote }: AmqpQueue): Change & { type: 'queue' } {
+    return { type: 'queue', definition, id: handle?.id ?? 0, ...(remote && { remote }) };
   }
 
   #addExchange(definition: ExchangeDefinition): void {
@@ -309,25 +385,32 @@ export class VirtualHost {
     this.#host.charge(-DEFINITION_BYTES, definition.runAs?.user);
   }
 
-  #setQueue(definition: QueueDefinition, id: number): void {
+  #setQueue({ definition, id, remote }: Change & { type: 'queue' }): void {
     const { name, owner, args } = definition;
+    const at = remote?.at ?? this.primary;
+    const handle = at === this.#host.log ? (this.#host.queue(id) as QueueHandle) : null;
+    if (handle?.runAs !== undefined) this.declarers.set(handle.runAs.user, handle.runAs);
     const existing = this.queues.get(name);
     if (existing !== undefined) {
-      existing.definition = definition;
+      existing.definition = { ...existing.definition, ...definition };
+      existing.remote = remote;
       return;
     }
-    const handle = this.#host.queue(id) as QueueHandle;
     const queue: AmqpQueue = {
       definition,
+      remote,
       handle,
       isStream: args['x-queue-type'] === 'stream',
-      chargedTo: handle.runAs?.user,
+      chargedTo: (handle ?? remote)?.runAs?.user,
       incoming: new Set(),
       consumers: new Set(),
       expiry: null,
+      abandoned: false,
+      arrivals: 0,
     };
     this.queues.set(name, queue);
-    this.queuesById.set(id, queue);
+    if (isLocal(queue)) this.queuesById.set(id, queue);
+    this.#resize(queue, 1);
     if (owner !== null) this.owned.set(owner, (this.owned.get(owner) ?? new Set<AmqpQueue>()).add(queue));
     this.#host.charge(DEFINITION_BYTES, queue.chargedTo);
   }
@@ -336,10 +419,16 @@ export class VirtualHost {
     const { name, owner } = queue.definition;
     for (const binding of queue.incoming) this.#removeBinding(binding);
     this.queues.delete(name);
-    this.queuesById.delete(queue.handle.id);
+    if (isLocal(queue)) this.queuesById.delete(queue.handle.id);
+    this.#resize(queue, -1);
     if (owner !== null && this.owned.get(owner)?.delete(queue) && this.owned.get(owner)?.size === 0)
       this.owned.delete(owner);
     this.#host.charge(-DEFINITION_BYTES, queue.chargedTo);
+  }
+
+  #resize({ remote }: AmqpQueue, by: number): void {
+    const at = remote?.at ?? this.primary;
+    this.sizes.set(at, (this.sizes.get(at) ?? 0) + by);
   }
 
   #addBinding(binding: Binding): void {

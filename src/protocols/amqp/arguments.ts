@@ -99,6 +99,8 @@ export function queueArguments(args: Uint8Array, subject: string): QueueArgument
   return { ...parsed, 'x-queue-type': type };
 }
 
+export const rejectsPublishes = (args: QueueArguments): boolean => (args['x-overflow'] ?? 'drop-head') !== 'drop-head';
+
 /** @param topic the topic of the queue's virtual host. */
 export function queueSettingsOf(args: QueueArguments, topic: string): Partial<QueueSettings> {
   const returnsMax = args['x-delivery-limit'] ?? (args['x-queue-type'] === 'quorum' ? QUORUM_RETURNS_MAX : -1);

@@ -14,6 +14,7 @@ import {
   tableField,
   textField,
 } from './table.ts';
+import { shortText } from './wire.ts';
 
 export interface Death {
   readonly queue: string;
@@ -34,6 +35,12 @@ const REMOVED: ReadonlySet<string> = new Set([
   HEADER.skipQueue,
   PROPERTY.expiresAt,
 ]);
+
+/** Whether a dead letter must not enter the queue again. */
+export function skipsQueue(headers: readonly RecordHeader[], queue: string): boolean {
+  for (const { key, value } of headers) if (key === HEADER.skipQueue && shortText(value) === queue) return true;
+  return false;
+}
 
 export function recordDeath(headers: readonly RecordHeader[], death: Death): RecordHeader[] {
   const table = tableOf(headers);

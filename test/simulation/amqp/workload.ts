@@ -1,4 +1,4 @@
-/** The AMQP workload: confirms, acks, transactions, dead letters, bindings and exclusive use. */
+/** The AMQP workload: confirms, acks, transactions, dead letters, bindings, exclusive use and spreading. */
 import { AmqpConnection } from '../../../actors/amqp/connection.ts';
 import { amqpOptionsOf } from '../../../src/settings/amqp.ts';
 import type { ClusterWorkload } from '../cluster/workload.ts';
@@ -6,6 +6,7 @@ import { bindings } from './bindings.ts';
 import { AMQP_PORT } from './client.ts';
 import { exclusiveConsumers, exclusiveQueues } from './exclusive.ts';
 import { jobs } from './jobs.ts';
+import { rebinding, relay, sharedPrefetch, widening } from './spread.ts';
 
 export const amqp: ClusterWorkload = {
   name: 'amqp',
@@ -24,9 +25,11 @@ export const amqp: ClusterWorkload = {
   crashPoints: {
     moveFinished: 0.02,
     window: 0.003,
-    'amqp.bound': 0.05,
-    'amqp.unbound': 0.05,
-    'amqp.queueDeleted': 0.1,
+    'amqp.bound': 0.005,
+    'amqp.unbound': 0.005,
+    'amqp.copied': 0.002,
+    'amqp.widened': 0.3,
+    'amqp.queueDeleted': 0.03,
   },
   marks: [
     'amqp: confirmed message',
@@ -38,10 +41,18 @@ export const amqp: ClusterWorkload = {
     'amqp: message around a binding',
     'amqp: exclusive delivery',
     'amqp: exclusive queue',
+    'amqp: message during a binding change',
+    'amqp: relay message',
+    'amqp: limited message',
+    'amqp: delivery under a shared limit',
   ],
   *start(run) {
     return {
+      operator: yield* widening(run),
       jobs: yield* jobs(run),
+      rebinding: yield* rebinding(run),
+      relay: yield* relay(run),
+      'shared prefetch': yield* sharedPrefetch(run),
       bindings: bindings(run),
       'exclusive consumers': exclusiveConsumers(run),
       'exclusive queues': exclusiveQueues(run),

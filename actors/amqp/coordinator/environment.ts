@@ -1,0 +1,12 @@
+/** What the parts of the AMQP extension share. */
+import type { Security } from '../../../src/model/access.ts';
+import type { ShardMetadata } from '../../../src/model/metadata/shared-metadata.ts';
+import type { ExtensionHost } from '../../queue-coordinator/extension.ts';
+import type { Sources } from './sources.ts';
+
+export interface Environment {
+  readonly host: ExtensionHost;
+  readonly metadata: ShardMetadata;
+  readonly sources: Sources;
+  readonly security: Security;
+}

@@ -1,0 +1,44 @@
+/** Chooses the coordinators of a virtual host, and the one that holds a new queue. */
+import { id, type PartitionId } from '../../../src/model/ids.ts';
+import { FIRST_QUEUE_PARTITION, QUEUE_PARTITIONS } from '../../../src/model/queue.ts';
+import { rejectsPublishes } from '../../../src/protocols/amqp/arguments.ts';
+import { REPLY_TO } from '../contract.ts';
+import type { Environment } from './environment.ts';
+import type { QueueDefinition } from './virtual-host.ts';
+
+/** Returns the coordinators to add so that there are `count`, each where the fewest share its shard and node. */
+export function furtherCoordinators(
+  { host, metadata }: Environment,
+  present: readonly PartitionId[],
+  count: number,
+): PartitionId[] {
+  const chosen = [...present];
+  const { shards } = host.context;
+  const crowding = (log: PartitionId): number => {
+    const onNode = chosen.filter((other) => metadata.leaderOf(other) === metadata.leaderOf(log));
+    return QUEUE_PARTITIONS * onNode.filter((other) => other % shards === log % shards).length + onNode.length;
+  };
+  const free = Array.from({ length: QUEUE_PARTITIONS }, (_, index): PartitionId => {
+    return id(FIRST_QUEUE_PARTITION + ((host.log + index) % QUEUE_PARTITIONS));
+  }).filter((log) => !present.includes(log));
+  while (chosen.length < count && free.length > 0)
+    chosen.push(free.sort((a, b) => crowding(a) - crowding(b)).shift() as PartitionId);
+  return chosen.slice(present.length);
+}
+
+/**
+ * Returns the secondary with the fewest queues, or undefined for the primary. A queue that refuses messages stays with
+ * the primary, whose routing decides the confirm. So does one for direct reply-to, which a consumer creates in passing.
+ * @param sizes the number of queues of each coordinator.
+ */
+export function placeQueue(
+  { name, args }: QueueDefinition,
+  primary: PartitionId,
+  secondaries: readonly PartitionId[],
+  sizes: ReadonlyMap<PartitionId, number>,
+): PartitionId | undefined {
+  if (rejectsPublishes(args) || name.startsWith(REPLY_TO)) return undefined;
+  const sizeOf = (log: PartitionId): number => sizes.get(log) ?? 0;
+  const least = secondaries.reduce((best, log) => (sizeOf(log) < sizeOf(best) ? log : best), primary);
+  return least === primary ? undefined : least;
+}

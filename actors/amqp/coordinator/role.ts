@@ -1,0 +1,101 @@
+/** What the primary and the secondaries of a virtual host have in common. sync.ts explains how they work together. */
+import { partitionOfShard } from '../../../src/delivery/order.ts';
+import type { Principal } from '../../../src/model/access.ts';
+import { type Fault, fault } from '../../../src/model/faults.ts';
+import type { PartitionIndex, TopicId } from '../../../src/model/ids.ts';
+import type { StoredMessage } from '../../../src/model/message.ts';
+import type { Topic } from '../../../src/model/topic.ts';
+import type { Environment } from './environment.ts';
+import type { Source } from './sources.ts';
+import { NO_PRESSURE, type Pressure } from './sync.ts';
+import { type AmqpQueue, type Change, type LocalQueue, type TopologyOwner, VirtualHost } from './virtual-host.ts';
+
+export type Done = (failure: Fault | null) => void;
+
+/** Limits the requests that wait for another coordinator. */
+const WAITING_MAX = 50_000;
+
+export abstract class Role<Entry = unknown> implements TopologyOwner {
+  readonly environment: Environment;
+  readonly vhost: VirtualHost;
+  /** That of the other coordinators. */
+  protected pressure = NO_PRESSURE;
+  readonly #waiting = new Set<{ isMet(): boolean; then: Done }>();
+  #partition: { readonly topic: Topic; readonly version: number; readonly index: PartitionIndex } | undefined;
+
+  constructor(environment: Environment, name: string) {
+    this.environment = environment;
+    this.vhost = new VirtualHost(environment, name, this);
+  }
+
+  abstract apply(record: Entry): void;
+  abstract snapshot(): Iterable<Entry>;
+  /** Called after the replay, after routing, and when a topic has changed. */
+  abstract advance(): void;
+  abstract propose(change: Change): void;
+  abstract discard(queue: LocalQueue): void;
+  /** Calls back once all changes so far are committed, and in effect at every coordinator. */
+  abstract whenSettled(then: Done): void;
+  /** The outcome for a record that has reached a queue of another coordinator. */
+  abstract routedElsewhere(queue: AmqpQueue, message: StoredMessage): 'accepted' | 'rejected';
+  /** Whether every coordinator of the virtual host follows the topic. */
+  abstract isAgreed(topic: TopicId): boolean;
+
+  get full(): boolean {
+    return this.environment.host.full || this.pressure.full;
+  }
+
+  isBlocked(principal: Principal): boolean {
+    return (
+      this.full || this.pressure.users.includes(principal.user) || this.environment.host.checkShare(principal) !== null
+    );
+  }
+
+  /** Whether messages can be stored in all topics of the virtual host. */
+  get ready(): boolean {
+    const { sources } = this.environment;
+    const { name } = this.vhost;
+    if (!sources.isReady(name)) return false;
+    for (const { vhost, topic } of sources.current) if (vhost === name && !this.isAgreed(topic)) return false;
+    return true;
+  }
+
+  whenReady(then: Done): void {
+    if (this.ready) then(null);
+    else
+      this.environment.sources.whenReady(this.vhost.name, (failure) => {
+        if (failure !== null) return then(failure);
+        this.advance();
+        this.until(() => this.ready, then);
+      });
+  }
+
+  /** The partition for this coordinator's publishers. In a mapped topic, the routing key chooses it. */
+  partitionIn(source: Source): PartitionIndex | undefined {
+    const { host, metadata } = this.environment;
+    const topic = source.exchange === null ? host.topics.get(source.topic) : undefined;
+    if (topic === undefined) return undefined;
+    const { version } = metadata.cluster.info;
+    if (this.#partition?.topic !== topic || this.#partition.version !== version)
+      this.#partition = { topic, version, index: partitionOfShard(topic, metadata, host.context) };
+    return this.#partition.index;
+  }
+
+  protected get ownPressure(): Pressure {
+    const { host } = this.environment;
+    if (!host.full && this.vhost.declarers.size === 0) return NO_PRESSURE;
+    const exceeding = [...this.vhost.declarers.values()].filter((user) => host.checkShare(user) !== null);
+    return { full: host.full, users: exceeding.map(({ user }) => user) };
+  }
+
+  /** Calls back once the condition holds. {@link Role.checkWaiting} tests it again. */
+  protected until(isMet: () => boolean, then: Done): void {
+    if (isMet()) then(null);
+    else if (this.#waiting.size < WAITING_MAX) this.#waiting.add({ isMet, then });
+    else then(fault('OVERLOADED', `too many requests wait for a coordinator of vhost '${this.vhost.name}'`));
+  }
+
+  protected checkWaiting(): void {
+    for (const waiter of this.#waiting) if (waiter.isMet() && this.#waiting.delete(waiter)) waiter.then(null);
+  }
+}

@@ -1,0 +1,220 @@
+/** A coordinator that holds some queues of a virtual host. It copies the topology, and routes behind the primary. */
+import { failed, ok, type Result } from '../../../src/model/faults.ts';
+import type { PartitionId, TopicId } from '../../../src/model/ids.ts';
+import type { StoredMessage } from '../../../src/model/message.ts';
+import { rejectsPublishes } from '../../../src/protocols/amqp/arguments.ts';
+import { type Done, Role } from './role.ts';
+import {
+  askPeer,
+  type Cut,
+  epochOf,
+  type InspectCommand,
+  isBelow,
+  NO_COUNTS,
+  offsetIn,
+  type QueueCounts,
+  RETRY_MS,
+  type RecordPosition,
+  type Step,
+  type SyncCommand,
+  type Synced,
+} from './sync.ts';
+import { type AmqpQueue, type Change, countsOf, isLocal, type LocalQueue } from './virtual-host.ts';
+
+/** Part of the storage format. `copied` has the version of the last step that the copy includes. */
+export type SecondaryRecord = Change | { readonly type: 'copied'; readonly version: number };
+
+const NO_LIMIT = Number.POSITIVE_INFINITY;
+
+export class Secondary extends Role<SecondaryRecord> {
+  #version = 0;
+  /** The latest sync, its steps that are still to be applied, and its answer if that is still owed. */
+  #sync: SyncCommand | null = null;
+  #steps: Step[] = [];
+  #respond: ((answer: Result<Synced>) => void) | null = null;
+  #rejected: ReadonlySet<string> | null = null;
+  /** The state that the latest answer has reported as committed. */
+  #reported = '';
+  #isCaughtUp = false;
+  #isStartingToFollow = false;
+  #limited: readonly PartitionId[] = [];
+  readonly #abandoned = new Set<AmqpQueue>();
+
+  apply(record: SecondaryRecord): void {
+    if (record.type === 'copied') this.#version = record.version;
+    else this.vhost.apply(record);
+  }
+
+  *snapshot(): Generator<SecondaryRecord> {
+    yield* this.vhost.snapshot();
+    yield { type: 'copied', version: this.#version };
+  }
+
+  propose(record: SecondaryRecord): void {
+    this.environment.host.propose({ ...record, vhost: this.vhost.name });
+  }
+
+  // ---- following the primary
+
+  sync(command: SyncCommand, respond: (answer: Result<Synced>) => void): void {
+    const { name, primary } = this.vhost;
+    if (command.epoch < Math.max(this.#sync?.epoch ?? 0, epochOf(this.environment, primary))) {
+      respond(failed('NOT_LEADER', `vhost '${name}' has a newer primary`));
+      return;
+    }
+    if (this.#sync === null || command.after > this.#version)
+      this.propose({ type: 'copied', version: Math.max(this.#version, command.after) });
+    this.#sync = command;
+    this.#steps = command.steps.filter(({ version }) => version > this.#version);
+    this.#respond = respond;
+    this.#rejected = null;
+    this.pressure = command.pressure;
+    this.#follow();
+    this.advance();
+  }
+
+  /** Applies the steps that routing has reached, and lets it go on to the next one. */
+  advance(): void {
+    const { host } = this.environment;
+    const sync = this.#sync;
+    if (sync === null) {
+      this.#limit(this.environment.sources.followed(this.vhost.name).map((topic) => [topic, []]));
+      return;
+    }
+    const waiting = this.#steps.findIndex(({ cut }) => !this.#hasReached(cut));
+    const due = this.#steps.splice(0, waiting < 0 ? this.#steps.length : waiting);
+    for (const { change, only } of due) if (only?.includes(host.log) ?? true) this.vhost.execute(change);
+    if (due.length > 0) this.propose({ type: 'copied', version: (due.at(-1) as Step).version });
+    const [next] = this.#steps;
+    this.#limit(next === undefined ? (sync.stalled ? [] : sync.upTo) : this.#cutOf(next));
+    const isComplete = next === undefined && this.#hasReached(sync.upTo);
+    if (!isComplete && host.stalled) this.#purgeDeleted();
+    if (isComplete || host.stalled) this.#answer(!isComplete);
+    this.checkWaiting();
+  }
+
+  /** A topic that the primary began to follow after the step waits for the step. */
+  #cutOf({ cut }: Step): Cut {
+    return (this.#sync as SyncCommand).upTo.map(([topic]) => cut.find(([id]) => id === topic) ?? [topic, []]);
+  }
+
+  /** `upTo` is lower than an earlier cut if a topic without fsync has lost records. */
+  #hasReached(cut: Cut): boolean {
+    const { host, sources } = this.environment;
+    const { upTo } = this.#sync as SyncCommand;
+    return cut.every(([topic, offsets]) => {
+      const logs = sources.tagOf(topic) === undefined ? undefined : host.topics.get(topic)?.partitions;
+      return (
+        logs === undefined ||
+        offsets.every(
+          (offset, index) =>
+            (host.routedTo(logs[index] as PartitionId) ?? 0) >= Math.min(offset, offsetIn(upTo, topic, index) ?? 0),
+        )
+      );
+    });
+  }
+
+  /** Stops routing at the cut. A partition that is missing from a topic's offsets is not routed at all. */
+  #limit(cut: Cut): void {
+    const { host } = this.environment;
+    const limited: PartitionId[] = [];
+    for (const [topic, offsets] of cut)
+      for (const [index, log] of host.topics.get(topic)?.partitions.entries() ?? []) {
+        host.limit(log, offsets[index] ?? 0);
+        limited.push(log);
+      }
+    for (const log of this.#limited) if (!limited.includes(log)) host.limit(log, NO_LIMIT);
+    this.#limited = limited;
+  }
+
+  /** The deletion of a queue must free its memory, although routing needs that memory to reach the step. */
+  #purgeDeleted(): void {
+    for (const { change } of this.#steps)
+      if (change.type === 'queueDeleted') this.vhost.queues.get(change.name)?.handle?.purge();
+  }
+
+  #answer(stalled: boolean): void {
+    const { host, sources } = this.environment;
+    const respond = this.#respond;
+    if (respond === null) return;
+    this.#respond = null;
+    this.#isCaughtUp = true;
+    const follows = sources.followed(this.vhost.name);
+    const answer = ok({ version: this.#version, stalled, follows, pressure: this.ownPressure });
+    const state = `${this.#version} ${follows}`;
+    if (state === this.#reported) respond(answer);
+    else
+      host.whenCommitted(() => {
+        this.#reported = state;
+        respond(answer);
+      });
+  }
+
+  #follow(): void {
+    const { sources } = this.environment;
+    if (this.#isStartingToFollow || sources.isReady(this.vhost.name)) return;
+    this.#isStartingToFollow = true;
+    sources.whenReady(this.vhost.name, () => {
+      this.#isStartingToFollow = false;
+      this.advance();
+    });
+  }
+
+  isAgreed(topic: TopicId): boolean {
+    return this.#isCaughtUp && (this.#sync as SyncCommand).agreed.includes(topic);
+  }
+
+  /** A record counts as rejected if the primary cannot tell any more, or not yet. Its publisher then sends it again. */
+  routedElsewhere({ definition }: AmqpQueue, { topic, partition, offset }: StoredMessage): 'accepted' | 'rejected' {
+    const sync = this.#sync;
+    if (!rejectsPublishes(definition.args)) return 'accepted';
+    const position: RecordPosition = [topic, partition, offset];
+    const isKnown = sync?.rejectedFrom && !isBelow(position, sync.rejectedFrom) && isBelow(position, sync.upTo);
+    if (!isKnown) return 'rejected';
+    this.#rejected ??= new Set(sync.rejected.map(String));
+    return this.#rejected.has(String(position)) ? 'rejected' : 'accepted';
+  }
+
+  // ---- queues
+
+  inspect({ queues, action }: InspectCommand, respond: (answer: Result<QueueCounts[]>) => void): void {
+    if (!this.#isCaughtUp) {
+      respond(failed('UNAVAILABLE', `a coordinator of vhost '${this.vhost.name}' is starting`));
+      return;
+    }
+    const counts = queues.map((name) => {
+      const queue = this.vhost.queues.get(name);
+      if (queue === undefined || !isLocal(queue)) return NO_COUNTS;
+      if (action === 'touch') this.vhost.touch(queue);
+      return action === 'purge' ? { ...countsOf(queue), ready: queue.handle.purge() } : countsOf(queue);
+    });
+    if (action === 'purge') this.environment.host.whenCommitted(() => respond(ok(counts)));
+    else respond(ok(counts));
+  }
+
+  /** Only the primary can delete a queue. Until it has, the queue accepts no consumers. */
+  discard(queue: LocalQueue): void {
+    if (queue.abandoned) return;
+    queue.abandoned = true;
+    this.#abandoned.add(queue);
+    this.#requestDeletion(queue);
+  }
+
+  whenSettled(then: Done): void {
+    const abandoned = [...this.#abandoned];
+    this.environment.host.whenCommitted(() =>
+      this.until(() => !abandoned.some((queue) => this.#abandoned.has(queue)), then),
+    );
+  }
+
+  #requestDeletion(queue: AmqpQueue): void {
+    const { name: vhost, primary, queues } = this.vhost;
+    const { name } = queue.definition;
+    askPeer(this.environment, primary, { op: 'abandon', vhost, queue: name }, (answer) => {
+      if (!answer.ok && queues.get(name) === queue)
+        return void this.environment.host.after(RETRY_MS, () => this.#requestDeletion(queue));
+      this.#abandoned.delete(queue);
+      this.checkWaiting();
+    });
+  }
+}

@@ -1,0 +1,132 @@
+/**
+ * The messages between the coordinators of a virtual host.
+ *
+ * The primary owns the topology and routes each record first. A secondary holds some of the queues and a copy of the
+ * topology, and routes the same records, but never past the primary. Each change of the topology names the offsets at
+ * which the primary made it. All coordinators therefore route a record through the same bindings, and agree on whether
+ * it goes to an alternate exchange or is returned.
+ */
+import { ok, type Result } from '../../../src/model/faults.ts';
+import type { PartitionId, TopicId } from '../../../src/model/ids.ts';
+import { leaderAddress } from '../../messaging/leaders.ts';
+import {
+  type QueueCoordinatorRequest,
+  type QueueCoordinatorResponse,
+  queueCoordinatorAddress,
+} from '../../queue-coordinator/contract.ts';
+import { AMQP_EXTENSION } from '../contract.ts';
+import type { Environment } from './environment.ts';
+import type { Change } from './virtual-host.ts';
+
+/** The next offset to route in each partition of each topic. */
+export type Cut = readonly (readonly [TopicId, offsets: readonly number[]])[];
+
+export type RecordPosition = readonly [TopicId, partition: number, offset: number];
+
+export interface Step {
+  readonly version: number;
+  readonly cut: Cut;
+  readonly change: Change;
+  /** Set if the step is part of the first copy for these new secondaries. */
+  readonly only?: readonly PartitionId[];
+}
+
+/** Whose publishers must wait, because a coordinator is short of queue memory. */
+export interface Pressure {
+  readonly full: boolean;
+  readonly users: readonly string[];
+}
+
+/** Primary to secondary → {@link Synced}, once the steps are committed and the records are routed. */
+export interface SyncCommand {
+  readonly op: 'sync';
+  readonly vhost: string;
+  /** The leader epoch of the primary's state log. */
+  readonly epoch: number;
+  /** The secondary has every step up to this version, or needs none of them. */
+  readonly after: number;
+  readonly steps: readonly Step[];
+  readonly upTo: Cut;
+  /** The primary has stopped routing because its memory is full, so the secondary need not stop at `upTo`. */
+  readonly stalled: boolean;
+  /** The records from `rejectedFrom` to `upTo` that a queue of the primary has refused. Null if they are unknown. */
+  readonly rejected: readonly RecordPosition[];
+  readonly rejectedFrom: Cut | null;
+  /** The topics that all coordinators follow. Messages may be stored only in these. */
+  readonly agreed: readonly TopicId[];
+  readonly pressure: Pressure;
+}
+
+export interface Synced {
+  readonly version: number;
+  /** The secondary has stopped short of the command's steps or offsets, because its memory is full. */
+  readonly stalled: boolean;
+  readonly follows: readonly TopicId[];
+  readonly pressure: Pressure;
+}
+
+/** `touch` restarts the `x-expires` timer. With `purge`, `ready` is the number of dropped messages. */
+export type QueueAction = 'count' | 'touch' | 'purge';
+
+/** Primary to secondary → {@link QueueCounts} for each queue. */
+export interface InspectCommand {
+  readonly op: 'inspect';
+  readonly vhost: string;
+  readonly queues: readonly string[];
+  readonly action: QueueAction;
+}
+
+export interface QueueCounts {
+  readonly ready: number;
+  readonly unacked: number;
+  readonly consumers: number;
+  /** The queue has expired or lost its last consumer, and waits for the primary to delete it. */
+  readonly abandoned: boolean;
+}
+
+/** Secondary to primary: delete this queue if it is abandoned. */
+export interface AbandonCommand {
+  readonly op: 'abandon';
+  readonly vhost: string;
+  readonly queue: string;
+}
+
+export type PeerCommand = SyncCommand | InspectCommand | AbandonCommand;
+
+export const NO_PRESSURE: Pressure = { full: false, users: [] };
+export const NO_COUNTS: QueueCounts = { ready: 0, unacked: 0, consumers: 0, abandoned: false };
+export const RETRY_MS = 100;
+const TIMEOUT_MS = 10_000;
+
+/** Undefined if the cut does not cover the partition. */
+export const offsetIn = (cut: Cut, topic: TopicId, partition: number): number | undefined =>
+  cut.find(([id]) => id === topic)?.[1][partition];
+
+export const isBelow = ([topic, partition, offset]: RecordPosition, cut: Cut): boolean =>
+  offset < (offsetIn(cut, topic, partition) ?? 0);
+
+export const epochOf = ({ metadata }: Environment, log: PartitionId): number =>
+  metadata.cluster.placementOf(log)?.epoch ?? 0;
+
+export function askPeer<Answer>(
+  { host, metadata }: Environment,
+  log: PartitionId,
+  command: PeerCommand,
+  then: (answer: Result<Answer>) => void,
+): void {
+  host.tracker.ask<QueueCoordinatorRequest, QueueCoordinatorResponse>(
+    leaderAddress(metadata, log, queueCoordinatorAddress),
+    (request) => ({
+      type: 'queueRequest',
+      request,
+      ask: { call: 'queueCommand', extension: AMQP_EXTENSION, scope: command.vhost, command },
+    }),
+    (response) =>
+      then(
+        response.type === 'refused'
+          ? { ok: false, fault: response.fault }
+          : ok((response.reply as { result: Answer }).result),
+      ),
+    host.context.monotonic() + TIMEOUT_MS,
+  );
+}

@@ -1,0 +1,78 @@
+/** A connection's links to the coordinators of its virtual host. Those to secondaries are opened on first use. */
+import type { Address } from '../../runtime/actor.ts';
+import type { PartitionId } from '../../src/model/ids.ts';
+import { coordinatorOfScope } from '../../src/model/queue.ts';
+import { metadataOf } from '../messaging/leaders.ts';
+import { gather } from '../requests/request-context.ts';
+import type { Answer, DeliveryOrigin, SessionCommand } from './contract.ts';
+import { CoordinatorLink, type LinkOwner } from './coordinator-link.ts';
+
+export class Coordinators {
+  readonly primary: CoordinatorLink;
+  readonly links: CoordinatorLink[];
+  readonly #owner: LinkOwner;
+  readonly #vhost: string;
+
+  constructor(owner: LinkOwner, vhost: string) {
+    this.#owner = owner;
+    this.#vhost = vhost;
+    this.primary = new CoordinatorLink(owner, vhost, coordinatorOfScope(vhost));
+    this.links = [this.primary];
+  }
+
+  get isSpread(): boolean {
+    return this.links.length > 1 || this.primary.secondaries.length > 0;
+  }
+
+  linkTo(log: PartitionId): CoordinatorLink {
+    for (const link of this.links) if (link.log === log) return link;
+    const link = new CoordinatorLink(this.#owner, this.#vhost, log);
+    this.links.push(link);
+    return link;
+  }
+
+  linkOf({ log }: DeliveryOrigin): CoordinatorLink {
+    return log === undefined ? this.primary : this.linkTo(log);
+  }
+
+  /** Any coordinator can store messages. One on the connection's shard, or else on its node, is the cheapest. */
+  nearest(): CoordinatorLink {
+    if (!this.isSpread) return this.primary;
+    const { context, services } = this.#owner.link;
+    const metadata = metadataOf(context, services);
+    const all = [this.primary.log, ...this.primary.secondaries];
+    const onNode = all.filter((log) => metadata.leaderOf(log) === context.node);
+    const onShard = onNode.filter((log) => log % context.shards === context.shard);
+    const candidates = [onShard, onNode, all].find(({ length }) => length > 0) as PartitionId[];
+    return this.linkTo(candidates[Math.floor(context.random.next() * candidates.length)] as PartitionId);
+  }
+
+  /**
+   * Sends a command to some coordinators, once the others have the earlier settlements too. Yields the first error, or
+   * else the first answer.
+   */
+  call(to: readonly CoordinatorLink[], command: SessionCommand, done: (answer: Answer) => void): void {
+    const answered = gather<Answer>(to.length, (answers) =>
+      done(answers.find(({ error }) => error) ?? answers[0] ?? {}),
+    );
+    const others = this.links.filter((link) => to.length > 1 || link !== to[0]);
+    const reported = gather<void>(others.length, () => {
+      for (const [index, link] of to.entries()) link.call(command, (answer) => answered(index, answer));
+    });
+    for (const [index, link] of others.entries()) link.whenReported(() => reported(index));
+  }
+
+  /** The primary is last, because it deletes the exclusive queues. */
+  detach(done: () => void): void {
+    const [, ...secondaries] = this.links;
+    this.call(secondaries, { op: 'detach' }, () => this.primary.call({ op: 'detach' }, done));
+  }
+
+  report(): void {
+    for (const link of this.links) link.report();
+  }
+
+  down(address: Address): void {
+    for (const link of this.links) link.down(address);
+  }
+}
