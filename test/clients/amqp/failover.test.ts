@@ -12,7 +12,7 @@ test.serial(
   'durable definitions and confirmed messages survive a snapshot and a kill; transient queues do not',
   async (t) => {
     const port = await freePorts();
-    const node = await TestNode.start({ shards: 1, flags: ['--amqp-port', String(port)] });
+    const node = await TestNode.start({ shards: 2, flags: ['--amqp-port', String(port)] });
     t.teardown(() => node.dispose());
     const { channel } = await open(t, port);
     const exchange = await newExchange(channel, 'topic');

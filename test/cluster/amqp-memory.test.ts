@@ -1,0 +1,54 @@
+/** A queue that fills the memory of one node holds back the publishers of all nodes, and can still be emptied. */
+import test from 'ava';
+import { CoordinatorStateBudget } from '../../src/model/coordinator-state-budget.ts';
+import { SimulatedCluster, type Task } from '../../src/testing/simulation/cluster.ts';
+import { Channel, lengthOf } from '../simulation/amqp/client.ts';
+import { amqp } from '../simulation/amqp/workload.ts';
+import { Run } from '../simulation/cluster/run.ts';
+
+const BUDGET_BYTES = 100_000;
+const BURST = 200;
+const REMEDIES = ['queue.purge', 'queue.purge', 'queue.delete', 'queue.delete'] as const;
+
+test('a full coordinator blocks publishers until its queue is purged or deleted', (t) => {
+  const { settings = {}, listeners = [] } = amqp;
+  const cluster = new SimulatedCluster({
+    seed: 1,
+    settings,
+    listeners,
+    adjustInit: (init) => ({ ...init, queueBudget: new CoordinatorStateBudget(BUDGET_BYTES) }),
+  });
+  const run = new Run(cluster);
+
+  /** Returns once a burst stays unconfirmed. */
+  function* fill(queue: string): Task {
+    const publisher = yield* Channel.open(run, 'publisher', 'confirm.select');
+    for (let sent = 0; publisher.open; sent += BURST) {
+      t.true(sent < BUDGET_BYTES / 4, `${queue} takes messages without limit`);
+      for (let left = BURST; left > 0; left--) publisher.publish('', queue, 'job');
+      yield* publisher.confirms();
+    }
+  }
+
+  function* fillEachQueue(): Task {
+    while (cluster.problems.length > 0) yield* cluster.sleep(500);
+    const admin = yield* Channel.open(run, 'admin', 'confirm.select');
+    // Consecutive queues have different coordinators.
+    for (const queue of ['other', ...REMEDIES.keys()]) yield* admin.call('queue.declare', { queue: `${queue}` });
+    for (const [index, remedy] of REMEDIES.entries()) {
+      const queue = `${index}`;
+      yield* fill(queue);
+      const latecomer = yield* Channel.open(run, 'latecomer');
+      yield* latecomer.call('queue.declare', { queue: 'new' });
+      t.is(latecomer.error, 406);
+      t.true(Number(yield* lengthOf(admin, queue)) > BURST);
+      t.not(yield* admin.call(remedy, { queue }), null);
+      admin.publish('', 'other', 'after');
+      t.deepEqual(yield* admin.confirms(), ['after']);
+      t.is(yield* lengthOf(admin, 'other'), index + 1);
+    }
+  }
+
+  cluster.runUntil(cluster.spawn(fillEachQueue()), 240_000, 'the queues to fill and empty');
+  t.deepEqual(cluster.violations, []);
+});
