@@ -190,11 +190,13 @@ export class Producers {
   append(header: Uint8Array, at = 0): void {
     const producerId = readProducerId(header, at);
     if (producerId === NO_PRODUCER) return;
-    const batches = this.#producers.get(producerId) ?? [];
-    const batch = isControl(header, at) ? markerOf(header, at, batches.at(-1)) : batchOf(header, at);
+    const known = this.#producers.get(producerId);
+    const batch = isControl(header, at) ? markerOf(header, at, known?.at(-1)) : batchOf(header, at);
     this.#trackTransaction(producerId, batch, header, at);
-    if (producerId !== this.#newest) this.#setNewest(producerId, batches);
-    batches.push(batch);
+    known?.push(batch);
+    // A literal, because the first push to an empty array reserves room for 17 elements.
+    const batches = known ?? [batch];
+    if (known === undefined || producerId !== this.#newest) this.#setNewest(producerId, batches);
     this.#end = batch.nextOffset;
     this.#forgetBatches(batches);
     if (this.#producers.size > this.#producersMax) this.#forgetOldest();
