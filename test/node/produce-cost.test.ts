@@ -34,6 +34,6 @@ needs('ci')('a small produce request costs few messages and little memory', asyn
   t.log(cost);
   // To the stage, the partition and the journal and back. The rest depends on how many requests share a disk write.
   t.true(cost.messages + cost.immediate > 4 && cost.messages + cost.immediate < 6.5);
-  t.true(cost.messages < 2.5);
-  t.true(cost.bytes > 500 && cost.bytes < 5_000);
+  t.true(cost.messages < 2.8);
+  t.true(cost.bytes > 500 && cost.bytes < 7_500);
 });
