@@ -15,6 +15,7 @@ import { type CatalogPush, type CatalogResponse, catalogAddress } from './catalo
 import type { Continuation } from './messaging/continuation.ts';
 import type { MetadataRequest, MetadataResponse } from './metadata-cache/contract.ts';
 import { MetadataCopy } from './metadata-cache/copy.ts';
+import { FolderFormat, type IdentityFile } from './metadata-cache/folder-format.ts';
 import { SharedMetadataUpdater } from './metadata-cache/shared.ts';
 import { Subscribers } from './metadata-cache/subscribers.ts';
 import type { PartitionConfiguration } from './partition/contract.ts';
@@ -24,6 +25,7 @@ export interface MetadataCacheInit {
   readonly autoCreate: boolean;
   readonly metadata?: ShardMetadata;
   readonly cluster?: { readonly seeds: readonly string[] };
+  readonly raisedIdentity?: IdentityFile | undefined;
 }
 
 /**
@@ -63,6 +65,7 @@ class MetadataCache implements Actor<Inbox> {
   readonly #copy: MetadataCopy;
   readonly #shared: SharedMetadataUpdater;
   readonly #subscribers: Subscribers;
+  readonly #format: FolderFormat;
   #queued: Waiting<Exclude<MetadataRequest, { readonly type: 'subscribePartition' }>>[] = [];
   /** Lookups waiting for an auto-creation, by topic name. They share one catalog request. */
   readonly #creating = new Map<string, Waiting<Resolve>[]>();
@@ -81,6 +84,7 @@ class MetadataCache implements Actor<Inbox> {
     this.#shared = new SharedMetadataUpdater(context, this.#metadata, init.cluster?.seeds ?? []);
     this.#copy = new MetadataCopy(context.shard, context.shards);
     this.#subscribers = new Subscribers(context, (subscriber) => ({ type: 'wake', what: 'subscriber', subscriber }));
+    this.#format = new FolderFormat(context, init.raisedIdentity);
     this.#subscribe();
   }
 
@@ -289,6 +293,7 @@ class MetadataCache implements Actor<Inbox> {
     if (message.type === 'copy' && !message.last) return;
     for (const { topic, gone } of changes) {
       if (before) this.#configure(topic.partitions);
+      this.#format.note(topic);
       this.#subscribers.notify(
         topic.id,
         gone ? { type: 'topicGone', topic: topic.id, name: topic.name } : { type: 'topicChanged', topic },

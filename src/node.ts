@@ -9,7 +9,14 @@ import { mkdtemp, rm } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join, resolve } from 'node:path';
 import { nodeCounters } from '../actors/counters.ts';
-import { CLUSTER_FILE, type DataFolder, FolderError, openFolder, raiseFormat } from '../runtime/disk/data-directory.ts';
+import {
+  CLUSTER_FILE,
+  type DataFolder,
+  FolderError,
+  openFolder,
+  raisedIdentity,
+  raiseFormat,
+} from '../runtime/disk/data-directory.ts';
 import { probeDirect } from '../runtime/disk/direct-io.ts';
 import { WriteFence } from '../runtime/disk/write-fence.ts';
 import { PORTS_CAN_BE_SHARED } from '../runtime/net/listener.ts';
@@ -314,6 +321,7 @@ async function planOf(
     startedAt: id<Timestamp>(Date.now()),
     memoryEpoch: id<Epoch>(folder.opening),
     folder: folder.path,
+    raisedIdentity: raisedIdentity(folder),
     direct: refusal === null,
     listeners,
     arenaBytes,

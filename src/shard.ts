@@ -55,6 +55,8 @@ export interface ShardPlan {
   readonly memoryEpoch: Epoch;
   /** Absolute path of the data directory. */
   readonly folder: string;
+  /** Absent if the directory has the highest format. */
+  readonly raisedIdentity?: NodeInit['raisedIdentity'];
   readonly direct: boolean;
   /** Resolved by the main thread, because all shards listen on the same port. */
   readonly listeners: readonly ListenerStatus[];
@@ -105,6 +107,7 @@ export const compose: Compose = (init, { node, shard, shards, arenas, borrow }):
       presets: protocols.presets,
     },
     autoCreate: settings['topics.autoCreate'],
+    raisedIdentity: plan.raisedIdentity,
     initialRebalanceMs: settings['groups.initialRebalanceMs'],
     startedAt: plan.startedAt,
     memoryEpoch: plan.memoryEpoch,

@@ -16,7 +16,9 @@ import type { WriteFence } from './write-fence.ts';
 const crc32: typeof zlib.crc32 = zlib.crc32 ?? createRequire(import.meta.url)('@node-rs/crc32').crc32;
 
 /** Incremented when older versions can no longer read the directory. */
-export const FOLDER_FORMAT = 2;
+export const FOLDER_FORMAT = 3;
+/** Every start raises a folder to this format. It gets {@link FOLDER_FORMAT} only once its data needs that. */
+const STARTED_FORMAT = 2;
 /** A folder keeps this format until {@link raiseFormat} is called, which a node does before its shards start. */
 const INITIAL_FORMAT = 1;
 /** Present in the folder of a cluster node. */
@@ -197,7 +199,7 @@ function readIdentity(folder: string): FolderIdentity | null {
   if (typeof format === 'number' && format > FOLDER_FORMAT) throw newerFormat(folder, format);
   if (wrong !== null) throw new FolderError('UNREADABLE', `${path}: ${wrong}. Restore it from a backup.`);
   const valid =
-    (format === INITIAL_FORMAT || format === FOLDER_FORMAT) &&
+    (format === INITIAL_FORMAT || format === STARTED_FORMAT || format === FOLDER_FORMAT) &&
     typeof clusterId === 'string' &&
     clusterId !== '' &&
     Number.isSafeInteger(nodeId) &&
@@ -244,8 +246,14 @@ function createIdentity(
 
 /** Makes earlier releases refuse the folder. Call it before writing data that they would misread. */
 export function raiseFormat({ path, identity }: DataFolder): void {
-  if (identity.format < FOLDER_FORMAT)
-    replaceFileDurably(path, IDENTITY_FILE, checkedText({ ...identity, format: FOLDER_FORMAT }, crc32));
+  if (identity.format < STARTED_FORMAT)
+    replaceFileDurably(path, IDENTITY_FILE, checkedText({ ...identity, format: STARTED_FORMAT }, crc32));
+}
+
+/** The identity file in the highest format, for a shard to write. Undefined if the folder has that format. */
+export function raisedIdentity({ identity }: DataFolder): { path: string; text: string } | undefined {
+  if (identity.format === FOLDER_FORMAT) return undefined;
+  return { path: IDENTITY_FILE, text: checkedText({ ...identity, format: FOLDER_FORMAT }, crc32) };
 }
 
 export function replaceFileDurably(folder: string, name: string, content: string | Uint8Array): void {

@@ -1,5 +1,6 @@
 /** The MQTT topic in the folders of commit 75638888 has one partition. An operator can add more, and nothing is lost. */
-import { rmSync } from 'node:fs';
+import { globSync, readFileSync, rmSync } from 'node:fs';
+import { join } from 'node:path';
 import test, { type ExecutionContext } from 'ava';
 import { Wire } from '../support/mqtt-wire.ts';
 import { needs } from '../support/optional.ts';
@@ -39,7 +40,12 @@ async function widen(t: ExecutionContext, layout: Layout, shards: number): Promi
       expected.push(`home/relay=${expected.length}`);
     }
   };
+  const formats = (): number[] =>
+    globSync(['node.json', '*/node.json'], { cwd: folder }).map(
+      (path) => JSON.parse(readFileSync(join(folder, path), 'utf8')).format,
+    );
   await publishInTurn();
+  t.deepEqual(formats(), Array(ports.length).fill(2), 'the earlier release can still open the folders');
   await Promise.all([publishInTurn(), admin.alterTopic('mqtt', { partitions: ports.length * shards })]);
   await publishInTurn();
 
@@ -49,6 +55,7 @@ async function widen(t: ExecutionContext, layout: Layout, shards: number): Promi
   t.deepEqual(await reader.take(), ['home/hall=21']);
   const { partitions } = await admin.describeTopic('mqtt');
   t.true(partitions.every((partition) => 'end' in partition && partition.end > 0));
+  await until(() => formats().every((format) => format === 3));
 }
 
 test.serial('a standalone node with two shards', (t) => widen(t, 'standalone', 2));
