@@ -76,6 +76,9 @@ const NEVER = Number.POSITIVE_INFINITY;
 const READABLE: Inbox = { type: 'readable' };
 const TICK: Inbox = { type: 'tick' };
 
+const isSmall = (views: readonly Uint8Array[]): views is readonly [Uint8Array] =>
+  views.length === 1 && (views[0] as Uint8Array).length < BACKLOG_BYTES;
+
 export class PushConnection implements Actor<Inbox>, Writer {
   readonly context: Context;
   readonly socket: Socket;
@@ -84,6 +87,8 @@ export class PushConnection implements Actor<Inbox>, Writer {
   readonly #handler: PushHandler;
   readonly #reader: PushReader;
   readonly #writer = new ResponseWriter(this);
+  /** The turn's only output so far, if it is one small view. It bypasses the writer's queue. */
+  #lone: readonly [Uint8Array] | null = null;
   #requests: Requests | null = null;
   #publishes: PushPublishes | null = null;
   /** `ending`: writing the remaining output. `ended`: our side of the socket is closed. */
@@ -119,7 +124,7 @@ export class PushConnection implements Actor<Inbox>, Writer {
 
   /** Bytes that the operating system has not accepted yet. A handler stops pushing while this is high. */
   get unsentBytes(): number {
-    return this.#writer.bytes;
+    return this.#writer.bytes + (this.#lone?.[0].length ?? 0);
   }
 
   /** Ends the handshake timeout. The client must now send a frame every `idleMs`, which may be infinite. */
@@ -130,8 +135,14 @@ export class PushConnection implements Actor<Inbox>, Writer {
 
   /** Queues output for the end of the turn. `holds` are released once it is written. */
   send(views: readonly Uint8Array[], holds: readonly Lease[] = NO_HOLDS): void {
-    if (this.open && views.length > 0) this.#writer.send(views, holds);
-    else for (const hold of holds) hold.release();
+    if (!this.open || views.length === 0) for (const hold of holds) hold.release();
+    else if (this.unsentBytes === 0 && holds.length === 0 && isSmall(views) && this.socket.tryWrite !== undefined)
+      this.#lone = views;
+    else {
+      if (this.#lone !== null) this.#writer.send(this.#lone, NO_HOLDS);
+      this.#lone = null;
+      this.#writer.send(views, holds);
+    }
   }
 
   /** Stores messages through the shard's batcher. Those for one partition keep the order of the calls. */
@@ -163,7 +174,7 @@ export class PushConnection implements Actor<Inbox>, Writer {
       openedAt: this.openedAt,
       client: () => this.#handler.client,
       user: () => this.#handler.user,
-      unsentBytes: () => this.#writer.bytes,
+      unsentBytes: () => this.unsentBytes,
       mute: (ms) => this.mute(ms),
     });
     return this.#requests;
@@ -235,6 +246,8 @@ export class PushConnection implements Actor<Inbox>, Writer {
     const wasPaused = this.#handler.paused;
     this.#handler.afterTurn();
     if (wasPaused && !this.#handler.paused) this.context.network.deliver(READABLE);
+    if (this.#lone !== null) this.#writer.sendTransient(this.socket, this.#lone);
+    this.#lone = null;
     if (this.#writer.bytes > 0) this.#flush();
     if (this.open || !this.#finish(now)) this.#arm(now);
   }
