@@ -46,8 +46,9 @@ export interface Route {
   isBlocked: boolean;
 }
 
-/** Keeps a relay message within a ring record. */
+/** These keep a relay message within a ring record. A larger one needs arena memory, and all batches behind it would wait. */
 const ROWS_MAX = 512;
+const ID_CHARS_MAX = 8_192;
 /** Minimum interval between searches for overdue batches, each of which visits all of them. */
 const SWEEP_MS_MIN = 10;
 /** Deleted partitions of other shards stay in the route cache, so it is cleared at this size. */
@@ -195,10 +196,12 @@ export class Dispatcher {
     const now = this.#context.monotonic();
     const rows: RelayRow[] = [];
     let end = 0;
+    let idChars = 0;
     for (let index = from; index < route.queue.length && rows.length < ROWS_MAX; index++) {
       const { log, bytes, lease: own, acks, deadline, follows, transaction } = route.queue[index] as Append;
       const at = bytes.byteOffset - first.byteOffset;
-      if (index > from && (own === undefined || !lease?.sharesSlot?.(own) || at < end)) break;
+      idChars += transaction?.id.length ?? 0;
+      if (index > from && (idChars > ID_CHARS_MAX || own === undefined || !lease?.sharesSlot?.(own) || at < end)) break;
       const timeoutMs = Math.ceil(deadline - now);
       rows.push([this.#number + 1 + rows.length, log, at, bytes.length, acks, timeoutMs, follows, transaction ?? null]);
       end = at + bytes.length;

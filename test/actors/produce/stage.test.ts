@@ -4,7 +4,7 @@ import { fieldsCodec } from '../../../runtime/transport/envelope.ts';
 import { encodeRequest } from '../../../src/protocols/native/codec.ts';
 import type { ProduceReply, Reply } from '../../../src/requests/request.ts';
 import { until } from '../../support/until.ts';
-import { batchOf, type ConnectionWorld, inWorld, produce } from '../connection/world.ts';
+import { batchOf, type ConnectionWorld, inWorld, produce, topicOf } from '../connection/world.ts';
 
 const outcomes = (reply: Reply): unknown[] =>
   (reply as ProduceReply).parts.map((part) => ('fault' in part ? part.fault.code : part.baseOffset));
@@ -31,6 +31,21 @@ test('small batches for another shard share messages, and keep their bytes and o
     t.true(messages < 2.75 * batches.length, `${messages} messages`);
     t.true(leased(world) <= 2 * SLAB_BYTES);
   });
+});
+
+test('batches with a long transactional id are relayed without free arena memory', async (t) => {
+  await inWorld(
+    async (world) => {
+      const client = await world.client(0);
+      // Together, the copies of the id are larger than the arena.
+      const parts = Array.from({ length: 500 }, (_, index) => [index, batchOf(1), 4] as const);
+      world.topics.push(topicOf(4, 'wide', Array(parts.length).fill(65)));
+      const transaction = { id: '€'.repeat(1_000), joins: true };
+      const reply = await client.ask({ ...produce(...parts), timeoutMs: 5_000, transaction });
+      t.deepEqual(outcomes(reply), [...parts.keys()]);
+    },
+    { arenaBytes: 1024 * 1024 },
+  );
 });
 
 for (const [where, partition] of [
