@@ -27,7 +27,7 @@ import { ConnectionProduces, type ProducesOwner } from './connection/produces.ts
 import { ResponseWriter, type Writer } from './connection/response-writer.ts';
 import { CONNECTION_BYTES } from './heap-budget.ts';
 import { journalAddress } from './journal/contract.ts';
-import type { Continuation } from './messaging/continuation.ts';
+import { type Continuation, resume } from './messaging/continuation.ts';
 import { downFault } from './messaging/request-tracker.ts';
 import type { OutOfService } from './metadata-cache/contract.ts';
 import type { Produced } from './produce/contract.ts';
@@ -57,6 +57,8 @@ export interface ConnectionInit {
  * timeout during shutdown.
  */
 const LINGER_MS_MAX = 3_000;
+/** How long a shutdown waits for requests that get no response. Their partition or shard may never come back. */
+const SILENT_MS_MAX = 2_000;
 /** Retry interval while the frame budget is exhausted. */
 const BUDGET_RETRY_MS = 250;
 /** Grace period for in-flight requests after the client disconnects. */
@@ -121,6 +123,7 @@ class Connection implements Actor<Inbox>, Writer, LoginOwner, FrameOwner, Produc
   readonly #frameWatch = new FrameWatch();
   #writeAt = NEVER;
   #isStopping = false;
+  #awaitsSilent = true;
   #endAt = NEVER;
   /** End of quota throttling; no frames are read before it. */
   #muteEndsAt = NEVER;
@@ -231,9 +234,8 @@ class Connection implements Actor<Inbox>, Writer, LoginOwner, FrameOwner, Produc
     return this.#reader.inFlight;
   }
 
-  /** A shutdown does not wait for requests that get no response. The produce stage outlives the connection. */
   get #isFinished(): boolean {
-    return this.#inFlight === (this.#isStopping ? (this.#produces?.silent ?? 0) : 0);
+    return this.#inFlight === (this.#awaitsSilent ? 0 : (this.#produces?.silent ?? 0));
   }
 
   inspect(): unknown {
@@ -447,6 +449,12 @@ class Connection implements Actor<Inbox>, Writer, LoginOwner, FrameOwner, Produc
     // All remaining writes share one short timeout, so that a slow client cannot use up the shutdown time that storage
     // needs.
     this.#isStopping = true;
+    this.#context.after(
+      SILENT_MS_MAX,
+      resume(() => {
+        this.#awaitsSilent = false;
+      }),
+    );
     if (this.#writer.writing) this.#writeAt = Math.min(this.#writeAt, this.#context.monotonic() + LINGER_MS_MAX);
     if (this.#state !== 'open') return;
     this.#state = 'draining';

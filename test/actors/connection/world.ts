@@ -80,6 +80,8 @@ export class ConnectionWorld {
   readonly counters = new Map<string, number>();
   readonly metadata = new ShardMetadata(id(1));
   leasesFull = false;
+  /** Delay of the replies to topic lookups. */
+  lookupMs = 0;
   readonly shards: InProcessShards;
   /** Shared by all shards. */
   readonly heapBudget: HeapBudget;
@@ -228,7 +230,8 @@ export class ConnectionWorld {
         const topic = this.topics.find(({ id: number, name }) => number === message.topic || name === message.topic);
         const why = fault('UNKNOWN_TOPIC', `no topic ${message.topic}`);
         const answer = topic ? { type: 'resolved', request, topic } : { type: 'refused', request, fault: why };
-        context.reply(from, answer);
+        if (this.lookupMs === 0) context.reply(from, answer);
+        else setTimeout(() => context.reply(from, answer), this.lookupMs);
       },
     } as Actor;
   }

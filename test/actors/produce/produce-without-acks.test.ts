@@ -42,7 +42,7 @@ test('acks=0 requests stay in the socket until the target shard is back', async 
   await world.close();
 });
 
-test('a stop does not wait for a shard that will not come back', async (t) => {
+test('a stop gives up on a shard that will not come back', async (t) => {
   const { world, client } = await withDeadShard();
   client.send(request);
   const [name = ''] = world.connectionNames();
@@ -51,4 +51,16 @@ test('a stop does not wait for a shard that will not come back', async (t) => {
   t.deepEqual(left, []);
   world.shards.replace(1);
   await world.close();
+});
+
+test('a stop lets a parked acks=0 request reach its partition first', async (t) => {
+  const world = new ConnectionWorld();
+  t.teardown(() => world.close());
+  const client = await world.client(0);
+  world.metadata.topic = () => undefined;
+  world.lookupMs = 200;
+  client.send(request);
+  await until(() => world.inspect('produce/0') !== undefined);
+  await new Promise((resolve) => world.shards.shard(0).drain(1, 10_000, resolve));
+  t.is(world.logOf(65).committed, 1);
 });
