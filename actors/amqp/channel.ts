@@ -17,9 +17,10 @@ import { decodeMethod, FRAME, type FrameWriter } from '../../src/protocols/amqp/
 import type { ClientTraits } from '../../src/protocols/amqp/handshake.ts';
 import type { Method, MethodName } from '../../src/protocols/amqp/methods.ts';
 import { HEADER } from '../../src/protocols/amqp/properties.ts';
-import { memoized, type Reader, shortText } from '../../src/protocols/amqp/wire.ts';
+import { type Reader, shortText } from '../../src/protocols/amqp/wire.ts';
 import type { PushConnection } from '../connection/push-connection.ts';
 import { ChannelLinks } from './channel-links.ts';
+import { Confirms } from './confirms.ts';
 import {
   type Answer,
   type AttachCommand,
@@ -72,7 +73,6 @@ const CHANNEL_BYTES = 1_000;
 const CONSUMER_BYTES = 1_000;
 const UNACKED_BYTES = 100;
 
-const readMethod = memoized(decodeMethod);
 const emptyTransaction = (): Transaction => ({ publishes: [], settled: [], bytes: 0 });
 const precondition = (detail: string): AmqpError => new AmqpError('PRECONDITION_FAILED', detail);
 const PARTIAL_COMMIT = reason('PRECONDITION_FAILED', 'partial tx completion');
@@ -85,11 +85,9 @@ export class Channel implements PublishingChannel {
   readonly #publisher: Publisher;
   readonly #consumers = new Map<number, Consumer>();
   readonly #unacked = new UnackedDeliveries();
-  readonly #confirms: { readonly name: 'basic.ack' | 'basic.nack'; readonly first: number; last: number }[] = [];
+  readonly #confirms: Confirms;
   #incoming: IncomingMessage | null = null;
   #transaction: Transaction | null = null;
-  /** Null outside of confirm mode. */
-  #lastSequence: number | null = null;
   #lastTag = 0;
   #lastConsumer = 0;
   #lastQueue = '';
@@ -107,6 +105,7 @@ export class Channel implements PublishingChannel {
     this.#owner = owner;
     this.#links = new ChannelLinks(session.coordinators, id);
     this.#publisher = session.publisher;
+    this.#confirms = new Confirms(owner.output, number);
     this.id = id;
     this.number = number;
   }
@@ -122,14 +121,17 @@ export class Channel implements PublishingChannel {
       if (this.#incoming !== null) {
         if (this.#incoming.add(type, payload, this.#owner.options.messageBytesMax)) this.#publish(this.#incoming);
       } else if (type === FRAME.method) {
-        const method = readMethod(payload);
+        const method = decodeMethod(payload);
         cause = method.name;
         this.#receive(method);
       } else if (this.open) throw new AmqpError('UNEXPECTED_FRAME', `expected a method, got a frame of type ${type}`);
     } catch (error) {
-      const why = reasonOf(error);
-      this.#owner.afterPublishes(() => this.#fail(why, cause));
+      this.#failInOrder(reasonOf(error), cause);
     }
+  }
+
+  #failInOrder(why: Reason, cause?: MethodName): void {
+    this.#owner.afterPublishes(() => this.#fail(why, cause));
   }
 
   /** The commands that restore the channel in a new session. */
@@ -164,15 +166,18 @@ export class Channel implements PublishingChannel {
     else if (method.name === 'basic.ack') this.#settle(method.deliveryTag, method.multiple, 'ack');
     else if (method.name === 'basic.nack' || method.name === 'basic.reject')
       this.#settle(method.deliveryTag, 'multiple' in method && method.multiple, method.requeue ? 'nack' : 'reject');
-    else
-      this.#owner.afterPublishes(() => {
-        try {
-          if (this.open) this.#execute(method);
-          else this.#whileClosing(method);
-        } catch (error) {
-          this.#fail(reasonOf(error), method.name);
-        }
-      });
+    else this.#executeInOrder(method);
+  }
+
+  #executeInOrder(method: Method): void {
+    this.#owner.afterPublishes(() => {
+      try {
+        if (this.open) this.#execute(method);
+        else this.#whileClosing(method);
+      } catch (error) {
+        this.#fail(reasonOf(error), method.name);
+      }
+    });
   }
 
   #whileClosing({ name }: Method): void {
@@ -215,11 +220,11 @@ export class Channel implements PublishingChannel {
         break;
       case 'confirm.select':
         if (this.#transaction !== null) throw precondition('cannot switch from tx to confirm mode');
-        this.#lastSequence ??= 0;
+        this.#confirms.enabled = true;
         this.#reply(method, { name: 'confirm.select-ok' });
         break;
       case 'tx.select':
-        if (this.#lastSequence !== null) throw precondition('cannot switch from confirm to tx mode');
+        if (this.#confirms.enabled) throw precondition('cannot switch from confirm to tx mode');
         this.#transaction ??= emptyTransaction();
         this.#send({ name: 'tx.select-ok' });
         break;
@@ -276,7 +281,7 @@ export class Channel implements PublishingChannel {
       if (replacement !== header) checked = headers.with(headers.indexOf(header), replacement);
     }
     const message: Publish = [this.id, method.exchange, method.routingKey, checked, body];
-    const sequence = this.#lastSequence === null ? 0 : ++this.#lastSequence;
+    const sequence = this.#confirms.next();
     const entry = { channel: this, message, mandatory: method.mandatory, sequence, bytes };
     this.#owner.link.services.meter?.received(1, body.length);
     if (this.#transaction === null) this.#publisher.add(entry);
@@ -312,18 +317,11 @@ export class Channel implements PublishingChannel {
     }
     if (typeof status === 'object') this.#fail(status, 'basic.publish');
     else if (isRefused && this.#transaction !== null) this.#fail(PARTIAL_COMMIT, 'tx.commit');
-    else if (sequence > 0) {
-      const name = isRefused ? 'basic.nack' : 'basic.ack';
-      const run = this.#confirms.at(-1);
-      if (run?.name === name && run.last === sequence - 1) run.last = sequence;
-      else this.#confirms.push({ name, first: sequence, last: sequence });
-    }
+    else if (sequence > 0) this.#confirms.add(sequence, !isRefused);
   }
 
-  flushConfirms(inOrder: boolean): void {
-    for (const { name, first, last } of this.#confirms.splice(0))
-      for (let deliveryTag = inOrder ? last : first; deliveryTag <= last; deliveryTag++)
-        this.#send({ name, deliveryTag, multiple: inOrder && last > first, requeue: false });
+  flushConfirms(): void {
+    this.#confirms.flush();
   }
 
   // ---- transactions
@@ -446,11 +444,11 @@ export class Channel implements PublishingChannel {
       else if (this.#owner.traits.acceptsCancel) this.#send({ name: 'basic.cancel', consumerTag, noWait: true });
       return;
     }
-    const deliveredAt = this.#owner.link.context.monotonic();
+    const deliveredAt = noAck ? 0 : Math.floor(this.#owner.link.context.monotonic());
     this.#owner.output.reserve(push.cost);
     if (!noAck) this.#links.delivered(origin, push.messages.length);
     for (const message of push.messages) {
-      const [position, redelivered, exchange, routingKey] = message;
+      const { 0: position, 1: redelivered, 2: exchange, 3: routingKey } = message;
       const tag = ++this.#lastTag;
       if (!noAck) this.#unacked.add({ tag, origin, position, deliveredAt });
       if (consumer.resumeAt !== null) consumer.resumeAt = position + 1;
@@ -459,7 +457,7 @@ export class Channel implements PublishingChannel {
     }
   }
 
-  #sendContent([, , , , headers, body]: Outgoing): void {
+  #sendContent({ 4: headers, 5: body }: Outgoing): void {
     const { output, link } = this.#owner;
     const omitted = output.content(this.number, headers, body);
     if (omitted > 0) link.context.count('amqp_properties_omitted', omitted);
@@ -509,7 +507,7 @@ export class Channel implements PublishingChannel {
   #fail(why: Reason, cause?: MethodName): void {
     if (closesConnection(why)) this.#owner.fail(why, cause);
     else if (this.open) {
-      this.flushConfirms(false);
+      this.flushConfirms();
       this.open = false;
       this.#incoming = null;
       this.#transaction = null;

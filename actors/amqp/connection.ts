@@ -152,12 +152,14 @@ export class AmqpConnection implements PushHandler, ChannelOwner, LinkOwner {
     this.#flush();
     session?.coordinators.report();
     session?.publisher.flush();
-    if (this.#detach === 'due' && session?.publisher.idle) {
-      this.#detach = 'sent';
-      session.coordinators.detach(() => {
-        this.#detach = 'unneeded';
-      });
-    }
+    if (this.#detach === 'due' && session?.publisher.idle) this.#sendDetach(session);
+  }
+
+  #sendDetach({ coordinators }: Session): void {
+    this.#detach = 'sent';
+    coordinators.detach(() => {
+      this.#detach = 'unneeded';
+    });
   }
 
   interrupted(why: Interruption, cause: string): void {

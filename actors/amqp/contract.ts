@@ -65,6 +65,13 @@ export type Publish = readonly [
   body: Uint8Array,
 ];
 
+export interface PublishCommand {
+  readonly op: 'publish';
+  readonly messages: readonly Publish[];
+  /** Of the virtual host's topic. Absent for nodes of earlier releases. */
+  readonly partition?: number;
+}
+
 /** A `blocked` message was not stored, and is sent again later. */
 export const STATUS = { routed: 0, unroutable: 1, nacked: 2, blocked: 3 } as const;
 export type PublishStatus = (typeof STATUS)[keyof typeof STATUS] | Reason;
@@ -92,7 +99,7 @@ export type SessionCommand =
   | TopologyCommand
   /** Answered once the credit is used or given up, and so after the deliveries that it has allowed. */
   | { readonly op: 'lend'; readonly channel: ChannelId; readonly count: number }
-  | { readonly op: 'publish'; readonly messages: readonly Publish[] }
+  | PublishCommand
   | { readonly op: 'get'; readonly channel: ChannelId; readonly queue: string; readonly noAck: boolean }
   | { readonly op: 'cancel'; readonly channel: ChannelId; readonly consumer: number }
   | { readonly op: 'closeChannel'; readonly channel: ChannelId }

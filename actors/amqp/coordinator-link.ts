@@ -1,5 +1,6 @@
 /** A connection's session at one coordinator. If the coordinator moves, the link attaches again in a new epoch. */
 import type { Address } from '../../runtime/actor.ts';
+import type { AmqpOptions } from '../../src/model/amqp/options.ts';
 import type { PartitionId } from '../../src/model/ids.ts';
 import { type Reason, reason } from '../../src/protocols/amqp/errors.ts';
 import type { PushConnection } from '../connection/push-connection.ts';
@@ -23,6 +24,7 @@ import {
 
 export interface LinkOwner {
   readonly link: PushConnection;
+  readonly options: AmqpOptions;
   attachment(link: CoordinatorLink): Pick<AttachCommand, 'connection' | 'principal' | 'resume'>;
   after(ms: number, run: () => void): void;
   fail(why: Reason): void;
@@ -108,7 +110,10 @@ export class CoordinatorLink {
     if (!this.attached || (this.#reportsInFlight > 0 && !urgent)) return;
     const { unsentBytes, open } = this.#owner.link;
     const written = open && unsentBytes < OUTPUT_WINDOW_BYTES / 2 ? this.unreported : 0;
-    if (this.#settled.length + this.#closed.length === 0 && written < OUTPUT_WINDOW_BYTES / 4) return;
+    if (this.#settled.length + this.#closed.length > 0 || written >= OUTPUT_WINDOW_BYTES / 4) this.#sendReport(written);
+  }
+
+  #sendReport(written: number): void {
     this.unreported -= written;
     this.#reportsInFlight++;
     this.send({ op: 'progress', settled: this.#settled.splice(0), closed: this.#closed.splice(0), written }, () => {
@@ -159,14 +164,23 @@ export class CoordinatorLink {
     command: SessionCommand | AttachCommand,
     done: (response: QueueCoordinatorResponse) => void,
   ): void {
-    const { context, requestContext } = this.#owner.link;
+    const { context, requestContext, services } = this.#owner.link;
+    const startedAt = context.monotonic();
     const ask = { call: 'queueCommand', extension: AMQP_EXTENSION, scope: this.#vhost, command } as const;
     context.count('requests', 1);
     requestContext.tracker.ask<QueueCoordinatorRequest, QueueCoordinatorResponse>(
       to,
       (request) => ({ type: 'queueRequest', request, ask }),
-      done,
-      context.monotonic() + RESPONSE_MS_MAX,
+      (response) => {
+        services.meter?.completed(
+          command.op === 'publish' ? 'produce' : 'queueCommand',
+          null,
+          context.monotonic() - startedAt,
+        );
+        if (response.type === 'refused') services.meter?.failed(response.fault);
+        done(response);
+      },
+      startedAt + RESPONSE_MS_MAX,
     );
   }
 }

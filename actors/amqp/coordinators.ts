@@ -1,5 +1,6 @@
 /** A connection's links to the coordinators of its virtual host. Those to secondaries are opened on first use. */
 import type { Address } from '../../runtime/actor.ts';
+import { partitionOfShard } from '../../src/delivery/order.ts';
 import type { PartitionId } from '../../src/model/ids.ts';
 import { coordinatorOfScope } from '../../src/model/queue.ts';
 import { metadataOf } from '../messaging/leaders.ts';
@@ -33,6 +34,14 @@ export class Coordinators {
 
   linkOf({ log }: DeliveryOrigin): CoordinatorLink {
     return log === undefined ? this.primary : this.linkTo(log);
+  }
+
+  /** The partition of the virtual host's topic that is cheapest to reach from the connection's shard. */
+  nearestPartition(): number {
+    const { link, options } = this.#owner;
+    const metadata = metadataOf(link.context, link.services);
+    const topic = metadata.topic(options.vhosts.get(this.#vhost)?.[0] ?? '');
+    return topic === undefined ? 0 : partitionOfShard(topic, metadata, link.context);
   }
 
   /** Any coordinator can store messages. One on the connection's shard, or else on its node, is the cheapest. */

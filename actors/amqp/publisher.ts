@@ -1,15 +1,14 @@
 /** Sends a connection's messages to the nearest coordinator. One batch is in flight, and later messages form the next. */
 import { assert } from '../../src/model/assert.ts';
 import { MIB } from '../../src/model/limits.ts';
-import { type Publish, type PublishStatus, STATUS } from './contract.ts';
+import { type Answer, type Publish, type PublishStatus, STATUS } from './contract.ts';
 import type { CoordinatorLink, LinkOwner } from './coordinator-link.ts';
 import type { Coordinators } from './coordinators.ts';
 
 export interface PublishingChannel {
   readonly open: boolean;
   published(entry: PendingPublish, status: PublishStatus): void;
-  /** @param inOrder whether all earlier messages have had their outcome. */
-  flushConfirms(inOrder: boolean): void;
+  flushConfirms(): void;
 }
 
 export interface PendingPublish {
@@ -28,12 +27,17 @@ interface Owner extends Pick<LinkOwner, 'after'> {
 const BATCH_BYTES = MIB;
 const BLOCKED_RETRY_MS = 250;
 
+const messageOf = ({ message }: PendingPublish): Publish => message;
+
 export class Publisher {
   readonly #owner: Owner;
   readonly #coordinators: Coordinators;
+  /** Both are chosen for the first message. The partition never changes, so that its readers get the messages in order. */
   #link: CoordinatorLink | null = null;
-  #queued: PendingPublish[] = [];
-  #busy = false;
+  #partition: number | null = null;
+  readonly #queued: PendingPublish[] = [];
+  /** The first messages of the queue are in flight, or wait for another attempt. */
+  #inFlight = 0;
   #blocked = false;
   /** Memory of the messages that have no outcome yet. */
   bytes = 0;
@@ -57,39 +61,47 @@ export class Publisher {
   }
 
   flush(): void {
-    if (this.#busy || this.#queued.length === 0) return;
+    const queued = this.#queued;
+    if (this.#inFlight > 0 || queued.length === 0) return;
     this.#link ??= this.#coordinators.nearest();
     if (!this.#link.attached) return;
     let count = 0;
-    for (let bytes = 0; count < this.#queued.length && bytes < BATCH_BYTES; count++)
-      bytes += (this.#queued[count] as PendingPublish).bytes;
-    const batch = this.#queued.splice(0, count);
-    this.#busy = true;
-    this.#link.send({ op: 'publish', messages: batch.map(({ message }) => message) }, (answer) =>
-      this.#completed(batch, answer?.statuses ?? []),
-    );
+    for (let bytes = 0; count < queued.length && bytes < BATCH_BYTES; count++)
+      bytes += (queued[count] as PendingPublish).bytes;
+    this.#inFlight = count;
+    const messages = (count === queued.length ? queued : queued.slice(0, count)).map(messageOf);
+    this.#partition ??= this.#coordinators.nearestPartition();
+    this.#link.send({ op: 'publish', messages, partition: this.#partition }, this.#completed);
   }
 
-  #completed(batch: readonly PendingPublish[], statuses: readonly PublishStatus[]): void {
-    assert(statuses.length === 0 || statuses.length === batch.length, 'the statuses are not those of the batch');
-    const again: PendingPublish[] = [];
-    const channels = new Set<PublishingChannel>();
-    for (const [index, entry] of batch.entries()) {
-      const status = statuses[index] ?? STATUS.nacked;
-      if (status === STATUS.blocked) again.push(entry);
+  /** Reports the outcomes. Blocked messages stay at the front of the queue, and those of closed channels leave it. */
+  readonly #completed = (answer: Answer | null): void => {
+    const queued = this.#queued;
+    const count = this.#inFlight;
+    const statuses = answer?.statuses;
+    assert(statuses === undefined || statuses.length === count, 'the statuses are not those of the batch');
+    let isBlocked = false;
+    for (let index = 0; index < count; index++) {
+      const entry = queued[index] as PendingPublish;
+      const status = statuses?.[index] ?? STATUS.nacked;
+      if (status === STATUS.blocked) isBlocked = true;
       else if (entry.channel.open) entry.channel.published(entry, status);
-      channels.add(entry.channel);
     }
-    const blocked = again.length > 0;
-    for (const channel of channels) channel.flushConfirms(!blocked);
-    this.#queued = again.concat(this.#queued).filter(({ channel }) => channel.open);
-    this.bytes = this.#queued.reduce((sum, { bytes }) => sum + bytes, 0);
-    if (blocked !== this.#blocked) this.#owner.blocked(blocked);
-    this.#blocked = blocked;
-    this.#busy = blocked;
-    if (blocked)
-      this.#owner.after(BLOCKED_RETRY_MS, () => {
-        this.#busy = false;
-      });
-  }
+    let kept = 0;
+    for (let index = 0; index < queued.length; index++) {
+      const entry = queued[index] as PendingPublish;
+      if (index < count) entry.channel.flushConfirms();
+      if (entry.channel.open && (index >= count || statuses?.[index] === STATUS.blocked)) queued[kept++] = entry;
+      else this.bytes -= entry.bytes;
+    }
+    while (queued.length > kept) queued.pop();
+    if (isBlocked !== this.#blocked) this.#owner.blocked(isBlocked);
+    this.#blocked = isBlocked;
+    if (isBlocked) this.#owner.after(BLOCKED_RETRY_MS, this.#resume);
+    else this.#resume();
+  };
+
+  readonly #resume = (): void => {
+    this.#inFlight = 0;
+  };
 }

@@ -21,7 +21,7 @@ import {
 } from '../contract.ts';
 import { ChannelCredit } from './channel-credit.ts';
 import type { Client } from './client.ts';
-import { exchangeOf, routingKeyOf } from './sources.ts';
+import { exchangeOf, routingKeyOf, type Source } from './sources.ts';
 import { StreamCursor } from './stream-cursor.ts';
 import type { LocalQueue, QueueConsumer } from './virtual-host.ts';
 
@@ -32,6 +32,22 @@ const CONSUMERS_PER_QUEUE_MAX = 10_000;
 const CONSUMER_BYTES = 1_000;
 /** What a delivery's frames add to its content, roughly. */
 const FRAMING_BYTES = 100;
+
+function outgoingOf({ isStream, definition }: LocalQueue, source: Source, delivery: Delivery): Outgoing {
+  const { position, redelivered, deliveryCount } = delivery;
+  let headers = withExpiration(delivery.headers, delivery.timestamp);
+  if (isStream) headers = withTable(headers, tableOf(headers).set('x-stream-offset', integerField(position)));
+  else if (deliveryCount > 1 && definition.args['x-queue-type'] === 'quorum')
+    headers = withTable(headers, tableOf(headers).set('x-delivery-count', integerField(deliveryCount - 1)));
+  return [
+    position,
+    redelivered,
+    exchangeOf(source, delivery),
+    routingKeyOf(source, delivery),
+    headers,
+    delivery.value ?? EMPTY,
+  ];
+}
 
 export class ChannelFeed {
   readonly #client: Client;
@@ -222,7 +238,11 @@ export class ChannelFeed {
     const { name } = queue.definition;
     try {
       if (!name.startsWith(REPLY_TO)) this.#client.require('read', 'queue', name);
-      const messages = deliveries.map((delivery) => this.#outgoing(queue, delivery));
+      const messages = deliveries.map((delivery, index) => {
+        const source = this.#client.environment.sources.get(delivery.tag);
+        if (index === 0 || delivery.tag !== deliveries[index - 1]?.tag) this.#client.requireTopic('read', source);
+        return outgoingOf(queue, source, delivery);
+      });
       if (noAck) for (const { position } of deliveries) this.#settleOne(queue, position, 'ack');
       else this.#countLeases(queue.handle.id, deliveries.length);
       return messages;
@@ -230,24 +250,6 @@ export class ChannelFeed {
       for (const { position } of deliveries) this.#settleOne(queue, position, 'release');
       return reasonOf(error);
     }
-  }
-
-  #outgoing({ isStream, definition }: LocalQueue, delivery: Delivery): Outgoing {
-    const { position, redelivered, deliveryCount } = delivery;
-    const source = this.#client.environment.sources.get(delivery.tag);
-    this.#client.requireTopic('read', source);
-    let headers = withExpiration(delivery.headers, delivery.timestamp);
-    if (isStream) headers = withTable(headers, tableOf(headers).set('x-stream-offset', integerField(position)));
-    else if (deliveryCount > 1 && definition.args['x-queue-type'] === 'quorum')
-      headers = withTable(headers, tableOf(headers).set('x-delivery-count', integerField(deliveryCount - 1)));
-    return [
-      position,
-      redelivered,
-      exchangeOf(source, delivery),
-      routingKeyOf(source, delivery),
-      headers,
-      delivery.value ?? EMPTY,
-    ];
   }
 
   #settleOne({ handle }: LocalQueue, position: number, action: SettledRange['action'] | 'release'): void {

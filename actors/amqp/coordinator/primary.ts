@@ -4,6 +4,7 @@ import { ok, type Result } from '../../../src/model/faults.ts';
 import type { PartitionId, TopicId } from '../../../src/model/ids.ts';
 import type { StoredMessage } from '../../../src/model/message.ts';
 import { allNodesMerge } from '../../../src/model/ordered-topics.ts';
+import { QUEUE_PARTITIONS } from '../../../src/model/queue.ts';
 import { FirstDeadline } from '../../messaging/first-deadline.ts';
 import { queueCoordinatorAddress } from '../../queue-coordinator/contract.ts';
 import type { Environment } from './environment.ts';
@@ -31,8 +32,17 @@ import type { AmqpQueue, Change, QueueDefinition } from './virtual-host.ts';
 interface Peer {
   readonly log: PartitionId;
   isBusy: boolean;
+  /** Requests do not wait for it, so that its queues can still be consumed, purged and deleted. */
+  isStalled: boolean;
   /** The round of the latest sync that it has completed. */
   round: number;
+  /** It need not be synced again until this exceeds `round`. */
+  due: number;
+  /** Monotonic ms. */
+  syncedAt: number;
+  /** Its queues have messages that it has not been told of. */
+  hasArrivals: boolean;
+  isPublishing: boolean;
   version: number;
   follows: readonly TopicId[];
   pressure: Pressure;
@@ -44,6 +54,8 @@ interface Peer {
 const REJECTED_MAX = 50_000;
 /** Steps that all secondaries have are dropped in groups, which saves log records. */
 const SYNCED_STEPS_MAX = 16;
+/** A secondary that the new records do not concern routes them in larger runs. */
+const LAG_MS = 10;
 const UNAVAILABLE_MS_MAX = 20_000;
 
 const merged = (all: readonly Pressure[]): Pressure =>
@@ -67,6 +79,7 @@ export class Primary extends Role<HistoryRecord> {
   readonly #history: History;
   readonly #peers: Peer[] = [];
   readonly #poll: FirstDeadline;
+  readonly #lagTimer: FirstDeadline;
   #round = 1;
   #cut: Cut = [];
   /** Secondaries learn only of committed steps. Null until the replay is complete. */
@@ -76,6 +89,9 @@ export class Primary extends Role<HistoryRecord> {
     super(environment, name);
     this.#history = new History(environment.host, this.vhost);
     this.#poll = new FirstDeadline(environment.host.context, () => this.#announce());
+    this.#lagTimer = new FirstDeadline(environment.host.context, () => {
+      for (const peer of this.#peers) this.#syncSoon(peer);
+    });
   }
 
   get secondaries(): readonly PartitionId[] {
@@ -111,7 +127,7 @@ export class Primary extends Role<HistoryRecord> {
     const { host, sources, metadata } = this.environment;
     const source = sources.targetOf(this.vhost.name, null);
     const count = (source && host.topics.get(source.topic)?.partitions.length) ?? 1;
-    if (count <= 1 + this.#history.joined.size || !allNodesMerge(metadata)) return;
+    if (Math.min(count, QUEUE_PARTITIONS) <= 1 + this.#history.joined.size || !allNodesMerge(metadata)) return;
     const secondaries = furtherCoordinators(this.environment, [host.log, ...this.secondaries], count);
     if (secondaries.length > 0) this.#log({ type: 'widened', secondaries, cut: this.#position() });
   }
@@ -140,12 +156,29 @@ export class Primary extends Role<HistoryRecord> {
 
   advance(): void {
     this.#widen();
-    if (this.#peers.length > 0 && !isSameCut(this.#cut, this.#position())) this.#announce();
+    if (this.#peers.length > 0) this.#announceRouting(this.#position());
     this.checkWaiting();
+  }
+
+  /** Other protocols may share a mapped topic, so its records concern every coordinator. */
+  #announceRouting(cut: Cut): void {
+    if (isSameCut(this.#cut, cut)) return;
+    const { host, sources } = this.environment;
+    const own = sources.targetOf(this.vhost.name, null)?.topic;
+    const mapped = (whole: Cut): Cut => whole.filter(([topic]) => topic !== own);
+    const concernsAll = !isSameCut(mapped(this.#cut), mapped(cut));
+    const now = host.context.monotonic();
+    this.#round++;
+    this.#cut = cut;
+    for (const peer of this.#peers) {
+      if (concernsAll || peer.hasArrivals || peer.isPublishing || now >= peer.syncedAt + LAG_MS) this.#syncSoon(peer);
+      else this.#lagTimer.within(LAG_MS);
+    }
   }
 
   routedElsewhere(queue: AmqpQueue): 'accepted' {
     queue.arrivals++;
+    for (const peer of this.#peers) if (peer.log === queue.remote?.at) peer.hasArrivals = true;
     return 'accepted';
   }
 
@@ -173,14 +206,21 @@ export class Primary extends Role<HistoryRecord> {
   // ---- secondaries
 
   whenSettled(then: Done): void {
-    this.environment.host.whenCommitted(() => this.#whenSynced(this.#peers, then));
+    const { version } = this.#history;
+    const hasSteps = (peer: Peer): boolean => peer.version >= version || peer.isStalled;
+    this.environment.host.whenCommitted(() => this.until(() => this.#peers.every(hasSteps), then));
   }
 
   /** Calls back once the secondary has routed all that the primary has routed now, with the present topology. */
   whenCaughtUp(log: PartitionId, then: Done): void {
-    const peers = this.#peers.filter((peer) => peer.log === log);
-    if (this.#committed === this.#history.version) this.#whenSynced(peers, then);
-    else this.environment.host.whenCommitted(() => this.#whenSynced(peers, then));
+    const wait = (): void => {
+      const peer = this.#peers.find((one) => one.log === log) as Peer;
+      const round = this.#round;
+      this.#syncSoon(peer);
+      this.until(() => peer.round >= round, then);
+    };
+    if (this.#committed === this.#history.version) wait();
+    else this.environment.host.whenCommitted(wait);
   }
 
   /** Counts queues of one secondary, and deletes those that it has abandoned. */
@@ -231,7 +271,12 @@ export class Primary extends Role<HistoryRecord> {
       this.#peers.push({
         log,
         isBusy: false,
+        isStalled: false,
         round: 0,
+        due: 0,
+        syncedAt: 0,
+        hasArrivals: false,
+        isPublishing: false,
         version: Math.max(this.#history.base, this.#history.joined.get(log) as number),
         follows: [],
         pressure: NO_PRESSURE,
@@ -240,20 +285,21 @@ export class Primary extends Role<HistoryRecord> {
       });
   }
 
-  #whenSynced(peers: readonly Peer[], then: Done): void {
-    const round = this.#round;
-    this.until(() => peers.every((peer) => peer.round >= round), then);
-  }
-
   #announce(): void {
     this.#round++;
     this.#cut = this.#position();
-    for (const peer of this.#peers) this.#sync(peer);
+    for (const peer of this.#peers) this.#syncSoon(peer);
+  }
+
+  #syncSoon(peer: Peer): void {
+    peer.due = this.#round;
+    peer.hasArrivals = false;
+    this.#sync(peer);
   }
 
   /** One sync is in flight to each secondary, and the next covers all that has happened meanwhile. */
   #sync(peer: Peer): void {
-    if (peer.isBusy || peer.round === this.#round) return;
+    if (peer.isBusy || peer.round >= peer.due) return;
     const { host } = this.environment;
     const committed = this.#committed as number;
     const steps = this.#history.between(peer.version, committed);
@@ -284,10 +330,11 @@ export class Primary extends Role<HistoryRecord> {
     // No event tells when memory is free again, or when a secondary has begun to follow a topic.
     if (pressure !== NO_PRESSURE || agreed.length < this.#cut.length) this.#poll.within(RETRY_MS);
     peer.isBusy = true;
+    peer.syncedAt = host.context.monotonic();
     askPeer<Synced>(this.environment, peer.log, command, (answer) => {
       if (!answer.ok) return this.#retry(peer);
       peer.isBusy = false;
-      // Requests do not wait for a stalled secondary, so that its queues can still be consumed, purged and deleted.
+      peer.isStalled = answer.value.stalled;
       peer.round = answer.value.stalled ? this.#round : round;
       if (!answer.value.stalled && peer.rejectedFrom !== null) {
         peer.rejected = peer.rejected.filter((position) => !isBelow(position, upTo));
@@ -297,11 +344,12 @@ export class Primary extends Role<HistoryRecord> {
     });
   }
 
-  #synced(peer: Peer, { version, follows, pressure }: Synced): void {
+  #synced(peer: Peer, { version, follows, pressure, publishing }: Synced): void {
     const before = this.pressure;
     const followsMore = follows.some((topic) => !peer.follows.includes(topic));
     peer.version = version;
     peer.follows = follows;
+    peer.isPublishing = publishing;
     peer.pressure = pressure;
     this.pressure = merged(this.#peers.map((one) => one.pressure));
     const oldest = Math.min(...this.#peers.map((one) => one.version));

@@ -3,13 +3,21 @@
 import { delegationOf, denyIndirect } from '../../../src/access/indirect.ts';
 import type { Right } from '../../../src/model/access.ts';
 import { ok, type Result } from '../../../src/model/faults.ts';
+import { id, type PartitionIndex } from '../../../src/model/ids.ts';
 import type { NewMessage } from '../../../src/model/message.ts';
 import { headerNumber, PROPERTY, textHeader } from '../../../src/model/properties.ts';
 import { DELAYED_TYPE } from '../../../src/protocols/amqp/arguments.ts';
 import { AmqpError, type Reason, reason, reasonOf } from '../../../src/protocols/amqp/errors.ts';
 import { HEADER } from '../../../src/protocols/amqp/properties.ts';
 import type { RoutedOutcome } from '../../queue-coordinator/extension.ts';
-import { type Answer, type ChannelId, type Publish, type PublishStatus, STATUS } from '../contract.ts';
+import {
+  type Answer,
+  type ChannelId,
+  type Publish,
+  type PublishCommand,
+  type PublishStatus,
+  STATUS,
+} from '../contract.ts';
 import type { Client } from './client.ts';
 import { denySource, publishRights } from './rights.ts';
 import { addressedTo, type Source } from './sources.ts';
@@ -46,31 +54,31 @@ export class Publishing {
     this.#client = client;
   }
 
-  /** The connection has no other messages in flight, so it keeps its order even if the partition changes. */
-  store(messages: readonly Publish[], respond: (answer: Result<Answer>) => void): void {
+  store({ messages, partition = 0 }: PublishCommand, respond: (answer: Result<Answer>) => void): void {
     const client = this.#client;
     if (client.role.isBlocked(client.principal)) {
       respond(ok({ statuses: messages.map(() => STATUS.blocked) }));
       return;
     }
+    client.role.storedAt = client.environment.host.context.monotonic();
     const records: NewMessage[] = [];
     /** An error closes the channel, so its later messages are not stored either. */
     let failures: Map<ChannelId, { readonly from: number; readonly why: Reason }> | undefined;
     let target: Target | undefined;
     for (let index = 0; index < messages.length; index++) {
-      const [channel, exchange, routingKey, headers, body] = messages[index] as Publish;
+      const { 0: channel, 1: exchange, 2: routingKey, 3: headers, 4: body } = messages[index] as Publish;
       if (failures?.has(channel)) continue;
       try {
         if (target?.exchange !== exchange || target.routingKey !== routingKey)
           target = this.#resolve(exchange, routingKey);
-        records.push(this.#timed(target.recordOf(headers, body, client.role.partitionIn(target.source)), target));
+        records.push(this.#timed(target.recordOf(headers, body, this.#partitionIn(target.source, partition)), target));
       } catch (error) {
         failures = (failures ?? new Map()).set(channel, { from: index, why: reasonOf(error) });
       }
     }
     const finish = (outcomes: readonly RoutedOutcome[]): void => {
       let next = 0;
-      const statuses = messages.map(([channel], index) => {
+      const statuses = messages.map(({ 0: channel }, index) => {
         const failure = failures?.get(channel);
         return failure && index >= failure.from ? failure.why : statusOf(outcomes[next++] as RoutedOutcome);
       });
@@ -78,6 +86,12 @@ export class Publishing {
     };
     if (records.length === 0) finish([]);
     else client.environment.host.publish(records, finish);
+  }
+
+  /** In a mapped topic, the routing key chooses the partition. The connection may know of a new partition first. */
+  #partitionIn({ exchange, topic }: Source, wanted: number): PartitionIndex | undefined {
+    if (exchange !== null) return undefined;
+    return id(wanted < (this.#client.environment.host.topics.get(topic)?.partitions.length ?? 0) ? wanted : 0);
   }
 
   #resolve(exchange: string, routingKey: string): Target {

@@ -1,12 +1,9 @@
 /** What the primary and the secondaries of a virtual host have in common. sync.ts explains how they work together. */
-import { partitionOfShard } from '../../../src/delivery/order.ts';
 import type { Principal } from '../../../src/model/access.ts';
 import { type Fault, fault } from '../../../src/model/faults.ts';
-import type { PartitionIndex, TopicId } from '../../../src/model/ids.ts';
+import type { TopicId } from '../../../src/model/ids.ts';
 import type { StoredMessage } from '../../../src/model/message.ts';
-import type { Topic } from '../../../src/model/topic.ts';
 import type { Environment } from './environment.ts';
-import type { Source } from './sources.ts';
 import { NO_PRESSURE, type Pressure } from './sync.ts';
 import { type AmqpQueue, type Change, type LocalQueue, type TopologyOwner, VirtualHost } from './virtual-host.ts';
 
@@ -18,10 +15,11 @@ const WAITING_MAX = 50_000;
 export abstract class Role<Entry = unknown> implements TopologyOwner {
   readonly environment: Environment;
   readonly vhost: VirtualHost;
+  /** When the coordinator last stored messages, in monotonic ms. */
+  storedAt = Number.NEGATIVE_INFINITY;
   /** That of the other coordinators. */
   protected pressure = NO_PRESSURE;
   readonly #waiting = new Set<{ isMet(): boolean; then: Done }>();
-  #partition: { readonly topic: Topic; readonly version: number; readonly index: PartitionIndex } | undefined;
 
   constructor(environment: Environment, name: string) {
     this.environment = environment;
@@ -68,17 +66,6 @@ export abstract class Role<Entry = unknown> implements TopologyOwner {
         this.advance();
         this.until(() => this.ready, then);
       });
-  }
-
-  /** The partition for this coordinator's publishers. In a mapped topic, the routing key chooses it. */
-  partitionIn(source: Source): PartitionIndex | undefined {
-    const { host, metadata } = this.environment;
-    const topic = source.exchange === null ? host.topics.get(source.topic) : undefined;
-    if (topic === undefined) return undefined;
-    const { version } = metadata.cluster.info;
-    if (this.#partition?.topic !== topic || this.#partition.version !== version)
-      this.#partition = { topic, version, index: partitionOfShard(topic, metadata, host.context) };
-    return this.#partition.index;
   }
 
   protected get ownPressure(): Pressure {

@@ -25,6 +25,7 @@ import { type AmqpQueue, type Change, countsOf, isLocal, type LocalQueue } from 
 export type SecondaryRecord = Change | { readonly type: 'copied'; readonly version: number };
 
 const NO_LIMIT = Number.POSITIVE_INFINITY;
+const PUBLISHING_MS = 1_000;
 
 export class Secondary extends Role<SecondaryRecord> {
   #version = 0;
@@ -69,7 +70,7 @@ export class Secondary extends Role<SecondaryRecord> {
     this.#respond = respond;
     this.#rejected = null;
     this.pressure = command.pressure;
-    this.#follow();
+    this.#follow(command.upTo);
     this.advance();
   }
 
@@ -140,7 +141,8 @@ export class Secondary extends Role<SecondaryRecord> {
     this.#respond = null;
     this.#isCaughtUp = true;
     const follows = sources.followed(this.vhost.name);
-    const answer = ok({ version: this.#version, stalled, follows, pressure: this.ownPressure });
+    const publishing = host.context.monotonic() < this.storedAt + PUBLISHING_MS;
+    const answer = ok({ version: this.#version, stalled, publishing, follows, pressure: this.ownPressure });
     const state = `${this.#version} ${follows}`;
     if (state === this.#reported) respond(answer);
     else
@@ -150,9 +152,12 @@ export class Secondary extends Role<SecondaryRecord> {
       });
   }
 
-  #follow(): void {
-    const { sources } = this.environment;
+  /** Joins the virtual host. Later changes of its topics arrive through the catalog. */
+  #follow(cut: Cut): void {
+    const { host, sources } = this.environment;
     if (this.#isStartingToFollow || sources.isReady(this.vhost.name)) return;
+    // A topic that has just been deleted must not be created again.
+    if (cut.length === 0 || cut.some(([topic]) => host.topics.get(topic) === undefined)) return;
     this.#isStartingToFollow = true;
     sources.whenReady(this.vhost.name, () => {
       this.#isStartingToFollow = false;

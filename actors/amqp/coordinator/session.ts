@@ -56,13 +56,16 @@ export class Session {
   }
 
   handle(command: Command, respond: Respond): void {
+    if (command.op === 'publish' && this.client.role.ready) this.#publishing.store(command, respond);
+    else this.#prepare(command, respond);
+  }
+
+  #prepare(command: Command, respond: Respond): void {
     const { role, environment } = this.client;
-    const needsBarrier = this.#needsBarrier(command);
-    if (!needsBarrier && (command.op !== 'publish' || role.ready)) this.#attempt(command, respond);
-    else {
-      const run = unlessFailed(respond, () => this.#attempt(command, respond));
-      role.whenReady(needsBarrier ? unlessFailed(respond, () => environment.host.barrier(run)) : run);
-    }
+    const run = unlessFailed(respond, () => this.#attempt(command, respond));
+    if (this.#needsBarrier(command)) role.whenReady(unlessFailed(respond, () => environment.host.barrier(run)));
+    else if (command.op === 'publish') role.whenReady(run);
+    else run(null);
   }
 
   close(autoDelete: boolean): void {
@@ -131,7 +134,7 @@ export class Session {
     const { client } = this;
     switch (command.op) {
       case 'publish':
-        this.#publishing.store(command.messages, respond);
+        this.#publishing.store(command, respond);
         break;
       case 'progress':
         this.#progress(command);

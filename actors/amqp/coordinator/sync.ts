@@ -61,6 +61,8 @@ export interface Synced {
   readonly version: number;
   /** The secondary has stopped short of the command's steps or offsets, because its memory is full. */
   readonly stalled: boolean;
+  /** It has stored messages lately, whose confirms wait for its routing. */
+  readonly publishing: boolean;
   readonly follows: readonly TopicId[];
   readonly pressure: Pressure;
 }

@@ -22,10 +22,31 @@ const LAYOUTS = Object.entries(METHODS).map(([name, [classId, methodId, fields]]
 }));
 const BY_ID = new Map(LAYOUTS.map((layout) => [layout.id, layout]));
 const BY_NAME = new Map(LAYOUTS.map((layout) => [layout.name, layout]));
-const DELIVER_ID = BY_NAME.get('basic.deliver')?.id as number;
+const idOf = (name: MethodName): number => BY_NAME.get(name)?.id as number;
+const [PUBLISH_ID, DELIVER_ID, ACK_ID, NACK_ID] = (['publish', 'deliver', 'ack', 'nack'] as const).map((name) =>
+  idOf(`basic.${name}`),
+) as [number, number, number, number];
+
+/** The same as the general decoder, without its tables. */
+function decodePublish(reader: Reader): Method<'basic.publish'> {
+  const ticket = reader.short();
+  const exchange = reader.shortstr();
+  const routingKey = reader.shortstr();
+  const bits = reader.octet();
+  reader.finish();
+  return {
+    name: 'basic.publish',
+    ticket,
+    exchange,
+    routingKey,
+    mandatory: (bits & 1) !== 0,
+    immediate: (bits & 2) !== 0,
+  };
+}
 
 export function decodeMethod(reader: Reader): Method {
   const id = reader.long();
+  if (id === PUBLISH_ID) return decodePublish(reader);
   const layout = BY_ID.get(id);
   if (layout === undefined)
     throw new AmqpError('COMMAND_INVALID', `unknown method ${id & 0xffff} of class ${id >>> 16}`);
@@ -79,6 +100,15 @@ export class FrameWriter extends Writer {
     this.octet(Number(redelivered));
     this.shortstr(exchange);
     this.shortstr(routingKey);
+    this.#end(start);
+  }
+
+  /** The same as `method` for a `basic.ack` or `basic.nack` to a publisher. */
+  confirm(channel: number, isAck: boolean, deliveryTag: number, multiple: boolean): void {
+    const start = this.#begin(FRAME.method, channel);
+    this.long(isAck ? ACK_ID : NACK_ID);
+    this.longlong(deliveryTag);
+    this.octet(Number(multiple));
     this.#end(start);
   }
 

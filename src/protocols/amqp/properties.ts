@@ -66,6 +66,9 @@ const OCTETS = Array.from({ length: 256 }, (_, value) => Buffer.from(String(valu
 const TABLE_BYTES_MAX = 125 * KIB;
 const COPY_KEYS_MAX = 1_000;
 const ROUTING_HEADERS = ['CC', 'BCC'];
+const NO_KEYS: readonly string[] = [];
+
+const isCopyHeader = ({ key }: RecordHeader): boolean => key === 'CC' || key === 'BCC';
 
 export function readProperties(reader: Reader): RecordHeader[] {
   const flags = reader.short();
@@ -144,9 +147,12 @@ export function tableOf(headers: Headers, omit?: () => void): Table {
 }
 
 /** The further routing keys in a message's `CC` and `BCC` headers. */
-export function copyKeysOf(headers: Headers, names = ROUTING_HEADERS): string[] {
-  if (!headers.some(({ key }) => key === 'CC' || key === 'BCC')) return [];
-  const table = tableOf(headers);
+export function copyKeysOf(headers: Headers, names = ROUTING_HEADERS): readonly string[] {
+  if (!headers.some(isCopyHeader)) return NO_KEYS;
+  return keysIn(tableOf(headers), names);
+}
+
+function keysIn(table: Table, names: readonly string[]): string[] {
   return names
     .flatMap((name) => asArray(table.get(name)).slice(0, COPY_KEYS_MAX))
     .flatMap((field) => asName(field) ?? []);
@@ -172,18 +178,32 @@ export function writeProperties(writer: Writer, headers: Headers): number {
   if (hasEntries) flags |= TABLE_FLAG;
   const flagsAt = writer.length;
   writer.short(0);
-  for (const { key, kind, flag } of PROPERTIES) {
-    if ((flags & flag) === 0) continue;
-    if (kind === 'table') {
-      const table = hasEntries ? tableOf(headers, () => omitted++) : null;
-      table?.delete('BCC');
-      writer.longstr(table === null ? EMPTY : tableField(table).bytes);
-    } else if (!writeProperty(writer, kind, headers.findLast((header) => header.key === key)?.value)) {
+  // The highest remaining flag is that of the next property.
+  for (let left = flags; left !== 0; ) {
+    const { key, kind, flag } = PROPERTIES[Math.clz32(left) - 16] as (typeof PROPERTIES)[number];
+    left &= ~flag;
+    if (kind === 'table') omitted += writeTable(writer, hasEntries ? headers : null);
+    else if (!writeProperty(writer, kind, lastValue(headers, key))) {
       flags &= ~flag;
       omitted++;
     }
   }
   writer.setShort(flagsAt, flags);
+  return omitted;
+}
+
+function lastValue(headers: Headers, key: string): Uint8Array | null | undefined {
+  let index = headers.length - 1;
+  while (index >= 0 && headers[index]?.key !== key) index--;
+  return headers[index]?.value;
+}
+
+/** Returns the number of entries that do not fit. */
+function writeTable(writer: Writer, headers: Headers | null): number {
+  let omitted = 0;
+  const table = headers && tableOf(headers, () => omitted++);
+  table?.delete('BCC');
+  writer.longstr(table === null ? EMPTY : tableField(table).bytes);
   return omitted;
 }
 

@@ -8,19 +8,24 @@ export const SHORT_STRING_BYTES_MAX = 255;
 
 const decoder = new TextDecoder('utf-8', { fatal: true, ignoreBOM: true });
 
-/** Consecutive messages mostly repeat their names, so the last ASCII text of each length is kept. */
-const recent = new Array<string>(SHORT_STRING_BYTES_MAX + 1).fill('');
+/** Messages mostly repeat their names, so recent ASCII texts are kept, by hash. */
+const recent = new Array<string>(1_024).fill('');
 
 /** Undefined unless the bytes are UTF-8 and fit a short string. */
 export function shortText(bytes: Uint8Array | null | undefined): string | undefined {
-  if (!bytes || bytes.length > SHORT_STRING_BYTES_MAX) return undefined;
-  const known = recent[bytes.length] as string;
+  return bytes && bytes.length <= SHORT_STRING_BYTES_MAX ? textAt(bytes, 0, bytes.length) : undefined;
+}
+
+function textAt(bytes: Uint8Array, start: number, length: number): string | undefined {
+  let slot = length;
+  for (let at = start; at < start + length; at++) slot = (31 * slot + (bytes[at] as number)) & (recent.length - 1);
+  const known = recent[slot] as string;
   let same = 0;
-  while (same < known.length && known.charCodeAt(same) === bytes[same]) same++;
-  if (same === bytes.length) return known;
+  if (known.length === length) while (same < length && known.charCodeAt(same) === bytes[start + same]) same++;
+  if (same === length) return length === 0 ? '' : known;
   try {
-    const text = decoder.decode(bytes);
-    if (text.length === bytes.length) recent[bytes.length] = text;
+    const text = decoder.decode(bytes.subarray(start, start + length));
+    if (text.length === length) recent[slot] = text;
     return text;
   } catch {
     return undefined;
@@ -66,7 +71,8 @@ export class Reader {
   }
 
   shortstr(): string {
-    const text = shortText(this.raw(this.octet()));
+    const length = this.octet();
+    const text = textAt(this.#bytes, this.#advance(length), length);
     if (text === undefined) throw new AmqpError('SYNTAX_ERROR', 'a name is not valid UTF-8');
     return text;
   }
@@ -100,7 +106,7 @@ export class Reader {
   }
 }
 
-/** Reuses the previous result for equal input, since publishers mostly repeat their method and properties. Input must be immutable. */
+/** Reuses the previous result for equal input, since publishers mostly repeat their properties. Input must be immutable. */
 export function memoized<Value>(decode: (reader: Reader) => Value): (reader: Reader) => Value {
   let last: { readonly input: Reader; readonly value: Value } | undefined;
   return (reader) => {
