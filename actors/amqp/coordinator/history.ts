@@ -2,7 +2,8 @@
 import type { PartitionId } from '../../../src/model/ids.ts';
 import { MIB } from '../../../src/model/limits.ts';
 import type { ExtensionHost } from '../../queue-coordinator/extension.ts';
-import type { Cut, Step } from './sync.ts';
+import type { Cut } from './cut.ts';
+import type { Step } from './sync.ts';
 import type { Change, VirtualHost } from './virtual-host.ts';
 
 /** Part of the storage format. A change without a cut concerns no secondary. */

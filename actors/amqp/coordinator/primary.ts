@@ -7,90 +7,37 @@ import { allNodesMerge } from '../../../src/model/ordered-topics.ts';
 import { QUEUE_PARTITIONS } from '../../../src/model/queue.ts';
 import { FirstDeadline } from '../../messaging/first-deadline.ts';
 import { queueCoordinatorAddress } from '../../queue-coordinator/contract.ts';
+import { type Cut, isSameCut } from './cut.ts';
 import type { Environment } from './environment.ts';
 import { History, type HistoryRecord } from './history.ts';
+import { Peer, type PeerOwner } from './peer.ts';
 import { furtherCoordinators, placeQueue } from './placement.ts';
 import { type Done, Role } from './role.ts';
-import {
-  askPeer,
-  type Cut,
-  epochOf,
-  isBelow,
-  NO_PRESSURE,
-  offsetIn,
-  type Pressure,
-  type QueueAction,
-  type QueueCounts,
-  RETRY_MS,
-  type RecordPosition,
-  type SyncCommand,
-  type Synced,
-} from './sync.ts';
+import { askPeer, epochOf, merged, NO_PRESSURE, type QueueAction, type QueueCounts, RETRY_MS } from './sync.ts';
 import type { AmqpQueue, Change, QueueDefinition } from './virtual-host.ts';
 
-/** A secondary as the primary sees it. Rounds count the primary's news. */
-interface Peer {
-  readonly log: PartitionId;
-  isBusy: boolean;
-  /** Requests do not wait for it, so that its queues can still be consumed, purged and deleted. */
-  isStalled: boolean;
-  /** The round of the latest sync that it has completed. */
-  round: number;
-  /** It need not be synced again until this exceeds `round`. */
-  due: number;
-  /** Monotonic ms. */
-  syncedAt: number;
-  /** Its queues have messages that it has not been told of. */
-  hasArrivals: boolean;
-  isPublishing: boolean;
-  version: number;
-  follows: readonly TopicId[];
-  pressure: Pressure;
-  rejected: RecordPosition[];
-  rejectedFrom: Cut | null;
-}
-
-/** Beyond this many, a secondary is told that the outcomes are unknown. */
-const REJECTED_MAX = 50_000;
 /** Steps that all secondaries have are dropped in groups, which saves log records. */
 const SYNCED_STEPS_MAX = 16;
 /** A secondary that the new records do not concern routes them in larger runs. */
 const LAG_MS = 10;
 const UNAVAILABLE_MS_MAX = 20_000;
 
-const merged = (all: readonly Pressure[]): Pressure =>
-  all.reduce(
-    (sum, { full, users }) =>
-      full || users.length > 0 ? { full: sum.full || full, users: [...new Set([...sum.users, ...users])] } : sum,
-    NO_PRESSURE,
-  );
-
-const latestOf = (earlier: Cut, cut: Cut): Cut =>
-  cut.map(([topic, offsets]) => [topic, offsets.map((one, at) => Math.max(one, offsetIn(earlier, topic, at) ?? 0))]);
-
-const isSameCut = (a: Cut, b: Cut): boolean =>
-  a.length === b.length &&
-  a.every(([topic, offsets], at) => {
-    const [otherTopic, others] = b[at] as Cut[number];
-    return topic === otherTopic && offsets.length === others.length && offsets.every((one, i) => one === others[i]);
-  });
-
-export class Primary extends Role<HistoryRecord> {
+export class Primary extends Role<HistoryRecord> implements PeerOwner {
   readonly #history: History;
   readonly #peers: Peer[] = [];
   readonly #poll: FirstDeadline;
   readonly #lagTimer: FirstDeadline;
-  #round = 1;
   #cut: Cut = [];
   /** Secondaries learn only of committed steps. Null until the replay is complete. */
   #committed: number | null = null;
+  round = 1;
 
   constructor(environment: Environment, name: string) {
     super(environment, name);
     this.#history = new History(environment.host, this.vhost);
     this.#poll = new FirstDeadline(environment.host.context, () => this.#announce());
     this.#lagTimer = new FirstDeadline(environment.host.context, () => {
-      for (const peer of this.#peers) this.#syncSoon(peer);
+      for (const peer of this.#peers) peer.sync();
     });
   }
 
@@ -109,7 +56,7 @@ export class Primary extends Role<HistoryRecord> {
   // ---- changes
 
   propose(change: Change): void {
-    this.#log(this.#history.joined.size === 0 ? change : { ...change, cut: this.#position() });
+    this.#log(this.#history.joined.size === 0 ? change : { ...change, cut: this.position() });
   }
 
   discard(queue: AmqpQueue): void {
@@ -118,7 +65,7 @@ export class Primary extends Role<HistoryRecord> {
 
   /** A new secondary gets queues once it reads the virtual host's topic. */
   place(definition: QueueDefinition): PartitionId | undefined {
-    const following = this.#peers.filter(({ follows }) => follows.length > 0).map(({ log }) => log);
+    const following = this.#peers.filter(({ state }) => state.follows.length > 0).map(({ log }) => log);
     return placeQueue(definition, this.environment.host.log, following, this.vhost.sizes);
   }
 
@@ -129,7 +76,7 @@ export class Primary extends Role<HistoryRecord> {
     const count = (source && host.topics.get(source.topic)?.partitions.length) ?? 1;
     if (Math.min(count, QUEUE_PARTITIONS) <= 1 + this.#history.joined.size || !allNodesMerge(metadata)) return;
     const secondaries = furtherCoordinators(this.environment, [host.log, ...this.secondaries], count);
-    if (secondaries.length > 0) this.#log({ type: 'widened', secondaries, cut: this.#position() });
+    if (secondaries.length > 0) this.#log({ type: 'widened', secondaries, cut: this.position() });
   }
 
   #log(record: HistoryRecord): void {
@@ -156,7 +103,7 @@ export class Primary extends Role<HistoryRecord> {
 
   advance(): void {
     this.#widen();
-    if (this.#peers.length > 0) this.#announceRouting(this.#position());
+    if (this.#peers.length > 0) this.#announceRouting(this.position());
     this.checkWaiting();
   }
 
@@ -168,10 +115,10 @@ export class Primary extends Role<HistoryRecord> {
     const mapped = (whole: Cut): Cut => whole.filter(([topic]) => topic !== own);
     const concernsAll = !isSameCut(mapped(this.#cut), mapped(cut));
     const now = host.context.monotonic();
-    this.#round++;
+    this.round++;
     this.#cut = cut;
     for (const peer of this.#peers) {
-      if (concernsAll || peer.hasArrivals || peer.isPublishing || now >= peer.syncedAt + LAG_MS) this.#syncSoon(peer);
+      if (concernsAll || peer.hasArrivals || peer.state.publishing || now >= peer.syncedAt + LAG_MS) peer.sync();
       else this.#lagTimer.within(LAG_MS);
     }
   }
@@ -184,19 +131,16 @@ export class Primary extends Role<HistoryRecord> {
 
   /** Notes that a local queue has refused the record, for the secondary that has to confirm it. */
   refused({ topic, partition, offset }: StoredMessage): void {
-    for (const peer of this.#peers) {
-      if (peer.rejected.length >= REJECTED_MAX) peer.rejectedFrom = null;
-      else peer.rejected.push([topic, partition, offset]);
-    }
+    for (const peer of this.#peers) peer.noteRejected([topic, partition, offset]);
   }
 
   isAgreed(topic: TopicId): boolean {
     if (this.#peers.length < this.#history.joined.size) return false;
-    for (const { follows } of this.#peers) if (!follows.includes(topic)) return false;
+    for (const peer of this.#peers) if (!peer.follows(topic)) return false;
     return true;
   }
 
-  #position(): Cut {
+  position(): Cut {
     const { host, sources } = this.environment;
     return sources
       .followed(this.vhost.name)
@@ -207,7 +151,7 @@ export class Primary extends Role<HistoryRecord> {
 
   whenSettled(then: Done): void {
     const { version } = this.#history;
-    const hasSteps = (peer: Peer): boolean => peer.version >= version || peer.isStalled;
+    const hasSteps = ({ state }: Peer): boolean => state.version >= version || state.stalled;
     this.environment.host.whenCommitted(() => this.until(() => this.#peers.every(hasSteps), then));
   }
 
@@ -215,8 +159,8 @@ export class Primary extends Role<HistoryRecord> {
   whenCaughtUp(log: PartitionId, then: Done): void {
     const wait = (): void => {
       const peer = this.#peers.find((one) => one.log === log) as Peer;
-      const round = this.#round;
-      this.#syncSoon(peer);
+      const round = this.round;
+      peer.sync();
       this.until(() => peer.round >= round, then);
     };
     if (this.#committed === this.#history.version) wait();
@@ -267,102 +211,47 @@ export class Primary extends Role<HistoryRecord> {
   }
 
   #meetSecondaries(logs: readonly PartitionId[]): void {
-    for (const log of logs)
-      this.#peers.push({
-        log,
-        isBusy: false,
-        isStalled: false,
-        round: 0,
-        due: 0,
-        syncedAt: 0,
-        hasArrivals: false,
-        isPublishing: false,
-        version: Math.max(this.#history.base, this.#history.joined.get(log) as number),
-        follows: [],
-        pressure: NO_PRESSURE,
-        rejected: [],
-        rejectedFrom: this.#position(),
-      });
+    const { base, joined } = this.#history;
+    for (const log of logs) this.#peers.push(new Peer(this, log, Math.max(base, joined.get(log) as number)));
   }
 
   #announce(): void {
-    this.#round++;
-    this.#cut = this.#position();
-    for (const peer of this.#peers) this.#syncSoon(peer);
+    this.round++;
+    this.#cut = this.position();
+    for (const peer of this.#peers) peer.sync();
   }
 
-  #syncSoon(peer: Peer): void {
-    peer.due = this.#round;
-    peer.hasArrivals = false;
-    this.#sync(peer);
-  }
-
-  /** One sync is in flight to each secondary, and the next covers all that has happened meanwhile. */
-  #sync(peer: Peer): void {
-    if (peer.isBusy || peer.round >= peer.due) return;
+  /** A secondary must stop at a step that it does not get yet. */
+  newsAfter(version: number): ReturnType<PeerOwner['newsAfter']> {
     const { host } = this.environment;
-    const committed = this.#committed as number;
-    const steps = this.#history.between(peer.version, committed);
-    const last = peer.version + steps.length;
-    const withheld = this.#history.step(last + 1);
-    const upTo = withheld?.cut ?? this.#cut;
-    const round = last === committed ? this.#round : peer.round;
+    const steps = this.#history.between(version, this.#committed as number);
+    const withheld = this.#history.step(version + steps.length + 1);
     const pressure = merged([this.ownPressure, this.pressure]);
     const agreed = this.#cut.map(([topic]) => topic).filter((topic) => this.isAgreed(topic));
-    const { rejected, rejectedFrom } = peer;
-    if (rejectedFrom === null) {
-      peer.rejected = [];
-      peer.rejectedFrom = this.#position();
-    }
-    const command: SyncCommand = {
-      op: 'sync',
-      vhost: this.vhost.name,
-      epoch: epochOf(this.environment, host.log),
-      after: peer.version,
-      steps,
-      upTo,
-      stalled: host.stalled && withheld === undefined,
-      rejected: [...rejected],
-      rejectedFrom,
-      agreed,
-      pressure,
-    };
     // No event tells when memory is free again, or when a secondary has begun to follow a topic.
     if (pressure !== NO_PRESSURE || agreed.length < this.#cut.length) this.#poll.within(RETRY_MS);
-    peer.isBusy = true;
-    peer.syncedAt = host.context.monotonic();
-    askPeer<Synced>(this.environment, peer.log, command, (answer) => {
-      if (!answer.ok) return this.#retry(peer);
-      peer.isBusy = false;
-      peer.isStalled = answer.value.stalled;
-      peer.round = answer.value.stalled ? this.#round : round;
-      if (!answer.value.stalled && peer.rejectedFrom !== null) {
-        peer.rejected = peer.rejected.filter((position) => !isBelow(position, upTo));
-        peer.rejectedFrom = latestOf(peer.rejectedFrom, upTo);
-      }
-      this.#synced(peer, answer.value);
-    });
+    return {
+      command: {
+        op: 'sync',
+        vhost: this.vhost.name,
+        epoch: epochOf(this.environment, host.log),
+        after: version,
+        steps,
+        upTo: withheld?.cut ?? this.#cut,
+        stalled: host.stalled && withheld === undefined,
+        agreed,
+        pressure,
+      },
+      isComplete: version + steps.length >= (this.#committed as number),
+    };
   }
 
-  #synced(peer: Peer, { version, follows, pressure, publishing }: Synced): void {
-    const before = this.pressure;
-    const followsMore = follows.some((topic) => !peer.follows.includes(topic));
-    peer.version = version;
-    peer.follows = follows;
-    peer.isPublishing = publishing;
-    peer.pressure = pressure;
-    this.pressure = merged(this.#peers.map((one) => one.pressure));
-    const oldest = Math.min(...this.#peers.map((one) => one.version));
+  synced(followsMore: boolean): void {
+    const hadPressure = this.pressure !== NO_PRESSURE;
+    this.pressure = merged(this.#peers.map(({ state }) => state.pressure));
+    const oldest = Math.min(...this.#peers.map(({ state }) => state.version));
     if (oldest >= this.#history.base + SYNCED_STEPS_MAX) this.#log({ type: 'synced', version: oldest });
-    if (followsMore || (before === NO_PRESSURE) !== (this.pressure === NO_PRESSURE)) this.#announce();
-    else this.#sync(peer);
+    if (followsMore || hadPressure !== (this.pressure !== NO_PRESSURE)) this.#announce();
     this.checkWaiting();
-  }
-
-  #retry(peer: Peer): void {
-    this.environment.host.after(RETRY_MS, () => {
-      peer.isBusy = false;
-      this.#sync(peer);
-    });
   }
 }

@@ -3,18 +3,15 @@ import { failed, ok, type Result } from '../../../src/model/faults.ts';
 import type { PartitionId, TopicId } from '../../../src/model/ids.ts';
 import type { StoredMessage } from '../../../src/model/message.ts';
 import { rejectsPublishes } from '../../../src/protocols/amqp/arguments.ts';
+import { type Cut, isBelow, offsetIn, type RecordPosition } from './cut.ts';
 import { type Done, Role } from './role.ts';
 import {
   askPeer,
-  type Cut,
   epochOf,
   type InspectCommand,
-  isBelow,
   NO_COUNTS,
-  offsetIn,
   type QueueCounts,
   RETRY_MS,
-  type RecordPosition,
   type Step,
   type SyncCommand,
   type Synced,
@@ -109,7 +106,7 @@ export class Secondary extends Role<SecondaryRecord> {
         logs === undefined ||
         offsets.every(
           (offset, index) =>
-            (host.routedTo(logs[index] as PartitionId) ?? 0) >= Math.min(offset, offsetIn(upTo, topic, index) ?? 0),
+            (host.routedTo(logs[index] as PartitionId) ?? 0) >= Math.min(offset, offsetIn(upTo, topic, index)),
         )
       );
     });

@@ -47,11 +47,16 @@ export class Session {
   resume({ resume, epoch }: AttachCommand): void {
     for (const command of resume)
       this.#attempt(command, (answer) => {
-        const error = answer.ok ? answer.value.error : undefined;
-        if (error === undefined || command.op !== 'consume') return;
+        // A queue of the same name at another coordinator is a new one.
+        const { error, at } = answer.ok ? answer.value : {};
+        if ((error ?? at) === undefined || command.op !== 'consume') return;
         const { log } = this.client.environment.host;
         const origin = { log, epoch, channel: command.channel, consumer: command.consumer, queue: 0 };
-        this.client.push({ type: 'amqpCancelled', origin, error: error.replyCode === 404 ? null : error });
+        this.client.push({
+          type: 'amqpCancelled',
+          origin,
+          error: error === undefined || error.replyCode === 404 ? null : error,
+        });
       });
   }
 

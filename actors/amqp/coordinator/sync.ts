@@ -15,13 +15,9 @@ import {
   queueCoordinatorAddress,
 } from '../../queue-coordinator/contract.ts';
 import { AMQP_EXTENSION } from '../contract.ts';
+import type { Cut, RecordPosition } from './cut.ts';
 import type { Environment } from './environment.ts';
 import type { Change } from './virtual-host.ts';
-
-/** The next offset to route in each partition of each topic. */
-export type Cut = readonly (readonly [TopicId, offsets: readonly number[]])[];
-
-export type RecordPosition = readonly [TopicId, partition: number, offset: number];
 
 export interface Step {
   readonly version: number;
@@ -100,12 +96,12 @@ export const NO_COUNTS: QueueCounts = { ready: 0, unacked: 0, consumers: 0, aban
 export const RETRY_MS = 100;
 const TIMEOUT_MS = 10_000;
 
-/** Undefined if the cut does not cover the partition. */
-export const offsetIn = (cut: Cut, topic: TopicId, partition: number): number | undefined =>
-  cut.find(([id]) => id === topic)?.[1][partition];
-
-export const isBelow = ([topic, partition, offset]: RecordPosition, cut: Cut): boolean =>
-  offset < (offsetIn(cut, topic, partition) ?? 0);
+export const merged = (all: readonly Pressure[]): Pressure =>
+  all.reduce(
+    (sum, { full, users }) =>
+      full || users.length > 0 ? { full: sum.full || full, users: [...new Set([...sum.users, ...users])] } : sum,
+    NO_PRESSURE,
+  );
 
 export const epochOf = ({ metadata }: Environment, log: PartitionId): number =>
   metadata.cluster.placementOf(log)?.epoch ?? 0;

@@ -1,0 +1,95 @@
+/** A secondary as the primary sees it. One sync is in flight, and the next covers all that has happened meanwhile. */
+import type { PartitionId, TopicId } from '../../../src/model/ids.ts';
+import { type Cut, isBelow, latestOf, type RecordPosition } from './cut.ts';
+import type { Environment } from './environment.ts';
+import { askPeer, NO_PRESSURE, RETRY_MS, type SyncCommand, type Synced } from './sync.ts';
+
+export interface PeerOwner {
+  readonly environment: Environment;
+  /** Counts the primary's news: routed records, committed steps, and changes of topics or pressure. */
+  readonly round: number;
+  position(): Cut;
+  /** The news for a secondary that has this version. It is incomplete if the committed steps do not fit one sync. */
+  newsAfter(version: number): { command: Omit<SyncCommand, 'rejected' | 'rejectedFrom'>; isComplete: boolean };
+  synced(followsMore: boolean): void;
+}
+
+/** Beyond this many, the secondary is told that the outcomes are unknown. */
+const REJECTED_MAX = 50_000;
+
+export class Peer {
+  readonly log: PartitionId;
+  readonly #owner: PeerOwner;
+  #isBusy = false;
+  #dueRound = 0;
+  #rejected: RecordPosition[] = [];
+  #rejectedFrom: Cut | null;
+  /** Its latest answer, and the round that this has completed. */
+  state: Synced;
+  round = 0;
+  /** When the latest sync was sent, in monotonic ms. */
+  syncedAt = 0;
+  /** Its queues have messages for which no sync has been requested. */
+  hasArrivals = false;
+
+  constructor(owner: PeerOwner, log: PartitionId, version: number) {
+    this.#owner = owner;
+    this.log = log;
+    this.state = { version, stalled: false, publishing: false, follows: [], pressure: NO_PRESSURE };
+    this.#rejectedFrom = owner.position();
+  }
+
+  follows(topic: TopicId): boolean {
+    return this.state.follows.includes(topic);
+  }
+
+  /** A queue of the primary has refused the record, which this secondary may have to confirm. */
+  noteRejected(position: RecordPosition): void {
+    if (this.#rejected.length >= REJECTED_MAX) this.#rejectedFrom = null;
+    else this.#rejected.push(position);
+  }
+
+  /** Brings the secondary up to the present round. */
+  sync(): void {
+    this.#dueRound = this.#owner.round;
+    this.hasArrivals = false;
+    this.#send();
+  }
+
+  #send(): void {
+    if (this.#isBusy || this.round >= this.#dueRound) return;
+    const owner = this.#owner;
+    const { host } = owner.environment;
+    const { command: news, isComplete } = owner.newsAfter(this.state.version);
+    const command = { ...news, rejected: [...this.#rejected], rejectedFrom: this.#rejectedFrom };
+    const round = isComplete ? owner.round : this.round;
+    if (this.#rejectedFrom === null) {
+      this.#rejected = [];
+      this.#rejectedFrom = owner.position();
+    }
+    this.#isBusy = true;
+    this.syncedAt = host.context.monotonic();
+    askPeer<Synced>(owner.environment, this.log, command, (answer) => {
+      if (answer.ok) this.#answered(answer.value, command.upTo, round);
+      else host.after(RETRY_MS, () => this.#continue());
+    });
+  }
+
+  #answered(state: Synced, upTo: Cut, round: number): void {
+    const followsMore = state.follows.some((topic) => !this.follows(topic));
+    this.state = state;
+    // Requests do not wait for a stalled secondary, so that its queues can still be consumed, purged and deleted.
+    this.round = state.stalled ? this.#owner.round : round;
+    if (!state.stalled && this.#rejectedFrom !== null) {
+      this.#rejected = this.#rejected.filter((position) => !isBelow(position, upTo));
+      this.#rejectedFrom = latestOf(this.#rejectedFrom, upTo);
+    }
+    this.#owner.synced(followsMore);
+    this.#continue();
+  }
+
+  #continue(): void {
+    this.#isBusy = false;
+    this.#send();
+  }
+}
