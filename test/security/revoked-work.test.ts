@@ -39,6 +39,8 @@ const node = await startNode({
 const admin = new User(node, 'admin', await tokenFor('admin'));
 const client = await admin.native();
 const access = client.access();
+// With several coordinators, a queue's recorded user must also reach the one that holds it.
+await client.admin().createTopic('amqp', { partitions: 3 });
 const users = [admin];
 test.after.always(async () => {
   await Promise.all(users.map((user) => user.close()));

@@ -10,7 +10,6 @@ import { type Fault, fault, ok, type Result } from '../../../src/model/faults.ts
 import type { NewMessage, StoredMessage } from '../../../src/model/message.ts';
 import { coordinatorOfScope } from '../../../src/model/queue.ts';
 import { recordDeath, skipsQueue } from '../../../src/protocols/amqp/deaths.ts';
-import { noteRefusal } from '../../delivery/refusals.ts';
 import { metadataOf, type WithMetadata } from '../../messaging/leaders.ts';
 import type { DeadLetter, ExtensionHost, QueueExtension, QueueHandle } from '../../queue-coordinator/extension.ts';
 import type { AttachCommand, SessionCommand } from '../contract.ts';
@@ -137,14 +136,16 @@ export class AmqpExtension implements QueueExtension<AmqpRecord, Command> {
   }
 
   route(message: StoredMessage, add: (queue: QueueHandle, options?: EnqueueOptions) => boolean): Elsewhere {
-    const { host, sources, security } = this.#environment;
+    const { sources, security } = this.#environment;
     const tag = sources.tagOf(message.topic);
     if (tag === undefined) return undefined;
     const source = sources.get(tag);
+    const role = this.#role(source.vhost);
     const denial = denySource(security, source, 'publish');
-    if (denial !== null) noteRefusal(host.context, 'mapping', source.topicName, denial);
-    const role = denial === null ? this.#roles.get(source.vhost) : undefined;
-    if (role === undefined) return undefined;
+    if (denial !== null) {
+      role.vhost.noteRefusal('mapping', source.topicName, denial);
+      return undefined;
+    }
     const { headers } = message;
     let elsewhere: Elsewhere;
     role.vhost.route(exchangeOf(source, message), routingKeysOf(source, message), headers, (name) => {

@@ -201,8 +201,13 @@ export class VirtualHost {
   }
 
   #isRefused(destination: string, denial: Fault | null): boolean {
-    if (denial !== null) noteRefusal(this.#host.context, 'binding', qualifiedName(this.name, destination), denial);
+    if (denial !== null) this.noteRefusal('binding', qualifiedName(this.name, destination), denial);
     return denial !== null;
+  }
+
+  /** Every coordinator routes each message, so only the primary reports a refusal. */
+  noteRefusal(kind: 'binding' | 'mapping', name: string, denial: Fault): void {
+    if (this.#host.log === this.primary) noteRefusal(this.#host.context, kind, name, denial);
   }
 
   // ---- changes
