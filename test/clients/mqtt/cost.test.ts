@@ -11,7 +11,8 @@ const cost = test.macro(async (t, load: Load, each: number, messagesMax: number,
   t.teardown(() => node.dispose());
   const generator = await LoadGenerator.connect(port, load, 'cost');
   t.teardown(() => generator.close());
-  const { messages, bytes } = await costOf(node, load.publishers * each, () => generator.run(each));
+  const { messages: queued, immediate, bytes } = await costOf(node, load.publishers * each, () => generator.run(each));
+  const messages = queued + immediate;
   t.log(`${messages.toFixed(2)} actor messages and ${Math.round(bytes)} bytes per message`);
   t.true(messages <= messagesMax, `${messages} actor messages`);
   t.true(bytes <= bytesMax, `${bytes} bytes`);
@@ -26,4 +27,4 @@ test.serial(
   4.5,
   6_500,
 );
-test.serial('a lone message', cost, { publishers: 1, subscribers: 1, qos: 1, window: 1 }, 200, 17, 70_000);
+test.serial('a lone message', cost, { publishers: 1, subscribers: 1, qos: 1, window: 1 }, 200, 19, 70_000);
