@@ -7,6 +7,8 @@ import { copyFileSync, mkdtempSync } from 'node:fs';
 import { mkdtemp, rm } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
+import { setFlagsFromString } from 'node:v8';
+import { runInNewContext } from 'node:vm';
 import test from 'ava';
 import { SeededRandom } from '../../runtime/simulated/random.ts';
 import { startOn } from '../support/in-process-node.ts';
@@ -21,12 +23,16 @@ import { RecordingDisk } from './recording-disk.ts';
 import { StallDetector } from './stall-detector.ts';
 import { Trace } from './trace.ts';
 
-const CUTS = sized(6, 500);
+/** `test:powercuts` uses ten processes, because hundreds of nodes in one fragment its memory beyond one node's bound. */
+const CUTS = sized(6, 50);
 /** Seeds the load and the surviving sectors. The order of disk events still depends on real timing. */
 const SEED = Number(process.env.TEST_SEED ?? Math.floor(Math.random() * 2 ** 31));
 
 /** Limit on retries of a check after the machine stalled. */
 const STALLS_MAX = 5;
+
+setFlagsFromString('--expose-gc');
+const collectGarbage: () => void = runInNewContext('gc');
 
 interface Recording {
   readonly trace: Trace;
@@ -83,6 +89,8 @@ async function cutAt(
     };
     await look(build, moment, index);
     for (const built of folders) await rm(built, { recursive: true });
+    // The memory of a stopped node must not count against the next one.
+    collectGarbage();
   }
 }
 
