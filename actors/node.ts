@@ -97,6 +97,7 @@ const queueKinds = (lazy: LazyKinds): Tree => ({
 /** Its mailbox needs no limit of its own, because every sender limits the requests that it has in flight. */
 export const produceStage: Kind = {
   make: makeProduceStage,
+  alias: 'connection',
   supervision: fromLog,
   place: onShardOfKey,
   begins: 'demand',

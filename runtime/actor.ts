@@ -263,6 +263,11 @@ export interface Kind {
   readonly keys?: (shards: number) => readonly string[];
   /** Maximum number of queued requests. Replies do not count. */
   readonly mailboxMax: number;
+  /**
+   * For a kind that is keyed by shard and that earlier releases lack: a spawned kind that they have. Other nodes know the
+   * actors under that kind, because a node cannot reply to one that it does not know.
+   */
+  readonly alias?: string;
   /** Schedules these actors last in each turn, so that they can batch the requests of the other actors. */
   readonly gathers?: true;
   /** For cluster control actors on shard 0. Their messages to each other use the control channel, and they get {@link PeersChanged}. */

@@ -52,6 +52,16 @@ export class Placements {
     }
   }
 
+  /** Pairs the name of each actor that has a {@link Kind.alias} with the name that other nodes use. */
+  aliases(): (readonly [name: string, alias: string])[] {
+    const shards = Array.from({ length: this.#shards }, (_, shard) => shard);
+    return [...this.kinds].flatMap(([kindName, { alias }]) =>
+      alias === undefined
+        ? []
+        : shards.map((shard) => [`${kindName}/${shard}`, `${alias}/${shard}.${kindName}`] as const),
+    );
+  }
+
   #locate(name: string): Placement | null {
     const slash = name.indexOf('/');
     const kindName = slash < 0 ? name : name.slice(0, slash);

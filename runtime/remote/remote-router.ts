@@ -50,6 +50,8 @@ export class RemoteRouter implements Remote {
   readonly #owner: LinkOwner;
   readonly #warn: Warn;
   readonly #placements: Placements;
+  readonly #aliasOfName: ReadonlyMap<string, string>;
+  readonly #nameOfAlias: ReadonlyMap<string, string>;
   readonly #writer = new EnvelopeWriter(null, 0);
   readonly #peers = new Map<number, Peer>();
   readonly #unflushed = new Set<RemoteLink>();
@@ -66,6 +68,8 @@ export class RemoteRouter implements Remote {
     this.#options = options;
     this.#warn = rateLimitedWarn(logger, clock);
     this.#placements = new Placements(host.tree, host.shards);
+    this.#aliasOfName = new Map(this.#placements.aliases());
+    this.#nameOfAlias = new Map(this.#placements.aliases().map(([name, alias]) => [alias, name]));
     this.#owner = {
       node: host.node,
       shard: host.shard,
@@ -137,7 +141,7 @@ export class RemoteRouter implements Remote {
     const link = this.#linkTo(to, from);
     if (link === undefined || !link.connected) return 'unreachable';
     if (kind === REQUEST && !link.writable) return 'full';
-    const length = this.#writer.prepare(kind, to, from, message);
+    const length = this.#writer.prepare(kind, to, renamed(from, this.#aliasOfName), message);
     const head = Buffer.allocUnsafe(LENGTH_BYTES + length - (message.bytes?.length ?? 0));
     this.#writer.write(head, LENGTH_BYTES, (body) => link.enqueue(head, body));
     this.#unflushed.add(link);
@@ -277,11 +281,16 @@ export class RemoteRouter implements Remote {
       const { bytes } = message;
       if (bytes) Object.assign(message, { bytes: new Uint8Array(bytes.buffer, bytes.byteOffset, bytes.length) });
       if (kind === DOWN) Object.assign(message, { address: from });
-      return { kind, target: onNode(node, target), sender: from, message };
+      return { kind, target: renamed(onNode(node, target), this.#nameOfAlias), sender: from, message };
     } catch {
       return null;
     }
   }
+}
+
+function renamed(address: Address, names: ReadonlyMap<string, string>): Address {
+  const name = names.get(address.name);
+  return name === undefined ? address : { node: address.node, name, incarnation: address.incarnation };
 }
 
 function linkOf(peer: Peer | undefined, shard: number, channel: Channel): RemoteLink | undefined {

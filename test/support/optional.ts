@@ -42,6 +42,10 @@ const PROBES = {
   posix: given(process.platform !== 'win32', 'does not run on Windows'),
   // Maven downloads Hadoop, so these tests run only on request.
   hdfs: given(process.env.REQUIRE_HDFS !== undefined, 'runs with REQUIRE_HDFS=1'),
+  history: () =>
+    spawnSync('git', ['cat-file', '-e', '75638888^{commit}'], { cwd: import.meta.dirname }).status === 0
+      ? null
+      : 'needs the Git history',
   aioquic: python('aioquic', 'REQUIRE_AIOQUIC'),
   chromium: program('chromium', 'REQUIRE_CHROMIUM'),
   librdkafka: python('confluent_kafka', 'REQUIRE_LIBRDKAFKA'),

@@ -1,0 +1,97 @@
+/** A cluster of commit 75638888 is upgraded one node at a time. After each step, every node serves every protocol. */
+import { execFileSync } from 'node:child_process';
+import { mkdtempSync, rmSync, symlinkSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { pathToFileURL } from 'node:url';
+import type { ExecutionContext } from 'ava';
+import { connect } from '../../src/client/index.ts';
+import type { startCluster } from '../../src/testing/cluster.ts';
+import { TestNode } from '../../src/testing/test-node.ts';
+import { drain, open, send } from '../clients/amqp/harness.ts';
+import { Wire } from '../support/mqtt-wire.ts';
+import { needs } from '../support/optional.ts';
+import { root } from '../support/source.ts';
+import { until } from '../support/until.ts';
+
+const PARTITIONS = [0, 1, 2];
+
+function checkOut(commit: string): string {
+  const folder = mkdtempSync(join(tmpdir(), 'callboard-release-'));
+  const paths = ['package.json', 'bin', 'src', 'actors', 'runtime'];
+  const input = execFileSync('git', ['archive', commit, ...paths], { cwd: root, maxBuffer: 2 ** 28 });
+  execFileSync('tar', ['-x', '-C', folder], { input });
+  symlinkSync(join(root, 'node_modules'), join(folder, 'node_modules'));
+  return folder;
+}
+
+async function useMqtt(t: ExecutionContext, nodes: readonly TestNode[], step: string): Promise<void> {
+  const connectTo = ({ settings }: TestNode) =>
+    until(() => Wire.connect(settings['mqtt.port'] as number), {
+      accept: ({ connack }) => connack.reasonCode === 0,
+      retryErrors: true,
+    });
+  const subscribers = await Promise.all(nodes.map(connectTo));
+  const publishers = await Promise.all(nodes.map(connectTo));
+  for (const wire of subscribers) await wire.subscribe(step);
+  for (const [index, wire] of publishers.entries()) t.is(await wire.publish(step, String(index)), 0);
+  for (const wire of subscribers) t.deepEqual(await wire.take(3), [`${step}=0`, `${step}=1`, `${step}=2`]);
+  for (const wire of [...subscribers, ...publishers]) await wire.disconnect();
+}
+
+async function useAmqp(t: ExecutionContext, nodes: readonly TestNode[], step: string): Promise<void> {
+  const opened = [];
+  for (const { settings } of nodes)
+    opened.push(await until(() => open(t, settings['amqp.port'] as number), { retryErrors: true }));
+  for (const [index, { channel }] of opened.entries()) {
+    await channel.assertQueue(`${step}-${index}`);
+    await channel.bindQueue(`${step}-${index}`, 'amq.direct', step);
+  }
+  for (const [index, { channel }] of opened.entries()) await send(channel, step, String(index), {}, 'amq.direct');
+  for (const [index, { channel }] of opened.entries()) t.is(await drain(channel, `${step}-${(index + 1) % 3}`), '012');
+  for (const { connection } of opened) await connection.close();
+}
+
+needs(
+  'ci',
+  'posix',
+  'history',
+)('each mixture of the two releases stores and delivers messages', async (t) => {
+  const checkout = checkOut('75638888');
+  t.teardown(() => rmSync(checkout, { recursive: true }));
+  const start: typeof startCluster = (await import(pathToFileURL(join(checkout, 'src/testing/cluster.ts')).href))
+    .startCluster;
+  const cluster = await start({
+    settings: { 'mqtt.port': 0, 'amqp.port': 0, shards: 1, 'cluster.failureTimeoutMs': 10_000 },
+  });
+  t.teardown(() => cluster.stop());
+  const nodes = cluster.nodes as TestNode[];
+  await using client = await connect({ servers: cluster.servers });
+  await client.admin().createTopic('orders', { partitions: PARTITIONS.length });
+
+  let sent = 0;
+  const useAll = async (step: string): Promise<void> => {
+    for (const { server } of nodes) {
+      await using direct = await connect({ servers: [server] });
+      const producer = direct.producer();
+      for (const partition of PARTITIONS)
+        t.is((await producer.send({ topic: 'orders', partition, value: step })).offset, sent);
+      sent++;
+    }
+    await useMqtt(t, nodes, step);
+    await useAmqp(t, nodes, step);
+  };
+  await useAll('old');
+  for (const [index, old] of [...nodes].entries()) {
+    await old.stop();
+    const node = new TestNode(old.id, old.settings);
+    nodes[index] = node;
+    await node.start();
+    await node.ready();
+    await cluster.heal();
+    await useAll(`upgraded-${old.id}`);
+  }
+  for (const topic of ['mqtt', 'amqp']) await client.admin().alterTopic(topic, { partitions: nodes.length });
+  await useAll('widened');
+  for (const { log } of nodes) t.notRegex(log, /crashed/);
+});
