@@ -201,10 +201,11 @@ function store(
   changed: Topic,
   allowance: Allowance | undefined,
 ): Result<CatalogDecision> {
-  if (needsMerging(changed) && !(before && needsMerging(before)) && !allNodesMerge(catalog.shared))
+  const mergedBefore = before !== undefined && needsMerging(before) ? before.partitions.length : 0;
+  if (needsMerging(changed) && changed.partitions.length > mergedBefore && !allNodesMerge(catalog.shared))
     return failed(
       'INVALID_SETTING',
-      `topic ${changed.name} can have only one partition while a node runs an earlier release; upgrade all nodes first`,
+      `topic ${changed.name} cannot get more partitions while a node runs an earlier release; upgrade all nodes first`,
     );
   const { topics, partitions, remoteLogs } = catalog.usage;
   const count = changed.partitions.length;
