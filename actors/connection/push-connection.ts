@@ -122,6 +122,11 @@ export class PushConnection implements Actor<Inbox>, Writer {
     return this.#state === 'open';
   }
 
+  /** True if received bytes wait to be parsed. */
+  get hasInput(): boolean {
+    return this.#reader.hasInput;
+  }
+
   /** Bytes that the operating system has not accepted yet. A handler stops pushing while this is high. */
   get unsentBytes(): number {
     return this.#writer.bytes + (this.#lone?.[0].length ?? 0);

@@ -53,6 +53,8 @@ const CONNECT_RETRY_MS = 200;
 /** The coordinator confirms only every fourth report. Reading pauses while this many are unconfirmed. */
 const REPORTS_PER_CONFIRMATION = 4;
 const REPORTS_IN_FLIGHT_MAX = 2 * REPORTS_PER_CONFIRMATION;
+/** How long a replaced connection may take to work off the packets that it has received. */
+const TAKEOVER_MS_MAX = 2_000;
 /** Memory that the fixed cost of a connection already covers. */
 const PREPAID_BYTES = 2_048;
 
@@ -74,6 +76,8 @@ export class MqttConnection implements PushHandler, PipelineOwner {
   #session: Session | null = null;
   /** Ends the connection once the packets before it are answered. */
   #violation: MqttError | null = null;
+  /** Set once another connection has the session. The text of the DISCONNECT. */
+  #takeover: string | null = null;
   #acks: number[] = [];
   #unreportedBytes = 0;
   #reportsInFlight = 0;
@@ -143,7 +147,8 @@ export class MqttConnection implements PushHandler, PipelineOwner {
         this.#session?.policy.remap(message.mappings);
         return true;
       case 'mqttClose':
-        this.#close(message.reason, message.text);
+        if (message.reason === REASON.sessionTakenOver) this.#takenOver(message.text);
+        else this.#close(message.reason, message.text);
         return true;
       case 'mqttStep':
         if (this.#link.open) message.run();
@@ -158,9 +163,11 @@ export class MqttConnection implements PushHandler, PipelineOwner {
   afterTurn(): void {
     this.#now = 0;
     this.#session?.policy.endTurn();
+    const isHeldBack = this.paused && this.#link.hasInput;
     this.#report();
     this.#pipeline.advance();
     this.#account();
+    if (this.#takeover !== null && !isHeldBack) this.#close(REASON.sessionTakenOver, this.#takeover);
     const revoked = this.#session && this.#security.revoked(this.#session.policy.principal);
     if (revoked) this.#close(REASON.notAuthorized, revoked.message);
     if (this.#violation !== null && this.#pipeline.idle) this.#close(this.#violation.reason, this.#violation.message);
@@ -362,7 +369,7 @@ export class MqttConnection implements PushHandler, PipelineOwner {
 
   #report(): void {
     const session = this.#session;
-    if (session === null) return;
+    if (session === null || this.#takeover !== null) return;
     const hasDrained = this.#link.unsentBytes < OUTPUT_WINDOW_BYTES / 2;
     const writtenBytes = hasDrained ? this.#unreportedBytes : 0;
     if (this.#acks.length === 0 && (writtenBytes < OUTPUT_WINDOW_BYTES / 4 || !this.#link.open)) return;
@@ -437,7 +444,17 @@ export class MqttConnection implements PushHandler, PipelineOwner {
   /** Closes for a reason that is not the client's fault. */
   #abandon(text: string, reason: number = REASON.serverBusy): void {
     if (this.#link.open && this.#will === 'publish') this.#will = 'postpone';
-    this.#close(reason, text);
+    if (this.#takeover === null) this.#close(reason, text);
+    else this.#close(REASON.sessionTakenOver, this.#takeover);
+  }
+
+  /** The client may have sent its last messages just before it reconnected, so the connection closes after reading them. */
+  #takenOver(text: string): void {
+    this.#takeover = text;
+    this.#link.context.after(
+      TAKEOVER_MS_MAX,
+      step(() => this.#close(REASON.sessionTakenOver, text)),
+    );
   }
 
   #close(reason: number, text: string): void {

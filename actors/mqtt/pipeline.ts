@@ -67,6 +67,8 @@ export class Pipeline {
   #last: Stage | null = null;
   /** Estimated memory of the unfinished packets. */
   bytes = 0;
+  /** Number of unfinished fences. */
+  fences = 0;
 
   constructor(owner: PipelineOwner) {
     this.#owner = owner;
@@ -104,7 +106,9 @@ export class Pipeline {
 
   /** Later publishes start only after the earlier ones have finished. */
   addFence(): void {
-    if (!this.idle) this.#append(new Stage('fence', []));
+    if (this.idle) return;
+    this.#append(new Stage('fence', []));
+    this.fences++;
   }
 
   /** Responds to finished work and starts what may run now. */
@@ -116,6 +120,7 @@ export class Pipeline {
         // A finished stage in the old generation would keep all its successors from being collected young.
         stage.next = null;
         this.bytes -= stage.bytes;
+        if (stage.work === 'fence') this.fences--;
         for (const entry of stage.entries) this.#owner.respond(entry);
       }
       this.#startReady();

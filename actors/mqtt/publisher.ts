@@ -18,6 +18,8 @@ const RESPONSES = ['none', 'puback', 'pubrec'] as const;
 /** Average length of the aliased names of a connection, on top of one name of any length. */
 const ALIAS_CHARS = 256;
 const ID_BYTES = 24;
+/** With this many changes of partition waiting, a connection stays in the retained partition until it has caught up. */
+const FENCES_MAX = 8;
 
 export class Publisher {
   readonly #options: MqttOptions;
@@ -37,6 +39,7 @@ export class Publisher {
   #partitions = 0;
   #ownPartition = RETAINED_PARTITION;
   #lastPartition: PartitionIndex | null = null;
+  #isBehind = false;
   /** The client id, once the session has a No Local subscription. */
   origin: string | null = null;
 
@@ -109,7 +112,8 @@ export class Publisher {
       this.#partitions = partitions;
       this.#ownPartition = partitionOfClient(this.#policy.client, partitions, this.#metadata);
     }
-    const partition = retain ? RETAINED_PARTITION : this.#ownPartition;
+    this.#isBehind = this.#pipeline.fences >= FENCES_MAX || (this.#isBehind && !this.#pipeline.idle);
+    const partition = retain || this.#isBehind ? RETAINED_PARTITION : this.#ownPartition;
     if (partition !== (this.#lastPartition ?? partition)) this.#pipeline.addFence();
     this.#lastPartition = partition;
     return partition;

@@ -43,9 +43,20 @@ export class Handover {
     for (const then of hold.waiting) after(holds[index - 1], then);
   }
 
+  isHeld(client: string): boolean {
+    return this.#byClient.has(client);
+  }
+
+  /** Calls back once the client's holds before the holder's own have ended; all of them, if it has none. */
+  whenFirst(holder: Holder, client: string, then: () => void): void {
+    const holds = this.#byClient.get(client) ?? [];
+    const own = this.#holds.get(holder);
+    after(own === undefined ? holds.at(-1) : holds[holds.indexOf(own) - 1], then);
+  }
+
   /** Those of the topics that may still get a message from the client's earlier connections. */
   unsettled(client: string, topics: readonly TopicId[]): readonly TopicId[] {
-    return this.#byClient.has(client) ? topics : topics.filter((topic) => this.#host.isMovingTo(topic));
+    return this.isHeld(client) ? topics : topics.filter((topic) => this.#host.isMovingTo(topic));
   }
 
   /**
@@ -53,10 +64,7 @@ export class Handover {
    * then waits for all that are pending to the topic.
    */
   whenSettled(connection: string, client: string, topic: TopicId, then: () => void): void {
-    const holds = this.#byClient.get(client) ?? [];
-    const own = this.#holds.get(connection);
-    const previous = own === undefined ? holds.at(-1) : holds[holds.indexOf(own) - 1];
-    after(previous, () => this.#host.whenMoved(then, topic));
+    this.whenFirst(connection, client, () => this.#host.whenMoved(then, topic));
   }
 }
 

@@ -41,6 +41,8 @@ export type WillRecord =
 export const FAILOVER_GRACE_MS = 10_000;
 const RETRY_MS = 200;
 const INTERCEPT_RETRY_MS = 10_000;
+/** How long a will waits for the last messages of a connection that was replaced. */
+const HANDOVER_MS_MAX = 5_000;
 
 const bytesOf = ({ client, message: { topic, payload, properties } }: Will): number =>
   500 +
@@ -109,7 +111,7 @@ export class Wills {
     const previous = this.#byClient.get(client);
     if (previous !== undefined && previous.cancel !== 'never') {
       if (resumed || previous.cancel === 'always') this.#end(previous);
-      else this.#publish(previous);
+      else this.#publishInTurn(previous);
     }
     if (message !== null)
       this.#propose({
@@ -132,7 +134,23 @@ export class Wills {
     if (action === 'discard') this.#end(will);
     else if (action === 'postpone') this.#schedule(will, now + delayMs + FAILOVER_GRACE_MS, 'always');
     else if (delayMs > 0) this.#schedule(will, now + delayMs, 'ifResumed');
-    else this.#publish(will);
+    else this.#publishInTurn(will);
+  }
+
+  #publishInTurn(will: Will): void {
+    if (!this.#handover.isHeld(will.client)) {
+      this.#publish(will);
+      return;
+    }
+    const { host, now } = this.#environment;
+    const dueAt = now + HANDOVER_MS_MAX;
+    this.#schedule(will, dueAt, 'never');
+    // The last hold may end while a record is being applied, when no other can be proposed.
+    this.#handover.whenFirst(will.id, will.client, () =>
+      host.after(1, () => {
+        if (this.#byId.get(will.id) === will && will.dueAt === dueAt) this.#publish(will);
+      }),
+    );
   }
 
   #publish(will: Will): void {

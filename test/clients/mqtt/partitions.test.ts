@@ -58,6 +58,19 @@ test.serial('pipelined messages keep their order across retained ones, and subsc
   );
 });
 
+test.serial('a backlog of mixed messages precedes the will when its client reconnects at once', async (t) => {
+  const subscriber = await node.subscriber('burst');
+  for (const clientId of ['burst-a', 'burst-b', 'burst-c', 'burst-d']) {
+    const first = await node.connect({ clientId, will: willOf('burst') });
+    first.send(...numbers(3_000).map((n) => first.message('burst', String(n), { qos: 0, retain: n % 2 === 0 })));
+    await (await node.connect({ clientId })).publish('burst', 'back');
+    t.deepEqual(
+      await subscriber.take(3_002),
+      [...numbers(3_000), 'gone', 'back'].map((payload) => `burst=${payload}`),
+    );
+  }
+});
+
 test.serial('the will and the last messages of a connection precede those of the next', async (t) => {
   const subscriber = await node.subscriber('presence');
   for (const round of numbers(10)) {

@@ -57,7 +57,7 @@ const mqtt = caughtBy('mqtt', [
   {
     name: 'retained messages spread over partitions',
     file: 'actors/mqtt/publisher.ts',
-    old: 'retain ? RETAINED_PARTITION : this.#ownPartition',
+    old: 'retain || this.#isBehind ? RETAINED_PARTITION : this.#ownPartition',
     planted: 'this.#ownPartition',
     why: 'the last value that a subscriber receives is not the retained one',
   },
