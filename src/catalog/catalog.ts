@@ -131,9 +131,11 @@ export class Catalog {
   *snapshot(): Generator<CatalogRecord> {
     yield { type: 'ids', topic: this.#nextTopic, partition: this.#nextPartition };
     yield { type: 'producers', next: this.#nextProducer };
+    yield* this.quotas.snapshot();
     for (const scope of DEFAULTS_SCOPES) yield { type: 'defaults', scope, settings: this.#defaults[scope] };
     for (const topic of this.#topics.values()) yield { type: 'topic', topic };
-    yield* this.shared.snapshot();
+    yield* this.shared.cluster.snapshot();
+    yield* this.shared.documents.snapshot();
   }
 
   #put(topic: Topic): void {

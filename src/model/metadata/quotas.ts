@@ -49,6 +49,10 @@ export class Quotas {
     return this.#quotas.get(client);
   }
 
+  *snapshot(): Generator<QuotaRecord> {
+    for (const quota of this.all()) yield { type: 'quota', quota };
+  }
+
   /** Replaces the client's quota. A quota without limits removes the entry. */
   put(quota: Quota): void {
     const { client, ...bounds } = quota;

@@ -36,7 +36,7 @@ export class SharedMetadata {
   *snapshot(): Generator<SharedRecord> {
     yield* this.cluster.snapshot();
     yield* this.documents.snapshot();
-    for (const quota of this.quotas.all()) yield { type: 'quota', quota };
+    yield* this.quotas.snapshot();
   }
 }
 
