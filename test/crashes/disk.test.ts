@@ -118,7 +118,8 @@ test.serial('a full disk rejects writes with DISK_FULL, serves reads, and recove
     for (let round = 0; round < ROUNDS; round++) {
       await untilGrown({ acked, failures }, 200);
       trouble.allow(64);
-      await until(async () => (await rejection(live, 100)) !== null);
+      // A reused journal file takes writes without growing, so use it up with batches that do not bypass it.
+      await until(async () => (await rejection(live, 30_000)) !== null && (await rejection(live, 100)) !== null);
       for (const bytes of [100, 100_000]) t.is(await rejection(live, bytes), 'DISK_FULL');
       const reader = client.reader({ topic: 'flow', from: 'begin' });
       t.true((await reader.poll({ max: 100, waitMs: 60_000 })).length > 0, 'reads continue');
