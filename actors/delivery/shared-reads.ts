@@ -94,7 +94,7 @@ export class SharedReads {
     if (loads?.size === 0) this.#loads.delete(log);
   }
 
-  /** Ends the requests of an owner that has stopped, so that those who joined them send their own. */
+  /** Cancels the requests of a stopped owner. Readers that shared them then send their own. */
   abandon(owner: Participant): void {
     for (const loads of this.#loads.values())
       for (const load of loads.values()) {

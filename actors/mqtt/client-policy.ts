@@ -65,7 +65,7 @@ export class ClientPolicy {
     this.#last = null;
   }
 
-  /** Rights can change between turns. A mapped topic's also depend on its recorded user, so they are checked anew. */
+  /** Rights can change between turns. Mapped topics are checked again, because their recorded user can change too. */
   endTurn(): void {
     this.#isLastChecked = false;
     if (this.#last?.ok && !this.#last.value.isMapped && this.#lastName.length <= REMEMBERED_CHARS_MAX) return;
