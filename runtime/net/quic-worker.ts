@@ -4,6 +4,7 @@ import { createHmac, randomBytes, timingSafeEqual } from 'node:crypto';
 import { Duplex } from 'node:stream';
 import { MessageChannel, type MessagePort, parentPort, workerData } from 'node:worker_threads';
 import type { QUICConnection, QUICStream } from '@matrixai/quic';
+import { QUIC_CONNECTION_BYTES_MAX } from '../../src/model/limits.ts';
 import type { ListenOptions, TlsFiles } from '../ports.ts';
 import { portStream } from './port-stream.ts';
 import { withPrivateAddons } from './private-addons.ts';
@@ -18,7 +19,7 @@ export type QuicEvent =
 
 const IDLE_MS = 60_000;
 const KEEP_ALIVE_MS = 20_000;
-/** Initial flow control window of a connection. */
+/** Initial flow control window of a stream. */
 const WINDOW_BYTES = 512 * 1024;
 /** Time for the last response to reach the client before the connection closes. */
 const LINGER_MS = 500;
@@ -81,7 +82,8 @@ const server = new QUICServer({
     enableEarlyData: false,
     maxIdleTimeout: IDLE_MS,
     keepAliveIntervalTime: KEEP_ALIVE_MS,
-    initialMaxData: WINDOW_BYTES,
+    initialMaxData: QUIC_CONNECTION_BYTES_MAX,
+    initialMaxStreamDataBidiRemote: WINDOW_BYTES,
     initialMaxStreamsBidi: 1,
     initialMaxStreamsUni: 0,
     readableChunkSize: 32 * 1024,

@@ -61,6 +61,11 @@ export const FRAME_MS_MAX = 30_000;
 export const IDLE_MS_MAX = 600_000;
 /** Timeout for one socket write of up to {@link WRITE_BYTES_MAX}. It expires if the client stops reading. */
 export const WRITE_MS_MAX = 60_000;
+/**
+ * Flow control limit of a whole QUIC connection, which is never reached: the window of its one stream bounds the memory.
+ * quiche 0.18 resends a lost MAX_STREAM_DATA frame, but not a lost MAX_DATA frame, after which the sender waits for good.
+ */
+export const QUIC_CONNECTION_BYTES_MAX = Number.MAX_SAFE_INTEGER;
 /** Bytes per socket write. Small writes distinguish a slow client from a stalled one. */
 export const WRITE_BYTES_MAX = MIB;
 /** Partitions of one topic: one command should not exhaust the node. */

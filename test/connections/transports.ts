@@ -6,6 +6,7 @@ import { connect, type Socket } from 'node:net';
 import { Duplex } from 'node:stream';
 import { connect as connectTls } from 'node:tls';
 import { createWebSocketStream, WebSocket } from 'ws';
+import { QUIC_CONNECTION_BYTES_MAX } from '../../src/model/limits.ts';
 import type { ListenerName } from '../../src/model/listeners.ts';
 import { GRPC_SERVICE } from '../../src/model/rocketmq.ts';
 
@@ -39,7 +40,7 @@ async function overQuic(port: number, protocol: string, ca: string): Promise<Lin
     serverName: 'localhost',
     localHost: HOST,
     crypto: { ops: { randomBytes: async (buffer) => void randomFillSync(new Uint8Array(buffer)) } },
-    config: { ca, applicationProtos: [protocol] },
+    config: { ca, applicationProtos: [protocol], initialMaxData: QUIC_CONNECTION_BYTES_MAX },
     logger: logger as never,
   });
   const close = (): void => void client.destroy({ force: true }).catch(ignore);

@@ -5,6 +5,7 @@ import { isIP } from 'node:net';
 import { Duplex } from 'node:stream';
 import { rootCertificates } from 'node:tls';
 import { QUICClient } from '@matrixai/quic';
+import { QUIC_CONNECTION_BYTES_MAX } from '../../model/limits.ts';
 import type { ServerAddress, Socket, TlsOptions, Transport } from '../ports.ts';
 import { ignore } from '../wait.ts';
 import { attachStream } from './tcp.ts';
@@ -32,6 +33,9 @@ async function dial({ host, port }: ServerAddress, tls: TlsOptions, signal: Abor
         applicationProtos: ['callboard'],
         enableEarlyData: false,
         maxIdleTimeout: IDLE_MS,
+        initialMaxData: QUIC_CONNECTION_BYTES_MAX,
+        initialMaxStreamsBidi: 0,
+        initialMaxStreamsUni: 0,
         readableChunkSize: 32 * 1024,
       },
       logger: silent as never,
