@@ -7,7 +7,7 @@ import { readFileSync } from 'node:fs';
 import { BlockList, isIP } from 'node:net';
 import { availableParallelism, totalmem } from 'node:os';
 import { resolve } from 'node:path';
-import { batchLimitOf, frameBudgetOf, minimumMemory, planMemory, shardsIn } from './memory.ts';
+import { batchLimitOf, defaultMemory, frameBudgetOf, minimumMemory, planMemory, shardsIn } from './memory.ts';
 import { FRAME_OVERHEAD_BYTES } from './model/limits.ts';
 import { didYouMean } from './model/nearest.ts';
 import { HIDDEN, hideUrlSecrets } from './model/printable.ts';
@@ -114,7 +114,7 @@ export function resolveSettings(sources: Sources): Resolved {
   const memory = values.get('memory') as number;
   const shards = values.get('shards') as number;
   // If only one of `memory` and `shards` is set, adjust the other's default to fit.
-  if (isDefault('memory')) values.set('memory', Math.max(minimumMemory(shards), memory));
+  if (isDefault('memory')) values.set('memory', defaultMemory(sources.machine.memoryBytes, shards));
   else if (isDefault('shards')) values.set('shards', shardsIn(memory, shards));
   const batchFrame = (values.get('topics.batchBytesMax') as number) + FRAME_OVERHEAD_BYTES;
   if (isDefault('limits.frameBytes'))

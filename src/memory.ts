@@ -69,6 +69,15 @@ export function minimumMemory(shards: number): number {
   return Math.ceil((fixedBytes(shards) + shards * share) / MIB) * MIB;
 }
 
+/** With less, the requests that wait for the disk keep a shard's heap near its limit, and V8 collects it back to back. */
+const DEFAULT_SHARD_BYTES = 512 * MIB;
+
+/** The default of the `memory` setting on a machine with `availableBytes`. */
+export function defaultMemory(availableBytes: number, shards: number): number {
+  const wanted = Math.max(GIB, shards * DEFAULT_SHARD_BYTES);
+  return Math.max(minimumMemory(shards), Math.min(wanted, Math.floor(availableBytes / 4 / MIB) * MIB));
+}
+
 /** Returns how many of the `wanted` shards fit in `memory`, but at least one. */
 export function shardsIn(memory: number, wanted: number): number {
   let shards = wanted;

@@ -3,7 +3,7 @@
  * docs/configuration.md and the `Settings` type are derived from it.
  */
 
-import { minimumMemory, shardsIn } from './memory.ts';
+import { defaultMemory, minimumMemory, shardsIn } from './memory.ts';
 import { GROUP_BOUNDS, type GroupBounds, type GroupTime, type TimeBounds } from './model/group-settings.ts';
 import { FRAME_BYTES_MAX, GIB, KIB, MIB } from './model/limits.ts';
 import { HIDDEN, hideUrlSecrets } from './model/printable.ts';
@@ -76,8 +76,9 @@ export const rules = {
   memory: {
     description: 'Upper limit on the resident memory of the process.',
     ...bytes(minimumMemory(1), 1024 * GIB),
-    byDefault: (machine) => Math.max(minimumMemory(1), Math.min(GIB, Math.floor(machine.memoryBytes / 4 / MIB) * MIB)),
-    defaultText: 'a quarter of the available memory up to 1GiB, or the minimum for the shards if larger',
+    byDefault: (machine) => defaultMemory(machine.memoryBytes, 1),
+    defaultText:
+      '512MiB per shard and at least 1GiB, within a quarter of the available memory; or the minimum for the shards if larger',
   } satisfies Rule<number>,
   'native.host': setting('Address that the native protocol listens on.', text, '127.0.0.1'),
   'native.port': setting('Port of the native protocol; 0 picks a free one.', integer(0, 65_535), 7625),
