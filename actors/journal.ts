@@ -233,7 +233,7 @@ class JournalActor implements Actor<Inbox> {
         break;
       case 'stored': {
         const { era, upTo, durable } = effect;
-        this.#context.replyNow(effect.client, { type: 'stored', era, upTo, durable } as JournalResponse);
+        this.#context.reply(effect.client, { type: 'stored', era, upTo, durable } as JournalResponse);
         break;
       }
       case 'failed':

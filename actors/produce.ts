@@ -229,7 +229,7 @@ class ProduceStage implements Actor<Inbox> {
   };
 
   #reply(to: Address, produce: Produce, reply: Produced['reply']): void {
-    this.#context.replyNow<Produced>(to, { type: 'produced', request: produce.request, produce, reply });
+    this.#context.reply<Produced>(to, { type: 'produced', request: produce.request, produce, reply });
   }
 }
 

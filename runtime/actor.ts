@@ -114,13 +114,6 @@ export interface Context<In extends Message = Message> {
    * an incarnation that has ended becomes a dead letter.
    */
   reply<Answer extends Message>(to: Address<never>, message: Answer): void;
-  /**
-   * Like `send` and `reply`, but an idle actor on this shard with an empty mailbox handles the message inside the call,
-   * which saves a later visit to its memory. Its `afterTurn` still runs later, and if it throws, only it crashes. The
-   * sender is not idle, so it is never re-entered, but the state that it shares with other actors must be consistent.
-   */
-  sendNow<To extends Message>(to: Address<To>, message: To): Sent;
-  replyNow<Answer extends Message>(to: Address<never>, message: Answer): void;
   /** After `send` returned `full`, delivers `message` to this actor when a retry may succeed. */
   whenWritable(to: Address<never>, message: In): void;
   /** Delivers `message` to this actor after at least `ms`. The timer is cancelled when the actor ends. */

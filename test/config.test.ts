@@ -325,7 +325,7 @@ test('default memory grows with the shard count, and too little memory is reject
   );
   t.regex(small[0]?.message ?? '', /^must be at least \d+MiB for 16 shards/);
   t.is(resolveSettings({ machine, flags: { shards: 16, memory: least } }).settings.memory, least);
-  const memoryOf = (gib, shards) =>
+  const memoryOf = (gib: number, shards: number) =>
     resolveSettings({ machine: { ...machine, memoryBytes: gib * 1024 * MIB }, flags: { shards } }).settings.memory /
     MIB;
   t.deepEqual([memoryOf(64, 1), memoryOf(64, 4), memoryOf(8, 6)], [1024, 2048, 2048]);

@@ -185,7 +185,7 @@ export class Dispatcher {
       transaction,
       follows,
     };
-    if (this.#context.sendNow(route.address, message) === 'full') return false;
+    if (this.#context.send(route.address, message) === 'full') return false;
     this.#track(route, append);
     return true;
   }

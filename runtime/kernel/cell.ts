@@ -53,12 +53,6 @@ export class Cell implements KernelCell {
   #state: State = 'fresh';
   #context: ActorContext | null = null;
   #actor: Actor<never> | null = null;
-  /** False only if the mailbox is empty. */
-  #hasMail = false;
-  /** The actor's code is on the stack. */
-  #isBusy = false;
-  /** Messages have been handled since the last `afterTurn`. */
-  #owesTurn = false;
   #stopRequested = false;
   #loading = false;
   #crashes: CrashHistory | null = null;
@@ -110,45 +104,29 @@ export class Cell implements KernelCell {
 
   enqueueRequest(message: Message, from: Address): void {
     this.mailbox.pushRequest(message, from);
-    this.#hasMail = true;
     if (this.active) this.#host.ready(this);
   }
 
   enqueueReply(message: Message, from: Address): void {
     this.mailbox.pushReply(message, from);
-    this.#hasMail = true;
     if (this.active) this.#host.ready(this);
   }
 
   /** Handles up to `messagesMax` messages and returns how many it handled. */
   run(messagesMax: number): number {
-    this.#isBusy = true;
     if (this.#state === 'fresh') this.#start();
     let handled = 0;
-    while (this.#hasMail && handled < messagesMax && this.#state === 'running' && this.mailbox.take()) {
+    while (handled < messagesMax && this.#state === 'running' && this.mailbox.take()) {
       handled += 1;
       this.#handle(this.mailbox.message as Message, this.mailbox.sender as Address);
     }
-    if (this.#owesTurn && this.#state === 'running') this.#afterTurn();
-    this.#isBusy = false;
-    this.#hasMail &&= this.mailbox.length > 0;
-    if (this.#state === 'running' && this.#hasMail) this.#host.ready(this);
+    if (handled > 0 && this.#state === 'running') this.#afterTurn();
+    if (this.#state === 'running' && this.mailbox.length > 0) this.#host.ready(this);
     if (this.blockedSenders !== null && this.mailbox.halfEmpty) this.#wakeBlockedSenders();
     return handled;
   }
 
-  /** Handles the message inside its sender's call if it can overtake none. Returns false if it must be queued. */
-  handleNow(message: Message, from: Address): boolean {
-    if (this.#state !== 'running' || this.#isBusy || this.#hasMail || this.#host.dead) return false;
-    this.#isBusy = true;
-    this.#handle(message, from);
-    this.#isBusy = false;
-    this.#host.handledNow(this);
-    return true;
-  }
-
   #handle(message: Message, from: Address): void {
-    this.#owesTurn = true;
     const context = this.#context as ActorContext;
     if (message.lease !== undefined) asArenaLease(message.lease).moveTo(context.resources);
     try {
@@ -160,7 +138,6 @@ export class Cell implements KernelCell {
   }
 
   #afterTurn(): void {
-    this.#owesTurn = false;
     try {
       this.#actor?.afterTurn?.();
     } catch (error) {
@@ -172,14 +149,11 @@ export class Cell implements KernelCell {
   /** Runs actor code from an I/O callback, unless that incarnation has ended. */
   runGuarded(context: KernelContext, run: () => void): void {
     if (this.#context !== context || this.#host.dead) return;
-    const wasBusy = this.#isBusy;
-    this.#isBusy = true;
     try {
       run();
     } catch (error) {
       this.crashed(asError(error), 'outside of a message');
     }
-    this.#isBusy = wasBusy;
   }
 
   #wakeBlockedSenders(): void {
@@ -302,7 +276,6 @@ export class Cell implements KernelCell {
     this.#state = 'settling';
     this.#endedByCrash = reason === 'crashed';
     if (!this.#endedByCrash) this.#drainRestarts = 0;
-    this.#owesTurn = false;
     this.#actor = null;
     this.#context = null;
     this.#stopRequested = false;

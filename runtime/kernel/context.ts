@@ -85,16 +85,6 @@ export class ActorContext implements KernelContext, IoOwner {
     this.#host.router.reply(to, message, this.self);
   }
 
-  sendNow<To extends Message>(to: Address<To>, message: To): Sent {
-    this.#assertAlive();
-    return this.#host.router.handleNow(to as Address, message, this.self) ? 'sent' : this.send(to, message);
-  }
-
-  replyNow(to: Address, message: Message): void {
-    this.#assertAlive();
-    if (!this.#host.router.handleNow(to, message, this.self)) this.reply(to, message);
-  }
-
   whenWritable(to: Address, message: Message): void {
     this.#assertAlive();
     this.#host.router.whenWritable(to, this, message);
@@ -187,7 +177,7 @@ export class ActorContext implements KernelContext, IoOwner {
   }
 
   #assertAlive(): void {
-    if (this.resources.ended) assert(false, `${this.self.name}: this incarnation has ended`);
+    assert(!this.resources.ended, `${this.self.name}: this incarnation has ended`);
   }
 }
 

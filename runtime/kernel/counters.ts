@@ -19,12 +19,7 @@ export interface CounterDefinition {
 
 /** Counters that the kernel maintains on every shard, in addition to those of the actors. */
 export const kernelCounters: readonly CounterDefinition[] = [
-  { name: 'actor_messages', kind: 'counter', help: 'Messages that actors have taken from their mailboxes.' },
-  {
-    name: 'actor_immediate_messages',
-    kind: 'counter',
-    help: 'Messages that idle actors have handled without queueing.',
-  },
+  { name: 'actor_messages', kind: 'counter', help: 'Messages handled by actors.' },
   { name: 'actor_crashes', kind: 'counter', help: 'Actor handlers that threw an exception.' },
   { name: 'actor_restarts', kind: 'counter', help: 'Actor restarts.' },
   {

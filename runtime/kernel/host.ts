@@ -29,8 +29,6 @@ export interface KernelCell {
 export interface KernelRouter {
   send(to: Address, message: Message, from: Address): Sent;
   reply(to: Address, message: Message, from: Address): void;
-  /** Returns false if the message must be queued instead. */
-  handleNow(to: Address, message: Message, from: Address): boolean;
   whenWritable(to: Address, context: KernelContext, message: Message): void;
   deadLetter(message: Message, to: Address, from: Address, reason: string): void;
   watch(context: KernelContext, target: Address): void;
@@ -55,8 +53,6 @@ export interface Host {
   visitActors(visit: ActorVisitor): void;
   /** Adds the cell to the run queue. */
   ready(cell: KernelCell): void;
-  /** The cell has handled a message inside its sender's call, and needs a turn to finish. */
-  handledNow(cell: KernelCell): void;
   /** Returns false once shutdown has reached this kind's phase. */
   starts(kind: Kind): boolean;
   spawn(parent: KernelCell, kind: string, key: string, init: unknown): Address;

@@ -73,7 +73,7 @@ export class Router implements KernelRouter {
       return;
     }
     const cell = this.cells.get(to.name);
-    const placement = cell === undefined ? this.#options.places.find(to.name) : null;
+    const placement = this.#options.places.find(to.name);
     const link = placement === null ? null : this.#options.links[placement.shard];
     if (!link) {
       this.#replyLocal(cell, to, message, from);
@@ -82,12 +82,6 @@ export class Router implements KernelRouter {
     // The link may queue the reply, so the lease must survive a crash of the sender.
     if (message.lease !== undefined) asArenaLease(message.lease).moveTo(null);
     if (!link.reply(REPLY, to, from, message)) this.deadLetter(message, to, from, 'shard away');
-  }
-
-  handleNow(to: Address, message: Message, from: Address): boolean {
-    const cell = to.node === this.#options.node ? this.cells.get(to.name) : undefined;
-    if (cell === undefined || (to.incarnation !== 0 && to.incarnation !== cell.address.incarnation)) return false;
-    return cell.handleNow(message, from);
   }
 
   whenWritable(to: Address, context: KernelContext, message: Message): void {

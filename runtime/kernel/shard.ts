@@ -25,8 +25,6 @@ const MESSAGES_PER_TURN = 1_024;
 const TURN_MS_MAX = 4;
 /** An actor yields to the next one after this many messages. */
 const MESSAGES_PER_ACTOR = 64;
-/** A run without queued messages is only an `afterTurn`, which is too short to read the clock after each. */
-const RUNS_PER_CLOCK_READ = 16;
 /** An actor that holds a dead shard's memory for longer than this is crashed, so that the shard can be replaced. */
 const FOREIGN_LEASES_WAIT_MS = 2_000;
 const FOREIGN_LEASES_POLL_MS = 5;
@@ -88,7 +86,6 @@ export class Shard implements Host {
   /** Run queue for kinds with `gathers` set, which run last in a turn. */
   readonly #gathering = new Fifo<Cell>();
   #leaseWaiters: { readonly context: KernelContext; readonly message: Message }[] = [];
-  #handledNow = 0;
   #scheduled = false;
   #inTurn = false;
   #asleep = false;
@@ -178,8 +175,6 @@ export class Shard implements Host {
       for (const link of this.#links) link?.flush();
       this.remote?.flush();
       if (handled > 0) this.ports.counters.add('actor_messages', handled);
-      if (this.#handledNow > 0) this.ports.counters.add('actor_immediate_messages', this.#handledNow);
-      this.#handledNow = 0;
     } catch (error) {
       this.failed(error instanceof Error ? error : new Error(String(error)));
       return;
@@ -205,13 +200,11 @@ export class Shard implements Host {
   #runReady(): number {
     let handled = 0;
     const end = this.ports.clock.monotonic() + TURN_MS_MAX;
-    for (let runs = 1; handled < MESSAGES_PER_TURN; runs++) {
-      const before = handled;
+    while (handled < MESSAGES_PER_TURN && this.ports.clock.monotonic() < end) {
       const cell = this.#ready.shift();
       if (cell !== undefined) handled += this.#run(cell, MESSAGES_PER_ACTOR);
       else if (this.#gathering.length > 0) handled += this.#runGathering();
       else return handled;
-      if ((handled > before || runs % RUNS_PER_CLOCK_READ === 0) && this.ports.clock.monotonic() >= end) break;
     }
     // Batching actors run even if the others used up the turn, so that they cannot starve.
     return handled + this.#runGathering();
@@ -259,11 +252,6 @@ export class Shard implements Host {
     if (cell.kind.gathers === true) this.#gathering.push(cell);
     else this.#ready.push(cell);
     this.#schedule();
-  }
-
-  handledNow(cell: Cell): void {
-    this.#handledNow++;
-    if (cell.active) this.ready(cell);
   }
 
   starts(kind: Kind): boolean {

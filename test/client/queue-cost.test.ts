@@ -21,7 +21,8 @@ for (const [kind, settings, bytesMax] of [
     const queue = client.queue({ queue: kind, topics: kind, prefetch: BATCH, settings });
     await queue.receive({ waitMs: 1 });
     const batch = Array.from({ length: BATCH }, () => ({ topic: kind, value: 'x'.repeat(100) }));
-    const { messages, bytes } = await costOf(node, BATCH * BATCHES, async () => {
+    const bound = { messages: 0.1, bytes: bytesMax };
+    const { messages, bytes } = await costOf(node, BATCH * BATCHES, bound, async () => {
       for (let sent = 0; sent < BATCHES; sent++) {
         await producer.sendBatch(batch);
         for (let missing = BATCH; missing > 0; ) {
@@ -32,6 +33,6 @@ for (const [kind, settings, bytesMax] of [
       }
     });
     t.log(`${messages.toFixed(3)} actor messages and ${Math.round(bytes)} bytes per message`);
-    t.true(messages <= 0.1, `${messages} actor messages`);
+    t.true(messages <= bound.messages, `${messages} actor messages`);
     t.true(bytes <= bytesMax, `${bytes} bytes`);
   });

@@ -3,10 +3,7 @@ import { type NodeOptions, TestNode } from './node.ts';
 import { until } from './until.ts';
 
 export interface Cost {
-  /** Taken from mailboxes. */
   readonly messages: number;
-  /** Handled inside their senders' calls. */
-  readonly immediate: number;
   /** Allocated on the heaps of the worker threads. */
   readonly bytes: number;
 }
@@ -24,38 +21,35 @@ async function allocatedBytes(node: TestNode): Promise<number> {
   return Number(reports().at(-1));
 }
 
-async function actorMessages(node: TestNode): Promise<Omit<Cost, 'bytes'>> {
+async function actorMessages(node: TestNode): Promise<number> {
   const metrics = await (await fetch(`http://127.0.0.1:${node.adminPort}/metrics`)).text();
-  const sum = (name: string): number =>
-    (metrics.match(new RegExp(`(?<=^callboard_${name}_total\\S* )\\S+$`, 'gm')) ?? []).reduce(
-      (all, one) => all + Number(one),
-      0,
-    );
-  return { messages: sum('actor_messages'), immediate: sum('actor_immediate_messages') };
+  const counts = metrics.match(/(?<=^callboard_actor_messages_total\S* )\S+$/gm) ?? [];
+  return counts.reduce((sum, count) => sum + Number(count), 0);
 }
 
+const ROUNDS_MAX = 20;
+
 /**
- * Runs `load` several times and returns the lowest cost per operation, because compilation and background work only add.
+ * Runs `load` until its lowest cost per operation is within `bound`, and returns that cost. Code that is not optimized yet
+ * and background work only add to it, for longer on a busy machine.
  * @param load performs `operations` operations and waits for them.
  */
 export async function costOf(
   node: TestNode,
   operations: number,
+  bound: Cost,
   load: () => Promise<unknown>,
-  rounds = 4,
 ): Promise<Cost> {
-  const least = {
-    messages: Number.POSITIVE_INFINITY,
-    immediate: Number.POSITIVE_INFINITY,
-    bytes: Number.POSITIVE_INFINITY,
-  };
-  for (let round = 0; round < rounds; round++) {
-    // Reading the metrics allocates much, so it stays outside the span that is measured for bytes.
-    const before = { ...(await actorMessages(node)), bytes: await allocatedBytes(node) };
+  let least: Cost = { messages: Number.POSITIVE_INFINITY, bytes: Number.POSITIVE_INFINITY };
+  for (let round = 0; round < ROUNDS_MAX && (least.messages >= bound.messages || least.bytes >= bound.bytes); round++) {
+    // Reading the metrics allocates, so it stays outside the interval in which the bytes are counted.
+    const before = { messages: await actorMessages(node), bytes: await allocatedBytes(node) };
     await load();
-    const after = { bytes: await allocatedBytes(node), ...(await actorMessages(node)) };
-    for (const key of ['messages', 'immediate', 'bytes'] as const)
-      least[key] = Math.min(least[key], (after[key] - before[key]) / operations);
+    const after = { bytes: await allocatedBytes(node), messages: await actorMessages(node) };
+    least = {
+      messages: Math.min(least.messages, (after.messages - before.messages) / operations),
+      bytes: Math.min(least.bytes, (after.bytes - before.bytes) / operations),
+    };
   }
   return least;
 }

@@ -317,7 +317,7 @@ export class PartitionAppends {
     const entry = chunk.entryBytes(index);
     const lease = isDirect ? undefined : chunk.memory.retain();
     const message: JournalRequest = { type: 'store', partition, era, entry, flushIntervalMs: within, bytes, lease };
-    if (this.#context.sendNow(this.#journal, message) === 'full') {
+    if (this.#context.send(this.#journal, message) === 'full') {
       lease?.release();
       this.#blocked = true;
       this.#context.whenWritable(

@@ -69,7 +69,8 @@ const cost = test.macro(async (t, load: Load, messagesMax: number, bytesMax: num
   t.teardown(() => {
     for (const { socket } of wires) socket.destroy();
   });
-  const { messages, bytes } = await costOf(node, load.publishers * load.window * load.windows, async () => {
+  const bound = { messages: messagesMax, bytes: bytesMax };
+  const { messages, bytes } = await costOf(node, load.publishers * load.window * load.windows, bound, async () => {
     for (let left = load.windows; left > 0; left--) await round();
   });
   t.log(`${messages.toFixed(2)} actor messages and ${Math.round(bytes)} bytes per message`);
@@ -85,4 +86,4 @@ test.serial(
   3.6,
   12_000,
 );
-test.serial('a lone message', cost, { publishers: 1, queues: 1, window: 1, windows: 200 }, 13, 90_000);
+test.serial('a lone message', cost, { publishers: 1, queues: 1, window: 1, windows: 200 }, 16, 90_000);

@@ -11,8 +11,8 @@ const cost = test.macro(async (t, load: Load, each: number, messagesMax: number,
   t.teardown(() => node.dispose());
   const generator = await LoadGenerator.connect(port, load, 'cost');
   t.teardown(() => generator.close());
-  const { messages: queued, immediate, bytes } = await costOf(node, load.publishers * each, () => generator.run(each));
-  const messages = queued + immediate;
+  const bound = { messages: messagesMax, bytes: bytesMax };
+  const { messages, bytes } = await costOf(node, load.publishers * each, bound, () => generator.run(each));
   t.log(`${messages.toFixed(2)} actor messages and ${Math.round(bytes)} bytes per message`);
   t.true(messages <= messagesMax, `${messages} actor messages`);
   t.true(bytes <= bytesMax, `${bytes} bytes`);

@@ -119,9 +119,10 @@ test.serial('a remoting send costs a fraction of an actor message and few alloca
   };
   // Code that has not been optimized yet allocates more.
   await sendRounds(20, 1_000);
-  const cost = await costOf(node, 80 * SENDERS, () => sendRounds(80, SENDERS));
+  const bound = { messages: 1, bytes: 5_000 };
+  const cost = await costOf(node, 80 * SENDERS, bound, () => sendRounds(80, SENDERS));
   t.log(cost);
-  t.true(cost.messages < 1 && cost.bytes < 5_000, JSON.stringify(cost));
+  t.true(cost.messages < bound.messages && cost.bytes < bound.bytes, JSON.stringify(cost));
 });
 
 test.serial('concurrent gRPC sends share their actor messages', async (t) => {
@@ -133,7 +134,8 @@ test.serial('concurrent gRPC sends share their actor messages', async (t) => {
       { topic: { name: 'grpc-cost' }, system: { messageId: '0'.repeat(34), bornAt: 1e12, bornHost: 'host' }, body },
     ],
   });
-  const cost = await costOf(node, 4 * SENDERS, async () => {
+  const bound = { messages: 1.5, bytes: 90_000 };
+  const cost = await costOf(node, 4 * SENDERS, bound, async () => {
     for (let round = 0; round < 4; round++) {
       const codes = await Promise.all(
         Array.from({ length: SENDERS }, () => grpcStatus(session, 'SendMessage', request)),
@@ -142,5 +144,5 @@ test.serial('concurrent gRPC sends share their actor messages', async (t) => {
     }
   });
   t.log(cost);
-  t.true(cost.messages < 1.5 && cost.bytes < 90_000, JSON.stringify(cost));
+  t.true(cost.messages < bound.messages && cost.bytes < bound.bytes, JSON.stringify(cost));
 });

@@ -5,7 +5,9 @@ import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
+import type { ExecutionContext } from 'ava';
 import { listenQuic } from '../../../runtime/net/quic.ts';
+import type { Socket } from '../../../runtime/ports.ts';
 import { MIB } from '../../../src/model/limits.ts';
 import { issue } from '../../support/certificates.ts';
 import { needs } from '../../support/optional.ts';
@@ -16,7 +18,7 @@ const BYTES = 3 * MIB;
 const ignore = () => {};
 
 /** Relays one client's datagrams. While `link.isMuted`, those of the server are lost. */
-async function relay(t, serverPort) {
+async function relay(t: ExecutionContext, serverPort: number) {
   const socket = createSocket('udp4').bind(0, HOST);
   t.teardown(() => socket.close());
   await once(socket, 'listening');
@@ -31,7 +33,7 @@ async function relay(t, serverPort) {
   return link;
 }
 
-async function settled(count) {
+async function settled(count: () => number) {
   for (let before = -1; before !== count(); await sleep(100)) before = count();
 }
 
@@ -42,10 +44,11 @@ needs('quic', 'ci')('an upload continues after the loss of flow control updates'
   const authority = issue('test authority');
   for (const [name, text] of Object.entries(issue('node', authority))) writeFileSync(join(folder, name), String(text));
   const tls = { cert: join(folder, 'cert'), key: join(folder, 'key'), ca: '' };
-  let [received, receiver] = [0, undefined];
-  const accept = (socket) => {
-    receiver = socket;
-    const data = (chunk) => {
+  let received = 0;
+  const sockets: Socket[] = [];
+  const accept = (socket: Socket) => {
+    sockets.push(socket);
+    const data = (chunk: Uint8Array) => {
       received += chunk.length;
     };
     return { data, closed: ignore };
@@ -59,10 +62,10 @@ needs('quic', 'ci')('an upload continues after the loss of flow control updates'
   );
   t.teardown(async () => {
     sender.close();
-    receiver?.destroy();
-    await new Promise((resolve) => listening.close(resolve));
+    sockets[0]?.destroy();
+    await new Promise<void>((resolve) => listening.close(resolve));
   });
-  await until('the stream', () => receiver);
+  const receiver = await until('the stream', () => sockets[0]);
 
   // The sender fills the window. The receiver then reads all of it, and its updates are lost.
   for (let round = 0; round < 4; round++) {
