@@ -87,6 +87,7 @@ const clusterCounters = [
 const mqttCounters = [
   { name: 'mqtt_protocol_errors', kind: 'counter', help: 'MQTT connections closed because of an invalid packet.' },
   { name: 'mqtt_publishes_refused', kind: 'counter', help: 'MQTT messages and wills that were not stored.' },
+  { name: 'mqtt_denied_dropped', kind: 'counter', help: 'Denied MQTT messages and wills whose client was not told.' },
   { name: 'mqtt_retained_refused', kind: 'counter', help: 'Messages that were not retained because of a limit.' },
   {
     name: 'mqtt_messages_skipped',

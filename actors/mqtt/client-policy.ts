@@ -7,12 +7,12 @@ import type { TopicId } from '../../src/model/ids.ts';
 import { keyOf, type Mapping, mappingOf } from '../../src/model/mqtt/mapping.ts';
 import type { MqttOptions } from '../../src/model/mqtt/options.ts';
 import { expand, type Placeholders, rewrite } from '../../src/model/mqtt/rules.ts';
-import { isSystemName, isTooDeep, isTopicName, LEVELS_MAX, OPTION, parseFilter } from '../../src/model/mqtt/topics.ts';
+import { isTooDeep, isTopicName, LEVELS_MAX, OPTION, parseFilter } from '../../src/model/mqtt/topics.ts';
 import { quoteShort, utf8Bytes } from '../../src/model/text.ts';
 import { STRING_BYTES_MAX } from '../../src/protocols/mqtt/packets.ts';
 import { malformed, protocolError, REASON } from '../../src/protocols/mqtt/reasons.ts';
 import type { SubscribeCommand } from './contract.ts';
-import { authorizeName, holderOf, rightsOn } from './rights.ts';
+import { authorizeName, authorizePublish, holderOf, rightsOn } from './rights.ts';
 
 export interface Destination {
   /** The topic name after rewriting. */
@@ -73,16 +73,21 @@ export class ClientPolicy {
     this.#lastName = '';
   }
 
-  /** Rewrites a topic name, and checks that the client may publish to the result. */
-  publishName(given: string): Result<string> {
+  /** The topic name of a will after rewriting. The session's coordinator checks the right to it. */
+  willName(given: string): Result<string> {
     const name = rewrite(this.#options.rewrite, 'publish', given, this.#placeholders);
     if (name === null || !isTopicName(name) || utf8Bytes(name) > STRING_BYTES_MAX)
       return failed('INVALID_NAME', `${quoteShort(given)} does not give a topic name of at most ${LEVELS_MAX} levels`);
     if (name.startsWith('$delayed/'))
       return failed('INVALID_NAME', 'a delay takes the form $delayed/<seconds>/<topic name>, and only in PUBLISH');
-    if (isSystemName(name)) return failed('ACCESS_DENIED', '$SYS is read-only');
-    const denial = authorizeName(this.#security, this.principal, 'write', name, holderOf(this.#mappings, name));
-    return denial === null ? ok(name) : { ok: false, fault: denial };
+    return ok(name);
+  }
+
+  /** Rewrites a topic name, and checks that the client may publish to the result. */
+  #publishName(given: string): Result<string> {
+    const name = this.willName(given);
+    const denial = name.ok ? authorizePublish(this.#security, this.principal, name.value, this.#mappings) : null;
+    return denial === null ? name : { ok: false, fault: denial };
   }
 
   destination(given: string): Result<Destination> {
@@ -101,7 +106,7 @@ export class ClientPolicy {
 
   #resolve(given: string): Result<Destination> {
     const delayed = given[0] === '$' ? /^\$delayed\/(\d{1,9})\//.exec(given) : null;
-    const name = this.publishName(delayed === null ? given : given.slice(delayed[0].length));
+    const name = this.#publishName(delayed === null ? given : given.slice(delayed[0].length));
     if (!name.ok) return name;
     const mapping = mappingOf(this.#mappings, name.value) as Mapping;
     const destination = {

@@ -8,13 +8,14 @@ import { assert } from '../../src/model/assert.ts';
 import { type Fault, ok, type Result } from '../../src/model/faults.ts';
 import type { NewMessage } from '../../src/model/message.ts';
 import type { MqttOptions } from '../../src/model/mqtt/options.ts';
-import { OPTION } from '../../src/model/mqtt/topics.ts';
+import { isSystemName, OPTION, parseFilter } from '../../src/model/mqtt/topics.ts';
 import { coordinatorOfScope } from '../../src/model/queue.ts';
 import { Decoder } from '../../src/protocols/mqtt/decoder.ts';
 import { Encoder, explained } from '../../src/protocols/mqtt/encoder.ts';
 import type { ClientPacket, Connect, Notice } from '../../src/protocols/mqtt/packets.ts';
 import {
   connectReasonOf,
+  isDenial,
   isFailure,
   MqttError,
   protocolError,
@@ -63,6 +64,7 @@ interface Session {
   readonly publisher: Publisher;
   readonly coordinator: Address<QueueCoordinatorRequest>;
   readonly endsWithConnection: boolean;
+  readonly isBridge: boolean;
 }
 
 export class MqttConnection implements PushHandler, PipelineOwner {
@@ -221,17 +223,30 @@ export class MqttConnection implements PushHandler, PipelineOwner {
     });
   }
 
-  respond({ response, packetId, outcome }: Entry): void {
+  respond({ response, packetId, name = '', outcome }: Entry): void {
     if (response === 'pingresp') this.#encoder.pingresp();
-    else if (outcome !== REASON.success && response !== 'pubcomp') this.#publishFailed(response, packetId, outcome);
+    else if (outcome !== REASON.success && response !== 'pubcomp')
+      this.#publishFailed(response, packetId, name, outcome);
     else if (response !== 'none') this.#encoder.ack(response, packetId, outcome as number);
   }
 
-  #publishFailed(response: 'none' | 'puback' | 'pubrec', packetId: number, outcome: number | Fault): void {
-    this.#link.context.count('mqtt_publishes_refused', 1);
+  #publishFailed(
+    response: 'none' | 'puback' | 'pubrec',
+    packetId: number,
+    name: string,
+    outcome: number | Fault,
+  ): void {
+    const { context } = this.#link;
+    // MQTT 3 can report a refusal only by closing, and bridges publish their state under $SYS by default.
+    const isSilent =
+      response === 'none' || (this.#decoder.version !== 5 && (this.#options.onDenied === 'drop' || isSystemName(name)));
+    const isDropped = isSilent && typeof outcome !== 'number' && isDenial(outcome);
+    context.count('mqtt_publishes_refused', 1);
+    if (isDropped) context.count('mqtt_denied_dropped', 1);
     if (response === 'none') return;
     if (response === 'pubrec') this.#session?.publisher.forget(packetId);
     if (typeof outcome === 'number') this.#encoder.ack(response, packetId, outcome);
+    else if (isDropped) this.#encoder.ack(response, packetId);
     else if (outcome.retryable && reasonOf(outcome) === REASON.implementationSpecific) {
       // Clients resend after a reconnect, but never after a negative acknowledgement.
       this.#pipeline.abort();
@@ -267,7 +282,7 @@ export class MqttConnection implements PushHandler, PipelineOwner {
     const isAssigned = terms.connack.assignedClientId !== undefined;
     const denial = isAssigned ? null : security.authorize(principal, 'read', { type: 'mqttClient', name: this.client });
     const { will } = terms.command;
-    const willName = will === null ? ok('') : policy.publishName(will.topic);
+    const willName = will === null ? ok('') : policy.willName(will.topic);
     if (denial !== null) this.#refuse(denial);
     else if (!willName.ok) this.#refuse(willName.fault);
     else
@@ -299,7 +314,7 @@ export class MqttConnection implements PushHandler, PipelineOwner {
   }
 
   #connected(
-    { command, idleMs, connack }: Terms,
+    { command, idleMs, connack, isBridge }: Terms,
     policy: ClientPolicy,
     coordinator: Session['coordinator'],
     session: Connected,
@@ -308,7 +323,7 @@ export class MqttConnection implements PushHandler, PipelineOwner {
     const publisher = new Publisher(this.#options, policy, this.#pipeline, metadata, command.version, session);
     if (session.hasNoLocal) publisher.origin = this.client;
     policy.remap(session.mappings);
-    this.#session = { policy, publisher, coordinator, endsWithConnection: command.sessionExpiry === 0 };
+    this.#session = { policy, publisher, coordinator, endsWithConnection: command.sessionExpiry === 0, isBridge };
     if (command.will !== null) this.#will = 'publish';
     this.#encoder.connack(REASON.success, session.sessionPresent, connack);
     this.#link.established(idleMs);
@@ -342,7 +357,9 @@ export class MqttConnection implements PushHandler, PipelineOwner {
         break;
       case 'subscribe': {
         const { packetId, subscriptionId } = packet;
-        const filters = packet.filters.map(({ filter, options }) => policy.subscription(filter, options));
+        const filters = packet.filters.map(({ filter, options }) =>
+          policy.subscription(filter, session.isBridge ? options | bridgeOptions(filter) : options),
+        );
         this.#subscribe(publisher, { op: 'subscribe', packetId, subscriptionId, filters }, size);
         break;
       }
@@ -482,5 +499,9 @@ export class MqttConnection implements PushHandler, PipelineOwner {
     });
   }
 }
+
+/** What keeps a bridge from echoing messages and from losing their retain flag. A shared subscription has no No Local. */
+const bridgeOptions = (filter: string): number =>
+  OPTION.retainAsPublished | (parseFilter(filter)?.kind === 'shared' ? 0 : OPTION.noLocal);
 
 const step = (run: () => void): Step => ({ type: 'mqttStep', run });

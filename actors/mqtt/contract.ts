@@ -24,6 +24,10 @@ export interface ConnectCommand {
   /** Seconds. */
   readonly sessionExpiry: number;
   readonly will: ApplicationMessage | null;
+  /** For presence events; absent in earlier releases. Seconds, and 0 if there is none. */
+  readonly keepAlive?: number;
+  /** As the client sent it. Without authentication, the principal does not have it. */
+  readonly username?: string;
   /** The client's limits on what it receives. */
   readonly inflightMax: number;
   readonly packetBytesMax: number;

@@ -18,6 +18,7 @@ import type { ConnectCommand } from './contract.ts';
 export interface Terms {
   readonly command: Omit<ConnectCommand, 'principal'>;
   readonly username: string;
+  readonly isBridge: boolean;
   /** The client is dropped after this long without a packet. */
   readonly idleMs: number;
   readonly connack: Properties;
@@ -70,11 +71,14 @@ export function negotiate(connect: Connect, version: Version, options: MqttOptio
       cleanStart,
       sessionExpiry,
       will,
+      keepAlive: Number.isFinite(keepAlive) ? keepAlive : 0,
+      username: connect.username ?? '',
       inflightMax: Math.min(options.inflightMax, properties.receiveMaximum ?? PACKET_ID_MAX),
       packetBytesMax: Math.min(PACKET_BYTES_MAX, properties.maximumPacketSize ?? PACKET_BYTES_MAX),
       topicAliasesMax: Math.min(options.topicAliasesMax, properties.topicAliasMaximum ?? 0),
     },
     username: connect.username ?? '',
+    isBridge: connect.isBridge,
     idleMs: keepAlive * 1_500, // [MQTT-3.1.2-22]
     connack,
   };

@@ -13,6 +13,8 @@ import type { ClaimCommand, ExactlyOnceOutcome, ExactlyOnceStep, LinkCommand } f
 /** The response that a packet is owed. Without a message, `outcome` is known in advance. */
 export interface Entry extends ExactlyOnceStep {
   readonly response: 'none' | 'puback' | 'pubrec' | 'pubcomp' | 'pingresp';
+  /** The topic name of a PUBLISH, as the client gave it. */
+  readonly name?: string;
   message: NewMessage | null;
   outcome: ExactlyOnceOutcome;
 }

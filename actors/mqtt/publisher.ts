@@ -5,7 +5,6 @@ import type { NewMessage } from '../../src/model/message.ts';
 import type { ShardMetadata } from '../../src/model/metadata/shared-metadata.ts';
 import type { MqttOptions } from '../../src/model/mqtt/options.ts';
 import { partitionOfClient, RETAINED_PARTITION } from '../../src/model/mqtt/partitions.ts';
-import { isSystemName } from '../../src/model/mqtt/topics.ts';
 import type { Publish, Version } from '../../src/protocols/mqtt/packets.ts';
 import { MqttError, protocolError, REASON } from '../../src/protocols/mqtt/reasons.ts';
 import { headersOf } from '../../src/protocols/mqtt/records.ts';
@@ -73,11 +72,10 @@ export class Publisher {
     let message: NewMessage | null = null;
     let outcome: Entry['outcome'] = REASON.success;
     if (hasInvalidPayload(packet)) outcome = REASON.payloadFormatInvalid;
-    // MQTT 3 could report the refusal only by closing, and bridges publish their state under $SYS by default.
-    else if (!destination.ok) outcome = this.#version < 5 && isSystemName(name) ? outcome : destination.fault;
+    else if (!destination.ok) outcome = destination.fault;
     else if (qos < 2 || this.#reserve(packetId)) message = this.#record(packet, destination.value, now);
     const work = qos === 2 && message !== null ? this.#qos2Work : 'publish';
-    const entry = { response: RESPONSES[qos], packetId, message, outcome };
+    const entry = { response: RESPONSES[qos], packetId, name, message, outcome };
     const retains = packet.retain && message !== null && packet.payload.length > 0;
     const claim =
       retains && destination.ok && this.#policy.allowance !== undefined ? destination.value.name : undefined;
@@ -97,7 +95,8 @@ export class Publisher {
   /** Also makes the pipeline wait for whatever the record must not overtake. */
   #record(packet: Publish, { topic, key, isMapped, delayMs, delegation }: Destination, now: number): NewMessage {
     const { payload: value, retain } = packet;
-    const headers = headersOf(packet, delayMs === 0 ? now : now + delayMs, this.origin);
+    // The client may have a No Local subscription by the time that a delayed message is due.
+    const headers = headersOf(packet, now + delayMs, delayMs > 0 ? this.#policy.client : this.origin);
     if (delayMs > 0) return { topic, key, value, headers, deliverAt: Math.ceil(now + delayMs), delegation };
     if (this.#unsettled?.delete(topic))
       this.#pipeline.addCommand({ op: 'handover', client: this.#policy.client, topic }, 0);

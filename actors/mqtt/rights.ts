@@ -1,8 +1,9 @@
 /** The rights that an MQTT topic name or filter requires. */
 import { denyIndirect, denyMapping, onTopic } from '../../src/access/indirect.ts';
 import type { Principal, Right, Security } from '../../src/model/access.ts';
-import type { Fault } from '../../src/model/faults.ts';
+import { type Fault, fault } from '../../src/model/faults.ts';
 import { type Mapping, mappingOf } from '../../src/model/mqtt/mapping.ts';
+import { isReadOnlyName } from '../../src/model/mqtt/topics.ts';
 
 /** A topic that holds a message. A mapped one needs an allow rule, and the broker's own do not. */
 export interface Holder {
@@ -34,4 +35,14 @@ export function authorizeName(
     type: 'mqtt',
     name,
   });
+}
+
+export function authorizePublish(
+  security: Security,
+  principal: Principal | undefined,
+  name: string,
+  mappings: readonly Mapping[],
+): Fault | null {
+  if (isReadOnlyName(name)) return fault('ACCESS_DENIED', '$SYS is read-only');
+  return authorizeName(security, principal, 'write', name, holderOf(mappings, name));
 }

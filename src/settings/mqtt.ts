@@ -5,7 +5,18 @@ import type { MqttOptions } from '../model/mqtt/options.ts';
 import { parseAutoSubscription, parseRewriteRule } from '../model/mqtt/rules.ts';
 import { checkName, isInternal } from '../model/topic.ts';
 import { optionalProtocol } from './listeners.ts';
-import { bytes, integer, list, type Parser, type SettingsOf, setting, splitList, text, time } from './parsers.ts';
+import {
+  bytes,
+  integer,
+  list,
+  oneOf,
+  type Parser,
+  type SettingsOf,
+  setting,
+  splitList,
+  text,
+  time,
+} from './parsers.ts';
 import { transportRules } from './transports.ts';
 
 const HOUR_MS = 3_600_000;
@@ -29,6 +40,11 @@ export const mqttRules = {
     'Topic that stores MQTT messages, unless the mqttPrefix of another topic claims them.',
     topicName,
     'mqtt',
+  ),
+  'mqtt.onDenied': setting(
+    'With drop, a denied MQTT 3 message is acknowledged and dropped, and a denied will does not refuse the connection.',
+    oneOf('refuse', 'drop'),
+    'refuse',
   ),
   'mqtt.packetBytesMax': setting(
     'Maximum MQTT packet size. A node with little memory lowers it.',
@@ -135,6 +151,7 @@ export function mqttOptionsOf(settings: SettingsOf<typeof mqttRules>, batchBytes
         { ...common, mqttPrefix: RETAINED_TOPIC_MARK, cleanup: 'compact', engine: 'local', durability: 'fsync' },
       ],
     ],
+    onDenied: settings['mqtt.onDenied'],
     packetBytesMax: Math.min(settings['mqtt.packetBytesMax'], batchBytesMax - RECORD_OVERHEAD_BYTES),
     sessionsMax: settings['mqtt.sessionsMax'],
     subscriptionsMax: settings['mqtt.subscriptionsMax'],

@@ -1,13 +1,13 @@
 /** Connects sessions to connections: clean start, resumption, takeover, disconnection and expiry (section 4.1). */
 import type { Address } from '../../../runtime/actor.ts';
 import { type Fault, fault, ok } from '../../../src/model/faults.ts';
-import { OPTION, parseFilter } from '../../../src/model/mqtt/topics.ts';
+import { isSystemName, OPTION, parseFilter } from '../../../src/model/mqtt/topics.ts';
 import { coordinatorOfScope, QUEUE_PARTITIONS } from '../../../src/model/queue.ts';
 import { NEVER_EXPIRES } from '../../../src/protocols/mqtt/packets.ts';
 import { REASON } from '../../../src/protocols/mqtt/reasons.ts';
 import { NO_IDS } from '../../../src/routing/matcher.ts';
 import type { ConnectCommand, Connected, WillAction } from '../contract.ts';
-import { authorizeName, holderOf } from '../rights.ts';
+import { authorizePublish } from '../rights.ts';
 import { Deadlines } from './deadlines.ts';
 import { type Environment, type Respond, refusal } from './environment.ts';
 import { FlappingDetector } from './flapping.ts';
@@ -89,8 +89,9 @@ export class Lifecycle {
       const exceeded = this.#store.byUser.check(security.allowance(principal), 1, budget) ?? host.checkShare(principal);
       if (exceeded !== null) return exceeded;
     }
-    const denial =
-      will && authorizeName(security, principal, 'write', will.topic, holderOf(this.#sources.mappings, will.topic));
+    // Bridges have a will under $SYS by default. Like every will, it is checked when it is due.
+    const needsRight = will !== null && options.onDenied === 'refuse' && !isSystemName(will.topic);
+    const denial = needsRight ? authorizePublish(security, principal, will.topic, this.#sources.mappings) : null;
     return denial ?? this.#flapping.connecting(clientId, now);
   }
 

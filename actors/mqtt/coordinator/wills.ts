@@ -11,7 +11,7 @@ import { encodeProperties } from '../../../src/protocols/mqtt/properties.ts';
 import { headersOf } from '../../../src/protocols/mqtt/records.ts';
 import { noteRefusal } from '../../delivery/refusals.ts';
 import type { ClaimCommand, ConnectCommand, WillAction } from '../contract.ts';
-import { authorizeName, holderOf } from '../rights.ts';
+import { authorizePublish } from '../rights.ts';
 import { Deadlines } from './deadlines.ts';
 import { type Environment, RETAINED_COORDINATOR } from './environment.ts';
 import type { Handover } from './handover.ts';
@@ -158,8 +158,11 @@ export class Wills {
     const { message, runAs } = will;
     const { mappings } = this.#sources;
     const mapping = mappingOf(mappings, message.topic);
-    const denial = authorizeName(security, runAs, 'write', message.topic, holderOf(mappings, message.topic));
-    if (denial !== null) noteRefusal(host.context, 'will', message.topic, denial);
+    const denial = authorizePublish(security, runAs, message.topic, mappings);
+    if (denial !== null) {
+      noteRefusal(host.context, 'will', message.topic, denial);
+      host.context.count('mqtt_denied_dropped', 1);
+    }
     if (!mapping || denial !== null) {
       host.context.count('mqtt_publishes_refused', 1);
       this.#end(will);
@@ -169,7 +172,7 @@ export class Wills {
       topic: mapping.topic,
       key: keyOf(mapping, message.topic),
       value: message.payload,
-      headers: headersOf(message, now, null),
+      headers: headersOf(message, now, will.client),
       ...(mapping.prefix === '' && { partition: this.#partitionOf(will, mapping.topic) }),
     };
     this.#claim(will);

@@ -7,6 +7,7 @@ export interface MqttOptions {
   readonly retainedTopic: string;
   /** The settings with which these two topics are created. */
   readonly presets: readonly (readonly [topic: string, settings: Partial<TopicSettings>])[];
+  readonly onDenied: 'refuse' | 'drop';
   readonly packetBytesMax: number;
   readonly sessionsMax: number;
   readonly subscriptionsMax: number;

@@ -14,13 +14,23 @@ export const OPTION = {
 
 export const isSystemName = (text: string): boolean => text === '$SYS' || text.startsWith('$SYS/');
 
+/** A bridge reports its state under `$SYS/broker/connection/ID/state`. Only the broker writes the rest of `$SYS`. */
+export const isReadOnlyName = (text: string): boolean =>
+  isSystemName(text) && !/^\$SYS\/broker\/connection\/[^/]+\/state$/.test(text);
+
+/**
+ * Control characters and noncharacters (section 1.5.4). A receiver may treat a packet with one as malformed, so a
+ * single message could keep its subscribers offline (section 5.4.9).
+ */
+export const DISALLOWED_CHARACTER = /[\p{Cc}\p{Noncharacter_Code_Point}]/u;
+
 export const hasWildcard = (text: string): boolean => text.includes('+') || text.includes('#');
 
 export const isTooDeep = (text: string): boolean =>
   text.length >= LEVELS_MAX && text.split('/', LEVELS_MAX + 1).length > LEVELS_MAX;
 
 export const isTopicName = (text: string): boolean =>
-  text !== '' && !hasWildcard(text) && !text.includes('\0') && !isTooDeep(text);
+  text !== '' && !hasWildcard(text) && !DISALLOWED_CHARACTER.test(text) && !isTooDeep(text);
 
 /** A wildcard fills a whole level, and `#` only the last [MQTT-4.7.1-1] [MQTT-4.7.1-2]. */
 export const isFilter = (text: string): boolean => text !== '' && !/[^/][+#]|\+[^/]|#./s.test(text);

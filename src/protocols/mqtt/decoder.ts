@@ -26,6 +26,8 @@ const CONNECT_BYTES_MAX = 384 * 1024;
 export const FILTERS_PER_PACKET_MAX = 10_000;
 
 const DUP = 0x08;
+/** Mosquitto's bridges set this bit of the protocol level. */
+const BRIDGE = 0x80;
 const CONNECT_FLAG = {
   reserved: 0x01,
   clean: 0x02,
@@ -135,7 +137,8 @@ export class Decoder {
 
   #connect(reader: WireReader): Connect {
     if (this.version !== null) throw protocolError('CONNECT was sent twice');
-    this.version = readVersion(reader);
+    const level = readLevel(reader);
+    this.version = (level & ~BRIDGE) as Version;
     const flags = reader.byte();
     const has = (mask: number): boolean => (flags & mask) !== 0;
     if (has(CONNECT_FLAG.reserved)) throw malformed('the reserved connect flag is set');
@@ -155,6 +158,7 @@ export class Decoder {
     const password = follows(CONNECT_FLAG.password) ? reader.binary() : null;
     return {
       type: 'connect',
+      isBridge: level !== this.version && this.version < 5,
       cleanStart: has(CONNECT_FLAG.clean),
       keepAlive,
       clientId,
@@ -232,12 +236,13 @@ export class Decoder {
   }
 }
 
-function readVersion(reader: WireReader): Version {
+function readLevel(reader: WireReader): number {
   const name = reader.string();
   if (name !== 'MQTT' && name !== 'MQIsdp')
     throw malformed(`the protocol name must be MQTT; it is ${quoteShort(name)}`);
   const level = reader.byte();
-  if (name === 'MQTT' ? level === 4 || level === 5 : level === 3) return level as Version;
+  const version = level & ~BRIDGE;
+  if (name === 'MQTT' ? version === 4 || version === 5 : version === 3) return level;
   throw new MqttError(REASON.unsupportedVersion, `${name} level ${level} is not supported; use MQTT 3.1, 3.1.1 or 5`);
 }
 

@@ -1,4 +1,5 @@
 /** Encodes the packets that the server sends to one client, back to back in one buffer. */
+import { DISALLOWED_CHARACTER } from '../../model/mqtt/topics.ts';
 import { utf8Bytes } from '../../model/text.ts';
 import { type Ack, type ApplicationMessage, NO_PROPERTIES, PACKET, type Properties, type Version } from './packets.ts';
 import { encodeProperties } from './properties.ts';
@@ -97,4 +98,4 @@ const prefixedSize = (bytes: Uint8Array | null): number =>
   bytes === null ? 0 : varintSize(bytes.length) + bytes.length;
 
 export const explained = (text: string): Readonly<Properties> =>
-  text === '' ? NO_PROPERTIES : { reasonString: text.slice(0, REASON_CHARS_MAX).replace(/\p{Cc}/gu, ' ') };
+  text === '' ? NO_PROPERTIES : { reasonString: text.slice(0, REASON_CHARS_MAX).split(DISALLOWED_CHARACTER).join(' ') };

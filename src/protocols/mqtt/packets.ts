@@ -61,6 +61,8 @@ export interface ApplicationMessage {
 
 export interface Connect {
   readonly type: 'connect';
+  /** The client is a bridge that speaks MQTT 3, and needs No Local and Retain As Published on its subscriptions. */
+  readonly isBridge: boolean;
   readonly cleanStart: boolean;
   /** Seconds; 0 turns the mechanism off. */
   readonly keepAlive: number;

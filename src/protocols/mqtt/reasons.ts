@@ -55,6 +55,10 @@ const CONNECT_FAULT_REASONS: Partial<Record<FaultCode, number>> = {
 export const reasonOf = ({ code }: Fault): number => FAULT_REASONS[code] ?? REASON.implementationSpecific;
 export const connectReasonOf = ({ code }: Fault): number => CONNECT_FAULT_REASONS[code] ?? REASON.serverUnavailable;
 
+/** A rule, a plugin or a schema has refused the message, so sending it again would not help. */
+export const isDenial = ({ code }: Fault): boolean =>
+  code === 'ACCESS_DENIED' || code === 'TOPIC_DENIED' || code === 'REJECTED_RECORD' || code === 'INVALID_NAME';
+
 /** A violation that ends the connection. */
 export class MqttError extends Error {
   readonly reason: number;

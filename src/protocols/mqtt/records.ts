@@ -1,5 +1,5 @@
 /** Converts between MQTT messages and records. Values that MQTT cannot carry are left out. */
-import { isSystemName, isTopicName } from '../../model/mqtt/topics.ts';
+import { DISALLOWED_CHARACTER, isReadOnlyName, isTopicName } from '../../model/mqtt/topics.ts';
 import { headerNumber, PROPERTY, textHeader, userHeaderName, userPropertyName } from '../../model/properties.ts';
 import type { RecordHeader } from '../../model/record.ts';
 import { utf8Bytes } from '../../model/text.ts';
@@ -10,7 +10,7 @@ export const HEADER = {
   qos: 'mqtt.qos',
   retain: 'mqtt.retain',
   payloadFormat: 'mqtt.payload-format',
-  /** Written only while the publisher has a No Local subscription. */
+  /** Written while the publisher has a No Local subscription, and for wills and delayed messages. */
   clientId: 'mqtt.client-id',
   /** In the retained topic: where the message was published, as `<partition id>:<offset>`. */
   source: 'mqtt.source',
@@ -71,7 +71,7 @@ export const expiryOf = (headers: readonly RecordHeader[]): number =>
   (isPlain(headers) ? undefined : headerNumber(headers, PROPERTY.expiresAt)) ?? Number.POSITIVE_INFINITY;
 
 const isString = (text: string | null): text is string =>
-  text !== null && !text.includes('\0') && utf8Bytes(text) <= STRING_BYTES_MAX;
+  text !== null && !DISALLOWED_CHARACTER.test(text) && utf8Bytes(text) <= STRING_BYTES_MAX;
 
 /** @param omitted called for each header that MQTT cannot express. */
 export function propertiesOf(headers: readonly RecordHeader[], now: number, omitted: () => void): Properties {
@@ -107,5 +107,5 @@ function addProperty(properties: Properties, header: string, value: Uint8Array):
 export function nameOf(prefix: string, key: Uint8Array | null): string | null {
   const rest = key === null || key.length > STRING_BYTES_MAX ? null : decodeUtf8(key);
   const name = rest === null || prefix === '' ? rest : `${prefix}/${rest}`;
-  return isString(name) && isTopicName(name) && !isSystemName(name) ? name : prefix || null;
+  return isString(name) && isTopicName(name) && !isReadOnlyName(name) ? name : prefix || null;
 }

@@ -1,5 +1,6 @@
 /** Reads and writes MQTT's data types (section 1.5). */
 import { readUint32, writeInt16, writeInt32 } from '../../model/bytes.ts';
+import { DISALLOWED_CHARACTER } from '../../model/mqtt/topics.ts';
 import { utf8Bytes, writeUtf8 } from '../../model/text.ts';
 import { malformed } from './reasons.ts';
 
@@ -83,8 +84,10 @@ export class WireReader {
     if (length === likely.length && spellsAscii(this.#bytes, start, likely)) return likely;
     const text = decodeUtf8(this.#bytes.subarray(start, this.at));
     if (text === null) throw malformed('a string is not valid UTF-8');
-    if (text.includes('\0')) throw malformed('a string contains U+0000');
-    return text;
+    const disallowed = DISALLOWED_CHARACTER.exec(text)?.[0].codePointAt(0);
+    if (disallowed === undefined) return text;
+    const code = disallowed.toString(16).toUpperCase().padStart(4, '0');
+    throw malformed(`a string contains U+${code}; control characters and noncharacters are not allowed`);
   }
 
   #skip(length: number): number {

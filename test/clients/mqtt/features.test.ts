@@ -9,7 +9,7 @@ import { connect } from '../../../src/client/index.ts';
 import { resolveSettings, thisMachine } from '../../../src/config.ts';
 import type { SessionPage } from '../../../src/model/mqtt/reports.ts';
 import { freePorts } from '../../../src/testing/free-ports.ts';
-import { persistent, startMqttNode, Wire } from '../../support/mqtt-wire.ts';
+import { persistent, startMqttNode, Wire, willOf } from '../../support/mqtt-wire.ts';
 import { until } from '../../support/until.ts';
 
 const wsPort = await freePorts();
@@ -134,6 +134,36 @@ test.serial('$delayed holds a message back, at every QoS', async (t) => {
   t.is(await wire.publish('$delayed/soon/delayed', ''), 0x90);
   t.is(await wire.publish('$delayed/1/$SYS/a', ''), 0x87);
   t.is(await wire.publish('$delayed/999999999/a', ''), 0x83);
+});
+
+test.serial('a bridge gets no echo, keeps retain flags, and reports its state under $SYS', async (t) => {
+  const state = '$SYS/broker/connection/edge/state';
+  const watcher = await node.subscriber('$SYS/broker/connection/#');
+  for (const protocolVersion of [3, 4] as const) {
+    const options = { protocolVersion, bridgeMode: true, will: willOf(state) };
+    const bridge = await node.subscriber('edge/#', options);
+    t.is(await bridge.subscribe('$share/g/unused'), 1);
+    await bridge.publish(state, '1');
+    await bridge.publish('$SYS/broker/version', 'ignored');
+    await bridge.publish('edge/up', '');
+    await (await node.connect()).publish('edge/down', '', { retain: true });
+    t.like(await bridge.next('publish'), { topic: 'edge/down', retain: true });
+    bridge.socket.destroy();
+    t.deepEqual(await watcher.take(2), [`${state}=1`, `${state}=gone`]);
+  }
+  t.is((await node.connect({ will: willOf('$SYS/broker/version') })).connack.reasonCode, 0);
+  await watcher.disconnect();
+});
+
+test.serial('No Local withholds the will and the delayed messages of the client [MQTT-3.8.3-3]', async (t) => {
+  const watcher = await node.subscriber('peers/#');
+  const first = await node.connect({ ...persistent('peer'), will: willOf('peers/will') });
+  await first.publish('$delayed/1/peers/delayed', '');
+  await first.subscribe('peers/#', { nl: true });
+  first.socket.destroy();
+  t.deepEqual((await watcher.take(2)).sort(), ['peers/delayed=', 'peers/will=gone']);
+  await (await node.connect(persistent('peer'))).expectNothing();
+  await watcher.disconnect();
 });
 
 test.serial('$SYS counters are retained and follow the traffic', async (t) => {

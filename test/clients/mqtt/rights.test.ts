@@ -89,6 +89,23 @@ test.serial(
   },
 );
 
+test.serial('with mqtt.onDenied: drop, a denied message or will is dropped and its client stays', async (t) => {
+  const own = await freePorts();
+  const lenient = await secureNode({ 'mqtt.port': own, 'tls.except': 'mqtt', 'mqtt.onDenied': 'drop' });
+  t.teardown(lenient.stop);
+  await lenient.addUser('device', 'read mqttClient', 'all mqtt own/#');
+  const join = (username: string, options: ConnectOptions = {}): Promise<Wire> =>
+    Wire.connect(own, { username, password: Buffer.from(PASSWORD), ...options });
+  const watcher = await join('admin');
+  await watcher.subscribe('#');
+  const device = await join('device', { protocolVersion: 4, clientId: 'd', clean: false, will: willOf('other') });
+  for (const qos of [1, 2] as const) t.is(await device.publish('other', 'x', { qos }), 0);
+  const successor = await join('device', { clientId: 'd' });
+  t.is(await successor.publish('other', 'x'), 0x87);
+  await successor.publish('own/a', 'allowed');
+  t.deepEqual(await watcher.take(), ['own/a=allowed']);
+});
+
 test.serial('MQTT.js logs in over TLS and WSS', async (t) => {
   const ports = { mqtts: await freePorts(), wss: await freePorts() };
   const secure = await secureNode({ 'mqtt.port': ports.mqtts, 'mqtt.wsPort': ports.wss });

@@ -11,7 +11,7 @@ import { Decoder } from '../../../src/protocols/mqtt/decoder.ts';
 import { Encoder } from '../../../src/protocols/mqtt/encoder.ts';
 import type { ClientPacket, Publish, Version } from '../../../src/protocols/mqtt/packets.ts';
 import { MqttError } from '../../../src/protocols/mqtt/reasons.ts';
-import { headersOf, propertiesOf } from '../../../src/protocols/mqtt/records.ts';
+import { headersOf, nameOf, propertiesOf } from '../../../src/protocols/mqtt/records.ts';
 import { sized } from '../../support/long.ts';
 
 const SEEDED = { seed: 1883, numRuns: sized(300, 50_000) };
@@ -71,6 +71,27 @@ test('properties survive the conversion to record headers, including reserved na
     deepStrictEqual(propertiesOf(headersOf(message, 1_000, 'client'), 1_000, t.fail), message.properties);
   });
   t.notThrows(() => fc.assert(property, SEEDED));
+});
+
+test('control characters and noncharacters pass neither from a client nor from a record', (t) => {
+  const publish = (fields: Partial<IPublishPacket>): Buffer =>
+    generate(
+      { cmd: 'publish', topic: 't', payload: '', qos: 0, dup: false, retain: false, ...fields },
+      { protocolVersion: 5 },
+    );
+  for (const code of [0, 1, 0x0d, 0x1f, 0x7f, 0x9f, 0xfdd0, 0xfdef, 0xfffe, 0xffff, 0x1_fffe, 0x10_ffff]) {
+    const bad = `a${String.fromCodePoint(code)}`;
+    const properties = [{ contentType: bad }, { responseTopic: bad }, { userProperties: { a: bad } }];
+    for (const fields of [{ topic: bad }, ...properties.map((one) => ({ properties: one }))])
+      t.throws(() => decode(publish(fields), 5), { message: /a string contains U\+/ });
+    t.deepEqual([nameOf('', Buffer.from(bad)), nameOf('mapped', Buffer.from(bad))], [null, 'mapped']);
+    const headers = [
+      { key: bad, value: Buffer.from('a') },
+      { key: 'content-type', value: Buffer.from(bad) },
+    ];
+    t.deepEqual(propertiesOf(headers, 0, t.pass), {});
+  }
+  for (const topic of [' ', '\u00a0', '\ufdcf', '\ufffd']) t.like(decode(publish({ topic }), 5), { topic });
 });
 
 test('a mutated packet either decodes or fails with a reason code', (t) => {
