@@ -1,11 +1,12 @@
 /** The AMQP part of `npm run test:clients:all`: pika, Celery and RabbitMQ's Java client. */
 import { execFile } from 'node:child_process';
 import { mkdirSync } from 'node:fs';
-import { join, resolve } from 'node:path';
+import { join } from 'node:path';
 import { promisify } from 'node:util';
 import { once, run } from '../../bench/kafka/tools.ts';
-import { startAmqpNode } from '../amqp/harness.ts';
 import { pythonWith } from './clients.ts';
+import { deploy } from './deployment.ts';
+import type { Run } from './stage.ts';
 
 export const AMQP_CLIENTS = ['pika', 'celery', 'amqp-java'];
 
@@ -27,12 +28,12 @@ function install(name: string, tools: string, say: (text: string) => void): [str
 }
 
 /** @throws at the first failure. */
-export async function checkAmqpClient(name: string, tools: string, say: (text: string) => void): Promise<void> {
-  const [program, ...args] = install(name, resolve(tools), say);
-  const node = await startAmqpNode({ shards: 2, 'topics.engine': 'local' });
+export async function checkAmqpClient(name: string, { nodes, tools, say }: Run): Promise<void> {
+  const [program, ...args] = install(name, tools, say);
+  const deployment = await deploy(nodes);
   try {
-    await promisify(execFile)(program, [...args, String(node.port)], { timeout: 300_000 });
+    await promisify(execFile)(program, [...args, String(deployment.ports('amqp.port').at(-1))], { timeout: 300_000 });
   } finally {
-    await node.stop();
+    await deployment.stop();
   }
 }

@@ -1,7 +1,8 @@
 /** The Kafka clients under test: installs each into a cache folder and gives the command that starts its driver. */
 import { existsSync, mkdirSync, readdirSync, readFileSync } from 'node:fs';
-import { join, resolve } from 'node:path';
+import { join } from 'node:path';
 import { installClients, KAFKA_TOOLS, once, run } from '../../bench/kafka/tools.ts';
+import type { Run } from './stage.ts';
 
 /** Many applications still use the Kafka 3 client. */
 const KAFKA_3 = '3.9.1';
@@ -13,8 +14,6 @@ const WITH_CODECS = ['zstandard==0.25.0', 'lz4==4.4.5', 'python-snappy==0.7.3', 
 export interface Client {
   readonly name: string;
   readonly version: string;
-  /** The client only reads what the others write, so it has no column in the result table. */
-  readonly onlyReads?: true;
   /** Command that starts the driver. */
   readonly command: readonly string[];
   /** Command prefix for Kafka's CLI tools, to be followed by a class name. Absent if the client has no tools. */
@@ -23,38 +22,45 @@ export interface Client {
 
 const here = (path: string): string => join(import.meta.dirname, path);
 
-/** @param say receives a progress message before each slow step. */
-export function installAll(into: string, say: (text: string) => void): Client[] {
-  const folder = resolve(into);
-  mkdirSync(folder, { recursive: true });
-  return [
-    { name: 'Java client', version: KAFKA_TOOLS, ...java(folder, say, KAFKA_TOOLS) },
-    { name: 'Java client of Kafka 3', version: KAFKA_3, ...java(folder, say, KAFKA_3) },
-    ...go(folder),
-    { name: 'kafka-python', version: KAFKA_PYTHON, command: python(folder, say) },
-    { name: 'confluent-kafka', version: CONFLUENT_KAFKA, command: confluent(folder, say) },
-    { name: 'kafka-javascript', version: KAFKA_JAVASCRIPT, command: javascript(folder, say) },
-    { name: 'kcat', version: '1.7.1', command: kcat(folder, say), onlyReads: true },
-  ];
+type Installer = (folder: string, say: (text: string) => void) => Omit<Client, 'name'>;
+
+const INSTALLERS: Readonly<Record<string, Installer>> = {
+  'Java client': (folder, say) => java(folder, say, KAFKA_TOOLS),
+  'Java client of Kafka 3': (folder, say) => java(folder, say, KAFKA_3),
+  'franz-go': (folder) => go(folder, 'twmb/franz-go', 'franz'),
+  sarama: (folder) => go(folder, 'IBM/sarama', 'sarama'),
+  'kafka-python': (folder, say) => ({ version: KAFKA_PYTHON, command: python(folder, say) }),
+  'confluent-kafka': (folder, say) => ({ version: CONFLUENT_KAFKA, command: confluent(folder, say) }),
+  'kafka-javascript': (folder, say) => ({ version: KAFKA_JAVASCRIPT, command: javascript(folder, say) }),
+  kcat: (folder, say) => ({ version: '1.7.1', command: kcat(folder, say) }),
+};
+
+export const KAFKA_READERS = Object.keys(INSTALLERS);
+/** kcat only reads what the others write. */
+export const KAFKA_CLIENTS = KAFKA_READERS.filter((name) => name !== 'kcat');
+
+const installed = new Map<string, Client>();
+
+export function install(name: string, { tools, say }: Run): Client {
+  mkdirSync(tools, { recursive: true });
+  const client = installed.get(name) ?? { name, ...(INSTALLERS[name] as Installer)(tools, say) };
+  installed.set(name, client);
+  return client;
 }
 
-function java(folder: string, say: (text: string) => void, version: string): Pick<Client, 'command' | 'tools'> {
+function java(folder: string, say: (text: string) => void, version: string): Omit<Client, 'name'> {
   const jars = installClients(folder, say, version);
   const classes = join(folder, `java-driver-${version}`);
   run('javac', ['-nowarn', '-cp', jars, '-d', classes, here('java/Driver.java')]);
-  const program = ['java', '-Xmx256m', '-cp'];
-  return { command: [...program, `${classes}:${jars}`, 'Driver'], tools: [...program, jars] };
+  const program = ['java', '-Xmx256m', '-XX:TieredStopAtLevel=1', '-XX:+UseSerialGC', '-cp'];
+  return { version, command: [...program, `${classes}:${jars}`, 'Driver'], tools: [...program, jars] };
 }
 
-function go(folder: string): Client[] {
+function go(folder: string, module: string, driver: string): Omit<Client, 'name'> {
   const program = join(folder, 'go-driver');
   run('go', ['build', '-o', program, '.'], { cwd: here('go') });
-  const required = readFileSync(here('go/go.mod'), 'utf8');
-  const version = (path: string): string => new RegExp(`${path} v(\\S+)`).exec(required)?.[1] ?? 'unknown';
-  return [
-    { name: 'franz-go', version: version('twmb/franz-go'), command: [program, 'franz'] },
-    { name: 'sarama', version: version('IBM/sarama'), command: [program, 'sarama'] },
-  ];
+  const version = new RegExp(`${module} v(\\S+)`).exec(readFileSync(here('go/go.mod'), 'utf8'))?.[1] ?? 'unknown';
+  return { version, command: [program, driver] };
 }
 
 function python(folder: string, say: (text: string) => void): string[] {

@@ -37,12 +37,12 @@ async function said([program = '', ...args]: readonly string[]): Promise<Said> {
   return { lines, text };
 }
 
-export async function commandLine({ node, client, topic }: ScenarioContext): Promise<void> {
+export async function commandLine({ deployment, client, topic }: ScenarioContext): Promise<void> {
   const { tools } = client;
   if (tools === undefined) throw new Unsupported('this client has no CLI tools');
   const tool = (name: string, ...args: readonly string[]): Promise<Said> =>
     said([...tools, `org.apache.kafka.tools.${name}`, ...args]);
-  const server = ['--bootstrap-server', node.kafka];
+  const server = ['--bootstrap-server', deployment.kafka];
   const count = String(MESSAGES);
 
   await tool('TopicCommand', ...server, '--create', '--topic', topic, '--partitions', String(PARTITIONS));
@@ -50,7 +50,7 @@ export async function commandLine({ node, client, topic }: ScenarioContext): Pro
   match(described.text, new RegExp(`PartitionCount: ${PARTITIONS}\\b`));
 
   const sized = ['--num-records', count, '--record-size', String(MESSAGE_BYTES), '--throughput', '-1'];
-  const to = ['--producer-props', `bootstrap.servers=${node.kafka}`];
+  const to = ['--producer-props', `bootstrap.servers=${deployment.kafka}`];
   const produced = await tool('ProducerPerformance', '--topic', topic, ...sized, ...to);
   match(produced.text, new RegExp(`^${count} records sent`, 'm'));
 

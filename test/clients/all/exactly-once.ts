@@ -1,12 +1,10 @@
 /**
- * Runs transactional consume-transform-produce while the node is killed at random points. A read_committed consumer
+ * Runs transactional consume-transform-produce while nodes are killed at random points. A read_committed consumer
  * must see each message exactly once.
  */
 import { equal, ok } from 'node:assert/strict';
 import { type Client, connect } from '../../../src/client/index.ts';
-import { listOffsets } from '../../../src/protocols/kafka/calls/list-offsets.ts';
-import { Wire } from '../../support/kafka/wire.ts';
-import type { TestNode } from '../../support/node.ts';
+import type { Deployment } from './deployment.ts';
 import type { Move } from './driver.ts';
 import type { ScenarioContext } from './stage.ts';
 
@@ -28,42 +26,44 @@ const PARTITIONS = 4;
 const QUIET_LOOKS = 80;
 
 export async function exactlyOnce(stage: ScenarioContext): Promise<void> {
-  const { node, start, client, topic } = stage;
+  const { deployment, start, client, topic } = stage;
   const count = MESSAGES[client.name] ?? MESSAGES_ELSE;
   const [source, to] = [`${topic}-from`, `${topic}-to`];
   const admin = start();
   await admin.ask('createTopic', { topic: source, partitions: PARTITIONS });
   await admin.ask('createTopic', { topic: to, partitions: 1 });
-  await fill(node, source, count);
-  const moved = moveOn(stage, { id: topic, group: topic, source, to, quietLooks: QUIET_LOOKS });
-  const [{ lives, movers }, kills] = await Promise.all([moved, killAlong(node, to, count)]);
+  const watcher = await connect({ servers: deployment.servers });
+  await fill(watcher, source, count);
+  const moved = moveOn(stage, watcher, { id: topic, group: topic, source, to, quietLooks: QUIET_LOOKS });
+  const [{ lives, movers }, kills] = await Promise.all([moved, killAlong(deployment, watcher, to, count)]).finally(() =>
+    watcher.close(),
+  );
   ok(lives > 0);
   if (movers > 1) stage.remark(`by ${movers} movers`);
   equal(kills, KILLS, 'the job finished before the last kill');
-  const values = await committedValues(node, to);
+  const values = await committedValues(deployment.servers, to);
   equal(new Set(values).size, count, `${values.length} messages`);
   equal(values.length, count, 'some messages were duplicated');
 }
 
-async function fill(node: TestNode, topic: string, count: number): Promise<void> {
-  const client = await connect({ server: node.server });
+async function fill(client: Client, topic: string, count: number): Promise<void> {
   const producer = client.producer();
   for (let from = 0; from < count; from += 1_000) {
     const values = Array.from({ length: Math.min(1_000, count - from) }, (_, index) => from + index);
     await Promise.all(values.map((n) => producer.send({ topic, value: `${n}`, partition: n % PARTITIONS })));
   }
-  await client.close();
 }
 
 /** Runs the job, restarting the driver whenever it stalls. */
 async function moveOn(
-  { node, start }: ScenarioContext,
+  { start }: ScenarioContext,
+  watcher: Client,
   job: Move,
 ): Promise<{ readonly lives: number; readonly movers: number }> {
   for (let movers = 1; movers <= MOVERS_MAX; movers++) {
     const driver = start();
     const watch = new AbortController();
-    const moved = await Promise.race([driver.ask('move', job), standsStill(node, job.to, watch.signal)]);
+    const moved = await Promise.race([driver.ask('move', job), standsStill(watcher, job.to, watch.signal)]);
     watch.abort();
     if (moved !== null) return { ...moved, movers };
     await driver.crash();
@@ -72,11 +72,11 @@ async function moveOn(
 }
 
 /** Resolves once the topic's end offset stops advancing. */
-async function standsStill(node: TestNode, topic: string, watched: AbortSignal): Promise<null> {
+async function standsStill(watcher: Client, topic: string, watched: AbortSignal): Promise<null> {
   let last = -1;
   for (let still = 0; still < STILL_LOOKS_MAX && !watched.aborted; still++) {
     await betweenLooks();
-    const end = await endOf(node, topic).catch(() => last);
+    const end = await endOf(watcher, topic).catch(() => last);
     if (end !== last) still = 0;
     last = end;
   }
@@ -85,8 +85,8 @@ async function standsStill(node: TestNode, topic: string, watched: AbortSignal):
 
 const betweenLooks = (): Promise<void> => new Promise((resolve) => setTimeout(resolve, 20 + 80 * Math.random()));
 
-/** Kills the node at random output offsets. With timed kills, a fast machine could finish first. */
-async function killAlong(node: TestNode, topic: string, count: number): Promise<number> {
+/** Kills a node at random output offsets. With timed kills, a fast machine could finish first. */
+async function killAlong(deployment: Deployment, watcher: Client, topic: string, count: number): Promise<number> {
   const places = Array.from({ length: KILLS }, () => Math.floor(count * (0.05 + 0.75 * Math.random()))).sort(
     (a, b) => a - b,
   );
@@ -94,28 +94,24 @@ async function killAlong(node: TestNode, topic: string, count: number): Promise<
   for (let looks = 0; kills < places.length && looks < LOOKS_MAX; looks++) {
     await betweenLooks();
     // A failed check is retried by the loop.
-    const moved = await endOf(node, topic).catch(() => 0);
+    const moved = await endOf(watcher, topic).catch(() => 0);
     if (moved < (places[kills] ?? 0)) continue;
-    await node.kill();
-    await node.startAgain();
+    await deployment.crash();
     kills++;
   }
   return kills;
 }
 
-async function endOf(node: TestNode, topic: string): Promise<number> {
-  const wire = await Wire.connect(node.kafkaPort);
-  const topics = [{ name: topic, partitions: [{ partitionIndex: 0, timestamp: -1 }] }];
-  const end = await wire.request(listOffsets, 9, { replicaId: -1, isolationLevel: 0, topics });
-  wire.end();
-  return end?.topics[0]?.partitions[0]?.offset ?? 0;
+async function endOf(client: Client, topic: string): Promise<number> {
+  const [first] = await client.admin().offsets(topic, 'end');
+  return first?.offset ?? 0;
 }
 
 /** Reads partition 0 to its end with the native client, which returns only committed records. */
-export async function committedValues(node: TestNode, topic: string): Promise<string[]> {
-  const client = await connect({ server: node.server });
+export async function committedValues(servers: string[], topic: string): Promise<string[]> {
+  const client = await connect({ servers });
   try {
-    return await valuesOf(client, topic, await endOf(node, topic));
+    return await valuesOf(client, topic, await endOf(client, topic));
   } finally {
     await client.close();
   }

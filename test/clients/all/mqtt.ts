@@ -4,15 +4,16 @@ import { execFile } from 'node:child_process';
 import { join } from 'node:path';
 import { promisify } from 'node:util';
 import { freePorts } from '../../../src/testing/free-ports.ts';
-import { type MqttNode, startMqttNode } from '../../support/mqtt-wire.ts';
 import { pythonWith } from './clients.ts';
+import { deploy } from './deployment.ts';
+import type { Run } from './stage.ts';
 
 export const MQTT_CLIENTS = ['paho-mqtt', 'mosquitto'];
 
 const run = async (program: string, ...args: string[]): Promise<string> =>
   (await promisify(execFile)(program, args, { timeout: 120_000 })).stdout;
 
-async function checkMosquitto({ port, server }: MqttNode): Promise<void> {
+async function checkMosquitto(port: number, server: string): Promise<void> {
   for (const version of ['31', '311', '5']) {
     const tool = (name: string, args: string) =>
       run(`mosquitto_${name}`, ...`-h 127.0.0.1 -p ${port} -V ${version} ${args}`.split(' '));
@@ -32,13 +33,14 @@ async function checkMosquitto({ port, server }: MqttNode): Promise<void> {
 }
 
 /** @throws at the first failure. */
-export async function checkMqttClient(name: string, tools: string, say: (text: string) => void): Promise<void> {
-  const wsPort = await freePorts();
-  const node = await startMqttNode({ shards: 2, 'topics.engine': 'local', 'mqtt.wsPort': wsPort });
+export async function checkMqttClient(name: string, { nodes, tools, say }: Run): Promise<void> {
+  const wsPort = await freePorts(nodes);
+  const deployment = await deploy(nodes, (node) => ({ 'mqtt.wsPort': wsPort + node - 1 }));
+  const [tcp] = deployment.ports('mqtt.port') as [number];
   try {
-    if (name === 'mosquitto') await checkMosquitto(node);
+    if (name === 'mosquitto') await checkMosquitto(tcp, deployment.servers.join());
     else
-      for (const [transport, port] of Object.entries({ tcp: node.port, websockets: wsPort }))
+      for (const [transport, port] of Object.entries({ tcp, websockets: wsPort }))
         await run(
           pythonWith(tools, name, ['paho-mqtt==2.1.0'], say),
           join(import.meta.dirname, 'python/mqtt.py'),
@@ -46,6 +48,6 @@ export async function checkMqttClient(name: string, tools: string, say: (text: s
           String(port),
         );
   } finally {
-    await node.stop();
+    await deployment.stop();
   }
 }

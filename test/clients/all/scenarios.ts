@@ -7,6 +7,7 @@ import { LosingProxy } from '../kafka/losing-proxy.ts';
 import { type Message, type Stored, sampleMessages, stored } from '../kafka/message.ts';
 import type { Client } from './clients.ts';
 import { commandLine } from './command-line.ts';
+import type { Deployment } from './deployment.ts';
 import type { Driver, GroupKind, Read, Seen } from './driver.ts';
 import { committedValues, exactlyOnce } from './exactly-once.ts';
 import type { Scenario, ScenarioContext } from './stage.ts';
@@ -40,22 +41,21 @@ async function acks({ start, topic }: ScenarioContext): Promise<void> {
   isSame(await driver.ask('read', all(topic, 150)), stored([...messages, ...messages, ...messages]));
 }
 
-/** Kills the node twice while a producer runs. Every acknowledged record must be stored once, in order. */
-async function idempotence({ node, start, topic }: ScenarioContext): Promise<void> {
+/** Kills a node twice while a producer runs. Every acknowledged record must be stored once, in order. */
+async function idempotence({ deployment, start, topic }: ScenarioContext): Promise<void> {
   const driver = start();
   const messages = Array.from({ length: 400 }, (_, index) => message(`${index}`));
   await driver.ask('createTopic', { topic, partitions: 1 });
   const produced = driver.ask('produce', { ...PLAIN, topic, idempotent: true, messages, pauseMs: 10 });
-  const [outcome] = await Promise.allSettled([produced, killTwice(node)]);
+  const [outcome] = await Promise.allSettled([produced, killTwice(deployment)]);
   if (outcome.status === 'rejected') throw outcome.reason;
   isSame(await start().ask('read', all(topic, messages.length)), stored(messages));
 }
 
-async function killTwice(node: ScenarioContext['node']): Promise<void> {
+async function killTwice(deployment: Deployment): Promise<void> {
   for (let crash = 0; crash < 2; crash++) {
     await pause(1_200);
-    await node.kill();
-    await node.startAgain();
+    await deployment.crash();
   }
 }
 
@@ -145,8 +145,8 @@ async function staticMember({ start, topic }: ScenarioContext): Promise<void> {
   deepEqual((await first.ask('seen', {})).assigned, before.assigned);
 }
 
-/** Committed offsets survive a restart of both the node and the consumer. */
-async function restart({ node, start, topic }: ScenarioContext): Promise<void> {
+/** Committed offsets survive a restart of every node and of the consumer. */
+async function restart({ deployment, start, topic }: ScenarioContext): Promise<void> {
   const [admin, first] = [start(), start()];
   await admin.ask('createTopic', { topic, partitions: 4 });
   await fill(admin, topic, ['one']);
@@ -155,8 +155,7 @@ async function restart({ node, start, topic }: ScenarioContext): Promise<void> {
   await membersReach([first], 'the initial records', hasRead('one'));
   await first.ask('commit', {});
   await first.ask('leave', {});
-  await node.kill();
-  await node.startAgain();
+  for (const node of deployment.nodes) await deployment.crash(node);
   const [writer, next] = [start(), start()];
   await fill(writer, topic, ['two']);
   await next.ask('join', job);
@@ -203,7 +202,7 @@ async function droppedAnswers({ start, topic, client }: ScenarioContext): Promis
     await driver.ask('produce', { ...PLAIN, ...times, topic, messages });
     ok(proxy.lost > 0, 'the proxy dropped no response');
     isSame(await driver.ask('read', all(topic, messages.length)), stored(messages));
-    equal((await committedValues(own, topic)).length, messages.length, 'the log has extra records');
+    equal((await committedValues([own.server], topic)).length, messages.length, 'the log has extra records');
   } finally {
     proxy.close();
     await own.dispose();
@@ -260,10 +259,10 @@ export const scenarios: readonly Scenario[] = [
 ];
 
 /** Another client reads back the same keys, values, headers and timestamps. */
-export const readBy = (reader: Client): Scenario => ({
-  name: `read by ${reader.name}`,
+export const readBy = (name: string, reader: () => Client): Scenario => ({
+  name: `read by ${name}`,
   async play({ start, topic }) {
-    const [from, to] = [start(), start(reader)];
+    const [from, to] = [start(), start(reader())];
     for (const codec of ['none', 'zstd', 'snappy']) {
       const messages = sampleMessages();
       await from.ask('produce', { ...PLAIN, topic: `${topic}-${codec}`, codec, messages });

@@ -9,16 +9,16 @@ import (
 )
 
 type franz struct {
-	broker string
-	group  *kgo.Client
-	ended  chan struct{}
+	brokers []string
+	group   *kgo.Client
+	ended   chan struct{}
 }
 
 var codecs = map[string]kgo.CompressionCodec{"none": kgo.NoCompression(), "gzip": kgo.GzipCompression(), "snappy": kgo.SnappyCompression(),
 	"lz4": kgo.Lz4Compression(), "zstd": kgo.ZstdCompression()}
 
 func (f *franz) client(more ...kgo.Opt) (*kgo.Client, error) {
-	return kgo.NewClient(append([]kgo.Opt{kgo.SeedBrokers(f.broker), kgo.RecordPartitioner(kgo.ManualPartitioner())}, more...)...)
+	return kgo.NewClient(append([]kgo.Opt{kgo.SeedBrokers(f.brokers...), kgo.RecordPartitioner(kgo.ManualPartitioner())}, more...)...)
 }
 
 func record(j job, m message) *kgo.Record {
@@ -79,7 +79,7 @@ func (f *franz) move(j job) (int, error) {
 	lives, quiet, begun := 0, 0, false
 	for quiet < j.QuietLooks {
 		lives++
-		session, err := kgo.NewGroupTransactSession(kgo.SeedBrokers(f.broker), kgo.RecordPartitioner(kgo.ManualPartitioner()), kgo.TransactionalID(j.ID),
+		session, err := kgo.NewGroupTransactSession(kgo.SeedBrokers(f.brokers...), kgo.RecordPartitioner(kgo.ManualPartitioner()), kgo.TransactionalID(j.ID),
 			kgo.TransactionTimeout(30*time.Second), kgo.ConsumerGroup(j.Group), kgo.ConsumeTopics(j.Source), kgo.FetchIsolationLevel(kgo.ReadCommitted()),
 			kgo.ConsumeResetOffset(kgo.NewOffset().AtStart()), kgo.RequireStableFetchOffsets(), kgo.SessionTimeout(6*time.Second), kgo.HeartbeatInterval(500*time.Millisecond))
 		if err != nil {

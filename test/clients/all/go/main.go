@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"os"
 	"sort"
+	"strings"
 	"sync"
 	"time"
 )
@@ -150,10 +151,10 @@ func textOf(data []byte) *string {
 func pause(j job) { time.Sleep(time.Duration(j.PauseMs) * time.Millisecond) }
 
 func main() {
-	broker := os.Args[2]
-	var c client = &franz{broker: broker}
+	brokers := strings.Split(os.Args[2], ",")
+	var c client = &franz{brokers: brokers}
 	if os.Args[1] == "sarama" {
-		c = &saramaClient{broker: broker}
+		c = &saramaClient{brokers: brokers}
 	}
 	lines := bufio.NewScanner(os.Stdin)
 	lines.Buffer(nil, 64<<20)

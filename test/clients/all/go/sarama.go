@@ -11,7 +11,7 @@ import (
 )
 
 type saramaClient struct {
-	broker  string
+	brokers []string
 	group   sarama.ConsumerGroup
 	session sarama.ConsumerGroupSession
 	cancel  context.CancelFunc
@@ -74,7 +74,7 @@ func (s *saramaClient) produce(j job) error {
 		c.Net.MaxOpenRequests = 1
 	}
 	c.Producer.Flush.Frequency = 20 * time.Millisecond
-	producer, err := sarama.NewAsyncProducer([]string{s.broker}, c)
+	producer, err := sarama.NewAsyncProducer(s.brokers, c)
 	if err != nil {
 		return err
 	}
@@ -88,7 +88,7 @@ func (s *saramaClient) transact(j job) error {
 	c.Net.MaxOpenRequests = 1
 	c.Producer.RequiredAcks = sarama.WaitForAll
 	c.Producer.Transaction.ID = j.ID
-	producer, err := sarama.NewAsyncProducer([]string{s.broker}, c)
+	producer, err := sarama.NewAsyncProducer(s.brokers, c)
 	if err != nil {
 		return err
 	}
@@ -146,12 +146,12 @@ func (s *saramaClient) moveOn(m *saramaMover, j job) error {
 	c.Producer.Retry.Max = 20
 	c.Consumer.IsolationLevel, c.Consumer.Offsets.Initial, c.Consumer.Offsets.AutoCommit.Enable = sarama.ReadCommitted, sarama.OffsetOldest, false
 	c.Consumer.Group.Session.Timeout, c.Consumer.Group.Heartbeat.Interval = 6*time.Second, 500*time.Millisecond
-	producer, err := sarama.NewAsyncProducer([]string{s.broker}, c)
+	producer, err := sarama.NewAsyncProducer(s.brokers, c)
 	if err != nil {
 		return err
 	}
 	defer producer.AsyncClose()
-	group, err := sarama.NewConsumerGroup([]string{s.broker}, j.Group, c)
+	group, err := sarama.NewConsumerGroup(s.brokers, j.Group, c)
 	if err != nil {
 		return err
 	}
@@ -247,7 +247,7 @@ func (s *saramaClient) read(j job) ([]message, error) {
 	if j.Committed {
 		c.Consumer.IsolationLevel = sarama.ReadCommitted
 	}
-	consumer, err := sarama.NewConsumer([]string{s.broker}, c)
+	consumer, err := sarama.NewConsumer(s.brokers, c)
 	if err != nil {
 		return nil, err
 	}
@@ -291,7 +291,7 @@ func (s *saramaClient) join(j job) error {
 	if j.Instance != nil {
 		c.Consumer.Group.InstanceId = *j.Instance
 	}
-	group, err := sarama.NewConsumerGroup([]string{s.broker}, j.Group, c)
+	group, err := sarama.NewConsumerGroup(s.brokers, j.Group, c)
 	if err != nil {
 		return err
 	}
@@ -342,7 +342,7 @@ func (s *saramaClient) leave() error {
 }
 
 func (s *saramaClient) admin(j job) (any, error) {
-	admin, err := sarama.NewClusterAdmin([]string{s.broker}, config())
+	admin, err := sarama.NewClusterAdmin(s.brokers, config())
 	if err != nil {
 		return nil, err
 	}

@@ -7,7 +7,7 @@ import { createInterface } from 'node:readline';
 
 const [folder, BROKER] = process.argv.slice(2);
 const { Kafka, logLevel } = createRequire(`${folder}/`)('@confluentinc/kafka-javascript').KafkaJS;
-const kafka = new Kafka({ kafkaJS: { brokers: [BROKER], logLevel: logLevel.NOTHING } });
+const kafka = new Kafka({ kafkaJS: { brokers: BROKER.split(','), logLevel: logLevel.NOTHING } });
 const pause = (ms) => new Promise((resolve) => setTimeout(resolve, ms));
 const textOf = (bytes) => (bytes === null || bytes === undefined ? null : bytes.toString());
 

@@ -10,7 +10,7 @@ from kafka.admin import ConfigResource, ConfigResourceType, NewPartitions, NewTo
 from kafka.errors import KafkaError
 from kafka.structs import OffsetAndMetadata
 
-BROKER = sys.argv[1]
+BROKER = sys.argv[1].split(',')
 
 
 def encoded(text):
