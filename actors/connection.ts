@@ -421,6 +421,7 @@ class Connection implements Actor<Inbox>, Writer, LoginOwner, FrameOwner, Produc
       this.#context.monotonic() + (this.#isStopping ? LINGER_MS_MAX : WRITE_MS_MAX),
     );
     this.#context.network.write(this.#socket, views, (error) => ({ type: 'written', error }));
+    this.#writer.hasAdvanced(this.#socket);
   }
 
   #written(error: DiskError | null): void {
@@ -512,18 +513,20 @@ class Connection implements Actor<Inbox>, Writer, LoginOwner, FrameOwner, Produc
   }
 
   #checkClient(now: number): void {
+    if (now >= this.#writeAt && !this.#isStopping && this.#writer.hasAdvanced(this.#socket))
+      this.#writeAt = now + WRITE_MS_MAX;
     if (now >= this.#writeAt) this.#close('the client is not reading its responses');
-    else if (this.#frameWatch.isLate(this.#reader, now))
-      this.#close(`a frame was still incomplete after ${FRAME_MS_MAX} ms`);
+    else if (this.#frameWatch.isLate(this.#reader, now)) this.#close(`a frame has stalled for ${FRAME_MS_MAX} ms`);
     else if (now >= this.#idleCheckAt) this.#checkIdle(now);
   }
 
   /** An idle connection first frees its caches, and is closed if it stays idle. */
   #checkIdle(now: number): void {
     const { framesTaken } = this.#reader;
-    const isBusy = this.#inFlight > 0 || framesTaken !== this.#framesSeen;
+    const isBusy = this.#inFlight > 0 || this.#reader.awaitsClient || framesTaken !== this.#framesSeen;
     this.#framesSeen = framesTaken;
-    if (!this.#session.established) this.#close(`no hello within ${HELLO_MS_MAX} ms`);
+    const mayWait = this.#session.lacksGreeting && !this.#login?.enabled;
+    if (!this.#session.established && !mayWait) this.#close(`no hello within ${HELLO_MS_MAX} ms`);
     else if (this.#login?.rejection) this.#close(this.#login.rejection.message);
     else if (!isBusy && this.#idle) this.#close(`no request for ${IDLE_MS_MAX} ms`);
     else {

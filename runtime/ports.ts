@@ -108,6 +108,8 @@ export interface Socket {
   readonly encrypted?: boolean;
   /** Common name of the peer's verified certificate. */
   readonly certificate?: string | undefined;
+  /** Bytes that the OS has accepted so far, where that is known. It grows during a write to a slow peer. */
+  readonly sentBytes?: number | undefined;
   /** Writes the views in order. They must not change until `done`, when the OS has accepted the bytes. */
   write(views: readonly Uint8Array[], done: Done): void;
   /**
@@ -126,6 +128,8 @@ export interface Socket {
 export interface SocketHandlers {
   /** `chunk` is only valid during the call. */
   data(chunk: Uint8Array): void;
+  /** The transport is receiving a message that it will deliver whole. */
+  progressed?(): void;
   /** Called exactly once, as the last event. */
   closed(reason: string): void;
 }
@@ -134,6 +138,13 @@ export interface TlsFiles {
   readonly cert: string;
   readonly key: string;
   readonly ca: string;
+}
+
+export interface ProxyOptions {
+  /** The addresses and CIDR ranges from which a PROXY header is accepted. */
+  readonly addresses: readonly string[];
+  /** A connection from one of them is closed if it has no header. */
+  readonly required: boolean;
 }
 
 export interface WebSocketOptions {
@@ -152,6 +163,9 @@ export interface ListenOptions {
   /** Several shards listen on the same port and the operating system spreads the connections. */
   readonly shared: boolean;
   readonly tls?: TlsFiles | undefined;
+  /** Also accepts plain text. Without `tls`, a TLS client gets a certificate that the node has made up. */
+  readonly detectsTls?: boolean;
+  readonly proxy?: ProxyOptions | undefined;
   readonly websocket?: WebSocketOptions;
   readonly grpc?: GrpcOptions;
   /** Listens on UDP with these ALPN ids. Needs `tls`, and cannot be shared. */

@@ -15,7 +15,7 @@ import { checkConflicts as checkTopic } from './model/topic.ts';
 import { showBytes } from './model/units.ts';
 import { checkAuth } from './settings/auth.ts';
 import { checkCluster, defaultNodeId, isClustered } from './settings/cluster.ts';
-import { defaultOptionalProtocols, enabledListeners } from './settings/listeners.ts';
+import { checkListeners, defaultOptionalProtocols, enabledListeners } from './settings/listeners.ts';
 import { checkRemote } from './settings/remote.ts';
 import {
   environmentName,
@@ -164,6 +164,7 @@ function checkConstraints({ settings, origins }: Resolved, problems: Problem[]):
     );
   }
   checkPorts(settings, refuse);
+  checkListeners(settings, refuse);
   checkAuth(settings, refuse);
   checkRemote(settings, refuse);
   checkCluster(settings, settings.insecure || isLoopback(settings['cluster.host']), refuse);

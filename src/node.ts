@@ -40,7 +40,7 @@ import { type ListenerStatus, openListeners, usesQuic } from './model/listeners.
 import { OUTAGES } from './model/metadata/health.ts';
 import { PluginService } from './plugins/service.ts';
 import { NodeSecurity } from './security/node-security.ts';
-import { checkTransports } from './security/transports.ts';
+import { checkTransports, proxyOf } from './security/transports.ts';
 import { tlsOf } from './settings/auth.ts';
 import { isClustered } from './settings/cluster.ts';
 import { hasOutsideListener, type Settings } from './settings.ts';
@@ -372,7 +372,11 @@ async function serveAdmin(system: System, plan: ShardPlan, security: NodeSecurit
   const { startAdmin } = await import('./admin/server.ts');
   const { AdminServices } = await import('./admin/services.ts');
   const tls = tlsOf(settings, 'admin');
+  const proxy = proxyOf(settings, 'admin');
+  const warn = (reason: string): void => host.logger.warn({ reason }, 'the admin port could not accept');
+  const proxies = proxy && (await import('../runtime/net/proxy.ts'));
   return startAdmin({
+    behindProxy: proxy && ((server) => proxies?.readProxyHeaders(server, proxy, warn)),
     secure: tls && (await import('../runtime/net/https.ts')).httpsServers(tls),
     host: settings['admin.host'],
     port: settings['admin.port'],

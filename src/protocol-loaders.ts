@@ -34,6 +34,10 @@ export function setUpProtocols(settings: Settings, { version, batchBytesLimit, a
       const tools = await import('./compression/rocketmq.ts');
       return () => rocketmqProtocol(dialect, rocketmqOptions, tools);
     });
+  const amqp = lazy(async () => {
+    const { AmqpConnection } = await import('../actors/amqp/connection.ts');
+    return () => ({ createHandler: (link) => new AmqpConnection(link, amqpOptions) });
+  });
   const native = lazy(async () => (await import('../actors/listener/native.ts')).nativeSessionFactory);
   const loaders: Record<ListenerName, LoadProtocol> = {
     native,
@@ -42,14 +46,15 @@ export function setUpProtocols(settings: Settings, { version, batchBytesLimit, a
     kafka: lazy(async () => (await import('../actors/listener/kafka.ts')).kafkaSessionFactory),
     outside: lazy(async () => (await import('../actors/listener/kafka.ts')).outsideSessionFactory),
     mqtt: mqtt(accepting),
+    mqtt_tls: mqtt(accepting),
     mqtt_ws: mqtt(accepting),
+    mqtt_wss: mqtt(accepting),
     mqtt_quic: mqtt(1),
     rocketmq: rocketmq('remoting'),
+    rocketmq_vip: rocketmq('remoting'),
     rocketmq_grpc: rocketmq('grpc'),
-    amqp: lazy(async () => {
-      const { AmqpConnection } = await import('../actors/amqp/connection.ts');
-      return () => ({ createHandler: (link) => new AmqpConnection(link, amqpOptions) });
-    }),
+    amqp,
+    amqp_tls: amqp,
   };
   return {
     loaders,

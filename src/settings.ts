@@ -13,6 +13,7 @@ import { adminRules } from './settings/admin.ts';
 import { amqpRules } from './settings/amqp.ts';
 import { authRules } from './settings/auth.ts';
 import { clusterRules } from './settings/cluster.ts';
+import { listenerRules } from './settings/listeners.ts';
 import { mqttRules } from './settings/mqtt.ts';
 import {
   address,
@@ -107,6 +108,7 @@ export const rules = {
   ...mqttRules,
   ...amqpRules,
   ...rocketmqRules,
+  ...listenerRules,
   insecure: setting('Allow listening on non-loopback addresses without authentication.', boolean, false),
   ...authRules,
   ...clusterRules,

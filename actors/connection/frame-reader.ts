@@ -8,6 +8,7 @@ import { type Fault, fault, type Result } from '../../src/model/faults.ts';
 import {
   FRAME_MS_MAX,
   OUTBOX_BYTES_MAX,
+  PROGRESS_BYTES_MIN,
   REQUEST_BYTES_IN_FLIGHT_MAX,
   REQUESTS_IN_FLIGHT_MAX,
   SHORT_FRAME_BYTES_MAX,
@@ -230,24 +231,33 @@ export class FrameReader implements SocketHandlers, PartialFrame, FrameSink<Leas
   }
 }
 
-/** Detects a client that takes too long to finish sending a frame. */
+/** A partial frame is checked this often, because reading it does not wake the actor. */
+const FRAME_CHECK_MS = 250;
+
+/** Detects a client that stalls in the middle of a frame. */
 export class FrameWatch {
-  /** Deadline in monotonic ms. */
+  /** The next check, in monotonic ms. */
   at = Number.POSITIVE_INFINITY;
   #number = 0;
+  #filled = 0;
+  #advancedAt = 0;
 
-  begin({ framesTaken }: FrameReader, now: number): void {
-    this.at = now + FRAME_MS_MAX;
+  begin({ framesTaken, filled }: FrameReader, now: number): void {
+    this.at = now + FRAME_CHECK_MS;
     this.#number = framesTaken;
+    this.#filled = filled;
+    this.#advancedAt = now;
   }
 
-  /** True if the watched frame timed out. If it completed in time, starts watching the current partial frame. */
+  /** True if the watched frame has stalled. Once it is complete, the current partial frame is watched. */
   isLate(reader: FrameReader, now: number): boolean {
     if (now < this.at) return false;
     this.at = Number.POSITIVE_INFINITY;
     if (!reader.awaitsClient) reader.unwatchFrame();
-    else if (reader.framesTaken === this.#number) return true;
-    else this.begin(reader, now);
+    else if (reader.framesTaken !== this.#number || reader.filled - this.#filled >= PROGRESS_BYTES_MIN)
+      this.begin(reader, now);
+    else if (now - this.#advancedAt >= FRAME_MS_MAX) return true;
+    else this.at = now + FRAME_CHECK_MS;
     return false;
   }
 }

@@ -5,7 +5,7 @@
  */
 import type { Actor, Address, Context, Drain, Lease, Message, Timer } from '../../runtime/actor.ts';
 import type { DiskError, Socket } from '../../runtime/ports.ts';
-import { FRAME_MS_MAX, HELLO_MS_MAX, KIB, MIB, WRITE_MS_MAX } from '../../src/model/limits.ts';
+import { FRAME_MS_MAX, HELLO_MS_MAX, IDLE_MS_MAX, KIB, MIB, WRITE_MS_MAX } from '../../src/model/limits.ts';
 import type { NewMessage } from '../../src/model/message.ts';
 import { OUTAGES } from '../../src/model/metadata/health.ts';
 import type { ControlRequest } from '../../src/requests/request.ts';
@@ -44,6 +44,8 @@ export interface PushHandler extends Framing {
 /** What a listener needs from a push protocol. */
 export interface PushProtocol {
   createHandler(connection: PushConnection): PushHandler;
+  /** The protocol has no greeting, so a client may connect ahead of use unless it must log in. */
+  readonly lacksGreeting?: boolean;
   /** Returning false refuses a new connection. */
   admits?(monotonic: number): boolean;
 }
@@ -102,6 +104,7 @@ export class PushConnection implements Actor<Inbox>, Writer {
   #writeAt = NEVER;
   #endAt = NEVER;
   #mutedUntil = 0;
+  #advancesSeen = 0;
 
   constructor(context: Context, { socket, protocol, services, frameBudget }: PushConnectionInit) {
     this.context = context;
@@ -109,6 +112,7 @@ export class PushConnection implements Actor<Inbox>, Writer {
     this.services = services;
     this.openedAt = context.now();
     this.#idleAt = context.monotonic() + HELLO_MS_MAX;
+    if (protocol.lacksGreeting && !services.security?.enabled) this.established(IDLE_MS_MAX);
     // If the mailbox is full, a turn is due anyway.
     this.#reader = new PushReader(socket, frameBudget, () => context.network.deliver(READABLE));
     this.#handler = protocol.createHandler(this);
@@ -270,6 +274,7 @@ export class PushConnection implements Actor<Inbox>, Writer {
   write(views: readonly Uint8Array[]): void {
     this.#writeAt = this.context.monotonic() + WRITE_MS_MAX;
     this.context.network.write(this.socket, views, (error) => ({ type: 'written', error }));
+    this.#writer.hasAdvanced(this.socket);
   }
 
   stopped(): void {
@@ -295,20 +300,21 @@ export class PushConnection implements Actor<Inbox>, Writer {
 
   #read(now: number): void {
     const reader = this.#reader;
-    const framesBefore = reader.frames;
     const isMuted = now < this.#mutedUntil || this.#writer.bytes >= UNSENT_BYTES_MAX;
     if (!isMuted) reader.read(this.#handler);
     // Time that input spends waiting for the broker does not count against the client.
     const isHeldBack = reader.hasInput && (isMuted || reader.starved || this.#handler.paused);
     // The input of a client that has gone must make progress, or a blocked publisher would keep its session for good.
-    const isActive = (isHeldBack && reader.closeReason === null) || reader.frames > framesBefore;
+    const isActive = (isHeldBack && reader.closeReason === null) || reader.advances > this.#advancesSeen;
+    this.#advancesSeen = reader.advances;
     if (isActive && this.#idleMs !== null) this.#idleAt = now + this.#idleMs;
     if (!reader.hasInput) this.#frameAt = NEVER;
     else if (isActive || this.#frameAt === NEVER) this.#frameAt = now + FRAME_MS_MAX;
+    if (now >= this.#writeAt && this.#writer.hasAdvanced(this.socket)) this.#writeAt = now + WRITE_MS_MAX;
 
     if (reader.closeReason !== null && (!isHeldBack || now >= this.#frameAt)) this.end(reader.closeReason);
     else if (now >= this.#writeAt) this.end('the client is not reading');
-    else if (now >= this.#frameAt) this.end(`a frame was still incomplete after ${FRAME_MS_MAX} ms`);
+    else if (now >= this.#frameAt) this.end(`a frame has stalled for ${FRAME_MS_MAX} ms`);
     else if (now >= this.#idleAt) this.#interrupt('idle', `timed out after ${this.#idleMs ?? HELLO_MS_MAX} ms`);
   }
 

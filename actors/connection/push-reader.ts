@@ -3,7 +3,7 @@
  * handled in one turn, which suits protocols with many small packets.
  */
 import type { Socket, SocketHandlers } from '../../runtime/ports.ts';
-import { KIB } from '../../src/model/limits.ts';
+import { KIB, PROGRESS_BYTES_MIN } from '../../src/model/limits.ts';
 import type { FrameBudget, PartialFrame } from './frame-budget.ts';
 
 export interface Framing {
@@ -54,8 +54,9 @@ export class PushReader implements SocketHandlers, PartialFrame {
   #ended = false;
   #awaitsRead = false;
   filled = 0;
-  /** Number of frames delivered so far. */
-  frames = 0;
+  #filledAtAdvance = 0;
+  /** Counts the frames delivered so far, and the steps in which a long one arrives. */
+  advances = 0;
   /** Whether the next frame is waiting for the frame budget. */
   starved = false;
   /** Set once the socket has closed. Frames that arrived earlier can still be read. */
@@ -83,6 +84,12 @@ export class PushReader implements SocketHandlers, PartialFrame {
     if (this.#awaitsRead) return;
     this.#awaitsRead = true;
     this.#wake();
+  }
+
+  progressed(): void {
+    this.advances++;
+    if (!this.#awaitsRead) this.#wake();
+    this.#awaitsRead = true;
   }
 
   closed(reason: string): void {
@@ -129,7 +136,7 @@ export class PushReader implements SocketHandlers, PartialFrame {
     if (size === 0) return this.#joinHeader(chunk);
     if (start + size <= chunk.length) {
       this.#advance(chunk, size);
-      this.frames++;
+      this.advances++;
       framing.frame(chunk, start, start + size);
       return true;
     }
@@ -137,6 +144,7 @@ export class PushReader implements SocketHandlers, PartialFrame {
     if (this.starved) return false;
     this.#partial = new Uint8Array(size);
     this.filled = 0;
+    this.#filledAtAdvance = 0;
     return true;
   }
 
@@ -158,10 +166,15 @@ export class PushReader implements SocketHandlers, PartialFrame {
     partial.set(piece, this.filled);
     this.filled += piece.length;
     this.#advance(chunk, piece.length);
-    if (this.filled < partial.length) return;
+    if (this.filled < partial.length) {
+      if (this.filled - this.#filledAtAdvance < PROGRESS_BYTES_MIN) return;
+      this.#filledAtAdvance = this.filled;
+      this.advances++;
+      return;
+    }
     this.#partial = null;
     this.#budget.release(this);
-    this.frames++;
+    this.advances++;
     framing.frame(partial, 0, partial.length);
   }
 

@@ -6,7 +6,7 @@
 import type { Lease } from '../../runtime/actor.ts';
 import type { Socket } from '../../runtime/ports.ts';
 import { join } from '../../src/model/copy.ts';
-import { KIB, WRITE_BYTES_MAX } from '../../src/model/limits.ts';
+import { KIB, PROGRESS_BYTES_MIN, WRITE_BYTES_MAX } from '../../src/model/limits.ts';
 
 interface Piece {
   readonly view: Uint8Array;
@@ -30,6 +30,7 @@ export class ResponseWriter {
   #writing: readonly Piece[] = NOTHING;
   #bytes = 0;
   #closed = false;
+  #sentSeen = 0;
 
   constructor(writer: Writer) {
     this.#writer = writer;
@@ -42,6 +43,13 @@ export class ResponseWriter {
 
   get writing(): boolean {
     return this.#writing.length > 0;
+  }
+
+  /** Whether the client has read something since the last call. */
+  hasAdvanced({ sentBytes = 0 }: Pick<Socket, 'sentBytes'>): boolean {
+    const before = this.#sentSeen;
+    this.#sentSeen = sentBytes;
+    return sentBytes - before >= PROGRESS_BYTES_MIN;
   }
 
   send(views: readonly Uint8Array[], holds: readonly Lease[]): void {

@@ -11,5 +11,8 @@ export function rocketmqProtocol(
   tools: BodyTools,
 ): PushProtocol {
   const Handler = dialect === 'grpc' ? GrpcConnection : RemotingConnection;
-  return { createHandler: (connection) => new Handler(new Session(connection, options, tools)) };
+  return {
+    createHandler: (connection) => new Handler(new Session(connection, options, tools)),
+    lacksGreeting: true,
+  };
 }

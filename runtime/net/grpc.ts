@@ -4,7 +4,7 @@ import type { Socket } from 'node:net';
 import { Duplex } from 'node:stream';
 import { Server, ServerCredentials, type ServerDuplexStream } from '@grpc/grpc-js';
 import { CALL_EVENT, CALL_HEADER_BYTES, decodeCallFrame, encodeCallFrame } from '../../src/model/call-frames.ts';
-import { FRAME_MS_MAX, KIB, MIB } from '../../src/model/limits.ts';
+import { FRAME_MS_MAX, KIB, MIB, PROGRESS_BYTES_MIN } from '../../src/model/limits.ts';
 import type { GrpcOptions } from '../ports.ts';
 
 type Call = ServerDuplexStream<Buffer, Buffer>;
@@ -33,8 +33,9 @@ class CallStream extends Duplex {
   #parsed = 0;
   /** The socket's input count at the last complete message. */
   #readAtMessage = 0;
-  /** Since when a large message has been incomplete, in monotonic ms. */
+  /** Since when a large message has been incomplete and not advanced, in monotonic ms. */
   #incompleteSince = performance.now();
+  #readAtProgress = 0;
   #stalled: (() => void) | null = null;
 
   constructor(socket: Socket) {
@@ -43,7 +44,9 @@ class CallStream extends Duplex {
     this.#timer = setInterval(() => {
       this.#parsed = Math.min(this.#parsed, socket.bytesRead);
       const now = performance.now();
-      if (this.#paused.size > 0 || socket.bytesRead - this.#readAtMessage <= UNTIMED_BYTES_MAX)
+      const hasAdvanced = socket.bytesRead - this.#readAtProgress >= PROGRESS_BYTES_MIN;
+      if (hasAdvanced) this.#readAtProgress = socket.bytesRead;
+      if (hasAdvanced || this.#paused.size > 0 || socket.bytesRead - this.#readAtMessage <= UNTIMED_BYTES_MAX)
         this.#incompleteSince = now;
       if (socket.bytesRead - this.#parsed > UNPARSED_BYTES_MAX || now - this.#incompleteSince > FRAME_MS_MAX)
         this.destroy();

@@ -1,27 +1,40 @@
-/** Runs the TLS and WebSocket handshakes of accepted TCP connections, limited in number and time. */
+/** Runs the PROXY, TLS and WebSocket handshakes of accepted TCP connections, limited in number and time. */
 import type { Server, Socket } from 'node:net';
 import type { Duplex } from 'node:stream';
-import { createServer } from 'node:tls';
+import { createServer, TLSSocket } from 'node:tls';
 import type { ListenOptions } from '../ports.ts';
-import { formatAddress } from './socket.ts';
-import { type Accept, acceptStream, HANDSHAKE_MS_MAX } from './stream-socket.ts';
+import { proxiedEndsOf, proxyReader } from './proxy.ts';
+import { connectionKey, formatAddress, peek } from './socket.ts';
+import { type Accept, acceptStream, type Endpoints, HANDSHAKE_MS_MAX } from './stream-socket.ts';
 import { certificateName, tlsOptions, watchCertificates } from './tls.ts';
 
 /** Per listener and shard. At the limit the oldest is dropped, so that silent peers cannot keep others out. */
 const HANDSHAKES_MAX = 2_048;
+/** The first byte of a TLS connection. */
+const TLS_HANDSHAKE = 0x16;
 
-const addressesOf = (socket: Socket) => ({
-  remote: formatAddress(socket.remoteAddress, socket.remotePort),
-  local: formatAddress(socket.localAddress, socket.localPort),
-});
+function endpointsOf(socket: Socket): Endpoints {
+  const proxied = proxiedEndsOf(socket);
+  const { remoteAddress, remotePort, localAddress, localPort } = proxied ?? socket;
+  return {
+    remote: formatAddress(remoteAddress, remotePort),
+    local: formatAddress(localAddress, localPort),
+    encrypted: socket instanceof TLSSocket || proxied?.encrypted === true,
+    certificate: certificateName(socket),
+  };
+}
 
-/** Identifies a connection across its TCP and TLS socket objects. */
-const keyOf = (socket: Socket): string => Object.values(addressesOf(socket)).join();
+/** RocketMQ's Java client uses TLS by default, and accepts any certificate. */
+async function madeUpCertificate(): Promise<{ cert: string; key: string }> {
+  const { issue } = await import('./certificates.ts');
+  const { cert, key } = issue('localhost', issue('Callboard'));
+  return { cert, key };
+}
 
 /** Takes over the server's connections. Returns a function that aborts unfinished handshakes and stops reloading. */
 export async function serveHandshakes(
   server: Server,
-  { tls, websocket, grpc }: ListenOptions,
+  { tls, detectsTls, proxy, websocket, grpc }: ListenOptions,
   accept: Accept,
   warn: (reason: string) => void,
 ): Promise<() => void> {
@@ -33,35 +46,42 @@ export async function serveHandshakes(
     return entry?.socket;
   };
   const finish = (socket: Socket, stream: Duplex = socket): void => {
-    forget(keyOf(socket));
-    acceptStream(
-      stream,
-      { ...addressesOf(socket), encrypted: tls !== undefined, certificate: certificateName(socket) },
-      accept,
-    );
+    const tcp = forget(connectionKey(socket));
+    // One call of a gRPC connection can stall while others are read.
+    acceptStream(stream, endpointsOf(socket), accept, grpc ? undefined : tcp);
   };
   let upgrade: (socket: Socket) => void = finish;
   if (websocket !== undefined) upgrade = (await import('./websocket.ts')).websocketUpgrader(websocket, finish);
   if (grpc !== undefined) upgrade = (await import('./grpc.ts')).grpcUpgrader(grpc, finish);
   // With `ALPNProtocols`, each socket would keep a copy of the list, and with it a whole slab of Node's buffer pool.
   const chooseHttp2 = ({ protocols }: { protocols: string[] }) => protocols.find((name) => name === 'h2');
+  const identity = tls ? tlsOptions(tls) : detectsTls ? await madeUpCertificate() : undefined;
   const secure =
-    tls &&
-    createServer({ ...tlsOptions(tls), ...(grpc && { ALPNCallback: chooseHttp2 }) }, (socket) => {
+    identity &&
+    createServer({ ...identity, ...(grpc && { ALPNCallback: chooseHttp2 }) }, (socket) => {
       socket.disableRenegotiation();
       socket.on('error', () => socket.destroy());
       upgrade(socket);
     });
   const stopReloading = tls && watchCertificates(tls, (options) => secure?.setSecureContext(options), warn);
+  const readProxyHeader = proxy && proxyReader(proxy, warn);
+  const start = (socket: Socket, usesTls: boolean): void => {
+    if (usesTls) secure?.emit('connection', socket);
+    else upgrade(socket);
+  };
+  const detect = (socket: Socket): void => {
+    if (detectsTls) peek(socket, ([first]) => ({ skip: 0, next: () => start(socket, first === TLS_HANDSHAKE) }));
+    else start(socket, secure !== undefined);
+  };
 
   server.on('connection', (socket) => {
-    const key = keyOf(socket);
+    const key = connectionKey(socket);
     forget(key)?.destroy();
     if (pending.size >= HANDSHAKES_MAX) forget(pending.keys().next().value as string)?.destroy();
     pending.set(key, { socket, timer: setTimeout(() => forget(key)?.destroy(), HANDSHAKE_MS_MAX) });
     socket.on('error', () => socket.destroy());
-    if (secure === undefined) upgrade(socket);
-    else secure.emit('connection', socket);
+    if (readProxyHeader) readProxyHeader(socket, () => detect(socket));
+    else detect(socket);
   });
   return () => {
     stopReloading?.();

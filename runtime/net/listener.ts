@@ -60,7 +60,7 @@ export class NodeNetwork implements Network {
         done(null, listening(server, cleanUp));
       });
     };
-    if (options.tls !== undefined || options.websocket !== undefined || options.grpc !== undefined) {
+    if (options.tls || options.websocket || options.grpc || options.proxy) {
       import('./handshakes.ts')
         .then(({ serveHandshakes }) => serveHandshakes(server, options, accept, this.#failed))
         .then(bind, refused);

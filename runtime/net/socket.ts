@@ -81,6 +81,10 @@ export class TcpSocket implements Socket {
     return formatAddress(this.#socket.localAddress, this.#socket.localPort);
   }
 
+  get sentBytes(): number | undefined {
+    return sentBytesOf(this.#socket);
+  }
+
   /** Starts delivering events. Data flows unless the socket is paused. */
   attach(handlers: SocketHandlers): void {
     this.#handlers = handlers;
@@ -166,6 +170,34 @@ export class PlainSocket extends TcpSocket {
       return 0;
     }
   }
+}
+
+/** Identifies a connection across its TCP and TLS socket objects. */
+export const connectionKey = ({ remoteAddress, remotePort, localAddress, localPort }: NetSocket): string =>
+  `${remoteAddress} ${remotePort} ${localAddress} ${localPort}`;
+
+/** The bytes that the OS has accepted from a TCP socket, read from its undocumented `_handle`. */
+export function sentBytesOf(socket: NetSocket): number | undefined {
+  const handle = (socket as { _handle?: { bytesWritten: number; writeQueueSize: number } | null })._handle;
+  return handle ? handle.bytesWritten - handle.writeQueueSize : undefined;
+}
+
+/**
+ * Shows `decide` the first bytes of a connection until it returns something. It then drops `skip` of them, leaves the
+ * rest in the paused socket, and calls `next`.
+ */
+export function peek(socket: NetSocket, decide: (bytes: Buffer) => { skip: number; next(): void } | null): void {
+  let bytes: Buffer = Buffer.alloc(0);
+  const onData = (chunk: Buffer): void => {
+    bytes = Buffer.concat([bytes, chunk]);
+    const decision = decide(bytes);
+    if (decision === null) return;
+    socket.off('data', onData).pause();
+    if (decision.skip < bytes.length) socket.unshift(bytes.subarray(decision.skip));
+    // Outside the `data` event, so that the next reader starts from a settled stream.
+    process.nextTick(() => socket.destroyed || decision.next());
+  };
+  socket.on('data', onData).resume();
 }
 
 /** Dual-stack listeners add this prefix to IPv4 addresses. It is removed because the client may not support IPv6. */

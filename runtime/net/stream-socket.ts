@@ -2,7 +2,7 @@
 import type { Socket as NetSocket } from 'node:net';
 import type { Duplex } from 'node:stream';
 import type { Socket, SocketHandlers } from '../ports.ts';
-import { owning, TcpSocket } from './socket.ts';
+import { owning, sentBytesOf, TcpSocket } from './socket.ts';
 
 export type Endpoints = Pick<Socket, 'remote' | 'local' | 'encrypted' | 'certificate'>;
 export type Accept = (socket: Socket) => SocketHandlers;
@@ -14,11 +14,13 @@ class StreamSocket extends TcpSocket {
   readonly encrypted: boolean;
   readonly certificate: string | undefined;
   readonly #endpoints: Endpoints;
+  readonly #tcp: NetSocket | undefined;
 
-  constructor(stream: Duplex, endpoints: Endpoints) {
+  constructor(stream: Duplex, endpoints: Endpoints, tcp: NetSocket | undefined) {
     // Apart from the addresses, the base class uses only the methods of a stream.
     super(owning(stream as NetSocket));
     this.#endpoints = endpoints;
+    this.#tcp = tcp;
     this.encrypted = endpoints.encrypted === true;
     this.certificate = endpoints.certificate;
   }
@@ -27,14 +29,24 @@ class StreamSocket extends TcpSocket {
     return this.#endpoints.remote;
   }
 
+  override get sentBytes(): number | undefined {
+    return this.#tcp && sentBytesOf(this.#tcp);
+  }
+
   override get local(): string {
     return this.#endpoints.local;
   }
 }
 
-export function acceptStream(stream: Duplex, endpoints: Endpoints, accept: Accept): void {
-  const socket = new StreamSocket(stream, endpoints);
+/**
+ * @param stream emits `progress` while it is receiving a long message.
+ * @param tcp the socket that carries the stream, if it carries nothing else.
+ */
+export function acceptStream(stream: Duplex, endpoints: Endpoints, accept: Accept, tcp?: NetSocket): void {
+  const socket = new StreamSocket(stream, endpoints, tcp);
   // Readers rely on `slice` copying, which that of a Buffer does not.
   stream.on('data', (chunk: Buffer) => socket.onData(new Uint8Array(chunk.buffer, chunk.byteOffset, chunk.length)));
-  socket.attach(accept(socket));
+  const handlers = accept(socket);
+  socket.attach(handlers);
+  stream.on('progress', () => handlers.progressed?.());
 }

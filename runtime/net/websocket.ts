@@ -1,8 +1,10 @@
 /** Carries a byte stream in binary WebSocket messages. Message boundaries have no meaning. */
-import { createServer } from 'node:http';
-import type { Socket } from 'node:net';
+import { createServer, type IncomingMessage } from 'node:http';
+import { isIP, type Socket } from 'node:net';
 import { Duplex } from 'node:stream';
+import { TLSSocket } from 'node:tls';
 import { type WebSocket, WebSocketServer } from 'ws';
+import { PROGRESS_BYTES_MIN } from '../../src/model/limits.ts';
 import type { WebSocketOptions } from '../ports.ts';
 
 /** A message is buffered whole before the protocol sees it, so input is limited until the node has first responded. */
@@ -11,9 +13,16 @@ const UNSUPPORTED_DATA = 1003;
 const LOCAL_PAGE = /^https?:\/\/(localhost|127\.0\.0\.1|\[::1\])(:\d+)?$/;
 
 /** Any web page can open a WebSocket to a visitor's machine, so browsers are admitted only by their origin. */
-function isAllowed(origin: string | undefined, origins: readonly string[]): boolean {
-  return origin === undefined || LOCAL_PAGE.test(origin) || origins.includes('*') || origins.includes(origin);
+function isAllowed(request: IncomingMessage, origin: string | undefined, origins: readonly string[]): boolean {
+  if (origin === undefined || LOCAL_PAGE.test(origin) || origins.includes('*') || origins.includes(origin)) return true;
+  // Clients such as paho send the broker's own address. So does a page whose name was rebound to the broker, but it cannot
+  // have an IP address for its name, pass the browser's certificate check, or omit the User-Agent.
+  const host = hostOf(origin.replace(/^\w+:\/\//, ''));
+  const isPage = !isIP(host.replace(/^\[|\]?(:\d+)?$/g, '')) && request.headers['user-agent'] !== undefined;
+  return host === hostOf(request.headers.host ?? '') && (!isPage || request.socket instanceof TLSSocket);
 }
+
+const hostOf = (authority: string): string => authority.toLowerCase().replace(/:(80|443)$/, '');
 
 /** Returns a function that performs the HTTP upgrade on a connection. */
 export function websocketUpgrader(
@@ -27,8 +36,8 @@ export function websocketUpgrader(
     autoPong: false,
     maxPayload: messageBytesMax,
     handleProtocols: (offered) => protocols.find((protocol) => offered.has(protocol)) ?? false,
-    verifyClient: ({ origin }, done) =>
-      done(isAllowed(origin, origins), 403, 'This origin is not in the wsOrigins setting.'),
+    verifyClient: ({ req, origin }, done) =>
+      done(isAllowed(req, origin, origins), 403, 'This origin is not in the wsOrigins setting.'),
   });
   const http = createServer((_request, response) => {
     response.writeHead(426, { upgrade: 'websocket', connection: 'close' }).end('This port serves WebSocket clients.\n');
@@ -66,6 +75,13 @@ function streamOf(websocket: WebSocket, socket: Socket): Duplex {
     },
   });
   socket.on('data', count);
+  let sinceProgress = 0;
+  socket.on('data', (chunk: Buffer) => {
+    sinceProgress += chunk.length;
+    if (sinceProgress < PROGRESS_BYTES_MIN) return;
+    sinceProgress = 0;
+    stream.emit('progress');
+  });
   websocket.on('message', (data, isBinary) => {
     // [MQTT-6.0.0-1]
     if (!isBinary) websocket.close(UNSUPPORTED_DATA, 'only binary messages are accepted');

@@ -11,9 +11,9 @@ import {
   type ScramMechanism,
   type TopicMode,
 } from '../model/access.ts';
+import { type AddressRange, inRange, parseAddress, parseRange } from '../model/address-range.ts';
 import { type Fault, type FaultCode, fault } from '../model/faults.ts';
 import type { MetadataDocument } from '../model/metadata/documents.ts';
-import { type AddressRange, inRange, parseAddress, parseRange } from './address-range.ts';
 import { denyingRule, permits } from './rules.ts';
 
 export const AUTH_NAMESPACE = 'auth';

@@ -1,6 +1,6 @@
 /** Validates ACL rules and evaluates them with the semantics of Kafka's authorizer. */
 import { ACTIONS, type AclRule, type Action, RESOURCE_TYPES, type Resource } from '../model/access.ts';
-import { parseRange } from './address-range.ts';
+import { parseRange } from '../model/address-range.ts';
 
 /** Allowing any of the listed actions also allows the key. Denying them does not deny it. */
 const IMPLIED_BY: Partial<Record<Action, readonly string[]>> = {

@@ -27,6 +27,8 @@ export interface AdminOptions {
   readonly services?: AdminServices;
   /** Creates an HTTPS server to use instead of an HTTP server. */
   readonly secure?: ((options: ServerOptions) => Server) | undefined;
+  /** Puts the PROXY protocol in front of the server's connection handlers. */
+  readonly behindProxy?: ((server: Server) => void) | undefined;
 }
 export interface Admin {
   readonly host: string;
@@ -94,7 +96,7 @@ const text = (status: number, message: string): HttpResponse => ({
  * Resolves once the server is listening.
  * @throws Error naming the host and port if they cannot be bound.
  */
-export async function startAdmin({ host, port, view, services, secure }: AdminOptions): Promise<Admin> {
+export async function startAdmin({ host, port, view, services, secure, behindProxy }: AdminOptions): Promise<Admin> {
   const metrics = new Lazy(() => loadMetrics(view));
   const scrape = async (request: IncomingMessage): Promise<HttpResponse> => {
     const registry = await metrics.get();
@@ -113,6 +115,7 @@ export async function startAdmin({ host, port, view, services, secure }: AdminOp
   const connections = new Connections();
   server.on('connection', (socket: Socket) => connections.accept(socket));
   server.on(secure ? 'secureConnection' : 'connection', readInPieces);
+  behindProxy?.(server);
   server.on('request', (request, response) => {
     const app = services?.serves(request) ? services : undefined;
     const kind = kindOf(request, app !== undefined);

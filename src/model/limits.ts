@@ -53,13 +53,15 @@ export const TOPICS_MAX = 100_000;
 export const PARTITIONS_MAX = 1_000_000;
 /** In-flight request bytes per connection, so that one connection cannot take all memory. */
 export const REQUEST_BYTES_IN_FLIGHT_MAX = 32 * MIB;
-/** Time for a new connection to send hello. */
+/** Time for a new connection to send its protocol's greeting, or to log in where that is required. */
 export const HELLO_MS_MAX = 10_000;
-/** Time to finish sending a frame, so that a slow sender cannot hold memory indefinitely. */
+/** Time in which a partly received frame must advance, so that a stalled sender cannot hold memory indefinitely. */
 export const FRAME_MS_MAX = 30_000;
+/** Fewer bytes do not count as an advance. The slowest mobile links carry several times as much in that time. */
+export const PROGRESS_BYTES_MIN = KIB;
 /** Idle connection timeout; Kafka's default. */
 export const IDLE_MS_MAX = 600_000;
-/** Timeout for one socket write of up to {@link WRITE_BYTES_MAX}. It expires if the client stops reading. */
+/** Time in which a socket write must advance. It expires if the client stops reading. */
 export const WRITE_MS_MAX = 60_000;
 /**
  * Flow control limit of a whole QUIC connection, which is never reached: the window of its one stream bounds the memory.

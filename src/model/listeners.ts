@@ -18,15 +18,26 @@ export const LISTENERS = [
   { name: 'kafka', protocol: 'kafka', title: 'Kafka', port: 'kafka.port' },
   { name: 'outside', protocol: 'kafka', title: 'Kafka', port: 'kafka.outsidePort' },
   { name: 'mqtt', protocol: 'mqtt', title: 'MQTT', port: 'mqtt.port' },
+  { name: 'mqtt_tls', protocol: 'mqtt', title: 'MQTT over TLS', port: 'mqtt.tlsPort' },
   { name: 'mqtt_ws', protocol: 'mqtt', title: 'MQTT over WebSocket', port: 'mqtt.wsPort' },
+  { name: 'mqtt_wss', protocol: 'mqtt', title: 'MQTT over WebSocket and TLS', port: 'mqtt.wssPort' },
   { name: 'mqtt_quic', protocol: 'mqtt', title: 'MQTT over QUIC', port: 'mqtt.quicPort' },
   { name: 'amqp', protocol: 'amqp', title: 'AMQP', port: 'amqp.port' },
+  { name: 'amqp_tls', protocol: 'amqp', title: 'AMQP over TLS', port: 'amqp.tlsPort' },
   { name: 'rocketmq', protocol: 'rocketmq', title: 'RocketMQ', port: 'rocketmq.port' },
+  { name: 'rocketmq_vip', protocol: 'rocketmq', title: 'RocketMQ VIP channel', port: 'rocketmq.vipPort' },
   { name: 'rocketmq_grpc', protocol: 'rocketmq', title: 'RocketMQ over gRPC', port: 'rocketmq.grpcPort' },
 ] as const satisfies readonly ListenerShape[];
 
 export type Listener = (typeof LISTENERS)[number];
 export type ListenerName = Listener['name'];
+
+/** The listeners that always use TLS, each with the listener that stays plain beside it. */
+export const PLAIN_TWINS: Readonly<Partial<Record<string, ListenerName>>> = {
+  mqtt_tls: 'mqtt',
+  mqtt_wss: 'mqtt_ws',
+  amqp_tls: 'amqp',
+};
 
 export interface ListenerStatus {
   readonly name: string;

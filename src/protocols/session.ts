@@ -44,6 +44,8 @@ export interface ProtocolSession {
   readonly redirects?: boolean;
   /** The protocol cannot tell a client that the node is out of service, so its connection is closed instead. */
   readonly leavesOnOutage?: boolean;
+  /** The protocol has no greeting, so a client may connect ahead of use unless it must log in. */
+  readonly lacksGreeting?: boolean;
   /** True once the client has sent a valid request. The longer idle timeout applies from then on. */
   readonly established: boolean;
   /** Returns the size of the frame that `head` starts with, or 0 if more bytes are needed. A fault closes the connection. */

@@ -1,10 +1,10 @@
 /** Validates changes to accounts, rules and bans, and turns them into document writes. Invalid changes throw a `Refusal`. */
 import { randomBytes, randomUUID } from 'node:crypto';
-import { inRange, parseAddress, parseRange } from '../access/address-range.ts';
 import { type Account, documentKeys, type Policy } from '../access/policy.ts';
 import { checkRule, isUserName, USER_NAME_RULE } from '../access/rules.ts';
 import { ITERATIONS_MAX, ITERATIONS_MIN, SCRAM_HASHES } from '../client/network/scram-keys.ts';
 import { type AclRule, type Ban, CLUSTER, type Principal, TOPIC_MODES, type TopicMode } from '../model/access.ts';
+import { inRange, parseAddress, parseRange } from '../model/address-range.ts';
 import type { DocumentWrite } from '../model/metadata/documents.ts';
 import { checkName } from '../model/topic.ts';
 import type { AlterScramRequest, AlterUserRequest } from '../requests/access.ts';

@@ -1,8 +1,8 @@
-/** Derives each listener's transport from the settings. A port setting named `wsPort` or `quicPort` selects that transport. */
+/** Derives each listener's transport from the settings. A port setting named `wsPort`, `wssPort` or `quicPort` selects that transport. */
 
-import type { ListenOptions } from '../../runtime/ports.ts';
+import type { ListenOptions, ProxyOptions } from '../../runtime/ports.ts';
 import { KIB } from '../model/limits.ts';
-import { LISTENERS, usesQuic } from '../model/listeners.ts';
+import { LISTENERS, PLAIN_TWINS, usesQuic } from '../model/listeners.ts';
 import { ENVELOPE_BYTES, GRPC_METHODS, GRPC_SERVICE } from '../model/rocketmq.ts';
 import { tlsOf } from '../settings/auth.ts';
 import { enabledListeners } from '../settings/listeners.ts';
@@ -14,22 +14,35 @@ const PROTOCOL_IDS: Readonly<Record<string, readonly string[]>> = { native: ['ca
 /** Native clients split their frames, whereas most MQTT clients send each packet as one message. */
 const NATIVE_MESSAGE_BYTES_MAX = 128 * KIB;
 
-export function transportOf(
-  settings: Settings,
-  name: string,
-): Pick<ListenOptions, 'tls' | 'websocket' | 'quic' | 'grpc'> {
+/** The node's own services, its command line and health probes use these directly, perhaps from a proxy's address. */
+const ALSO_DIRECT = ['native', 'admin'];
+
+export const proxyOf = (settings: Settings, name: string): ProxyOptions | undefined =>
+  splitList(settings['proxy.listeners']).includes(name)
+    ? { addresses: splitList(settings['proxy.addresses']), required: !ALSO_DIRECT.includes(name) }
+    : undefined;
+
+function certificateOf(settings: Settings, name: string, protocol: string): ListenOptions['tls'] {
+  if (PLAIN_TWINS[name]) return tlsOf(settings);
+  if (enabledListeners(settings).some((other) => PLAIN_TWINS[other.name] === name)) return undefined;
+  return tlsOf(settings, name === 'outside' ? name : protocol);
+}
+
+export function transportOf(settings: Settings, name: string): Omit<ListenOptions, 'host' | 'port' | 'shared'> {
   const { protocol = '', port = '' } = LISTENERS.find((row) => row.name === name) ?? {};
   const protocols = PROTOCOL_IDS[protocol] ?? [];
   if (usesQuic(name)) return { tls: tlsOf(settings), quic: { protocols } };
-  const tls = tlsOf(settings, name === 'outside' ? name : protocol);
+  const tls = certificateOf(settings, name, protocol);
+  const proxy = proxyOf(settings, name);
   if (name === 'rocketmq_grpc') {
     const messageBytesMax = settings['rocketmq.bodyBytesMax'] + ENVELOPE_BYTES;
-    return { tls, grpc: { service: GRPC_SERVICE, methods: GRPC_METHODS, messageBytesMax } };
+    const grpc = { service: GRPC_SERVICE, methods: GRPC_METHODS, messageBytesMax };
+    return { tls: tlsOf(settings), detectsTls: tls === undefined, proxy, grpc };
   }
-  if (!port.endsWith('.wsPort')) return { tls };
+  if (!/\.wss?Port$/.test(port)) return { tls, proxy };
   const origins = splitList(Reflect.get(settings, `${protocol}.wsOrigins`));
   const messageBytesMax = protocol === 'native' ? NATIVE_MESSAGE_BYTES_MAX : settings['limits.frameBytes'];
-  return { tls, websocket: { protocols, origins, messageBytesMax } };
+  return { tls, proxy, websocket: { protocols, origins, messageBytesMax } };
 }
 
 /** @throws if the certificate files or the QUIC package cannot be used. */

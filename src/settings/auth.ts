@@ -55,7 +55,7 @@ export const authRules = {
   'auth.encryptionKeysFile': setting('File with the keys of auth.encryptionKeys, one per line.', optionalText, ''),
   'audit.enabled': setting('Keep the audit log even if auth.enabled is off.', boolean, false),
   'tls.cert': setting(
-    'PEM certificate chain file. Turns on TLS for all client listeners; reloaded when it changes.',
+    'PEM certificate chain file. Turns on TLS for all client listeners but those beside a TLS port; reloaded when it changes.',
     optionalText,
     '',
   ),

@@ -107,9 +107,13 @@ export const PROTOCOLS: Readonly<Record<ListenerName, Protocol>> = {
   kafka,
   outside: kafka,
   mqtt,
+  mqtt_tls: mqtt,
   mqtt_ws: mqtt,
+  mqtt_wss: mqtt,
   mqtt_quic: mqtt,
   amqp,
+  amqp_tls: amqp,
   rocketmq: remoting,
+  rocketmq_vip: remoting,
   rocketmq_grpc: grpc,
 };

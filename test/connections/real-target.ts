@@ -3,15 +3,15 @@ import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
+import { issue } from '../../runtime/net/certificates.ts';
 import { KIB, MIB } from '../../src/model/limits.ts';
-import { LISTENERS } from '../../src/model/listeners.ts';
+import { LISTENERS, type ListenerName } from '../../src/model/listeners.ts';
 import { freePorts } from '../../src/testing/free-ports.ts';
 import { TestNode } from '../../src/testing/test-node.ts';
-import { issue } from '../support/certificates.ts';
 import { apiClient } from '../support/http.ts';
 import { missing, type Need } from '../support/optional.ts';
 import { until } from '../support/until.ts';
-import { CONNECTIONS_MAX, greeted, type Peer, type Target } from './suite.ts';
+import { CONNECTIONS_MAX, greeted, type Peer } from './suite.ts';
 import { openLink } from './transports.ts';
 
 /** QUIC is mostly JavaScript on both ends, and takes more CPU time than all the other listeners together. */
@@ -22,7 +22,7 @@ const folder = mkdtempSync(join(tmpdir(), 'callboard-connections-'));
 for (const [name, text] of Object.entries(issue('node', authority))) writeFileSync(join(folder, name), String(text));
 const nodes: TestNode[] = [];
 
-export async function realTarget(): Promise<Target> {
+export async function realTarget(settings: Readonly<Record<string, string>> = {}) {
   const first = await freePorts(available.length + 1);
   const node = new TestNode(1, {
     ...Object.fromEntries(available.map(({ port }, index) => [port, first + index])),
@@ -33,21 +33,24 @@ export async function realTarget(): Promise<Target> {
     'limits.connections': CONNECTIONS_MAX,
     'tls.cert': join(folder, 'cert'),
     'tls.key': join(folder, 'key'),
-    'tls.except': 'native,kafka,mqtt,amqp,rocketmq,admin',
+    'tls.except': 'native,kafka,rocketmq,admin',
+    ...settings,
   });
   nodes.push(node);
   await node.start();
   await node.ready();
   const api = apiClient(node.adminUrl);
   const addresses = new Map<Peer, string>();
-  const target: Target = {
+  const portOf = (listener: ListenerName): number => first + available.findIndex(({ name }) => name === listener);
+  const target = {
+    portOf,
+    adminUrl: node.adminUrl,
     lateMs: 20_000,
     buffersBytes: 16 * MIB,
     now: () => performance.now(),
     sleep,
-    waitFor: (what, condition, timeoutMs) => until(what, condition, { timeoutMs }),
-    async connect(listener) {
-      const port = first + available.findIndex(({ name }) => name === listener);
+    waitFor: (what: string, condition: () => unknown, timeoutMs: number) => until(what, condition, { timeoutMs }),
+    async connect(listener: ListenerName, port = portOf(listener)) {
       const { stream, localPort, close } = await openLink(listener, port, authority.cert);
       const peer = {
         received: 0,
@@ -68,7 +71,7 @@ export async function realTarget(): Promise<Target> {
       addresses.set(peer, `127.0.0.1:${localPort}`);
       return peer;
     },
-    isServing: async (peer) =>
+    isServing: async (peer: Peer) =>
       (await api('GET /clients?limit=500')).items.some(
         ({ remote }: { remote: string }) => remote === addresses.get(peer),
       ),

@@ -3,7 +3,7 @@ import test from 'ava';
 import { LISTENERS } from '../../src/model/listeners.ts';
 import { needs } from '../support/optional.ts';
 import { available, needsOf, realTarget, removeTargets } from './real-target.ts';
-import { checkShutdown, HANDSHAKES, QUICK, type Target } from './suite.ts';
+import { checkShutdown, handshakesOf, QUICK, type Target } from './suite.ts';
 
 let shared: Target;
 test.before(async () => {
@@ -15,7 +15,8 @@ for (const { name } of LISTENERS) {
   const declare = needs(...needsOf(name));
   for (const [title, check] of Object.entries(QUICK))
     declare.serial(`${name}: ${title}`, (t) => check(t, shared, name));
-  for (const [title, check] of Object.entries(HANDSHAKES)) declare(`${name}: ${title}`, (t) => check(t, shared, name));
+  for (const [title, check] of Object.entries(handshakesOf(name)))
+    declare(`${name}: ${title}`, (t) => check(t, shared, name));
 }
 
 needs('ci').serial('no client of any listener can stall a shutdown', async (t) =>

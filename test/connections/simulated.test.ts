@@ -12,7 +12,7 @@ import {
   CONNECTIONS_MAX,
   checkLimit,
   checkShutdown,
-  HANDSHAKES,
+  handshakesOf,
   type Peer,
   QUICK,
   SLOW,
@@ -97,7 +97,7 @@ function simulatedTarget(): Target {
 for (const listener of LISTENERS) {
   const cases = {
     ...QUICK,
-    ...HANDSHAKES,
+    ...handshakesOf(listener),
     ...SLOW,
     'connections above the limit are refused until others close': checkLimit,
   };

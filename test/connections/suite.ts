@@ -37,10 +37,12 @@ const EARLY_MS = 1_000;
 
 let clients = 0;
 
-export async function greeted(target: Target, listener: ListenerName) {
+const lacksGreeting = (listener: ListenerName): boolean => /^(kafka|outside|rocketmq)/.test(listener);
+
+export async function greeted(target: Target, listener: ListenerName, connected?: Peer) {
   const name = `client-${++clients}`;
   const { handshake, request } = PROTOCOLS[listener];
-  const peer = await target.connect(listener);
+  const peer = connected ?? (await target.connect(listener));
   const exchange = async (bytes: Uint8Array, responseBytes: number): Promise<void> => {
     const expected = peer.received + responseBytes;
     peer.write(bytes);
@@ -73,18 +75,7 @@ function assertTimeout(t: ExecutionContext, target: Target, tookMs: number, time
 
 type Case = (t: ExecutionContext, target: Target, listener: ListenerName) => Promise<void>;
 
-/** These wait for the handshake timeout, and may share a node. */
-export const HANDSHAKES: Readonly<Record<string, Case>> = {
-  async 'a silent client is closed, and one that completed its handshake is not'(t, target, listener) {
-    const client = await greeted(target, listener);
-    const began = target.now();
-    const silent = await target.connect(listener);
-    await target.waitFor('the close', () => silent.closed, HELLO_MS_MAX + target.lateMs);
-    assertTimeout(t, target, target.now() - began, HELLO_MS_MAX);
-    await client.call();
-    client.peer.destroy();
-  },
-
+const GREETING: Readonly<Record<string, Case>> = {
   async 'a handshake sent byte by byte does not extend its timeout'(t, target, listener) {
     const incomplete = Buffer.concat(PROTOCOLS[listener].handshake('x'.repeat(40)).slice(0, 2));
     const began = target.now();
@@ -92,6 +83,24 @@ export const HANDSHAKES: Readonly<Record<string, Case>> = {
     await trickle(target, peer, incomplete.subarray(0, 12), HELLO_MS_MAX);
     t.true(peer.closed);
     assertTimeout(t, target, target.now() - began, HELLO_MS_MAX);
+  },
+};
+
+const ANY_HANDSHAKE: Readonly<Record<string, Case>> = {
+  async 'a silent client is closed if its protocol has a greeting, and otherwise served later'(t, target, listener) {
+    const client = await greeted(target, listener);
+    const began = target.now();
+    const silent = await target.connect(listener);
+    if (lacksGreeting(listener)) {
+      await target.sleep(HELLO_MS_MAX + 2_000);
+      await t.notThrowsAsync(greeted(target, listener, silent));
+      silent.destroy();
+    } else {
+      await target.waitFor('the close', () => silent.closed, HELLO_MS_MAX + target.lateMs);
+      assertTimeout(t, target, target.now() - began, HELLO_MS_MAX);
+    }
+    await client.call();
+    client.peer.destroy();
   },
 
   async 'garbage bytes close only their own connection'(t, target, listener) {
@@ -103,6 +112,12 @@ export const HANDSHAKES: Readonly<Record<string, Case>> = {
     client.peer.destroy();
   },
 };
+
+/** These wait for the handshake timeout, and may share a node. */
+export const handshakesOf = (listener: ListenerName): Readonly<Record<string, Case>> => ({
+  ...ANY_HANDSHAKE,
+  ...(lacksGreeting(listener) ? {} : GREETING),
+});
 
 /** These wait for nothing, and may share a node. */
 export const QUICK: Readonly<Record<string, Case>> = {
@@ -131,6 +146,24 @@ export const SLOW: Readonly<Record<string, Case>> = {
     const bytes = request(600 * KIB);
     peer.write(bytes.subarray(0, 300 * KIB));
     assertTimeout(t, target, await trickle(target, peer, bytes.subarray(300 * KIB), FRAME_MS_MAX), FRAME_MS_MAX);
+  },
+
+  async 'a frame that arrives slowly but steadily is served'(t, target, listener) {
+    const { peer, request } = await greeted(target, listener);
+    const bytes = request(400 * KIB);
+    const seconds = FRAME_MS_MAX / 1_000 + 5;
+    // Beyond 256 KiB, a gRPC message has a deadline.
+    const [first, step] = [300 * KIB, KIB];
+    peer.write(bytes.subarray(0, first));
+    for (let second = 0; second < seconds; second++) {
+      await target.sleep(1_000);
+      peer.write(bytes.subarray(first + second * step, first + (second + 1) * step));
+    }
+    const before = peer.received;
+    peer.write(bytes.subarray(first + seconds * step));
+    await target.waitFor('the response', () => peer.received > before || peer.closed, PATIENCE_MS);
+    t.false(peer.closed);
+    peer.destroy();
   },
 
   async 'a client that never reads is closed, and others are served meanwhile'(t, target, listener) {

@@ -24,8 +24,8 @@ async function overSocket(socket: Socket, event: string): Promise<Link> {
   return { stream: socket, localPort: socket.localPort as number, close: () => socket.destroy() };
 }
 
-async function overWebSocket(port: number, protocol: string): Promise<Link> {
-  const socket = new WebSocket(`ws://${HOST}:${port}`, protocol);
+async function overWebSocket(port: number, protocol: string, ca?: string): Promise<Link> {
+  const socket = new WebSocket(`${ca ? 'wss' : 'ws'}://${HOST}:${port}`, protocol, { ca });
   const stream = createWebSocketStream(socket).on('error', ignore);
   const [response] = await once(socket, 'upgrade');
   return { stream, localPort: response.socket.localPort, close: () => socket.terminate() };
@@ -59,12 +59,14 @@ async function overGrpc(port: number): Promise<Link> {
   };
 }
 
-/** Of the TCP listeners, `outside` has TLS. */
+/** The node has TLS on `outside`, and on the listeners that always have it. */
 export function openLink(listener: ListenerName, port: number, ca: string): Promise<Link> {
   const protocol = listener.startsWith('mqtt') ? 'mqtt' : 'callboard';
   if (listener.endsWith('_ws')) return overWebSocket(port, protocol);
+  if (listener.endsWith('_wss')) return overWebSocket(port, protocol, ca);
   if (listener.endsWith('_quic')) return overQuic(port, protocol, ca);
   if (listener.endsWith('_grpc')) return overGrpc(port);
-  if (listener === 'outside') return overSocket(connectTls({ host: HOST, port, ca }), 'secureConnect');
+  if (listener === 'outside' || listener.endsWith('_tls'))
+    return overSocket(connectTls({ host: HOST, port, ca }), 'secureConnect');
   return overSocket(connect(port, HOST), 'connect');
 }

@@ -5,6 +5,7 @@ import { join } from 'node:path';
 import { promisify } from 'node:util';
 import test from 'ava';
 import kafkajs, { type KafkaConfig, type SASLOptions } from 'kafkajs';
+import { issue } from '../../runtime/net/certificates.ts';
 import { alterClientQuotas } from '../../src/protocols/kafka/calls/alter-client-quotas.ts';
 import { describeClientQuotas } from '../../src/protocols/kafka/calls/describe-client-quotas.ts';
 import { produce } from '../../src/protocols/kafka/calls/produce.ts';
@@ -12,7 +13,6 @@ import { saslAuthenticate } from '../../src/protocols/kafka/calls/sasl-authentic
 import { saslHandshake } from '../../src/protocols/kafka/calls/sasl-handshake.ts';
 import { errors } from '../../src/protocols/kafka/faults.ts';
 import { installClients } from '../bench/kafka/tools.ts';
-import { issue } from '../support/certificates.ts';
 import { append, batch, produceRequest } from '../support/kafka/requests.ts';
 import { Wire } from '../support/kafka/wire.ts';
 import { needs } from '../support/optional.ts';

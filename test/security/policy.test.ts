@@ -3,7 +3,6 @@ import { createHmac, pbkdf2Sync } from 'node:crypto';
 import { BlockList } from 'node:net';
 import test from 'ava';
 import fc from 'fast-check';
-import { inRange, parseAddress, parseRange } from '../../src/access/address-range.ts';
 import { addDeclarer, declarersOf, denyIndirect, onTopic } from '../../src/access/indirect.ts';
 import { LoginThrottle } from '../../src/access/login-throttle.ts';
 import { documentKeys, Policy } from '../../src/access/policy.ts';
@@ -16,6 +15,7 @@ import {
   NO_SECURITY,
   type Principal,
 } from '../../src/model/access.ts';
+import { inRange, parseAddress, parseRange } from '../../src/model/address-range.ts';
 import { type DocumentChanges, Documents } from '../../src/model/metadata/documents.ts';
 import { Keyring } from '../../src/security/keyring.ts';
 import { Logins } from '../../src/security/logins.ts';

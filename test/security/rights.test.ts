@@ -2,12 +2,12 @@
 import { once } from 'node:events';
 import { connect } from 'node:tls';
 import test, { type ExecutionContext } from 'ava';
+import { issue } from '../../runtime/net/certificates.ts';
 import { FrameAssembler } from '../../src/client/network/assembler.ts';
 import { measureResponse, readResponse, writeHello, writeRequest } from '../../src/client/network/wire.ts';
 import { SUPPORTED } from '../../src/protocols/kafka/serve/index.ts';
 import { calls } from '../../src/protocols/native/calls.ts';
 import type { Request } from '../../src/requests/request.ts';
-import { issue } from '../support/certificates.ts';
 import { Wire } from '../support/kafka/wire.ts';
 import { rule, secureNode, weaker } from '../support/secure-node.ts';
 import { KAFKA_ROWS, LOGIN_REQUESTS, nativeRows, type Row } from './rights-tables.ts';

@@ -3,12 +3,12 @@ import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { SignJWT } from 'jose';
+import { issue } from '../../runtime/net/certificates.ts';
 import { type AclRule, type Client, type ConnectOptions, connect, type RuleOptions } from '../../src/client/index.ts';
 import { type NodeOptions, startNode } from '../../src/node.ts';
 import { saslAuthenticate } from '../../src/protocols/kafka/calls/sasl-authenticate.ts';
 import { saslHandshake } from '../../src/protocols/kafka/calls/sasl-handshake.ts';
 import { freePorts } from '../../src/testing/free-ports.ts';
-import { issue } from './certificates.ts';
 import { Wire } from './kafka/wire.ts';
 
 export const PASSWORD = 'correct-horse-battery';

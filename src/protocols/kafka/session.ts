@@ -51,6 +51,7 @@ const CONTROL_CHARACTERS = /\p{Cc}/gu;
 export class KafkaSession implements ProtocolSession {
   readonly headBytes = HEAD_BYTES;
   readonly isSerial = true;
+  readonly lacksGreeting = true;
   readonly reportsThrottle = true;
   readonly redirects: boolean;
   readonly leavesOnOutage = true;

@@ -3,11 +3,11 @@ import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { setDefaultCACertificates } from 'node:tls';
+import { issue } from '../../../runtime/net/certificates.ts';
 import { type Client, connect } from '../../../src/client/index.ts';
 import type { Settings } from '../../../src/settings.ts';
 import { startCluster, type TestCluster } from '../../../src/testing/cluster.ts';
 import { freePorts } from '../../../src/testing/free-ports.ts';
-import { issue } from '../../support/certificates.ts';
 import { PASSWORD, rule } from '../../support/secure-node.ts';
 
 /** Also the name of the topic's MQTT prefix and AMQP exchange. */

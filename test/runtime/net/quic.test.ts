@@ -6,10 +6,10 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { ExecutionContext } from 'ava';
+import { issue } from '../../../runtime/net/certificates.ts';
 import { listenQuic } from '../../../runtime/net/quic.ts';
 import type { Socket } from '../../../runtime/ports.ts';
 import { MIB } from '../../../src/model/limits.ts';
-import { issue } from '../../support/certificates.ts';
 import { needs } from '../../support/optional.ts';
 import { until } from '../../support/until.ts';
 

@@ -1,4 +1,4 @@
-/** Issues X.509 certificates for localhost, so that the tests need neither openssl nor committed keys. */
+/** Issues X.509 certificates for localhost: for a gRPC port without a configured one, and for tests. */
 import { generateKeyPairSync, randomBytes, sign, X509Certificate } from 'node:crypto';
 
 export interface Identity {
@@ -8,6 +8,7 @@ export interface Identity {
 }
 
 const DAY_MS = 86_400_000;
+const VALID_MS = 3_650 * DAY_MS;
 const hex = (text: string): Buffer => Buffer.from(text, 'hex');
 
 function der(tag: number, ...parts: Buffer[]): Buffer {
@@ -37,7 +38,7 @@ export function issue(name: string, issuer?: Identity): Identity {
     der(2, hex('01'), randomBytes(8)),
     ECDSA_SHA256,
     commonName(issuer?.name ?? name),
-    sequence(time(Date.now() - DAY_MS), time(Date.now() + DAY_MS)),
+    sequence(time(Date.now() - DAY_MS), time(Date.now() + VALID_MS)),
     commonName(name),
     publicKey.export({ type: 'spki', format: 'der' }),
     der(0xa3, sequence(issuer ? FOR_LOCALHOST : IS_AUTHORITY)),
