@@ -9,7 +9,7 @@ import type { DiskError, Socket } from '../runtime/ports.ts';
 import { originOf } from '../src/model/access.ts';
 import { assert } from '../src/model/assert.ts';
 import { type Fault, fault } from '../src/model/faults.ts';
-import { FRAME_MS_MAX, HELLO_MS_MAX, IDLE_MS_MAX, WRITE_MS_MAX } from '../src/model/limits.ts';
+import { FRAME_MS_MAX, HELLO_MS_MAX, IDLE_MS_MAX, LOGIN_MS_MAX, WRITE_MS_MAX } from '../src/model/limits.ts';
 import { OUTAGES } from '../src/model/metadata/health.ts';
 import { NumberMap } from '../src/model/number-map.ts';
 import type { ProtocolSession, SessionAction } from '../src/protocols/session.ts';
@@ -526,7 +526,9 @@ class Connection implements Actor<Inbox>, Writer, LoginOwner, FrameOwner, Produc
     const isBusy = this.#inFlight > 0 || this.#reader.awaitsClient || framesTaken !== this.#framesSeen;
     this.#framesSeen = framesTaken;
     const mayWait = this.#session.lacksGreeting && !this.#login?.enabled;
-    if (!this.#session.established && !mayWait) this.#close(`no hello within ${HELLO_MS_MAX} ms`);
+    const isVerifying = this.#login?.isVerifying && this.#context.now() - this.#openedAt < LOGIN_MS_MAX;
+    if (isVerifying) this.#idleCheckAt = now + HELLO_MS_MAX;
+    else if (!this.#session.established && !mayWait) this.#close(`no hello within ${HELLO_MS_MAX} ms`);
     else if (this.#login?.rejection) this.#close(this.#login.rejection.message);
     else if (!isBusy && this.#idle) this.#close(`no request for ${IDLE_MS_MAX} ms`);
     else {

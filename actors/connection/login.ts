@@ -54,6 +54,11 @@ export class Login implements SessionAccess {
     return this.#security.enabled;
   }
 
+  /** The security service has yet to answer. */
+  get isVerifying(): boolean {
+    return this.#verifying;
+  }
+
   get user(): string | undefined {
     return this.#principal?.user;
   }

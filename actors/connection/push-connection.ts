@@ -5,7 +5,15 @@
  */
 import type { Actor, Address, Context, Drain, Lease, Message, Timer } from '../../runtime/actor.ts';
 import type { DiskError, Socket } from '../../runtime/ports.ts';
-import { FRAME_MS_MAX, HELLO_MS_MAX, IDLE_MS_MAX, KIB, MIB, WRITE_MS_MAX } from '../../src/model/limits.ts';
+import {
+  FRAME_MS_MAX,
+  HELLO_MS_MAX,
+  IDLE_MS_MAX,
+  KIB,
+  LOGIN_MS_MAX,
+  MIB,
+  WRITE_MS_MAX,
+} from '../../src/model/limits.ts';
 import type { NewMessage } from '../../src/model/message.ts';
 import { OUTAGES } from '../../src/model/metadata/health.ts';
 import type { ControlRequest } from '../../src/requests/request.ts';
@@ -105,6 +113,8 @@ export class PushConnection implements Actor<Inbox>, Writer {
   #endAt = NEVER;
   #mutedUntil = 0;
   #advancesSeen = 0;
+  readonly #loginEndsAt: number;
+  #wasWaiting = false;
 
   constructor(context: Context, { socket, protocol, services, frameBudget }: PushConnectionInit) {
     this.context = context;
@@ -112,6 +122,7 @@ export class PushConnection implements Actor<Inbox>, Writer {
     this.services = services;
     this.openedAt = context.now();
     this.#idleAt = context.monotonic() + HELLO_MS_MAX;
+    this.#loginEndsAt = context.monotonic() + LOGIN_MS_MAX;
     if (protocol.lacksGreeting && !services.security?.enabled) this.established(IDLE_MS_MAX);
     // If the mailbox is full, a turn is due anyway.
     this.#reader = new PushReader(socket, frameBudget, () => context.network.deliver(READABLE));
@@ -308,6 +319,7 @@ export class PushConnection implements Actor<Inbox>, Writer {
     const isActive = (isHeldBack && reader.closeReason === null) || reader.advances > this.#advancesSeen;
     this.#advancesSeen = reader.advances;
     if (isActive && this.#idleMs !== null) this.#idleAt = now + this.#idleMs;
+    if (this.#idleMs === null) this.#extendHandshake(now);
     if (!reader.hasInput) this.#frameAt = NEVER;
     else if (isActive || this.#frameAt === NEVER) this.#frameAt = now + FRAME_MS_MAX;
     if (now >= this.#writeAt && this.#writer.hasAdvanced(this.socket)) this.#writeAt = now + WRITE_MS_MAX;
@@ -316,6 +328,13 @@ export class PushConnection implements Actor<Inbox>, Writer {
     else if (now >= this.#writeAt) this.end('the client is not reading');
     else if (now >= this.#frameAt) this.end(`a frame has stalled for ${FRAME_MS_MAX} ms`);
     else if (now >= this.#idleAt) this.#interrupt('idle', `timed out after ${this.#idleMs ?? HELLO_MS_MAX} ms`);
+  }
+
+  /** The client's time for the handshake starts again when the broker has kept it waiting. */
+  #extendHandshake(now: number): void {
+    const isWaiting = this.#handler.paused;
+    if (isWaiting || this.#wasWaiting) this.#idleAt = Math.min(now + HELLO_MS_MAX, this.#loginEndsAt);
+    this.#wasWaiting = isWaiting;
   }
 
   #interrupt(why: Interruption, reason: string): void {

@@ -149,12 +149,15 @@ export class ClientPolicy {
     if (parsed === null || isTooDeep(parsed.filter)) return { filter: '', options, refusal: REASON.filterInvalid };
     // Outside a mapped prefix, a filter can match the records of several topics. Each delivery is checked anyway.
     const holder = holderOf(this.#mappings, parsed.filter);
+    const mapped = holder?.isMapped ? holder : undefined;
+    // A shared or exclusive subscriber takes messages from others, so it must be allowed to read all of them.
     const denial = authorizeName(
       this.#security,
       this.principal,
       'read',
       parsed.filter,
-      holder?.isMapped ? holder : undefined,
+      mapped,
+      parsed.kind === 'plain',
     );
     return { filter, options, refusal: denial === null ? 0 : REASON.notAuthorized };
   }

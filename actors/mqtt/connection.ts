@@ -12,7 +12,7 @@ import { isSystemName, OPTION, parseFilter } from '../../src/model/mqtt/topics.t
 import { coordinatorOfScope } from '../../src/model/queue.ts';
 import { Decoder } from '../../src/protocols/mqtt/decoder.ts';
 import { Encoder, explained } from '../../src/protocols/mqtt/encoder.ts';
-import type { ClientPacket, Connect, Notice } from '../../src/protocols/mqtt/packets.ts';
+import type { ClientPacket, Connect, Notice, Properties } from '../../src/protocols/mqtt/packets.ts';
 import {
   connectReasonOf,
   isDenial,
@@ -26,6 +26,7 @@ import type { Interruption, PushConnection, PushHandler } from '../connection/pu
 import type { PublishReceiver } from '../connection/push-publishes.ts';
 import { leaderAddress, metadataOf } from '../messaging/leaders.ts';
 import { NO_REPLY, type QueueCoordinatorRequest, queueCoordinatorAddress } from '../queue-coordinator/contract.ts';
+import type { SaslOutput } from '../requests/security.ts';
 import { freshUuid } from '../uuid.ts';
 import { ClientPolicy } from './client-policy.ts';
 import {
@@ -45,6 +46,7 @@ import {
 import { credentialsOf, grantedExpiry, negotiate, type Terms } from './handshake.ts';
 import { type Entry, Pipeline, type PipelineOwner } from './pipeline.ts';
 import { Publisher } from './publisher.ts';
+import { ScramLogin, type ScramStep } from './scram.ts';
 
 type Step = { readonly type: 'mqttStep'; readonly run: () => void };
 
@@ -76,6 +78,9 @@ export class MqttConnection implements PushHandler, PipelineOwner {
   readonly #pipeline = new Pipeline(this);
   /** Null until the CONNACK. */
   #session: Session | null = null;
+  #scram: ScramLogin | null = null;
+  /** Kept while the first SCRAM exchange lasts. */
+  #terms: Terms | null = null;
   /** Ends the connection once the packets before it are answered. */
   #violation: MqttError | null = null;
   /** Set once another connection has the session. The text of the DISCONNECT. */
@@ -102,7 +107,8 @@ export class MqttConnection implements PushHandler, PipelineOwner {
 
   get paused(): boolean {
     if (this.#violation !== null) return true;
-    if (this.#session === null) return this.#decoder.version !== null;
+    if (this.#scram?.phase === 'verifying') return true;
+    if (this.#session === null) return this.#decoder.version !== null && this.#scram?.phase !== 'challenged';
     return this.#pipeline.full || this.#isOverBudget || this.#reportsInFlight >= REPORTS_IN_FLIGHT_MAX;
   }
 
@@ -127,7 +133,10 @@ export class MqttConnection implements PushHandler, PipelineOwner {
     try {
       const packet = this.#decoder.decode(bytes, start, end);
       if (packet.type === 'connect') this.#authenticate(packet);
-      else this.#handle(packet, end - start, this.#session as Session);
+      else if (packet.type === 'auth') this.#continueScram(packet);
+      else if (this.#session !== null) this.#handle(packet, end - start, this.#session);
+      else if (packet.type === 'disconnect') this.#link.end('the client sent DISCONNECT');
+      else throw protocolError('only AUTH and DISCONNECT may precede the CONNACK'); // [MQTT-3.1.2-30]
     } catch (error) {
       this.#violated(error);
     }
@@ -265,14 +274,53 @@ export class MqttConnection implements PushHandler, PipelineOwner {
     encoder.explainsAcks = connect.properties.requestProblemInformation !== 0;
     const terms = negotiate(connect, encoder.version, this.#options, () => `auto-${freshUuid(context.random)}`);
     this.client = terms.command.clientId;
-    context.when<Result<Principal>>(
-      (done) => this.#security.authenticate(credentialsOf(connect), originOf(socket), done),
-      (result) => step(() => (result.ok ? this.#authorize(terms, result.value) : this.#refuse(result.fault))),
+    const origin = { ...originOf(socket), clientId: this.client, username: connect.username || undefined };
+    const method = connect.properties.authenticationMethod;
+    if (method === undefined) {
+      context.when<Result<Principal>>(
+        (done) => this.#security.authenticate(credentialsOf(connect), origin, done),
+        (result) => step(() => (result.ok ? this.#authorize(terms, result.value) : this.#refuse(result.fault))),
+      );
+      return;
+    }
+    this.#scram = new ScramLogin(this.#link.services.security, origin, method);
+    this.#terms = terms;
+    this.#decoder.awaitsLogin = true;
+    this.#verifyScram(this.#scram, connect.properties);
+  }
+
+  #continueScram(packet: Notice): void {
+    if (this.#scram === null) throw protocolError('AUTH requires an Authentication Method in CONNECT');
+    this.#scram.check(packet);
+    this.#verifyScram(this.#scram, packet.properties);
+  }
+
+  #verifyScram(scram: ScramLogin, properties: Readonly<Properties>): void {
+    this.#link.context.when<Result<SaslOutput>>(
+      (done) => scram.verify(properties, done),
+      (result) =>
+        step(() => {
+          if (result.ok) this.#scramAdvanced(scram.advance(result.value));
+          else if (this.#session === null) this.#refuse(result.fault);
+          else this.#close(REASON.notAuthorized, result.fault.message);
+        }),
     );
   }
 
-  #authorize(terms: Terms, principal: Principal): void {
+  #scramAdvanced({ principal, properties }: ScramStep): void {
+    const terms = this.#terms;
+    if (principal === undefined) this.#encoder.auth(REASON.continueAuthentication, properties);
+    else if (terms !== null) {
+      this.#terms = null;
+      this.#decoder.awaitsLogin = false;
+      this.#authorize({ ...terms, connack: { ...terms.connack, ...properties } }, principal);
+    } else if (principal.user === this.user) this.#encoder.auth(REASON.success, properties);
+    else this.#close(REASON.notAuthorized, 'a connection cannot change its user');
+  }
+
+  #authorize(terms: Terms, loggedIn: Principal): void {
     const security = this.#security;
+    const principal = security.enabled ? { ...loggedIn, client: this.client } : loggedIn;
     const username = security.enabled ? principal.user : terms.username;
     const policy = new ClientPolicy(this.#options, security, principal, {
       clientid: this.client,
@@ -374,8 +422,6 @@ export class MqttConnection implements PushHandler, PipelineOwner {
       case 'disconnect':
         this.#disconnect(packet, session);
         break;
-      case 'auth':
-        throw protocolError('AUTH requires an Authentication Method in CONNECT');
     }
   }
 

@@ -1,7 +1,6 @@
 /** Validates a CONNECT against the broker's settings, and derives the terms of the connection. */
 import type { Credentials } from '../../src/model/access.ts';
 import type { MqttOptions } from '../../src/model/mqtt/options.ts';
-import { quoteShort } from '../../src/model/text.ts';
 import { PACKET_BYTES_MAX } from '../../src/protocols/mqtt/encoder.ts';
 import {
   type ApplicationMessage,
@@ -34,14 +33,9 @@ export const grantedExpiry = (seconds: number, options: MqttOptions): number =>
   limited(seconds, options.sessionExpiryMsMax);
 
 /** @throws MqttError */
-function validate({ clientId, cleanStart, will, properties }: Connect, version: Version): void {
+function validate({ clientId, cleanStart, will }: Connect, version: Version): void {
   if (clientId === '' && (version === 3 || (version === 4 && !cleanStart)))
     throw new MqttError(REASON.clientIdNotValid, 'an empty client id requires a clean MQTT 3.1.1 session, or MQTT 5');
-  if (properties.authenticationMethod !== undefined)
-    throw new MqttError(
-      REASON.badAuthenticationMethod,
-      `the method ${quoteShort(properties.authenticationMethod)} is not supported; send a user name and password`,
-    );
   if (will !== null && hasInvalidPayload(will))
     throw new MqttError(REASON.payloadFormatInvalid, 'the will payload is not valid UTF-8');
 }
@@ -85,7 +79,7 @@ export function negotiate(connect: Connect, version: Version, options: MqttOptio
 }
 
 export function credentialsOf({ username, password }: Connect): Credentials {
-  if (password === null) return { type: 'none' };
+  if (password === null || (password.length === 0 && !username)) return { type: 'none' };
   const secret = decodeUtf8(password) ?? '';
   return username ? { type: 'password', user: username, password: secret } : { type: 'token', token: secret };
 }

@@ -16,20 +16,24 @@ export function holderOf(mappings: readonly Mapping[], name: string): Holder | u
   return mapping && { topicName: mapping.topicName, isMapped: mapping.prefix !== '' };
 }
 
-export function rightsOn(action: 'read' | 'write', name: string, holder: Holder | undefined): Right[] {
-  const own: Right = { action, type: 'mqtt', name };
+export function rightsOn(action: 'read' | 'write', name: string, holder: Holder | undefined, partly = false): Right[] {
+  const own: Right = { action, type: 'mqtt', name, ...(partly && { partly }) };
   return holder === undefined ? [own] : [own, onTopic(action, holder.topicName, !holder.isMapped)];
 }
 
-/** @param principal undefined for a will that an earlier release has stored. */
+/**
+ * @param principal undefined for a will that an earlier release has stored.
+ * @param partly for a filter: the right to any of its names suffices.
+ */
 export function authorizeName(
   security: Security,
   principal: Principal | undefined,
   action: 'read' | 'write',
   name: string,
   holder: Holder | undefined,
+  partly = false,
 ): Fault | null {
-  const denial = denyIndirect(security, principal, rightsOn(action, name, holder));
+  const denial = denyIndirect(security, principal, rightsOn(action, name, holder, partly));
   if (denial !== null || !security.enabled || !holder?.isMapped) return denial;
   return denyMapping(security, security.topic(holder.topicName ?? ''), action === 'write' ? 'store' : 'publish', {
     type: 'mqtt',

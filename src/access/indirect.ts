@@ -14,8 +14,15 @@ import type { Topic, TopicSettings } from '../model/topic.ts';
 const UNRECORDED: Principal = { user: '(unrecorded)', address: '', internal: true };
 
 /** The stored form of a principal. It outlives the login and the password, but not the account. */
-export function recordedUser({ user, address, stamp, account, internal }: Principal): Principal {
-  return { user, address, ...((account || stamp !== undefined) && { account: true }), ...(internal && { internal }) };
+export function recordedUser({ user, address, stamp, account, internal, client, rules }: Principal): Principal {
+  return {
+    user,
+    address,
+    ...((account || stamp !== undefined) && { account: true }),
+    ...(internal && { internal }),
+    ...(client !== undefined && { client }),
+    ...(rules && { rules }),
+  };
 }
 
 /** Without authentication there is no user to record. */

@@ -35,6 +35,8 @@ export interface Account {
   /** A random value. It is replaced together with a credential, which ends existing logins. */
   readonly stamp: string;
   readonly scram: Readonly<Partial<Record<ScramMechanism, ScramCredential>>>;
+  /** From another broker. It stands in for `scram` until the password is set again. */
+  readonly passwordHash?: string | undefined;
   readonly signingKey?: StoredSecret | undefined;
 }
 
@@ -179,10 +181,10 @@ export class Policy {
     if (revoked !== null) return revoked;
     const { type, name } = resource;
     const { superuser, rules } = this.#grantsOf(principal);
-    if (!superuser && !permits(rules, principal.user, action, resource, implied)) {
+    if (!superuser && !permits(rules, principal, action, resource, implied)) {
       const target = type === 'cluster' ? 'the cluster' : `${type} ${name.slice(0, 255)}`;
       // A filter can be refused for a part of it, which its name does not reveal.
-      const rule = type === 'mqtt' ? denyingRule(rules, principal.user, action, resource) : undefined;
+      const rule = type === 'mqtt' ? denyingRule(rules, principal, action, resource) : undefined;
       const cause = rule === undefined ? '' : `, because of the deny rule on ${patternOf(rule)}`;
       return fault(
         DENIED[type] ?? 'ACCESS_DENIED',
@@ -204,7 +206,8 @@ export class Policy {
   /** Whether a rule grants the action on at least one resource of the type (KIP-679). */
   allowsAny(principal: Principal, action: Action, type: ResourceType): boolean {
     const { superuser, rules } = this.#grantsOf(principal);
-    return superuser || rules.some((rule) => rule.type === type && permits(rules, principal.user, action, rule));
+    const all = [...rules, ...(principal.rules ?? [])];
+    return superuser || all.some((rule) => rule.type === type && permits(rules, principal, action, rule));
   }
 
   /** Lists the known users who have the right from some address. */
@@ -213,7 +216,7 @@ export class Policy {
     const users = new Set([...this.accounts.keys(), ...this.#rulesByUser.keys(), ...superusers]);
     return [...users].sort().filter((user) => {
       const rules = this.#rulesOf(user).filter(({ effect, address }) => effect === 'allow' || address === '*');
-      return superusers.includes(user) || this.accounts.get(user)?.admin || permits(rules, user, action, resource);
+      return superusers.includes(user) || this.accounts.get(user)?.admin || permits(rules, { user }, action, resource);
     });
   }
 

@@ -1,6 +1,16 @@
 /** Validates ACL rules and evaluates them with the semantics of Kafka's authorizer. */
-import { ACTIONS, type AclRule, type Action, RESOURCE_TYPES, type Resource } from '../model/access.ts';
+import {
+  ACTIONS,
+  type AclRule,
+  type Action,
+  ANONYMOUS,
+  type LoginRule,
+  type Principal,
+  RESOURCE_TYPES,
+  type Resource,
+} from '../model/access.ts';
 import { parseRange } from '../model/address-range.ts';
+import { intersection } from '../model/mqtt/overlap.ts';
 
 /** Allowing any of the listed actions also allows the key. Denying them does not deny it. */
 const IMPLIED_BY: Partial<Record<Action, readonly string[]>> = {
@@ -8,56 +18,106 @@ const IMPLIED_BY: Partial<Record<Action, readonly string[]>> = {
   describeConfigs: ['alterConfigs'],
 };
 
+/** What rules need to know of a principal. */
+type Subject = Pick<Principal, 'user' | 'client' | 'rules'>;
+
+/** Mosquitto's placeholders, and EMQX's names for them. */
+const PLACEHOLDER = /%[uc]|\$\{(?:username|clientid)\}/g;
+/** A level that no rule can name. */
+const OTHER_LEVEL = '\0';
+/** What `#` can stand for: no level, a few, and more than any rule has. */
+const TAILS = [0, 1, 2, 130].map((levels) => `/${OTHER_LEVEL}`.repeat(levels));
+
 /**
  * @param rules those that apply to the user and the address.
  * @param implied whether the action is allowed if no rule covers it.
  */
 export function permits(
-  rules: readonly AclRule[],
-  user: string,
+  rules: readonly LoginRule[],
+  subject: Subject,
   action: Action,
   resource: Resource,
   implied = false,
 ): boolean {
+  if (resource.partly) return permitsPart(rules, subject, action, resource.name);
   let allowed = implied;
   for (const rule of rules) {
-    if (!covers(rule, user, action, resource)) continue;
+    if (!covers(rule, subject, action, resource)) continue;
     if (rule.effect === 'deny') return false;
     allowed = true;
   }
-  return allowed;
+  const first = subject.rules?.find((rule) => covers(rule, subject, action, resource));
+  return first === undefined ? allowed : first.effect === 'allow';
+}
+
+/** Looks for a name that the filter matches and that is allowed, among the most general ones of each allow rule. */
+function permitsPart(rules: readonly LoginRule[], subject: Subject, action: Action, filter: string): boolean {
+  return [...rules, ...(subject.rules ?? [])].some((rule) => {
+    const own = rule.type === 'mqtt' && rule.effect === 'allow' && coversAction(rule, action) && filled(rule, subject);
+    if (typeof own !== 'string') return false;
+    const common = intersection(asFilter(own, rule.prefix, filter), filter)?.replaceAll('+', OTHER_LEVEL);
+    const names = common?.endsWith('#') ? TAILS.map((tail) => `/${common}`.replace(/\/#$/, tail).slice(1)) : [common];
+    return names.some((name) => name && permits(rules, subject, action, { type: 'mqtt', name }));
+  });
+}
+
+/** For a prefix that ends inside a level, the result keeps that level of `asked` if it has the prefix. */
+function asFilter(name: string, isPrefix: boolean, asked: string): string {
+  if (!isPrefix) return name === '*' ? asked : name;
+  const levels = name.split('/');
+  const last = levels.pop() as string;
+  const level = asked.split('/', levels.length + 1)[levels.length];
+  if (isWildcard(last)) return name;
+  return [...levels, level?.startsWith(last) && !isWildcard(level) ? level : last + OTHER_LEVEL, '#'].join('/');
 }
 
 export const denyingRule = (
-  rules: readonly AclRule[],
-  user: string,
+  rules: readonly LoginRule[],
+  subject: Subject,
   action: Action,
   resource: Resource,
-): AclRule | undefined => rules.find((rule) => rule.effect === 'deny' && covers(rule, user, action, resource));
+): LoginRule | undefined => rules.find((rule) => rule.effect === 'deny' && covers(rule, subject, action, resource));
 
-const covers = (rule: AclRule, user: string, action: Action, { type, name }: Resource): boolean =>
-  rule.type === type && coversAction(rule, action) && coversName(rule, user, name);
+const covers = (rule: LoginRule, subject: Subject, action: Action, { type, name }: Resource): boolean =>
+  rule.type === type && coversAction(rule, action) && coversName(rule, subject, name);
 
-const coversAction = (rule: AclRule, action: Action): boolean =>
+const coversAction = (rule: LoginRule, action: Action): boolean =>
   rule.action === action ||
   rule.action === 'all' ||
   (rule.effect === 'allow' && IMPLIED_BY[action]?.includes(rule.action) === true);
 
-function coversName(rule: AclRule, user: string, name: string): boolean {
+/**
+ * The rule's name with its placeholders filled, or else whether the rule covers everything. A rule does not apply to a
+ * subject without such a value. A value that would add levels or wildcards gets no right from it, and every denial.
+ */
+function filled({ type, name, effect }: LoginRule, { user, client }: Subject): string | boolean {
+  if ((type !== 'mqtt' && type !== 'mqttClient') || !/[%{]/.test(name)) return name;
+  let verdict: boolean | undefined;
+  const result = name.replace(PLACEHOLDER, (placeholder) => {
+    const value = placeholder.includes('u') ? (user === ANONYMOUS ? undefined : user) : client;
+    if (value === undefined) verdict = false;
+    else if (type === 'mqtt' && /[+#/]|^\*$/.test(value)) verdict ??= effect === 'deny';
+    return value ?? '';
+  });
+  // Nor may a value turn a rule into one for `$SYS`.
+  return verdict ?? (type === 'mqtt' && result[0] === '$' && !/^\$[^{]/.test(name) ? effect === 'deny' : result);
+}
+
+function coversName(rule: LoginRule, subject: Subject, name: string): boolean {
   if (rule.type === 'cluster' || (rule.name === '*' && !rule.prefix)) return true;
-  if (rule.type === 'mqtt') return coversFilter(rule, user, name);
-  return rule.prefix ? name.startsWith(rule.name) : name === rule.name;
+  const own = filled(rule, subject);
+  if (typeof own === 'boolean') return own;
+  if (rule.type === 'mqtt') return coversFilter(rule, own, name);
+  return rule.prefix ? name.startsWith(own) : name === own;
 }
 
 /** An allow rule must cover every topic that the filter matches. A deny rule applies if it covers any. */
-function coversFilter(rule: AclRule, user: string, filter: string): boolean {
+function coversFilter(rule: LoginRule, own: string, filter: string): boolean {
   const denies = rule.effect === 'deny';
-  // Such a user name would add levels or wildcards to the rule.
-  if (rule.name.includes('%u') && /[+#/]/.test(user)) return denies;
-  const levels = rule.name.replaceAll('%u', () => user).split('/');
+  const levels = own.split('/');
   const asked = filter.split('/', levels.length + 1);
   // [MQTT-4.7.2-1] A leading wildcard does not match topics that start with $.
-  if (/^(\$[+#]|[+#]\$)$/.test(`${rule.name[0]}${filter[0]}`)) return false;
+  if (/^(\$[+#]|[+#]\$)$/.test(`${own[0]}${filter[0]}`)) return false;
   for (const [index, level] of levels.entries()) {
     const part = asked[index];
     if (level === '#') return true;

@@ -5,7 +5,7 @@ import type { DelegationsReply, DelegationsRequest } from '../requests/delegatio
 import type { CallOptions } from './network/call.ts';
 import type { ReconnectingConnection } from './network/reconnecting-connection.ts';
 
-export type UserOptions = Pick<AlterUserRequest, 'password' | 'signingKey' | 'admin'>;
+export type UserOptions = Pick<AlterUserRequest, 'password' | 'passwordHash' | 'signingKey' | 'admin'>;
 
 /** By default a rule allows, from any address, on the topic with exactly this name. */
 export type RuleOptions = Pick<AclRule, 'user' | 'action' | 'name'> & Partial<AclRule>;

@@ -1,7 +1,7 @@
 /** Identities, rights and the security hooks that every protocol calls. */
 import { type Fault, ok, type Result } from './faults.ts';
 import type { TopicId } from './ids.ts';
-import type { Principal } from './principal.ts';
+import type { Action, LoginRule, Principal, ResourceType } from './principal.ts';
 import type { Topic } from './topic.ts';
 
 /** Largest frame that a client may send before it has logged in. */
@@ -12,52 +12,21 @@ export type ScramMechanism = (typeof SCRAM_MECHANISMS)[number];
 export const SASL_MECHANISMS = ['PLAIN', ...SCRAM_MECHANISMS, 'OAUTHBEARER'] as const;
 export type SaslMechanism = (typeof SASL_MECHANISMS)[number];
 
-export const ACTIONS = [
-  'read',
-  'write',
-  'create',
-  'delete',
-  'alter',
-  'describe',
-  'clusterAction',
-  'describeConfigs',
-  'alterConfigs',
-  'idempotentWrite',
-] as const;
-export type Action = (typeof ACTIONS)[number];
-
-export const RESOURCE_TYPES = [
-  'topic',
-  'group',
-  'transaction',
-  'queue',
-  'mqtt',
-  'mqttClient',
-  'exchange',
-  'cluster',
-] as const;
-export type ResourceType = (typeof RESOURCE_TYPES)[number];
-
 export interface Resource {
   readonly type: ResourceType;
   readonly name: string;
+  /** For an MQTT filter: the right to any of the names that it matches suffices. */
+  readonly partly?: boolean;
 }
 
 export const CLUSTER: Resource = { type: 'cluster', name: 'cluster' };
 
 /** Allows or denies one action. A matching `deny` rule overrides every `allow` rule. */
-export interface AclRule {
-  readonly effect: 'allow' | 'deny';
+export interface AclRule extends LoginRule {
   /** A user name, or `*` for every authenticated user. */
   readonly user: string;
   /** An IP address, a CIDR range, or `*`. */
   readonly address: string;
-  readonly action: Action | 'all';
-  readonly type: ResourceType;
-  /** A resource name, or `*` for all. For `mqtt`, a topic filter in which `%u` stands for the user. */
-  readonly name: string;
-  /** The rule covers every name that starts with `name`. */
-  readonly prefix: boolean;
 }
 
 /** A rule's name as it is shown to people. */
@@ -77,7 +46,8 @@ export interface Ban {
 export const TOPIC_MODES = ['read-write', 'read-only', 'write-only'] as const;
 export type TopicMode = (typeof TOPIC_MODES)[number];
 
-export type { Principal };
+export { ACTIONS, RESOURCE_TYPES } from './principal.ts';
+export type { Action, LoginRule, Principal, ResourceType };
 
 export interface Right extends Resource {
   readonly action: Action;
@@ -105,10 +75,15 @@ export interface Origin {
   readonly encrypted: boolean;
   /** Common name of a verified client certificate. */
   readonly certificate?: string | undefined;
+  /** For MQTT: the client id, and the user name in the CONNECT packet, which may come without a password. */
+  readonly clientId?: string | undefined;
+  readonly username?: string | undefined;
 }
 
 /** @param socket has `remote` in the form `address:port`. */
-export function originOf(socket: { readonly remote: string } & Partial<Omit<Origin, 'address'>>): Origin {
+export function originOf(
+  socket: { readonly remote: string } & Partial<Pick<Origin, 'encrypted' | 'certificate'>>,
+): Origin {
   const address = socket.remote.replace(/^\[|\]?:\d+$/g, '');
   return { address, encrypted: socket.encrypted === true, certificate: socket.certificate };
 }
@@ -159,11 +134,20 @@ export interface Security extends Authorizer {
   authenticate(credentials: Credentials, origin: Origin, done: (result: Result<Principal>) => void): void;
 }
 
+/** What an outside authenticator says about a client that it accepts. */
+export interface Identity {
+  readonly user: string;
+  /** When the login expires, in Unix ms. */
+  readonly expiresAt?: number;
+  /**
+   * Rights for this login, such as `{ action: 'write', type: 'mqtt', name: 'fleet/%c/#' }`. By default a rule allows, on the topic
+   * with exactly this name. The first rule that covers a request decides, unless a stored rule denies it.
+   */
+  readonly rules?: readonly (Pick<LoginRule, 'action' | 'name'> & Partial<LoginRule>)[];
+}
+
 /** Checks credentials against an external system. Null leaves them to the next authenticator; an exception denies. */
-export type Authenticator = (
-  credentials: Credentials,
-  origin: Origin,
-) => Promise<{ readonly user: string; readonly expiresAt?: number } | null>;
+export type Authenticator = (credentials: Credentials, origin: Origin) => Promise<Identity | null>;
 
 /** The hooks for async code on the main thread. */
 export interface ServiceSecurity extends Authorizer {

@@ -1,5 +1,45 @@
 /** The identity of a client, or of the user that an object records. */
 
+export const ACTIONS = [
+  'read',
+  'write',
+  'create',
+  'delete',
+  'alter',
+  'describe',
+  'clusterAction',
+  'describeConfigs',
+  'alterConfigs',
+  'idempotentWrite',
+] as const;
+export type Action = (typeof ACTIONS)[number];
+
+export const RESOURCE_TYPES = [
+  'topic',
+  'group',
+  'transaction',
+  'queue',
+  'mqtt',
+  'mqttClient',
+  'exchange',
+  'cluster',
+] as const;
+export type ResourceType = (typeof RESOURCE_TYPES)[number];
+
+/** A rule without the user and the address to which it applies. */
+export interface LoginRule {
+  readonly effect: 'allow' | 'deny';
+  readonly action: Action | 'all';
+  readonly type: ResourceType;
+  /**
+   * A resource name, or `*` for all. For `mqtt` it is a topic filter. There and for `mqttClient`, `%u` stands for the user and
+   * `%c` for the client id.
+   */
+  readonly name: string;
+  /** The rule covers every name that starts with `name`. */
+  readonly prefix: boolean;
+}
+
 /** An authenticated identity. Plain data without secrets. */
 export interface Principal {
   readonly user: string;
@@ -7,6 +47,10 @@ export interface Principal {
   readonly address: string;
   /** The account's stamp at login. Absent if a certificate, token or plugin vouched for the user. */
   readonly stamp?: string;
+  /** The MQTT client id, for which `%c` stands in rules. */
+  readonly client?: string;
+  /** Granted by an outside authenticator. The first that covers a request decides, unless a stored rule denies it. */
+  readonly rules?: readonly LoginRule[];
   /** When the login expires, in Unix ms. */
   readonly expiresAt?: number;
   /** One of the node's own services, which has every right. */

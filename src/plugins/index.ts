@@ -3,7 +3,7 @@
 
 import type { OutgoingMessage, Payload, Sent } from '../client/message.ts';
 import type { ReceivedMessage } from '../client/received-message.ts';
-import type { Credentials, Origin } from '../model/access.ts';
+import type { Credentials, Identity, Origin } from '../model/access.ts';
 import type { BrokerEvent } from '../model/plugins.ts';
 
 export type { BrokerEvent, OutgoingMessage, ReceivedMessage, Sent };
@@ -46,11 +46,7 @@ export type Delivery = 'sent' | 'full' | 'unreachable';
 /** A client's credentials, and where it connects from. */
 export type Login = Credentials & Origin;
 
-export interface Identity {
-  readonly user: string;
-  /** When the login expires, in Unix ms. */
-  readonly expiresAt?: number;
-}
+export type { Identity };
 
 export interface Timer {
   cancel(): void;
@@ -121,6 +117,8 @@ export interface Plugin<Inbox = never> extends Behavior<Inbox> {
   onEvent?(event: BrokerEvent, context: ActorContext<Inbox>): unknown;
   /** Returns the client's identity, or undefined if this plugin does not accept the credentials. */
   authenticate?(login: Login, context: ActorContext<Inbox>): Awaitable<Identity | undefined>;
+  /** Like `authenticate`, for MQTT clients without a password. `login.certificate` is verified, and `login.username` is not. */
+  identify?(login: Origin, context: ActorContext<Inbox>): Awaitable<Identity | undefined>;
 }
 
 /**

@@ -23,6 +23,7 @@ export interface Manifest extends Pick<WorkerOptions, 'deadlineMs' | 'onFailure'
   readonly consumes: readonly string[];
   readonly events: boolean;
   readonly authenticates: boolean;
+  readonly identifies: boolean;
 }
 
 export interface PluginMetric {

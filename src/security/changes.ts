@@ -1,18 +1,17 @@
 /** Validates changes to accounts, rules and bans, and turns them into document writes. Invalid changes throw a `Refusal`. */
-import { randomBytes, randomUUID } from 'node:crypto';
+import crypto, { randomBytes, randomUUID } from 'node:crypto';
 import { type Account, documentKeys, type Policy } from '../access/policy.ts';
 import { checkRule, isUserName, USER_NAME_RULE } from '../access/rules.ts';
 import { ITERATIONS_MAX, ITERATIONS_MIN, SCRAM_HASHES } from '../client/network/scram-keys.ts';
 import { type AclRule, type Ban, CLUSTER, type Principal, TOPIC_MODES, type TopicMode } from '../model/access.ts';
 import { inRange, parseAddress, parseRange } from '../model/address-range.ts';
 import type { DocumentWrite } from '../model/metadata/documents.ts';
+import { FOREIGN_HASH_RULE, parseForeignHash } from '../model/password-hash.ts';
 import { checkName } from '../model/topic.ts';
 import type { AlterScramRequest, AlterUserRequest } from '../requests/access.ts';
 import type { Keyring } from './keyring.ts';
-import { credentialOf, type Passwords } from './passwords.ts';
+import { credentialOf, type Passwords, SECRET_CHARS_MAX } from './passwords.ts';
 import { Refusal } from './refusal.ts';
-
-const SECRET_CHARS_MAX = 1_024;
 
 const invalid = (message: string): Refusal => new Refusal('INVALID_REQUEST', message);
 const unknownUser = (name: string): Refusal => new Refusal('UNKNOWN_USER', `user ${name} does not exist`);
@@ -30,27 +29,39 @@ function writeAccount(policy: Policy, name: string, account: Omit<Account, 'name
   };
 }
 
+function checkForeignHash(hash: string, password: string | undefined): void {
+  const parsed = parseForeignHash(hash);
+  if (password !== undefined) throw invalid('a user can get a password or a password hash, but not both');
+  if (parsed === null) throw invalid(FOREIGN_HASH_RULE);
+  if (parsed.type === 'argon2id' && !('argon2Sync' in crypto)) throw invalid('argon2id hashes need Node 24.7 or later');
+}
+
 export async function alterUser(
   policy: Policy,
   request: Omit<AlterUserRequest, 'call'>,
   passwords: Passwords,
   keyring: Keyring,
 ): Promise<DocumentWrite> {
-  const { name, create, password, signingKey } = request;
+  const { name, create, password, passwordHash, signingKey } = request;
   const before = policy.accounts.get(name);
   if (create && before !== undefined) throw new Refusal('USER_EXISTS', `user ${name} already exists`);
   if (!create && before === undefined) throw unknownUser(name);
-  if (create && !password && !signingKey) throw invalid('a new user needs a password or a signing key');
+  if (create && !password && !passwordHash && !signingKey)
+    throw invalid('a new user needs a password or a signing key');
   if (
     password === '' ||
     [password, signingKey].some((secret = '') => secret.length > SECRET_CHARS_MAX || secret.includes('\0'))
   )
     throw invalid(`a password or signing key must have 1 to ${SECRET_CHARS_MAX} characters and no NUL`);
-  const replacesSecret = password !== undefined || (signingKey !== undefined && before?.signingKey !== undefined);
+  if (passwordHash !== undefined) checkForeignHash(passwordHash, password);
+  const isNewHash = passwordHash !== undefined && passwordHash !== before?.passwordHash;
+  const replacesSecret =
+    password !== undefined || isNewHash || (signingKey !== undefined && before?.signingKey !== undefined);
   return writeAccount(policy, name, {
     admin: request.admin ?? before?.admin ?? false,
     stamp: before === undefined || replacesSecret ? randomUUID() : before.stamp,
-    scram: password === undefined ? (before?.scram ?? {}) : await passwords.credentialsFor(password),
+    scram: password === undefined ? (isNewHash ? {} : (before?.scram ?? {})) : await passwords.credentialsFor(password),
+    passwordHash: password === undefined ? (passwordHash ?? before?.passwordHash) : undefined,
     signingKey:
       (signingKey ? keyring.seal(signingKey, documentKeys.user(name)) : (signingKey ?? before?.signingKey)) ||
       undefined,
@@ -101,7 +112,8 @@ export function alterScram(policy: Policy, { name, changes }: AlterScramRequest)
     scram[mechanism] = credentialOf(mechanism, password);
   }
   if (Object.keys(scram).length === 0 && !before?.signingKey) return writeAccount(policy, name, null);
-  const keepsLogins = before !== undefined && !changes.some(({ mechanism }) => before.scram[mechanism]);
+  const keepsLogins =
+    before !== undefined && !before.passwordHash && !changes.some(({ mechanism }) => before.scram[mechanism]);
   const stamp = keepsLogins ? before.stamp : randomUUID();
   return writeAccount(policy, name, { admin: before?.admin ?? false, stamp, scram, signingKey: before?.signingKey });
 }

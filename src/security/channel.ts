@@ -12,7 +12,7 @@ export type SecurityCall =
   | { readonly type: 'audit'; readonly principal: Principal; readonly event: AuditEvent };
 
 /** Per shard. Audit events are exempt, because they must not be dropped and complete at once. */
-const PENDING_CALLS_MAX = 2_048;
+const PENDING_CALLS_MAX = 20_000;
 
 export function openChannel<T>(name: string, receive: (message: T) => void): BroadcastChannel {
   const channel = new BroadcastChannel(name);

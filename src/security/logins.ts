@@ -1,12 +1,20 @@
-/** Turns credentials into a principal, using accounts, tokens, certificates and authenticator plugins. */
+/** Turns credentials into a principal, using accounts, tokens, certificates and outside authenticators. */
 import { createHash, createHmac, randomBytes } from 'node:crypto';
 import { setTimeout } from 'node:timers/promises';
 import type { SaslInput, SaslOutput } from '../../actors/requests/security.ts';
 import type { Logger } from '../../runtime/ports.ts';
+import { loginRulesOf } from '../access/login-rules.ts';
 import { LoginThrottle } from '../access/login-throttle.ts';
 import { type Account, documentKeys, type Policy } from '../access/policy.ts';
 import { isUserName, USER_NAME_RULE } from '../access/rules.ts';
-import type { Authenticator, Credentials, Origin, Principal } from '../model/access.ts';
+import {
+  ANONYMOUS,
+  type Authenticator,
+  type Credentials,
+  type Origin,
+  type Identity as OutsideIdentity,
+  type Principal,
+} from '../model/access.ts';
 import { type AuthSettings, checkMechanism } from '../settings/auth.ts';
 import { identify } from './identify.ts';
 import type { JwtVerifier } from './jwt.ts';
@@ -62,11 +70,7 @@ export class Logins {
   async authenticate(credentials: Credentials, origin: Origin): Promise<Principal> {
     const policy = await this.#options.readPolicy();
     const secret = secretOf(policy, this.#options.keyring);
-    if (credentials.type === 'none') {
-      const principal = identify(this.#options.settings, origin);
-      if (principal === null) throw new Refusal('AUTHENTICATION_REQUIRED', 'this node requires a login');
-      return admit(policy, principal);
-    }
+    if (credentials.type === 'none') return this.#withoutSecret(policy, origin);
     if (credentials.type === 'token' && isServiceToken(credentials.token))
       return admit(policy, verifyServiceToken(secret, credentials.token));
     // MQTT and AMQP clients have only a password field for their token.
@@ -104,6 +108,28 @@ export class Logins {
       return identityOf(policy.accounts.get(exchange.user));
     });
     return { message: serverFinal, principal };
+  }
+
+  /** A client with a certificate, or an MQTT client with at most a user name. */
+  async #withoutSecret(policy: Policy, origin: Origin): Promise<Principal> {
+    const { settings } = this.#options;
+    const { address, clientId, username } = origin;
+    const certified = identify(settings, origin);
+    if (certified === null && clientId !== undefined && !username && settings['mqtt.allowAnonymous'])
+      return admit(policy, { user: ANONYMOUS, address });
+    const required = new Refusal('AUTHENTICATION_REQUIRED', 'this node requires a login');
+    const name = certified?.user ?? username ?? '';
+    if (clientId === undefined || policy.accounts.has(name)) {
+      if (certified === null) throw required;
+      return admit(policy, certified);
+    }
+    admit(policy, { user: name, address });
+    // An unverified certificate, or one that auth.mechanisms excludes, must not reach an authenticator as a proof.
+    const identity = await this.#askOutside({ type: 'none' }, { ...origin, certificate: certified?.user });
+    if (identity !== null && isUserName(identity.user)) return admit(policy, { ...identity, address });
+    if (certified === null) throw required;
+    if (settings['auth.httpUrl'] !== '') throw loginFailure();
+    return admit(policy, certified);
   }
 
   #checkMechanism(mechanism: string, origin: Origin): void {
@@ -157,14 +183,14 @@ export class Logins {
     }
   }
 
-  /** Plugins are asked only about names without an account, and about tokens that the node cannot verify itself. */
+  /** Outside authenticators are asked only about names without an account, and about tokens that the node cannot verify itself. */
   async #verify(account: Account | undefined, credentials: Credentials, origin: Origin): Promise<Identity> {
     const { verifyJwt, passwords, keyring } = this.#options;
     if (credentials.type === 'token' && verifyJwt !== null && JWT.test(credentials.token))
       return verifyJwt(credentials.token);
-    const external = account === undefined ? await this.#askPlugins(credentials, origin) : null;
+    const external = account === undefined ? await this.#askOutside(credentials, origin) : null;
     if (external !== null) return external;
-    if (credentials.type === 'password' && (await passwords.verify(account, credentials.password)))
+    if (credentials.type === 'password' && (await passwords.verify(account, credentials.password, credentials.user)))
       return identityOf(account);
     if (credentials.type === 'signature' && account?.signingKey) {
       const { content, signature } = credentials;
@@ -179,7 +205,7 @@ export class Logins {
     throw loginFailure();
   }
 
-  async #askPlugins(credentials: Credentials, origin: Origin): Promise<Identity | null> {
+  async #askOutside(credentials: Credentials, origin: Origin): Promise<Identity | null> {
     for (const authenticator of this.#options.authenticators) {
       const timeout = setTimeout(PLUGIN_MS_MAX, 'late' as const, { ref: false });
       const result = await Promise.race([authenticator(credentials, origin), timeout]).catch((error: unknown) => {
@@ -187,10 +213,17 @@ export class Logins {
       });
       if (result === 'late')
         throw new Refusal('UNAVAILABLE', `an authenticator did not respond within ${PLUGIN_MS_MAX} ms`);
-      // Copied by field, so that a plugin cannot mark a principal as internal.
-      if (result)
-        return { user: result.user, ...(result.expiresAt === undefined ? {} : { expiresAt: result.expiresAt }) };
+      if (result) return this.#vouched(result);
     }
     return null;
+  }
+
+  /** Copies by field, so that an authenticator cannot mark a principal as internal. */
+  #vouched({ user, expiresAt, rules }: OutsideIdentity): Identity {
+    try {
+      return { user, ...(expiresAt !== undefined && { expiresAt }), ...(rules && { rules: loginRulesOf(rules) }) };
+    } catch (error) {
+      throw loginFailure(`an authenticator returned invalid rules: ${(error as Error).message}`);
+    }
   }
 }

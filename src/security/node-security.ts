@@ -150,7 +150,11 @@ export class NodeSecurity implements ServiceSecurity {
   }
 
   #load(): Promise<SecurityService> {
-    this.#service ??= import('./service.ts').then(({ createService }) => {
+    this.#service ??= import('./service.ts').then(async ({ createService }) => {
+      if (this.#settings['auth.httpUrl'] !== '')
+        this.addAuthenticator(
+          (await import('./http-authenticator.ts')).httpAuthenticator(this.#settings, this.#logger),
+        );
       void this.#store.follow(this.#closing.signal);
       return createService({
         settings: this.#settings,

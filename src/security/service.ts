@@ -126,7 +126,11 @@ export class SecurityService {
           users: [...policy.accounts.values()].map(describeUser).sort((a, b) => (a.name < b.name ? -1 : 1)),
         };
       case 'alterUser':
-        if ((request.password || request.signingKey) && caller !== undefined && !acceptsSecrets(settings, caller))
+        if (
+          (request.password || request.passwordHash || request.signingKey) &&
+          caller !== undefined &&
+          !acceptsSecrets(settings, caller)
+        )
           throw new Refusal(
             'INVALID_REQUEST',
             'setting a password from another machine needs TLS or auth.allowCleartext',

@@ -2,13 +2,14 @@
 import { isConfidential, type Origin, SASL_MECHANISMS } from '../model/access.ts';
 import { LISTENERS } from '../model/listeners.ts';
 import { hideUrlSecrets } from '../model/printable.ts';
-import { boolean, list, optionalText, ratio, type SettingsOf, setting, splitList, text } from './parsers.ts';
+import { boolean, list, optionalText, ratio, type SettingsOf, setting, splitList, text, time } from './parsers.ts';
 
 const MECHANISMS = [...SASL_MECHANISMS, 'CERTIFICATE', 'SIGNATURE'];
 /** The WebSocket, QUIC and gRPC listeners go by the name of their protocol. */
 const TLS_LISTENERS = [...LISTENERS.map(({ name }) => name).filter((name) => !name.includes('_')), 'admin'];
 /** RFC 7518, section 3.2. */
 const JWT_SECRET_CHARS_MIN = 32;
+const DAY_MS = 86_400_000;
 const ENCRYPTION_KEY_CHARS_MIN = 32;
 /** In the first place of `auth.encryptionKeys`, this makes the node decrypt secrets but not encrypt them. */
 export const NO_ENCRYPTION = 'none';
@@ -44,6 +45,19 @@ export const authRules = {
   'auth.jwtIssuer': setting('Required issuer (iss) of tokens.', optionalText, ''),
   'auth.jwtAudience': setting('Required audience (aud) of tokens.', optionalText, ''),
   'auth.jwtUserClaim': setting('Claim that holds the user name.', text, 'sub'),
+  'auth.httpUrl': setting('URL of a service that decides on logins without an account.', optionalText, ''),
+  'auth.httpToken': { ...setting('Bearer token that the node sends to auth.httpUrl.', optionalText, ''), secret: true },
+  'auth.httpCacheMs': setting('How long a login that auth.httpUrl accepted is remembered.', time(0, DAY_MS), 60_000),
+  'auth.httpStaleMs': setting(
+    'How much longer such a login is accepted while the service is down.',
+    time(0, 30 * DAY_MS),
+    0,
+  ),
+  'mqtt.allowAnonymous': setting(
+    'With auth.enabled, MQTT clients without credentials log in as ANONYMOUS.',
+    boolean,
+    false,
+  ),
   'auth.encryptionKeys': {
     ...setting(
       'Keys for the signing keys and other secrets that the node stores. The first encrypts, and all decrypt.',
@@ -106,6 +120,11 @@ export function tlsOf(settings: AuthSettings, listener = ''): { cert: string; ke
   return { cert: settings['tls.cert'], key: settings['tls.key'], ca: settings['tls.ca'] };
 }
 
+const isSafeUrl = (url: string, allowsCleartext: boolean): boolean =>
+  /^https?:/.test(url) &&
+  URL.canParse(url) &&
+  isConfidential({ address: new URL(url).hostname, encrypted: allowsCleartext || url.startsWith('https:') });
+
 export function checkAuth(settings: AuthSettings, refuse: (key: keyof AuthSettings, message: string) => void): void {
   const { 'auth.jwtKeys': keys, 'auth.jwtSecret': secret } = settings;
   if ((settings['tls.cert'] === '') !== (settings['tls.key'] === ''))
@@ -120,8 +139,16 @@ export function checkAuth(settings: AuthSettings, refuse: (key: keyof AuthSettin
   if (keysProblem !== null) refuse('auth.encryptionKeys', keysProblem);
   if (settings['auth.encryptionKeys'] !== '' && settings['auth.encryptionKeysFile'] !== '')
     refuse('auth.encryptionKeys', 'cannot be combined with auth.encryptionKeysFile');
+  const service = settings['auth.httpUrl'];
+  if (service !== '' && !settings['auth.enabled']) refuse('auth.httpUrl', 'has no effect without auth.enabled');
+  if (service !== '' && !isSafeUrl(service, settings['auth.allowCleartext']))
+    refuse(
+      'auth.httpUrl',
+      `must be an https URL, or an http URL on this machine or with auth.allowCleartext; it is ${hideUrlSecrets(service)}`,
+    );
+  if (/[^!-~]/.test(settings['auth.httpToken'])) refuse('auth.httpToken', 'must be printable ASCII without spaces');
   if (!/^https?:/.test(keys)) return;
-  if (!URL.canParse(keys) || !isConfidential({ address: new URL(keys).hostname, encrypted: keys.startsWith('https:') }))
+  if (!isSafeUrl(keys, false))
     refuse('auth.jwtKeys', `must be an https URL unless it is on this machine; it is ${hideUrlSecrets(keys)}`);
   if (settings['auth.jwtAudience'] === '')
     refuse(

@@ -129,14 +129,14 @@ test('an allowed MQTT filter never matches a topic that is not allowed', (t) => 
     fc.property(filter, filter, filter, (allow, deny, name) => {
       const rules = [rule({ type: 'mqtt', name: allow }), rule({ type: 'mqtt', name: deny, effect: 'deny' })];
       return (
-        !permits(rules, 'app', 'read', { type: 'mqtt', name }) ||
+        !permits(rules, { user: 'app' }, 'read', { type: 'mqtt', name }) ||
         topics.every((topic) => !matches(name, topic) || (matches(allow, topic) && !matches(deny, topic)))
       );
     }),
     { ...SEED, numRuns: 3_000 },
   );
   const own = (user: string) =>
-    permits([rule({ type: 'mqtt', name: 'users/%u/#' })], user, 'read', { type: 'mqtt', name: 'users/app/x/+' });
+    permits([rule({ type: 'mqtt', name: 'users/%u/#' })], { user }, 'read', { type: 'mqtt', name: 'users/app/x/+' });
   t.deepEqual(['app', 'other', '+', '#', 'app/x'].map(own), [true, false, false, false, false]);
 });
 

@@ -84,7 +84,8 @@ export class PluginHost {
   /** @throws Refusal if no plugin accepts the login and one of them could not be asked. */
   async authenticate(login: Login): Promise<Identity | null> {
     let isUndecided = false;
-    for (const plugin of this.#enabled.filter(({ manifest }) => manifest.authenticates)) {
+    const hook = login.type === 'none' ? 'identifies' : 'authenticates';
+    for (const plugin of this.#enabled.filter(({ manifest }) => manifest[hook])) {
       const outcome = await plugin.call({ kind: 'authenticate', login }, new Uint8Array(0));
       if (outcome?.result.ok && outcome.result.value !== null) return outcome.result.value as Identity;
       isUndecided ||= outcome === null || (!outcome.result.ok && outcome.result.fault.code === 'OVERLOADED');

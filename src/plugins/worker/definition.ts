@@ -64,6 +64,7 @@ const plugin = object({
   stop: optional(handler),
   onEvent: optional(handler),
   authenticate: optional(handler),
+  identify: optional(handler),
 });
 
 export function checkDefinition(exported: unknown): Plugin<unknown> {
@@ -90,4 +91,5 @@ export const manifestOf = (definition: Plugin<unknown>, defaults: WorkerOptions)
   consumes: listOf(definition.consume?.topics),
   events: definition.onEvent !== undefined,
   authenticates: definition.authenticate !== undefined,
+  identifies: definition.identify !== undefined,
 });

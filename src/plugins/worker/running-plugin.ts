@@ -106,16 +106,16 @@ export class RunningPlugin {
   }
 
   async #authenticate(login: Login, context: ActorContext<unknown>): Promise<Identity | null> {
-    const identity = await this.#definition.authenticate?.(login, context);
+    const identity = await this.#definition[login.type === 'none' ? 'identify' : 'authenticate']?.(login, context);
     if (!identity) return null;
-    const { user, expiresAt } = identity;
+    const { user, expiresAt, rules } = identity;
     expect(
       typeof user === 'string' && Number.isFinite(expiresAt ?? 0),
       'the identity',
       identity,
-      '{ user, expiresAt? }',
+      '{ user, expiresAt?, rules? }',
     );
-    return expiresAt === undefined ? { user } : { user, expiresAt };
+    return { user, ...(expiresAt !== undefined && { expiresAt }), ...(rules && { rules }) };
   }
 
   #notify(event: BrokerEvent): void {

@@ -53,6 +53,8 @@ const sharedReader = new WireReader();
 export class Decoder {
   /** Set as soon as CONNECT names it, so that an error later in that packet is reported in the right format. */
   version: Version | null = null;
+  /** While set, packets have the size limit of CONNECT. */
+  awaitsLogin = false;
   readonly #packetBytesMax: number;
   readonly #connectBytesMax: number;
   #lastTopic = '';
@@ -74,7 +76,7 @@ export class Decoder {
       length |= (byte & 0x7f) << (7 * (index - 1));
       if (byte >= 0x80) continue;
       const size = 1 + index + length;
-      const limit = isFirst ? this.#connectBytesMax : this.#packetBytesMax;
+      const limit = isFirst || this.awaitsLogin ? this.#connectBytesMax : this.#packetBytesMax;
       if (size > limit)
         throw new MqttError(REASON.packetTooLarge, `a packet of ${size} bytes exceeds the limit of ${limit}`);
       return size;

@@ -62,6 +62,10 @@ export class Encoder {
   }
 
   /** Writes nothing before MQTT 5, where only clients send DISCONNECT. */
+  auth(reason: number, properties: Readonly<Properties>): void {
+    this.#packet(PACKET.auth << 4, [reason], properties);
+  }
+
   disconnect(reason: number, text: string): void {
     if (this.version === 5) this.#packet(PACKET.disconnect << 4, [reason], explained(text));
   }

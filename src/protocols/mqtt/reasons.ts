@@ -4,6 +4,8 @@ import type { Fault, FaultCode } from '../../model/faults.ts';
 export const REASON = {
   success: 0x00,
   noSubscriptionExisted: 0x11,
+  continueAuthentication: 0x18,
+  reauthenticate: 0x19,
   unspecified: 0x80,
   malformedPacket: 0x81,
   protocolError: 0x82,

@@ -57,14 +57,21 @@ test.serial('a denied PUBLISH reaches no subscriber, whatever its QoS, alias or 
 });
 
 test.serial(
-  'SUBSCRIBE needs the right to the whole filter, and a wildcard does not reveal a mapped topic',
+  'SUBSCRIBE needs the right to a part of the filter, and a wildcard does not reveal a mapped topic',
   async (t) => {
     const wire = await login('device');
-    for (const filter of ['#', 'own/+/a', '$share/g/other', '$exclusive/other', '$SYS/#', 'own/device/vault/#'])
+    for (const filter of [
+      'other/#',
+      '$share/g/#',
+      '$share/g/other',
+      '$exclusive/other',
+      '$SYS/#',
+      'own/device/vault/#',
+    ])
       t.is(await wire.subscribe(filter), 0x87, filter);
-    t.is(await (await login('device', { protocolVersion: 4 })).subscribe('#'), 0x80);
+    t.is(await (await login('device', { protocolVersion: 4 })).subscribe('other/#'), 0x80);
     await root.publish('own/device/vault/a', 'retained', { retain: true });
-    for (const filter of ['own/device/#', '$share/g/own/device/+/a']) t.is(await wire.subscribe(filter), 1);
+    for (const filter of ['#', 'own/device/#', '$share/g/own/device/+/a']) t.is(await wire.subscribe(filter), 1);
     await root.publish('own/device/vault/a', 'live');
     await wire.expectNothing();
     await root.publish('own/device/a', 'allowed');

@@ -95,6 +95,7 @@ export const accessCalls = {
       name: label,
       create: flag,
       password: optional(anyString),
+      passwordHash: optional(anyString),
       signingKey: optional(anyString),
       admin: optional(flag),
     },
