@@ -75,6 +75,17 @@ test('replicas span the racks and leaders are spread evenly', (t) => {
   for (const node of state.nodes.keys()) t.is(groups().filter(({ leader }) => leader === node).length, 10);
 });
 
+test('a new partition has a higher leader epoch than any before it, whichever group it joins', (t) => {
+  const { state, change, reconcile } = controller('abc', 3);
+  reconcile({ now: 10_000, down: [1] });
+  reconcile({ now: 20_000, down: [] });
+  const epochOf = (partition: PartitionId) => state.placementOf(partition)?.epoch ?? -1;
+  const highest = Math.max(...[...state.assignments.keys()].map(epochOf));
+  const added = Array.from({ length: 6 }, (_, index) => (200 + index) as PartitionId);
+  change((draft) => place(draft, added, 3, 'fsync'));
+  t.true(added.every((partition) => epochOf(partition) > highest));
+});
+
 for (const racks of ['aaaabbbbcccc', 'aaaaaabbbbbb', 'abcabc', 'aaaaaaaaaaaa'])
   test(`every node of the racks ${racks} gets the same load, from placement and from a rebalance`, (t) => {
     const { state, change, groups } = controller(racks, 3);

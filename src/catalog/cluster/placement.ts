@@ -100,6 +100,12 @@ class LeaderLoad {
 }
 
 /**
+ * A new partition starts above all earlier epochs, not at its group's. It may have the name and index of a deleted one, and
+ * librdkafka ignores metadata with a lower epoch even if the topic id has changed.
+ */
+const firstEpoch = (draft: Draft): Epoch => draft.takeEpoch();
+
+/**
  * Spreads the leaders of the partitions evenly over the nodes, and fills the smallest groups first.
  * @param existing the topic's other partitions.
  * @param byShard spreads them over the shards of the nodes instead.
@@ -121,11 +127,12 @@ export function place(
     leader: leaders.get(node) as LeaderLoad,
     size: draft.base.partitionsOf(id).size,
   }));
+  const minEpoch = firstEpoch(draft);
   for (const partition of partitions) {
     const best = options.reduce((a, b) => ((a.leader.compare(b.leader, partition) || a.size - b.size) <= 0 ? a : b));
     best.size++;
     best.leader.add(partition);
-    draft.assign({ partition, group: best.group, minEpoch: 0 as Epoch });
+    draft.assign({ partition, group: best.group, minEpoch });
   }
 }
 
@@ -173,11 +180,12 @@ export function placeTopic(
     if (added.length > 0) place(draft, added, count, storage, existing, isOrdered(topic.settings));
     return null;
   }
+  const minEpoch = firstEpoch(draft);
   for (const [index, partition] of added.entries()) {
     const replicas = explicit[index] ?? [];
     const invalid = checkReplicas(draft, replicas);
     if (invalid !== null) return invalid;
-    draft.assign({ partition, group: draft.groupFor(replicas, storage).id, minEpoch: 0 as Epoch });
+    draft.assign({ partition, group: draft.groupFor(replicas, storage).id, minEpoch });
   }
   return null;
 }
