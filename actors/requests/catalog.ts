@@ -2,7 +2,7 @@
 
 import { denyIndirect, mappingRights, recordedUser } from '../../src/access/indirect.ts';
 import { fault, ok, type Result } from '../../src/model/faults.ts';
-import { listThrottles } from '../../src/model/metadata/throttles.ts';
+import { listThrottles, RATES } from '../../src/model/metadata/throttles.ts';
 import { picked } from '../../src/model/topic-defaults.ts';
 import type {
   AlterDefaultsRequest,
@@ -134,7 +134,7 @@ export function defaultsCall(context: RequestContext, asked: DefaultsRequest | A
       if (response.type === 'refused') refuse(done, response.fault);
       else if (asked.call === 'defaults')
         done(
-          { call: 'defaults', altered: response.altered, throttles: listThrottles(context.metadata.documents) },
+          { call: 'defaults', altered: response.altered, throttles: listThrottles(context.metadata.documents, RATES) },
           NO_HOLDS,
         );
       else done({ call: 'alterDefaults' }, NO_HOLDS);

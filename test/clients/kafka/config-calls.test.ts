@@ -266,9 +266,10 @@ test('replication throttles are described while they are set, and a broker overr
   t.is(await alter(client, NODE, '', [send, SET, '9223372036854775807'], [receive, SET, '700']), errors.NONE);
   t.is(await alter(client, NODE, '1', [send, SET, ' 5 ']), errors.NONE);
   t.like(await altered(client, NODE, '1', [[send, SET, '6']], true), { errorCode: errors.NONE });
-  for (const wrong of ['-1', 'fast', '1.5'])
+  for (const wrong of ['-1', 'fast', '1.5', '9007199254740993'])
     t.is(await alter(client, NODE, '1', [send, SET, wrong]), errors.INVALID_REQUEST);
-  t.is(await alter(client, NODE, '1', [send, SET, '7'], [logDirs, SET, '7']), errors.INVALID_REQUEST);
+  t.is(await alter(client, NODE, '1', [logDirs, SET, '7']), errors.NONE);
+  t.like(await configValues(client, NODE, '1'), { [logDirs]: '7' });
   t.deepEqual(await rates('1'), { [send]: '5', [receive]: '700' });
   t.deepEqual(await rates(''), { [send]: '9223372036854775807', [receive]: '700' });
   for (const broker of ['', '1'])

@@ -157,6 +157,16 @@ test('log.cleanup.policy supports APPEND and SUBTRACT', async (t) => {
   t.deepEqual(await policy('1'), { 'log.cleanup.policy': '' });
 });
 
+test('min.insync.replicas has a dynamic default, which existing topics follow', async (t) => {
+  const client = await started(t);
+  const topic = await newTopic(client);
+  const name = 'min.insync.replicas';
+  t.is(await alter(client, NODE, '', [name, SET, '2']), errors.NONE);
+  t.deepEqual(await sources(client, TOPIC, topic, name), [
+    ['2', ALL, false, `${name}=2 ${ALL}`, `${name}=1 ${BY_DEFAULT}`],
+  ]);
+});
+
 test('an invalid node id, config or value is rejected and changes nothing', async (t) => {
   const client = await started(t);
   const all = () => configValues(client, NODE, '1');
@@ -174,7 +184,7 @@ test('an invalid node id, config or value is rejected and changes nothing', asyn
       'offsets.retention.minutes',
       'default.replication.factor',
     ],
-    ...['group.consumer.session.timeout.ms', 'min.insync.replicas', 'retention.ms', 'callboard.engine', 'nothing', ''],
+    ...['group.consumer.session.timeout.ms', 'retention.ms', 'callboard.engine', 'nothing', ''],
     ...['constructor', 'toString', '__proto__', 'x'.repeat(30_000)],
   ].map((name) => [name, '1'] as const);
   const values = [

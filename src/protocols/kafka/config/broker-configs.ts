@@ -39,7 +39,6 @@ export function staticBrokerConfigs(broker: Broker, { retentionMs, segmentMs }: 
     config('inter.broker.protocol.version', LIKE_KAFKA, string, 'Kafka version that this broker is compatible with.'),
     config('num.partitions', partitions, int, 'Default partition count of new topics.'),
     config('default.replication.factor', defaults.settings.replicas || replicas, int, 'Replicas of new topics.'),
-    config('min.insync.replicas', defaults.settings.minInsyncReplicas ?? 1, int, 'Default for new topics.'),
     config('auto.create.topics.enable', autoCreate, boolean, 'Create a topic when it is first used.'),
     config('offsets.retention.minutes', Math.ceil(offsetRetentionMs / 60_000), int, 'How long offsets are kept.'),
     config('group.consumer.migration.policy', migration, string, 'Allowed online migrations between group protocols.'),

@@ -41,6 +41,7 @@ const nodeNames: Readonly<Record<string, string>> = {
   'max.compaction.lag.ms': 'log.cleaner.max.compaction.lag.ms',
   'min.cleanable.dirty.ratio': 'log.cleaner.min.cleanable.ratio',
   'compression.type': 'compression.type',
+  'min.insync.replicas': 'min.insync.replicas',
   'message.timestamp.type': 'log.message.timestamp.type',
   'message.timestamp.before.max.ms': 'log.message.timestamp.before.max.ms',
   'message.timestamp.after.max.ms': 'log.message.timestamp.after.max.ms',
@@ -134,14 +135,11 @@ export function scopeOf(resourceName: string, { node }: Broker): Result<Defaults
     : failed('INVALID_REQUEST', `broker resource name must be empty or ${node}, got ${shown(resourceName)}`);
 }
 
-/** Kafka's reassignment tool deletes this when a move completes. A node has one data folder, so it cannot be set. */
-const LOG_DIRS_THROTTLE = 'replica.alter.log.dirs.io.max.bytes.per.second';
-
 /** Parses the topic defaults among a change of broker configs. As in Kafka, every error is INVALID_REQUEST. */
 export function defaultsChangeOf(given: readonly ConfigEntry[], scope: DefaultsScope): Result<DefaultsChange> {
   let settings: DefaultsChange['settings'] = {};
   for (const { name, value } of given) {
-    if (throttleConfigNames.includes(name) || (value === null && name === LOG_DIRS_THROTTLE)) continue;
+    if (throttleConfigNames.includes(name)) continue;
     const config = nodeConfigs.get(name);
     if (config === undefined || config.setting === null)
       return failed(

@@ -1,14 +1,24 @@
 /** Maps the broker configs that `kafka-reassign-partitions --throttle` sets (KIP-73) to move throttles. */
 import { failed, ok, type Result } from '../../../model/faults.ts';
-import { type Direction, type MoveThrottle, NO_THROTTLE } from '../../../model/metadata/throttles.ts';
-import { LONG_MAX, long } from './config-values.ts';
+import { type MoveThrottle, NO_THROTTLE, type Rate } from '../../../model/metadata/throttles.ts';
+import { LONG_MAX, long, restricted } from './config-values.ts';
 import { type ConfigEntry, configSources, type DescribedConfig, shown } from './configs.ts';
 
-const RATE = long(0);
-const DIRECTION_OF: ReadonlyMap<string, Direction> = new Map([
+const RATE = restricted(
+  long(0),
+  `a whole number from 0 to ${Number.MAX_SAFE_INTEGER - 1}, or ${LONG_MAX}`,
+  (value) => value === LONG_MAX || Number(value) < Number.MAX_SAFE_INTEGER,
+);
+const DIRECTION_OF: ReadonlyMap<string, Rate> = new Map([
   ['leader.replication.throttled.rate', 'send'],
   ['follower.replication.throttled.rate', 'receive'],
+  ['replica.alter.log.dirs.io.max.bytes.per.second', 'folders'],
 ]);
+const ABOUT: Readonly<Record<Rate, string>> = {
+  send: 'Bytes per second at which the node may send the backlog of partitions that move.',
+  receive: 'Bytes per second at which the node may receive the backlog of partitions that move.',
+  folders: 'Bytes per second at which partitions may move between data folders. A node has only one.',
+};
 
 export const throttleConfigNames: readonly string[] = [...DIRECTION_OF.keys()];
 
@@ -40,7 +50,6 @@ export function showThrottles(throttles: readonly MoveThrottle[], node: number |
         ? []
         : [{ name, value: rate === Number.MAX_SAFE_INTEGER ? LONG_MAX : `${rate}`, source }];
     });
-    const about = `Bytes per second at which the node may ${direction} the backlog of partitions that move.`;
-    return synonyms[0] === undefined ? [] : [{ ...synonyms[0], synonyms, type: RATE.type, about }];
+    return synonyms[0] === undefined ? [] : [{ ...synonyms[0], synonyms, type: RATE.type, about: ABOUT[direction] }];
   });
 }

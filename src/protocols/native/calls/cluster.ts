@@ -117,7 +117,7 @@ const describeCluster: Call<'describeCluster'> = {
       nodes: many(nodeStatus),
       groups: many(groupStatus),
       moves,
-      throttles: optional(many(struct<MoveThrottle>(throttle))),
+      throttles: optional(many(struct<Omit<MoveThrottle, 'folders'>>(throttle))),
       quorum: optional(quorum),
     }),
   ),
@@ -132,7 +132,7 @@ const changes: { readonly [Kind in ClusterChange['kind']]: Shape<Change<Kind>> }
   removeNode: struct<Change<'removeNode'>>({ kind: oneOf('removeNode'), node, replaceWith: optional(node) }),
   rebalance: struct({ kind: oneOf('rebalance'), dryRun: flag }),
   recover: struct({ kind: oneOf('recover'), group: count }),
-  throttle: struct<Change<'throttle'>>({ kind: oneOf('throttle'), ...throttle }),
+  throttle: struct<Omit<Change<'throttle'>, 'folders'>>({ kind: oneOf('throttle'), ...throttle }),
 };
 const changeKind = oneOf(...(Object.keys(changes) as ClusterChange['kind'][]));
 const change: Shape<ClusterChange> = {
