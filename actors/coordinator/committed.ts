@@ -9,14 +9,14 @@
  */
 
 import type { Context } from '../../runtime/actor.ts';
-import type { Committed, Group } from '../../src/group/group.ts';
+import { type Committed, entryOf, type Group } from '../../src/group/group.ts';
 import type { Groups } from '../../src/group/groups.ts';
 import type { CommitDecision } from '../../src/group/offsets/offsets.ts';
 import { checkOffsetFetch } from '../../src/group/offsets/offsets.ts';
 import { type PartitionKey, partitionKey, partitionOf, topicOf } from '../../src/group/partition-sets.ts';
 import { type CommittedEntry, splitRecord } from '../../src/group/record.ts';
 import { fault, ok, type Result } from '../../src/model/faults.ts';
-import type { PartitionIndex, TopicId } from '../../src/model/ids.ts';
+import type { Offset, PartitionIndex, TopicId } from '../../src/model/ids.ts';
 import type { CommittedReply, CommittedRequest } from '../../src/requests/groups.ts';
 import type { GroupLog } from './log.ts';
 import type { PartitionQueries, PartitionQuery, QueryResponses } from './partition-queries.ts';
@@ -72,9 +72,11 @@ export class CommittedOffsets {
     const { record } = decision.value;
     const { metadata, topics } = this.#state;
     const offsets = record.offsets.map((entry): CommittedEntry => {
-      const [topic, partition, offset, text, given, at] = entry;
-      if (metadata.clustered && given < 0)
-        return [topic, partition, offset, text, this.#volatileEpoch(topic as TopicId, partition as PartitionIndex), at];
+      const [topic, partition, offset, text, given, at, exact] = entry;
+      if (metadata.clustered && given < 0) {
+        const leaderEpoch = this.#volatileEpoch(topic as TopicId, partition as PartitionIndex);
+        return entryOf(topic, partition, { offset: offset as Offset, metadata: text, leaderEpoch, exact }, at);
+      }
       // Some clients send 0 for an unknown epoch. No in-memory log has that one.
       const isLost = !metadata.clustered && given > 0 && given < memoryEpoch && topics.inMemory(topic as TopicId);
       return isLost ? [topic, partition, 0, text, -1, at] : entry;
@@ -167,8 +169,8 @@ export class CommittedOffsets {
     const group = this.#state.groups.get(incoming.ask.group);
     const parts: CommittedReply['parts'][number][] = [];
     for (const key of keysOf(incoming, group)) {
-      const { offset, metadata, leaderEpoch } = group?.offsets.get(key) ?? NOTHING;
-      const part = { topic: topicOf(key), partition: partitionOf(key), offset, metadata };
+      const { offset, metadata, leaderEpoch, exact } = group?.offsets.get(key) ?? NOTHING;
+      const part = { topic: topicOf(key), partition: partitionOf(key), offset, metadata, ...(exact && { exact }) };
       const whole = leaderEpoch < 0 ? part : { ...part, leaderEpoch };
       parts.push(group?.pending.has(key) === true ? { ...whole, unstable: true } : whole);
     }

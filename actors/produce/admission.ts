@@ -123,7 +123,7 @@ export class Admission {
     const now = this.#tools.context.now();
     let audited: Slot[] | null = null;
     for (const slot of slots) {
-      if (!isOwn) slot.fault ??= this.#check(slot.bytes);
+      if (!isOwn) slot.fault ??= this.#check(slot.bytes, slot.topic);
       if (slot.fault !== null) continue;
       const { settings } = slot.topic as Topic;
       const demanded = batchPolicyOf(settings, now, slots.length);
@@ -143,10 +143,10 @@ export class Admission {
     if (audited !== null) this.#auditTimestamps(submission, audited);
   }
 
-  #check(batch: Uint8Array): Fault | null {
+  #check(batch: Uint8Array, topic: Topic | undefined): Fault | null {
     if (batch.length >= BATCH_HEADER_BYTES && isBrokerProducer(readProducerId(batch)))
       return fault('UNKNOWN_PRODUCER', `producer id ${readProducerId(batch)} is reserved for the broker`);
-    return checkBatch(batch, this.#tools.services.crc32c);
+    return checkBatch(batch, this.#tools.services.crc32c, topic?.settings.timestamps === 'append');
   }
 
   /** @param isValid the batch is stored as it is if it cannot be compressed. */

@@ -50,6 +50,23 @@ export interface Committed {
   readonly leaderEpoch: number;
   /** Commit time, in Unix ms. */
   readonly at: number;
+  /** The offset in decimal, if it is not a safe integer. */
+  readonly exact?: string | undefined;
+}
+
+export function committedOf([, , offset, metadata, leaderEpoch, at, exact]: CommittedEntry): Committed {
+  const committed = { offset: offset as Offset, metadata, leaderEpoch, at };
+  return exact === undefined ? committed : { ...committed, exact };
+}
+
+export function entryOf(
+  topic: number,
+  partition: number,
+  committed: Omit<Committed, 'at'>,
+  at: number,
+): CommittedEntry {
+  const entry = [topic, partition, committed.offset, committed.metadata, committed.leaderEpoch, at] as const;
+  return committed.exact === undefined ? entry : [...entry, committed.exact];
 }
 
 /** A partition's owner, and the member epoch at which it was assigned. */
@@ -257,8 +274,7 @@ export class Group {
     for (const member of this.#membership.members.values()) yield* this.#memberSnapshot(member);
     if (this.#generation !== null) yield* this.#generation.snapshot(group);
     const offsets: CommittedEntry[] = [];
-    for (const [key, { offset, metadata, leaderEpoch, at }] of this.#offsets)
-      offsets.push([topicOf(key), partitionOf(key), offset, metadata, leaderEpoch, at]);
+    for (const [key, one] of this.#offsets) offsets.push(entryOf(topicOf(key), partitionOf(key), one, one.at));
     if (offsets.length > 0) yield { group, type: 'offsets', offsets };
     yield* this.pending.snapshot(group);
     if (this.#emptiedAt !== null) yield { group, type: 'emptied', at: this.#emptiedAt };
@@ -368,11 +384,12 @@ export class Group {
     member.previous = record.previous;
   }
 
-  #commit([topic, partition, offset, metadata, leaderEpoch, at]: CommittedEntry): void {
-    const key = partitionKey(topic, partition);
+  #commit(entry: CommittedEntry): void {
+    const key = partitionKey(entry[0], entry[1]);
+    const committed = committedOf(entry);
     this.#dropOffset(key);
-    this.#offsets.set(key, { offset: offset as Offset, metadata, leaderEpoch, at });
-    this.#bytes += offsetBytes(metadata);
+    this.#offsets.set(key, committed);
+    this.#bytes += offsetBytes(committed.metadata);
   }
 
   #forget(topics: ReadonlySet<TopicId>): void {

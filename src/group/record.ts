@@ -127,7 +127,10 @@ export type GroupRecord = { readonly group: string } & (
   /** Ends a group in a snapshot, with the fields that the preceding records do not restore. */
   | { readonly type: 'group'; readonly epoch: number; readonly stale: boolean; readonly kind: GroupKind }
 );
-/** `leaderEpoch` is that of the last consumed record, or -1. `at` is the commit time in Unix ms. */
+/**
+ * `leaderEpoch` is that of the last consumed record, or -1. `at` is the commit time in Unix ms. `exact` is the offset in
+ * decimal if it is not a safe integer; earlier releases ignore it.
+ */
 export type CommittedEntry = readonly [
   topic: number,
   partition: number,
@@ -135,6 +138,7 @@ export type CommittedEntry = readonly [
   metadata: string,
   leaderEpoch: number,
   at: number,
+  exact?: string,
 ];
 
 const TYPES: readonly string[] = [

@@ -35,16 +35,17 @@ import { VarintReader } from './varint.ts';
 /**
  * Validates `bytes`, which must hold exactly one batch. Like Kafka, it corrects a max timestamp that disagrees with the
  * records; kafkajs and older versions of sarama send such headers.
+ * @param isStamped the broker will replace the timestamps, so they may be anything.
  */
-export function checkBatch(bytes: Uint8Array, crc32c: Crc32c): Fault | null {
+export function checkBatch(bytes: Uint8Array, crc32c: Crc32c, isStamped = false): Fault | null {
   return (
     checkFrame(bytes) ??
     (hasValidCrc(bytes, 0, crc32c) ? null : corrupt('checksum mismatch')) ??
     checkAttributes(readAttributes(bytes)) ??
     checkCounts(bytes) ??
-    checkTimes(bytes) ??
+    (isStamped ? null : checkTimes(bytes, crc32c)) ??
     checkProducer(bytes) ??
-    checkBody(bytes, crc32c)
+    checkBody(bytes, crc32c, isStamped)
   );
 }
 
@@ -101,11 +102,13 @@ function checkCounts(bytes: Uint8Array): Fault | null {
 }
 
 /** Timestamps may be negative, but must be safe integers. */
-function checkTimes(bytes: Uint8Array): Fault | null {
+export const isTimestamp = (value: number): boolean => Number.isSafeInteger(value) && value >= TIMESTAMP_MIN;
+
+/** An impossible max timestamp becomes -1, which is corrected from the records, in a compressed batch too. */
+function checkTimes(bytes: Uint8Array, crc32c: Crc32c): Fault | null {
   const base = readBaseTimestamp(bytes);
-  const max = readMaxTimestamp(bytes);
-  if (!Number.isSafeInteger(base) || base < TIMESTAMP_MIN) return invalidTimestamp(`base timestamp ${base}`);
-  if (!Number.isSafeInteger(max) || max < TIMESTAMP_MIN) return invalidTimestamp(`max timestamp ${max}`);
+  if (!isTimestamp(base)) return invalidTimestamp(`base timestamp ${base}`);
+  if (!isTimestamp(readMaxTimestamp(bytes))) stampMaxTimestamp(bytes, -1, crc32c);
   return null;
 }
 
@@ -122,20 +125,20 @@ function checkProducer(bytes: Uint8Array): Fault | null {
   return null;
 }
 
-function checkBody(bytes: Uint8Array, crc32c: Crc32c): Fault | null {
+function checkBody(bytes: Uint8Array, crc32c: Crc32c, isStamped: boolean): Fault | null {
   if (bytes.length === BATCH_HEADER_BYTES) return malformed('it has no records');
   if (codecOf(readAttributes(bytes)) !== 'none') return null;
-  const max = scanRecords(bytes, bytes, BATCH_HEADER_BYTES);
+  const max = scanRecords(bytes, bytes, BATCH_HEADER_BYTES, isStamped);
   if (typeof max !== 'number') return max;
-  if (max !== readMaxTimestamp(bytes)) stampMaxTimestamp(bytes, max, crc32c);
+  if (!isStamped && max !== readMaxTimestamp(bytes)) stampMaxTimestamp(bytes, max, crc32c);
   return null;
 }
 
 const OUT_OF_RANGE = 'timestamp out of range';
 
-/** Validates the uncompressed records in `bytes` against `header`. Returns their max timestamp, or a fault. */
-export function scanRecords(header: Uint8Array, bytes: Uint8Array, from = 0): number | Fault {
-  const result = scanWithReader(header, bytes, from);
+/** Validates the uncompressed records in `bytes` against `header`. Returns their max timestamp (-1 if `isStamped`), or a fault. */
+export function scanRecords(header: Uint8Array, bytes: Uint8Array, from = 0, isStamped = false): number | Fault {
+  const result = scanWithReader(header, bytes, from, isStamped);
   // Drop the reference, which could keep a large decompressed batch alive.
   reader.over(NO_BYTES, 0, 0);
   return result;
@@ -145,9 +148,9 @@ export function scanRecords(header: Uint8Array, bytes: Uint8Array, from = 0): nu
 const reader = new VarintReader();
 const NO_BYTES = new Uint8Array(0);
 
-function scanWithReader(header: Uint8Array, bytes: Uint8Array, from: number): number | Fault {
+function scanWithReader(header: Uint8Array, bytes: Uint8Array, from: number, isStamped: boolean): number | Fault {
   const count = readRecordCount(header);
-  const times = timesOf(header);
+  const times = isStamped ? null : timesOf(header);
   reader.over(bytes, from, bytes.length);
   // A forged count cannot prolong the loop: every record consumes at least one byte.
   for (let index = 0; index < count; index++) {
@@ -162,7 +165,7 @@ function scanWithReader(header: Uint8Array, bytes: Uint8Array, from: number): nu
     reader.end = bytes.length;
   }
   if (reader.position !== bytes.length) return malformed('trailing bytes after the last record');
-  return readBaseTimestamp(header) + times.newest;
+  return times === null ? -1 : readBaseTimestamp(header) + times.newest;
 }
 
 function badRecord(index: number, what: string): Fault {
@@ -183,9 +186,9 @@ function timesOf(bytes: Uint8Array): Times {
 }
 
 /** Validates the record that ends at `reader.end`. Returns the problem, or null. */
-function checkRecord(index: number, times: Times): string | null {
+function checkRecord(index: number, times: Times | null): string | null {
   reader.byte();
-  const sinceBase = reader.varlong();
+  const sinceBase = times === null ? reader.skipVarlong() : reader.varlong();
   if (reader.overflowed) return OUT_OF_RANGE;
   const delta = reader.varint();
   skipNullable(reader, reader.varint());
@@ -198,6 +201,7 @@ function checkRecord(index: number, times: Times): string | null {
   }
   if (reader.failed || reader.position !== reader.end) return 'its fields do not fill its length';
   if (delta !== index) return `its offset delta is ${delta}`;
+  if (times === null) return null;
   if (sinceBase < times.least || sinceBase > times.most) return OUT_OF_RANGE;
   if (sinceBase > times.newest) times.newest = sinceBase;
   return null;

@@ -16,7 +16,7 @@ import {
   readMaxTimestamp,
   readRecordCount,
 } from './batch.ts';
-import { scanRecords } from './batch-check.ts';
+import { isTimestamp, scanRecords } from './batch-check.ts';
 import { writeInt16, writeInt32, writeInt64 } from './bytes.ts';
 import type { Crc32c } from './crc.ts';
 import { type Fault, failed, fault, type RecordFault, type Result } from './faults.ts';
@@ -32,6 +32,8 @@ export interface BatchPolicy {
   /** Inclusive bounds on record timestamps, in ms since the Unix epoch. */
   readonly timeLeast: number;
   readonly timeMost: number;
+  /** The broker replaces the timestamps. */
+  readonly isStamped?: boolean;
   /** Codec to store batches with; null keeps the producer's. */
   readonly codec: Codec | null;
   /** Size limit for a recompressed batch. */
@@ -54,6 +56,7 @@ export function batchPolicyOf(settings: TopicSettings, now: number, batches: num
     keyed,
     timeLeast: bounded && before >= 0 ? now - before : Number.NEGATIVE_INFINITY,
     timeMost: bounded && after >= 0 ? now + after : Number.POSITIVE_INFINITY,
+    isStamped: timestamps === 'append',
     codec: compression === 'producer' ? null : compression,
     bytesMax: settings.batchBytesMax,
     namedMax: Math.ceil(RECORD_FAULTS_MAX / batches),
@@ -87,7 +90,7 @@ export function checkBatchPolicy(batch: Uint8Array, records: Uint8Array, policy:
     const end = reader.position;
     if (reader.failed) break;
     reader.position = start + 1;
-    const sinceBase = reader.varlong();
+    const sinceBase = policy.isStamped ? reader.skipVarlong() : reader.varlong();
     reader.varint();
     const keyBytes = reader.varint();
     skipNullable(reader, keyBytes);
@@ -160,12 +163,13 @@ export function applyBatchPolicy(
   const opened = codecs.decompress(own, body, DECOMPRESSED_BYTES_MAX);
   if (!opened.ok)
     return opened.fault.code === 'CORRUPT_BATCH' ? { ok: false, fault: { ...opened.fault, malformed: true } } : opened;
-  const maxTimestamp = scanRecords(batch, opened.value);
+  const maxTimestamp = scanRecords(batch, opened.value, 0, policy.isStamped);
   if (typeof maxTimestamp !== 'number') return { ok: false, fault: maxTimestamp };
   const wrong = checkBatchPolicy(batch, opened.value, policy);
   if (wrong !== null) return { ok: false, fault: wrong };
   const codec = policy.codec ?? own;
-  if (codec === own && maxTimestamp === readMaxTimestamp(batch)) return { ok: true, value: 'as it came' };
+  if (codec === own && (policy.isStamped || maxTimestamp === readMaxTimestamp(batch)))
+    return { ok: true, value: 'as it came' };
   let records = body;
   if (codec !== own) records = codec === 'none' ? opened.value : codecs.compress(codec, opened.value);
   const length = BATCH_HEADER_BYTES + records.length;
@@ -184,6 +188,7 @@ export function applyBatchPolicy(
 /** Marks the batch as LogAppendTime with timestamp `now`, and updates its checksum. */
 export function stampTime(batch: Uint8Array, now: number, crc32c: Crc32c): void {
   writeInt16(batch, 21, readAttributes(batch) | LOG_APPEND_TIME_FLAG);
+  if (!isTimestamp(readBaseTimestamp(batch))) writeInt64(batch, 27, now);
   writeInt64(batch, 35, now);
   sealBatch(batch, crc32c);
 }

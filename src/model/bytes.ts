@@ -40,3 +40,9 @@ export function writeInt64(bytes: Uint8Array, at: number, value: number): void {
   writeInt32(bytes, at, Math.floor(value / TWO_32));
   writeInt32(bytes, at + 4, value >>> 0);
 }
+
+/** For the rare value that is not a safe integer. */
+export function writeBigInt64(bytes: Uint8Array, at: number, value: bigint): void {
+  writeInt32(bytes, at, Number(value >> 32n));
+  writeInt32(bytes, at + 4, Number(BigInt.asUintN(32, value)));
+}

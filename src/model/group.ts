@@ -93,6 +93,8 @@ export interface KafkaCommit extends InGeneration {
     readonly topic: TopicId;
     readonly partition: PartitionIndex;
     readonly offset: Offset;
+    /** The offset in decimal, if it is not a safe integer. `offset` is then the nearest one. */
+    readonly exact?: string;
     /** Leader epoch of the last consumed record; -1 if unknown. */
     readonly leaderEpoch: number;
     readonly metadata: string;

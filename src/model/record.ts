@@ -183,7 +183,7 @@ export class Records {
   #readFields(): void {
     const reader = this.#reader;
     reader.byte();
-    this.#timestamp = this.#baseTimestamp + reader.varlong();
+    this.#timestamp = this.#appendTimestamp >= 0 ? reader.skipVarlong() : this.#baseTimestamp + reader.varlong();
     const delta = reader.varint();
     // Offsets must increase within the batch's range, or a consumer could commit past records that it never read.
     if (delta <= this.#offsetDelta || delta > this.#lastOffsetDelta) reader.fail();

@@ -102,6 +102,12 @@ export class VarintReader {
     return this.fail();
   }
 
+  /** Skips a 64-bit value of any size, and returns 0. */
+  skipVarlong(): number {
+    for (let group = 0; group < 10; group++) if (this.byte() < 0x80) return 0;
+    return this.fail();
+  }
+
   byte(): number {
     if (this.position >= this.end) return this.fail();
     return this.bytes[this.position++] ?? 0;

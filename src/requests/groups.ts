@@ -7,6 +7,7 @@ import type {
   TopicPartitions as GroupPartitions,
   GroupState,
   GroupSummary,
+  KafkaCommit,
   Lag,
   MemberReport,
 } from '../model/group.ts';
@@ -85,11 +86,7 @@ export interface CommitInTransactionRequest {
   readonly generation: number;
   readonly member: string;
   readonly instance?: string;
-  readonly offsets: readonly (TopicIdPartition & {
-    readonly offset: Offset;
-    readonly leaderEpoch: number;
-    readonly metadata: string;
-  })[];
+  readonly offsets: KafkaCommit['offsets'];
 }
 export interface CommitInTransactionReply {
   readonly call: 'commitInTransaction';
@@ -117,6 +114,8 @@ export interface CommittedReply {
   /** `offset` is -1 if nothing is committed. Kafka clients may commit other negative values with the same meaning. */
   readonly parts: readonly (TopicIdPartition & {
     readonly offset: number;
+    /** The offset in decimal, if a Kafka client committed one that is not a safe integer. */
+    readonly exact?: string;
     readonly metadata: string;
     /** Leader epoch of the last consumed record, if the client supplied one. */
     readonly leaderEpoch?: number;

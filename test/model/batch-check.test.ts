@@ -100,7 +100,6 @@ const lies: readonly [what: string, bytes: Uint8Array, code: string, message: Re
     'INVALID_TIMESTAMP',
     /base timestamp/,
   ],
-  ['a max timestamp beyond 2^53', forged((b) => writeInt32(b, 35, 0x7fff_ffff)), 'INVALID_TIMESTAMP', /max timestamp/],
   ['a producer id of -2', forged((b) => writeInt64(b, 43, -2)), 'CORRUPT_BATCH', /producer id/],
   ['a producer without epoch', forged((b) => writeInt64(b, 43, 5)), 'CORRUPT_BATCH', /producer epoch is -1/],
   [

@@ -191,7 +191,7 @@ export abstract class KafkaMember extends KafkaWorkload {
         for (const place of this.places) {
           const topic = found.topics.find(({ name }) => name === place.topic.name);
           const part = topic?.partitions.find(({ partitionIndex }) => partitionIndex === place.partition);
-          const offset = part?.committedOffset ?? -1;
+          const offset = Number(part?.committedOffset ?? -1);
           this.checker.committed(this.group, place, offset, asked);
           if (this.positions.get(place) === -1) this.positions.set(place, Math.max(0, offset));
         }

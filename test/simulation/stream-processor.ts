@@ -67,7 +67,7 @@ export class StreamProcessor extends KafkaWorkload {
       this.ask(offsetFetch, 9, place, RESPONSE_MS_MAX, (response) => {
         const part = response?.groups[0]?.topics[0]?.partitions[0];
         if (part?.errorCode === errors.NONE)
-          this.#instance = { producerId, producerEpoch, position: Math.max(0, part.committedOffset) };
+          this.#instance = { producerId, producerEpoch, position: Math.max(0, Number(part.committedOffset)) };
         this.begin();
       });
     });

@@ -9,7 +9,7 @@ import { COMMIT_METADATA_CHARS_MAX } from '../../model/limits.ts';
 import { CONSUMER } from '../classic/member.ts';
 import { inGeneration } from '../classic/requests.ts';
 import { touch } from '../consumer/timeouts.ts';
-import { type Group, isClassicMember, type Member } from '../group.ts';
+import { entryOf, type Group, isClassicMember, type Member } from '../group.ts';
 import type { Groups, Topics } from '../groups.ts';
 import { packPartitions, partitionKey } from '../partition-sets.ts';
 import type { CommittedEntry } from '../record.ts';
@@ -35,11 +35,11 @@ export function commitKafkaOffsets(
   const entries: CommittedEntry[] = [];
   const checkCapacity = capacityCheck(groups, request.group);
   const parts = request.offsets.map((part) => {
-    const { topic, partition, offset, metadata, leaderEpoch } = part;
+    const { topic, partition, metadata } = part;
     const before = group?.offsets.get(partitionKey(topic, partition));
     const error = checkPart(topics, part) ?? checkCapacity(before, metadata);
     if (error !== null) return { topic, partition, fault: error };
-    entries.push([topic, partition, offset, metadata, leaderEpoch, at]);
+    entries.push(entryOf(topic, partition, part, at));
     return { topic, partition };
   });
   const record = entries.length === 0 ? null : ({ group: request.group, type: 'offsets', offsets: entries } as const);

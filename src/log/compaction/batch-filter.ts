@@ -86,7 +86,8 @@ export class OpenBatch {
   #read(record: RawRecord): void {
     const reader = this.#reader;
     reader.byte();
-    record.timestampDelta = reader.varlong();
+    const isStamped = (readAttributes(this.header) & LOG_APPEND_TIME_FLAG) !== 0;
+    record.timestampDelta = isStamped ? reader.skipVarlong() : reader.varlong();
     record.offsetDelta = reader.varint();
     const keyBytes = reader.varint();
     const keyAt = skipNullable(reader, keyBytes);
@@ -154,7 +155,7 @@ function withTimestampDelta(raw: Uint8Array, delta: number): Uint8Array {
   const length = reader.varint();
   const attributes = reader.byte();
   const deltaAt = reader.position;
-  reader.varlong();
+  reader.skipVarlong();
   const rest = raw.subarray(reader.position);
   const longer = varintBytes(delta) - (reader.position - deltaAt);
   const moved = new Uint8Array(varintBytes(length + longer) + length + longer);

@@ -11,7 +11,7 @@ import type { Peer } from './service.ts';
 
 interface RequestEntry {
   readonly partitionIndex: number;
-  readonly committedOffset: number;
+  readonly committedOffset: number | bigint;
   readonly committedLeaderEpoch: number;
   readonly committedMetadata: string | null;
 }
@@ -86,10 +86,13 @@ function lookupError(
 }
 
 function offsetOf(topic: TopicId, requested: RequestEntry): GroupOffset {
+  const { committedOffset: given } = requested;
+  const offset = typeof given === 'number' ? given : Math.sign(Number(given)) * Number.MAX_SAFE_INTEGER;
   return {
     topic,
     partition: requested.partitionIndex as PartitionIndex,
-    offset: requested.committedOffset as Offset,
+    offset: offset as Offset,
+    ...(typeof given === 'bigint' && { exact: String(given) }),
     leaderEpoch: requested.committedLeaderEpoch,
     metadata: requested.committedMetadata ?? '',
   };

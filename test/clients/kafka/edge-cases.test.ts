@@ -68,7 +68,7 @@ for (const value of [2 ** 53, 2 ** 63 - 1024, -(2 ** 63)])
       partitionIndex: 0,
       offset: value,
       timestamp: value,
-      committedOffset: value,
+      committedOffset: BigInt(value) + 1n,
       committedMetadata: null,
     };
     const topics = [{ name, topicId: NO_UUID, partitions: [partition], partitionIndexes: [0] }];
@@ -77,7 +77,7 @@ for (const value of [2 ** 53, 2 ** 63 - 1024, -(2 ** 63)])
     const commit = await wire.request(offsetCommit, 4, { groupId: name, memberId: '', retentionTimeMs: value, topics });
     t.is(commit?.topics[0]?.partitions[0]?.errorCode, errors.NONE);
     const committed = await wire.request(offsetFetch, 7, { groupId: name, topics });
-    t.is(committed?.topics[0]?.partitions[0]?.committedOffset, Math.sign(value) * Number.MAX_SAFE_INTEGER);
+    t.is(committed?.topics[0]?.partitions[0]?.committedOffset, BigInt(value) + 1n);
     const producer = { transactionalId: name, producerId: value, producerEpoch: 0, groupId: name };
     t.is((await wire.request(addOffsetsToTxn, 3, producer))?.errorCode, errors.INVALID_PRODUCER_ID_MAPPING);
     t.is(

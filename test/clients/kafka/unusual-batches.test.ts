@@ -1,6 +1,7 @@
 /** Batches with unusual timestamps, headers or sizes, sent over the Kafka protocol. */
 import { crc32c } from '@node-rs/crc32';
 import test from 'ava';
+import { connect } from '../../../src/client/index.ts';
 import { CODECS, readBaseTimestamp, readMaxTimestamp } from '../../../src/model/batch.ts';
 import { checkBatch } from '../../../src/model/batch-check.ts';
 import { MIB } from '../../../src/model/limits.ts';
@@ -12,7 +13,8 @@ import { append, fetched, newName } from '../../support/kafka/requests.ts';
 import type { Wire } from '../../support/kafka/wire.ts';
 import { inProcessNode } from './own-node.ts';
 
-const { wire } = inProcessNode({ 'topics.engine': 'local', memory: 320 * MIB });
+const own = inProcessNode({ 'topics.engine': 'local', memory: 320 * MIB });
+const { wire } = own;
 const COMPACTED = { 'cleanup.policy': 'compact' };
 
 async function createTopic(client: Wire, config: Readonly<Record<string, string>> = {}): Promise<string> {
@@ -54,6 +56,26 @@ for (const codec of CODECS) {
     const past = Date.parse('1969-07-20');
     t.like(await append(client, topic, datedBatch(past, [0], { codec })), { errorCode: errors.NONE, baseOffset: 0 });
     t.is(Number(readBaseTimestamp(await firstBatch(client, topic))), past);
+  });
+
+  test(`${codec}: timestamps that the broker replaces may have any value`, async (t) => {
+    const client = await wire(t);
+    const now = Date.now();
+    const corrected = await createTopic(client);
+    t.like(await append(client, corrected, datedBatch(now, [0, 5], { codec, max: 2 ** 62 })), { errorCode: 0 });
+    t.is(Number(readMaxTimestamp(await firstBatch(client, corrected))), now + 5);
+    const native = await connect({ server: own.node.native });
+    t.teardown(() => native.close());
+    for (const config of [{}, { ...COMPACTED, 'compression.type': 'gzip' }]) {
+      const topic = await createTopic(client, { ...config, 'message.timestamp.type': 'LogAppendTime' });
+      const times: unknown[] = [];
+      for (const batch of [datedBatch(now * 1e6, [0], { codec }), datedBatch(now, [0, 2 ** 53 - 1], { codec })])
+        times.push((await append(client, topic, batch))?.logAppendTimeMs);
+      const reader = native.reader({ topic, from: 'begin' });
+      const read: unknown[] = [];
+      while (read.length < 3) read.push(...(await reader.poll()).map(({ timestamp }) => timestamp));
+      t.deepEqual(read, [...times, times[1]]);
+    }
   });
 }
 

@@ -80,5 +80,5 @@ export function* stableOffset(run: Run, client: Client, group: string, place: To
     ({ groups }) => groups[0]?.errorCode || groups[0]?.topics[0]?.partitions[0]?.errorCode,
   );
   run.check(error === 'NONE', `OffsetFetch of ${group} failed with ${error}`);
-  return Math.max(0, response.groups[0]?.topics[0]?.partitions[0]?.committedOffset ?? 0);
+  return Math.max(0, Number(response.groups[0]?.topics[0]?.partitions[0]?.committedOffset ?? 0));
 }

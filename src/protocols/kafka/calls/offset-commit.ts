@@ -1,6 +1,6 @@
 /** OffsetCommit: stores a group's consumed offsets. */
 import { call } from '../codec/call.ts';
-import { array, int16, int32, int64, nullable, or, since, string, until, uuid } from '../codec/schema.ts';
+import { array, exactInt64, int16, int32, int64, nullable, or, since, string, until, uuid } from '../codec/schema.ts';
 
 export const offsetCommit = call({
   key: 8,
@@ -18,7 +18,7 @@ export const offsetCommit = call({
       topicId: since(10, uuid),
       partitions: array({
         partitionIndex: int32,
-        committedOffset: int64,
+        committedOffset: exactInt64,
         committedLeaderEpoch: since(6, int32, -1),
         committedMetadata: nullable(string),
       }),

@@ -4,9 +4,9 @@ import {
   array,
   arrayOf,
   boolean,
+  exactInt64,
   int16,
   int32,
-  int64,
   nullable,
   or,
   range,
@@ -44,7 +44,7 @@ export const offsetFetch = call({
         name: string,
         partitions: array({
           partitionIndex: int32,
-          committedOffset: int64,
+          committedOffset: exactInt64,
           committedLeaderEpoch: since(5, int32, -1),
           metadata: nullable(string),
           errorCode: int16,
@@ -62,7 +62,7 @@ export const offsetFetch = call({
           topicId: since(10, uuid),
           partitions: array({
             partitionIndex: int32,
-            committedOffset: int64,
+            committedOffset: exactInt64,
             committedLeaderEpoch: or(int32, -1),
             metadata: nullable(string),
             errorCode: int16,

@@ -1,6 +1,6 @@
 /** TxnOffsetCommit: commits offsets as part of a transaction. */
 import { call } from '../codec/call.ts';
-import { array, int16, int32, int64, nullable, or, since, string, until, uuid } from '../codec/schema.ts';
+import { array, exactInt64, int16, int32, int64, nullable, or, since, string, until, uuid } from '../codec/schema.ts';
 
 export const txnOffsetCommit = call({
   key: 28,
@@ -20,7 +20,7 @@ export const txnOffsetCommit = call({
       topicId: since(6, uuid),
       partitions: array({
         partitionIndex: int32,
-        committedOffset: int64,
+        committedOffset: exactInt64,
         committedLeaderEpoch: since(2, int32, -1),
         committedMetadata: nullable(string),
       }),

@@ -91,6 +91,13 @@ export class Reader {
     return Math.max(Number.MIN_SAFE_INTEGER, Math.min(Number.MAX_SAFE_INTEGER, readInt64(this.bytes, at)));
   }
 
+  /** Returns a bigint only if the value is not a safe integer. */
+  exactInt64(): number | bigint {
+    const [high, low] = [this.int32(), this.int32() >>> 0];
+    const value = high * 2 ** 32 + low;
+    return Number.isSafeInteger(value) ? value : (BigInt(high) << 32n) + BigInt(low);
+  }
+
   float64(): number {
     const high = this.int32();
     scratch.setInt32(0, high);

@@ -98,6 +98,13 @@ export const int64: Type<number> = primitive(
   (r) => r.int64(),
   (w, value) => w.int64(value),
 );
+/** For a value that the broker stores and returns. It is a bigint if it is not a safe integer. */
+export const exactInt64: Type<number | bigint> = primitive<number | bigint>(
+  0,
+  8,
+  (r) => r.exactInt64(),
+  (w, value) => w.int64(value),
+);
 export const float64: Type<number> = primitive(
   0,
   8,

@@ -3,7 +3,7 @@
  * response can safely wait for the socket. Records are not copied: they are emitted as views between slices of a block.
  */
 import { assert } from '../../../model/assert.ts';
-import { writeInt16, writeInt32, writeInt64 } from '../../../model/bytes.ts';
+import { writeBigInt64, writeInt16, writeInt32, writeInt64 } from '../../../model/bytes.ts';
 import { utf8Bytes, writeUtf8 } from '../../../model/text.ts';
 import { STRING_BYTES_MAX } from './reader.ts';
 
@@ -66,10 +66,11 @@ export class Writer {
     this.#position += 4;
   }
 
-  /** `value` is a safe integer. */
-  int64(value: number): void {
+  /** A number must be a safe integer. */
+  int64(value: number | bigint): void {
     this.#need(8);
-    writeInt64(this.#bytes, this.#position, value);
+    if (typeof value === 'bigint') writeBigInt64(this.#bytes, this.#position, value);
+    else writeInt64(this.#bytes, this.#position, value);
     this.#position += 8;
   }
 

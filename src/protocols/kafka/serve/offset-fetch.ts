@@ -163,6 +163,7 @@ function partitionOf(partitionIndex: number, part: Committed | undefined, errorC
     const nothing = { committedOffset: -1, committedLeaderEpoch: -1, metadata: '' };
     return { partitionIndex, ...nothing, errorCode: errors.UNSTABLE_OFFSET_COMMIT };
   }
-  const { offset = -1, leaderEpoch = -1, metadata = '' } = part ?? {};
-  return { partitionIndex, committedOffset: offset, committedLeaderEpoch: leaderEpoch, metadata, errorCode };
+  const { offset = -1, exact, leaderEpoch = -1, metadata = '' } = part ?? {};
+  const committedOffset = exact === undefined ? offset : BigInt(exact);
+  return { partitionIndex, committedOffset, committedLeaderEpoch: leaderEpoch, metadata, errorCode };
 }

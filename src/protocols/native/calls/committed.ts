@@ -19,7 +19,7 @@ export const committed: Call<'committed'> = {
     'committed',
     struct({
       parts: list(
-        struct<CommittedReply['parts'][number]>({
+        struct<Omit<CommittedReply['parts'][number], 'exact'>>({
           ...partitionFields,
           offset: integer(Number.MIN_SAFE_INTEGER, Number.MAX_SAFE_INTEGER),
           metadata: anyString,

@@ -33,7 +33,7 @@ export const transactionCalls = {
       member: text(0, CLIENT_ID_CHARS_MAX),
       generation: integer(-1, INT32_MAX),
       offsets: parts(
-        struct<RequestOf<'commitInTransaction'>['offsets'][number]>({
+        struct<Omit<RequestOf<'commitInTransaction'>['offsets'][number], 'exact'>>({
           ...partitionFields,
           offset: natural(),
           leaderEpoch: integer(-1, INT32_MAX),
