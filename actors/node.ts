@@ -21,6 +21,7 @@ import { makeProduceStage, type ProduceInit } from './produce.ts';
 import type { QueueCoordinatorInit } from './queue-coordinator/engine.ts';
 import type { SchedulerInit } from './scheduler.ts';
 import { makeShardStatus } from './shard-status.ts';
+import { makeShareSessions } from './share-sessions.ts';
 import { makeStarter } from './starter.ts';
 import type { TransactionsInit } from './transactions/contract.ts';
 import { makeTransactions } from './transactions.ts';
@@ -91,6 +92,13 @@ const queueKinds = (lazy: LazyKinds): Tree => ({
     stops: 3,
   },
   lookup: { make: makeLookup, supervision: fromLog, place: byNumber, begins: 'demand', mailboxMax: 16_384, stops: 3 },
+  'share-sessions': {
+    make: makeShareSessions,
+    supervision: fromLog,
+    place: byNumber,
+    begins: 'demand',
+    mailboxMax: 16_384,
+  },
   starter: { make: makeStarter, supervision: fromLog, place: () => 0, begins: 'start', mailboxMax: 16, stops: 0 },
 });
 

@@ -4,7 +4,7 @@
  */
 import type { Message } from '../../runtime/actor.ts';
 import { needsTicket } from '../../src/delivery/order.ts';
-import type { Lookup, RecordCache } from '../../src/delivery/record-cache.ts';
+import type { CachedRecords, Lookup, RecordCache } from '../../src/delivery/record-cache.ts';
 import { type BatchBodies, decodeSpan, hasCompressedBatch, type LogRead } from '../../src/delivery/record-decoding.ts';
 import { FIRST_USER_PARTITION, id, type Offset, type PartitionId } from '../../src/model/ids.ts';
 import { KIB } from '../../src/model/limits.ts';
@@ -35,17 +35,32 @@ export class RecordReader implements Participant {
   /** Returns false, and wakes the waiter later, while a log must not be read. */
   mayRead: (log: PartitionId, waiter: Waiter) => boolean = () => true;
   readonly #client: BrokerClient;
-  readonly #cache: RecordCache;
+  readonly #shardCache: RecordCache;
+  readonly #cache: CachedRecords;
+  /** Spread into each read. */
+  readonly #isolation: { readonly uncommitted: true } | undefined;
+  #uncommitted: RecordReader | undefined;
   readonly #shared: SharedReads;
   readonly #reads = new Map<PartitionId, { active: number; readonly queued: Load[] }>();
   /** Waiters whose requests another reader has completed. */
   #joined: Waiter[] = [];
   #isClosed = false;
 
-  constructor(client: BrokerClient, cache: RecordCache) {
+  constructor(client: BrokerClient, cache: RecordCache, uncommitted = false) {
     this.#client = client;
-    this.#cache = cache;
-    this.#shared = SharedReads.of(cache);
+    this.#shardCache = cache;
+    this.#cache = uncommitted ? cache.uncommitted : cache;
+    this.#isolation = uncommitted ? { uncommitted } : undefined;
+    this.#shared = SharedReads.of(this.#cache);
+  }
+
+  /** A reader that also returns the records of open and aborted transactions. This one wakes and closes it. */
+  get uncommitted(): RecordReader {
+    if (this.#uncommitted === undefined) {
+      this.#uncommitted = new RecordReader(this.#client, this.#shardCache, true);
+      this.#uncommitted.mayRead = (log, waiter) => this.mayRead(log, waiter);
+    }
+    return this.#uncommitted;
   }
 
   lookup(log: PartitionId, offset: number, waiter: Waiter): Lookup {
@@ -105,7 +120,7 @@ export class RecordReader implements Participant {
 
   /** Discards what the shard knows about a log that has lost records. */
   forget(log: PartitionId): void {
-    this.#cache.forget(log);
+    this.#shardCache.forget(log);
     this.#shared.ends.delete(log);
   }
 
@@ -180,12 +195,14 @@ export class RecordReader implements Participant {
     const waiters = this.#joined;
     this.#joined = [];
     for (const waiter of waiters) waiter.wake();
+    this.#uncommitted?.wakeJoined();
   }
 
   /** Call when the actor has stopped. */
   close(): void {
     this.#isClosed = true;
     this.#shared.abandon(this);
+    this.#uncommitted?.close();
   }
 
   // ---- loads
@@ -214,7 +231,7 @@ export class RecordReader implements Participant {
     reads.active++;
     this.#client.partition<'records'>(
       log,
-      (request) => ({ type: 'read', request, offset: id(offset), bytesMax: this.#readBytes(log) }),
+      (request) => ({ type: 'read', request, offset: id(offset), bytesMax: this.#readBytes(log), ...this.#isolation }),
       (response) => {
         this.#received(load, response);
         reads.active--;
@@ -240,15 +257,20 @@ export class RecordReader implements Participant {
     if (this.#cache.spanAt(log, first) !== undefined) this.#finish(load);
     else if (response.bytes.length > 0) {
       const owner = this.#client.topics.ownerOf(log);
-      this.#decode(load, response, {
-        log,
-        first,
-        bytes: new Uint8Array(response.bytes),
-        topic: owner?.topic.id ?? id(0),
-        partition: owner?.index ?? id(0),
-        aborted: response.aborted ?? NONE_ABORTED,
-        ticketed: owner !== undefined && needsTicket(owner.topic, owner.index),
-      });
+      const stable = this.#isolation ? response.end : response.stable;
+      this.#decode(
+        load,
+        { stable, ticket: response.ticket },
+        {
+          log,
+          first,
+          bytes: new Uint8Array(response.bytes),
+          topic: owner?.topic.id ?? id(0),
+          partition: owner?.index ?? id(0),
+          aborted: response.aborted ?? NONE_ABORTED,
+          ticketed: owner !== undefined && needsTicket(owner.topic, owner.index),
+        },
+      );
     } else if (response.next > first) this.#gap(load, response.next, false);
     else this.#watch(load);
     response.lease?.release();
@@ -283,7 +305,13 @@ export class RecordReader implements Participant {
     const leader = this.#client.leaderOf(log);
     this.#client.ask(
       leader,
-      (request) => ({ type: 'watch' as const, request, offset: id<Offset>(offset), bytesMax: this.#readBytes(log) }),
+      (request) => ({
+        type: 'watch' as const,
+        request,
+        offset: id<Offset>(offset),
+        bytesMax: this.#readBytes(log),
+        ...this.#isolation,
+      }),
       (response: PartitionReply<'records' | 'ready'>) => {
         load.state = 'loading';
         if (response.type === 'ready') this.#finish(load);

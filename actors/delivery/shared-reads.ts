@@ -2,7 +2,7 @@
  * The requests to partitions that the queue coordinators of a shard have in common. The first reader that needs a result
  * sends the request and owns it. Others join it, and the owner wakes them.
  */
-import type { RecordCache } from '../../src/delivery/record-cache.ts';
+import type { CachedRecords } from '../../src/delivery/record-cache.ts';
 import type { PartitionId } from '../../src/model/ids.ts';
 
 export interface Waiter {
@@ -62,7 +62,7 @@ export class EndQuery extends SharedRequest {
   isOverdue = false;
 }
 
-const shards = new WeakMap<RecordCache, SharedReads>();
+const shards = new WeakMap<CachedRecords, SharedReads>();
 
 export class SharedReads {
   readonly endQueries = new Map<PartitionId, EndQuery>();
@@ -72,7 +72,7 @@ export class SharedReads {
   readonly widths = new Map<PartitionId, number>();
   readonly #loads = new Map<PartitionId, Map<number, Load>>();
 
-  static of(cache: RecordCache): SharedReads {
+  static of(cache: CachedRecords): SharedReads {
     const shared = shards.get(cache) ?? new SharedReads();
     shards.set(cache, shared);
     return shared;

@@ -88,6 +88,7 @@ export class Consumers {
       leaseMs,
       once: true,
       wholeBatches: raw,
+      uncommitted: request.uncommitted === true,
       deliver: (messages, stored) =>
         close(
           { ...empty, leases: leasesOf(messages), ...(raw ? { batches: batchesOf(stored) } : { messages }) },

@@ -156,8 +156,8 @@ export class Engine implements QueueEnvironment, DispatchSource {
     return this.#filters.get(settings);
   }
 
-  lookup(log: PartitionId, offset: number, queue: Queue): Lookup {
-    return this.reader.lookup(log, offset, queue);
+  lookup(log: PartitionId, offset: number, queue: Queue, uncommitted = false): Lookup {
+    return (uncommitted ? this.reader.uncommitted : this.reader).lookup(log, offset, queue);
   }
 
   // ---- definitions

@@ -319,6 +319,7 @@ export class Requests {
       case 'queueDefinitions':
       case 'dropQueue':
       case 'receive':
+      case 'shareSession':
       case 'limitGroup':
         namedQueueCall(context, request, done);
         break;

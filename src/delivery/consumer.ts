@@ -22,8 +22,10 @@ export interface Consumer {
   readonly priority?: number;
   /** Takes all it can instead of taking turns, and is removed after one delivery. */
   readonly once?: boolean;
-  /** The consumer gets the stored batches, so their size limits a delivery too. */
+  /** The consumer gets the stored batches, and `credit.bytes` limits their size in each delivery. */
   readonly wholeBatches?: boolean;
+  /** It also gets the records of open and aborted transactions. */
+  readonly uncommitted?: boolean;
   deliver(messages: Delivery[], stored: StoredMessage[]): void;
   /** The queue has nothing to deliver now, and is not waiting for a read. */
   drained?(): void;

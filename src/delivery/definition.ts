@@ -12,13 +12,7 @@ export interface DefinitionChange extends Partial<Pick<QueueDefinition, 'setting
 export function redefine(current: QueueDefinition, change: DefinitionChange): Result<QueueDefinition> {
   const { name } = current;
   const isNew = current.kind === 'unused' && change.create !== undefined;
-  const initial: DefinitionChange =
-    isNew && change.create === 'native'
-      ? {
-          settings: { deadLetterTopic: deadLetterTopicOf(name), backoff: NATIVE_BACKOFF },
-          share: { offsetReset: 'begin' },
-        }
-      : {};
+  const initial = isNew ? initialOf(name, change.create) : {};
   const settings = without({ ...initial.settings, ...current.settings, ...change.settings }, change.unset);
   const share = without({ ...initial.share, ...current.share, ...change.share }, change.unset);
   const kind = isNew ? (needsIndex(settings) ? 'indexed' : 'partition') : current.kind;
@@ -30,9 +24,19 @@ export function redefine(current: QueueDefinition, change: DefinitionChange): Re
       'INVALID_SETTING',
       `queue ${name} has a different filter; alter the queue to change it for all workers`,
     );
+  if (share.isolation === 'read_uncommitted' && (settings.ordered ?? 'none') !== 'none')
+    return failed('INVALID_SETTING', `queue ${name} is ordered, so share.isolation.level must be read_committed`);
   const before = current.kind === 'unused' ? undefined : { ...QUEUE_DEFAULTS, ...current.settings };
   const checked = mergeQueueSettings(before, settings, kind !== 'partition');
   return checked.ok ? ok({ name, kind, settings, share }) : checked;
+}
+
+function initialOf(name: string, creator: DefinitionChange['create']): DefinitionChange {
+  if (creator === 'share') return { share: { defaultIsolation: 'read_uncommitted' } };
+  return {
+    settings: { deadLetterTopic: deadLetterTopicOf(name), backoff: NATIVE_BACKOFF },
+    share: { offsetReset: 'begin' },
+  };
 }
 
 function without<T extends object>(values: T, names: readonly string[] = []): Partial<T> {

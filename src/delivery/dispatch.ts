@@ -16,7 +16,7 @@ export interface DispatchSource {
   isFullFor(queue: Queue): boolean;
   filterOf(queue: Queue): ((message: StoredMessage) => boolean) | undefined;
   /** After `loading` or `end`, it wakes the queue. */
-  lookup(log: PartitionId, offset: number, queue: Queue): Lookup;
+  lookup(log: PartitionId, offset: number, queue: Queue, uncommitted?: boolean): Lookup;
 }
 
 /** Why a round ended. `yield`: it used its share of the turn and should be repeated. */
@@ -27,6 +27,8 @@ interface Share {
   readonly consumer: Consumer;
   readonly slots: Slot[];
   readonly messages: StoredMessage[];
+  /** The size of the stored batches, if the consumer gets those. */
+  batchBytes: number;
   deliveries: Delivery[] | null;
 }
 
@@ -137,7 +139,7 @@ export class Dispatch {
     }
   }
 
-  /** Returns null after leasing one message. */
+  /** Returns null after leasing one message, or after ending the consumer's credit. */
   #leaseNext(consumer: Consumer): DispatchEnd | null {
     const queue = this.#queue;
     const { window } = queue;
@@ -148,11 +150,15 @@ export class Dispatch {
       if (ordered && !this.#assignKeys()) return 'loading';
       const entry = this.#candidate();
       if (entry === undefined) return 'drained';
-      const message = this.#source.lookup(entry.log, entry.logOffset, queue);
+      const message = this.#source.lookup(entry.log, entry.logOffset, queue, consumer.uncommitted);
       if (typeof message === 'string') return message === 'end' ? 'drained' : 'loading';
       if ('next' in message) {
         this.#skip(entry, message);
         continue;
+      }
+      if (consumer.wholeBatches && !this.#fits(consumer, message)) {
+        consumer.credit.bytes = 0;
+        return null;
       }
       const slot = window.reach(entry.position) as Slot;
       if (ordered && !this.#assignKeys()) return 'loading';
@@ -166,6 +172,17 @@ export class Dispatch {
       }
     }
     return 'yield';
+  }
+
+  /** Only a consumer's first batch may exceed its bytes. */
+  #fits(consumer: Consumer, { batch }: StoredMessage): boolean {
+    const share = this.#shareOf(consumer);
+    if (share === undefined || share.messages.at(-1)?.batch === batch) return true;
+    return share.batchBytes + batch.length <= consumer.credit.bytes;
+  }
+
+  #shareOf(consumer: Consumer): Share | undefined {
+    return this.#last?.consumer === consumer ? this.#last : this.#byConsumer?.get(consumer);
   }
 
   #candidate(): IndexEntry | undefined {
@@ -204,7 +221,7 @@ export class Dispatch {
     assert(message.logOffset === slot.entry.logOffset, 'the record is not the one that the queue refers to');
     const bytes = contentBytes(message);
     credit.messages--;
-    credit.bytes -= bytes;
+    if (!consumer.wholeBatches) credit.bytes -= bytes;
     if (sharedCredit !== undefined) {
       sharedCredit.messages--;
       sharedCredit.bytes -= bytes;
@@ -213,12 +230,16 @@ export class Dispatch {
     slot.deliveries++;
     slot.owner = consumer.owner;
     this.#queue.window.transition(slot, 'leased', leaseMs ? this.#source.now + leaseMs : 0);
-    const share = this.#last?.consumer === consumer ? this.#last : this.#byConsumer?.get(consumer);
+    const share = this.#shareOf(consumer);
+    const batchBytes = consumer.wholeBatches ? message.batch.length : 0;
     if (!consumer.wholeBatches) this.#bytes += bytes;
-    else if (share !== undefined && share.messages.at(-1)?.batch !== message.batch) this.#bytes += message.batch.length;
+    else if (share !== undefined && share.messages.at(-1)?.batch !== message.batch) {
+      this.#bytes += batchBytes;
+      share.batchBytes += batchBytes;
+    }
     share?.slots.push(slot);
     share?.messages.push(message);
-    this.#last = share ?? this.#begin({ consumer, slots: [slot], messages: [message], deliveries: null });
+    this.#last = share ?? this.#begin({ consumer, slots: [slot], messages: [message], batchBytes, deliveries: null });
   }
 
   #begin(share: Share): Share {

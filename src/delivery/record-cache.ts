@@ -64,8 +64,28 @@ export function indexIn({ first, messages }: Span, offset: number): number {
   return messages[guess]?.logOffset === offset ? guess : countUpTo(messages, offsetOf, offset - 1);
 }
 
+/** The records that one isolation level sees. */
+export type CachedRecords = Pick<RecordCache, 'bytesMax' | 'reads' | 'get' | 'spanAt' | 'add'>;
+
+/** Spans of the read_uncommitted level share the cache under ids that no log has. */
+const uncommittedId = (log: PartitionId): PartitionId => (-1 - log) as PartitionId;
+
+function uncommittedView(cache: RecordCache): CachedRecords {
+  return {
+    bytesMax: cache.bytesMax,
+    get reads() {
+      return cache.reads;
+    },
+    get: (log, offset) => cache.get(uncommittedId(log), offset),
+    spanAt: (log, offset) => cache.spanAt(uncommittedId(log), offset),
+    add: (decoded, isTail) => cache.add({ ...decoded, log: uncommittedId(decoded.log) }, isTail),
+  };
+}
+
 export class RecordCache {
   readonly bytesMax: number;
+  /** Includes the records of open and aborted transactions. */
+  readonly uncommitted: CachedRecords;
   /** Counts the added spans. It tells whether a request was sent before or after a span was read. */
   reads = 0;
   /** Sorted, and without overlaps. */
@@ -78,6 +98,7 @@ export class RecordCache {
 
   constructor(bytesMax: number) {
     this.bytesMax = bytesMax;
+    this.uncommitted = uncommittedView(this);
   }
 
   get(log: PartitionId, offset: number): StoredMessage | Gap | undefined {
@@ -122,8 +143,10 @@ export class RecordCache {
 
   forget(log: PartitionId): void {
     this.keepTail();
-    for (const { memoryBytes } of this.#byLog.get(log) ?? []) this.#bytes -= memoryBytes;
-    if (this.#byLog.delete(log)) this.#kept = this.#kept.filter((span) => span.log !== log);
+    for (const key of [log, uncommittedId(log)]) {
+      for (const { memoryBytes } of this.#byLog.get(key) ?? []) this.#bytes -= memoryBytes;
+      if (this.#byLog.delete(key)) this.#kept = this.#kept.filter((span) => span.log !== key);
+    }
   }
 
   #addTail(span: Span): void {

@@ -21,7 +21,13 @@ export interface ShareSettings {
   readonly offsetReset: 'begin' | 'end' | number;
   readonly sessionMs: number;
   readonly heartbeatMs: number;
+  /** Whether the records of open and aborted transactions are delivered. See {@link isolationOf}. */
+  readonly isolation?: Isolation;
+  /** Set when a Kafka client creates the group. Native queues and the groups of earlier releases read committed. */
+  readonly defaultIsolation?: Isolation;
 }
+
+export type Isolation = 'read_committed' | 'read_uncommitted';
 
 export const SHARE_DEFAULTS: ShareSettings = { offsetReset: 'end', sessionMs: 45_000, heartbeatMs: 5_000 };
 
@@ -44,6 +50,13 @@ export function definitionOf(documents: Documents, name: string): QueueDefinitio
   const definition: QueueDefinition = parsed.get(document) ?? JSON.parse(document.json);
   parsed.set(document, definition);
   return definition;
+}
+
+/** An `unused` definition gets Kafka's default once a share consumer joins. */
+export function isolationOf({ kind, settings, share }: QueueDefinition): Isolation {
+  // An ordered queue reads the keys of committed records only.
+  if ((settings.ordered ?? 'none') !== 'none') return 'read_committed';
+  return share.isolation ?? share.defaultIsolation ?? (kind === 'unused' ? 'read_uncommitted' : 'read_committed');
 }
 
 /** Priorities and length limits need an entry for each waiting message. */

@@ -1,5 +1,6 @@
 /** Share group types (KIP-932) that the coordinator and the request API have in common. */
 import type { InspectedPartitions } from './group.ts';
+import type { PartitionIndex, TopicId } from './ids.ts';
 
 export interface ShareHeartbeat {
   readonly group: string;
@@ -24,3 +25,28 @@ export interface ShareGroupReport {
   readonly epoch: number;
   readonly members: readonly (ShareMember & { readonly assignment: readonly InspectedPartitions[] })[];
 }
+
+/** Session epochs with a meaning of their own. */
+export const OPEN_SESSION = 0;
+export const CLOSE_SESSION = -1;
+
+interface Place {
+  readonly topic: TopicId;
+  readonly partition: PartitionIndex;
+}
+
+/** What a ShareFetch or ShareAcknowledge does to its member's session. */
+export interface SessionStep {
+  readonly group: string;
+  readonly member: string;
+  readonly epoch: number;
+  readonly fetches: boolean;
+  readonly add: readonly Place[];
+  readonly forget: readonly Place[];
+}
+
+export type SessionOutcome =
+  /** The session's partitions in order of preference, if the step fetches or closes. */
+  | { readonly places: readonly Place[] }
+  | { readonly error: 'not found' | 'too large' }
+  | { readonly error: 'wrong epoch'; readonly expected: number };

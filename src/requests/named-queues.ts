@@ -5,7 +5,7 @@ import type { GroupLimits } from '../model/group-limits.ts';
 import type { TopicId } from '../model/ids.ts';
 import type { QueueDefinition, ShareSettings } from '../model/named-queue.ts';
 import type { QueueRef, QueueSettings } from '../model/queue.ts';
-import type { ShareGroupReport, ShareHeartbeat } from '../model/share-group.ts';
+import type { SessionOutcome, SessionStep, ShareGroupReport, ShareHeartbeat } from '../model/share-group.ts';
 import type { AcquireReply } from './queues.ts';
 import type { OffsetAt, TopicIdPartition } from './topic-id-partition.ts';
 
@@ -61,18 +61,24 @@ export interface LimitGroupRequest extends Partial<GroupLimits> {
   readonly group: string;
 }
 
+export interface ShareSessionRequest extends SessionStep {
+  readonly call: 'shareSession';
+}
+
 export type NamedQueueRequest =
+  | ShareSessionRequest
   | DefineQueueRequest
   | ReceiveRequest
   | LimitGroupRequest
-  /** Lists the created queues. With `name`, returns exactly that definition, which may be `unused`. */
-  | { readonly call: 'queueDefinitions'; readonly name?: string }
+  /** Lists the created queues, and on request the `unused` definitions. With `name`, returns exactly that definition. */
+  | { readonly call: 'queueDefinitions'; readonly name?: string; readonly unused?: boolean }
   /** Deletes the definition and the state of all parts. */
   | { readonly call: 'dropQueue'; readonly name: string };
 
 export type NamedQueueReply =
   | { readonly call: 'defineQueue'; readonly definition: QueueDefinition }
   | ReceiveReply
+  | { readonly call: 'shareSession'; readonly leaseMs: number; readonly outcome: SessionOutcome }
   | ({ readonly call: 'limitGroup' } & GroupLimits)
   | { readonly call: 'queueDefinitions'; readonly definitions: readonly QueueDefinition[] }
   | { readonly call: 'dropQueue' };

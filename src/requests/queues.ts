@@ -25,7 +25,7 @@ export interface AcquireRequest extends Call<'acquire'> {
   /** Declares the queue first. */
   readonly declare?: QueueDeclaration;
   readonly messagesMax: number;
-  /** The last message may exceed it. */
+  /** The last message may exceed it, or with `raw` the first batch. */
   readonly bytesMax: number;
   readonly waitMs: number;
   /** Overrides the queue's setting. 0 binds the leases to the connection. */
@@ -34,6 +34,8 @@ export interface AcquireRequest extends Call<'acquire'> {
   readonly owner?: string;
   /** Partition queues: return the stored `batches` instead of `messages`. */
   readonly raw?: boolean;
+  /** Also delivers the records of open and aborted transactions. */
+  readonly uncommitted?: boolean;
 }
 
 export interface AcquireReply {

@@ -422,6 +422,7 @@ export type NativeCallName = Exclude<
   CallName,
   | ClassicRequest['call']
   | ShareGroupRequest['call']
+  | 'shareSession'
   | 'acquire'
   | 'cancelAcquire'
   | 'consume'

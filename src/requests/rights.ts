@@ -169,6 +169,7 @@ export const RIGHTS: { readonly [C in CallName]: Rights<OfCall<Request, C>, OfCa
   shareHeartbeat: {
     needs: (r) => [need('read', 'group', r.group), ...(r.topics ?? []).map((name) => need('describe', 'topic', name))],
   },
+  shareSession: { needs: onGroup('read') },
   describeShareGroup: { needs: onGroup('describe') },
   limitGroup: { needs: onGroup('alterConfigs'), audit: true },
   // delayed messages; cancelling or rescheduling can hit another client's message, so it counts as deleting a record

@@ -99,6 +99,22 @@ test.serial('a node without a replica forwards native requests, and lists the gr
   );
 });
 
+test.serial('each node lists the share groups that it coordinates, and no indexed queue', async (t) => {
+  await createOn('jobs', [1, 2, 3]);
+  const names = ['a', 'b', 'c', 'd', 'e'].map((letter) => `share-${letter}`);
+  for (const name of names) await admin.queues.declare(name, { topics: 'jobs' });
+  await admin.queues.declare('share-indexed', { topics: 'jobs', settings: { priorityMax: 1 } });
+  const wires = await Promise.all([1, 2, 3].map(wire));
+  const list = () =>
+    Promise.all(wires.map((one) => one.request(listGroups, 5, { statesFilter: [], typesFilter: ['share'] })));
+  const lists = await until(list, { accept: (all) => all.flatMap((one) => one?.groups).length >= names.length });
+  t.deepEqual(
+    lists.map((one) => one?.errorCode),
+    [0, 0, 0],
+  );
+  t.deepEqual(lists.flatMap((one) => one?.groups.map(({ groupId }) => groupId)).sort(), names);
+});
+
 test.serial('the client produces and fetches at the leader once it knows the route', async (t) => {
   await createOn('direct', [2]);
   const value = 'direct payload';

@@ -25,6 +25,7 @@ import type { DefineQueueRequest, LimitGroupRequest, NamedQueueRequest } from '.
 import { allowanceOf, type Done, gatherWhole, NO_HOLDS, type RequestContext, refuse } from '../request-context.ts';
 import { askQueues, sourcesOf, updateDocument } from './parts.ts';
 import { receive } from './receive.ts';
+import { shareSession } from './share-session.ts';
 
 export function namedQueueCall(context: RequestContext, request: NamedQueueRequest, done: Done): void {
   const { loaded, documents } = context.metadata;
@@ -35,6 +36,9 @@ export function namedQueueCall(context: RequestContext, request: NamedQueueReque
   switch (request.call) {
     case 'receive':
       receive(context, request, done);
+      break;
+    case 'shareSession':
+      shareSession(context, request, done);
       break;
     case 'defineQueue': {
       const topics = [...new Set(request.topics)];
@@ -50,7 +54,7 @@ export function namedQueueCall(context: RequestContext, request: NamedQueueReque
           ? documents
               .list(QUEUE_DOCUMENTS)
               .map(({ key }) => definitionOf(documents, key))
-              .filter(({ kind }) => kind !== 'unused')
+              .filter(({ kind }) => kind !== 'unused' || request.unused)
           : [definitionOf(documents, request.name)];
       done({ call: request.call, definitions: definitions.map(withoutUser) }, NO_HOLDS);
       break;

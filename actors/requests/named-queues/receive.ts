@@ -1,19 +1,24 @@
 /**
  * Leases messages from the parts of a named queue. Parts are first tried one by one, so that a consumer does not lease
  * more than it asked for. If all are empty, they are long-polled together, and the first delivery ends the other polls.
+ * A part that does not respond is left behind, so that the messages of the others reach the consumer within their leases.
  */
 import { type Fault, fault, type Result } from '../../../src/model/faults.ts';
 import { id, type TopicId } from '../../../src/model/ids.ts';
-import { definitionOf, SHARE_DEFAULTS } from '../../../src/model/named-queue.ts';
+import { definitionOf, isolationOf, SHARE_DEFAULTS } from '../../../src/model/named-queue.ts';
 import { QUEUE_DEFAULTS, type QueueRef } from '../../../src/model/queue.ts';
 import type { ReceivedPart, ReceiveRequest } from '../../../src/requests/named-queues.ts';
-import type { AcquireReply, QueueDeclaration } from '../../../src/requests/queues.ts';
+import type { AcquireReply, AcquireRequest, QueueDeclaration } from '../../../src/requests/queues.ts';
 import { type Done, NO_HOLDS, type RequestContext, refuse } from '../request-context.ts';
 import { askQueue } from './parts.ts';
 
 /** Each attempt is a round trip to a coordinator, so further parts are only polled together. */
 const SINGLE_ATTEMPTS_MAX = 16;
 const ERROR_DELAY_MS = 100;
+/** How long one part may hold up the next attempt, or messages that are already leased. */
+const SLOW_PART_MS = 500;
+/** How long an empty response waits, beyond the request's own wait, for the parts that have not responded. */
+const LATE_PART_MS = 3_000;
 
 export function receive(context: RequestContext, request: ReceiveRequest, done: Done): void {
   const { name, places } = request;
@@ -31,61 +36,99 @@ export function receive(context: RequestContext, request: ReceiveRequest, done: 
   const queues = definition.kind === 'indexed' ? [{ name }] : places.map((place) => ({ name, ...place }));
   const respond = (parts: ReceivedPart[]): void =>
     done({ call: 'receive', leaseMs: settings.leaseMs, parts }, NO_HOLDS);
-  new Reception(context, request, declare, respond).start(queues);
+  const uncommitted = request.share === true && isolationOf(definition) === 'read_uncommitted';
+  new Reception(context, request, { declare, ...(uncommitted && { uncommitted }) }, respond).start(queues);
 }
+
+/** What the queue's definition contributes to each `acquire`. */
+type Terms = Pick<AcquireRequest, 'declare' | 'uncommitted'>;
 
 class Reception {
   readonly #context: RequestContext;
   readonly #request: ReceiveRequest;
-  readonly #declare: QueueDeclaration;
+  readonly #terms: Terms;
   readonly #respond: (parts: ReceivedPart[]) => void;
   readonly #parts: ReceivedPart[] = [];
   #leased = 0;
+  #batchBytes = 0;
+  /** The parts whose response is outstanding. */
+  readonly #waiting = new Set<QueueRef>();
+  /** Set once all parts are polled: the monotonic time at which their wait ends. */
+  #pollEndsAt: number | null = null;
+  #alarm: number | null = null;
+  #hasResponded = false;
 
   constructor(
     context: RequestContext,
     request: ReceiveRequest,
-    declare: QueueDeclaration,
+    terms: Terms,
     respond: (parts: ReceivedPart[]) => void,
   ) {
     this.#context = context;
     this.#request = request;
-    this.#declare = declare;
+    this.#terms = terms;
     this.#respond = respond;
   }
 
   start(queues: readonly QueueRef[], attempt = 0): void {
     const queue = queues.length > 1 && attempt < SINGLE_ATTEMPTS_MAX ? queues[attempt] : undefined;
-    if (queues.length === 0 || this.#leased > 0) this.#respond(this.#parts);
+    if (queues.length === 0 || this.#leased > 0) this.#finish();
     else if (queue === undefined) this.#poll(queues);
-    else
+    else {
+      this.#setAlarm(this.#context.monotonic() + SLOW_PART_MS, () => this.#poll(queues));
+      this.#waiting.add(queue);
       this.#acquire(queue, 1, 0, (reply) => {
+        if (this.#pollEndsAt !== null) return this.#polled(queue, reply);
+        this.#waiting.delete(queue);
         if (reply.ok) this.#keep(queue, reply.value);
         this.start(queues, attempt + 1);
       });
+    }
   }
 
   #poll(queues: readonly QueueRef[]): void {
-    const { owner, waitMs } = this.#request;
-    const waiting = new Set(queues);
-    for (const queue of queues)
-      this.#acquire(queue, queues.length, waitMs, (reply) => {
-        const wasEmpty = this.#leased === 0;
-        waiting.delete(queue);
-        if (reply.ok) this.#keep(queue, reply.value);
-        else this.#parts.push({ queue, messages: [], fault: reply.fault });
-        if (waiting.size === 0) this.#finish();
-        else if (wasEmpty && this.#leased > 0)
-          for (const other of waiting)
-            askQueue(this.#context, { call: 'cancelAcquire', queue: other, owner }, () => {});
-      });
+    const { waitMs } = this.#request;
+    const idle = queues.filter((queue) => !this.#waiting.has(queue));
+    this.#cancelAlarm();
+    this.#pollEndsAt = this.#context.monotonic() + waitMs;
+    for (const queue of idle) this.#waiting.add(queue);
+    for (const queue of idle) this.#acquire(queue, queues.length, waitMs, (reply) => this.#polled(queue, reply));
+  }
+
+  #polled(queue: QueueRef, reply: Result<AcquireReply>): void {
+    const { owner } = this.#request;
+    const wasEmpty = this.#leased === 0;
+    const now = this.#context.monotonic();
+    this.#waiting.delete(queue);
+    if (reply.ok) this.#keep(queue, reply.value);
+    if (this.#hasResponded) return;
+    if (!reply.ok) this.#parts.push({ queue, messages: [], fault: reply.fault });
+    if (this.#waiting.size === 0) this.#finish();
+    else if (wasEmpty && this.#leased > 0) {
+      this.#setAlarm(now + SLOW_PART_MS, () => this.#finish());
+      for (const other of this.#waiting)
+        askQueue(this.#context, { call: 'cancelAcquire', queue: other, owner }, () => {});
+    } else if (this.#alarm === null)
+      this.#setAlarm(Math.max(now, this.#pollEndsAt ?? now) + LATE_PART_MS, () => this.#finish());
   }
 
   /** Errors alone are delayed, because clients poll again at once. */
   #finish(): void {
     const respond = (): void => this.#respond(this.#parts);
+    this.#hasResponded = true;
+    this.#cancelAlarm();
     if (this.#leased > 0 || this.#parts.length === 0) respond();
-    else this.#context.tracker.alarm(this.#context.monotonic() + ERROR_DELAY_MS, respond);
+    else this.#setAlarm(this.#context.monotonic() + ERROR_DELAY_MS, respond);
+  }
+
+  #setAlarm(at: number, run: () => void): void {
+    this.#cancelAlarm();
+    this.#alarm = this.#context.tracker.alarm(at, run);
+  }
+
+  #cancelAlarm(): void {
+    if (this.#alarm !== null) this.#context.tracker.forget(this.#alarm);
+    this.#alarm = null;
   }
 
   /** @param shares the number of parts that divide the request's limits. */
@@ -98,7 +141,7 @@ class Reception {
     };
     askQueue(
       this.#context,
-      { call: 'acquire', queue, declare: this.#declare, owner, raw: (share || stored) && 'topic' in queue, ...limits },
+      { call: 'acquire', queue, ...this.#terms, owner, raw: (share || stored) && 'topic' in queue, ...limits },
       then,
     );
   }
@@ -114,12 +157,16 @@ class Reception {
     return null;
   }
 
-  /** With more parts than `messagesMax`, too many can deliver at once. The surplus is released. */
+  /** Each part may exceed its share of the limits, so too much can arrive at once. The surplus is released, as are late messages. */
   #keep(queue: QueueRef, { messages, batches, leases }: AcquireReply): void {
     if (leases.length === 0) return;
     const denied = this.#denyRead('topic' in queue ? [queue] : messages);
-    if (denied !== null) this.#parts.push({ queue, messages: [], fault: denied });
-    else if (this.#leased < this.#request.messagesMax) {
+    const batchBytes = batches.reduce((sum, { length }) => sum + length, this.#batchBytes);
+    const { messagesMax, bytesMax } = this.#request;
+    const fits = this.#leased === 0 || (this.#leased < messagesMax && batchBytes <= bytesMax);
+    if (denied !== null && !this.#hasResponded) this.#parts.push({ queue, messages: [], fault: denied });
+    else if (fits && !this.#hasResponded) {
+      this.#batchBytes = batchBytes;
       this.#leased += leases.reduce((sum, { first, last }) => sum + last - first + 1, 0);
       this.#parts.push({ queue, messages, batches, leases });
       return;

@@ -8,6 +8,8 @@ import type { Impairment } from './health.ts';
 
 /** The newest set of formats that this release understands. A format is written once every node reports its level. */
 export const FEATURE_LEVEL = 2;
+/** From this level on, nodes keep share sessions and serve `__consumer_offsets` for the clients of other nodes. */
+export const KAFKA_ACTORS_LEVEL = 2;
 export const REPLICAS_MAX = 5;
 /** Replication factor of the state logs, and of topics that name none, if the cluster has that many nodes. */
 export const REPLICAS_DEFAULT = 3;

@@ -5,16 +5,18 @@ import { connect } from '../../../src/client/index.ts';
 import { alterShareGroupOffsets } from '../../../src/protocols/kafka/calls/alter-share-group-offsets.ts';
 import { deleteGroups } from '../../../src/protocols/kafka/calls/delete-groups.ts';
 import { describeShareGroupOffsets } from '../../../src/protocols/kafka/calls/describe-share-group-offsets.ts';
+import { listConfigResources } from '../../../src/protocols/kafka/calls/list-config-resources.ts';
 import { listGroups } from '../../../src/protocols/kafka/calls/list-groups.ts';
-import { shareAcknowledge } from '../../../src/protocols/kafka/calls/share-acknowledge.ts';
-import { shareFetch } from '../../../src/protocols/kafka/calls/share-fetch.ts';
-import { shareGroupHeartbeat } from '../../../src/protocols/kafka/calls/share-group-heartbeat.ts';
 import { errors } from '../../../src/protocols/kafka/faults.ts';
 import { settlementsOf } from '../../../src/protocols/kafka/share/delivery.ts';
 import { alter, configValues, operations, resources } from '../../support/kafka/config-requests.ts';
+import { append, batch, newTopic } from '../../support/kafka/requests.ts';
+import { ShareMember } from '../../support/kafka/share-member.ts';
+import { finish, open, write } from '../../support/kafka/transaction-requests.ts';
+import type { Wire } from '../../support/kafka/wire.ts';
 import { inProcessNode } from './own-node.ts';
 
-const own = inProcessNode({ 'topics.partitions': 1 });
+const own = inProcessNode({ 'topics.partitions': 1, shards: 2 });
 const RESET = 'share.auto.offset.reset';
 
 /** Fills a topic with three records, and joins the share group of the same name. */
@@ -23,36 +25,27 @@ async function join(t: ExecutionContext, groupId: string) {
   await client.producer().sendBatch(['a', 'b', 'c'].map((value) => ({ topic: groupId, value })));
   await client.close();
   const wire = await own.wire(t);
-  const member = { groupId, memberId: 'member', isRenewAck: false };
-  const heartbeat = (memberEpoch: number) =>
-    wire.request(shareGroupHeartbeat, 1, { ...member, memberEpoch, rackId: null, subscribedTopicNames: [groupId] });
-  const topicId = (await heartbeat(0))?.assignment?.topicPartitions[0]?.topicId ?? '';
-  const topics = (acknowledgeTypes: number[]) => {
-    const batch = { firstOffset: 0, lastOffset: acknowledgeTypes.length - 1, acknowledgeTypes };
-    return [
-      { topicId, partitions: [{ partitionIndex: 0, acknowledgementBatches: batch.lastOffset < 0 ? [] : [batch] }] },
-    ];
-  };
-  const limits = {
-    minBytes: 1,
-    maxBytes: 1e6,
-    maxRecords: 10,
-    batchSize: 10,
-    shareAcquireMode: 0,
-    forgottenTopicsData: [],
-  };
+  const member = new ShareMember(groupId);
+  await member.heartbeat(wire);
   return {
     wire,
-    heartbeat,
-    fetch: async (shareSessionEpoch: number, maxWaitMs = 30_000) =>
-      (await wire.request(shareFetch, 2, { ...member, ...limits, maxWaitMs, shareSessionEpoch, topics: topics([]) }))
-        ?.responses[0]?.partitions[0]?.acquiredRecords,
-    ack: async (shareSessionEpoch: number, ...types: number[]) => {
-      const response = await wire.request(shareAcknowledge, 2, { ...member, shareSessionEpoch, topics: topics(types) });
-      return response?.errorCode || response?.responses[0]?.partitions[0]?.errorCode;
-    },
+    member,
+    heartbeat: (epoch: number) => member.heartbeat(wire, epoch),
+    fetch: (epoch: number, maxWaitMs = 30_000) => member.fetch(wire, epoch, { maxWaitMs }),
+    ack: (epoch: number, ...types: number[]) => member.ack(wire, epoch, ...types),
   };
 }
+
+/** Joins a group that starts at the beginning of an empty topic of the same name. */
+async function joinEmpty(wire: Wire, ...configs: (readonly [string, number, string])[]) {
+  const topic = await newTopic(wire);
+  await alter(wire, resources.GROUP, topic, [RESET, operations.SET, 'earliest'], ...configs);
+  const member = new ShareMember(topic);
+  await member.heartbeat(wire);
+  return { topic, member };
+}
+
+const range = (firstOffset: number, lastOffset: number) => ({ firstOffset, lastOffset, deliveryCount: 1 });
 
 test('a released record returns with a higher delivery count, and accepted or rejected ones do not', async (t) => {
   const { wire, fetch, ack } = await join(t, 'acks');
@@ -92,6 +85,65 @@ test('a share group starts at the end, and can be reset and deleted only when it
   await reset();
   t.like(await offsets(), { startOffset: 1, lag: 2 });
   t.deepEqual([await remove(), await remove(), await offsets()], [errors.NONE, errors.GROUP_ID_NOT_FOUND, undefined]);
+});
+
+test('a member may acknowledge, and close its session, on other connections than it fetches on', async (t) => {
+  const { wire, member, fetch } = await join(t, 'connections');
+  await alter(wire, resources.GROUP, 'connections', [RESET, operations.SET, 'earliest']);
+  t.deepEqual(await fetch(0), [range(0, 2)]);
+  t.is(await member.ack(await own.wire(t), 1, 1), errors.NONE);
+  t.deepEqual(await fetch(2, 0), []);
+  t.is(await member.ack(await own.wire(t), -1), errors.NONE);
+  t.is(await member.ack(wire, 3), errors.SHARE_SESSION_NOT_FOUND);
+  t.deepEqual(await fetch(0), [{ ...range(1, 2), deliveryCount: 2 }]);
+});
+
+test('only the first batch of a ShareFetch may exceed MaxBytes, and batches are acquired whole', async (t) => {
+  const wire = await own.wire(t);
+  const { topic, member } = await joinEmpty(wire);
+  const pair = batch({ values: ['x'.repeat(500), 'y'.repeat(500)] });
+  for (let count = 0; count < 5; count++) await append(wire, topic, pair);
+  t.deepEqual(await member.fetch(wire, 0, { maxBytes: 1 }), [range(0, 1)]);
+  t.deepEqual(await member.fetch(wire, 1, { maxBytes: 2 * pair.length - 1 }), [range(2, 3)]);
+  t.deepEqual(await member.fetch(wire, 2, { maxBytes: 2 * pair.length }), [range(4, 7)]);
+});
+
+test('a share group reads open and aborted transactions unless it is set to read_committed', async (t) => {
+  const wire = await own.wire(t);
+  const { topic, member: dirty } = await joinEmpty(wire);
+  const clean = new ShareMember('clean', topic);
+  const level = 'share.isolation.level';
+  t.is(await alter(wire, resources.GROUP, 'clean', [level, operations.SET, 'dirty']), errors.INVALID_CONFIG);
+  const configs = [[level, operations.SET, 'read_committed'] as const, [RESET, operations.SET, 'earliest'] as const];
+  await alter(wire, resources.GROUP, 'clean', ...configs);
+  const listed = await wire.request(listConfigResources, 1, { resourceTypes: [resources.GROUP] });
+  t.true(listed?.configResources.some(({ resourceName }) => resourceName === 'clean'));
+  await clean.heartbeat(wire);
+  t.like(await configValues(wire, resources.GROUP, topic), { [level]: 'read_uncommitted' });
+  t.like(await configValues(wire, resources.GROUP, 'clean'), { [level]: 'read_committed' });
+
+  const writer = await open(wire);
+  await write(wire, topic, writer, 0, ['open']);
+  t.deepEqual(await dirty.fetch(wire, 0), [range(0, 0)]);
+  const waiting = dirty.fetch(await own.wire(t), 1);
+  await write(wire, topic, writer, 1, ['awaited']);
+  t.deepEqual(await waiting, [range(1, 1)]);
+  await write(wire, topic, writer, 2, ['aborted']);
+  t.deepEqual(await clean.fetch(wire, 0, { maxWaitMs: 0 }), []);
+  await finish(wire, writer, false);
+  const { baseOffset = -1 } = (await append(wire, topic, batch())) ?? {};
+  t.deepEqual(await clean.fetch(wire, 1), [range(baseOffset, baseOffset)]);
+  t.deepEqual((await dirty.fetch(wire, 2))?.[0], range(2, 2));
+});
+
+test('a queue that a native client created reads committed records for share consumers too', async (t) => {
+  const wire = await own.wire(t);
+  const topic = await newTopic(wire);
+  const client = await connect({ server: own.node.native });
+  await client.admin().queues.declare(topic, { topics: topic });
+  await client.close();
+  await new ShareMember(topic).heartbeat(wire);
+  t.like(await configValues(wire, resources.GROUP, topic), { 'share.isolation.level': 'read_committed' });
 });
 
 test('acknowledgement batches convert to ranges that give each offset its action', (t) => {

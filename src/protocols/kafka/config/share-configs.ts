@@ -1,14 +1,13 @@
 /** Maps Kafka's share group configs to the definition of the queue of the same name. */
 import { failed, ok, type Result } from '../../../model/faults.ts';
-import { type QueueDefinition, SHARE_DEFAULTS, type ShareSettings } from '../../../model/named-queue.ts';
+import { isolationOf, type QueueDefinition, SHARE_DEFAULTS, type ShareSettings } from '../../../model/named-queue.ts';
 import { QUEUE_DEFAULTS, type QueueSettings } from '../../../model/queue.ts';
 import type { DefineQueueRequest } from '../../../requests/named-queues.ts';
 import { configTypes } from './config-values.ts';
 import { type ConfigEntry, configSources, type DescribedConfig } from './configs.ts';
 
 interface ShareConfig {
-  /** Null if the config has only one possible value. */
-  readonly setting: keyof QueueSettings | keyof ShareSettings | null;
+  readonly setting: keyof QueueSettings | keyof ShareSettings;
   readonly type: DescribedConfig['type'];
   readonly about: string;
   readonly allowed: string;
@@ -51,12 +50,12 @@ const CONFIGS = new Map<string, ShareConfig>(
         typeof value === 'number' ? `by_duration:PT${value / 1_000}S` : value === 'begin' ? 'earliest' : 'latest',
     },
     'share.isolation.level': {
-      setting: null,
+      setting: 'isolation',
       type: configTypes.string,
-      about: 'Share groups deliver only committed records.',
-      allowed: 'read_committed',
-      parse: (text) => (text === 'read_committed' ? text : undefined),
-      show: () => 'read_committed',
+      about: 'Whether a share group gets the records of open and aborted transactions.',
+      allowed: 'read_committed or read_uncommitted',
+      parse: (text) => (text === 'read_committed' || text === 'read_uncommitted' ? text : undefined),
+      show: String,
     },
     'share.record.lock.duration.ms': integer('leaseMs', 1_000, 3_600_000, 'How long an acquired record stays locked.'),
     'share.delivery.count.limit': integer('deliveriesMax', 1, 32_767, 'Delivery attempts per record.'),
@@ -76,15 +75,18 @@ const CONFIGS = new Map<string, ShareConfig>(
 
 export const shareConfigNames: readonly string[] = [...CONFIGS.keys()];
 
-export function showShareConfigs({ settings, share }: QueueDefinition): DescribedConfig[] {
-  const own = { ...settings, ...share };
-  const values = { ...QUEUE_DEFAULTS, ...SHARE_DEFAULTS, ...own };
+export const hasShareConfigs = (definition: QueueDefinition): boolean =>
+  showShareConfigs(definition).some(({ source }) => source === configSources.group);
+
+export function showShareConfigs(definition: QueueDefinition): DescribedConfig[] {
+  const own = { ...definition.settings, ...definition.share };
+  const values = { ...QUEUE_DEFAULTS, ...SHARE_DEFAULTS, ...own, isolation: isolationOf(definition) };
   return [...CONFIGS].map(([name, { setting, type, about, show }]) => ({
     name,
     type,
     about,
-    value: show(setting && values[setting]),
-    source: setting !== null && setting in own ? configSources.group : configSources.byDefault,
+    value: show(values[setting]),
+    source: setting in own ? configSources.group : configSources.byDefault,
   }));
 }
 
@@ -98,9 +100,8 @@ export function shareChangeOf(group: string, given: readonly ConfigEntry[]): Res
     if (config === undefined) continue;
     const value = text === null ? null : config.parse(text.trim());
     if (value === undefined) return failed('INVALID_SETTING', `${name} must be ${config.allowed}`);
-    if (config.setting === null) continue;
     if (value === null) unset.push(config.setting);
-    else Object.assign(config.setting in SHARE_DEFAULTS ? share : settings, { [config.setting]: value });
+    else Object.assign(config.setting in QUEUE_DEFAULTS ? settings : share, { [config.setting]: value });
   }
   return ok({ call: 'defineQueue', name: group, settings, share, unset });
 }

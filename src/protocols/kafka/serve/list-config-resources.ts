@@ -4,6 +4,7 @@ import { CLUSTER } from '../../../model/access.ts';
 import { errorFields } from '../acls.ts';
 import { resourceTypes } from '../broker-constants.ts';
 import { listConfigResources } from '../calls/list-config-resources.ts';
+import { hasShareConfigs } from '../config/share-configs.ts';
 import { coordinatorErrorOf, errorOf, errors } from '../faults.ts';
 import { ask } from '../handler-steps.ts';
 import { service } from '../service.ts';
@@ -25,7 +26,10 @@ export const serveListConfigResources = service(listConfigResources, function* (
   if (wanted(resourceTypes.group)) {
     const altered = yield* ask<'alteredGroups'>({ call: 'alteredGroups' });
     if (!altered.ok) return { errorCode: coordinatorErrorOf(altered.fault.code), configResources: [] };
-    for (const resourceName of altered.value.groups)
+    const queues = yield* ask<'queueDefinitions'>({ call: 'queueDefinitions', unused: true });
+    if (!queues.ok) return { errorCode: errorOf(queues.fault.code), configResources: [] };
+    const shared = queues.value.definitions.filter(hasShareConfigs).map(({ name }) => name);
+    for (const resourceName of new Set([...altered.value.groups, ...shared]))
       configResources.push({ resourceName, resourceType: resourceTypes.group });
   }
   if (wanted(resourceTypes.node))

@@ -5,6 +5,7 @@ import type { GroupState } from '../../../requests/groups.ts';
 import { listGroups } from '../calls/list-groups.ts';
 import { coordinatorErrorOf, errors } from '../faults.ts';
 import { ask } from '../handler-steps.ts';
+import { uniqueBy } from '../repeated-names.ts';
 import { service } from '../service.ts';
 import { listShareGroups } from '../share/membership.ts';
 import { CONSUMER_STATES } from './consumer-group-describe.ts';
@@ -18,12 +19,12 @@ const refused = ({ code }: Fault) => ({
   groups: [],
 });
 
-export const serveListGroups = service(listGroups, function* (request) {
+export const serveListGroups = service(listGroups, function* (request, { broker }) {
   const listed = yield* ask<'groups'>({ call: 'groups' });
   if (!listed.ok) return refused(listed.fault);
   const states = new Set(request.statesFilter.map((state) => state.toLowerCase()));
   const types = new Set(request.typesFilter.map((type) => type.toLowerCase()));
-  const shared = yield* listShareGroups();
+  const shared = yield* listShareGroups(broker);
   if (!shared.ok) return refused(shared.fault);
   const others = listed.value.groups.map(({ group, state, kind, protocolType }) => ({
     groupId: group,
@@ -31,9 +32,10 @@ export const serveListGroups = service(listGroups, function* (request) {
     groupState: STATES[state],
     groupType: kind,
   }));
-  const groups = [...others, ...shared.value].filter(
+  const matching = [...others, ...shared.value].filter(
     ({ groupState, groupType }) =>
       (states.size === 0 || states.has(groupState.toLowerCase())) && (types.size === 0 || types.has(groupType)),
   );
-  return { errorCode: errors.NONE, groups };
+  // A native queue may have the name of a consumer group.
+  return { errorCode: errors.NONE, groups: uniqueBy(matching, ({ groupId }) => groupId) };
 });

@@ -1,12 +1,13 @@
 /**
- * ShareFetch and ShareAcknowledge. A share session belongs to its connection, but leases belong to the member, so they
- * outlive a lost connection and can be settled through any node.
+ * ShareFetch and ShareAcknowledge. A share session belongs to a member on one node, whichever connection it uses. Leases
+ * belong to the member alone, so they outlive the session and can be settled through any node.
  */
 import { type Fault, failed, ok, type Result } from '../../../model/faults.ts';
 import type { PartitionIndex } from '../../../model/ids.ts';
 import { FETCH_BYTES_MAX, PARTITIONS_PER_REQUEST_MAX, WAIT_MS_MAX } from '../../../model/limits.ts';
 import { QUEUE_BATCH_MAX } from '../../../model/named-queue.ts';
-import { type PartitionQueueRef, QUEUE_DEFAULTS, type Settlement } from '../../../model/queue.ts';
+import type { PartitionQueueRef, Settlement } from '../../../model/queue.ts';
+import { CLOSE_SESSION, OPEN_SESSION, type SessionStep } from '../../../model/share-group.ts';
 import type { SettleRequest } from '../../../requests/queues.ts';
 import type { TopicIdPartition } from '../../../requests/topic-id-partition.ts';
 import { shareAcknowledge } from '../calls/share-acknowledge.ts';
@@ -24,11 +25,8 @@ type AckBatch = AckRequest['topics'][number]['partitions'][number]['acknowledgem
 interface ShareSession {
   readonly name: string;
   readonly owner: string;
-  /** By {@link keyOf}. The partitions that delivered least recently come first. */
-  readonly places: Map<string, TopicIdPartition>;
-  /** The epoch of the next request. */
-  epoch: number;
-  leaseMs: number;
+  readonly places: readonly TopicIdPartition[];
+  readonly leaseMs: number;
 }
 
 interface PartitionResult {
@@ -41,15 +39,10 @@ interface PartitionResult {
   acquiredRecords: { firstOffset: number; lastOffset: number; deliveryCount: number }[];
 }
 
-const OPEN = 0;
-const CLOSE = -1;
-const EPOCH_MAX = 2 ** 31 - 1;
 const DELIVERY_COUNT_MAX = 2 ** 15 - 1;
 /** Indexed by acknowledge type: gap, accept, release, reject and renew. */
 const ACTIONS: readonly Settlement['action'][] = ['ack', 'ack', 'nack', 'reject', 'extend'];
 
-const sessions = new WeakMap<Peer, ShareSession>();
-const keyOf = (topicId: string, partition: number): string => `${topicId}/${partition}`;
 const clamp = (value: number, min: number, max: number): number => Math.min(max, Math.max(min, value));
 const refused = (errorCode: number, errorMessage: string) => ({
   errorCode,
@@ -59,24 +52,19 @@ const refused = (errorCode: number, errorMessage: string) => ({
 });
 
 export const serveShareFetch = service(shareFetch, function* (request, peer) {
-  const session = enter(request, peer);
-  if ('errorCode' in session) return session;
   const results = new Results();
-  updatePlaces(session, request, peer, results);
-  if (session.places.size > PARTITIONS_PER_REQUEST_MAX) {
-    sessions.delete(peer);
-    return refused(errors.INVALID_REQUEST, `a share session can have ${PARTITIONS_PER_REQUEST_MAX} partitions`);
-  }
+  const session = yield* enter(request, peer, changesOf(request, peer, results));
+  if ('errorCode' in session) return session;
   yield* acknowledge(session, request, peer, results);
-  if (request.shareSessionEpoch !== CLOSE && !request.isRenewAck && request.maxRecords > 0)
+  if (request.shareSessionEpoch !== CLOSE_SESSION && !request.isRenewAck && request.maxRecords > 0)
     yield* acquire(session, request, peer, results);
   return { errorCode: errors.NONE, acquisitionLockTimeoutMs: session.leaseMs, responses: results.byTopic() };
 });
 
 export const serveShareAcknowledge = service(shareAcknowledge, function* (request, peer) {
-  if (request.shareSessionEpoch === OPEN)
+  if (request.shareSessionEpoch === OPEN_SESSION)
     return refused(errors.INVALID_SHARE_SESSION_EPOCH, 'only ShareFetch can open a share session');
-  const session = enter(request, peer);
+  const session = yield* enter(request, peer, { fetches: false, add: [], forget: [] });
   if ('errorCode' in session) return session;
   const results = new Results();
   yield* acknowledge(session, request, peer, results);
@@ -91,29 +79,34 @@ export const serveShareAcknowledge = service(shareAcknowledge, function* (reques
   return { errorCode: errors.NONE, acquisitionLockTimeoutMs: session.leaseMs, responses };
 });
 
-/** Opens or advances the connection's session. */
-function enter(
+type Changes = Pick<SessionStep, 'fetches' | 'add' | 'forget'>;
+
+/** Opens, advances or closes the member's session. */
+function* enter(
   { groupId, memberId, shareSessionEpoch: epoch, topics }: AckRequest,
   peer: Peer,
-): ShareSession | ReturnType<typeof refused> {
+  changes: Changes,
+): HandlerSteps<ShareSession | ReturnType<typeof refused>> {
   const [name, owner] = [groupId ?? '', memberId ?? ''];
   const denied = peer.access.authorize('read', { type: 'group', name });
   if (denied !== null) return refused(errorOf(denied.code), denied.message);
   const error = checkMember(name, owner);
   if (error !== null) return refused(errors.INVALID_REQUEST, error.message);
-  if (epoch === OPEN) {
-    if (topics.some(({ partitions }) => partitions.some((one) => one.acknowledgementBatches.length > 0)))
-      return refused(errors.INVALID_REQUEST, 'the request that opens a share session cannot acknowledge records');
-    sessions.set(peer, { name, owner, places: new Map(), epoch, leaseMs: QUEUE_DEFAULTS.leaseMs });
+  const hasAcks = topics.some(({ partitions }) => partitions.some((one) => one.acknowledgementBatches.length > 0));
+  if (epoch === OPEN_SESSION && hasAcks)
+    return refused(errors.INVALID_REQUEST, 'the request that opens a share session cannot acknowledge records');
+  const stepped = yield* ask<'shareSession'>({ call: 'shareSession', group: name, member: owner, epoch, ...changes });
+  if (!stepped.ok) {
+    const { code, retryable, message } = stepped.fault;
+    return refused(retryable ? errors.SHARE_SESSION_NOT_FOUND : errorOf(code), message);
   }
-  const session = sessions.get(peer);
-  if (session?.name !== name || session.owner !== owner)
-    return refused(errors.SHARE_SESSION_NOT_FOUND, 'the member has no share session on this connection');
-  if (epoch === CLOSE) sessions.delete(peer);
-  else if (epoch !== session.epoch)
-    return refused(errors.INVALID_SHARE_SESSION_EPOCH, `ShareSessionEpoch is ${epoch}; expected ${session.epoch}`);
-  session.epoch = (session.epoch % EPOCH_MAX) + 1;
-  return session;
+  const { outcome, leaseMs } = stepped.value;
+  if ('places' in outcome) return { name, owner, places: outcome.places, leaseMs };
+  if (outcome.error === 'wrong epoch')
+    return refused(errors.INVALID_SHARE_SESSION_EPOCH, `ShareSessionEpoch is ${epoch}; expected ${outcome.expected}`);
+  return outcome.error === 'not found'
+    ? refused(errors.SHARE_SESSION_NOT_FOUND, 'the member has no share session on this node')
+    : refused(errors.INVALID_REQUEST, `a share session can have ${PARTITIONS_PER_REQUEST_MAX} partitions`);
 }
 
 function placeOf(topicId: string, partition: number, peer: Peer): Result<TopicIdPartition> {
@@ -124,15 +117,18 @@ function placeOf(topicId: string, partition: number, peer: Peer): Result<TopicId
     : ok({ topic, partition: partition as PartitionIndex });
 }
 
-function updatePlaces({ places }: ShareSession, request: FetchRequest, peer: Peer, results: Results): void {
-  for (const { topicId, partitions } of request.topics)
-    for (const { partitionIndex } of partitions) {
+function changesOf(request: FetchRequest, peer: Peer, results: Results): Changes {
+  const add = request.topics.flatMap(({ topicId, partitions }) =>
+    partitions.flatMap(({ partitionIndex }) => {
       const place = placeOf(topicId, partitionIndex, peer);
-      if (place.ok) places.set(keyOf(topicId, partitionIndex), place.value);
-      else failFetch(results.of(topicId, partitionIndex), place.fault);
-    }
-  for (const { topicId, partitions } of request.forgottenTopicsData)
-    for (const partition of partitions) places.delete(keyOf(topicId, partition));
+      if (!place.ok) failFetch(results.of(topicId, partitionIndex), place.fault);
+      return place.ok ? [place.value] : [];
+    }),
+  );
+  const forget = request.forgottenTopicsData
+    .flatMap(({ topicId, partitions }) => partitions.map((partition) => placeOf(topicId, partition, peer)))
+    .flatMap((place) => (place.ok ? [place.value] : []));
+  return { fetches: true, add, forget };
 }
 
 /** Settles the request's acknowledgements. Closing the session then releases the member's other records. */
@@ -163,8 +159,8 @@ function* acknowledge(
     const failure = settled.ok ? settled.value.outcomes.find((outcome) => 'fault' in outcome) : settled;
     if (failure !== undefined) failAck(result, failure.fault);
   }
-  if (request.shareSessionEpoch === CLOSE)
-    yield [...places.values()].map((place) => ({ call: 'releaseLeases', queue: { name, ...place }, owner }));
+  if (request.shareSessionEpoch === CLOSE_SESSION)
+    yield places.map((place) => ({ call: 'releaseLeases', queue: { name, ...place }, owner }));
 }
 
 /** A batch has one acknowledge type for all its offsets, or one for each. */
@@ -190,9 +186,8 @@ export function settlementsOf(batches: readonly AckBatch[]): Result<Settlement[]
 }
 
 function* acquire(session: ShareSession, request: FetchRequest, peer: Peer, results: Results): HandlerSteps<void> {
-  const { name, owner } = session;
+  const { name, owner, places } = session;
   const { ids } = peer.topics;
-  const places = [...session.places.values()];
   const received = yield* ask<'receive'>({
     call: 'receive',
     name,
@@ -207,7 +202,6 @@ function* acquire(session: ShareSession, request: FetchRequest, peer: Peer, resu
     for (const { topic, partition } of places) failFetch(results.of(ids.uuidOf(topic), partition), received.fault);
     return;
   }
-  session.leaseMs = received.value.leaseMs;
   for (const { queue, fault, batches = [], leases = [] } of received.value.parts) {
     const { topic, partition } = queue as PartitionQueueRef;
     const topicId = ids.uuidOf(topic);
@@ -221,8 +215,6 @@ function* acquire(session: ShareSession, request: FetchRequest, peer: Peer, resu
         deliveryCount: Math.min(deliveryCount, DELIVERY_COUNT_MAX),
       }))
       .sort((one, other) => one.firstOffset - other.firstOffset);
-    session.places.delete(keyOf(topicId, partition));
-    session.places.set(keyOf(topicId, partition), { topic, partition });
   }
 }
 

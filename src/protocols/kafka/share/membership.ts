@@ -1,6 +1,7 @@
 /** ShareGroupHeartbeat and ShareGroupDescribe, and the share groups in ListGroups and DeleteGroups. */
 import { type Fault, fault, ok, type Result } from '../../../model/faults.ts';
 import type { InspectedPartitions } from '../../../model/group.ts';
+import type { PartitionId } from '../../../model/ids.ts';
 import { CLIENT_ID_CHARS_MAX, NAME_CHARS_MAX } from '../../../model/limits.ts';
 import type { ShareGroupReport, ShareHeartbeat } from '../../../model/share-group.ts';
 import { operationsOn } from '../acls.ts';
@@ -10,7 +11,7 @@ import { NO_OPERATIONS } from '../codec/call.ts';
 import { coordinatorErrorOf, errors } from '../faults.ts';
 import { checkGroup } from '../group-names.ts';
 import { ask, type HandlerSteps, resultOf } from '../handler-steps.ts';
-import { type Peer, service } from '../service.ts';
+import { type Broker, type Peer, service } from '../service.ts';
 import { invalid } from '../topic-names.ts';
 
 export const groupError = ({ code, message }: Fault) => ({
@@ -104,13 +105,19 @@ export const serveShareGroupDescribe = service(shareGroupDescribe, function* (re
   return { groups };
 });
 
+/** Clients merge the lists of all brokers, so each lists only the groups that it coordinates. */
+const coordinates = ({ topology }: Broker, group: string): boolean =>
+  !topology || topology.relays || topology.metadata.leads(topology.coordinatorOf(group) as PartitionId);
+
 /** Returns ListGroups entries. Groups that the client may not describe are left out. */
-export function* listShareGroups(): HandlerSteps<
-  Result<Record<'groupId' | 'protocolType' | 'groupState' | 'groupType', string>[]>
-> {
+export function* listShareGroups(
+  broker: Broker,
+): HandlerSteps<Result<Record<'groupId' | 'protocolType' | 'groupState' | 'groupType', string>[]>> {
   const listed = yield* ask<'queueDefinitions'>({ call: 'queueDefinitions' });
   if (!listed.ok) return listed;
-  const names = listed.value.definitions.map(({ name }) => name);
+  const names = listed.value.definitions
+    .filter(({ name, kind }) => kind === 'partition' && coordinates(broker, name))
+    .map(({ name }) => name);
   const replies = yield names.map((group) => ({ call: 'describeShareGroup', group }));
   const groups = [];
   for (const [index, groupId] of names.entries()) {

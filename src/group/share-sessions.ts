@@ -1,0 +1,106 @@
+/**
+ * Share sessions (KIP-932): the partitions that a member fetches from this node, and the epoch of its next request. A
+ * session belongs to the member, which may use it from any connection. It is kept for certain while the connection that
+ * last fetched with it is open, and afterwards for as long as there is room.
+ */
+import { PARTITIONS_PER_REQUEST_MAX } from '../model/limits.ts';
+import { CLOSE_SESSION, OPEN_SESSION, type SessionOutcome, type SessionStep } from '../model/share-group.ts';
+
+type Place = SessionStep['add'][number];
+
+interface Session {
+  readonly key: string;
+  readonly places: Map<string, Place>;
+  epoch: number;
+  /** The connection that last fetched with it; null once that has closed or turned to another session. */
+  holder: string | null;
+}
+
+const EPOCH_MAX = 2 ** 31 - 1;
+/** Limits the sessions without a holder to about 2 MiB. A partition weighs 1. */
+const ORPHANS_WEIGHT_MAX = 20_000;
+const SESSION_WEIGHT = 10;
+
+const keyOf = ({ topic, partition }: Place): string => `${topic}/${partition}`;
+
+export class ShareSessions {
+  readonly #sessions = new Map<string, Session>();
+  readonly #byHolder = new Map<string, Session>();
+  /** The sessions without a holder and their weights, oldest first. */
+  readonly #orphans = new Map<Session, number>();
+  #orphansWeight = 0;
+
+  get size(): number {
+    return this.#sessions.size;
+  }
+
+  holds(connection: string): boolean {
+    return this.#byHolder.has(connection);
+  }
+
+  /** Opens, advances or closes the member's session. */
+  step({ group, member, epoch, fetches, add, forget }: SessionStep, connection: string): SessionOutcome {
+    const key = JSON.stringify([group, member]);
+    if (epoch === OPEN_SESSION) {
+      this.#remove(this.#sessions.get(key));
+      this.#sessions.set(key, { key, places: new Map(), epoch, holder: null });
+    }
+    const session = this.#sessions.get(key);
+    if (session === undefined) return { error: 'not found' };
+    if (epoch !== CLOSE_SESSION && epoch !== session.epoch) return { error: 'wrong epoch', expected: session.epoch };
+    session.epoch = (session.epoch % EPOCH_MAX) + 1;
+    for (const place of add) session.places.set(keyOf(place), place);
+    for (const place of forget) session.places.delete(keyOf(place));
+    const isTooLarge = session.places.size > PARTITIONS_PER_REQUEST_MAX;
+    if (isTooLarge || epoch === CLOSE_SESSION) {
+      this.#remove(session);
+      return isTooLarge ? { error: 'too large' } : { places: [...session.places.values()] };
+    }
+    if (!fetches) return { places: [] };
+    this.#hold(session, connection);
+    return { places: rotate(session.places) };
+  }
+
+  disconnected(connection: string): void {
+    const session = this.#byHolder.get(connection);
+    if (session === undefined) return;
+    this.#release(session);
+    const weight = SESSION_WEIGHT + session.places.size;
+    this.#orphans.set(session, weight);
+    this.#orphansWeight += weight;
+    for (const oldest of this.#orphans.keys()) {
+      if (this.#orphansWeight <= ORPHANS_WEIGHT_MAX) break;
+      this.#remove(oldest);
+    }
+  }
+
+  #hold(session: Session, connection: string): void {
+    if (session.holder === connection) return;
+    this.#release(session);
+    this.disconnected(connection);
+    session.holder = connection;
+    this.#byHolder.set(connection, session);
+  }
+
+  /** Leaves the session neither held nor among the orphans. */
+  #release(session: Session): void {
+    if (session.holder !== null) this.#byHolder.delete(session.holder);
+    session.holder = null;
+    this.#orphansWeight -= this.#orphans.get(session) ?? 0;
+    this.#orphans.delete(session);
+  }
+
+  #remove(session: Session | undefined): void {
+    if (session === undefined) return;
+    this.#release(session);
+    this.#sessions.delete(session.key);
+  }
+}
+
+/** Returns the partitions and moves the first to the end, so that each gets its turn at the front. */
+function rotate(places: Map<string, Place>): Place[] {
+  const all = [...places.values()];
+  const [first] = all;
+  if (first !== undefined && places.delete(keyOf(first))) places.set(keyOf(first), first);
+  return all;
+}
