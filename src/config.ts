@@ -11,6 +11,7 @@ import { batchLimitOf, defaultMemory, frameBudgetOf, minimumMemory, planMemory, 
 import { FRAME_OVERHEAD_BYTES } from './model/limits.ts';
 import { didYouMean } from './model/nearest.ts';
 import { HIDDEN, hideUrlSecrets } from './model/printable.ts';
+import { decodeTextFile } from './model/text-file.ts';
 import { checkConflicts as checkTopic } from './model/topic.ts';
 import { showBytes } from './model/units.ts';
 import { checkAuth } from './settings/auth.ts';
@@ -256,8 +257,8 @@ export async function loadSettings(
   const bytes = readIfPresent(name, named !== undefined);
   if (bytes === undefined) return resolveSettings(sources);
   // Imported lazily: the YAML parser is slow to load, and most nodes have no settings file.
-  const { decodeSettingsFile, readSettingsFile } = await import('./settings-file.ts');
-  return resolveSettings({ ...sources, file: readSettingsFile(name, decodeSettingsFile(bytes)) });
+  const { readSettingsFile } = await import('./settings-file.ts');
+  return resolveSettings({ ...sources, file: readSettingsFile(name, decodeTextFile(bytes)) });
 }
 
 /** Returns undefined if the default file does not exist. A missing file that the user named is an error. */

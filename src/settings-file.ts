@@ -20,13 +20,6 @@ export interface SettingsFile {
   readonly problems: readonly Problem[];
 }
 
-/** Decodes UTF-8, or UTF-16 with a byte order mark, which is what Windows PowerShell writes. */
-export function decodeSettingsFile(bytes: Uint8Array): string {
-  if (bytes[0] === 0xff && bytes[1] === 0xfe) return new TextDecoder('utf-16le').decode(bytes);
-  if (bytes[0] === 0xfe && bytes[1] === 0xff) return new TextDecoder('utf-16be').decode(bytes);
-  return new TextDecoder().decode(bytes);
-}
-
 const ZERO_WIDTH = /[\u200b\u2060\ufeff]/g;
 /** The indentation, key and separator of a line, or the space before a comment or line end. */
 const LAYOUT = /^[\p{Zs}\t]*(?:[\w.]+\p{Zs}*:\p{Zs}*)?|(?<!\p{Zs})\p{Zs}+(?=#[^"'\n]*$|$)/gmu;

@@ -16,10 +16,11 @@ import {
   thisMachine,
 } from '../src/config.ts';
 import { minimumMemory } from '../src/memory.ts';
+import { decodeTextFile } from '../src/model/text-file.ts';
 import { checkTopicSettings, TOPIC_DEFAULTS } from '../src/model/topic.ts';
 import { TIME_UNITS, unitsOf } from '../src/model/units.ts';
 import { environmentName, flagName, rules, settingDescriptions, settingKeys, topicDefaults } from '../src/settings.ts';
-import { decodeSettingsFile, readSettingsFile } from '../src/settings-file.ts';
+import { readSettingsFile } from '../src/settings-file.ts';
 import { sized } from './support/long.ts';
 import { codePoint } from './support/unicode.ts';
 
@@ -135,13 +136,13 @@ test('line ends, Unicode spaces and byte order marks do not change the settings 
     for (const space of [' ', '\u00a0', '\u202f', '\u3000', '\u200b '])
       for (const encode of encoders) {
         const bytes = encode(`\ufeff${plain.replaceAll('\n', end).replaceAll(' ', space)}`);
-        t.deepEqual(resolveSettings(file(decodeSettingsFile(bytes))), resolveSettings(file(plain)));
+        t.deepEqual(resolveSettings(file(decodeTextFile(bytes))), resolveSettings(file(plain)));
       }
 });
 
 test('typographic quotes and invalid UTF-8 in a value are named in the error', (t) => {
   t.throws(() => resolveSettings(file('data: “/srv”')), { message: /:1: data: .*typographic quote “/ });
-  const latin1 = decodeSettingsFile(Buffer.from('data: données', 'latin1'));
+  const latin1 = decodeTextFile(Buffer.from('data: données', 'latin1'));
   t.throws(() => resolveSettings(file(latin1)), { message: /:1: data: is not valid UTF-8/ });
 });
 

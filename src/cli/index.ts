@@ -129,6 +129,7 @@ const commands: Readonly<Record<string, Load>> = {
   acl: async () => (await import('./commands/acl.ts')).aclCommand,
   ban: async () => (await import('./commands/ban.ts')).banCommand,
   audit: async () => (await import('./commands/audit.ts')).auditCommand,
+  import: async () => (await import('./commands/import.ts')).importCommand,
   log: async () => (await import('./commands/log.ts')).logCommand,
   bench: async () => (await import('./commands/bench.ts')).benchCommand,
   chaos: async () => (await import('./commands/chaos.ts')).chaosCommand,

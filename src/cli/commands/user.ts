@@ -98,9 +98,9 @@ function list(context: CommandContext): Command {
       const rows = users.map(({ name, admin, mechanisms, hasSigningKey }) => ({
         name,
         admin,
-        credentials: [...mechanisms.map(({ mechanism }) => mechanism), ...(hasSigningKey ? ['signing key'] : [])].join(
-          ', ',
-        ),
+        credentials:
+          [...mechanisms.map(({ mechanism }) => mechanism), ...(hasSigningKey ? ['signing key'] : [])].join(', ') ||
+          'imported password',
       }));
       return [users, rows.length === 0 ? 'No users.' : table(rows)];
     },

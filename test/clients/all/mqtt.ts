@@ -1,4 +1,4 @@
-/** The MQTT part of `npm run test:clients:all`: paho for Python, and the mosquitto command-line tools. */
+/** The MQTT part of `npm run test:clients:all`: paho for Python, the mosquitto command-line tools, and whole installations. */
 import { match, strictEqual } from 'node:assert';
 import { execFile } from 'node:child_process';
 import { join } from 'node:path';
@@ -6,9 +6,19 @@ import { promisify } from 'node:util';
 import { freePorts } from '../../../src/testing/free-ports.ts';
 import { pythonWith } from './clients.ts';
 import { deploy } from './deployment.ts';
+import { checkImport } from './mqtt/import.ts';
+import { checkBridge, checkHaproxy, checkNodeRed } from './mqtt/installations.ts';
+import { Workshop } from './mqtt/programs.ts';
 import type { Run } from './stage.ts';
 
-export const MQTT_CLIENTS = ['paho-mqtt', 'mosquitto'];
+const INSTALLATIONS: Readonly<Record<string, (workshop: Workshop, run: Run) => Promise<void>>> = {
+  'mosquitto-bridge': checkBridge,
+  'mosquitto-import': checkImport,
+  'node-red': checkNodeRed,
+  haproxy: checkHaproxy,
+};
+
+export const MQTT_CLIENTS = ['paho-mqtt', 'mosquitto', ...Object.keys(INSTALLATIONS)];
 
 const run = async (program: string, ...args: string[]): Promise<string> =>
   (await promisify(execFile)(program, args, { timeout: 120_000 })).stdout;
@@ -33,7 +43,13 @@ async function checkMosquitto(port: number, server: string): Promise<void> {
 }
 
 /** @throws at the first failure. */
-export async function checkMqttClient(name: string, { nodes, tools, say }: Run): Promise<void> {
+export async function checkMqttClient(name: string, given: Run): Promise<void> {
+  const check = INSTALLATIONS[name];
+  if (check !== undefined) {
+    const workshop = new Workshop();
+    return check(workshop, given).finally(() => workshop.close());
+  }
+  const { nodes, tools, say } = given;
   const wsPort = await freePorts(nodes);
   const deployment = await deploy(nodes, (node) => ({ 'mqtt.wsPort': wsPort + node - 1 }));
   const [tcp] = deployment.ports('mqtt.port') as [number];

@@ -16,7 +16,7 @@ import { isAsked, type Run } from './stage.ts';
 
 const HELP = `Usage: npm run test:clients:all -- [options]
 The Kafka clients need Java 17 with Maven, Go, Python with venv, and a C++ compiler with the headers of the system's Node.js.
-The MQTT checks (paho-mqtt, mosquitto) need Python and the mosquitto client tools.
+The MQTT checks (paho-mqtt, mosquitto, mosquitto-bridge, mosquitto-import, node-red, haproxy) need Python, Mosquitto with its client tools, and HAProxy.
 The RocketMQ checks (rocketmq-4, rocketmq-5, rocketmq-grpc) need Java with Maven.
 The AMQP checks (pika, celery, amqp-java) need Python, and Java with Maven.
 

@@ -1,0 +1,111 @@
+/** Turns Mosquitto's password and ACL files into accounts and rules. Where the two brokers differ, it grants less. */
+import { type AclRule, ANONYMOUS } from '../../model/access.ts';
+import { includes, intersection } from '../../model/mqtt/overlap.ts';
+import { isFilter } from '../../model/mqtt/topics.ts';
+import { FOREIGN_HASH_RULE, parseForeignHash } from '../../model/password-hash.ts';
+import { directiveOf, type Line } from './mosquitto-files.ts';
+import type { ImportedUser, Report } from './plan.ts';
+
+const ACCESS: Readonly<Record<string, Pick<AclRule, 'effect' | 'action'>>> = {
+  read: { effect: 'allow', action: 'read' },
+  write: { effect: 'allow', action: 'write' },
+  readwrite: { effect: 'allow', action: 'all' },
+  deny: { effect: 'deny', action: 'all' },
+};
+const NAME = /^\P{Cc}{1,255}$/u;
+const USER_RULE = `a user name must have 1 to 255 characters, no control characters, and must not be * or ${ANONYMOUS}`;
+
+const isUser = (name: string): boolean => NAME.test(name) && name !== '*' && name !== ANONYMOUS;
+
+export const ruleFor = (user: string, type: AclRule['type'], name: string, access = 'readwrite'): AclRule => ({
+  ...(ACCESS[access] as Pick<AclRule, 'effect' | 'action'>),
+  user,
+  address: '*',
+  type,
+  name,
+  prefix: false,
+});
+
+export function usersOf(lines: readonly Line[], report: Report): ImportedUser[] {
+  const users = new Map<string, ImportedUser>();
+  for (const { at, text } of lines) {
+    const [name = '', passwordHash] = text.split(':').map((part) => part.trim());
+    // The line may hold a password, so no note quotes it.
+    if (passwordHash === undefined) report(at, 'skipped: the line must be USER:HASH');
+    else if (!isUser(name)) report(at, `skipped: ${USER_RULE}`);
+    else if (parseForeignHash(passwordHash) === null)
+      report(at, `skipped user ${name}: ${FOREIGN_HASH_RULE}; "mosquitto_passwd -U" hashes a file of plain passwords`);
+    else if (users.has(name)) report(at, `skipped: user ${name} is also at ${users.get(name)?.at}`);
+    else users.set(name, { at, name, passwordHash });
+  }
+  return [...users.values()];
+}
+
+/** Returns why a rule with this filter would mean something else here, or null. */
+function problemOf(filter: string, isPattern: boolean): string | null {
+  if (!isFilter(filter) || !NAME.test(filter)) return 'it is not a topic filter of up to 255 characters';
+  if (filter === '*') return 'the name * stands for every name here';
+  const placeholder = (isPattern ? /\$\{(username|clientid)\}/ : /%[uc]|\$\{(username|clientid)\}/).exec(filter);
+  return placeholder && `${placeholder[0]} would be a placeholder here`;
+}
+
+/** A filter that includes every name that the given one can stand for, in either broker. */
+function widened(filter: string): string {
+  const levels = filter.slice(0, 253).split('/');
+  const end = levels.findIndex((level) => /[%{*#\p{Cc}]|.\+|\+./u.test(level));
+  return [...levels.slice(0, end < 0 ? -1 : end), '#'].join('/');
+}
+
+/** @param users those who can log in, or null if certificates can name others. */
+export function rulesOf(lines: readonly Line[], users: readonly string[] | null, report: Report): AclRule[] {
+  const rules: (AclRule & { at: string })[] = [];
+  // Rules before the first `user` line are for anonymous clients.
+  let user: string | null = ANONYMOUS;
+  for (const { at, name, value } of lines.map(directiveOf)) {
+    if (name === 'user') {
+      user = isUser(value) ? value : null;
+      if (user === null) report(at, `skipped with its topic lines: ${USER_RULE}`);
+      continue;
+    }
+    const { name: first, value: rest } = directiveOf({ at, text: value });
+    const [access, filter] = rest === '' ? ['readwrite', first] : [first, rest];
+    const owner = name === 'pattern' ? '*' : user;
+    const problem = problemOf(filter, name === 'pattern');
+    if ((name !== 'topic' && name !== 'pattern') || !Object.hasOwn(ACCESS, access))
+      report(at, 'skipped: the line must be user NAME, or topic or pattern [read|write|readwrite|deny] FILTER');
+    else if (owner === null) continue;
+    else if (problem === null) rules.push({ ...ruleFor(owner, 'mqtt', filter, access), at });
+    else if (access !== 'deny') report(at, `skipped: ${problem}`);
+    else {
+      report(at, `denied ${widened(filter)} instead, because ${problem}`);
+      rules.push({ ...ruleFor(owner, 'mqtt', widened(filter), access), at });
+    }
+  }
+  const denies = (rule: AclRule): boolean => rule.user === '*' && rule.effect === 'deny';
+  return rules
+    .flatMap((rule) => (denies(rule) ? withExceptions(rule, rules, users, report) : [rule]))
+    .map(({ at: _, ...rule }) => rule);
+}
+
+/** In Mosquitto a user's own rule beats a `pattern deny`. Here every deny rule wins, so it goes to the other users only. */
+function withExceptions<Rule extends AclRule & { at: string }>(
+  deny: Rule,
+  rules: readonly Rule[],
+  users: readonly string[] | null,
+  report: Report,
+): Rule[] {
+  const deniedTo = (user: string): string => deny.name.replaceAll('%u', () => user).replace(/[^/]*%c[^/]*/g, '+');
+  const conflicts = rules.filter(
+    ({ user, effect, name }) => user !== '*' && effect === 'allow' && intersection(name, deniedTo(user)) !== null,
+  );
+  const covering = conflicts.filter(({ user, name }) => users !== null && includes(name, deniedTo(user)));
+  const isExempt = (user: string, action: AclRule['action']): boolean =>
+    covering.some((rule) => rule.user === user && (rule.action === 'all' || rule.action === action));
+  for (const { at, user, action } of conflicts)
+    if (!isExempt(user, action)) report(at, `the pattern deny at ${deny.at} overrides this rule here`);
+  if (users === null || covering.length === 0) return [deny];
+  return [...users, ANONYMOUS].flatMap((user) => {
+    const actions = (['read', 'write'] as const).filter((action) => !isExempt(user, action));
+    return (actions.length === 2 ? (['all'] as const) : actions).map((action) => ({ ...deny, user, action }));
+  });
+}
