@@ -248,7 +248,10 @@ class QueueCoordinator implements Actor, StateMachine<CoordinatorRecord> {
   }
 
   #drain(): void {
-    if (this.#phase === 'serving') this.#parts.engine.checkpoint();
+    if (this.#phase === 'serving') {
+      for (const extension of this.#parts.engine.extensions.values()) extension.draining?.();
+      this.#parts.engine.checkpoint();
+    }
     this.#phase = 'draining';
   }
 }

@@ -60,13 +60,10 @@ export class Mover {
     const from = (source.value?.length ?? 0) > INLINE_BYTES_MAX ? source.valueFrom : undefined;
     const value = from === undefined ? source.value : null;
     const bytes = pendingBytesOf({ ...source, value });
-    if (bytes > PENDING_BYTES_MAX)
-      return fault(
-        'BATCH_TOO_LARGE',
-        `the message has ${bytes} bytes; the limit for exactly-once delivery is ${PENDING_BYTES_MAX}`,
-      );
+    // A message that exceeds the limit by itself fills it, so only one of them is pending at a time.
+    const counted = bytes > PENDING_BYTES_MAX ? 0 : bytes;
     if (
-      this.state.bytes + bytes > PENDING_BYTES_MAX ||
+      this.state.bytes + counted > PENDING_BYTES_MAX ||
       (this.state.targets.get(target)?.bytes ?? 0) >= TARGET_BYTES_MAX
     )
       return fault('OVERLOADED', 'too many messages are waiting to be moved');

@@ -4,7 +4,6 @@
  */
 import type { Address, Down, Message } from '../../runtime/actor.ts';
 import { LOGIN_FRAME_BYTES_MAX, NO_SECURITY, originOf, type Principal, type Security } from '../../src/model/access.ts';
-import { assert } from '../../src/model/assert.ts';
 import { type Fault, ok, type Result } from '../../src/model/faults.ts';
 import type { NewMessage } from '../../src/model/message.ts';
 import type { MqttOptions } from '../../src/model/mqtt/options.ts';
@@ -31,6 +30,7 @@ import { freshUuid } from '../uuid.ts';
 import { ClientPolicy } from './client-policy.ts';
 import {
   ACK,
+  type CatchUpCommand,
   type ClaimCommand,
   type Claimed,
   type ConnectCommand,
@@ -41,11 +41,13 @@ import {
   RETAINED_SCOPE,
   type SessionPush,
   type SubscribeCommand,
+  type SubscriptionChange,
   type WillAction,
 } from './contract.ts';
 import { credentialsOf, grantedExpiry, negotiate, type Terms } from './handshake.ts';
 import { type Entry, Pipeline, type PipelineOwner } from './pipeline.ts';
 import { Publisher } from './publisher.ts';
+import { RetainedPace } from './retained-pace.ts';
 import { ScramLogin, type ScramStep } from './scram.ts';
 
 type Step = { readonly type: 'mqttStep'; readonly run: () => void };
@@ -67,12 +69,14 @@ interface Session {
   readonly coordinator: Address<QueueCoordinatorRequest>;
   readonly endsWithConnection: boolean;
   readonly isBridge: boolean;
+  readonly takesChanges: boolean;
 }
 
 export class MqttConnection implements PushHandler, PipelineOwner {
   readonly #link: PushConnection;
   readonly #options: MqttOptions;
   readonly #security: Security;
+  readonly #pace: RetainedPace;
   readonly #decoder: Decoder;
   readonly #encoder = new Encoder();
   readonly #pipeline = new Pipeline(this);
@@ -98,8 +102,9 @@ export class MqttConnection implements PushHandler, PipelineOwner {
   #detach: 'unneeded' | 'due' | 'draining' | 'sent' = 'unneeded';
   client = '';
 
-  constructor(link: PushConnection, options: MqttOptions) {
+  constructor(link: PushConnection, options: MqttOptions, pace = new RetainedPace()) {
     this.#link = link;
+    this.#pace = pace;
     this.#options = options;
     this.#security = link.services.security ?? NO_SECURITY;
     this.#decoder = new Decoder(options.packetBytesMax, this.#security.enabled ? LOGIN_FRAME_BYTES_MAX : undefined);
@@ -212,17 +217,36 @@ export class MqttConnection implements PushHandler, PipelineOwner {
     this.#link.publish(messages, receiver);
   }
 
-  claim(claims: ClaimCommand['claims'], done: (refusals: readonly (Fault | null)[]) => void): void {
-    const allowance = this.#session?.policy.allowance;
-    assert(allowance !== undefined, 'only a user with a share makes claims');
-    this.#ask(
-      { op: 'retained', filters: [], allowance, claims },
-      (result) => {
-        if (!result.ok) this.#abandon(result.fault.message);
-        done(result.ok ? ((result.value as Claimed).refusals ?? []) : claims.map(() => result.fault));
-      },
-      RETAINED_SCOPE,
-    );
+  claim(
+    messages: number,
+    claims: ClaimCommand['claims'],
+    done: (refusals: readonly (Fault | null)[]) => void,
+  ): boolean {
+    const caughtUp = this.#pace.admit(messages);
+    const allowance = claims.length > 0 ? this.#session?.policy.allowance : undefined;
+    const claim = (): void => {
+      if (allowance === undefined) done([]);
+      else
+        this.#ask(
+          { op: 'retained', filters: [], allowance, claims },
+          (result) => {
+            if (!result.ok) this.#abandon(result.fault.message);
+            done(result.ok ? ((result.value as Claimed).refusals ?? []) : claims.map(() => result.fault));
+          },
+          RETAINED_SCOPE,
+        );
+    };
+    if (caughtUp !== null)
+      this.#ask(
+        { op: 'retained', filters: [] },
+        () => {
+          caughtUp();
+          claim();
+        },
+        RETAINED_SCOPE,
+      );
+    else if (allowance !== undefined) claim();
+    return caughtUp !== null || allowance !== undefined;
   }
 
   command(command: LinkCommand, done: (result: unknown) => void): void {
@@ -371,7 +395,14 @@ export class MqttConnection implements PushHandler, PipelineOwner {
     const publisher = new Publisher(this.#options, policy, this.#pipeline, metadata, command.version, session);
     if (session.hasNoLocal) publisher.origin = this.client;
     policy.remap(session.mappings);
-    this.#session = { policy, publisher, coordinator, endsWithConnection: command.sessionExpiry === 0, isBridge };
+    this.#session = {
+      policy,
+      publisher,
+      coordinator,
+      endsWithConnection: command.sessionExpiry === 0,
+      isBridge,
+      takesChanges: session.takesChanges === true,
+    };
     if (command.will !== null) this.#will = 'publish';
     this.#encoder.connack(REASON.success, session.sessionPresent, connack);
     this.#link.established(idleMs);
@@ -413,7 +444,7 @@ export class MqttConnection implements PushHandler, PipelineOwner {
       }
       case 'unsubscribe': {
         const filters = packet.filters.map((filter) => policy.filter(filter));
-        this.#pipeline.addCommand({ op: 'unsubscribe', packetId: packet.packetId, filters }, size);
+        this.#change({ op: 'unsubscribe', packetId: packet.packetId, filters }, size);
         break;
       }
       case 'pingreq':
@@ -427,7 +458,12 @@ export class MqttConnection implements PushHandler, PipelineOwner {
 
   #subscribe(publisher: Publisher, command: SubscribeCommand, size: number): void {
     if (command.filters.some(({ options }) => (options & OPTION.noLocal) !== 0)) publisher.origin = this.client;
-    this.#pipeline.addCommand(command, size);
+    this.#change(command, size);
+  }
+
+  #change(change: SubscriptionChange, size: number): void {
+    if (this.#session?.takesChanges) this.#pipeline.addChange(change, size);
+    else this.#pipeline.addCommand(change, size);
   }
 
   #report(): void {
@@ -469,7 +505,7 @@ export class MqttConnection implements PushHandler, PipelineOwner {
   }
 
   #ask(
-    command: ConnectCommand | LinkCommand | ClaimCommand,
+    command: ConnectCommand | LinkCommand | ClaimCommand | CatchUpCommand,
     done: (result: Result<unknown>) => void,
     scope = this.client,
   ): void {

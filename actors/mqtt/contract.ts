@@ -42,6 +42,8 @@ export interface Connected {
   readonly mappings: readonly Mapping[];
   /** The first publish to each of these topics must follow a `handover`. Absent in earlier releases. */
   readonly unsettled?: readonly TopicId[];
+  /** Whether the coordinator knows the command `changes`. Absent in earlier releases. */
+  readonly takesChanges?: boolean;
 }
 
 /** The coordinator sends the SUBACK, so that it precedes the subscription's messages. */
@@ -53,6 +55,14 @@ export interface SubscribeCommand {
   /** `refusal` is a reason code if the connection has already refused the filter, otherwise 0. */
   readonly filters: readonly { readonly filter: string; readonly options: number; readonly refusal: number }[];
 }
+
+export interface UnsubscribeCommand {
+  readonly op: 'unsubscribe';
+  readonly packetId: number;
+  readonly filters: readonly string[];
+}
+
+export type SubscriptionChange = SubscribeCommand | UnsubscribeCommand;
 
 /** The scope whose coordinator owns the retained messages. Part of the storage format. */
 export const RETAINED_SCOPE = '$retained';
@@ -69,6 +79,12 @@ export interface ClaimCommand {
   readonly claims: readonly (readonly [name: string, dueAt: number])[];
   /** The message is published whatever the answer, so the store itself must refuse to retain it. */
   readonly isWill?: boolean;
+}
+
+/** A query without filters, which is answered once the retained store has worked off its present backlog. */
+export interface CatchUpCommand {
+  readonly op: 'retained';
+  readonly filters: readonly [];
 }
 
 export interface Claimed {
@@ -89,8 +105,9 @@ export type ExactlyOnceOutcome = number | Fault;
 export const ACK = { puback: 0x1_0000, pubrec: 0x2_0000, pubcomp: 0x3_0000, refused: 0x4_0000 } as const;
 
 export type LinkCommand =
-  | SubscribeCommand
-  | { readonly op: 'unsubscribe'; readonly packetId: number; readonly filters: readonly string[] }
+  | SubscriptionChange
+  /** Pipelined packets, which share a commit. */
+  | { readonly op: 'changes'; readonly changes: SubscriptionChange[] }
   /** → an {@link ExactlyOnceOutcome} per step. */
   | { readonly op: 'exactlyOnce'; readonly steps: readonly ExactlyOnceStep[] }
   /** Reports the client's acknowledgements, and returns `writtenBytes` to the output window. */

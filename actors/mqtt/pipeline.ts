@@ -1,19 +1,20 @@
 /**
  * Executes a connection's packets in order. Consecutive publishes form stages, several of which may be in flight.
  * Work that takes another path, to the session's coordinator or to another partition, waits for everything before it,
- * and the reverse.
+ * and the reverse. Consecutive changes of subscriptions form a stage too.
  */
 import { assert } from '../../src/model/assert.ts';
 import type { Fault } from '../../src/model/faults.ts';
 import { KIB } from '../../src/model/limits.ts';
 import type { NewMessage, PublishOutcome } from '../../src/model/message.ts';
+import { filterMatches, parseFilter } from '../../src/model/mqtt/topics.ts';
 import type { PublishReceiver } from '../connection/push-publishes.ts';
-import type { ClaimCommand, ExactlyOnceOutcome, ExactlyOnceStep, LinkCommand } from './contract.ts';
+import type { ClaimCommand, ExactlyOnceOutcome, ExactlyOnceStep, LinkCommand, SubscriptionChange } from './contract.ts';
 
 /** The response that a packet is owed. Without a message, `outcome` is known in advance. */
 export interface Entry extends ExactlyOnceStep {
   readonly response: 'none' | 'puback' | 'pubrec' | 'pubcomp' | 'pingresp';
-  /** The topic name of a PUBLISH, as the client gave it. */
+  /** The topic name of a PUBLISH; after rewriting, unless it was refused. */
   readonly name?: string;
   message: NewMessage | null;
   outcome: ExactlyOnceOutcome;
@@ -21,8 +22,11 @@ export interface Entry extends ExactlyOnceStep {
 
 export interface PipelineOwner {
   publish(messages: readonly NewMessage[], receiver: PublishReceiver): void;
-  /** `done` gets the refusals in the order of the claims. A missing one means that the claim was granted. */
-  claim(claims: ClaimCommand['claims'], done: (refusals: readonly (Fault | null)[]) => void): void;
+  /**
+   * Waits until the retained store has room for this many messages. Returns false, and never calls back, if it has now.
+   * @param done gets the refusals in the order of the claims. A missing one means that the claim was granted.
+   */
+  claim(messages: number, claims: ClaimCommand['claims'], done: (refusals: readonly (Fault | null)[]) => void): boolean;
   /** `done` gets undefined if the command failed, which also closes the connection. */
   command(command: LinkCommand, done: (result: unknown) => void): void;
   respond(entry: Entry): void;
@@ -35,13 +39,26 @@ const BYTES_MAX = 1024 * KIB;
 const ENTRY_BYTES = 256;
 const STAGE_BYTES = 8 * KIB;
 
+/** A change of subscriptions is compared with at most this many publishes in order to pass them. */
+const PASSED_MAX = 200;
+
 const messageOf = ({ message }: Entry): NewMessage | null => message;
+
+function affects(change: SubscriptionChange, entries: readonly Entry[]): boolean {
+  if (entries.length * change.filters.length > PASSED_MAX) return true;
+  return change.filters.some((one) => {
+    const filter = parseFilter(typeof one === 'string' ? one : one.filter)?.filter ?? '';
+    return entries.some(({ name }) => name !== undefined && filterMatches(filter, name));
+  });
+}
 
 class Stage implements PublishReceiver {
   /** A `fence` does nothing, but separates the publishes before it from those after it. */
   readonly work: 'publish' | 'exactlyOnce' | 'fence' | LinkCommand;
   entries: Entry[];
   bytes = 0;
+  /** Messages with the retain flag. */
+  retained = 0;
   /** The retained messages that need room in the user's share before the stage can run. */
   claims: { readonly entry: Entry; readonly name: string }[] | null = null;
   state: 'waiting' | 'claiming' | 'claimed' | 'running' | 'done' = 'waiting';
@@ -67,6 +84,7 @@ export class Pipeline {
   readonly #owner: PipelineOwner;
   #first: Stage | null = null;
   #last: Stage | null = null;
+  #beforeLast: Stage | null = null;
   /** Estimated memory of the unfinished packets. */
   bytes = 0;
   /** Number of unfinished fences. */
@@ -91,15 +109,30 @@ export class Pipeline {
   }
 
   /** @param claim the topic name, if the message is to be retained and counts against a share. */
-  add(work: 'publish' | 'exactlyOnce', entry: Entry, packetBytes: number, claim?: string): void {
+  add(work: 'publish' | 'exactlyOnce', entry: Entry, packetBytes: number, retain = false, claim?: string): void {
     let stage = this.#last;
     if (stage?.work === work && stage.state === 'waiting' && stage.bytes < STAGE_BYTES_MAX) stage.entries.push(entry);
     else stage = this.#append(new Stage(work, [entry]));
+    if (retain) stage.retained++;
     if (claim !== undefined) {
       stage.claims ??= [];
       stage.claims.push({ entry, name: claim });
     }
     this.#charge(stage, ENTRY_BYTES + packetBytes);
+  }
+
+  /** A hub may publish between its SUBSCRIBEs, so a change passes the waiting messages that it does not match. */
+  addChange(change: SubscriptionChange, packetBytes: number): void {
+    const last = this.#last;
+    const passes = last?.work === 'publish' && last.state === 'waiting' && !affects(change, last.entries);
+    const stage = passes ? this.#beforeLast : last;
+    const work = stage?.state === 'waiting' && stage.bytes < STAGE_BYTES_MAX ? stage.work : 'fence';
+    if (typeof work === 'string' || work.op !== 'changes')
+      this.addCommand({ op: 'changes', changes: [change] }, packetBytes);
+    else {
+      work.changes.push(change);
+      this.#charge(stage as Stage, ENTRY_BYTES + packetBytes);
+    }
   }
 
   addCommand(command: LinkCommand, packetBytes: number): void {
@@ -119,6 +152,7 @@ export class Pipeline {
       for (let stage = this.#first; stage?.state === 'done'; stage = this.#first) {
         this.#first = stage.next;
         if (this.#first === null) this.#last = null;
+        if (stage === this.#beforeLast) this.#beforeLast = null;
         // A finished stage in the old generation would keep all its successors from being collected young.
         stage.next = null;
         this.bytes -= stage.bytes;
@@ -141,6 +175,7 @@ export class Pipeline {
   #append(stage: Stage): Stage {
     if (this.#last === null) this.#first = stage;
     else this.#last.next = stage;
+    this.#beforeLast = this.#last;
     this.#last = stage;
     this.#charge(stage, STAGE_BYTES);
     return stage;
@@ -153,7 +188,7 @@ export class Pipeline {
 
   #startReady(): void {
     for (let stage = this.#first; stage !== null; stage = stage.next) {
-      if (stage.state === 'waiting' && stage.claims !== null) this.#claim(stage, stage.claims);
+      if (stage.state === 'waiting' && stage.retained > 0) this.#claim(stage, stage.claims ?? []);
       if (stage.state === 'claiming') return;
       const isReady = stage.state === 'waiting' || stage.state === 'claimed';
       if (stage.work !== 'publish') {
@@ -168,7 +203,8 @@ export class Pipeline {
 
   #claim(stage: Stage, claims: NonNullable<Stage['claims']>): void {
     stage.state = 'claiming';
-    this.#owner.claim(
+    const waits = this.#owner.claim(
+      stage.retained,
       claims.map(({ entry, name }) => [name, entry.message?.deliverAt ?? 0]),
       (refusals) => {
         for (const [index, { entry }] of claims.entries()) {
@@ -180,6 +216,7 @@ export class Pipeline {
         if (stage.state === 'claiming') stage.state = 'claimed';
       },
     );
+    if (!waits) stage.state = 'claimed';
   }
 
   #publish(stage: Stage): void {

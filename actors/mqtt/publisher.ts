@@ -75,11 +75,16 @@ export class Publisher {
     else if (!destination.ok) outcome = destination.fault;
     else if (qos < 2 || this.#reserve(packetId)) message = this.#record(packet, destination.value, now);
     const work = qos === 2 && message !== null ? this.#qos2Work : 'publish';
-    const entry = { response: RESPONSES[qos], packetId, name, message, outcome };
-    const retains = packet.retain && message !== null && packet.payload.length > 0;
-    const claim =
-      retains && destination.ok && this.#policy.allowance !== undefined ? destination.value.name : undefined;
-    this.#pipeline.add(work, entry, packetBytes, claim);
+    const entry = {
+      response: RESPONSES[qos],
+      packetId,
+      name: destination.ok ? destination.value.name : name,
+      message,
+      outcome,
+    };
+    const retain = packet.retain && message !== null;
+    const isClaimed = retain && packet.payload.length > 0 && this.#policy.allowance !== undefined;
+    this.#pipeline.add(work, entry, packetBytes, retain, isClaimed ? entry.name : undefined);
   }
 
   release(packetId: number): void {

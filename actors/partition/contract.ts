@@ -6,7 +6,7 @@ import type { Address, Lease } from '../../runtime/actor.ts';
 import type { Aborted } from '../../src/log/producers/transactions.ts';
 import type { Fault } from '../../src/model/faults.ts';
 import type { Epoch, NodeId, Offset, PartitionId, PartitionIndex, Timestamp, TopicId } from '../../src/model/ids.ts';
-import { MIB } from '../../src/model/limits.ts';
+import { BATCH_BYTES_MAX, MIB } from '../../src/model/limits.ts';
 import type { Ticket } from '../../src/model/message.ts';
 import { TOPIC_DEFAULTS, type TopicSettings } from '../../src/model/topic.ts';
 import type { ProducerReport } from '../../src/requests/transactions.ts';
@@ -210,6 +210,9 @@ export const INTERNAL_SETTINGS: TopicSettings = {
   segmentBytes: 8 * MIB,
   batchBytesMax: 8 * MIB,
 };
+
+/** A queue coordinator logs a message that it moves, which may be as large as any topic admits. */
+export const QUEUE_LOG_SETTINGS: TopicSettings = { ...INTERNAL_SETTINGS, batchBytesMax: BATCH_BYTES_MAX };
 
 /** The relocation log has many writers, so it asks them what it may delete. */
 export const RELOCATION_SETTINGS: TopicSettings = { ...INTERNAL_SETTINGS, retentionMs: 600_000, keepUnconsumed: true };

@@ -22,6 +22,7 @@ import type {
   QueueRef,
   QueueReport,
   QueueSettings,
+  QueueTotals,
   Settlement,
 } from '../../src/model/queue.ts';
 import type { Topic, TopicSettings } from '../../src/model/topic.ts';
@@ -38,6 +39,7 @@ export interface QueueHandle {
   /** Messages that wait for delivery. */
   readonly ready: number;
   readonly consumerCount: number;
+  readonly totals: Readonly<QueueTotals>;
   /** Adds a message outside of routing. Returns false if a length limit refuses it. */
   enqueue(message: Enqueued, options?: EnqueueOptions): boolean;
   /** Deliveries start at the end of the actor's turn, never inside a call of this interface. */
@@ -97,6 +99,8 @@ export interface ExtensionHost<Entry = unknown> {
   };
   /** Queue memory is used up: refuse requests that add state. */
   readonly full: boolean;
+  /** What is left of queue memory. */
+  readonly freeBytes: number;
   /** The records being routed may have been delivered before a recovery. */
   readonly rerouting: boolean;
   /** Routing waits for consumers, because queue memory is used up. */
@@ -112,6 +116,8 @@ export interface ExtensionHost<Entry = unknown> {
 
   /** Applies a record and logs it after a checkpoint. Everything logged in one callback is atomic. */
   propose(record: Entry): void;
+  /** Packs the changes of queues for the log. Call it now and then while enqueuing many messages outside of routing. */
+  checkpoint(): void;
   /** Calls back, in order, once all changes so far are committed. */
   whenCommitted(then: () => void): void;
   after(ms: number, run: () => void): Timer;
@@ -160,6 +166,8 @@ export interface QueueExtension<Entry = unknown, Command = unknown> {
   snapshot(): Iterable<Entry>;
   /** The log is replayed. Start timers, watch logged owners and subscribe internal consumers here. */
   loaded?(): void;
+  /** The node is stopping. What is proposed here is still logged, but no callback runs any more. */
+  draining?(): void;
   /** Handles `queueCommand`. `respond` sends at once, so wrap it in `whenCommitted` where that matters. */
   command(command: Command, from: Address, respond: (result: Result<unknown>) => void): void;
   /**

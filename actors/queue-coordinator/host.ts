@@ -19,6 +19,9 @@ export function extensionHost(name: string, engine: Engine, router: Router, publ
     get full() {
       return engine.full;
     },
+    get freeBytes() {
+      return init.queueBudget.freeBytes;
+    },
     get rerouting() {
       return engine.rerouting;
     },
@@ -30,6 +33,7 @@ export function extensionHost(name: string, engine: Engine, router: Router, publ
     checkAllowance: (allowance, bytes) => init.queueBudget.checkShare(allowance, 'QUEUE_FULL', bytes),
     attribute: (user, bytes) => state.attribute(user, bytes),
     propose: (record) => engine.propose({ type: 'extension', name, record }),
+    checkpoint: () => engine.checkpoint(),
     whenCommitted: (then) => engine.whenCommitted(then),
     after: (ms, run) => client.after(ms, run),
     watch: (address) => context.watch(address),

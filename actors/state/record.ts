@@ -24,8 +24,10 @@ const SNAPSHOT_END = 3;
 
 /** Target batch size. A larger step gets its own batch. */
 const BATCH_BYTES = 512 * KIB;
-/** A larger step is split, and so loses atomicity, to stay below the log's batch size limit. */
+/** A larger step, not counting one large record, is split, and so loses atomicity, to bound the size of a batch. */
 const STEP_BYTES_MAX = 7 * MIB;
+/** Only a queue coordinator has such records: each holds a message that is being moved. */
+const LARGE_RECORD_BYTES = 5 * MIB;
 
 export interface Packed {
   readonly bytes: Uint8Array;
@@ -66,8 +68,10 @@ function pack(steps: Iterable<Values>, codec: StateCodec, timestamp: number): Pa
     const encoded = step.map((value) => codec.encode(value));
     const length = encoded.reduce((sum, bytes) => sum + bytes.length, 0);
     if (builder.bytes + length > BATCH_BYTES) close();
+    const largest = encoded.reduce((most, bytes) => Math.max(most, bytes.length), 0);
+    const bytesMax = STEP_BYTES_MAX + (largest > LARGE_RECORD_BYTES ? largest : 0);
     for (const bytes of encoded) {
-      if (builder.bytes + bytes.length > STEP_BYTES_MAX) close();
+      if (builder.bytes + bytes.length > bytesMax) close();
       builder.add(timestamp, null, bytes);
     }
   }

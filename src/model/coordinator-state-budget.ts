@@ -23,6 +23,10 @@ export class CoordinatorStateBudget {
     return this.#bytes >= this.#bytesMax;
   }
 
+  get freeBytes(): number {
+    return this.#bytesMax - this.#bytes;
+  }
+
   /** Adjusts the usage; a negative value frees bytes. */
   note(bytes: number): void {
     this.#bytes += bytes;

@@ -2,7 +2,6 @@
 import test from 'ava';
 import fc from 'fast-check';
 import { filterMatches, isFilter } from '../../src/model/mqtt/topics.ts';
-import { NameTree } from '../../src/routing/name-tree.ts';
 import { SubscriptionTable } from '../../src/routing/subscription-table.ts';
 
 const LEVELS = ['a', 'b', '', '$s', '__proto__'];
@@ -59,30 +58,5 @@ test('the subscription table agrees with a list after any changes, and frees all
     }
     t.is(table.bytes, 0);
   });
-  fc.assert(property, SEEDED);
-});
-
-test('the name tree finds the names that a filter matches, and frees all its memory', (t) => {
-  const property = fc.property(
-    fc.array(fc.tuple(names, fc.boolean(), filters), { minLength: 100, maxLength: 100 }),
-    (changes) => {
-      const tree = new NameTree<string>();
-      const stored = new Set<string>();
-      for (const [name, keep, filter] of changes) {
-        if (keep) tree.set(name, name);
-        else tree.delete(name);
-        stored[keep ? 'add' : 'delete'](name);
-        t.is(
-          tree.match(filter).sort().join(),
-          [...stored]
-            .filter((one) => filterMatches(filter, one))
-            .sort()
-            .join(),
-        );
-      }
-      for (const name of stored) tree.delete(name);
-      t.deepEqual([tree.size, tree.bytes], [0, 0]);
-    },
-  );
   fc.assert(property, SEEDED);
 });

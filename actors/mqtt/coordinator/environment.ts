@@ -70,16 +70,14 @@ export class Environment {
   }
 
   /** Like {@link Environment.ask} for an idempotent command, but waits out a failover. */
-  askPatiently<T>(
-    log: PartitionId,
-    command: object,
-    then: Respond<T>,
-    until = this.host.context.monotonic() + REQUEST_MS_MAX,
-  ): void {
-    this.ask<T>(log, command, (result) => {
-      if (result.ok || !result.fault.retryable || this.host.context.monotonic() >= until) then(result);
-      else this.host.after(RETRY_MS, () => this.askPatiently(log, command, then, until));
-    });
+  askPatiently<T>(log: PartitionId, command: object, then: Respond<T>, waitMs = REQUEST_MS_MAX): void {
+    const { context } = this.host;
+    const until = context.monotonic() + waitMs;
+    const answered: Respond<T> = (result) => {
+      if (result.ok || !result.fault.retryable || context.monotonic() >= until) then(result);
+      else this.host.after(RETRY_MS, () => this.ask(log, command, answered, waitMs));
+    };
+    this.ask(log, command, answered, waitMs);
   }
 }
 

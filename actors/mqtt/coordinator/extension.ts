@@ -13,7 +13,8 @@ import { type GroupCommand, type GroupRecord, Groups } from './groups.ts';
 import { Handover } from './handover.ts';
 import { Lifecycle } from './lifecycle.ts';
 import { describeSession, listSessions } from './reports.ts';
-import { type RetainedQuery, type RetainedRecord, RetainedStore } from './retained.ts';
+import { type RetainedRecord, RetainedStore } from './retained.ts';
+import type { RetainedQuery } from './retained-matches.ts';
 import { Routing } from './routing.ts';
 import { type SessionRecord, SessionStore } from './session.ts';
 import { Sources, type SourcesRecord, type SyncCommand } from './sources.ts';
@@ -79,6 +80,7 @@ export class MqttExtension implements QueueExtension<MqttRecord, Command> {
         this.#groups.apply(record);
         break;
       case 'retained':
+      case 'retainedBlock':
       case 'retainedDeleted':
         this.#retained?.apply(record);
         break;
@@ -174,9 +176,9 @@ export class MqttExtension implements QueueExtension<MqttRecord, Command> {
     if (command.op === 'disconnect' && !command.isDraining) this.#handover.release(from.name);
     // Waiting for the commit lets the notice of a takeover arrive first.
     if (!session?.link) host.whenCommitted(() => respond(failed('UNAVAILABLE', 'the connection has lost its session')));
-    else if (command.op === 'subscribe') this.#subscriptions.subscribe(session, session.link, command, respond);
-    else if (command.op === 'unsubscribe')
-      this.#subscriptions.unsubscribe(session, session.link, command.packetId, command.filters, respond);
+    else if (command.op === 'changes') this.#subscriptions.change(session, session.link, command.changes, respond);
+    else if (command.op === 'subscribe' || command.op === 'unsubscribe')
+      this.#subscriptions.change(session, session.link, [command], respond);
     else if (command.op === 'exactlyOnce') receiveExactlyOnce(host, this.#store, session, command.steps, respond);
     else if (command.op === 'progress') {
       session.link.outbox.progress(command.acks, command.writtenBytes);

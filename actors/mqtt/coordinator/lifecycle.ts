@@ -112,7 +112,9 @@ export class Lifecycle {
     // No packet may precede the CONNACK [MQTT-3.2.0-1].
     link.outbox.requireCommit();
     link.outbox.afterOutput(() =>
-      respond(ok({ sessionPresent: resumed !== undefined, persistent, hasNoLocal, mappings, unsettled })),
+      respond(
+        ok({ sessionPresent: resumed !== undefined, persistent, hasNoLocal, mappings, unsettled, takesChanges: true }),
+      ),
     );
     if (session.queue !== null) link.feed.consume(session.queue);
     for (const group of session.groups?.keys() ?? [])
@@ -123,12 +125,10 @@ export class Lifecycle {
   #link(session: Session, command: ConnectCommand, from: Address): Link {
     const { matcher } = this.#store;
     const outbox = new Outbox(this.#environment, from, command, this.#store.inflightOf(session));
-    const feed = new SessionFeed(
-      this.#environment,
-      this.#sources,
-      outbox,
-      ({ levels }) => matcher.match(levels).find(({ subscriber }) => subscriber === session)?.ids ?? NO_IDS,
-    );
+    const feed = new SessionFeed(this.#environment, this.#sources, outbox, {
+      idsOf: ({ levels }) => matcher.match(levels).find(({ subscriber }) => subscriber === session)?.ids ?? NO_IDS,
+      delivered: (count) => this.#store.delivered(session, count),
+    });
     outbox.feeds = [feed];
     session.link = { outbox, feed };
     this.connected.set(from.name, session);

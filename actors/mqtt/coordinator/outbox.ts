@@ -119,6 +119,10 @@ export class Outbox {
     this.#needsCommit = true;
   }
 
+  acknowledge(type: 'suback' | 'unsuback', packetId: number, reasons: readonly number[]): void {
+    this.encoder[type](packetId, reasons);
+  }
+
   /** Call {@link Outbox.flush} after a run of messages. */
   offer(feed: Feed, message: Outgoing, now: number): void {
     if (this.#waiting.length === 0 && (message.qos === 0 || this.quota > 0)) this.#send(feed, message, now);

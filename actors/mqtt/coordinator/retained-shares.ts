@@ -5,7 +5,7 @@
 import type { Allowance } from '../../../src/model/access.ts';
 import type { Fault } from '../../../src/model/faults.ts';
 import { Usage } from '../../../src/model/usage.ts';
-import { NameTree } from '../../../src/routing/name-tree.ts';
+import type { RetainedIndex } from '../../../src/routing/retained-index.ts';
 import type { Environment } from './environment.ts';
 
 interface Claim {
@@ -18,20 +18,20 @@ interface Claim {
   readonly until: number;
 }
 
-export const ENTRY_BYTES = 150;
+const ENTRY_BYTES = 30;
 const CLAIM_BYTES = 120;
 const CLAIM_MS = 60_000;
 
-/** Levels that names have in common are counted for each, so that deleting one name cannot hide them. */
-const bytesOf = (name: string): number => ENTRY_BYTES + name.length + NameTree.bytesMaxOf(name);
+/** What names have in common is counted for each, so that deleting one name cannot hide it. */
+const bytesOf = (name: string): number => ENTRY_BYTES + name.length;
 
 export class RetainedShares {
   readonly #environment: Environment;
-  readonly #index: NameTree<{ readonly user?: string }>;
+  readonly #index: RetainedIndex;
   readonly #claims = new Map<string, Claim>();
   readonly #counts = new Usage();
 
-  constructor(environment: Environment, index: NameTree<{ readonly user?: string }>) {
+  constructor(environment: Environment, index: RetainedIndex) {
     this.#environment = environment;
     this.#index = index;
   }

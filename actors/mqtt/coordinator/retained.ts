@@ -10,67 +10,58 @@ import { type Fault, ok } from '../../../src/model/faults.ts';
 import type { PartitionId, TopicId } from '../../../src/model/ids.ts';
 import { MIB } from '../../../src/model/limits.ts';
 import type { StoredMessage } from '../../../src/model/message.ts';
+import { allNodesUpgraded } from '../../../src/model/mqtt/level.ts';
 import { headerText, textHeader } from '../../../src/model/properties.ts';
 import type { Delivery } from '../../../src/model/queue.ts';
 import { expiryOf, HEADER, qosOf } from '../../../src/protocols/mqtt/records.ts';
-import { NameTree } from '../../../src/routing/name-tree.ts';
+import { type PackedEntries, type Retained, RetainedIndex, unpack } from '../../../src/routing/retained-index.ts';
 import { noteRefusal } from '../../delivery/refusals.ts';
 import type { QueueHandle } from '../../queue-coordinator/extension.ts';
 import { type ClaimCommand, type Claimed, MQTT_EXTENSION, RETAINED_SCOPE } from '../contract.ts';
 import { type Environment, type Respond, refusal } from './environment.ts';
-import { ENTRY_BYTES, RetainedShares } from './retained-shares.ts';
+import { legacyMatchesOf, type RetainedMatches, type RetainedQuery, type Run, RunBuilder } from './retained-matches.ts';
+import { RetainedShares } from './retained-shares.ts';
 import type { Sources } from './sources.ts';
 
-interface Entry {
-  readonly type: 'retained';
-  readonly name: string;
-  readonly qos: number;
-  readonly expiresAt: number;
-  /** Where the message can be read, and where it was first stored. */
-  readonly topic: TopicId;
-  readonly log: PartitionId;
-  readonly offset: number;
-  readonly sourceLog: PartitionId;
-  readonly sourceOffset: number;
-  /** The user whose share it counts against. */
-  readonly user?: string;
-}
-
-export type RetainedRecord = Entry | { readonly type: 'retainedDeleted'; readonly name: string };
-
-/** → {@link RetainedMatches} */
-export interface RetainedQuery {
-  readonly op: 'retained';
-  readonly filters: readonly string[];
-}
-
-export interface RetainedMatches {
-  readonly matches: readonly (readonly [
-    filter: number,
-    qos: number,
-    topic: TopicId,
-    log: PartitionId,
-    offset: number,
-  ])[];
-  /** The matches reflect each source partition below this offset. Newer values are left out. */
-  readonly ends: readonly (readonly [log: PartitionId, offset: number])[];
-}
+export type RetainedRecord =
+  | ({ readonly type: 'retained' } & Retained)
+  | { readonly type: 'retainedDeleted'; readonly name: string }
+  /** Only in the snapshot of a large store. */
+  | ({ readonly type: 'retainedBlock' } & PackedEntries);
 
 const QUEUE = { name: 'retained', extension: MQTT_EXTENSION, scope: RETAINED_SCOPE };
 const MOVE_RETRY_MS = 20;
-/** Bounds the size of one reply. */
-const MATCHES_MAX = 250_000;
+/** An answer takes no further filter once it has this many matches, or twice as many as the store has messages. */
+const MATCHES_MAX = 1_000_000;
+/** A smaller store is snapshotted in the form that earlier releases read. */
+const PACKED_FROM = 100_000;
+
+const recordOf = ({
+  name,
+  qos,
+  expiresAt,
+  topic,
+  log,
+  offset,
+  sourceLog,
+  sourceOffset,
+  user,
+}: Retained): RetainedRecord => {
+  const record = { type: 'retained', name, qos, expiresAt, topic, log, offset, sourceLog, sourceOffset } as const;
+  return user === undefined ? record : { ...record, user };
+};
 
 export class RetainedStore implements Consumer {
   readonly owner = 'retained';
   readonly credit = { messages: 0, bytes: 0 };
   readonly #environment: Environment;
   readonly #sources: Sources;
-  readonly #index = new NameTree<Entry>();
+  readonly #index = new RetainedIndex();
   readonly #shares: RetainedShares;
   #queue: QueueHandle | undefined;
   #pending: { readonly delivery: Delivery; readonly message: StoredMessage }[] = [];
   #processed = 0;
+  #chargedBytes = 0;
   #queries: { readonly afterProcessed: number; readonly answer: () => void }[] = [];
   /** Messages of any kind since this coordinator started. */
   received = 0;
@@ -86,16 +77,20 @@ export class RetainedStore implements Consumer {
   }
 
   apply(record: RetainedRecord): void {
-    const { bytes, size } = this.#index;
-    this.#shares.recount(record.name, () => {
-      if (record.type === 'retained') this.#index.set(record.name, record);
-      else this.#index.delete(record.name);
-    });
-    this.#environment.host.charge(this.#index.bytes - bytes + (this.size - size) * (ENTRY_BYTES + record.name.length));
+    if (record.type === 'retainedDeleted') this.#shares.recount(record.name, () => this.#index.delete(record.name));
+    else
+      for (const entry of record.type === 'retained' ? [record] : unpack(record))
+        this.#shares.recount(entry.name, () => this.#index.set(entry));
+    this.#environment.host.charge(this.#index.bytes - this.#chargedBytes);
+    this.#chargedBytes = this.#index.bytes;
   }
 
-  snapshot(): Iterable<RetainedRecord> {
-    return this.#index.values();
+  *snapshot(): Generator<RetainedRecord> {
+    const isPacked = this.size >= PACKED_FROM && allNodesUpgraded(this.#environment.metadata);
+    for (const block of this.#index.packed()) {
+      if (isPacked) yield { type: 'retainedBlock', ...block };
+      else yield* unpack(block).map(recordOf);
+    }
   }
 
   start(): Fault | null {
@@ -113,13 +108,16 @@ export class RetainedStore implements Consumer {
     if (this.#queue !== undefined) add(this.#queue, { tag: prefix });
   }
 
-  query({ filters }: RetainedQuery, respond: Respond<RetainedMatches>): void {
+  query({ filters, takesRuns }: RetainedQuery, respond: Respond<RetainedMatches>): void {
     const { host } = this.#environment;
     host.barrier((failure) => {
       if (failure !== null) return respond(refusal(failure));
       const logs = this.#sources.topics.flatMap((topic) => host.topics.get(topic)?.partitions ?? []);
       const ends = new Map(logs.map((log) => [log, host.routedTo(log) ?? 0]));
-      this.#afterBacklog(() => respond(ok({ matches: this.#match(filters, ends), ends: [...ends] })));
+      this.#afterBacklog(() => {
+        const found = this.#match(filters, ends);
+        respond(ok({ ...(takesRuns ? found : { matches: legacyMatchesOf(found.runs) }), ends: [...ends] }));
+      });
     });
   }
 
@@ -145,8 +143,7 @@ export class RetainedStore implements Consumer {
     const topic = this.#sources.retainedTopic;
     this.#shares.sweep();
     if (topic === undefined) return;
-    for (const { name, expiresAt, topic: storedIn } of this.#index.values()) {
-      if (expiresAt >= now && host.topics.get(storedIn) !== undefined) continue;
+    for (const { name } of this.#index.stale(now, (storedIn) => host.topics.get(storedIn) !== undefined)) {
       if (
         host.move({ topic, key: Buffer.from(name), value: null, headers: [textHeader(HEADER.source, 'expiry')] }) !==
         null
@@ -175,28 +172,34 @@ export class RetainedStore implements Consumer {
     return this.#pending.length + (this.#queue?.ready ?? 0);
   }
 
-  #match(filters: readonly string[], ends: ReadonlyMap<PartitionId, number>): RetainedMatches['matches'] {
-    const { now } = this.#environment;
-    const matches: RetainedMatches['matches'][number][] = [];
-    for (const [index, filter] of filters.entries())
-      for (const { qos, topic, log, offset, expiresAt, sourceLog, sourceOffset } of this.#index.match(filter)) {
-        // An in-memory partition restarts at offset 0, so only offsets routed since the barrier count as newer.
-        const isNewer =
-          sourceOffset >= (ends.get(sourceLog) ?? 0) &&
-          sourceOffset < (this.#environment.host.routedTo(sourceLog) ?? 0);
-        if (expiresAt >= now && !isNewer && matches.push([index, qos, topic, log, offset]) === MATCHES_MAX)
-          return matches;
-      }
-    return matches;
+  #match(filters: readonly string[], ends: ReadonlyMap<PartitionId, number>): { runs: Run[]; refused: number[] } {
+    const { now, host } = this.#environment;
+    const found = { runs: [] as Run[], refused: [] as number[] };
+    let room = Math.max(MATCHES_MAX, 2 * this.size);
+    for (const [index, filter] of filters.entries()) {
+      const builder = new RunBuilder();
+      if (room <= 0) found.refused.push(index);
+      else
+        this.#index.match(filter, (entry) => {
+          const { expiresAt, sourceLog, sourceOffset } = entry;
+          // An in-memory partition restarts at offset 0, so only offsets routed since the barrier count as newer.
+          const isNewer = sourceOffset >= (ends.get(sourceLog) ?? 0) && sourceOffset < (host.routedTo(sourceLog) ?? 0);
+          if (expiresAt >= now && !isNewer) builder.add(entry);
+        });
+      room -= builder.count;
+      found.runs.push(...builder.finish(index, this.#sources.retainedTopic));
+    }
+    return found;
   }
 
   #work(): void {
     let count = 0;
     for (const { delivery, message } of this.#pending) {
       if (!this.#process(message, delivery.tag)) break;
-      this.#queue?.remove(delivery.position);
       count++;
     }
+    // A change of the queue between two records would put a checkpoint between them.
+    for (const { delivery } of this.#pending.slice(0, count)) this.#queue?.remove(delivery.position);
     this.#processed += count;
     this.#pending = this.#pending.slice(count);
     this.credit.messages = this.#pending.length === 0 ? 1_000 : 0;
@@ -216,7 +219,7 @@ export class RetainedStore implements Consumer {
     const source = topic === target ? headerText(headers, HEADER.source) : undefined;
     if (source !== undefined) {
       if (current !== undefined && source === `${current.sourceLog}:${current.sourceOffset}`)
-        this.#propose({ ...current, topic, log, offset });
+        this.#propose(recordOf({ ...current, topic, log, offset }));
       return true;
     }
     if (!this.#retain(message, name, target)) return false;

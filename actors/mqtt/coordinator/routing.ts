@@ -64,7 +64,7 @@ export class Routing {
     const name = this.#name;
     if (this.#retained !== null) this.#passToStore(this.#retained, message, add);
     if (prefix === undefined || name === null) return;
-    if (this.#retain) this.#subscriptions.noteRetained(message, name.text);
+    if (this.#retain) this.#subscriptions.noteRetained(message, name);
     if (this.#matches.length > 0) this.#deliver(message, prefix, name, add);
   }
 
@@ -132,7 +132,7 @@ export class Routing {
       this.#unflushed.add(link.outbox);
       return null;
     }
-    const queue = this.#store.queueOf(session);
+    const queue = this.#store.admits(session) ? this.#store.queueOf(session) : null;
     if (queue === null) this.#environment.host.context.count('queue_messages.dropped', 1);
     return queue;
   }

@@ -18,29 +18,30 @@ import type { Sources } from './sources.ts';
 const PREFETCH = 32;
 export const NO_PAYLOAD = new Uint8Array(0);
 
+export interface FeedOwner {
+  /** The identifiers of the session's subscriptions that match. */
+  idsOf(name: TopicName): readonly number[];
+  /** This many messages have left the queue for the first time. Also called with 0 when it is empty. */
+  delivered(count: number): void;
+}
+
 export class SessionFeed implements Feed, Consumer {
   readonly owner = 'connection';
   readonly credit = { messages: 0, bytes: 0 };
   readonly #environment: Environment;
   readonly #sources: Sources;
   readonly #outbox: Outbox;
-  readonly #idsOf: (name: TopicName) => readonly number[];
+  readonly #session: FeedOwner;
   #queue: QueueHandle | null = null;
   /** The last name that the client was allowed to read within the current step, and the topic that held it. */
   #allowed = '';
   #allowedTopic: TopicId | undefined;
 
-  /** @param idsOf returns the identifiers of the session's subscriptions that match. */
-  constructor(
-    environment: Environment,
-    sources: Sources,
-    outbox: Outbox,
-    idsOf: (name: TopicName) => readonly number[],
-  ) {
+  constructor(environment: Environment, sources: Sources, outbox: Outbox, session: FeedOwner) {
     this.#environment = environment;
     this.#sources = sources;
     this.#outbox = outbox;
-    this.#idsOf = idsOf;
+    this.#session = session;
   }
 
   consume(queue: QueueHandle): void {
@@ -78,6 +79,7 @@ export class SessionFeed implements Feed, Consumer {
       const { tag, key, position } = message;
       this.#offer(message, this.#sources.nameOf(tagPrefix(tag), key), tag, tagQos(tag) === 0 ? -1 : position, now);
     }
+    this.#session.delivered(messages.reduce((count, { deliveryCount }) => count + Number(deliveryCount === 1), 0));
     this.#outbox.flush();
   }
 
@@ -90,7 +92,9 @@ export class SessionFeed implements Feed, Consumer {
   }
 
   drained(): void {
-    if (this.#queue?.ready === 0) this.#outbox.resendingEnded();
+    if (this.#queue?.ready !== 0) return;
+    this.#session.delivered(0);
+    this.#outbox.resendingEnded();
   }
 
   cancelled({ message }: { readonly message: string }): void {
@@ -126,7 +130,7 @@ export class SessionFeed implements Feed, Consumer {
       this.finished(position);
       return;
     }
-    const ids = tagHasSeveralIds(tag) ? this.#idsOf(name) : tagId(tag) === 0 ? NO_IDS : [tagId(tag)];
+    const ids = tagHasSeveralIds(tag) ? this.#session.idsOf(name) : tagId(tag) === 0 ? NO_IDS : [tagId(tag)];
     const payload = value ?? NO_PAYLOAD;
     this.#outbox.offer(
       this,

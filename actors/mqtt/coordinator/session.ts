@@ -1,5 +1,7 @@
 /** The state of MQTT sessions, and the records that change it. A session that ends with its connection is not logged. */
 
+import type { EnqueueOptions } from '../../../src/delivery/consumer.ts';
+import type { PartitionId } from '../../../src/model/ids.ts';
 import { accountOf, Usage } from '../../../src/model/usage.ts';
 import { Matcher } from '../../../src/routing/matcher.ts';
 import type { Subscriber, Subscription } from '../../../src/routing/subscription-table.ts';
@@ -33,6 +35,8 @@ export interface Session extends Recipient {
   expiry: number;
   /** Unix ms; 0 while connected. */
   offlineAt: number;
+  /** The queue may not drop a message until this many have left it, because retained ones are among them. */
+  promised: number;
   inflight: Inflight | null;
   /** Ids of inbound QoS 2 messages that await their PUBREL. */
   received: Set<number> | null;
@@ -55,11 +59,20 @@ const pack = ({ filter, options, id }: Subscription): PackedSubscription => [fil
 
 const queueRefOf = ({ client }: Session) => ({ name: 'session', extension: MQTT_EXTENSION, scope: client });
 
+const NO_HEADERS = [] as const;
 const SESSION_BYTES = 200;
 const PACKET_ID_BYTES = 24;
 const GROUP_BYTES = 120;
 /** Keeps a record below the batch limit even with filters of 64 KiB. */
 const SUBSCRIPTIONS_PER_RECORD = 64;
+const QUEUE_ENTRY_BYTES = 12;
+/** This many retained messages always have room, because a subscription is refused anyway while memory is full. */
+const FEW_RETAINED = 1_000;
+/** The rest stays free for live messages. */
+const FREE_MEMORY_FOR_RETAINED = 0.8;
+const ENTRIES_PER_CHECKPOINT = 20_000;
+/** While a queue has retained messages to deliver. {@link SessionStore.admits} then applies the limits. */
+const KEEPING_ALL = { lengthMax: -1, overflow: 'reject-publish' } as const;
 
 function* inRecords(subscriptions: readonly Subscription[]): Generator<PackedSubscription[]> {
   for (let at = 0; at < subscriptions.length; at += SUBSCRIPTIONS_PER_RECORD)
@@ -70,13 +83,12 @@ export class SessionStore {
   readonly matcher = new Matcher<Recipient>();
   readonly sessions = new Map<string, Session>();
   readonly byUser = new Usage();
+  readonly #environment: Environment;
   readonly #host: ExtensionHost;
 
-  readonly #queueSettings: Environment['queueSettings'];
-
-  constructor({ host, queueSettings }: Environment) {
-    this.#queueSettings = queueSettings;
-    this.#host = host;
+  constructor(environment: Environment) {
+    this.#environment = environment;
+    this.#host = environment.host;
   }
 
   create(client: string, persistent: boolean, user: string | undefined): Session {
@@ -89,6 +101,7 @@ export class SessionStore {
       offlineAt: 0,
       queue: null,
       link: null,
+      promised: 0,
       inflight: null,
       received: null,
       groups: null,
@@ -116,7 +129,7 @@ export class SessionStore {
    */
   queueOf(session: Session): QueueHandle | null {
     if (session.queue !== null || (this.#host.full && session.link === null)) return session.queue;
-    const queue = this.#host.declare(queueRefOf(session), this.#queueSettings, {
+    const queue = this.#host.declare(queueRefOf(session), this.#environment.queueSettings, {
       transient: !session.persistent,
       evenIfFull: true,
       runAs: session.user === undefined ? undefined : accountOf(session.user),
@@ -130,12 +143,46 @@ export class SessionStore {
   /** Finds the session's queue after a replay, and applies the current limits to it. */
   recoverQueue(session: Session): void {
     session.queue = this.#host.queue(queueRefOf(session)) ?? null;
-    if (session.queue !== null) this.#host.declare(queueRefOf(session), this.#queueSettings);
+    if (session.queue === null) return;
+    if (session.queue.settings.overflow === KEEPING_ALL.overflow) session.promised = session.queue.ready;
+    if (session.promised === 0) this.#host.declare(queueRefOf(session), this.#environment.queueSettings);
+  }
+
+  hasRoomFor({ link }: Session, retained: number): boolean {
+    if (retained <= FEW_RETAINED) return true;
+    const bytes = retained * QUEUE_ENTRY_BYTES;
+    const allowance = link ? this.#environment.security.allowance(link.outbox.principal) : undefined;
+    return bytes <= FREE_MEMORY_FOR_RETAINED * this.#host.freeBytes && !this.#host.checkAllowance(allowance, bytes);
+  }
+
+  /** Adds a retained message, which no limit of the queue drops [MQTT-3.3.1-9]. */
+  enqueueRetained(session: Session, log: PartitionId, logOffset: number, options: EnqueueOptions): void {
+    const queue = this.queueOf(session);
+    if (queue === null) return;
+    if (session.promised === 0) this.#host.declare(queueRefOf(session), KEEPING_ALL);
+    queue.enqueue({ log, logOffset, value: null, headers: NO_HEADERS, timestamp: -1 }, options);
+    session.promised = queue.ready;
+    if (session.promised % ENTRIES_PER_CHECKPOINT === 0) this.#host.checkpoint();
+  }
+
+  /** Whether the session takes a live message. Behind retained ones, the newest is dropped instead of the oldest. */
+  admits({ queue, promised }: Session): boolean {
+    if (promised === 0 || queue === null) return true;
+    const isWithinLimit = queue.ready - promised < this.#environment.options.queuedMessagesMax;
+    return isWithinLimit && !this.#host.full && this.#host.checkShare(queue.runAs) === null;
+  }
+
+  /** Call when messages have left the queue. */
+  delivered(session: Session, count: number): void {
+    if (session.promised === 0) return;
+    session.promised = Math.max(0, Math.min(session.promised - count, session.queue?.ready ?? 0));
+    if (session.promised === 0) this.#host.declare(queueRefOf(session), this.#environment.queueSettings);
   }
 
   deleteQueue(session: Session): void {
     if (session.queue !== null) this.#host.delete(session.queue);
     session.queue = null;
+    session.promised = 0;
   }
 
   inflightOf(session: Session): Inflight {

@@ -2,51 +2,79 @@
  * SUBSCRIBE and UNSUBSCRIBE. The retained store runs on another coordinator, at its own position in the log. So a
  * SUBSCRIBE first starts to note retained updates here, then queries the store, and finally, in one step, queues the
  * store's values, the updates that the store had not seen, and activates the filters. An old value thus never follows
- * a newer one.
+ * a newer one. Consecutive packets of one type take these steps together, and all of a command share one commit.
  */
 import { type Fault, fault, ok } from '../../../src/model/faults.ts';
 import type { StoredMessage } from '../../../src/model/message.ts';
-import { filterMatches, isSystemName, OPTION, type ParsedFilter, parseFilter } from '../../../src/model/mqtt/topics.ts';
+import { isSystemName, OPTION, type ParsedFilter, parseFilter } from '../../../src/model/mqtt/topics.ts';
 import { coordinatorOfScope } from '../../../src/model/queue.ts';
 import { tagOf } from '../../../src/protocols/mqtt/delivery-tag.ts';
+import type { TopicName } from '../../../src/protocols/mqtt/name-cache.ts';
 import { isFailure, REASON } from '../../../src/protocols/mqtt/reasons.ts';
 import { qosOf } from '../../../src/protocols/mqtt/records.ts';
-import type { SubscribeCommand } from '../contract.ts';
+import { NO_IDS } from '../../../src/routing/matcher.ts';
+import { type Subscriber, SubscriptionTable } from '../../../src/routing/subscription-table.ts';
+import type { SubscribeCommand, SubscriptionChange, UnsubscribeCommand } from '../contract.ts';
 import { type Environment, gather, RETAINED_COORDINATOR, type Respond, refusal } from './environment.ts';
 import { type GroupCommand, SHARED_QOS_MAX } from './groups.ts';
-import type { RetainedMatches, RetainedQuery } from './retained.ts';
+import { forEachMatch, type RetainedMatches, type RetainedQuery, type Run, runsOf } from './retained-matches.ts';
 import type { Link, Session, SessionStore } from './session.ts';
 import { SharedFeed } from './shared-feed.ts';
 import type { Sources } from './sources.ts';
 import type { SystemTopics } from './system-topics.ts';
 
-interface Item extends ParsedFilter {
+interface Item extends ParsedFilter, Subscriber {
   readonly options: number;
+  /** The Subscription Identifier, or 0. */
+  readonly id: number;
   readonly isNew: boolean;
   /** The SUBACK code. */
   reason: number;
 }
 
 type Reference = Pick<StoredMessage, 'topic' | 'log' | 'logOffset'>;
+type Done = (failure: Fault | null) => void;
+
+interface Update extends Reference {
+  readonly qos: number;
+  readonly isEmpty: boolean;
+  readonly items: readonly Item[];
+}
 
 interface Attempt {
   readonly session: Session;
   readonly link: Link;
-  readonly command: SubscribeCommand;
+  readonly commands: readonly SubscribeCommand[];
+  /** The filters of all commands, in order. */
   readonly items: readonly Item[];
-  readonly respond: Respond;
-  /** The items that get retained messages. */
+  readonly done: Done;
+  /** The items that get retained messages, and a table of them once a retained update has to be matched. */
   retaining: readonly Item[];
+  table: SubscriptionTable<Item> | null;
   /** The latest retained update of each matching name. */
-  readonly updates: Map<string, Reference & { readonly qos: number; readonly isEmpty: boolean }>;
+  readonly updates: Map<string, Update>;
 }
 
-const NO_MATCHES: RetainedMatches = { matches: [], ends: [] };
+const NO_MATCHES: RetainedMatches = { ends: [] };
 const DISCONNECTED = fault('UNAVAILABLE', 'the connection has lost its session');
+/** Other protocols can give the store a backlog at any rate. This is a little less than a connection waits. */
+const QUERY_MS_MAX = 25_000;
 
 const isOwn = ({ kind, reason }: Item): boolean => kind !== 'shared' && !isFailure(reason);
 const wantsRetained = (item: Item): boolean =>
   isOwn(item) && (item.options & (item.isNew ? OPTION.noRetained : OPTION.noRetained | OPTION.retainedIfNew)) === 0;
+const idsOf = ({ id }: Item): readonly number[] => (id === 0 ? NO_IDS : [id]);
+
+function itemsMatching(attempt: Attempt, { levels }: TopicName): Item[] {
+  const items: Item[] = [];
+  if (attempt.retaining.length === 0) return items;
+  if (attempt.table === null) {
+    attempt.table = new SubscriptionTable();
+    for (const item of attempt.retaining) attempt.table.set(item, item);
+  }
+  attempt.table.match(levels, (item) => items.push(item));
+  return items;
+}
 
 export class Subscriptions {
   readonly attempts = new Set<Attempt>();
@@ -62,13 +90,38 @@ export class Subscriptions {
     this.#system = system;
   }
 
-  subscribe(session: Session, link: Link, command: SubscribeCommand, respond: Respond): void {
-    const items = this.#admit(session, command);
-    const attempt: Attempt = { session, link, command, items, respond, retaining: [], updates: new Map() };
+  /** Responds behind the last acknowledgement, so that the connection's later responses keep their order. */
+  change(session: Session, link: Link, changes: readonly SubscriptionChange[], respond: Respond): void {
+    const op = changes[0]?.op;
+    const other = changes.findIndex((change) => change.op !== op);
+    const run = other < 0 ? changes : changes.slice(0, other);
+    const done: Done = (failure) => {
+      if (failure !== null) return respond(refusal(failure));
+      if (session.persistent) link.outbox.requireCommit();
+      link.outbox.flush();
+      if (other < 0) link.outbox.afterOutput(() => respond(ok(null)));
+      else this.change(session, link, changes.slice(other), respond);
+    };
+    if (op === 'subscribe') this.#subscribe(session, link, run as SubscribeCommand[], done);
+    else this.#unsubscribe(session, link, run as UnsubscribeCommand[], done);
+  }
+
+  /** Called for each routed record with the retain flag. */
+  noteRetained({ topic, log, logOffset, headers, value }: StoredMessage, name: TopicName): void {
+    for (const attempt of this.attempts) {
+      const items = itemsMatching(attempt, name);
+      if (items.length > 0)
+        attempt.updates.set(name.text, { topic, log, logOffset, qos: qosOf(headers), isEmpty: !value?.length, items });
+    }
+  }
+
+  #subscribe(session: Session, link: Link, commands: readonly SubscribeCommand[], done: Done): void {
+    const items = this.#admit(session, commands);
+    const attempt: Attempt = { session, link, commands, items, done, retaining: [], table: null, updates: new Map() };
     this.attempts.add(attempt);
     gather(
       items.filter(({ kind, reason }) => kind !== 'plain' && !isFailure(reason)),
-      (item, done: (failure: Fault | null) => void) => this.#join(attempt, item, done),
+      (item, joined: Done) => this.#join(session, item, joined),
       (failures) => {
         const failure = failures.find(Boolean) ?? null;
         if (failure !== null || !items.some(isOwn)) this.#finish(attempt, failure, NO_MATCHES);
@@ -77,22 +130,17 @@ export class Subscriptions {
     );
   }
 
-  /** Called for each routed record with the retain flag. */
-  noteRetained({ topic, log, logOffset, headers, value }: StoredMessage, name: string): void {
-    for (const { retaining, updates } of this.attempts)
-      if (retaining.some(({ filter }) => filterMatches(filter, name)))
-        updates.set(name, { topic, log, logOffset, qos: qosOf(headers), isEmpty: !value?.length });
-  }
-
-  unsubscribe(session: Session, link: Link, packetId: number, filters: readonly string[], respond: Respond): void {
+  #unsubscribe(session: Session, link: Link, commands: readonly UnsubscribeCommand[], done: Done): void {
     this.#environment.host.barrier((failure) => {
-      if (failure !== null || session.link !== link) return respond(refusal(failure ?? DISCONNECTED));
+      if (failure !== null || session.link !== link) return done(failure ?? DISCONNECTED);
       gather(
-        filters,
-        (filter, done: (reason: number) => void) => this.#remove(session, filter, done),
+        commands.flatMap(({ filters }) => filters),
+        (filter, removed: (reason: number) => void) => this.#remove(session, filter, removed),
         (reasons) => {
-          link.outbox.encoder.unsuback(packetId, reasons);
-          this.#acknowledge(session, link, respond);
+          if (session.link !== link) return done(DISCONNECTED);
+          for (const { packetId, filters } of commands)
+            link.outbox.acknowledge('unsuback', packetId, reasons.splice(0, filters.length));
+          done(null);
         },
       );
     });
@@ -111,101 +159,109 @@ export class Subscriptions {
     }
   }
 
-  #admit(session: Session, { filters }: SubscribeCommand): Item[] {
+  #admit(session: Session, commands: readonly SubscribeCommand[]): Item[] {
     const { host, options: limits } = this.#environment;
     const added = new Set<string>();
     const room =
       host.full || host.checkShare(session.link?.outbox.principal) !== null
         ? 0
         : limits.subscriptionsMax - session.subscriptionCount - (session.groups?.size ?? 0);
-    return filters.map(({ filter: text, options, refusal: refused }) => {
-      const { kind, prefix, filter } = parseFilter(text) ?? { kind: 'plain', prefix: '', filter: '' };
-      const isNew =
-        !added.has(text) &&
-        !(kind === 'plain' ? this.#store.matcher.table.has(session, filter) : session.groups?.has(text));
-      const granted = Math.min(options & OPTION.qos, kind === 'shared' ? SHARED_QOS_MAX : 2);
-      const reason = refused || (isNew && added.size >= room ? REASON.quotaExceeded : granted);
-      if (isNew && !isFailure(reason)) added.add(text);
-      return { kind, prefix, filter, options, isNew, reason };
-    });
+    return commands.flatMap(({ filters, subscriptionId: id }) =>
+      filters.map(({ filter: text, options, refusal: refused }) => {
+        const { kind, prefix, filter } = parseFilter(text) ?? { kind: 'plain', prefix: '', filter: '' };
+        const isNew =
+          !added.has(text) &&
+          !(kind === 'plain' ? this.#store.matcher.table.has(session, filter) : session.groups?.has(text));
+        const granted = Math.min(options & OPTION.qos, kind === 'shared' ? SHARED_QOS_MAX : 2);
+        const reason = refused || (isNew && added.size >= room ? REASON.quotaExceeded : granted);
+        if (isNew && !isFailure(reason)) added.add(text);
+        return { kind, prefix, filter, options, id, isNew, reason, firstSubscription: 0, subscriptionCount: 0 };
+      }),
+    );
   }
 
   /** The session records the subscription first, because the group may ask for it at any time. */
-  #join({ session, command }: Attempt, item: Item, done: (failure: Fault | null) => void): void {
+  #join(session: Session, item: Item, done: Done): void {
     const group = item.prefix + item.filter;
     const join: GroupCommand = { op: 'join', group, client: session.client, user: session.user };
-    this.#store.change(session, {
-      type: 'groupSubscribed',
-      subscriptions: [[group, item.options, command.subscriptionId]],
-    });
+    this.#store.change(session, { type: 'groupSubscribed', subscriptions: [[group, item.options, item.id]] });
     this.#environment.askPatiently<boolean>(coordinatorOfScope(group), join, (admitted) => {
-      if (!admitted.ok || !admitted.value) {
-        item.reason = REASON.quotaExceeded;
-        if (item.isNew && session.groups?.has(group))
-          this.#store.change(session, { type: 'groupUnsubscribed', filter: group });
-      }
+      if (!admitted.ok || !admitted.value) this.#refuse(session, item);
       done(admitted.ok ? null : admitted.fault);
     });
   }
 
+  #refuse(session: Session, item: Item): void {
+    const group = item.prefix + item.filter;
+    item.reason = REASON.quotaExceeded;
+    if (item.isNew && session.groups?.has(group))
+      this.#store.change(session, { type: 'groupUnsubscribed', filter: group });
+  }
+
   #queryRetained(attempt: Attempt, failure: Fault | null): void {
     attempt.retaining = attempt.items.filter(wantsRetained);
-    const query: RetainedQuery = { op: 'retained', filters: attempt.retaining.map(({ filter }) => filter) };
-    if (failure !== null || query.filters.length === 0) this.#finish(attempt, failure, NO_MATCHES);
+    const filters = attempt.retaining.map(({ filter }) => filter);
+    if (failure !== null || filters.length === 0) this.#finish(attempt, failure, NO_MATCHES);
     else
-      this.#environment.askPatiently<RetainedMatches>(RETAINED_COORDINATOR, query, (result) => {
-        if (result.ok) this.#environment.host.barrier((unrouted) => this.#finish(attempt, unrouted, result.value));
-        else this.#finish(attempt, result.fault, NO_MATCHES);
-      });
+      this.#environment.askPatiently<RetainedMatches>(
+        RETAINED_COORDINATOR,
+        { op: 'retained', filters, takesRuns: true } satisfies RetainedQuery,
+        (result) => {
+          if (result.ok) this.#environment.host.barrier((unrouted) => this.#finish(attempt, unrouted, result.value));
+          else this.#finish(attempt, result.fault, NO_MATCHES);
+        },
+        QUERY_MS_MAX,
+      );
   }
 
   #finish(attempt: Attempt, failure: Fault | null, retained: RetainedMatches): void {
-    const { session, link, command, items, respond } = attempt;
+    const { session, link, commands, items, done } = attempt;
     this.attempts.delete(attempt);
     if (failure !== null || session.link !== link) {
-      respond(refusal(failure ?? DISCONNECTED));
+      done(failure ?? DISCONNECTED);
       return;
     }
-    const own = items.filter(isOwn).map(({ filter, options }) => ({ filter, options, id: command.subscriptionId }));
-    this.#store.subscribe(session, own);
-    this.#enqueueRetained(attempt, retained);
+    const runs = this.#fitting(attempt, retained);
+    this.#store.subscribe(session, items.filter(isOwn));
+    this.#enqueueRetained(attempt, runs, new Map(retained.ends));
     for (const { kind, prefix, filter, reason } of items)
       if (kind === 'shared' && !isFailure(reason)) SharedFeed.start(this.#environment, session, link, prefix + filter);
-    if (command.packetId !== 0)
-      link.outbox.encoder.suback(
-        command.packetId,
-        items.map(({ reason }) => reason),
-      );
-    this.#acknowledge(session, link, respond);
-    const systemFilters = items
-      .filter(wantsRetained)
-      .map(({ filter }) => filter)
-      .filter(isSystemName);
-    if (systemFilters.length > 0) this.#system.sendCurrent(session, systemFilters, command.subscriptionId);
-  }
-
-  /** Responds behind the packet, so that the connection's later responses keep their order. */
-  #acknowledge(session: Session, { outbox }: Link, respond: Respond): void {
-    if (session.persistent) outbox.requireCommit();
-    outbox.flush();
-    outbox.afterOutput(() => respond(ok(null)));
-  }
-
-  #enqueueRetained({ session, command, retaining, updates }: Attempt, { matches, ends }: RetainedMatches): void {
-    const ids = command.subscriptionId === 0 ? [] : [command.subscriptionId];
-    const enqueue = ({ topic, log, logOffset }: Reference, qos: number, retain: boolean): void => {
-      const tag = tagOf(qos, retain, this.#sources.prefixOf(topic) ?? 0, ids);
-      this.#store
-        .queueOf(session)
-        ?.enqueue({ log, logOffset, value: null, headers: [], timestamp: -1 }, { tag, transient: qos === 0 });
-    };
-    for (const [index, qos, topic, log, logOffset] of matches)
-      enqueue({ topic, log, logOffset }, Math.min(qos, (retaining[index] as Item).reason), true);
-    const endOf = new Map(ends);
-    for (const [name, update] of updates) {
-      if (update.logOffset < (endOf.get(update.log) ?? 0)) continue;
-      for (const { filter, reason } of retaining)
-        if (filterMatches(filter, name)) enqueue(update, Math.min(update.qos, reason), !update.isEmpty);
+    const reasons = items.map(({ reason }) => reason);
+    for (const { packetId, filters } of commands) {
+      const codes = reasons.splice(0, filters.length);
+      if (packetId !== 0) link.outbox.acknowledge('suback', packetId, codes);
     }
+    const system = items.filter((item) => wantsRetained(item) && isSystemName(item.filter));
+    if (system.length > 0) this.#system.sendCurrent(session, system);
+    done(null);
+  }
+
+  /** Refuses each filter whose retained messages do not fit in memory, because granting it promises all of them. */
+  #fitting({ session, retaining }: Attempt, retained: RetainedMatches): readonly Run[] {
+    const runs = runsOf(retained);
+    const counts = new Map<number, number>();
+    for (const [index, , , count] of runs) counts.set(index, (counts.get(index) ?? 0) + count);
+    for (const index of retained.refused ?? []) this.#refuse(session, retaining[index] as Item);
+    let total = 0;
+    for (const [index, count] of counts) {
+      if (this.#store.hasRoomFor(session, total + count)) total += count;
+      else this.#refuse(session, retaining[index] as Item);
+    }
+    return runs.filter(([index]) => isOwn(retaining[index] as Item));
+  }
+
+  #enqueueRetained({ session, retaining, updates }: Attempt, runs: readonly Run[], ends: Map<number, number>): void {
+    const enqueue = ({ topic, log, logOffset }: Reference, item: Item, published: number, retain: boolean): void => {
+      const qos = Math.min(published, item.reason);
+      const tag = tagOf(qos, retain, this.#sources.prefixOf(topic) ?? 0, idsOf(item));
+      this.#store.enqueueRetained(session, log, logOffset, { tag, transient: qos === 0 });
+    };
+    for (const run of runs) {
+      const [index, topic, log] = run;
+      forEachMatch(run, (logOffset, qos) => enqueue({ topic, log, logOffset }, retaining[index] as Item, qos, true));
+    }
+    for (const update of updates.values())
+      if (update.logOffset >= (ends.get(update.log) ?? 0))
+        for (const item of update.items.filter(isOwn)) enqueue(update, item, update.qos, !update.isEmpty);
   }
 }

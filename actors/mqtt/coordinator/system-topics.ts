@@ -1,6 +1,7 @@
 /** The `$SYS` topics. Their values are gathered from all coordinators while a client subscribes, and are never stored. */
 import type { MqttQuery, MqttStatistics } from '../../../src/model/mqtt/reports.ts';
 import { filterMatches } from '../../../src/model/mqtt/topics.ts';
+import type { Subscription } from '../../../src/routing/subscription-table.ts';
 import { authorizeName } from '../rights.ts';
 import { ALL_COORDINATORS, type Environment, gather, type Respond } from './environment.ts';
 import type { Link, Session, SessionStore } from './session.ts';
@@ -17,11 +18,12 @@ export class SystemTopics {
   }
 
   /** Sends the current values to a new subscriber, as retained messages. */
-  sendCurrent(session: Session, filters: readonly string[], id: number): void {
+  sendCurrent(session: Session, subscriptions: readonly Subscription[]): void {
     this.#collect((values) => {
-      for (const [topic, value] of values)
-        if (filters.some((filter) => filterMatches(filter, topic)))
-          this.#send(session.link, topic, value, true, id === 0 ? [] : [id]);
+      for (const [topic, value] of values) {
+        const id = subscriptions.find(({ filter }) => filterMatches(filter, topic))?.id;
+        if (id !== undefined) this.#send(session.link, topic, value, true, id === 0 ? [] : [id]);
+      }
     });
   }
 

@@ -36,7 +36,7 @@ function connect(unsettled: readonly TopicId[] = []) {
       started.push(command.op);
       running.push(() => done(null));
     },
-    claim: () => undefined,
+    claim: () => false,
     respond({ packetId, outcome }) {
       responses.push(typeof outcome === 'number' ? String(packetId) : `${packetId} ${outcome.code}`);
       if (typeof outcome !== 'number' && outcome.retryable) pipeline.abort();

@@ -1,0 +1,79 @@
+/**
+ * The retained store's answer to a SUBSCRIBE. It lists the matches by offset, so that a million of them take about two
+ * megabytes, and the subscriber reads each part of the log once.
+ */
+import type { PartitionId, TopicId } from '../../../src/model/ids.ts';
+import { VarintReader, varintBytes, writeVarint } from '../../../src/model/varint.ts';
+import type { Retained } from '../../../src/routing/retained-index.ts';
+
+/** → {@link RetainedMatches} */
+export interface RetainedQuery {
+  readonly op: 'retained';
+  readonly filters: readonly string[];
+  /** Absent in earlier releases, which expect `matches`. */
+  readonly takesRuns?: true;
+}
+
+/** The matches of one filter in one log. `codes` has the differences of `4 * offset + QoS`, as varints. */
+export type Run = readonly [filter: number, topic: TopicId, log: PartitionId, count: number, codes: Uint8Array];
+type Match = readonly [filter: number, qos: number, topic: TopicId, log: PartitionId, offset: number];
+
+export interface RetainedMatches {
+  readonly runs?: readonly Run[];
+  /** The filters that were not searched, because the answer was full. */
+  readonly refused?: readonly number[];
+  /** In place of `runs`, to and from earlier releases. */
+  readonly matches?: readonly Match[];
+  /** The matches reflect each source partition below this offset. Newer values are left out. */
+  readonly ends: readonly (readonly [log: PartitionId, offset: number])[];
+}
+
+const LEGACY_MATCHES_MAX = 250_000;
+
+function runOf(filter: number, topic: TopicId, log: PartitionId, unsorted: readonly number[]): Run {
+  const steps = Float64Array.from(unsorted).sort();
+  for (let index = steps.length - 1; index > 0; index--)
+    steps[index] = (steps[index] as number) - (steps[index - 1] as number);
+  const codes = new Uint8Array(steps.reduce((sum, step) => sum + varintBytes(step), 0));
+  steps.reduce((at, step) => writeVarint(codes, at, step), 0);
+  return [filter, topic, log, steps.length, codes];
+}
+
+/** Collects the matches of one filter. */
+export class RunBuilder {
+  readonly #byLog = new Map<PartitionId, { readonly topic: TopicId; readonly codes: number[] }>();
+  count = 0;
+
+  add({ topic, log, offset, qos }: Retained): void {
+    if (!this.#byLog.has(log)) this.#byLog.set(log, { topic, codes: [] });
+    this.#byLog.get(log)?.codes.push(4 * offset + qos);
+    this.count++;
+  }
+
+  /** @param oldest the topic whose matches come first. */
+  finish(filter: number, oldest: TopicId | undefined): Run[] {
+    return [...this.#byLog]
+      .map(([log, { topic, codes }]) => runOf(filter, topic, log, codes))
+      .sort((a, b) => Number(b[1] === oldest) - Number(a[1] === oldest));
+  }
+}
+
+export function forEachMatch([, , , count, codes]: Run, visit: (offset: number, qos: number) => void): void {
+  const reader = new VarintReader().over(codes, 0, codes.length);
+  for (let left = count, code = 0; left > 0; left--) {
+    code += reader.varlong();
+    visit(Math.floor(code / 4), code % 4);
+  }
+}
+
+export const runsOf = ({ runs, matches = [] }: RetainedMatches): readonly Run[] =>
+  runs ?? matches.map(([filter, qos, topic, log, offset]) => runOf(filter, topic, log, [4 * offset + qos]));
+
+export function legacyMatchesOf(runs: readonly Run[]): Match[] {
+  const matches: Match[] = [];
+  for (const run of runs)
+    forEachMatch(run, (offset, qos) => {
+      if (matches.length < LEGACY_MATCHES_MAX) matches.push([run[0], qos, run[1], run[2], offset]);
+    });
+  return matches;
+}

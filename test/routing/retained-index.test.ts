@@ -1,0 +1,76 @@
+/** The index of retained messages against a map, with so few open blocks that most operations pack and unpack. */
+import { deepStrictEqual } from 'node:assert';
+import test from 'ava';
+import { SeededRandom } from '../../runtime/simulated/random.ts';
+import { id } from '../../src/model/ids.ts';
+import { filterMatches, isFilter } from '../../src/model/mqtt/topics.ts';
+import { type Retained, RetainedIndex, unpack } from '../../src/routing/retained-index.ts';
+
+/** `-` sorts before the slash and `0` right after it. The two emoji share their first UTF-16 unit. */
+const LEVELS = ['a', 'a-', 'a0', 'b', '', '$s', '😀', '😁'];
+const byName = (a: Retained, b: Retained): number => (a.name < b.name ? -1 : 1);
+
+function entryOf(name: string, random: SeededRandom): Retained {
+  return {
+    name,
+    qos: random.below(3),
+    expiresAt: random.chance(0.02) ? 1 + random.below(100) : Number.POSITIVE_INFINITY,
+    topic: id(random.chance(0.01) ? 2 : 1),
+    log: id(random.below(200)),
+    offset: random.below(2) * 2 ** 40 + random.below(1_000) - 1,
+    sourceLog: id(random.below(200)),
+    sourceOffset: random.below(1_000) - 500,
+    user: [undefined, 'alice', 'bob'][random.below(3)],
+  };
+}
+
+test('the index agrees with a map after any changes, and frees all its memory', (t) => {
+  const random = new SeededRandom(1883);
+  const path = (levels: readonly string[]): string =>
+    Array.from({ length: 1 + random.below(3) }, () => levels[random.below(levels.length)]).join('/');
+  const index = new RetainedIndex(2);
+  const stored = new Map<string, Retained>();
+  const where = (keep: (entry: Retained) => boolean): Retained[] => [...stored.values()].filter(keep).sort(byName);
+  for (let step = 0; step < 3_000; step++) {
+    const entry = entryOf(path(LEVELS) || 'a', random);
+    deepStrictEqual(index.get(entry.name), stored.get(entry.name));
+    if (random.chance(step < 2_000 ? 0.8 : 0.1)) index.set(stored.set(entry.name, entry).get(entry.name) as Retained);
+    else if (stored.delete(entry.name)) index.delete(entry.name);
+    const filter = path([...LEVELS, '+', '+', '+', '#', '#']);
+    if (step % 5 > 0 || !isFilter(filter)) continue;
+    const found: Retained[] = [];
+    index.match(filter, (one) => found.push(one));
+    deepStrictEqual(
+      found.sort(byName),
+      where(({ name }) => filterMatches(filter, name)),
+      filter,
+    );
+    if (step % 100 > 0) continue;
+    deepStrictEqual(
+      [...index.stale(50, (topic) => topic === 1)],
+      where((one) => one.expiresAt < 50 || one.topic === 2),
+    );
+    const asUtf8 = [...index.packed()].map((block) => ({ ...block, text: Buffer.from(block.text).toString() }));
+    deepStrictEqual(
+      asUtf8.flatMap(unpack),
+      where(() => true),
+    );
+  }
+  t.is(index.size, stored.size);
+  for (const name of stored.keys()) index.delete(name);
+  t.deepEqual([index.size, index.bytes], [0, 0]);
+});
+
+test('an entry of a fleet takes less than 35 bytes', (t) => {
+  const index = new RetainedIndex(4);
+  const place = {
+    qos: 1,
+    expiresAt: Number.POSITIVE_INFINITY,
+    topic: id(1),
+    log: id(70),
+    sourceLog: id(71),
+  } as Retained;
+  for (let offset = 0; offset < 20_000; offset++)
+    index.set({ ...place, name: `fleet/eu-west/${offset >> 3}/s${offset % 8}`, offset, sourceOffset: offset });
+  t.true(index.bytes / index.size < 35, String(index.bytes / index.size));
+});
