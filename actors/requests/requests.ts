@@ -27,6 +27,7 @@ import { groupCall } from './groups.ts';
 import { type JobDone, Jobs } from './jobs.ts';
 import { hasLargeResponse, LargeResponses } from './large-responses.ts';
 import { findMessages } from './lookup.ts';
+import { mqttCall } from './mqtt.ts';
 import { namedQueueCall } from './named-queues/calls.ts';
 import { node } from './node.ts';
 import { partitionCall } from './partitions.ts';
@@ -325,6 +326,13 @@ export class Requests {
         break;
       case 'delegations':
         delegations(context, request, done);
+        break;
+      case 'mqttSessions':
+      case 'mqttSession':
+      case 'deleteMqttSession':
+      case 'mqttRetained':
+      case 'deleteMqttRetained':
+        mqttCall(context, request, done);
         break;
       case 'freshId':
         done({ call: 'freshId', id: context.freshId() }, NO_HOLDS);

@@ -15,6 +15,8 @@ function hasReusePort(): boolean {
 
 /** Idle time before TCP keep-alive probes start. They detect peers that vanished without closing. */
 const KEEP_ALIVE_AFTER_MS = 60_000;
+/** Connections that wait to be accepted. The OS lowers it to its own limit, such as `net.core.somaxconn`. */
+const BACKLOG = 65_535;
 /** Read buffer size, small enough to stay in the CPU cache until the data is copied. */
 const READ_BYTES = 65_536;
 
@@ -54,7 +56,7 @@ export class NodeNetwork implements Network {
       };
       server.once('error', failedToBind);
       const reusePort = options.shared && PORTS_CAN_BE_SHARED;
-      server.listen({ host: options.host, port: options.port, reusePort, backlog: 4096 }, () => {
+      server.listen({ host: options.host, port: options.port, reusePort, backlog: BACKLOG }, () => {
         server.off('error', failedToBind);
         server.on('error', (error) => this.#failed(error.message));
         done(null, listening(server, cleanUp));

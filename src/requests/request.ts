@@ -49,6 +49,7 @@ import type {
   ResetGroupRequest,
 } from './groups.ts';
 import type { FindMessagesReply, FindMessagesRequest } from './lookup.ts';
+import type { MqttReply, MqttRequest } from './mqtt.ts';
 import type { NamedQueueReply, NamedQueueRequest, ShareGroupReply, ShareGroupRequest } from './named-queues.ts';
 import type { PluginsReply, PluginsRequest } from './plugins.ts';
 import type { QueueReply, QueueRequest } from './queues.ts';
@@ -367,6 +368,7 @@ export type Request =
   | AuthenticateRequest
   | AccessRequest
   | DelegationsRequest
+  | MqttRequest
   | ClusterRequest
   | ProduceRequest
   | FetchRequest
@@ -394,6 +396,7 @@ export type Reply =
   | AuthenticateReply
   | AccessReply
   | DelegationsReply
+  | MqttReply
   | ClusterReply
   | ProduceReply
   | FetchReply

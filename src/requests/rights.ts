@@ -233,6 +233,12 @@ export const RIGHTS: { readonly [C in CallName]: Rights<OfCall<Request, C>, OfCa
   },
   delegations: { needs: onCluster('alter'), audit: (r) => r.assign !== undefined },
   auditLog: { needs: onCluster('alter') },
+  // MQTT; the list of retained messages shows their payloads
+  mqttSessions: { needs: onCluster('describe') },
+  mqttSession: { needs: onCluster('describe') },
+  deleteMqttSession: { needs: onCluster('alter'), audit: true },
+  mqttRetained: { needs: onCluster('alter') },
+  deleteMqttRetained: { needs: onCluster('alter'), audit: true },
   // the node
   node: { needs: onCluster('describe') },
   plugins: { needs: (r) => onCluster(r.action === 'list' ? 'describe' : 'alter')(), audit: (r) => r.action !== 'list' },

@@ -7,6 +7,7 @@ import { startNode } from '../../src/node.ts';
 import { indentJson } from '../../src/portal/messages/decode.ts';
 import { startCluster } from '../../src/testing/index.ts';
 import { apiClient, basic } from '../support/http.ts';
+import { persistent, Wire } from '../support/mqtt-wire.ts';
 import { startFolder } from '../support/object-stores.ts';
 import { missing, needs } from '../support/optional.ts';
 import { until } from '../support/until.ts';
@@ -16,7 +17,13 @@ const test = anyTest.serial;
 const password = 'a-test-password';
 buildPortal();
 const store = await startFolder();
-const node = await startNode({ ...store.settings, engine: 'memory', 'auth.enabled': true, 'admin.password': password });
+const node = await startNode({
+  ...store.settings,
+  engine: 'memory',
+  'mqtt.port': 0,
+  'auth.enabled': true,
+  'admin.password': password,
+});
 anyTest.after.always(() => node.stop().finally(store.stop));
 const api = apiClient(`http://127.0.0.1:${node.admin.port}`, basic('admin', password));
 
@@ -67,6 +74,31 @@ inBrowser('every page of a new node opens without an error', async (t) => {
     t.deepEqual(await page.locator('[role=alert]').allTextContents(), [], path);
   }
   t.deepEqual(problems, []);
+});
+
+inBrowser('an operator finds and deletes an MQTT session and a retained message', async (t) => {
+  const { page, visit } = portal;
+  const port = node.listeners?.find(({ name }) => name === 'mqtt')?.port as number;
+  const wire = await Wire.connect(port, {
+    ...persistent('<i>lamp</i>'),
+    username: 'admin',
+    password: Buffer.from(password),
+  });
+  for (const name of ['home/lamp', 'shed/pump']) await wire.publish(name, '<b>on</b>', { retain: true });
+  await wire.subscribe('commands/lamp');
+  await visit('clients/mqtt-sessions');
+  await page.getByLabel('Search sessions').fill('commands');
+  await page.getByText('<i>lamp</i>').click();
+  await page.getByText('commands/lamp').waitFor();
+  await act('Delete', {});
+  t.is(await wire.closed(), 0x98);
+  await visit('clients/retained-messages');
+  await page.getByText('shed/pump').waitFor();
+  await page.getByLabel('Topic filter').fill('home/#');
+  await page.getByText('shed/pump').waitFor({ state: 'detached' });
+  await page.getByText('<b>on</b>').waitFor();
+  await act('Delete', {});
+  t.like(await api('GET /mqtt/retained'), { total: 1, items: [{ name: 'shed/pump' }] });
 });
 
 inBrowser('an operator finds a message by its key', async (t) => {

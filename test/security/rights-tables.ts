@@ -249,6 +249,11 @@ export function nativeRows(topic: number): Readonly<Record<string, readonly Row[
     ],
     auditLog: [['alter cluster', { limit: 1 }]],
     delegations: [['alter cluster', {}]],
+    mqttSessions: [['describe cluster', { state: 'all', search: '', after: '', limit: 1 }]],
+    mqttSession: [['describe cluster', { clientId: 'none' }]],
+    deleteMqttSession: [['alter cluster', { clientId: 'none' }]],
+    mqttRetained: [['alter cluster', { filter: '#', after: '', limit: 1 }]],
+    deleteMqttRetained: [['alter cluster', { filter: 'none' }]],
     plugins: [
       ['describe cluster', { action: 'list', name: '' }],
       ['alter cluster', { action: 'reload', name: 'none' }],

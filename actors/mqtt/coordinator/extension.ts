@@ -14,6 +14,7 @@ import { Handover } from './handover.ts';
 import { Lifecycle } from './lifecycle.ts';
 import { describeSession, listSessions } from './reports.ts';
 import { type RetainedRecord, RetainedStore } from './retained.ts';
+import { deleteRetained, listRetained } from './retained-admin.ts';
 import type { RetainedQuery } from './retained-matches.ts';
 import { Routing } from './routing.ts';
 import { type SessionRecord, SessionStore } from './session.ts';
@@ -164,6 +165,17 @@ export class MqttExtension implements QueueExtension<MqttRecord, Command> {
         break;
       case 'describe':
         respond(ok(describeSession(this.#store, command.clientId)));
+        break;
+      case 'deleteSession': {
+        const found = this.#lifecycle.delete(command.clientId);
+        this.#environment.host.whenCommitted(() => respond(ok(found)));
+        break;
+      }
+      case 'listRetained':
+        listRetained(this.#environment, this.#retained as RetainedStore, command, respond);
+        break;
+      case 'deleteRetained':
+        deleteRetained(this.#environment, this.#retained as RetainedStore, command.filter, respond);
         break;
       default:
         this.#linkCommand(command, from, respond);

@@ -74,6 +74,24 @@ export class Lifecycle {
     this.#goOffline(session, expiry);
   }
 
+  /** Ends a session for an operator. Returns false if there is none. */
+  delete(clientId: string): boolean {
+    const session = this.#store.sessions.get(clientId);
+    if (session?.link) {
+      const { outbox } = session.link;
+      outbox.push({
+        type: 'mqttClose',
+        reason: REASON.administrativeAction,
+        text: 'an operator has deleted the session',
+      });
+      this.disconnect(session, 'publish', 0);
+    } else if (session !== undefined) {
+      this.#wills.sessionDeleted(clientId);
+      this.#end(session);
+    }
+    return session !== undefined;
+  }
+
   #check({ clientId, principal, will }: ConnectCommand): Fault | null {
     const { host, options, security, now } = this.#environment;
     const { sessions } = this.#store;

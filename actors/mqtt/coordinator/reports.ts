@@ -1,5 +1,5 @@
 /** Describes sessions for the admin API. */
-import type { MqttQuery, SessionPage, SessionReport } from '../../../src/model/mqtt/reports.ts';
+import type { MqttQuery, SessionDetails, SessionPage, SessionReport } from '../../../src/model/mqtt/reports.ts';
 import { OPTION } from '../../../src/model/mqtt/topics.ts';
 import { expiresAt } from './lifecycle.ts';
 import type { Session, SessionStore } from './session.ts';
@@ -32,19 +32,35 @@ function reportOf(session: Session): SessionReport {
   };
 }
 
+const subscriptionsOf = ({ matcher }: SessionStore, session: Session) => [
+  ...matcher.table.of(session),
+  ...(session.groups?.values() ?? []),
+];
+
 export function listSessions(
-  { sessions }: SessionStore,
-  { state, after, limit }: MqttQuery & { readonly op: 'list' },
+  store: SessionStore,
+  { state, search = '', after, limit }: MqttQuery & { readonly op: 'list' },
 ): SessionPage {
-  const matching = [...sessions.values()].filter(STATES[state]);
+  const wanted = search.toLowerCase();
+  const has = (text = ''): boolean => text.toLowerCase().includes(wanted);
+  const isFound = (session: Session): boolean => {
+    const { user = session.user, address } = session.link?.outbox.principal ?? {};
+    return (
+      has(session.client) ||
+      has(user) ||
+      has(address) ||
+      subscriptionsOf(store, session).some(({ filter }) => has(filter))
+    );
+  };
+  const matching = [...store.sessions.values()].filter((session) => STATES[state](session) && isFound(session));
   const later = matching.filter(({ client }) => client > after).sort((a, b) => (a.client < b.client ? -1 : 1));
   return { total: matching.length, items: later.slice(0, limit).map(reportOf) };
 }
 
-export function describeSession({ sessions, matcher }: SessionStore, clientId: string): object | null {
-  const session = sessions.get(clientId);
+export function describeSession(store: SessionStore, clientId: string): SessionDetails | null {
+  const session = store.sessions.get(clientId);
   if (session === undefined) return null;
-  const subscriptions = [...matcher.table.of(session), ...(session.groups?.values() ?? [])];
+  const subscriptions = subscriptionsOf(store, session);
   return {
     ...reportOf(session),
     filters: subscriptions.map(({ filter, options }) => ({ filter, qos: options & OPTION.qos })),

@@ -140,17 +140,30 @@ export class RetainedStore implements Consumer {
   /** Deletes expired messages, and forgets those whose topic is gone. */
   sweep(): void {
     const { host, now } = this.#environment;
-    const topic = this.#sources.retainedTopic;
     this.#shares.sweep();
-    if (topic === undefined) return;
-    for (const { name } of this.#index.stale(now, (storedIn) => host.topics.get(storedIn) !== undefined)) {
-      if (
-        host.move({ topic, key: Buffer.from(name), value: null, headers: [textHeader(HEADER.source, 'expiry')] }) !==
-        null
-      )
-        return;
-      this.#propose({ type: 'retainedDeleted', name });
-    }
+    if (this.#sources.retainedTopic === undefined) return;
+    for (const { name } of this.#index.stale(now, (storedIn) => host.topics.get(storedIn) !== undefined))
+      if (this.delete(name) !== null) return;
+  }
+
+  /** Visits the messages that match, including all that were acknowledged before the call. */
+  search(filter: string, visit: (entry: Retained) => void, done: (failure: Fault | null) => void): void {
+    const match = (): void => {
+      const { now } = this.#environment;
+      this.#index.match(filter, (entry) => entry.expiresAt >= now && visit(entry));
+      done(null);
+    };
+    if (this.#queue === undefined) done(null);
+    else this.#environment.host.barrier((failure) => (failure === null ? this.#afterBacklog(match) : done(failure)));
+  }
+
+  /** Deletes a message and its copy. The fault is retryable while too many moves are pending. */
+  delete(name: string): Fault | null {
+    const topic = this.#sources.retainedTopic;
+    const tombstone = { key: Buffer.from(name), value: null, headers: [textHeader(HEADER.source, 'expiry')] };
+    const failure = topic === undefined ? null : this.#environment.host.move({ ...tombstone, topic });
+    if (failure === null) this.#propose({ type: 'retainedDeleted', name });
+    return failure;
   }
 
   deliver(deliveries: Delivery[], stored: StoredMessage[]): void {

@@ -137,6 +137,12 @@ export class Wills {
     else this.#publishInTurn(will);
   }
 
+  /** A delayed will is due when its session ends [MQTT-3.1.2-8]. */
+  sessionDeleted(client: string): void {
+    const will = this.#byClient.get(client);
+    if (will !== undefined && will.cancel !== 'never') this.#publishInTurn(will);
+  }
+
   #publishInTurn(will: Will): void {
     if (!this.#handover.isHeld(will.client)) {
       this.#publish(will);

@@ -1,54 +1,70 @@
-/** Lists the MQTT sessions of the whole cluster, including the slow subscribers. */
+/** The MQTT sessions and retained messages of the whole cluster. */
 import { Type } from '@sinclair/typebox';
-import type { MqttQuery, SessionPage } from '../../model/mqtt/reports.ts';
-import { coordinatorOfScope, QUEUE_PARTITIONS } from '../../model/queue.ts';
-import { type Api, PAGE } from '../api.ts';
+import { SESSION_STATES, type SessionPage } from '../../model/mqtt/reports.ts';
+import { type Api, oneOf, PAGE } from '../api.ts';
 import { notFound } from '../errors.ts';
 
-/** Commands are routed by scope, so reaching every coordinator takes one scope for each. */
-function scopeOfEachCoordinator(): string[] {
-  const scopes = new Map<number, string>();
-  for (let candidate = 0; scopes.size < QUEUE_PARTITIONS; candidate++)
-    scopes.set(coordinatorOfScope(String(candidate)), String(candidate));
-  return [...scopes.values()];
-}
+const FILTER = { minLength: 1, description: 'An MQTT topic filter. In a URL, # is %23 and + is %2B.' };
+const after = (what: string) => Type.String({ default: '', description: `The last ${what} of the previous page.` });
 
 export function mqttRoutes(api: Api): void {
-  const { broker } = api;
-  const isInUse = async (): Promise<boolean> =>
-    (await broker.call({ call: 'topics' })).topics.some(({ settings }) => settings.mqttPrefix);
-  const ask = async (scope: string, command: MqttQuery): Promise<unknown> =>
-    (await broker.call({ call: 'queueCommand', extension: 'mqtt', scope, command })).result;
-  const state = Type.Union(
-    (['all', 'connected', 'offline', 'slow'] as const).map((name) => Type.Literal(name)),
-    { default: 'all' },
-  );
-  const after = Type.String({ default: '', description: 'The last client id of the previous page.' });
-
+  const search = Type.String({
+    ...PAGE.search,
+    description: 'Text in the client id, user, address or a subscription, in any case.',
+  });
   api.get(
     '/mqtt/sessions',
     {
-      summary: 'List MQTT sessions or slow subscribers',
+      summary: 'Search MQTT sessions, or list slow subscribers',
       access: 'describe',
-      query: { state, after, limit: PAGE.limit },
+      query: { state: oneOf(SESSION_STATES, { default: 'all' }), search, after: after('client id'), limit: PAGE.limit },
     },
-    async ({ query }): Promise<SessionPage> => {
-      const scopes = (await isInUse()) ? scopeOfEachCoordinator() : [];
-      const pages = (await Promise.all(
-        scopes.map((scope) => ask(scope, { op: 'list', state: query.state, after: query.after, limit: query.limit })),
-      )) as SessionPage[];
-      const items = pages.flatMap((page) => page.items).sort((a, b) => (a.clientId < b.clientId ? -1 : 1));
-      return { items: items.slice(0, query.limit), total: pages.reduce((sum, { total }) => sum + total, 0) };
+    async ({ session, query }): Promise<SessionPage> => {
+      const { items, total } = await session.call({ call: 'mqttSessions', ...query });
+      return { items, total };
     },
   );
 
   api.get(
     '/mqtt/sessions/:clientId',
     { summary: 'Describe an MQTT session', access: 'describe' },
-    async ({ params: { clientId } }) => {
-      const session = (await isInUse()) && (await ask(clientId, { op: 'describe', clientId }));
-      if (!session) throw notFound(`MQTT session ${clientId}`);
-      return session;
+    async ({ session, params: { clientId } }) => {
+      const found = (await session.call({ call: 'mqttSession', clientId })).session;
+      if (found === null) throw notFound(`MQTT session ${clientId}`);
+      return found;
+    },
+  );
+
+  api.delete(
+    '/mqtt/sessions/:clientId',
+    { summary: 'Delete an MQTT session with its subscriptions and undelivered messages' },
+    async ({ session, params: { clientId } }) => {
+      if (!(await session.call({ call: 'deleteMqttSession', clientId })).found)
+        throw notFound(`MQTT session ${clientId}`);
+    },
+  );
+
+  api.get(
+    '/mqtt/retained',
+    {
+      summary: 'List retained MQTT messages',
+      query: { filter: Type.String({ ...FILTER, default: '#' }), after: after('name'), limit: PAGE.limit },
+    },
+    async ({ session, query }) => {
+      const { items, total } = await session.call({ call: 'mqttRetained', ...query });
+      return { items, total };
+    },
+  );
+
+  api.delete(
+    '/mqtt/retained',
+    { summary: 'Delete the retained MQTT messages that a filter matches', query: { filter: Type.String(FILTER) } },
+    async ({ session, query: { filter } }) => {
+      for (let deleted = 0; ; ) {
+        const step = await session.call({ call: 'deleteMqttRetained', filter });
+        deleted += step.deleted;
+        if (!step.more) return { deleted };
+      }
     },
   );
 }

@@ -1,4 +1,4 @@
-/** What a queue coordinator reports about its MQTT sessions, for `$SYS` and the admin API. */
+/** What a queue coordinator reports about its MQTT sessions and retained messages, for `$SYS` and the admin API. */
 
 export interface SessionReport {
   readonly clientId: string;
@@ -36,15 +36,50 @@ export interface SessionPage {
   readonly items: readonly SessionReport[];
 }
 
+export interface SessionDetails extends SessionReport {
+  readonly filters: readonly { readonly filter: string; readonly qos: number }[];
+}
+
+export const SESSION_STATES = ['all', 'connected', 'offline', 'slow'] as const;
+export const MQTT_PAGE_MAX = 500;
+export const PAYLOAD_BYTES_SHOWN = 1_024;
+
+export interface SessionSelection {
+  readonly state: (typeof SESSION_STATES)[number];
+  /** Text in the client id, user, address or a subscription, in any case. */
+  readonly search: string;
+  /** The last client id of the previous page. */
+  readonly after: string;
+  readonly limit: number;
+}
+
+export interface RetainedReport {
+  readonly name: string;
+  readonly qos: number;
+  /** Unix ms, or null for never. */
+  readonly expiresAt: number | null;
+  /** This field and the next are null if the message cannot be read now. */
+  readonly timestamp: number | null;
+  readonly bytes: number | null;
+  /** The first {@link PAYLOAD_BYTES_SHOWN} bytes, if they are UTF-8. */
+  readonly payload: string | null;
+}
+
+export interface RetainedPage {
+  readonly total: number;
+  readonly items: readonly RetainedReport[];
+}
+
 export type MqttQuery =
-  /** → {@link SessionPage}, in the order of client ids. */
-  | {
-      readonly op: 'list';
-      readonly state: 'all' | 'connected' | 'offline' | 'slow';
-      readonly after: string;
-      readonly limit: number;
-    }
-  /** → a {@link SessionReport} with its `filters`, or null. */
+  /** → {@link SessionPage}, in the order of client ids. An earlier release sends no `search`. */
+  | ({ readonly op: 'list' } & Omit<SessionSelection, 'search'> & Partial<SessionSelection>)
+  /** → {@link SessionDetails}, or null. */
   | { readonly op: 'describe'; readonly clientId: string }
+  /** → whether there was such a session. */
+  | { readonly op: 'deleteSession'; readonly clientId: string }
+  /** → {@link RetainedPage}, in the order of names. */
+  | { readonly op: 'listRetained'; readonly filter: string; readonly after: string; readonly limit: number }
+  /** → `deleted`, and whether there are `more`. */
+  | { readonly op: 'deleteRetained'; readonly filter: string }
   /** → {@link MqttStatistics} */
   | { readonly op: 'statistics' };

@@ -7,6 +7,7 @@ import { Action, Select } from '../components/action.tsx';
 import { Badge, Empty, Facts, Page, Tabs } from '../components/layout.tsx';
 import { PagedTable } from '../components/table.tsx';
 import { age, bytes } from '../format.ts';
+import { MqttRetained } from './mqtt-retained.tsx';
 import { MqttSessions } from './mqtt-sessions.tsx';
 
 type Client = ClientReport & { id: string; node: number; slow: boolean };
@@ -75,6 +76,14 @@ function Connections() {
 
 export const ClientsPage = ({ tab }: { tab: string }) => (
   <Page title="Clients" about="The clients of every protocol on every node.">
-    <Tabs base="#/clients" current={tab} panels={{ Connections: <Connections />, 'MQTT sessions': <MqttSessions /> }} />
+    <Tabs
+      base="#/clients"
+      current={tab}
+      panels={{
+        Connections: <Connections />,
+        'MQTT sessions': <MqttSessions />,
+        'Retained messages': <MqttRetained />,
+      }}
+    />
   </Page>
 );

@@ -1,16 +1,60 @@
 /** MQTT sessions, including those of offline clients. */
-import { useState } from 'preact/hooks';
-import type { SessionPage } from '../../model/mqtt/reports.ts';
-import { useApi, withQuery } from '../api.ts';
-import { Select } from '../components/action.tsx';
+import { useCallback, useState } from 'preact/hooks';
+import type { SessionDetails, SessionPage, SessionReport } from '../../model/mqtt/reports.ts';
+import { path, request, useApi, withQuery } from '../api.ts';
+import { Action, Select } from '../components/action.tsx';
 import { Badge, Card, Empty, Pending, Problem } from '../components/layout.tsx';
-import { Rows } from '../components/table.tsx';
+import { Rows, Search, Table } from '../components/table.tsx';
 import { count, duration, time } from '../format.ts';
 
 const STATES = { all: 'All sessions', connected: 'Connected', offline: 'Offline', slow: 'Slow subscribers' };
 
+/** For lists that continue after the last key of a page. */
+export const PageButtons = (page: { after: string; last: string | undefined; onChange: (after: string) => void }) => (
+  <>
+    {page.after && (
+      <button type="button" onClick={() => page.onChange('')}>
+        First page
+      </button>
+    )}
+    {page.last !== undefined && (
+      <button type="button" onClick={() => page.onChange(page.last ?? '')}>
+        Next
+      </button>
+    )}
+  </>
+);
+
+function Subscriptions({ clientId }: { clientId: string }) {
+  const { data, error } = useApi<SessionDetails>(path`/mqtt/sessions/${clientId}`, 5_000);
+  if (data === undefined) return <Pending error={error} />;
+  return (
+    <Table
+      rows={data.filters}
+      rowKey={({ filter }) => filter}
+      empty={<Empty title="No subscriptions" />}
+      columns={[
+        ['Subscription', ({ filter }) => filter, 'code'],
+        ['QoS', ({ qos }) => qos, 'number'],
+      ]}
+    />
+  );
+}
+
+const remove = ({ clientId }: SessionReport) => (
+  <Action
+    label="Delete"
+    kind="danger"
+    title={`Delete the session ${clientId}`}
+    run={() => request('DELETE', path`/mqtt/sessions/${clientId}`)}
+  >
+    The client is disconnected, and its subscriptions and undelivered messages are discarded.
+  </Action>
+);
+
 export function MqttSessions() {
-  const [query, setQuery] = useState({ state: 'all', after: '', limit: 50 });
+  const [query, setQuery] = useState({ state: 'all', search: '', after: '', limit: 50 });
+  const find = useCallback((search: string) => setQuery((before) => ({ ...before, search, after: '' })), []);
   const { data, error } = useApi<SessionPage>(withQuery('/mqtt/sessions', query), 5_000);
   if (data === undefined) return <Pending error={error} />;
   const last = data.items[query.limit - 1];
@@ -18,6 +62,7 @@ export function MqttSessions() {
     <Card>
       <Problem error={error} />
       <div class="toolbar">
+        <Search label="Search sessions" onChange={find} />
         <Select
           aria-label="Show"
           options={STATES}
@@ -25,16 +70,7 @@ export function MqttSessions() {
           onChange={(state) => setQuery({ ...query, state, after: '' })}
         />
         <span class="muted grow">{count(data.total)} in total</span>
-        {query.after && (
-          <button type="button" onClick={() => setQuery({ ...query, after: '' })}>
-            First page
-          </button>
-        )}
-        {last && (
-          <button type="button" onClick={() => setQuery({ ...query, after: last.clientId })}>
-            Next
-          </button>
-        )}
+        <PageButtons after={query.after} last={last?.clientId} onChange={(after) => setQuery({ ...query, after })} />
       </div>
       <Rows
         rows={data.items}
@@ -42,14 +78,18 @@ export function MqttSessions() {
         empty={
           <Empty title="No sessions">A session keeps an MQTT client's subscriptions and undelivered messages.</Empty>
         }
+        detail={({ clientId }) => <Subscriptions clientId={clientId} />}
         columns={[
           ['Client id', ({ clientId }) => clientId, 'code'],
           ['State', ({ connection }) => (connection ? <Badge tone="good">connected</Badge> : <Badge>offline</Badge>)],
+          ['User', ({ connection }) => connection?.user ?? '–'],
+          ['Address', ({ connection }) => connection?.address ?? '–', 'code'],
           ['Expires', ({ expiresAt }) => time(expiresAt)],
           ['Subscriptions', ({ subscriptions }) => count(subscriptions), 'number'],
           ['Queued', ({ queued }) => count(queued), 'number'],
           ['In flight', ({ inflight }) => count(inflight), 'number'],
           ['Slow delivery', ({ slow }) => duration(slow?.latencyMs), 'number'],
+          ['', remove, 'actions'],
         ]}
       />
     </Card>

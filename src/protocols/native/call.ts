@@ -1,6 +1,6 @@
 /** Defines a native call: its kind number, and how its request and response map to msgpack fields and raw bytes. */
 import type { NativeCallName, ReplyOf, RequestOf } from '../../requests/request.ts';
-import type { Shape, ValidationContext } from './shape.ts';
+import { type Shape, type ShapesOf, struct, type ValidationContext } from './shape.ts';
 
 /** A message ready to be framed. */
 export interface Written {
@@ -55,4 +55,18 @@ export function splitRaw<P extends { readonly length: number }, Q>(
     at += part.length;
   }
   return at === raw.length ? out : context.refuse(`${raw.length - at} raw bytes belong to no part`);
+}
+
+/** Defines a call whose request and reply are plain maps. */
+export function define<C extends NativeCallName>(
+  call: C,
+  kind: number,
+  request: ShapesOf<Omit<RequestOf<C>, 'call'>>,
+  reply: ShapesOf<Omit<ReplyOf<C>, 'call'>>,
+): Call<C> {
+  return {
+    kind,
+    request: plain<C, RequestOf<C>>(call, struct(request)),
+    reply: plain<C, ReplyOf<C>>(call, struct(reply)),
+  };
 }

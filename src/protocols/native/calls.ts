@@ -17,6 +17,7 @@ import { findMessages } from './calls/find-messages.ts';
 import { groups } from './calls/groups.ts';
 import { halfMessageCalls } from './calls/half-messages.ts';
 import { heartbeat } from './calls/heartbeat.ts';
+import { mqttCalls } from './calls/mqtt.ts';
 import { node } from './calls/node.ts';
 import { offsets } from './calls/offsets.ts';
 import { plugins } from './calls/plugins.ts';
@@ -31,6 +32,7 @@ import { transactionCalls } from './calls/transactions.ts';
 
 export const calls: { readonly [C in NativeCallName]: Call<C> } = {
   ...accessCalls,
+  ...mqttCalls,
   produce,
   fetch,
   offsets,

@@ -11,12 +11,12 @@ import { HeapBudget } from '../../../actors/heap-budget.ts';
 import { type ListenerInit, makeListener } from '../../../actors/listener.ts';
 import { RESPONSE_MS_MAX } from '../../../actors/requests/request-context.ts';
 import type { Context, Kind } from '../../../runtime/actor.ts';
-import { FRAME_MS_MAX, KIB, MIB } from '../../../src/model/limits.ts';
+import { FRAME_MS_MAX, HELLO_MS_MAX, KIB, LOGIN_MS_MAX, MIB, WRITE_MS_MAX } from '../../../src/model/limits.ts';
 import type { NewMessage } from '../../../src/model/message.ts';
 import { restart, World } from '../../runtime/kernel/kernel-world.ts';
 
 /** Every byte is a frame. The batcher's mailbox holds two requests; it answers on demand, and crashes at a value of 0. */
-function connect(onFrame: (link: PushConnection, frame: Uint8Array) => void) {
+function connect(onFrame: (link: PushConnection, frame: Uint8Array) => void, isEstablished = true) {
   let link: PushConnection;
   const handler = {
     client: '',
@@ -38,7 +38,7 @@ function connect(onFrame: (link: PushConnection, frame: Uint8Array) => void) {
   const protocol: PushConnectionInit['protocol'] = {
     createHandler(connection): PushHandler {
       link = connection;
-      connection.established(Number.POSITIVE_INFINITY);
+      if (isEstablished) connection.established(Number.POSITIVE_INFINITY);
       return handler;
     },
   };
@@ -189,4 +189,35 @@ test('a blocked client that has gone does not keep its session', (t) => {
   socket.handlers?.closed('reset');
   clock.advance(FRAME_MS_MAX + 1);
   t.like(handler, { frames: 1, isClosed: true });
+});
+
+test('a handshake that waits for the broker has longer than one that waits for the client', (t) => {
+  const { handler, receive, clock } = connect(() => Object.assign(handler, { paused: true }), false);
+  receive(1);
+  clock.advance(LOGIN_MS_MAX - 1_000);
+  t.false(handler.isClosed);
+  clock.advance(1_000);
+  t.true(handler.isClosed);
+
+  const answered = connect(() => Object.assign(answered.handler, { paused: true }), false);
+  answered.receive(1);
+  answered.clock.advance(3 * HELLO_MS_MAX - 1);
+  answered.handler.paused = false;
+  answered.clock.advance(HELLO_MS_MAX);
+  t.false(answered.handler.isClosed);
+  answered.clock.advance(1_000);
+  t.true(answered.handler.isClosed);
+});
+
+test('a write may take any time while the client keeps reading', (t) => {
+  const { handler, receive, socket, clock } = connect((link) => link.send([new Uint8Array(MIB)]));
+  Object.assign(socket, { write: () => undefined });
+  receive(1);
+  for (let step = 1; step <= 5; step++) {
+    Object.assign(socket, { sentBytes: step * KIB });
+    clock.advance(WRITE_MS_MAX);
+  }
+  t.false(handler.isClosed);
+  clock.advance(WRITE_MS_MAX);
+  t.true(handler.isClosed);
 });

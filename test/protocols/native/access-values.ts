@@ -1,7 +1,8 @@
-/** Generators for the requests and replies of the access calls. */
+/** Generators for the requests and replies of the access and MQTT calls. */
 import fc from 'fast-check';
 import { ACTIONS, RESOURCE_TYPES, SASL_MECHANISMS, SCRAM_MECHANISMS, TOPIC_MODES } from '../../../src/model/access.ts';
 import { DELEGATION_TYPES } from '../../../src/model/delegations.ts';
+import { SESSION_STATES } from '../../../src/model/mqtt/reports.ts';
 
 type Model<T> = { [K in keyof T]: fc.Arbitrary<T[K]> };
 const record = <T>(model: Model<T>) => fc.record(model).map((value) => ({ ...value }) as T);
@@ -25,6 +26,18 @@ const rules = few(
 const ban = record({ type: fc.constantFrom('address', 'user'), name, until: fc.nat() });
 const mechanisms = few(record({ mechanism: fc.constantFrom(...SCRAM_MECHANISMS), iterations: fc.nat() }));
 
+const [count, maybe, limit] = [fc.nat(), fc.option(fc.nat()), fc.integer({ min: 1, max: 500 })];
+const session = {
+  clientId: name,
+  persistent: flag,
+  subscriptions: count,
+  queued: count,
+  inflight: count,
+  expiresAt: maybe,
+  connection: fc.option(record({ node: count, address: name, user: name, version: name, connectedAt: count })),
+  slow: fc.option(record({ topic: name, latencyMs: count })),
+};
+
 export const accessRequests = {
   authenticate: message('authenticate', { mechanism: fc.constantFrom(...SASL_MECHANISMS), message: fc.string() }),
   users: message('users', {}),
@@ -36,6 +49,16 @@ export const accessRequests = {
   alterBan: message('alterBan', { ban }),
   topicAccess: message('topicAccess', { name, mode }),
   auditLog: message('auditLog', { limit: fc.integer({ min: 1, max: 1_000 }) }),
+  mqttSessions: message('mqttSessions', {
+    state: fc.constantFrom(...SESSION_STATES),
+    search: name,
+    after: name,
+    limit,
+  }),
+  mqttSession: message('mqttSession', { clientId: name }),
+  deleteMqttSession: message('deleteMqttSession', { clientId: name }),
+  mqttRetained: message('mqttRetained', { filter: name, after: name, limit }),
+  deleteMqttRetained: message('deleteMqttRetained', { filter: name }),
   delegations: message('delegations', { type: fc.constantFrom(...DELEGATION_TYPES), name, assign: name }),
 };
 
@@ -52,6 +75,18 @@ export const accessReplies = {
   auditLog: message('auditLog', {
     entries: few(record({ time: name, user: name, address: name, operation: name, resource: name, error: name })),
   }),
+  mqttSessions: message('mqttSessions', { total: count, items: few(record(session)) }),
+  mqttSession: message('mqttSession', {
+    session: fc.option(record({ ...session, filters: few(record({ filter: name, qos: count })) })),
+  }),
+  deleteMqttSession: message('deleteMqttSession', { found: flag }),
+  mqttRetained: message('mqttRetained', {
+    total: count,
+    items: few(
+      record({ name, qos: count, expiresAt: maybe, timestamp: maybe, bytes: maybe, payload: fc.option(name) }),
+    ),
+  }),
+  deleteMqttRetained: message('deleteMqttRetained', { deleted: count, more: flag }),
   delegations: message('delegations', {
     items: few(record({ type: fc.constantFrom(...DELEGATION_TYPES), name, user: name, refusal: name })),
     more: flag,

@@ -10,22 +10,8 @@ import {
 } from '../../../model/access.ts';
 import { DELEGATION_TYPES, type DelegationReport } from '../../../model/delegations.ts';
 import type { AuditEntry, UserDescription } from '../../../requests/access.ts';
-import type { NativeCallName, ReplyOf, RequestOf } from '../../../requests/request.ts';
-import { type Call, plain } from '../call.ts';
-import {
-  anyString,
-  flag,
-  integer,
-  list,
-  name,
-  natural,
-  oneOf,
-  optional,
-  type Shape,
-  type ShapesOf,
-  struct,
-  text,
-} from '../shape.ts';
+import { define } from '../call.ts';
+import { anyString, flag, integer, list, name, natural, oneOf, optional, type Shape, struct, text } from '../shape.ts';
 
 const RULES_PER_REQUEST_MAX = 1_000;
 const AUDIT_ENTRIES_MAX = 1_000;
@@ -66,19 +52,6 @@ const delegation = struct<DelegationReport>({
   user: optional(anyString),
   refusal: optional(anyString),
 });
-
-function define<C extends NativeCallName>(
-  call: C,
-  kind: number,
-  request: ShapesOf<Omit<RequestOf<C>, 'call'>>,
-  reply: ShapesOf<Omit<ReplyOf<C>, 'call'>>,
-): Call<C> {
-  return {
-    kind,
-    request: plain<C, RequestOf<C>>(call, struct(request)),
-    reply: plain<C, ReplyOf<C>>(call, struct(reply)),
-  };
-}
 
 export const accessCalls = {
   authenticate: define(

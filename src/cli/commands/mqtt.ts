@@ -1,0 +1,166 @@
+/** `callboard mqtt`: searches and deletes MQTT sessions and retained messages. */
+import { type Command, Option } from 'commander';
+import type { Client } from '../../client/index.ts';
+import {
+  MQTT_PAGE_MAX,
+  type RetainedReport,
+  SESSION_STATES,
+  type SessionReport,
+  type SessionSelection,
+} from '../../model/mqtt/reports.ts';
+import { printable } from '../../model/printable.ts';
+import { type RequestLimits, withTimedClient, withTimeout } from '../client.ts';
+import { type CommandContext, command, globalsOf, print } from '../command.ts';
+import { CommandError, EXIT, usage } from '../exit.ts';
+import { type Row, table } from '../output.ts';
+
+type Work = (client: Client, limits: RequestLimits) => Promise<readonly [json: unknown, text: string]>;
+type Page<Item> = { readonly total: number; readonly items: readonly Item[] };
+
+const PAYLOAD_CHARS = 60;
+
+export function mqttCommand(context: CommandContext): Command {
+  const group = (name: string, summary: string, example: string, ...makers: (typeof listSessions)[]): Command =>
+    makers.reduce(
+      (self, make) => self.addCommand(make(context)),
+      command(name, summary, [`callboard mqtt ${name} ${example}`]),
+    );
+  return command('mqtt', 'Manage MQTT sessions and retained messages.', [
+    'callboard mqtt session list --state offline',
+    "callboard mqtt retained list 'home/#'",
+  ])
+    .addCommand(
+      group('session', 'Search, describe and delete sessions.', 'list', listSessions, describeSession, deleteSession),
+    )
+    .addCommand(group('retained', 'List and delete retained messages.', 'list', listRetained, deleteRetained));
+}
+
+const run = (context: CommandContext, target: Command, prepare: (...args: string[]) => Work): Command =>
+  withTimeout(target).action(async () => {
+    const [json, text] = await withTimedClient(target, context, prepare(...target.args));
+    print(context, globalsOf(target, context).json, json, () => text);
+  });
+
+const withLimit = (target: Command): Command => target.option('--limit <count>', 'show at most this many', '100');
+
+function limitOf(target: Command): number {
+  const { limit } = target.opts<{ limit: string }>();
+  if (!/^[1-9]\d{0,6}$/.test(limit)) throw usage(`--limit must be a whole number from 1 to 9999999, got "${limit}"`);
+  return Number(limit);
+}
+
+async function collect<Item>(
+  limit: number,
+  keyOf: (item: Item) => string,
+  load: (after: string, limit: number) => Promise<Page<Item>>,
+): Promise<Page<Item>> {
+  const items: Item[] = [];
+  for (;;) {
+    const last = items.at(-1);
+    const page = await load(last === undefined ? '' : keyOf(last), Math.min(MQTT_PAGE_MAX, limit - items.length));
+    items.push(...page.items);
+    if (page.items.length === 0 || items.length >= Math.min(limit, page.total)) return { total: page.total, items };
+  }
+}
+
+function shown<Item>({ total, items }: Page<Item>, noun: string, rowOf: (item: Item) => Row): string {
+  if (items.length === 0) return `No ${noun}.`;
+  return (
+    table(items.map(rowOf)) + (total > items.length ? `\n${items.length} of ${total} ${noun}; --limit shows more.` : '')
+  );
+}
+
+const timeOf = (ms: number | null): string => (ms === null ? '' : (new Date(ms).toJSON() ?? ''));
+const noSession = (clientId: string): CommandError =>
+  new CommandError(EXIT.refused, `there is no MQTT session ${clientId}`, 'See "callboard mqtt session list".');
+
+const sessionRow = ({ clientId, connection, subscriptions, queued, inflight, expiresAt }: SessionReport): Row => ({
+  client: clientId,
+  state: connection ? `connected to node ${connection.node}` : 'offline',
+  user: connection?.user ?? '',
+  address: connection?.address ?? '',
+  subscriptions,
+  queued,
+  inflight,
+  expires: timeOf(expiresAt),
+});
+
+function listSessions(context: CommandContext): Command {
+  const target = command('list', 'List sessions, with the messages that wait for each.', [
+    'callboard mqtt session list meter- --state offline',
+  ])
+    .argument('[text]', 'only sessions with this text in the client id, user, address or a subscription')
+    .addOption(new Option('--state <state>', 'only these sessions').choices(SESSION_STATES).default('all'));
+  return run(context, withLimit(target), (search = '') => {
+    const [{ state }, most] = [target.opts<Pick<SessionSelection, 'state'>>(), limitOf(target)];
+    return async (client, limits) => {
+      const page = await collect<SessionReport>(
+        most,
+        ({ clientId }) => clientId,
+        (after, limit) => client.call({ call: 'mqttSessions', state, search, after, limit }, limits),
+      );
+      return [page, shown(page, 'sessions', sessionRow)];
+    };
+  });
+}
+
+function describeSession(context: CommandContext): Command {
+  const target = command('describe', "Show a session's subscriptions and backlog.", [
+    'callboard mqtt session describe meter-7',
+  ]);
+  return run(context, target.argument('<client-id>'), (clientId = '') => async (client, limits) => {
+    const { session } = await client.call({ call: 'mqttSession', clientId }, limits);
+    if (session === null) throw noSession(clientId);
+    return [
+      session,
+      `${table([sessionRow(session)])}\n\n${session.filters.length > 0 ? table(session.filters) : 'No subscriptions.'}`,
+    ];
+  });
+}
+
+function deleteSession(context: CommandContext): Command {
+  const target = command('delete', 'Disconnect a client, and discard its subscriptions and undelivered messages.', [
+    'callboard mqtt session delete meter-7',
+  ]);
+  return run(context, target.argument('<client-id>'), (clientId = '') => async (client, limits) => {
+    if (!(await client.call({ call: 'deleteMqttSession', clientId }, limits)).found) throw noSession(clientId);
+    return [{ clientId }, `Deleted the session ${printable(clientId)}.`];
+  });
+}
+
+const retainedRow = ({ name, qos, bytes, timestamp, expiresAt, payload }: RetainedReport): Row => ({
+  name,
+  qos,
+  bytes: bytes ?? '',
+  published: timeOf(timestamp),
+  expires: timeOf(expiresAt),
+  payload: payload?.slice(0, PAYLOAD_CHARS) ?? '',
+});
+
+function listRetained(context: CommandContext): Command {
+  const target = command('list', 'List retained messages.', ["callboard mqtt retained list 'home/+/temperature'"]);
+  return run(context, withLimit(target.argument('[filter]', 'an MQTT topic filter', '#')), (filter = '#') => {
+    const most = limitOf(target);
+    return async (client, limits) => {
+      const page = await collect<RetainedReport>(
+        most,
+        ({ name }) => name,
+        (after, limit) => client.call({ call: 'mqttRetained', filter, after, limit }, limits),
+      );
+      return [page, shown(page, 'retained messages', retainedRow)];
+    };
+  });
+}
+
+function deleteRetained(context: CommandContext): Command {
+  const target = command('delete', 'Delete the retained messages that a filter matches. Subscribers are not told.', [
+    "callboard mqtt retained delete 'home/old-lamp/#'",
+  ]);
+  return run(context, target.argument('<filter>', 'an MQTT topic filter'), (filter = '') => async (client, limits) => {
+    for (let deleted = 0; ; ) {
+      const step = await client.call({ call: 'deleteMqttRetained', filter }, limits);
+      deleted += step.deleted;
+      if (!step.more) return [{ deleted }, `Deleted ${deleted} retained message${deleted === 1 ? '' : 's'}.`];
+    }
+  });
+}

@@ -1,0 +1,83 @@
+/** Retained MQTT messages, by topic filter. */
+import { useCallback, useState } from 'preact/hooks';
+import type { RetainedPage } from '../../model/mqtt/reports.ts';
+import { request, useApi, withQuery } from '../api.ts';
+import { Action } from '../components/action.tsx';
+import { Card, Empty, Facts, Pending, Problem } from '../components/layout.tsx';
+import { Rows, Search } from '../components/table.tsx';
+import { bytes, count, plural, time } from '../format.ts';
+import { PageButtons } from './mqtt-sessions.tsx';
+
+/** Each query scans the matching names, so the page refreshes seldom. */
+const POLL_MS = 60_000;
+
+async function remove(filter: string): Promise<string> {
+  const { deleted } = await request<{ deleted: number }>('DELETE', withQuery('/mqtt/retained', { filter }));
+  return `Deleted ${plural(deleted, 'retained message')}.`;
+}
+
+export function MqttRetained() {
+  const [query, setQuery] = useState({ filter: '#', after: '', limit: 50 });
+  const search = useCallback(
+    (text: string) => setQuery((before) => ({ ...before, filter: text || '#', after: '' })),
+    [],
+  );
+  const { data, error } = useApi<RetainedPage>(withQuery('/mqtt/retained', query), POLL_MS);
+  if (data === undefined) return <Pending error={error} />;
+  const preview = async (): Promise<string> =>
+    `This deletes ${plural((await request<RetainedPage>('GET', withQuery('/mqtt/retained', { ...query, limit: 1 }))).total, 'message')}.`;
+  return (
+    <Card>
+      <Problem error={error} />
+      <div class="toolbar">
+        <Search label="Topic filter, such as home/#" onChange={search} />
+        <span class="muted grow">{count(data.total)} in total</span>
+        <PageButtons
+          after={query.after}
+          last={data.items[query.limit - 1]?.name}
+          onChange={(after) => setQuery({ ...query, after })}
+        />
+        <Action
+          label="Delete all matches"
+          kind="danger"
+          title={`Delete ${query.filter}`}
+          preview={preview}
+          run={() => remove(query.filter)}
+        >
+          Subscribers are not told.
+        </Action>
+      </div>
+      <Rows
+        rows={data.items}
+        rowKey={({ name }) => name}
+        empty={
+          <Empty title="No retained messages">A new subscriber gets the last retained message of each name.</Empty>
+        }
+        detail={({ payload, expiresAt }) => (
+          <Facts
+            of={[
+              ['Start of the payload', payload ?? 'not text'],
+              ['Expires', time(expiresAt)],
+            ]}
+          />
+        )}
+        columns={[
+          ['Name', ({ name }) => name, 'code'],
+          ['Payload', ({ payload }) => payload?.slice(0, 60) ?? '–', 'code'],
+          ['Size', (message) => bytes(message.bytes), 'number'],
+          ['QoS', ({ qos }) => qos, 'number'],
+          ['Published', ({ timestamp }) => time(timestamp)],
+          [
+            '',
+            ({ name }) => (
+              <Action label="Delete" kind="danger" title={`Delete ${name}`} run={() => remove(name)}>
+                Subscribers are not told.
+              </Action>
+            ),
+            'actions',
+          ],
+        ]}
+      />
+    </Card>
+  );
+}
