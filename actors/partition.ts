@@ -16,20 +16,17 @@ import type { Crc32c } from '../src/model/crc.ts';
 import { type Fault, fault } from '../src/model/faults.ts';
 import { FIRST_USER_PARTITION, id, type PartitionId } from '../src/model/ids.ts';
 import type { EmitMetric } from '../src/model/metrics.ts';
-import { FIRST_QUEUE_PARTITION, QUEUE_PARTITIONS, RELOCATION_LOG } from '../src/model/queue.ts';
 import type { Engine, TopicSettings } from '../src/model/topic.ts';
 import { type JournalResponse, journalAddress, type StorageInit } from './journal/contract.ts';
 import { type Continuation, resume } from './messaging/continuation.ts';
 import { metadataCacheAddress } from './metadata-cache/contract.ts';
 import {
-  INTERNAL_SETTINGS,
+  internalSettingsOf,
   isSilent,
   type PartitionConfiguration,
   type PartitionIdentity,
   type PartitionRequest,
   type PartitionResponse,
-  QUEUE_LOG_SETTINGS,
-  RELOCATION_SETTINGS,
 } from './partition/contract.ts';
 import { HeldRequests } from './partition/held-requests.ts';
 import { PartitionMaintenance } from './partition/maintenance/maintenance.ts';
@@ -99,10 +96,7 @@ class PartitionActor implements Actor<Inbox> {
     this.#init = init;
     this.#startupQueue = new HeldRequests(init.pendingAppends);
     this.#claim = new JournalClaim(context, partition);
-    if (partition >= FIRST_QUEUE_PARTITION && partition < FIRST_QUEUE_PARTITION + QUEUE_PARTITIONS)
-      this.#configure(QUEUE_LOG_SETTINGS);
-    else if (partition < FIRST_USER_PARTITION)
-      this.#configure(partition === RELOCATION_LOG ? RELOCATION_SETTINGS : INTERNAL_SETTINGS);
+    if (partition < FIRST_USER_PARTITION) this.#configure(internalSettingsOf(partition));
     else this.#lookUpMetadata();
   }
 

@@ -239,10 +239,10 @@ class QueueCoordinator implements Actor, StateMachine<CoordinatorRecord> {
     else if (message.type === 'queueRequest')
       calls.handle(message.ask, { principal: message.principal, from, respond, commit });
     else
-      retention.answer(message, (lowest) =>
+      retention.answer(message, (lowest, counted) =>
         this.#log.whenConfirmed((failure) => {
           if (failure === null)
-            this.#context.reply(from, { type: 'retentionAnswer', request, lowest } satisfies RetentionAnswer);
+            this.#context.reply(from, { type: 'retentionAnswer', request, lowest, counted } satisfies RetentionAnswer);
         }),
       );
   }

@@ -14,6 +14,7 @@ import { HIDDEN, hideUrlSecrets } from './model/printable.ts';
 import { decodeTextFile } from './model/text-file.ts';
 import { checkConflicts as checkTopic } from './model/topic.ts';
 import { showBytes } from './model/units.ts';
+import { amqpBodyLimitOf } from './settings/amqp.ts';
 import { checkAuth } from './settings/auth.ts';
 import { checkCluster, defaultNodeId, isClustered } from './settings/cluster.ts';
 import { checkListeners, defaultOptionalProtocols, enabledListeners } from './settings/listeners.ts';
@@ -188,6 +189,12 @@ function checkConstraints({ settings, origins }: Resolved, problems: Problem[]):
     refuse(
       'topics.batchBytesMax',
       `must be at most ${showBytes(batchLimitOf(arenaBytes))} with ${showBytes(settings.memory)} of memory; raise memory or use fewer shards`,
+    );
+  const bodyMax = amqpBodyLimitOf(batchLimitOf(arenaBytes));
+  if (settings['amqp.messageBytesMax'] > bodyMax)
+    refuse(
+      'amqp.messageBytesMax',
+      `must be at most ${showBytes(bodyMax)} with ${showBytes(settings.memory)} of memory; raise memory or use fewer shards`,
     );
   const frameMax = frameBudgetOf(arenaBytes);
   if (settings['limits.frameBytes'] > frameMax)

@@ -54,6 +54,10 @@ export class ChannelLinks {
     });
   }
 
+  get hasPrefetch(): boolean {
+    return this.#prefetch.count > 0;
+  }
+
   setPrefetch(count: number, done: Done): void {
     this.#prefetch = { ...this.#prefetch, count, borrows: this.#mustLend(count) };
     this.callAll(this.#prefetch, done);

@@ -1,6 +1,5 @@
 /** One AMQP channel: its delivery tags, consumers, confirms and transaction. Queues and exchanges are the coordinators'. */
 import type { AmqpOptions } from '../../src/model/amqp/options.ts';
-import { MIB } from '../../src/model/limits.ts';
 import { PROPERTY, textHeader } from '../../src/model/properties.ts';
 import type { RecordHeader } from '../../src/model/record.ts';
 import { TTL_MS_MAX } from '../../src/protocols/amqp/arguments.ts';
@@ -30,6 +29,7 @@ import {
   type Publish,
   type PublishStatus,
   REPLY_TO,
+  type Route,
   type SessionCommand,
   type SessionPush,
   type SettledRange,
@@ -38,7 +38,7 @@ import {
 } from './contract.ts';
 import type { CoordinatorLink } from './coordinator-link.ts';
 import type { Coordinators } from './coordinators.ts';
-import type { PendingPublish, Publisher, PublishingChannel } from './publisher.ts';
+import { BATCH_BYTES, type PendingPublish, type Publisher, type PublishingChannel } from './publisher.ts';
 import { type Unacked, UnackedDeliveries } from './unacked.ts';
 
 export interface ChannelOwner {
@@ -53,11 +53,15 @@ export interface ChannelOwner {
   pauseUntil<Values extends unknown[]>(done: (...values: Values) => void): (...values: Values) => void;
   fail(why: Reason, cause?: MethodName): void;
   forget(channel: Channel): void;
+  openChannel(number: number): void;
+  /** Requests a call of {@link Channel.checkAckTimeout} at this monotonic time. */
+  expectAck(deadline: number): void;
 }
 
 interface Consumer {
   readonly command: ConsumeCommand;
   readonly link: CoordinatorLink;
+  readonly ackTimeoutMs: number | undefined;
 }
 
 interface Transaction {
@@ -66,7 +70,6 @@ interface Transaction {
   bytes: number;
 }
 
-const TRANSACTION_BYTES_MAX = 32 * MIB;
 const CONSUMERS_MAX = 10_000;
 /** Heap estimates. */
 const CHANNEL_BYTES = 1_000;
@@ -93,6 +96,10 @@ export class Channel implements PublishingChannel {
   #lastQueue = '';
   #prefetch = 0;
   #consumerBytes = 0;
+  /** While a `queue.delete` runs: the consumers whose `basic.cancel` must follow its reply. */
+  #cancelledTags: string[] | null = null;
+  /** The client has sent `channel.open` for this number ahead of its `close-ok`. */
+  #isReopened = false;
   /** False once the broker has sent `channel.close`. */
   open = true;
 
@@ -150,14 +157,22 @@ export class Channel implements PublishingChannel {
   }
 
   checkAckTimeout(now: number): void {
-    const { ackTimeoutMs } = this.#owner.options;
-    if (now - (this.#unacked.oldest?.deliveredAt ?? now) < ackTimeoutMs) return;
-    this.#fail(
-      reason(
-        'PRECONDITION_FAILED',
-        `delivery acknowledgement on channel ${this.number} timed out after ${ackTimeoutMs} ms (amqp.ackTimeoutMs)`,
-      ),
-    );
+    const deadline = this.#unacked.earliestDeadline;
+    const limits = 'see amqp.ackTimeoutMs and x-consumer-timeout';
+    if (!this.open) return;
+    if (now < deadline) this.#owner.expectAck(deadline);
+    else
+      this.#fail(
+        reason('PRECONDITION_FAILED', `delivery acknowledgement on channel ${this.number} timed out; ${limits}`),
+      );
+  }
+
+  /** Returns the deadline for a delivery that is sent now. */
+  #expectAck(timeoutMs = this.#owner.options.ackTimeoutMs): number {
+    if (timeoutMs === 0) return Number.POSITIVE_INFINITY;
+    const deadline = Math.ceil(this.#owner.link.context.monotonic()) + timeoutMs;
+    this.#owner.expectAck(deadline);
+    return deadline;
   }
 
   #receive(method: Method): void {
@@ -180,9 +195,14 @@ export class Channel implements PublishingChannel {
     });
   }
 
+  /** amqplib reuses the number at once, while its `close-ok` still waits behind the old channel's messages. */
   #whileClosing({ name }: Method): void {
     if (name === 'channel.close') this.#send({ name: 'channel.close-ok' });
-    else if (name === 'channel.close-ok') this.#owner.forget(this);
+    else if (name === 'channel.open') this.#isReopened = true;
+    else if (name === 'channel.close-ok') {
+      this.#owner.forget(this);
+      if (this.#isReopened) this.#owner.openChannel(this.number);
+    }
   }
 
   #execute(method: Method): void {
@@ -233,6 +253,7 @@ export class Channel implements PublishingChannel {
         break;
       case 'tx.rollback':
         this.#unacked.restore(this.#endTransaction().settled.map(({ delivery }) => delivery));
+        this.#owner.expectAck(this.#unacked.earliestDeadline);
         this.#send({ name: 'tx.rollback-ok' });
         break;
       case 'channel.flow':
@@ -264,9 +285,13 @@ export class Channel implements PublishingChannel {
       method =
         'routingKey' in method ? { ...method, queue, routingKey: method.routingKey || queue } : { ...method, queue };
     }
+    if (method.name === 'queue.delete') this.#cancelledTags = [];
     this.#call(method, { op: 'topology', method, serverNamed }, ({ reply }) => {
       if (reply?.name === 'queue.declare-ok') this.#lastQueue = reply.queue;
       this.#reply(method, reply as Method);
+      const cancelled = this.#cancelledTags ?? [];
+      this.#cancelledTags = null;
+      for (const consumerTag of cancelled) this.#notifyCancelled(consumerTag);
     });
   }
 
@@ -285,7 +310,11 @@ export class Channel implements PublishingChannel {
     const entry = { channel: this, message, mandatory: method.mandatory, sequence, bytes };
     this.#owner.link.services.meter?.received(1, body.length);
     if (this.#transaction === null) this.#publisher.add(entry);
-    else this.#growTransaction(this.#transaction, bytes).publishes.push({ ...entry, message: copied(message) });
+    else {
+      entry.message = copied(message);
+      this.#growTransaction(this.#transaction, bytes).publishes.push(entry);
+      this.#publisher.check(entry);
+    }
   }
 
   /** Validates a property, and fills in the address for direct reply-to. */
@@ -326,10 +355,19 @@ export class Channel implements PublishingChannel {
 
   // ---- transactions
 
+  checked(entry: PendingPublish, result: Route | Reason): void {
+    if (result !== null && typeof result === 'object') this.#fail(result, 'basic.publish');
+    else if (entry.message.length === 5) {
+      entry.message = [...entry.message, result] as never;
+      (this.#transaction as Transaction).bytes += result?.length ?? 0;
+    }
+  }
+
   #growTransaction(transaction: Transaction, bytes: number): Transaction {
+    const { transactionBytesMax } = this.#owner.options;
     transaction.bytes += bytes;
-    if (transaction.bytes > TRANSACTION_BYTES_MAX)
-      throw precondition(`a transaction may hold ${TRANSACTION_BYTES_MAX} bytes`);
+    if (transaction.bytes > transactionBytesMax)
+      throw precondition(`a transaction may hold ${transactionBytesMax} bytes (amqp.transactionBytesMax)`);
     return transaction;
   }
 
@@ -340,8 +378,15 @@ export class Channel implements PublishingChannel {
     return transaction;
   }
 
-  /** Acks follow the publishes, so a crash in between repeats a message instead of losing its results. */
+  /** A coordinator stores all of a batch or nothing. Several batches are checked again first, as a right may be gone. */
   #commit(method: Method): void {
+    const { publishes = [], bytes = 0 } = this.#transaction ?? {};
+    if (bytes >= BATCH_BYTES) for (const entry of publishes) this.#publisher.check(entry);
+    this.#owner.afterPublishes(() => this.open && this.#applyTransaction(method));
+  }
+
+  /** Acks follow the publishes, so a crash in between repeats a message instead of losing its results. */
+  #applyTransaction(method: Method): void {
     const { publishes, settled } = this.#endTransaction();
     for (const entry of publishes) this.#publisher.add(entry);
     this.#owner.afterPublishes(() => {
@@ -367,8 +412,11 @@ export class Channel implements PublishingChannel {
         this.#expect(method, () => this.#send({ name: 'basic.qos-ok' })),
       );
     } else {
+      const confirm = (): void => this.#send({ name: 'basic.qos-ok' });
       this.#prefetch = count;
-      this.#send({ name: 'basic.qos-ok' });
+      // As in RabbitMQ, a limit per consumer replaces that of the channel.
+      if (this.#links.hasPrefetch) this.#links.setPrefetch(0, this.#expect(method, confirm));
+      else confirm();
     }
   }
 
@@ -392,8 +440,8 @@ export class Channel implements PublishingChannel {
       resumeAt: null,
     };
     const start = (): void =>
-      this.#call(given, command, ({ startsAt = null }, link) => {
-        this.#consumers.set(command.consumer, { command: { ...command, resumeAt: startsAt }, link });
+      this.#call(given, command, ({ startsAt = null, ackTimeoutMs }, link) => {
+        this.#consumers.set(command.consumer, { command: { ...command, resumeAt: startsAt }, link, ackTimeoutMs });
         this.#consumerBytes += CONSUMER_BYTES + given.args.length;
         this.#reply(given, { name: 'basic.consume-ok', consumerTag });
       });
@@ -421,12 +469,13 @@ export class Channel implements PublishingChannel {
 
   #get(method: Method<'basic.get'>): void {
     const { noAck } = method;
-    this.#call(method, { op: 'get', channel: this.id, queue: this.#queueNamed(method.queue), noAck }, ({ got }) => {
+    const command = { op: 'get', channel: this.id, queue: this.#queueNamed(method.queue), noAck } as const;
+    this.#call(method, command, ({ got, ackTimeoutMs }) => {
       if (got === undefined) return this.#send({ name: 'basic.get-empty', clusterId: '' });
       const { origin, message, messageCount } = got;
       const [position, redelivered, exchange, routingKey] = message;
       const tag = ++this.#lastTag;
-      if (!noAck) this.#unacked.add({ tag, origin, position, deliveredAt: this.#owner.link.context.monotonic() });
+      if (!noAck) this.#unacked.add({ tag, origin, position, deadline: this.#expectAck(ackTimeoutMs) });
       this.#send({ name: 'basic.get-ok', deliveryTag: tag, redelivered, exchange, routingKey, messageCount });
       this.#sendContent(message);
     });
@@ -434,27 +483,33 @@ export class Channel implements PublishingChannel {
 
   pushed(push: SessionPush): void {
     const { origin } = push;
-    const consumer = this.#consumers.get(origin.consumer)?.command;
+    const known = this.#consumers.get(origin.consumer);
+    const consumer = known?.command;
     if (push.type === 'amqpStarved' && this.open) this.#links.starved(origin);
     if (push.type === 'amqpStarved' || consumer === undefined || !this.open) return;
     const { consumerTag, noAck } = consumer.method;
     if (push.type === 'amqpCancelled') {
       this.#removeConsumer(consumer);
       if (push.error !== null) this.#fail(push.error, 'basic.consume');
-      else if (this.#owner.traits.acceptsCancel) this.#send({ name: 'basic.cancel', consumerTag, noWait: true });
+      else this.#notifyCancelled(consumerTag);
       return;
     }
-    const deliveredAt = noAck ? 0 : Math.floor(this.#owner.link.context.monotonic());
+    const deadline = noAck ? 0 : this.#expectAck(known?.ackTimeoutMs);
     this.#owner.output.reserve(push.cost);
     if (!noAck) this.#links.delivered(origin, push.messages.length);
     for (const message of push.messages) {
       const { 0: position, 1: redelivered, 2: exchange, 3: routingKey } = message;
       const tag = ++this.#lastTag;
-      if (!noAck) this.#unacked.add({ tag, origin, position, deliveredAt });
+      if (!noAck) this.#unacked.add({ tag, origin, position, deadline });
       if (consumer.resumeAt !== null) consumer.resumeAt = position + 1;
       this.#owner.output.deliver(this.number, { consumerTag, deliveryTag: tag, redelivered, exchange, routingKey });
       this.#sendContent(message);
     }
+  }
+
+  #notifyCancelled(consumerTag: string): void {
+    if (this.#cancelledTags !== null) this.#cancelledTags.push(consumerTag);
+    else if (this.#owner.traits.acceptsCancel) this.#send({ name: 'basic.cancel', consumerTag, noWait: true });
   }
 
   #sendContent({ 4: headers, 5: body }: Outgoing): void {

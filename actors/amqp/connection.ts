@@ -42,7 +42,8 @@ interface Session {
 
 /** How long the client has to answer `connection.close`. */
 const CLOSE_MS_MAX = 1_000;
-const ACK_CHECK_MS = 60_000;
+/** A check looks at all unacked deliveries, so the pause between two has a minimum. */
+const ACK_CHECK_MS = { min: 100, max: 60_000 };
 const FRAME_TYPES: readonly number[] = Object.values(FRAME);
 
 const step = (run: () => void): Step => ({ type: 'amqpStep', run });
@@ -60,6 +61,8 @@ export class AmqpConnection implements PushHandler, ChannelOwner, LinkOwner {
   #session: Session | null = null;
   #tuning = { channelMax: 0, heartbeat: 0 };
   #lastChannel = 0;
+  /** Monotonic ms. */
+  #ackCheckAt = Number.POSITIVE_INFINITY;
   #afterPublishes: (() => void) | null = null;
   #awaitsAnswer = false;
   #detach: 'unneeded' | 'due' | 'sent' = 'unneeded';
@@ -220,6 +223,26 @@ export class AmqpConnection implements PushHandler, ChannelOwner, LinkOwner {
     this.#byNumber.delete(number);
   }
 
+  openChannel(number: number): void {
+    const channel = new Channel(this, this.#session as Session, ++this.#lastChannel, number);
+    this.#byNumber.set(number, channel);
+    this.#byId.set(channel.id, channel);
+    this.output.method(number, { name: 'channel.open-ok', channelId: EMPTY });
+  }
+
+  expectAck(deadline: number): void {
+    if (deadline >= this.#ackCheckAt) return;
+    const { context } = this.link;
+    const waitMs = Math.min(ACK_CHECK_MS.max, Math.max(ACK_CHECK_MS.min, Math.ceil(deadline - context.monotonic())));
+    const checkAt = Math.min(deadline, context.monotonic() + waitMs);
+    this.#ackCheckAt = checkAt;
+    this.after(waitMs, () => {
+      if (this.#ackCheckAt !== checkAt || this.#phase !== 'running') return;
+      this.#ackCheckAt = Number.POSITIVE_INFINITY;
+      for (const channel of this.#byId.values()) channel.checkAckTimeout(context.monotonic());
+    });
+  }
+
   fail(why: Reason, cause?: MethodName): void {
     if (this.#phase === 'closing') return;
     const { context, socket } = this.link;
@@ -228,6 +251,11 @@ export class AmqpConnection implements PushHandler, ChannelOwner, LinkOwner {
       { remote: socket.remote, client: this.client, reason: why.replyText },
       'closing an AMQP connection',
     );
+    if (this.#phase === 'connection.start-ok' && why.replyCode === 403 && !this.traits.acceptsLoginFailure) {
+      this.#flush();
+      this.link.end(why.replyText);
+      return;
+    }
     this.#sendClose(why, cause);
     this.after(CLOSE_MS_MAX, () => this.link.end(why.replyText));
   }
@@ -256,7 +284,7 @@ export class AmqpConnection implements PushHandler, ChannelOwner, LinkOwner {
     let method: Method | undefined;
     try {
       method = decodeMethod(payload);
-      if (number !== 0) this.#openChannel(number, method);
+      if (number !== 0) this.#acceptChannel(number, method);
       else if (method.name === 'connection.close') this.#acceptClose();
       else if (this.#phase === 'closing') this.link.end('closed after an error');
       else if (method.name === this.#phase) this.#handshake(method);
@@ -321,7 +349,7 @@ export class AmqpConnection implements PushHandler, ChannelOwner, LinkOwner {
   }
 
   #open(vhost: string): void {
-    const { vhosts, ackTimeoutMs } = this.options;
+    const { vhosts } = this.options;
     if (!vhosts.has(vhost)) throw new AmqpError('NOT_ALLOWED', `vhost ${vhost} not found; see the setting amqp.vhosts`);
     const coordinators = new Coordinators(this, vhost);
     this.#session = { vhost, coordinators, publisher: new Publisher(this, coordinators) };
@@ -337,23 +365,16 @@ export class AmqpConnection implements PushHandler, ChannelOwner, LinkOwner {
       this.link.established(2.5 * heartbeatMs);
       this.#every(heartbeatMs / 2, () => this.output.heartbeat());
     });
-    if (ackTimeoutMs > 0)
-      this.#every(Math.min(ACK_CHECK_MS, ackTimeoutMs), () => {
-        for (const channel of this.#byId.values()) channel.checkAckTimeout(this.link.context.monotonic());
-      });
   }
 
-  #openChannel(number: number, { name }: Method): void {
+  #acceptChannel(number: number, { name }: Method): void {
     const { channelMax } = this.#tuning;
     if (this.#session === null) throw new AmqpError('CHANNEL_ERROR', `expected '${this.#phase}'`);
     if (name === 'channel.close-ok') return;
     if (name !== 'channel.open') throw new AmqpError('CHANNEL_ERROR', "expected 'channel.open'");
     if (number > channelMax)
       throw new AmqpError('NOT_ALLOWED', `channel ${number} is above the negotiated channel_max (${channelMax})`);
-    const channel = new Channel(this, this.#session, ++this.#lastChannel, number);
-    this.#byNumber.set(number, channel);
-    this.#byId.set(channel.id, channel);
-    this.output.method(number, { name: 'channel.open-ok', channelId: EMPTY });
+    this.openChannel(number);
   }
 
   #every(ms: number, run: () => void): void {

@@ -12,6 +12,9 @@ export const REPLY_TO = 'amq.rabbitmq.reply-to';
 /** The coordinator stops delivering once this much has not reached the connection's socket. */
 export const OUTPUT_WINDOW_BYTES = 2 * MIB;
 
+export const isDirectReply = (exchange: string, routingKey: string): boolean =>
+  exchange === '' && routingKey.startsWith(REPLY_TO);
+
 /** Numbers channels in the order of opening. Unlike a channel number, it is not reused. */
 export type ChannelId = number;
 
@@ -63,7 +66,20 @@ export type Publish = readonly [
   routingKey: string,
   headers: readonly RecordHeader[],
   body: Uint8Array,
+  /** Set for the message of a transaction, once it has been checked. */
+  route?: Route,
 ];
+
+/** The sorted names of a message's queues, in JSON. Null if it is to be routed when it is stored. */
+export type Route = string | null;
+
+/** Checks and routes the messages of transactions without storing them. Only the primary gets it. */
+export interface CheckCommand {
+  readonly op: 'check';
+  /** Their bodies are left out. */
+  readonly messages: readonly Publish[];
+  readonly bodyBytes: readonly number[];
+}
 
 export interface PublishCommand {
   readonly op: 'publish';
@@ -100,6 +116,7 @@ export type SessionCommand =
   /** Answered once the credit is used or given up, and so after the deliveries that it has allowed. */
   | { readonly op: 'lend'; readonly channel: ChannelId; readonly count: number }
   | PublishCommand
+  | CheckCommand
   | { readonly op: 'get'; readonly channel: ChannelId; readonly queue: string; readonly noAck: boolean }
   | { readonly op: 'cancel'; readonly channel: ChannelId; readonly consumer: number }
   | { readonly op: 'closeChannel'; readonly channel: ChannelId }
@@ -136,6 +153,10 @@ export interface Answer {
   /** From the primary, for `get` and `consume`: the command must be sent to this secondary. */
   readonly at?: PartitionId;
   readonly statuses?: readonly PublishStatus[];
+  /** For `check`, in the order of the messages. */
+  readonly routes?: readonly (Route | Reason)[];
+  /** For `get` and `consume`: the `x-consumer-timeout` of the consumer or its queue. */
+  readonly ackTimeoutMs?: number | undefined;
   readonly got?: { readonly origin: DeliveryOrigin; readonly message: Outgoing; readonly messageCount: number };
   /** The first position of a stream consumer. */
   readonly startsAt?: number;

@@ -2,6 +2,7 @@
 import type { Address } from '../../runtime/actor.ts';
 import { partitionOfShard } from '../../src/delivery/order.ts';
 import type { PartitionId } from '../../src/model/ids.ts';
+import { allNodesMerge } from '../../src/model/ordered-topics.ts';
 import { coordinatorOfScope } from '../../src/model/queue.ts';
 import { metadataOf } from '../messaging/leaders.ts';
 import { gather } from '../requests/request-context.ts';
@@ -23,6 +24,12 @@ export class Coordinators {
 
   get isSpread(): boolean {
     return this.links.length > 1 || this.primary.secondaries.length > 0;
+  }
+
+  /** False while a node of an earlier release is in the cluster. */
+  get canCheck(): boolean {
+    const { context, services } = this.#owner.link;
+    return allNodesMerge(metadataOf(context, services));
   }
 
   linkTo(log: PartitionId): CoordinatorLink {

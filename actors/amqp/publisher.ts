@@ -1,30 +1,38 @@
-/** Sends a connection's messages to the nearest coordinator. One batch is in flight, and later messages form the next. */
+/**
+ * Sends a connection's messages to the nearest coordinator, and direct replies to the primary, which has their
+ * consumers. One batch is in flight, and later messages form the next.
+ */
 import { assert } from '../../src/model/assert.ts';
 import { MIB } from '../../src/model/limits.ts';
-import { type Answer, type Publish, type PublishStatus, STATUS } from './contract.ts';
+import type { Reason } from '../../src/protocols/amqp/errors.ts';
+import { EMPTY } from '../../src/protocols/amqp/wire.ts';
+import { type Answer, isDirectReply, type Publish, type PublishStatus, type Route, STATUS } from './contract.ts';
 import type { CoordinatorLink, LinkOwner } from './coordinator-link.ts';
 import type { Coordinators } from './coordinators.ts';
 
 export interface PublishingChannel {
   readonly open: boolean;
   published(entry: PendingPublish, status: PublishStatus): void;
+  checked(entry: PendingPublish, result: Route | Reason): void;
   flushConfirms(): void;
 }
 
 export interface PendingPublish {
   readonly channel: PublishingChannel;
-  readonly message: Publish;
+  message: Publish;
   readonly mandatory: boolean;
   /** 0 outside of confirm mode. */
   readonly sequence: number;
   readonly bytes: number;
+  /** Set if this entry only asks for a check of that one. */
+  readonly checks?: PendingPublish;
 }
 
 interface Owner extends Pick<LinkOwner, 'after'> {
   blocked(isBlocked: boolean): void;
 }
 
-const BATCH_BYTES = MIB;
+export const BATCH_BYTES = MIB;
 const BLOCKED_RETRY_MS = 250;
 
 const messageOf = ({ message }: PendingPublish): Publish => message;
@@ -60,18 +68,52 @@ export class Publisher {
     this.bytes += entry.bytes;
   }
 
+  /** Has a transaction's message checked and routed, in order with the other messages. */
+  check(entry: PendingPublish): void {
+    const { message, bytes } = entry;
+    if (this.#coordinators.canCheck)
+      this.add({ ...entry, message: message.with(4, EMPTY) as never, bytes: bytes - message[4].length, checks: entry });
+  }
+
   flush(): void {
     const queued = this.#queued;
     if (this.#inFlight > 0 || queued.length === 0) return;
+    const { checks, message } = queued[0] as PendingPublish;
+    const isCheck = checks !== undefined;
     this.#link ??= this.#coordinators.nearest();
-    if (!this.#link.attached) return;
+    const link = isCheck || isDirectReply(message[1], message[2]) ? this.#coordinators.primary : this.#link;
+    if (!link.attached) return;
     let count = 0;
-    for (let bytes = 0; count < queued.length && bytes < BATCH_BYTES; count++)
-      bytes += (queued[count] as PendingPublish).bytes;
+    for (let bytes = 0; count < queued.length && bytes < BATCH_BYTES; count++) {
+      const entry = queued[count] as PendingPublish;
+      if ((entry.checks !== undefined) !== isCheck) break;
+      bytes += entry.bytes;
+    }
     this.#inFlight = count;
-    const messages = (count === queued.length ? queued : queued.slice(0, count)).map(messageOf);
+    const batch = count === queued.length ? queued : queued.slice(0, count);
+    const messages = batch.map(messageOf);
     this.#partition ??= this.#coordinators.nearestPartition();
-    this.#link.send({ op: 'publish', messages, partition: this.#partition }, this.#completed);
+    if (!isCheck) link.send({ op: 'publish', messages, partition: this.#partition }, this.#completed);
+    else {
+      const bodyBytes = batch.map((entry) => (entry.checks as PendingPublish).message[4].length);
+      link.call({ op: 'check', messages, bodyBytes }, this.#checked);
+    }
+  }
+
+  readonly #checked = ({ routes = [], error }: Answer): void => {
+    for (const [index, { channel, checks, bytes }] of this.#queued.splice(0, this.#inFlight).entries()) {
+      this.bytes -= bytes;
+      if (channel.open) channel.checked(checks as PendingPublish, error ?? routes[index] ?? null);
+    }
+    this.#dropClosed();
+    this.#resume();
+  };
+
+  #dropClosed(): void {
+    for (const entry of this.#queued.splice(0)) {
+      if (entry.channel.open) this.#queued.push(entry);
+      else this.bytes -= entry.bytes;
+    }
   }
 
   /** Reports the outcomes. Blocked messages stay at the front of the queue, and those of closed channels leave it. */

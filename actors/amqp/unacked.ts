@@ -7,8 +7,8 @@ export interface Unacked {
   readonly tag: number;
   readonly origin: DeliveryOrigin;
   readonly position: number;
-  /** Monotonic ms. */
-  readonly deliveredAt: number;
+  /** When the channel is closed for the missing ack, in monotonic ms; may be infinite. */
+  readonly deadline: number;
 }
 
 export class UnackedDeliveries {
@@ -19,8 +19,10 @@ export class UnackedDeliveries {
     return this.#byTag.size;
   }
 
-  get oldest(): Unacked | undefined {
-    return this.#byTag.values().next().value;
+  get earliestDeadline(): number {
+    let earliest = Number.POSITIVE_INFINITY;
+    for (const { deadline } of this.#byTag.values()) earliest = Math.min(earliest, deadline);
+    return earliest;
   }
 
   values(): Iterable<Unacked> {

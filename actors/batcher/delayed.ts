@@ -17,7 +17,7 @@ export function publishDelayed(
   deadline: number,
   then: (outcome: PublishOutcome) => void,
 ): void {
-  const { topic, partition, deliverAt, delegation } = message;
+  const { topic, partition, deliverAt, delegation, delayMsAllowed } = message;
   const builder = new BatchBuilder(0);
   builder.add(message.timestamp, message.key, message.value, message.headers);
   const ask: ScheduleRequest = {
@@ -26,7 +26,8 @@ export function publishDelayed(
     partition,
     batch: builder.finish(crc32c),
     times: [Math.ceil(deliverAt)],
-    token: freshUuid(client.context.random),
+    token: message.token ?? freshUuid(client.context.random),
+    ...(delayMsAllowed && { delayMsAllowed }),
     ...(delegation && { delegation }),
   };
   const attempt = (): void =>

@@ -112,6 +112,18 @@ export class TopicDirectory {
     );
   }
 
+  alter(name: string, settings: Partial<TopicSettings>, then: (topic: Result<Topic>) => void): void {
+    this.#tracker.ask<CatalogRequest, CatalogResponse & { type: 'changed' }>(
+      catalogAddress(this.#context.node),
+      (request) => ({ type: 'alter', request, name, settings }),
+      (response) => {
+        if (response.type === 'refused') then({ ok: false, fault: response.fault });
+        else this.refresh(response.topic.id, () => then(ok(response.topic)));
+      },
+      this.#context.monotonic() + TIMEOUT_MS,
+    );
+  }
+
   receive(received: Message): void {
     const message = received as MetadataResponse | Down;
     if (message.type === 'topicChanged') this.#update(message.topic);

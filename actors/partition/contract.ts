@@ -6,8 +6,10 @@ import type { Address, Lease } from '../../runtime/actor.ts';
 import type { Aborted } from '../../src/log/producers/transactions.ts';
 import type { Fault } from '../../src/model/faults.ts';
 import type { Epoch, NodeId, Offset, PartitionId, PartitionIndex, Timestamp, TopicId } from '../../src/model/ids.ts';
+import { holdsPayloads } from '../../src/model/ids.ts';
 import { BATCH_BYTES_MAX, MIB } from '../../src/model/limits.ts';
 import type { Ticket } from '../../src/model/message.ts';
+import { FIRST_QUEUE_PARTITION, QUEUE_PARTITIONS, RELOCATION_LOG } from '../../src/model/queue.ts';
 import { TOPIC_DEFAULTS, type TopicSettings } from '../../src/model/topic.ts';
 import type { ProducerReport } from '../../src/requests/transactions.ts';
 
@@ -211,8 +213,15 @@ export const INTERNAL_SETTINGS: TopicSettings = {
   batchBytesMax: 8 * MIB,
 };
 
-/** A queue coordinator logs a message that it moves, which may be as large as any topic admits. */
-export const QUEUE_LOG_SETTINGS: TopicSettings = { ...INTERNAL_SETTINGS, batchBytesMax: BATCH_BYTES_MAX };
+/** The logs that hold copies of messages must take any message that a topic has accepted. */
+const PAYLOAD_SETTINGS: TopicSettings = { ...INTERNAL_SETTINGS, batchBytesMax: BATCH_BYTES_MAX };
 
 /** The relocation log has many writers, so it asks them what it may delete. */
-export const RELOCATION_SETTINGS: TopicSettings = { ...INTERNAL_SETTINGS, retentionMs: 600_000, keepUnconsumed: true };
+export const RELOCATION_SETTINGS: TopicSettings = { ...PAYLOAD_SETTINGS, retentionMs: 600_000, keepUnconsumed: true };
+
+export function internalSettingsOf(partition: PartitionId): TopicSettings {
+  if (partition === RELOCATION_LOG) return RELOCATION_SETTINGS;
+  // A queue coordinator logs the messages that it moves.
+  const isQueueLog = partition >= FIRST_QUEUE_PARTITION && partition < FIRST_QUEUE_PARTITION + QUEUE_PARTITIONS;
+  return isQueueLog || holdsPayloads(partition) ? PAYLOAD_SETTINGS : INTERNAL_SETTINGS;
+}

@@ -49,6 +49,8 @@ export interface RetentionAnswer {
   readonly request: number;
   /** The lowest offset that the coordinator needs, at most the query's `end`. */
   readonly lowest: number;
+  /** The same for what counts against `unconsumedBytesMax`. Absent if that is `lowest`. */
+  readonly counted?: number;
 }
 
 /** Sent to the actor that called `consume`, after the reply. */

@@ -46,6 +46,8 @@ const QUEUE_CHECKPOINT_MS = 50;
 const OFFSET_CHECKPOINT_MS = 1_000;
 /** A user's own publishers are blocked at its share. The margin takes the messages that they have in flight. */
 const BACKLOG_MARGIN = 1.1;
+/** A queue should leave free at least this fraction of its own size, so one queue alone takes up to 80%. */
+const FREE_PER_QUEUE_BYTE = 0.25;
 
 const COUNTERS: Readonly<Record<keyof QueueTotals, string>> = {
   delivered: 'queue_messages.delivered',
@@ -126,6 +128,13 @@ export class Engine implements QueueEnvironment, DispatchSource {
     if (allowance === undefined) return false;
     const withMargin = { user: allowance.user, share: BACKLOG_MARGIN * allowance.share };
     return this.init.queueBudget.checkShare(withMargin, 'QUEUE_FULL') !== null;
+  }
+
+  isCrowding({ window, runAs }: Queue): boolean {
+    const { queueBudget } = this.init;
+    const bytes = FREE_PER_QUEUE_BYTE * window.memoryBytes;
+    if (bytes > queueBudget.freeBytes) return true;
+    return runAs !== undefined && queueBudget.checkShare(this.security.allowance(runAs), 'QUEUE_FULL', bytes) !== null;
   }
 
   touch(queue: Queue): void {
@@ -256,6 +265,11 @@ export class Engine implements QueueEnvironment, DispatchSource {
   whenCommitted(then: () => void): void {
     this.#waiting.push(then);
     this.awaitingCommit++;
+  }
+
+  /** Calls back once a quorum has confirmed that this coordinator still leads its log. */
+  whenConfirmed(then: (failure: Fault | null) => void): void {
+    this.#stateLog.whenConfirmed(then);
   }
 
   /** Must precede every call into the state log that may start a write. */

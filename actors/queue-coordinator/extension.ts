@@ -4,7 +4,7 @@
  */
 import type { Address, Context, Timer } from '../../runtime/actor.ts';
 import type { Review } from '../../src/access/review.ts';
-import type { Consumer, Enqueued, EnqueueOptions } from '../../src/delivery/consumer.ts';
+import type { Consumer, Enqueued, EnqueueOptions, QueueTraits } from '../../src/delivery/consumer.ts';
 import type { Allowance, Principal } from '../../src/model/access.ts';
 import type { Fault, Result } from '../../src/model/faults.ts';
 import type { PartitionId, PartitionIndex, TopicId } from '../../src/model/ids.ts';
@@ -38,8 +38,16 @@ export interface QueueHandle {
   readonly runAs: Principal | undefined;
   /** Messages that wait for delivery. */
   readonly ready: number;
+  readonly readyBytes: number;
+  /** The queue has so much of the queue memory, or of its user's share, that it should stop growing. */
+  readonly isCrowding: boolean;
   readonly consumerCount: number;
   readonly totals: Readonly<QueueTotals>;
+  traits: QueueTraits;
+  /** Whether a length limit refuses a new message of this size. */
+  refuses(size: number): boolean;
+  /** Returns true before the first consumer without timed leases. A commit then makes redeliveries recognizable. */
+  expectUnloggedConsumer(): boolean;
   /** Adds a message outside of routing. Returns false if a length limit refuses it. */
   enqueue(message: Enqueued, options?: EnqueueOptions): boolean;
   /** Deliveries start at the end of the actor's turn, never inside a call of this interface. */
@@ -96,6 +104,7 @@ export interface ExtensionHost<Entry = unknown> {
       settings: Partial<TopicSettings>,
       then: (topic: Result<Topic>) => void,
     ): void;
+    alter(name: string, settings: Partial<TopicSettings>, then: (topic: Result<Topic>) => void): void;
   };
   /** Queue memory is used up: refuse requests that add state. */
   readonly full: boolean;
@@ -125,6 +134,8 @@ export interface ExtensionHost<Entry = unknown> {
   watch(address: Address): void;
 
   queue(ref: IndexedQueueRef | number): QueueHandle | undefined;
+  /** The extension's own queues. */
+  queues(): QueueHandle[];
   /** Creates a queue or changes its settings. */
   declare(ref: IndexedQueueRef, settings: Partial<QueueSettings>, options?: DeclareOptions): Result<QueueHandle>;
   delete(queue: QueueHandle): void;
@@ -182,6 +193,10 @@ export interface QueueExtension<Entry = unknown, Command = unknown> {
   ): 'accepted' | 'rejected' | void;
   /** No client waits for the records now, so routing may lag by 20 ms. It must turn false only through a barrier. */
   readonly mayLag?: boolean;
+  /** No deposed coordinator may cause a second delivery without `redelivered`. See routing-lease.ts. */
+  readonly marksRedeliveries?: boolean;
+  /** Whether the queue's messages are left out of the topic's `unconsumedBytesMax`, because it has a limit of its own. */
+  hasOwnLimit?(queue: QueueHandle, topic: Topic): boolean;
   /** Called after a turn's calls of `route`. It may propose. */
   routed?(): void;
   /** Builds the dead letter for an own queue that has a `deadLetterTopic`. Null discards the message. */

@@ -38,6 +38,7 @@ export function extensionHost(name: string, engine: Engine, router: Router, publ
     after: (ms, run) => client.after(ms, run),
     watch: (address) => context.watch(address),
     queue: (ref) => (typeof ref === 'number' ? state.queues.get(ref) : state.find(ref)),
+    queues: () => [...state.queues.values()].filter(({ extension }) => extension === name),
     declare: (ref, settings, options) => engine.declare(ref, settings, options),
     delete: (queue) => engine.delete(queue as Queue),
     peek: (queue, from, messagesMax, then) =>

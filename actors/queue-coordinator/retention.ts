@@ -7,7 +7,7 @@ import { relocatedHeaders } from '../../src/delivery/record-decoding.ts';
 import { BatchBuilder, recordBytesMax } from '../../src/model/batch-builder.ts';
 import { MIB } from '../../src/model/limits.ts';
 import { RELOCATION_LOG } from '../../src/model/queue.ts';
-import { INTERNAL_SETTINGS } from '../partition/contract.ts';
+import { RELOCATION_SETTINGS } from '../partition/contract.ts';
 import type { RetentionQuery } from './contract.ts';
 import type { Engine } from './engine.ts';
 
@@ -23,11 +23,13 @@ export class Retention {
   }
 
   /** Responds with the lowest needed offset, once the acks and relocations that it reflects are committed. */
-  answer(query: RetentionQuery, respond: (lowest: number) => void): void {
-    const { state, mover } = this.#engine;
+  answer(query: RetentionQuery, respond: (lowest: number, counted: number) => void): void {
+    const { state, mover, client, extensions } = this.#engine;
     const { log, begin, end, before, dropBefore } = query;
     const expired: LogUsage = { lowest: before, bytes: 0 };
     let lowest = Math.min(end, Math.max(dropBefore, state.routed.get(log) ?? end), mover.state.lowestOffset(log));
+    let counted = lowest;
+    const topic = client.topics.ownerOf(log)?.topic;
     for (const queue of state.queues.values()) {
       const usage: LogUsage = { lowest: end, bytes: 0 };
       queue.window.measure({ log, before: end }, usage);
@@ -39,11 +41,13 @@ export class Retention {
       if (queue.settings.deadLetterTopic === '') usage.lowest = Math.max(usage.lowest, dropBefore);
       else if (usage.lowest < dropBefore) queue.evict({ log, before: dropBefore });
       lowest = Math.min(lowest, usage.lowest);
+      if (usage.lowest < counted && !(topic && extensions.get(queue.extension ?? '')?.hasOwnLimit?.(queue, topic)))
+        counted = usage.lowest;
       if (usage.lowest < before && queue.window.backlog.indexed) queue.window.measure({ log, before }, expired);
     }
     // Copies that are appended but not yet logged are not referenced by anything.
     if (this.#relocating && log === RELOCATION_LOG) lowest = 0;
-    this.#engine.whenCommitted(() => respond(lowest));
+    this.#engine.whenCommitted(() => respond(lowest, counted));
     if (!this.#relocating && expired.bytes > 0 && 2 * expired.bytes < query.expiredBytes)
       this.#relocate({ log, before });
   }
@@ -73,7 +77,7 @@ export class Retention {
         if (message === 'loading') return false;
         if (message === 'end' || 'next' in message) continue;
         const headers = relocatedHeaders(message);
-        if (builder.bytes + recordBytesMax(message.key, message.value, headers) > INTERNAL_SETTINGS.batchBytesMax)
+        if (builder.bytes + recordBytesMax(message.key, message.value, headers) > RELOCATION_SETTINGS.batchBytesMax)
           break;
         builder.add(this.#engine.now, message.key, message.value, headers);
         offsets.push(message.logOffset);

@@ -15,6 +15,7 @@ import { RETRY_MS } from '../delivery/broker-client.ts';
 import { FirstDeadline } from '../messaging/first-deadline.ts';
 import type { Engine } from './engine.ts';
 import type { QueueHandle } from './extension.ts';
+import { RoutingLease, SUCCESSION_MS } from './routing-lease.ts';
 import { Source } from './source.ts';
 
 interface BarrierRequest {
@@ -55,6 +56,7 @@ export class Router {
   readonly #limits = new Map<PartitionId, number>();
   readonly #requests: BarrierRequest[] = [];
   readonly #resumeTimer: FirstDeadline;
+  readonly #lease: RoutingLease;
   #round: BarrierRound | null = null;
   /** The queue that routing waits for, because memory is full and it may not drop messages. */
   #blockedBy: Queue | null = null;
@@ -71,6 +73,7 @@ export class Router {
 
   constructor(engine: Engine) {
     this.#engine = engine;
+    this.#lease = new RoutingLease(engine);
     this.#resumeTimer = new FirstDeadline(engine.client.context, () => {
       this.#isResting = false;
     });
@@ -83,7 +86,7 @@ export class Router {
 
   get busy(): boolean {
     return (
-      (this.#readable.size > 0 && !this.paused && !this.#isResting) ||
+      (this.#readable.size > 0 && !this.paused && !this.#isResting && !this.#lease.isAwaited) ||
       (this.#round === null && this.#requests.length > 0)
     );
   }
@@ -96,12 +99,25 @@ export class Router {
   start(): void {
     const engine = this.#engine;
     for (const source of this.#sources.values()) source.wake();
-    this.barrier((failure) => {
-      if (failure !== null || this.paused) engine.client.after(RETRY_MS, () => this.start());
-      else {
-        engine.rerouting = false;
-        for (const queue of engine.state.queues.values()) queue.endRecovery();
+    this.#whenCaughtUp(() => {
+      const { client, state, extensions } = engine;
+      const leased: Queue[] = [];
+      engine.rerouting = false;
+      for (const queue of state.queues.values()) {
+        if (client.metadata.clustered && extensions.get(queue.extension ?? '')?.marksRedeliveries) leased.push(queue);
+        else queue.endRecovery();
       }
+      const endRecovery = (): void => {
+        for (const queue of leased) queue.endRecovery();
+      };
+      if (leased.length > 0) client.after(SUCCESSION_MS, () => this.#whenCaughtUp(endRecovery));
+    });
+  }
+
+  #whenCaughtUp(then: () => void): void {
+    this.barrier((failure) => {
+      if (failure !== null || this.paused) this.#engine.client.after(RETRY_MS, () => this.#whenCaughtUp(then));
+      else then();
     });
   }
 
@@ -187,6 +203,7 @@ export class Router {
   route(isAwaited: boolean): void {
     const isUrgent = isAwaited || this.#round !== null || this.#requests.length > 0;
     if (this.#isResting && !isUrgent) return;
+    if (this.#readable.size > 0 && !this.#lease.check()) return;
     if (!this.paused) this.#blockedBy = null;
     this.#work = 0;
     this.#bytes = 0;

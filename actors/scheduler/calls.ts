@@ -120,7 +120,8 @@ export class SchedulerCalls {
 
   #admit(ask: ScheduleRequest, baseTime: number, topic: Topic): Result<number[]> {
     const { schedule, services } = this.#term;
-    const { delayMsMax, messagesMax } = this.#limits;
+    const { messagesMax } = this.#limits;
+    const delayMsMax = Math.max(this.#limits.delayMsMax, ask.delayMsAllowed ?? 0);
     const partition = partitionAt(topic, ask);
     if (!partition.ok) return partition;
     const now = this.#nextMillisecond;

@@ -1,4 +1,4 @@
-/** The messages of a queue that its delivery window has not reached. The lowest position is always delivered first. */
+/** The messages of a queue that its delivery window has not reached. Each lane is delivered in the order of positions. */
 import type { PartitionId } from '../model/ids.ts';
 import { type IndexEntry, type LogRange, type LogUsage, QueueIndex } from './queue-index.ts';
 
@@ -58,10 +58,16 @@ const addLength = (sum: number, lane: QueueIndex): number => sum + lane.length;
 const addBytes = (sum: number, lane: QueueIndex): number => sum + lane.bytes;
 const addMemory = (sum: number, lane: QueueIndex): number => sum + lane.memoryBytes;
 
+/** In a queue without priorities, ordinary messages are in lane 0. */
+export const URGENT_LANE = 1;
+const URGENT_RUN_MAX = 2;
+
 export class IndexedBacklog {
   readonly indexed = true;
   /** The lanes that have been used, in order. */
   lanes: readonly QueueIndex[] = [];
+  /** The entries that have left the urgent lane since the ordinary lane's last turn. */
+  #urgentRun = 0;
 
   get length(): number {
     return this.lanes.reduce(addLength, 0);
@@ -88,11 +94,21 @@ export class IndexedBacklog {
     return undefined;
   }
 
+  /** For a backlog with an ordinary and an urgent lane. An urgent entry never waits for a younger one. */
+  peekWeighted(): IndexEntry | undefined {
+    const ordinary = this.lanes[0]?.peek();
+    const urgent = this.lanes[URGENT_LANE]?.peek();
+    if (ordinary === undefined || urgent === undefined) return ordinary ?? urgent;
+    const isOlder = urgent.log === ordinary.log && urgent.logOffset < ordinary.logOffset;
+    return isOlder || this.#urgentRun < URGENT_RUN_MAX ? urgent : ordinary;
+  }
+
   cut(first: number, last: number, window: EntrySink): void {
     const lane = this.#find(laneOf(last));
     if (lane === undefined) return;
     for (let entry = lane.peek(); entry !== undefined && entry.position <= last; entry = lane.peek()) {
       lane.shift();
+      this.#urgentRun = last < LANE_POSITIONS ? 0 : (this.#urgentRun + 1) % (URGENT_RUN_MAX + 1);
       if (entry.position < first) window.open(entry);
     }
   }

@@ -43,4 +43,18 @@ export interface EnqueueOptions {
   readonly tag?: number;
   /** At most once: the entry is not logged, is acked on delivery, and is dropped if the queue has no consumer. */
   readonly transient?: boolean;
+  /** Replaces the `expires-at` header; may be infinite. It and the queue's `messageTtlMs` then count from now. */
+  readonly ttlMs?: number;
+  /** In a queue without priorities: two such messages are delivered for each ordinary one. */
+  readonly urgent?: boolean;
+}
+
+/** Rules that an extension sets for a queue. They are not logged. */
+export interface QueueTraits {
+  /** `unackedMax` may be exceeded while queue memory has room. */
+  readonly unackedUpToMemory?: boolean;
+  /** The single active consumer is the one with the highest priority. It takes over once no message is unacked. */
+  readonly ranksConsumers?: boolean;
+  /** A dead letter that cannot be moved is never dropped. */
+  readonly keepsDeadLetters?: boolean;
 }

@@ -81,6 +81,7 @@ export class Dispatch {
   readonly #source: DispatchSource;
   readonly #filter: ReturnType<DispatchSource['filterOf']>;
   readonly #isFull: boolean;
+  readonly #active: readonly Consumer[];
   /** Undefined until the second consumer is served, because most rounds serve at most one. */
   #byConsumer: Map<Consumer, Share> | undefined;
   #first: Share | null = null;
@@ -93,6 +94,7 @@ export class Dispatch {
     this.#source = source;
     this.#filter = source.filterOf(queue);
     this.#isFull = source.isFullFor(queue);
+    this.#active = queue.activeConsumers();
   }
 
   run(): DispatchEnd {
@@ -105,9 +107,12 @@ export class Dispatch {
     if (this.#first !== null) this.#deliver(this.#byConsumer ? [...this.#byConsumer.values()] : [this.#first]);
     // Consumers that settle during a delivery wake the queue again.
     if (end === 'drained' && queue.window.backlog.indexed && queue.ready === 0) queue.rest();
-    if (end !== 'loading' && end !== 'yield')
-      for (const consumer of queue.consumers) if (end !== 'no credit' || consumer.once) consumer.drained?.();
-    if (end === 'no credit') for (const consumer of this.#active) consumer.starved?.();
+    if (end === 'loading' || end === 'yield') return end;
+    for (const consumer of queue.consumers) {
+      const isStandby = queue.settings.singleActiveConsumer && consumer !== this.#active[0];
+      if (end !== 'no credit' || consumer.once || isStandby) consumer.drained?.();
+      else consumer.starved?.();
+    }
     return end;
   }
 
@@ -115,11 +120,6 @@ export class Dispatch {
   #deliver(shares: readonly Share[]): void {
     for (const share of shares) share.deliveries = this.#complete(share);
     for (const { consumer, deliveries, messages } of shares) consumer.deliver(deliveries as Delivery[], messages);
-  }
-
-  get #active(): readonly Consumer[] {
-    const { consumers, settings } = this.#queue;
-    return settings.singleActiveConsumer && consumers.length > 1 ? consumers.slice(0, 1) : consumers;
   }
 
   /** The consumers of the highest priority that have credit take turns. */
@@ -186,12 +186,11 @@ export class Dispatch {
   }
 
   #candidate(): IndexEntry | undefined {
-    const { window, settings } = this.#queue;
-    const returned = window.firstReady()?.entry;
-    const sizeMax = settings.ordered === 'all' ? 1 : settings.unackedMax;
-    if (window.size >= sizeMax || (window.size >= WINDOW_MAX_WHEN_FULL && this.#isFull)) return returned;
-    const fresh = window.backlog.peek();
-    return returned === undefined || (fresh !== undefined && fresh.position < returned.position) ? fresh : returned;
+    const queue = this.#queue;
+    const { window, settings } = queue;
+    const sizeMax = settings.ordered === 'all' ? 1 : queue.windowMax;
+    const isClosed = window.size >= sizeMax || (window.size >= WINDOW_MAX_WHEN_FULL && this.#isFull);
+    return isClosed ? window.firstReady()?.entry : queue.next;
   }
 
   /** Keys are not logged, so after a recovery they are read again. Returns false while that is in progress. */

@@ -14,9 +14,9 @@ import type {
   Settlement,
 } from '../model/queue.ts';
 import { retryDelayMs } from '../model/queue-settings.ts';
-import { type Backlog, laneOf } from './backlog.ts';
-import type { Consumer, Enqueued, EnqueueOptions } from './consumer.ts';
-import { isInRange, type LogRange, type QueueIndex } from './queue-index.ts';
+import { type Backlog, type IndexedBacklog, laneOf, URGENT_LANE } from './backlog.ts';
+import type { Consumer, Enqueued, EnqueueOptions, QueueTraits } from './consumer.ts';
+import { type IndexEntry, isInRange, type LogRange, type QueueIndex } from './queue-index.ts';
 import { DeliveryWindow, type Slot } from './window.ts';
 
 export interface QueueEnvironment {
@@ -31,6 +31,8 @@ export interface QueueEnvironment {
   random(): number;
   /** Whether the queue's user has filled its share of queue memory. */
   exceedsShare(queue: Queue): boolean;
+  /** Whether the queue should stop growing, so that the others still have memory. */
+  isCrowding(queue: Queue): boolean;
   /** Schedules the queue for dispatch and for the next checkpoint. */
   touch(queue: Queue): void;
   /** Cancels the dispatch that `touch` has scheduled. */
@@ -44,6 +46,7 @@ const ERROR_CHARS_MAX = 1_000;
 const DEAD_MAX = 1_000;
 const EXPIRED_PER_TURN_MAX = 10_000;
 const NO_OPTIONS: EnqueueOptions = {};
+const NO_TRAITS: QueueTraits = {};
 
 const emptyTotals = (): QueueTotals => ({
   delivered: 0,
@@ -65,6 +68,7 @@ export class Queue {
   readonly transient: boolean;
   readonly window: DeliveryWindow;
   settings: QueueSettings;
+  traits = NO_TRAITS;
   /** The user who declared the queue or last chose its dead-letter topic. Its memory counts against this user. */
   runAs: Principal | undefined;
   totals = emptyTotals();
@@ -101,6 +105,36 @@ export class Queue {
   get ready(): number {
     const { backlog, counts } = this.window;
     return backlog.length + counts.ready + counts.blocked;
+  }
+
+  /** The bytes of the values of the ready messages. */
+  get readyBytes(): number {
+    return this.window.backlog.bytes + this.window.readyBytes;
+  }
+
+  get isCrowding(): boolean {
+    return this.#environment.isCrowding(this);
+  }
+
+  /** The most messages that the window may hold now. */
+  get windowMax(): number {
+    const { unackedMax } = this.settings;
+    const isLifted = this.traits.unackedUpToMemory && this.window.size >= unackedMax && !this.isCrowding;
+    return isLifted ? Number.POSITIVE_INFINITY : unackedMax;
+  }
+
+  /** The message to deliver next, unless the window is full. */
+  get next(): IndexEntry | undefined {
+    const { backlog } = this.window;
+    const returned = this.window.firstReady()?.entry;
+    if (this.#hasUrgentLane) return returned ?? (backlog as IndexedBacklog).peekWeighted();
+    const fresh = backlog.peek();
+    return returned === undefined || (fresh !== undefined && fresh.position < returned.position) ? fresh : returned;
+  }
+
+  get #hasUrgentLane(): boolean {
+    const { backlog } = this.window;
+    return backlog.indexed && backlog.lanes.length > 1 && this.settings.priorityMax === 0;
   }
 
   get consumerCount(): number {
@@ -158,11 +192,30 @@ export class Queue {
 
   subscribe(consumer: Consumer): void {
     if (!this.consumers.includes(consumer)) this.consumers = [...this.consumers, consumer];
-    if (!consumer.leaseMs && !this.hadUnloggedConsumer) {
-      this.hadUnloggedConsumer = true;
-      this.changed = true;
-    }
+    if (!consumer.leaseMs) this.expectUnloggedConsumer();
     this.wake();
+  }
+
+  /** Returns true if this is the first one. Once that is committed, a recovery marks messages as redelivered. */
+  expectUnloggedConsumer(): boolean {
+    if (this.hadUnloggedConsumer) return false;
+    this.hadUnloggedConsumer = true;
+    this.changed = true;
+    this.wake();
+    return true;
+  }
+
+  /** The consumers that may receive messages now. */
+  activeConsumers(): readonly Consumer[] {
+    const { consumers } = this;
+    if (!this.settings.singleActiveConsumer || consumers.length <= 1) return consumers;
+    const first = consumers[0] as Consumer;
+    if (!this.traits.ranksConsumers) return [first];
+    const best = consumers.reduce((a, b) => (!b.once && (b.priority ?? 0) > (a.priority ?? 0) ? b : a));
+    if (best === first) return [first];
+    if (this.window.counts.leased > 0) return [];
+    this.consumers = [best, ...consumers.filter((other) => other !== best)];
+    return [best];
   }
 
   unsubscribe(consumer: Consumer): void {
@@ -188,7 +241,7 @@ export class Queue {
 
   // ---- admission
 
-  enqueue(message: Enqueued, { tag = 0, transient = false }: EnqueueOptions = NO_OPTIONS): boolean {
+  enqueue(message: Enqueued, { tag = 0, transient = false, ttlMs, urgent }: EnqueueOptions = NO_OPTIONS): boolean {
     const { backlog } = this.window;
     const { rerouting, full } = this.#environment;
     if (!backlog.indexed || (transient && (rerouting || this.consumers.length === 0))) return true;
@@ -205,9 +258,10 @@ export class Queue {
     if (mayDrop && (full || this.#environment.exceedsShare(this))) this.#dropOldest();
     const priority =
       priorityMax === 0 ? 0 : Math.min(priorityMax, headerNumber(message.headers, PROPERTY.priority) ?? 0);
-    const position = backlog.lane(priorityMax - priority).end;
+    const position = backlog.lane(urgent && priorityMax === 0 ? URGENT_LANE : priorityMax - priority).end;
+    const expiresAt = ttlMs === undefined ? this.expiryOf(message) : this.#expiryAfter(ttlMs);
     const { log, logOffset } = message;
-    this.window.add({ position, log, logOffset, size, expiresAt: this.expiryOf(message), tag, transient });
+    this.window.add({ position, log, logOffset, size, expiresAt, tag, transient });
     return true;
   }
 
@@ -231,6 +285,12 @@ export class Queue {
     return Math.max(1, expiresAt === timestamp && this.window.backlog.indexed ? now : expiresAt);
   }
 
+  #expiryAfter(ttlMs: number): number {
+    const { messageTtlMs } = this.settings;
+    const shortest = messageTtlMs < 0 ? ttlMs : Math.min(ttlMs, messageTtlMs);
+    return shortest === Number.POSITIVE_INFINITY ? 0 : Math.max(1, this.#environment.now + shortest);
+  }
+
   get #rejectsOverflow(): boolean {
     return this.settings.overflow === 'reject-publish' || this.settings.overflow === 'reject-publish-dlx';
   }
@@ -241,22 +301,15 @@ export class Queue {
     if (lengthMax < 0 && lengthBytesMax < 0) return false;
     const waiting = this.ready + addedMessages - this.#credit();
     if (lengthMax >= 0 && waiting > lengthMax) return true;
-    return (
-      lengthBytesMax >= 0 &&
-      waiting > 0 &&
-      this.window.backlog.bytes + this.window.readyBytes + addedBytes > lengthBytesMax
-    );
+    return lengthBytesMax >= 0 && waiting > 0 && this.readyBytes + addedBytes > lengthBytesMax;
   }
 
   #credit(): number {
-    const { ordered, singleActiveConsumer, unackedMax } = this.settings;
+    const { ordered } = this.settings;
     if (this.stopped || ordered !== 'none' || this.throttledUntil > this.#environment.now) return 0;
     let credit = 0;
-    for (const consumer of this.consumers) {
-      credit += creditOf(consumer);
-      if (singleActiveConsumer) break;
-    }
-    return Math.min(Math.max(0, unackedMax - this.window.size), credit);
+    for (const consumer of this.activeConsumers()) credit += creditOf(consumer);
+    return Math.min(Math.max(0, this.windowMax - this.window.size), credit);
   }
 
   /** Drops from the lowest priority. Returns false if there is nothing to drop. */
@@ -264,7 +317,8 @@ export class Queue {
     const { backlog } = this.window;
     const unsent = backlog.indexed ? backlog.lanes.findLast(({ length }) => length > 0)?.peek() : undefined;
     const returned = this.settings.overflow === 'drop-unsent' ? undefined : this.window.firstReady()?.entry;
-    const oldest = returned && (!unsent || laneOf(returned.position) >= laneOf(unsent.position)) ? returned : unsent;
+    const lowest = returned && (!unsent || laneOf(returned.position) >= laneOf(unsent.position)) ? returned : unsent;
+    const oldest = this.#hasUrgentLane ? this.next : lowest;
     if (oldest !== undefined) this.discard(this.window.reach(oldest.position) as Slot, 'overflow');
     return oldest !== undefined;
   }
@@ -362,7 +416,8 @@ export class Queue {
   /** Parks a dead letter that may not be moved. Expiry and overflow need no consumer, so only a limit bounds their number. */
   keepRefused(slot: Slot): void {
     const isFull = this.window.counts.parked >= Math.min(DEAD_MAX, this.settings.unackedMax / 2);
-    if (isFull && (slot.reason === 'overflow' || slot.reason === 'expired')) this.finish(slot, 'dropped');
+    const mayDrop = !this.traits.keepsDeadLetters && (slot.reason === 'overflow' || slot.reason === 'expired');
+    if (isFull && mayDrop) this.finish(slot, 'dropped');
     else this.window.transition(slot, 'parked');
   }
 
@@ -426,7 +481,8 @@ export class Queue {
       const entry = lane === null ? this.window.firstReady()?.entry : lane.peek();
       if (entry === undefined || entry.expiresAt === 0 || this.window.counts.dead >= DEAD_MAX)
         return Number.POSITIVE_INFINITY;
-      if (entry.expiresAt >= now) return entry.expiresAt + 1;
+      // A message whose last moment is now has had its chance in the dispatch before this call.
+      if (entry.expiresAt > now) return entry.expiresAt;
       this.discard(this.window.reach(entry.position) as Slot, 'expired');
     }
     return now;

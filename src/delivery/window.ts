@@ -61,6 +61,7 @@ export interface WindowChange {
 
 const SLOT_BYTES = 250;
 const SLOTS_PER_RECORD = 1_000;
+const RANGES_PER_RECORD = 100_000;
 const NO_SLOTS: readonly Slot[] = [];
 const byPosition = (a: Slot, b: Slot): number => a.entry.position - b.entry.position;
 
@@ -242,11 +243,14 @@ export class DeliveryWindow implements EntrySink {
     const { added, finished, changed } = this.#unlogged;
     this.#unlogged = null;
     const states = statesOf([...changed].sort(byPosition));
+    finished.sort((a, b) => a[0] - b[0]);
+    const ranges = finished.splice(0, RANGES_PER_RECORD);
     yield {
       added: packEntries(added),
-      finished: finished.sort((a, b) => a[0] - b[0]),
-      states: states.splice(0, SLOTS_PER_RECORD),
+      finished: ranges,
+      states: finished.length > 0 ? [] : states.splice(0, SLOTS_PER_RECORD),
     };
+    while (finished.length > 0) yield { finished: finished.splice(0, RANGES_PER_RECORD) };
     while (states.length > 0) yield { states: states.splice(0, SLOTS_PER_RECORD) };
   }
 

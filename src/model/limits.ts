@@ -31,12 +31,12 @@ export const SHORT_FRAME_BYTES_MAX = 4 * KIB;
 export const RECORD_FAULTS_MAX = 1_000;
 /** Kafka's default `max.message.bytes`: 1 MiB plus the offset and length fields. */
 export const BATCH_BYTES_DEFAULT = MIB + 12;
-/** Highest `max.message.bytes`, on a node with enough memory. */
-export const BATCH_BYTES_MAX = 100 * MIB;
+/** Highest `max.message.bytes`, on a node with enough memory. Fits a 100 MiB value with its key and headers. */
+export const BATCH_BYTES_MAX = 101 * MIB;
 /** Allowance for the request header and fields that accompany a batch. */
 export const FRAME_OVERHEAD_BYTES = 16 * KIB;
-/** Decompressed size of a batch, against decompression bombs. Fits a 100 MiB value with its key and headers. */
-export const DECOMPRESSED_BYTES_MAX = BATCH_BYTES_MAX + MIB;
+/** Decompressed size of a batch, against decompression bombs. */
+export const DECOMPRESSED_BYTES_MAX = BATCH_BYTES_MAX;
 /** Earliest record timestamp, in ms. Keeps the delta from a compaction delete horizon a safe integer. */
 export const TIMESTAMP_MIN = -(2 ** 52);
 /** Length of topic and group names, as in Kafka. */

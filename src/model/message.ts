@@ -22,6 +22,10 @@ export interface NewMessage extends MessageContent {
   readonly deliverAt?: number;
   /** The sender of a delayed message, and the rights that it needs when the message is due. */
   readonly delegation?: Delegation | undefined;
+  /** A delay of up to this many ms is accepted even if `scheduler.delayMsMax` is lower. */
+  readonly delayMsAllowed?: number;
+  /** A delayed message with the token of a recent one is not scheduled again. */
+  readonly token?: string;
 }
 
 export type PublishOutcome =

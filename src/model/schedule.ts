@@ -19,7 +19,7 @@ export interface ScheduleHandle extends DueKey {
 export const HELD = 2 ** 48 - 1;
 /** Messages per request, listing or move. Bounds the work of one actor turn. */
 export const SCHEDULED_PER_REQUEST_MAX = 1_000;
-/** The batch size limit of internal partitions, which store the payloads. */
+/** Size of the batch in one request of a native client. */
 export const SCHEDULED_BATCH_BYTES_MAX = 8 * MIB;
 
 export const formatHandle = ({ topic, partition, deliverAt, id }: ScheduleHandle): string =>

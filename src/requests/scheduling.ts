@@ -19,6 +19,8 @@ export interface ScheduleRequest extends TopicIdPartition {
   readonly token?: string;
   /** Added by the broker: the sender, and the rights that it needs when the records are due. */
   readonly delegation?: Delegation | undefined;
+  /** Added by the broker: a protocol's own limit, which applies if `scheduler.delayMsMax` is lower. */
+  readonly delayMsAllowed?: number;
 }
 
 export interface ScheduleReply {

@@ -10,6 +10,7 @@ import { bytes, integer, list, type Parser, type SettingsOf, setting, splitList,
 const HOUR_MS = 3_600_000;
 /** Room in a batch for a message's properties and dead-letter history. */
 const RECORD_OVERHEAD_BYTES = 256 * KIB;
+const BODY_BYTES_DEFAULT = 16 * MIB;
 
 /** Leaves room for the escaped name of a virtual host. */
 const topicName: Parser<string> = {
@@ -35,14 +36,19 @@ export const amqpRules = {
     'amqp',
   ),
   'amqp.messageBytesMax': setting(
-    'Maximum size of an AMQP message body. A node with little memory lowers it.',
-    bytes(1, 16 * MIB),
-    16 * MIB,
+    'Maximum size of an AMQP message body. A node with little memory lowers the default.',
+    bytes(1, 100 * MIB),
+    BODY_BYTES_DEFAULT,
+  ),
+  'amqp.transactionBytesMax': setting(
+    'Memory that an open AMQP transaction may hold. One message of the maximum size always fits.',
+    bytes(MIB, 16 * GIB),
+    64 * MIB,
   ),
   'amqp.channelsMax': setting('Maximum channels per AMQP connection.', integer(1, 65_535), 2_047),
   'amqp.heartbeatMs': setting('Heartbeat timeout proposed to AMQP clients; 0 proposes none.', time(0, HOUR_MS), 60_000),
   'amqp.ackTimeoutMs': setting(
-    'An AMQP channel is closed if a delivery stays unacknowledged for this long; 0 disables the limit.',
+    'An AMQP channel is closed if a delivery stays unacknowledged for this long; 0 disables the limit. x-consumer-timeout replaces it.',
     time(0, 8_760 * HOUR_MS),
     HOUR_MS / 2,
   ),
@@ -51,13 +57,19 @@ export const amqpRules = {
 const escaped = (vhost: string): string =>
   vhost.replace(/[^a-zA-Z0-9-]/gu, (character) => Buffer.from(character).toString('hex').replace(/../g, '_$&'));
 
+/** The highest `amqp.messageBytesMax` that a node may be given. */
+export const amqpBodyLimitOf = (batchBytesLimit: number): number =>
+  Math.max(BODY_BYTES_DEFAULT, batchBytesLimit - RECORD_OVERHEAD_BYTES);
+
 /** @param batchBytesLimit the largest batch that a shard's memory can handle. */
 export function amqpOptionsOf(
   settings: SettingsOf<typeof amqpRules>,
   batchBytesLimit: number,
   version: string,
 ): AmqpOptions {
-  const batchBytesMax = Math.min(batchBytesLimit, 16 * MIB + RECORD_OVERHEAD_BYTES);
+  const bodyBytes = Math.max(BODY_BYTES_DEFAULT, settings['amqp.messageBytesMax']);
+  const batchBytesMax = Math.min(batchBytesLimit, bodyBytes + RECORD_OVERHEAD_BYTES);
+  const messageBytesMax = Math.min(settings['amqp.messageBytesMax'], batchBytesMax - RECORD_OVERHEAD_BYTES);
   const topicOf = (vhost: string): [string, Partial<TopicSettings>] => [
     settings['amqp.topic'] + (vhost === '/' ? '' : `.${escaped(vhost)}`),
     {
@@ -77,7 +89,9 @@ export function amqpOptionsOf(
   return {
     vhosts: new Map(splitList(settings['amqp.vhosts']).map((vhost) => [vhost, topicOf(vhost)])),
     version,
-    messageBytesMax: Math.min(settings['amqp.messageBytesMax'], batchBytesMax - RECORD_OVERHEAD_BYTES),
+    messageBytesMax,
+    raisesTopics: bodyBytes > BODY_BYTES_DEFAULT,
+    transactionBytesMax: Math.max(settings['amqp.transactionBytesMax'], messageBytesMax + MIB),
     channelsMax: settings['amqp.channelsMax'],
     heartbeatMs: settings['amqp.heartbeatMs'],
     ackTimeoutMs: settings['amqp.ackTimeoutMs'],

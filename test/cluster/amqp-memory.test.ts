@@ -1,4 +1,4 @@
-/** A queue that fills the memory of one node holds back the publishers of all nodes, and can still be emptied. */
+/** A queue that fills the memory of one node holds back its own publishers on all nodes, and can still be emptied. */
 import test from 'ava';
 import { CoordinatorStateBudget } from '../../src/model/coordinator-state-budget.ts';
 import { SimulatedCluster, type Task } from '../../src/testing/simulation/cluster.ts';
@@ -6,11 +6,11 @@ import { Channel, lengthOf } from '../simulation/amqp/client.ts';
 import { amqp } from '../simulation/amqp/workload.ts';
 import { Run } from '../simulation/cluster/run.ts';
 
-const BUDGET_BYTES = 100_000;
+const BUDGET_BYTES = 200_000;
 const BURST = 200;
 const REMEDIES = ['queue.purge', 'queue.purge', 'queue.delete', 'queue.delete'] as const;
 
-test('a full coordinator blocks publishers until its queue is purged or deleted', (t) => {
+test('a queue that crowds its coordinator blocks only its own publishers, until it is purged or deleted', (t) => {
   const { settings = {}, listeners = [] } = amqp;
   const cluster = new SimulatedCluster({
     seed: 1,
@@ -38,12 +38,12 @@ test('a full coordinator blocks publishers until its queue is purged or deleted'
     for (const [index, remedy] of REMEDIES.entries()) {
       const queue = `${index}`;
       yield* fill(queue);
-      const latecomer = yield* Channel.open(run, 'latecomer');
-      yield* latecomer.call('queue.declare', { queue: 'new' });
-      t.is(latecomer.error, 406);
+      const latecomer = yield* Channel.open(run, 'latecomer', 'confirm.select');
+      latecomer.publish('', 'other', 'meanwhile');
+      t.deepEqual(yield* latecomer.confirms(), ['meanwhile']);
       t.true(Number(yield* lengthOf(admin, queue)) > BURST);
       t.not(yield* admin.call(remedy, { queue }), null);
-      admin.publish('', 'other', 'after');
+      admin.publish('', queue, 'after');
       t.deepEqual(yield* admin.confirms(), ['after']);
       t.is(yield* lengthOf(admin, 'other'), index + 1);
     }

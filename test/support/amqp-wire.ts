@@ -4,7 +4,7 @@ import { connect, type Socket } from 'node:net';
 import { textHeader } from '../../src/model/properties.ts';
 import { decodeMethod, FRAME, FRAME_END, FrameWriter, PROTOCOL_HEADER } from '../../src/protocols/amqp/frames.ts';
 import { type FieldType, METHODS, type Method, type MethodName } from '../../src/protocols/amqp/methods.ts';
-import { integerField, tableField, textField } from '../../src/protocols/amqp/table.ts';
+import { booleanField, integerField, tableField, textField } from '../../src/protocols/amqp/table.ts';
 import { EMPTY, Reader } from '../../src/protocols/amqp/wire.ts';
 
 /** Omitted fields are zero or empty. A `basic.publish` gets a body and the given `properties`. */
@@ -44,9 +44,21 @@ export function encode(step: Step): Uint8Array {
   return writer.take();
 }
 
+const CLIENT_PROPERTIES = tableField([
+  [
+    'capabilities',
+    tableField(['authentication_failure_close', 'consumer_cancel_notify'].map((name) => [name, booleanField(true)])),
+  ],
+]).bytes;
+
 export const login = (user = 'guest', password = 'guest'): Step => [
   'connection.start-ok',
-  { mechanism: 'PLAIN', response: Buffer.from(`\0${user}\0${password}`), locale: 'en_US' },
+  {
+    clientProperties: CLIENT_PROPERTIES,
+    mechanism: 'PLAIN',
+    response: Buffer.from(`\0${user}\0${password}`),
+    locale: 'en_US',
+  },
 ];
 
 export const tune = (fields = {}): Step => ['connection.tune-ok', { channelMax: 10, frameMax: 131_072, ...fields }];

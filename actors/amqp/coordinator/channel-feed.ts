@@ -1,5 +1,6 @@
 /** The coordinator's side of a channel: its consumers, their prefetch limits and their leases. */
 
+import { denyIndirect } from '../../../src/access/indirect.ts';
 import type { Consumer } from '../../../src/delivery/consumer.ts';
 import { assert } from '../../../src/model/assert.ts';
 import { contentBytes } from '../../../src/model/message.ts';
@@ -19,13 +20,19 @@ import {
   REPLY_TO,
   type SettledRange,
 } from '../contract.ts';
-import { ChannelCredit } from './channel-credit.ts';
 import type { Client } from './client.ts';
+import { topicRight } from './rights.ts';
+import { ChannelCredit, Claim } from './shared-credit.ts';
 import { exchangeOf, routingKeyOf, type Source } from './sources.ts';
 import { StreamCursor } from './stream-cursor.ts';
 import type { LocalQueue, QueueConsumer } from './virtual-host.ts';
 
-type Subscription = Consumer & QueueConsumer & { readonly queue: LocalQueue; cursor: StreamCursor | null };
+interface Subscription extends Consumer, QueueConsumer {
+  readonly queue: LocalQueue;
+  readonly sharedCredit: Claim;
+  cursor: StreamCursor | null;
+  cancelled(): void;
+}
 
 const UNLIMITED = Number.POSITIVE_INFINITY;
 const CONSUMERS_PER_QUEUE_MAX = 10_000;
@@ -33,11 +40,11 @@ const CONSUMER_BYTES = 1_000;
 /** What a delivery's frames add to its content, roughly. */
 const FRAMING_BYTES = 100;
 
-function outgoingOf({ isStream, definition }: LocalQueue, source: Source, delivery: Delivery): Outgoing {
+function outgoingOf({ isStream, args }: LocalQueue, source: Source, delivery: Delivery): Outgoing {
   const { position, redelivered, deliveryCount } = delivery;
   let headers = withExpiration(delivery.headers, delivery.timestamp);
   if (isStream) headers = withTable(headers, tableOf(headers).set('x-stream-offset', integerField(position)));
-  else if (deliveryCount > 1 && definition.args['x-queue-type'] === 'quorum')
+  else if (deliveryCount > 1 && args['x-queue-type'] === 'quorum')
     headers = withTable(headers, tableOf(headers).set('x-delivery-count', integerField(deliveryCount - 1)));
   return [
     position,
@@ -63,22 +70,15 @@ export class ChannelFeed {
     this.#client = client;
     this.#id = id;
     this.#owner = `${client.connection}/${id}`;
-    this.#credit = new ChannelCredit(client.window, () =>
-      client.push({ type: 'amqpStarved', origin: this.#originOf(0, 0) }),
-    );
+    this.#credit = new ChannelCredit(() => client.push({ type: 'amqpStarved', origin: this.#originOf(0, 0) }));
   }
 
   setPrefetch(command: PrefetchCommand): void {
     this.#credit.setLimit(command);
-    this.wake();
   }
 
   borrow(count: number, done: () => void): void {
     this.#credit.borrow(count, done);
-  }
-
-  wake(): void {
-    for (const subscription of this.#subscriptions.values()) subscription.wake();
   }
 
   consume(command: ConsumeCommand): Answer {
@@ -86,9 +86,12 @@ export class ChannelFeed {
     const client = this.#client;
     const { host } = client.environment;
     const { noAck, exclusive, queue: name } = command.method;
-    const args = consumerArguments(command.method.args, client.vhost.describe('queue', name), host.context.now());
     const queue = this.#admit(command);
+    const subject = client.vhost.describe('queue', name);
+    const args = consumerArguments(command.method.args, subject, queue.isStream, host.context.now());
     const origin = this.#originOf(command.consumer, queue.handle.id);
+    const wake = (): void => (subscription.cursor ?? queue.handle).wake();
+    const claim = new Claim(client.window, noAck ? null : this.#credit, wake);
     const subscription: Subscription = {
       queue,
       exclusive,
@@ -96,43 +99,41 @@ export class ChannelFeed {
       owner: this.#owner,
       priority: args['x-priority'] ?? 0,
       credit: { messages: noAck ? UNLIMITED : command.prefetch || UNLIMITED, bytes: UNLIMITED },
-      sharedCredit: noAck ? client.window : this.#credit,
-      wake: () => (subscription.cursor ?? queue.handle).wake(),
+      sharedCredit: claim,
+      wake,
       deliver: (deliveries) => {
-        this.#credit.served(subscription, noAck ? 0 : deliveries.length);
         this.#deliver(origin, queue, deliveries, noAck);
+        claim.served(deliveries.length);
       },
-      drained: () => this.#credit.idle(subscription, false),
+      passOn: (message, source) => command.forReplies && claim.bytes > 0 && this.#passOn(origin, message, source),
+      drained: () => claim.idle(false),
       starved: () => {
         const hasMessages = subscription.cursor?.isBehind ?? queue.handle.ready > 0;
-        this.#credit.idle(subscription, !noAck && hasMessages && subscription.credit.messages > 0);
+        claim.idle(hasMessages && subscription.credit.messages > 0 && this.#subscriptions.has(command.consumer));
       },
       cancelled: () => this.#revoke(origin, null),
     };
+    const ackTimeoutMs = args['x-consumer-timeout'] ?? queue.args['x-consumer-timeout'];
     this.#subscriptions.set(command.consumer, subscription);
     client.vhost.addConsumer(queue, subscription);
     host.charge(CONSUMER_BYTES);
     if (!queue.isStream) {
       queue.handle.subscribe(subscription);
-      return {};
+      return { ackTimeoutMs };
     }
-    subscription.cursor = new StreamCursor(
-      host,
-      queue.handle,
-      subscription,
-      args['x-stream-offset'] ?? 'next',
-      command.resumeAt,
-    );
+    subscription.cursor = new StreamCursor(host, queue.handle, subscription, args, command.resumeAt);
     subscription.wake();
-    return { startsAt: subscription.cursor.position };
+    return { startsAt: subscription.cursor.position, ackTimeoutMs };
   }
 
-  #admit({ method: { queue: name, exclusive, noAck }, forReplies, prefetch }: ConsumeCommand): LocalQueue {
+  #admit({ method: { queue: name, exclusive, noAck, args }, forReplies, prefetch }: ConsumeCommand): LocalQueue {
     const client = this.#client;
     const subject = client.vhost.describe('queue', name);
     if (!forReplies) client.require('read', 'queue', name);
-    else if (!client.vhost.queues.has(name))
+    else if (!client.vhost.queues.has(name)) {
+      consumerArguments(args, subject, false, 0);
       client.createQueue({ name, durable: false, autoDelete: true, owner: client.connection, args: {} });
+    }
     const queue = client.localQueue(name);
     const [other] = queue.consumers;
     if (other?.exclusive || (exclusive && (other !== undefined || queue.handle.settings.singleActiveConsumer)))
@@ -154,7 +155,7 @@ export class ChannelFeed {
     const { queue } = subscription;
     this.#subscriptions.delete(consumer);
     subscription.cursor?.close();
-    this.#credit.idle(subscription, false);
+    subscription.sharedCredit.idle(false);
     queue.handle.unsubscribe(subscription);
     queue.consumers.delete(subscription);
     environment.host.charge(-CONSUMER_BYTES);
@@ -182,6 +183,7 @@ export class ChannelFeed {
         if (!Array.isArray(taken)) finish({ error: taken });
         else
           finish({
+            ackTimeoutMs: queue.args['x-consumer-timeout'],
             got: {
               origin: this.#originOf(0, queue.handle.id),
               message: taken[0] as Outgoing,
@@ -205,10 +207,11 @@ export class ChannelFeed {
       for (let position = first; position <= last; position++) this.#settleOne(queue, position, action);
     this.#countLeases(origin.queue, -count);
     if (origin.consumer === 0) return;
-    const wasExhausted = this.#credit.settled(count);
+    this.#credit.settled(count);
     const subscription = this.#subscriptions.get(origin.consumer);
-    if (subscription !== undefined) subscription.credit.messages += count;
-    (wasExhausted ? this : subscription)?.wake();
+    if (subscription === undefined) return;
+    subscription.credit.messages += count;
+    subscription.wake();
   }
 
   /** @param autoDelete false if the consumers are about to be registered again. */
@@ -231,6 +234,16 @@ export class ChannelFeed {
       cost: charged + framing,
     });
     if (!Array.isArray(taken)) this.#revoke(origin, taken);
+  }
+
+  #passOn(origin: DeliveryOrigin, message: Outgoing, source: Source): boolean {
+    const client = this.#client;
+    const cost = FRAMING_BYTES + contentBytes({ key: null, value: message[5], headers: message[4] });
+    if (denyIndirect(client.environment.security, client.principal, [topicRight('read', source)]) !== null)
+      return false;
+    client.window.bytes -= cost;
+    client.push({ type: 'amqpDeliveries', origin, messages: [message], cost });
+    return true;
   }
 
   /** Rights are checked for each delivery. Without them, the messages go back to the queue. */

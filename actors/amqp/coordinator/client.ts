@@ -1,15 +1,15 @@
 /** A connection as the coordinator sees it: its identity, its rights and its output window. */
 import type { Address } from '../../../runtime/actor.ts';
 import { runAsOf } from '../../../src/access/indirect.ts';
-import type { Credit } from '../../../src/delivery/consumer.ts';
 import type { Action, Principal, Right } from '../../../src/model/access.ts';
 import { assert } from '../../../src/model/assert.ts';
 import { AmqpError } from '../../../src/protocols/amqp/errors.ts';
-import { type AttachCommand, OUTPUT_WINDOW_BYTES, type SessionPush } from '../contract.ts';
+import type { AttachCommand, SessionPush } from '../contract.ts';
 import type { Environment } from './environment.ts';
 import { Primary } from './primary.ts';
 import { rightOn, topicRight } from './rights.ts';
 import type { Role } from './role.ts';
+import { OutputWindow } from './shared-credit.ts';
 import type { Source } from './sources.ts';
 import { type AmqpQueue, isLocal, type LocalQueue, type QueueDefinition, type VirtualHost } from './virtual-host.ts';
 
@@ -20,7 +20,7 @@ export class Client {
   readonly address: Address;
   readonly connection: string;
   readonly epoch: number;
-  readonly window: Credit = { messages: Number.POSITIVE_INFINITY, bytes: OUTPUT_WINDOW_BYTES };
+  readonly window = new OutputWindow();
   principal: Principal;
 
   constructor(role: Role, address: Address, command: AttachCommand) {

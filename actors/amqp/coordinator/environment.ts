@@ -9,4 +9,6 @@ export interface Environment {
   readonly metadata: ShardMetadata;
   readonly sources: Sources;
   readonly security: Security;
+  /** Whether plugins or schemas may have to see messages. */
+  mayIntercept(): boolean;
 }

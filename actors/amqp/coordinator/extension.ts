@@ -1,30 +1,32 @@
 /** The AMQP extension of a queue coordinator: its roles in virtual hosts, and the sessions of connections. */
 import type { Address } from '../../../runtime/actor.ts';
-import { denyIndirect } from '../../../src/access/indirect.ts';
 import type { Review } from '../../../src/access/review.ts';
-import type { EnqueueOptions } from '../../../src/delivery/consumer.ts';
 import { NO_SECURITY, type Security } from '../../../src/model/access.ts';
+import { VHOST_TOPIC_MARK } from '../../../src/model/amqp/mapping.ts';
 import type { AmqpOptions } from '../../../src/model/amqp/options.ts';
 import type { AmqpQuery } from '../../../src/model/amqp/reports.ts';
-import { type Fault, fault, ok, type Result } from '../../../src/model/faults.ts';
+import { type Fault, ok, type Result } from '../../../src/model/faults.ts';
 import type { NewMessage, StoredMessage } from '../../../src/model/message.ts';
 import { coordinatorOfScope } from '../../../src/model/queue.ts';
-import { recordDeath, skipsQueue } from '../../../src/protocols/amqp/deaths.ts';
+import type { Topic } from '../../../src/model/topic.ts';
 import { metadataOf, type WithMetadata } from '../../messaging/leaders.ts';
 import type { DeadLetter, ExtensionHost, QueueExtension, QueueHandle } from '../../queue-coordinator/extension.ts';
 import type { AttachCommand, SessionCommand } from '../contract.ts';
 import { Client } from './client.ts';
+import { refusesUnconsumed } from './congestion.ts';
+import { deadLetterOf, denyDeadLetter } from './dead-letters.ts';
 import type { Environment } from './environment.ts';
 import type { HistoryRecord } from './history.ts';
 import { Primary } from './primary.ts';
 import { listTopology, reviewVirtualHost } from './reports.ts';
-import { deadLetterRights, denySource, topicRight } from './rights.ts';
+import { denySource } from './rights.ts';
 import type { Role } from './role.ts';
+import { type Add, type Elsewhere, Routing } from './routing.ts';
 import { Secondary, type SecondaryRecord } from './secondary.ts';
 import { NO_SESSION, Session, unlessFailed } from './session.ts';
-import { addressedTo, exchangeOf, routingKeyOf, routingKeysOf, Sources, type SourcesRecord } from './sources.ts';
+import { Sources, type SourcesRecord } from './sources.ts';
 import type { PeerCommand } from './sync.ts';
-import { type AmqpQueue, isLocal } from './virtual-host.ts';
+import type { AmqpQueue } from './virtual-host.ts';
 
 type RoleRecord = HistoryRecord | SecondaryRecord;
 /** `started` tells the restart of a standalone node from that of the coordinator alone. */
@@ -33,19 +35,16 @@ type AmqpRecord =
   | (RoleRecord & { readonly vhost: string })
   | { readonly type: 'started'; readonly at: number };
 type Command = AttachCommand | SessionCommand | PeerCommand | AmqpQuery;
-type Elsewhere = 'accepted' | 'rejected' | undefined;
 type Respond = (result: Result<unknown>) => void;
 
 interface Init extends WithMetadata {
   readonly amqp: AmqpOptions;
   readonly startedAt: number;
-  readonly requests?: { readonly security?: Security };
+  readonly requests?: { readonly security?: Security; readonly plugins?: { readonly mayIntercept: boolean } };
 }
 
 /** After a failover, connections have this long to reclaim their exclusive and auto-delete queues. */
 const RECLAIM_MS = 10_000;
-
-const NOT_AGREED = fault('UNAVAILABLE', 'not all coordinators follow the topic of the dead-letter exchange yet');
 
 export class AmqpExtension implements QueueExtension<AmqpRecord, Command> {
   readonly #init: Init;
@@ -54,7 +53,7 @@ export class AmqpExtension implements QueueExtension<AmqpRecord, Command> {
   readonly #primaries: Primary[] = [];
   /** By the name of the connection's actor, which includes its node. */
   readonly #sessions = new Map<string, Session>();
-  readonly #grownStreams = new Set<AmqpQueue>();
+  readonly #routings = new Map<string, Routing>();
   #startedAt: number | null = null;
 
   constructor(host: ExtensionHost) {
@@ -66,7 +65,12 @@ export class AmqpExtension implements QueueExtension<AmqpRecord, Command> {
       metadata,
       sources: new Sources(host, metadata, this.#init.amqp, serves, () => this.#advance()),
       security: this.#init.requests?.security ?? NO_SECURITY,
+      mayIntercept: () => this.#init.requests?.plugins?.mayIntercept === true,
     };
+  }
+
+  get marksRedeliveries(): boolean {
+    return this.#roles.size > 0;
   }
 
   apply(record: AmqpRecord): void {
@@ -100,9 +104,12 @@ export class AmqpExtension implements QueueExtension<AmqpRecord, Command> {
       case 'list':
         listTopology(this.#roles.get(command.vhost) as Primary | undefined, command, respond);
         break;
-      case 'attach':
-        this.#role(command.vhost).whenReady(unlessFailed(respond, () => this.#attach(command, from, respond)));
+      case 'attach': {
+        const attach = unlessFailed(respond, () => this.#attach(command, from, respond));
+        const enlarge = (): void => this.#environment.sources.whenRoomy(command.vhost, attach);
+        this.#role(command.vhost).whenReady(unlessFailed(respond, enlarge));
         break;
+      }
       case 'detach':
         this.#detach(from, respond);
         break;
@@ -135,7 +142,7 @@ export class AmqpExtension implements QueueExtension<AmqpRecord, Command> {
     if (role instanceof Primary) for (const queue of vhost.owned.get(connection) ?? []) vhost.deleteQueue(queue);
   }
 
-  route(message: StoredMessage, add: (queue: QueueHandle, options?: EnqueueOptions) => boolean): Elsewhere {
+  route(message: StoredMessage, add: Add): Elsewhere {
     const { sources, security } = this.#environment;
     const tag = sources.tagOf(message.topic);
     if (tag === undefined) return undefined;
@@ -146,60 +153,36 @@ export class AmqpExtension implements QueueExtension<AmqpRecord, Command> {
       role.vhost.noteRefusal('mapping', source.topicName, denial);
       return undefined;
     }
-    const { headers } = message;
-    let elsewhere: Elsewhere;
-    role.vhost.route(exchangeOf(source, message), routingKeysOf(source, message), headers, (name) => {
-      const queue = role.vhost.queues.get(name);
-      if (queue === undefined || skipsQueue(headers, name)) return;
-      if (!isLocal(queue)) elsewhere = elsewhere === 'rejected' ? elsewhere : role.routedElsewhere(queue, message);
-      else if (!add(queue.handle, { tag })) (role as Primary).refused(message);
-      else if (queue.isStream) this.#grownStreams.add(queue);
-    });
-    return elsewhere;
+    return (this.#routings.get(source.vhost) as Routing).route(message, tag, source, add);
   }
 
   routed(): void {
-    if (this.#grownStreams.size > 0) {
-      for (const { consumers } of this.#grownStreams) for (const consumer of consumers) consumer.wake();
-      this.#grownStreams.clear();
-    }
+    for (const routing of this.#routings.values()) routing.finish();
     this.#advance();
   }
 
+  /** See congestion.ts. In a mapped topic, only streams are left out, because other protocols write there too. */
+  hasOwnLimit(handle: QueueHandle, { settings }: Topic): boolean {
+    if (!refusesUnconsumed(settings)) return false;
+    return settings.amqpExchange === VHOST_TOPIC_MARK || this.#ownerOf(handle)[1]?.isStream === true;
+  }
+
   denyDeadLetter(handle: QueueHandle, message: StoredMessage): Fault | null {
-    const { sources, security } = this.#environment;
-    const role = this.#role((handle.ref as { scope: string }).scope);
-    const { vhost } = role;
-    const { definition } = vhost.queuesById.get(handle.id) as AmqpQueue;
-    const target = sources.targetOf(vhost.name, definition.args['x-dead-letter-exchange'] ?? '');
-    if (target === undefined) return null;
-    if (target.exchange !== null && !role.isAgreed(target.topic)) return NOT_AGREED;
-    const rights = [topicRight('read', sources.latestOf(message.topic)), ...deadLetterRights(target, definition)];
-    return denyIndirect(security, handle.runAs, rights) ?? denySource(security, target, 'store');
+    return denyDeadLetter(...this.#ownerOf(handle), message);
   }
 
   review(review: Review): void {
     for (const { vhost } of this.#primaries) reviewVirtualHost(review, vhost, this.#environment.sources);
   }
 
-  deadLetter(handle: QueueHandle, { message, reason }: DeadLetter): NewMessage | null {
-    const { host, sources } = this.#environment;
-    const { vhost } = this.#role((handle.ref as { scope: string }).scope);
-    const { name: queue, args } = (vhost.queuesById.get(handle.id) as AmqpQueue).definition;
-    const { 'x-dead-letter-exchange': exchange = '', 'x-dead-letter-routing-key': newKey } = args;
-    const target = sources.targetOf(vhost.name, exchange);
-    if (target === undefined || !vhost.exchanges.has(exchange)) return null;
-    const source = sources.latestOf(message.topic);
-    const routingKey = routingKeyOf(source, message);
-    const headers = recordDeath(message.headers, {
-      queue,
-      reason,
-      exchange: exchangeOf(source, message),
-      routingKey,
-      replacesKey: newKey !== undefined,
-      now: host.context.now(),
-    });
-    return addressedTo(target, exchange, newKey ?? routingKey)(headers, message.value);
+  deadLetter(handle: QueueHandle, letter: DeadLetter): NewMessage | null {
+    return deadLetterOf(...this.#ownerOf(handle), letter);
+  }
+
+  /** The queue is undefined for the internal queues of held-messages.ts, which have no dead letters. */
+  #ownerOf({ ref, id }: QueueHandle): [Role, AmqpQueue] {
+    const role = this.#role((ref as { scope: string }).scope);
+    return [role, role.vhost.queuesById.get(id) as AmqpQueue];
   }
 
   #attach(command: AttachCommand, from: Address, respond: Respond): void {
@@ -238,7 +221,7 @@ export class AmqpExtension implements QueueExtension<AmqpRecord, Command> {
       if (hasRestarted) this.#deleteTransient();
       for (const { vhost } of this.#roles.values())
         for (const queue of vhost.queuesById.values()) {
-          const expiresMs = queue.definition.args['x-expires'];
+          const expiresMs = queue.args['x-expires'];
           if (expiresMs !== undefined) vhost.touch(queue, Math.max(expiresMs, RECLAIM_MS));
         }
       host.after(RECLAIM_MS, () => this.#deleteUnclaimed());
@@ -272,6 +255,7 @@ export class AmqpExtension implements QueueExtension<AmqpRecord, Command> {
     const isPrimary = coordinatorOfScope(vhost) === this.#environment.host.log;
     const role = new (isPrimary ? Primary : Secondary)(this.#environment, vhost);
     this.#roles.set(vhost, role);
+    this.#routings.set(vhost, new Routing(role));
     if (role instanceof Primary) this.#primaries.push(role);
     return role;
   }

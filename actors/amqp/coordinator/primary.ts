@@ -5,10 +5,13 @@ import type { PartitionId, TopicId } from '../../../src/model/ids.ts';
 import type { StoredMessage } from '../../../src/model/message.ts';
 import { allNodesMerge } from '../../../src/model/ordered-topics.ts';
 import { QUEUE_PARTITIONS } from '../../../src/model/queue.ts';
+import { overflowsAsDeadLetters } from '../../../src/protocols/amqp/arguments.ts';
 import { FirstDeadline } from '../../messaging/first-deadline.ts';
 import { queueCoordinatorAddress } from '../../queue-coordinator/contract.ts';
+import { gather } from '../../requests/request-context.ts';
 import { type Cut, isSameCut } from './cut.ts';
 import type { Environment } from './environment.ts';
+import { HeldMessages } from './held-messages.ts';
 import { History, type HistoryRecord } from './history.ts';
 import { Peer, type PeerOwner } from './peer.ts';
 import { furtherCoordinators, placeQueue } from './placement.ts';
@@ -23,17 +26,24 @@ const LAG_MS = 10;
 const UNAVAILABLE_MS_MAX = 20_000;
 
 export class Primary extends Role<HistoryRecord> implements PeerOwner {
+  readonly held: HeldMessages;
   readonly #history: History;
   readonly #peers: Peer[] = [];
   readonly #poll: FirstDeadline;
   readonly #lagTimer: FirstDeadline;
+  /** For each secondary, a queue whose new messages may have pushed out dead letters. */
+  readonly #overflowing = new Map<PartitionId, AmqpQueue>();
   #cut: Cut = [];
+  /** The changes that replies wait for: how many are not committed, and the version of the latest. */
+  #uncommitted = 0;
+  #awaitedVersion: number | null = null;
   /** Secondaries learn only of committed steps. Null until the replay is complete. */
   #committed: number | null = null;
   round = 1;
 
   constructor(environment: Environment, name: string) {
     super(environment, name);
+    this.held = new HeldMessages(this);
     this.#history = new History(environment.host, this.vhost);
     this.#poll = new FirstDeadline(environment.host.context, () => this.#announce());
     this.#lagTimer = new FirstDeadline(environment.host.context, () => {
@@ -56,7 +66,21 @@ export class Primary extends Role<HistoryRecord> implements PeerOwner {
   // ---- changes
 
   propose(change: Change): void {
+    const isAwaited = !this.#endsWithNode(change);
+    this.#awaitedVersion ??= this.#history.version;
     this.#log(this.#history.joined.size === 0 ? change : { ...change, cut: this.position() });
+    if (change.type === 'queueDeleted') this.held.drop(change.name);
+    if (!isAwaited) return;
+    this.#awaitedVersion = this.#history.version;
+    this.#uncommitted++;
+    this.environment.host.whenCommitted(() => this.#uncommitted--);
+  }
+
+  /** A standalone node forgets transient queues when it restarts, so a reply need not wait until they are on disk. */
+  #endsWithNode(change: Change): boolean {
+    const queue =
+      change.type === 'queueDeleted' ? this.vhost.queues.get(change.name) : change.type === 'queue' && change;
+    return !this.environment.metadata.clustered && !!queue && !queue.definition.durable && queue.remote === undefined;
   }
 
   discard(queue: AmqpQueue): void {
@@ -99,6 +123,7 @@ export class Primary extends Role<HistoryRecord> implements PeerOwner {
     this.#committed ??= this.#history.version;
     this.#meetSecondaries(this.secondaries);
     this.#announce();
+    this.held.loaded();
   }
 
   advance(): void {
@@ -125,6 +150,7 @@ export class Primary extends Role<HistoryRecord> implements PeerOwner {
 
   routedElsewhere(queue: AmqpQueue): 'accepted' {
     queue.arrivals++;
+    if (overflowsAsDeadLetters(queue.args)) this.#overflowing.set(queue.remote?.at as PartitionId, queue);
     for (const peer of this.#peers) if (peer.log === queue.remote?.at) peer.hasArrivals = true;
     return 'accepted';
   }
@@ -153,6 +179,21 @@ export class Primary extends Role<HistoryRecord> implements PeerOwner {
     const { version } = this.#history;
     const hasSteps = ({ state }: Peer): boolean => state.version >= version || state.stalled;
     this.environment.host.whenCommitted(() => this.until(() => this.#peers.every(hasSteps), then));
+  }
+
+  whenDefined(then: Done): void {
+    const version = this.#awaitedVersion ?? this.#history.version;
+    const hasSteps = ({ state }: Peer): boolean => state.version >= version || state.stalled;
+    if (this.#uncommitted > 0) this.whenSettled(then);
+    else this.until(() => this.#peers.every(hasSteps), then);
+  }
+
+  /** Calls back once the dead letters that confirmed messages have pushed out of their queues are stored. */
+  whenOverflowMoved(then: () => void): void {
+    const queues = [...this.#overflowing.values()];
+    const flushed = gather<void>(queues.length, () => this.whenMoved(then));
+    this.#overflowing.clear();
+    for (const [index, queue] of queues.entries()) this.inspect([queue], 'flush', () => flushed(index), 0);
   }
 
   /** Calls back once the secondary has routed all that the primary has routed now, with the present topology. */

@@ -2,23 +2,32 @@
 
 import { delegationOf, denyIndirect } from '../../../src/access/indirect.ts';
 import type { Right } from '../../../src/model/access.ts';
+import { BATCH_HEADER_BYTES } from '../../../src/model/batch.ts';
+import { recordBytesMax } from '../../../src/model/batch-builder.ts';
 import { ok, type Result } from '../../../src/model/faults.ts';
 import { id, type PartitionIndex } from '../../../src/model/ids.ts';
+import { KIB, MIB } from '../../../src/model/limits.ts';
 import type { NewMessage } from '../../../src/model/message.ts';
-import { headerNumber, PROPERTY, textHeader } from '../../../src/model/properties.ts';
+import { textHeader } from '../../../src/model/properties.ts';
+import type { RecordHeader } from '../../../src/model/record.ts';
 import { DELAYED_TYPE } from '../../../src/protocols/amqp/arguments.ts';
+import { DELAY_MS_MAX, delayOf } from '../../../src/protocols/amqp/delays.ts';
 import { AmqpError, type Reason, reason, reasonOf } from '../../../src/protocols/amqp/errors.ts';
-import { HEADER } from '../../../src/protocols/amqp/properties.ts';
+import { copyKeysOf, HEADER } from '../../../src/protocols/amqp/properties.ts';
 import type { RoutedOutcome } from '../../queue-coordinator/extension.ts';
 import {
   type Answer,
   type ChannelId,
+  type CheckCommand,
+  isDirectReply,
   type Publish,
   type PublishCommand,
   type PublishStatus,
+  type Route,
   STATUS,
 } from '../contract.ts';
 import type { Client } from './client.ts';
+import { destinationsOf, timed } from './destinations.ts';
 import { denySource, publishRights } from './rights.ts';
 import { addressedTo, type Source } from './sources.ts';
 
@@ -44,6 +53,13 @@ interface Target {
 }
 
 const ROUTED: Result<Answer> = ok({ statuses: [STATUS.routed] });
+/** What a message must leave free in a batch, for the headers that it gains as a dead letter or relocated record. */
+const GROWTH_BYTES = 8 * KIB;
+/** Properties take less than this as record headers. */
+const HEADERS_BYTES_MAX = 2 * MIB;
+/** A message with a longer route, or beyond the limit of one answer, is routed at the commit. */
+const ROUTE_CHARS_MAX = 64 * KIB;
+const ROUTES_CHARS_MAX = 4 * MIB;
 
 export class Publishing {
   readonly #client: Client;
@@ -55,37 +71,116 @@ export class Publishing {
   }
 
   store({ messages, partition = 0 }: PublishCommand, respond: (answer: Result<Answer>) => void): void {
-    const client = this.#client;
-    if (client.role.isBlocked(client.principal)) {
-      respond(ok({ statuses: messages.map(() => STATUS.blocked) }));
-      return;
-    }
-    client.role.storedAt = client.environment.host.context.monotonic();
+    const { role, principal, environment } = this.#client;
+    const { congested } = role;
     const records: NewMessage[] = [];
+    /** Null for a message that is in `records`. */
+    const statuses: (PublishStatus | null)[] = [];
     /** An error closes the channel, so its later messages are not stored either. */
-    let failures: Map<ChannelId, { readonly from: number; readonly why: Reason }> | undefined;
+    let failures: Map<ChannelId, Reason> | undefined;
+    let isBlocked = role.isBlocked(principal);
     let target: Target | undefined;
-    for (let index = 0; index < messages.length; index++) {
-      const { 0: channel, 1: exchange, 2: routingKey, 3: headers, 4: body } = messages[index] as Publish;
-      if (failures?.has(channel)) continue;
+    for (const message of messages) {
+      const { 0: channel, 1: exchange, 2: routingKey, 4: body } = message;
       try {
+        isBlocked ||= congested.length > 0 && this.#reachesAny(message, congested);
+        const refusal = failures?.get(channel) ?? (isBlocked ? STATUS.blocked : null);
+        if (refusal !== null) {
+          statuses.push(refusal);
+          continue;
+        }
         if (target?.exchange !== exchange || target.routingKey !== routingKey)
           target = this.#resolve(exchange, routingKey);
-        records.push(this.#timed(target.recordOf(headers, body, this.#partitionIn(target.source, partition)), target));
+        const record = this.#recordOf(message, body.length, target, partition);
+        const isPassedOn = records.length === 0 && this.#passOn(message, target.source);
+        statuses.push(isPassedOn ? STATUS.routed : null);
+        if (!isPassedOn) records.push(record);
       } catch (error) {
-        failures = (failures ?? new Map()).set(channel, { from: index, why: reasonOf(error) });
+        failures = (failures ?? new Map()).set(channel, reasonOf(error));
+        statuses.push(reasonOf(error));
       }
     }
+    const stored = failures === undefined ? records : withoutFailedCommits(messages, statuses, records, failures);
     const finish = (outcomes: readonly RoutedOutcome[]): void => {
-      let next = 0;
-      const statuses = messages.map(({ 0: channel }, index) => {
-        const failure = failures?.get(channel);
-        return failure && index >= failure.from ? failure.why : statusOf(outcomes[next++] as RoutedOutcome);
-      });
-      respond(statuses.length === 1 && statuses[0] === STATUS.routed ? ROUTED : ok({ statuses }));
+      for (let index = 0, next = 0; index < statuses.length; index++)
+        statuses[index] ??= statusOf(outcomes[next++] as RoutedOutcome);
+      const isLone = statuses.length === 1 && statuses[0] === STATUS.routed;
+      respond(isLone ? ROUTED : ok({ statuses: statuses as PublishStatus[] }));
     };
-    if (records.length === 0) finish([]);
-    else client.environment.host.publish(records, finish);
+    if (stored.length === 0) finish([]);
+    else {
+      role.storedAt = environment.host.context.monotonic();
+      environment.host.publish(stored, finish);
+    }
+  }
+
+  check({ messages, bodyBytes }: CheckCommand): Answer {
+    let room = ROUTES_CHARS_MAX;
+    const routes = messages.map((message, index): Route | Reason => {
+      try {
+        const target = this.#resolve(message[1], message[2]);
+        this.#recordOf(message, bodyBytes[index] as number, target, 0);
+        const route = room > 0 ? this.#routeOf(message, target.source) : null;
+        room -= route?.length ?? 0;
+        return route;
+      } catch (error) {
+        return reasonOf(error);
+      }
+    });
+    return { routes };
+  }
+
+  #routeOf({ 1: exchange, 2: routingKey, 3: headers }: Publish, source: Source): Route {
+    if (source.exchange !== null) return null;
+    const { queues, isDelayed } = destinationsOf(this.#client.vhost, exchange, routingKey, headers);
+    const route = JSON.stringify([...queues].sort());
+    return isDelayed || route.length > ROUTE_CHARS_MAX ? null : route;
+  }
+
+  #reachesAny({ 1: exchange, 2: routingKey, 3: headers }: Publish, names: readonly string[]): boolean {
+    const { queues } = destinationsOf(this.#client.vhost, exchange, routingKey, headers);
+    return names.some((name) => queues.has(name));
+  }
+
+  /** As in RabbitMQ, a direct reply goes straight to its consumer, which is lost with its queue in any failure. */
+  #passOn({ 1: exchange, 2: routingKey, 3: headers, 4: body, 5: route }: Publish, source: Source): boolean {
+    if (!isDirectReply(exchange, routingKey) || route !== undefined) return false;
+    const { vhost, environment } = this.#client;
+    const queue = vhost.queues.get(routingKey);
+    if (queue?.handle?.ready !== 0 || copyKeysOf(headers).length > 0 || environment.mayIntercept()) return false;
+    const [consumer] = queue.consumers;
+    return consumer?.passOn([0, false, exchange, routingKey, headers, body], source) === true;
+  }
+
+  /** Throws unless the exchange accepts the message. That of a transaction was checked when it was published. */
+  #recordOf(message: Publish, bodyBytes: number, target: Target, partition: number): NewMessage {
+    const { vhost, environment, principal } = this.#client;
+    const { 1: name, 3: given, 4: body, 5: route } = message;
+    const { source, rights } = target;
+    const definition = (route === undefined ? vhost.exchange(name) : vhost.exchanges.get(name))?.definition;
+    if (definition?.internal && route === undefined)
+      throw new AmqpError('ACCESS_REFUSED', `cannot publish to internal ${vhost.describe('exchange', name)}`);
+    const isRerouted = typeof route === 'string' && route !== this.#routeOf(message, source);
+    const headers = isRerouted ? [...given, textHeader(HEADER.queues, route)] : given;
+    const delayMs = definition?.type === DELAYED_TYPE && !isRerouted ? delayOf(headers) : 0;
+    if (delayMs > DELAY_MS_MAX)
+      throw new AmqpError('PRECONDITION_FAILED', `x-delay must be at most ${DELAY_MS_MAX} ms, got ${delayMs}`);
+    const plain = target.recordOf(headers, body, this.#partitionIn(source, partition));
+    const record = headers.length === 0 ? plain : timed(plain, Math.floor(environment.host.context.now()), delayMs);
+    this.#checkSize(record.key, record.headers, bodyBytes, source);
+    return delayMs === 0 ? record : { ...record, delegation: delegationOf(environment.security, principal, rights) };
+  }
+
+  #checkSize(key: Uint8Array | null, headers: readonly RecordHeader[], bodyBytes: number, source: Source): void {
+    const batchBytesMax = this.#client.environment.host.topics.get(source.topic)?.settings.batchBytesMax;
+    if (batchBytesMax === undefined || bodyBytes + HEADERS_BYTES_MAX < batchBytesMax) return;
+    const bytes = BATCH_HEADER_BYTES + recordBytesMax(key, null, headers) + bodyBytes;
+    const bytesMax = batchBytesMax - Math.min(GROWTH_BYTES, batchBytesMax >> 2);
+    if (bytes > bytesMax)
+      throw new AmqpError(
+        'PRECONDITION_FAILED',
+        `the message needs ${bytes} bytes; the batchBytesMax of topic ${source.topicName} allows ${bytesMax}`,
+      );
   }
 
   /** In a mapped topic, the routing key chooses the partition. The connection may know of a new partition first. */
@@ -106,29 +201,22 @@ export class Publishing {
     }
     const denial = denyIndirect(security, client.principal, target.rights) ?? denySource(security, source, 'store');
     if (denial !== null) throw new AmqpError('ACCESS_REFUSED', denial.message);
-    if (client.vhost.exchange(exchange).definition.internal)
-      throw new AmqpError(
-        'ACCESS_REFUSED',
-        `cannot publish to internal ${client.vhost.describe('exchange', exchange)}`,
-      );
     return target;
   }
+}
 
-  /** Applies `x-delay` and `expiration`. The time to live starts when the delay ends. */
-  #timed(record: NewMessage, { exchange, rights }: Target): NewMessage {
-    const { vhost, environment, principal } = this.#client;
-    const delays = vhost.exchange(exchange).definition.type === DELAYED_TYPE;
-    const delayMs = delays ? (headerNumber(record.headers, 'x-delay') ?? 0) : 0;
-    const ttlMs = headerNumber(record.headers, HEADER.expiration);
-    if (delayMs <= 0 && ttlMs === undefined) return record;
-    const now = Math.floor(environment.host.context.now());
-    const delegation = delayMs > 0 ? delegationOf(environment.security, principal, rights) : undefined;
-    const due = delayMs > 0 ? { ...record, deliverAt: now + delayMs, delegation } : record;
-    if (ttlMs === undefined) return due;
-    return {
-      ...due,
-      timestamp: now,
-      headers: [...record.headers, textHeader(PROPERTY.expiresAt, now + delayMs + ttlMs)],
-    };
-  }
+/** A transaction is stored whole or not at all. Returns the records that remain, and fails the others. */
+function withoutFailedCommits(
+  messages: readonly Publish[],
+  statuses: (PublishStatus | null)[],
+  records: readonly NewMessage[],
+  failures: ReadonlyMap<ChannelId, Reason>,
+): NewMessage[] {
+  const indexes = [...statuses.keys()].filter((index) => statuses[index] === null);
+  return records.filter((_, at) => {
+    const index = indexes[at] as number;
+    const { 0: channel, 5: route } = messages[index] as Publish;
+    statuses[index] = route === undefined ? null : (failures.get(channel) ?? null);
+    return statuses[index] === null;
+  });
 }

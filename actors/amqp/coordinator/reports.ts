@@ -72,10 +72,16 @@ export function reviewVirtualHost(review: Review, vhost: VirtualHost, sources: S
   const named = (name: string): string => qualifiedName(vhost.name, name);
   for (const queue of vhost.queues.values()) {
     const { definition } = queue;
-    const exchange = definition.args['x-dead-letter-exchange'];
+    const exchange = queue.args['x-dead-letter-exchange'];
     const target = exchange === undefined ? undefined : sources.targetOf(vhost.name, exchange);
     const runAs =
-      target && review.visit('queue', named(definition.name), declarerOf(queue), deadLetterRights(target, definition));
+      target &&
+      review.visit(
+        'queue',
+        named(definition.name),
+        declarerOf(queue),
+        deadLetterRights(target, definition.name, queue.args),
+      );
     if (runAs !== undefined) vhost.assignQueue(queue, runAs);
   }
   for (const { definition } of vhost.exchanges.values()) {

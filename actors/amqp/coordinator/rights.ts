@@ -48,7 +48,7 @@ export const alternateRights = (vhost: string, { name, args }: Declared<Exchange
   rightOn('write', 'exchange', vhost, args['alternate-exchange'] ?? ''),
 ];
 
-export const deadLetterRights = (target: Source, { name, args }: Declared<QueueArguments>): Right[] => [
+export const deadLetterRights = (target: Source, name: string, args: QueueArguments): Right[] => [
   rightOn('read', 'queue', target.vhost, name),
   ...publishRights(target, args['x-dead-letter-exchange'] ?? ''),
 ];

@@ -3,6 +3,7 @@ import type { Principal } from '../../../src/model/access.ts';
 import { type Fault, fault } from '../../../src/model/faults.ts';
 import type { TopicId } from '../../../src/model/ids.ts';
 import type { StoredMessage } from '../../../src/model/message.ts';
+import { Congestion } from './congestion.ts';
 import type { Environment } from './environment.ts';
 import { NO_PRESSURE, type Pressure } from './sync.ts';
 import { type AmqpQueue, type Change, type LocalQueue, type TopologyOwner, VirtualHost } from './virtual-host.ts';
@@ -11,10 +12,13 @@ export type Done = (failure: Fault | null) => void;
 
 /** Limits the requests that wait for another coordinator. */
 const WAITING_MAX = 50_000;
+/** A client waits at most this long for dead letters, whose topic may be unavailable. */
+const FLUSH_MS_MAX = 250;
 
 export abstract class Role<Entry = unknown> implements TopologyOwner {
   readonly environment: Environment;
   readonly vhost: VirtualHost;
+  readonly congestion: Congestion;
   /** When the coordinator last stored messages, in monotonic ms. */
   storedAt = Number.NEGATIVE_INFINITY;
   /** That of the other coordinators. */
@@ -24,6 +28,7 @@ export abstract class Role<Entry = unknown> implements TopologyOwner {
   constructor(environment: Environment, name: string) {
     this.environment = environment;
     this.vhost = new VirtualHost(environment, name, this);
+    this.congestion = new Congestion(environment, name);
   }
 
   abstract apply(record: Entry): void;
@@ -34,6 +39,8 @@ export abstract class Role<Entry = unknown> implements TopologyOwner {
   abstract discard(queue: LocalQueue): void;
   /** Calls back once all changes so far are committed, and in effect at every coordinator. */
   abstract whenSettled(then: Done): void;
+  /** The same for the changes of the topology alone, which saves a write if there are none. */
+  abstract whenDefined(then: Done): void;
   /** The outcome for a record that has reached a queue of another coordinator. */
   abstract routedElsewhere(queue: AmqpQueue, message: StoredMessage): 'accepted' | 'rejected';
   /** Whether every coordinator of the virtual host follows the topic. */
@@ -43,6 +50,14 @@ export abstract class Role<Entry = unknown> implements TopologyOwner {
     return this.environment.host.full || this.pressure.full;
   }
 
+  /** The queues of all coordinators whose publishers must wait. */
+  get congested(): readonly string[] {
+    const own = this.congestion.queues;
+    const others = this.pressure.queues;
+    return others.length === 0 ? own : [...own, ...others];
+  }
+
+  /** Whether all messages of the user must wait, because memory has run out although congested queues were blocked. */
   isBlocked(principal: Principal): boolean {
     return (
       this.full || this.pressure.users.includes(principal.user) || this.environment.host.checkShare(principal) !== null
@@ -70,9 +85,23 @@ export abstract class Role<Entry = unknown> implements TopologyOwner {
 
   protected get ownPressure(): Pressure {
     const { host } = this.environment;
-    if (!host.full && this.vhost.declarers.size === 0) return NO_PRESSURE;
+    const { queues } = this.congestion;
+    if (!host.full && this.vhost.declarers.size + queues.length === 0) return NO_PRESSURE;
     const exceeding = [...this.vhost.declarers.values()].filter((user) => host.checkShare(user) !== null);
-    return { full: host.full, users: exceeding.map(({ user }) => user) };
+    return { full: host.full, users: exceeding.map(({ user }) => user), queues };
+  }
+
+  /** Calls back once this coordinator's pending dead letters are stored, or after a short time. */
+  protected whenMoved(then: () => void): void {
+    const { host } = this.environment;
+    let isWaiting = true;
+    const finish = (): void => {
+      if (!isWaiting) return;
+      isWaiting = false;
+      then();
+    };
+    host.whenMoved(finish);
+    if (isWaiting) host.after(FLUSH_MS_MAX, finish);
   }
 
   /** Calls back once the condition holds. {@link Role.checkWaiting} tests it again. */

@@ -9,6 +9,7 @@ import {
   askPeer,
   epochOf,
   type InspectCommand,
+  merged,
   NO_COUNTS,
   type QueueCounts,
   RETRY_MS,
@@ -66,7 +67,7 @@ export class Secondary extends Role<SecondaryRecord> {
     this.#steps = command.steps.filter(({ version }) => version > this.#version);
     this.#respond = respond;
     this.#rejected = null;
-    this.pressure = command.pressure;
+    this.pressure = merged([command.pressure]);
     this.#follow(command.upTo);
     this.advance();
   }
@@ -167,9 +168,9 @@ export class Secondary extends Role<SecondaryRecord> {
   }
 
   /** A record counts as rejected if the primary cannot tell any more, or not yet. Its publisher then sends it again. */
-  routedElsewhere({ definition }: AmqpQueue, { topic, partition, offset }: StoredMessage): 'accepted' | 'rejected' {
+  routedElsewhere({ args }: AmqpQueue, { topic, partition, offset }: StoredMessage): 'accepted' | 'rejected' {
     const sync = this.#sync;
-    if (!rejectsPublishes(definition.args)) return 'accepted';
+    if (!rejectsPublishes(args)) return 'accepted';
     const position: RecordPosition = [topic, partition, offset];
     const isKnown = sync?.rejectedFrom && !isBelow(position, sync.rejectedFrom) && isBelow(position, sync.upTo);
     if (!isKnown) return 'rejected';
@@ -191,6 +192,7 @@ export class Secondary extends Role<SecondaryRecord> {
       return action === 'purge' ? { ...countsOf(queue), ready: queue.handle.purge() } : countsOf(queue);
     });
     if (action === 'purge') this.environment.host.whenCommitted(() => respond(ok(counts)));
+    else if (action === 'flush') this.whenMoved(() => respond(ok(counts)));
     else respond(ok(counts));
   }
 
@@ -207,6 +209,10 @@ export class Secondary extends Role<SecondaryRecord> {
     this.environment.host.whenCommitted(() =>
       this.until(() => !abandoned.some((queue) => this.#abandoned.has(queue)), then),
     );
+  }
+
+  whenDefined(then: Done): void {
+    this.whenSettled(then);
   }
 
   #requestDeletion(queue: AmqpQueue): void {

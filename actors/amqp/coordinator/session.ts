@@ -15,7 +15,7 @@ import { Primary } from './primary.ts';
 import { Publishing } from './publishing.ts';
 import type { Done } from './role.ts';
 import { NO_COUNTS } from './sync.ts';
-import { executeTopology, type Inspected } from './topology.ts';
+import { dependsOnRouting, executeTopology, type Inspected, withoutLineEnds } from './topology.ts';
 
 type Command = Exclude<SessionCommand, { op: 'detach' }>;
 
@@ -65,11 +65,16 @@ export class Session {
     else this.#prepare(command, respond);
   }
 
-  #prepare(command: Command, respond: Respond): void {
-    const { role, environment } = this.client;
+  #prepare(given: Command, respond: Respond): void {
+    const { role, environment, vhost } = this.client;
+    const command = given.op === 'topology' ? withoutLineEnds(vhost, given) : given;
     const run = unlessFailed(respond, () => this.#attempt(command, respond));
-    if (this.#needsBarrier(command)) role.whenReady(unlessFailed(respond, () => environment.host.barrier(run)));
-    else if (command.op === 'publish') role.whenReady(run);
+    const catchUp = (): void => {
+      if (command.op === 'get') this.client.primary.whenOverflowMoved(() => environment.host.barrier(run));
+      else environment.host.barrier(run);
+    };
+    if (this.#needsBarrier(command)) role.whenReady(unlessFailed(respond, catchUp));
+    else if (command.op === 'publish' || command.op === 'check' || command.op === 'topology') role.whenReady(run);
     else run(null);
   }
 
@@ -80,8 +85,9 @@ export class Session {
 
   /** A secondary needs none, because the primary has waited for it before sending the connection there. */
   #needsBarrier(command: Command): boolean {
-    const { role, vhost } = this.client;
-    if (command.op !== 'get' && command.op !== 'consume') return command.op === 'topology';
+    const { role, vhost, environment } = this.client;
+    if (command.op === 'topology') return environment.host.rerouting || dependsOnRouting(vhost, command);
+    if (command.op !== 'get' && command.op !== 'consume') return false;
     const queue = role instanceof Primary ? vhost.queues.get(queueOf(command)) : undefined;
     if (queue === undefined) return false;
     return queue.handle === null || (command.op === 'get' ? queue.handle.ready === 0 : queue.isStream);
@@ -91,6 +97,8 @@ export class Session {
     try {
       if (this.#closed) respond(NO_SESSION);
       else if (command.op === 'topology') this.#changeTopology(command, respond, inspected);
+      else if (this.#isFirstConsumer(command))
+        this.client.environment.host.whenCommitted(() => this.#attempt(command, respond));
       else if (!this.#redirects(command, respond)) this.#execute(command, respond);
     } catch (thrown) {
       const error = reasonOf(thrown);
@@ -101,6 +109,13 @@ export class Session {
       }
       respond(ok({ error }));
     }
+  }
+
+  /** A successor marks a queue's messages as redelivered only if it knows that the queue has had a consumer. */
+  #isFirstConsumer(command: Command): boolean {
+    if (command.op !== 'get' && command.op !== 'consume') return false;
+    const queue = this.client.vhost.queues.get(queueOf(command));
+    return queue?.definition.durable === true && !queue.isStream && queue.handle?.expectUnloggedConsumer() === true;
   }
 
   /** Sends the consumer of a secondary's queue there, once that has all the messages that the primary has routed. */
@@ -119,7 +134,8 @@ export class Session {
   #changeTopology(command: TopologyCommand, respond: Respond, inspected?: Inspected): void {
     const result = executeTopology(this.client, command, inspected);
     if ('name' in result) {
-      this.#settle(respond, { reply: result });
+      if (command.method.name === 'queue.purge') this.#settle(respond, { reply: result });
+      else this.#define(respond, { reply: result });
       return;
     }
     const { queue, action } = result;
@@ -135,11 +151,18 @@ export class Session {
     this.client.role.whenSettled(unlessFailed(respond, () => respond(ok(answer))));
   }
 
+  #define(respond: Respond, answer: Answer = {}): void {
+    this.client.role.whenDefined(unlessFailed(respond, () => respond(ok(answer))));
+  }
+
   #execute(command: Exclude<Command, TopologyCommand>, respond: Respond): void {
     const { client } = this;
     switch (command.op) {
       case 'publish':
         this.#publishing.store(command, respond);
+        break;
+      case 'check':
+        respond(ok(this.#publishing.check(command)));
         break;
       case 'progress':
         this.#progress(command);
@@ -160,7 +183,7 @@ export class Session {
         this.#channel(command.channel).borrow(command.count, () => respond(DONE));
         break;
       case 'cancel':
-        if (this.#channels.get(command.channel)?.cancel(command.consumer)?.definition.autoDelete) this.#settle(respond);
+        if (this.#channels.get(command.channel)?.cancel(command.consumer)?.definition.autoDelete) this.#define(respond);
         else respond(DONE);
         break;
       case 'closeChannel':
@@ -181,13 +204,8 @@ export class Session {
     const { window } = this.client;
     for (const range of settled) this.#channels.get(range.origin.channel)?.settle(range);
     for (const id of closed) this.#closeChannel(id);
-    const wasFull = window.bytes <= 0;
     window.bytes += written;
-    if (!wasFull || window.bytes <= 0) return;
-    // The first channel to wake may fill the window again, so the start varies.
-    const channels = [...this.#channels.values()];
-    const start = Math.floor(this.client.environment.host.context.random.next() * channels.length);
-    for (const channel of [...channels.splice(start), ...channels]) channel.wake();
+    window.offer();
   }
 
   #channel(id: ChannelId): ChannelFeed {

@@ -12,6 +12,7 @@ import type { ShardMetadata } from '../../../src/model/metadata/shared-metadata.
 import { defaultWidth } from '../../../src/model/ordered-topics.ts';
 import { headerBytes } from '../../../src/model/properties.ts';
 import type { RecordHeader } from '../../../src/model/record.ts';
+import { encodeName } from '../../../src/protocols/amqp/names.ts';
 import { copyKeysOf, HEADER } from '../../../src/protocols/amqp/properties.ts';
 import { shortText } from '../../../src/protocols/amqp/wire.ts';
 import type { ExtensionHost } from '../../queue-coordinator/extension.ts';
@@ -56,7 +57,7 @@ export const exchangeOf = (source: Source, { headers }: MessageContent): string 
 
 /** Returns a function that builds the records for an exchange and routing key. */
 export function addressedTo(target: Source, exchange: string, routingKey: string) {
-  const key = routingKey === '' ? null : Buffer.from(translated(target, routingKey));
+  const key = routingKey === '' ? null : encodeName(translated(target, routingKey));
   const header =
     target.exchange === null && exchange !== '' ? { key: HEADER.exchange, value: Buffer.from(exchange) } : null;
   return (headers: readonly RecordHeader[], value: Uint8Array | null, partition?: PartitionIndex): NewMessage => ({
@@ -79,6 +80,8 @@ export class Sources {
   /** The sources in the catalog, and those to which publishers write. They differ until the new topics are followed. */
   #latest: readonly Source[] = [];
   #current = this.#latest;
+  /** The virtual hosts whose topic is known to take the largest message. */
+  readonly #roomy = new Set<string>();
 
   /**
    * @param serves whether this is a coordinator of the virtual host.
@@ -162,6 +165,19 @@ export class Sources {
           then(fault('INVALID_SETTING', message));
         },
       );
+  }
+
+  /** Raises the `batchBytesMax` of a topic that was created before `amqp.messageBytesMax` was raised. */
+  whenRoomy(vhost: string, then: Done): void {
+    const { topics } = this.#host;
+    const [name = '', { batchBytesMax = 0 } = {}] = this.#options.vhosts.get(vhost) ?? [];
+    const isSmaller = (topics.get(name)?.settings.batchBytesMax ?? batchBytesMax) < batchBytesMax;
+    if (!this.#options.raisesTopics || !isSmaller || this.#roomy.has(vhost)) then(null);
+    else
+      topics.alter(name, { batchBytesMax }, (topic) => {
+        if (topic.ok) this.#roomy.add(vhost);
+        then(topic.ok ? null : topic.fault);
+      });
   }
 
   /** Dead letters may be due before the first barrier has passed. */

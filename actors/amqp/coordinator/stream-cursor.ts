@@ -2,8 +2,10 @@
 import type { Consumer } from '../../../src/delivery/consumer.ts';
 import { creditOf } from '../../../src/delivery/queue.ts';
 import { contentBytes } from '../../../src/model/message.ts';
+import { headerBytes } from '../../../src/model/properties.ts';
 import type { Delivery } from '../../../src/model/queue.ts';
-import type { StreamStart } from '../../../src/protocols/amqp/arguments.ts';
+import type { ConsumerArguments } from '../../../src/protocols/amqp/arguments.ts';
+import { shortText } from '../../../src/protocols/amqp/wire.ts';
 import type { ExtensionHost, QueueHandle } from '../../queue-coordinator/extension.ts';
 
 const READ_MESSAGES_MAX = 1_000;
@@ -12,15 +14,26 @@ export class StreamCursor {
   readonly #host: ExtensionHost;
   readonly #queue: QueueHandle;
   readonly #consumer: Consumer;
+  readonly #args: ConsumerArguments;
+  /** How many messages the latest read has skipped. The next one reads further ahead. */
+  #skipped = 0;
   /** Older messages are skipped. 0 once a message is delivered. */
   #since = 0;
   #state: 'idle' | 'reading' | 'closed' = 'idle';
   position = 0;
 
-  constructor(host: ExtensionHost, queue: QueueHandle, consumer: Consumer, from: StreamStart, resumeAt: number | null) {
+  constructor(
+    host: ExtensionHost,
+    queue: QueueHandle,
+    consumer: Consumer,
+    args: ConsumerArguments,
+    resumeAt: number | null,
+  ) {
     this.#host = host;
     this.#queue = queue;
     this.#consumer = consumer;
+    this.#args = args;
+    const from = args['x-stream-offset'] ?? 'next';
     const { start, ready } = queue.report(0, []);
     const end = start + ready;
     if (typeof from === 'object') this.#since = from.since;
@@ -41,7 +54,7 @@ export class StreamCursor {
       return;
     }
     this.#state = 'reading';
-    const count = this.#since > 0 ? READ_MESSAGES_MAX : Math.min(credit, READ_MESSAGES_MAX);
+    const count = Math.min(credit + 2 * this.#skipped, READ_MESSAGES_MAX);
     this.#host.after(0, () =>
       this.#host.peek(this.#queue, this.position, count, (read) => this.#deliver(read.ok ? read.value : [])),
     );
@@ -51,16 +64,28 @@ export class StreamCursor {
     this.#state = 'closed';
   }
 
+  #matches({ headers }: Delivery): boolean {
+    const filter = this.#args['x-stream-filter'];
+    if (filter === undefined) return true;
+    const value = headerBytes(headers, 'x-stream-filter-value');
+    if (value === undefined) return this.#args['x-stream-match-unfiltered'] === true;
+    return filter.has(shortText(value) as string);
+  }
+
   #deliver(read: readonly Delivery[]): void {
     if (this.#state === 'closed') return;
     this.#state = 'idle';
     const { credit, sharedCredit } = this.#consumer;
     const messages: Delivery[] = [];
+    this.#skipped = 0;
     for (const message of read) {
       if (creditOf(this.#consumer) === 0) break;
       this.position = message.position + 1;
-      if (this.#since > 0 && message.timestamp < this.#since) continue;
-      this.#since = 0;
+      if (message.timestamp >= this.#since) this.#since = 0;
+      if (this.#since > 0 || !this.#matches(message)) {
+        this.#skipped++;
+        continue;
+      }
       messages.push(message);
       for (const limit of sharedCredit ? [credit, sharedCredit] : [credit]) {
         limit.messages--;

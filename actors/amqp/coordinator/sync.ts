@@ -27,10 +27,11 @@ export interface Step {
   readonly only?: readonly PartitionId[];
 }
 
-/** Whose publishers must wait, because a coordinator is short of queue memory. */
+/** Whose publishers must wait: all, those of some users, or those of some queues. See congestion.ts. */
 export interface Pressure {
   readonly full: boolean;
   readonly users: readonly string[];
+  readonly queues: readonly string[];
 }
 
 /** Primary to secondary → {@link Synced}, once the steps are committed and the records are routed. */
@@ -63,8 +64,11 @@ export interface Synced {
   readonly pressure: Pressure;
 }
 
-/** `touch` restarts the `x-expires` timer. With `purge`, `ready` is the number of dropped messages. */
-export type QueueAction = 'count' | 'touch' | 'purge';
+/**
+ * `touch` restarts the `x-expires` timer. With `purge`, `ready` is the number of dropped messages. `flush` waits until
+ * the coordinator's dead letters are stored.
+ */
+export type QueueAction = 'count' | 'touch' | 'purge' | 'flush';
 
 /** Primary to secondary → {@link QueueCounts} for each queue. */
 export interface InspectCommand {
@@ -91,17 +95,17 @@ export interface AbandonCommand {
 
 export type PeerCommand = SyncCommand | InspectCommand | AbandonCommand;
 
-export const NO_PRESSURE: Pressure = { full: false, users: [] };
+export const NO_PRESSURE: Pressure = { full: false, users: [], queues: [] };
 export const NO_COUNTS: QueueCounts = { ready: 0, unacked: 0, consumers: 0, abandoned: false };
 export const RETRY_MS = 100;
 const TIMEOUT_MS = 10_000;
 
 export const merged = (all: readonly Pressure[]): Pressure =>
-  all.reduce(
-    (sum, { full, users }) =>
-      full || users.length > 0 ? { full: sum.full || full, users: [...new Set([...sum.users, ...users])] } : sum,
-    NO_PRESSURE,
-  );
+  all.reduce((sum, { full, users, queues = [] }) => {
+    if (!full && users.length + queues.length === 0) return sum;
+    const union = (a: readonly string[], b: readonly string[]): string[] => [...new Set([...a, ...b])];
+    return { full: sum.full || full, users: union(sum.users, users), queues: union(sum.queues, queues) };
+  }, NO_PRESSURE);
 
 export const epochOf = ({ metadata }: Environment, log: PartitionId): number =>
   metadata.cluster.placementOf(log)?.epoch ?? 0;

@@ -1,13 +1,20 @@
-/** The methods of the classes `exchange` and `queue`. They run after a barrier, so all earlier messages are routed. */
+/** The methods of the classes `exchange` and `queue`. */
 import { addDeclarer } from '../../../src/access/indirect.ts';
+import { allNodesMerge } from '../../../src/model/ordered-topics.ts';
 import {
   checkEquivalent,
+  checkSupported,
   exchangeArguments,
-  matchModeOf,
+  HASH_TYPE,
+  keepsDeadLetters,
+  OPTIONAL_ON_REDECLARE,
+  type QueueArguments,
   queueArguments,
+  replicasOf,
+  routingTypeOf,
 } from '../../../src/protocols/amqp/arguments.ts';
 import { AmqpError } from '../../../src/protocols/amqp/errors.ts';
-import { type Binding, bindingId } from '../../../src/protocols/amqp/matchers.ts';
+import { type Binding, bindingId, checkBinding } from '../../../src/protocols/amqp/matchers.ts';
 import type { Method } from '../../../src/protocols/amqp/methods.ts';
 import { REPLY_TO, type TopologyCommand, type TopologyMethod } from '../contract.ts';
 import type { Client } from './client.ts';
@@ -20,6 +27,7 @@ import {
   type ExchangeDefinition,
   isLocal,
   type QueueDefinition,
+  type VirtualHost,
 } from './virtual-host.ts';
 
 /** Asks for the counts of a secondary's queue. The method is then executed again, with the {@link Inspected} result. */
@@ -32,6 +40,46 @@ export interface Inspected extends QueueCounts {
   readonly queue: AmqpQueue;
   /** The queue's `arrivals` before it was counted. */
   readonly arrivals: number;
+}
+
+type BindMethod = Extract<TopologyMethod, { routingKey: string }>;
+
+const LINE_ENDS = /[\r\n]/g;
+
+/** Removes CR and LF from names, as RabbitMQ does. A queue or exchange of an earlier release may have them. */
+export function withoutLineEnds({ queues, exchanges }: VirtualHost, command: TopologyCommand): TopologyCommand {
+  let { method } = command;
+  for (const field of ['queue', 'exchange', 'destination']) {
+    const name = (method as unknown as Record<string, string>)[field] ?? '';
+    const stripped = name.replace(LINE_ENDS, '');
+    if (stripped !== name && !(field === 'queue' ? queues : exchanges).has(name))
+      method = { ...method, [field]: stripped };
+  }
+  return method === command.method ? command : { ...command, method };
+}
+
+/**
+ * Whether all earlier records must be routed first. A repeated declaration changes nothing, and its count already
+ * includes the confirmed messages and those of its own connection.
+ */
+export function dependsOnRouting(vhost: VirtualHost, { method, serverNamed }: TopologyCommand): boolean {
+  if (method.name === 'exchange.declare') return !vhost.exchanges.has(method.exchange);
+  if (method.name === 'queue.declare') return method.passive || !(serverNamed || vhost.queues.has(method.queue));
+  if (method.name !== 'queue.bind' && method.name !== 'exchange.bind') return true;
+  return !vhost.bindings.has(bindingId(bindingOf(method)));
+}
+
+function bindingOf(method: BindMethod): Binding {
+  const { exchange: source, routingKey, args } = method;
+  const [destinationType, destination] =
+    'queue' in method ? (['queue', method.queue] as const) : (['exchange', method.destination] as const);
+  return { source, destinationType, destination, routingKey, args };
+}
+
+/** A node of an earlier release would ignore the feature. */
+function requireUpgraded({ environment }: Client, feature: string): void {
+  if (!allNodesMerge(environment.metadata))
+    throw new AmqpError('PRECONDITION_FAILED', `${feature} is available once all nodes are upgraded`);
 }
 
 /** Returns the reply, or throws an {@link AmqpError}. */
@@ -93,6 +141,7 @@ function declareExchange(client: Client, method: Method<'exchange.declare'>): vo
     return;
   }
   checkNotReserved('exchange', name);
+  if (routingTypeOf(definition) === HASH_TYPE) requireUpgraded(client, HASH_TYPE);
   const alternate = definition.args['alternate-exchange'];
   if (alternate !== undefined) {
     client.require('read', 'exchange', name);
@@ -147,19 +196,15 @@ function declareQueue(client: Client, method: Method<'queue.declare'>, serverNam
   const { queue: name, exclusive, autoDelete } = method;
   const subject = client.vhost.describe('queue', name);
   if (!serverNamed) checkNotReserved('queue', name);
+  if (name === '') throw new AmqpError('PRECONDITION_FAILED', 'a queue name must not consist of line ends');
   const args = queueArguments(method.args, subject);
   const durable = method.durable && !exclusive;
   const definition = { name, durable, autoDelete, args, owner: exclusive ? client.connection : null };
   const existing = client.vhost.queues.get(name);
-  if (existing !== undefined) {
-    if (existing.definition.owner !== definition.owner) throw client.locked(name);
-    checkEquivalent(subject, comparable(definition), comparable(existing.definition));
-    const exchange = args['x-dead-letter-exchange'];
-    const rights = exchange === undefined ? [] : deadLetterRights(client.targetOf(exchange), definition);
-    const declarers = addDeclarer(client.environment.security, declarerOf(existing), client.runAs, rights);
-    if (declarers !== undefined) client.vhost.assignQueue(existing, declarers);
-    return existing;
-  }
+  if (existing !== undefined) return redeclareQueue(client, existing, definition);
+  if (keepsDeadLetters(args)) requireUpgraded(client, 'at-least-once dead-lettering');
+  checkSupported(method.args, subject);
+  checkReplicas(client, replicasOf(method.args, subject), subject);
   if (args['x-queue-type'] !== 'classic' && (!durable || autoDelete || serverNamed))
     throw new AmqpError(
       'PRECONDITION_FAILED',
@@ -172,6 +217,44 @@ function declareQueue(client: Client, method: Method<'queue.declare'>, serverNam
   const queue = client.createQueue(definition);
   if (durable) client.audit(method.name, 'queue', name);
   return queue;
+}
+
+function redeclareQueue(client: Client, existing: AmqpQueue, definition: QueueDefinition): AmqpQueue {
+  const { vhost } = client;
+  const { name, args } = definition;
+  const current = existing.definition;
+  if (current.owner !== definition.owner) throw client.locked(name);
+  const completed = (own: QueueArguments, other: QueueArguments): QueueArguments => ({
+    ...Object.fromEntries(OPTIONAL_ON_REDECLARE.filter((key) => key in other).map((key) => [key, other[key]])),
+    ...own,
+  });
+  const merged = completed(current.args, args);
+  checkEquivalent(
+    vhost.describe('queue', name),
+    comparable({ ...definition, args: completed(args, current.args) }),
+    comparable({ ...current, args: merged }),
+  );
+  if (OPTIONAL_ON_REDECLARE.some((key) => merged[key] !== current.args[key]))
+    vhost.redefineQueue(existing, merged, client.targetOf(null).topicName);
+  const exchange = args['x-dead-letter-exchange'];
+  const rights = exchange === undefined ? [] : deadLetterRights(client.targetOf(exchange), name, args);
+  const declarers = addDeclarer(client.environment.security, declarerOf(existing), client.runAs, rights);
+  if (declarers !== undefined) vhost.assignQueue(existing, declarers);
+  return existing;
+}
+
+/** A queue has the replicas of its virtual host's topic. As in RabbitMQ, a request is capped at the number of nodes. */
+function checkReplicas(client: Client, wanted: number, subject: string): void {
+  const { host, metadata } = client.environment;
+  const { topic, topicName } = client.targetOf(null);
+  const [log] = wanted > 1 && metadata.clustered ? (host.topics.get(topic)?.partitions ?? []) : [];
+  const replicas = log === undefined ? wanted : (metadata.cluster.groupOf(log)?.replicas.length ?? wanted);
+  if (replicas >= wanted || replicas >= metadata.cluster.members.filter(({ state }) => state === 'active').length)
+    return;
+  throw new AmqpError(
+    'PRECONDITION_FAILED',
+    `${subject} asks for ${wanted} replicas, but its topic ${topicName} has ${replicas}`,
+  );
 }
 
 function deleteQueue(client: Client, method: Method<'queue.delete'>, inspected?: Inspected): Method | Inspection {
@@ -198,16 +281,15 @@ function purgeQueue(client: Client, method: Method<'queue.purge'>, inspected?: I
   if (queue.isStream) throw new AmqpError('NOT_IMPLEMENTED', 'queue.purge not supported by stream queues');
   const messageCount = queue.handle?.purge() ?? (inspected?.queue === queue ? inspected.ready : undefined);
   if (messageCount === undefined) return { queue, action: 'purge' };
+  client.primary.held.drop(method.queue);
   if (queue.definition.durable) client.audit(method.name, 'queue', method.queue);
   return { name: 'queue.purge-ok', messageCount };
 }
 
-function changeBinding(client: Client, method: Extract<TopologyMethod, { routingKey: string }>): void {
+function changeBinding(client: Client, method: BindMethod): void {
   const { vhost } = client;
-  const { exchange: source, routingKey, args } = method;
-  const [destinationType, destination] =
-    'queue' in method ? (['queue', method.queue] as const) : (['exchange', method.destination] as const);
-  const binding: Binding = { source, destinationType, destination, routingKey, args };
+  const binding = bindingOf(method);
+  const { source, destinationType, destination } = binding;
   checkNotDefault(source);
   checkNotDefault(destination);
   client.require('write', destinationType, destination);
@@ -220,7 +302,7 @@ function changeBinding(client: Client, method: Extract<TopologyMethod, { routing
   const { definition } = vhost.exchange(source);
   if (destinationType === 'queue') client.queue(destination);
   else vhost.exchange(destination);
-  if ((definition.args['x-delayed-type'] ?? definition.type) === 'headers') matchModeOf(args);
+  checkBinding(routingTypeOf(definition), binding);
   const { runAs } = client;
   const existing = vhost.bindings.get(bindingId(binding));
   if (existing === undefined) vhost.bind({ ...binding, ...(runAs && { runAs }) });

@@ -13,18 +13,22 @@ import { coordinatorOfScope } from '../../../src/model/queue.ts';
 import { mergeQueueSettings } from '../../../src/model/queue-settings.ts';
 import type { RecordHeader } from '../../../src/model/record.ts';
 import {
+  DELAYED_TYPE,
   EXCHANGE_TYPES,
   type ExchangeArguments,
+  keepsDeadLetters,
   type QueueArguments,
   queueSettingsOf,
+  routingTypeOf,
 } from '../../../src/protocols/amqp/arguments.ts';
 import { AmqpError } from '../../../src/protocols/amqp/errors.ts';
 import { type Binding, bindingId, createMatcher, type Matcher } from '../../../src/protocols/amqp/matchers.ts';
 import { noteRefusal } from '../../delivery/refusals.ts';
 import type { ExtensionHost, QueueHandle } from '../../queue-coordinator/extension.ts';
-import { AMQP_EXTENSION } from '../contract.ts';
+import { AMQP_EXTENSION, type Outgoing } from '../contract.ts';
 import type { Environment } from './environment.ts';
 import { alternateRights, bindingRights } from './rights.ts';
+import type { Source } from './sources.ts';
 
 interface Definition<Arguments> {
   readonly name: string;
@@ -86,11 +90,15 @@ export interface Exchange {
 export interface QueueConsumer {
   readonly exclusive: boolean;
   wake(): void;
+  /** Sends a direct reply that was never stored. Returns false if the consumer cannot take it now. */
+  passOn(message: Outgoing, source: Source): boolean;
   cancelled(): void;
 }
 
 export interface AmqpQueue {
   definition: QueueDefinition;
+  /** The arguments in effect. Those of the definition serve only to compare declarations. */
+  args: QueueArguments;
   remote: Placement | undefined;
   /** Null if another coordinator holds the queue. */
   readonly handle: QueueHandle | null;
@@ -107,6 +115,17 @@ export interface AmqpQueue {
 }
 
 export type LocalQueue = AmqpQueue & { readonly handle: QueueHandle };
+
+/** Where routing takes a message. */
+export interface Destinations {
+  /** May be called more than once for a queue. */
+  queue(name: string): void;
+  /**
+   * Returns true if the message stops at this delayed exchange.
+   * @param runAs the user whose binding or alternate exchange has led there.
+   */
+  delayed(exchange: string, runAs: Principal | undefined): boolean;
+}
 
 export const isLocal = (queue: AmqpQueue): queue is LocalQueue => queue.handle !== null;
 
@@ -171,33 +190,36 @@ export class VirtualHost {
     return exchange;
   }
 
-  /** May report a queue more than once. Each exchange is visited once, which ends cycles. */
-  route(
-    first: string,
-    keys: readonly string[],
-    headers: readonly RecordHeader[],
-    found: (queue: string) => void,
-  ): void {
+  /** Each exchange is visited once, which ends cycles. */
+  route(first: string, keys: readonly string[], headers: readonly RecordHeader[], found: Destinations): void {
     if (first === '') {
-      keys.forEach(found);
+      for (const key of keys) found.queue(key);
       return;
     }
-    const reached = new Set<string>().add(first);
-    for (const name of reached) {
+    const reached = new Map<string, Principal | undefined>().set(first, undefined);
+    for (const [name, reachedAs] of reached) {
       const exchange = this.exchanges.get(name);
-      let alternate = exchange?.definition.args['alternate-exchange'];
-      if (name === '') keys.forEach(found);
-      exchange?.matcher.match(keys, headers, (binding) => {
+      if (exchange === undefined) continue;
+      const { definition, matcher } = exchange;
+      if (definition.type === DELAYED_TYPE && found.delayed(name, reachedAs)) continue;
+      let alternate = definition.args['alternate-exchange'];
+      if (name === '') for (const key of keys) found.queue(key);
+      matcher.match(keys, headers, (binding) => {
         const { destinationType, destination, runAs } = binding;
         if (runAs !== undefined && this.#isRefused(destination, this.#bindingChecks.deny(binding, runAs))) return;
         alternate = undefined;
-        if (destinationType === 'queue') found(destination);
-        else reached.add(destination);
+        if (destinationType === 'queue') found.queue(destination);
+        else if (!reached.has(destination)) reached.set(destination, runAs);
       });
-      if (exchange === undefined || alternate === undefined) continue;
-      const { definition } = exchange;
-      if (!this.#isRefused(alternate, this.#alternateChecks.deny(definition, definition.runAs))) reached.add(alternate);
+      if (alternate === undefined || reached.has(alternate)) continue;
+      if (!this.#isRefused(alternate, this.#alternateChecks.deny(definition, definition.runAs)))
+        reached.set(alternate, definition.runAs);
     }
+  }
+
+  /** The one place where a queue's arguments in effect are decided. */
+  #argumentsOf({ args }: QueueDefinition): QueueArguments {
+    return args;
   }
 
   #isRefused(destination: string, denial: Fault | null): boolean {
@@ -229,7 +251,7 @@ export class VirtualHost {
    */
   createQueue(definition: QueueDefinition, topic: string, runAs: Principal | undefined, at?: PartitionId): AmqpQueue {
     this.#checkMemory(runAs);
-    const settings = mergeQueueSettings(undefined, queueSettingsOf(definition.args, topic), true);
+    const settings = mergeQueueSettings(undefined, queueSettingsOf(this.#argumentsOf(definition), topic), true);
     if (!settings.ok) throw new AmqpError('PRECONDITION_FAILED', settings.fault.message);
     const id = at === undefined ? this.#declare(definition, topic, runAs) : 0;
     this.execute({ type: 'queue', definition, id, ...(at && { remote: { at, topic, ...(runAs && { runAs }) } }) });
@@ -246,9 +268,17 @@ export class VirtualHost {
     this.execute({ type: 'assigned', ...assignee, runAs });
   }
 
-  assignQueue({ definition, handle, remote }: AmqpQueue, runAs: Principal): void {
+  assignQueue(queue: AmqpQueue, runAs: Principal): void {
+    const { handle, remote } = queue;
     if (handle !== null) this.#host.declare(handle.ref, {}, { runAs });
-    else this.execute({ type: 'queue', definition, id: 0, remote: { ...(remote as Placement), runAs } });
+    this.execute({ ...this.#recordOf(queue), ...(remote && { remote: { ...remote, runAs } }) });
+  }
+
+  /** Replaces the declared arguments of a live queue. Its type and priorities must stay the same. */
+  redefineQueue(queue: AmqpQueue, args: QueueArguments, topic: string): void {
+    const definition = { ...queue.definition, args };
+    if (isLocal(queue)) this.#declare(definition, topic, undefined);
+    this.execute({ ...this.#recordOf(queue), definition });
   }
 
   unbind(binding: Binding): void {
@@ -283,8 +313,9 @@ export class VirtualHost {
     this.#host.delete(deleted.handle);
   }
 
-  #declare({ name, args }: QueueDefinition, topic: string, runAs: Principal | undefined): number {
-    const ref = { name: qualifiedName(this.name, name), extension: AMQP_EXTENSION, scope: this.name };
+  #declare(definition: QueueDefinition, topic: string, runAs: Principal | undefined): number {
+    const args = this.#argumentsOf(definition);
+    const ref = { name: qualifiedName(this.name, definition.name), extension: AMQP_EXTENSION, scope: this.name };
     const handle = this.#host.declare(ref, queueSettingsOf(args, topic), { runAs, evenIfFull: true });
     assert(handle.ok, 'the settings of a queue were not checked');
     return handle.value.id;
@@ -307,7 +338,7 @@ export class VirtualHost {
   }
 
   /** Restarts the `x-expires` timer. */
-  touch(queue: LocalQueue, remainingMs = queue.definition.args['x-expires']): void {
+  touch(queue: LocalQueue, remainingMs = queue.args['x-expires']): void {
     queue.expiry?.cancel();
     if (remainingMs === undefined || queue.consumers.size > 0) return;
     const timer = this.#host.after(Math.min(TIMER_MS_MAX, remainingMs), () => {
@@ -367,7 +398,7 @@ export class VirtualHost {
   }
 
   #addExchange(definition: ExchangeDefinition): void {
-    const matcher = createMatcher(definition.args['x-delayed-type'] ?? definition.type);
+    const matcher = createMatcher(routingTypeOf(definition), definition.args);
     this.exchanges.set(definition.name, { definition, matcher, outgoing: new Set(), incoming: new Set() });
     this.#host.charge(DEFINITION_BYTES, definition.runAs?.user);
   }
@@ -391,18 +422,27 @@ export class VirtualHost {
   }
 
   #setQueue({ definition, id, remote }: Change & { type: 'queue' }): void {
-    const { name, owner, args } = definition;
+    const { name, owner } = definition;
+    const args = this.#argumentsOf(definition);
     const at = remote?.at ?? this.primary;
     const handle = at === this.#host.log ? (this.#host.queue(id) as QueueHandle) : null;
     if (handle?.runAs !== undefined) this.declarers.set(handle.runAs.user, handle.runAs);
+    if (handle !== null)
+      handle.traits = {
+        unackedUpToMemory: true,
+        ranksConsumers: args['x-queue-type'] === 'quorum',
+        keepsDeadLetters: keepsDeadLetters(args),
+      };
     const existing = this.queues.get(name);
     if (existing !== undefined) {
+      existing.args = args;
       existing.definition = { ...existing.definition, ...definition };
       existing.remote = remote;
       return;
     }
     const queue: AmqpQueue = {
       definition,
+      args,
       remote,
       handle,
       isStream: args['x-queue-type'] === 'stream',

@@ -26,6 +26,14 @@ export interface UnconsumedOwner {
   deleteBefore(offset: number): void;
 }
 
+interface Round {
+  readonly query: RetentionQuery;
+  readonly expired: number;
+  missing: number;
+  lowest: number;
+  counted: number;
+}
+
 /** The pause between rounds. Producers can exceed `unconsumedBytesMax` for this long. */
 const ROUND_INTERVAL_MS = 500;
 const ROUND_TIMEOUT_MS = 5_000;
@@ -35,12 +43,13 @@ const NEAR_LIMIT = 0.75;
 export class UnconsumedRetention {
   readonly #context: Context<Continuation>;
   readonly #owner: UnconsumedOwner;
-  #round: { readonly query: RetentionQuery; readonly expired: number; missing: number; lowest: number } | null = null;
+  #round: Round | null = null;
   #rounds = 0;
   #pausing = false;
   #requested = false;
-  /** The result of the last complete round. */
+  /** The results of the last complete round. */
   #lowest = 0;
+  #counted = 0;
   #overLimit = false;
 
   constructor(context: Context<Continuation>, owner: UnconsumedOwner) {
@@ -52,7 +61,7 @@ export class UnconsumedRetention {
   get refusal(): Fault | null {
     if (!this.#overLimit) return null;
     const { keepUnconsumed, unconsumedOverflow } = this.#owner.log.settings;
-    if (!keepUnconsumed || unconsumedOverflow === 'drop-oldest' || this.#bytesFrom(this.#lowest) <= this.#bytesMax)
+    if (!keepUnconsumed || unconsumedOverflow === 'drop-oldest' || this.#bytesFrom(this.#counted) <= this.#bytesMax)
       return null;
     return fault(
       'QUEUE_FULL',
@@ -69,21 +78,23 @@ export class UnconsumedRetention {
   advance(): void {
     if (this.#round !== null || this.#pausing || !this.#owner.metadata.loaded) return;
     const { log } = this.#owner;
-    const nearLimit = this.#bytesFrom(this.#lowest) > NEAR_LIMIT * this.#bytesMax;
+    const nearLimit = this.#bytesFrom(this.#counted) > NEAR_LIMIT * this.#bytesMax;
     if (!nearLimit && !this.#requested) return;
     this.#requested = false;
     const expired = expiredBefore(log, this.#context.now());
     if (nearLimit || expired > log.logStartOffset) this.#begin(expired, nearLimit);
   }
 
-  answered({ request, lowest }: RetentionAnswer): void {
+  answered({ request, lowest, counted = lowest }: RetentionAnswer): void {
     const round = this.#round;
     if (round?.query.request !== request) return;
     round.lowest = Math.min(round.lowest, lowest);
+    round.counted = Math.min(round.counted, counted);
     if (--round.missing > 0) return;
     this.#round = null;
     this.#lowest = round.lowest;
-    this.#overLimit = this.#bytesFrom(round.lowest) - this.#bytesFrom(round.query.end) > this.#bytesMax;
+    this.#counted = round.counted;
+    this.#overLimit = this.#bytesFrom(round.counted) - this.#bytesFrom(round.query.end) > this.#bytesMax;
     this.#owner.deleteBefore(Math.min(round.lowest, Math.max(round.expired, round.query.dropBefore)));
     this.#pausing = true;
     this.#after(ROUND_INTERVAL_MS, () => {
@@ -111,7 +122,7 @@ export class UnconsumedRetention {
     );
     for (let key = 1; identity !== null && key <= GROUP_PARTITIONS; key++)
       coordinators.push(leaderAddress(metadata, key, coordinatorAddress));
-    this.#round = { query, expired, missing: coordinators.length, lowest: query.end };
+    this.#round = { query, expired, missing: coordinators.length, lowest: query.end, counted: query.end };
     for (const coordinator of coordinators) this.#context.send(coordinator as Address<RetentionQuery>, query);
     this.#after(ROUND_TIMEOUT_MS, () => {
       if (this.#round?.query !== query) return;

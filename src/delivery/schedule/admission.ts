@@ -5,7 +5,7 @@ import { checkBatch } from '../../model/batch-check.ts';
 import type { Crc32c } from '../../model/crc.ts';
 import { type Fault, failed, fault, ok, type Result } from '../../model/faults.ts';
 import { Records } from '../../model/record.ts';
-import { HELD, SCHEDULED_BATCH_BYTES_MAX, SCHEDULED_PER_REQUEST_MAX } from '../../model/schedule.ts';
+import { HELD, SCHEDULED_PER_REQUEST_MAX } from '../../model/schedule.ts';
 import { isCompacted, isInternal, type Topic } from '../../model/topic.ts';
 import { showTime } from '../../model/units.ts';
 
@@ -31,7 +31,7 @@ export function measureRecords(
   if (invalid !== null) return { ok: false, fault: invalid };
   if (readAttributes(batch) !== 0 || readProducerId(batch) !== NO_PRODUCER)
     return failed('UNSUPPORTED_BATCH', 'a scheduled batch must be uncompressed and have no producer id');
-  const bytesMax = Math.min(settings.batchBytesMax, SCHEDULED_BATCH_BYTES_MAX) - BATCH_HEADER_BYTES;
+  const bytesMax = settings.batchBytesMax - BATCH_HEADER_BYTES;
   const sizes: number[] = [];
   const records = new Records(batch, batch.subarray(BATCH_HEADER_BYTES));
   while (sizes.length <= count && records.next()) {

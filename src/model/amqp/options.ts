@@ -6,6 +6,9 @@ export interface AmqpOptions {
   readonly vhosts: ReadonlyMap<string, readonly [topic: string, settings: Partial<TopicSettings>]>;
   readonly version: string;
   readonly messageBytesMax: number;
+  /** The body limit is above its default, so older topics may need a higher `batchBytesMax`. */
+  readonly raisesTopics: boolean;
+  readonly transactionBytesMax: number;
   readonly channelsMax: number;
   readonly heartbeatMs: number;
   readonly ackTimeoutMs: number;

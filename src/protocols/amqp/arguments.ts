@@ -1,8 +1,11 @@
-/** Interprets the `x-` arguments of queues, exchanges and consumers. As in RabbitMQ, unknown ones are ignored. */
+/**
+ * Interprets the arguments of queues, exchanges and consumers. One that asks for a guarantee is honoured or refused. As
+ * in RabbitMQ, tuning hints and unknown arguments are ignored.
+ */
 import type { QueueSettings } from '../../model/queue.ts';
 import { UNACKED_MAX } from '../../model/queue-settings.ts';
 import { AmqpError } from './errors.ts';
-import { asBoolean, asInteger, asName, decodeTable, type Field, toHeaderValue } from './table.ts';
+import { asArray, asBoolean, asInteger, asName, decodeTable, type Field, toHeaderValue } from './table.ts';
 import { shortText } from './wire.ts';
 
 /** Ten years. */
@@ -25,6 +28,8 @@ const choice = <const Value extends string>(...values: Value[]): Rule<Value> => 
   (field) => values.find((value) => value === asName(field)),
 ];
 const NAME: Rule<string> = ['a string of up to 255 bytes', asName];
+const BOOLEAN: Rule<boolean> = ['a boolean', asBoolean];
+const TIMEOUT = integer(1);
 
 function intervalMs(field: Field): number | undefined {
   const [, count, unit = ''] = /^(\d{1,10})([YMDhms])$/.exec(asName(field) ?? '') ?? [];
@@ -78,16 +83,40 @@ const QUEUE_RULES = {
   'x-dead-letter-exchange': NAME,
   'x-dead-letter-routing-key': NAME,
   'x-delivery-limit': integer(-1, 2 ** 31),
-  'x-single-active-consumer': ['a boolean', asBoolean] as Rule<boolean>,
+  'x-single-active-consumer': BOOLEAN,
+  'x-dead-letter-strategy': choice('at-most-once', 'at-least-once'),
+  'x-consumer-timeout': TIMEOUT,
 };
 
 export type QueueArguments = Parsed<typeof QUEUE_RULES>;
 
 const APPLIES = {
-  classic: (name: string) => !['x-max-age', 'x-delivery-limit'].includes(name),
+  classic: (name: string) => !['x-max-age', 'x-delivery-limit', 'x-dead-letter-strategy'].includes(name),
   quorum: (name: string) => !['x-max-age', 'x-queue-mode', 'x-max-priority'].includes(name),
-  stream: (name: string) => ['x-queue-type', 'x-max-age', 'x-max-length-bytes'].includes(name),
+  stream: (name: string) => ['x-queue-type', 'x-max-age', 'x-max-length-bytes', 'x-consumer-timeout'].includes(name),
 };
+
+/** Earlier releases did not store these, so a repeated declaration may add or omit them. */
+export const OPTIONAL_ON_REDECLARE = ['x-dead-letter-strategy', 'x-consumer-timeout'] as const;
+
+/** What RabbitMQ's deduplication plugin would enforce. */
+const UNSUPPORTED_RULES = {
+  'x-message-deduplication': [
+    'false, because messages are not deduplicated',
+    (field) => (asBoolean(field) === false || asName(field) === 'false' ? false : undefined),
+  ] as Rule<false>,
+};
+
+/** The number of replicas that a new queue asks for; 0 if it names none. */
+export function replicasOf(args: Uint8Array, subject: string): number {
+  const rules = { 'x-quorum-initial-group-size': integer(0), 'x-initial-cluster-size': integer(0) };
+  return Math.max(0, ...Object.values(parse(rules, args, subject)));
+}
+
+/** Throws if a new queue asks for a guarantee that the broker cannot give. */
+export function checkSupported(args: Uint8Array, subject: string): void {
+  parse(UNSUPPORTED_RULES, args, subject);
+}
 
 export function queueArguments(args: Uint8Array, subject: string): QueueArguments {
   const parsed = parse(QUEUE_RULES, args, subject);
@@ -100,6 +129,13 @@ export function queueArguments(args: Uint8Array, subject: string): QueueArgument
 }
 
 export const rejectsPublishes = (args: QueueArguments): boolean => (args['x-overflow'] ?? 'drop-head') !== 'drop-head';
+
+export const keepsDeadLetters = (args: QueueArguments): boolean =>
+  args['x-dead-letter-strategy'] === 'at-least-once' && 'x-dead-letter-exchange' in args;
+
+/** Whether a publish can push an older message out of the queue, as a dead letter. */
+export const overflowsAsDeadLetters = (args: QueueArguments): boolean =>
+  args['x-dead-letter-exchange'] !== undefined && (args['x-max-length'] ?? args['x-max-length-bytes']) !== undefined;
 
 /** @param topic the topic of the queue's virtual host. */
 export function queueSettingsOf(args: QueueArguments, topic: string): Partial<QueueSettings> {
@@ -120,17 +156,28 @@ export function queueSettingsOf(args: QueueArguments, topic: string): Partial<Qu
 
 export const EXCHANGE_TYPES = ['direct', 'fanout', 'topic', 'headers'] as const;
 export const DELAYED_TYPE = 'x-delayed-message';
-const EXCHANGE_RULES = { 'alternate-exchange': NAME, 'x-delayed-type': choice(...EXCHANGE_TYPES) };
+export const HASH_TYPE = 'x-consistent-hash';
+const ROUTING_TYPES = [...EXCHANGE_TYPES, HASH_TYPE] as const;
+const EXCHANGE_RULES = { 'alternate-exchange': NAME, 'x-delayed-type': choice(...ROUTING_TYPES) };
+const HASH_RULES = { 'hash-header': NAME, 'hash-property': choice('correlation_id', 'message_id', 'timestamp') };
 
-export type ExchangeArguments = Parsed<typeof EXCHANGE_RULES>;
+export type ExchangeArguments = Parsed<typeof EXCHANGE_RULES & typeof HASH_RULES>;
+
+/** The type by which an exchange matches its bindings. */
+export const routingTypeOf = ({ type, args }: { readonly type: string; readonly args: ExchangeArguments }): string =>
+  args['x-delayed-type'] ?? type;
 
 export function exchangeArguments(type: string, args: Uint8Array, subject: string): ExchangeArguments {
-  if (type !== DELAYED_TYPE && !EXCHANGE_TYPES.some((known) => known === type))
-    throw new AmqpError('COMMAND_INVALID', `unknown exchange type '${type}'`);
-  const { 'x-delayed-type': delayedType, ...parsed } = parse(EXCHANGE_RULES, args, subject);
-  if (type !== DELAYED_TYPE) return parsed;
-  if (delayedType === undefined) throw invalid('x-delayed-type', subject, 'a delayed exchange needs it');
-  return { ...parsed, 'x-delayed-type': delayedType };
+  if (type !== DELAYED_TYPE && !ROUTING_TYPES.some((known) => known === type))
+    throw new AmqpError('PRECONDITION_FAILED', `unknown exchange type '${type}'`);
+  const { 'x-delayed-type': delayedType, ...common } = parse(EXCHANGE_RULES, args, subject);
+  if (type === DELAYED_TYPE && delayedType === undefined)
+    throw invalid('x-delayed-type', subject, 'a delayed exchange needs it');
+  const parsed = type === DELAYED_TYPE && delayedType ? { ...common, 'x-delayed-type': delayedType } : common;
+  if (routingTypeOf({ type, args: parsed }) !== HASH_TYPE) return parsed;
+  const hashed = parse(HASH_RULES, args, subject);
+  if (Object.keys(hashed).length > 1) throw invalid('hash-header', subject, 'cannot be combined with hash-property');
+  return { ...parsed, ...hashed };
 }
 
 export const matchModeOf = (args: Uint8Array) =>
@@ -138,7 +185,17 @@ export const matchModeOf = (args: Uint8Array) =>
 
 export type StreamStart = 'first' | 'last' | 'next' | number | { readonly since: number };
 
-export function consumerArguments(args: Uint8Array, subject: string, now: number) {
+const STREAM_FILTER: Rule<ReadonlySet<string>> = [
+  'a string of up to 255 bytes, or an array of such strings',
+  (field) => {
+    const values = (field.type === 'A' ? asArray(field) : [field]).map(asName);
+    return values.includes(undefined) ? undefined : new Set(values as string[]);
+  },
+];
+
+export type ConsumerArguments = ReturnType<typeof consumerArguments>;
+
+export function consumerArguments(args: Uint8Array, subject: string, isStream: boolean, now: number) {
   const streamStart: Rule<StreamStart> = [
     'first, last, next, an offset, a timestamp or an interval',
     (field) => {
@@ -148,5 +205,15 @@ export function consumerArguments(args: Uint8Array, subject: string, now: number
       return asInteger(field) ?? (['first', 'last', 'next'] as const).find((name) => name === asName(field));
     },
   ];
-  return parse({ 'x-priority': integer(-(2 ** 31), 2 ** 31), 'x-stream-offset': streamStart }, args, subject);
+  const rules = {
+    'x-priority': integer(-(2 ** 31), 2 ** 31),
+    'x-consumer-timeout': TIMEOUT,
+    'x-stream-offset': streamStart,
+    'x-stream-filter': STREAM_FILTER,
+    'x-stream-match-unfiltered': BOOLEAN,
+  };
+  const parsed = parse(rules, args, subject);
+  const misplaced = isStream ? undefined : Object.keys(parsed).find((name) => name.startsWith('x-stream-'));
+  if (misplaced !== undefined) throw invalid(misplaced, subject, 'supported only by stream queues');
+  return parsed;
 }

@@ -1,14 +1,17 @@
 /** The headers of a dead letter, as RabbitMQ writes them. */
-import { headerText, PROPERTY, textHeader } from '../../model/properties.ts';
+import { headerText, PROPERTY } from '../../model/properties.ts';
 import type { DeadLetterReason } from '../../model/queue.ts';
 import type { RecordHeader } from '../../model/record.ts';
-import { copyKeysOf, HEADER, tableOf, withTable } from './properties.ts';
+import { encodeName } from './names.ts';
+import { copyKeysOf, HEADER, PROPERTIES_BYTES_MAX, tableOf, withTable } from './properties.ts';
 import {
   arrayField,
   asArray,
   asInteger,
   asName,
   asTable,
+  type Field,
+  fieldBytes,
   integerField,
   type Table,
   tableField,
@@ -23,6 +26,8 @@ export interface Death {
   readonly exchange: string;
   readonly routingKey: string;
   readonly replacesKey: boolean;
+  /** The queue asks for at-least-once dead-lettering. */
+  readonly isKept?: boolean;
   readonly now: number;
 }
 
@@ -33,6 +38,8 @@ const REMOVED: ReadonlySet<string> = new Set([
   HEADER.exchange,
   HEADER.expiration,
   HEADER.skipQueue,
+  HEADER.keptBy,
+  HEADER.queues,
   PROPERTY.expiresAt,
 ]);
 
@@ -65,17 +72,28 @@ export function recordDeath(headers: readonly RecordHeader[], death: Death): Rec
   const expiration = headerText(headers, HEADER.expiration);
   if (expiration !== undefined) latest.set('original-expiration', textField(expiration));
   const history = [latest, ...earlier.filter((entry) => entry !== same)];
-  table.set('x-death', arrayField(history.map(tableField)));
+  table.set('x-death', arrayField([]));
   for (const [name, field] of summary) {
     if (!table.has(`x-first-death-${name}`)) table.set(`x-first-death-${name}`, field);
     table.set(`x-last-death-${name}`, field);
   }
   if (death.replacesKey) for (const name of ['CC', 'BCC']) table.delete(name);
+  table.set('x-death', arrayField(fitting(history, PROPERTIES_BYTES_MAX - tableField(table).bytes.length)));
   const result = withTable(headers, table).filter(({ key }) => !REMOVED.has(key));
   // A cycle that no consumer takes part in would never end.
   for (const entry of history) {
     if (asName(entry.get('reason')) === 'rejected') break;
-    result.push(textHeader(HEADER.skipQueue, asName(entry.get('queue')) ?? ''));
+    result.push({ key: HEADER.skipQueue, value: encodeName(asName(entry.get('queue')) ?? '') });
   }
+  if (death.isKept) result.push({ key: HEADER.keptBy, value: encodeName(death.queue) });
   return result;
+}
+
+/** The latest deaths that fit, and at least one. */
+function fitting(history: readonly Table[], bytesMax: number): Field[] {
+  let room = bytesMax;
+  return history.map(tableField).filter((field, index) => {
+    room -= fieldBytes(field);
+    return index === 0 || room >= 0;
+  });
 }

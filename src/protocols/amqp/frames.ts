@@ -30,8 +30,8 @@ const [PUBLISH_ID, DELIVER_ID, ACK_ID, NACK_ID] = (['publish', 'deliver', 'ack',
 /** The same as the general decoder, without its tables. */
 function decodePublish(reader: Reader): Method<'basic.publish'> {
   const ticket = reader.short();
-  const exchange = reader.shortstr();
-  const routingKey = reader.shortstr();
+  const exchange = reader.name();
+  const routingKey = reader.name();
   const bits = reader.octet();
   reader.finish();
   return {

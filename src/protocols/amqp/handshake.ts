@@ -39,6 +39,8 @@ export interface ClientTraits {
   readonly name: string;
   readonly acceptsCancel: boolean;
   readonly acceptsBlocked: boolean;
+  /** Without this, a failed login closes the socket with no `connection.close` (section 2.2.4). */
+  readonly acceptsLoginFailure: boolean;
   /** Unless the server is named RabbitMQ, Celery expects `basic.qos` to change the limit of running consumers. */
   readonly sharesPrefetch: boolean;
 }
@@ -51,6 +53,7 @@ export function traitsOf(clientProperties: Uint8Array): ClientTraits {
     name: asName(properties.get('connection_name')) ?? product ?? '',
     acceptsCancel: asBoolean(capabilities.get('consumer_cancel_notify')) === true,
     acceptsBlocked: asBoolean(capabilities.get('connection.blocked')) === true,
+    acceptsLoginFailure: asBoolean(capabilities.get('authentication_failure_close')) === true,
     sharesPrefetch: product === 'py-amqp',
   };
 }

@@ -2,9 +2,10 @@
 
 import type { Principal } from '../../model/access.ts';
 import type { RecordHeader } from '../../model/record.ts';
-import { matchModeOf } from './arguments.ts';
+import { type ExchangeArguments, HASH_TYPE, matchModeOf } from './arguments.ts';
+import { consistentHashMatcher, weightOf } from './consistent-hash.ts';
 import { tableOf } from './properties.ts';
-import { decodeTable, fingerprint } from './table.ts';
+import { decodeTable, type Field, fingerprint } from './table.ts';
 
 export interface Binding {
   readonly source: string;
@@ -30,7 +31,14 @@ export function bindingId({ source, destinationType, destination, routingKey, ar
   return JSON.stringify([source, destinationType, destination, routingKey, entries]);
 }
 
-export function createMatcher(type: string): Matcher {
+/** Throws unless an exchange of this type can use the binding. */
+export function checkBinding(type: string, { routingKey, args }: Binding): void {
+  if (type === 'headers') matchModeOf(args);
+  else if (type === HASH_TYPE) weightOf(routingKey);
+}
+
+export function createMatcher(type: string, args: ExchangeArguments = {}): Matcher {
+  if (type === HASH_TYPE) return consistentHashMatcher<Binding>(args);
   if (type === 'direct') return directMatcher();
   if (type === 'topic') return topicMatcher();
   return type === 'headers' ? headersMatcher() : fanoutMatcher();
@@ -59,6 +67,9 @@ function directMatcher(): Matcher {
   };
 }
 
+/** A byte array equals the string of the same bytes. */
+const comparable = (field: Field): string => fingerprint(field.type === 'x' ? { ...field, type: 'S' } : field);
+
 function headersMatcher(): Matcher {
   const tests = new Map<Binding, (values: ReadonlyMap<string, string>) => boolean>();
   return {
@@ -68,14 +79,14 @@ function headersMatcher(): Matcher {
       // A void value asks only that the header is present.
       const wanted = [...decodeTable(binding.args)]
         .filter(([name]) => (mode.endsWith('-with-x') ? name !== 'x-match' : !name.startsWith('x-')))
-        .map(([name, field]) => ({ name, value: field.type === 'V' ? null : fingerprint(field) }));
+        .map(([name, field]) => ({ name, value: field.type === 'V' ? null : comparable(field) }));
       tests.set(binding, (values) =>
         wanted[quantifier](({ name, value }) => (value === null ? values.has(name) : values.get(name) === value)),
       );
     },
     delete: (binding) => tests.delete(binding),
     match(_keys, headers, found) {
-      const values = new Map([...tableOf(headers)].map(([name, field]) => [name, fingerprint(field)]));
+      const values = new Map([...tableOf(headers)].map(([name, field]) => [name, comparable(field)]));
       for (const [binding, test] of tests) if (test(values)) found(binding);
     },
   };

@@ -11,12 +11,14 @@ import {
 import type { RecordHeader } from '../../model/record.ts';
 import { utf8Bytes } from '../../model/text.ts';
 import { AmqpError } from './errors.ts';
+import { encodeName, hasRawBytes } from './names.ts';
 import {
   arrayField,
   asArray,
   asName,
   decodeTable,
   type Field,
+  fieldBytes,
   fromHeaderValue,
   type Table,
   tableField,
@@ -35,6 +37,10 @@ export const HEADER = {
   clusterId: 'amqp.cluster-id',
   /** A queue that a dead letter must not enter again. */
   skipQueue: 'amqp.skip-queue',
+  /** The queue that keeps this dead letter until a target accepts it. */
+  keptBy: 'amqp.kept-by',
+  /** A JSON array of the message's queues, if the bindings changed between its publish and its transaction's commit. */
+  queues: 'amqp.queues',
 } as const;
 
 /** In wire order. The first has the highest flag. */
@@ -62,8 +68,9 @@ const TABLE_FLAG = FLAGS.get(HEADER.types) as number;
 const RESERVED: ReadonlySet<string> = new Set([...FLAGS.keys(), PROPERTY.expiresAt]);
 const EMPTY_TABLE: Headers = [textHeader(HEADER.types, '{}')];
 const OCTETS = Array.from({ length: 256 }, (_, value) => Buffer.from(String(value)));
-/** A content header cannot be split, so the table must fit one frame along with the other properties. */
-const TABLE_BYTES_MAX = 125 * KIB;
+/** A content header cannot be split. This leaves room in its frame for the headers that the broker adds. */
+export const PROPERTIES_BYTES_MAX = 127 * KIB;
+const ADDED_BY_BROKER = /^x-(death|(first|last)-death-(reason|queue|exchange)|delivery-count|stream-offset)$/;
 const COPY_KEYS_MAX = 1_000;
 const ROUTING_HEADERS = ['CC', 'BCC'];
 const NO_KEYS: readonly string[] = [];
@@ -71,6 +78,11 @@ const NO_KEYS: readonly string[] = [];
 const isCopyHeader = ({ key }: RecordHeader): boolean => key === 'CC' || key === 'BCC';
 
 export function readProperties(reader: Reader): RecordHeader[] {
+  if (reader.remaining > PROPERTIES_BYTES_MAX)
+    throw new AmqpError(
+      'PRECONDITION_FAILED',
+      `message properties have ${reader.remaining} bytes; the limit is ${PROPERTIES_BYTES_MAX}`,
+    );
   const flags = reader.short();
   if ((flags & 3) !== 0) throw new AmqpError('SYNTAX_ERROR', 'the content header has unknown property flags');
   const headers: RecordHeader[] = [];
@@ -117,25 +129,29 @@ function typesOf(headers: Headers): Record<string, unknown> {
   }
 }
 
-/** The `headers` property of a record. Repeated names form an array. */
+/**
+ * The `headers` property of a record. Repeated names form an array.
+ * @param omit called for each entry that does not fit. Only the records of other protocols have such entries.
+ */
 export function tableOf(headers: Headers, omit?: () => void): Table {
   const types = typesOf(headers);
   const table: Table = new Map();
   const repeated = new Map<string, Field[]>();
-  let room = TABLE_BYTES_MAX;
+  const room = { own: PROPERTIES_BYTES_MAX, added: 2 * PROPERTIES_BYTES_MAX };
   for (const { key, value } of headers) {
     const name = userPropertyName(key, RESERVED);
     if (name === null) continue;
     const type = types[name];
     const field =
       value === null ? { type: 'V', bytes: EMPTY } : fromHeaderValue(typeof type === 'string' ? type : 'S', value);
-    const nameBytes = utf8Bytes(name);
-    const size = nameBytes + field.bytes.length + 6;
-    if (nameBytes > SHORT_STRING_BYTES_MAX || size > room) {
+    const nameBytes = hasRawBytes(name) ? encodeName(name).length : utf8Bytes(name);
+    const size = 1 + nameBytes + fieldBytes(field);
+    const kind = ADDED_BY_BROKER.test(name) ? 'added' : 'own';
+    if (nameBytes > SHORT_STRING_BYTES_MAX || size > room[kind]) {
       omit?.();
       continue;
     }
-    room -= size;
+    room[kind] -= size;
     const first = table.get(name);
     if (first === undefined) table.set(name, field);
     else if (repeated.has(name)) repeated.get(name)?.push(field);

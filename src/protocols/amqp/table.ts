@@ -1,5 +1,6 @@
 /** Field tables, with RabbitMQ's type codes. A value keeps its encoding, so it passes through the broker unchanged. */
 import { AmqpError, reasonOf } from './errors.ts';
+import { encodeName } from './names.ts';
 import { bufferOf, Reader, shortText, Writer } from './wire.ts';
 
 export interface Field {
@@ -38,7 +39,7 @@ function checkNested({ type, bytes }: Field, depth: number): void {
 export function decodeTable(bytes: Uint8Array, depth = 1): Table {
   const table: Table = new Map();
   for (const reader = new Reader(bytes); reader.remaining > 0; ) {
-    const name = reader.shortstr();
+    const name = reader.name();
     const field = readField(reader, depth);
     if (!table.has(name)) table.set(name, field);
   }
@@ -56,6 +57,9 @@ function writeField(writer: Writer, { type, bytes }: Field): void {
   if (SIZES.get(type) === PREFIXED) writer.longstr(bytes);
   else writer.raw(bytes);
 }
+
+/** The encoded size of a field, with its type code. */
+export const fieldBytes = ({ type, bytes }: Field): number => (SIZES.get(type) === PREFIXED ? 5 : 1) + bytes.length;
 
 export function tableField(entries: Iterable<readonly [string, Field]>): Field {
   const writer = new Writer();
@@ -78,7 +82,7 @@ export function integerField(value: number | bigint, type = 'l'): Field {
   return { type, bytes: bytes.subarray(8 - (SIZES.get(type) as number)) };
 }
 
-export const textField = (text: string): Field => ({ type: 'S', bytes: Buffer.from(text) });
+export const textField = (text: string): Field => ({ type: 'S', bytes: encodeName(text) });
 
 export const booleanField = (value: boolean): Field => ({ type: 't', bytes: Uint8Array.of(Number(value)) });
 

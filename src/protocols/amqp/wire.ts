@@ -2,34 +2,29 @@
 import { readUint32, writeInt16, writeInt32, writeInt64 } from '../../model/bytes.ts';
 import { utf8Bytes, writeUtf8 } from '../../model/text.ts';
 import { AmqpError } from './errors.ts';
+import { decodeName, encodeName, hasRawBytes } from './names.ts';
 
 export const EMPTY: Uint8Array = new Uint8Array(0);
 export const SHORT_STRING_BYTES_MAX = 255;
 
-const decoder = new TextDecoder('utf-8', { fatal: true, ignoreBOM: true });
-
 /** Messages mostly repeat their names, so recent ASCII texts are kept, by hash. */
 const recent = new Array<string>(1_024).fill('');
 
-/** Undefined unless the bytes are UTF-8 and fit a short string. */
+/** Undefined unless the bytes fit a short string. */
 export function shortText(bytes: Uint8Array | null | undefined): string | undefined {
   return bytes && bytes.length <= SHORT_STRING_BYTES_MAX ? textAt(bytes, 0, bytes.length) : undefined;
 }
 
-function textAt(bytes: Uint8Array, start: number, length: number): string | undefined {
+function textAt(bytes: Uint8Array, start: number, length: number): string {
   let slot = length;
   for (let at = start; at < start + length; at++) slot = (31 * slot + (bytes[at] as number)) & (recent.length - 1);
   const known = recent[slot] as string;
   let same = 0;
   if (known.length === length) while (same < length && known.charCodeAt(same) === bytes[start + same]) same++;
   if (same === length) return length === 0 ? '' : known;
-  try {
-    const text = decoder.decode(bytes.subarray(start, start + length));
-    if (text.length === length) recent[slot] = text;
-    return text;
-  } catch {
-    return undefined;
-  }
+  const text = decodeName(bytes.subarray(start, start + length));
+  if (utf8Bytes(text) === text.length) recent[slot] = text;
+  return text;
 }
 
 export const bufferOf = (bytes: Uint8Array): Buffer => Buffer.from(bytes.buffer, bytes.byteOffset, bytes.length);
@@ -71,10 +66,15 @@ export class Reader {
   }
 
   shortstr(): string {
-    const length = this.octet();
-    const text = textAt(this.#bytes, this.#advance(length), length);
-    if (text === undefined) throw new AmqpError('SYNTAX_ERROR', 'a name is not valid UTF-8');
+    const text = this.name();
+    if (hasRawBytes(text)) throw new AmqpError('SYNTAX_ERROR', 'a name is not valid UTF-8');
     return text;
+  }
+
+  /** A short string of any bytes. */
+  name(): string {
+    const length = this.octet();
+    return textAt(this.#bytes, this.#advance(length), length);
   }
 
   longstr(): Uint8Array {
@@ -143,10 +143,14 @@ export class Writer {
   }
 
   shortstr(text: string): void {
-    const length = utf8Bytes(text);
-    this.octet(length);
-    const at = this.#advance(length);
-    writeUtf8(this.#bytes, at, text, length);
+    const { length } = text;
+    const bytes = utf8Bytes(text) === length ? null : encodeName(text);
+    this.octet(bytes?.length ?? length);
+    if (bytes !== null) this.raw(bytes);
+    else {
+      const at = this.#advance(length);
+      writeUtf8(this.#bytes, at, text, length);
+    }
   }
 
   longstr(bytes: Uint8Array): void {

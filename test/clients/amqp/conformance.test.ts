@@ -3,7 +3,8 @@ import { randomBytes, randomUUID } from 'node:crypto';
 import { once } from 'node:events';
 import type { Message } from 'amqplib';
 import test from 'ava';
-import { Wire } from '../../support/amqp-wire.ts';
+import { decodeName } from '../../../src/protocols/amqp/names.ts';
+import { login, type Step, Wire } from '../../support/amqp-wire.ts';
 import { until } from '../../support/until.ts';
 import { errorCases } from './error-cases.ts';
 import { boundQueue, drain, newExchange, newQueue, open, send, startAmqpNode, subscribe, textOf } from './harness.ts';
@@ -65,6 +66,22 @@ test('a global prefetch limits all consumers of a channel and can be raised', as
   t.is(textOf(await second.take(1)), '3');
 });
 
+test('queues take turns under a shared prefetch limit, which a limit per consumer lifts', async (t) => {
+  const { channel } = await open(t, port);
+  const queues = [await newQueue(channel), await newQueue(channel), await newQueue(channel)];
+  for (const queue of queues) await send(channel, queue, 'x'.repeat(30));
+  await channel.prefetch(1, true);
+  const received: Message[] = [];
+  for (const queue of queues) await channel.consume(queue, (message) => received.push(message as Message));
+  for (let acked = 0; acked < 20; acked++) {
+    await until(() => received.length > acked);
+    channel.ack(received[acked] as Message);
+  }
+  t.is(new Set(received.map(({ fields }) => fields.routingKey)).size, 3);
+  await channel.prefetch(5);
+  await until('the shared limit is gone', () => received.length === 90);
+});
+
 for (const [type, expected] of Object.entries({
   fanout: { a: '01234', other: '01234' },
   direct: { a: '1', '': '0', 'a.*': '' },
@@ -84,9 +101,38 @@ test('a headers exchange matches all or any values', async (t) => {
   const exchange = await newExchange(channel, 'headers');
   const bindings = [{ a: 1, b: 'x' }, { 'x-match': 'any', a: 1, b: 'x' }, { b: null }];
   const queues = await Promise.all(bindings.map((args) => boundQueue(channel, exchange, '', args)));
-  for (const [index, headers] of [{ a: { '!': 'long', value: 1 }, b: 'x' }, { a: 1 }, { a: '1', b: 'y' }].entries())
+  for (const [index, headers] of [
+    { a: { '!': 'long', value: 1 }, b: 'x' },
+    { a: 1 },
+    { a: '1', b: 'y' },
+    { b: Buffer.from('x') },
+  ].entries())
     await send(channel, '', `${index}`, { headers }, exchange);
-  t.deepEqual(await Promise.all(queues.map((queue) => drain(channel, queue))), ['0', '01', '02']);
+  t.deepEqual(await Promise.all(queues.map((queue) => drain(channel, queue))), ['0', '013', '023']);
+});
+
+test('a consistent-hash exchange spreads values by weight, and keeps each in one queue', async (t) => {
+  const { channel } = await open(t, port);
+  const keys = Array.from({ length: 200 }, (_, index) => String.fromCharCode(0x100 + index));
+  for (const args of [{}, { 'hash-header': 'id' }, { 'hash-property': 'message_id' }]) {
+    const exchange = await newExchange(channel, 'x-consistent-hash', { arguments: args });
+    const queues = [await boundQueue(channel, exchange, '1'), await boundQueue(channel, exchange, '4')];
+    for (const key of [...keys, ...keys]) {
+      const options = {
+        messageId: 'hash-property' in args ? key : '',
+        headers: { id: 'hash-header' in args ? key : '' },
+      };
+      channel.publish(exchange, Object.keys(args).length === 0 ? key : '', Buffer.from(key), options);
+    }
+    await channel.waitForConfirms();
+    const sets: Set<string>[] = [];
+    for (const queue of queues) {
+      const { messageCount } = await channel.checkQueue(queue);
+      sets.push(new Set(textOf(await (await subscribe(channel, queue, { noAck: true })).take(messageCount))));
+    }
+    const [light = 0, heavy = 0] = sets.map(({ size }) => size);
+    t.true(light + heavy === keys.length && light > 0 && light < heavy, `${light} and ${heavy} values`);
+  }
 });
 
 test('a binding applies exactly to the messages that are published while it exists', async (t) => {
@@ -164,6 +210,45 @@ test('properties, typed headers and bodies of any size arrive unchanged', async 
     t.deepEqual(message.properties, { ...properties, clusterId: undefined });
     t.true(message.content.equals(body));
   }
+});
+
+test('a header that nearly fills a frame arrives, also as a dead letter', async (t) => {
+  const { channel } = await open(t, port);
+  const dead = await newQueue(channel);
+  const queue = await newQueue(channel, { deadLetterExchange: '', deadLetterRoutingKey: dead });
+  const wire = await Wire.open(port);
+  const stack = 'x'.repeat(129_000);
+  t.is(await wire.outcome(['basic.publish', { routingKey: queue, properties: { stack } }]), 'ok');
+  const { channel: reader } = await open(t, port, { frameMax: 131_072 });
+  reader.reject(await (await subscribe(reader, queue)).next(), false);
+  t.like((await (await subscribe(reader, dead)).next()).properties.headers, { stack, 'x-first-death-queue': queue });
+});
+
+test('a routing key and header names may have any bytes', async (t) => {
+  const { channel } = await open(t, port);
+  const exchange = await newExchange(channel, 'topic');
+  const queue = await boundQueue(channel, exchange, 'é.*');
+  const [key, name] = [Buffer.from('c3a92ee9ff', 'hex'), Buffer.from('68f47465', 'hex')];
+  const wire = await Wire.open(port);
+  const chunks: Buffer[] = [];
+  wire.send(['basic.publish', { exchange, routingKey: decodeName(key), properties: { [decodeName(name)]: 1 } }]);
+  await wire.send(['basic.qos']).next('basic.qos-ok');
+  wire.socket.removeAllListeners('data').on('data', (chunk: Buffer) => chunks.push(chunk));
+  wire.send(['basic.consume', { queue }]);
+  await t.notThrowsAsync(until(() => [key, name].every((bytes) => Buffer.concat(chunks).includes(bytes))));
+  wire.socket.destroy();
+});
+
+test('a time to live starts in the queue, so a waiting consumer gets every message', async (t) => {
+  const { channel } = await open(t, port);
+  const [queue, unread] = [await newQueue(channel), await newQueue(channel, { messageTtl: 0 })];
+  const inbox = await subscribe(channel, queue, { noAck: true });
+  for (const body of '0101010101') {
+    await send(channel, queue, body, { expiration: body });
+    channel.sendToQueue(unread, Buffer.from(body));
+    t.false(await channel.get(unread));
+  }
+  t.is(textOf(await inbox.take(10)), '0101010101');
 });
 
 test('RPC works with a server-named queue and with direct reply-to', async (t) => {
@@ -281,6 +366,55 @@ test('a single active or high-priority consumer gets all messages, and deleting 
   }
 });
 
+test('a quorum queue delivers two high-priority messages for each other one', async (t) => {
+  const { channel } = await open(t, port);
+  const queue = await newQueue(channel, { arguments: { 'x-queue-type': 'quorum' } });
+  await send(channel, queue, 'abc', { priority: 4 });
+  await send(channel, queue, 'VWXYZ', { priority: 5 });
+  t.is(await drain(channel, queue), 'VWaXYbZc');
+});
+
+test('in a quorum queue, a consumer of higher priority takes over once the active one has acked', async (t) => {
+  const { channel } = await open(t, port);
+  const queue = await newQueue(channel, { arguments: { 'x-queue-type': 'quorum', 'x-single-active-consumer': true } });
+  const low = await subscribe(channel, queue);
+  await send(channel, queue, '1');
+  const held = await low.next();
+  const high = await subscribe(channel, queue, { priority: 9 });
+  await send(channel, queue, '2');
+  t.is((await channel.checkQueue(queue)).messageCount, 1);
+  channel.ack(held);
+  t.deepEqual([textOf(await high.take(1)), low.received], ['2', []]);
+});
+
+test('the reply to queue.delete precedes the cancel of a consumer on the same channel', async (t) => {
+  const queue = await newQueue((await open(t, port)).channel);
+  const wire = await Wire.open(port);
+  await wire.send(['basic.consume', { queue }]).next('basic.consume-ok');
+  await wire.send(['queue.delete', { queue }]).next('queue.delete-ok');
+  t.like(await wire.next('basic.cancel'), { name: 'basic.cancel' });
+  wire.socket.destroy();
+});
+
+test('a failed login closes the socket of a client that cannot handle connection.close', async (t) => {
+  const [name, fields] = login('guest', 'wrong') as readonly ['connection.start-ok', object];
+  t.is(await new Wire(port).send([name, { ...fields, clientProperties: Buffer.alloc(0) }]).next(), undefined);
+});
+
+test("a transaction's messages are checked and routed when they are published", async (t) => {
+  const { channel } = await open(t, port);
+  const exchange = await newExchange(channel, 'fanout');
+  const [early, late] = [await boundQueue(channel, exchange), await newQueue(channel)];
+  const transact = async (...steps: Step[]) =>
+    (await Wire.open(port)).outcome(['tx.select'], ['basic.publish', { exchange }], ...steps, ['tx.commit']);
+  t.is(await transact(['basic.publish', { exchange: randomUUID() }]), 'channel 404');
+  t.is(await drain(channel, early), '');
+  t.is(await transact(['queue.unbind', { queue: early, exchange }], ['queue.bind', { queue: late, exchange }]), 'ok');
+  t.deepEqual([await drain(channel, early), await drain(channel, late)], ['x', '']);
+  t.is(await transact(['exchange.delete', { exchange }]), 'ok');
+  t.is(await drain(channel, late), 'x');
+});
+
 test('a transaction applies publishes and acks at commit, and forgets them at rollback', async (t) => {
   const { channel } = await open(t, port);
   const queue = await newQueue(channel);
@@ -315,6 +449,23 @@ test('each consumer reads a stream from its own offset', async (t) => {
       t.deepEqual([textOf([message]), message.properties.headers?.['x-stream-offset']], [`${offset}`, offset]);
       channel.ack(message);
     }
+});
+
+test('a stream ignores expiration, and a consumer can filter it', async (t) => {
+  const { channel } = await open(t, port);
+  const queue = await newQueue(channel, { arguments: { 'x-queue-type': 'stream' } });
+  for (const body of 'ab-cab')
+    await send(channel, queue, body, { expiration: 0, headers: body === '-' ? {} : { 'x-stream-filter-value': body } });
+  await channel.prefetch(10);
+  const cases = {
+    'ab-cab': {},
+    bb: { 'x-stream-filter': 'b' },
+    'a-ca': { 'x-stream-filter': ['a', 'c'], 'x-stream-match-unfiltered': true },
+  };
+  for (const [expected, args] of Object.entries(cases)) {
+    const inbox = await subscribe(channel, queue, { arguments: { 'x-stream-offset': 'first', ...args } });
+    t.is(textOf(await inbox.take(expected.length)), expected);
+  }
 });
 
 test('the broker sends heartbeats and closes a silent connection', async (t) => {

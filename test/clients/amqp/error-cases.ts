@@ -43,10 +43,36 @@ export function errorCases(queue: string, exchange: string): Record<string, Case
     'other arguments': ['channel 406', declare({}), declare({ 'x-max-length': 1 })],
     'other unknown arguments': ['ok', declare({}), declare({ color: 'red' })],
     'other exchange type': ['channel 406', ['exchange.declare', { exchange, type: 'topic', durable: true }]],
-    'unknown exchange type': ['connection 503', ['exchange.declare', { exchange: other, type: 'odd' }]],
+    'unknown exchange type': ['channel 406', ['exchange.declare', { exchange: other, type: 'odd' }]],
     'negative TTL': ['channel 406', declare({ 'x-message-ttl': -1 })],
     'TTL as text': ['channel 406', declare({ 'x-message-ttl': '1' })],
     'dead-letter key alone': ['channel 406', declare({ 'x-dead-letter-routing-key': 'a' })],
+    'dead-letter strategy of a classic queue': ['channel 406', declare({ 'x-dead-letter-strategy': 'at-least-once' })],
+    'stream offset of a classic queue': [
+      'channel 406',
+      ['basic.consume', { queue, args: table({ 'x-stream-offset': 0 }) }],
+    ],
+    'weight that is no number': [
+      'channel 406',
+      ['exchange.declare', { exchange: other, type: 'x-consistent-hash' }],
+      ['queue.bind', { queue, exchange: other, routingKey: 'a' }],
+    ],
+    'two things to hash': [
+      'channel 406',
+      [
+        'exchange.declare',
+        {
+          exchange: other,
+          type: 'x-consistent-hash',
+          args: table({ 'hash-header': 'a', 'hash-property': 'timestamp' }),
+        },
+      ],
+    ],
+    'line ends in names': [
+      'ok',
+      ['queue.declare', { queue: `${other}\r\n`, durable: true }],
+      ['basic.get', { queue: other }],
+    ],
     'transient quorum queue': ['channel 406', declare({ 'x-queue-type': 'quorum' }, false)],
     'stream without prefetch': ['channel 406', stream, ['basic.consume']],
     'get from a stream': ['connection 540', stream, ['basic.get']],

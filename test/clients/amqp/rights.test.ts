@@ -86,7 +86,7 @@ const CONNECTION_ROWS: readonly (readonly [MethodName, string, ...Step[]])[] = [
   ['connection.start-ok', 'ok', login('tester', PASSWORD), tune(), ...OPEN],
   ['connection.start-ok', 'connection 403', login('tester', 'wrong'), tune(), ...OPEN],
   ['connection.start-ok', 'connection 403', login('guest', 'guest'), tune(), ...OPEN],
-  ['connection.start-ok', 'connection 403', ['connection.start-ok', { mechanism: 'EXTERNAL' }]],
+  ['connection.start-ok', 'closed', ['connection.start-ok', { mechanism: 'EXTERNAL' }]],
   ['connection.tune-ok', 'connection 504', tune(), ...OPEN],
   ['connection.open', 'connection 504', ...OPEN],
   ['connection.update-secret', 'connection 403', TESTER, tune(), ...OPEN, ['connection.update-secret']],

@@ -8,7 +8,7 @@ import { until } from '../../support/until.ts';
 import { drain, newExchange, newQueue, open, send, startAmqpNode, subscribe, textOf } from './harness.ts';
 
 const WIDTH = 3;
-const VHOSTS = Array.from({ length: 12 }, (_, index) => `v${index}`);
+const VHOSTS = Array.from({ length: 13 }, (_, index) => `v${index}`);
 const node = await startAmqpNode({ 'amqp.vhosts': VHOSTS.join() });
 const client = await connect({ server: `127.0.0.1:${node.native.port}` });
 test.after.always(async () => {
@@ -112,6 +112,15 @@ test('every publisher gets a nack from a full queue, and a return if no queue ma
     await t.throwsAsync(send(publisher, limited, '2'), { message: /nacked/ });
     await send(publisher, 'missing', '3', { mandatory: true });
     t.deepEqual([await drain(channel, limited), textOf(returned)], ['1', '3']);
+  }
+});
+
+test('the dead letter that a confirmed message has pushed out can be fetched at once', async (t) => {
+  const { channel, queues } = await spreadHost(t);
+  const dead = await newQueue(channel);
+  for (const queue of await queues({ maxLength: 1, deadLetterExchange: '', deadLetterRoutingKey: dead })) {
+    await send(channel, queue, '12');
+    t.is(await drain(channel, dead), '1');
   }
 });
 

@@ -9,6 +9,7 @@ import { decodeMethod, FrameWriter } from '../../../src/protocols/amqp/frames.ts
 import { checkGuest } from '../../../src/protocols/amqp/handshake.ts';
 import { type Binding, createMatcher } from '../../../src/protocols/amqp/matchers.ts';
 import { METHODS } from '../../../src/protocols/amqp/methods.ts';
+import { decodeName, encodeName } from '../../../src/protocols/amqp/names.ts';
 import { readProperties, writeProperties } from '../../../src/protocols/amqp/properties.ts';
 import { bufferOf, EMPTY, Reader, Writer } from '../../../src/protocols/amqp/wire.ts';
 import { sized } from '../../support/long.ts';
@@ -114,6 +115,54 @@ holds(
       writeProperties(writer, one);
       readProperties(new Reader(writer.take()));
     }
+  },
+);
+
+const fragments = [
+  '61',
+  '2e',
+  'e9',
+  'c3a9',
+  'c3',
+  'efbfbd',
+  'f48fba80',
+  'f48fba',
+  'f09f9880',
+  'eda080',
+  'efbbbf',
+  '80',
+];
+holds('any bytes survive as a name, with their dots in place', fc.array(fc.constantFrom(...fragments)), (parts) => {
+  const bytes = Buffer.from(parts.join(''), 'hex');
+  const name = decodeName(bytes);
+  deepStrictEqual(bufferOf(encodeName(Buffer.from(name).toString())), bytes);
+  deepStrictEqual(name.split('.').length, bytes.toString('latin1').split('.').length);
+});
+
+holds(
+  'consistent hashing ignores the order of the bindings, and an unbind moves only the keys of that queue',
+  fc.tuple(fc.array(fc.integer({ min: 1, max: 20 }), { minLength: 2 }), fc.string()),
+  ([weights, key]) => {
+    const bindings = weights.map(
+      (weight, index): Binding => ({
+        source: '',
+        destinationType: 'queue',
+        destination: `${index}`,
+        routingKey: `${weight}`,
+        args: EMPTY,
+      }),
+    );
+    const choose = (some: readonly Binding[]): Binding[] => {
+      const matcher = createMatcher('x-consistent-hash');
+      const found: Binding[] = [];
+      for (const binding of some) matcher.add(binding);
+      matcher.match([key], [], (binding) => found.push(binding));
+      return found;
+    };
+    const chosen = choose(bindings);
+    const loser = bindings.find((binding) => binding !== chosen[0]);
+    deepStrictEqual(choose(bindings.filter((binding) => binding !== loser).reverse()), chosen);
+    deepStrictEqual(chosen.length, 1);
   },
 );
 

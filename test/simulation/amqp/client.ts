@@ -1,4 +1,6 @@
 /** An AMQP 0-9-1 client for the simulation. Each channel has a connection of its own, and any error closes both. */
+import { textHeader } from '../../../src/model/properties.ts';
+import type { RecordHeader } from '../../../src/model/record.ts';
 import { decodeMethod, FRAME, FrameWriter, PROTOCOL_HEADER } from '../../../src/protocols/amqp/frames.ts';
 import { type FieldType, METHODS, type Method, type MethodName } from '../../../src/protocols/amqp/methods.ts';
 import { EMPTY, Reader } from '../../../src/protocols/amqp/wire.ts';
@@ -63,11 +65,16 @@ export class Channel {
     this.connection.close();
   }
 
-  send<Name extends MethodName>(name: Name, fields: Fields<Name> = {}, body?: string): void {
+  send<Name extends MethodName>(
+    name: Name,
+    fields: Fields<Name> = {},
+    body?: string,
+    headers: RecordHeader[] = [],
+  ): void {
     const zeros = Object.entries<FieldType>(METHODS[name][2]).map(([key, type]) => [key, ZERO[type]]);
     const writer = new FrameWriter();
     writer.method(name.startsWith('connection.') ? 0 : 1, { ...Object.fromEntries(zeros), ...fields, name });
-    if (body !== undefined) writer.content(1, [], Buffer.from(body));
+    if (body !== undefined) writer.content(1, headers, Buffer.from(body));
     this.#run.cluster.trace(`${this.#name} sends ${name} ${body ?? JSON.stringify(fields)}`);
     this.connection.send(writer.take());
   }
@@ -82,9 +89,14 @@ export class Channel {
   }
 
   /** Publishes a mandatory message. */
-  publish(exchange: string, routingKey: string, body: string): void {
+  publish(exchange: string, routingKey: string, body: string, headers: Record<string, number> = {}): void {
     this.#unconfirmed.set(++this.#published, body);
-    this.send('basic.publish', { exchange, routingKey, mandatory: true }, body);
+    this.send(
+      'basic.publish',
+      { exchange, routingKey, mandatory: true },
+      body,
+      Object.entries(headers).map(([key, value]) => textHeader(key, value)),
+    );
   }
 
   /** Waits for the outstanding confirms. Returns the bodies that were confirmed since the last call. */

@@ -35,6 +35,7 @@ class Jobs {
   readonly #confirmed: string[] = [];
   /** The jobs that were acked outside of a transaction, which a failover may undo. */
   readonly #acked = new Set<string>();
+  readonly #deliveredAsNew = new Tally();
   readonly #committed = new Map<string, 'ack' | 'reject'>();
   /** Each attempt at a job publishes its own result, `<job> <attempt>`. */
   readonly #results = new Map<string, 'unsent' | 'unknown' | 'committed'>();
@@ -98,10 +99,7 @@ class Jobs {
     }
   }
 
-  /**
-   * Holds the oldest archived job without acking it. That job predates the faults: a newer one can be
-   * delivered as new by both a deposed coordinator and its successor.
-   */
+  /** Holds the oldest archived job without acking it. */
   *#peek(): Task {
     const run = this.#run;
     const seen = new Tally();
@@ -133,6 +131,8 @@ class Jobs {
         const deliveries = yield* channel.receive();
         for (const { body } of deliveries)
           run.check(!settledBefore.has(body), `${body} is back after its ${this.#committed.get(body)} was committed`);
+        for (const { body, redelivered } of deliveries)
+          run.check(redelivered || this.#deliveredAsNew.add(body) === 1, `${body} was delivered as new twice`);
         if (!isLast) yield* run.cluster.sleep(0, 300);
         if (!run.stopping && run.random.chance(0.03)) channel.close();
         else if (transactional) yield* this.#transact(channel, deliveries);

@@ -5,6 +5,7 @@ import type { ClusterWorkload } from '../cluster/workload.ts';
 import { bindings } from './bindings.ts';
 import { AMQP_PORT } from './client.ts';
 import { exclusiveConsumers, exclusiveQueues } from './exclusive.ts';
+import { heldMessages } from './held.ts';
 import { jobs } from './jobs.ts';
 import { rebinding, relay, sharedPrefetch, widening } from './spread.ts';
 
@@ -44,6 +45,7 @@ export const amqp: ClusterWorkload = {
     'amqp: message during a binding change',
     'amqp: relay message',
     'amqp: limited message',
+    'amqp: held message',
     'amqp: delivery under a shared limit',
   ],
   *start(run) {
@@ -53,6 +55,7 @@ export const amqp: ClusterWorkload = {
       rebinding: yield* rebinding(run),
       relay: yield* relay(run),
       'shared prefetch': yield* sharedPrefetch(run),
+      'held messages': yield* heldMessages(run),
       bindings: bindings(run),
       'exclusive consumers': exclusiveConsumers(run),
       'exclusive queues': exclusiveQueues(run),

@@ -14,8 +14,8 @@ export const rightsBugs: readonly PlantedBug[] = [
   },
   {
     name: 'no rights check for AMQP dead letters',
-    file: 'actors/amqp/coordinator/extension.ts',
-    old: 'return denyIndirect(security, handle.runAs, rights) ??',
+    file: 'actors/amqp/coordinator/dead-letters.ts',
+    old: 'return denyIndirect(security, declarerOf(queue), rights) ??',
     planted: 'return',
     why: 'a dead-letter exchange reveals a topic that the user may not read',
     test,

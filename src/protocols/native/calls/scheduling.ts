@@ -19,9 +19,9 @@ const handles = list(handle, SCHEDULED_PER_REQUEST_MAX);
 /** The batch is copied, because it outlives its frame. */
 export function withBatch<T extends { readonly call: string; readonly batch: Uint8Array }>(
   call: T['call'],
-  fields: NoInfer<ShapesOf<Omit<T, 'call' | 'batch' | 'delegation'>>>,
+  fields: NoInfer<ShapesOf<Omit<T, 'call' | 'batch' | 'delegation' | 'delayMsAllowed'>>>,
 ): Direction<T> {
-  const shape = struct<Omit<T, 'call' | 'batch' | 'delegation'>>(fields);
+  const shape = struct<Omit<T, 'call' | 'batch' | 'delegation' | 'delayMsAllowed'>>(fields);
   return {
     write: ({ call: _, batch, ...rest }) => ({ fields: rest, raw: [batch] }),
     read(given, raw, context) {

@@ -1,0 +1,62 @@
+/** Where a message would go, and the times and priority with which it enters a queue. */
+import type { EnqueueOptions } from '../../../src/delivery/consumer.ts';
+import type { NewMessage, PublishedMessage } from '../../../src/model/message.ts';
+import { headerNumber, PROPERTY, textHeader } from '../../../src/model/properties.ts';
+import type { RecordHeader } from '../../../src/model/record.ts';
+import { DELAY_MS_MAX, delayOf, withDelayServed } from '../../../src/protocols/amqp/delays.ts';
+import { copyKeysOf, HEADER } from '../../../src/protocols/amqp/properties.ts';
+import type { AmqpQueue, VirtualHost } from './virtual-host.ts';
+
+type Clock = { now(): number };
+
+/** Quorum queues tell two priorities apart: up to this one, and above. */
+const ORDINARY_PRIORITY_MAX = 4;
+const FOREVER = Number.POSITIVE_INFINITY;
+
+/** Routes a message without adding it to any queue. */
+export function destinationsOf(
+  vhost: VirtualHost,
+  exchange: string,
+  routingKey: string,
+  headers: readonly RecordHeader[],
+): { readonly queues: ReadonlySet<string>; readonly isDelayed: boolean } {
+  const result = { queues: new Set<string>(), isDelayed: false };
+  vhost.route(exchange, [routingKey, ...copyKeysOf(headers)], headers, {
+    queue: (name) => vhost.queues.has(name) && result.queues.add(name),
+    delayed: () => {
+      result.isDelayed ||= delayOf(headers) > 0;
+      return result.isDelayed;
+    },
+  });
+  return result;
+}
+
+/** Applies a delay, and tells other protocols when the message expires. The time to live starts when the delay ends. */
+export function timed(record: NewMessage, now: number, delayMs: number): NewMessage {
+  const ttlMs = headerNumber(record.headers, HEADER.expiration);
+  if (delayMs === 0 && ttlMs === undefined) return record;
+  const due = delayMs > 0 && { deliverAt: now + delayMs, delayMsAllowed: DELAY_MS_MAX };
+  const headers = due ? withDelayServed(record.headers, delayMs) : record.headers;
+  if (ttlMs === undefined) return { ...record, ...due, headers };
+  const expiry = textHeader(PROPERTY.expiresAt, now + delayMs + ttlMs);
+  return { ...record, ...due, timestamp: now, headers: [...headers.filter(({ key }) => key !== expiry.key), expiry] };
+}
+
+/** `expiration` counts from the arrival in a queue. Other protocols give a point in time instead. */
+function ttlOf({ headers, timestamp }: PublishedMessage, clock: Clock): number {
+  const own = headerNumber(headers, HEADER.expiration);
+  if (own !== undefined) return own;
+  const expiresAt = headerNumber(headers, PROPERTY.expiresAt) ?? FOREVER;
+  if (expiresAt === FOREVER) return FOREVER;
+  return expiresAt === timestamp ? 0 : expiresAt - Math.floor(clock.now());
+}
+
+export function enqueueOptionsOf(
+  { args, isStream }: AmqpQueue,
+  message: PublishedMessage,
+  tag: number,
+  clock: Clock,
+): EnqueueOptions {
+  const priority = args['x-queue-type'] === 'quorum' ? (headerNumber(message.headers, PROPERTY.priority) ?? 0) : 0;
+  return { tag, ttlMs: isStream ? FOREVER : ttlOf(message, clock), urgent: priority > ORDINARY_PRIORITY_MAX };
+}

@@ -1,0 +1,177 @@
+/**
+ * Keeps the messages that routing cannot finish: those that reach a delayed exchange, and at-least-once dead letters
+ * that no queue accepts. Routing may only add to queues, so the primary puts them in internal ones, and consumes these.
+ */
+import { delegationOf, denyIndirect } from '../../../src/access/indirect.ts';
+import type { Consumer } from '../../../src/delivery/consumer.ts';
+import type { Principal } from '../../../src/model/access.ts';
+import { qualifiedName } from '../../../src/model/amqp/mapping.ts';
+import { assert } from '../../../src/model/assert.ts';
+import { MIB } from '../../../src/model/limits.ts';
+import { contentBytes, type StoredMessage } from '../../../src/model/message.ts';
+import type { Delivery, QueueSettings } from '../../../src/model/queue.ts';
+import { DELAY_MS_MAX, delayOf } from '../../../src/protocols/amqp/delays.ts';
+import { HEADER } from '../../../src/protocols/amqp/properties.ts';
+import { noteRefusal } from '../../delivery/refusals.ts';
+import type { QueueHandle } from '../../queue-coordinator/extension.ts';
+import { AMQP_EXTENSION } from '../contract.ts';
+import { denyDeadLetter } from './dead-letters.ts';
+import { destinationsOf, enqueueOptionsOf, timed } from './destinations.ts';
+import { denySource, publishRights, topicRight } from './rights.ts';
+import type { Role } from './role.ts';
+import { addressedTo, exchangeOf, routingKeyOf } from './sources.ts';
+
+/** In JSON, it follows {@link PREFIX} in the name of its queue. Part of the storage format. */
+export type Purpose =
+  | readonly [kind: 'delay', exchange: string, user: string]
+  /** The dead letters of `source` that `target` has refused, or, with an empty target, that have no route. */
+  | readonly [kind: 'dead', source: string, target: string];
+
+/** Reports whether the message is finished. Otherwise it is tried again later. */
+type Settle = (isFinished: boolean) => void;
+
+const PREFIX = 'amq.held.';
+const OWNER = 'held';
+const IDLE_MS = 10_000;
+const SETTINGS: Partial<QueueSettings> = {
+  deliveriesMax: -1,
+  unackedMax: 100,
+  backoff: { type: 'exponential', initialMs: 50, maxMs: 2_000 },
+};
+
+const isEmpty = (handle: QueueHandle): boolean => {
+  const { ready, leased, delayed } = handle.report(0, []);
+  return ready + leased + delayed === 0;
+};
+
+export class HeldMessages {
+  readonly #role: Role;
+  /** By the JSON of their purpose. */
+  readonly #queues = new Map<string, QueueHandle>();
+
+  constructor(role: Role) {
+    this.#role = role;
+  }
+
+  loaded(): void {
+    const { vhost, environment } = this.#role;
+    const prefix = qualifiedName(vhost.name, PREFIX);
+    for (const handle of environment.host.queues())
+      if (handle.ref.name.startsWith(prefix)) this.#serve(handle.ref.name.slice(prefix.length), handle);
+  }
+
+  has(purpose: Purpose): boolean {
+    const handle = this.#queues.get(JSON.stringify(purpose));
+    return handle !== undefined && !isEmpty(handle);
+  }
+
+  /** Returns the queue for a purpose. May be called during routing. */
+  queueFor(purpose: Purpose, runAs: Principal | undefined): QueueHandle {
+    const { vhost, environment } = this.#role;
+    const key = JSON.stringify(purpose);
+    const known = this.#queues.get(key);
+    if (known !== undefined) return known;
+    const ref = { name: qualifiedName(vhost.name, PREFIX + key), extension: AMQP_EXTENSION, scope: vhost.name };
+    const ordered = purpose[0] === 'dead' && purpose[2] !== '' ? 'all' : 'none';
+    const handle = environment.host.declare(ref, { ...SETTINGS, ordered }, { runAs, evenIfFull: true });
+    assert(handle.ok, 'the settings of a holding queue are invalid');
+    this.#serve(key, handle.value);
+    return handle.value;
+  }
+
+  /** Discards the dead letters of a queue that is purged or deleted. */
+  drop(source: string): void {
+    for (const key of this.#queues.keys()) {
+      const [kind, name] = JSON.parse(key) as Purpose;
+      if (kind === 'dead' && name === source) this.#delete(key);
+    }
+  }
+
+  #delete(key: string): void {
+    this.#role.environment.host.delete(this.#queues.get(key) as QueueHandle);
+    this.#queues.delete(key);
+  }
+
+  #serve(key: string, handle: QueueHandle): void {
+    const { host } = this.#role.environment;
+    const purpose = JSON.parse(key) as Purpose;
+    const credit = { messages: Number.POSITIVE_INFINITY, bytes: 4 * MIB };
+    let isIdleCheckDue = false;
+    const consumer: Consumer = {
+      owner: OWNER,
+      credit,
+      deliver: (deliveries, stored) => {
+        for (const [index, delivery] of deliveries.entries()) {
+          const settle: Settle = (isFinished) => {
+            const { position } = delivery;
+            credit.bytes += contentBytes(delivery);
+            handle.settle({ first: position, last: position, action: isFinished ? 'ack' : 'nack' }, OWNER);
+          };
+          if (purpose[0] === 'delay') this.#schedule(handle, purpose[1], delivery, settle);
+          else settle(this.#forward(purpose[1], purpose[2], delivery, stored[index] as StoredMessage));
+        }
+      },
+      drained: () => {
+        if (isIdleCheckDue) return;
+        isIdleCheckDue = true;
+        host.after(IDLE_MS, () => {
+          isIdleCheckDue = false;
+          if (this.#queues.get(key) === handle && isEmpty(handle)) this.#delete(key);
+        });
+      },
+      cancelled: () => {},
+    };
+    this.#queues.set(key, handle);
+    handle.subscribe(consumer);
+  }
+
+  /** Gives the scheduler a copy for the delayed exchange. The token keeps a retry from scheduling it twice. */
+  #schedule({ id, runAs }: QueueHandle, exchange: string, message: Delivery, settle: Settle): void {
+    const { vhost, environment } = this.#role;
+    const { host, sources, security } = environment;
+    const source = sources.get(message.tag);
+    const target = sources.targetOf(vhost.name, exchange);
+    if (target === undefined || !this.#role.isAgreed(target.topic)) {
+      settle(false);
+      return;
+    }
+    const rights = [topicRight('read', source), ...publishRights(target, exchange)];
+    const denial = denyIndirect(security, runAs, rights) ?? denySource(security, target, 'store');
+    if (denial !== null) noteRefusal(host.context, 'delayed', target.topicName, denial);
+    if (denial !== null || !vhost.exchanges.has(exchange)) {
+      settle(true);
+      return;
+    }
+    const headers = message.headers.filter(({ key }) => key !== HEADER.exchange);
+    const record = addressedTo(target, exchange, routingKeyOf(source, message))(headers, message.value);
+    const delayed = timed(record, Math.floor(host.context.now()), Math.min(DELAY_MS_MAX, delayOf(headers)));
+    const token = `${host.log}/${id}/${message.position}`;
+    host.publish([{ ...delayed, token, delegation: delegationOf(security, runAs, rights) }], ([outcome]) =>
+      settle(outcome !== undefined && 'handle' in outcome),
+    );
+  }
+
+  /** Returns true if a queue has taken the dead letter, or if it has a route again and is stored once more. */
+  #forward(sourceName: string, targetName: string, { tag }: Delivery, message: StoredMessage): boolean {
+    const { vhost, environment } = this.#role;
+    const { host, sources } = environment;
+    const queue = vhost.queues.get(targetName);
+    const origin = vhost.queues.get(sourceName);
+    if (queue?.handle) {
+      const options = enqueueOptionsOf(queue, message, tag, host.context);
+      if (queue.handle.refuses(message.value?.length ?? 0) || !queue.handle.enqueue(message, options)) return false;
+      for (const consumer of queue.isStream ? queue.consumers : []) consumer.wake();
+      return true;
+    }
+    const source = sources.get(tag);
+    const exchange = exchangeOf(source, message);
+    const routingKey = routingKeyOf(source, message);
+    const target = sources.targetOf(vhost.name, exchange);
+    const { queues, isDelayed } = destinationsOf(vhost, exchange, routingKey, message.headers);
+    if (origin === undefined || target === undefined || (queues.size === 0 && !isDelayed)) return false;
+    if (denyDeadLetter(this.#role, origin, message) !== null) return false;
+    const headers = message.headers.filter(({ key }) => key !== HEADER.exchange);
+    const record = addressedTo(target, exchange, routingKey)(headers, message.value);
+    return host.move({ ...record, valueFrom: message }) === null;
+  }
+}

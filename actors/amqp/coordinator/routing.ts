@@ -1,0 +1,135 @@
+/** Adds each committed record to the queues that it reaches. One object serves all records, one at a time. */
+import type { EnqueueOptions } from '../../../src/delivery/consumer.ts';
+import type { Principal } from '../../../src/model/access.ts';
+import { readProducerId } from '../../../src/model/batch.ts';
+import { brokerProducerId } from '../../../src/model/broker-producer.ts';
+import type { StoredMessage } from '../../../src/model/message.ts';
+import { headerBytes, headerText } from '../../../src/model/properties.ts';
+import { keepsDeadLetters } from '../../../src/protocols/amqp/arguments.ts';
+import { skipsQueue } from '../../../src/protocols/amqp/deaths.ts';
+import { delayOf } from '../../../src/protocols/amqp/delays.ts';
+import { HEADER } from '../../../src/protocols/amqp/properties.ts';
+import { shortText } from '../../../src/protocols/amqp/wire.ts';
+import type { QueueHandle } from '../../queue-coordinator/extension.ts';
+import { SCHEDULERS } from '../../scheduler/contract.ts';
+import { enqueueOptionsOf } from './destinations.ts';
+import type { Purpose } from './held-messages.ts';
+import { Primary } from './primary.ts';
+import type { Role } from './role.ts';
+import { exchangeOf, routingKeysOf, type Source } from './sources.ts';
+import { type AmqpQueue, type Destinations, declarerOf, isLocal, type LocalQueue } from './virtual-host.ts';
+
+export type Add = (queue: QueueHandle, options?: EnqueueOptions) => boolean;
+export type Elsewhere = 'accepted' | 'rejected' | undefined;
+
+const SCHEDULER_PRODUCERS: readonly number[] = SCHEDULERS.map(brokerProducerId);
+
+/**
+ * The queues that a transaction has fixed for the message. They count only in the topic of a virtual host, whose
+ * writers can reach every queue anyway.
+ */
+function fixedQueuesOf({ exchange }: Source, { headers }: StoredMessage): string[] | undefined {
+  const json = exchange === null ? headerText(headers, HEADER.queues) : undefined;
+  if (json === undefined) return undefined;
+  try {
+    return (JSON.parse(json) as unknown[]).map(String);
+  } catch {
+    // Another protocol's producer has written the header.
+    return undefined;
+  }
+}
+
+export class Routing implements Destinations {
+  readonly #role: Role;
+  /** Only the primary holds messages back. */
+  readonly #primary: Primary | null;
+  readonly #grown = new Set<LocalQueue>();
+  /** The record being routed. */
+  #message: StoredMessage | null = null;
+  #tag = 0;
+  #add: Add = () => true;
+  #keeper: AmqpQueue | undefined;
+  #isRouted = false;
+  #elsewhere: Elsewhere;
+
+  constructor(role: Role) {
+    this.#role = role;
+    this.#primary = role instanceof Primary ? role : null;
+  }
+
+  route(message: StoredMessage, tag: number, source: Source, add: Add): Elsewhere {
+    const exchange = exchangeOf(source, message);
+    const fixed = fixedQueuesOf(source, message);
+    this.#message = message;
+    this.#tag = tag;
+    this.#add = add;
+    this.#keeper = this.#keeperOf(message, exchange);
+    this.#isRouted = false;
+    this.#elsewhere = undefined;
+    if (fixed === undefined) this.#role.vhost.route(exchange, routingKeysOf(source, message), message.headers, this);
+    else for (const name of fixed) this.queue(name);
+    if (!this.#isRouted && this.#keeper !== undefined) this.#keep(this.#keeper, '');
+    this.#message = null;
+    return this.#elsewhere;
+  }
+
+  /** Call after a turn's records. */
+  finish(): void {
+    if (this.#grown.size === 0) return;
+    for (const { handle, definition, isStream, consumers } of this.#grown) {
+      this.#role.congestion.grown(handle, definition.name, isStream);
+      if (isStream) for (const consumer of consumers) consumer.wake();
+    }
+    this.#grown.clear();
+  }
+
+  queue(name: string): void {
+    const role = this.#role;
+    const message = this.#message as StoredMessage;
+    const queue = role.vhost.queues.get(name);
+    if (queue === undefined || skipsQueue(message.headers, name)) return;
+    this.#isRouted = true;
+    if (!isLocal(queue)) {
+      if (this.#elsewhere !== 'rejected') this.#elsewhere = role.routedElsewhere(queue, message);
+    } else if (this.#keeper !== undefined && this.#mustWait(this.#keeper, queue)) this.#keep(this.#keeper, name);
+    else if (this.#add(queue.handle, enqueueOptionsOf(queue, message, this.#tag, role.environment.host.context)))
+      this.#grown.add(queue);
+    else this.#primary?.refused(message);
+  }
+
+  /** Earlier releases did not negate the delay of the messages that they gave to the scheduler. */
+  delayed(exchange: string, runAs: Principal | undefined): boolean {
+    const { headers, batch } = this.#message as StoredMessage;
+    if (delayOf(headers) === 0 || SCHEDULER_PRODUCERS.includes(readProducerId(batch))) return false;
+    this.#isRouted = true;
+    this.#elsewhere ??= 'accepted';
+    if (this.#primary !== null) this.#hold(['delay', exchange, runAs?.user ?? ''], runAs);
+    return true;
+  }
+
+  /** The queue that has dead-lettered the message, if it asks for at-least-once delivery. */
+  #keeperOf({ headers }: StoredMessage, exchange: string): AmqpQueue | undefined {
+    const name = this.#primary === null ? undefined : shortText(headerBytes(headers, HEADER.keptBy));
+    const queue = name === undefined ? undefined : this.#role.vhost.queues.get(name);
+    return queue && keepsDeadLetters(queue.args) && queue.args['x-dead-letter-exchange'] === exchange
+      ? queue
+      : undefined;
+  }
+
+  /** A dead letter also waits behind the earlier ones for the same queue. */
+  #mustWait(keeper: AmqpQueue, { handle, definition }: LocalQueue): boolean {
+    if (handle.refuses(this.#message?.value?.length ?? 0)) return true;
+    return (this.#primary as Primary).held.has(['dead', keeper.definition.name, definition.name]);
+  }
+
+  #keep(keeper: AmqpQueue, target: string): void {
+    const { name } = keeper.definition;
+    this.#role.congestion.grown(this.#hold(['dead', name, target], declarerOf(keeper)), name);
+  }
+
+  #hold(purpose: Purpose, runAs: Principal | undefined): QueueHandle {
+    const handle = (this.#primary as Primary).held.queueFor(purpose, runAs);
+    this.#add(handle, { tag: this.#tag, ttlMs: Number.POSITIVE_INFINITY });
+    return handle;
+  }
+}
