@@ -12,12 +12,14 @@ import { unreachable } from '../src/model/assert.ts';
 import { type Fault, fault } from '../src/model/faults.ts';
 import { id, type PartitionId } from '../src/model/ids.ts';
 import type { ShardMetadata } from '../src/model/metadata/shared-metadata.ts';
-import type { CoordinatorRequest, CoordinatorResponse } from './coordinator/contract.ts';
+import type { CoordinatorRequest, CoordinatorResponse, OffsetsTopicRequest } from './coordinator/contract.ts';
 import { GroupCalls, type GroupRules } from './coordinator/group-calls.ts';
+import { OffsetsTopic } from './coordinator/offsets-topic.ts';
 import { GroupTopics } from './coordinator/topics.ts';
 import { metadataOf } from './messaging/leaders.ts';
 import type { RequestTrackerMessage } from './messaging/request-tracker.ts';
 import { type MetadataRequest, type MetadataResponse, metadataCacheAddress } from './metadata-cache/contract.ts';
+import type { PartitionRequest } from './partition/contract.ts';
 import type { RetentionAnswer, RetentionQuery } from './queue-coordinator/contract.ts';
 import { StateLog, type StateLogMessage, type StateLogWake, type StateMachine } from './state/log.ts';
 import type { StateCodec } from './state/record.ts';
@@ -25,9 +27,11 @@ import type { TransactionsResponse } from './transactions/contract.ts';
 
 /** Messages to self. `tick`: check deadlines. `expire`: expire offsets. `follow`: resubscribe to the metadata cache. */
 type Wake = { readonly type: 'wake'; readonly what: 'tick' | 'expire' | 'follow' };
+type Asked = CoordinatorRequest | OffsetsTopicRequest;
 type Inbox =
   | TransactionsResponse
-  | CoordinatorRequest
+  | Asked
+  | Extract<PartitionRequest, { readonly type: 'unwatch' | 'taken' }>
   | RetentionQuery
   | MetadataResponse
   | StateLogMessage
@@ -57,12 +61,13 @@ class Coordinator implements Actor<Inbox>, StateMachine<GroupRecord> {
   readonly #context: Context<Inbox>;
   readonly #log: StateLog<GroupRecord>;
   readonly #calls: GroupCalls;
+  readonly #offsetsTopic: OffsetsTopic;
   readonly #metadata: ShardMetadata;
   /** The highest epoch seen in a marker, by transaction log. */
   readonly #markerEpochs = new Map<PartitionId, number>();
   /** False until the topic list arrives. Serving earlier would treat every topic as deleted. */
   #topicsKnown = false;
-  #queued: { readonly message: CoordinatorRequest; readonly from: Address }[] = [];
+  #queued: { readonly message: Asked; readonly from: Address }[] = [];
   /** The latest query of each partition that asked during the replay. */
   readonly #retentionQueries = new Map<string, [RetentionQuery, Address]>();
   #requests = 0;
@@ -77,6 +82,7 @@ class Coordinator implements Actor<Inbox>, StateMachine<GroupRecord> {
     this.#log = new StateLog(context, partition, this, init.codec, nextRequest, init.metadata);
     this.#metadata = metadataOf(context, init);
     this.#calls = new GroupCalls(context, this.#log, nextRequest, init);
+    this.#offsetsTopic = new OffsetsTopic(context, this.#log, this.#calls, init.codec.crc32c);
     this.#expireMs = Math.min(EXPIRE_MS_MAX, Math.ceil(init.offsetRetentionMs / 10));
     this.#log.start();
     this.#follow();
@@ -104,10 +110,12 @@ class Coordinator implements Actor<Inbox>, StateMachine<GroupRecord> {
   // ---- StateMachine
 
   reset(): void {
+    this.#offsetsTopic.reset();
     this.#calls.reset();
   }
 
   apply(record: GroupRecord): void {
+    this.#offsetsTopic.follow(record);
     this.#calls.groups.apply(record);
   }
 
@@ -133,7 +141,14 @@ class Coordinator implements Actor<Inbox>, StateMachine<GroupRecord> {
   #handle(message: Exclude<Inbox, StateLogWake>, from: Address): void {
     switch (message.type) {
       case 'ask':
+      case 'read':
+      case 'watch':
+      case 'find':
+      case 'epochEnd':
         this.#admit(message, from);
+        break;
+      case 'unwatch':
+        this.#offsetsTopic.unwatch(message.request, from);
         break;
       case 'retentionQuery':
         this.#answerRetention(message, from);
@@ -160,6 +175,7 @@ class Coordinator implements Actor<Inbox>, StateMachine<GroupRecord> {
         this.#calls.tracker.receive(message);
         break;
       case 'metadataChanged':
+      case 'taken':
         break;
       case 'wake':
         this.#woken(message.what);
@@ -195,17 +211,18 @@ class Coordinator implements Actor<Inbox>, StateMachine<GroupRecord> {
     return this.#log.failure !== null || (this.#log.loaded && this.#topicsKnown);
   }
 
-  #admit(message: CoordinatorRequest, from: Address): void {
+  #admit(message: Asked, from: Address): void {
     if (this.#draining) this.#refuse(message, from, fault('SHUTTING_DOWN', 'the node is stopping'));
     else if (this.#servable && !this.#log.overloaded) this.#serve(message, from);
     else if (!this.#servable && this.#queued.length < QUEUED_MAX) this.#queued.push({ message, from });
     else this.#refuse(message, from, fault('OVERLOADED', 'too many group coordinator requests are pending'));
   }
 
-  #serve(message: CoordinatorRequest, from: Address): void {
-    const failure = this.#log.failure ?? this.#fenceSender(message);
+  #serve(message: Asked, from: Address): void {
+    const failure = this.#log.failure ?? (message.type === 'ask' ? this.#fenceSender(message) : null);
     if (failure !== null) this.#refuse(message, from, failure);
-    else this.#calls.serve(message, from);
+    else if (message.type === 'ask') this.#calls.serve(message, from);
+    else this.#offsetsTopic.serve(message, from);
   }
 
   /** A delayed marker from a replaced transaction coordinator could otherwise end the producer's next transaction. */
@@ -262,6 +279,7 @@ class Coordinator implements Actor<Inbox>, StateMachine<GroupRecord> {
     }
     if (what === 'expire') {
       if (this.#servable) this.#calls.expire();
+      this.#offsetsTopic.expire();
       this.#wakeAfter(this.#expireMs, 'expire');
       return;
     }
@@ -274,10 +292,11 @@ class Coordinator implements Actor<Inbox>, StateMachine<GroupRecord> {
     this.#draining = true;
     const reason = fault('SHUTTING_DOWN', 'the node is stopping');
     this.#calls.refuseHeld(reason);
+    this.#offsetsTopic.reset();
     for (const { message, from } of this.#queued.splice(0)) this.#refuse(message, from, reason);
   }
 
-  #refuse(message: CoordinatorRequest, to: Address, reason: Fault): void {
+  #refuse(message: Asked, to: Address, reason: Fault): void {
     const response: CoordinatorResponse = { type: 'refused', request: message.request, fault: reason };
     this.#context.reply(to, response);
   }

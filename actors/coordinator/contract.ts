@@ -5,6 +5,7 @@ import type { Allowance, Principal } from '../../src/model/access.ts';
 import type { Fault } from '../../src/model/faults.ts';
 import type { Epoch, PartitionId } from '../../src/model/ids.ts';
 import type { GroupReply, GroupRequest, SettleOffsetsRequest } from '../../src/requests/request.ts';
+import type { PartitionRequest } from '../partition/contract.ts';
 
 export type { GroupReply, GroupRequest };
 
@@ -28,6 +29,9 @@ export type CoordinatorRequest = {
   /** → `answered` or `refused`. */
   readonly ask: GroupRequest | SettleOffsetsRequest;
 };
+
+/** Reads the coordinator's partition of `__consumer_offsets`. The responses are those of a partition. */
+export type OffsetsTopicRequest = Extract<PartitionRequest, { readonly type: 'read' | 'watch' | 'find' | 'epochEnd' }>;
 
 export type CoordinatorResponse =
   | { readonly type: 'answered'; readonly request: number; readonly reply: GroupReply }

@@ -3,7 +3,15 @@
 import { type KnownTopic, Topics } from '../../src/group/groups.ts';
 import type { Authorizer, Principal } from '../../src/model/access.ts';
 import type { PartitionId, PartitionIndex, TopicId } from '../../src/model/ids.ts';
+import { OFFSETS_TOPIC } from '../../src/model/offsets-topic.ts';
 import type { Topic } from '../../src/model/topic.ts';
+
+/** A group can consume it by name, but no pattern matches it. */
+const OFFSETS: KnownTopic = {
+  id: OFFSETS_TOPIC.id,
+  name: OFFSETS_TOPIC.name,
+  partitions: OFFSETS_TOPIC.partitions.length,
+};
 
 export class GroupTopics extends Topics {
   readonly #topics = new Map<TopicId, Topic>();
@@ -23,6 +31,14 @@ export class GroupTopics extends Topics {
   override drop(topic: TopicId): void {
     super.drop(topic);
     this.#topics.delete(topic);
+  }
+
+  override byId(topic: TopicId): KnownTopic | undefined {
+    return topic === OFFSETS.id ? OFFSETS : super.byId(topic);
+  }
+
+  override byName(name: string): KnownTopic | undefined {
+    return name === OFFSETS.name ? OFFSETS : super.byName(name);
   }
 
   override mayRead(principal: Principal, { name }: KnownTopic): boolean {

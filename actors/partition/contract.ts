@@ -9,6 +9,7 @@ import type { Epoch, NodeId, Offset, PartitionId, PartitionIndex, Timestamp, Top
 import { holdsPayloads } from '../../src/model/ids.ts';
 import { BATCH_BYTES_MAX, MIB } from '../../src/model/limits.ts';
 import type { Ticket } from '../../src/model/message.ts';
+import type { Principal } from '../../src/model/principal.ts';
 import { FIRST_QUEUE_PARTITION, QUEUE_PARTITIONS, RELOCATION_LOG } from '../../src/model/queue.ts';
 import { TOPIC_DEFAULTS, type TopicSettings } from '../../src/model/topic.ts';
 import type { ProducerReport } from '../../src/requests/transactions.ts';
@@ -79,6 +80,8 @@ type PartitionCall =
       readonly request: number;
       readonly offset: Offset;
       readonly bytesMax: number;
+      /** For `__consumer_offsets`, which shows only the groups that the reader may describe. */
+      readonly principal?: Principal;
     } & Isolation)
   /** Optional hint that fetched records were written to the socket, so read-ahead can continue. No reply. */
   | { readonly type: 'taken'; readonly request: number }
@@ -112,8 +115,8 @@ type PartitionCall =
     }
   /** → `found`: the greatest epoch that is not above `epoch`, and its end offset. Both are -1 for a future epoch. */
   | { readonly type: 'epochEnd'; readonly request: number; readonly epoch: number }
-  /** Lists the producer states → `producers`. */
-  | { readonly type: 'producers'; readonly request: number }
+  /** Lists the producer states → `producers`. With `follower`, any replica lists its own. */
+  | { readonly type: 'producers'; readonly request: number; readonly follower?: boolean }
   /** Measures consumer lag in bytes and time from `offset`, which is clamped to the log's range → `measured`. */
   | { readonly type: 'measure'; readonly request: number; readonly offset: Offset }
   /** → `described` */

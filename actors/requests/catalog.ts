@@ -3,6 +3,8 @@
 import { denyIndirect, mappingRights, recordedUser } from '../../src/access/indirect.ts';
 import { fault, ok, type Result } from '../../src/model/faults.ts';
 import { listThrottles, RATES } from '../../src/model/metadata/throttles.ts';
+import { isOffsetsTopic } from '../../src/model/offsets-topic.ts';
+import type { Topic } from '../../src/model/topic.ts';
 import { picked } from '../../src/model/topic-defaults.ts';
 import type {
   AlterDefaultsRequest,
@@ -17,6 +19,7 @@ import type {
 } from '../../src/requests/request.ts';
 import { type CatalogRequest, type CatalogResponse, catalogAddress } from '../catalog/contract.ts';
 import type { Numbered } from '../messaging/request-tracker.ts';
+import { offsetsTopic } from './readable.ts';
 import {
   allowanceOf,
   type Done,
@@ -30,18 +33,17 @@ import {
 type Changed = Extract<CatalogResponse, { readonly type: 'changed' }>;
 type Producer = Extract<CatalogResponse, { readonly type: 'producer' }>;
 
-export function resolve(context: RequestContext, { names, ids = [], create }: ResolveRequest, done: Done): void {
+export function resolve(context: RequestContext, request: ResolveRequest, done: Done): void {
+  const { names, ids = [], create, internal } = request;
   const asked = [...names, ...ids];
   const settle = gather<ResolveReply['topics'][number]>(asked.length, (topics) =>
     done({ call: 'resolve', topics }, NO_HOLDS),
   );
   asked.forEach((topic, index) => {
-    context.topics.byName(
-      topic,
-      create,
-      (found) => settle(index, found.ok ? { topic: found.value } : { name: String(topic), fault: found.fault }),
-      create ? allowanceOf(context) : undefined,
-    );
+    const then = (found: Result<Topic>): void =>
+      settle(index, found.ok ? { topic: found.value } : { name: String(topic), fault: found.fault });
+    if (internal && isOffsetsTopic(topic)) then(offsetsTopic(context));
+    else context.topics.byName(topic, create, then, create ? allowanceOf(context) : undefined);
   });
 }
 

@@ -9,12 +9,14 @@ import { fault } from '../../src/model/faults.ts';
 import { compileFilter } from '../../src/model/filter/filter.ts';
 import { FETCH_SESSIONS_MAX, OUTBOX_BYTES_MAX, PARTITIONS_PER_REQUEST_MAX } from '../../src/model/limits.ts';
 import { NumberMap } from '../../src/model/number-map.ts';
+import { OFFSETS_TOPIC } from '../../src/model/offsets-topic.ts';
 import { type FetchEffect, type FetchPartition, FetchSession } from '../../src/requests/fetching.ts';
 import type { FetchRequest } from '../../src/requests/request.ts';
 import { FETCH_PARTITION_BYTES } from '../heap-budget.ts';
 import type { PartitionRequest, PartitionResponse } from '../partition/contract.ts';
 import { partitionAddress } from '../partition/contract.ts';
 import { filtering } from './fetch-filter.ts';
+import { leaderOfReadable, locateReadable } from './readable.ts';
 import { type Done, NO_HOLDS, RESPONSE_MS_MAX, type RequestContext, refuse } from './request-context.ts';
 
 type Records = Extract<PartitionResponse, { readonly type: 'records' }>;
@@ -200,7 +202,7 @@ export class Fetches {
   }
 
   #locate(session: OpenSession, of: FetchPartition): void {
-    this.#context.topics.locate(of, (where) => {
+    locateReadable(this.#context, of, (where) => {
       this.#step(session, () => {
         const denied = where.ok && this.#context.denyRead?.(of.topic);
         if (denied) session.machine.failed(of, denied);
@@ -244,10 +246,21 @@ export class Fetches {
   }
 
   #read(session: OpenSession, { of, offset, bytesMax, uncommitted }: Read): void {
+    const principal = of.topic === OFFSETS_TOPIC.id ? this.#context.principal?.() : undefined;
     this.#bytesHeld += bytesMax;
     this.#context.tracker.ask<PartitionRequest, Records>(
       this.#address(of),
-      (request) => ({ type: 'read', request, offset, bytesMax, uncommitted, follower: this.#readsFollower(of) }),
+      (request) => {
+        const read = {
+          type: 'read',
+          request,
+          offset,
+          bytesMax,
+          uncommitted,
+          follower: this.#readsFollower(of),
+        } as const;
+        return principal === undefined ? read : { ...read, principal };
+      },
       filtering(this.#context.jobs, session.filter, (response) => {
         this.#bytesHeld -= bytesMax;
         this.#step(session, () => {
@@ -307,7 +320,8 @@ export class Fetches {
   }
 
   /** A protocol that redirects has already checked that the client may read this node's replica. */
-  #readsFollower({ id }: FetchPartition): boolean {
+  #readsFollower({ id, topic }: FetchPartition): boolean {
+    if (topic === OFFSETS_TOPIC.id) return false;
     return this.#context.redirects === true && id !== undefined && !this.#context.metadata.leads(id);
   }
 
@@ -315,6 +329,6 @@ export class Fetches {
     assert(of.id !== undefined, 'the partition id must be resolved before use');
     return this.#readsFollower(of)
       ? partitionAddress(this.#context.node, of.id)
-      : this.#context.topics.addressOf(of.id);
+      : leaderOfReadable(this.#context, of, of.id);
   }
 }

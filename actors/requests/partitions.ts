@@ -20,6 +20,7 @@ import type { DescribeProducersRequest, MarkTransactionRequest } from '../../src
 import type { Numbered, Refused } from '../messaging/request-tracker.ts';
 import type { PartitionRequest, PartitionResponse } from '../partition/contract.ts';
 import { partitionAddress } from '../partition/contract.ts';
+import { leaderOfReadable, locateReadable } from './readable.ts';
 import {
   type Done,
   gather,
@@ -76,6 +77,7 @@ type Part<Fields> = TopicIdPartition & (Fields | { readonly fault: Fault });
  * Sends a request to each partition.
  * @param extract selects the result fields from a reply.
  * @param then called once, with the results in request order.
+ * @param target `readable` includes `__consumer_offsets`. `replica` asks this node's replica for a client that does its own routing.
  */
 function askEach<P extends TopicIdPartition, A extends Success, Fields extends object>(
   context: RequestContext,
@@ -83,22 +85,24 @@ function askEach<P extends TopicIdPartition, A extends Success, Fields extends o
   make: (request: number, place: P) => PartitionRequest & Numbered,
   extract: (response: A) => Fields,
   then: (parts: readonly Part<Fields>[]) => void,
+  target: 'leader' | 'readable' | 'replica' = 'leader',
 ): void {
   const settle = gather<Part<Fields>>(places.length, then);
   places.forEach((place, index) => {
     const { topic, partition } = place;
-    context.topics.locate(place, (where) => {
+    const send = (where: Result<PartitionId>): void => {
       if (!where.ok) {
         settle(index, { topic, partition, fault: where.fault });
         return;
       }
       const elsewhere = redirection(context, where.value);
-      if (elsewhere !== null) {
+      const isLocal = elsewhere !== null && target === 'replica' && hasReplica(context, where.value);
+      if (elsewhere !== null && !isLocal) {
         settle(index, { topic, partition, fault: elsewhere });
         return;
       }
       context.tracker.ask<PartitionRequest, A>(
-        context.topics.addressOf(where.value),
+        isLocal ? partitionAddress(context.node, where.value) : leaderOfReadable(context, place, where.value),
         (request) => make(request, place),
         (response) => {
           if (response.type === 'refused') settle(index, { topic, partition, fault: response.fault });
@@ -106,9 +110,14 @@ function askEach<P extends TopicIdPartition, A extends Success, Fields extends o
         },
         context.monotonic() + RESPONSE_MS_MAX,
       );
-    });
+    };
+    if (target === 'readable') locateReadable(context, place, send);
+    else context.topics.locate(place, send);
   });
 }
+
+const hasReplica = ({ metadata, node }: RequestContext, partition: PartitionId): boolean =>
+  metadata.cluster.placementOf(partition)?.assigned.includes(node) === true;
 
 function offsets(context: RequestContext, { parts: asked, uncommitted = false }: OffsetsRequest, done: Done): void {
   askEach(
@@ -121,6 +130,7 @@ function offsets(context: RequestContext, { parts: asked, uncommitted = false }:
     ({ offset, timestamp, epoch }: Found) =>
       epoch === undefined ? { offset, timestamp } : { offset, timestamp, epoch },
     (parts) => done({ call: 'offsets', parts }, NO_HOLDS),
+    'readable',
   );
 }
 
@@ -151,9 +161,10 @@ function describeProducers(context: RequestContext, { places }: DescribeProducer
   askEach(
     context,
     places,
-    (request) => ({ type: 'producers', request }),
+    (request) => ({ type: 'producers', request, follower: true }),
     ({ producers }: Producers) => ({ producers }),
     (parts) => done({ call: 'describeProducers', parts }, NO_HOLDS),
+    'replica',
   );
 }
 

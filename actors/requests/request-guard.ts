@@ -2,6 +2,7 @@
 import { type Action, CLUSTER, type Principal } from '../../src/model/access.ts';
 import { type Fault, fault } from '../../src/model/faults.ts';
 import type { TopicId } from '../../src/model/ids.ts';
+import { isOffsetsTopic, OFFSETS_TOPIC } from '../../src/model/offsets-topic.ts';
 import type { ControlRequest, Reply, ResolveRequest } from '../../src/requests/request.ts';
 import { type Need, RIGHTS, type Rights } from '../../src/requests/rights.ts';
 import type { TopicIdPartition } from '../../src/requests/topic-id-partition.ts';
@@ -17,7 +18,8 @@ export function checkRight(
   principal: Principal,
   { action, type, name: given }: Need,
 ): Fault | null {
-  const name = typeof given === 'string' ? given : security.topic(given)?.name;
+  const name =
+    typeof given === 'string' ? given : (given === OFFSETS_TOPIC.id ? OFFSETS_TOPIC : security.topic(given))?.name;
   if (name === undefined) return fault('UNKNOWN_TOPIC', `there is no topic with id ${given}`);
   const denied = security.authorize(principal, action, { type, name });
   if (denied === null) return null;
@@ -111,7 +113,7 @@ function guardPartitions(
 function guardResolve(security: ConnectionSecurity, deny: Check, request: ResolveRequest, done: Done, run: Run): void {
   const { names, ids = [] } = request;
   const creates = (name: string | TopicId): boolean =>
-    request.create && security.autoCreatesTopics && security.topic(name) === undefined;
+    request.create && security.autoCreatesTopics && !isOffsetsTopic(name) && security.topic(name) === undefined;
   const denials = [...names, ...ids].map((name) => {
     const denied =
       (deny({ action: 'describeConfigs', type: 'topic', name }) && deny({ action: 'describe', type: 'topic', name })) ??

@@ -193,6 +193,8 @@ export interface ResolveRequest {
   /** Their results follow those of `names`. Unknown ids are never created. */
   readonly ids?: readonly TopicId[];
   readonly create: boolean;
+  /** Also finds `__consumer_offsets`. */
+  readonly internal?: boolean;
 }
 export interface ResolveReply {
   readonly call: 'resolve';

@@ -5,6 +5,7 @@ import { connect, type Transport } from '../../src/client/index.ts';
 import { tcp } from '../../src/client/network/tcp.ts';
 import { addPartitionsToTxn } from '../../src/protocols/kafka/calls/add-partitions-to-txn.ts';
 import { describeLogDirs } from '../../src/protocols/kafka/calls/describe-log-dirs.ts';
+import { describeProducers } from '../../src/protocols/kafka/calls/describe-producers.ts';
 import { describeQuorum } from '../../src/protocols/kafka/calls/describe-quorum.ts';
 import { describeTransactions } from '../../src/protocols/kafka/calls/describe-transactions.ts';
 import { electLeaders } from '../../src/protocols/kafka/calls/elect-leaders.ts';
@@ -67,9 +68,29 @@ test.serial('a consumer is sent to the follower in its rack', async (t) => {
     (await (await wire(node)).request(fetch, 12, { ...request, rackId }))?.responses[0]?.partitions[0];
   t.like(await read(1, 'rack-2'), { errorCode: errors.NONE, preferredReadReplica: 2 });
   t.is((await read(2, 'rack-2'))?.records?.length, batch().length);
+  const verified = await (await wire(2)).request(fetch, 12, { ...request, replicaId: -2 });
+  t.is(
+    verified?.responses[0]?.partitions[0]?.records?.length,
+    batch().length,
+    'a debugging consumer reads any replica',
+  );
   t.like(await read(1, 'rack-3'), { preferredReadReplica: -1, highWatermark: 1 });
   t.like(await read(2, ''), { errorCode: errors.NOT_LEADER_OR_FOLLOWER });
   t.like(await read(3, 'rack-3'), { errorCode: errors.NOT_LEADER_OR_FOLLOWER });
+});
+
+test.serial('every replica describes its producers, and other nodes send the client to the leader', async (t) => {
+  await createOn('produced', [1, 2]);
+  const first = await wire(1);
+  const { producerId } =
+    (await first.request(initProducerId, 2, { transactionalId: null, transactionTimeoutMs: 0 })) ?? {};
+  await append(first, 'produced', batch({ producer: { producerId, producerEpoch: 0, baseSequence: 0 } as never }));
+  const topics = [{ name: 'produced', partitionIndexes: [0] }];
+  const describe = async (node: number) =>
+    (await (await wire(node)).request(describeProducers, 0, { topics }))?.topics[0]?.partitions[0];
+  for (const node of [1, 2])
+    t.like(await describe(node), { errorCode: errors.NONE, activeProducers: [{ producerId }] });
+  t.like(await describe(3), { errorCode: errors.NOT_LEADER_OR_FOLLOWER });
 });
 
 test.serial('a node without a replica forwards native requests, and lists the groups of all nodes', async (t) => {

@@ -247,8 +247,8 @@ export class PartitionReplica implements RunningReplica {
 
   #admitAsFollower(message: PartitionRequest, from: Address): void {
     const { log, reads } = this.#parts;
-    const mayRead =
-      (message.type === 'read' || message.type === 'watch') && message.follower && this.#machine.isFollowing;
+    const isForReplica = message.type === 'read' || message.type === 'watch' || message.type === 'producers';
+    const mayRead = isForReplica && message.follower && this.#machine.isFollowing;
     // The offset may exist on the leader, so it must not be reported as out of range.
     if (mayRead && message.type === 'read' && message.offset > log.logEndOffset) reads.readNothing(message, from);
     else if (mayRead || message.type === 'describe' || message.type === 'unwatch') this.#handler.serve(message, from);

@@ -50,9 +50,13 @@ export class PendingOffsets {
     }
   }
 
+  entriesOf(producer: number): readonly CommittedEntry[] {
+    return [...(this.#byProducer.get(producer)?.entries.values() ?? [])];
+  }
+
   /** Removes and returns a producer's pending offsets. */
   take(producer: number): readonly CommittedEntry[] {
-    const entries = [...(this.#byProducer.get(producer)?.entries.values() ?? [])];
+    const entries = this.entriesOf(producer);
     this.#byProducer.delete(producer);
     if (this.#byProducer.size === 0) this.#byProducer = NONE;
     for (const [, , , metadata] of entries) this.#bytes -= offsetBytes(metadata);

@@ -11,9 +11,14 @@ export function lookUp(names: readonly string[], create: boolean): HandlerSteps<
   return inPortions(names, (some) => ({ call: 'resolve', names: some, create }));
 }
 
+/** Like {@link lookUp}, but also finds `__consumer_offsets`. Not for requests that change a topic. */
+export function lookUpReadable(names: readonly string[], create: boolean): HandlerSteps<readonly Result<Topic>[]> {
+  return inPortions(names, (some) => ({ call: 'resolve', names: some, create, internal: true }));
+}
+
 /** Returns results in the order of `ids`. */
 export function lookUpIds(ids: readonly TopicId[]): HandlerSteps<readonly Result<Topic>[]> {
-  return inPortions(ids, (some) => ({ call: 'resolve', names: [], ids: some, create: false }));
+  return inPortions(ids, (some) => ({ call: 'resolve', names: [], ids: some, create: false, internal: true }));
 }
 
 function* inPortions<T>(

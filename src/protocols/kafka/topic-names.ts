@@ -10,7 +10,7 @@ import { checkName, type Topic } from '../../model/topic.ts';
 import { LEADER_EPOCH } from './broker-constants.ts';
 import { type ErrorCode, errorOf, errors } from './faults.ts';
 import type { HandlerSteps } from './handler-steps.ts';
-import { lookUp, lookUpIds } from './look-up.ts';
+import { lookUpIds, lookUpReadable } from './look-up.ts';
 import { TopicIds } from './topic-ids.ts';
 
 /** The cache is cleared when it reaches this size. */
@@ -83,7 +83,7 @@ export class TopicNames {
       else found.set(name, { ok: true, value: known });
     }
     if (unknown.length === 0) return found;
-    const topics = yield* lookUp(unknown, create);
+    const topics = yield* lookUpReadable(unknown, create);
     unknown.forEach((name, index) => {
       found.set(name, this.#take(topics[index] ?? failed('INTERNAL', 'topic lookup returned no result')));
     });
@@ -141,7 +141,7 @@ export class TopicNames {
   *#locatePartitions(topics: readonly TopicRef[], byId: boolean): HandlerSteps<readonly Result<TopicWithEpoch>[]> {
     const keys = topics.map(({ id, name }) => (byId ? id : name));
     const distinct = [...new Set(keys)];
-    const found = byId ? yield* this.byUuid(distinct) : yield* lookUp(distinct, false);
+    const found = byId ? yield* this.byUuid(distinct) : yield* lookUpReadable(distinct, false);
     const byKey = new Map(distinct.map((key, index) => [key, found[index]]));
     return keys.map((key) => {
       const topic = byKey.get(key) ?? failed('INTERNAL', 'topic lookup returned no result');

@@ -121,12 +121,13 @@ export function checkAssignments(
 /**
  * Decides where a consumer reads (KIP-392): here (null), nowhere until it refreshes its metadata, or from an in-sync
  * replica in its rack. Followers serve only clients that name a rack, so that the others always find the leader.
+ * @param rack null for a tool that compares the replicas, and so reads whichever it asks.
  */
 export function routeFetch(
   { metadata, relays }: NonNullable<Broker['topology']>,
   partition: PartitionId | undefined,
   clientEpoch: number,
-  rack: string,
+  rack: string | null,
 ): ErrorCode | { readonly replica: NodeId } | null {
   const { cluster, node } = metadata;
   const placement = partition === undefined ? undefined : cluster.placementOf(partition);
@@ -134,6 +135,7 @@ export function routeFetch(
   const error = checkLeaderEpoch(clientEpoch, placement.epoch);
   if (error !== null || relays) return error;
   const { leader, inSync } = placement.group;
+  if (rack === null) return placement.assigned.includes(node) ? null : errors.NOT_LEADER_OR_FOLLOWER;
   if (leader !== node) return rack !== '' && inSync.includes(node) ? null : errors.NOT_LEADER_OR_FOLLOWER;
   if (rack === '' || cluster.nodes.get(node)?.rack === rack) return null;
   const near = inSync.filter((id) => cluster.nodes.get(id)?.rack === rack);

@@ -38,12 +38,19 @@ export class ResolvedPartitions {
     });
   }
 
-  /** Copies the outcome of each of {@link places} into its response entry. */
-  settle(outcome: (index: number) => { readonly code: Fault } | null, knowsFenced: boolean): void {
+  /**
+   * Copies the outcome of each of {@link places} into its response entry.
+   * @param fromPartitions the partitions were asked, and not a coordinator.
+   */
+  settle(
+    outcome: (index: number) => { readonly code: Fault } | null,
+    knowsFenced: boolean,
+    fromPartitions = false,
+  ): void {
     this.#pending.forEach(({ topic, answer: response }, index) => {
       const cause = outcome(index)?.code;
       if (cause === undefined) return;
-      const ofTopic = cause.code === 'UNKNOWN_TOPIC' || cause.code === 'UNKNOWN_PARTITION';
+      const ofTopic = fromPartitions || cause.code === 'UNKNOWN_TOPIC' || cause.code === 'UNKNOWN_PARTITION';
       response.errorCode = ofTopic ? this.#errorOf(cause, topic) : transactionError(cause, knowsFenced);
     });
   }

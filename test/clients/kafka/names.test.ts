@@ -42,7 +42,7 @@ test.serial("Object.prototype names are valid topic names, and Kafka's internal 
     t.deepEqual(read?.subarray(16), batch.subarray(16), 'equal apart from the header fields that the broker sets');
   }
   const refused = await client.request(metadata, 12, {
-    topics: [{ topicId: NO_UUID, name: '__consumer_offsets' }],
+    topics: [{ topicId: NO_UUID, name: '__transaction_state' }],
     allowAutoTopicCreation: true,
   });
   t.is(refused?.topics[0]?.errorCode, errors.INVALID_TOPIC_EXCEPTION);

@@ -13,8 +13,11 @@ import { Client, type TopicPartition } from './client.ts';
 
 const READ_COMMITTED = 1;
 
+type Describe = (key: Uint8Array | null, value: Uint8Array | null) => string;
+const keyText: Describe = (key) => Buffer.from(key ?? []).toString();
+
 export class Consumer {
-  /** The keys of the records that an application would have seen. */
+  /** By default the keys of the records that an application would have seen. */
   readonly records: string[] = [];
   /** The last response left nothing to read, and no transaction was open. */
   isAtEnd = false;
@@ -22,8 +25,10 @@ export class Consumer {
   readonly #run: Run;
   readonly #client: Client;
   readonly #place: TopicPartition;
+  readonly #describe: Describe;
 
-  constructor(run: Run, name: string, place: TopicPartition) {
+  constructor(run: Run, name: string, place: TopicPartition, describe = keyText) {
+    this.#describe = describe;
     this.#run = run;
     this.#client = new Client(run, name);
     this.#place = place;
@@ -66,7 +71,7 @@ export class Consumer {
   #read(batch: Uint8Array): void {
     const opened = openRecords(batch, () => failed('UNSUPPORTED_BATCH', 'unexpected compressed batch'), 0);
     if (!opened.ok) throw new Error(opened.fault.message);
-    while (opened.value.next()) this.records.push(Buffer.from(opened.value.key ?? []).toString());
+    while (opened.value.next()) this.records.push(this.#describe(opened.value.key, opened.value.value));
   }
 }
 

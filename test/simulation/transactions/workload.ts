@@ -2,10 +2,14 @@
  * The Kafka transaction workload. Each application turns input offset n into records in several partitions, and commits
  * offset n + 1 in the same transaction. New instances replace old ones, which keep running until they are fenced.
  * Checks atomicity, isolation, fencing, that each input is processed exactly once, and that no transaction hangs.
+ * A lag tool follows `__consumer_offsets`, and must see only committed offsets and end with the latest.
  */
 import { kafkaSessionFactory } from '../../../actors/listener/kafka.ts';
+import { coordinatorOf } from '../../../src/group/hash.ts';
 import { id } from '../../../src/model/ids.ts';
+import { OFFSETS_TOPIC } from '../../../src/model/offsets-topic.ts';
 import type { Task } from '../../../src/testing/simulation/cluster.ts';
+import { describeRecord } from '../../support/kafka/offsets-records.ts';
 import { type Run, Tally } from '../cluster/run.ts';
 import type { ClusterWorkload } from '../cluster/workload.ts';
 import { batchOf } from '../workload.ts';
@@ -41,6 +45,7 @@ export const transactions: ClusterWorkload = {
     'transactions: fenced instance',
     'transactions: abandoned transaction',
     'transactions: record read',
+    'transactions: offset seen by a lag tool',
   ],
   *start(run) {
     const { id: topic } = yield* run.createTopic(INPUT.topic);
@@ -65,6 +70,8 @@ class Applications {
   readonly #byRecord = new Map<string, Transaction>();
   /** The number of each application's latest instance that has completed InitProducerId. */
   readonly #latest = new Map<string, number>();
+  /** Each application's offset according to `__consumer_offsets`. */
+  readonly #watched = new Map<string, number>();
 
   constructor(run: Run) {
     this.#run = run;
@@ -74,6 +81,7 @@ class Applications {
     const run = this.#run;
     const live = OUTPUTS.map((place) => new Consumer(run, 'live consumer', place));
     for (const consumer of live) run.cluster.spawn(this.#consume(consumer));
+    for (const application of ['app-1', 'app-2']) run.cluster.spawn(this.#watchOffsets(application));
     yield* run.all([this.#supervise('app-1', 1), this.#supervise('app-2', 2), this.#abandon()]);
     const late = OUTPUTS.map((place) => new Consumer(run, 'late consumer', place));
     for (const consumer of late) run.cluster.spawn(this.#consume(consumer));
@@ -101,7 +109,27 @@ class Applications {
         inputs.length === offset && inputs.every((input, index) => input === index),
         `${application} is at offset ${offset}, but has processed ${inputs}`,
       );
+      yield* run.expectAll('applications whose last offset the lag tool lacks', () =>
+        (this.#watched.get(application) ?? 0) === offset ? [] : [application],
+      );
     }
+  }
+
+  *#watchOffsets(application: string): Task {
+    const run = this.#run;
+    const place = { topic: OFFSETS_TOPIC.name, partition: coordinatorOf(application) - 1 };
+    const consumer = new Consumer(run, 'lag tool', place, describeRecord);
+    for (;;)
+      for (const record of yield* consumer.poll()) {
+        if (!record.startsWith(`${application} ${INPUT.topic}:`)) continue;
+        const offset = Number.parseInt(record.split('=')[1] as string, 10);
+        const isRequested = this.#transactions.some(
+          (one) => one.application === application && one.input === offset - 1 && one.commit !== 'never',
+        );
+        run.check(isRequested, `a lag tool saw ${record}, whose transaction is open, aborted or fenced`);
+        this.#watched.set(application, offset);
+        run.mark('transactions: offset seen by a lag tool');
+      }
   }
 
   *#consume(consumer: Consumer): Task {

@@ -23,7 +23,7 @@ import { showThrottles } from '../config/throttle-configs.ts';
 import { coordinatorErrorOf, errorOf, errors } from '../faults.ts';
 import { checkGroup } from '../group-names.ts';
 import { type HandlerSteps, resultOf } from '../handler-steps.ts';
-import { lookUp } from '../look-up.ts';
+import { lookUpReadable } from '../look-up.ts';
 import { type Broker, type Peer, service } from '../service.ts';
 import { errorOfNamed } from '../topic-names.ts';
 
@@ -68,7 +68,7 @@ function* describeTopics(
   const described = new Map<RequestEntry, Described>();
   if (requested.length === 0) return described;
   const names = requested.map(({ resourceName }) => resourceName);
-  const found = yield* lookUp(names, false);
+  const found = yield* lookUpReadable(names, false);
   requested.forEach((one, index) => {
     const topic = found[index];
     if (topic?.ok === true) {

@@ -15,10 +15,14 @@ export const serveDescribeProducers = service(describeProducers, function* ({ to
   const { named, answers: responses } = yield* resolvePartitions(requested, peer);
   const { places } = named;
   const described = yield* ask<'describeProducers'>({ call: 'describeProducers', places });
-  named.settle((index) => {
-    const part = described.ok ? described.value.parts[index] : { fault: described.fault };
-    return part !== undefined && 'fault' in part ? { code: part.fault } : null;
-  }, true);
+  named.settle(
+    (index) => {
+      const part = described.ok ? described.value.parts[index] : { fault: described.fault };
+      return part !== undefined && 'fault' in part ? { code: part.fault } : null;
+    },
+    true,
+    true,
+  );
   const responseOf = ({
     partition: partitionIndex,
     errorCode,

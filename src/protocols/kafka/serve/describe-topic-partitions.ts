@@ -1,6 +1,7 @@
 /** DescribeTopicPartitions: topics with their partitions by name, in pages. */
 
 import { ok, type Result } from '../../../model/faults.ts';
+import { isOffsetsTopic } from '../../../model/offsets-topic.ts';
 import type { Topic } from '../../../model/topic.ts';
 import { operationsOn } from '../acls.ts';
 import {
@@ -11,7 +12,7 @@ import {
 import { NO_UUID } from '../codec/reader.ts';
 import { errors } from '../faults.ts';
 import { ask, type HandlerSteps } from '../handler-steps.ts';
-import { lookUp } from '../look-up.ts';
+import { lookUpReadable } from '../look-up.ts';
 import { Disconnect, type Peer, service } from '../service.ts';
 import { errorOfNamed } from '../topic-names.ts';
 import { describePartition } from '../topology.ts';
@@ -69,7 +70,7 @@ function* find(names: readonly string[]): HandlerSteps<Result<Found>> {
     return ok(sorted(listed.value.topics.map((topic) => [topic.name, ok(topic)] as const)));
   }
   const distinct = [...new Set(names)];
-  const found = yield* lookUp(distinct, false);
+  const found = yield* lookUpReadable(distinct, false);
   return ok(sorted(found.map((topic, index) => [distinct[index] ?? '', topic] as const)));
 }
 
@@ -86,7 +87,7 @@ function describe(topic: Topic, from: number, to: number, { broker, topics, acce
     errorCode: errors.NONE,
     name,
     topicId: topics.ids.uuidOf(id),
-    isInternal: false,
+    isInternal: isOffsetsTopic(id),
     partitions: partitions.slice(from, to).map((_id, index) => ({
       ...describePartition(broker, topic, from + index),
       eligibleLeaderReplicas: [],

@@ -3,6 +3,7 @@
 import { type Fault, ok, type Result } from '../../../model/faults.ts';
 import type { Offset } from '../../../model/ids.ts';
 import { FETCH_BYTES_MAX, WAIT_MS_MAX } from '../../../model/limits.ts';
+import { isOffsetsTopic } from '../../../model/offsets-topic.ts';
 import type { FetchReply } from '../../../requests/request.ts';
 import { checkLeaderEpoch } from '../broker-constants.ts';
 import { type FetchRequest, type FetchResponse, fetch } from '../calls/fetch.ts';
@@ -22,6 +23,8 @@ type PartitionResponse = ResponseEntry & {
 const FIRST_BY_ID = 13;
 const ERROR_SINCE = 7;
 const READ_COMMITTED = 1;
+/** The replica id of `kafka-replica-verification`. */
+const DEBUGGING_CONSUMER = -2;
 
 export const serveFetch = service(fetch, function* (request, peer, version) {
   const { fetchSession: session } = peer;
@@ -32,7 +35,8 @@ export const serveFetch = service(fetch, function* (request, peer, version) {
   const taken = session.take(request, byId);
   if (taken !== 'whole' && taken !== 'changes') return refuse(taken);
   const whole = taken === 'whole';
-  const { refused, diverged, redirected } = yield* prepare(peer, byId, request.rackId);
+  const isDebugging = request.replicaId === DEBUGGING_CONSUMER || request.replicaState.replicaId === DEBUGGING_CONSUMER;
+  const { refused, diverged, redirected } = yield* prepare(peer, byId, isDebugging ? null : request.rackId);
   // A request that closes a session has no partitions but the usual max wait. Respond at once: Java's close() blocks on
   // it.
   const limits = limitsOf(request, refused.size + diverged.size + redirected.size > 0 || session.isEmpty);
@@ -119,7 +123,7 @@ interface Prepared {
 function* prepare(
   { fetchSession: session, topics, broker: { topology } }: Peer,
   byId: boolean,
-  rack: string,
+  rack: string | null,
 ): HandlerSteps<Prepared> {
   session.noteClusterVersion(topology?.metadata.cluster.info.version ?? 0);
   const redirected = new Map<SessionPartition, number>();
@@ -141,7 +145,9 @@ function* prepare(
   for (const entry of session.dirty) {
     if (refused.has(entry)) continue;
     if (entry.id !== undefined) entry.epoch = topology?.metadata.cluster.placementOf(entry.id)?.epoch ?? entry.epoch;
-    const route = (topology && routeFetch(topology, entry.id, entry.leaderEpoch, rack)) ?? validate(entry);
+    // Followers have no copy of `__consumer_offsets`.
+    const near = isOffsetsTopic(entry.number) ? '' : rack;
+    const route = (topology && routeFetch(topology, entry.id, entry.leaderEpoch, near)) ?? validate(entry);
     if (typeof route === 'number') refused.set(entry, route);
     else if (route !== null) redirected.set(entry, route.replica);
     else if (entry.id !== undefined && !topology?.metadata.leads(entry.id)) continue;

@@ -1,13 +1,14 @@
 /** Metadata: describes the brokers and topics. Missing topics are created if both client and broker allow it. */
 
 import { ok, type Result } from '../../../model/faults.ts';
+import { isOffsetsTopic } from '../../../model/offsets-topic.ts';
 import type { Topic } from '../../../model/topic.ts';
 import { operationsOn } from '../acls.ts';
 import { type MetadataRequest, type MetadataResponse, metadata } from '../calls/metadata.ts';
 import { NO_UUID } from '../codec/reader.ts';
 import { errorOf, errors } from '../faults.ts';
 import { ask, type HandlerSteps } from '../handler-steps.ts';
-import { lookUp } from '../look-up.ts';
+import { lookUpReadable } from '../look-up.ts';
 import { Disconnect, type Peer, service } from '../service.ts';
 import { errorOfNamed } from '../topic-names.ts';
 import { controllerOf, describePartition, listedBrokers } from '../topology.ts';
@@ -57,7 +58,7 @@ function* someTopics(
 }
 
 function* byName(peer: Peer, names: readonly string[], create: boolean): HandlerSteps<readonly Described[]> {
-  const found = yield* lookUp(names, create);
+  const found = yield* lookUpReadable(names, create);
   return found.map((topic, index) => {
     const name = names[index] ?? '';
     if (topic.ok) return describe(topic.value, peer);
@@ -88,7 +89,7 @@ function describe(topic: Topic, { broker, topics }: Peer): Described {
     errorCode: errors.NONE,
     name,
     topicId: topics.ids.uuidOf(id),
-    isInternal: false,
+    isInternal: isOffsetsTopic(id),
     partitions: partitions.map((_id, index) => describePartition(broker, topic, index)),
   };
 }

@@ -4,6 +4,7 @@
  */
 import { type Fault, type FaultCode, ok, type Result } from '../../../model/faults.ts';
 import type { PartitionIndex, TopicId } from '../../../model/ids.ts';
+import { OFFSETS_TOPIC } from '../../../model/offsets-topic.ts';
 import type { CommittedReply, CommittedRequest } from '../../../requests/groups.ts';
 import { type OffsetFetchRequest, type OffsetFetchResponse, offsetFetch } from '../calls/offset-fetch.ts';
 import { NO_UUID } from '../codec/reader.ts';
@@ -106,7 +107,7 @@ function requestOf(group: Group, located: ReadonlyMap<Topic, Result<TopicId>>): 
 
 function* namesOfAll(): HandlerSteps<Result<ReadonlyMap<TopicId, string>>> {
   const listed = yield* ask<'topics'>({ call: 'topics' });
-  return listed.ok ? ok(new Map(listed.value.topics.map(({ id, name }) => [id, name]))) : listed;
+  return listed.ok ? ok(new Map([OFFSETS_TOPIC, ...listed.value.topics].map(({ id, name }) => [id, name]))) : listed;
 }
 
 /**

@@ -6,6 +6,7 @@ import { batchEnd, CODEC_MASK, readAttributes, readMagic } from '../../../model/
 import { isTransactional } from '../../../model/control.ts';
 import type { Fault } from '../../../model/faults.ts';
 import { WAIT_MS_MAX } from '../../../model/limits.ts';
+import { isOffsetsTopic } from '../../../model/offsets-topic.ts';
 import type { Acks, ProduceReply, ProduceRequest, RefusedReply, TopicKey } from '../../../requests/request.ts';
 import type { ProduceCall } from '../../session.ts';
 import type { ProduceRequest as KafkaProduce, ProduceResponse } from '../calls/produce.ts';
@@ -111,6 +112,7 @@ export class KafkaProduceCall implements ProduceCall {
         const duplicate = duplicates?.get(keyOf(byId ? topicId : name, index));
         if (duplicate !== undefined) error = errors.INVALID_REQUEST;
         if (topic === undefined) error = errors.UNKNOWN_TOPIC_ID;
+        else if (isOffsetsTopic(topic)) error = errors.INVALID_TOPIC_EXCEPTION;
         if (error === null) parts[count++] = { topic, partition: index, batch: records } as Part;
         else {
           this.#rejected ??= new Map();

@@ -30,10 +30,14 @@ export const serveWriteTxnMarkers = service(writeTxnMarkers, function* (request,
         places,
       } as const;
       const marked = yield* ask<'markTransaction'>(requested);
-      named.settle((index) => {
-        const code = marked.ok ? marked.value.parts[index]?.fault : marked.fault;
-        return code === undefined ? null : { code };
-      }, false);
+      named.settle(
+        (index) => {
+          const code = marked.ok ? marked.value.parts[index]?.fault : marked.fault;
+          return code === undefined ? null : { code };
+        },
+        false,
+        true,
+      );
     }
     markers.push({
       producerId: producer,

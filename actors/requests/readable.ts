@@ -1,0 +1,39 @@
+/** Locates the partitions that can be read: those of topics, and those of `__consumer_offsets`, which coordinators serve. */
+import type { Address } from '../../runtime/actor.ts';
+import type { Result } from '../../src/model/faults.ts';
+import { failed, ok } from '../../src/model/faults.ts';
+import type { PartitionId } from '../../src/model/ids.ts';
+import { KAFKA_ACTORS_LEVEL } from '../../src/model/metadata/cluster.ts';
+import { OFFSETS_TOPIC } from '../../src/model/offsets-topic.ts';
+import type { Topic } from '../../src/model/topic.ts';
+import type { TopicIdPartition } from '../../src/requests/topic-id-partition.ts';
+import { coordinatorAddress } from '../coordinator/contract.ts';
+import { leaderAddress } from '../messaging/leaders.ts';
+import type { PartitionRequest } from '../partition/contract.ts';
+import type { RequestContext } from './request-context.ts';
+import { partitionAt } from './topics.ts';
+
+export const offsetsTopic = ({ metadata }: RequestContext): Result<Topic> =>
+  metadata.cluster.featureLevel >= KAFKA_ACTORS_LEVEL
+    ? ok(OFFSETS_TOPIC)
+    : failed('UNKNOWN_TOPIC', `${OFFSETS_TOPIC.name} can be read once all nodes are upgraded`);
+
+/** Only for reads. Other requests must not reach the state log behind a partition of `__consumer_offsets`. */
+export function locateReadable(
+  context: RequestContext,
+  place: TopicIdPartition,
+  then: (partition: Result<PartitionId>) => void,
+): void {
+  const topic = place.topic === OFFSETS_TOPIC.id ? offsetsTopic(context) : null;
+  if (topic === null) context.topics.locate(place, then);
+  else then(topic.ok ? partitionAt(topic.value, place) : topic);
+}
+
+export function leaderOfReadable(
+  context: RequestContext,
+  { topic }: TopicIdPartition,
+  partition: PartitionId,
+): Address<PartitionRequest> {
+  if (topic !== OFFSETS_TOPIC.id) return context.topics.addressOf(partition);
+  return leaderAddress(context.metadata, partition, coordinatorAddress) as unknown as Address<PartitionRequest>;
+}
