@@ -15,6 +15,8 @@ export interface Jobs {
   transact: { readonly job: Transact; readonly done: null };
   move: { readonly job: Move; readonly done: { readonly lives: number } };
   read: { readonly job: Read; readonly done: readonly Stored[] };
+  /** Only in the driver of franz-go. Returns the values. */
+  share: { readonly job: Share; readonly done: readonly string[] };
   join: { readonly job: Join; readonly done: null };
   seen: { readonly job: object; readonly done: Seen };
   commit: { readonly job: object; readonly done: null };
@@ -63,6 +65,12 @@ export interface Read {
   readonly count: number;
   /** Use read_committed isolation. */
   readonly committed?: boolean;
+}
+
+export interface Share {
+  readonly group: string;
+  readonly topic: string;
+  readonly count: number;
 }
 
 export type GroupKind = 'range' | 'cooperative' | 'consumer';

@@ -30,9 +30,9 @@ const played: Played[] = [];
 export async function checkKafkaClient(name: string, run: Run): Promise<void> {
   const client = install(name, run);
   const wanted = [...scenarios, ...KAFKA_READERS.map((reader) => readBy(reader, () => install(reader, run)))].filter(
-    (scenario) => isAsked(scenario.name, run.scenarios),
+    (scenario) => isAsked(scenario.name, run.scenarios) && (scenario.only ?? name) === name,
   );
-  if (wanted.length === 0) throw new Error('--scenario matches nothing');
+  if (wanted.length === 0) throw new Error('--scenario matches nothing that this client plays');
   const first = played.length;
   const deployment = await deploy(run.nodes, SETTINGS);
   try {

@@ -5,12 +5,14 @@ import { TestNode } from '../../support/node.ts';
 import { until } from '../../support/until.ts';
 import { LosingProxy } from '../kafka/losing-proxy.ts';
 import { type Message, type Stored, sampleMessages, stored } from '../kafka/message.ts';
+import { offsetsTopic, shareGroup } from './beside-groups.ts';
 import type { Client } from './clients.ts';
 import { commandLine } from './command-line.ts';
 import type { Deployment } from './deployment.ts';
 import type { Driver, GroupKind, Read, Seen } from './driver.ts';
 import { committedValues, exactlyOnce } from './exactly-once.ts';
 import type { Scenario, ScenarioContext } from './stage.ts';
+import { everyTool } from './tools.ts';
 
 const PLAIN = { partition: 0, codec: 'none', acks: -1, idempotent: false } as const;
 const CODECS = ['none', 'gzip', 'snappy', 'lz4', 'zstd'];
@@ -254,6 +256,9 @@ export const scenarios: readonly Scenario[] = [
   { name: 'commit, node killed', play: restart },
   { name: 'administration', play: administration },
   { name: 'command line tools', play: commandLine },
+  { name: 'every tool of Kafka 4', only: 'Java client', play: everyTool },
+  { name: 'share group', only: 'franz-go', play: shareGroup },
+  { name: '__consumer_offsets', play: offsetsTopic },
   { name: 'transactions', play: transactions },
   { name: 'exactly once, node killed', play: exactlyOnce },
 ];

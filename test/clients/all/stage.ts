@@ -31,5 +31,7 @@ export interface ScenarioContext {
 
 export interface Scenario {
   readonly name: string;
+  /** The one client that plays it. */
+  readonly only?: string;
   play(stage: ScenarioContext): Promise<void>;
 }

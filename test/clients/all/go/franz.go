@@ -211,7 +211,7 @@ func (f *franz) admin(j job) (any, error) {
 	switch j.Do {
 	case "createTopic":
 		hour := "3600000"
-		_, err = admin.CreateTopic(ctx, j.Partitions, 1, map[string]*string{"retention.ms": &hour}, j.Topic)
+		_, err = admin.CreateTopic(ctx, j.Partitions, -1, map[string]*string{"retention.ms": &hour}, j.Topic)
 	case "growTopic":
 		var answers kadm.CreatePartitionsResponses
 		if answers, err = admin.UpdatePartitions(ctx, int(j.Partitions), j.Topic); err == nil {
@@ -245,4 +245,38 @@ func (f *franz) admin(j job) (any, error) {
 		return map[string]any{"partitions": len(topics[j.Topic].Partitions), "retention": retention}, nil
 	}
 	return nil, err
+}
+
+// share accepts records of a share group until it has j.Count. It acknowledges them on a second connection.
+func (f *franz) share(j job) ([]string, error) {
+	failed := make(chan error, 1)
+	client, err := f.client(kgo.ShareGroup(j.Group), kgo.ConsumeTopics(j.Topic), kgo.ShareMaxRecords(100),
+		kgo.ShareAckCallback(func(_ *kgo.Client, results kgo.ShareAckResults) {
+			if !results.Ok() && len(failed) == 0 {
+				failed <- results.Error()
+			}
+		}))
+	if err != nil {
+		return nil, err
+	}
+	defer client.Close()
+	ctx := context.Background()
+	values := []string{}
+	for len(values) < j.Count {
+		fetches := client.PollFetches(ctx)
+		if err := fetches.Err(); err != nil {
+			return nil, err
+		}
+		fetches.EachRecord(func(r *kgo.Record) {
+			values = append(values, string(r.Value))
+			r.Ack(kgo.AckAccept)
+		})
+		if err := client.FlushAcks(ctx); err != nil {
+			return nil, err
+		}
+		if len(failed) > 0 {
+			return nil, <-failed
+		}
+	}
+	return values, nil
 }

@@ -121,6 +121,8 @@ func run(c client, j job) (any, error) {
 		return map[string]any{"lives": lives}, err
 	case "read":
 		return c.read(j)
+	case "share":
+		return c.(*franz).share(j)
 	case "join":
 		return nil, c.join(j)
 	case "seen":

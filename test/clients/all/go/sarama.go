@@ -350,7 +350,7 @@ func (s *saramaClient) admin(j job) (any, error) {
 	hour := "3600000"
 	switch j.Do {
 	case "createTopic":
-		return nil, admin.CreateTopic(j.Topic, &sarama.TopicDetail{NumPartitions: j.Partitions, ReplicationFactor: 1, ConfigEntries: map[string]*string{"retention.ms": &hour}}, false)
+		return nil, admin.CreateTopic(j.Topic, &sarama.TopicDetail{NumPartitions: j.Partitions, ReplicationFactor: -1, ConfigEntries: map[string]*string{"retention.ms": &hour}}, false)
 	case "growTopic":
 		return nil, admin.CreatePartitions(j.Topic, j.Partitions, nil, false)
 	case "alterTopic":

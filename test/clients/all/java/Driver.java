@@ -208,7 +208,7 @@ public class Driver {
     try (Admin admin = Admin.create(properties("request.timeout.ms", "20000", "default.api.timeout.ms", "20000"))) {
       String topic = job.path("topic").asText();
       switch (job.get("do").asText()) {
-        case "createTopic": admin.createTopics(List.of(new NewTopic(topic, job.get("partitions").asInt(), (short) 1).configs(Map.of("retention.ms", "3600000")))).all().get(); break;
+        case "createTopic": admin.createTopics(List.of(new NewTopic(topic, job.get("partitions").asInt(), (short) -1).configs(Map.of("retention.ms", "3600000")))).all().get(); break;
         case "growTopic": admin.createPartitions(Map.of(topic, NewPartitions.increaseTo(job.get("partitions").asInt()))).all().get(); break;
         case "alterTopic": admin.incrementalAlterConfigs(Map.of(new ConfigResource(ConfigResource.Type.TOPIC, topic), List.of(new AlterConfigOp(new ConfigEntry("retention.ms", job.get("retention").asText()), AlterConfigOp.OpType.SET)))).all().get(); break;
         case "deleteTopic": admin.deleteTopics(List.of(topic)).all().get(); break;

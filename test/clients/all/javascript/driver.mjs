@@ -187,7 +187,7 @@ async function admin(job) {
     const configEntries = [{ name: 'retention.ms', value: '3600000' }];
     if (job.do === 'createTopic')
       await client.createTopics({
-        topics: [{ topic, numPartitions: job.partitions, replicationFactor: 1, configEntries }],
+        topics: [{ topic, numPartitions: job.partitions, replicationFactor: -1, configEntries }],
       });
     else if (job.do === 'deleteTopic') await client.deleteTopics({ topics: [topic] });
     else if (job.do === 'groups') return (await client.listGroups()).groups.map(({ groupId }) => groupId);

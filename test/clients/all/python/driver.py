@@ -18,7 +18,7 @@ def encoded(text):
 
 
 def decoded(data):
-    return None if data is None else data.decode()
+    return None if data is None else data.decode(errors='replace')
 
 
 def send_all(producer, job):
@@ -191,7 +191,7 @@ def admin(job):
 def administer(client, job):
     what, topic = job['do'], job.get('topic')
     if what == 'createTopic':
-        client.create_topics([NewTopic(topic, job['partitions'], 1, topic_configs={'retention.ms': '3600000'})])
+        client.create_topics([NewTopic(topic, job['partitions'], -1, topic_configs={'retention.ms': '3600000'})])
     elif what == 'growTopic':
         client.create_partitions({topic: NewPartitions(job['partitions'])})
     elif what == 'alterTopic':

@@ -17,7 +17,7 @@ def encoded(text):
 
 
 def decoded(data):
-    return None if data is None else data.decode()
+    return None if data is None else data.decode(errors='replace')
 
 
 def send_all(producer, job):
@@ -175,7 +175,7 @@ def admin(job):
         return [one.result(20) for one in futures.values()][0]
 
     if what == 'createTopic':
-        answered(client.create_topics([NewTopic(topic, job['partitions'], 1, config={'retention.ms': '3600000'})]))
+        answered(client.create_topics([NewTopic(topic, job['partitions'], -1, config={'retention.ms': '3600000'})]))
     elif what == 'growTopic':
         answered(client.create_partitions([NewPartitions(topic, job['partitions'])]))
     elif what == 'alterTopic':
