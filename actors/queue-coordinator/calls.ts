@@ -111,7 +111,7 @@ export class QueueCalls {
     else if (declaration === undefined)
       serve(queue === undefined ? { ok: false, fault: unknownQueue(ref) } : ok(queue));
     else if (queue !== undefined || !('topic' in ref))
-      serve(this.#engine.declare(ref, declaration.settings ?? {}, { runAs }));
+      serve(this.#engine.declare(ref, declaration.settings ?? {}, { runAs, reorders: declaration.reorders }));
     else {
       const waiting: (() => void)[] = [];
       this.#creating.set(keyOf(ref), waiting);

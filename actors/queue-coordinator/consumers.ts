@@ -62,6 +62,10 @@ export class Consumers {
     const engine = this.#engine;
     const { messagesMax, bytesMax, waitMs, raw = false, owner = '', leaseMs = queue.settings.leaseMs } = request;
     const empty: AcquireReply = { call: 'acquire', messages: [], batches: [], leases: [], leaseMs };
+    if (request.resumes) {
+      this.cancelAcquires(queue, owner);
+      queue.undeliver(owner);
+    }
     let open = true;
     let waited = waitMs === 0;
     const close = (reply: QueueReply | Fault, commitFirst = false): void => {
@@ -89,6 +93,7 @@ export class Consumers {
       once: true,
       wholeBatches: raw,
       uncommitted: request.uncommitted === true,
+      takesRuns: request.takesRuns === true,
       deliver: (messages, stored) =>
         close(
           { ...empty, leases: leasesOf(messages), ...(raw ? { batches: batchesOf(stored) } : { messages }) },

@@ -174,10 +174,13 @@ export class Engine implements QueueEnvironment, DispatchSource {
   declare(
     ref: QueueRef,
     change: Partial<QueueSettings>,
-    options: DeclareOptions & { readonly start?: readonly [PartitionId, number] } = {},
+    options: DeclareOptions & {
+      readonly start?: readonly [PartitionId, number];
+      readonly reorders?: boolean | undefined;
+    } = {},
   ): Result<Queue> {
     const existing = this.state.find(ref);
-    const merged = mergeQueueSettings(existing?.settings, change, !('topic' in ref));
+    const merged = mergeQueueSettings(existing?.settings, change, !('topic' in ref), options.reorders);
     if (!merged.ok) return merged;
     const settings = merged.value;
     const runAs = options.runAs ?? existing?.runAs;

@@ -23,7 +23,6 @@ import { changeTopic, defaultsCall, producer, resolve, topics } from './catalog.
 import { clusterCall } from './cluster.ts';
 import { delegations } from './delegations.ts';
 import { Fetches } from './fetches.ts';
-import { groupCall } from './groups.ts';
 import { type JobDone, Jobs } from './jobs.ts';
 import { hasLargeResponse, LargeResponses } from './large-responses.ts';
 import { findMessages } from './lookup.ts';
@@ -44,6 +43,7 @@ import {
   refuse,
   tooManyInFlight,
 } from './request-context.ts';
+import { groupCallWithRocketmq } from './rocketmq-members.ts';
 import { schedulingCall } from './scheduling.ts';
 import type { ConnectionSecurity } from './security.ts';
 import { Topics } from './topics.ts';
@@ -351,7 +351,7 @@ export class Requests {
         break;
       default:
         if (isQueueRequest(request)) queueCall(context, request, done);
-        else groupCall(context, request, done);
+        else groupCallWithRocketmq(context, request, done);
     }
   }
 }

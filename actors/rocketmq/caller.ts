@@ -12,7 +12,7 @@ import {
 import type { Fault, Result } from '../../src/model/faults.ts';
 import { id, type TopicId } from '../../src/model/ids.ts';
 import { ENVELOPE_BYTES } from '../../src/model/rocketmq.ts';
-import type { Topic } from '../../src/model/topic.ts';
+import type { Topic, TopicSettings } from '../../src/model/topic.ts';
 import { errorOf, invalid, RocketmqError, unwrap } from '../../src/protocols/rocketmq/errors.ts';
 import { groupOfRetryTopic } from '../../src/protocols/rocketmq/names.ts';
 import type { ControlRequest, CreateTopicRequest, ReplyOf } from '../../src/requests/request.ts';
@@ -72,6 +72,10 @@ export class Caller {
     this.requireAll(rightsOf(action, type, name));
   }
 
+  requireCluster(action: Action): void {
+    this.require(action, 'cluster', CLUSTER.name);
+  }
+
   /** Checks the right to make an administrative change, and records the attempt in the audit log. */
   requireAudited(operation: string, action: Action, type: ResourceType, name: string): void {
     this.session.security.audit(this.principal, {
@@ -127,13 +131,13 @@ export class Caller {
     throw created;
   }
 
-  creation(name: string, partitions: number): CreateTopicRequest {
+  creation(name: string, partitions: number, settings: Partial<TopicSettings> = {}): CreateTopicRequest {
     const batchBytesMax = this.session.options.bodyBytesMax + ENVELOPE_BYTES;
     return {
       call: 'createTopic',
       name,
       partitions,
-      settings: { batchBytesMax, keyIndex: true },
+      settings: { batchBytesMax, keyIndex: true, ...settings },
       principal: this.principal,
     };
   }

@@ -2,6 +2,7 @@
 import { ok } from '../../src/model/faults.ts';
 import type { MetadataDocument } from '../../src/model/metadata/documents.ts';
 import type { Topic } from '../../src/model/topic.ts';
+import type { Attributes } from '../../src/protocols/rocketmq/attributes.ts';
 import { RocketmqError } from '../../src/protocols/rocketmq/errors.ts';
 import type { Task } from '../messaging/task.ts';
 import { updateDocument } from '../requests/named-queues/parts.ts';
@@ -17,7 +18,10 @@ export interface TopicConfig {
   readonly readQueueNums: number;
   readonly writeQueueNums: number;
   readonly perm: number;
+  /** Binds only gRPC clients, as in RocketMQ, whose proxy checks it. */
   readonly messageType: string;
+  /** The attributes other than `message.type`. */
+  readonly attributes: Attributes;
 }
 
 export interface GroupConfig {
@@ -39,7 +43,8 @@ const GROUP_DEFAULTS: GroupConfig = {
   retryDelaysMs: [],
   popTopics: [],
 };
-const FIRST_RETRY_LEVEL = 3;
+const NO_ATTRIBUTES: Attributes = {};
+export const FIRST_RETRY_LEVEL = 3;
 
 const parsed = new WeakMap<MetadataDocument, object>();
 
@@ -77,6 +82,7 @@ export function topicConfig(caller: Caller, { id, name, partitions: { length } }
     writeQueueNums: stored?.writeQueueNums ?? length,
     perm: stored?.perm ?? PERM.read | PERM.write,
     messageType: stored?.messageType ?? 'MIXED',
+    attributes: stored?.attributes ?? NO_ATTRIBUTES,
   };
 }
 

@@ -4,6 +4,7 @@ import type { PushProtocol } from '../connection/push-connection.ts';
 import { GrpcConnection } from './grpc/connection.ts';
 import { RemotingConnection } from './remoting/connection.ts';
 import { type BodyTools, Session } from './session.ts';
+import { Tally } from './tally.ts';
 
 export function rocketmqProtocol(
   dialect: 'remoting' | 'grpc',
@@ -11,8 +12,9 @@ export function rocketmqProtocol(
   tools: BodyTools,
 ): PushProtocol {
   const Handler = dialect === 'grpc' ? GrpcConnection : RemotingConnection;
+  const tally = new Tally();
   return {
-    createHandler: (connection) => new Handler(new Session(connection, options, tools)),
+    createHandler: (connection) => new Handler(new Session(connection, options, tools, tally)),
     lacksGreeting: true,
   };
 }

@@ -1,23 +1,44 @@
 /** The registrations of one connection, which it repeats when their coordinator has moved. */
-import { invalid, RocketmqError } from '../../src/protocols/rocketmq/errors.ts';
-import type { Task } from '../messaging/task.ts';
+import type { Down, Message } from '../../runtime/actor.ts';
+import type { Result } from '../../src/model/faults.ts';
+import { CLIENT_ID_CHARS_MAX } from '../../src/model/limits.ts';
+import { invalid, RocketmqError, unwrap } from '../../src/protocols/rocketmq/errors.ts';
+import { type Task, wait } from '../messaging/task.ts';
+import { listRosters } from '../requests/rocketmq-members.ts';
+import {
+  type Member,
+  type RegistryCommand,
+  type RegistryNotice,
+  type RegistryResults,
+  type Roster,
+  SESSION_MS,
+  type Subscription,
+} from './contract.ts';
 import { allSettled, run } from './outcomes.ts';
-import type { Member, RegistryCommand, RegistryResults, Roster } from './registry.ts';
-import type { Session } from './session.ts';
+import { keepingTimes } from './registry.ts';
+import type { SessionServices } from './session-services.ts';
 
 const MEMBERSHIPS_MAX = 1_000;
 const REJOIN_MS = 250;
 
 export interface Membership {
+  readonly roster: Roster;
   readonly member: Member;
   /** Unix ms. */
-  readonly joinedAt: number;
   readonly renewedAt: number;
   readonly bytes: number;
+  /** See {@link RegistryResults.join}. */
+  newest: readonly Subscription[];
+}
+
+export function checkClientId(clientId: string): string {
+  if (clientId === '' || clientId.length > CLIENT_ID_CHARS_MAX)
+    throw invalid(`the client id has ${clientId.length} characters; expected 1 to ${CLIENT_ID_CHARS_MAX}`);
+  return clientId;
 }
 
 export function* askRegistry<C extends RegistryCommand>(
-  session: Session,
+  session: SessionServices,
   command: C,
 ): Task<RegistryResults[C['type']]> {
   const { result } = yield* session.call({
@@ -29,12 +50,20 @@ export function* askRegistry<C extends RegistryCommand>(
   return result as RegistryResults[C['type']];
 }
 
+/** The members of all consumer or producer groups, by group. */
+export function* allMembers(session: SessionServices, role: 'consumer' | 'producer'): Task<Map<string, Member[]>> {
+  const { requestContext } = session.connection;
+  return unwrap(yield* wait<Result<Map<string, Member[]>>>((then) => listRosters(requestContext, role, then)));
+}
+
 export class Memberships {
-  readonly #session: Session;
-  readonly #joined = new Map<Roster, Membership>();
+  readonly #session: SessionServices;
+  /** Several gRPC clients may share a connection. The latest to renew its membership comes last. */
+  readonly #joined = new Map<Roster, Membership[]>();
+  #count = 0;
   #rejoinScheduled = false;
 
-  constructor(session: Session) {
+  constructor(session: SessionServices) {
     this.#session = session;
   }
 
@@ -42,44 +71,77 @@ export class Memberships {
     return [...this.#joined.keys()];
   }
 
-  get(roster: Roster): Membership | undefined {
-    return this.#joined.get(roster);
+  get(roster: Roster, clientId?: string): Membership | undefined {
+    const all = this.#joined.get(roster);
+    return clientId === undefined ? all?.at(-1) : all?.find(({ member }) => member.clientId === clientId);
   }
 
-  *join(roster: Roster, member: Member): Task {
-    const known = this.#joined.get(roster);
-    const now = this.#session.connection.context.now();
+  *join(roster: Roster, given: Member): Task {
+    const { context } = this.#session.connection;
+    const now = context.now();
+    if (this.#count >= MEMBERSHIPS_MAX) this.#forgetExpired();
+    const known = this.get(roster, given.clientId);
+    const member = keepingTimes({ ...given, connection: context.self, renewedAt: now }, known?.member, now);
     const bytes = 2 * JSON.stringify(member).length;
-    if (known === undefined && this.#joined.size >= MEMBERSHIPS_MAX)
+    if (known === undefined && this.#count >= MEMBERSHIPS_MAX)
       throw invalid(`a connection may join at most ${MEMBERSHIPS_MAX} groups`);
     if (!this.#session.reserve(bytes)) throw new RocketmqError('busy', 'there is no memory for more subscriptions');
-    this.#session.release(known?.bytes ?? 0);
-    this.#joined.set(roster, { member, bytes, joinedAt: known?.joinedAt ?? now, renewedAt: now });
-    yield* this.#register(roster, member);
+    if (known !== undefined) this.#forget(known);
+    const membership = { roster, member, bytes, renewedAt: now, newest: known?.newest ?? [] };
+    this.#joined.set(roster, [...(this.#joined.get(roster) ?? []), membership]);
+    this.#count++;
+    yield* this.#register(membership);
   }
 
-  *leave(roster: Roster): Task {
-    const clientId = this.#forget(roster)?.clientId;
-    if (clientId !== undefined) yield* askRegistry(this.#session, { type: 'leave', roster, clientId });
+  /** Without a client id, all of the connection's clients leave. */
+  *leave(roster: Roster, clientId?: string): Task {
+    const leaving = (this.#joined.get(roster) ?? []).filter(
+      ({ member }) => (clientId ?? member.clientId) === member.clientId,
+    );
+    for (const membership of leaving) this.#forget(membership);
+    for (const { member } of leaving)
+      yield* askRegistry(this.#session, { type: 'leave', roster, clientId: member.clientId });
+  }
+
+  leaveAll(): void {
+    for (const roster of this.rosters) run(this.leave(roster));
+  }
+
+  /** Observes the connection's messages without consuming them. */
+  observe(given: Message): void {
+    const message = given as RegistryNotice | Down;
+    if (message.type === 'rosterChanged')
+      for (const membership of this.#joined.get(message.roster) ?? []) membership.newest = message.newest ?? [];
+    else if (message.type === 'down' && message.address.name.startsWith('queue-coordinator/')) this.scheduleRejoin();
   }
 
   scheduleRejoin(): void {
-    if (!this.#rejoinScheduled) run(this.#rejoin());
+    if (!this.#rejoinScheduled && this.#count > 0) run(this.#rejoin());
   }
 
-  #forget(roster: Roster): Member | undefined {
-    const known = this.#joined.get(roster);
-    this.#joined.delete(roster);
-    this.#session.release(known?.bytes ?? 0);
-    return known?.member;
+  #forget(membership: Membership): void {
+    const all = this.#joined.get(membership.roster) ?? [];
+    const others = all.filter((other) => other !== membership);
+    if (others.length === all.length) return;
+    if (others.length === 0) this.#joined.delete(membership.roster);
+    else this.#joined.set(membership.roster, others);
+    this.#count--;
+    this.#session.release(membership.bytes);
   }
 
-  *#register(roster: Roster, member: Member): Task {
+  #forgetExpired(): void {
+    const now = this.#session.connection.context.now();
+    for (const membership of [...this.#joined.values()].flat())
+      if (now - membership.renewedAt > SESSION_MS) this.#forget(membership);
+  }
+
+  *#register(membership: Membership): Task {
+    const { roster, member } = membership;
     try {
-      yield* askRegistry(this.#session, { type: 'join', roster, member });
+      membership.newest = (yield* askRegistry(this.#session, { type: 'join', roster, member })) ?? [];
     } catch (error) {
       if (error instanceof RocketmqError && error.kind === 'unavailable') this.scheduleRejoin();
-      else this.#forget(roster);
+      else this.#forget(membership);
       throw error;
     }
   }
@@ -88,6 +150,7 @@ export class Memberships {
     this.#rejoinScheduled = true;
     yield* this.#session.sleep(REJOIN_MS);
     this.#rejoinScheduled = false;
-    yield* allSettled([...this.#joined].map(([roster, { member }]) => this.#register(roster, member)));
+    this.#forgetExpired();
+    yield* allSettled([...this.#joined.values()].flat().map((membership) => this.#register(membership)));
   }
 }

@@ -1,6 +1,8 @@
 /** POP consumption, which gRPC consumers also use. A group has one partition queue for each queue of a topic. */
 import { KIB, WAIT_MS_MAX } from '../../src/model/limits.ts';
+import { contentBytes } from '../../src/model/message.ts';
 import type { Delivery, PartitionQueueRef, Settlement } from '../../src/model/queue.ts';
+import { fnv1a } from '../../src/model/text.ts';
 import type { Topic } from '../../src/model/topic.ts';
 import { invalid, RocketmqError, succeeded } from '../../src/protocols/rocketmq/errors.ts';
 import { deadLetterTopic, type Receipt } from '../../src/protocols/rocketmq/names.ts';
@@ -8,11 +10,15 @@ import type { AcquireRequest } from '../../src/requests/queues.ts';
 import type { Task } from '../messaging/task.ts';
 import { type Caller, queueOf, queuesOf } from './caller.ts';
 import { groupConfig, requireConsumable, topicConfig } from './configs.ts';
-import { askRegistry } from './memberships.ts';
 import { allSettled, attempt, run } from './outcomes.ts';
+import { type Position, positionsOf, startPositions } from './positions.ts';
 import { remember } from './session.ts';
 
 const MESSAGES_MAX = 1_024;
+/** For a request that asks for 0 messages. */
+export const MESSAGES_DEFAULT = 32;
+const ATTEMPT_ID_CHARS_MAX = 256;
+const ATTEMPTS_KEPT = 128;
 const ANNOUNCE_MS = 30_000;
 const BYTES_MAX = 256 * KIB;
 /** Each attempt is a round trip to a coordinator, so further queues are only polled together. */
@@ -30,18 +36,19 @@ export interface Pop {
   readonly waitMs: number;
   /** In the syntax of the queue setting. */
   readonly filter: string;
-  /** Where a group starts that has neither popped nor committed an offset. */
-  readonly from: 'begin' | 'end';
-  /** Delivers each queue's messages one at a time. */
+  /** Where a group starts that has neither popped nor committed an offset. See {@link startPositions} for `last`. */
+  readonly from: 'begin' | 'last';
+  /** Leases each queue's messages to one request at a time. */
   readonly ordered?: boolean;
+  /** An ordered consumer repeats it if it has lost the response, and gets the same messages again. */
+  readonly attemptId?: string | undefined;
 }
 
 interface Consumed {
   /** Rotates the queues. */
   pops: number;
-  announced?: { readonly filter: string; readonly at: number };
-  /** The offsets from earlier pulls, by queue. */
-  readonly committed: ReadonlyMap<number, number>;
+  /** Where the queues start that the group has not popped yet. The others start at their beginning. */
+  readonly starts: ReadonlyMap<number, number>;
 }
 
 export const receiptOf = ({ partition, offset, leaseId }: Delivery): Receipt => ({ partition, offset, leaseId });
@@ -80,42 +87,69 @@ export function releaseAll({ session }: Caller, group: string, messages: readonl
 export class Popper {
   /** By group and topic. */
   readonly #consumed = new Map<string, Consumed>();
+  /** The queue that served each recent attempt. */
+  readonly #attempts = new Map<string, number>();
 
   *pop(caller: Caller, pop: Pop): Task<Delivery[]> {
     const { group, topic } = pop;
     const { session } = caller;
+    const { context } = session.connection;
     requireConsumable(caller, group, topic);
     if (pop.invisibleMs < 1) throw invalid('the invisible time must be at least 1 ms');
+    const deadline = context.monotonic() + Math.min(pop.waitMs, WAIT_MS_MAX);
+    if (!(yield* session.awaitReadQuota(deadline))) return [];
     const bytes = topic.partitions.length * POLL_BYTES;
     if (!session.reserve(bytes)) throw new RocketmqError('busy', 'too many queues are being polled');
     const messages: Delivery[] = [];
     try {
-      const requests = yield* this.#requests(caller, pop);
-      yield* session.throttled(takeReady(caller, requests, messages));
-      if (messages.length === 0) yield* poll(caller, requests, Math.min(pop.waitMs, WAIT_MS_MAX), messages);
+      const state = yield* this.#stateOf(caller, pop);
+      // The first pop of a group that does not start at the beginning must create all its queues.
+      const asksAll = state.pops === 0 && state.starts.size > 0;
+      const requests = this.#requests(caller, pop, state, yield* announce(caller, pop));
+      if (!asksAll) yield* session.throttled(takeReady(caller, requests, messages));
+      const waitMs = Math.max(0, Math.ceil(deadline - context.monotonic()));
+      if (requests.length === 0) yield* session.sleep(waitMs);
+      else if (messages.length === 0) yield* poll(caller, requests, Math.min(waitMs, WAIT_MS_MAX), messages);
       requireConsumable(caller, group, topic);
-      return messages.splice(0, pop.messagesMax);
+      const { resumes, owner = '', messagesMax } = requests[0] ?? {};
+      const taken = messages.splice(0, messagesMax);
+      if (resumes && taken[0] !== undefined) remember(this.#attempts, owner, taken[0].partition, ATTEMPTS_KEPT);
+      session.delivered(
+        topic.id,
+        group,
+        taken.length,
+        taken.reduce((sum, one) => sum + contentBytes(one), 0),
+      );
+      return taken;
     } finally {
       session.release(bytes);
       releaseAll(caller, group, messages);
     }
   }
 
-  *#requests(caller: Caller, pop: Pop): Task<AcquireRequest[]> {
-    const { group, topic, queueId, filter } = pop;
+  *#stateOf(caller: Caller, { group, topic, from }: Pop): Task<Consumed> {
     const key = `${group} ${topic.id}`;
-    let state = this.#consumed.get(key);
-    if (state === undefined) {
-      const { parts } = yield* caller.session.call({ call: 'committed', group, places: queuesOf(topic) });
-      const committed = new Map(
-        parts.filter(({ offset }) => offset >= 0).map(({ partition, offset }) => [partition, offset]),
-      );
-      state = remember(this.#consumed, key, { pops: 0, committed });
+    const known = this.#consumed.get(key);
+    if (known !== undefined) return known;
+    const places = queuesOf(topic);
+    const { parts } = yield* caller.session.call({ call: 'committed', group, places });
+    let starts: readonly Position[] = parts.filter(({ offset }) => offset >= 0);
+    if (from === 'last' && starts.length === 0) {
+      const isNew = [...(yield* positionsOf(caller, group)).values()].every((one) => one.topic !== topic.id);
+      const joinedAt = caller.session.memberships.get(`consumer:${group}`)?.member.joinedAt ?? caller.now;
+      if (isNew) starts = (yield* startPositions(caller, places, joinedAt)).filter(({ offset }) => offset > 0);
     }
-    if (state.announced?.filter !== filter || caller.now - state.announced.at > ANNOUNCE_MS) {
-      yield* announce(caller, pop);
-      state.announced = { filter, at: caller.now };
-    }
+    return remember(this.#consumed, key, {
+      pops: 0,
+      starts: new Map(starts.map((one) => [one.partition, one.offset])),
+    });
+  }
+
+  #requests(caller: Caller, pop: Pop, state: Consumed, filter: string): AcquireRequest[] {
+    const { group, topic, queueId, attemptId = '' } = pop;
+    const { session, principal } = caller;
+    if (attemptId.length > ATTEMPT_ID_CHARS_MAX)
+      throw invalid(`the attempt id has ${attemptId.length} characters; the limit is ${ATTEMPT_ID_CHARS_MAX}`);
     const config = groupConfig(caller, group);
     const ordered = pop.ordered ? 'all' : config.consumeMessageOrderly ? 'key' : 'none';
     const settings = {
@@ -124,34 +158,42 @@ export class Popper {
       deliveriesMax: config.retryMaxTimes + 1,
       deadLetterTopic: deadLetterTopic(group),
     } as const;
+    const resumes = ordered !== 'none' && attemptId !== '';
+    const owner = resumes ? `${principal.user} ${attemptId}` : session.connection.requestContext.freshId();
     const places =
       queueId < 0 ? queuesOf(topic).slice(0, topicConfig(caller, topic).readQueueNums) : [queueOf(topic, queueId)];
-    places.push(...places.splice(0, state.pops++ % places.length));
-    const owner = caller.session.connection.requestContext.freshId();
+    // A repeated attempt starts at the queue that served it, or on another connection at the same queue as before.
+    const first = resumes ? (this.#attempts.get(owner) ?? fnv1a(owner)) : state.pops;
+    state.pops++;
+    places.push(...places.splice(0, first % places.length));
     return places.map((place) => ({
       call: 'acquire',
       queue: { name: group, ...place } satisfies PartitionQueueRef,
-      declare: { settings, from: state.committed.get(place.partition) ?? pop.from, principal: caller.principal },
+      declare: { settings, from: state.starts.get(place.partition) ?? 'begin', principal, reorders: true },
       owner,
-      messagesMax: Math.min(pop.messagesMax, MESSAGES_MAX),
-      bytesMax: BYTES_MAX,
+      messagesMax: Math.min(pop.messagesMax || MESSAGES_DEFAULT, MESSAGES_MAX),
+      bytesMax: Math.min(BYTES_MAX, session.throttle?.readBytesMax ?? BYTES_MAX),
       leaseMs: pop.invisibleMs,
       waitMs: 0,
+      takesRuns: true,
+      resumes,
     }));
   }
 }
 
-/** Fails if another connection pops the topic for this group with a different filter. */
-function* announce({ session, principal }: Caller, { group, topic, filter }: Pop): Task {
+/** Returns the filter that applies, which is the newest among the connections that pop the topic for the group. */
+function* announce({ session, principal, now }: Caller, { group, topic, filter }: Pop): Task<string> {
   const { context, socket } = session.connection;
-  const subscriptions = [{ topic: topic.name, expressionType: 'SQL92', subString: filter, subVersion: 0 }];
-  const member = {
-    clientId: `${context.node} ${context.self.name}`,
-    clientAddr: socket.remote,
-    user: principal.user,
-    consumer: { subscriptions },
-  };
-  yield* askRegistry(session, { type: 'join', roster: `pop:${group} ${topic.id}`, member });
+  const roster = `pop:${group} ${topic.id}` as const;
+  const known = session.memberships.get(roster);
+  if (known?.member.consumer?.subscriptions[0]?.subString !== filter || now - known.renewedAt > ANNOUNCE_MS)
+    yield* session.memberships.join(roster, {
+      clientId: `${context.node} ${context.self.name}`,
+      clientAddr: socket.remote,
+      user: principal.user,
+      consumer: { subscriptions: [{ topic: topic.name, expressionType: 'SQL92', subString: filter, subVersion: 0 }] },
+    });
+  return session.memberships.get(roster)?.newest[0]?.subString ?? filter;
 }
 
 function* takeReady({ session }: Caller, requests: readonly AcquireRequest[], messages: Delivery[]): Task {
@@ -165,7 +207,7 @@ function* takeReady({ session }: Caller, requests: readonly AcquireRequest[], me
 function* poll({ session }: Caller, requests: readonly AcquireRequest[], waitMs: number, messages: Delivery[]): Task {
   const waiting = new Set(requests);
   function* pollOne(request: AcquireRequest): Task {
-    const reply = yield* session.call({ ...request, waitMs, bytesMax: Math.ceil(BYTES_MAX / requests.length) });
+    const reply = yield* session.call({ ...request, waitMs, bytesMax: Math.ceil(request.bytesMax / requests.length) });
     waiting.delete(request);
     if (messages.push(...reply.messages) === 0) return;
     for (const { queue, owner = '' } of waiting) run(session.call({ call: 'cancelAcquire', queue, owner }));

@@ -1,5 +1,5 @@
 /**
- * The queue coordinator extension that knows, cluster-wide, which remoting clients belong to which group, and which
+ * The queue coordinator extension that knows, cluster-wide, which clients belong to which group, and which
  * orderly consumer has locked which queue. Locks are logged. Members are not: connections register again after a failover.
  */
 
@@ -8,54 +8,14 @@ import { assert } from '../../src/model/assert.ts';
 import { failed, ok, type Result } from '../../src/model/faults.ts';
 import { GROUP_MEMBERS_MAX } from '../../src/model/limits.ts';
 import type { ExtensionHost, QueueExtension } from '../queue-coordinator/extension.ts';
-
-/** A consumer group, a producer group, a client that waits for replies, or the connections that pop a topic for a group. */
-export type Roster = `${'consumer' | 'producer' | 'requester' | 'pop'}:${string}`;
-
-export interface Subscription {
-  readonly topic: string;
-  readonly expressionType: string;
-  readonly subString: string;
-  readonly subVersion: number;
-}
-
-export interface Member {
-  readonly clientId: string;
-  readonly clientAddr: string;
-  readonly language?: string;
-  readonly version?: number;
-  readonly user: string;
-  readonly consumer?: {
-    readonly consumeType?: string;
-    readonly messageModel?: string;
-    readonly consumeFromWhere?: string;
-    readonly subscriptions: readonly Subscription[];
-  };
-}
-
-export type RegistryCommand = { readonly roster: Roster } & (
-  | { readonly type: 'join'; readonly member: Member }
-  | { readonly type: 'leave'; readonly clientId: string }
-  | { readonly type: 'list' }
-  | { readonly type: 'push'; readonly frame: Uint8Array }
-  | { readonly type: 'lock' | 'unlock'; readonly clientId: string; readonly queues: readonly string[] }
-);
-
-export interface RegistryResults {
-  join: null;
-  leave: null;
-  list: Member[];
-  /** The number of recipients. */
-  push: number;
-  /** The queues that the client holds, or has released. */
-  lock: string[];
-  unlock: string[];
-}
-
-/** Sent to the connections of a roster. */
-export type RegistryNotice =
-  | { readonly type: 'rosterChanged'; readonly roster: Roster }
-  | { readonly type: 'rosterPush'; readonly frame: Uint8Array };
+import {
+  type Member,
+  type RegistryCommand,
+  type RegistryNotice,
+  type Roster,
+  SESSION_MS,
+  type Subscription,
+} from './contract.ts';
 
 /** `until` is in Unix ms; 0 unlocks. */
 type LockRecord = readonly [key: string, clientId: string, until: number];
@@ -67,9 +27,8 @@ interface Registration {
   readonly until: number;
 }
 
-/** Clients renew locks every 20 s and trust them for 30 s, and send a heartbeat every 30 s. */
+/** Clients renew locks every 20 s and trust them for 30 s. */
 const LOCK_MS = 60_000;
-const SESSION_MS = 120_000;
 const SWEEP_MS = 10_000;
 const ENTRY_BYTES = 1_024;
 
@@ -84,23 +43,41 @@ const normalized = ({ expressionType, subString }: Subscription): string =>
         .join('||')
     : subString;
 
-/** Skipped messages count as consumed, so the members that share a topic must agree on its filter. */
-function findConflict({ clientId, consumer }: Member, others: Iterable<Registration>): string | null {
-  if (consumer === undefined || consumer.messageModel === 'BROADCASTING') return null;
-  const filters = new Map(consumer.subscriptions.map((one) => [one.topic, normalized(one)]));
-  for (const { member } of others) {
-    const different = member.consumer?.subscriptions.find(
-      (one) => filters.has(one.topic) && filters.get(one.topic) !== normalized(one),
-    );
-    if (different !== undefined && member.clientId !== clientId)
-      return `the group's member at ${member.clientAddr} has another filter for topic ${different.topic}`;
+const filterKey = (subscription: Subscription): string => `${subscription.topic} ${normalized(subscription)}`;
+const filtersOf = (member: Member): string => JSON.stringify(member.consumer?.subscriptions.map(filterKey).sort());
+
+/** Dates a member and its filters. Those that it had before keep their earliest times. */
+export function keepingTimes(member: Member, before: Member | undefined, now: number): Member {
+  const joinedAt = Math.min(member.joinedAt ?? now, before?.joinedAt ?? now);
+  if (member.consumer === undefined) return { ...member, joinedAt };
+  const times = new Map(before?.consumer?.subscriptions.map((one) => [filterKey(one), one.since]));
+  const subscriptions = member.consumer.subscriptions.map((one) => ({
+    ...one,
+    since: Math.min(one.since ?? now, times.get(filterKey(one)) ?? now),
+  }));
+  return { ...member, joinedAt, consumer: { ...member.consumer, subscriptions } };
+}
+
+/** Skipped messages count as consumed, so one filter must apply to all members. As in RocketMQ, it is the newest. */
+function newestOfDisputed(registrations: Iterable<Registration>): Subscription[] {
+  const newest = new Map<string, Subscription>();
+  const disputed = new Set<string>();
+  for (const { member } of registrations) {
+    if (member.grpc || member.consumer?.messageModel === 'BROADCASTING') continue;
+    for (const one of member.consumer?.subscriptions ?? []) {
+      const other = newest.get(one.topic) ?? one;
+      if (other.subString !== one.subString && normalized(other) !== normalized(one)) disputed.add(one.topic);
+      if ((one.since ?? 0) >= (other.since ?? 0)) newest.set(one.topic, one);
+    }
   }
-  return null;
+  return [...newest.values()].filter(({ topic }) => disputed.has(topic));
 }
 
 export class RocketmqRegistry implements QueueExtension<LockRecord, RegistryCommand> {
   readonly #host: ExtensionHost;
   readonly #rosters = new Map<Roster, Map<string, Registration>>();
+  /** Only rosters whose members disagree have an entry. */
+  readonly #newest = new Map<Roster, readonly Subscription[]>();
   readonly #locks = new Map<string, LockRecord>();
   #sweeping = false;
 
@@ -136,7 +113,9 @@ export class RocketmqRegistry implements QueueExtension<LockRecord, RegistryComm
         respond(ok(null));
         break;
       case 'list':
-        respond(ok([...(members?.values() ?? [])].map(({ member }) => member)));
+        respond(
+          ok(command.isPrefix ? this.#listAll(roster) : [...(members?.values() ?? [])].map(({ member }) => member)),
+        );
         break;
       case 'push':
         this.#notify(roster, { type: 'rosterPush', frame: command.frame });
@@ -156,9 +135,21 @@ export class RocketmqRegistry implements QueueExtension<LockRecord, RegistryComm
     this.#removeWhere(({ connection }) => connection.name === name);
   }
 
-  #join(roster: Roster, member: Member, connection: Address): Result<null> {
+  /** Omits the filters, which can be large. */
+  #listAll(prefix: Roster): Member[] {
+    const listed: Member[] = [];
+    for (const [roster, members] of this.#rosters)
+      for (const { member } of roster.startsWith(prefix) ? members.values() : []) {
+        const subscriptions = member.consumer?.subscriptions.map((one) => ({ ...one, subString: '' }));
+        listed.push({ ...member, roster, ...(subscriptions && { consumer: { subscriptions } }) });
+      }
+    return listed;
+  }
+
+  #join(roster: Roster, given: Member, connection: Address): Result<readonly Subscription[]> {
     const members = this.#rosters.get(roster) ?? new Map<string, Registration>();
-    const known = members.get(member.clientId);
+    const known = members.get(given.clientId);
+    const member = keepingTimes(given, known?.member, this.#host.context.now());
     const bytes = ENTRY_BYTES + 2 * JSON.stringify(member).length;
     const growth = bytes - (known?.bytes ?? 0);
     if (growth > 0 && this.#host.full) return FULL;
@@ -166,18 +157,12 @@ export class RocketmqRegistry implements QueueExtension<LockRecord, RegistryComm
       return failed('GROUP_FULL', `${roster} has ${members.size} members`);
     if (known !== undefined && known.member.user !== member.user && known.connection.name !== connection.name)
       return failed('ACCESS_DENIED', `another user is connected as ${member.clientId}`);
-    const conflict = findConflict(member, members.values());
-    if (conflict !== null) {
-      // Members that change their filters one by one would otherwise block each other.
-      if (known !== undefined) this.#remove(roster, member.clientId);
-      return failed('INCONSISTENT_PROTOCOL', conflict);
-    }
     members.set(member.clientId, { member, connection, bytes, until: this.#host.context.monotonic() + SESSION_MS });
     this.#rosters.set(roster, members);
     this.#host.charge(growth);
     this.#host.watch(connection);
-    if (growth !== 0) this.#changed(roster);
-    return ok(null);
+    if (known === undefined || filtersOf(known.member) !== filtersOf(member)) this.#changed(roster);
+    return ok(this.#newest.get(roster) ?? []);
   }
 
   #lock(record: LockRecord): boolean {
@@ -206,7 +191,12 @@ export class RocketmqRegistry implements QueueExtension<LockRecord, RegistryComm
   }
 
   #changed(roster: Roster): void {
-    if (roster.startsWith('consumer:')) this.#notify(roster, { type: 'rosterChanged', roster });
+    if (!roster.startsWith('consumer:') && !roster.startsWith('pop:')) return;
+    const newest = newestOfDisputed(this.#rosters.get(roster)?.values() ?? []);
+    const wasDisputed = this.#newest.delete(roster);
+    if (newest.length > 0) this.#newest.set(roster, newest);
+    if (roster.startsWith('consumer:') || wasDisputed || newest.length > 0)
+      this.#notify(roster, { type: 'rosterChanged', roster, newest });
   }
 
   #notify(roster: Roster, notice: RegistryNotice): void {

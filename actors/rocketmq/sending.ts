@@ -39,18 +39,17 @@ export function address(
   queueId: number,
   messages: readonly RocketMessage[],
 ): AddressedMessage[] {
-  const { perm, writeQueueNums, messageType } = topicConfig(caller, topic);
+  const { perm, writeQueueNums } = topicConfig(caller, topic);
   if ((perm & PERM.write) === 0)
     throw new RocketmqError('forbidden', `the perm of topic ${topic.name} does not allow writing`);
+  if (writeQueueNums === 0 && queueId < 0)
+    throw new RocketmqError('forbidden', `topic ${topic.name} has no write queues`);
   const { partition } = queueOf(topic, queueId < 0 ? caller.now % writeQueueNums : queueId);
   return messages.map((message) => {
     checkProperties(message);
     const deliverAt = dueTimeOf(caller, message);
     if (deliverAt !== undefined) message.properties.set('TIMER_DELIVER_MS', String(deliverAt));
-    const type = messageTypeOf(message);
-    if (messageType !== 'MIXED' && messageType !== type)
-      throw new RocketmqError('wrongType', `topic ${topic.name} accepts ${messageType} messages, not ${type}`);
-    if (type === 'TRANSACTION' && (deliverAt !== undefined || messages.length > 1))
+    if (messageTypeOf(message) === 'TRANSACTION' && (deliverAt !== undefined || messages.length > 1))
       throw new RocketmqError('wrongType', 'a transactional message cannot be delayed or batched');
     const { key, value, headers } = toRecord(message);
     const record = { topic: topic.id, partition, key, value, headers };
@@ -64,14 +63,12 @@ export function sendResultOf(
   topic: Topic,
   message: RocketMessage,
   outcome: PublishOutcome | undefined,
-): { offset: number; recallHandle?: string } {
+): { offset: number; recallHandle?: string; waiting?: ScheduleHandle } {
   const stored = succeeded(outcome);
   if ('offset' in stored) return { offset: stored.offset };
   const messageId = message.properties.get('UNIQ_KEY') ?? stored.handle;
-  return {
-    offset: 0,
-    recallHandle: formatRecallHandle(topic.name, messageId, parseHandle(stored.handle) as ScheduleHandle),
-  };
+  const waiting = parseHandle(stored.handle) as ScheduleHandle;
+  return { offset: 0, recallHandle: formatRecallHandle(topic.name, messageId, waiting), waiting };
 }
 
 /** Returns the id of the recalled message. */

@@ -4,7 +4,7 @@ import { type Credentials, NO_SECURITY, originOf, type Principal, type Security 
 import type { Result } from '../../src/model/faults.ts';
 import type { TopicId } from '../../src/model/ids.ts';
 import { IDLE_MS_MAX, KIB, MIB } from '../../src/model/limits.ts';
-import type { NewMessage, PublishOutcome } from '../../src/model/message.ts';
+import { contentBytes, type NewMessage, type PublishOutcome } from '../../src/model/message.ts';
 import type { RocketmqOptions } from '../../src/model/rocketmq.ts';
 import { errorOf, RocketmqError, unwrap } from '../../src/protocols/rocketmq/errors.ts';
 import type { ControlRequest, ReplyOf } from '../../src/requests/request.ts';
@@ -13,7 +13,11 @@ import type { PublishReceiver } from '../connection/push-publishes.ts';
 import { type Continuation, resume } from '../messaging/continuation.ts';
 import { type Task, wait } from '../messaging/task.ts';
 import type { Done } from '../requests/request-context.ts';
+import type { StatisticsKey } from './contract.ts';
+import { Memberships } from './memberships.ts';
 import { run } from './outcomes.ts';
+import type { Tally } from './tally.ts';
+import { Throttle } from './throttle.ts';
 
 export interface BodyTools {
   crc32(bytes: Uint8Array): number;
@@ -34,6 +38,8 @@ const INPUT_BYTES_MAX = 16 * MIB;
 /** Requests with large responses that may run at once, and the unsent output at which they wait. */
 const READS_MAX = 8;
 const UNSENT_BYTES_MAX = MIB;
+/** Keeps a client without long polling from spinning while it is over its quota. */
+const QUOTA_WAIT_MS_MIN = 500;
 const CACHE_ENTRIES_MAX = 1_024;
 
 /** Adds to a per-connection cache, evicting its oldest entry if it is full. */
@@ -55,11 +61,16 @@ export class Session {
   readonly tools: BodyTools;
   readonly security: Security;
   readonly topicIds = new Map<string, TopicId>();
+  readonly memberships = new Memberships(this);
+  /** The topics to which the connection has sent lately, with their keys in the statistics. */
+  readonly sentTo = new Map<TopicId, StatisticsKey>();
   /** The user of the latest login. */
   user: string | undefined;
   /** One client process shares a connection among producers and consumers with different access keys. */
   readonly #logins = new Map<string, Principal>();
   readonly #waitingReads: (() => void)[] = [];
+  readonly #tally: Tally;
+  #throttle: Throttle | null = null;
   #publishes: Publish[] = [];
   #output: Uint8Array[] = [];
   #loggingIn = 0;
@@ -68,7 +79,8 @@ export class Session {
   #inputBytes = 0;
   #reservedBytes = 0;
 
-  constructor(connection: PushConnection, options: RocketmqOptions, tools: BodyTools) {
+  constructor(connection: PushConnection, options: RocketmqOptions, tools: BodyTools, tally: Tally) {
+    this.#tally = tally;
     this.connection = connection;
     this.options = options;
     this.tools = tools;
@@ -77,6 +89,13 @@ export class Session {
 
   get loggedIn(): boolean {
     return this.#logins.size > 0;
+  }
+
+  /** Null while no quota is defined, and before the first login. */
+  get throttle(): Throttle | null {
+    if (!this.loggedIn || this.connection.requestContext.metadata.quotas.isEmpty) return null;
+    this.#throttle ??= new Throttle(this.connection.requestContext);
+    return this.#throttle;
   }
 
   get paused(): boolean {
@@ -188,6 +207,34 @@ export class Session {
     return wait((then) => this.connection.context.after(ms, resume(then)));
   }
 
+  /** Waits until the client's fetch quota allows a read. Returns false if that is after the monotonic `deadline`. */
+  *awaitReadQuota(deadline: number): Task<boolean> {
+    const { context } = this.connection;
+    for (let hasWaited = false; ; hasWaited = true) {
+      const delayMs = this.throttle === null ? 0 : yield* this.throttle.readDelay();
+      const leftMs = deadline - context.monotonic();
+      if (delayMs === 0) return true;
+      if ((hasWaited && leftMs <= 0) || !this.connection.open) return false;
+      yield* this.sleep(Math.ceil(Math.min(delayMs, Math.max(leftMs, QUOTA_WAIT_MS_MIN))));
+    }
+  }
+
+  /** Counts the outcome of a pull or pop in the statistics and against the quota. */
+  delivered(topic: TopicId, group: string, messages: number, bytes: number): void {
+    this.count(messages === 0 ? 'miss' : `get ${topic} ${group}`, messages, bytes);
+    if (bytes > 0) this.throttle?.delivered(bytes);
+  }
+
+  /** Counts sent messages in the statistics and against the quota. */
+  received(topic: TopicId, messages: number, bytes: number): void {
+    this.count(this.sentTo.get(topic) ?? remember(this.sentTo, topic, `put ${topic}` as const), messages, bytes);
+    this.throttle?.received(bytes);
+  }
+
+  count(key: StatisticsKey, messages: number, bytes: number): void {
+    this.#tally.add(this, key, messages, bytes);
+  }
+
   /** Delays a task that loads much data until the client has read earlier responses. Must not be nested. */
   *throttled<T>(task: Task<T>): Task<T> {
     yield* wait((then) => this.#waitingReads.push(then));
@@ -204,10 +251,22 @@ export class Session {
 
   receive(message: Message): boolean {
     if (message.type === 'resume') (message as Continuation).run();
-    return message.type === 'resume';
+    else this.memberships.observe(message);
+    return message.type === 'resume' || message.type === 'rosterChanged' || message.type === 'rosterPush';
+  }
+
+  closed(): void {
+    this.memberships.leaveAll();
+    this.#tally.closed(this);
+  }
+
+  stopped(): void {
+    this.#tally.stopped(this);
+    this.release();
   }
 
   afterTurn(): void {
+    this.#throttle?.afterTurn();
     this.#flush();
     while (this.#waitingReads.length > 0 && this.#reads < READS_MAX && this.connection.unsentBytes < UNSENT_BYTES_MAX) {
       this.#reads++;
@@ -229,8 +288,18 @@ export class Session {
     this.#publishes = [];
     const only = pending.length === 1 ? pending[0] : undefined;
     const messages = only?.messages ?? pending.flatMap((publish) => publish.messages);
-    const { meter } = this.connection.services;
-    for (const { value } of messages) meter?.received(1, value?.length ?? 0);
+    for (let first = 0, next = 0; first < messages.length; first = next) {
+      const { topic } = messages[first] as NewMessage;
+      let bytes = 0;
+      let valueBytes = 0;
+      for (; messages[next]?.topic === topic; next++) {
+        const message = messages[next] as NewMessage;
+        valueBytes += message.value?.length ?? 0;
+        bytes += contentBytes(message);
+      }
+      this.connection.services.meter?.received(next - first, valueBytes);
+      this.received(topic, next - first, bytes);
+    }
     this.connection.publish(messages, only ?? { published: (outcomes) => distribute(pending, outcomes) });
   }
 }

@@ -51,6 +51,7 @@ export function* prepare(
     delegation: caller.delegation(rights),
     ...(immunitySeconds > 0 && { checkAfterMs: 1_000 * immunitySeconds }),
   });
+  caller.session.received(topic, 1, batch.length);
   const half = { topic, partition, id };
   return { half, transactionId: transactionIdOf(half) };
 }

@@ -9,7 +9,7 @@ import { unreachable } from '../../src/model/assert.ts';
 import type { ReviewQuery } from '../../src/model/delegations.ts';
 import { type Fault, failed, fault, ok, type Result } from '../../src/model/faults.ts';
 import { KIB, MIB } from '../../src/model/limits.ts';
-import { formatHandle, HELD, type ScheduleHandle } from '../../src/model/schedule.ts';
+import { type DueKey, formatHandle, HELD, type ScheduleHandle } from '../../src/model/schedule.ts';
 import type { Topic } from '../../src/model/topic.ts';
 import type { PrepareMessageRequest } from '../../src/requests/half-messages.ts';
 import type {
@@ -31,6 +31,7 @@ import type { Term } from './term.ts';
 type Outcome = Result<SchedulingReply>;
 
 const CLEAN_INTERVAL_MS = 30_000;
+const SCANNED_MAX = 50_000;
 const PAGE_BYTES_MAX = 256 * KIB;
 /** The recorded users may take as much memory as the entries, and always this much. */
 const SENDER_BYTES_MIN = MIB;
@@ -201,14 +202,17 @@ export class SchedulerCalls {
     return ok({ call, handle: { ...handle, deliverAt } });
   }
 
-  #list({ call, topic, partition, after, countMax }: ListScheduledRequest, done: (outcome: Outcome) => void): void {
+  #list({ call, topic, partition, after, id, countMax }: ListScheduledRequest, done: (outcome: Outcome) => void): void {
     const { schedule, services } = this.#term;
     const waiting = schedule.target({ topic, partition })?.waiting;
     const start = { deliverAt: after?.deliverAt ?? 0, id: (after?.id ?? -1) + 1 };
-    const entries = takeEntries(waiting?.from(start) ?? [], PAGE_BYTES_MAX, countMax);
+    const later = waiting?.from(start) ?? [];
+    const { found, next } = id === undefined ? { found: later, next: undefined } : findById(later, id);
+    const entries = takeEntries(found, PAGE_BYTES_MAX, countMax);
     const page = {
       call,
       total: waiting?.count ?? 0,
+      ...(next && { next }),
       handles: entries.map(({ deliverAt, id }) => ({ topic, partition, deliverAt, id })),
     };
     if (entries.length === 0) done(ok({ ...page, batch: new Uint8Array(0) }));
@@ -247,6 +251,15 @@ export class SchedulerCalls {
       this.#payloads.clean(() => this.#cleanLater());
     });
   }
+}
+
+function findById<Entry extends DueKey>(entries: Iterable<Entry>, id: number): { found: Entry[]; next?: DueKey } {
+  let scanned = 0;
+  for (const entry of entries) {
+    if (entry.id === id) return { found: [entry] };
+    if (++scanned === SCANNED_MAX) return { found: [], next: { deliverAt: entry.deliverAt, id: entry.id } };
+  }
+  return { found: [] };
 }
 
 function handlesOf({ topic, partition, times }: ScheduleRequest, { firstId, baseTime }: Receipt): ScheduleHandle[] {

@@ -26,6 +26,8 @@ export interface Consumer {
   readonly wholeBatches?: boolean;
   /** It also gets the records of open and aborted transactions. */
   readonly uncommitted?: boolean;
+  /** In an ordered queue, one delivery may have several messages with the same key. */
+  readonly takesRuns?: boolean;
   deliver(messages: Delivery[], stored: StoredMessage[]): void;
   /** The queue has nothing to deliver now, and is not waiting for a read. */
   drained?(): void;

@@ -33,6 +33,10 @@ interface Share {
 }
 
 const STEPS_MAX = 10_000;
+/** Evaluating a filter counts as one step for each 128 of its characters. */
+const FILTER_STEP_SHIFT = 7;
+/** The window of a fully ordered queue whose consumer takes runs. */
+const RUN_MAX = 1_024;
 const BYTES_MAX = 2 * MIB;
 const WINDOW_MAX_WHEN_FULL = 1_000;
 /** A rate-limited queue saves up unused allowance for this long. */
@@ -86,6 +90,8 @@ export class Dispatch {
   #byConsumer: Map<Consumer, Share> | undefined;
   #first: Share | null = null;
   #last: Share | null = null;
+  /** For the consumer that is being served, if it takes runs: the last message of each key that it has been given. */
+  #runs: Map<string, Slot> | undefined;
   #steps = 0;
   #bytes = 0;
 
@@ -146,9 +152,13 @@ export class Dispatch {
     const { now } = this.#source;
     const ordered = queue.settings.ordered !== 'none';
     if (queue.throttledUntil > now) return 'throttled';
+    if (this.#last?.consumer !== consumer) {
+      this.#runs = undefined;
+      if (ordered && consumer.takesRuns && !this.#isLoadedFor(consumer)) return 'loading';
+    }
     while (this.#steps++ < STEPS_MAX && this.#bytes < BYTES_MAX) {
       if (ordered && !this.#assignKeys()) return 'loading';
-      const entry = this.#candidate();
+      const entry = this.#nextInRun()?.entry ?? this.#candidate(consumer);
       if (entry === undefined) return 'drained';
       const message = this.#source.lookup(entry.log, entry.logOffset, queue, consumer.uncommitted);
       if (typeof message === 'string') return message === 'end' ? 'drained' : 'loading';
@@ -163,11 +173,13 @@ export class Dispatch {
       const slot = window.reach(entry.position) as Slot;
       if (ordered && !this.#assignKeys()) return 'loading';
       const expiresAt = window.backlog.indexed ? entry.expiresAt : queue.expiryOf(message);
+      this.#steps += queue.settings.filter.length >> FILTER_STEP_SHIFT;
       if (this.#filter?.(message) === false) window.finish(slot);
-      else if (slot.state !== 'ready') continue;
+      else if (slot.state !== 'ready' && !this.#continuesRun(slot)) continue;
       else if (expiresAt > 0 && expiresAt < now) queue.discard(slot, 'expired');
       else {
         this.#lease(consumer, slot, message);
+        if (consumer.takesRuns && slot.key !== null) this.#runs = (this.#runs ?? new Map()).set(slot.key, slot);
         return null;
       }
     }
@@ -185,10 +197,32 @@ export class Dispatch {
     return this.#last?.consumer === consumer ? this.#last : this.#byConsumer?.get(consumer);
   }
 
-  #candidate(): IndexEntry | undefined {
+  /** A run that ended at a record still being read would hold back its rest until the consumer has settled it. */
+  #isLoadedFor({ credit }: Consumer): boolean {
+    const { backlog } = this.#queue.window;
+    const first = backlog.indexed ? undefined : backlog.peek();
+    for (let count = 0, bytes = 0; first !== undefined && count < credit.messages && bytes < credit.bytes; count++) {
+      const message = this.#source.lookup(first.log, first.logOffset + count, this.#queue);
+      if (typeof message === 'string' || 'next' in message) return message !== 'loading';
+      bytes += contentBytes(message);
+    }
+    return true;
+  }
+
+  #nextInRun(): Slot | undefined {
+    const last = this.#runs === undefined ? undefined : this.#last?.slots.at(-1);
+    return last && this.#queue.window.blockedBehind(last);
+  }
+
+  #continuesRun(slot: Slot): boolean {
+    const last = slot.key === null ? undefined : this.#runs?.get(slot.key);
+    return last !== undefined && this.#queue.window.blockedBehind(last) === slot;
+  }
+
+  #candidate({ takesRuns }: Consumer): IndexEntry | undefined {
     const queue = this.#queue;
     const { window, settings } = queue;
-    const sizeMax = settings.ordered === 'all' ? 1 : queue.windowMax;
+    const sizeMax = settings.ordered === 'all' ? Math.min(takesRuns ? RUN_MAX : 1, queue.windowMax) : queue.windowMax;
     const isClosed = window.size >= sizeMax || (window.size >= WINDOW_MAX_WHEN_FULL && this.#isFull);
     return isClosed ? window.firstReady()?.entry : queue.next;
   }
@@ -216,7 +250,7 @@ export class Dispatch {
 
   #lease(consumer: Consumer, slot: Slot, message: StoredMessage): void {
     const { credit, sharedCredit, leaseMs } = consumer;
-    assert(slot.state === 'ready', 'only a ready message can be leased');
+    assert(slot.state === 'ready' || this.#continuesRun(slot), 'only a ready message can be leased');
     assert(message.logOffset === slot.entry.logOffset, 'the record is not the one that the queue refers to');
     const bytes = contentBytes(message);
     credit.messages--;

@@ -226,6 +226,7 @@ export class QueueState {
         start ? new PartitionBacklog(...start) : new IndexedBacklog(),
       );
     this.attribute(queue.runAs?.user, -queue.charged);
+    if (settings.ordered !== queue.settings.ordered) queue.window.reorder(settings.ordered !== 'none');
     queue.settings = settings;
     queue.runAs = runAs;
     this.attribute(runAs?.user, queue.charged);

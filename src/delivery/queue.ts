@@ -374,6 +374,13 @@ export class Queue {
     this.releaseWhere((slot) => slot.owner === owner);
   }
 
+  /** Returns the owner's leased messages as if they had never been delivered. */
+  undeliver(owner: string): void {
+    for (const { state, owner: holder, entry } of this.window.counts.leased > 0 ? this.window.slots : [])
+      if (state === 'leased' && holder === owner)
+        this.settle({ first: entry.position, last: entry.position, action: 'release' }, owner);
+  }
+
   releaseWhere(matches: (slot: Slot) => boolean): void {
     for (const slot of this.window.slots) if (slot.state === 'leased' && matches(slot)) this.#retry(slot, 0);
     this.wake();

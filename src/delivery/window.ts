@@ -78,7 +78,7 @@ export class DeliveryWindow implements EntrySink {
   #unlogged: { added: IndexEntry[]; finished: Range[]; changed: Set<Slot> } | null = null;
   /** A heap. It may hold positions that are no longer ready. */
   readonly #ready: number[] = [];
-  readonly #order: { readonly unkeyed: Set<Slot>; readonly byKey: Map<string, Slot[]> } | null;
+  #order: { readonly unkeyed: Set<Slot>; readonly byKey: Map<string, Slot[]> } | null;
   readonly #logged: boolean;
   #errorChars = 0;
 
@@ -201,6 +201,23 @@ export class DeliveryWindow implements EntrySink {
     else {
       earlier.push(slot);
       if (slot.state === 'ready') this.#setState(slot, 'blocked', 0);
+    }
+  }
+
+  /** The message with the same key that comes next, if it waits for its turn. */
+  blockedBehind(slot: Slot): Slot | undefined {
+    const sameKey = slot.key === null ? undefined : this.#order?.byKey.get(slot.key);
+    const next = sameKey?.[sameKey.indexOf(slot) + 1];
+    return next?.state === 'blocked' ? next : undefined;
+  }
+
+  /** Forgets all keys, because the queue's `ordered` setting has changed. */
+  reorder(ordered: boolean): void {
+    const slots = [...this.slots].sort(byPosition);
+    this.#order = ordered ? { unkeyed: new Set(slots), byKey: new Map() } : null;
+    for (const slot of slots) {
+      slot.key = null;
+      if (slot.state === 'blocked') this.#setState(slot, 'ready', 0);
     }
   }
 
@@ -344,7 +361,10 @@ export class DeliveryWindow implements EntrySink {
     else if (sameKey[0].state === 'blocked') this.#setState(sameKey[0], 'ready', 0);
   }
 
-  #setState(slot: Slot, state: SlotState, until: number): void {
+  #setState(slot: Slot, wanted: SlotState, until: number): void {
+    // Several messages of a key may have been leased together. Only the first of them can be delivered next.
+    const isBehind = wanted === 'ready' && slot.key !== null && this.#order?.byKey.get(slot.key)?.[0] !== slot;
+    const state = isBehind ? 'blocked' : wanted;
     this.#count(slot, -1);
     slot.state = state;
     slot.until = until;

@@ -78,6 +78,7 @@ export function mergeQueueSettings(
   current: QueueSettings | undefined,
   change: Partial<QueueSettings>,
   indexed: boolean,
+  reorders = false,
 ): Result<QueueSettings> {
   let merged = current ?? QUEUE_DEFAULTS;
   for (const [name, value] of Object.entries(change) as [keyof QueueSettings, unknown][]) {
@@ -90,7 +91,7 @@ export function mergeQueueSettings(
     const [allowed, check] = RULES[name];
     const text = JSON.stringify(value);
     if (!check(value)) return failed('INVALID_SETTING', `${name} must be ${allowed}, got ${text.slice(0, 80)}`);
-    if (current !== undefined && (name === 'ordered' || name === 'priorityMax'))
+    if (current !== undefined && ((name === 'ordered' && !reorders) || name === 'priorityMax'))
       return failed('INVALID_SETTING', `${name} is ${current[name]} and cannot be changed; delete the queue first`);
     if (text !== JSON.stringify(merged[name])) merged = { ...merged, [name]: value };
   }

@@ -10,6 +10,8 @@ import type { OffsetAt } from './topic-id-partition.ts';
 export interface QueueDeclaration {
   /** Merged into the settings of an existing queue. `ordered` and `priorityMax` cannot change. */
   readonly settings?: Partial<QueueSettings>;
+  /** Allows `settings` to change `ordered`. Messages that are leased stay leased. */
+  readonly reorders?: boolean;
   /** Where a new partition queue starts; by default at the beginning. */
   readonly from?: OffsetAt | number;
   /** For a connection that serves several users. By default the connection's user declares the queue. */
@@ -36,6 +38,10 @@ export interface AcquireRequest extends Call<'acquire'> {
   readonly raw?: boolean;
   /** Also delivers the records of open and aborted transactions. */
   readonly uncommitted?: boolean;
+  /** Ordered queues: also lease the messages that wait only behind those of this reply. The consumer keeps their order. */
+  readonly takesRuns?: boolean;
+  /** The owner has lost the reply to its last request, if any. Those leases end first, without counting as deliveries. */
+  readonly resumes?: boolean;
 }
 
 export interface AcquireReply {

@@ -49,6 +49,8 @@ export interface RescheduleReply {
 export interface ListScheduledRequest extends TopicIdPartition {
   readonly call: 'listScheduled';
   readonly after?: DueKey;
+  /** Internal. Lists only the message with this id. */
+  readonly id?: number;
   readonly countMax: number;
 }
 
@@ -57,6 +59,8 @@ export interface ListScheduledReply {
   /** Number of messages that wait for this partition. */
   readonly total: number;
   readonly handles: readonly ScheduleHandle[];
+  /** The `after` that continues a search by `id`, whose work per request is bounded. */
+  readonly next?: DueKey;
   /** One record per handle; empty if there are none. */
   readonly batch: Uint8Array;
 }

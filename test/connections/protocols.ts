@@ -86,7 +86,7 @@ const remoting: Protocol = {
 };
 
 function settingsMessage(names: readonly string[]): Uint8Array {
-  const settings = { subscription: { group: { name: 'suite' }, entries: names.map((name) => Buffer.from(name)) } };
+  const settings = { subscription: { group: { name: 'suite' }, entries: names.map((name) => ({ topic: { name } })) } };
   const message = METHODS.Telemetry[0].write({ settings });
   const prefix = Buffer.alloc(5);
   prefix.writeUInt32BE(message.length, 1);

@@ -101,6 +101,11 @@ export class Remoting {
     });
   }
 
+  /** Answers a request of the broker. */
+  respond({ opaque }: Command, response: Outgoing): void {
+    this.socket.write(encodeFrame({ opaque, flag: FLAG.response, binary: false }, response));
+  }
+
   /** For a request that was written to the socket directly. */
   response(opaque: number): Promise<Command> {
     return new Promise((resolve) => this.#pending.set(opaque, resolve));

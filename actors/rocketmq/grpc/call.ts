@@ -5,11 +5,14 @@ import { CODE, type GrpcResponse, type GrpcStatus } from '../../../src/protocols
 import type { Caller } from '../caller.ts';
 import type { Filters } from '../filters.ts';
 import type { Popper } from '../popping.ts';
+import type { GrpcClients, Identity } from './clients.ts';
 import type { Renewals } from './renewals.ts';
 import type { Telemetry } from './telemetry.ts';
 
 export interface Call<M extends GrpcMethod> {
   readonly caller: Caller;
+  readonly identity: Identity;
+  readonly clients: GrpcClients;
   readonly filters: Filters;
   readonly popper: Popper;
   readonly renewals: Renewals;

@@ -1,5 +1,5 @@
 /** The gRPC side of a push connection. The transport has already turned HTTP/2 into call frames. */
-import type { Message } from '../../../runtime/actor.ts';
+import type { Address, Message } from '../../../runtime/actor.ts';
 import { readUint32 } from '../../../src/model/bytes.ts';
 import {
   CALL_EVENT,
@@ -22,10 +22,12 @@ import { bufferOf } from '../../../src/protocols/rocketmq/reader.ts';
 import type { PushHandler } from '../../connection/push-connection.ts';
 import type { Task } from '../../messaging/task.ts';
 import { Caller } from '../caller.ts';
+import type { AskClient } from '../contract.ts';
 import { Filters } from '../filters.ts';
 import { Popper } from '../popping.ts';
 import type { Session } from '../session.ts';
 import { type Call, OK, statusOf } from './call.ts';
+import { GrpcClients } from './clients.ts';
 import { GRPC_HANDLERS, type Method } from './methods.ts';
 import { Renewals } from './renewals.ts';
 import { Telemetry } from './telemetry.ts';
@@ -44,16 +46,20 @@ const AUTHORIZATION_CHARS_MAX = 512;
  */
 const UNUSED_MS_MAX = 45_000;
 
+const clientIdOf = ({ metadata }: CallOpening): string =>
+  (metadata['x-mq-client-id'] ?? '').slice(0, CLIENT_ID_CHARS_MAX);
+
 export class GrpcConnection implements PushHandler {
   readonly #session: Session;
   readonly #calls = new Map<number, OpenCall>();
-  readonly #shared: Pick<Call<GrpcMethod>, 'filters' | 'popper' | 'renewals' | 'telemetry'>;
+  readonly #shared: Pick<Call<GrpcMethod>, 'clients' | 'filters' | 'popper' | 'renewals' | 'telemetry'>;
   #idleMs = IDLE_MS_MAX;
   client = '';
 
   constructor(session: Session) {
     this.#session = session;
     this.#shared = {
+      clients: new GrpcClients(session),
       filters: new Filters(),
       popper: new Popper(),
       renewals: new Renewals(session),
@@ -82,15 +88,19 @@ export class GrpcConnection implements PushHandler {
     const call = this.#calls.get(number);
     if (event === CALL_EVENT.open) {
       const opening: CallOpening = JSON.parse(payload.toString());
-      this.client = (opening.metadata['x-mq-client-id'] ?? '').slice(0, CLIENT_ID_CHARS_MAX);
+      this.client = clientIdOf(opening);
       this.#calls.set(number, { ...opening, number, complete: false });
     } else if (call === undefined || (call.complete && event !== CALL_EVENT.cancel)) return;
-    else if (event === CALL_EVENT.message) this.#request(call, payload);
-    else this.#end(call);
+    else if (event !== CALL_EVENT.message) this.#end(call);
+    else if (this.#session.throttle?.countsTime) this.#session.throttle.timed(() => this.#request(call, payload));
+    else this.#request(call, payload);
   }
 
-  receive(message: Message): boolean {
-    return this.#session.receive(message);
+  receive(message: Message, from: Address): boolean {
+    if (message.type !== 'askClient') return this.#session.receive(message);
+    const { clients } = this.#shared;
+    clients.answers.serve(message as AskClient, from, clients.ask((message as AskClient).question));
+    return true;
   }
 
   afterTurn(): void {
@@ -107,10 +117,11 @@ export class GrpcConnection implements PushHandler {
 
   closed(): void {
     this.#calls.clear();
+    this.#session.closed();
   }
 
   stopped(): void {
-    this.#session.release();
+    this.#session.stopped();
   }
 
   inspect(): object {
@@ -122,6 +133,7 @@ export class GrpcConnection implements PushHandler {
     this.#session.start(payload.length, this.#serve(call.method as GrpcMethod, call, payload), (outcome) => {
       const failed = outcome instanceof RocketmqError;
       if (failed) this.#write(call, statusOnly.write({ status: statusOf(outcome) }));
+      if (call.method === 'ReceiveMessage') this.#writeDeliveryTime(call);
       if (failed || call.complete) this.#end(call);
     });
   }
@@ -139,6 +151,7 @@ export class GrpcConnection implements PushHandler {
     const result = handler(decode(requestType, payload), {
       ...this.#shared,
       caller: new Caller(this.#session, principal),
+      identity: { clientId: clientIdOf(call), language: call.metadata['x-mq-language'] ?? '' },
       isOpen: () => this.#calls.has(call.number),
       write,
     }) as Task<object | null> | object | null;
@@ -148,6 +161,11 @@ export class GrpcConnection implements PushHandler {
 
   #write({ number }: OpenCall, message: Uint8Array): void {
     this.#session.send(encodeCallFrame(number, CALL_EVENT.message, message));
+  }
+
+  /** Ends every response to a receive, as in RocketMQ. The Python client fails without it. */
+  #writeDeliveryTime(call: OpenCall): void {
+    this.#write(call, METHODS.ReceiveMessage[1].write({ deliveredAt: this.#session.connection.context.now() }));
   }
 
   #end({ number, method }: OpenCall): void {

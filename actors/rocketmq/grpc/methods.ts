@@ -1,7 +1,7 @@
 /** The methods of RocketMQ's gRPC service. */
 import type { GrpcMethod } from '../../../src/model/rocketmq.ts';
-import { errorOf, invalid, unwrap } from '../../../src/protocols/rocketmq/errors.ts';
-import { fromGrpc, groupOf, toGrpc, topicOf } from '../../../src/protocols/rocketmq/grpc/messages.ts';
+import { errorOf, invalid, RocketmqError, unwrap } from '../../../src/protocols/rocketmq/errors.ts';
+import { fromGrpc, groupOf, messageTypeOf, toGrpc, topicOf } from '../../../src/protocols/rocketmq/grpc/messages.ts';
 import {
   CODE,
   ENCODING,
@@ -22,7 +22,6 @@ import {
 } from '../../../src/protocols/rocketmq/names.ts';
 import { fromRecord, type RocketMessage } from '../../../src/protocols/rocketmq/records.ts';
 import type { Task } from '../../messaging/task.ts';
-import { DEFAULT_QUEUES } from '../caller.ts';
 import { PERM, requireConsumable, topicConfig } from '../configs.ts';
 import { allSettled } from '../outcomes.ts';
 import { receiptOf, releaseAll, settle } from '../popping.ts';
@@ -45,7 +44,7 @@ function checkEntries(name: string, { length }: readonly unknown[]): void {
 
 /** Any node serves any queue, so the route repeats the endpoints that the client was configured with. */
 const queryRoute: Method<'QueryRoute'> = function* ({ topic: resource, endpoints }, { caller }) {
-  const topic = yield* caller.topic(topicOf(resource), 'describe', DEFAULT_QUEUES);
+  const topic = yield* caller.topic(topicOf(resource), 'describe');
   const { readQueueNums, writeQueueNums, perm, messageType } = topicConfig(caller, topic);
   const acceptedTypes = Object.entries(MESSAGE_TYPE).flatMap(([name, type]) =>
     messageType === 'MIXED' || messageType === name ? [type] : [],
@@ -92,6 +91,10 @@ const sendMessage: Method<'SendMessage'> = function* ({ messages: given = [] }, 
     return fromGrpc(message, body);
   });
   const first = messages[0] as RocketMessage;
+  const { messageType } = topicConfig(caller, topic);
+  for (const type of messageType === 'MIXED' ? [] : messages.map(messageTypeOf))
+    if (type !== messageType)
+      throw new RocketmqError('wrongType', `topic ${topic.name} accepts ${messageType} messages, not ${type}`);
   const records = address(caller, topic, given[0]?.system?.queueId ?? 0, messages);
   if (first.properties.has('TRAN_MSG')) {
     telemetry.answerChecks(given[0]?.topic);
@@ -124,7 +127,8 @@ const receiveMessage: Method<'ReceiveMessage'> = function* (request, call) {
     queueId: -1,
     messagesMax: request.batchSize ?? 0,
     invisibleMs,
-    waitMs: request.waitMs ?? 0,
+    waitMs: request.waitMs ?? call.telemetry.waitMsOf(group),
+    attemptId: request.attemptId,
     filter: call.filters.get(request.filter?.type === SQL_FILTER ? 'SQL92' : 'TAG', request.filter?.expression ?? '')
       .setting,
     from: 'begin',
@@ -170,12 +174,22 @@ export const GRPC_HANDLERS: { readonly [M in GrpcMethod]: Method<M> } = {
   QueryAssignment: queryAssignment,
   SendMessage: sendMessage,
   ReceiveMessage: receiveMessage,
-  // Like any request, it keeps the connection open; there is no other session.
-  Heartbeat: () => ({}),
-  Telemetry: ({ settings }, call) =>
-    settings === undefined ? null : { settings: call.telemetry.negotiate(call, settings) },
-  NotifyClientTermination({ group }, { renewals }) {
+  *Heartbeat(request, { caller, clients, identity }) {
+    yield* clients.heartbeat(caller, identity, request);
+    return {};
+  },
+  *Telemetry(command, call) {
+    call.clients.receive(command);
+    if (command.settings === undefined) return null;
+    const settings = call.telemetry.negotiate(call, command.settings);
+    // The client must not wait for the registry, which may be failing over.
+    call.write({ status: OK, settings });
+    yield* call.clients.register(call, call.identity, command.settings);
+    return null;
+  },
+  *NotifyClientTermination({ group }, { renewals, clients, identity }) {
     if (group?.name) renewals.removeGroup(groupOf(group));
+    yield* clients.leave(identity);
     return {};
   },
   *AckMessage({ entries: given = [], ...names }, call) {

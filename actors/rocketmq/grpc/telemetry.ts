@@ -1,8 +1,14 @@
 /** The stream on which a client gets its settings, and a producer its transaction checks. */
 import { groupOf, toGrpc, topicOf } from '../../../src/protocols/rocketmq/grpc/messages.ts';
-import type { GrpcRequest, GrpcResource, GrpcResponse } from '../../../src/protocols/rocketmq/grpc/schema.ts';
+import {
+  CLIENT_TYPE,
+  type GrpcRequest,
+  type GrpcResource,
+  type GrpcResponse,
+} from '../../../src/protocols/rocketmq/grpc/schema.ts';
 import type { Caller } from '../caller.ts';
 import { groupConfig, retryDelaysOf } from '../configs.ts';
+import { remember } from '../session.ts';
 import { CheckBacks } from '../transactions.ts';
 
 type Settings = NonNullable<GrpcRequest<'Telemetry'>['settings']>;
@@ -16,11 +22,20 @@ export interface TelemetryStream {
 const SEND_BACKOFF = { attemptsMax: 3, exponential: { initialMs: 10, maxMs: 1_000, multiplier: 2 } };
 const PUSH_BATCH_SIZE = 32;
 const PUSH_WAIT_MS = 20_000;
+/** RocketMQ's shortest long poll. */
+const WAIT_MS_DEFAULT = 5_000;
 
 export class Telemetry {
   readonly #checkBacks = new CheckBacks();
   /** The latest stream of a producer. */
   #stream: TelemetryStream | undefined;
+  /** By group. */
+  readonly #waitsMs = new Map<string, number>();
+
+  /** For a receive without a long polling timeout. Clients derive its deadline from the timeout in their settings. */
+  waitMsOf(group: string): number {
+    return this.#waitsMs.get(group) ?? WAIT_MS_DEFAULT;
+  }
 
   negotiate(stream: TelemetryStream, asked: Settings): Settings {
     const { caller } = stream;
@@ -38,10 +53,13 @@ export class Telemetry {
     const group = groupOf(subscription.group);
     caller.require('read', 'group', group);
     const { consumeMessageOrderly: fifo, retryMaxTimes } = groupConfig(caller, group);
+    const waitMs =
+      subscription.waitMs ?? (asked.clientType === CLIENT_TYPE.pushConsumer ? PUSH_WAIT_MS : WAIT_MS_DEFAULT);
+    remember(this.#waitsMs, group, waitMs);
     return {
       ...settings,
       backoff: { attemptsMax: retryMaxTimes + 1, custom: { delaysMs: [...retryDelaysOf(caller, group)] } },
-      subscription: { ...subscription, fifo, batchSize: PUSH_BATCH_SIZE, waitMs: subscription.waitMs ?? PUSH_WAIT_MS },
+      subscription: { ...subscription, fifo, batchSize: PUSH_BATCH_SIZE, waitMs },
     };
   }
 

@@ -2,15 +2,22 @@
 import { RocketmqError } from '../../../src/protocols/rocketmq/errors.ts';
 import { Fields, jsonBody } from '../../../src/protocols/rocketmq/fields.ts';
 import type { Outgoing } from '../../../src/protocols/rocketmq/frame.ts';
-import { groupName, messageQueue, topicName, wireName } from '../../../src/protocols/rocketmq/names.ts';
+import {
+  groupName,
+  messageQueue,
+  topicName,
+  wireName,
+  wireSubscription,
+} from '../../../src/protocols/rocketmq/names.ts';
 import type { Task } from '../../messaging/task.ts';
 import type { Caller } from '../caller.ts';
 import { groupConfig, topicConfig } from '../configs.ts';
-import { askRegistry } from '../memberships.ts';
+import type { Member } from '../contract.ts';
+import { allMembers, askRegistry, checkClientId } from '../memberships.ts';
 import { allSettled } from '../outcomes.ts';
-import type { Member } from '../registry.ts';
+import { watchNodes } from './failover.ts';
 import { answerChecks } from './half-messages.ts';
-import { checkClientId, type Exchange, memberOf } from './peer.ts';
+import { type Exchange, memberOf } from './peer.ts';
 
 /** Every Java client has this producer group, for retries. */
 const INNER_PRODUCER = 'CLIENT_INNER_PRODUCER';
@@ -35,6 +42,7 @@ export function* heartbeat(exchange: Exchange): Task<Outgoing> {
       consumeFromWhere: item.text('consumeFromWhere', 'CONSUME_FROM_LAST_OFFSET'),
       subscriptions,
     };
+    watchNodes(peer);
     yield* peer.memberships.join(`consumer:${group}`, { ...member, consumer });
   }
   function* joinAsProducer(item: Fields): Task {
@@ -81,12 +89,38 @@ function* membersOf(caller: Caller, role: 'consumer' | 'producer', name: string)
 
 export function* consumerIds({ fields, caller }: Exchange): Task<Outgoing> {
   const members = yield* membersOf(caller, 'consumer', fields.text('consumerGroup'));
-  return { body: jsonBody({ consumerIdList: members.map(({ clientId }) => clientId) }) };
+  return { body: jsonBody({ consumerIdList: pullersOf(members) }) };
+}
+
+/** gRPC consumers pop, so no queues may be assigned to them. */
+const pullersOf = (members: readonly Member[]): string[] =>
+  members.flatMap(({ clientId, grpc }) => (grpc ? [] : clientId));
+
+export function* allProducers({ caller }: Exchange): Task<Outgoing> {
+  const groups = [...(yield* allMembers(caller.session, 'producer'))].filter(([group]) =>
+    caller.may('describe', 'group', group),
+  );
+  const rowOf = ({ clientId, clientAddr, language, version, renewedAt }: Member) => ({
+    clientId,
+    remoteIP: clientAddr,
+    language,
+    version,
+    lastUpdateTimestamp: renewedAt,
+  });
+  return {
+    body: jsonBody({
+      data: Object.fromEntries(groups.map(([group, members]) => [wireName(group), members.map(rowOf)])),
+    }),
+  };
 }
 
 export function* connections({ fields, caller }: Exchange, role: 'consumer' | 'producer'): Task<Outgoing> {
   const members = yield* membersOf(caller, role, fields.text(`${role}Group`));
-  const { subscriptions = [], ...mode } = members[0]?.consumer ?? {};
+  const { subscriptions: _, ...mode } = members[0]?.consumer ?? {};
+  // The newest subscription to a topic comes last, and so prevails.
+  const subscriptions = members
+    .flatMap(({ consumer }) => consumer?.subscriptions ?? [])
+    .sort((a, b) => (a.since ?? 0) - (b.since ?? 0));
   const connectionSet = members.map(({ clientId, clientAddr, language, version }) => ({
     clientId,
     clientAddr,
@@ -94,7 +128,7 @@ export function* connections({ fields, caller }: Exchange, role: 'consumer' | 'p
     version,
   }));
   const subscriptionTable = Object.fromEntries(
-    subscriptions.map((one) => [wireName(one.topic), { ...one, topic: wireName(one.topic) }]),
+    subscriptions.map((one) => [wireName(one.topic), wireSubscription(one)]),
   );
   return { body: jsonBody({ connectionSet, subscriptionTable, ...mode }) };
 }
@@ -113,9 +147,7 @@ export function* queryAssignment({ body, caller }: Exchange): Task<Outgoing> {
   const all = Array.from({ length: topicConfig(caller, topic).readQueueNums }, (_, index) => index);
   if (request.text('messageModel', '') === 'BROADCASTING') return assign('PULL', all);
   if (groupConfig(caller, group).popTopics.includes(topic.name)) return assign('POP', [-1]);
-  const clients = (yield* askRegistry(caller.session, { type: 'list', roster: `consumer:${group}` }))
-    .map(({ clientId }) => clientId)
-    .sort();
+  const clients = pullersOf(yield* askRegistry(caller.session, { type: 'list', roster: `consumer:${group}` })).sort();
   const rank = clients.indexOf(request.text('clientId'));
   return assign(
     'PULL',

@@ -1,7 +1,6 @@
 /** The remoting side of a push connection: splits frames, logs clients in, and dispatches requests by code. */
-import type { Down, Message } from '../../../runtime/actor.ts';
+import type { Address, Message } from '../../../runtime/actor.ts';
 import { readUint32 } from '../../../src/model/bytes.ts';
-import { MIB } from '../../../src/model/limits.ts';
 import { RocketmqError } from '../../../src/protocols/rocketmq/errors.ts';
 import {
   type Command,
@@ -14,33 +13,33 @@ import {
   PREFIX_BYTES,
   signedContent,
 } from '../../../src/protocols/rocketmq/frame.ts';
-import { wireName } from '../../../src/protocols/rocketmq/names.ts';
 import { SEND_V2 } from '../../../src/protocols/rocketmq/plain-send.ts';
 import { bufferOf } from '../../../src/protocols/rocketmq/reader.ts';
 import type { PushHandler } from '../../connection/push-connection.ts';
 import type { Task } from '../../messaging/task.ts';
 import { Caller } from '../caller.ts';
-import { run } from '../outcomes.ts';
-import type { RegistryNotice } from '../registry.ts';
+import type { AskClient, RegistryNotice } from '../contract.ts';
 import type { Session } from '../session.ts';
+import { Rebalances } from './failover.ts';
 import { HANDLERS } from './handlers.ts';
-import { oneWayFrame, Peer, TO_CLIENT } from './peer.ts';
+import { Peer } from './peer.ts';
 import { PlainSends } from './plain-sends.ts';
+import { askClient } from './questions.ts';
 
 /** Clients without a configured name server ask this URL for one. As a frame length, "GET " would be over 1 GiB. */
 const HTTP_GET = 0x47_45_54_20;
 const DISCOVERY = 'GET /rocketmq/';
-/** Other clients cause pushes, so a client that does not read them is disconnected. */
-const UNSENT_BYTES_MAX = 64 * MIB;
 
 export class RemotingConnection implements PushHandler {
   readonly #session: Session;
   readonly #peer: Peer;
   readonly #plainSends: PlainSends;
+  readonly #rebalances: Rebalances;
 
   constructor(session: Session) {
     this.#session = session;
     this.#peer = new Peer(session);
+    this.#rebalances = new Rebalances(this.#peer);
     this.#plainSends = new PlainSends(this.#peer, (request, error) => this.#respond(request, SEND_V2, error));
   }
 
@@ -76,6 +75,12 @@ export class RemotingConnection implements PushHandler {
   }
 
   frame(bytes: Uint8Array, start: number, end: number): void {
+    const { throttle } = this.#session;
+    if (throttle?.countsTime) throttle.timed(() => this.#frame(bytes, start, end));
+    else this.#frame(bytes, start, end);
+  }
+
+  #frame(bytes: Uint8Array, start: number, end: number): void {
     if (this.#plainSends.serve(bytes, start, end)) return;
     let command: Command;
     try {
@@ -84,23 +89,19 @@ export class RemotingConnection implements PushHandler {
       this.#closeMalformed(error);
       return;
     }
-    if (command.flag & FLAG.response) return;
-    this.#session.start(end - start, this.#serve(command), (outcome) => this.#respond(command, command.code, outcome));
+    const { code, remark, body } = command;
+    if (command.flag & FLAG.response) this.#peer.answers.answered(command.opaque, { code, remark, body });
+    else this.#session.start(end - start, this.#serve(command), (outcome) => this.#respond(command, code, outcome));
   }
 
-  receive(given: Message): boolean {
-    const message = given as RegistryNotice | Down;
-    const session = this.#session;
-    if (message.type === 'rosterChanged') {
-      const consumerGroup = wireName(message.roster.replace('consumer:', ''));
-      this.#push(oneWayFrame({ code: TO_CLIENT.consumersChanged, fields: { consumerGroup } }));
-    } else if (message.type === 'rosterPush') this.#push(message.frame);
-    else {
-      if (message.type === 'down' && message.address.name.startsWith('queue-coordinator/'))
-        this.#peer.memberships.scheduleRejoin();
-      return session.receive(message);
-    }
-    return true;
+  receive(given: Message, from: Address): boolean {
+    const message = given as RegistryNotice | AskClient;
+    const peer = this.#peer;
+    if (message.type === 'rosterPush') peer.push(message.frame);
+    else if (message.type === 'askClient') peer.answers.serve(message, from, askClient(peer, message.question));
+    else if (message.type !== 'rosterChanged') this.#rebalances.observe(message);
+    else if (message.roster.startsWith('consumer:')) this.#rebalances.membersChanged(message.roster);
+    return message.type === 'askClient' || this.#session.receive(message);
   }
 
   afterTurn(): void {
@@ -112,12 +113,11 @@ export class RemotingConnection implements PushHandler {
   }
 
   closed(): void {
-    const { memberships } = this.#peer;
-    for (const roster of memberships.rosters) run(memberships.leave(roster));
+    this.#session.closed();
   }
 
   stopped(): void {
-    this.#session.release();
+    this.#session.stopped();
   }
 
   inspect(): object {
@@ -150,12 +150,6 @@ export class RemotingConnection implements PushHandler {
       );
     else if (failed)
       this.#session.connection.context.log.debug({ code, error: outcome.message }, 'a one-way RocketMQ request failed');
-  }
-
-  #push(frame: Uint8Array): void {
-    const { connection } = this.#session;
-    if (connection.unsentBytes < UNSENT_BYTES_MAX) this.#session.send(frame);
-    else connection.end('the client is not reading');
   }
 
   /** A malformed frame has no request number to respond to. */

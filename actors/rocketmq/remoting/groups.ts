@@ -6,10 +6,13 @@ import { Fields, INT32_MAX, jsonBody, parseInteger } from '../../../src/protocol
 import type { Outgoing } from '../../../src/protocols/rocketmq/frame.ts';
 import { groupName, topicName, wireName } from '../../../src/protocols/rocketmq/names.ts';
 import type { Task } from '../../messaging/task.ts';
+import { groupCall } from '../../requests/groups.ts';
 import type { Caller } from '../caller.ts';
 import { GROUP_DOCUMENTS, type GroupConfig, groupConfig, writeConfig } from '../configs.ts';
+import { allMembers } from '../memberships.ts';
 import { attempt } from '../outcomes.ts';
-import { positionsOf } from './offsets.ts';
+import { positionsOf } from '../positions.ts';
+import { replyOf } from '../session.ts';
 import type { Exchange } from './peer.ts';
 
 const RETRY_STEPS_MAX = 32;
@@ -74,7 +77,7 @@ export function getGroup({ fields, caller }: Exchange): Outgoing {
   return { body: jsonBody(describe(caller, group)) };
 }
 
-/** The groups that have offsets, POP state or a configuration. */
+/** The groups that have members, offsets, POP state or a configuration. */
 function* visibleGroups(caller: Caller): Task<string[]> {
   const { session } = caller;
   const names = new Set([
@@ -91,10 +94,14 @@ export function* allGroups({ caller }: Exchange): Task<Outgoing> {
 }
 
 export function* groupsOfTopic({ fields, caller }: Exchange): Task<Outgoing> {
-  const { id } = yield* caller.topic(topicName(fields.text('topic')), 'describe');
+  const { id, name } = yield* caller.topic(topicName(fields.text('topic')), 'describe');
+  const members = yield* allMembers(caller.session, 'consumer');
   const groupList: string[] = [];
   for (const group of yield* visibleGroups(caller))
-    if ([...(yield* positionsOf(caller, group)).values()].some(({ topic }) => topic === id))
+    if (
+      members.get(group)?.some(({ consumer }) => consumer?.subscriptions.some(({ topic }) => topic === name)) ||
+      [...(yield* positionsOf(caller, group)).values()].some(({ topic }) => topic === id)
+    )
       groupList.push(wireName(group));
   return { body: jsonBody({ groupList }) };
 }
@@ -104,7 +111,10 @@ export function* deleteGroup({ fields, caller }: Exchange): Task<Outgoing> {
   const { session } = caller;
   caller.requireAudited('deleteGroup', 'delete', 'group', group);
   if (fields.flag('cleanOffset') || fields.flag('removeOffset')) {
-    const outcome = yield* attempt(session.call({ call: 'deleteGroup', group }));
+    // Unlike Callboard's own request, this one also deletes a group whose consumers are connected.
+    const outcome = yield* attempt(
+      replyOf((done) => groupCall(session.connection.requestContext, { call: 'deleteGroup', group }, done)),
+    );
     if (outcome instanceof RocketmqError && outcome.kind !== 'unknownGroup') throw outcome;
     for (const { queue } of (yield* session.call({ call: 'listQueues', name: group })).queues)
       yield* session.call({ call: 'deleteQueue', queue });

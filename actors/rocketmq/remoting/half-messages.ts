@@ -5,7 +5,7 @@
 
 import type { Outgoing } from '../../../src/protocols/rocketmq/frame.ts';
 import { encodeMessage } from '../../../src/protocols/rocketmq/messages.ts';
-import { groupName, offsetMessageId, wireName } from '../../../src/protocols/rocketmq/names.ts';
+import { groupName, offsetMessageId, TRACING, wireName } from '../../../src/protocols/rocketmq/names.ts';
 import type { RocketMessage } from '../../../src/protocols/rocketmq/records.ts';
 import type { HalfMessageId } from '../../../src/requests/half-messages.ts';
 import type { Task } from '../../messaging/task.ts';
@@ -30,6 +30,7 @@ export function* sendHalf(
   const msgId = offsetMessageId(exchange.peer.storeHostHex, commitLogOffsetOf(half));
   return {
     fields: {
+      ...TRACING,
       msgId,
       queueId: half.partition,
       queueOffset: half.id,

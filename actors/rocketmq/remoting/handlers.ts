@@ -4,12 +4,14 @@ import type { Task } from '../../messaging/task.ts';
 import * as clients from './clients.ts';
 import * as groups from './groups.ts';
 import { endTransaction } from './half-messages.ts';
+import * as monitoring from './monitoring.ts';
 import * as offsets from './offsets.ts';
 import type { Exchange, Handler } from './peer.ts';
 import { ack, ackBatch, changeInvisibleTime, pop } from './pop.ts';
 import { recallMessage, send, sendBack, sendReply } from './produce.ts';
 import { pull } from './pull.ts';
 import { queryMessages, viewMessage } from './queries.ts';
+import { consumeDirectly, consumerStatus } from './questions.ts';
 import * as topics from './topics.ts';
 
 /** For small requests that load much data. */
@@ -26,7 +28,8 @@ export const HANDLERS: ReadonlyMap<number, Handler> = new Map<number, Handler>([
   [15, offsets.updateConsumerOffset],
   [17, topics.updateTopic],
   [21, throttled(topics.allTopicConfigs)],
-  [28, topics.runtimeInfo],
+  [26, monitoring.brokerConfig],
+  [28, monitoring.runtimeInfo],
   [29, offsets.searchOffset],
   [30, (exchange) => offsets.queueOffset(exchange, 'end')],
   [31, (exchange) => offsets.queueOffset(exchange, 'begin')],
@@ -57,10 +60,16 @@ export const HANDLERS: ReadonlyMap<number, Handler> = new Map<number, Handler>([
   [222, throttled(offsets.resetOffsets)],
   [224, throttled(topics.listTopics)],
   [300, throttled(groups.groupsOfTopic)],
+  [304, topics.nameServerSystemTopics],
+  [305, topics.brokerSystemTopics],
+  [307, consumerStatus],
+  [309, consumeDirectly],
   [310, send],
+  [315, monitoring.brokerStatistics],
   [320, send],
   [324, sendReply],
   [325, sendReply],
+  [328, throttled(clients.allProducers)],
   [351, topics.getTopicConfig],
   [352, groups.getGroup],
   [361, pull],

@@ -10,7 +10,7 @@ import { resume } from '../../messaging/continuation.ts';
 import { type Task, wait } from '../../messaging/task.ts';
 import type { PartitionRequest, PartitionResponse } from '../../partition/contract.ts';
 import { RESPONSE_MS_MAX } from '../../requests/request-context.ts';
-import type { Caller } from '../caller.ts';
+import { type Caller, queueOf } from '../caller.ts';
 import { run } from '../outcomes.ts';
 import { remember, type Session } from '../session.ts';
 
@@ -103,9 +103,12 @@ export class LogReader {
     if (type === 'refused') tracker.tell(leader, { type: 'unwatch', request });
   }
 
-  /** Reads the message at a physical offset, with the read right on the topic that it belongs to. */
-  *readPhysical(caller: Caller, physical: bigint): Task<{ topic: Topic; record: StoredMessage }> {
-    const { log, offset } = splitPhysicalOffset(physical);
+  /**
+   * Reads the message at a physical offset, with the read right on the topic that it belongs to.
+   * @param mayWait also finds a delayed message that is not due yet.
+   */
+  *readPhysical(caller: Caller, physical: bigint, mayWait = false): Task<{ topic: Topic; record: StoredMessage }> {
+    const { log, offset, isWaiting } = splitPhysicalOffset(physical);
     const known = this.#topicOfLog.get(log);
     const topic =
       known === undefined
@@ -115,10 +118,23 @@ export class LogReader {
       // Offsets are easy to guess, so the error does not name the topic.
       if (!caller.may('read', 'topic', topic.name))
         throw new RocketmqError('forbidden', `no read right on the topic of offset ${physical}`);
-      const record = (yield* this.read(topic, topic.partitions.indexOf(log), offset, 1))?.messages[0];
+      const queueId = topic.partitions.indexOf(log);
+      const record = isWaiting ? undefined : (yield* this.read(topic, queueId, offset, 1))?.messages[0];
       if (record?.offset === offset) return { topic, record };
+      const waiting = isWaiting && mayWait ? yield* this.#readWaiting(topic, queueId, offset) : undefined;
+      if (waiting !== undefined) return { topic, record: waiting };
     }
     throw new RocketmqError('notFound', `there is no message at offset ${physical}`);
+  }
+
+  *#readWaiting(topic: Topic, queueId: number, wanted: number): Task<StoredMessage | undefined> {
+    const place = queueOf(topic, queueId);
+    const request = { call: 'listScheduled', ...place, id: wanted, countMax: 1 } as const;
+    let page = yield* this.#session.call(request);
+    while (page.next !== undefined) page = yield* this.#session.call({ ...request, after: page.next });
+    if (page.handles[0]?.id !== wanted) return undefined;
+    const log = topic.partitions[queueId] as PartitionId;
+    return decodeSpan({ log, ...place, first: 0, bytes: page.batch, aborted: [] }).messages[0];
   }
 
   *#decompress(bytes: Uint8Array): Task<BatchBodies> {

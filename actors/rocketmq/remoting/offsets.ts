@@ -1,42 +1,34 @@
-/** The offsets of queues and groups. A group commits like a Kafka consumer that assigns its own partitions. */
+/** The requests for the offsets of queues and groups. */
 import { id, type Offset } from '../../../src/model/ids.ts';
 import type { Topic } from '../../../src/model/topic.ts';
-import { invalid, RocketmqError, succeeded } from '../../../src/protocols/rocketmq/errors.ts';
+import { invalid, RocketmqError } from '../../../src/protocols/rocketmq/errors.ts';
 import { offsetTableBody } from '../../../src/protocols/rocketmq/fields.ts';
 import type { Outgoing } from '../../../src/protocols/rocketmq/frame.ts';
-import { groupName, messageQueue, topicName, wireName } from '../../../src/protocols/rocketmq/names.ts';
-import type { OffsetsRequest } from '../../../src/requests/request.ts';
+import {
+  groupName,
+  groupOfRetryTopic,
+  messageQueue,
+  topicName,
+  wireName,
+} from '../../../src/protocols/rocketmq/names.ts';
 import type { TopicIdPartition } from '../../../src/requests/topic-id-partition.ts';
 import type { Task } from '../../messaging/task.ts';
 import { type Caller, queueOf, queuesOf } from '../caller.ts';
 import { askRegistry } from '../memberships.ts';
 import { attempt } from '../outcomes.ts';
+import {
+  type At,
+  areYoung,
+  commit,
+  find,
+  keyOf,
+  offsetAt,
+  type Position,
+  positionsOf,
+  startPositions,
+} from '../positions.ts';
+import { consumeRate } from './monitoring.ts';
 import { type Exchange, oneWayFrame, TO_CLIENT } from './peer.ts';
-
-type At = OffsetsRequest['parts'][number]['at'];
-type Position = TopicIdPartition & { readonly offset: number };
-
-function* find({ session }: Caller, place: TopicIdPartition, at: At): Task<{ offset: number; timestamp: number }> {
-  return succeeded((yield* session.call({ call: 'offsets', parts: [{ ...place, at }] })).parts[0]);
-}
-
-export function* offsetAt(caller: Caller, place: TopicIdPartition, at: At): Task<number> {
-  return (yield* find(caller, place, at)).offset;
-}
-
-/** The caller has checked the rights on the topics. */
-export function* commit(caller: Caller, group: string, positions: readonly Position[]): Task {
-  caller.require('read', 'group', group);
-  const offsets = positions.map(({ topic, partition, offset }) => ({
-    topic,
-    partition,
-    offset: id<Offset>(offset),
-    leaderEpoch: -1,
-    metadata: '',
-  }));
-  const { parts } = yield* caller.session.call({ call: 'commitOffsets', group, generation: -1, member: '', offsets });
-  for (const part of parts) succeeded(part);
-}
 
 function* namedQueue({ fields, caller }: Exchange, action: 'read' | 'describe'): Task<[TopicIdPartition, Topic]> {
   const topic = yield* caller.topic(topicName(fields.text('topic')), action);
@@ -62,27 +54,63 @@ export function* earliestStoreTime(exchange: Exchange): Task<Outgoing> {
   return { fields: { timestamp: (yield* find(exchange.caller, place, { timestamp: id(0) })).timestamp } };
 }
 
-export function* queryConsumerOffset(exchange: Exchange): Task<Outgoing> {
-  const { fields, caller, peer } = exchange;
-  const group = groupName(fields.text('consumerGroup'));
-  caller.require('describe', 'group', group);
-  const [place, topic] = yield* namedQueue(exchange, 'describe');
-  // The 4.x client takes any error for "no offset" and may then skip to the end. Only a lost connection makes it retry.
-  const reply = yield* attempt(caller.session.call({ call: 'committed', group, places: [place] }));
-  if (reply instanceof RocketmqError) {
-    caller.session.connection.end(reply.message);
-    throw reply;
-  }
-  const offset = reply.parts[0]?.offset ?? -1;
-  if (offset < 0 && !peer.joinedBefore(group, topic))
-    throw new RocketmqError('notFound', `group ${group} has no offset for this queue`);
-  return { fields: { offset: Math.max(0, offset) } };
+/**
+ * Where a group that has no offset for a queue starts, or null to leave that to the client. The first member to ask fixes
+ * the start of all of the topic's queues, so a queue that later lacks an offset was added, and is read from its beginning.
+ */
+function* startOf(caller: Caller, group: string, topic: Topic, place: TopicIdPartition): Task<number | null> {
+  const { session } = caller;
+  if (groupOfRetryTopic(topic.name) !== null) return yield* offsetAt(caller, place, 'begin');
+  const members = (yield* askRegistry(session, { type: 'list', roster: `consumer:${group}` })).filter(
+    ({ consumer }) =>
+      consumer?.messageModel === 'CLUSTERING' && consumer.subscriptions.some((one) => one.topic === topic.name),
+  );
+  const from = members[0]?.consumer?.consumeFromWhere;
+  const places = queuesOf(topic);
+  const { parts } = yield* session.call({ call: 'committed', group, places });
+  const committed = parts[place.partition]?.offset ?? -1;
+  if (committed >= 0) return committed;
+  const readsTopic = parts.some(({ offset }) => offset >= 0);
+  if (from === 'CONSUME_FROM_TIMESTAMP' && !readsTopic) return null;
+  if (from === 'CONSUME_FROM_TIMESTAMP' || (from === undefined && !readsTopic))
+    return (yield* areYoung(caller, [place]))[0] ? 0 : null;
+  if (readsTopic || from === 'CONSUME_FROM_FIRST_OFFSET') return yield* offsetAt(caller, place, 'begin');
+  const joinedAt = members.reduce((earliest, member) => Math.min(earliest, member.joinedAt ?? earliest), caller.now);
+  const starts = yield* startPositions(caller, places, joinedAt);
+  const offsets = starts.map((start) => ({ ...start, offset: id<Offset>(start.offset) }));
+  // This kind of commit never moves an offset back. If it fails, the next query repeats it.
+  if (caller.may('read', 'group', group) && caller.may('read', 'topic', topic.name))
+    yield* attempt(session.call({ call: 'commit', group, member: '', epoch: -1, offsets }));
+  return starts[place.partition]?.offset ?? null;
 }
 
+function* consumerOffset(exchange: Exchange, group: string): Task<number | null> {
+  const { fields, caller } = exchange;
+  const [place, topic] = yield* namedQueue(exchange, 'describe');
+  const offset = (yield* caller.session.call({ call: 'committed', group, places: [place] })).parts[0]?.offset ?? -1;
+  if (offset >= 0) return offset;
+  return fields.flag('setZeroIfNotFound', true) ? yield* startOf(caller, group, topic, place) : null;
+}
+
+export function* queryConsumerOffset(exchange: Exchange): Task<Outgoing> {
+  const { fields, caller } = exchange;
+  const group = groupName(fields.text('consumerGroup'));
+  caller.require('describe', 'group', group);
+  const offset = yield* attempt(consumerOffset(exchange, group));
+  if (offset === null) throw new RocketmqError('notFound', `group ${group} has no offset for this queue`);
+  if (typeof offset === 'number') return { fields: { offset } };
+  // The 4.x client takes any error for "no offset" and may then skip to the end. Only a lost connection makes it retry.
+  if (['unavailable', 'busy', 'internal'].includes(offset.kind)) caller.session.connection.end(offset.message);
+  throw offset;
+}
+
+/** The Go client also commits -1, for a queue in which it has no position. */
 export function* updateConsumerOffset(exchange: Exchange): Task<Outgoing> {
   const { fields, caller } = exchange;
   const [place] = yield* namedQueue(exchange, 'read');
-  yield* commit(caller, groupName(fields.text('consumerGroup')), [{ ...place, offset: fields.count('commitOffset') }]);
+  const offset = fields.long('commitOffset');
+  if (offset < 0) return {};
+  yield* commit(caller, groupName(fields.text('consumerGroup')), [{ ...place, offset }]);
   return {};
 }
 
@@ -101,34 +129,17 @@ export function* topicStats({ fields, caller }: Exchange): Task<Outgoing> {
   return { body: offsetTableBody(rows) };
 }
 
-const keyOf = ({ topic, partition }: TopicIdPartition): string => `${topic} ${partition}`;
-
-/** The first unconsumed offset of each queue that a group pulls or pops. */
-export function* positionsOf({ session }: Caller, group: string): Task<Map<string, Position & { popped: boolean }>> {
-  const { parts } = yield* session.call({ call: 'committed', group });
-  const { queues } = yield* session.call({ call: 'listQueues', name: group });
-  const positions = new Map<string, Position & { popped: boolean }>(
-    parts.map((part) => [keyOf(part), { ...part, popped: false }]),
-  );
-  for (const { queue, start } of queues)
-    if ('topic' in queue)
-      positions.set(keyOf(queue), {
-        ...queue,
-        offset: Math.max(start, positions.get(keyOf(queue))?.offset ?? 0),
-        popped: true,
-      });
-  return positions;
-}
-
 export function* consumeStats({ fields, caller, peer }: Exchange): Task<Outgoing> {
   const group = groupName(fields.text('consumerGroup'));
   const only = fields.text('topic', '') && topicName(fields.text('topic'));
   caller.require('describe', 'group', group);
   const rows: [object, object][] = [];
+  const topics = new Set<number>();
   for (const { topic: topicId, partition, offset } of (yield* positionsOf(caller, group)).values()) {
     const found = yield* caller.lookUp(topicId);
     if (!found.ok || (only && only !== found.value.name) || !caller.may('describe', 'topic', found.value.name))
       continue;
+    topics.add(topicId);
     const last = offset > 0 ? yield* peer.reader.read(found.value, partition, offset - 1, 1) : null;
     const brokerOffset = yield* offsetAt(caller, { topic: topicId, partition }, 'end');
     rows.push([
@@ -136,7 +147,8 @@ export function* consumeStats({ fields, caller, peer }: Exchange): Task<Outgoing
       { brokerOffset, consumerOffset: offset, pullOffset: offset, lastTimestamp: last?.messages[0]?.timestamp ?? 0 },
     ]);
   }
-  return { body: offsetTableBody(rows) };
+  const consumeTps = yield* attempt(consumeRate(caller, group, [...topics]));
+  return { body: offsetTableBody(rows, typeof consumeTps === 'number' ? { consumeTps } : {}) };
 }
 
 /** Also tells the connected consumers, which hold their own positions. Without `isForce`, offsets only move back. */

@@ -1,19 +1,20 @@
 /** The state of one remoting connection, as its request handlers see it. */
 import { formatHostPort, parseHostPort } from '../../../src/model/host-port.ts';
-import { CLIENT_ID_CHARS_MAX } from '../../../src/model/limits.ts';
+import { MIB } from '../../../src/model/limits.ts';
 import type { PublishedMessage } from '../../../src/model/message.ts';
+import { DEAD_LETTER, headerText } from '../../../src/model/properties.ts';
 import type { Topic } from '../../../src/model/topic.ts';
-import { invalid } from '../../../src/protocols/rocketmq/errors.ts';
 import { type Command, encodeFrame, FLAG, type Outgoing } from '../../../src/protocols/rocketmq/frame.ts';
 import { encodeMessage } from '../../../src/protocols/rocketmq/messages.ts';
-import { hostHex, physicalOffset, wireName } from '../../../src/protocols/rocketmq/names.ts';
+import { hostHex, offsetMessageId, physicalOffset, TRACING, wireName } from '../../../src/protocols/rocketmq/names.ts';
 import { fromRecord } from '../../../src/protocols/rocketmq/records.ts';
 import type { Task } from '../../messaging/task.ts';
 import type { Caller } from '../caller.ts';
+import { ClientAnswers } from '../client-answers.ts';
+import type { ClientAnswer, Member } from '../contract.ts';
 import { Filters } from '../filters.ts';
-import { Memberships } from '../memberships.ts';
+import { checkClientId, type Memberships } from '../memberships.ts';
 import { Popper } from '../popping.ts';
-import type { Member } from '../registry.ts';
 import type { Session } from '../session.ts';
 import { CheckBacks } from '../transactions.ts';
 import { LogReader } from './log-reader.ts';
@@ -27,16 +28,19 @@ export interface Exchange extends Pick<Command, 'fields' | 'body'> {
 export type Handler = (exchange: Exchange) => Task<Outgoing> | Outgoing;
 
 /** The codes of the requests that the broker sends. */
-export const TO_CLIENT = { checkTransaction: 39, consumersChanged: 40, resetOffsets: 220, reply: 326 } as const;
+export const TO_CLIENT = {
+  checkTransaction: 39,
+  consumersChanged: 40,
+  resetOffsets: 220,
+  status: 307,
+  consume: 309,
+  reply: 326,
+} as const;
+/** Other clients cause pushes, so a client that does not read them is disconnected. */
+const UNSENT_BYTES_MAX = 64 * MIB;
 
 export const oneWayFrame = (request: Outgoing): Uint8Array =>
   encodeFrame({ opaque: 0, flag: FLAG.oneWay, binary: false }, request);
-
-export function checkClientId(clientId: string): string {
-  if (clientId === '' || clientId.length > CLIENT_ID_CHARS_MAX)
-    throw invalid(`the client id has ${clientId.length} characters; expected 1 to ${CLIENT_ID_CHARS_MAX}`);
-  return clientId;
-}
 
 export function memberOf({ peer, caller, command: { language, version } }: Exchange, clientId: string): Member {
   return { clientId: checkClientId(clientId), clientAddr: peer.remote, language, version, user: caller.principal.user };
@@ -45,6 +49,7 @@ export function memberOf({ peer, caller, command: { language, version } }: Excha
 export class Peer {
   readonly session: Session;
   readonly memberships: Memberships;
+  readonly answers: ClientAnswers<ClientAnswer>;
   readonly reader: LogReader;
   readonly checkBacks = new CheckBacks();
   readonly popper = new Popper();
@@ -59,7 +64,8 @@ export class Peer {
     const { socket } = session.connection;
     const { host = '', port = 0 } = parseHostPort(socket.local) ?? {};
     this.session = session;
-    this.memberships = new Memberships(session);
+    this.memberships = session.memberships;
+    this.answers = new ClientAnswers(session);
     this.reader = new LogReader(session);
     this.remote = socket.remote;
     this.brokerAddress = formatHostPort(advertised?.host ?? host.replace(/^::ffff:/, ''), advertised?.port ?? port);
@@ -72,22 +78,37 @@ export class Peer {
     record: PublishedMessage,
     message = fromRecord(record),
     added: Record<string, string> = {},
+    physical = physicalOffset(topic.partitions[record.partition] ?? 0, record.offset),
   ): Uint8Array {
+    const origin = message.properties.has('DLQ_ORIGIN_TOPIC') ? this.#originOf(record) : undefined;
     return encodeMessage(message, {
       topic: wireName(topic.name),
       queueId: record.partition,
       offset: record.offset,
-      physical: physicalOffset(topic.partitions[record.partition] ?? 0, record.offset),
+      physical,
       storedAt: record.timestamp,
       storeHostHex: this.storeHostHex,
       bodyCrc: this.session.tools.crc32(message.body),
       // Clients need the cluster to reply to a request, and the region to trace a delivery.
-      added: { CLUSTER: this.session.options.clusterName, MSG_REGION: 'DefaultRegion', ...added },
+      added: { CLUSTER: this.session.options.clusterName, ...TRACING, ...origin, ...added },
     });
   }
 
-  /** A consumer that joined before its topic existed starts at the beginning, or it would miss the first messages. */
-  joinedBefore(group: string, topic: Topic): boolean {
-    return (this.memberships.get(`consumer:${group}`)?.joinedAt ?? Number.POSITIVE_INFINITY) < topic.createdAt;
+  /** Sends a request that the client has not asked for. */
+  push(frame: Uint8Array): void {
+    const { connection } = this.session;
+    if (connection.unsentBytes < UNSENT_BYTES_MAX) this.session.send(frame);
+    else connection.end('the client is not reading');
+  }
+
+  /** The properties by which the dashboard resends a dead letter. Only those of pulled messages have them stored. */
+  #originOf({ headers }: PublishedMessage): Record<string, string> | undefined {
+    const [name = '', partition, offset = ''] = [DEAD_LETTER.topic, DEAD_LETTER.partition, DEAD_LETTER.offset].map(
+      (key) => headerText(headers, key),
+    );
+    const log = this.session.connection.requestContext.metadata.topic(name)?.partitions[Number(partition)];
+    if (log === undefined || !/^\d{1,15}$/.test(offset)) return undefined;
+    const physical = physicalOffset(log, Number(offset));
+    return { RETRY_TOPIC: wireName(name), ORIGIN_MESSAGE_ID: offsetMessageId(this.storeHostHex, physical) };
   }
 }

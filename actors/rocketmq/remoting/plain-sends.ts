@@ -8,7 +8,7 @@ import type { RecordHeader } from '../../../src/model/record.ts';
 import type { Topic } from '../../../src/model/topic.ts';
 import { errorOf, type RocketmqError } from '../../../src/protocols/rocketmq/errors.ts';
 import { type Envelope, FLAG } from '../../../src/protocols/rocketmq/frame.ts';
-import { groupOfRetryTopic, TEMPLATE_TOPIC } from '../../../src/protocols/rocketmq/names.ts';
+import { groupOfRetryTopic, storedSpelling, TEMPLATE_TOPIC } from '../../../src/protocols/rocketmq/names.ts';
 import { type PlainSend, readPlainSend, SendResults } from '../../../src/protocols/rocketmq/plain-send.ts';
 import { bornHostHeader } from '../../../src/protocols/rocketmq/records.ts';
 import { Caller } from '../caller.ts';
@@ -20,7 +20,6 @@ type Refuse = (request: Envelope, error: RocketmqError) => void;
 
 interface Run extends Publish {
   readonly topic: Topic;
-  readonly messageType: string;
   readonly first: PlainSend;
   readonly sends: PlainSend[];
   readonly messages: NewMessage[];
@@ -52,7 +51,6 @@ export class PlainSends {
     const run = this.#continued(send) ?? this.#newRun(send);
     if (run === null || send.queueId >= run.topic.partitions.length) return false;
     const { queueId, key, value, headers } = send;
-    if (run.messageType !== 'MIXED' && run.messageType !== (key === null ? 'NORMAL' : 'FIFO')) return false;
     if (!session.admit(end - start)) return false;
     if (run.sends.push(send) === 1) session.enqueue(run);
     run.messages.push({ topic: run.topic.id, partition: id(queueId), key, value, headers });
@@ -74,13 +72,12 @@ export class PlainSends {
     if (principal === undefined) return null;
     const caller = new Caller(this.#session, principal);
     // Only the names of existing topics are known, so this one needs no validation.
-    const topic = caller.knownTopic(first.topic.replaceAll('%', '.'));
+    const topic = caller.knownTopic(storedSpelling(first.topic));
     if (topic === undefined || topic.name === TEMPLATE_TOPIC || groupOfRetryTopic(topic.name) !== null) return null;
-    const { perm, messageType } = topicConfig(caller, topic);
+    const { perm } = topicConfig(caller, topic);
     if ((perm & PERM.write) === 0 || !caller.may('write', 'topic', topic.name)) return null;
     const run: Run = {
       topic,
-      messageType,
       first,
       sends: [],
       messages: [],

@@ -21,12 +21,12 @@ export function* pop({ fields, caller, peer }: Exchange): Task<Outgoing> {
     group,
     topic,
     queueId: fields.int32('queueId'),
-    messagesMax: fields.count('maxMsgNums'),
+    messagesMax: fields.count('maxMsgNums', 0),
     invisibleMs: invisibleTime,
     waitMs: fields.count('pollTime', 0),
     filter: peer.filters.get(fields.text('expType', 'TAG'), fields.text('exp', '')).setting,
-    from:
-      fields.int32('initMode', FROM_BEGINNING) === FROM_BEGINNING || peer.joinedBefore(group, topic) ? 'begin' : 'end',
+    from: fields.int32('initMode', FROM_BEGINNING) === FROM_BEGINNING ? 'begin' : 'last',
+    attemptId: fields.text('attemptId', ''),
     ordered: fields.flag('order'),
   });
   const [first] = deliveries;

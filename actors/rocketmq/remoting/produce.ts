@@ -17,6 +17,7 @@ import {
   physicalOffset,
   retryTopic,
   TEMPLATE_TOPIC,
+  TRACING,
   topicName,
   wireName,
 } from '../../../src/protocols/rocketmq/names.ts';
@@ -24,11 +25,11 @@ import { bufferOf } from '../../../src/protocols/rocketmq/reader.ts';
 import { checkProperties, fromRecord, type RocketMessage, toRecord } from '../../../src/protocols/rocketmq/records.ts';
 import type { Task } from '../../messaging/task.ts';
 import { type Caller, DEFAULT_QUEUES, rightsOf } from '../caller.ts';
-import { groupConfig, retryDelaysOf } from '../configs.ts';
-import { askRegistry } from '../memberships.ts';
+import { FIRST_RETRY_LEVEL, groupConfig, retryDelaysOf } from '../configs.ts';
+import { askRegistry, checkClientId } from '../memberships.ts';
 import { type AddressedMessage, address, checkBodySize, delayAt, recall, sendResultOf } from '../sending.ts';
 import { sendHalf } from './half-messages.ts';
-import { checkClientId, type Exchange, memberOf, oneWayFrame, TO_CLIENT } from './peer.ts';
+import { type Exchange, memberOf, oneWayFrame, TO_CLIENT } from './peer.ts';
 import { replyTopicOf, TEMPLATE_QUEUES } from './topics.ts';
 
 /** The field names of the two versions of the send header. */
@@ -94,7 +95,7 @@ export function* send(exchange: Exchange): Task<Outgoing> {
   const topic = yield* caller.topic(
     name,
     'write',
-    Math.min(fields.count(names.queues, DEFAULT_QUEUES), TEMPLATE_QUEUES),
+    Math.min(fields.count(names.queues, 0) || DEFAULT_QUEUES, TEMPLATE_QUEUES),
   );
   const message = messageOf(exchange);
   return yield* caller.session.holding(message.body.length - exchange.body.length, store(exchange, topic, message));
@@ -127,14 +128,20 @@ function* store(exchange: Exchange, topic: Topic, message: RocketMessage): Task<
     yield* awaitReplies(exchange, requester);
   const results = (yield* caller.session.publish(records)).map((outcome) => sendResultOf(topic, message, outcome));
   const { offset: queueOffset = 0, recallHandle } = results[0] ?? {};
-  const log = recallHandle === undefined ? (topic.partitions[first.partition] ?? 0) : 0;
-  const msgId = results.map(({ offset }) => offsetMessageId(peer.storeHostHex, physicalOffset(log, offset))).join();
-  return { fields: { msgId, queueId: first.partition, queueOffset, ...(recallHandle && { recallHandle }) } };
+  const msgId = results
+    .map(({ offset, waiting }) => {
+      const log = topic.partitions[(waiting ?? first).partition] ?? 0;
+      return offsetMessageId(peer.storeHostHex, physicalOffset(log, waiting?.id ?? offset, waiting !== undefined));
+    })
+    .join();
+  return {
+    fields: { ...TRACING, msgId, queueId: first.partition, queueOffset, ...(recallHandle && { recallHandle }) },
+  };
 }
 
 /** The response to a send that has no offset in the topic that it names. */
 const unstored = ({ peer }: Exchange): Outgoing => ({
-  fields: { msgId: offsetMessageId(peer.storeHostHex, 0n), queueId: 0, queueOffset: 0 },
+  fields: { ...TRACING, msgId: offsetMessageId(peer.storeHostHex, 0n), queueId: 0, queueOffset: 0 },
 });
 
 function* awaitReplies(exchange: Exchange, clientId: string): Task {
@@ -216,9 +223,11 @@ export function* sendBack({ fields, caller, peer }: Exchange): Task<Outgoing> {
   if (!properties.has('ORIGIN_MESSAGE_ID'))
     properties.set('ORIGIN_MESSAGE_ID', offsetMessageId(peer.storeHostHex, physical));
   message.reconsumeTimes++;
+  caller.session.count(`back ${topic.id} ${group}`, 1, message.body.length);
   if (level < 0 || message.reconsumeTimes > retriesMax)
     yield* deadLetter(caller, group, message, level < 0 ? 'rejected' : 'delivery-limit');
   else {
+    properties.set('DELAY', String(level || FIRST_RETRY_LEVEL + message.reconsumeTimes - 1));
     const delayMs =
       level > 0
         ? delayAt(caller.session.options.delayLevelsMs, level)

@@ -2,16 +2,17 @@
 import { KIB, WAIT_MS_MAX } from '../../../src/model/limits.ts';
 import type { Topic } from '../../../src/model/topic.ts';
 import { RocketmqError } from '../../../src/protocols/rocketmq/errors.ts';
-import { INT32_MAX, parseInteger } from '../../../src/protocols/rocketmq/fields.ts';
 import type { Outgoing } from '../../../src/protocols/rocketmq/frame.ts';
 import { groupName, topicName } from '../../../src/protocols/rocketmq/names.ts';
 import type { Task } from '../../messaging/task.ts';
 import { queueOf } from '../caller.ts';
 import { groupConfig, requireConsumable } from '../configs.ts';
 import type { Filter } from '../filters.ts';
+import { askRegistry } from '../memberships.ts';
 import { run } from '../outcomes.ts';
+import { MESSAGES_DEFAULT } from '../popping.ts';
+import { commit, offsetAt } from '../positions.ts';
 import type { Page } from './log-reader.ts';
-import { commit, offsetAt } from './offsets.ts';
 import type { Exchange } from './peer.ts';
 
 const PULL_FLAG = { commit: 1, suspend: 2, subscription: 4 } as const;
@@ -29,17 +30,28 @@ const response = (code: number, nextBeginOffset: number, { begin, end }: Pick<Pa
 });
 
 /** Push consumers send their filters in heartbeats. The errors make them wait for the next one. */
-function filterOf({ fields, caller, peer }: Exchange, group: string, topic: Topic): Filter {
-  const consumer = peer.memberships.get(`consumer:${group}`)?.member.consumer;
+function* filterOf({ fields, command, caller, peer }: Exchange, group: string, topic: Topic): Task<Filter> {
+  const roster = `consumer:${group}` as const;
+  const { member, newest = [] } = peer.memberships.get(roster) ?? {};
+  const consumer = member?.consumer;
   const type = fields.text('expressionType', 'TAG');
   if (consumer?.messageModel === 'BROADCASTING' && !groupConfig(caller, group).consumeBroadcastEnable)
     throw new RocketmqError('forbidden', `consumeBroadcastEnable is off for group ${group}`);
-  if (fields.int32('sysFlag') & PULL_FLAG.subscription) return peer.filters.get(type, fields.text('subscription', ''));
-  const known = consumer?.subscriptions.find((subscription) => subscription.topic === topic.name);
-  if (known !== undefined && known.subVersion >= fields.long('subVersion', 0))
-    return peer.filters.get(known.expressionType, known.subString);
-  // Clients check tags again, so they need not wait.
-  if (type === 'TAG') return peer.filters.get(type, '*');
+  if (fields.int32('sysFlag', 0) & PULL_FLAG.subscription)
+    return peer.filters.get(type, fields.text('subscription', ''));
+  // The client's heartbeats may have gone to another node, or through an earlier connection.
+  const subscriptions =
+    consumer?.subscriptions ??
+    (yield* askRegistry(caller.session, { type: 'list', roster }))
+      .flatMap((other) => other.consumer?.subscriptions ?? [])
+      .sort((a, b) => (b.since ?? 0) - (a.since ?? 0));
+  const [known, winner] = [subscriptions, newest].map((list) => list.find((one) => one.topic === topic.name));
+  if (known !== undefined && known.subVersion >= fields.long('subVersion', 0)) {
+    const { expressionType, subString } = consumer?.messageModel === 'BROADCASTING' ? known : (winner ?? known);
+    return peer.filters.get(expressionType, subString);
+  }
+  // Clients check tags again, so they need not wait. The Go client says TAG also if its filter is SQL92.
+  if (type === 'TAG' && command.language !== 'GO') return peer.filters.get(type, '*');
   throw new RocketmqError(
     known === undefined ? 'unknownSubscription' : 'staleSubscription',
     `no heartbeat has announced this subscription to ${topic.name}`,
@@ -53,20 +65,24 @@ export function* pull(exchange: Exchange): Task<Outgoing> {
   const topic = yield* caller.topic(topicName(fields.text('topic')), 'read');
   requireConsumable(caller, group, topic);
   const place = queueOf(topic, fields.int32('queueId'));
-  const flags = fields.int32('sysFlag');
-  const filter = filterOf(exchange, group, topic);
+  const flags = fields.int32('sysFlag', 0);
+  const filter = yield* filterOf(exchange, group, topic);
   const waitMs = flags & PULL_FLAG.suspend ? Math.min(fields.long('suspendTimeoutMillis', 0), WAIT_MS_MAX) : 0;
   const deadline = connection.context.monotonic() + waitMs;
-  if (flags & PULL_FLAG.commit) run(commit(caller, group, [{ ...place, offset: fields.count('commitOffset') }]));
-  const first = fields.count('queueOffset');
+  const consumed = flags & PULL_FLAG.commit ? fields.long('commitOffset') : -1;
+  if (consumed >= 0) run(commit(caller, group, [{ ...place, offset: consumed }]));
+  const first = fields.long('queueOffset');
   for (let offset = first, reads = 1; ; reads++) {
-    const page = yield* caller.session.throttled(peer.reader.read(topic, place.partition, offset));
+    const mayRead = yield* caller.session.awaitReadQuota(deadline);
+    const page = offset < 0 ? null : yield* caller.session.throttled(peer.reader.read(topic, place.partition, offset));
     if (page === null) {
       const range = { begin: yield* offsetAt(caller, place, 'begin'), end: yield* offsetAt(caller, place, 'end') };
       return response(STATUS.offsetMoved, Math.max(range.begin, Math.min(offset, range.end)), range);
     }
     requireConsumable(caller, group, topic);
-    const { messages, next, scanned } = select(exchange, topic, page, filter);
+    if (!mayRead) return response(STATUS.noMatch, offset, page);
+    const { messages, bytes, next, scanned } = select(exchange, topic, page, filter);
+    caller.session.delivered(topic.id, group, messages.length, bytes);
     if (messages.length > 0)
       return { ...response(STATUS.found, next, page), remark: 'FOUND', body: Buffer.concat(messages) };
     const atEnd = next >= page.end;
@@ -80,8 +96,9 @@ export function* pull(exchange: Exchange): Task<Outgoing> {
 
 function select({ fields, peer }: Exchange, topic: Topic, page: Page, { matches }: Filter) {
   const { context, services } = peer.session.connection;
-  const messagesMax = parseInteger('maxMsgNums', fields.text('maxMsgNums'), 1, INT32_MAX);
-  const bytesMax = Math.min(fields.count('maxMsgBytes', 0) || RESPONSE_BYTES_MAX, RESPONSE_BYTES_MAX);
+  const messagesMax = Math.max(0, fields.long('maxMsgNums', 0)) || MESSAGES_DEFAULT;
+  const allowed = Math.min(RESPONSE_BYTES_MAX, peer.session.throttle?.readBytesMax ?? RESPONSE_BYTES_MAX);
+  const bytesMax = Math.min(Math.max(0, fields.long('maxMsgBytes', 0)) || allowed, allowed);
   const deadline = context.monotonic() + SCAN_MS_MAX;
   const messages: Uint8Array[] = [];
   let bytes = 0;
@@ -96,5 +113,5 @@ function select({ fields, peer }: Exchange, topic: Topic, page: Page, { matches 
   }
   peer.reader.keep(page, used);
   services.meter?.sent(messages.length, bytes, topic.id);
-  return { messages, next: page.messages[used]?.offset ?? page.next, scanned: used === page.messages.length };
+  return { messages, bytes, next: page.messages[used]?.offset ?? page.next, scanned: used === page.messages.length };
 }

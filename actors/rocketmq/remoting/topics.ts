@@ -1,8 +1,8 @@
 /** The name server's requests, and topic administration. */
 import { PARTITIONS_PER_TOPIC_MAX } from '../../../src/model/limits.ts';
-import { quoteShort } from '../../../src/model/text.ts';
 import type { Topic } from '../../../src/model/topic.ts';
-import { invalid, RocketmqError } from '../../../src/protocols/rocketmq/errors.ts';
+import { applyAttributes, parseAttributes, settingsOf } from '../../../src/protocols/rocketmq/attributes.ts';
+import { RocketmqError } from '../../../src/protocols/rocketmq/errors.ts';
 import { jsonBody, parseInteger } from '../../../src/protocols/rocketmq/fields.ts';
 import type { Outgoing } from '../../../src/protocols/rocketmq/frame.ts';
 import {
@@ -14,12 +14,14 @@ import {
 } from '../../../src/protocols/rocketmq/names.ts';
 import type { Task } from '../../messaging/task.ts';
 import { type Caller, DEFAULT_QUEUES } from '../caller.ts';
-import { PERM, TOPIC_DOCUMENTS, topicConfig, writeConfig } from '../configs.ts';
+import { PERM, TOPIC_DOCUMENTS, type TopicConfig, topicConfig, writeConfig } from '../configs.ts';
 import { attempt } from '../outcomes.ts';
+import { spareBrokers } from './failover.ts';
 import type { Exchange } from './peer.ts';
 
 /** The most queues that a producer can ask for when its send creates a topic. */
 export const TEMPLATE_QUEUES = 8;
+const READ_WRITE = PERM.read | PERM.write;
 const TRACE_TOPIC = 'RMQ_SYS_TRACE_TOPIC';
 
 export const replyTopicOf = ({ session }: Caller): string => `${session.options.clusterName}_REPLY_TOPIC`;
@@ -31,22 +33,37 @@ const brokerData = ({ peer }: Exchange) => ({
 });
 
 /** Some names have a route without being a topic. A retry topic has one before its first use. */
-function* routeQueues(caller: Caller, name: string): Task<object> {
+function* routeQueues(
+  caller: Caller,
+  name: string,
+): Task<Pick<TopicConfig, 'readQueueNums' | 'writeQueueNums' | 'perm'>> {
   const { autoCreate, clusterName } = caller.session.options;
-  const virtual = (count: number) => ({ readQueueNums: count, writeQueueNums: count, perm: PERM.read | PERM.write });
+  const virtual = (count: number) => ({ readQueueNums: count, writeQueueNums: count, perm: READ_WRITE });
   if (name === TEMPLATE_TOPIC && autoCreate) return virtual(TEMPLATE_QUEUES);
   if (name === clusterName || name === replyTopicOf(caller) || groupOfRetryTopic(name) !== null) return virtual(1);
-  const { messageType: _, ...queues } = topicConfig(
+  const { readQueueNums, writeQueueNums, perm } = topicConfig(
     caller,
     yield* caller.topic(name, 'describe', name === TRACE_TOPIC ? DEFAULT_QUEUES : undefined),
   );
-  return queues;
+  return { readQueueNums, writeQueueNums, perm };
 }
 
 export function* route(exchange: Exchange): Task<Outgoing> {
-  const queues = yield* routeQueues(exchange.caller, topicName(exchange.fields.text('topic')));
-  const queueDatas = [{ brokerName: BROKER_NAME, topicSysFlag: 0, ...queues }];
-  return { body: jsonBody({ brokerDatas: [brokerData(exchange)], filterServerTable: {}, queueDatas }) };
+  const name = topicName(exchange.fields.text('topic'));
+  const queues = yield* routeQueues(exchange.caller, name);
+  const spares = yield* spareBrokers(exchange, name);
+  const own = brokerData(exchange);
+  const writeOnly = { ...queues, readQueueNums: 0, perm: queues.perm & PERM.write };
+  const queueDatas = [
+    { brokerName: BROKER_NAME, topicSysFlag: 0, ...queues },
+    ...(groupOfRetryTopic(name) === null ? spares : []).map(({ brokerName }) => ({
+      brokerName,
+      topicSysFlag: 0,
+      ...writeOnly,
+    })),
+  ];
+  const brokerDatas = [own, ...spares.map((spare) => ({ ...own, ...spare }))];
+  return { body: jsonBody({ brokerDatas, filterServerTable: {}, queueDatas }) };
 }
 
 export function clusterInfo(exchange: Exchange): Outgoing {
@@ -59,15 +76,14 @@ export function clusterInfo(exchange: Exchange): Outgoing {
   };
 }
 
-export function* runtimeInfo({ caller }: Exchange): Task<Outgoing> {
-  const { version, startedAt, storage } = yield* caller.call({ call: 'node' });
-  const table = {
-    brokerActive: 'true',
-    brokerVersionDesc: `Callboard ${version}`,
-    bootTimestamp: String(startedAt),
-    commitLogDiskRatio: String(1 - storage.freeBytes / storage.totalBytes),
-  };
-  return { body: jsonBody({ table }) };
+/** The client adds the list of the broker at `brokerAddr`. */
+export function nameServerSystemTopics({ peer }: Exchange): Outgoing {
+  return { body: jsonBody({ topicList: [peer.session.options.clusterName], brokerAddr: peer.brokerAddress }) };
+}
+
+export function brokerSystemTopics({ caller }: Exchange): Outgoing {
+  const template = caller.session.options.autoCreate ? [TEMPLATE_TOPIC] : [];
+  return { body: jsonBody({ topicList: [...template, TRACE_TOPIC, replyTopicOf(caller)] }) };
 }
 
 export function* listTopics({ caller }: Exchange): Task<Outgoing> {
@@ -76,8 +92,8 @@ export function* listTopics({ caller }: Exchange): Task<Outgoing> {
 }
 
 function describe(caller: Caller, topic: Topic): object {
-  const { messageType, ...queues } = topicConfig(caller, topic);
-  return { topicName: wireName(topic.name), ...queues, attributes: { 'message.type': messageType } };
+  const { messageType, attributes, ...queues } = topicConfig(caller, topic);
+  return { topicName: wireName(topic.name), ...queues, attributes: { ...attributes, 'message.type': messageType } };
 }
 
 export function* getTopicConfig({ fields, caller }: Exchange): Task<Outgoing> {
@@ -93,42 +109,40 @@ export function* allTopicConfigs({ caller }: Exchange): Task<Outgoing> {
   };
 }
 
-function parseMessageType(attributes: string): string | undefined {
-  if (attributes === '') return undefined;
-  const type = /^\+message\.type=(NORMAL|FIFO|DELAY|TRANSACTION|MIXED|UNSPECIFIED)$/.exec(attributes)?.[1];
-  if (type === undefined)
-    throw invalid(
-      `attributes must be +message.type=NORMAL, FIFO, DELAY, TRANSACTION or MIXED, got ${quoteShort(attributes)}`,
-    );
-  return type === 'UNSPECIFIED' ? 'MIXED' : type;
-}
-
 /** Partitions are never removed. Lower queue counts only hide them from routes. */
 export function* updateTopic({ fields, caller }: Exchange): Task<Outgoing> {
   const name = topicName(fields.text('topic'));
-  const count = (field: string): number => parseInteger(field, fields.text(field), 1, PARTITIONS_PER_TOPIC_MAX);
+  const count = (field: string): number => parseInteger(field, fields.text(field), 0, PARTITIONS_PER_TOPIC_MAX);
   const [readable, writable] = [count('readQueueNums'), count('writeQueueNums')];
-  const perm = parseInteger('perm', fields.text('perm', PERM.read | PERM.write), 0, 7);
-  const type = parseMessageType(fields.text('attributes', ''));
-  const partitions = Math.max(readable, writable);
+  const perm = parseInteger('perm', fields.text('perm', READ_WRITE), 0, 15) & READ_WRITE;
+  const changes = parseAttributes(fields.text('attributes', ''));
+  const { settings, byDefault } = settingsOf(changes);
+  const partitions = Math.max(readable, writable, 1);
   const found = yield* caller.lookUp(name);
   if (found.ok) caller.requireAudited('alterTopic', 'alterConfigs', 'topic', name);
-  let topic = found.ok ? found.value : (yield* caller.call(caller.creation(name, partitions))).topic;
-  if (partitions > topic.partitions.length)
+  let topic = found.ok ? found.value : (yield* caller.call(caller.creation(name, partitions, settings))).topic;
+  const grows = partitions > topic.partitions.length;
+  if (grows || (found.ok && Object.keys(settings).length + byDefault.length > 0))
     ({ topic } = yield* caller.call({
       call: 'alterTopic',
       name,
-      partitions,
-      settings: {},
+      ...(grows && { partitions }),
+      settings,
+      byDefault,
       principal: caller.principal,
     }));
   yield* writeConfig(caller, TOPIC_DOCUMENTS, name, () => {
-    const messageType = type ?? topicConfig(caller, topic).messageType;
+    const current = topicConfig(caller, topic);
+    const { 'message.type': messageType = 'MIXED', ...attributes } = applyAttributes(
+      { ...current.attributes, 'message.type': current.messageType },
+      changes,
+    );
     const overrides = {
       ...(readable < topic.partitions.length && { readQueueNums: readable }),
       ...(writable < topic.partitions.length && { writeQueueNums: writable }),
-      ...(perm < (PERM.read | PERM.write) && { perm }),
-      ...(messageType !== 'MIXED' && { messageType }),
+      ...(perm !== READ_WRITE && { perm }),
+      ...(messageType !== 'MIXED' && messageType !== 'UNSPECIFIED' && { messageType }),
+      ...(Object.keys(attributes).length > 0 && { attributes }),
     };
     return Object.keys(overrides).length === 0 ? null : { id: topic.id, ...overrides };
   });

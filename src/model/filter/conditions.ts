@@ -44,14 +44,18 @@ const differs = (left: Value, right: Value): boolean | null => negate(equals(lef
 
 export const EQUALITIES = { '=': equals, '<>': differs, '!=': differs };
 
-export const ORDERINGS = {
-  '<': comparing(toNumber, (left, right) => left < right),
-  '<=': comparing(toNumber, (left, right) => left <= right),
-  '>': comparing(toNumber, (left, right) => left > right),
-  '>=': comparing(toNumber, (left, right) => left >= right),
-};
-
 const toText = (value: Value): string | null => (typeof value === 'string' ? value : null);
+
+const orderings = <T extends string | number | bigint>(convert: (value: Value) => T | null) => ({
+  '<': comparing(convert, (left, right) => left < right),
+  '<=': comparing(convert, (left, right) => left <= right),
+  '>': comparing(convert, (left, right) => left > right),
+  '>=': comparing(convert, (left, right) => left >= right),
+});
+
+export const ORDERINGS = orderings(toNumber);
+/** For comparisons with a string literal that is not a number, such as a date. */
+export const TEXT_ORDERINGS = orderings(toText);
 
 export const TEXT_TESTS = {
   CONTAINS: comparing(toText, (text, part) => text.includes(part)),

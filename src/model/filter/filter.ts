@@ -36,10 +36,17 @@ export function compileFilter(expression: string): Result<Filter> {
   }
 }
 
-const propertiesOf =
-  (headers: MessageContent['headers']): Properties =>
-  (name) =>
-    headerText(headers, `user.${name}`) ?? headerText(headers, ALIASES.get(name) ?? name) ?? null;
+/** Remembers the last property, because long filters mostly test the same one many times. */
+function propertiesOf(headers: MessageContent['headers']): Properties {
+  let lastName: string | undefined;
+  let text: string | null = null;
+  return (name) => {
+    if (name !== lastName)
+      text = headerText(headers, `user.${name}`) ?? headerText(headers, ALIASES.get(name) ?? name) ?? null;
+    lastName = name;
+    return text;
+  };
+}
 
 const quoted = (text: string, quote: string): string => quote + text.replaceAll(quote, quote + quote) + quote;
 

@@ -4,8 +4,9 @@
  * ```
  * or        = and {OR and}
  * and       = unary {AND unary}
- * unary     = NOT unary | "(" or ")" | TRUE | FALSE | predicate
- * predicate = operand (comparison operand | IS [NOT] NULL | [NOT] test)
+ * unary     = NOT unary | predicate
+ * predicate = operand [comparison operand | IS [NOT] NULL | [NOT] test]
+ * operand   = ("+" | "-") operand | "(" or ")" | literal | name
  * test      = BETWEEN operand AND operand | IN "(" literal {"," literal} ")" | (CONTAINS | STARTSWITH | ENDSWITH) string
  * ```
  */
@@ -20,6 +21,7 @@ import {
   type Operand,
   ORDERINGS,
   some,
+  TEXT_ORDERINGS,
   TEXT_TESTS,
   toBoolean,
   toNumber,
@@ -29,11 +31,25 @@ import { FilterSyntaxError, readToken, type Token } from './tokens.ts';
 
 /** These limits bound the stack, the work per message and the memory of a compiled filter. */
 const DEPTH_MAX = 32;
-const PREDICATES_MAX = 128;
-const MEMBERS_MAX = 2_000;
+const PREDICATES_MAX = 2_048;
+const MEMBERS_MAX = 20_000;
 
 const CONSTANTS = { TRUE: true, FALSE: false, NULL: null };
 const RESERVED = new Set(['AND', 'OR', 'NOT', 'IS', 'IN', 'BETWEEN', ...Object.keys(TEXT_TESTS)]);
+
+const isOrdering = (symbol: string): symbol is keyof typeof ORDERINGS => Object.hasOwn(ORDERINGS, symbol);
+
+const asCondition =
+  (operand: Operand): Condition =>
+  (properties) =>
+    toBoolean(operand(properties));
+
+const negative =
+  (operand: Operand): Operand =>
+  (properties) => {
+    const number = toNumber(operand(properties));
+    return number === null ? null : -number;
+  };
 
 /** @throws FilterSyntaxError */
 export const parseCondition = (source: string): Condition => new Parser(source).parse();
@@ -50,48 +66,68 @@ class Parser {
   }
 
   parse(): Condition {
-    const condition = this.#or(0);
+    const condition = asCondition(this.#or(0));
     return this.#token.type === 'end' ? condition : this.#expected('AND, OR or the end');
   }
 
-  #or(depth: number): Condition {
-    return some(this.#separated('OR', () => all(this.#separated('AND', () => this.#unary(depth)))));
+  #or(depth: number): Operand {
+    return this.#joined('OR', some, () => this.#joined('AND', all, () => this.#unary(depth)));
   }
 
-  #unary(depth: number): Condition {
+  /** A single item keeps its value, because it may be an operand in parentheses. */
+  #joined(keyword: string, join: (conditions: Condition[]) => Condition, item: () => Operand): Operand {
+    const items = this.#separated(keyword, item);
+    return items.length === 1 ? (items[0] as Operand) : join(items.map(asCondition));
+  }
+
+  #unary(depth: number): Operand {
     if (depth > DEPTH_MAX) this.#fail(`more than ${DEPTH_MAX} levels of nesting`);
-    if (this.#accept('NOT')) return not(this.#unary(depth + 1));
-    if (!this.#accept('(')) return this.#predicate();
-    const inner = this.#or(depth + 1);
-    this.#require(')');
-    return inner;
+    return this.#accept('NOT') ? not(asCondition(this.#unary(depth + 1))) : this.#predicate(depth);
   }
 
-  #predicate(): Condition {
-    if (++this.#predicates > PREDICATES_MAX) this.#fail(`more than ${PREDICATES_MAX} conditions`);
-    const isConstant = Object.hasOwn(CONSTANTS, this.#keyword);
-    const left = this.#operand();
+  #predicate(depth: number): Operand {
+    if (this.#keyword !== '(' && ++this.#predicates > PREDICATES_MAX)
+      this.#fail(`more than ${PREDICATES_MAX} conditions`);
+    const { type } = this.#token;
+    const isText = this.#isText;
+    const left = this.#operand(depth);
     const equality = this.#acceptFrom(EQUALITIES);
-    if (equality !== undefined) return compare(left, equality, this.#operand());
-    if (isConstant) return (properties) => toBoolean(left(properties));
-    const ordering = this.#acceptFrom(ORDERINGS);
-    if (ordering !== undefined) return compare(left, ordering, this.#numericOperand());
-    if (!this.#accept('IS')) return this.#accept('NOT') ? not(this.#test(left)) : this.#test(left);
-    const negated = this.#accept('NOT');
-    this.#require('NULL');
-    return (properties) => (left(properties) === null) !== negated;
+    if (equality !== undefined) return compare(left, equality, this.#operand(depth));
+    const symbol = this.#keyword;
+    if (isOrdering(symbol)) {
+      this.#advance();
+      return this.#ordering(left, symbol, depth, isText);
+    }
+    if (this.#accept('IS')) {
+      const negated = this.#accept('NOT');
+      this.#require('NULL');
+      return (properties) => (left(properties) === null) !== negated;
+    }
+    const endsHere = this.#token.type === 'end' || symbol === 'AND' || symbol === 'OR';
+    if (symbol === ')' || (endsHere && type !== 'string' && type !== 'number')) return left;
+    return this.#accept('NOT') ? not(this.#test(left, depth)) : this.#test(left, depth);
   }
 
-  #test(left: Operand): Condition {
+  #test(left: Operand, depth: number): Condition {
     if (this.#accept('IN')) return isIn(left, this.#list());
     if (this.#accept('BETWEEN')) {
-      const low = this.#numericOperand();
+      const low = this.#ordering(left, '>=', depth);
       this.#require('AND');
-      return all([compare(left, ORDERINGS['>='], low), compare(left, ORDERINGS['<='], this.#numericOperand())]);
+      return all([low, this.#ordering(left, '<=', depth)]);
     }
     const test = this.#acceptFrom(TEXT_TESTS) ?? this.#expected('an operator such as =, IN or IS NULL');
     const part = this.#literal('string');
     return compare(left, test, () => part);
+  }
+
+  #ordering(left: Operand, symbol: keyof typeof ORDERINGS, depth: number, isText = false): Condition {
+    const test = (isText || this.#isText ? TEXT_ORDERINGS : ORDERINGS)[symbol];
+    return compare(left, test, this.#operand(depth));
+  }
+
+  /** Whether the current token is a string that is not a number. */
+  get #isText(): boolean {
+    return this.#token.type === 'string' && toNumber(this.#token.text) === null;
   }
 
   #list(): Value[] {
@@ -104,11 +140,15 @@ class Parser {
     return members;
   }
 
-  #numericOperand(): Operand {
-    return this.#token.type === 'string' ? this.#expected('a number or a name') : this.#operand();
-  }
-
-  #operand(): Operand {
+  #operand(depth: number): Operand {
+    if (depth > DEPTH_MAX) this.#fail(`more than ${DEPTH_MAX} levels of nesting`);
+    if (this.#accept('+')) return this.#operand(depth + 1);
+    if (this.#accept('-')) return negative(this.#operand(depth + 1));
+    if (this.#accept('(')) {
+      const inner = this.#or(depth + 1);
+      this.#require(')');
+      return inner;
+    }
     const { type, text } = this.#token;
     const value = type === 'string' || type === 'number' ? this.#literal(type) : this.#acceptFrom(CONSTANTS);
     if (value !== undefined) return () => value;

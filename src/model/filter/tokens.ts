@@ -17,10 +17,12 @@ export class FilterSyntaxError extends Error {
 }
 
 const SPACE = /\s*/y;
+const LINE_COMMENT = /--[^\r\n]*/y;
+const NAME_END = /[\p{L}\p{N}_$]/u;
 const PATTERNS = [
   ['word', /[\p{L}_$][\p{L}\p{N}_$.]*/uy],
-  ['number', /[+-]?(?:\d+(?:\.\d*)?|\.\d+)(?:e[+-]?\d+)?/iy],
-  ['symbol', /<>|!=|<=|>=|[=<>(),]/y],
+  ['number', /[+-]?(?:\d+l|(?:\d+(?:\.\d*)?|\.\d+)(?:e[+-]?\d+)?)/iy],
+  ['symbol', /<>|!=|<=|>=|[=<>(),+-]/y],
 ] as const;
 
 function matchAt(pattern: RegExp, source: string, at: number): string {
@@ -28,17 +30,34 @@ function matchAt(pattern: RegExp, source: string, at: number): string {
   return pattern.exec(source)?.[0] ?? '';
 }
 
+/** Skips white space and comments. */
+function startOfToken(source: string, from: number): number {
+  for (let at = from; ; ) {
+    at += matchAt(SPACE, source, at).length;
+    if (source.startsWith('--', at)) at += matchAt(LINE_COMMENT, source, at).length;
+    else if (!source.startsWith('/*', at)) return at;
+    else {
+      const close = source.indexOf('*/', at + 2);
+      if (close < 0) throw new FilterSyntaxError(at, 'the comment is not closed');
+      at = close + 2;
+    }
+  }
+}
+
 /** The first token at or after `from`. */
 export function readToken(source: string, from: number): Token {
-  const start = from + matchAt(SPACE, source, from).length;
+  const start = startOfToken(source, from);
   const first = source[start];
   if (first === undefined) return { type: 'end', text: '', start, end: start };
   if (first === "'" || first === '"') return readQuoted(source, start, first);
-  for (const [type, pattern] of PATTERNS) {
+  const isHyphen = first === '-' && NAME_END.test(source[start - 1] ?? '') && /\p{L}/u.test(source[start + 1] ?? '');
+  for (const [type, pattern] of isHyphen ? [] : PATTERNS) {
     const text = matchAt(pattern, source, start);
-    if (text !== '') return { type, text, start, end: start + text.length };
+    // A number may have the suffix of a Java long.
+    if (text !== '')
+      return { type, text: type === 'number' ? text.replace(/l$/i, '') : text, start, end: start + text.length };
   }
-  const advice = first === '-' ? '; write a name with a hyphen in double quotes' : '';
+  const advice = isHyphen ? '; write a name with a hyphen in double quotes' : '';
   throw new FilterSyntaxError(start, `unexpected character ${JSON.stringify(first)}${advice}`);
 }
 

@@ -24,6 +24,7 @@ const CODES = {
   illegalGroup: [29, 40003],
   illegalTransaction: [29, 40008],
   offline: [206, 40400],
+  unanswered: [207, 50400],
   staleHandle: [208, 40013],
 } as const satisfies Record<string, readonly [remoting: number, grpc: number]>;
 type ErrorKind = keyof typeof CODES;

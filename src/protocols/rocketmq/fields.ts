@@ -107,7 +107,11 @@ export class Fields {
 export const jsonBody = (value: object): Buffer => Buffer.from(JSON.stringify(value));
 
 /** RocketMQ writes maps with objects as keys, which is not JSON, and its clients expect exactly that. */
-export function offsetTableBody(entries: readonly (readonly [queue: object, value: unknown])[]): Buffer {
+export function offsetTableBody(
+  entries: readonly (readonly [queue: object, value: unknown])[],
+  more: Record<string, number> = {},
+): Buffer {
   const pairs = entries.map(([queue, value]) => `${JSON.stringify(queue)}:${JSON.stringify(value)}`);
-  return Buffer.from(`{"offsetTable":{${pairs.join()}}}`);
+  const others = Object.entries(more).map(([name, value]) => `"${name}":${value},`);
+  return Buffer.from(`{${others.join('')}"offsetTable":{${pairs.join()}}}`);
 }

@@ -38,6 +38,8 @@ export interface Outgoing {
 
 const LANGUAGES = 'JAVA CPP DOTNET PYTHON DELPHI ERLANG RUBY OTHER HTTP GO PHP OMS RUST'.split(' ');
 
+export const languageOf = (name: string): string => (LANGUAGES.includes(name) ? name : 'OTHER');
+
 /** Checks the first {@link PREFIX_BYTES} of a frame, and returns its size. */
 export function measureFrame(bytes: Uint8Array, bodyBytesMax: number, at = 0): number {
   const size = 4 + readUint32(bytes, at);
@@ -59,10 +61,9 @@ export function decodeFrame(frame: Buffer): Command {
   const body = reader.bytes(reader.remaining);
   if (typeAndLength >>> 24 === BINARY_HEADER) return decodeBinary(new Reader(header), body);
   const json = Fields.parse(header);
-  const language = json.text('language', '');
   return {
     code: json.int32('code'),
-    language: LANGUAGES.includes(language) ? language : 'OTHER',
+    language: languageOf(json.text('language', '')),
     version: json.int32('version', 0),
     opaque: json.int32('opaque', 0),
     flag: json.int32('flag', 0),

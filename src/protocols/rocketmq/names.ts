@@ -10,16 +10,35 @@ export const BROKER_NAME = 'callboard';
 export const TEMPLATE_TOPIC = 'TBW102';
 const RETRY_PREFIX = '.RETRY.';
 
-/** `%` is stored as `.`; each is illegal on the other side. */
+const STORED_BAR = '.-7C-.';
+/** Fields of every send response. Clients trace a send only if they get both. */
+export const TRACING = { MSG_REGION: 'DefaultRegion', TRACE_ON: 'true' } as const;
+
+/** Stored names cannot have `%` or `|`, and RocketMQ's cannot have `.`. Does not validate the name. */
+export const storedSpelling = (name: string): string => name.replaceAll('%', '.').replaceAll('|', STORED_BAR);
+
 function storedName(what: 'topic' | 'group', name: string): string {
-  const checked = checkName(what, name.replaceAll('%', '.'));
+  const checked = checkName(what, storedSpelling(name));
   if (!checked.ok) throw new RocketmqError(what === 'topic' ? 'illegalTopic' : 'illegalGroup', checked.fault.message);
   return checked.value;
 }
 
 export const topicName = (name: string): string => storedName('topic', name);
 export const groupName = (name: string): string => storedName('group', name);
-export const wireName = (stored: string): string => stored.replaceAll('.', '%');
+export const wireName = (stored: string): string => stored.replaceAll(STORED_BAR, '|').replaceAll('.', '%');
+
+/** Tools read `tagsSet` to tell whether a message was filtered. */
+export function wireSubscription(subscription: {
+  topic: string;
+  expressionType: string;
+  subString: string;
+  subVersion: number;
+}): object {
+  const { topic, expressionType, subString, subVersion } = subscription;
+  const tags = expressionType === 'TAG' ? subString.split('||').map((tag) => tag.trim()) : [];
+  const tagsSet = tags.filter((tag) => tag !== '' && tag !== '*');
+  return { topic: wireName(topic), expressionType, subString, subVersion, tagsSet };
+}
 
 export const retryTopic = (group: string): string => RETRY_PREFIX + group;
 export const deadLetterTopic = (group: string): string => `.DLQ.${group}`;
@@ -32,18 +51,22 @@ export const messageQueue = (topic: string, queueId: number) => ({
   topic: wireName(topic),
 });
 
-export const hasPhysicalOffset = (log: number, offset: number): boolean => log < 2 ** 23 && offset < 2 ** 40;
+/** Added to the scheduler's id of a delayed message, which has no offset yet. */
+const WAITING = 2 ** 39;
+
+export const hasPhysicalOffset = (log: number, offset: number): boolean => log < 2 ** 23 && offset < WAITING;
 
 /**
- * The stand-in for RocketMQ's commit log offset: 23 bits of partition id and 40 bits of offset. A record beyond those
- * gets 0, which names no message.
+ * The stand-in for RocketMQ's commit log offset: 23 bits of partition id, the bit {@link WAITING} and 39 bits of offset.
+ * A record beyond those gets 0, which names no message.
  */
-export const physicalOffset = (log: number, offset: number): bigint =>
-  hasPhysicalOffset(log, offset) ? (BigInt(log) << 40n) | BigInt(offset) : 0n;
+export const physicalOffset = (log: number, offset: number, isWaiting = false): bigint =>
+  hasPhysicalOffset(log, offset) ? (BigInt(log) << 40n) | BigInt(offset + (isWaiting ? WAITING : 0)) : 0n;
 
 export const splitPhysicalOffset = (physical: bigint) => ({
   log: id<PartitionId>(Number(physical >> 40n)),
-  offset: Number(BigInt.asUintN(40, physical)),
+  offset: Number(BigInt.asUintN(39, physical)),
+  isWaiting: (physical & BigInt(WAITING)) !== 0n,
 });
 
 /** An IPv4 address and port as 16 hex digits. Other addresses become 0.0.0.0. */

@@ -9,7 +9,7 @@ import type { RecordHeader } from '../../model/record.ts';
 import { INT32_MAX } from './fields.ts';
 import { FLAG, PREFIX_BYTES, VERSION } from './frame.ts';
 import { HeaderScanner } from './header-scanner.ts';
-import { hasPhysicalOffset } from './names.ts';
+import { hasPhysicalOffset, TRACING } from './names.ts';
 import { headerKeyOf, PROPERTIES_BYTES_MAX, SHARDING_KEY } from './records.ts';
 
 export const SEND_V2 = 310;
@@ -150,11 +150,11 @@ const HEX = ascii('0123456789ABCDEF');
 /** Writes the responses to successful plain sends, one after the other. */
 export class SendResults {
   /** No response is longer. */
-  static readonly BYTES_MAX = 200;
+  static readonly BYTES_MAX = 256;
   readonly #beforeId: Uint8Array;
 
   constructor(storeHostHex: string) {
-    this.#beforeId = ascii(`{"code":0,"extFields":{"msgId":"${storeHostHex}`);
+    this.#beforeId = ascii(`{"code":0,"extFields":${JSON.stringify(TRACING).slice(0, -1)},"msgId":"${storeHostHex}`);
   }
 
   /** Returns the end of the frame. */

@@ -25,6 +25,9 @@ const SYSTEM_PROPERTIES = [
   'ORIGIN_MESSAGE_ID',
   'PGROUP',
   'TRAN_MSG',
+  'DELAY',
+  'TIMER_DELAY_SEC',
+  'TIMER_DELAY_MS',
   'TIMER_DELIVER_MS',
   'TRACE_CONTEXT',
 ];
@@ -43,11 +46,9 @@ const RESERVED = new Set([...PROPERTY_OF.keys(), PROPERTY.timestamp]);
 /** These describe one send or delivery, and are not stored. */
 const TRANSIENT = new Set([
   'WAIT',
-  'DELAY',
-  'TIMER_DELAY_SEC',
-  'TIMER_DELAY_MS',
   'CLUSTER',
   'MSG_REGION',
+  'TRACE_ON',
   'MIN_OFFSET',
   'MAX_OFFSET',
   'CONSUME_START_TIME',

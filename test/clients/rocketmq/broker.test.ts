@@ -49,6 +49,7 @@ async function started<T extends Producer | SimpleConsumer>(client: T): Promise<
   return client;
 }
 
+const create = (topic: string) => wire.request(17, { topic, readQueueNums: 4, writeQueueNums: 4 });
 const consumerOf = (topic: string, tags = '*') =>
   started(
     new SimpleConsumer({
@@ -69,6 +70,8 @@ test.after.always(async () => {
 
 test('the Node.js client sends, filters, receives and acknowledges', async (t) => {
   const topic = 'normal';
+  await t.throwsAsync(producer.send({ topic, body: Buffer.from('misspelt') }), { message: /40402/ });
+  await create(topic);
   const consumer = await consumerOf(topic, 'wanted');
   const receiving = consumer.receive(8, 600_000);
   await producer.send({ topic, tag: 'other', body: Buffer.from('skipped') });
@@ -89,20 +92,24 @@ test('the Node.js client sends, filters, receives and acknowledges', async (t) =
   }
 });
 
-test('a FIFO group gets one message of a message group at a time', async (t) => {
+test('a FIFO group gets the next messages of a message group only after it has acknowledged the last', async (t) => {
   const topic = 'fifo';
+  await create(topic);
   await wire.request(200, {}, { groupName: topic, consumeMessageOrderly: true });
-  for (const body of 'abc') await producer.send({ topic, messageGroup: 'key', body: Buffer.from(body) });
+  for (const body of 'abcde') await producer.send({ topic, messageGroup: 'key', body: Buffer.from(body) });
   const consumer = await consumerOf(topic);
-  for (const expected of 'abc') {
-    const messages = await consumer.receive(8, 600_000);
+  let next = consumer.receive(2, 600_000);
+  for (const expected of ['a,b', 'c,d', 'e']) {
+    const messages = await next;
     t.is(messages.map(({ body }) => body).join(), expected);
+    if (expected !== 'e') next = consumer.receive(2, 600_000);
     for (const message of messages) await consumer.ack(message);
   }
 });
 
 test('a delayed message is delivered unless it is recalled', async (t) => {
   const topic = 'delayed';
+  await create(topic);
   const { recallHandle = '', messageId } = await producer.send({
     topic,
     delay: 3_600_000,
@@ -206,13 +213,11 @@ test('a popped message reappears after its invisible time, and only its newest h
     0,
   );
   t.is((await wire.pop(topic, { pollTime: 0 })).code, 210);
-  t.regex((await (await open()).pop(topic, { exp: 'tag' })).remark, /another filter/);
 });
 
-test('members learn of changes, agree on filters, and lock queues exclusively', async (t) => {
+test('members learn of changes, and lock queues exclusively', async (t) => {
   const [a, b] = [await open(), await open()];
   await a.join('members', 'a', 'x || y');
-  t.regex((await b.join('members', 'b', 'z')).remark, /another filter/);
   await b.join('members', 'b', 'y||x');
   t.is(await a.members('members'), 'a,b');
   t.deepEqual([await b.lock('members', 'b'), await a.lock('members', 'a')], [true, false]);
@@ -223,7 +228,7 @@ test('members learn of changes, agree on filters, and lock queues exclusively', 
   t.false(await a.lock('members', 'a'), 'a disconnected consumer may still be processing');
 });
 
-test('the perm and message type of a topic are enforced', async (t) => {
+test('the perm of a topic is enforced, and its message type for gRPC clients', async (t) => {
   await wire.request(17, {
     topic: 'typed',
     readQueueNums: 2,
@@ -231,8 +236,12 @@ test('the perm and message type of a topic are enforced', async (t) => {
     perm: 2,
     attributes: '+message.type=FIFO',
   });
-  t.like(await wire.send('typed', 'x'), { code: 13, remark: 'topic typed accepts FIFO messages, not NORMAL' });
-  t.is((await wire.send('typed', 'x', { __SHARDINGKEY: 'key' })).code, 0);
+  const session = connectHttp2(`http://127.0.0.1:${grpcPort}`);
+  t.teardown(() => session.destroy());
+  const unordered = METHODS.SendMessage[0].write({ messages: [{ topic: { name: 'typed' } }] });
+  t.is(await grpcStatus(session, 'SendMessage', unordered), 40_014);
+  t.is((await wire.send('typed', 'x')).code, 0);
+  t.is((await wire.send('typed', 'x', { DELAY: '1' })).code, 0);
   t.is((await wire.pull('typed')).code, 16);
   t.like(JSON.parse(String((await wire.request(105, { topic: 'typed' })).body)).queueDatas, [
     { readQueueNums: 2, writeQueueNums: 1 },
@@ -286,7 +295,7 @@ test('a malformed frame closes only its connection', async (t) => {
 test('every request gets a response whatever its fields hold', async (t) => {
   const client = await open();
   const names =
-    'topic group groupName consumerGroup producerGroup clientID clientId key subscription extraInfo recallHandle'.split(
+    'topic group statsKey msgId groupName consumerGroup producerGroup clientID clientId key subscription extraInfo recallHandle'.split(
       ' ',
     );
   const numbers =

@@ -14,24 +14,25 @@ const CONSUME = 'read group g, read topic t';
 const RECALL = 'write topic t, delete topic t';
 const DECIDE = 'write topic t, write transaction t';
 /** These need only a login, and list what the user may describe. */
-const LISTS = [21, 201, 206, 224];
+const LISTS = [21, 201, 206, 224, 328];
 
 const REMOTING: Record<string, number[]> = {
-  '': [35, 46, 102, 106, ...LISTS],
+  '': [35, 46, 102, 106, 304, 305, ...LISTS],
   'write topic t': [10, 310, 320],
   'write topic DefaultCluster_REPLY_TOPIC': [324, 325],
   'read topic t': [12, 33],
-  'describe topic t': [29, 30, 31, 32, 105, 202, 300, 351],
-  [CONSUME]: [11, 15, 36, 41, 42, 222, 361, 400, 200_050, 200_051, 200_053, 200_151],
+  'describe topic t': [29, 30, 31, 32, 105, 202, 300, 315, 351],
+  [CONSUME]: [11, 15, 36, 41, 42, 222, 309, 361, 400, 200_050, 200_051, 200_053, 200_151],
   [RECALL]: [370],
   [DECIDE]: [37],
   'describe group g, describe topic t': [14],
   'read group g': [34],
-  'describe group g': [38, 203, 208, 352],
+  'describe group g': [38, 203, 208, 307, 352],
   'describe group t': [204],
   'alterConfigs group g': [200, 401],
   'alterConfigs topic t': [17],
   'describe cluster': [28],
+  'describeConfigs cluster': [26],
   'delete group g': [207],
   'delete topic t': [215, 216],
 };
@@ -88,6 +89,7 @@ async function checkRights(
 
 await as(await userWith('all topic', 'all group', 'all transaction')).send('t', 'stored');
 await wire.request(200, {}, { groupName: 'g' });
+await wire.request(34, {}, { clientID: 'c', producerDataSet: [{ groupName: 'g' }] });
 const physical = messagesOf(await wire.pull('t'))[0]?.physical ?? '';
 const recallHandle = (await wire.send('t', 'later', { DELAY: '18' })).fields.text('recallHandle');
 const half = (await wire.send('t', 'half', { TRAN_MSG: 'true' })).fields;
@@ -187,6 +189,10 @@ test.serial('every remoting request checks its rights', async (t) => {
     producerGroup: 't',
     queueId: 0,
     offset: physical,
+    msgId: BigInt(physical).toString(16).padStart(32, '0'),
+    clientId: 'absent',
+    statsName: 'TOPIC_PUT_NUMS',
+    statsKey: 't',
     commitOffset: 0,
     invisibleTime: 1_000,
     maxMsgNums: 1,

@@ -95,7 +95,7 @@ test.serial('changes of a topic apply to a connection that has already sent to i
   const send = async (properties = {}) => (await wire.send('changing', 'x', properties)).code;
   t.deepEqual([await send(), await send()], [0, 0]);
   await update({ attributes: '+message.type=NORMAL' });
-  t.deepEqual([await send(), await send({ __SHARDINGKEY: 'key' })], [0, 13]);
+  t.deepEqual([await send(), await send({ __SHARDINGKEY: 'key' })], [0, 0]);
   await update({ perm: 4 });
   t.is(await send(), 16);
   await native.admin().deleteTopic('changing');

@@ -132,6 +132,6 @@ test('headers that remoting cannot carry are omitted', (t) => {
 });
 
 test('a physical offset never names another message', (t) => {
-  t.like(splitPhysicalOffset(physicalOffset(2 ** 23 - 1, 2 ** 40 - 1)), { log: 2 ** 23 - 1, offset: 2 ** 40 - 1 });
-  t.deepEqual([physicalOffset(2 ** 23, 0), physicalOffset(64, 2 ** 40)], [0n, 0n]);
+  t.like(splitPhysicalOffset(physicalOffset(2 ** 23 - 1, 2 ** 39 - 1)), { log: 2 ** 23 - 1, offset: 2 ** 39 - 1 });
+  t.deepEqual([physicalOffset(2 ** 23, 0), physicalOffset(64, 2 ** 39)], [0n, 0n]);
 });

@@ -5,7 +5,7 @@ import { Fields } from '../../../src/protocols/rocketmq/fields.ts';
 import { decodeFrame, encodeFrame, FLAG } from '../../../src/protocols/rocketmq/frame.ts';
 import { messageTypeOf } from '../../../src/protocols/rocketmq/grpc/messages.ts';
 import { decodeProperties } from '../../../src/protocols/rocketmq/messages.ts';
-import { offsetMessageId, physicalOffset } from '../../../src/protocols/rocketmq/names.ts';
+import { offsetMessageId, physicalOffset, TRACING } from '../../../src/protocols/rocketmq/names.ts';
 import { readPlainSend, SendResults } from '../../../src/protocols/rocketmq/plain-send.ts';
 import { bornHostHeader, checkProperties, toRecord } from '../../../src/protocols/rocketmq/records.ts';
 import { sized } from '../../support/long.ts';
@@ -185,7 +185,12 @@ test('a result has the bytes that the general codec writes', (t) => {
     fc.property(fc.integer(), fc.nat(2 ** 24), fc.nat(), offset, (opaque, log, queueId, queueOffset) => {
       const out = Buffer.alloc(5 + SendResults.BYTES_MAX);
       const end = results.write(out, 5, opaque, log, queueId, queueOffset);
-      const fields = { msgId: offsetMessageId(storeHostHex, physicalOffset(log, queueOffset)), queueId, queueOffset };
+      const fields = {
+        ...TRACING,
+        msgId: offsetMessageId(storeHostHex, physicalOffset(log, queueOffset)),
+        queueId,
+        queueOffset,
+      };
       t.is(hex(out.subarray(5, end)), hex(encodeFrame({ opaque, flag: FLAG.response, binary: false }, { fields })));
       t.true(end <= out.length);
     }),

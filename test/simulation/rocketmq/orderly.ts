@@ -100,7 +100,7 @@ class Orderly {
   }
 
   *#queryOffset(client: Client): Task<number | null> {
-    const response = yield* client.request('queryOffset', { consumerGroup, ...QUEUE });
+    const response = yield* client.request('queryOffset', { consumerGroup, ...QUEUE, setZeroIfNotFound: false });
     if (response === null || (response.code !== STATUS.ok && response.code !== STATUS.notFound)) return null;
     const offset = response.code === STATUS.ok ? response.fields.count('offset') : -1;
     this.#run.check(

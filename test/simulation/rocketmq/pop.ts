@@ -62,3 +62,57 @@ export function* pop(run: Run): Task<Task> {
   }
   return runAndCheck();
 }
+
+const stepOf = (body: string): number => Number(body.replace('step-', ''));
+
+/**
+ * Orderly POP consumers take batches, repeat an attempt whose response they have lost, and abandon some batches. Checks that
+ * no message is delivered while an earlier one has had no ack, unless that comes before it in the same batch.
+ */
+export function* orderlyPop(run: Run): Task<Task> {
+  const topic = 'popped-in-order';
+  yield* run.createTopic(topic);
+  /** The confirmed steps, and those for which an ack has been sent. Offsets can have gaps after a failover. */
+  const confirmed: string[] = [];
+  const acked = new Set<string>();
+  const finished = new Tally();
+
+  function* consume(client: Client, name: string): Task {
+    const request = { consumerGroup, topic, queueId: -1, maxMsgNums: 4, invisibleTime: INVISIBLE_MS, pollTime: 1_000 };
+    for (let attempt = 1; ; attempt++) {
+      const pop = () => client.attempt('pop', { ...request, order: true, attemptId: `${name} ${attempt}` });
+      if (run.random.chance(0.1)) yield* pop();
+      const messages = messagesOf(yield* run.retry(pop));
+      const bodies = messages.map(({ body }) => body);
+      for (const [index, body] of bodies.entries()) {
+        const previous = confirmed.findLast((other) => stepOf(other) < stepOf(body));
+        const follows = previous === undefined || acked.has(previous) || bodies.slice(0, index).includes(previous);
+        run.check(follows, `${body} overtook ${previous}`);
+      }
+      if (messages.length > 1) run.mark('rocketmq: ordered batch');
+      for (const { body, properties } of messages) {
+        if (run.random.chance(0.05)) break;
+        acked.add(body);
+        const response = yield* client.request('ack', {
+          consumerGroup,
+          topic,
+          extraInfo: properties.get('POP_CK') ?? '',
+        });
+        if (response?.code !== STATUS.staleHandle) finished.add(body);
+        if (response?.code !== STATUS.ok) break;
+      }
+    }
+  }
+
+  function* runAndCheck(): Task {
+    const producer = new Client(run, 'orderly pop producer');
+    for (const name of ['orderly-popper-1', 'orderly-popper-2'])
+      run.cluster.spawn(consume(new Client(run, name), name));
+    for (let number = 1; !run.stopping; number++) {
+      if (yield* producer.send(topic, `step-${number}`)) confirmed.push(`step-${number}`);
+      yield* run.cluster.sleep(0, 600);
+    }
+    yield* run.expectAll('ordered messages that are no longer delivered', () => finished.lacking(confirmed));
+  }
+  return runAndCheck();
+}

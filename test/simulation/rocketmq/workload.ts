@@ -6,7 +6,7 @@ import type { ClusterWorkload } from '../cluster/workload.ts';
 import { ROCKETMQ_PORT } from './client.ts';
 import { halfMessages, timedMessages } from './held-messages.ts';
 import { orderly } from './orderly.ts';
-import { pop } from './pop.ts';
+import { orderlyPop, pop } from './pop.ts';
 import { retries } from './retries.ts';
 
 export const rocketmq: ClusterWorkload = {
@@ -35,6 +35,7 @@ export const rocketmq: ClusterWorkload = {
     'rocketmq: dead letter',
     'rocketmq: popped message',
     'rocketmq: message popped again',
+    'rocketmq: ordered batch',
     'rocketmq: committed half message',
     'rocketmq: check-back',
     'rocketmq: timed message',
@@ -45,6 +46,7 @@ export const rocketmq: ClusterWorkload = {
       'orderly consumers': yield* orderly(run),
       retries: yield* retries(run),
       'POP consumers': yield* pop(run),
+      'orderly POP consumers': yield* orderlyPop(run),
       'half messages': yield* halfMessages(run),
       'timed messages': yield* timedMessages(run),
     };

@@ -16,12 +16,15 @@ const handleFields = { ...partitionFields, ...dueKey };
 const handle = struct<ScheduleHandle>(handleFields);
 const handles = list(handle, SCHEDULED_PER_REQUEST_MAX);
 
+/** Fields that only the broker's own requests and replies have. */
+type Internal = 'delegation' | 'delayMsAllowed' | 'next';
+
 /** The batch is copied, because it outlives its frame. */
 export function withBatch<T extends { readonly call: string; readonly batch: Uint8Array }>(
   call: T['call'],
-  fields: NoInfer<ShapesOf<Omit<T, 'call' | 'batch' | 'delegation' | 'delayMsAllowed'>>>,
+  fields: NoInfer<ShapesOf<Omit<T, 'call' | 'batch' | Internal>>>,
 ): Direction<T> {
-  const shape = struct<Omit<T, 'call' | 'batch' | 'delegation' | 'delayMsAllowed'>>(fields);
+  const shape = struct<Omit<T, 'call' | 'batch' | Internal>>(fields);
   return {
     write: ({ call: _, batch, ...rest }) => ({ fields: rest, raw: [batch] }),
     read(given, raw, context) {

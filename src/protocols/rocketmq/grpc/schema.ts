@@ -7,6 +7,7 @@ export const MESSAGE_TYPE = { NORMAL: 1, FIFO: 2, DELAY: 3, TRANSACTION: 4 } as 
 export const ENCODING = { identity: 1, gzip: 2 } as const;
 export const RESOLUTION = { commit: 1, rollback: 2 } as const;
 export const PERMISSION = { none: 1, read: 2, write: 3, readWrite: 4 } as const;
+export const CLIENT_TYPE = { pushConsumer: 2 } as const;
 export const SQL_FILTER = 2;
 /** Not CRC32: the Java and Node.js clients disagree on its text form. */
 export const MD5_DIGEST = 2;
@@ -66,7 +67,7 @@ const settings = message({
     6,
     message({
       group: [1, resource],
-      entries: [2, bytes, 'repeated'],
+      entries: [2, message({ topic: [1, resource], filter: [2, filter] }), 'repeated'],
       fifo: [3, bool],
       batchSize: [4, int],
       waitMs: [5, millis],
@@ -77,7 +78,11 @@ const settings = message({
 const telemetry = message({
   status: [1, status],
   settings: [2, settings],
+  stacks: [3, message({ nonce: [1, string], text: [2, string] })],
+  verified: [4, message({ nonce: [1, string] })],
   check: [5, message({ message: [1, grpcMessage], transactionId: [2, string] })],
+  printStacks: [6, message({ nonce: [1, string] })],
+  verify: [7, message({ nonce: [1, string], message: [2, grpcMessage] })],
 });
 
 /** Every response has its status in field 1, so this also encodes the error response of any method. */
@@ -97,7 +102,7 @@ export const METHODS = {
     message({ topic: [1, resource], endpoints: [2, bytes] }),
     message({ status: [1, status], queues: [2, queue, 'repeated'] }),
   ],
-  Heartbeat: [message({ group: [1, resource] }), statusOnly],
+  Heartbeat: [message({ group: [1, resource], clientType: [2, int] }), statusOnly],
   SendMessage: [
     message({ messages: [1, grpcMessage, 'repeated'] }),
     message({ status: [1, status], entries: [2, sendEntry, 'repeated'] }),
@@ -115,8 +120,9 @@ export const METHODS = {
       invisibleMs: [5, millis],
       autoRenew: [6, bool],
       waitMs: [7, millis],
+      attemptId: [8, string],
     }),
-    message({ status: [1, status], message: [2, grpcMessage] }),
+    message({ status: [1, status], message: [2, grpcMessage], deliveredAt: [3, millis] }),
   ],
   AckMessage: [
     message({ group: [1, resource], topic: [2, resource], entries: [3, ackEntry, 'repeated'] }),

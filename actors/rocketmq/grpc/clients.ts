@@ -1,0 +1,159 @@
+/** Registers the gRPC clients of a connection as members of their groups, and puts administrators' questions to them. */
+import { RocketmqError } from '../../../src/protocols/rocketmq/errors.ts';
+import { jsonBody } from '../../../src/protocols/rocketmq/fields.ts';
+import { languageOf, VERSION } from '../../../src/protocols/rocketmq/frame.ts';
+import { groupOf, toGrpc, topicOf } from '../../../src/protocols/rocketmq/grpc/messages.ts';
+import {
+  CLIENT_TYPE,
+  CODE,
+  type GrpcRequest,
+  type GrpcResource,
+  SQL_FILTER,
+} from '../../../src/protocols/rocketmq/grpc/schema.ts';
+import { wireName, wireSubscription } from '../../../src/protocols/rocketmq/names.ts';
+import { fromRecord } from '../../../src/protocols/rocketmq/records.ts';
+import type { Task } from '../../messaging/task.ts';
+import type { Caller } from '../caller.ts';
+import { ClientAnswers } from '../client-answers.ts';
+import type { ClientAnswer, ClientQuestion, Member, Roster } from '../contract.ts';
+import { attempt } from '../outcomes.ts';
+import { remember, type Session } from '../session.ts';
+import type { TelemetryStream } from './telemetry.ts';
+
+type Command = GrpcRequest<'Telemetry'>;
+
+export interface Identity {
+  /** Empty if the client sends none. It is then not listed. */
+  readonly clientId: string;
+  readonly language: string;
+}
+
+interface Client {
+  readonly stream: TelemetryStream;
+  /** The resource of its group, whose namespace it expects in the topics of messages. */
+  readonly group: GrpcResource | undefined;
+}
+
+/** Clients send a heartbeat every 10 s, far more often than the registry needs it. */
+const RENEW_MS = 30_000;
+const CLIENTS_MAX = 256;
+
+export class GrpcClients {
+  readonly answers: ClientAnswers<Command>;
+  readonly #session: Session;
+  readonly #clients = new Map<string, Client>();
+
+  constructor(session: Session) {
+    this.#session = session;
+    this.answers = new ClientAnswers(session);
+  }
+
+  /** A producer is a member of a group for each of its topics, as it is for transaction checks. */
+  *register(stream: TelemetryStream, identity: Identity, settings: NonNullable<Command['settings']>): Task {
+    const { subscription, publishing, clientType } = settings;
+    const { caller } = stream;
+    remember(this.#clients, identity.clientId, { stream, group: subscription?.group }, CLIENTS_MAX);
+    for (const topic of publishing?.topics?.map(topicOf) ?? [])
+      if (caller.may('write', 'topic', topic)) yield* this.#join(caller, `producer:${topic}`, identity);
+    if (subscription === undefined) return;
+    const subscriptions = (subscription.entries ?? []).map(({ topic, filter }) => ({
+      topic: topicOf(topic),
+      expressionType: filter?.type === SQL_FILTER ? 'SQL92' : 'TAG',
+      subString: filter?.expression ?? '*',
+      subVersion: 0,
+    }));
+    yield* this.#join(
+      caller,
+      `consumer:${groupOf(subscription.group)}`,
+      identity,
+      consumerOf(clientType, subscriptions),
+    );
+  }
+
+  *heartbeat(caller: Caller, identity: Identity, { group, clientType }: GrpcRequest<'Heartbeat'>): Task {
+    const { memberships } = this.#session;
+    for (const roster of memberships.rosters) {
+      const known = memberships.get(roster, identity.clientId);
+      if (known !== undefined && caller.now - known.renewedAt >= RENEW_MS)
+        yield* this.#join(caller, roster, identity, known.member.consumer);
+    }
+    // After a lost connection, the heartbeats may resume long before the settings are sent again.
+    const name = group?.name ? groupOf(group) : '';
+    if (
+      name &&
+      memberships.get(`consumer:${name}`, identity.clientId) === undefined &&
+      caller.may('read', 'group', name)
+    )
+      yield* this.#join(caller, `consumer:${name}`, identity, consumerOf(clientType, []));
+  }
+
+  *leave({ clientId }: Identity): Task {
+    const { memberships } = this.#session;
+    this.#clients.delete(clientId);
+    for (const roster of memberships.rosters) yield* attempt(memberships.leave(roster, clientId));
+  }
+
+  /** Takes the client's answer, if the command is one. */
+  receive(command: Command): void {
+    const nonce = command.verified?.nonce ?? command.stacks?.nonce;
+    if (nonce !== undefined) this.answers.answered(Number(nonce), command);
+  }
+
+  /** Answers in the form of a remoting client. */
+  *ask(question: ClientQuestion): Task<ClientAnswer> {
+    const { context } = this.#session.connection;
+    const { stream, group } = this.#clients.get(question.clientId) ?? {};
+    const send = (command: (nonce: string) => Command): Task<Command> => {
+      if (!stream?.isOpen()) throw new RocketmqError('offline', 'the consumer has no open telemetry stream');
+      return this.answers.ask((number) => stream.write(command(String(number))));
+    };
+    if (question.kind === 'status') {
+      const { consumer } = this.#session.memberships.get(`consumer:${question.group}`, question.clientId)?.member ?? {};
+      const jstack = question.stacks ? (yield* send((nonce) => ({ printStacks: { nonce } }))).stacks?.text : undefined;
+      const properties = { PROP_CONSUME_TYPE: consumer?.consumeType, consumerGroup: wireName(question.group) };
+      return { body: jsonBody({ properties, subscriptionSet: consumer?.subscriptions.map(wireSubscription), jstack }) };
+    }
+    const { partition: queueId, offset: queueOffset, timestamp: storedAt } = question.record;
+    const stored = fromRecord(question.record);
+    const prefix = group?.namespace ? `${group.namespace}%` : '';
+    const name = wireName(question.topic.name);
+    const topic = { namespace: group?.namespace, name: name.startsWith(prefix) ? name.slice(prefix.length) : name };
+    const system = { messageId: `${queueId}-${queueOffset}`, queueId, queueOffset, storedAt, deliveryAttempt: 1 };
+    const message = toGrpc(topic, stored, this.#session.tools.md5(stored.body), system);
+    const startedAt = context.monotonic();
+    const { status } = yield* send((nonce) => ({ verify: { nonce, message } }));
+    return {
+      body: jsonBody({
+        consumeResult: status?.code === CODE.ok ? 'CR_SUCCESS' : 'CR_LATER',
+        remark: status?.message,
+        spentTimeMills: Math.round(context.monotonic() - startedAt),
+      }),
+    };
+  }
+
+  /** Membership only informs administrators, so a failure does not affect the client. */
+  *#join(caller: Caller, roster: Roster, { clientId, language }: Identity, consumer?: Member['consumer']): Task {
+    if (clientId === '') return;
+    yield* attempt(
+      this.#session.memberships.join(roster, {
+        clientId,
+        clientAddr: this.#session.connection.socket.remote,
+        language: languageOf(language === 'GOLANG' ? 'GO' : language),
+        version: VERSION,
+        user: caller.principal.user,
+        grpc: true,
+        ...(consumer && { consumer }),
+      }),
+    );
+  }
+}
+
+const consumerOf = (
+  clientType: number | undefined,
+  subscriptions: NonNullable<Member['consumer']>['subscriptions'],
+): Member['consumer'] => ({
+  consumeType: clientType === CLIENT_TYPE.pushConsumer ? 'CONSUME_PASSIVELY' : 'CONSUME_ACTIVELY',
+  messageModel: 'CLUSTERING',
+  consumeFromWhere: 'CONSUME_FROM_FIRST_OFFSET',
+  subscriptions,
+});

@@ -1,0 +1,77 @@
+/** Requests that the broker passes on to one consumer, on whichever node and in whichever protocol that is connected. */
+import type { Address } from '../../../runtime/actor.ts';
+import { quoteShort } from '../../../src/model/text.ts';
+import { errorOf, invalid, RocketmqError } from '../../../src/protocols/rocketmq/errors.ts';
+import { encodeFrame, type Outgoing } from '../../../src/protocols/rocketmq/frame.ts';
+import {
+  BROKER_NAME,
+  groupName,
+  offsetMessageId,
+  physicalOffset,
+  wireName,
+} from '../../../src/protocols/rocketmq/names.ts';
+import { type Task, wait } from '../../messaging/task.ts';
+import type { Caller } from '../caller.ts';
+import { ANSWER_MS_MAX } from '../client-answers.ts';
+import type { AskClient, ClientAnswer, ClientAnswered, ClientQuestion } from '../contract.ts';
+import { askRegistry } from '../memberships.ts';
+import { type Exchange, type Peer, TO_CLIENT } from './peer.ts';
+
+function* relay({ session }: Caller, question: ClientQuestion): Task<Outgoing> {
+  const { group, clientId } = question;
+  const members = yield* askRegistry(session, { type: 'list', roster: `consumer:${group}` });
+  const connection = members.find((member) => member.clientId === clientId)?.connection;
+  if (connection === undefined)
+    throw new RocketmqError('offline', `the consumer ${quoteShort(clientId)} of group ${group} is not online`);
+  const { tracker, monotonic } = session.connection.requestContext;
+  const response = yield* wait<Parameters<Parameters<typeof tracker.ask<AskClient, ClientAnswered>>[2]>[0]>((then) =>
+    tracker.ask<AskClient, ClientAnswered>(
+      connection as Address<AskClient>,
+      (request) => ({ type: 'askClient', request, question }),
+      then,
+      monotonic() + 2 * ANSWER_MS_MAX,
+    ),
+  );
+  if (response.type === 'refused') throw errorOf(response.fault);
+  return response.answer;
+}
+
+export function consumerStatus({ fields, caller }: Exchange): Task<Outgoing> {
+  const group = groupName(fields.text('consumerGroup'));
+  const stacks = fields.flag('jstackEnable');
+  caller.require(stacks ? 'read' : 'describe', 'group', group);
+  return relay(caller, { kind: 'status', group, clientId: fields.text('clientId'), stacks });
+}
+
+/** Has a consumer process one stored message, and returns its result. The dashboard resends dead letters this way. */
+export function* consumeDirectly({ fields, caller, peer }: Exchange): Task<Outgoing> {
+  const group = groupName(fields.text('consumerGroup'));
+  caller.requireAudited('resendMessage', 'read', 'group', group);
+  const msgId = fields.text('msgId');
+  if (!/^([\dA-F]{32}|[\dA-F]{56})$/i.test(msgId))
+    throw invalid(`msgId must be an offset message id of 32 or 56 hex digits, got ${quoteShort(msgId)}`);
+  const found = yield* caller.session.throttled(peer.reader.readPhysical(caller, BigInt(`0x${msgId.slice(-16)}`)));
+  const { topic, partition, offset, timestamp, key, value, headers } = found.record;
+  const record = { topic, partition, offset, timestamp, key, value, headers };
+  return yield* caller.session.holding(
+    value?.length ?? 0,
+    relay(caller, { kind: 'consume', group, clientId: fields.text('clientId'), topic: found.topic, record }),
+  );
+}
+
+/** Puts a question to this connection's client. */
+export function askClient(peer: Peer, question: ClientQuestion): Task<ClientAnswer> {
+  const names = { consumerGroup: wireName(question.group), clientId: question.clientId };
+  const ask = (request: Outgoing): Task<ClientAnswer> =>
+    peer.answers.ask((opaque) => peer.push(encodeFrame({ opaque, flag: 0, binary: false }, request)));
+  if (question.kind === 'status')
+    return ask({ code: TO_CLIENT.status, fields: { ...names, jstackEnable: question.stacks } });
+  const { topic, record } = question;
+  const physical = physicalOffset(topic.partitions[record.partition] ?? 0, record.offset);
+  const msgId = offsetMessageId(peer.storeHostHex, physical);
+  return ask({
+    code: TO_CLIENT.consume,
+    fields: { ...names, msgId, brokerName: BROKER_NAME, topic: wireName(topic.name) },
+    body: peer.encode(topic, record),
+  });
+}
