@@ -7,7 +7,7 @@ import { homedir } from 'node:os';
 import { join, resolve } from 'node:path';
 import { parseArgs } from 'node:util';
 import { checkMarks, pasteInto } from '../../bench/paste.ts';
-import { checkRocketmqClient, ROCKETMQ_CLIENTS } from '../rocketmq/java.ts';
+import { checkRocketmqClient, ROCKETMQ_CLIENTS } from '../rocketmq/install.ts';
 import { AMQP_CLIENTS, checkAmqpClient } from './amqp.ts';
 import { KAFKA_CLIENTS } from './clients.ts';
 import { checkKafkaClient, kafkaTable } from './kafka.ts';
@@ -16,8 +16,13 @@ import { isAsked, type Run } from './stage.ts';
 
 const HELP = `Usage: npm run test:clients:all -- [options]
 The Kafka clients need Java 17 with Maven, Go, Python with venv, and a C++ compiler with the headers of the system's Node.js.
+<<<<<<< HEAD
 The MQTT checks (paho-mqtt, mosquitto, mosquitto-bridge, mosquitto-import, node-red, haproxy) need Python, Mosquitto with its client tools, and HAProxy.
 The RocketMQ checks (rocketmq-4, rocketmq-5, rocketmq-grpc) need Java with Maven.
+=======
+The MQTT checks (paho-mqtt, mosquitto) need Python and the mosquitto client tools.
+The RocketMQ checks (rocketmq-4, -5, -grpc, -go and -python) need Java with Maven, Go, Python, unshare and ip.
+>>>>>>> 7f247b14 (wip)
 The AMQP checks (pika, celery, amqp-java) need Python, and Java with Maven.
 
   --protocol NAME  only kafka, rocketmq, amqp or mqtt
@@ -37,10 +42,7 @@ interface Suite {
 
 const SUITES: Readonly<Record<string, Suite>> = {
   kafka: { clients: KAFKA_CLIENTS, check: checkKafkaClient },
-  rocketmq: {
-    clients: ROCKETMQ_CLIENTS,
-    check: (client, run) => checkRocketmqClient(client as (typeof ROCKETMQ_CLIENTS)[number], run.tools, run.scenarios),
-  },
+  rocketmq: { clients: ROCKETMQ_CLIENTS, check: checkRocketmqClient },
   amqp: { clients: AMQP_CLIENTS, check: checkAmqpClient },
   mqtt: { clients: MQTT_CLIENTS, check: checkMqttClient },
 };

@@ -7,7 +7,7 @@ import org.apache.rocketmq.client.apis.consumer.*;
 import org.apache.rocketmq.client.apis.message.*;
 import org.apache.rocketmq.client.apis.producer.*;
 
-/** Scenarios for the 5.x gRPC client, over TLS. The runner has made the group of `ordered` a FIFO group. */
+/** Scenarios for the 5.x gRPC client, over TLS. The runner has created the topics, and made the group of `ordered` a FIFO group. */
 public class Grpc {
   static final ClientServiceProvider CLIENTS = ClientServiceProvider.loadService();
   static final ClientConfiguration CONFIG = ClientConfiguration.newBuilder()

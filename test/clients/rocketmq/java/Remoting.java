@@ -8,7 +8,6 @@ import org.apache.rocketmq.client.consumer.listener.*;
 import org.apache.rocketmq.client.consumer.rebalance.AllocateMessageQueueAveragely;
 import org.apache.rocketmq.client.producer.*;
 import org.apache.rocketmq.client.utils.MessageUtil;
-import org.apache.rocketmq.common.consumer.ConsumeFromWhere;
 import org.apache.rocketmq.common.message.*;
 import org.apache.rocketmq.remoting.RPCHook;
 
@@ -81,7 +80,6 @@ public class Remoting {
     var consumer = new DefaultMQPushConsumer(group, LOGIN, new AllocateMessageQueueAveragely(), traced, null);
     configure(consumer);
     consumer.setConsumeThreadMin(1);
-    consumer.setConsumeFromWhere(ConsumeFromWhere.CONSUME_FROM_FIRST_OFFSET);
     consumer.subscribe(topic, "*");
     consumer.registerMessageListener((MessageListenerConcurrently) (messages, context) -> {
       received.addAll(messages);
@@ -142,7 +140,8 @@ public class Remoting {
     late.setDelayTimeLevel(2);
     long before = System.currentTimeMillis();
     producer.send(late);
-    Checks.equal("late", body(Checks.next(consume(name, name))));
+    MessageExt got = Checks.next(consume(name, name));
+    Checks.equal(List.of("late", 2), List.of(body(got), got.getDelayTimeLevel()));
     Checks.equal(true, System.currentTimeMillis() >= before + 3_000);
   }
 
@@ -183,7 +182,7 @@ public class Remoting {
     second.sendMessageInTransaction(message(name, "committed"), LocalTransactionState.COMMIT_MESSAGE);
     Checks.equal(List.of("committed", "orphan"), sortedBodies(consume(name, name), 2));
     long stored = 0;
-    for (MessageQueue queue : producer.fetchPublishMessageQueues(name)) stored += producer.maxOffset(queue);
+    for (int queueId = 0; queueId < 4; queueId++) stored += producer.maxOffset(new MessageQueue(name, "callboard", queueId));
     Checks.equal(2L, stored);
   }
 
@@ -239,7 +238,7 @@ public class Remoting {
   static void query(String name) throws Exception {
     producer.send(new Message(name, "tag", "A-16", "other".getBytes()));
     SendResult sent = producer.send(new Message(name, "tag", "A-17 B", "wanted".getBytes()));
-    var found = producer.queryMessage(name, "A-17", 32, 0, Long.MAX_VALUE).getMessageList();
+    var found = start(new DefaultMQProducer(name, LOGIN)).queryMessage(name, "A-17", 32, 0, Long.MAX_VALUE).getMessageList();
     Checks.equal(List.of("wanted"), found.stream().map(Remoting::body).toList());
     Checks.equal("wanted", body(producer.viewMessage(name, sent.getOffsetMsgId())));
     var admin = producer.getDefaultMQProducerImpl();

@@ -67,6 +67,8 @@ public class Remoting5 extends Remoting {
     Checks.contains(mqadmin("topic.TopicStatusSub", topic), "callboard 0 0 1");
     Checks.contains(mqadmin("consumer.GetConsumerConfigSub", group), "retryMaxTimes = 5");
     Checks.contains(mqadmin("connection.ConsumerConnectionSub", group), "CLUSTERING");
+    Checks.contains(mqadmin("broker.GetBrokerConfig", cluster), "maxMessageSize");
+    Checks.contains(mqadmin("broker.BrokerStatusSub", cluster), "putTps");
     Checks.contains(mqadmin("connection.ProducerConnectionSub", topic + "-g producers"), "JAVA");
     Checks.contains(mqadmin("message.QueryMsgByKeySub", topic + "-k A-17"), sent.getMsgId());
     Checks.contains(mqadmin("message.QueryMsgByIdSub", topic + "-i " + sent.getOffsetMsgId()), "A-17");
