@@ -88,6 +88,13 @@ const mqttCounters = [
   { name: 'mqtt_protocol_errors', kind: 'counter', help: 'MQTT connections closed because of an invalid packet.' },
   { name: 'mqtt_publishes_refused', kind: 'counter', help: 'MQTT messages and wills that were not stored.' },
   { name: 'mqtt_denied_dropped', kind: 'counter', help: 'Denied MQTT messages and wills whose client was not told.' },
+  {
+    name: 'mqtt_relay_failures',
+    kind: 'counter',
+    help: 'Batches of unstored MQTT messages or events that missed a coordinator.',
+  },
+  { name: 'mqtt_events_lost', kind: 'counter', help: 'Presence events that mqtt.eventsTopic could not take.' },
+  { name: 'mqtt_sessions_moved', kind: 'counter', help: 'MQTT connections that continued at another coordinator.' },
   { name: 'mqtt_retained_refused', kind: 'counter', help: 'Messages that were not retained because of a limit.' },
   {
     name: 'mqtt_messages_skipped',

@@ -63,12 +63,23 @@ const transactionKeys = Array.from({ length: TRANSACTION_PARTITIONS }, (_, index
 
 /** The factories that are injected, so that their modules can load on first use. */
 export type LazyKinds = Readonly<
-  Record<'batcher' | 'coordinator' | 'monitor' | 'queueCoordinator' | 'scheduler', Pick<Kind, 'make' | 'load'>>
+  Record<
+    'batcher' | 'coordinator' | 'monitor' | 'mqttRelay' | 'queueCoordinator' | 'scheduler',
+    Pick<Kind, 'make' | 'load'>
+  >
 >;
 
 const queueKinds = (lazy: LazyKinds): Tree => ({
   batcher: {
     ...lazy.batcher,
+    supervision: fromLog,
+    place: onShardOfKey,
+    begins: 'demand',
+    gathers: true,
+    mailboxMax: 16_384,
+  },
+  'mqtt-relay': {
+    ...lazy.mqttRelay,
     supervision: fromLog,
     place: onShardOfKey,
     begins: 'demand',

@@ -4,6 +4,7 @@ import { makeBatcher } from './batcher.ts';
 import { makeCoordinator } from './coordinator.ts';
 import { EXTENSIONS } from './extensions.ts';
 import { makeMonitor } from './monitor.ts';
+import { makeRelay } from './mqtt/relay.ts';
 import { queueCoordinatorWith } from './queue-coordinator.ts';
 import { makeScheduler } from './scheduler.ts';
 
@@ -11,6 +12,7 @@ const FACTORIES: Readonly<Record<string, Kind['make']>> = {
   batcher: makeBatcher,
   coordinator: makeCoordinator,
   monitor: makeMonitor,
+  'mqtt-relay': makeRelay,
   'queue-coordinator': queueCoordinatorWith(EXTENSIONS),
   scheduler: makeScheduler,
 };

@@ -6,6 +6,7 @@ export const LAZY_KINDS: LazyKinds = {
   batcher: lazyKind(async () => (await import('../actors/batcher.ts')).makeBatcher),
   coordinator: lazyKind(async () => (await import('../actors/coordinator.ts')).makeCoordinator),
   monitor: lazyKind(async () => (await import('../actors/monitor.ts')).makeMonitor),
+  mqttRelay: lazyKind(async () => (await import('../actors/mqtt/relay.ts')).makeRelay),
   queueCoordinator: lazyKind(async () => {
     const [{ queueCoordinatorWith }, { EXTENSIONS }] = await Promise.all([
       import('../actors/queue-coordinator.ts'),

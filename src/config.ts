@@ -171,6 +171,8 @@ function checkConstraints({ settings, origins }: Resolved, problems: Problem[]):
   checkRemote(settings, refuse);
   checkCluster(settings, settings.insecure || isLoopback(settings['cluster.host']), refuse);
   checkGroupTimes(settings, refuse);
+  if ([settings['mqtt.topic'], `${settings['mqtt.topic']}.retained`].includes(settings['mqtt.eventsTopic']))
+    refuse('mqtt.eventsTopic', 'must not be a topic that stores MQTT messages');
   const topic = checkTopic(topicDefaults(settings));
   if (topic !== null)
     refuse(topic.message.startsWith('engine') ? 'topics.engine' : 'topics.compactionLagMsMin', topic.message);

@@ -6,6 +6,7 @@ import type { Address, Down, Message } from '../../runtime/actor.ts';
 import { LOGIN_FRAME_BYTES_MAX, NO_SECURITY, originOf, type Principal, type Security } from '../../src/model/access.ts';
 import { type Fault, ok, type Result } from '../../src/model/faults.ts';
 import type { NewMessage } from '../../src/model/message.ts';
+import type { DisconnectReason } from '../../src/model/mqtt/events.ts';
 import type { MqttOptions } from '../../src/model/mqtt/options.ts';
 import { isSystemName, OPTION, parseFilter } from '../../src/model/mqtt/topics.ts';
 import { coordinatorOfScope } from '../../src/model/queue.ts';
@@ -14,6 +15,7 @@ import { Encoder, explained } from '../../src/protocols/mqtt/encoder.ts';
 import type { ClientPacket, Connect, Notice, Properties } from '../../src/protocols/mqtt/packets.ts';
 import {
   connectReasonOf,
+  disconnectReasonOf,
   isDenial,
   isFailure,
   MqttError,
@@ -24,21 +26,17 @@ import {
 import type { Interruption, PushConnection, PushHandler } from '../connection/push-connection.ts';
 import type { PublishReceiver } from '../connection/push-publishes.ts';
 import { leaderAddress, metadataOf } from '../messaging/leaders.ts';
-import { NO_REPLY, type QueueCoordinatorRequest, queueCoordinatorAddress } from '../queue-coordinator/contract.ts';
+import { queueCoordinatorAddress } from '../queue-coordinator/contract.ts';
 import type { SaslOutput } from '../requests/security.ts';
 import { freshUuid } from '../uuid.ts';
+import { ask, type Retry, relay } from './asking.ts';
 import { ClientPolicy } from './client-policy.ts';
 import {
   ACK,
-  type CatchUpCommand,
-  type ClaimCommand,
-  type Claimed,
   type ConnectCommand,
   type Connected,
   type LinkCommand,
-  MQTT_EXTENSION,
-  OUTPUT_WINDOW_BYTES,
-  RETAINED_SCOPE,
+  type RelayResponse,
   type SessionPush,
   type SubscribeCommand,
   type SubscriptionChange,
@@ -47,17 +45,15 @@ import {
 import { credentialsOf, grantedExpiry, negotiate, type Terms } from './handshake.ts';
 import { type Entry, Pipeline, type PipelineOwner } from './pipeline.ts';
 import { Publisher } from './publisher.ts';
-import { RetainedPace } from './retained-pace.ts';
+import { type Passed, RetainedGate, type RetainedLoad } from './retained-gate.ts';
 import { ScramLogin, type ScramStep } from './scram.ts';
+import { type LinkOwner, SessionLink } from './session-link.ts';
 
 type Step = { readonly type: 'mqttStep'; readonly run: () => void };
 
 /** A CONNECT waits about five seconds for a coordinator that is starting or moving. */
 const CONNECT_ATTEMPTS = 25;
 const CONNECT_RETRY_MS = 200;
-/** The coordinator confirms only every fourth report. Reading pauses while this many are unconfirmed. */
-const REPORTS_PER_CONFIRMATION = 4;
-const REPORTS_IN_FLIGHT_MAX = 2 * REPORTS_PER_CONFIRMATION;
 /** How long a replaced connection may take to work off the packets that it has received. */
 const TAKEOVER_MS_MAX = 2_000;
 /** Memory that the fixed cost of a connection already covers. */
@@ -66,17 +62,19 @@ const PREPAID_BYTES = 2_048;
 interface Session {
   readonly policy: ClientPolicy;
   readonly publisher: Publisher;
-  readonly coordinator: Address<QueueCoordinatorRequest>;
+  readonly link: SessionLink;
+  /** How long a PINGRESP may wait for the responses before it: half the keep-alive. */
+  readonly pingMs: number;
   readonly endsWithConnection: boolean;
   readonly isBridge: boolean;
   readonly takesChanges: boolean;
 }
 
-export class MqttConnection implements PushHandler, PipelineOwner {
+export class MqttConnection implements PushHandler, PipelineOwner, LinkOwner {
   readonly #link: PushConnection;
   readonly #options: MqttOptions;
   readonly #security: Security;
-  readonly #pace: RetainedPace;
+  readonly #gate: RetainedGate;
   readonly #decoder: Decoder;
   readonly #encoder = new Encoder();
   readonly #pipeline = new Pipeline(this);
@@ -89,9 +87,8 @@ export class MqttConnection implements PushHandler, PipelineOwner {
   #violation: MqttError | null = null;
   /** Set once another connection has the session. The text of the DISCONNECT. */
   #takeover: string | null = null;
-  #acks: number[] = [];
-  #unreportedBytes = 0;
-  #reportsInFlight = 0;
+  #hasPingTimer = false;
+  #reason: DisconnectReason = 'tcp_closed';
   #chargedBytes = 0;
   #isOverBudget = false;
   /** The wall clock of this turn; 0 until it is needed. */
@@ -102,9 +99,9 @@ export class MqttConnection implements PushHandler, PipelineOwner {
   #detach: 'unneeded' | 'due' | 'draining' | 'sent' = 'unneeded';
   client = '';
 
-  constructor(link: PushConnection, options: MqttOptions, pace = new RetainedPace()) {
+  constructor(link: PushConnection, options: MqttOptions, gate = new RetainedGate()) {
     this.#link = link;
-    this.#pace = pace;
+    this.#gate = gate;
     this.#options = options;
     this.#security = link.services.security ?? NO_SECURITY;
     this.#decoder = new Decoder(options.packetBytesMax, this.#security.enabled ? LOGIN_FRAME_BYTES_MAX : undefined);
@@ -114,7 +111,7 @@ export class MqttConnection implements PushHandler, PipelineOwner {
     if (this.#violation !== null) return true;
     if (this.#scram?.phase === 'verifying') return true;
     if (this.#session === null) return this.#decoder.version !== null && this.#scram?.phase !== 'challenged';
-    return this.#pipeline.full || this.#isOverBudget || this.#reportsInFlight >= REPORTS_IN_FLIGHT_MAX;
+    return this.#pipeline.full || this.#isOverBudget || this.#session.link.isCongested;
   }
 
   get user(): string | undefined {
@@ -148,30 +145,33 @@ export class MqttConnection implements PushHandler, PipelineOwner {
   }
 
   receive(untyped: Message, from: Address): boolean {
-    const message = untyped as SessionPush | Step | Down;
+    const message = untyped as SessionPush | RelayResponse | Step | Retry | Down;
     switch (message.type) {
       case 'mqttPackets':
-        // A CONNECT attempt that failed here may have succeeded at a coordinator. Its packets would precede the CONNACK
-        // [MQTT-3.2.0-1], or carry packet ids that the session now uses for other messages.
-        if (from.name !== this.#session?.coordinator.name) return true;
+        if (!this.#session?.link.isCurrent(from)) return true;
         this.#flush();
         this.#link.send([message.packets]);
-        this.#unreportedBytes += message.packets.length;
+        this.#session.link.forwarded(message);
         if (message.messages > 0) this.#link.services.meter?.sent(message.messages, message.packets.length);
         return true;
       case 'mqttMappings':
-        this.#session?.policy.remap(message.mappings);
+        this.remap(message.mappings);
         return true;
       case 'mqttClose':
         if (message.reason === REASON.sessionTakenOver) this.#takenOver(message.text);
-        else this.#close(message.reason, message.text);
+        else if (this.#session?.link.isCurrent(from) !== false) this.#close(message.reason, message.text);
         return true;
       case 'mqttStep':
         if (this.#link.open) message.run();
         return true;
+      case 'mqttRetry':
+        message.run();
+        return true;
+      case 'mqttRelayed':
+        this.#link.requestContext.tracker.answered(message);
+        return true;
       default:
-        if (message.type === 'down' && message.address.name === this.#session?.coordinator.name)
-          this.#abandon('the session is moving; reconnect to resume it');
+        if (message.type === 'down') this.#session?.link.down(message.address);
         return false;
     }
   }
@@ -217,43 +217,16 @@ export class MqttConnection implements PushHandler, PipelineOwner {
     this.#link.publish(messages, receiver);
   }
 
-  claim(
-    messages: number,
-    claims: ClaimCommand['claims'],
-    done: (refusals: readonly (Fault | null)[]) => void,
-  ): boolean {
-    const caughtUp = this.#pace.admit(messages);
-    const allowance = claims.length > 0 ? this.#session?.policy.allowance : undefined;
-    const claim = (): void => {
-      if (allowance === undefined) done([]);
-      else
-        this.#ask(
-          { op: 'retained', filters: [], allowance, claims },
-          (result) => {
-            if (!result.ok) this.#abandon(result.fault.message);
-            done(result.ok ? ((result.value as Claimed).refusals ?? []) : claims.map(() => result.fault));
-          },
-          RETAINED_SCOPE,
-        );
-    };
-    if (caughtUp !== null)
-      this.#ask(
-        { op: 'retained', filters: [] },
-        () => {
-          caughtUp();
-          claim();
-        },
-        RETAINED_SCOPE,
-      );
-    else if (allowance !== undefined) claim();
-    return caughtUp !== null || allowance !== undefined;
+  relay(messages: readonly NewMessage[], followsLog: boolean, done: () => void): void {
+    relay(this.#link, messages, followsLog, done);
+  }
+
+  passRetained(load: RetainedLoad, done: Passed): void {
+    this.#gate.pass(this.#link, this.#session?.policy.allowance, load, done);
   }
 
   command(command: LinkCommand, done: (result: unknown) => void): void {
-    this.#ask(command, (result) => {
-      if (!result.ok) this.#abandon(result.fault.message);
-      done(result.ok ? result.value : undefined);
-    });
+    this.#session?.link.command(command, done);
   }
 
   respond({ response, packetId, name = '', outcome }: Entry): void {
@@ -276,6 +249,7 @@ export class MqttConnection implements PushHandler, PipelineOwner {
     const isDropped = isSilent && typeof outcome !== 'number' && isDenial(outcome);
     context.count('mqtt_publishes_refused', 1);
     if (isDropped) context.count('mqtt_denied_dropped', 1);
+    if (typeof outcome !== 'number' && isDenial(outcome)) this.#session?.link.denied(name);
     if (response === 'none') return;
     if (response === 'pubrec') this.#session?.publisher.forget(packetId);
     if (typeof outcome === 'number') this.#encoder.ack(response, packetId, outcome);
@@ -286,6 +260,17 @@ export class MqttConnection implements PushHandler, PipelineOwner {
       this.#abandon(outcome.message);
     } else if (this.#decoder.version === 5) this.#encoder.ack(response, packetId, reasonOf(outcome), outcome.message);
     else this.#close(reasonOf(outcome), outcome.message);
+  }
+
+  // ---- for the session link
+
+  lost(text: string, isTakenOver: boolean): void {
+    if (isTakenOver) this.#takeover ??= text;
+    this.#abandon(text);
+  }
+
+  remap(mappings: Connected['mappings']): void {
+    this.#session?.policy.remap(mappings);
   }
 
   // ---- connecting
@@ -368,10 +353,11 @@ export class MqttConnection implements PushHandler, PipelineOwner {
       coordinatorOfScope(this.client),
       queueCoordinatorAddress,
     );
-    this.#ask(command, (result) => {
+    ask(this.#link, this.client, command, (result) => {
       if (result.ok) {
         context.watch(coordinator);
-        this.#connected(terms, policy, coordinator, result.value as Connected);
+        const session = result.value as Connected;
+        this.#connected(terms, policy, new SessionLink(this.#link, this, coordinator, command, session), session);
       } else if (
         result.fault.retryable &&
         connectReasonOf(result.fault) === REASON.serverUnavailable &&
@@ -388,17 +374,26 @@ export class MqttConnection implements PushHandler, PipelineOwner {
   #connected(
     { command, idleMs, connack, isBridge }: Terms,
     policy: ClientPolicy,
-    coordinator: Session['coordinator'],
+    link: SessionLink,
     session: Connected,
   ): void {
     const metadata = metadataOf(this.#link.context, this.#link.services);
-    const publisher = new Publisher(this.#options, policy, this.#pipeline, metadata, command.version, session);
+    const publisher = new Publisher(
+      this.#options,
+      policy,
+      this.#pipeline,
+      metadata,
+      command.version,
+      session,
+      this.#link.services.plugins,
+    );
     if (session.hasNoLocal) publisher.origin = this.client;
     policy.remap(session.mappings);
     this.#session = {
       policy,
       publisher,
-      coordinator,
+      link,
+      pingMs: idleMs / 3,
       endsWithConnection: command.sessionExpiry === 0,
       isBridge,
       takesChanges: session.takesChanges === true,
@@ -426,10 +421,10 @@ export class MqttConnection implements PushHandler, PipelineOwner {
         break;
       case 'puback':
       case 'pubcomp':
-        this.#acks.push(ACK[packet.type] | packet.packetId);
+        session.link.acknowledge(ACK[packet.type] | packet.packetId);
         break;
       case 'pubrec':
-        this.#acks.push((isFailure(packet.reason) ? ACK.refused : ACK.pubrec) | packet.packetId);
+        session.link.acknowledge((isFailure(packet.reason) ? ACK.refused : ACK.pubrec) | packet.packetId);
         break;
       case 'pubrel':
         publisher.release(packet.packetId);
@@ -448,7 +443,7 @@ export class MqttConnection implements PushHandler, PipelineOwner {
         break;
       }
       case 'pingreq':
-        this.#pipeline.add('publish', { response: 'pingresp', packetId: 0, message: null, outcome: REASON.success }, 0);
+        this.#ping(session);
         break;
       case 'disconnect':
         this.#disconnect(packet, session);
@@ -466,30 +461,23 @@ export class MqttConnection implements PushHandler, PipelineOwner {
     else this.#pipeline.addCommand(change, size);
   }
 
-  #report(): void {
-    const session = this.#session;
-    if (session === null || this.#takeover !== null) return;
-    const hasDrained = this.#link.unsentBytes < OUTPUT_WINDOW_BYTES / 2;
-    const writtenBytes = hasDrained ? this.#unreportedBytes : 0;
-    if (this.#acks.length === 0 && (writtenBytes < OUTPUT_WINDOW_BYTES / 4 || !this.#link.open)) return;
-    const acks = this.#acks;
-    this.#acks = [];
-    this.#unreportedBytes -= writtenBytes;
-    const command: LinkCommand = { op: 'progress', acks, writtenBytes };
-    if (++this.#reportsInFlight % REPORTS_PER_CONFIRMATION === 0) this.#reportAndConfirm(command);
-    else
-      this.#link.requestContext.tracker.tell(session.coordinator, {
-        type: 'queueRequest',
-        request: NO_REPLY,
-        ask: { call: 'queueCommand', extension: MQTT_EXTENSION, scope: this.client, command },
-      });
+  /** PINGRESP keeps its turn, unless a failover or a slow disk would make the client give up the connection. */
+  #ping({ pingMs }: Session): void {
+    const mayWait = !this.#pipeline.idle && Number.isFinite(pingMs);
+    this.#pipeline.add('publish', { response: 'pingresp', packetId: 0, message: null, outcome: REASON.success }, 0);
+    if (!mayWait || this.#hasPingTimer) return;
+    this.#hasPingTimer = true;
+    this.#link.context.after(
+      Math.ceil(pingMs),
+      step(() => {
+        this.#hasPingTimer = false;
+        for (let count = this.#pipeline.takePings(); count > 0; count--) this.#encoder.pingresp();
+      }),
+    );
   }
 
-  #reportAndConfirm(command: LinkCommand): void {
-    this.#ask(command, (result) => {
-      this.#reportsInFlight -= REPORTS_PER_CONFIRMATION;
-      if (!result.ok) this.#abandon(result.fault.message);
-    });
+  #report(): void {
+    if (this.#takeover === null) this.#session?.link.report();
   }
 
   /** Charges the shard's heap budget. Without room, reading waits for the connection's work in progress. */
@@ -504,17 +492,6 @@ export class MqttConnection implements PushHandler, PipelineOwner {
       this.#close(REASON.quotaExceeded, 'no memory is left for topic aliases and packet identifiers');
   }
 
-  #ask(
-    command: ConnectCommand | LinkCommand | ClaimCommand | CatchUpCommand,
-    done: (result: Result<unknown>) => void,
-    scope = this.client,
-  ): void {
-    this.#link.request({ call: 'queueCommand', extension: MQTT_EXTENSION, scope, command }, (reply) => {
-      if (reply?.call === 'queueCommand') done(ok(reply.result));
-      else if (reply?.call === 'refused') done({ ok: false, fault: reply.fault });
-    });
-  }
-
   #flush(): void {
     if (this.#encoder.output.length > 0) this.#link.send([this.#encoder.output.take()]);
   }
@@ -527,6 +504,7 @@ export class MqttConnection implements PushHandler, PipelineOwner {
         throw protocolError('Session Expiry Interval was 0 in CONNECT and cannot be raised');
       this.#finalExpiry = grantedExpiry(sessionExpiry, this.#options);
     }
+    this.#reason = 'normal';
     if (reason === REASON.success) this.#will = 'discard'; // [MQTT-3.14.4-3]
     this.#pipeline.advance();
     this.#flush();
@@ -550,6 +528,7 @@ export class MqttConnection implements PushHandler, PipelineOwner {
   /** The client may have sent its last messages just before it reconnected, so the connection closes after reading them. */
   #takenOver(text: string): void {
     this.#takeover = text;
+    this.#session?.link.replaced();
     this.#link.context.after(
       TAKEOVER_MS_MAX,
       step(() => this.#close(REASON.sessionTakenOver, text)),
@@ -559,6 +538,7 @@ export class MqttConnection implements PushHandler, PipelineOwner {
   #close(reason: number, text: string): void {
     const { context, socket, open } = this.#link;
     if (!open) return;
+    this.#reason = disconnectReasonOf(reason);
     if (this.#session === null) this.#encoder.connack(reason, false, explained(text));
     else this.#encoder.disconnect(reason, text);
     if (reason !== REASON.shuttingDown)
@@ -576,9 +556,12 @@ export class MqttConnection implements PushHandler, PipelineOwner {
     const isDraining = !this.#pipeline.idle;
     if (isDraining && (this.#will !== 'discard' || this.#pipeline.needsSession || this.#detach === 'draining')) return;
     this.#detach = isDraining ? 'draining' : 'sent';
-    this.#ask({ op: 'disconnect', will: this.#will, sessionExpiry: this.#finalExpiry, isDraining }, () => {
-      if (!isDraining) this.#detach = 'unneeded';
-    });
+    this.#session?.link.disconnect(
+      { op: 'disconnect', will: this.#will, sessionExpiry: this.#finalExpiry, isDraining, reason: this.#reason },
+      () => {
+        if (!isDraining) this.#detach = 'unneeded';
+      },
+    );
   }
 }
 

@@ -2,14 +2,23 @@
  * The messages between MQTT connections and the queue coordinators that own the sessions. A connection is identified
  * by its actor address, so the commands of a connection that was taken over find no session.
  */
+
+import type { Address } from '../../runtime/actor.ts';
 import type { Allowance, Principal } from '../../src/model/access.ts';
 import type { Fault } from '../../src/model/faults.ts';
-import type { TopicId } from '../../src/model/ids.ts';
+import { id, type PartitionId, type TopicId } from '../../src/model/ids.ts';
 import type { NewMessage } from '../../src/model/message.ts';
+import type { DisconnectReason, MqttEvent } from '../../src/model/mqtt/events.ts';
 import type { Mapping } from '../../src/model/mqtt/mapping.ts';
+import { FIRST_QUEUE_PARTITION, QUEUE_PARTITIONS } from '../../src/model/queue.ts';
 import type { ApplicationMessage, Version } from '../../src/protocols/mqtt/packets.ts';
+import type { Relayed } from '../../src/protocols/mqtt/relayed.ts';
 
 export const MQTT_EXTENSION = 'mqtt';
+
+export const ALL_COORDINATORS: readonly PartitionId[] = Array.from({ length: QUEUE_PARTITIONS }, (_, index) =>
+  id(FIRST_QUEUE_PARTITION + index),
+);
 
 /** Bytes that a coordinator may send ahead of what the connection has written to its socket. */
 export const OUTPUT_WINDOW_BYTES = 128 * 1024;
@@ -36,7 +45,7 @@ export interface ConnectCommand {
 
 export interface Connected {
   readonly sessionPresent: boolean;
-  /** Whether the session is logged. */
+  /** Whether the session can span connections. */
   readonly persistent: boolean;
   readonly hasNoLocal: boolean;
   readonly mappings: readonly Mapping[];
@@ -44,7 +53,24 @@ export interface Connected {
   readonly unsettled?: readonly TopicId[];
   /** Whether the coordinator knows the command `changes`. Absent in earlier releases. */
   readonly takesChanges?: boolean;
+  /** Identifies the connection in a `resume`. Absent unless the session survives a failover. */
+  readonly resumeId?: number | undefined;
 }
+
+/** Continues a connection at the session's present coordinator → {@link Resumed} */
+export interface ResumeCommand {
+  readonly op: 'resume';
+  /** Without the will, which is logged. */
+  readonly connect: ConnectCommand;
+  readonly hasWill: boolean;
+  readonly id: number;
+  /** The client may still acknowledge ids up to this one that the coordinator does not know. */
+  readonly lastPacketId: number;
+  /** As in `progress`. They come first, so that their messages are not sent again. */
+  readonly acks: readonly number[];
+}
+
+export type Resumed = Pick<Connected, 'mappings'> | 'takenOver' | 'ended';
 
 /** The coordinator sends the SUBACK, so that it precedes the subscription's messages. */
 export interface SubscribeCommand {
@@ -87,6 +113,13 @@ export interface CatchUpCommand {
   readonly filters: readonly [];
 }
 
+/** Sets retained values that go through memory. Answered once the store has them. */
+export interface RetainCommand {
+  readonly op: 'retain';
+  readonly allowance: Allowance | undefined;
+  readonly messages: readonly NewMessage[];
+}
+
 export interface Claimed {
   /** In the order of the claims. */
   readonly refusals?: readonly (Fault | null)[];
@@ -111,22 +144,74 @@ export type LinkCommand =
   /** → an {@link ExactlyOnceOutcome} per step. */
   | { readonly op: 'exactlyOnce'; readonly steps: readonly ExactlyOnceStep[] }
   /** Reports the client's acknowledgements, and returns `writtenBytes` to the output window. */
-  | { readonly op: 'progress'; readonly acks: readonly number[]; readonly writtenBytes: number }
+  | {
+      readonly op: 'progress';
+      readonly acks: readonly number[];
+      readonly writtenBytes: number;
+      /** The client's messages that were denied, and the name of one. */
+      readonly denied?: { readonly count: number; readonly topic: string } | null;
+    }
   /** Answered once the topic has the messages of the client's earlier connections. It needs no session. */
   | { readonly op: 'handover'; readonly client: string; readonly topic: TopicId }
-  /** With `isDraining`, publishes are still in flight, and the command is sent again when they have finished. */
-  | {
-      readonly op: 'disconnect';
-      readonly will: WillAction;
-      readonly sessionExpiry: number | null;
-      readonly isDraining?: boolean;
-    };
+  | DisconnectCommand;
+
+/** With `isDraining`, publishes are still in flight, and the command is sent again when they have finished. */
+export interface DisconnectCommand {
+  readonly op: 'disconnect';
+  readonly will: WillAction;
+  readonly sessionExpiry: number | null;
+  readonly isDraining?: boolean;
+  /** Absent in earlier releases. */
+  readonly reason?: DisconnectReason;
+}
 
 /** `postpone`: the broker ended the connection, so the client gets time to reconnect first. */
 export type WillAction = 'publish' | 'postpone' | 'discard';
 
 export type SessionPush =
   /** Encoded packets for the socket, of which `messages` are PUBLISH. Unlike `bytes`, a field may exceed a ring. */
-  | { readonly type: 'mqttPackets'; readonly packets: Uint8Array; readonly messages: number }
+  | {
+      readonly type: 'mqttPackets';
+      readonly packets: Uint8Array;
+      readonly messages: number;
+      /** How many are SUBACK or UNSUBACK, and the last packet id that was assigned. Absent in earlier releases. */
+      readonly acknowledged?: number;
+      readonly lastPacketId?: number;
+    }
   | { readonly type: 'mqttMappings'; readonly mappings: readonly Mapping[] }
   | { readonly type: 'mqttClose'; readonly reason: number; readonly text: string };
+
+/** What a coordinator wants from the relays, as bits. */
+export const INTEREST = { messages: 1, events: 2, all: 3 } as const;
+
+export type RelayRequest =
+  /** From a connection → {@link RelayResponse}, once the coordinators have the messages. */
+  | {
+      readonly type: 'mqttRelay';
+      readonly request: number;
+      readonly messages: readonly NewMessage[];
+      /** A retained message among them must not overtake one that is in the log already. */
+      readonly followsLog: boolean;
+    }
+  | { readonly type: 'mqttEvents'; readonly events: readonly MqttEvent[] }
+  /** From a coordinator whose interest has grown → {@link RelayResponse} */
+  | { readonly type: 'mqttWake'; readonly request: number; readonly log: PartitionId };
+
+export type RelayResponse = { readonly type: 'mqttRelayed'; readonly request: number };
+
+/** From a relay to a coordinator → its {@link INTEREST}. */
+export type RelayCommand =
+  | ({ readonly op: 'relay'; readonly followsLog: boolean } & Relayed)
+  | { readonly op: 'events'; readonly events: readonly MqttEvent[] };
+
+/** To the coordinator of the retained messages, which keeps the statistics that need a view of the whole cluster. */
+export type TallyCommand = { readonly op: 'tally' } & (
+  | { readonly relayed: { readonly messages: number; readonly bytes: number; readonly payloadBytes: number } }
+  | { readonly log: PartitionId; readonly connected: number }
+);
+
+export const relayAddress = (node: Address['node'], shard: number): Address<RelayRequest> => ({
+  node,
+  name: `mqtt-relay/${shard}`,
+  incarnation: 0,
+});

@@ -2,16 +2,16 @@
 import type { MqttOptions } from '../../src/model/mqtt/options.ts';
 import type { PushProtocol } from '../connection/push-connection.ts';
 import { MqttConnection } from './connection.ts';
-import { RetainedPace } from './retained-pace.ts';
+import { RetainedGate } from './retained-gate.ts';
 
 /** @param shards the number of shards that accept connections. */
 export function mqttProtocol(options: MqttOptions, shards: number): PushProtocol {
   const perSecond = Math.ceil(options.connectionsPerSecondMax / shards);
   let tokens = perSecond;
   let refilledAt = 0;
-  const pace = new RetainedPace();
+  const gate = new RetainedGate();
   return {
-    createHandler: (connection) => new MqttConnection(connection, options, pace),
+    createHandler: (connection) => new MqttConnection(connection, options, gate),
     admits(now) {
       if (perSecond === 0) return true;
       tokens = Math.min(perSecond, tokens + ((now - refilledAt) * perSecond) / 1_000);

@@ -3,30 +3,31 @@
  * Work that takes another path, to the session's coordinator or to another partition, waits for everything before it,
  * and the reverse. Consecutive changes of subscriptions form a stage too.
  */
+
 import { assert } from '../../src/model/assert.ts';
-import type { Fault } from '../../src/model/faults.ts';
 import { KIB } from '../../src/model/limits.ts';
 import type { NewMessage, PublishOutcome } from '../../src/model/message.ts';
 import { filterMatches, parseFilter } from '../../src/model/mqtt/topics.ts';
 import type { PublishReceiver } from '../connection/push-publishes.ts';
-import type { ClaimCommand, ExactlyOnceOutcome, ExactlyOnceStep, LinkCommand, SubscriptionChange } from './contract.ts';
+import type { ExactlyOnceOutcome, ExactlyOnceStep, LinkCommand, SubscriptionChange } from './contract.ts';
+import type { Passed, RetainedLoad } from './retained-gate.ts';
 
 /** The response that a packet is owed. Without a message, `outcome` is known in advance. */
 export interface Entry extends ExactlyOnceStep {
-  readonly response: 'none' | 'puback' | 'pubrec' | 'pubcomp' | 'pingresp';
+  response: 'none' | 'puback' | 'pubrec' | 'pubcomp' | 'pingresp';
   /** The topic name of a PUBLISH; after rewriting, unless it was refused. */
   readonly name?: string;
+  /** Set if the message goes through memory. See `followsLog` in {@link RelayRequest}. */
+  readonly via?: 'relay' | 'relayAfterLog' | undefined;
   message: NewMessage | null;
   outcome: ExactlyOnceOutcome;
 }
 
 export interface PipelineOwner {
   publish(messages: readonly NewMessage[], receiver: PublishReceiver): void;
-  /**
-   * Waits until the retained store has room for this many messages. Returns false, and never calls back, if it has now.
-   * @param done gets the refusals in the order of the claims. A missing one means that the claim was granted.
-   */
-  claim(messages: number, claims: ClaimCommand['claims'], done: (refusals: readonly (Fault | null)[]) => void): boolean;
+  relay(messages: readonly NewMessage[], followsLog: boolean, done: () => void): void;
+  /** May call back at once. */
+  passRetained(load: RetainedLoad, done: Passed): void;
   /** `done` gets undefined if the command failed, which also closes the connection. */
   command(command: LinkCommand, done: (result: unknown) => void): void;
   respond(entry: Entry): void;
@@ -57,8 +58,13 @@ class Stage implements PublishReceiver {
   readonly work: 'publish' | 'exactlyOnce' | 'fence' | LinkCommand;
   entries: Entry[];
   bytes = 0;
-  /** Messages with the retain flag. */
+  /** The messages with the retain flag: how many go through the log, and those that do not. */
   retained = 0;
+  relayedRetained: NewMessage[] | null = null;
+  /** Messages that go through memory. */
+  relayed = 0;
+  /** How many of the two paths have not finished. */
+  open = 0;
   /** The retained messages that need room in the user's share before the stage can run. */
   claims: { readonly entry: Entry; readonly name: string }[] | null = null;
   state: 'waiting' | 'claiming' | 'claimed' | 'running' | 'done' = 'waiting';
@@ -76,7 +82,11 @@ class Stage implements PublishReceiver {
       if (outcome !== undefined && 'fault' in outcome) entry.outcome = outcome.fault;
     }
     assert(outcomes.length === count, 'a message without an outcome would be acknowledged');
-    this.state = 'done';
+    this.finished();
+  }
+
+  finished(): void {
+    if (--this.open === 0) this.state = 'done';
   }
 }
 
@@ -113,7 +123,12 @@ export class Pipeline {
     let stage = this.#last;
     if (stage?.work === work && stage.state === 'waiting' && stage.bytes < STAGE_BYTES_MAX) stage.entries.push(entry);
     else stage = this.#append(new Stage(work, [entry]));
-    if (retain) stage.retained++;
+    if (entry.via !== undefined) stage.relayed++;
+    if (retain && entry.via === undefined) stage.retained++;
+    else if (retain) {
+      stage.relayedRetained ??= [];
+      stage.relayedRetained.push(entry.message as NewMessage);
+    }
     if (claim !== undefined) {
       stage.claims ??= [];
       stage.claims.push({ entry, name: claim });
@@ -163,6 +178,18 @@ export class Pipeline {
     } while (this.#first?.state === 'done');
   }
 
+  /** Returns the number of PINGREQs that wait, which the caller now has to answer. */
+  takePings(): number {
+    let count = 0;
+    for (let stage = this.#first; stage !== null; stage = stage.next)
+      for (const entry of stage.entries) {
+        if (entry.response !== 'pingresp') continue;
+        entry.response = 'none';
+        count++;
+      }
+    return count;
+  }
+
   /** Drops the packets that have not started. They could overtake an earlier message whose fate is unknown. */
   abort(): void {
     for (let stage = this.#first; stage !== null; stage = stage.next) {
@@ -188,7 +215,8 @@ export class Pipeline {
 
   #startReady(): void {
     for (let stage = this.#first; stage !== null; stage = stage.next) {
-      if (stage.state === 'waiting' && stage.retained > 0) this.#claim(stage, stage.claims ?? []);
+      if (stage.state === 'waiting' && (stage.retained > 0 || stage.relayedRetained !== null))
+        this.#claim(stage, stage.claims ?? []);
       if (stage.state === 'claiming') return;
       const isReady = stage.state === 'waiting' || stage.state === 'claimed';
       if (stage.work !== 'publish') {
@@ -203,9 +231,12 @@ export class Pipeline {
 
   #claim(stage: Stage, claims: NonNullable<Stage['claims']>): void {
     stage.state = 'claiming';
-    const waits = this.#owner.claim(
-      stage.retained,
-      claims.map(({ entry, name }) => [name, entry.message?.deliverAt ?? 0]),
+    this.#owner.passRetained(
+      {
+        stored: stage.retained,
+        claims: claims.map(({ entry, name }) => [name, entry.message?.deliverAt ?? 0]),
+        relayed: stage.relayedRetained ?? [],
+      },
       (refusals) => {
         for (const [index, { entry }] of claims.entries()) {
           const refusal = refusals[index];
@@ -216,14 +247,31 @@ export class Pipeline {
         if (stage.state === 'claiming') stage.state = 'claimed';
       },
     );
-    if (!waits) stage.state = 'claimed';
   }
 
   #publish(stage: Stage): void {
+    stage.state = 'running';
+    stage.open = 1;
+    if (stage.relayed > 0) this.#relay(stage);
     const all = stage.entries.map(messageOf);
     const messages = all.includes(null) ? all.filter((message) => message !== null) : (all as NewMessage[]);
-    stage.state = messages.length === 0 ? 'done' : 'running';
     if (messages.length > 0) this.#owner.publish(messages, stage);
+    else stage.finished();
+  }
+
+  /** These messages need no response, so their entries leave the stage. */
+  #relay(stage: Stage): void {
+    const messages: NewMessage[] = [];
+    const others: Entry[] = [];
+    let followsLog = false;
+    for (const entry of stage.entries) {
+      if (entry.via === undefined) others.push(entry);
+      else messages.push(entry.message as NewMessage);
+      followsLog ||= entry.via === 'relayAfterLog';
+    }
+    stage.entries = others;
+    stage.open++;
+    this.#owner.relay(messages, followsLog, () => stage.finished());
   }
 
   #command(stage: Stage, work: 'exactlyOnce' | LinkCommand): void {

@@ -1,13 +1,16 @@
 /** The inbound messages of one connection: topic aliases, partitions, QoS 2 packet ids, and the acknowledgements owed. */
+
 import type { PartitionIndex, TopicId } from '../../src/model/ids.ts';
 import { KIB } from '../../src/model/limits.ts';
 import type { NewMessage } from '../../src/model/message.ts';
 import type { ShardMetadata } from '../../src/model/metadata/shared-metadata.ts';
+import { allNodesUpgraded } from '../../src/model/mqtt/level.ts';
 import type { MqttOptions } from '../../src/model/mqtt/options.ts';
 import { partitionOfClient, RETAINED_PARTITION } from '../../src/model/mqtt/partitions.ts';
 import type { Publish, Version } from '../../src/protocols/mqtt/packets.ts';
 import { MqttError, protocolError, REASON } from '../../src/protocols/mqtt/reasons.ts';
 import { headersOf } from '../../src/protocols/mqtt/records.ts';
+import type { ShardPlugins } from '../plugins/shard-plugins.ts';
 import type { ClientPolicy, Destination } from './client-policy.ts';
 import type { Connected } from './contract.ts';
 import { hasInvalidPayload } from './handshake.ts';
@@ -39,6 +42,12 @@ export class Publisher {
   #ownPartition = RETAINED_PARTITION;
   #lastPartition: PartitionIndex | null = null;
   #isBehind = false;
+  readonly #plugins: ShardPlugins | undefined;
+  /** Whether QoS 0 goes through memory, as of this time. */
+  #relays = false;
+  #relaysAt = 0;
+  /** The path of the last retained message. Before the first, an earlier connection or its will may have used the log. */
+  #retainedVia: 'log' | 'relay' | null = null;
   /** The client id, once the session has a No Local subscription. */
   origin: string | null = null;
 
@@ -49,7 +58,9 @@ export class Publisher {
     metadata: ShardMetadata,
     version: Version,
     { persistent, unsettled }: Connected,
+    plugins?: ShardPlugins,
   ) {
+    this.#plugins = plugins;
     this.#options = options;
     this.#policy = policy;
     this.#pipeline = pipeline;
@@ -71,19 +82,24 @@ export class Publisher {
     const destination = this.#policy.destination(name);
     let message: NewMessage | null = null;
     let outcome: Entry['outcome'] = REASON.success;
+    let via: Entry['via'];
     if (hasInvalidPayload(packet)) outcome = REASON.payloadFormatInvalid;
     else if (!destination.ok) outcome = destination.fault;
-    else if (qos < 2 || this.#reserve(packetId)) message = this.#record(packet, destination.value, now);
+    else if (qos < 2 || this.#reserve(packetId)) {
+      via = this.#choosePath(packet, destination.value, now);
+      message = this.#record(packet, destination.value, via !== undefined, now);
+    }
     const work = qos === 2 && message !== null ? this.#qos2Work : 'publish';
     const entry = {
       response: RESPONSES[qos],
       packetId,
       name: destination.ok ? destination.value.name : name,
+      via,
       message,
       outcome,
     };
     const retain = packet.retain && message !== null;
-    const isClaimed = retain && packet.payload.length > 0 && this.#policy.allowance !== undefined;
+    const isClaimed = retain && via === undefined && packet.payload.length > 0 && this.#policy.allowance !== undefined;
     this.#pipeline.add(work, entry, packetBytes, retain, isClaimed ? entry.name : undefined);
   }
 
@@ -97,15 +113,35 @@ export class Publisher {
     return this.#unreleased?.delete(packetId) ?? false;
   }
 
+  /** A mapped topic, an interceptor or a schema asks for records, so its messages go through the log. */
+  #choosePath({ qos, retain }: Publish, { isMapped, delayMs }: Destination, now: number): Entry['via'] {
+    if (this.#options.qos0 === 'log' || isMapped || delayMs > 0) return undefined;
+    if (now !== this.#relaysAt) {
+      this.#relaysAt = now;
+      this.#relays = allNodesUpgraded(this.#metadata) && !this.#plugins?.interceptCall(this.#options.topic, true);
+    }
+    const path = qos === 0 && this.#relays ? 'relay' : 'log';
+    const previous = retain ? this.#retainedVia : path;
+    if (retain) this.#retainedVia = path;
+    // The last retained value must stay, whichever path it takes.
+    if (path !== (previous ?? path)) this.#pipeline.addFence();
+    return path === 'log' ? undefined : previous === 'relay' ? 'relay' : 'relayAfterLog';
+  }
+
   /** Also makes the pipeline wait for whatever the record must not overtake. */
-  #record(packet: Publish, { topic, key, isMapped, delayMs, delegation }: Destination, now: number): NewMessage {
+  #record(
+    packet: Publish,
+    { topic, key, isMapped, delayMs, delegation }: Destination,
+    isRelayed: boolean,
+    now: number,
+  ): NewMessage {
     const { payload: value, retain } = packet;
     // The client may have a No Local subscription by the time that a delayed message is due.
     const headers = headersOf(packet, now + delayMs, delayMs > 0 ? this.#policy.client : this.origin);
     if (delayMs > 0) return { topic, key, value, headers, deliverAt: Math.ceil(now + delayMs), delegation };
     if (this.#unsettled?.delete(topic))
       this.#pipeline.addCommand({ op: 'handover', client: this.#policy.client, topic }, 0);
-    if (isMapped) return { topic, key, value, headers };
+    if (isMapped || isRelayed) return { topic, key, value, headers };
     return { topic, key, value, headers, partition: this.#choosePartition(topic, retain) };
   }
 

@@ -81,11 +81,11 @@ export class ShardPlugins {
   }
 
   /** Events are best effort: one is dropped if the gateway's mailbox is full. */
-  emit(context: Pick<Context, 'send' | 'node'>, event: BrokerEvent): void {
+  emit(context: Pick<Context, 'send' | 'node'>, ...events: readonly BrokerEvent[]): void {
     if (this.hooks().events)
       context.send(pluginGatewayAddress(context.node), {
         type: 'pluginNotice',
-        call: { kind: 'events', events: [event] },
+        call: { kind: 'events', events },
       });
   }
 }

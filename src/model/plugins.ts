@@ -1,4 +1,5 @@
 /** Plugin types and rules that the shards, the plugin host and the clients share. */
+import type { MqttEvent } from './mqtt/events.ts';
 import { isInternal } from './topic.ts';
 
 export const PLUGIN_STATES = ['starting', 'running', 'restarting', 'disabled', 'stopped'] as const;
@@ -23,6 +24,7 @@ export interface PluginStatus {
 }
 
 export type BrokerEvent =
+  | MqttEvent
   | { readonly type: 'topicCreated' | 'topicDeleted'; readonly topic: string }
   /** `leader` is null if no replica can lead. */
   | {

@@ -41,6 +41,16 @@ export const mqttRules = {
     topicName,
     'mqtt',
   ),
+  'mqtt.qos0': setting(
+    'With memory, QoS 0 messages reach MQTT subscribers without being stored. QoS 1 and 2 stay durable.',
+    oneOf('log', 'memory'),
+    'log',
+  ),
+  'mqtt.eventsTopic': setting(
+    'Topic that gets the presence events of MQTT clients; empty for none.',
+    { allowed: `${topicName.allowed}, or empty`, parse: (given) => (given === '' ? '' : topicName.parse(given)) },
+    '',
+  ),
   'mqtt.onDenied': setting(
     'With drop, a denied MQTT 3 message is acknowledged and dropped, and a denied will does not refuse the connection.',
     oneOf('refuse', 'drop'),
@@ -151,6 +161,8 @@ export function mqttOptionsOf(settings: SettingsOf<typeof mqttRules>, batchBytes
         { ...common, mqttPrefix: RETAINED_TOPIC_MARK, cleanup: 'compact', engine: 'local', durability: 'fsync' },
       ],
     ],
+    qos0: settings['mqtt.qos0'],
+    eventsTopic: settings['mqtt.eventsTopic'],
     onDenied: settings['mqtt.onDenied'],
     packetBytesMax: Math.min(settings['mqtt.packetBytesMax'], batchBytesMax - RECORD_OVERHEAD_BYTES),
     sessionsMax: settings['mqtt.sessionsMax'],

@@ -1,15 +1,12 @@
 /** What the parts of the MQTT extension share: the host, the settings, and requests to the other coordinators. */
+
 import { NO_SECURITY, type Security } from '../../../src/model/access.ts';
 import { type Fault, ok, type Result } from '../../../src/model/faults.ts';
-import { id, type PartitionId } from '../../../src/model/ids.ts';
+import type { PartitionId } from '../../../src/model/ids.ts';
 import type { ShardMetadata } from '../../../src/model/metadata/shared-metadata.ts';
 import type { MqttOptions } from '../../../src/model/mqtt/options.ts';
-import {
-  coordinatorOfScope,
-  FIRST_QUEUE_PARTITION,
-  QUEUE_PARTITIONS,
-  type QueueSettings,
-} from '../../../src/model/queue.ts';
+import type { MqttTotals } from '../../../src/model/mqtt/reports.ts';
+import { coordinatorOfScope, type QueueSettings } from '../../../src/model/queue.ts';
 import { leaderAddress, metadataOf } from '../../messaging/leaders.ts';
 import {
   type QueueCoordinatorRequest,
@@ -19,12 +16,10 @@ import {
 import type { ExtensionHost } from '../../queue-coordinator/extension.ts';
 import type { RequestServices } from '../../requests/requests.ts';
 import { MQTT_EXTENSION, RETAINED_SCOPE } from '../contract.ts';
+import { Relays } from './relays.ts';
 
 export type Respond<T = unknown> = (result: Result<T>) => void;
 
-export const ALL_COORDINATORS: readonly PartitionId[] = Array.from({ length: QUEUE_PARTITIONS }, (_, index) =>
-  id(FIRST_QUEUE_PARTITION + index),
-);
 export const RETAINED_COORDINATOR = coordinatorOfScope(RETAINED_SCOPE);
 export const RETRY_MS = 100;
 const REQUEST_MS_MAX = 8_000;
@@ -37,12 +32,23 @@ export class Environment {
   /** For the queues of sessions and shared subscriptions. */
   readonly queueSettings: Partial<QueueSettings>;
   readonly metadata: ShardMetadata;
-  /** PUBLISH packets since this coordinator started. */
-  sent = 0;
+  readonly relays: Relays;
+  readonly totals: MqttTotals = {
+    received: 0,
+    receivedBytes: 0,
+    receivedPayloadBytes: 0,
+    sent: 0,
+    sentBytes: 0,
+    sentPayloadBytes: 0,
+    dropped: 0,
+    connections: 0,
+    expired: 0,
+  };
 
   constructor(host: ExtensionHost) {
     const init = host.init as { readonly mqtt: MqttOptions; readonly requests: RequestServices };
     this.host = host;
+    this.relays = new Relays(host);
     this.options = init.mqtt;
     this.services = init.requests;
     this.security = init.requests.security ?? NO_SECURITY;

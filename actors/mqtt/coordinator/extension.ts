@@ -1,17 +1,28 @@
 /** The MQTT extension of a queue coordinator: it passes commands, state records and messages to its parts. */
+
 import type { Address } from '../../../runtime/actor.ts';
 import type { EnqueueOptions } from '../../../src/delivery/consumer.ts';
 import { failed, ok } from '../../../src/model/faults.ts';
 import type { StoredMessage } from '../../../src/model/message.ts';
-import type { MqttQuery, MqttStatistics } from '../../../src/model/mqtt/reports.ts';
+import type { MqttQuery } from '../../../src/model/mqtt/reports.ts';
 import { REASON } from '../../../src/protocols/mqtt/reasons.ts';
 import type { ExtensionHost, QueueExtension, QueueHandle } from '../../queue-coordinator/extension.ts';
-import type { ClaimCommand, ConnectCommand, LinkCommand } from '../contract.ts';
+import {
+  type ClaimCommand,
+  type ConnectCommand,
+  INTEREST,
+  type LinkCommand,
+  type RelayCommand,
+  type ResumeCommand,
+  type RetainCommand,
+  type TallyCommand,
+} from '../contract.ts';
 import { Environment, RETAINED_COORDINATOR, type Respond, refusal } from './environment.ts';
 import { receiveExactlyOnce } from './exactly-once.ts';
 import { type GroupCommand, type GroupRecord, Groups } from './groups.ts';
 import { Handover } from './handover.ts';
 import { Lifecycle } from './lifecycle.ts';
+import { Presence } from './presence.ts';
 import { describeSession, listSessions } from './reports.ts';
 import { type RetainedRecord, RetainedStore } from './retained.ts';
 import { deleteRetained, listRetained } from './retained-admin.ts';
@@ -19,12 +30,25 @@ import type { RetainedQuery } from './retained-matches.ts';
 import { Routing } from './routing.ts';
 import { type SessionRecord, SessionStore } from './session.ts';
 import { Sources, type SourcesRecord, type SyncCommand } from './sources.ts';
+import { Statistics } from './statistics.ts';
 import { Subscriptions } from './subscriptions.ts';
 import { SystemTopics } from './system-topics.ts';
+import { VolatileRouting } from './volatile-routing.ts';
 import { type WillRecord, Wills } from './wills.ts';
 
 type MqttRecord = SourcesRecord | SessionRecord | WillRecord | GroupRecord | RetainedRecord;
-type Command = ConnectCommand | LinkCommand | SyncCommand | RetainedQuery | ClaimCommand | GroupCommand | MqttQuery;
+type Command =
+  | ConnectCommand
+  | LinkCommand
+  | SyncCommand
+  | RetainedQuery
+  | ClaimCommand
+  | ResumeCommand
+  | RetainCommand
+  | RelayCommand
+  | TallyCommand
+  | GroupCommand
+  | MqttQuery;
 
 const SWEEP_INTERVAL_MS = 60_000;
 
@@ -40,6 +64,9 @@ export class MqttExtension implements QueueExtension<MqttRecord, Command> {
   readonly #subscriptions: Subscriptions;
   readonly #retained: RetainedStore | null;
   readonly #routing: Routing;
+  readonly #volatile: VolatileRouting;
+  readonly #presence: Presence;
+  readonly #statistics: Statistics;
   #hasTimers = false;
 
   constructor(host: ExtensionHost) {
@@ -58,11 +85,14 @@ export class MqttExtension implements QueueExtension<MqttRecord, Command> {
     this.#handover = new Handover(host);
     this.#wills = new Wills(environment, sources, this.#handover);
     this.#groups = new Groups(environment, sources, store);
-    this.#lifecycle = new Lifecycle(environment, sources, store, this.#wills, this.#handover);
-    this.#system = new SystemTopics(environment, store);
-    this.#subscriptions = new Subscriptions(environment, sources, store, this.#system);
+    this.#presence = new Presence(environment);
+    this.#lifecycle = new Lifecycle(environment, sources, store, this.#wills, this.#handover, this.#presence);
+    this.#statistics = new Statistics(environment, store, this.#lifecycle.connected);
+    this.#volatile = new VolatileRouting(environment, sources, store, this.#groups);
+    this.#system = new SystemTopics(environment, store, this.#volatile);
+    this.#subscriptions = new Subscriptions(environment, sources, store, this.#system, this.#presence);
     this.#retained = host.log === RETAINED_COORDINATOR ? new RetainedStore(environment, sources) : null;
-    this.#routing = new Routing(environment, sources, store, this.#subscriptions, this.#retained);
+    this.#routing = new Routing(environment, sources, store, this.#subscriptions, this.#retained, this.#presence);
   }
 
   apply(record: MqttRecord): void {
@@ -106,6 +136,10 @@ export class MqttExtension implements QueueExtension<MqttRecord, Command> {
     this.#groups.sweep();
   }
 
+  draining(): void {
+    this.#retained?.saveNow();
+  }
+
   topicsChanged(): void {
     this.#sources.topicsChanged();
   }
@@ -115,7 +149,7 @@ export class MqttExtension implements QueueExtension<MqttRecord, Command> {
     const session = this.#lifecycle.connected.get(address.name);
     this.#handover.release(address.name);
     session?.link?.outbox.push({ type: 'mqttClose', reason: REASON.serverBusy, text: 'the session was unreachable' });
-    if (session !== undefined) this.#lifecycle.disconnect(session, 'postpone');
+    if (session !== undefined) this.#lifecycle.disconnect(session, 'postpone', 'node_down');
     else if (address.name.startsWith('queue-coordinator/')) this.#groups.coordinatorDown(address);
   }
 
@@ -143,6 +177,21 @@ export class MqttExtension implements QueueExtension<MqttRecord, Command> {
         this.#startTimers();
         this.#lifecycle.connect(command, from, respond);
         break;
+      case 'resume':
+        this.#startTimers();
+        this.#lifecycle.resume(command, from, respond);
+        break;
+      case 'relay':
+      case 'events':
+        this.#relayed(command, from, respond);
+        break;
+      case 'retain':
+        this.#retained?.retain(command, respond);
+        break;
+      case 'tally':
+        this.#statistics.tally(command);
+        respond(ok(null));
+        break;
       case 'sync': {
         this.#startTimers();
         const failure = this.#retained?.start();
@@ -158,7 +207,7 @@ export class MqttExtension implements QueueExtension<MqttRecord, Command> {
         this.#handover.whenSettled(from.name, command.client, command.topic, () => respond(ok(null)));
         break;
       case 'statistics':
-        respond(ok(this.#statistics()));
+        respond(ok(this.#statistics.report(this.#retained?.size ?? 0)));
         break;
       case 'list':
         respond(ok(listSessions(this.#store, command)));
@@ -193,37 +242,41 @@ export class MqttExtension implements QueueExtension<MqttRecord, Command> {
       this.#subscriptions.change(session, session.link, [command], respond);
     else if (command.op === 'exactlyOnce') receiveExactlyOnce(host, this.#store, session, command.steps, respond);
     else if (command.op === 'progress') {
+      if (command.denied) this.#presence.dropped(session, 'publish_denied', command.denied.topic, command.denied.count);
       session.link.outbox.progress(command.acks, command.writtenBytes);
       respond(ok(null));
     } else {
       if (command.isDraining) this.#handover.hold(from.name, session.client);
-      this.#lifecycle.disconnect(session, command.will, command.sessionExpiry ?? session.expiry);
+      this.#lifecycle.disconnect(
+        session,
+        command.will,
+        command.reason ?? 'tcp_closed',
+        command.sessionExpiry ?? session.expiry,
+      );
       respond(ok(null));
     }
   }
 
-  #statistics(): MqttStatistics {
-    const connected: Record<number, number> = {};
-    for (const { link } of this.#lifecycle.connected.values()) {
-      const node = link?.outbox.address.node ?? 0;
-      connected[node] = (connected[node] ?? 0) + 1;
-    }
-    const { size: retained = 0, received = 0 } = this.#retained ?? {};
-    const { sessions, matcher } = this.#store;
-    return {
-      sessions: sessions.size,
-      connected,
-      subscriptions: matcher.table.size,
-      retained,
-      received,
-      sent: this.#environment.sent,
+  #relayed(command: RelayCommand, from: Address, respond: Respond): void {
+    const done = (): void => {
+      const { table } = this.#store.matcher;
+      const wantsAll = this.#subscriptions.attempts.size + this.#groups.joining > 0 || table.hasFilterUnder('$SYS');
+      const interest = wantsAll ? INTEREST.all : table.size > 0 ? INTEREST.messages : 0;
+      this.#environment.relays.told(from, interest);
+      respond(ok(interest));
     };
+    if (command.op === 'events') this.#volatile.events(command.events);
+    if (command.op === 'events' || this.mayLag) done();
+    else this.#volatile.relayed(command, this.#subscriptions.noteRelayed, done);
   }
 
   #startTimers(): void {
     if (this.#hasTimers) return;
     this.#hasTimers = true;
-    this.#every(this.#environment.options.sysIntervalMs, () => this.#system.update());
+    this.#every(this.#environment.options.sysIntervalMs, () => {
+      this.#statistics.sample();
+      this.#system.update();
+    });
     this.#every(SWEEP_INTERVAL_MS, () => {
       this.#groups.sweep();
       this.#retained?.sweep();

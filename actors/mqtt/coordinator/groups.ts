@@ -18,6 +18,7 @@ import type { Outgoing } from './outbox.ts';
 import type { Recipient, SessionStore } from './session.ts';
 import { NO_PAYLOAD } from './session-feed.ts';
 import type { Sources } from './sources.ts';
+import { VolatileQueue } from './volatile-queue.ts';
 
 export type GroupRecord = { readonly group: string } & (
   | { readonly type: 'group'; readonly queue: number | null }
@@ -46,6 +47,9 @@ interface Group extends Recipient {
   /** Each join gets a new token, so that an older answer to `holds` cannot remove the member. */
   readonly members: Map<string, object>;
   readonly pollers: Map<string, Poller>;
+  /** Messages that are in no log, and whether they have the next poll if the queue has messages too. */
+  readonly volatile: VolatileQueue;
+  isVolatileTurn: boolean;
 }
 
 const GROUP_BYTES = 600;
@@ -58,6 +62,7 @@ export class Groups {
   readonly #sources: Sources;
   readonly #store: SessionStore;
   readonly #groups = new Map<string, Group>();
+  readonly #undealt = new Set<Group>();
   /** Joins that wait for their barrier. */
   joining = 0;
 
@@ -78,6 +83,8 @@ export class Groups {
         link: null,
         members: new Map(),
         pollers: new Map(),
+        volatile: new VolatileQueue(this.#environment, queue?.runAs),
+        isVolatileTurn: true,
         firstSubscription: 0,
         subscriptionCount: 0,
       };
@@ -93,6 +100,7 @@ export class Groups {
       bytes += (group.members.size - size) * (MEMBER_BYTES + record.client.length);
       if (group.members.size === 0) {
         table.clear(group);
+        group.volatile.clear();
         this.#groups.delete(record.group);
         bytes -= GROUP_BYTES + record.group.length;
       }
@@ -136,6 +144,19 @@ export class Groups {
     respond(ok(null));
   }
 
+  /** Call {@link Groups.dealVolatile} after a run of messages. */
+  offerVolatile(recipient: Recipient, message: Outgoing): void {
+    const group = recipient as Group;
+    if (group.pollers.size === 0) return;
+    if (group.volatile.push(message, 0, false)) this.#undealt.add(group);
+    else this.#environment.totals.dropped++;
+  }
+
+  dealVolatile(): void {
+    for (const group of this.#undealt) deal(group);
+    this.#undealt.clear();
+  }
+
   coordinatorDown({ name }: Address): void {
     for (const group of this.#groups.values())
       for (const { owner, coordinator } of group.pollers.values()) if (coordinator === name) release(group, owner);
@@ -164,11 +185,13 @@ export class Groups {
     this.#sources.whenReady((unready) => {
       if (unready !== null) return respond(refusal(unready));
       this.joining++;
-      this.#sources.follow((failure) => {
-        this.joining--;
-        if (failure === null) this.#admit(group, client, true, respond, user);
-        else respond(refusal(failure));
-      });
+      this.#environment.relays.wake([parseFilter(group)?.filter ?? ''], () =>
+        this.#sources.follow((failure) => {
+          this.joining--;
+          if (failure === null) this.#admit(group, client, true, respond, user);
+          else respond(refusal(failure));
+        }),
+      );
     });
   }
 
@@ -211,11 +234,12 @@ export class Groups {
       coordinator: from.name,
       credit: { messages, bytes },
       respond,
-      deliver: (deliveries) => {
-        poller.credit.messages = 0;
-        poller.respond?.(ok(deliveries.map((delivery) => this.#outgoing(delivery))));
-        poller.respond = null;
-      },
+      deliver: (deliveries) =>
+        answer(
+          poller,
+          deliveries.map((delivery) => this.#outgoing(delivery)),
+        ),
+      drained: () => deal(group),
       cancelled: () => release(group, owner),
     };
     if (!group.pollers.has(owner) && from.name !== this.#environment.host.context.self.name)
@@ -224,6 +248,8 @@ export class Groups {
     Object.assign(poller.credit, { messages, bytes });
     poller.respond = respond;
     group.queue?.subscribe(poller);
+    group.isVolatileTurn = !group.isVolatileTurn;
+    if (group.isVolatileTurn) deal(group);
   }
 
   #outgoing({ topic: source, tag, key, value, headers, timestamp, position }: Delivery): Outgoing {
@@ -240,6 +266,30 @@ export class Groups {
       timestamp,
       position: qos === 0 ? -1 : position,
     };
+  }
+}
+
+function answer(poller: Poller, messages: Outgoing[]): void {
+  poller.credit.messages = 0;
+  poller.respond?.(ok(messages));
+  poller.respond = null;
+}
+
+/** Divides the unlogged messages among the members that are waiting. Those that get some move to the end of the line. */
+function deal({ volatile, pollers }: Group): void {
+  if (volatile.length === 0) return;
+  const waiting = [...pollers.values()].filter(({ respond, credit }) => respond !== null && credit.messages > 0);
+  const share = Math.ceil(volatile.length / waiting.length);
+  for (const poller of waiting) {
+    const messages: Outgoing[] = [];
+    for (let bytes = 0; volatile.length > 0 && messages.length < share && bytes < poller.credit.bytes; ) {
+      bytes += volatile.first?.bytes ?? 0;
+      messages.push(volatile.shift());
+    }
+    if (messages.length === 0) return;
+    pollers.delete(poller.owner);
+    pollers.set(poller.owner, poller);
+    answer(poller, messages);
   }
 }
 

@@ -25,7 +25,8 @@ export class Inflight {
   /** Null if the session is not logged. */
   readonly #host: ExtensionHost | null;
   #states = new Map<number, number>();
-  #lastId = 0;
+  /** The next message gets the first free id after this one. */
+  lastId = 0;
   #loggedSize = 0;
   #changed = false;
   #isScheduled = false;
@@ -54,9 +55,9 @@ export class Inflight {
 
   freeId(alsoInUse: Pick<ReadonlySet<number>, 'has' | 'size'>): number {
     assert(this.size + alsoInUse.size < PACKET_ID_MAX, 'every packet id is in use');
-    do this.#lastId = (this.#lastId % PACKET_ID_MAX) + 1;
-    while (this.#states.has(this.#lastId) || alsoInUse.has(this.#lastId));
-    return this.#lastId;
+    do this.lastId = (this.lastId % PACKET_ID_MAX) + 1;
+    while (this.#states.has(this.lastId) || alsoInUse.has(this.lastId));
+    return this.lastId;
   }
 
   sent(packetId: number, position: number, qos: 1 | 2): void {

@@ -1,12 +1,15 @@
 /** Connects sessions to connections: clean start, resumption, takeover, disconnection and expiry (section 4.1). */
+
 import type { Address } from '../../../runtime/actor.ts';
 import { type Fault, fault, ok } from '../../../src/model/faults.ts';
+import type { DisconnectReason } from '../../../src/model/mqtt/events.ts';
+import { allNodesUpgraded } from '../../../src/model/mqtt/level.ts';
 import { isSystemName, OPTION, parseFilter } from '../../../src/model/mqtt/topics.ts';
 import { coordinatorOfScope, QUEUE_PARTITIONS } from '../../../src/model/queue.ts';
 import { NEVER_EXPIRES } from '../../../src/protocols/mqtt/packets.ts';
 import { REASON } from '../../../src/protocols/mqtt/reasons.ts';
 import { NO_IDS } from '../../../src/routing/matcher.ts';
-import type { ConnectCommand, Connected, WillAction } from '../contract.ts';
+import type { ConnectCommand, Connected, ResumeCommand, Resumed, WillAction } from '../contract.ts';
 import { authorizePublish } from '../rights.ts';
 import { Deadlines } from './deadlines.ts';
 import { type Environment, type Respond, refusal } from './environment.ts';
@@ -14,11 +17,12 @@ import { FlappingDetector } from './flapping.ts';
 import type { GroupCommand } from './groups.ts';
 import type { Handover } from './handover.ts';
 import { Outbox } from './outbox.ts';
-import type { Link, Session, SessionStore } from './session.ts';
+import type { Presence } from './presence.ts';
+import type { Link, Peer, Session, SessionStore } from './session.ts';
 import { SessionFeed } from './session-feed.ts';
 import { SharedFeed } from './shared-feed.ts';
 import type { Sources } from './sources.ts';
-import type { Wills } from './wills.ts';
+import { FAILOVER_GRACE_MS, type Wills } from './wills.ts';
 
 const LINK_BYTES = 1_200;
 
@@ -36,24 +40,45 @@ export class Lifecycle {
   readonly #handover: Handover;
   readonly #flapping: FlappingDetector;
   readonly #expiries: Deadlines<Session>;
+  readonly #presence: Presence;
+  /** The sessions that were connected when the previous coordinator stopped, at about this time. */
+  readonly #orphans = new Set<Session>();
+  #loadedAt = 0;
 
-  constructor(environment: Environment, sources: Sources, store: SessionStore, wills: Wills, handover: Handover) {
+  constructor(
+    environment: Environment,
+    sources: Sources,
+    store: SessionStore,
+    wills: Wills,
+    handover: Handover,
+    presence: Presence,
+  ) {
+    this.#presence = presence;
     this.#environment = environment;
     this.#sources = sources;
     this.#store = store;
     this.#wills = wills;
     this.#handover = handover;
     this.#flapping = new FlappingDetector(environment.options);
-    this.#expiries = new Deadlines(environment.host, (session) => this.#end(session));
+    this.#expiries = new Deadlines(environment.host, (session) => {
+      environment.totals.expired++;
+      this.#end(session);
+    });
   }
 
-  /** Connections close when their coordinator stops, so every recovered session is offline. */
+  /** In a cluster, the connections of recovered sessions get as long to return as their wills wait. */
   loaded(): void {
+    this.#loadedAt = this.#environment.now;
     for (const session of this.#store.sessions.values()) {
       this.#store.recoverQueue(session);
-      if (session.offlineAt === 0) this.#goOffline(session, session.expiry);
-      else this.#scheduleExpiry(session);
+      if (session.offlineAt !== 0) this.#scheduleExpiry(session);
+      else if (session.peer !== null && this.#isResumable) this.#orphans.add(session);
+      else this.#giveUp(session);
     }
+    if (this.#orphans.size > 0)
+      this.#environment.host.after(FAILOVER_GRACE_MS, () => {
+        for (const session of this.#orphans) this.#giveUp(session);
+      });
   }
 
   connect(command: ConnectCommand, from: Address, respond: Respond<Connected>): void {
@@ -64,14 +89,19 @@ export class Lifecycle {
     });
   }
 
-  disconnect(session: Session, will: WillAction, expiry = session.expiry): void {
-    const { outbox } = session.link as Link;
-    outbox.close();
-    session.link = null;
-    this.connected.delete(outbox.address.name);
-    this.#environment.host.charge(-LINK_BYTES);
+  /** Waits for the pending moves, because the connection's next message must not overtake its QoS 2 messages. */
+  resume(command: ResumeCommand, from: Address, respond: Respond<Resumed>): void {
+    this.#sources.whenReady((unready) => {
+      if (unready === null) this.#environment.host.whenMoved(() => this.#resume(command, from, respond));
+      else respond(refusal(unready));
+    });
+  }
+
+  disconnect(session: Session, will: WillAction, reason: DisconnectReason, expiry = session.expiry): void {
+    this.#unlink(session);
+    this.#reportDisconnected(session, reason);
     this.#wills.disconnected(session.client, will, expiry);
-    this.#goOffline(session, expiry);
+    this.#goOffline(session, expiry, this.#environment.now);
   }
 
   /** Ends a session for an operator. Returns false if there is none. */
@@ -84,12 +114,47 @@ export class Lifecycle {
         reason: REASON.administrativeAction,
         text: 'an operator has deleted the session',
       });
-      this.disconnect(session, 'publish', 0);
+      this.disconnect(session, 'publish', 'kicked', 0);
     } else if (session !== undefined) {
+      if (this.#orphans.delete(session)) this.#reportDisconnected(session, 'kicked');
       this.#wills.sessionDeleted(clientId);
       this.#end(session);
     }
     return session !== undefined;
+  }
+
+  get #isResumable(): boolean {
+    const { metadata } = this.#environment;
+    return metadata.clustered && allNodesUpgraded(metadata);
+  }
+
+  #resume({ connect, id, hasWill, lastPacketId, acks }: ResumeCommand, from: Address, respond: Respond<Resumed>): void {
+    const session = this.#store.sessions.get(connect.clientId);
+    if (session?.peer?.id !== id || (hasWill && !this.#wills.resumed(connect.clientId))) {
+      const outcome = (session?.peer?.id ?? id) === id ? 'ended' : 'takenOver';
+      this.#environment.host.whenCommitted(() => respond(ok(outcome)));
+      return;
+    }
+    if (session.link !== null) this.#unlink(session);
+    this.#orphans.delete(session);
+    // Only the present leader can commit this record.
+    this.#goOnline(session, session.expiry, session.peer);
+    const inflight = this.#store.inflightOf(session);
+    inflight.lastId ||= lastPacketId;
+    const link = this.#link(session, connect, from);
+    this.#start(session, link, () => respond(ok({ mappings: this.#sources.mappings })));
+    link.outbox.progress(acks, 0);
+  }
+
+  #giveUp(session: Session): void {
+    this.#orphans.delete(session);
+    if (session.peer !== null) this.#reportDisconnected(session, 'node_down');
+    this.#goOffline(session, session.expiry, this.#loadedAt);
+  }
+
+  #reportDisconnected(session: Session, reason: DisconnectReason): void {
+    this.#presence.reportDrops(session);
+    this.#presence.emit(session, { type: 'mqttDisconnected', reason });
   }
 
   #check({ clientId, principal, will }: ConnectCommand): Fault | null {
@@ -114,35 +179,67 @@ export class Lifecycle {
   }
 
   #attach(command: ConnectCommand, from: Address, respond: Respond<Connected>): void {
-    const { clientId, sessionExpiry: expiry } = command;
+    const { host, security, totals, now } = this.#environment;
+    const { clientId, sessionExpiry: expiry, principal, version, cleanStart, keepAlive = 0 } = command;
     const resumed = this.#takeOver(command, from);
+    const isResumable = this.#isResumable;
     const session =
-      resumed ??
-      this.#store.create(clientId, expiry > 0, this.#environment.security.allowance(command.principal)?.user);
+      resumed ?? this.#store.create(clientId, expiry > 0 || isResumable, security.allowance(principal)?.user);
+    const id = isResumable ? Math.floor(host.context.random.next() * Number.MAX_SAFE_INTEGER) : 0;
+    const username = security.enabled ? principal.user : (command.username ?? '');
     this.#expiries.delete(session, expiresAt(session) ?? 0);
-    this.#store.change(session, { type: 'session', expiry, offlineAt: 0, ...(session.user && { user: session.user }) });
+    this.#goOnline(session, expiry, {
+      id,
+      node: from.node,
+      address: principal.address,
+      username,
+      version,
+      connectedAt: now,
+    });
     this.#wills.connected(command, resumed !== undefined);
+    const connected: Connected = {
+      sessionPresent: resumed !== undefined,
+      persistent: expiry > 0 || resumed !== undefined,
+      hasNoLocal: this.#store.matcher.table.of(session).some(({ options }) => (options & OPTION.noLocal) !== 0),
+      mappings: this.#sources.mappings,
+      unsettled: this.#handover.unsettled(clientId, this.#sources.topics),
+      takesChanges: true,
+      ...(isResumable && { resumeId: id }),
+    };
+    totals.connections++;
+    this.#presence.emit(session, { type: 'mqttConnected', cleanStart, keepAlive, sessionExpiry: expiry });
     const link = this.#link(session, command, from);
-    const { mappings } = this.#sources;
-    const hasNoLocal = this.#store.matcher.table.of(session).some(({ options }) => (options & OPTION.noLocal) !== 0);
-    const unsettled = this.#handover.unsettled(clientId, this.#sources.topics);
-    const { persistent } = session;
-    // No packet may precede the CONNACK [MQTT-3.2.0-1].
+    this.#start(session, link, () => respond(ok(connected)));
+    link.outbox.flush();
+  }
+
+  /** No packet may precede the response, and with it the CONNACK [MQTT-3.2.0-1]. */
+  #start(session: Session, link: Link, respond: () => void): void {
     link.outbox.requireCommit();
-    link.outbox.afterOutput(() =>
-      respond(
-        ok({ sessionPresent: resumed !== undefined, persistent, hasNoLocal, mappings, unsettled, takesChanges: true }),
-      ),
-    );
+    link.outbox.afterOutput(respond);
     if (session.queue !== null) link.feed.consume(session.queue);
     for (const group of session.groups?.keys() ?? [])
       if (parseFilter(group)?.kind === 'shared') SharedFeed.start(this.#environment, session, link, group);
-    link.outbox.flush();
+  }
+
+  #unlink(session: Session): void {
+    const { outbox } = session.link as Link;
+    outbox.close();
+    session.link = null;
+    this.connected.delete(outbox.address.name);
+    this.#environment.host.charge(-LINK_BYTES);
+  }
+
+  #goOnline(session: Session, expiry: number, peer: Peer): void {
+    const { user } = session;
+    this.#store.change(session, { type: 'session', expiry, offlineAt: 0, peer, ...(user && { user }) });
   }
 
   #link(session: Session, command: ConnectCommand, from: Address): Link {
     const { matcher } = this.#store;
-    const outbox = new Outbox(this.#environment, from, command, this.#store.inflightOf(session));
+    const outbox = new Outbox(this.#environment, from, command, this.#store.inflightOf(session), (reason, topic) =>
+      this.#presence.dropped(session, reason, topic),
+    );
     const feed = new SessionFeed(this.#environment, this.#sources, outbox, {
       idsOf: ({ levels }) => matcher.match(levels).find(({ subscriber }) => subscriber === session)?.ids ?? NO_IDS,
       delivered: (count) => this.#store.delivered(session, count),
@@ -159,7 +256,8 @@ export class Lifecycle {
   #takeOver({ clientId, cleanStart }: ConnectCommand, from: Address): Session | undefined {
     const { now } = this.#environment;
     const current = this.#store.sessions.get(clientId);
-    if (current?.link) {
+    if (current !== undefined && this.#orphans.has(current)) this.#giveUp(current);
+    else if (current?.link) {
       const { outbox } = current.link;
       const isRetry = outbox.address.name === from.name;
       if (!isRetry)
@@ -171,7 +269,7 @@ export class Lifecycle {
           }),
         );
       if (!isRetry) this.#handover.hold(outbox.address.name, clientId);
-      this.disconnect(current, isRetry ? 'discard' : 'publish');
+      this.disconnect(current, isRetry ? 'discard' : 'publish', cleanStart ? 'discarded' : 'takenover');
     }
     const session = this.#store.sessions.get(clientId);
     if (session === undefined || (!cleanStart && (expiresAt(session) ?? Number.POSITIVE_INFINITY) > now))
@@ -180,10 +278,10 @@ export class Lifecycle {
     return undefined;
   }
 
-  #goOffline(session: Session, expiry: number): void {
+  #goOffline(session: Session, expiry: number, offlineAt: number): void {
     if (expiry === 0) this.#end(session);
     else {
-      this.#store.change(session, { type: 'session', expiry, offlineAt: this.#environment.now });
+      this.#store.change(session, { type: 'session', expiry, offlineAt });
       if (session.queue?.ready === 0 && session.inflight === null) this.#store.deleteQueue(session);
       this.#scheduleExpiry(session);
     }
@@ -196,6 +294,7 @@ export class Lifecycle {
 
   #end(session: Session): void {
     const { client } = session;
+    this.#presence.reportDrops(session);
     this.#expiries.delete(session, expiresAt(session) ?? 0);
     for (const group of session.groups?.keys() ?? [])
       this.#environment.ask(coordinatorOfScope(group), { op: 'leave', group, client } satisfies GroupCommand);

@@ -2,15 +2,18 @@
  * Delivers messages to one connection: assigns packet ids, follows the QoS 1 and 2 handshakes, and encodes the packets
  * within the client's Receive Maximum and the connection's output window.
  */
+
 import type { Address } from '../../../runtime/actor.ts';
 import type { Principal } from '../../../src/model/access.ts';
 import type { TopicId } from '../../../src/model/ids.ts';
+import type { DropReason } from '../../../src/model/mqtt/events.ts';
 import type { SessionReport } from '../../../src/model/mqtt/reports.ts';
 import type { RecordHeader } from '../../../src/model/record.ts';
 import { Encoder } from '../../../src/protocols/mqtt/encoder.ts';
 import { NO_PROPERTIES, PACKET_ID_MAX, type Properties, type Qos } from '../../../src/protocols/mqtt/packets.ts';
 import { REASON } from '../../../src/protocols/mqtt/reasons.ts';
 import { expiryOf, isPlain, propertiesOf } from '../../../src/protocols/mqtt/records.ts';
+import { NO_IDS } from '../../../src/routing/matcher.ts';
 import { ACK, type ConnectCommand, OUTPUT_WINDOW_BYTES, type SessionPush } from '../contract.ts';
 import { BorrowedIds } from './borrowed-ids.ts';
 import type { Environment } from './environment.ts';
@@ -19,8 +22,8 @@ import { LatencyProbe } from './latency-probe.ts';
 
 export interface Outgoing {
   readonly topic: string;
-  /** The topic that holds the record of a shared subscription. */
-  readonly source?: TopicId;
+  /** The topic that holds the record of a shared subscription, or would have held a relayed message. */
+  readonly source?: TopicId | undefined;
   readonly payload: Uint8Array;
   readonly headers: readonly RecordHeader[];
   readonly qos: Qos;
@@ -40,7 +43,17 @@ export interface Feed {
   close(): void;
 }
 
+export const NO_HEADERS: readonly RecordHeader[] = [];
 const ALIASED_CHARS_MAX = 256;
+
+/** A QoS 0 message that is in no log. */
+export const volatileOf = (
+  topic: string,
+  source: TopicId | undefined,
+  payload: Uint8Array,
+  headers: readonly RecordHeader[],
+  timestamp: number,
+): Outgoing => ({ topic, source, payload, headers, qos: 0, retain: false, ids: NO_IDS, timestamp, position: -1 });
 
 export class Outbox {
   readonly address: Address;
@@ -49,6 +62,7 @@ export class Outbox {
   readonly encoder = new Encoder();
   /** The first is the session's queue, whose deliveries continue on the next connection. */
   feeds: readonly Feed[] = [];
+  readonly dropped: (reason: DropReason, topic: string) => void;
   readonly #environment: Environment;
   readonly #inflight: Inflight;
   readonly #inflightMax: number;
@@ -62,10 +76,18 @@ export class Outbox {
   #toResend: Map<number, number> | null = null;
   #windowBytes = OUTPUT_WINDOW_BYTES;
   #published = 0;
+  #acknowledgements = 0;
   #needsCommit = false;
   #awaitingCommit = 0;
 
-  constructor(environment: Environment, address: Address, command: ConnectCommand, inflight: Inflight) {
+  constructor(
+    environment: Environment,
+    address: Address,
+    command: ConnectCommand,
+    inflight: Inflight,
+    dropped: Outbox['dropped'],
+  ) {
+    this.dropped = dropped;
     this.#environment = environment;
     this.address = address;
     this.principal = command.principal;
@@ -121,6 +143,14 @@ export class Outbox {
 
   acknowledge(type: 'suback' | 'unsuback', packetId: number, reasons: readonly number[]): void {
     this.encoder[type](packetId, reasons);
+    this.#acknowledgements++;
+  }
+
+  /** Adds QoS 0 PUBLISH packets of MQTT 3. */
+  append(packets: Uint8Array, payloadLengths: readonly number[]): void {
+    this.encoder.output.raw(packets);
+    this.#published += payloadLengths.length;
+    for (const length of payloadLengths) this.#environment.totals.sentPayloadBytes += length;
   }
 
   /** Call {@link Outbox.flush} after a run of messages. */
@@ -157,10 +187,18 @@ export class Outbox {
     if (this.encoder.output.length === 0) return;
     const bytes = this.encoder.output.take();
     this.#windowBytes -= bytes.length;
-    const messages = this.#published;
-    this.#environment.sent += messages;
+    const push: SessionPush = {
+      type: 'mqttPackets',
+      packets: bytes,
+      messages: this.#published,
+      acknowledged: this.#acknowledgements,
+      lastPacketId: this.#inflight.lastId,
+    };
+    this.#environment.totals.sent += this.#published;
+    this.#environment.totals.sentBytes += bytes.length;
     this.#published = 0;
-    this.afterOutput(() => this.push({ type: 'mqttPackets', packets: bytes, messages }));
+    this.#acknowledgements = 0;
+    this.afterOutput(() => this.push(push));
   }
 
   /** Calls back once the packets flushed so far have been passed to the connection. */
@@ -189,6 +227,8 @@ export class Outbox {
     const packetId = qos === 0 ? 0 : (resentId ?? this.#inflight.freeId(this.#borrowed));
     const hasExpired = resentId === undefined && expiryOf(message.headers) < now; // [MQTT-3.3.2-5]
     const isSent = !hasExpired && this.#encode(message, packetId, resentId !== undefined, now);
+    if (isSent) this.#environment.totals.sentPayloadBytes += message.payload.length;
+    else this.dropped(hasExpired ? 'expired' : 'frame_too_large', message.topic);
     if (isSent) this.#probe.sent(message.topic, packetId, message.retain ? now : message.timestamp, now);
     else if (resentId !== undefined) this.#giveUp(resentId);
     if (!isSent || qos === 0) {
@@ -266,7 +306,7 @@ export class Outbox {
 }
 
 /** Copies a message's bytes, which are views of a whole read from the log. */
-function detached(message: Outgoing): Outgoing {
+export function detached(message: Outgoing): Outgoing {
   const headers = isPlain(message.headers)
     ? []
     : message.headers.map(({ key, value }) => ({ key, value: value && Buffer.from(value) }));

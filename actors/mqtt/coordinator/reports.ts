@@ -16,7 +16,7 @@ function reportOf(session: Session): SessionReport {
   const outbox = session.link?.outbox ?? null;
   return {
     clientId: session.client,
-    persistent: session.persistent,
+    persistent: session.expiry > 0,
     subscriptions: session.subscriptionCount + (session.groups?.size ?? 0),
     queued: (session.queue?.ready ?? 0) + (outbox?.waiting ?? 0),
     inflight: outbox?.unacknowledged ?? 0,
@@ -26,7 +26,7 @@ function reportOf(session: Session): SessionReport {
       address: outbox.principal.address,
       user: outbox.principal.user,
       version: VERSIONS[outbox.encoder.version],
-      connectedAt: outbox.connectedAt,
+      connectedAt: session.peer?.connectedAt ?? outbox.connectedAt,
     },
     slow: outbox?.slow ?? null,
   };

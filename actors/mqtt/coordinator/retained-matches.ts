@@ -2,7 +2,9 @@
  * The retained store's answer to a SUBSCRIBE. It lists the matches by offset, so that a million of them take about two
  * megabytes, and the subscriber reads each part of the log once.
  */
+
 import type { PartitionId, TopicId } from '../../../src/model/ids.ts';
+import type { RecordHeader } from '../../../src/model/record.ts';
 import { VarintReader, varintBytes, writeVarint } from '../../../src/model/varint.ts';
 import type { Retained } from '../../../src/routing/retained-index.ts';
 
@@ -16,10 +18,18 @@ export interface RetainedQuery {
 
 /** The matches of one filter in one log. `codes` has the differences of `4 * offset + QoS`, as varints. */
 export type Run = readonly [filter: number, topic: TopicId, log: PartitionId, count: number, codes: Uint8Array];
+export type UnsavedMatch = readonly [
+  filter: number,
+  name: string,
+  payload: Uint8Array,
+  headers: readonly RecordHeader[],
+];
 type Match = readonly [filter: number, qos: number, topic: TopicId, log: PartitionId, offset: number];
 
 export interface RetainedMatches {
   readonly runs?: readonly Run[];
+  /** The matches that are not saved yet. */
+  readonly unsaved?: readonly UnsavedMatch[];
   /** The filters that were not searched, because the answer was full. */
   readonly refused?: readonly number[];
   /** In place of `runs`, to and from earlier releases. */

@@ -1,7 +1,8 @@
 /**
  * Retained messages (section 3.3.1.3), derived from the log by one coordinator. An internal queue takes each record
  * with the retain flag; the store indexes it and moves a copy to the compacted retained topic. When the copy comes
- * back through the same queue, the index switches to it.
+ * back through the same queue, the index switches to it. A value that came through memory has no original, so its
+ * entry has the offset -1 until then.
  */
 
 import { denyIndirect, denyMapping, onTopic } from '../../../src/access/indirect.ts';
@@ -9,7 +10,7 @@ import type { Consumer, EnqueueOptions } from '../../../src/delivery/consumer.ts
 import { type Fault, ok } from '../../../src/model/faults.ts';
 import type { PartitionId, TopicId } from '../../../src/model/ids.ts';
 import { MIB } from '../../../src/model/limits.ts';
-import type { StoredMessage } from '../../../src/model/message.ts';
+import type { NewMessage, StoredMessage } from '../../../src/model/message.ts';
 import { allNodesUpgraded } from '../../../src/model/mqtt/level.ts';
 import { headerText, textHeader } from '../../../src/model/properties.ts';
 import type { Delivery } from '../../../src/model/queue.ts';
@@ -17,11 +18,19 @@ import { expiryOf, HEADER, qosOf } from '../../../src/protocols/mqtt/records.ts'
 import { type PackedEntries, type Retained, RetainedIndex, unpack } from '../../../src/routing/retained-index.ts';
 import { noteRefusal } from '../../delivery/refusals.ts';
 import type { QueueHandle } from '../../queue-coordinator/extension.ts';
-import { type ClaimCommand, type Claimed, MQTT_EXTENSION, RETAINED_SCOPE } from '../contract.ts';
+import { type ClaimCommand, type Claimed, MQTT_EXTENSION, RETAINED_SCOPE, type RetainCommand } from '../contract.ts';
 import { type Environment, type Respond, refusal } from './environment.ts';
-import { legacyMatchesOf, type RetainedMatches, type RetainedQuery, type Run, RunBuilder } from './retained-matches.ts';
+import {
+  legacyMatchesOf,
+  type RetainedMatches,
+  type RetainedQuery,
+  type Run,
+  RunBuilder,
+  type UnsavedMatch,
+} from './retained-matches.ts';
 import { RetainedShares } from './retained-shares.ts';
 import type { Sources } from './sources.ts';
+import { type Unsaved, UnsavedRetained } from './unsaved-retained.ts';
 
 export type RetainedRecord =
   | ({ readonly type: 'retained' } & Retained)
@@ -29,10 +38,21 @@ export type RetainedRecord =
   /** Only in the snapshot of a large store. */
   | ({ readonly type: 'retainedBlock' } & PackedEntries);
 
+interface Found {
+  readonly runs: Run[];
+  readonly unsaved: UnsavedMatch[];
+  readonly refused: number[];
+  /** False if a match was left out because its copy has not come back yet. */
+  isComplete: boolean;
+}
+
 const QUEUE = { name: 'retained', extension: MQTT_EXTENSION, scope: RETAINED_SCOPE };
 const MOVE_RETRY_MS = 20;
 /** An answer takes no further filter once it has this many matches, or twice as many as the store has messages. */
 const MATCHES_MAX = 1_000_000;
+/** What an unsaved match costs of that, in proportion to its size. */
+const MATCH_BYTES = 16;
+const UNSAVED_MATCH_BYTES = 400;
 /** A smaller store is snapshotted in the form that earlier releases read. */
 const PACKED_FROM = 100_000;
 
@@ -63,13 +83,15 @@ export class RetainedStore implements Consumer {
   #processed = 0;
   #chargedBytes = 0;
   #queries: { readonly afterProcessed: number; readonly answer: () => void }[] = [];
-  /** Messages of any kind since this coordinator started. */
-  received = 0;
+  readonly #unsaved: UnsavedRetained;
+  /** Tells the copies of values that came through memory apart. Negative, so that it is no offset. */
+  #lastSaved = 0;
 
   constructor(environment: Environment, sources: Sources) {
     this.#environment = environment;
     this.#sources = sources;
     this.#shares = new RetainedShares(environment, this.#index);
+    this.#unsaved = new UnsavedRetained(environment, (name, value) => this.#save(name, value));
   }
 
   get size(): number {
@@ -108,17 +130,88 @@ export class RetainedStore implements Consumer {
     if (this.#queue !== undefined) add(this.#queue, { tag: prefix });
   }
 
-  query({ filters, takesRuns }: RetainedQuery, respond: Respond<RetainedMatches>): void {
+  query({ filters, takesRuns }: RetainedQuery, respond: Respond<RetainedMatches>, isRepeated = false): void {
     const { host } = this.#environment;
     host.barrier((failure) => {
       if (failure !== null) return respond(refusal(failure));
       const logs = this.#sources.topics.flatMap((topic) => host.topics.get(topic)?.partitions ?? []);
       const ends = new Map(logs.map((log) => [log, host.routedTo(log) ?? 0]));
       this.#afterBacklog(() => {
-        const found = this.#match(filters, ends);
-        respond(ok({ ...(takesRuns ? found : { matches: legacyMatchesOf(found.runs) }), ends: [...ends] }));
+        const { isComplete, ...found } = this.#match(filters, ends);
+        if (isComplete || isRepeated)
+          respond(ok({ ...(takesRuns ? found : { matches: legacyMatchesOf(found.runs) }), ends: [...ends] }));
+        else this.#queryOnceSaved({ op: 'retained', filters, ...(takesRuns && { takesRuns }) }, respond);
       });
     });
+  }
+
+  /** Some matches are on their way to the retained topic. No others may set out until the query is answered. */
+  #queryOnceSaved(query: RetainedQuery, respond: Respond<RetainedMatches>): void {
+    this.#unsaved.holds++;
+    const answered: Respond<RetainedMatches> = (result) => {
+      this.#unsaved.holds--;
+      respond(result);
+    };
+    this.#environment.host.whenMoved(() => this.query(query, answered, true), this.#sources.retainedTopic);
+  }
+
+  /** Catches up with the log first, so that an earlier message there cannot replace one of these. */
+  retain({ allowance, messages }: RetainCommand, respond: Respond): void {
+    const apply = (): void => {
+      for (const message of messages) this.#retainInMemory(message, allowance);
+      respond(ok(null));
+    };
+    this.#unsaved.whenRoom(() =>
+      this.#environment.host.barrier((failure) =>
+        failure === null ? this.#afterBacklog(apply) : respond(refusal(failure)),
+      ),
+    );
+  }
+
+  /** Saves the values that came through memory without waiting for their interval. */
+  saveNow(): void {
+    this.#unsaved.saveNow();
+  }
+
+  #retainInMemory(message: NewMessage, allowance: RetainCommand['allowance']): void {
+    const { host, options, security } = this.#environment;
+    const name = this.#sources.nameOf(0, message.key)?.text;
+    const sourceLog = host.topics.get(message.topic)?.partitions[0];
+    if (name === undefined || sourceLog === undefined) return;
+    if (!this.#unsaved.has(name) && this.#index.get(name) === undefined) {
+      if (!message.value?.length) return;
+      const isFull = host.full || this.size + this.#unsaved.size >= options.retainedMax;
+      if (isFull || (allowance !== undefined && this.#shares.claim(allowance, name, 0) !== null)) {
+        host.context.count('mqtt_retained_refused', 1);
+        return;
+      }
+    }
+    const denial = denyIndirect(security, undefined, [onTopic('write', options.retainedTopic)]);
+    if (denial === null) this.#unsaved.set(name, { ...message, sourceLog });
+    else noteRefusal(host.context, 'retained', name, denial);
+  }
+
+  /** Returns false if the value must wait, because too many moves are pending. */
+  #save(name: string, { key, value, headers, sourceLog }: Unsaved): boolean {
+    const { host, now } = this.#environment;
+    const topic = this.#sources.retainedTopic;
+    const log = topic === undefined ? undefined : host.topics.get(topic)?.partitions[0];
+    if (topic === undefined || log === undefined) return false;
+    this.#lastSaved = Math.min(this.#lastSaved - 1, -Math.floor(now) * 1_000);
+    const sourceOffset = this.#lastSaved;
+    const failure = host.move({
+      topic,
+      key,
+      value,
+      headers: [...headers, textHeader(HEADER.source, `${sourceLog}:${sourceOffset}`)],
+    });
+    if (failure?.retryable) return false;
+    if (failure !== null) host.context.count('mqtt_retained_refused', 1);
+    const entry = { name, qos: 0, expiresAt: expiryOf(headers), topic, log, offset: -1, sourceLog, sourceOffset };
+    const isKept = value !== null && failure === null;
+    this.#propose(isKept ? recordOf({ ...entry, user: this.#shares.userOf(name) }) : { type: 'retainedDeleted', name });
+    this.#shares.arrived(name);
+    return true;
   }
 
   /** Refuses only after catching up with the log, because an acknowledged deletion may have made room. */
@@ -150,11 +243,15 @@ export class RetainedStore implements Consumer {
   search(filter: string, visit: (entry: Retained) => void, done: (failure: Fault | null) => void): void {
     const match = (): void => {
       const { now } = this.#environment;
-      this.#index.match(filter, (entry) => entry.expiresAt >= now && visit(entry));
+      this.#index.match(filter, (entry) => entry.expiresAt >= now && entry.offset >= 0 && visit(entry));
       done(null);
     };
+    const { host } = this.#environment;
+    const catchUp = (): void =>
+      host.barrier((failure) => (failure === null ? this.#afterBacklog(match) : done(failure)));
+    this.saveNow();
     if (this.#queue === undefined) done(null);
-    else this.#environment.host.barrier((failure) => (failure === null ? this.#afterBacklog(match) : done(failure)));
+    else host.whenMoved(catchUp, this.#sources.retainedTopic);
   }
 
   /** Deletes a message and its copy. The fault is retryable while too many moves are pending. */
@@ -185,20 +282,29 @@ export class RetainedStore implements Consumer {
     return this.#pending.length + (this.#queue?.ready ?? 0);
   }
 
-  #match(filters: readonly string[], ends: ReadonlyMap<PartitionId, number>): { runs: Run[]; refused: number[] } {
+  #match(filters: readonly string[], ends: ReadonlyMap<PartitionId, number>): Found {
     const { now, host } = this.#environment;
-    const found = { runs: [] as Run[], refused: [] as number[] };
+    const found: Found = { runs: [], unsaved: [], refused: [], isComplete: true };
     let room = Math.max(MATCHES_MAX, 2 * this.size);
     for (const [index, filter] of filters.entries()) {
       const builder = new RunBuilder();
-      if (room <= 0) found.refused.push(index);
-      else
-        this.#index.match(filter, (entry) => {
-          const { expiresAt, sourceLog, sourceOffset } = entry;
-          // An in-memory partition restarts at offset 0, so only offsets routed since the barrier count as newer.
-          const isNewer = sourceOffset >= (ends.get(sourceLog) ?? 0) && sourceOffset < (host.routedTo(sourceLog) ?? 0);
-          if (expiresAt >= now && !isNewer) builder.add(entry);
-        });
+      if (room <= 0) {
+        found.refused.push(index);
+        continue;
+      }
+      this.#index.match(filter, (entry) => {
+        const { name, offset, expiresAt, sourceLog, sourceOffset } = entry;
+        // An in-memory partition restarts at offset 0, so only offsets routed since the barrier count as newer.
+        const isNewer = sourceOffset >= (ends.get(sourceLog) ?? 0) && sourceOffset < (host.routedTo(sourceLog) ?? 0);
+        if (expiresAt < now || isNewer || this.#unsaved.has(name)) return;
+        if (offset < 0) found.isComplete = false;
+        else builder.add(entry);
+      });
+      for (const [name, { value, headers }] of this.#unsaved.match(filter)) {
+        if (value === null || expiryOf(headers) < now) continue;
+        found.unsaved.push([index, name, value, headers]);
+        room -= (UNSAVED_MATCH_BYTES + name.length + value.length) / MATCH_BYTES;
+      }
       room -= builder.count;
       found.runs.push(...builder.finish(index, this.#sources.retainedTopic));
     }
@@ -251,6 +357,7 @@ export class RetainedStore implements Consumer {
       noteRefusal(host.context, 'retained', name, denial);
       return true;
     }
+    this.#unsaved.delete(name);
     const value = message.value?.length ? message.value : null; // [MQTT-3.3.1-6]
     if (current === undefined && (value === null || host.full || this.size >= options.retainedMax)) {
       if (value !== null) host.context.count('mqtt_retained_refused', 1);

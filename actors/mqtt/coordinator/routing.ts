@@ -1,4 +1,5 @@
 /** Passes each committed record to the sessions and shared subscriptions that match it. */
+
 import type { EnqueueOptions } from '../../../src/delivery/consumer.ts';
 import type { StoredMessage } from '../../../src/model/message.ts';
 import { headerText } from '../../../src/model/properties.ts';
@@ -9,6 +10,7 @@ import type { Match } from '../../../src/routing/matcher.ts';
 import type { QueueHandle } from '../../queue-coordinator/extension.ts';
 import type { Environment } from './environment.ts';
 import type { Outbox } from './outbox.ts';
+import type { Presence } from './presence.ts';
 import type { RetainedStore } from './retained.ts';
 import type { Recipient, Session, SessionStore } from './session.ts';
 import type { Sources } from './sources.ts';
@@ -18,6 +20,8 @@ type Add = (queue: QueueHandle, options?: EnqueueOptions) => void;
 
 /** Beyond this, messages go through the queues, whose work the router spreads over turns. */
 const BYPASSES_PER_TURN = 20_000;
+/** The fixed header and the length of the name. */
+const PUBLISH_BYTES = 4;
 const NO_MATCHES: readonly Match<Recipient>[] = [];
 
 export class Routing {
@@ -26,6 +30,7 @@ export class Routing {
   readonly #store: SessionStore;
   readonly #subscriptions: Subscriptions;
   readonly #retained: RetainedStore | null;
+  readonly #presence: Presence;
   readonly #unflushed = new Set<Outbox>();
   /** The last record matched in this turn. The fields below follow from its topic, key and headers, which runs share. */
   #last: StoredMessage | null = null;
@@ -46,7 +51,9 @@ export class Routing {
     store: SessionStore,
     subscriptions: Subscriptions,
     retained: RetainedStore | null,
+    presence: Presence,
   ) {
+    this.#presence = presence;
     this.#environment = environment;
     this.#sources = sources;
     this.#store = store;
@@ -110,11 +117,15 @@ export class Routing {
   }
 
   /** The store's coordinator reads every record, so it also does the counting. */
-  #passToStore(store: RetainedStore, { topic }: StoredMessage, add: Add): void {
+  #passToStore(store: RetainedStore, { topic, value }: StoredMessage, add: Add): void {
+    const { totals } = this.#environment;
     const prefix = this.#prefix;
     if (prefix === undefined ? topic === this.#sources.retainedTopic : this.#retain) store.enqueue(prefix ?? 0, add);
-    if (this.#name !== null) store.received++;
-    else if (prefix !== undefined) this.#environment.host.context.count('mqtt_messages_skipped', 1);
+    if (this.#name !== null) {
+      totals.received++;
+      totals.receivedBytes += PUBLISH_BYTES + this.#name.text.length + (value?.length ?? 0);
+      totals.receivedPayloadBytes += value?.length ?? 0;
+    } else if (prefix !== undefined) this.#environment.host.context.count('mqtt_messages_skipped', 1);
   }
 
   /** Returns the queue that must take the message, or null if it was sent or dropped. */
@@ -133,7 +144,10 @@ export class Routing {
       return null;
     }
     const queue = this.#store.admits(session) ? this.#store.queueOf(session) : null;
-    if (queue === null) this.#environment.host.context.count('queue_messages.dropped', 1);
+    if (queue === null) {
+      this.#environment.host.context.count('queue_messages.dropped', 1);
+      this.#presence.dropped(session, 'queue_full', name.text);
+    } else if (queue.ready > 0) this.#presence.watch(session, queue);
     return queue;
   }
 }

@@ -1,7 +1,8 @@
-/** Consumes a session's queue on behalf of its connection. */
+/** Consumes a session's queue on behalf of its connection, and merges in the messages that are in no log. */
 import type { Consumer } from '../../../src/delivery/consumer.ts';
 import type { TopicId } from '../../../src/model/ids.ts';
 import type { PublishedMessage } from '../../../src/model/message.ts';
+import { isReadOnlyName } from '../../../src/model/mqtt/topics.ts';
 import type { Delivery } from '../../../src/model/queue.ts';
 import type { RecordHeader } from '../../../src/model/record.ts';
 import { tagHasSeveralIds, tagId, tagPrefix, tagQos, tagRetain } from '../../../src/protocols/mqtt/delivery-tag.ts';
@@ -11,8 +12,9 @@ import { NO_IDS } from '../../../src/routing/matcher.ts';
 import type { QueueHandle } from '../../queue-coordinator/extension.ts';
 import { authorizeName, holderOf } from '../rights.ts';
 import type { Environment } from './environment.ts';
-import type { Feed, Outbox } from './outbox.ts';
+import { type Feed, NO_HEADERS, type Outbox, type Outgoing } from './outbox.ts';
 import type { Sources } from './sources.ts';
+import { VolatileQueue } from './volatile-queue.ts';
 
 /** Leased beyond the client's quota, because the next messages may have QoS 0 and need none. */
 const PREFETCH = 32;
@@ -33,6 +35,9 @@ export class SessionFeed implements Feed, Consumer {
   readonly #outbox: Outbox;
   readonly #session: FeedOwner;
   #queue: QueueHandle | null = null;
+  #volatile: VolatileQueue | null = null;
+  /** Messages taken from the queue. */
+  #taken = 0;
   /** The last name that the client was allowed to read within the current step, and the topic that held it. */
   #allowed = '';
   #allowedTopic: TopicId | undefined;
@@ -58,7 +63,9 @@ export class SessionFeed implements Feed, Consumer {
     if (name === this.#allowed && topic === this.#allowedTopic && topic !== this.#sources.retainedTopic) return true;
     const { security } = this.#environment;
     const holders =
-      topic === undefined ? [holderOf(this.#sources.mappings, name)] : this.#sources.holdersOf(topic, headers);
+      topic === undefined
+        ? [isReadOnlyName(name) ? undefined : holderOf(this.#sources.mappings, name)]
+        : this.#sources.holdersOf(topic, headers);
     for (const holder of holders)
       if (authorizeName(security, this.#outbox.principal, 'read', name, holder) !== null) return false;
     this.#allowed = name;
@@ -75,6 +82,7 @@ export class SessionFeed implements Feed, Consumer {
       this.#outbox.push({ type: 'mqttClose', reason: REASON.notAuthorized, text: revoked.message });
       return;
     }
+    this.#taken += messages.length;
     for (const message of messages) {
       const { tag, key, position } = message;
       this.#offer(message, this.#sources.nameOf(tagPrefix(tag), key), tag, tagQos(tag) === 0 ? -1 : position, now);
@@ -86,8 +94,32 @@ export class SessionFeed implements Feed, Consumer {
   /** Sends a message that is never resent past the empty queue. Returns false if it has to wait there. */
   bypass(message: PublishedMessage, name: TopicName, tag: number, now: number): boolean {
     const outbox = this.#outbox;
-    if (outbox.room === 0 || (tagQos(tag) > 0 && outbox.quota <= 0) || this.#queue?.ready) return false;
+    if (!this.#isClear || (tagQos(tag) > 0 && outbox.quota <= 0)) return false;
     this.#offer(message, name, tag, -1, now);
+    return true;
+  }
+
+  /** Sends a message that is in no log, behind everything that waits. Call {@link Outbox.flush} afterwards. */
+  sendVolatile(message: Outgoing, now: number, isPromised = false): void {
+    if (!this.mayRead(message.topic, message.source, message.headers))
+      this.#environment.host.context.count('mqtt_messages_skipped', 1);
+    else if (this.#isClear) this.#outbox.offer(this, message, now);
+    else {
+      this.#volatile ??= new VolatileQueue(this.#environment, this.#outbox.principal);
+      if (!this.#volatile.push(message, this.#taken + (this.#queue?.ready ?? 0), isPromised))
+        this.#outbox.dropped('queue_full', message.topic);
+    }
+  }
+
+  /** Sends a run of relayed messages as they are encoded. Returns false if they have to go one by one. */
+  sendEncoded(
+    name: string,
+    source: TopicId | undefined,
+    packets: Uint8Array,
+    payloadLengths: readonly number[],
+  ): boolean {
+    if (this.#outbox.encoder.version === 5 || !this.#isClear || !this.mayRead(name, source, NO_HEADERS)) return false;
+    this.#outbox.append(packets, payloadLengths);
     return true;
   }
 
@@ -95,6 +127,7 @@ export class SessionFeed implements Feed, Consumer {
     if (this.#queue?.ready !== 0) return;
     this.#session.delivered(0);
     this.#outbox.resendingEnded();
+    if (this.#volatile?.length) this.#outbox.flush();
   }
 
   cancelled({ message }: { readonly message: string }): void {
@@ -108,14 +141,35 @@ export class SessionFeed implements Feed, Consumer {
   advance(): void {
     const wasBlocked = this.credit.messages <= 0 || this.credit.bytes <= 0;
     this.#allowed = '';
-    this.credit.messages = Math.max(0, this.#outbox.quota) + PREFETCH;
+    const ahead = this.#volatile === null ? Number.POSITIVE_INFINITY : this.#sendWaiting(this.#volatile);
+    this.credit.messages = Math.min(ahead, Math.max(0, this.#outbox.quota) + PREFETCH);
     this.credit.bytes = this.#outbox.room;
+    this.#allowed = '';
     if (wasBlocked && this.credit.bytes > 0) this.#queue?.wake();
   }
 
   close(): void {
     this.#queue?.unsubscribe(this);
     this.#queue?.release(this.owner);
+    this.#volatile?.clear();
+  }
+
+  /** A new message need not wait. */
+  get #isClear(): boolean {
+    return this.#outbox.room > 0 && !this.#queue?.ready && !this.#volatile?.length;
+  }
+
+  /** Sends the unlogged messages whose turn it is, and returns how many of the queue's come before the next. */
+  #sendWaiting(volatile: VolatileQueue): number {
+    const { now } = this.#environment;
+    for (let next = volatile.first; next !== undefined; next = volatile.first) {
+      const ahead = this.#queue?.ready ? Math.max(0, next.after - this.#taken) : 0;
+      if (ahead > 0 || this.#outbox.room === 0) return ahead;
+      const message = volatile.shift();
+      if (this.mayRead(message.topic, message.source, message.headers)) this.#outbox.offer(this, message, now);
+    }
+    this.#volatile = null;
+    return Number.POSITIVE_INFINITY;
   }
 
   #offer(

@@ -1,4 +1,7 @@
-/** The state of MQTT sessions, and the records that change it. A session that ends with its connection is not logged. */
+/**
+ * The state of MQTT sessions, and the records that change it. A session that ends with its connection is logged only
+ * in a cluster, where the connection can outlive the coordinator.
+ */
 
 import type { EnqueueOptions } from '../../../src/delivery/consumer.ts';
 import type { PartitionId } from '../../../src/model/ids.ts';
@@ -9,12 +12,24 @@ import type { ExtensionHost, QueueHandle } from '../../queue-coordinator/extensi
 import { MQTT_EXTENSION } from '../contract.ts';
 import type { Environment } from './environment.ts';
 import { Inflight, type InflightRecord } from './inflight.ts';
-import type { Outbox } from './outbox.ts';
+import { NO_HEADERS, type Outbox } from './outbox.ts';
 import type { SessionFeed } from './session-feed.ts';
 
 export interface Link {
   readonly outbox: Outbox;
   readonly feed: SessionFeed;
+}
+
+/** The connection that has a session. Part of the storage format. */
+export interface Peer {
+  /** Random. The connection names it to resume the session. */
+  readonly id: number;
+  readonly node: number;
+  readonly address: string;
+  readonly username: string;
+  readonly version: number;
+  /** Unix ms. */
+  readonly connectedAt: number;
 }
 
 /** A session or a shared subscription. */
@@ -26,7 +41,10 @@ export interface Recipient extends Subscriber {
 /** Collections are null while they are empty, which they are for most sessions. */
 export interface Session extends Recipient {
   readonly client: string;
+  /** Whether it is logged. */
   readonly persistent: boolean;
+  /** Null while it is offline. */
+  peer: Peer | null;
   /** The user who created it, and whose share it counts against. */
   readonly user: string | undefined;
   /** The bytes of its subscriptions and packet ids that count against that share. */
@@ -47,7 +65,13 @@ export interface Session extends Recipient {
 type PackedSubscription = readonly [filter: string, options: number, id: number];
 
 type SessionChange =
-  | { readonly type: 'session'; readonly expiry: number; readonly offlineAt: number; readonly user?: string }
+  | {
+      readonly type: 'session';
+      readonly expiry: number;
+      readonly offlineAt: number;
+      readonly user?: string;
+      readonly peer?: Peer;
+    }
   | { readonly type: 'sessionEnded' }
   | { readonly type: 'subscribed' | 'groupSubscribed'; readonly subscriptions: readonly PackedSubscription[] }
   | { readonly type: 'unsubscribed' | 'groupUnsubscribed'; readonly filter: string }
@@ -59,7 +83,6 @@ const pack = ({ filter, options, id }: Subscription): PackedSubscription => [fil
 
 const queueRefOf = ({ client }: Session) => ({ name: 'session', extension: MQTT_EXTENSION, scope: client });
 
-const NO_HEADERS = [] as const;
 const SESSION_BYTES = 200;
 const PACKET_ID_BYTES = 24;
 const GROUP_BYTES = 120;
@@ -96,6 +119,7 @@ export class SessionStore {
       client,
       persistent,
       user,
+      peer: null,
       attributed: 0,
       expiry: 0,
       offlineAt: 0,
@@ -206,9 +230,9 @@ export class SessionStore {
 
   *snapshot(): Generator<SessionRecord> {
     for (const session of this.sessions.values()) {
-      const { client, persistent, user, expiry, offlineAt, inflight, received, groups } = session;
+      const { client, persistent, user, peer, expiry, offlineAt, inflight, received, groups } = session;
       if (!persistent) continue;
-      yield { type: 'session', client, expiry, offlineAt, ...(user && { user }) };
+      yield { type: 'session', client, expiry, offlineAt, ...(user && { user }), ...(peer && { peer }) };
       for (const subscriptions of inRecords(this.matcher.table.of(session)))
         yield { type: 'subscribed', client, subscriptions };
       for (const group of groups?.values() ?? [])
@@ -224,6 +248,7 @@ export class SessionStore {
       case 'session':
         session.expiry = record.expiry;
         session.offlineAt = record.offlineAt;
+        session.peer = record.peer ?? null;
         if (record.offlineAt !== 0 && session.inflight?.size === 0) session.inflight = null;
         break;
       case 'sessionEnded':

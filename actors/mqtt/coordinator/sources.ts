@@ -12,16 +12,9 @@ import type { RecordHeader } from '../../../src/model/record.ts';
 import type { Topic } from '../../../src/model/topic.ts';
 import { NameCache, type TopicName } from '../../../src/protocols/mqtt/name-cache.ts';
 import { HEADER } from '../../../src/protocols/mqtt/records.ts';
+import { ALL_COORDINATORS } from '../contract.ts';
 import type { Holder } from '../rights.ts';
-import {
-  ALL_COORDINATORS,
-  type Environment,
-  gather,
-  RETAINED_COORDINATOR,
-  RETRY_MS,
-  type Respond,
-  refusal,
-} from './environment.ts';
+import { type Environment, gather, RETAINED_COORDINATOR, RETRY_MS, type Respond, refusal } from './environment.ts';
 
 export interface SourcesRecord {
   readonly type: 'sources';
@@ -80,6 +73,11 @@ export class Sources {
 
   snapshot(): SourcesRecord[] {
     return [{ type: 'sources', prefixes: this.#prefixes, topics: [...this.#topics] }];
+  }
+
+  /** The topic of the names that are not mapped. */
+  get defaultTopic(): TopicId | undefined {
+    return this.mappings.at(-1)?.topic;
   }
 
   /** Undefined if the topic carries no MQTT messages. */

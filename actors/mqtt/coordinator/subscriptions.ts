@@ -4,6 +4,7 @@
  * store's values, the updates that the store had not seen, and activates the filters. An old value thus never follows
  * a newer one. Consecutive packets of one type take these steps together, and all of a command share one commit.
  */
+
 import { type Fault, fault, ok } from '../../../src/model/faults.ts';
 import type { StoredMessage } from '../../../src/model/message.ts';
 import { isSystemName, OPTION, type ParsedFilter, parseFilter } from '../../../src/model/mqtt/topics.ts';
@@ -17,6 +18,8 @@ import { type Subscriber, SubscriptionTable } from '../../../src/routing/subscri
 import type { SubscribeCommand, SubscriptionChange, UnsubscribeCommand } from '../contract.ts';
 import { type Environment, gather, RETAINED_COORDINATOR, type Respond, refusal } from './environment.ts';
 import { type GroupCommand, SHARED_QOS_MAX } from './groups.ts';
+import { detached, type Outgoing, volatileOf } from './outbox.ts';
+import type { Presence } from './presence.ts';
 import { forEachMatch, type RetainedMatches, type RetainedQuery, type Run, runsOf } from './retained-matches.ts';
 import type { Link, Session, SessionStore } from './session.ts';
 import { SharedFeed } from './shared-feed.ts';
@@ -35,11 +38,10 @@ interface Item extends ParsedFilter, Subscriber {
 type Reference = Pick<StoredMessage, 'topic' | 'log' | 'logOffset'>;
 type Done = (failure: Fault | null) => void;
 
-interface Update extends Reference {
-  readonly qos: number;
-  readonly isEmpty: boolean;
-  readonly items: readonly Item[];
-}
+type Update = { readonly items: readonly Item[] } & (
+  | (Reference & { readonly qos: number; readonly isEmpty: boolean })
+  | { readonly relayed: Outgoing }
+);
 
 interface Attempt {
   readonly session: Session;
@@ -65,7 +67,7 @@ const wantsRetained = (item: Item): boolean =>
   isOwn(item) && (item.options & (item.isNew ? OPTION.noRetained : OPTION.noRetained | OPTION.retainedIfNew)) === 0;
 const idsOf = ({ id }: Item): readonly number[] => (id === 0 ? NO_IDS : [id]);
 
-function itemsMatching(attempt: Attempt, { levels }: TopicName): Item[] {
+function itemsMatching(attempt: Attempt, levels: readonly string[]): Item[] {
   const items: Item[] = [];
   if (attempt.retaining.length === 0) return items;
   if (attempt.table === null) {
@@ -82,8 +84,16 @@ export class Subscriptions {
   readonly #sources: Sources;
   readonly #store: SessionStore;
   readonly #system: SystemTopics;
+  readonly #presence: Presence;
 
-  constructor(environment: Environment, sources: Sources, store: SessionStore, system: SystemTopics) {
+  constructor(
+    environment: Environment,
+    sources: Sources,
+    store: SessionStore,
+    system: SystemTopics,
+    presence: Presence,
+  ) {
+    this.#presence = presence;
     this.#environment = environment;
     this.#sources = sources;
     this.#store = store;
@@ -109,11 +119,19 @@ export class Subscriptions {
   /** Called for each routed record with the retain flag. */
   noteRetained({ topic, log, logOffset, headers, value }: StoredMessage, name: TopicName): void {
     for (const attempt of this.attempts) {
-      const items = itemsMatching(attempt, name);
+      const items = itemsMatching(attempt, name.levels);
       if (items.length > 0)
         attempt.updates.set(name.text, { topic, log, logOffset, qos: qosOf(headers), isEmpty: !value?.length, items });
     }
   }
+
+  /** Called for each relayed message with the retain flag. */
+  readonly noteRelayed = (message: Outgoing, levels: readonly string[]): void => {
+    for (const attempt of this.attempts) {
+      const items = itemsMatching(attempt, levels);
+      if (items.length > 0) attempt.updates.set(message.topic, { relayed: detached(message), items });
+    }
+  };
 
   #subscribe(session: Session, link: Link, commands: readonly SubscribeCommand[], done: Done): void {
     const items = this.#admit(session, commands);
@@ -125,7 +143,11 @@ export class Subscriptions {
       (failures) => {
         const failure = failures.find(Boolean) ?? null;
         if (failure !== null || !items.some(isOwn)) this.#finish(attempt, failure, NO_MATCHES);
-        else this.#sources.follow((unrouted) => this.#queryRetained(attempt, unrouted));
+        else
+          this.#environment.relays.wake(
+            items.map(({ filter }) => filter),
+            () => this.#sources.follow((unrouted) => this.#queryRetained(attempt, unrouted)),
+          );
       },
     );
   }
@@ -149,6 +171,7 @@ export class Subscriptions {
   #remove(session: Session, text: string, done: (reason: number) => void): void {
     const { kind, filter } = parseFilter(text) ?? { kind: 'shared', filter: '' };
     const exists = kind === 'plain' ? this.#store.matcher.table.has(session, filter) : session.groups?.has(text);
+    if (exists) this.#presence.emit(session, { type: 'mqttUnsubscribed', filter: text });
     if (exists && kind !== 'shared') this.#store.change(session, { type: 'unsubscribed', filter });
     if (!exists || kind === 'plain') done(exists ? REASON.success : REASON.noSubscriptionExisted);
     else {
@@ -223,7 +246,6 @@ export class Subscriptions {
     }
     const runs = this.#fitting(attempt, retained);
     this.#store.subscribe(session, items.filter(isOwn));
-    this.#enqueueRetained(attempt, runs, new Map(retained.ends));
     for (const { kind, prefix, filter, reason } of items)
       if (kind === 'shared' && !isFailure(reason)) SharedFeed.start(this.#environment, session, link, prefix + filter);
     const reasons = items.map(({ reason }) => reason);
@@ -231,6 +253,15 @@ export class Subscriptions {
       const codes = reasons.splice(0, filters.length);
       if (packetId !== 0) link.outbox.acknowledge('suback', packetId, codes);
     }
+    this.#enqueueRetained(attempt, runs, retained);
+    for (const { prefix, filter, options, reason, isNew } of items)
+      if (!isFailure(reason))
+        this.#presence.emit(session, {
+          type: 'mqttSubscribed',
+          filter: prefix + filter,
+          options: (options & ~OPTION.qos) | reason,
+          isNew,
+        });
     const system = items.filter((item) => wantsRetained(item) && isSystemName(item.filter));
     if (system.length > 0) this.#system.sendCurrent(session, system);
     done(null);
@@ -250,7 +281,17 @@ export class Subscriptions {
     return runs.filter(([index]) => isOwn(retaining[index] as Item));
   }
 
-  #enqueueRetained({ session, retaining, updates }: Attempt, runs: readonly Run[], ends: Map<number, number>): void {
+  #enqueueRetained(
+    { session, link, retaining, updates }: Attempt,
+    runs: readonly Run[],
+    retained: RetainedMatches,
+  ): void {
+    const { now } = this.#environment;
+    const ends = new Map(retained.ends);
+    const send = (message: Outgoing, item: Item): void => {
+      if (isOwn(item))
+        link.feed.sendVolatile({ ...message, retain: message.payload.length > 0, ids: idsOf(item) }, now, true);
+    };
     const enqueue = ({ topic, log, logOffset }: Reference, item: Item, published: number, retain: boolean): void => {
       const qos = Math.min(published, item.reason);
       const tag = tagOf(qos, retain, this.#sources.prefixOf(topic) ?? 0, idsOf(item));
@@ -260,8 +301,12 @@ export class Subscriptions {
       const [index, topic, log] = run;
       forEachMatch(run, (logOffset, qos) => enqueue({ topic, log, logOffset }, retaining[index] as Item, qos, true));
     }
+    for (const [index, name, payload, headers] of retained.unsaved ?? [])
+      send(volatileOf(name, this.#sources.defaultTopic, payload, headers, now), retaining[index] as Item);
     for (const update of updates.values())
-      if (update.logOffset >= (ends.get(update.log) ?? 0))
-        for (const item of update.items.filter(isOwn)) enqueue(update, item, update.qos, !update.isEmpty);
+      for (const item of update.items.filter(isOwn)) {
+        if ('relayed' in update) send(update.relayed, item);
+        else if (update.logOffset >= (ends.get(update.log) ?? 0)) enqueue(update, item, update.qos, !update.isEmpty);
+      }
   }
 }

@@ -1,52 +1,75 @@
-/** The `$SYS` topics. Their values are gathered from all coordinators while a client subscribes, and are never stored. */
-import type { MqttQuery, MqttStatistics } from '../../../src/model/mqtt/reports.ts';
+/** The `$SYS` values. They are gathered from all coordinators while a client subscribes, and are never stored. */
+import { LOAD_MINUTES, type MqttQuery, type MqttStatistics, type MqttTotals } from '../../../src/model/mqtt/reports.ts';
 import { filterMatches } from '../../../src/model/mqtt/topics.ts';
 import type { Subscription } from '../../../src/routing/subscription-table.ts';
-import { authorizeName } from '../rights.ts';
-import { ALL_COORDINATORS, type Environment, gather, type Respond } from './environment.ts';
-import type { Link, Session, SessionStore } from './session.ts';
+import { ALL_COORDINATORS } from '../contract.ts';
+import { type Environment, gather, type Respond } from './environment.ts';
+import { NO_HEADERS, volatileOf } from './outbox.ts';
+import type { Session, SessionStore } from './session.ts';
+import type { VolatileRouting } from './volatile-routing.ts';
 
 type Values = readonly (readonly [topic: string, value: string | number])[];
+type Count = Exclude<keyof MqttStatistics, 'connected' | 'loads'>;
+
+/** Mosquitto's names under `$SYS/broker/` and `$SYS/broker/load/`. */
+const COUNTS: Readonly<Record<string, Count>> = {
+  'clients/total': 'sessions',
+  'clients/expired': 'expired',
+  'subscriptions/count': 'subscriptions',
+  'retained messages/count': 'retained',
+  'messages/received': 'received',
+  'messages/sent': 'sent',
+  'bytes/received': 'receivedBytes',
+  'bytes/sent': 'sentBytes',
+  'publish/messages/received': 'received',
+  'publish/messages/sent': 'sent',
+  'publish/messages/dropped': 'dropped',
+  'publish/bytes/received': 'receivedPayloadBytes',
+  'publish/bytes/sent': 'sentPayloadBytes',
+};
+const LOADS: Readonly<Record<string, keyof MqttTotals>> = {
+  connections: 'connections',
+  sockets: 'connections',
+  'messages/received': 'received',
+  'messages/sent': 'sent',
+  'publish/received': 'received',
+  'publish/sent': 'sent',
+  'publish/dropped': 'dropped',
+  'bytes/received': 'receivedBytes',
+  'bytes/sent': 'sentBytes',
+};
 
 export class SystemTopics {
   readonly #environment: Environment;
   readonly #store: SessionStore;
+  readonly #routing: VolatileRouting;
 
-  constructor(environment: Environment, store: SessionStore) {
+  constructor(environment: Environment, store: SessionStore, routing: VolatileRouting) {
     this.#environment = environment;
     this.#store = store;
+    this.#routing = routing;
   }
 
   /** Sends the current values to a new subscriber, as retained messages. */
   sendCurrent(session: Session, subscriptions: readonly Subscription[]): void {
     this.#collect((values) => {
+      const { now } = this.#environment;
       for (const [topic, value] of values) {
         const id = subscriptions.find(({ filter }) => filterMatches(filter, topic))?.id;
-        if (id !== undefined) this.#send(session.link, topic, value, true, id === 0 ? [] : [id]);
+        if (id === undefined) continue;
+        const message = volatileOf(topic, undefined, Buffer.from(String(value)), NO_HEADERS, now);
+        session.link?.feed.sendVolatile({ ...message, retain: true, ids: id === 0 ? [] : [id] }, now, true);
       }
+      session.link?.outbox.flush();
     });
   }
 
   update(): void {
-    const { matcher } = this.#store;
-    if (!matcher.table.hasFilterUnder('$SYS')) return;
+    if (!this.#store.matcher.table.hasFilterUnder('$SYS')) return;
     this.#collect((values) => {
-      for (const [topic, value] of values)
-        for (const { subscriber, ids } of matcher.match(topic.split('/')))
-          this.#send(subscriber.link, topic, value, false, ids);
+      for (const [topic, value] of values) this.#routing.system(topic, () => String(value));
+      this.#routing.flush();
     });
-  }
-
-  #send(link: Link | null, topic: string, value: string | number, retain: boolean, ids: readonly number[]): void {
-    if (link === null || link.outbox.room === 0) return;
-    if (authorizeName(this.#environment.security, link.outbox.principal, 'read', topic, undefined) !== null) return;
-    const { now } = this.#environment;
-    link.outbox.offer(
-      link.feed,
-      { topic, payload: Buffer.from(String(value)), headers: [], qos: 0, retain, ids, timestamp: now, position: -1 },
-      now,
-    );
-    link.outbox.flush();
   }
 
   /** Skips the update if a coordinator is unavailable, because the sums would be wrong. */
@@ -60,24 +83,34 @@ export class SystemTopics {
     );
   }
 
-  #valuesOf(parts: readonly MqttStatistics[]): Values {
+  /** A coordinator of an earlier release reports fewer fields. */
+  #valuesOf(parts: readonly Partial<MqttStatistics>[]): Values {
     const { services, now } = this.#environment;
-    const sum = (field: Exclude<keyof MqttStatistics, 'connected'>): number =>
-      parts.reduce((total, part) => total + part[field], 0);
+    const sum = (field: Count): number => parts.reduce((total, part) => total + (part[field] ?? 0), 0);
+    const load = (field: keyof MqttTotals, index: number): string =>
+      parts.reduce((total, { loads }) => total + (loads?.[field]?.[index] ?? 0), 0).toFixed(2);
     const byNode = new Map<string, number>();
     for (const part of parts)
-      for (const [node, count] of Object.entries(part.connected)) byNode.set(node, (byNode.get(node) ?? 0) + count);
+      for (const [node, count] of Object.entries(part.connected ?? {}))
+        byNode.set(node, (byNode.get(node) ?? 0) + count);
     const connected = [...byNode.values()].reduce((total, count) => total + count, 0);
+    const own: Values = [
+      ['version', `Callboard ${services.facts.version}`],
+      ['uptime', `${Math.floor((now - services.facts.startedAt) / 1_000)} seconds`],
+      ['clients/connected', connected],
+      ['clients/active', connected],
+      ['clients/disconnected', sum('sessions') - connected],
+      ['clients/inactive', sum('sessions') - connected],
+      ['clients/maximum', Math.max(connected, sum('maximum'))],
+      ['messages/stored', sum('retained') + sum('queued')],
+      ['store/messages/count', sum('retained') + sum('queued')],
+      ...Object.entries(COUNTS).map(([name, field]) => [name, sum(field)] as const),
+      ...Object.entries(LOADS).flatMap(([name, field]) =>
+        LOAD_MINUTES.map((minutes, index) => [`load/${name}/${minutes}min`, load(field, index)] as const),
+      ),
+    ];
     return [
-      ['$SYS/broker/version', `Callboard ${services.facts.version}`],
-      ['$SYS/broker/uptime', `${Math.floor((now - services.facts.startedAt) / 1_000)} seconds`],
-      ['$SYS/broker/clients/connected', connected],
-      ['$SYS/broker/clients/disconnected', sum('sessions') - connected],
-      ['$SYS/broker/clients/total', sum('sessions')],
-      ['$SYS/broker/subscriptions/count', sum('subscriptions')],
-      ['$SYS/broker/retained messages/count', sum('retained')],
-      ['$SYS/broker/messages/received', sum('received')],
-      ['$SYS/broker/messages/sent', sum('sent')],
+      ...own.map(([name, value]) => [`$SYS/broker/${name}`, value] as const),
       ...[...byNode].map(([node, count]) => [`$SYS/brokers/${node}/clients/connected`, count] as const),
     ];
   }

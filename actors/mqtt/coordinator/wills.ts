@@ -126,6 +126,15 @@ export class Wills {
       });
   }
 
+  /** The connection has outlived a failover, which made its will due. Returns false if it is too late. */
+  resumed(client: string): boolean {
+    const will = this.#byClient.get(client);
+    if (will?.cancel !== 'always') return false;
+    this.#deadlines.delete(will, will.dueAt);
+    this.#propose({ type: 'willDue', id: will.id, dueAt: 0, cancel: 'always' });
+    return true;
+  }
+
   disconnected(client: string, action: WillAction, sessionExpiry: number): void {
     const will = this.#byClient.get(client);
     if (will?.dueAt !== 0) return;

@@ -7,6 +7,9 @@ export interface MqttOptions {
   readonly retainedTopic: string;
   /** The settings with which these two topics are created. */
   readonly presets: readonly (readonly [topic: string, settings: Partial<TopicSettings>])[];
+  readonly qos0: 'log' | 'memory';
+  /** Empty if presence events are not stored. */
+  readonly eventsTopic: string;
   readonly onDenied: 'refuse' | 'drop';
   readonly packetBytesMax: number;
   readonly sessionsMax: number;

@@ -20,15 +20,36 @@ export interface SessionReport {
   readonly slow: { readonly topic: string; readonly latencyMs: number } | null;
 }
 
-export interface MqttStatistics {
+/** Since the coordinator started. */
+export interface MqttTotals {
+  /** Messages from any protocol, the bytes of their PUBLISH packets without properties, and of their payloads. */
+  received: number;
+  receivedBytes: number;
+  receivedPayloadBytes: number;
+  /** PUBLISH packets, the bytes of all packets that sessions have sent, and of the payloads. */
+  sent: number;
+  sentBytes: number;
+  sentPayloadBytes: number;
+  dropped: number;
+  connections: number;
+  /** Sessions. */
+  expired: number;
+}
+
+/** The periods of the moving averages. */
+export const LOAD_MINUTES = [1, 5, 15] as const;
+
+export interface MqttStatistics extends Readonly<MqttTotals> {
   readonly sessions: number;
   /** Connected clients by node id. */
   readonly connected: Readonly<Record<number, number>>;
+  /** The most clients that were seen in the cluster at once. Only one coordinator reports it. */
+  readonly maximum: number;
   readonly subscriptions: number;
   readonly retained: number;
-  /** Messages since the coordinator started. */
-  readonly received: number;
-  readonly sent: number;
+  readonly queued: number;
+  /** Per minute, for each of {@link LOAD_MINUTES}. */
+  readonly loads: Readonly<Partial<Record<keyof MqttTotals, readonly number[]>>>;
 }
 
 export interface SessionPage {

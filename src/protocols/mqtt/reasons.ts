@@ -1,5 +1,7 @@
 /** MQTT 5 reason codes (section 2.4), and their equivalents in older versions. */
+
 import type { Fault, FaultCode } from '../../model/faults.ts';
+import type { DisconnectReason } from '../../model/mqtt/events.ts';
 
 export const REASON = {
   success: 0x00,
@@ -61,6 +63,23 @@ export const connectReasonOf = ({ code }: Fault): number => CONNECT_FAULT_REASON
 /** A rule, a plugin or a schema has refused the message, so sending it again would not help. */
 export const isDenial = ({ code }: Fault): boolean =>
   code === 'ACCESS_DENIED' || code === 'TOPIC_DENIED' || code === 'REJECTED_RECORD' || code === 'INVALID_NAME';
+
+const DISCONNECT_REASONS: ReadonlyMap<number, DisconnectReason> = new Map([
+  [REASON.malformedPacket, 'malformed_packet'],
+  [REASON.implementationSpecific, 'internal_error'],
+  [REASON.notAuthorized, 'not_authorized'],
+  [REASON.serverBusy, 'internal_error'],
+  [REASON.shuttingDown, 'shutdown'],
+  [REASON.keepAliveTimeout, 'keepalive_timeout'],
+  [REASON.sessionTakenOver, 'takenover'],
+  [REASON.packetTooLarge, 'frame_too_large'],
+  [REASON.quotaExceeded, 'quota_exceeded'],
+  [REASON.administrativeAction, 'kicked'],
+]);
+
+/** What presence events say when the broker closes a connection with this code. */
+export const disconnectReasonOf = (reason: number): DisconnectReason =>
+  DISCONNECT_REASONS.get(reason) ?? 'protocol_error';
 
 /** A violation that ends the connection. */
 export class MqttError extends Error {

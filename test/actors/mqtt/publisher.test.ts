@@ -36,7 +36,8 @@ function connect(unsettled: readonly TopicId[] = []) {
       started.push(command.op);
       running.push(() => done(null));
     },
-    claim: () => false,
+    relay: (_messages, _followsLog, done) => done(),
+    passRetained: (_load, done) => done([]),
     respond({ packetId, outcome }) {
       responses.push(typeof outcome === 'number' ? String(packetId) : `${packetId} ${outcome.code}`);
       if (typeof outcome !== 'number' && outcome.retryable) pipeline.abort();

@@ -7,21 +7,26 @@ import { TestNode } from '../../support/node.ts';
 import { showSpread, spread, table } from '../stats.ts';
 import { cpuSecondsOf, memoryMib } from '../usage.ts';
 import { createSessions } from './sessions.ts';
+import { medianLatency, retainAndDeliver, subscribeAll } from './timed.ts';
 
 const HELP = `Usage: npm run bench:mqtt -- [options]
-Publishers send 100-byte messages to subscribers with clean sessions. Callboard fsyncs each message.
+Publishers send 100-byte messages to subscribers with clean sessions. Callboard fsyncs each message, unless --qos0 is memory.
 
 Workloads:
   qos0       10 publishers to 10 subscribers at QoS 0, with 100 messages in flight each
   pipelined  the same at QoS 1
   devices    500 publishers to 10 subscribers at QoS 1, with one message in flight each
   steady     one publisher to one subscriber at QoS 0, at 1,000 messages per second
+  latency    the same, for the median time from publisher to subscriber
+  hub        3,000 pipelined SUBSCRIBE packets of a persistent session, until the last SUBACK
 
   --only NAME             run only this workload; may be given several times
   --peer NAME=PORT[,PID]  also measure a broker that listens on 127.0.0.1; may be given several times
   --seconds N             length of a run (default 2)
   --runs N                runs per broker and workload, after one for warm-up (default 3)
   --shards N              Callboard's shards (default 1)
+  --qos0 log|memory       Callboard's mqtt.qos0 (default log)
+  --retained N            instead, retain N messages, deliver them to one subscriber, and print the times and the peak memory
   --sessions N            instead, create N offline sessions with ten subscriptions each and print the resident memory`;
 
 interface Workload extends Load {
@@ -41,25 +46,27 @@ const WORKLOADS: Readonly<Record<string, Workload>> = {
   devices: { publishers: 500, subscribers: 10, qos: 1, window: 1 },
   steady: { publishers: 1, subscribers: 1, qos: 0, window: 1_000, perSecond: 1_000 },
 };
+/** These measure a time, in ms. */
+const TIMED: Readonly<Record<string, (port: number, seconds: number) => Promise<number>>> = {
+  latency: medianLatency,
+  hub: (port) => subscribeAll(port, 3_000),
+};
+const NAMES = [...Object.keys(WORKLOADS), ...Object.keys(TIMED)];
 const SETTLE_MS = 300;
 
 const { values } = parseArgs({
   options: {
-    only: { type: 'string', multiple: true, default: Object.keys(WORKLOADS) },
+    only: { type: 'string', multiple: true, default: NAMES },
     peer: { type: 'string', multiple: true, default: [] },
     seconds: { type: 'string', default: '2' },
     runs: { type: 'string', default: '3' },
     shards: { type: 'string', default: '1' },
+    qos0: { type: 'string', default: 'log' },
+    retained: { type: 'string' },
     sessions: { type: 'string' },
     help: { type: 'boolean' },
   },
 });
-
-function workloadOf(name: string): Workload {
-  if (!Object.hasOwn(WORKLOADS, name))
-    throw new Error(`--only takes ${Object.keys(WORKLOADS).join(', ')}; got ${name}`);
-  return WORKLOADS[name] as Workload;
-}
 
 function peerOf(text: string): Broker {
   const [, name, port, pid] = /^(.+)=(\d+)(?:,(\d+))?$/.exec(text) ?? [];
@@ -103,19 +110,32 @@ async function measure({ port, pid }: Broker, workload: Workload): Promise<numbe
   }
 }
 
+async function compareTimes(brokers: readonly Broker[]): Promise<void> {
+  const lines: string[][] = [];
+  for (const [name, time] of Object.entries(TIMED).filter(([one]) => values.only.includes(one))) {
+    const series = brokers.map((broker) => ({ broker, runs: [] as number[] }));
+    for (let run = 0; run <= Number(values.runs); run++)
+      for (const { broker, runs } of series) runs.push(await time(broker.port, Number(values.seconds)));
+    for (const { broker, runs } of series) lines.push([name, broker.name, showSpread(spread(runs.slice(1)))]);
+  }
+  if (lines.length > 0) console.log(table(['Workload', 'Broker', 'ms'], lines));
+}
+
 async function compare(brokers: readonly Broker[]): Promise<void> {
   const lines: string[][] = [];
-  for (const name of values.only) {
+  for (const [name, workload] of Object.entries(WORKLOADS).filter(([one]) => values.only.includes(one))) {
     const series = brokers.map((broker) => ({ broker, runs: [] as number[][] }));
     for (let run = 0; run <= Number(values.runs); run++)
-      for (const { broker, runs } of series) runs.push(await measure(broker, workloadOf(name)));
+      for (const { broker, runs } of series) runs.push(await measure(broker, workload));
     for (const { broker, runs } of series) {
       // The first run is the warm-up.
       const column = (index: number): string => showSpread(spread(runs.slice(1).map((run) => run[index] as number)));
       lines.push([name, broker.name, column(0), broker.pid === undefined ? '–' : column(1), column(2)]);
     }
   }
-  console.log(table(['Workload', 'Broker', 'Messages/s', 'CPU µs per message', "The generator's"], lines));
+  if (lines.length > 0)
+    console.log(table(['Workload', 'Broker', 'Messages/s', 'CPU µs per message', "The generator's"], lines));
+  await compareTimes(brokers);
 }
 
 /** The steps separate the cost of a session from that of buffers, which fill only once. */
@@ -131,13 +151,20 @@ async function fillWithSessions(port: number, pid: number, total: number): Promi
 
 if (values.help) console.log(HELP);
 else {
-  values.only.forEach(workloadOf);
+  const unknown = values.only.find((name) => !NAMES.includes(name));
+  if (unknown !== undefined) throw new Error(`--only takes ${NAMES.join(', ')}; got ${unknown}`);
   const peers = values.peer.map(peerOf);
   const port = await freePorts();
-  const flags = ['--mqtt-port', String(port), '--log-level', 'warn'];
+  const flags = ['--mqtt-port', String(port), '--mqtt-qos0', values.qos0, '--log-level', 'warn'];
   const node = await TestNode.start({ shards: Number(values.shards), flags });
   try {
-    if (values.sessions === undefined) await compare([{ name: 'Callboard', port, pid: node.pid }, ...peers]);
+    if (values.retained !== undefined) {
+      const { retainMs, deliverMs } = await retainAndDeliver(port, Number(values.retained));
+      const peak = Math.round(memoryMib(node.pid, 'VmHWM'));
+      console.log(
+        `retained in ${Math.round(retainMs)} ms, delivered in ${Math.round(deliverMs)} ms, ${peak} MiB at the peak`,
+      );
+    } else if (values.sessions === undefined) await compare([{ name: 'Callboard', port, pid: node.pid }, ...peers]);
     else await fillWithSessions(port, node.pid, Number(values.sessions));
   } finally {
     await node.dispose();

@@ -1,6 +1,7 @@
 /** MQTT state across `kill -9`, on one node and on three. */
 import test from 'ava';
 import { connect, type MqttClient } from 'mqtt';
+import { coordinatorOfScope } from '../../../src/model/queue.ts';
 import { freePorts } from '../../../src/testing/free-ports.ts';
 import { startCluster } from '../../../src/testing/index.ts';
 import { LONG, sized } from '../../support/long.ts';
@@ -100,3 +101,43 @@ needs('ci').serial('with a node of three killed under load, QoS 1 loses nothing 
   const exactlyOnce = (messages: string[]): string[] => messages.filter((message) => message.startsWith('qos2')).sort();
   for (const inbox of inboxes) t.deepEqual(exactlyOnce(inbox), exactlyOnce(confirmed));
 });
+
+needs('ci').serial(
+  'the clients of healthy nodes stay connected when a node fails, and miss no QoS 1 message',
+  async (t) => {
+    const cluster = await startCluster({
+      settings: { 'mqtt.port': 0, 'mqtt.qos0': 'memory', 'cluster.failureTimeoutMs': 5_000 },
+    });
+    t.teardown(() => cluster.stop());
+    const [doomed, ...healthy] = cluster.nodes.map(({ settings }) => settings['mqtt.port'] as number) as [
+      number,
+      ...number[],
+    ];
+    // One client for each coordinator. Half of them have clean sessions.
+    const ids = new Map(
+      Array.from({ length: 200 }, (_, index) => [coordinatorOfScope(`client-${index}`), `client-${index}`]),
+    );
+    const clients = await Promise.all(
+      [...ids.values()].map(async (clientId, index) => {
+        const options = { ...(index % 4 < 2 && persistent(clientId)), clientId, will: willOf('news/will') };
+        const wire = await Wire.connect(healthy[index % 2] as number, options);
+        await wire.subscribe('news/#');
+        return wire;
+      }),
+    );
+    const publisher = await Wire.connect(healthy[0] as number);
+    await Wire.connect(doomed, { will: willOf('news/doomed') });
+    await cluster.kill(1);
+    const late = clients.map((wire, index) => {
+      wire.send({ cmd: 'subscribe', messageId: 1, subscriptions: [{ topic: `late/${index}`, qos: 0 }] });
+      return wire.next('suback');
+    });
+    await Promise.all(late);
+    await publisher.publish('news/after', '');
+    for (const wire of clients) t.deepEqual((await wire.take(2)).sort(), ['news/after=', 'news/doomed=gone']);
+    for (const [index, wire] of clients.entries()) {
+      await publisher.publish(`late/${index}`, '', { qos: 0 });
+      t.deepEqual(await wire.take(), [`late/${index}=`]);
+    }
+  },
+);

@@ -6,12 +6,13 @@ import { MQTT_PORT } from './client.ts';
 import { deliveries } from './deliveries.ts';
 import { races, relay, returns, widening } from './order.ts';
 import { retained } from './retained.ts';
+import { steady } from './steady.ts';
 import { takeover } from './takeover.ts';
 import { wills } from './wills.ts';
 
 export const mqtt: ClusterWorkload = {
   name: 'mqtt',
-  settings: { 'mqtt.enabled': true },
+  settings: { 'mqtt.enabled': true, 'mqtt.qos0': 'memory' },
   listeners: [
     {
       name: 'mqtt',
@@ -19,7 +20,7 @@ export const mqtt: ClusterWorkload = {
       setup: (settings) => (init) => mqttProtocol(mqttOptionsOf(settings, init.batchBytesLimit as number), 1),
     },
   ],
-  actors: /^(produce|queue-coordinator|batcher|push-connection)\//,
+  actors: /^(produce|queue-coordinator|batcher|mqtt-relay|push-connection)\//,
   crashPoints: {
     moveFinished: 0.01,
     'mqtt.received': 0.01,
@@ -42,6 +43,8 @@ export const mqtt: ClusterWorkload = {
     'mqtt: will before a return',
     'mqtt: farewell before a return',
     'mqtt: contested retained value',
+    'mqtt: message on a steady connection',
+    'mqtt: relayed QoS 0 message',
   ],
   *start(run) {
     return {
@@ -52,6 +55,7 @@ export const mqtt: ClusterWorkload = {
       returns: yield* returns(run),
       'retained races': yield* races(run),
       'retained values': retained(run),
+      'steady connections': steady(run),
       takeovers: takeover(run),
     };
   },

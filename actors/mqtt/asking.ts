@@ -1,0 +1,57 @@
+/** How an MQTT connection asks queue coordinators and its shard's relay. */
+import type { Context } from '../../runtime/actor.ts';
+import { ok, type Result } from '../../src/model/faults.ts';
+import type { NewMessage } from '../../src/model/message.ts';
+import type { PushConnection } from '../connection/push-connection.ts';
+import { MQTT_EXTENSION, type RelayRequest, type RelayResponse, relayAddress } from './contract.ts';
+
+/** Runs even if the socket has closed, because the connection may have work to finish. */
+export type Retry = { readonly type: 'mqttRetry'; readonly run: () => void };
+
+/** How long a connection waits for a failover. */
+export const PATIENCE_MS = 30_000;
+const RETRY_MS = 200;
+
+export function retryLater(context: Context, run: () => void): void {
+  const retry: Retry = { type: 'mqttRetry', run };
+  context.after(RETRY_MS, retry);
+}
+
+/** Sends a command to the coordinator of a scope. */
+export function ask<T>(link: PushConnection, scope: string, command: object, done: (result: Result<T>) => void): void {
+  link.request({ call: 'queueCommand', extension: MQTT_EXTENSION, scope, command }, (reply) => {
+    if (reply?.call === 'queueCommand') done(ok(reply.result as T));
+    else if (reply?.call === 'refused') done({ ok: false, fault: reply.fault });
+  });
+}
+
+/** Like {@link ask} for a command that may be repeated, but waits out a failover. */
+export function askPatiently<T>(
+  link: PushConnection,
+  scope: string,
+  command: object,
+  done: (result: Result<T>) => void,
+): void {
+  const until = link.context.monotonic() + PATIENCE_MS;
+  const answered = (result: Result<T>): void => {
+    if (result.ok || !result.fault.retryable || link.context.monotonic() >= until) done(result);
+    else retryLater(link.context, () => ask(link, scope, command, answered));
+  };
+  ask(link, scope, command, answered);
+}
+
+/** The connection must pass the response to its tracker. A failure loses the messages, which QoS 0 allows. */
+export function relay(
+  link: PushConnection,
+  messages: readonly NewMessage[],
+  followsLog: boolean,
+  done: () => void,
+): void {
+  const { context } = link;
+  link.requestContext.tracker.ask<RelayRequest, RelayResponse>(
+    relayAddress(context.node, context.shard),
+    (request) => ({ type: 'mqttRelay', request, messages, followsLog }),
+    done,
+    context.monotonic() + PATIENCE_MS,
+  );
+}

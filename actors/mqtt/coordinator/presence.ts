@@ -1,0 +1,155 @@
+/**
+ * Reports what happens to this coordinator's clients: under `$SYS` through the relay, to this node's plugins, and to
+ * `mqtt.eventsTopic`. A client has one coordinator, so its events keep their order wherever it connects.
+ */
+import type { TopicId } from '../../../src/model/ids.ts';
+import { type DropReason, jsonOf, type MqttEvent, type MqttEventDetail } from '../../../src/model/mqtt/events.ts';
+import { allNodesUpgraded } from '../../../src/model/mqtt/level.ts';
+import { PROPERTY, textHeader } from '../../../src/model/properties.ts';
+import type { QueueHandle } from '../../queue-coordinator/extension.ts';
+import { relayAddress } from '../contract.ts';
+import type { Environment } from './environment.ts';
+import type { Session } from './session.ts';
+
+interface Drops {
+  /** The session's queue if it has a backlog, and how many messages it had dropped before. */
+  queue: QueueHandle | null;
+  before: number;
+  readonly reasons: Map<DropReason, { count: number; readonly topic: string | undefined }>;
+}
+
+const DROPS_MS = 1_000;
+const RETRY_MS = 100;
+/** Events that may wait for the topic. */
+const UNSTORED_MAX = 20_000;
+const EVENT_BYTES = 400;
+const EVENTS_PER_MESSAGE = 500;
+const HEADERS = [textHeader(PROPERTY.contentType, 'application/json')];
+
+const bytesOf = (event: MqttEvent): number =>
+  EVENT_BYTES + event.clientId.length + event.username.length + ('filter' in event ? event.filter.length : 0);
+
+export class Presence {
+  readonly #environment: Environment;
+  readonly #drops = new Map<Session, Drops>();
+  /** In the order of the commits that they wait for. */
+  #unannounced: MqttEvent[] = [];
+  #unstored: MqttEvent[] = [];
+  #isStoring = false;
+
+  constructor(environment: Environment) {
+    this.#environment = environment;
+  }
+
+  emit({ client, user, peer }: Session, detail: MqttEventDetail): void {
+    const { host, options, now } = this.#environment;
+    const event: MqttEvent = {
+      ...detail,
+      clientId: client,
+      username: peer?.username ?? user ?? '',
+      node: peer?.node ?? host.context.node,
+      at: now,
+      connection: peer && { address: peer.address, version: peer.version, connectedAt: peer.connectedAt },
+    };
+    if (this.#unannounced.push(event) === 1) host.whenCommitted(() => this.#announce());
+    if (options.eventsTopic !== '') this.#keep(event);
+  }
+
+  dropped(session: Session, reason: DropReason, topic?: string, count = 1): void {
+    const { reasons } = this.#dropsOf(session);
+    const drops = reasons.get(reason) ?? { count: 0, topic };
+    drops.count += count;
+    reasons.set(reason, drops);
+  }
+
+  /** Call before adding to a queue with a backlog, which may then drop a message by itself. */
+  watch(session: Session, queue: QueueHandle): void {
+    const drops = this.#dropsOf(session);
+    if (drops.queue !== null) return;
+    drops.queue = queue;
+    drops.before = queue.totals.dropped;
+  }
+
+  /** Call before a session loses its connection or ends. */
+  reportDrops(session: Session): void {
+    const drops = this.#drops.get(session);
+    if (drops === undefined) return;
+    const overflow = drops.queue === null ? 0 : drops.queue.totals.dropped - drops.before;
+    if (overflow > 0) this.dropped(session, 'queue_full', undefined, overflow);
+    this.#drops.delete(session);
+    for (const [reason, { count, topic }] of drops.reasons) {
+      if (reason !== 'publish_denied') this.#environment.totals.dropped += count;
+      this.emit(session, { type: 'mqttDropped', reason, count, ...(topic !== undefined && { topic }) });
+    }
+  }
+
+  #dropsOf(session: Session): Drops {
+    const known = this.#drops.get(session);
+    if (known !== undefined) return known;
+    const drops = { queue: null, before: 0, reasons: new Map() };
+    if (this.#drops.size === 0)
+      this.#environment.host.after(DROPS_MS, () => {
+        for (const one of this.#drops.keys()) this.reportDrops(one);
+      });
+    this.#drops.set(session, drops);
+    return drops;
+  }
+
+  #announce(): void {
+    const { host, services, metadata } = this.#environment;
+    const all = this.#unannounced;
+    this.#unannounced = [];
+    for (let at = 0; at < all.length; at += EVENTS_PER_MESSAGE) {
+      const events = all.slice(at, at + EVENTS_PER_MESSAGE);
+      services.plugins?.emit(host.context, ...events);
+      if (allNodesUpgraded(metadata))
+        host.context.send(relayAddress(host.context.node, host.context.shard), { type: 'mqttEvents', events });
+    }
+  }
+
+  #keep(event: MqttEvent): void {
+    const { host } = this.#environment;
+    if (this.#unstored.length >= UNSTORED_MAX || (host.full && this.#isStoring)) {
+      host.context.count('mqtt_events_lost', 1);
+      return;
+    }
+    this.#unstored.push(event);
+    host.charge(bytesOf(event));
+    if (!this.#isStoring) this.#store();
+  }
+
+  /** Usually this runs in the step that made the change, and the two are committed together. */
+  #store(): void {
+    const { host, options } = this.#environment;
+    const topic = host.topics.get(options.eventsTopic);
+    if (topic !== undefined) {
+      this.#moveTo(topic.id);
+      return;
+    }
+    this.#isStoring = true;
+    host.topics.ensure(options.eventsTopic, 1, {}, (created) => {
+      if (created.ok) this.#moveTo(created.value.id);
+      else host.after(10 * RETRY_MS, () => this.#store());
+    });
+  }
+
+  #moveTo(topic: TopicId): void {
+    const { host } = this.#environment;
+    let count = 0;
+    for (const event of this.#unstored) {
+      const failure = host.move({
+        topic,
+        key: Buffer.from(event.clientId),
+        value: Buffer.from(jsonOf(event)),
+        headers: HEADERS,
+      });
+      if (failure?.retryable) break;
+      if (failure !== null) host.context.count('mqtt_events_lost', 1);
+      host.charge(-bytesOf(event));
+      count++;
+    }
+    this.#unstored = this.#unstored.slice(count);
+    this.#isStoring = this.#unstored.length > 0;
+    if (this.#isStoring) host.after(RETRY_MS, () => this.#store());
+  }
+}

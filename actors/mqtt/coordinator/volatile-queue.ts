@@ -1,0 +1,82 @@
+/** QoS 0 messages that are in no log and wait for a slow subscriber. They are charged to queue memory. */
+import type { Principal } from '../../../src/model/access.ts';
+import type { Environment } from './environment.ts';
+import { detached, type Outgoing } from './outbox.ts';
+
+interface Waiting {
+  readonly message: Outgoing;
+  readonly bytes: number;
+  /** How many messages of the subscriber's ordinary queue come first. */
+  readonly after: number;
+}
+
+const MESSAGE_BYTES = 350;
+const HEADER_BYTES = 200;
+/** One subscriber may use this part of the free memory, so that slow ones leave room for durable messages. */
+const FREE_MEMORY_SHARE = 0.25;
+
+const bytesOf = ({ topic, payload, headers }: Outgoing): number =>
+  headers.reduce(
+    (sum, { key, value }) => sum + HEADER_BYTES + key.length + (value?.length ?? 0),
+    MESSAGE_BYTES + topic.length + payload.length,
+  );
+
+export class VolatileQueue {
+  readonly #environment: Environment;
+  readonly #principal: Principal | undefined;
+  readonly #user: string | undefined;
+  /** The oldest are at the end of `#head`. */
+  #head: Waiting[] = [];
+  #tail: Waiting[] = [];
+  #bytes = 0;
+
+  constructor(environment: Environment, principal: Principal | undefined) {
+    this.#environment = environment;
+    this.#principal = principal;
+    this.#user = principal && environment.security.allowance(principal)?.user;
+  }
+
+  get length(): number {
+    return this.#head.length + this.#tail.length;
+  }
+
+  get first(): Waiting | undefined {
+    return this.#head.at(-1) ?? this.#tail[0];
+  }
+
+  /** Returns false if the message is dropped. One that is `isPromised`, such as a retained value, never is. */
+  push(message: Outgoing, after: number, isPromised: boolean): boolean {
+    const { host, options } = this.#environment;
+    const hasRoom =
+      this.length < options.queuedMessagesMax &&
+      this.#bytes < FREE_MEMORY_SHARE * host.freeBytes &&
+      host.checkShare(this.#principal) === null;
+    if (!hasRoom && !isPromised) {
+      host.context.count('queue_messages.dropped', 1);
+      return false;
+    }
+    const bytes = bytesOf(message);
+    this.#tail.push({ message: detached(message), bytes, after });
+    this.#charge(bytes);
+    return true;
+  }
+
+  /** The queue must not be empty. */
+  shift(): Outgoing {
+    if (this.#head.length === 0) [this.#head, this.#tail] = [this.#tail.reverse(), []];
+    const { message, bytes } = this.#head.pop() as Waiting;
+    this.#charge(-bytes);
+    return message;
+  }
+
+  clear(): void {
+    this.#head = [];
+    this.#tail = [];
+    this.#charge(-this.#bytes);
+  }
+
+  #charge(bytes: number): void {
+    this.#bytes += bytes;
+    this.#environment.host.charge(bytes, this.#user);
+  }
+}

@@ -1,0 +1,237 @@
+/**
+ * A connection's side of its session: the commands and progress reports that go to the session's coordinator. If that
+ * coordinator fails or moves in a cluster, the link resumes the session at the next one and repeats the command that
+ * was under way, so the client stays connected.
+ */
+import type { Address } from '../../runtime/actor.ts';
+import { type Fault, fault, type Result } from '../../src/model/faults.ts';
+import { coordinatorOfScope } from '../../src/model/queue.ts';
+import type { PushConnection } from '../connection/push-connection.ts';
+import { leaderAddress, metadataOf } from '../messaging/leaders.ts';
+import { NO_REPLY, type QueueCoordinatorRequest, queueCoordinatorAddress } from '../queue-coordinator/contract.ts';
+import { ask, PATIENCE_MS, retryLater } from './asking.ts';
+import {
+  type ConnectCommand,
+  type Connected,
+  type DisconnectCommand,
+  type LinkCommand,
+  MQTT_EXTENSION,
+  OUTPUT_WINDOW_BYTES,
+  type ResumeCommand,
+  type Resumed,
+  type SessionPush,
+} from './contract.ts';
+
+export interface LinkOwner {
+  /** The session cannot continue, so the connection must close. */
+  lost(text: string, isTakenOver: boolean): void;
+  remap(mappings: Connected['mappings']): void;
+}
+
+/** The coordinator confirms only every fourth report. Reading pauses while this many are unconfirmed. */
+const REPORTS_PER_CONFIRMATION = 4;
+const REPORTS_IN_FLIGHT_MAX = 2 * REPORTS_PER_CONFIRMATION;
+/** Reading also pauses while this many acknowledgements wait for the next coordinator. */
+const ACKS_MAX = 20_000;
+const MOVED = fault('UNAVAILABLE', 'the session is moving; reconnect to resume it');
+
+/** What is left of a command after this many of its packets were acknowledged; null if nothing is. */
+function restOf(command: LinkCommand, acknowledged: number): LinkCommand | null {
+  if (command.op !== 'changes') return command;
+  let left = acknowledged;
+  const changes = command.changes.filter(({ packetId }) => (packetId === 0 ? left <= 0 : left-- <= 0));
+  return changes.length === 0 ? null : { op: 'changes', changes };
+}
+
+export class SessionLink {
+  readonly #link: PushConnection;
+  readonly #owner: LinkOwner;
+  readonly #client: string;
+  /** Null if the session cannot be resumed, or must not be any more. */
+  #resume: Pick<ResumeCommand, 'connect' | 'id' | 'hasWill'> | null;
+  #coordinator: Address<QueueCoordinatorRequest>;
+  /** Set while the session is being resumed: what to do afterwards. */
+  #waiting: (() => void)[] | null = null;
+  /** Counts the interruptions. */
+  #generation = 0;
+  #acks: number[] = [];
+  #denied: { count: number; readonly topic: string } | null = null;
+  #unreportedBytes = 0;
+  #reportsInFlight = 0;
+  #lastPacketId = 0;
+  /** SUBACK and UNSUBACK packets since the last command was sent. */
+  #acknowledged = 0;
+
+  constructor(
+    link: PushConnection,
+    owner: LinkOwner,
+    coordinator: Address<QueueCoordinatorRequest>,
+    command: ConnectCommand,
+    { resumeId: id }: Connected,
+  ) {
+    this.#link = link;
+    this.#owner = owner;
+    this.#client = command.clientId;
+    this.#coordinator = coordinator;
+    this.#resume =
+      id === undefined ? null : { connect: { ...command, will: null }, id, hasWill: command.will !== null };
+  }
+
+  get isCongested(): boolean {
+    return this.#reportsInFlight >= REPORTS_IN_FLIGHT_MAX || (this.#waiting !== null && this.#acks.length >= ACKS_MAX);
+  }
+
+  /**
+   * An attempt that failed here may have succeeded at a coordinator. Its packets would precede the CONNACK
+   * [MQTT-3.2.0-1], or carry packet ids that the session now uses for other messages.
+   */
+  isCurrent({ name }: Address): boolean {
+    return this.#waiting === null && name === this.#coordinator.name;
+  }
+
+  /** Call for the packets that go to the socket. */
+  forwarded({ packets, lastPacketId = 0, acknowledged = 0 }: SessionPush & { readonly type: 'mqttPackets' }): void {
+    this.#unreportedBytes += packets.length;
+    this.#lastPacketId = lastPacketId;
+    this.#acknowledged += acknowledged;
+  }
+
+  acknowledge(ack: number): void {
+    this.#acks.push(ack);
+  }
+
+  /** A message of the client was denied. */
+  denied(topic: string): void {
+    this.#denied ??= { count: 0, topic };
+    this.#denied.count++;
+  }
+
+  down(address: Address): void {
+    if (this.isCurrent(address)) this.#interrupt(MOVED);
+  }
+
+  /** Another connection has the session. */
+  replaced(): void {
+    this.#resume = null;
+  }
+
+  report(): void {
+    if (this.#waiting !== null) return;
+    const hasDrained = this.#link.unsentBytes < OUTPUT_WINDOW_BYTES / 2;
+    const writtenBytes = hasDrained ? this.#unreportedBytes : 0;
+    const hasNews = this.#acks.length > 0 || this.#denied !== null;
+    if (!hasNews && (writtenBytes < OUTPUT_WINDOW_BYTES / 4 || !this.#link.open)) return;
+    const command: LinkCommand = { op: 'progress', acks: this.#acks, writtenBytes, denied: this.#denied };
+    this.#acks = [];
+    this.#denied = null;
+    this.#unreportedBytes -= writtenBytes;
+    if (++this.#reportsInFlight % REPORTS_PER_CONFIRMATION === 0) this.#reportAndConfirm(command);
+    else
+      this.#link.requestContext.tracker.tell(this.#coordinator, {
+        type: 'queueRequest',
+        request: NO_REPLY,
+        ask: { call: 'queueCommand', extension: MQTT_EXTENSION, scope: this.#client, command },
+      });
+  }
+
+  /** One command may be under way at a time. `done` gets undefined if the session is lost. */
+  command(command: LinkCommand, done: (result: unknown) => void): void {
+    const until = this.#link.context.monotonic() + PATIENCE_MS;
+    const attempt = (rest: LinkCommand): void =>
+      this.#whenLinked(() => {
+        const generation = this.#generation;
+        this.#acknowledged = 0;
+        ask(this.#link, this.#client, rest, (result) => {
+          // After an interruption, the packets that the coordinator has sent may have been discarded.
+          if (result.ok && (generation === this.#generation || rest.op !== 'changes')) return done(result.value);
+          const failure = result.ok ? MOVED : result.fault;
+          const left = restOf(rest, this.#acknowledged);
+          if (this.#link.context.monotonic() >= until) this.#resume = null;
+          if (generation === this.#generation || this.#resume === null) this.#interrupt(failure);
+          if (this.#resume === null) done(undefined);
+          else if (left === null) done(null);
+          else attempt(left);
+        });
+      });
+    attempt(command);
+  }
+
+  disconnect(command: DisconnectCommand, done: () => void): void {
+    this.#whenLinked(() => {
+      this.#resume = null;
+      ask(this.#link, this.#client, command, done);
+    });
+  }
+
+  #whenLinked(run: () => void): void {
+    if (this.#waiting === null) run();
+    else this.#waiting.push(run);
+  }
+
+  #reportAndConfirm(command: LinkCommand): void {
+    const generation = this.#generation;
+    ask(this.#link, this.#client, command, (result) => {
+      if (generation !== this.#generation) return;
+      this.#reportsInFlight -= REPORTS_PER_CONFIRMATION;
+      if (!result.ok) this.#interrupt(result.fault);
+    });
+  }
+
+  #interrupt(why: Fault): void {
+    if (this.#resume === null || !why.retryable) this.#lose(why.message, false);
+    else if (this.#waiting === null) {
+      this.#waiting = [];
+      this.#generation++;
+      this.#reportsInFlight = 0;
+      this.#resumeLater(this.#link.context.monotonic() + PATIENCE_MS);
+    }
+  }
+
+  #resumeLater(until: number): void {
+    const { context, services } = this.#link;
+    retryLater(context, () => {
+      if (this.#resume === null) return this.#lose(MOVED.message, false);
+      const log = coordinatorOfScope(this.#client);
+      const coordinator = leaderAddress(metadataOf(context, services), log, queueCoordinatorAddress);
+      const command: ResumeCommand = {
+        op: 'resume',
+        ...this.#resume,
+        lastPacketId: this.#lastPacketId,
+        acks: [...this.#acks],
+      };
+      ask(this.#link, this.#client, command, (result: Result<Resumed>) => {
+        if (!result.ok && result.fault.retryable && context.monotonic() < until) this.#resumeLater(until);
+        else if (!result.ok) this.#lose(result.fault.message, false);
+        else if (result.value === 'ended') this.#lose('the session ended while it was unreachable', false);
+        else if (result.value === 'takenOver') this.#lose('another connection has this client id', true);
+        else this.#resumed(coordinator, command, result.value.mappings);
+      });
+    });
+  }
+
+  #resumed(
+    coordinator: Address<QueueCoordinatorRequest>,
+    { acks }: ResumeCommand,
+    mappings: Connected['mappings'],
+  ): void {
+    this.#link.context.watch(coordinator);
+    this.#link.context.count('mqtt_sessions_moved', 1);
+    this.#coordinator = coordinator;
+    this.#acks.splice(0, acks.length);
+    this.#unreportedBytes = 0;
+    this.#owner.remap(mappings);
+    this.#runWaiting();
+  }
+
+  #lose(text: string, isTakenOver: boolean): void {
+    this.#resume = null;
+    this.#owner.lost(text, isTakenOver);
+    this.#runWaiting();
+  }
+
+  #runWaiting(): void {
+    const waiting = this.#waiting ?? [];
+    this.#waiting = null;
+    for (const run of waiting) run();
+  }
+}
