@@ -23,7 +23,7 @@ The RocketMQ checks (rocketmq-4, rocketmq-5, rocketmq-grpc) need Java with Maven
 The MQTT checks (paho-mqtt, mosquitto) need Python and the mosquitto client tools.
 The RocketMQ checks (rocketmq-4, -5, -grpc, -go and -python) need Java with Maven, Go, Python, unshare and ip.
 >>>>>>> 7f247b14 (wip)
-The AMQP checks (pika, celery, amqp-java) need Python, and Java with Maven.
+The AMQP checks (pika, celery, amqp-java, spring-amqp, nestjs) need Python, and Java with Maven.
 
   --protocol NAME  only kafka, rocketmq, amqp or mqtt
   --client TEXT    only the client named TEXT, or else those whose name contains it
