@@ -27,6 +27,9 @@ const (
 	prefetch                            = 250
 )
 
+// Flags of queue.declare and basic.consume.
+const durable, exclusive, noAck = byte(2), byte(4), byte(2)
+
 // A method's class and id.
 const (
 	connectionStartOk, connectionTuneOk = 10<<16 | 11, 10<<16 | 31
@@ -45,6 +48,7 @@ var (
 	unconfirmed = flag.Int("unconfirmed", 0, "per publisher; 0 means transient messages, no confirms and no acks")
 	undelivered = flag.Int("undelivered", 1000, "per publisher")
 	rate        = flag.Int("rate", 0, "messages per second of each publisher; 0 means as many as possible")
+	calls       = flag.String("calls", "", "runs a workload of calls.go instead: reply-to, reply-queue or declare")
 	warmUp      = flag.Duration("warm-up", 500*time.Millisecond, "")
 	duration    = flag.Duration("duration", 3*time.Second, "")
 
@@ -111,10 +115,13 @@ func (c *connection) next() (kind byte, id uint32, payload []byte) {
 	return kind, id, payload
 }
 
-// The id of a reply follows that of its request.
-func (c *connection) call(id uint32, fields ...any) {
+// Returns the fields of the reply, whose id follows that of its request.
+func (c *connection) call(id uint32, fields ...any) []byte {
 	c.write(method(id, fields...))
-	for _, reply, _ := c.next(); reply != id+1; _, reply, _ = c.next() {
+	for {
+		if _, reply, payload := c.next(); reply == id+1 {
+			return payload
+		}
 	}
 }
 
@@ -225,7 +232,10 @@ func main() {
 	// One thread spends less on scheduling. A paced publisher needs another, which sleeps.
 	runtime.GOMAXPROCS(1 + min(1, *rate))
 	name := func(number int) string { return fmt.Sprint("bench-", os.Getpid(), "-", number%*queues) }
-	const durable, noAck = byte(2), byte(2)
+	if *calls != "" {
+		runCalls(*calls, name(0))
+		return
+	}
 	all := make([]*publisher, *publishers)
 	for number := range all {
 		all[number] = newPublisher(number, name(number))

@@ -25,10 +25,20 @@ const WORKLOADS = {
     about: '32 publishers and queues, persistent, 100 unconfirmed each; for --shards 4',
     flags: { publishers: 32, queues: 32, unconfirmed: 100, undelivered: 400 },
   },
+  'reply-to': { about: 'one call at a time, answered through direct reply-to', flags: { calls: 'reply-to' } },
+  'reply-queue': {
+    about: 'one call at a time, answered through an exclusive queue that is declared and deleted for it',
+    flags: { calls: 'reply-queue' },
+  },
+  declare: {
+    about: 'one publisher that declares its durable queue before each transient message',
+    flags: { calls: 'declare' },
+  },
 };
 
 const HELP = `Usage: npm run bench:amqp -- [options]
 Messages have 100 bytes, and count once they are confirmed and delivered. Each queue has a consumer with a prefetch of 250.
+A call counts as one message.
 
   --only NAME             run only this workload; may be given several times
   --peer NAME=PORT[,PID]  also measure a broker that listens on 127.0.0.1; may be given several times
@@ -37,7 +47,7 @@ Messages have 100 bytes, and count once they are confirmed and delivered. Each q
   --shards N              Callboard's shards (default 1)
 
 ${Object.entries(WORKLOADS)
-  .map(([name, { about }]) => `  ${name.padEnd(10)} ${about}`)
+  .map(([name, { about }]) => `  ${name.padEnd(12)} ${about}`)
   .join('\n')}`;
 
 const { values } = parseArgs({
