@@ -175,6 +175,7 @@ class QueueCoordinator implements Actor, StateMachine<CoordinatorRecord> {
     const { engine, router } = this.#parts;
     for (const queue of deleted ? engine.state.queues.values() : [])
       if ('topic' in queue.ref && this.#client.topics.get(queue.ref.topic) === undefined) engine.delete(queue);
+    engine.topicsVersion++;
     router.topicsChanged();
     if (this.#phase === 'starting') this.#start();
     else for (const extension of engine.extensions.values()) extension.topicsChanged?.();

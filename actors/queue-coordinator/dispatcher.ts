@@ -58,7 +58,7 @@ export class Dispatcher {
     if (wakeAt < (this.#timers.get(queue)?.at ?? NEVER)) this.#setTimer(queue, wakeAt);
   }
 
-  /** Tries the parked dead letters again after a change of the rules, the user or the topic. Returns when to look next. */
+  /** Tries the parked dead letters again after a change of the rules, the user or a topic. Returns when to look next. */
   #retryRefused(queue: Queue): number {
     const { now, deadLetters } = this.#engine;
     deadLetters.retryCreation(queue);
@@ -70,12 +70,12 @@ export class Dispatcher {
   }
 
   #conditionsOf(queue: Queue): string {
-    const { security, deadLetters, client } = this.#engine;
+    const { security, deadLetters, topicsVersion } = this.#engine;
     const runAs = deadLetters.runAsOf(queue);
     // A ban can end without a change of the rules.
     const revoked = runAs && declarersOf(runAs).map((user) => security.revoked(user));
     const target = queue.settings.deadLetterTopic;
-    return JSON.stringify([security.version, runAs, revoked, target, client.topics.get(target)?.id]);
+    return JSON.stringify([security.version, runAs, revoked, target, topicsVersion]);
   }
 
   /** Returns when to try again. */

@@ -74,6 +74,8 @@ export class Engine implements QueueEnvironment, DispatchSource {
   replaying = true;
   now = 0;
   rerouting = true;
+  /** Counts the changes of topics. */
+  topicsVersion = 0;
   /** Callbacks that wait for a commit. */
   awaitingCommit = 0;
   readonly #stateLog: StateLog<CoordinatorRecord>;
