@@ -94,6 +94,10 @@ export class Channel implements PublishingChannel {
   #lastTag = 0;
   #lastConsumer = 0;
   #lastQueue = '';
+  /** The count in the reply for {@link Channel.#lastQueue}, plus the messages sent there since; undefined if unknown. */
+  #expectedCount: number | undefined;
+  /** The default exchange has accepted a message, so the next ones will hardly close the channel. */
+  #mayPublish = false;
   #prefetch = 0;
   #consumerBytes = 0;
   /** While a `queue.delete` runs: the consumers whose `basic.cancel` must follow its reply. */
@@ -181,7 +185,23 @@ export class Channel implements PublishingChannel {
     else if (method.name === 'basic.ack') this.#settle(method.deliveryTag, method.multiple, 'ack');
     else if (method.name === 'basic.nack' || method.name === 'basic.reject')
       this.#settle(method.deliveryTag, 'multiple' in method && method.multiple, method.requeue ? 'nack' : 'reject');
+    else if (method.name === 'queue.declare' && !this.#publisher.idle) this.#declareAhead(method);
     else this.#executeInOrder(method);
+  }
+
+  /** Many programs declare a queue before each message. That need not wait until the previous one is on disk. */
+  #declareAhead(method: Method<'queue.declare'>): void {
+    const { queue, passive } = method;
+    const pending = this.#mayPublish && !passive && queue !== '' ? this.#publisher.pendingFor(queue) : undefined;
+    const answered = ({ reply }: Answer): void => {
+      if (reply !== undefined && this.open) this.#replyToTopology(method, reply);
+      else this.#executeInOrder(method);
+    };
+    if (pending === undefined) answered({});
+    else {
+      const overtakes = { pending, expected: queue === this.#lastQueue ? this.#expectedCount : undefined };
+      this.#links.call({ op: 'topology', method, serverNamed: false, overtakes }, this.#owner.pauseUntil(answered));
+    }
   }
 
   #executeInOrder(method: Method): void {
@@ -287,12 +307,19 @@ export class Channel implements PublishingChannel {
     }
     if (method.name === 'queue.delete') this.#cancelledTags = [];
     this.#call(method, { op: 'topology', method, serverNamed }, ({ reply }) => {
-      if (reply?.name === 'queue.declare-ok') this.#lastQueue = reply.queue;
-      this.#reply(method, reply as Method);
+      this.#replyToTopology(method, reply as Method);
       const cancelled = this.#cancelledTags ?? [];
       this.#cancelledTags = null;
       for (const consumerTag of cancelled) this.#notifyCancelled(consumerTag);
     });
+  }
+
+  #replyToTopology(method: TopologyMethod, reply: Method): void {
+    if (reply.name === 'queue.declare-ok') {
+      this.#lastQueue = reply.queue;
+      this.#expectedCount = reply.messageCount;
+    } else this.#expectedCount = undefined;
+    this.#reply(method, reply);
   }
 
   // ---- publishing
@@ -309,6 +336,8 @@ export class Channel implements PublishingChannel {
     const sequence = this.#confirms.next();
     const entry = { channel: this, message, mandatory: method.mandatory, sequence, bytes };
     this.#owner.link.services.meter?.received(1, body.length);
+    const isCounted = method.exchange === '' && method.routingKey === this.#lastQueue && this.#transaction === null;
+    this.#expectedCount = isCounted && this.#expectedCount !== undefined ? this.#expectedCount + 1 : undefined;
     if (this.#transaction === null) this.#publisher.add(entry);
     else {
       entry.message = copied(message);
@@ -337,6 +366,7 @@ export class Channel implements PublishingChannel {
 
   published({ message, mandatory, sequence }: PendingPublish, status: PublishStatus): void {
     const isRefused = status !== STATUS.routed && status !== STATUS.unroutable;
+    this.#mayPublish ||= !isRefused && message[1] === '';
     if (status !== STATUS.routed)
       this.#owner.link.context.count(isRefused ? 'amqp_publishes_refused' : 'amqp_messages_unroutable', 1);
     if (status === STATUS.unroutable && mandatory) {
@@ -469,6 +499,7 @@ export class Channel implements PublishingChannel {
 
   #get(method: Method<'basic.get'>): void {
     const { noAck } = method;
+    this.#expectedCount = undefined;
     const command = { op: 'get', channel: this.id, queue: this.#queueNamed(method.queue), noAck } as const;
     this.#call(method, command, ({ got, ackTimeoutMs }) => {
       if (got === undefined) return this.#send({ name: 'basic.get-empty', clusterId: '' });
@@ -494,6 +525,7 @@ export class Channel implements PublishingChannel {
       else this.#notifyCancelled(consumerTag);
       return;
     }
+    this.#expectedCount = undefined;
     const deadline = noAck ? 0 : this.#expectAck(known?.ackTimeoutMs);
     this.#owner.output.reserve(push.cost);
     if (!noAck) this.#links.delivered(origin, push.messages.length);

@@ -48,6 +48,18 @@ export interface TopologyCommand {
   readonly op: 'topology';
   readonly method: TopologyMethod;
   readonly serverNamed: boolean;
+  /**
+   * Set for a `queue.declare` that overtakes messages of its connection. The answer has no reply unless the queue exists
+   * and its count can be told without them.
+   */
+  readonly overtakes?: Overtaken;
+}
+
+export interface Overtaken {
+  /** The connection's unconfirmed messages for the queue. Some may have arrived. */
+  readonly pending: number;
+  /** The count in the channel's previous reply, plus the messages that it has sent to the queue since. */
+  readonly expected: number | undefined;
 }
 
 /** Starts a session. It replaces the connection's earlier one, whose unacked messages return to their queues. */

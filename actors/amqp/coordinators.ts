@@ -27,7 +27,7 @@ export class Coordinators {
   }
 
   /** False while a node of an earlier release is in the cluster. */
-  get canCheck(): boolean {
+  get areUpgraded(): boolean {
     const { context, services } = this.#owner.link;
     return allNodesMerge(metadataOf(context, services));
   }

@@ -5,6 +5,7 @@
 import { assert } from '../../src/model/assert.ts';
 import { MIB } from '../../src/model/limits.ts';
 import type { Reason } from '../../src/protocols/amqp/errors.ts';
+import { copyKeysOf } from '../../src/protocols/amqp/properties.ts';
 import { EMPTY } from '../../src/protocols/amqp/wire.ts';
 import { type Answer, isDirectReply, type Publish, type PublishStatus, type Route, STATUS } from './contract.ts';
 import type { CoordinatorLink, LinkOwner } from './coordinator-link.ts';
@@ -71,8 +72,20 @@ export class Publisher {
   /** Has a transaction's message checked and routed, in order with the other messages. */
   check(entry: PendingPublish): void {
     const { message, bytes } = entry;
-    if (this.#coordinators.canCheck)
+    if (this.#coordinators.areUpgraded)
       this.add({ ...entry, message: message.with(4, EMPTY) as never, bytes: bytes - message[4].length, checks: entry });
+  }
+
+  /** How many unconfirmed messages are for a queue. Undefined unless all name their queues and cannot be returned. */
+  pendingFor(queue: string): number | undefined {
+    if (!this.#coordinators.areUpgraded) return undefined;
+    let count = 0;
+    for (const { message, mandatory, checks } of this.#queued) {
+      const { 1: exchange, 2: routingKey, 3: headers } = message;
+      if (exchange !== '' || mandatory || checks !== undefined || copyKeysOf(headers).length > 0) return undefined;
+      if (routingKey === queue) count++;
+    }
+    return count;
   }
 
   flush(): void {

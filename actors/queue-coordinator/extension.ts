@@ -39,6 +39,8 @@ export interface QueueHandle {
   /** Messages that wait for delivery. */
   readonly ready: number;
   readonly readyBytes: number;
+  /** How many messages the consumers can take now. */
+  readonly credit: number;
   /** The queue has so much of the queue memory, or of its user's share, that it should stop growing. */
   readonly isCrowding: boolean;
   readonly consumerCount: number;

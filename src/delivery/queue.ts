@@ -254,7 +254,7 @@ export class Queue {
       this.count(moved ? 'deadLettered' : 'dropped');
       return false;
     }
-    const mayDrop = overflow === 'drop-unsent' && this.ready > this.#credit();
+    const mayDrop = overflow === 'drop-unsent' && this.ready > this.credit;
     if (mayDrop && (full || this.#environment.exceedsShare(this))) this.#dropOldest();
     const priority =
       priorityMax === 0 ? 0 : Math.min(priorityMax, headerNumber(message.headers, PROPERTY.priority) ?? 0);
@@ -299,12 +299,13 @@ export class Queue {
   #exceedsLimit(addedMessages: number, addedBytes: number): boolean {
     const { lengthMax, lengthBytesMax } = this.settings;
     if (lengthMax < 0 && lengthBytesMax < 0) return false;
-    const waiting = this.ready + addedMessages - this.#credit();
+    const waiting = this.ready + addedMessages - this.credit;
     if (lengthMax >= 0 && waiting > lengthMax) return true;
     return lengthBytesMax >= 0 && waiting > 0 && this.readyBytes + addedBytes > lengthBytesMax;
   }
 
-  #credit(): number {
+  /** How many messages the consumers can take now. */
+  get credit(): number {
     const { ordered } = this.settings;
     if (this.stopped || ordered !== 'none' || this.throttledUntil > this.#environment.now) return 0;
     let credit = 0;

@@ -133,6 +133,10 @@ export class Session {
 
   #changeTopology(command: TopologyCommand, respond: Respond, inspected?: Inspected): void {
     const result = executeTopology(this.client, command, inspected);
+    if (result === null) {
+      respond(DONE);
+      return;
+    }
     if ('name' in result) {
       if (command.method.name === 'queue.purge') this.#settle(respond, { reply: result });
       else this.#define(respond, { reply: result });

@@ -82,6 +82,8 @@ export interface QueueCounts {
   readonly ready: number;
   readonly unacked: number;
   readonly consumers: number;
+  /** How many messages they can take now. */
+  readonly credit: number;
   /** The queue has expired or lost its last consumer, and waits for the primary to delete it. */
   readonly abandoned: boolean;
 }
@@ -96,7 +98,7 @@ export interface AbandonCommand {
 export type PeerCommand = SyncCommand | InspectCommand | AbandonCommand;
 
 export const NO_PRESSURE: Pressure = { full: false, users: [], queues: [] };
-export const NO_COUNTS: QueueCounts = { ready: 0, unacked: 0, consumers: 0, abandoned: false };
+export const NO_COUNTS: QueueCounts = { ready: 0, unacked: 0, consumers: 0, credit: 0, abandoned: false };
 export const RETRY_MS = 100;
 const TIMEOUT_MS = 10_000;
 

@@ -16,7 +16,7 @@ import {
 import { AmqpError } from '../../../src/protocols/amqp/errors.ts';
 import { type Binding, bindingId, checkBinding } from '../../../src/protocols/amqp/matchers.ts';
 import type { Method } from '../../../src/protocols/amqp/methods.ts';
-import { REPLY_TO, type TopologyCommand, type TopologyMethod } from '../contract.ts';
+import { type Overtaken, REPLY_TO, type TopologyCommand, type TopologyMethod } from '../contract.ts';
 import type { Client } from './client.ts';
 import { alternateRights, bindingRights, deadLetterRights } from './rights.ts';
 import type { QueueAction, QueueCounts } from './sync.ts';
@@ -62,7 +62,8 @@ export function withoutLineEnds({ queues, exchanges }: VirtualHost, command: Top
  * Whether all earlier records must be routed first. A repeated declaration changes nothing, and its count already
  * includes the confirmed messages and those of its own connection.
  */
-export function dependsOnRouting(vhost: VirtualHost, { method, serverNamed }: TopologyCommand): boolean {
+export function dependsOnRouting(vhost: VirtualHost, { method, serverNamed, overtakes }: TopologyCommand): boolean {
+  if (overtakes !== undefined) return false;
   if (method.name === 'exchange.declare') return !vhost.exchanges.has(method.exchange);
   if (method.name === 'queue.declare') return method.passive || !(serverNamed || vhost.queues.has(method.queue));
   if (method.name !== 'queue.bind' && method.name !== 'exchange.bind') return true;
@@ -82,12 +83,12 @@ function requireUpgraded({ environment }: Client, feature: string): void {
     throw new AmqpError('PRECONDITION_FAILED', `${feature} is available once all nodes are upgraded`);
 }
 
-/** Returns the reply, or throws an {@link AmqpError}. */
+/** Returns the reply, or throws an {@link AmqpError}. Null tells a method that overtakes messages to wait for them. */
 export function executeTopology(
   client: Client,
-  { method, serverNamed }: TopologyCommand,
+  { method, serverNamed, overtakes }: TopologyCommand,
   inspected?: Inspected,
-): Method | Inspection {
+): Method | Inspection | null {
   switch (method.name) {
     case 'exchange.declare':
       checkNotDefault(method.exchange);
@@ -100,6 +101,7 @@ export function executeTopology(
       deleteExchange(client, method);
       return { name: 'exchange.delete-ok' };
     case 'queue.declare':
+      if (overtakes !== undefined) return answerAhead(client, method, overtakes, inspected);
       return answerDeclare(client, method, serverNamed, inspected);
     case 'queue.delete':
       return deleteQueue(client, method, inspected);
@@ -190,6 +192,28 @@ function answerDeclare(
   }
   if (!exists) return reply(0, 0);
   return inspected?.queue === queue ? reply(inspected.ready, inspected.consumers) : { queue, action: 'touch' };
+}
+
+function answerAhead(
+  client: Client,
+  method: Method<'queue.declare'>,
+  { pending, expected }: Overtaken,
+  inspected?: Inspected,
+): Method | Inspection | null {
+  const queue = client.vhost.queues.get(method.queue);
+  if (queue === undefined) return null;
+  const result = answerDeclare(client, method, false, inspected);
+  if (!('messageCount' in result) || pending === 0) return result;
+  const ready = result.messageCount;
+  if ((queue.handle?.credit ?? inspected?.credit ?? 0) >= ready + pending) return result;
+  const { args } = queue;
+  const onlyGrows =
+    (args['x-message-ttl'] ?? args['x-max-age'] ?? args['x-max-length'] ?? args['x-max-length-bytes']) === undefined;
+  // Another client has changed the queue if the expected count is out of this range.
+  const isExpected = expected !== undefined && expected >= ready && expected <= ready + pending;
+  return onlyGrows && isExpected && queue.consumers.size + (inspected?.consumers ?? 0) === 0
+    ? ({ ...result, messageCount: expected } as Method)
+    : null;
 }
 
 function declareQueue(client: Client, method: Method<'queue.declare'>, serverNamed: boolean): AmqpQueue {

@@ -135,6 +135,7 @@ export const countsOf = ({ handle, consumers, abandoned }: LocalQueue) => ({
   ready: handle.ready,
   unacked: handle.report(0, []).leased,
   consumers: consumers.size,
+  credit: handle.credit,
   abandoned,
 });
 

@@ -7,6 +7,7 @@ import { connect } from '../../../src/client/index.ts';
 import { tableField, textField } from '../../../src/protocols/amqp/table.ts';
 import { frame, login, type Step, table, tune, Wire } from '../../support/amqp-wire.ts';
 import { Wire as MqttWire } from '../../support/mqtt-wire.ts';
+import { needs } from '../../support/optional.ts';
 import { firstValue } from '../../support/secure-node.ts';
 import { until } from '../../support/until.ts';
 import { BARE_PUBLISH, contentHeader } from './error-cases.ts';
@@ -161,15 +162,18 @@ test('a message that could not become a dead letter is refused when it is publis
   t.is(await wire.outcome(wide), 'channel 406');
 });
 
-test('queues take turns when the output of their connection is the limit', async (t) => {
-  const { channel } = await open(t, port);
+needs('ci')('queues take turns when the output of their connection is the limit', async (t) => {
+  const { channel } = await open(t, port, { frameMax: 131_072 });
   const queues = [await newQueue(channel), await newQueue(channel)];
-  for (const queue of queues) for (let left = 60; left > 0; left--) channel.sendToQueue(queue, Buffer.alloc(200_000));
-  await channel.waitForConfirms();
   const wire = await Wire.open(port);
+  for (const [index, queue] of queues.entries())
+    await wire.send(['basic.consume', { queue, noAck: true, consumerTag: `${index}` }]).next('basic.consume-ok');
   const tags: string[] = [];
   wire.onMethod = (method) => void (method.name === 'basic.deliver' && tags.push(method.consumerTag));
-  wire.send(...queues.map((queue, index): Step => ['basic.consume', { queue, noAck: true, consumerTag: `${index}` }]));
+  wire.socket.pause();
+  for (const queue of queues) for (let left = 60; left > 0; left--) channel.sendToQueue(queue, Buffer.alloc(300_000));
+  await channel.waitForConfirms();
+  wire.socket.resume();
   await until(() => tags.length === 120);
   wire.socket.destroy();
   t.true(tags.indexOf('1') < tags.lastIndexOf('0'));

@@ -8,7 +8,7 @@ import { until } from '../../support/until.ts';
 import { drain, newExchange, newQueue, open, send, startAmqpNode, subscribe, textOf } from './harness.ts';
 
 const WIDTH = 3;
-const VHOSTS = Array.from({ length: 13 }, (_, index) => `v${index}`);
+const VHOSTS = Array.from({ length: 14 }, (_, index) => `v${index}`);
 const node = await startAmqpNode({ 'amqp.vhosts': VHOSTS.join() });
 const client = await connect({ server: `127.0.0.1:${node.native.port}` });
 test.after.always(async () => {
@@ -121,6 +121,29 @@ test('the dead letter that a confirmed message has pushed out can be fetched at 
   for (const queue of await queues({ maxLength: 1, deadLetterExchange: '', deadLetterRoutingKey: dead })) {
     await send(channel, queue, '12');
     t.is(await drain(channel, dead), '1');
+  }
+});
+
+test('a declaration that overtakes unconfirmed messages counts them, and creates a deleted queue after them', async (t) => {
+  const { channel, queues, another } = await spreadHost(t);
+  const { channel: other } = await another();
+  const countsOf = async (queue: string): Promise<number[]> => {
+    const counts: number[] = [];
+    while (counts.length < 6) {
+      channel.sendToQueue(queue, Buffer.from('x'));
+      counts.push((await channel.assertQueue(queue)).messageCount);
+    }
+    return counts;
+  };
+  await other.prefetch(8);
+  for (const queue of await queues()) {
+    t.deepEqual(await countsOf(queue), [1, 2, 3, 4, 5, 6]);
+    await channel.waitForConfirms();
+    await (await subscribe(other, queue)).take(6);
+    t.deepEqual(await countsOf(queue), [0, 0, 1, 2, 3, 4]);
+    await channel.waitForConfirms();
+    await other.deleteQueue(queue);
+    t.deepEqual(await countsOf(queue), [0, 1, 2, 3, 4, 5]);
   }
 });
 
