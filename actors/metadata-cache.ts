@@ -291,6 +291,7 @@ class MetadataCache implements Actor<Inbox> {
     this.#shared.apply(message);
     const changes = this.#copy.apply(message);
     if (message.type === 'copy' && !message.last) return;
+    this.#format.noteDocuments(this.#metadata);
     for (const { topic, gone } of changes) {
       if (before) this.#configure(topic.partitions);
       this.#format.note(topic);

@@ -6,10 +6,17 @@ import { placeTopic, planRebalance } from '../../src/catalog/cluster/placement.t
 import type { TopicDefaults } from '../../src/catalog/decide.ts';
 import type { CatalogRecord } from '../../src/catalog/record.ts';
 import { ok, type Result } from '../../src/model/faults.ts';
+import { MQTT_LEVEL, packsRetained } from '../../src/model/mqtt/level.ts';
 import { MERGING_LEVEL, needsMerging } from '../../src/model/ordered-topics.ts';
 import type { Topic } from '../../src/model/topic.ts';
 import { applyDefaults } from '../../src/model/topic-defaults.ts';
 import { type Decision, decideMutation, type Mutation } from '../catalog/requests.ts';
+
+/** The feature level that a node needs to read what the cluster has stored. */
+function levelInUse(catalog: Catalog): number {
+  if (packsRetained(catalog.shared)) return MQTT_LEVEL;
+  return [...catalog.topics()].some(needsMerging) ? MERGING_LEVEL : 1;
+}
 
 export function decideInCluster(
   catalog: Catalog,
@@ -24,7 +31,7 @@ export function decideInCluster(
     const fault = applyCommand(
       draft,
       command.kind !== 'rebalance' ? command : { kind: 'move', moves: command.dryRun ? [] : moves },
-      command.kind === 'register' && [...catalog.topics()].some(needsMerging) ? MERGING_LEVEL : 1,
+      command.kind === 'register' ? levelInUse(catalog) : 1,
     );
     if (fault !== null) return { ok: false, fault };
     return ok({

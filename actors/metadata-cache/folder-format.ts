@@ -1,5 +1,7 @@
-/** Raises the data directory's format once a topic needs it, so that earlier releases refuse the directory. */
+/** Raises the data directory's format once its data needs that, so that earlier releases refuse the directory. */
 import type { Context } from '../../runtime/actor.ts';
+import type { SharedMetadata } from '../../src/model/metadata/shared-metadata.ts';
+import { packsRetained } from '../../src/model/mqtt/level.ts';
 import { needsMerging } from '../../src/model/ordered-topics.ts';
 import type { Topic } from '../../src/model/topic.ts';
 import { type Continuation, resume } from '../messaging/continuation.ts';
@@ -22,7 +24,15 @@ export class FolderFormat {
   }
 
   note(topic: Topic): void {
-    if (this.#raised === undefined || !needsMerging(topic)) return;
+    if (needsMerging(topic)) this.#raise();
+  }
+
+  noteDocuments(metadata: SharedMetadata): void {
+    if (packsRetained(metadata)) this.#raise();
+  }
+
+  #raise(): void {
+    if (this.#raised === undefined) return;
     this.#write(this.#raised);
     this.#raised = undefined;
   }

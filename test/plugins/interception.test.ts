@@ -129,6 +129,7 @@ test.serial('a plugin receives events', async (t) => {
   const observed = await readTexts(client, 'observed', /topicDeleted brief/);
   t.true(observed.includes('topicCreated brief'));
   t.regex(observed.join(), /clientConnected native 127\.0\.0\.1:\d+/);
+  t.regex((await readTexts(client, 'observed', /^mqttDisconnected/)).join(), /mqttConnected .*mqttDisconnected/);
 });
 
 test.serial('metrics include those that the plugin reports', async (t) => {

@@ -11,7 +11,6 @@ import { type Fault, ok } from '../../../src/model/faults.ts';
 import type { PartitionId, TopicId } from '../../../src/model/ids.ts';
 import { MIB } from '../../../src/model/limits.ts';
 import type { NewMessage, StoredMessage } from '../../../src/model/message.ts';
-import { allNodesUpgraded } from '../../../src/model/mqtt/level.ts';
 import { headerText, textHeader } from '../../../src/model/properties.ts';
 import type { Delivery } from '../../../src/model/queue.ts';
 import { expiryOf, HEADER, qosOf } from '../../../src/protocols/mqtt/records.ts';
@@ -20,6 +19,7 @@ import { noteRefusal } from '../../delivery/refusals.ts';
 import type { QueueHandle } from '../../queue-coordinator/extension.ts';
 import { type ClaimCommand, type Claimed, MQTT_EXTENSION, RETAINED_SCOPE, type RetainCommand } from '../contract.ts';
 import { type Environment, type Respond, refusal } from './environment.ts';
+import { Packing } from './packing.ts';
 import {
   legacyMatchesOf,
   type RetainedMatches,
@@ -53,8 +53,6 @@ const MATCHES_MAX = 1_000_000;
 /** What an unsaved match costs of that, in proportion to its size. */
 const MATCH_BYTES = 16;
 const UNSAVED_MATCH_BYTES = 400;
-/** A smaller store is snapshotted in the form that earlier releases read. */
-const PACKED_FROM = 100_000;
 
 const recordOf = ({
   name,
@@ -78,6 +76,7 @@ export class RetainedStore implements Consumer {
   readonly #sources: Sources;
   readonly #index = new RetainedIndex();
   readonly #shares: RetainedShares;
+  readonly #packing: Packing;
   #queue: QueueHandle | undefined;
   #pending: { readonly delivery: Delivery; readonly message: StoredMessage }[] = [];
   #processed = 0;
@@ -90,6 +89,7 @@ export class RetainedStore implements Consumer {
   constructor(environment: Environment, sources: Sources) {
     this.#environment = environment;
     this.#sources = sources;
+    this.#packing = new Packing(environment);
     this.#shares = new RetainedShares(environment, this.#index);
     this.#unsaved = new UnsavedRetained(environment, (name, value) => this.#save(name, value));
   }
@@ -108,7 +108,7 @@ export class RetainedStore implements Consumer {
   }
 
   *snapshot(): Generator<RetainedRecord> {
-    const isPacked = this.size >= PACKED_FROM && allNodesUpgraded(this.#environment.metadata);
+    const isPacked = this.#packing.isOn(this.size);
     for (const block of this.#index.packed()) {
       if (isPacked) yield { type: 'retainedBlock', ...block };
       else yield* unpack(block).map(recordOf);
@@ -320,6 +320,7 @@ export class RetainedStore implements Consumer {
     // A change of the queue between two records would put a checkpoint between them.
     for (const { delivery } of this.#pending.slice(0, count)) this.#queue?.remove(delivery.position);
     this.#processed += count;
+    this.#packing.prepare(this.size);
     this.#pending = this.#pending.slice(count);
     this.credit.messages = this.#pending.length === 0 ? 1_000 : 0;
     this.credit.bytes = MIB;

@@ -1,4 +1,6 @@
 /** What hubs and fleets do at scale: many retained messages, many subscriptions, and large messages. */
+import { readFile } from 'node:fs/promises';
+import { join } from 'node:path';
 import test from 'ava';
 import type { Packet } from 'mqtt-packet';
 import { MIB } from '../../../src/model/limits.ts';
@@ -93,6 +95,7 @@ needs('long')('a large retained store survives its packed snapshot and a kill', 
       true,
     );
   await own.kill();
+  t.like(JSON.parse(await readFile(join(own.data, 'node.json'), 'utf8')), { format: 3 });
   await own.startAgain();
   const reader = await Wire.connect(port);
   t.is(await reader.subscribe('big/#', { qos: 0 }), 0);

@@ -43,8 +43,8 @@ const mqtt = caughtBy('mqtt', [
   {
     name: 'partition changed with messages in flight',
     file: 'actors/mqtt/publisher.ts',
-    old: 'this.#pipeline.addFence();',
-    planted: ';',
+    old: '?? partition)) this.#pipeline.addFence();',
+    planted: '?? partition));',
     why: "a publisher's message overtakes an earlier one in another partition",
   },
   {

@@ -23,8 +23,8 @@ export const rightsBugs: readonly PlantedBug[] = [
   {
     name: 'no rights check for wills',
     file: 'actors/mqtt/coordinator/wills.ts',
-    old: "authorizeName(security, runAs, 'write',",
-    planted: "authorizeName(security, undefined, 'write',",
+    old: 'authorizePublish(security, runAs,',
+    planted: 'authorizePublish(security, undefined,',
     why: 'a will is published after its user has lost the right',
     test,
   },
