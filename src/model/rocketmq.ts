@@ -4,6 +4,8 @@ import type { HostPort } from './host-port.ts';
 export interface RocketmqOptions {
   /** The broker address in routes. Defaults to the address that the client connected to. */
   readonly advertised: HostPort | undefined;
+  /** 0 if the VIP channel is off. */
+  readonly vipPort: number;
   readonly clusterName: string;
   /** Applies after decompression, to all bodies of a request together. */
   readonly bodyBytesMax: number;

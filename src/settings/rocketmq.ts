@@ -49,11 +49,15 @@ export const rocketmqRules = {
 };
 
 export function rocketmqOptionsOf(
-  settings: SettingsOf<typeof rocketmqRules> & { readonly 'topics.autoCreate': boolean },
+  settings: SettingsOf<typeof rocketmqRules> & {
+    readonly 'topics.autoCreate': boolean;
+    readonly 'rocketmq.vipPort': number;
+  },
   batchBytesLimit: number,
 ): RocketmqOptions {
   return {
     advertised: parseHostPort(settings['rocketmq.advertised']),
+    vipPort: settings['rocketmq.vipPort'],
     clusterName: settings['rocketmq.clusterName'],
     bodyBytesMax: Math.min(settings['rocketmq.bodyBytesMax'], batchBytesLimit - ENVELOPE_BYTES),
     delayLevelsMs: parseLevels(settings['rocketmq.delayLevels']) as number[],

@@ -14,13 +14,16 @@ import type { Caller } from '../caller.ts';
 import { groupConfig, topicConfig } from '../configs.ts';
 import type { Member } from '../contract.ts';
 import { allMembers, askRegistry, checkClientId } from '../memberships.ts';
-import { allSettled } from '../outcomes.ts';
+import { allSettled, attempt } from '../outcomes.ts';
 import { watchNodes } from './failover.ts';
 import { answerChecks } from './half-messages.ts';
 import { type Exchange, memberOf } from './peer.ts';
 
 /** Every Java client has this producer group, for retries. */
 const INNER_PRODUCER = 'CLIENT_INNER_PRODUCER';
+/** Together longer than the 3 s after which clients give up and keep their queues. */
+const LIST_RETRIES = 12;
+const LIST_RETRY_MS = 300;
 
 export function* heartbeat(exchange: Exchange): Task<Outgoing> {
   const { caller, peer } = exchange;
@@ -87,9 +90,19 @@ function* membersOf(caller: Caller, role: 'consumer' | 'producer', name: string)
   return members;
 }
 
-export function* consumerIds({ fields, caller }: Exchange): Task<Outgoing> {
-  const members = yield* membersOf(caller, 'consumer', fields.text('consumerGroup'));
-  return { body: jsonBody({ consumerIdList: pullersOf(members) }) };
+/** The Go client gives up its queues after any error, so a member's request waits for the registry to recover. */
+export function* consumerIds({ fields, caller, peer }: Exchange): Task<Outgoing> {
+  const name = fields.text('consumerGroup');
+  const own = peer.memberships.get(`consumer:${groupName(name)}`)?.member.clientId;
+  for (let retries = own === undefined ? 0 : LIST_RETRIES; ; retries--) {
+    const members = yield* attempt(caller.session.throttled(membersOf(caller, 'consumer', name)));
+    const failed = members instanceof RocketmqError;
+    if (failed && (retries === 0 || members.kind === 'forbidden')) throw members;
+    if (!failed && (retries === 0 || members.some(({ clientId }) => clientId === own)))
+      return { body: jsonBody({ consumerIdList: pullersOf(members) }) };
+    peer.memberships.scheduleRejoin();
+    yield* caller.session.sleep(LIST_RETRY_MS);
+  }
 }
 
 /** gRPC consumers pop, so no queues may be assigned to them. */

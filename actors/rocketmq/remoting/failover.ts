@@ -5,8 +5,8 @@
  * - A producer retries a failed send at another broker. The other nodes are therefore listed as spare brokers that
  *   accept sends to the same queues.
  * - A rebalancing consumer picks a random broker of each topic, and asks for the route again if that has no address. The
- *   route of its retry topic therefore has such a broker, and the spare ones, which keep it connected to all nodes. When
- *   a node is lost, the others make it rebalance until it has very probably picked that one.
+ *   route of its retry topic therefore has such entries, and the spare brokers, which keep it connected to all nodes. When
+ *   a node is lost, the others make it rebalance until it has very probably picked one of those.
  *
  * Tools would count the spare brokers' data again, so only connections that are known to send or consume get them.
  */
@@ -24,16 +24,16 @@ import { attempt, run } from '../outcomes.ts';
 import { positionsOf } from '../positions.ts';
 import { type Exchange, oneWayFrame, type Peer, TO_CLIENT } from './peer.ts';
 
-/** With two, a consumer picks the broker without an address in at least one of four rebalances. */
 const SPARES_MAX = 2;
-const REPEAT_MS = 100;
-const REPEATS_AFTER_LOSS = 30;
-/** A consumer that picks the broker without an address twice in a row skips its retry topic in that rebalance. */
-const REPEATS_AFTER_CHANGE = 3;
+/** The 5.x Java client rebalances at most once a second. */
+const REPEAT_MS = 500;
+const REPEATS_AFTER_LOSS = 20;
+/** A consumer that picks an entry without an address twice in a row skips its retry topic in that rebalance. */
+const REPEATS_AFTER_CHANGE = 7;
 
 export interface RouteBroker {
   readonly brokerName: string;
-  readonly brokerAddrs: Readonly<Record<number, string>>;
+  readonly brokerAddrs: Readonly<Record<number, string | null>>;
 }
 
 const isLoopback = (address: string): boolean => /^(localhost:|127\.|\[::1\])/.test(address);
@@ -67,8 +67,12 @@ export function* spareBrokers({ peer, caller, command }: Exchange, topic: string
     const id = caller.knownTopic(topic)?.id;
     return id !== undefined && (isGo || session.sentTo.has(id)) ? spares : [];
   }
-  if (isGo || session.memberships.get(`consumer:${group}`) !== undefined)
-    return [...spares, { brokerName: `${BROKER_NAME}-refresh`, brokerAddrs: {} }];
+  if (isGo || session.memberships.get(`consumer:${group}`) !== undefined) {
+    // Half of the entries are blank. They come before the real one of their name, which replaces them in the client's
+    // table of addresses. Java fails on an empty map, and Go takes null for an address.
+    const blank = { brokerName: spares[0]?.brokerName ?? '', brokerAddrs: isGo ? {} : { 1: null } };
+    return [...new Array<RouteBroker>(spares.length + 1).fill(blank), ...spares];
+  }
   // As in RocketMQ, a group that has never connected has no retry topic. Its first consumer asks again once it has joined.
   if (
     session.connection.requestContext.metadata.topic(topic) === undefined &&

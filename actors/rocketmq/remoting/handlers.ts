@@ -39,7 +39,7 @@ export const HANDLERS: ReadonlyMap<number, Handler> = new Map<number, Handler>([
   [35, clients.unregister],
   [36, throttled(sendBack)],
   [37, endTransaction],
-  [38, throttled(clients.consumerIds)],
+  [38, clients.consumerIds],
   [41, (exchange) => clients.lockQueues(exchange, 'lock')],
   [42, (exchange) => clients.lockQueues(exchange, 'unlock')],
   [46, clients.checkClientConfig],

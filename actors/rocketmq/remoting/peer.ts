@@ -62,7 +62,9 @@ export class Peer {
   constructor(session: Session) {
     const { advertised } = session.options;
     const { socket } = session.connection;
-    const { host = '', port = 0 } = parseHostPort(socket.local) ?? {};
+    const { host = '', port: localPort = 0 } = parseHostPort(socket.local) ?? {};
+    // Clients subtract 2 from every address that they are given, also from those in message ids.
+    const port = localPort === session.options.vipPort ? localPort + 2 : localPort;
     this.session = session;
     this.memberships = session.memberships;
     this.answers = new ClientAnswers(session);
@@ -70,7 +72,7 @@ export class Peer {
     this.remote = socket.remote;
     this.brokerAddress = formatHostPort(advertised?.host ?? host.replace(/^::ffff:/, ''), advertised?.port ?? port);
     // Message ids have room only for an IP address.
-    this.storeHostHex = hostHex(/^[\d.:]+$/.test(this.brokerAddress) ? this.brokerAddress : socket.local);
+    this.storeHostHex = hostHex(/^[\d.:]+$/.test(this.brokerAddress) ? this.brokerAddress : formatHostPort(host, port));
   }
 
   encode(

@@ -16,7 +16,7 @@ import { startCluster } from '../../../src/testing/cluster.ts';
 import { freePorts } from '../../../src/testing/free-ports.ts';
 import { sized } from '../../support/long.ts';
 import { needs } from '../../support/optional.ts';
-import { bodiesOf, messagesOf, portOf, Remoting } from '../../support/rocketmq-wire.ts';
+import { bodiesOf, type Header, messagesOf, portOf, Remoting } from '../../support/rocketmq-wire.ts';
 import { until } from '../../support/until.ts';
 import { grpcStatus } from './grpc.ts';
 
@@ -386,7 +386,19 @@ needs('ci')('members, locks, offsets, leases and replies span a cluster and surv
     handles.set(topic, messagesOf(await retried(() => b.pop(topic)))[0]?.properties.get('POP_CK') ?? '');
     t.true(await a.lock(topic, 'a'));
   }
+  const brokersOf = async (client: Remoting, topic: string): Promise<string[]> =>
+    JSON.parse(String((await client.request(105, { topic })).body)).brokerDatas.map(
+      ({ brokerName }: Header) => brokerName,
+    );
+  t.deepEqual(await brokersOf(a, 'a'), ['callboard', 'callboard-2', 'callboard-3']);
+  t.deepEqual(await brokersOf(b, '%RETRY%a'), ['callboard', ...new Array(4).fill('callboard-1'), 'callboard-3']);
+  const tool = await via(3);
+  t.deepEqual([await brokersOf(tool, 'a'), await brokersOf(tool, '%RETRY%a')], [['callboard'], ['callboard']]);
+  const asking = tool.request(307, { consumerGroup: 'a', clientId: 'b' });
+  b.respond(await until(() => b.pushed.find(({ code }) => code === 307)), { body: Buffer.from('status') });
+  t.is(String((await asking).body), 'status');
   await cluster.kill(3);
+  await until(async () => (await brokersOf(a, 'a')).length === 2);
   for (const [topic, extraInfo] of handles) {
     await until(async () => (await b.members(topic)) === 'a,b');
     t.false(await b.lock(topic, 'b'));

@@ -14,9 +14,11 @@ import { until } from '../../support/until.ts';
 import { GrpcCall } from './grpc.ts';
 
 const grpcPort = await freePorts();
+const vipPort = await freePorts(3);
 const node = await startNode({
   engine: 'memory',
-  'rocketmq.port': 0,
+  'rocketmq.port': vipPort + 2,
+  'rocketmq.vipPort': vipPort,
   'rocketmq.grpcPort': grpcPort,
   'rocketmq.delayLevels': '10ms 1h',
   'topics.partitions': 1,
@@ -120,6 +122,12 @@ test('names may have a bar, and send responses switch tracing on', async (t) => 
   t.like(messagesOf(await wire.pull('a|b%c')), [{ topic: 'a|b%c' }, { body: 'b' }]);
 });
 
+test('routes and message ids name the main port also on the VIP channel', async (t) => {
+  const vip = await Remoting.open(vipPort);
+  t.is(json(await vip.request(106)).brokerAddrTable.callboard.brokerAddrs[0], `127.0.0.1:${vipPort + 2}`);
+  t.is(Number.parseInt((await vip.send('vip', 'x')).fields.text('msgId').slice(8, 16), 16), vipPort + 2);
+});
+
 test('a delayed message keeps its level, and can be looked up while it waits', async (t) => {
   const topic = 'levels';
   const sent = [await wire.send(topic, 'one', { DELAY: '2' }), await wire.send(topic, 'two', { DELAY: '2' })];
@@ -132,7 +140,8 @@ test('a delayed message keeps its level, and can be looked up while it waits', a
 
 test('a lookup by key returns the newest matches', async (t) => {
   const topic = 'newest';
-  await wire.send(topic, 'creates the topic');
+  // Sends that wait for the topic's first lookup can be overtaken.
+  for (const body of ['creates the topic', 'looks it up']) await wire.send(topic, body);
   const numbers = Array.from({ length: 150 }, (_, index) => String(index));
   await Promise.all(numbers.map((body) => wire.send(topic, body, { KEYS: `all ${Number(body) < 70 ? 'early' : ''}` })));
   for (const maxNum of [1, 7, 64])
