@@ -8,6 +8,7 @@ import org.apache.rocketmq.client.consumer.listener.*;
 import org.apache.rocketmq.client.consumer.rebalance.AllocateMessageQueueAveragely;
 import org.apache.rocketmq.client.producer.*;
 import org.apache.rocketmq.client.utils.MessageUtil;
+import org.apache.rocketmq.common.consumer.ConsumeFromWhere;
 import org.apache.rocketmq.common.message.*;
 import org.apache.rocketmq.remoting.RPCHook;
 
@@ -204,8 +205,11 @@ public class Remoting {
   static void broadcast(String name) throws Exception {
     producer.send(message(name, "all"));
     // The enum moved to another package in 5.x.
-    Setup setup = consumer ->
-        consumer.setMessageModel(Enum.valueOf(consumer.getMessageModel().getDeclaringClass(), "BROADCASTING"));
+    Setup setup = consumer -> {
+      consumer.setMessageModel(Enum.valueOf(consumer.getMessageModel().getDeclaringClass(), "BROADCASTING"));
+      // A broadcast consumer keeps its own offsets, and does not ask the broker where to start.
+      consumer.setConsumeFromWhere(ConsumeFromWhere.CONSUME_FROM_FIRST_OFFSET);
+    };
     for (int i = 0; i < 2; i++) Checks.equal("all", body(Checks.next(consume(name, name, message -> true, setup))));
   }
 
