@@ -6,6 +6,7 @@
 import type { Actor, ActorFactory, Address, Context, Down, Message } from '../../runtime/actor.ts';
 import type { PartitionId } from '../../src/model/ids.ts';
 import { KIB } from '../../src/model/limits.ts';
+import type { MqttOptions } from '../../src/model/mqtt/options.ts';
 import { coordinatorOfScope } from '../../src/model/queue.ts';
 import { RelayedBuilder } from '../../src/protocols/mqtt/relayed.ts';
 import { BrokerClient } from '../delivery/broker-client.ts';
@@ -27,6 +28,10 @@ import {
   type RelayResponse,
   type TallyCommand,
 } from './contract.ts';
+
+interface RelayInit extends WithMetadata {
+  readonly mqtt: MqttOptions;
+}
 
 interface Target {
   readonly log: PartitionId;
@@ -51,11 +56,13 @@ class Relay implements Actor {
   readonly #targets: readonly Target[];
   readonly #builder = new RelayedBuilder();
   readonly #tallyTimer: FirstDeadline;
+  readonly #relaysMessages: boolean;
   #senders: { readonly from: Address; readonly request: number }[] = [];
   #followsLog = false;
   #tally = { messages: 0, bytes: 0, payloadBytes: 0 };
 
-  constructor(context: Context, init: WithMetadata) {
+  constructor(context: Context, init: RelayInit) {
+    this.#relaysMessages = init.mqtt.qos0 === 'memory';
     this.#client = new BrokerClient(context, init.metadata ? { metadata: init.metadata } : {});
     this.#targets = ALL_COORDINATORS.map((log) => ({
       log,
@@ -82,8 +89,8 @@ class Relay implements Actor {
         if (this.#builder.bytes >= BATCH_BYTES) this.#flush();
         break;
       case 'mqttEvents': {
-        // A coordinator that has never run has no subscriptions, and an event should not start it.
-        const inUse = queueLogsInUse(this.#client.metadata);
+        // A coordinator that has never run has no subscriptions. It is started only if QoS 0 messages will need it anyway.
+        const inUse = this.#relaysMessages ? ALL_COORDINATORS : queueLogsInUse(this.#client.metadata);
         const targets = this.#wanting(INTEREST.events).filter(({ log }) => inUse.includes(log));
         for (const target of targets) this.#send(target, { op: 'events', events: message.events }, () => {});
         break;
@@ -184,4 +191,4 @@ function wake(target: Target): void {
   if (target.state === 'failed') target.state = 'healthy';
 }
 
-export const makeRelay: ActorFactory = (context, _key, init) => new Relay(context, init as WithMetadata);
+export const makeRelay: ActorFactory = (context, _key, init) => new Relay(context, init as RelayInit);

@@ -1,6 +1,6 @@
 /**
  * Retained values that were set at QoS 0 with `mqtt.qos0: memory`. They hide the saved value of their name, and only
- * the last one of each name is saved, a second after the first change and at most every three seconds.
+ * the last one of each name is saved, a second after the first change and at most every five seconds.
  */
 import type { PartitionId } from '../../../src/model/ids.ts';
 import { MIB } from '../../../src/model/limits.ts';
@@ -15,7 +15,7 @@ export interface Unsaved extends MessageContent {
 }
 
 const SAVE_DELAY_MS = 1_000;
-const SAVE_INTERVAL_MS = 3_000;
+const SAVE_INTERVAL_MS = 5_000;
 const RETRY_MS = 20;
 /** Beyond this, values are saved at once, and publishers wait. */
 const BYTES_MAX = 8 * MIB;

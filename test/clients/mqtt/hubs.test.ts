@@ -15,7 +15,7 @@ test.after.always(() => node.stop());
 const range = (count: number): number[] => Array.from({ length: count }, (_, index) => index);
 
 async function publishAll(wire: Wire, names: readonly string[], retain: boolean): Promise<void> {
-  wire.send(...names.map((name) => wire.message(name, 'on', { retain })));
+  wire.send(...names.map((name, index) => wire.message(name, 'on', { retain, messageId: index + 1 })));
   for (const _ of names) await wire.next('puback');
 }
 
