@@ -111,7 +111,7 @@ class Monitor implements Actor<Inbox> {
     return set.samples;
   }
 
-  #clients({ search, slow, offset, limit }: ClientQuery): MonitorResults['clients'] {
+  #clients({ search, slow, inDetail, offset, limit }: ClientQuery): MonitorResults['clients'] {
     const items: ClientReport[] = [];
     const wanted = search.toLowerCase();
     const matches = ({ protocol, remote, client, user, unsentBytes = 0 }: ClientReport): boolean =>
@@ -120,9 +120,12 @@ class Monitor implements Actor<Inbox> {
     let total = 0;
     this.#context.visitActors(({ name }, actor) => {
       if (!CONNECTION.test(name)) return;
-      const report = (): ClientReport => ({ ...(actor.inspect?.() as object), actor: name });
+      const report = (isDetailed = false): ClientReport => ({
+        ...(actor.inspect?.(isDetailed) as object),
+        actor: name,
+      });
       if ((slow || search !== '') && !matches(report())) return;
-      if (total++ >= offset && items.length < limit) items.push(report());
+      if (total++ >= offset && items.length < limit) items.push(report(inDetail));
     });
     return { total, items };
   }

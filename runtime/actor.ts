@@ -75,7 +75,7 @@ export interface Actor<In extends Message = Message> {
   /** Called after a stop or a crash, to free resources that the kernel does not track. Must not send requests. */
   stopped?(): void;
   /** Returns a small, structured-cloneable snapshot for diagnostics. Called between messages. */
-  inspect?(): unknown;
+  inspect?(inDetail?: boolean): unknown;
   /** Reports the current values of labelled metrics. Called between messages. */
   metrics?(emit: EmitMetric): void;
 }

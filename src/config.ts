@@ -218,7 +218,7 @@ function checkGroupTimes(settings: Settings, refuse: (key: SettingKey, message: 
     refuse('groups.heartbeatMs', `must be less than groups.sessionMs, which is ${settings['groups.sessionMs']}`);
 }
 function checkPorts(settings: Settings, refuse: (key: SettingKey, message: string) => void): void {
-  const keys = [...enabledListeners(settings).map(({ port }) => port), 'admin.port'] as const;
+  const keys = [...enabledListeners(settings).map(({ port }) => port), 'admin.port', 'amqp.managementPort'] as const;
   keys.forEach((key, index) => {
     const other = keys
       .slice(0, index)

@@ -63,7 +63,7 @@ export function setUpProtocols(settings: Settings, { version, batchBytesLimit, a
     /** The topics that the protocols create for themselves. */
     presets: new Map([
       ...(settings['mqtt.enabled'] ? mqttOptions.presets : []),
-      ...(settings['amqp.enabled'] ? amqpOptions.vhosts.values() : []),
+      ...(settings['amqp.enabled'] ? [...amqpOptions.vhosts].map(amqpOptions.topicOf) : []),
     ]),
   };
 }

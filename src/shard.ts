@@ -146,7 +146,15 @@ export const compose: Compose = (init, { node, shard, shards, arenas, borrow }):
     frameBudgetBytes: frameBudgetOf(plan.arenaBytes),
     fields: fieldsCodec,
     traffic: new ShardTraffic(),
-    requests: { crc32c, plugins, security, facts, metadata, heapBudget: new HeapBudget(plan.heapBudgetBytes) },
+    requests: {
+      amqp: protocols.options.amqp,
+      crc32c,
+      plugins,
+      security,
+      facts,
+      metadata,
+      heapBudget: new HeapBudget(plan.heapBudgetBytes),
+    },
   };
   return { tree: nodeTree(() => accepting, Object.keys(listeners) as ListenerName[], LAZY_KINDS), init: nodeInit };
 };

@@ -1,5 +1,6 @@
 /** One AMQP channel: its delivery tags, consumers, confirms and transaction. Queues and exchanges are the coordinators'. */
 import type { AmqpOptions } from '../../src/model/amqp/options.ts';
+import type { ChannelDetails } from '../../src/model/amqp/reports.ts';
 import { PROPERTY, textHeader } from '../../src/model/properties.ts';
 import type { RecordHeader } from '../../src/model/record.ts';
 import { TTL_MS_MAX } from '../../src/protocols/amqp/arguments.ts';
@@ -154,6 +155,19 @@ export class Channel implements PublishingChannel {
     }
     const consumers = [...this.#consumers.values()].filter((consumer) => consumer.link === link);
     return this.open ? [...this.#links.resumption(link), ...consumers.map(({ command }) => command)] : [];
+  }
+
+  inspect(): ChannelDetails {
+    const consumers = [...this.#consumers.values()].map(({ command: { method, prefetch }, ackTimeoutMs }) => ({
+      tag: method.consumerTag,
+      queue: method.queue,
+      noAck: method.noAck,
+      exclusive: method.exclusive,
+      prefetch,
+      ackTimeoutMs: ackTimeoutMs ?? this.#owner.options.ackTimeoutMs,
+    }));
+    const modes = { confirms: this.#confirms.enabled, transactional: this.#transaction !== null };
+    return { number: this.number, prefetch: this.#prefetch, unacked: this.#unacked.size, ...modes, consumers };
   }
 
   lendCredit(): void {

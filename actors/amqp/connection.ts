@@ -5,7 +5,10 @@
  */
 import type { Down, Message } from '../../runtime/actor.ts';
 import { type Credentials, NO_SECURITY, originOf, type Principal, type Security } from '../../src/model/access.ts';
+import { AMQP_DOCUMENTS } from '../../src/model/amqp/management.ts';
 import type { AmqpOptions } from '../../src/model/amqp/options.ts';
+import type { ConnectionDetails } from '../../src/model/amqp/reports.ts';
+import { findVhost } from '../../src/model/amqp/vhosts.ts';
 import { readInt16, readUint32 } from '../../src/model/bytes.ts';
 import type { Result } from '../../src/model/faults.ts';
 import { AmqpError, type Reason, reason, reasonOf } from '../../src/protocols/amqp/errors.ts';
@@ -22,6 +25,7 @@ import { checkGuest, checkTuning, credentialsOf, startMethod, traitsOf } from '.
 import type { Method, MethodName } from '../../src/protocols/amqp/methods.ts';
 import { bufferOf, EMPTY, Reader } from '../../src/protocols/amqp/wire.ts';
 import type { Interruption, PushConnection, PushHandler } from '../connection/push-connection.ts';
+import { metadataOf } from '../messaging/leaders.ts';
 import { freshUuid } from '../uuid.ts';
 import { Channel, type ChannelOwner } from './channel.ts';
 import type { ChannelId, SessionPush } from './contract.ts';
@@ -68,6 +72,7 @@ export class AmqpConnection implements PushHandler, ChannelOwner, LinkOwner {
   #detach: 'unneeded' | 'due' | 'sent' = 'unneeded';
   #chargedBytes = 0;
   #isOverBudget = false;
+  #vhostSeenAt = -1;
   traits = traitsOf(EMPTY);
   user: string | undefined;
 
@@ -151,6 +156,8 @@ export class AmqpConnection implements PushHandler, ChannelOwner, LinkOwner {
       if (session.coordinators.isSpread) for (const channel of this.#byId.values()) channel.lendCredit();
       const revoked = this.#security.revoked(this.#principal as Principal);
       if (revoked) this.fail(reason('CONNECTION_FORCED', revoked.message));
+      else if (!this.#exists(session.vhost))
+        this.fail(reason('CONNECTION_FORCED', `vhost '${session.vhost}' is deleted`));
     }
     this.#flush();
     session?.coordinators.report();
@@ -178,8 +185,21 @@ export class AmqpConnection implements PushHandler, ChannelOwner, LinkOwner {
     this.link.services.heapBudget.release(this.#chargedBytes);
   }
 
-  inspect(): object {
-    return { user: this.user, vhost: this.#session?.vhost, channels: this.#byId.size };
+  inspect(inDetail?: boolean): object {
+    const summary = { user: this.user, vhost: this.#session?.vhost, channels: this.#byId.size };
+    if (!inDetail) return summary;
+    const { local, encrypted = false } = this.link.socket;
+    const { heartbeat, channelMax } = this.#tuning;
+    const channels = [...this.#byId.values()].map((channel) => channel.inspect());
+    const details: ConnectionDetails = {
+      local,
+      encrypted,
+      heartbeat,
+      channelMax,
+      frameMax: this.output.frameMax,
+      channels,
+    };
+    return { ...summary, details };
   }
 
   // ---- for channels, the publisher and the coordinator links
@@ -349,8 +369,8 @@ export class AmqpConnection implements PushHandler, ChannelOwner, LinkOwner {
   }
 
   #open(vhost: string): void {
-    const { vhosts } = this.options;
-    if (!vhosts.has(vhost)) throw new AmqpError('NOT_ALLOWED', `vhost ${vhost} not found; see the setting amqp.vhosts`);
+    if (!this.#exists(vhost))
+      throw new AmqpError('NOT_ALLOWED', `vhost ${vhost} not found; add it to amqp.vhosts or with the management API`);
     const coordinators = new Coordinators(this, vhost);
     this.#session = { vhost, coordinators, publisher: new Publisher(this, coordinators) };
     this.#phase = 'running';
@@ -365,6 +385,15 @@ export class AmqpConnection implements PushHandler, ChannelOwner, LinkOwner {
       this.link.established(2.5 * heartbeatMs);
       this.#every(heartbeatMs / 2, () => this.output.heartbeat());
     });
+  }
+
+  /** Looks again only after a change of the documents. */
+  #exists(vhost: string): boolean {
+    const { documents } = metadataOf(this.link.context, this.link.services);
+    const version = documents.version(AMQP_DOCUMENTS);
+    if (version !== this.#vhostSeenAt && findVhost(this.options, documents, vhost)?.deleting !== false) return false;
+    this.#vhostSeenAt = version;
+    return true;
   }
 
   #acceptChannel(number: number, { name }: Method): void {

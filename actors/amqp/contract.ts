@@ -106,7 +106,8 @@ export type PublishStatus = (typeof STATUS)[keyof typeof STATUS] | Reason;
 
 export interface SettledRange {
   readonly origin: DeliveryOrigin;
-  readonly action: 'ack' | 'nack' | 'reject';
+  /** `release` returns a message without counting the delivery. */
+  readonly action: 'ack' | 'nack' | 'reject' | 'release';
   readonly first: number;
   last: number;
 }

@@ -47,7 +47,7 @@ export class Coordinators {
   nearestPartition(): number {
     const { link, options } = this.#owner;
     const metadata = metadataOf(link.context, link.services);
-    const topic = metadata.topic(options.vhosts.get(this.#vhost)?.[0] ?? '');
+    const topic = metadata.topic(options.topicOf(this.#vhost)[0]);
     return topic === undefined ? 0 : partitionOfShard(topic, metadata, link.context);
   }
 

@@ -46,7 +46,7 @@ export interface PushHandler extends Framing {
   closed(reason: string): void;
   /** Frees shared resources after a stop or a crash. */
   stopped?(): void;
-  inspect?(): object;
+  inspect?(inDetail?: boolean): object;
 }
 
 /** What a listener needs from a push protocol. */
@@ -295,7 +295,7 @@ export class PushConnection implements Actor<Inbox>, Writer {
     this.services.heapBudget.release(CONNECTION_BYTES);
   }
 
-  inspect(): unknown {
+  inspect(inDetail?: boolean): unknown {
     const { client } = this.#handler;
     const { unsentBytes, openedAt } = this;
     return {
@@ -305,7 +305,7 @@ export class PushConnection implements Actor<Inbox>, Writer {
       client,
       state: this.#state,
       unsentBytes,
-      ...this.#handler.inspect?.(),
+      ...this.#handler.inspect?.(inDetail),
     };
   }
 

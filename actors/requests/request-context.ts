@@ -2,6 +2,7 @@
 
 import type { Address, Lease } from '../../runtime/actor.ts';
 import type { Allowance, Principal } from '../../src/model/access.ts';
+import type { AmqpOptions } from '../../src/model/amqp/options.ts';
 import type { Crc32c } from '../../src/model/crc.ts';
 import { type Fault, fault, type Result } from '../../src/model/faults.ts';
 import type { PartitionId, TopicId } from '../../src/model/ids.ts';
@@ -27,6 +28,7 @@ export interface NodeFacts {
 }
 
 export interface RequestContext {
+  readonly amqp?: AmqpOptions | undefined;
   /** Sent to coordinators, which check the rights on topics that a request does not name. */
   principal?(): Principal | undefined;
   /** Absent in the simulator. */

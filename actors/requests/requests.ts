@@ -4,6 +4,7 @@
  */
 
 import type { Address, Context, Down } from '../../runtime/actor.ts';
+import type { AmqpOptions } from '../../src/model/amqp/options.ts';
 import type { Crc32c } from '../../src/model/crc.ts';
 import { fault } from '../../src/model/faults.ts';
 import { isAccessRequest } from '../../src/requests/access.ts';
@@ -19,6 +20,7 @@ import type { PluginResult } from '../plugins/contract.ts';
 import type { ShardPlugins } from '../plugins/shard-plugins.ts';
 import type { TransactionsResponse } from '../transactions/contract.ts';
 import { freshUuid } from '../uuid.ts';
+import { amqpCall } from './amqp.ts';
 import { changeTopic, defaultsCall, producer, resolve, topics } from './catalog.ts';
 import { clusterCall } from './cluster.ts';
 import { delegations } from './delegations.ts';
@@ -56,6 +58,7 @@ export interface RequestServices extends WithMetadata {
   readonly security?: ConnectionSecurity | undefined;
   readonly crc32c: Crc32c;
   readonly plugins?: ShardPlugins;
+  readonly amqp?: AmqpOptions;
   readonly facts: NodeFacts;
   readonly heapBudget: HeapBudget;
   /** Added by each listener for its protocol. */
@@ -326,6 +329,9 @@ export class Requests {
         break;
       case 'delegations':
         delegations(context, request, done);
+        break;
+      case 'amqp':
+        amqpCall(context, request, done);
         break;
       case 'mqttSessions':
       case 'mqttSession':

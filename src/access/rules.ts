@@ -10,6 +10,7 @@ import {
   type Resource,
 } from '../model/access.ts';
 import { parseRange } from '../model/address-range.ts';
+import { vhostPrefix } from '../model/amqp/mapping.ts';
 import { intersection } from '../model/mqtt/overlap.ts';
 
 /** Allowing any of the listed actions also allows the key. Denying them does not deny it. */
@@ -23,6 +24,7 @@ type Subject = Pick<Principal, 'user' | 'client' | 'rules'>;
 
 /** Mosquitto's placeholders, and EMQX's names for them. */
 const PLACEHOLDER = /%[uc]|\$\{(?:username|clientid)\}/g;
+const ROOT_VHOST = vhostPrefix('/');
 /** A level that no rule can name. */
 const OTHER_LEVEL = '\0';
 /** What `#` can stand for: no level, a few, and more than any rule has. */
@@ -108,7 +110,10 @@ function coversName(rule: LoginRule, subject: Subject, name: string): boolean {
   const own = filled(rule, subject);
   if (typeof own === 'boolean') return own;
   if (rule.type === 'mqtt') return coversFilter(rule, own, name);
-  return rule.prefix ? name.startsWith(own) : name === own;
+  // Names in the virtual host / have no prefix, so a rule for all of them needs this spelling.
+  const isAmqp = rule.type === 'queue' || rule.type === 'exchange';
+  const asked = isAmqp && own.startsWith(ROOT_VHOST) && name[0] !== '/' ? ROOT_VHOST + name : name;
+  return rule.prefix ? asked.startsWith(own) : asked === own;
 }
 
 /** An allow rule must cover every topic that the filter matches. A deny rule applies if it covers any. */

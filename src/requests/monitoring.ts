@@ -21,6 +21,8 @@ export interface ClientReport {
 export interface ClientQuery {
   readonly search: string;
   readonly slow: boolean;
+  /** Adds the channels and consumers of AMQP connections. */
+  readonly inDetail?: boolean;
   readonly offset: number;
   readonly limit: number;
 }

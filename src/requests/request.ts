@@ -21,6 +21,7 @@ import type { ReplicaReport } from '../model/metadata/replicas.ts';
 import type { ConfigTextChange, Topic, TopicSettings } from '../model/topic.ts';
 import type { AccessReply, AccessRequest, AuthenticateReply, AuthenticateRequest } from './access.ts';
 import type { AdministrationReply, AdministrationRequest } from './administration.ts';
+import type { AmqpReply, AmqpRequest } from './amqp.ts';
 import type { ClassicReply, ClassicRequest } from './classic.ts';
 import type { ClusterReply, ClusterRequest } from './cluster.ts';
 import type { DelegationsReply, DelegationsRequest } from './delegations.ts';
@@ -371,6 +372,7 @@ export type Request =
   | AccessRequest
   | DelegationsRequest
   | MqttRequest
+  | AmqpRequest
   | ClusterRequest
   | ProduceRequest
   | FetchRequest
@@ -399,6 +401,7 @@ export type Reply =
   | AccessReply
   | DelegationsReply
   | MqttReply
+  | AmqpReply
   | ClusterReply
   | ProduceReply
   | FetchReply

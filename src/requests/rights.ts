@@ -233,6 +233,11 @@ export const RIGHTS: { readonly [C in CallName]: Rights<OfCall<Request, C>, OfCa
   },
   delegations: { needs: onCluster('alter'), audit: (r) => r.assign !== undefined },
   auditLog: { needs: onCluster('alter') },
+  // AMQP; the coordinator checks and audits the other actions for each queue and exchange
+  amqp: {
+    needs: (r) => (r.action === 'write' || r.action === 'clear' ? onCluster('alter')() : []),
+    audit: (r) => r.action === 'write' || r.action === 'clear',
+  },
   // MQTT; the list of retained messages shows their payloads
   mqttSessions: { needs: onCluster('describe') },
   mqttSession: { needs: onCluster('describe') },

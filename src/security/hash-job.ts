@@ -10,6 +10,8 @@ export function hashLike([password, like]: readonly [string, ForeignHash]): Uint
   switch (like.type) {
     case 'sha512':
       return crypto.createHash('sha512').update(password).update(salt).digest();
+    case 'rabbitmq':
+      return crypto.createHash(like.digest).update(salt).update(password).digest();
     case 'pbkdf2':
       return crypto.pbkdf2Sync(password, salt, like.iterations, hash.length, 'sha512');
     case 'argon2id': {

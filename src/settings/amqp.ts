@@ -25,8 +25,12 @@ export const amqpRules = {
   'amqp.enabled': optionalProtocol('AMQP'),
   'amqp.host': setting('Address that AMQP listens on.', text, '127.0.0.1'),
   'amqp.port': setting('Port for AMQP 0-9-1 clients; 0 picks a free one.', integer(0, 65_535), 5672),
+  'amqp.managementPort': {
+    ...setting("Port of RabbitMQ's management API, on admin.host; 0 is off.", integer(0, 65_535), 0),
+    defaultText: '15672 if it is free, amqp.port is 5672 and admin.api is on, else 0',
+  },
   'amqp.vhosts': setting(
-    'Virtual hosts that AMQP clients may open.',
+    'Virtual hosts that always exist. The management API adds others.',
     list('names of up to 64 bytes', (name) => utf8Bytes(name) <= 64),
     '/',
   ),
@@ -87,7 +91,8 @@ export function amqpOptionsOf(
     },
   ];
   return {
-    vhosts: new Map(splitList(settings['amqp.vhosts']).map((vhost) => [vhost, topicOf(vhost)])),
+    vhosts: new Set(splitList(settings['amqp.vhosts'])),
+    topicOf,
     version,
     messageBytesMax,
     raisesTopics: bodyBytes > BODY_BYTES_DEFAULT,

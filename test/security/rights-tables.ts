@@ -249,6 +249,11 @@ export function nativeRows(topic: number): Readonly<Record<string, readonly Row[
     ],
     auditLog: [['alter cluster', { limit: 1 }]],
     delegations: [['alter cluster', {}]],
+    amqp: [
+      ['', { action: 'vhosts', name: '', json: 'null' }],
+      ['alter cluster', { action: 'write', name: 'user/none', json: 'null' }],
+      ['alter cluster', { action: 'clear', name: 'none', json: '{}' }],
+    ],
     mqttSessions: [['describe cluster', { state: 'all', search: '', after: '', limit: 1 }]],
     mqttSession: [['describe cluster', { clientId: 'none' }]],
     deleteMqttSession: [['alter cluster', { clientId: 'none' }]],

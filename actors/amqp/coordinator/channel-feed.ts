@@ -206,6 +206,7 @@ export class ChannelFeed {
     if (queue?.isStream === false && !queue.handle.settle({ first, last, action }, this.#owner).ok)
       for (let position = first; position <= last; position++) this.#settleOne(queue, position, action);
     this.#countLeases(origin.queue, -count);
+    if (queue !== undefined && action === 'ack') queue.traffic.acked += count;
     if (origin.consumer === 0) return;
     this.#credit.settled(count);
     const subscription = this.#subscriptions.get(origin.consumer);
@@ -258,6 +259,7 @@ export class ChannelFeed {
       });
       if (noAck) for (const { position } of deliveries) this.#settleOne(queue, position, 'ack');
       else this.#countLeases(queue.handle.id, deliveries.length);
+      queue.traffic.delivered += deliveries.length;
       return messages;
     } catch (error) {
       for (const { position } of deliveries) this.#settleOne(queue, position, 'release');
@@ -265,7 +267,7 @@ export class ChannelFeed {
     }
   }
 
-  #settleOne({ handle }: LocalQueue, position: number, action: SettledRange['action'] | 'release'): void {
+  #settleOne({ handle }: LocalQueue, position: number, action: SettledRange['action']): void {
     handle.settle({ first: position, last: position, action }, this.#owner);
   }
 

@@ -8,7 +8,7 @@ import type { DeadLetter } from '../../queue-coordinator/extension.ts';
 import { deadLetterRights, denySource, topicRight } from './rights.ts';
 import type { Role } from './role.ts';
 import { addressedTo, exchangeOf, routingKeyOf } from './sources.ts';
-import { type AmqpQueue, declarerOf } from './virtual-host.ts';
+import type { AmqpQueue } from './virtual-host.ts';
 
 const NOT_AGREED = fault('UNAVAILABLE', 'not all coordinators follow the topic of the dead-letter exchange yet');
 
@@ -22,7 +22,7 @@ export function denyDeadLetter(role: Role, queue: AmqpQueue, message: StoredMess
     topicRight('read', sources.latestOf(message.topic)),
     ...deadLetterRights(target, definition.name, args),
   ];
-  return denyIndirect(security, declarerOf(queue), rights) ?? denySource(security, target, 'store');
+  return denyIndirect(security, role.vhost.deadLetterUserOf(queue), rights) ?? denySource(security, target, 'store');
 }
 
 /** Null if the exchange does not exist, unless the queue keeps its dead letters until it does. */

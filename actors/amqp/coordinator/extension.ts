@@ -17,6 +17,7 @@ import { refusesUnconsumed } from './congestion.ts';
 import { deadLetterOf, denyDeadLetter } from './dead-letters.ts';
 import type { Environment } from './environment.ts';
 import type { HistoryRecord } from './history.ts';
+import { manage } from './management.ts';
 import { Primary } from './primary.ts';
 import { listTopology, reviewVirtualHost } from './reports.ts';
 import { denySource } from './rights.ts';
@@ -63,6 +64,7 @@ export class AmqpExtension implements QueueExtension<AmqpRecord, Command> {
     this.#environment = {
       host,
       metadata,
+      options: this.#init.amqp,
       sources: new Sources(host, metadata, this.#init.amqp, serves, () => this.#advance()),
       security: this.#init.requests?.security ?? NO_SECURITY,
       mayIntercept: () => this.#init.requests?.plugins?.mayIntercept === true,
@@ -110,6 +112,10 @@ export class AmqpExtension implements QueueExtension<AmqpRecord, Command> {
         this.#role(command.vhost).whenReady(unlessFailed(respond, enlarge));
         break;
       }
+      case 'manage':
+        if (this.#startedAt === null && command.action.action !== 'report') this.#logStart();
+        manage(this.#role(command.vhost), command, from, respond);
+        break;
       case 'detach':
         this.#detach(from, respond);
         break;

@@ -90,7 +90,12 @@ export class Primary extends Role<HistoryRecord> implements PeerOwner {
   /** A new secondary gets queues once it reads the virtual host's topic. */
   place(definition: QueueDefinition): PartitionId | undefined {
     const following = this.#peers.filter(({ state }) => state.follows.length > 0).map(({ log }) => log);
-    return placeQueue(definition, this.environment.host.log, following, this.vhost.sizes);
+    return placeQueue(
+      { ...definition, args: this.vhost.argumentsOf(definition) },
+      this.environment.host.log,
+      following,
+      this.vhost.sizes,
+    );
   }
 
   /** Gives the virtual host as many coordinators as its topic has partitions. */

@@ -72,7 +72,7 @@ export class Publishing {
 
   store({ messages, partition = 0 }: PublishCommand, respond: (answer: Result<Answer>) => void): void {
     const { role, principal, environment } = this.#client;
-    const { congested } = role;
+    const { congested, rejecting } = role;
     const records: NewMessage[] = [];
     /** Null for a message that is in `records`. */
     const statuses: (PublishStatus | null)[] = [];
@@ -80,6 +80,8 @@ export class Publishing {
     let failures: Map<ChannelId, Reason> | undefined;
     let isBlocked = role.isBlocked(principal);
     let target: Target | undefined;
+    /** The messages that go only to those of their queues that have room. */
+    let partlyRefused: number[] | undefined;
     for (const message of messages) {
       const { 0: channel, 1: exchange, 2: routingKey, 4: body } = message;
       try {
@@ -91,7 +93,17 @@ export class Publishing {
         }
         if (target?.exchange !== exchange || target.routingKey !== routingKey)
           target = this.#resolve(exchange, routingKey);
-        const record = this.#recordOf(message, body.length, target, partition);
+        let record = this.#recordOf(message, body.length, target, partition);
+        const rest = rejecting.length === 0 ? null : this.#queuesBeside(message, target.source, rejecting);
+        if (rest?.length === 0) {
+          statuses.push(STATUS.nacked);
+          continue;
+        }
+        if (rest !== null) {
+          record = { ...record, headers: [...record.headers, textHeader(HEADER.queues, JSON.stringify(rest))] };
+          partlyRefused ??= [];
+          partlyRefused.push(statuses.length);
+        }
         const isPassedOn = records.length === 0 && this.#passOn(message, target.source);
         statuses.push(isPassedOn ? STATUS.routed : null);
         if (!isPassedOn) records.push(record);
@@ -104,6 +116,7 @@ export class Publishing {
     const finish = (outcomes: readonly RoutedOutcome[]): void => {
       for (let index = 0, next = 0; index < statuses.length; index++)
         statuses[index] ??= statusOf(outcomes[next++] as RoutedOutcome);
+      for (const index of partlyRefused ?? []) if (statuses[index] === STATUS.routed) statuses[index] = STATUS.nacked;
       const isLone = statuses.length === 1 && statuses[0] === STATUS.routed;
       respond(isLone ? ROUTED : ok({ statuses: statuses as PublishStatus[] }));
     };
@@ -135,6 +148,20 @@ export class Publishing {
     const { queues, isDelayed } = destinationsOf(this.#client.vhost, exchange, routingKey, headers);
     const route = JSON.stringify([...queues].sort());
     return isDelayed || route.length > ROUTE_CHARS_MAX ? null : route;
+  }
+
+  /** The message's queues without the full ones. Null if it reaches none of those, or if its queues cannot be fixed. */
+  #queuesBeside(
+    { 1: exchange, 2: routingKey, 3: headers, 5: route }: Publish,
+    source: Source,
+    full: readonly string[],
+  ): string[] | null {
+    const { queues, isDelayed } = destinationsOf(this.#client.vhost, exchange, routingKey, headers);
+    const rest = [...queues].filter((name) => !full.includes(name));
+    const canBeFixed = source.exchange === null && JSON.stringify(rest).length <= ROUTE_CHARS_MAX;
+    return rest.length === queues.size || isDelayed || route !== undefined || (rest.length > 0 && !canBeFixed)
+      ? null
+      : rest;
   }
 
   #reachesAny({ 1: exchange, 2: routingKey, 3: headers }: Publish, names: readonly string[]): boolean {

@@ -53,7 +53,11 @@ function queueRow(queue: AmqpQueue, remote: RemoteCounts): AmqpRows['queues'] {
   return { name, type, durable, autoDelete, exclusive: owner !== null, ready, unacked, consumers };
 }
 
-function countAll(primary: Primary, queues: readonly AmqpQueue[], then: (counts: Result<RemoteCounts>) => void): void {
+export function countAll(
+  primary: Primary,
+  queues: readonly AmqpQueue[],
+  then: (counts: Result<RemoteCounts>) => void,
+): void {
   const counts: RemoteCounts = new Map();
   const groups = primary.secondaries
     .map((log) => queues.filter(({ remote }) => remote?.at === log))
@@ -72,7 +76,7 @@ export function reviewVirtualHost(review: Review, vhost: VirtualHost, sources: S
   const named = (name: string): string => qualifiedName(vhost.name, name);
   for (const queue of vhost.queues.values()) {
     const { definition } = queue;
-    const exchange = queue.args['x-dead-letter-exchange'];
+    const exchange = definition.args['x-dead-letter-exchange'];
     const target = exchange === undefined ? undefined : sources.targetOf(vhost.name, exchange);
     const runAs =
       target &&

@@ -57,6 +57,15 @@ export abstract class Role<Entry = unknown> implements TopologyOwner {
     return others.length === 0 ? own : [...own, ...others];
   }
 
+  /** The queues of all secondaries that take no further message. */
+  get rejecting(): readonly string[] {
+    const { rejecting: others = [] } = this.pressure;
+    const own = this.vhost.rejecting;
+    return own.length === 0
+      ? others
+      : [...own, ...others.filter((name) => this.vhost.queues.get(name)?.handle === null)];
+  }
+
   /** Whether all messages of the user must wait, because memory has run out although congested queues were blocked. */
   isBlocked(principal: Principal): boolean {
     return (
@@ -86,9 +95,10 @@ export abstract class Role<Entry = unknown> implements TopologyOwner {
   protected get ownPressure(): Pressure {
     const { host } = this.environment;
     const { queues } = this.congestion;
-    if (!host.full && this.vhost.declarers.size + queues.length === 0) return NO_PRESSURE;
+    const rejecting = this.vhost.rejecting;
+    if (!host.full && this.vhost.declarers.size + queues.length + rejecting.length === 0) return NO_PRESSURE;
     const exceeding = [...this.vhost.declarers.values()].filter((user) => host.checkShare(user) !== null);
-    return { full: host.full, users: exceeding.map(({ user }) => user), queues };
+    return { full: host.full, users: exceeding.map(({ user }) => user), queues, rejecting };
   }
 
   /** Calls back once this coordinator's pending dead letters are stored, or after a short time. */

@@ -17,7 +17,7 @@ import type { Purpose } from './held-messages.ts';
 import { Primary } from './primary.ts';
 import type { Role } from './role.ts';
 import { exchangeOf, routingKeysOf, type Source } from './sources.ts';
-import { type AmqpQueue, type Destinations, declarerOf, isLocal, type LocalQueue } from './virtual-host.ts';
+import { type AmqpQueue, type Destinations, isLocal, type LocalQueue } from './virtual-host.ts';
 
 export type Add = (queue: QueueHandle, options?: EnqueueOptions) => boolean;
 export type Elsewhere = 'accepted' | 'rejected' | undefined;
@@ -92,9 +92,10 @@ export class Routing implements Destinations {
     if (!isLocal(queue)) {
       if (this.#elsewhere !== 'rejected') this.#elsewhere = role.routedElsewhere(queue, message);
     } else if (this.#keeper !== undefined && this.#mustWait(this.#keeper, queue)) this.#keep(this.#keeper, name);
-    else if (this.#add(queue.handle, enqueueOptionsOf(queue, message, this.#tag, role.environment.host.context)))
+    else if (this.#add(queue.handle, enqueueOptionsOf(queue, message, this.#tag, role.environment.host.context))) {
+      queue.traffic.published++;
       this.#grown.add(queue);
-    else this.#primary?.refused(message);
+    } else this.#primary?.refused(message);
   }
 
   /** Earlier releases did not negate the delay of the messages that they gave to the scheduler. */
@@ -124,7 +125,7 @@ export class Routing implements Destinations {
 
   #keep(keeper: AmqpQueue, target: string): void {
     const { name } = keeper.definition;
-    this.#role.congestion.grown(this.#hold(['dead', name, target], declarerOf(keeper)), name);
+    this.#role.congestion.grown(this.#hold(['dead', name, target], this.#role.vhost.deadLetterUserOf(keeper)), name);
   }
 
   #hold(purpose: Purpose, runAs: Principal | undefined): QueueHandle {

@@ -189,6 +189,7 @@ export class Secondary extends Role<SecondaryRecord> {
       const queue = this.vhost.queues.get(name);
       if (queue === undefined || !isLocal(queue)) return NO_COUNTS;
       if (action === 'touch') this.vhost.touch(queue);
+      if (action === 'count') return this.vhost.statisticsOf(queue);
       return action === 'purge' ? { ...countsOf(queue), ready: queue.handle.purge() } : countsOf(queue);
     });
     if (action === 'purge') this.environment.host.whenCommitted(() => respond(ok(counts)));

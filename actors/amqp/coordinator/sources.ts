@@ -5,6 +5,7 @@
 
 import { mapsExchange, VHOST_TOPIC_MARK, vhostOf } from '../../../src/model/amqp/mapping.ts';
 import type { AmqpOptions } from '../../../src/model/amqp/options.ts';
+import { findVhost } from '../../../src/model/amqp/vhosts.ts';
 import { type Fault, fault } from '../../../src/model/faults.ts';
 import type { PartitionIndex, TopicId } from '../../../src/model/ids.ts';
 import type { MessageContent, NewMessage } from '../../../src/model/message.ts';
@@ -147,9 +148,16 @@ export class Sources {
 
   /** Creates the virtual host's topic if necessary, and calls back once all mapped topics are read. */
   whenReady(vhost: string, then: Done): void {
-    const preset = this.#options.vhosts.get(vhost);
-    if (preset === undefined) then(fault('INVALID_SETTING', 'amqp.vhosts must be the same on all nodes'));
-    else if (this.isReady(vhost)) then(null);
+    if (this.isReady(vhost)) return void then(null);
+    const preset = this.#options.topicOf(vhost);
+    // A new virtual host may reach this node's metadata a moment after that of the client's node.
+    if (findVhost(this.#options, this.#metadata.documents, vhost)?.deleting !== false)
+      then(
+        fault(
+          'UNAVAILABLE',
+          `node ${this.#host.context.node} has no vhost '${vhost}'; amqp.vhosts must be the same on all nodes`,
+        ),
+      );
     else
       this.#host.topics.ensure(
         preset[0],
@@ -170,7 +178,7 @@ export class Sources {
   /** Raises the `batchBytesMax` of a topic that was created before `amqp.messageBytesMax` was raised. */
   whenRoomy(vhost: string, then: Done): void {
     const { topics } = this.#host;
-    const [name = '', { batchBytesMax = 0 } = {}] = this.#options.vhosts.get(vhost) ?? [];
+    const [name, { batchBytesMax = 0 }] = this.#options.topicOf(vhost);
     const isSmaller = (topics.get(name)?.settings.batchBytesMax ?? batchBytesMax) < batchBytesMax;
     if (!this.#options.raisesTopics || !isSmaller || this.#roomy.has(vhost)) then(null);
     else
@@ -199,7 +207,7 @@ export class Sources {
       const { amqpExchange, mqttPrefix } = settings;
       const vhost = vhostOf(settings);
       if (!amqpExchange || !this.#serves(vhost)) continue;
-      if (mapsExchange(settings) || topicName === this.#options.vhosts.get(vhost)?.[0])
+      if (mapsExchange(settings) || topicName === this.#options.topicOf(vhost)[0])
         sources.push({
           topic,
           topicName,

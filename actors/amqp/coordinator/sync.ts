@@ -6,6 +6,8 @@
  * which the primary made it. All coordinators therefore route a record through the same bindings, and agree on whether
  * it goes to an alternate exchange or is returned.
  */
+import type { Principal } from '../../../src/model/access.ts';
+import type { ManagementAction, QueueStatistics } from '../../../src/model/amqp/management.ts';
 import { ok, type Result } from '../../../src/model/faults.ts';
 import type { PartitionId, TopicId } from '../../../src/model/ids.ts';
 import { leaderAddress } from '../../messaging/leaders.ts';
@@ -32,6 +34,8 @@ export interface Pressure {
   readonly full: boolean;
   readonly users: readonly string[];
   readonly queues: readonly string[];
+  /** Queues of secondaries that are at the limit of a `reject-publish` policy. Their new messages are refused. */
+  readonly rejecting?: readonly string[];
 }
 
 /** Primary to secondary → {@link Synced}, once the steps are committed and the records are routed. */
@@ -86,6 +90,8 @@ export interface QueueCounts {
   readonly credit: number;
   /** The queue has expired or lost its last consumer, and waits for the primary to delete it. */
   readonly abandoned: boolean;
+  /** Only for the action `count`. */
+  readonly statistics?: QueueStatistics;
 }
 
 /** Secondary to primary: delete this queue if it is abandoned. */
@@ -95,7 +101,15 @@ export interface AbandonCommand {
   readonly queue: string;
 }
 
-export type PeerCommand = SyncCommand | InspectCommand | AbandonCommand;
+/** From the request layer to the primary, which passes a `get` on to the secondary that holds the queue. */
+export interface ManageCommand {
+  readonly op: 'manage';
+  readonly vhost: string;
+  readonly principal: Principal;
+  readonly action: ManagementAction;
+}
+
+export type PeerCommand = SyncCommand | InspectCommand | AbandonCommand | ManageCommand;
 
 export const NO_PRESSURE: Pressure = { full: false, users: [], queues: [] };
 export const NO_COUNTS: QueueCounts = { ready: 0, unacked: 0, consumers: 0, credit: 0, abandoned: false };
@@ -103,10 +117,15 @@ export const RETRY_MS = 100;
 const TIMEOUT_MS = 10_000;
 
 export const merged = (all: readonly Pressure[]): Pressure =>
-  all.reduce((sum, { full, users, queues = [] }) => {
-    if (!full && users.length + queues.length === 0) return sum;
+  all.reduce((sum, { full, users, queues = [], rejecting = [] }) => {
+    if (!full && users.length + queues.length + rejecting.length === 0) return sum;
     const union = (a: readonly string[], b: readonly string[]): string[] => [...new Set([...a, ...b])];
-    return { full: sum.full || full, users: union(sum.users, users), queues: union(sum.queues, queues) };
+    return {
+      full: sum.full || full,
+      users: union(sum.users, users),
+      queues: union(sum.queues, queues),
+      rejecting: union(sum.rejecting ?? [], rejecting),
+    };
   }, NO_PRESSURE);
 
 export const epochOf = ({ metadata }: Environment, log: PartitionId): number =>

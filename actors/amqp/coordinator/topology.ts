@@ -1,5 +1,6 @@
 /** The methods of the classes `exchange` and `queue`. */
 import { addDeclarer } from '../../../src/access/indirect.ts';
+import { findVhost } from '../../../src/model/amqp/vhosts.ts';
 import { allNodesMerge } from '../../../src/model/ordered-topics.ts';
 import {
   checkEquivalent,
@@ -14,6 +15,7 @@ import {
   routingTypeOf,
 } from '../../../src/protocols/amqp/arguments.ts';
 import { AmqpError } from '../../../src/protocols/amqp/errors.ts';
+import { tableToJson } from '../../../src/protocols/amqp/json.ts';
 import { type Binding, bindingId, checkBinding } from '../../../src/protocols/amqp/matchers.ts';
 import type { Method } from '../../../src/protocols/amqp/methods.ts';
 import { type Overtaken, REPLY_TO, type TopologyCommand, type TopologyMethod } from '../contract.ts';
@@ -44,6 +46,8 @@ export interface Inspected extends QueueCounts {
 
 type BindMethod = Extract<TopologyMethod, { routingKey: string }>;
 
+/** The fixed memory charge of a definition covers this much. */
+const DECLARED_BYTES_MAX = 768;
 const LINE_ENDS = /[\r\n]/g;
 
 /** Removes CR and LF from names, as RabbitMQ does. A queue or exchange of an earlier release may have them. */
@@ -149,7 +153,7 @@ function declareExchange(client: Client, method: Method<'exchange.declare'>): vo
     client.require('read', 'exchange', name);
     client.require('write', 'exchange', alternate);
   }
-  vhost.createExchange({ ...definition, ...(runAs && { runAs }) });
+  vhost.createExchange({ ...definition, ...declaredArgsOf(method.args), ...(runAs && { runAs }) });
   if (durable) client.audit(method.name, 'exchange', name);
 }
 
@@ -216,15 +220,33 @@ function answerAhead(
     : null;
 }
 
+/** Keeps the arguments as they were given, for the management API. */
+function declaredArgsOf(args: Uint8Array): { declaredArgs?: string } {
+  return args.length === 0 || args.length > DECLARED_BYTES_MAX
+    ? {}
+    : { declaredArgs: JSON.stringify(tableToJson(args)) };
+}
+
+/** As in RabbitMQ, the virtual host's default applies only to queues that can have any type. */
+function defaultTypeOf({ vhost, environment }: Client, existing: AmqpQueue | undefined, canHaveAny: boolean) {
+  const { defaultQueueType = 'classic' } =
+    findVhost(environment.options, environment.metadata.documents, vhost.name) ?? {};
+  return canHaveAny && existing?.args['x-queue-type'] !== 'classic' ? defaultQueueType : 'classic';
+}
+
 function declareQueue(client: Client, method: Method<'queue.declare'>, serverNamed: boolean): AmqpQueue {
   const { queue: name, exclusive, autoDelete } = method;
   const subject = client.vhost.describe('queue', name);
   if (!serverNamed) checkNotReserved('queue', name);
   if (name === '') throw new AmqpError('PRECONDITION_FAILED', 'a queue name must not consist of line ends');
-  const args = queueArguments(method.args, subject);
   const durable = method.durable && !exclusive;
-  const definition = { name, durable, autoDelete, args, owner: exclusive ? client.connection : null };
   const existing = client.vhost.queues.get(name);
+  const args = queueArguments(
+    method.args,
+    subject,
+    defaultTypeOf(client, existing, durable && !autoDelete && !serverNamed),
+  );
+  const definition = { name, durable, autoDelete, args, owner: exclusive ? client.connection : null };
   if (existing !== undefined) return redeclareQueue(client, existing, definition);
   if (keepsDeadLetters(args)) requireUpgraded(client, 'at-least-once dead-lettering');
   checkSupported(method.args, subject);
@@ -238,7 +260,7 @@ function declareQueue(client: Client, method: Method<'queue.declare'>, serverNam
     client.require('read', 'queue', name);
     client.require('write', 'exchange', args['x-dead-letter-exchange']);
   }
-  const queue = client.createQueue(definition);
+  const queue = client.createQueue({ ...definition, ...declaredArgsOf(method.args) });
   if (durable) client.audit(method.name, 'queue', name);
   return queue;
 }

@@ -19,22 +19,34 @@ import {
   keepsDeadLetters,
   type QueueArguments,
   queueSettingsOf,
+  rejectsPublishes,
   routingTypeOf,
 } from '../../../src/protocols/amqp/arguments.ts';
 import { AmqpError } from '../../../src/protocols/amqp/errors.ts';
 import { type Binding, bindingId, createMatcher, type Matcher } from '../../../src/protocols/amqp/matchers.ts';
+import {
+  type Governors,
+  POLICIES_MAX,
+  Policies,
+  type StoredPolicy,
+  withPolicies,
+} from '../../../src/protocols/amqp/policies.ts';
 import { noteRefusal } from '../../delivery/refusals.ts';
 import type { ExtensionHost, QueueHandle } from '../../queue-coordinator/extension.ts';
-import { AMQP_EXTENSION, type Outgoing } from '../contract.ts';
+import { AMQP_EXTENSION, type Outgoing, REPLY_TO } from '../contract.ts';
 import type { Environment } from './environment.ts';
 import { alternateRights, bindingRights } from './rights.ts';
 import type { Source } from './sources.ts';
+import type { QueueCounts } from './sync.ts';
+import { QueueTraffic } from './traffic.ts';
 
 interface Definition<Arguments> {
   readonly name: string;
   readonly durable: boolean;
   readonly autoDelete: boolean;
   readonly args: Arguments;
+  /** The arguments as they were given, in JSON. */
+  readonly declaredArgs?: string;
 }
 
 export interface ExchangeDefinition extends Definition<ExchangeArguments> {
@@ -65,6 +77,14 @@ export type Change =
   | { readonly type: 'queue'; readonly definition: QueueDefinition; readonly id: number; readonly remote?: Placement }
   | { readonly type: 'exchangeDeleted' | 'queueDeleted'; readonly name: string }
   | { readonly type: 'bound' | 'unbound'; readonly binding: Binding }
+  /** Null deletes the policy. `topic` is that of the virtual host. */
+  | {
+      readonly type: 'policy';
+      readonly name: string;
+      readonly operator: boolean;
+      readonly policy: StoredPolicy | null;
+      readonly topic: string;
+    }
   /** Replaces a recorded user. Earlier releases ignore it. */
   | ({ readonly type: 'assigned'; readonly runAs: Principal } & Assignee);
 
@@ -82,6 +102,8 @@ export interface TopologyOwner {
 
 export interface Exchange {
   readonly definition: ExchangeDefinition;
+  /** The definition with the alternate exchange in effect, and the user who has named that. */
+  effective: ExchangeDefinition;
   readonly matcher: Matcher;
   readonly outgoing: Set<Binding>;
   readonly incoming: Set<Binding>;
@@ -112,6 +134,7 @@ export interface AmqpQueue {
   abandoned: boolean;
   /** At the primary: the messages that it has routed to a secondary's queue. */
   arrivals: number;
+  readonly traffic: QueueTraffic;
 }
 
 export type LocalQueue = AmqpQueue & { readonly handle: QueueHandle };
@@ -145,9 +168,12 @@ const PREDECLARED = new Map([
   ...EXCHANGE_TYPES.map((type) => [`amq.${type}`, type] as const),
 ]);
 const TIMER_MS_MAX = 3_600_000;
+const NO_LIMIT = Number.POSITIVE_INFINITY;
+const NO_NAMES: readonly string[] = [];
 
 /** Heap estimates. A binding may need a trie node for each word. */
 const DEFINITION_BYTES = 1_500;
+const POLICY_BYTES = 6_000;
 const bindingBytes = (id: string, { routingKey, args }: Binding): number =>
   400 * (1 + routingKey.split('.').length) + 3 * id.length + 8 * args.length;
 
@@ -164,6 +190,9 @@ export class VirtualHost {
   readonly bindings = new Map<string, Binding>();
   /** The exclusive queues of each connection. */
   readonly owned = new Map<string, Set<AmqpQueue>>();
+  policies = new Policies();
+  /** The local queues whose length limit is enforced where messages are published. See {@link VirtualHost.rejecting}. */
+  readonly #limitedEarly = new Set<LocalQueue>();
   readonly #host: ExtensionHost;
   readonly #owner: TopologyOwner;
   readonly #bindingChecks: RepeatedChecks<Binding>;
@@ -201,7 +230,7 @@ export class VirtualHost {
     for (const [name, reachedAs] of reached) {
       const exchange = this.exchanges.get(name);
       if (exchange === undefined) continue;
-      const { definition, matcher } = exchange;
+      const { effective: definition, matcher } = exchange;
       if (definition.type === DELAYED_TYPE && found.delayed(name, reachedAs)) continue;
       let alternate = definition.args['alternate-exchange'];
       if (name === '') for (const key of keys) found.queue(key);
@@ -219,8 +248,36 @@ export class VirtualHost {
   }
 
   /** The one place where a queue's arguments in effect are decided. */
-  #argumentsOf({ args }: QueueDefinition): QueueArguments {
-    return args;
+  argumentsOf({ name, args }: QueueDefinition, policies = this.policies): QueueArguments {
+    return name.startsWith(REPLY_TO) ? args : withPolicies(args, policies.of(args['x-queue-type'] ?? 'classic', name));
+  }
+
+  governorsOfExchange(name: string): Governors {
+    return name === '' ? { ordinary: undefined, operator: undefined } : this.policies.of('exchange', name);
+  }
+
+  /** The user who has named the dead-letter exchange. */
+  deadLetterUserOf(queue: AmqpQueue): Principal | undefined {
+    const { name, args } = queue.definition;
+    if ('x-dead-letter-exchange' in args || queue.args === args) return declarerOf(queue);
+    return this.policies.of(args['x-queue-type'] ?? 'classic', name).ordinary?.policy.runAs;
+  }
+
+  /**
+   * The local queues that are at the limit of a `reject-publish` policy. Only the primary's routing can refuse a stored
+   * message, so a secondary reports its full queues instead, and they exceed their limits by the messages in flight.
+   */
+  get rejecting(): readonly string[] {
+    if (this.#limitedEarly.size === 0) return NO_NAMES;
+    const isFull = ({ args, handle }: LocalQueue): boolean =>
+      handle.ready >= (args['x-max-length'] ?? NO_LIMIT) ||
+      handle.readyBytes >= (args['x-max-length-bytes'] ?? NO_LIMIT);
+    return [...this.#limitedEarly].filter(isFull).map(({ definition }) => definition.name);
+  }
+
+  statisticsOf(queue: LocalQueue): QueueCounts {
+    const traffic = queue.traffic.report(this.#host.context.monotonic());
+    return { ...countsOf(queue), statistics: { readyBytes: queue.handle.readyBytes, ...traffic } };
   }
 
   #isRefused(destination: string, denial: Fault | null): boolean {
@@ -252,7 +309,7 @@ export class VirtualHost {
    */
   createQueue(definition: QueueDefinition, topic: string, runAs: Principal | undefined, at?: PartitionId): AmqpQueue {
     this.#checkMemory(runAs);
-    const settings = mergeQueueSettings(undefined, queueSettingsOf(this.#argumentsOf(definition), topic), true);
+    const settings = mergeQueueSettings(undefined, queueSettingsOf(this.argumentsOf(definition), topic), true);
     if (!settings.ok) throw new AmqpError('PRECONDITION_FAILED', settings.fault.message);
     const id = at === undefined ? this.#declare(definition, topic, runAs) : 0;
     this.execute({ type: 'queue', definition, id, ...(at && { remote: { at, topic, ...(runAs && { runAs }) } }) });
@@ -282,6 +339,29 @@ export class VirtualHost {
     this.execute({ ...this.#recordOf(queue), definition });
   }
 
+  setPolicy(name: string, operator: boolean, policy: StoredPolicy | null, topic: string): void {
+    const policies = this.policies.with(name, operator, policy);
+    if (policy !== null) this.#checkMemory(policy.runAs);
+    if (policies.all.length > POLICIES_MAX)
+      throw new AmqpError('PRECONDITION_FAILED', `a vhost may have ${POLICIES_MAX} policies`);
+    for (const { definition, remote } of this.queues.values())
+      if (remote !== undefined && this.argumentsOf(definition, policies)['x-overflow'] === 'reject-publish-dlx')
+        throw new AmqpError(
+          'PRECONDITION_FAILED',
+          `${this.describe('queue', definition.name)} cannot change to reject-publish-dlx; set the policy before you declare the queue`,
+        );
+    this.execute({ type: 'policy', name, operator, policy, topic });
+  }
+
+  /** Leaves the virtual host as it was when it was new. */
+  clear(): void {
+    for (const queue of this.queues.values()) this.deleteQueue(queue);
+    for (const [name, exchange] of this.exchanges) if (!PREDECLARED.has(name)) this.deleteExchange(exchange);
+    for (const binding of this.bindings.values()) this.unbind(binding);
+    for (const { name, operator } of this.policies.all)
+      this.execute({ type: 'policy', name, operator, policy: null, topic: '' });
+  }
+
   unbind(binding: Binding): void {
     if (!this.bindings.has(bindingId(binding))) return;
     this.execute({ type: 'unbound', binding });
@@ -302,6 +382,10 @@ export class VirtualHost {
 
   /** Logs a change that has been checked, and creates or deletes the local queue that it concerns. */
   execute(change: Change): void {
+    if (change.type === 'policy') {
+      this.#executePolicy(change);
+      return;
+    }
     const deleted = change.type === 'queueDeleted' ? this.queues.get(change.name) : undefined;
     if (change.type === 'queue' && change.remote?.at === this.#host.log) {
       const id = this.#declare(change.definition, change.remote.topic, change.remote.runAs);
@@ -314,10 +398,28 @@ export class VirtualHost {
     this.#host.delete(deleted.handle);
   }
 
+  #executePolicy(change: Change & { type: 'policy' }): void {
+    const before = [...this.queuesById.values()].map((queue) => [queue, queue.args] as const);
+    this.#owner.propose(change);
+    for (const [queue, args] of before) {
+      if (JSON.stringify(args) === JSON.stringify(queue.args)) continue;
+      this.#declare(queue.definition, change.topic, undefined);
+      if (args['x-expires'] !== queue.args['x-expires']) this.touch(queue);
+    }
+  }
+
+  #isLimitedEarly(args: QueueArguments): boolean {
+    return this.#host.log !== this.primary && rejectsPublishes(args);
+  }
+
   #declare(definition: QueueDefinition, topic: string, runAs: Principal | undefined): number {
-    const args = this.#argumentsOf(definition);
+    const args = this.argumentsOf(definition);
     const ref = { name: qualifiedName(this.name, definition.name), extension: AMQP_EXTENSION, scope: this.name };
-    const handle = this.#host.declare(ref, queueSettingsOf(args, topic), { runAs, evenIfFull: true });
+    const settings = {
+      ...queueSettingsOf(args, topic),
+      ...(this.#isLimitedEarly(args) && { lengthMax: -1, lengthBytesMax: -1 }),
+    };
+    const handle = this.#host.declare(ref, settings, { runAs, evenIfFull: true });
     assert(handle.ok, 'the settings of a queue were not checked');
     return handle.value.id;
   }
@@ -378,6 +480,9 @@ export class VirtualHost {
       case 'assigned':
         this.#setUser(change, change.runAs);
         break;
+      case 'policy':
+        this.#applyPolicy(change);
+        break;
       case 'exchangeDeleted':
         this.#removeExchange(this.exchange(change.name));
         break;
@@ -388,6 +493,8 @@ export class VirtualHost {
   }
 
   *snapshot(): Generator<Change> {
+    for (const policy of this.policies.all)
+      yield { type: 'policy', name: policy.name, operator: policy.operator, policy, topic: '' };
     for (const [name, { definition }] of this.exchanges)
       if (!PREDECLARED.has(name)) yield { type: 'exchange', definition };
     for (const queue of this.queues.values()) yield this.#recordOf(queue);
@@ -398,9 +505,49 @@ export class VirtualHost {
     return { type: 'queue', definition, id: handle?.id ?? 0, ...(remote && { remote }) };
   }
 
+  #applyPolicy({ name, operator, policy }: Change & { type: 'policy' }): void {
+    const before = this.policies.get(name, operator);
+    if (before !== undefined) this.#host.charge(-POLICY_BYTES, before.runAs?.user);
+    if (policy !== null) this.#host.charge(POLICY_BYTES, policy.runAs?.user);
+    this.policies = this.policies.with(name, operator, policy);
+    // Only the names that either version matches can change their policy.
+    const patterns = [before, policy].flatMap((one) => (one ? new RegExp(one.pattern) : []));
+    const mayChange = (name: string): boolean => patterns.some((pattern) => pattern.test(name));
+    for (const [name, exchange] of this.exchanges)
+      if (mayChange(name)) exchange.effective = this.#effective(exchange.definition);
+    for (const [name, queue] of this.queues) if (mayChange(name)) this.#setArguments(queue);
+  }
+
+  #effective(definition: ExchangeDefinition): ExchangeDefinition {
+    const { ordinary } = this.governorsOfExchange(definition.name);
+    if (ordinary?.alternate === undefined || 'alternate-exchange' in definition.args) return definition;
+    const { runAs: _, ...rest } = definition;
+    const { runAs } = ordinary.policy;
+    return { ...rest, args: { ...definition.args, 'alternate-exchange': ordinary.alternate }, ...(runAs && { runAs }) };
+  }
+
+  #setArguments(queue: AmqpQueue): void {
+    const args = this.argumentsOf(queue.definition);
+    queue.args = args;
+    if (!isLocal(queue)) return;
+    queue.handle.traits = {
+      unackedUpToMemory: true,
+      ranksConsumers: args['x-queue-type'] === 'quorum',
+      keepsDeadLetters: keepsDeadLetters(args),
+    };
+    if (this.#isLimitedEarly(args)) this.#limitedEarly.add(queue);
+    else this.#limitedEarly.delete(queue);
+  }
+
   #addExchange(definition: ExchangeDefinition): void {
     const matcher = createMatcher(routingTypeOf(definition), definition.args);
-    this.exchanges.set(definition.name, { definition, matcher, outgoing: new Set(), incoming: new Set() });
+    this.exchanges.set(definition.name, {
+      definition,
+      effective: this.#effective(definition),
+      matcher,
+      outgoing: new Set(),
+      incoming: new Set(),
+    });
     this.#host.charge(DEFINITION_BYTES, definition.runAs?.user);
   }
 
@@ -423,22 +570,15 @@ export class VirtualHost {
   }
 
   #setQueue({ definition, id, remote }: Change & { type: 'queue' }): void {
-    const { name, owner } = definition;
-    const args = this.#argumentsOf(definition);
+    const { name, owner, args } = definition;
     const at = remote?.at ?? this.primary;
     const handle = at === this.#host.log ? (this.#host.queue(id) as QueueHandle) : null;
     if (handle?.runAs !== undefined) this.declarers.set(handle.runAs.user, handle.runAs);
-    if (handle !== null)
-      handle.traits = {
-        unackedUpToMemory: true,
-        ranksConsumers: args['x-queue-type'] === 'quorum',
-        keepsDeadLetters: keepsDeadLetters(args),
-      };
     const existing = this.queues.get(name);
     if (existing !== undefined) {
-      existing.args = args;
       existing.definition = { ...existing.definition, ...definition };
       existing.remote = remote;
+      this.#setArguments(existing);
       return;
     }
     const queue: AmqpQueue = {
@@ -453,8 +593,10 @@ export class VirtualHost {
       expiry: null,
       abandoned: false,
       arrivals: 0,
+      traffic: new QueueTraffic(this.#host.context.monotonic()),
     };
     this.queues.set(name, queue);
+    this.#setArguments(queue);
     if (isLocal(queue)) this.queuesById.set(id, queue);
     this.#resize(queue, 1);
     if (owner !== null) this.owned.set(owner, (this.owned.get(owner) ?? new Set<AmqpQueue>()).add(queue));
@@ -465,7 +607,7 @@ export class VirtualHost {
     const { name, owner } = queue.definition;
     for (const binding of queue.incoming) this.#removeBinding(binding);
     this.queues.delete(name);
-    if (isLocal(queue)) this.queuesById.delete(queue.handle.id);
+    if (isLocal(queue) && this.queuesById.delete(queue.handle.id)) this.#limitedEarly.delete(queue);
     this.#resize(queue, -1);
     if (owner !== null && this.owned.get(owner)?.delete(queue) && this.owned.get(owner)?.size === 0)
       this.owned.delete(owner);

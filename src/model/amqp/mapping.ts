@@ -21,6 +21,8 @@ export const mapsExchange = ({ amqpExchange }: Mapped): boolean => !!amqpExchang
 export const mapSameExchange = (a: Mapped, b: Mapped): boolean =>
   mapsExchange(a) && a.amqpExchange === b.amqpExchange && vhostOf(a) === vhostOf(b);
 
+export const vhostPrefix = (vhost: string): string => `/${encodeURIComponent(vhost)}/`;
+
 /** Names a queue or exchange in access rules and metrics. No two virtual hosts share a result. */
 export const qualifiedName = (vhost: string, name: string): string =>
-  vhost === '/' && name[0] !== '/' ? name : `/${encodeURIComponent(vhost)}/${name}`;
+  vhost === '/' && name[0] !== '/' ? name : vhostPrefix(vhost) + name;

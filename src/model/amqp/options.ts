@@ -2,8 +2,10 @@
 import type { TopicSettings } from '../topic.ts';
 
 export interface AmqpOptions {
-  /** The name and settings of each virtual host's topic. */
-  readonly vhosts: ReadonlyMap<string, readonly [topic: string, settings: Partial<TopicSettings>]>;
+  /** Those of the settings. Others are created at run time. */
+  readonly vhosts: ReadonlySet<string>;
+  /** The name and settings of a virtual host's topic. */
+  topicOf(vhost: string): readonly [topic: string, settings: Partial<TopicSettings>];
   readonly version: string;
   readonly messageBytesMax: number;
   /** The body limit is above its default, so older topics may need a higher `batchBytesMax`. */

@@ -35,3 +35,30 @@ export interface AmqpQuery {
   readonly offset: number;
   readonly limit: number;
 }
+
+export interface ChannelDetails {
+  readonly number: number;
+  readonly prefetch: number;
+  readonly unacked: number;
+  readonly confirms: boolean;
+  readonly transactional: boolean;
+  readonly consumers: readonly {
+    readonly tag: string;
+    readonly queue: string;
+    readonly noAck: boolean;
+    readonly exclusive: boolean;
+    readonly prefetch: number;
+    readonly ackTimeoutMs: number;
+  }[];
+}
+
+export interface ConnectionDetails {
+  /** `address:port`. */
+  readonly local: string;
+  readonly encrypted: boolean;
+  /** Seconds. */
+  readonly heartbeat: number;
+  readonly channelMax: number;
+  readonly frameMax: number;
+  readonly channels: readonly ChannelDetails[];
+}

@@ -118,9 +118,17 @@ export function checkSupported(args: Uint8Array, subject: string): void {
   parse(UNSUPPORTED_RULES, args, subject);
 }
 
-export function queueArguments(args: Uint8Array, subject: string): QueueArguments {
+export const appliesToQueue = (type: keyof typeof APPLIES, name: string): boolean => APPLIES[type](name);
+
+export const policyArguments = (args: Uint8Array, subject: string): QueueArguments => parse(QUEUE_RULES, args, subject);
+
+export function queueArguments(
+  args: Uint8Array,
+  subject: string,
+  defaultType: keyof typeof APPLIES = 'classic',
+): QueueArguments {
   const parsed = parse(QUEUE_RULES, args, subject);
-  const type = parsed['x-queue-type'] ?? 'classic';
+  const type = parsed['x-queue-type'] ?? defaultType;
   for (const name of Object.keys(parsed))
     if (!APPLIES[type](name)) throw invalid(name, subject, `not supported by ${type} queues`);
   if ('x-dead-letter-routing-key' in parsed && !('x-dead-letter-exchange' in parsed))

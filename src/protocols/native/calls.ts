@@ -4,6 +4,7 @@ import type { NativeCallName } from '../../requests/request.ts';
 import type { Call } from './call.ts';
 import { accessCalls } from './calls/access.ts';
 import { alterTopic } from './calls/alter-topic.ts';
+import { amqp } from './calls/amqp.ts';
 import { clusterCalls } from './calls/cluster.ts';
 import { commit } from './calls/commit.ts';
 import { committed } from './calls/committed.ts';
@@ -32,6 +33,7 @@ import { transactionCalls } from './calls/transactions.ts';
 
 export const calls: { readonly [C in NativeCallName]: Call<C> } = {
   ...accessCalls,
+  amqp,
   ...mqttCalls,
   produce,
   fetch,

@@ -57,6 +57,10 @@ export type ShapesOf<T> = {
 
 export const optional = <T>(shape: Shape<T>): OptionalShape<T> => ({ optional: shape });
 
+export const nullable = <T>(shape: Shape<T>): Shape<T | null> => ({
+  read: (value, context) => (value === null ? null : shape.read(value, context)),
+});
+
 const shown = (value: unknown): string => (typeof value === 'string' ? quoteShort(value) : typeof value);
 
 const isMap = (value: unknown): value is Readonly<Record<string, unknown>> =>

@@ -1,8 +1,9 @@
-/** Generators for the requests and replies of the access and MQTT calls. */
+/** Generators for the requests and replies of the access, MQTT and AMQP calls. */
 import fc from 'fast-check';
 import { ACTIONS, RESOURCE_TYPES, SASL_MECHANISMS, SCRAM_MECHANISMS, TOPIC_MODES } from '../../../src/model/access.ts';
 import { DELEGATION_TYPES } from '../../../src/model/delegations.ts';
 import { SESSION_STATES } from '../../../src/model/mqtt/reports.ts';
+import { AMQP_ACTIONS } from '../../../src/requests/amqp.ts';
 
 type Model<T> = { [K in keyof T]: fc.Arbitrary<T[K]> };
 const record = <T>(model: Model<T>) => fc.record(model).map((value) => ({ ...value }) as T);
@@ -59,6 +60,7 @@ export const accessRequests = {
   deleteMqttSession: message('deleteMqttSession', { clientId: name }),
   mqttRetained: message('mqttRetained', { filter: name, after: name, limit }),
   deleteMqttRetained: message('deleteMqttRetained', { filter: name }),
+  amqp: message('amqp', { action: fc.constantFrom(...AMQP_ACTIONS), name, json: fc.json() }),
   delegations: message('delegations', { type: fc.constantFrom(...DELEGATION_TYPES), name, assign: name }),
 };
 
@@ -75,6 +77,7 @@ export const accessReplies = {
   auditLog: message('auditLog', {
     entries: few(record({ time: name, user: name, address: name, operation: name, resource: name, error: name })),
   }),
+  amqp: message('amqp', { json: fc.json() }),
   mqttSessions: message('mqttSessions', { total: count, items: few(record(session)) }),
   mqttSession: message('mqttSession', {
     session: fc.option(record({ ...session, filters: few(record({ filter: name, qos: count })) })),

@@ -7,14 +7,11 @@ import {
   type SessionReport,
 } from '../../../model/mqtt/reports.ts';
 import { define } from '../call.ts';
-import { amount, anyString, flag, integer, list, natural, oneOf, type Shape, struct } from '../shape.ts';
+import { amount, anyString, flag, integer, list, natural, nullable, oneOf, type Shape, struct } from '../shape.ts';
 
 const NAME_CHARS_MAX = 65_535;
 
 const many = <T>(item: Shape<T>) => list(item, Number.MAX_SAFE_INTEGER);
-const nullable = <T>(shape: Shape<T>): Shape<T | null> => ({
-  read: (value, context) => (value === null ? null : shape.read(value, context)),
-});
 /** Earlier releases admitted control characters, and such a name must still be deletable. */
 const name: Shape<string> = {
   read: (value, context) =>

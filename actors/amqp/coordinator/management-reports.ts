@@ -1,0 +1,135 @@
+/** Describes the queues, exchanges, bindings and policies that a user may see. */
+import { CLUSTER } from '../../../src/model/access.ts';
+import {
+  type Arguments,
+  type ManagementAction,
+  REPORT_ROWS_MAX,
+  type Report,
+  type ReportRows,
+} from '../../../src/model/amqp/management.ts';
+import { vhostPrefix } from '../../../src/model/amqp/mapping.ts';
+import { ok, type Result } from '../../../src/model/faults.ts';
+import { fnv1a } from '../../../src/model/text.ts';
+import { queueSettingsOf } from '../../../src/protocols/amqp/arguments.ts';
+import { tableToJson } from '../../../src/protocols/amqp/json.ts';
+import { type Binding, bindingId } from '../../../src/protocols/amqp/matchers.ts';
+import { effectiveDefinition, type Governors } from '../../../src/protocols/amqp/policies.ts';
+import { REPLY_TO } from '../contract.ts';
+import type { Client } from './client.ts';
+import { countAll } from './reports.ts';
+import { rightOn } from './rights.ts';
+import { NO_COUNTS, type QueueCounts } from './sync.ts';
+import { NO_STATISTICS } from './traffic.ts';
+import {
+  type AmqpQueue,
+  type Exchange,
+  type ExchangeDefinition,
+  isLocal,
+  type QueueDefinition,
+} from './virtual-host.ts';
+
+const NAMES_MAX = 5_000;
+
+/** RabbitMQ's `properties_key`: the routing key, and a hash of the arguments if there are any. */
+export function bindingKeyOf(binding: Binding): string {
+  const key = encodeURIComponent(binding.routingKey.toWellFormed()).replaceAll('~', '%7E');
+  return binding.args.length === 0 ? key || '~' : `${key}~${fnv1a(bindingId(binding)).toString(36)}`;
+}
+
+const governed = (governors: Governors) => ({
+  policy: governors.ordinary?.policy.name ?? null,
+  operatorPolicy: governors.operator?.policy.name ?? null,
+  effectivePolicy: effectiveDefinition(governors),
+});
+
+/** Of earlier releases and very long tables, only the arguments that the broker uses are known. */
+function declared({ name, durable, autoDelete, args, declaredArgs }: ExchangeDefinition | QueueDefinition) {
+  const ageMs = 'x-max-age' in args ? args['x-max-age'] : undefined;
+  const known = { ...args, ...(ageMs !== undefined && { 'x-max-age': `${ageMs / 1_000}s` }) };
+  return { name, durable, autoDelete, arguments: { ...known, ...JSON.parse(declaredArgs ?? '{}') } as Arguments };
+}
+
+function queueRow({ vhost, environment }: Client, queue: AmqpQueue, counts: QueueCounts): ReportRows['queues'] {
+  const { definition, args, remote } = queue;
+  const type = args['x-queue-type'] ?? 'classic';
+  const { ready, unacked, consumers, statistics = NO_STATISTICS } = counts;
+  const deliveriesMax = queueSettingsOf(args, '').deliveriesMax as number;
+  return {
+    ...declared(definition),
+    ...governed(vhost.policies.of(type, definition.name)),
+    ...statistics,
+    type,
+    exclusive: definition.owner !== null,
+    node: environment.metadata.leaderOf(remote?.at ?? vhost.primary) ?? 0,
+    ready,
+    unacked,
+    consumers,
+    deliveryLimit: Math.max(-1, deliveriesMax - 1),
+  };
+}
+
+function exchangeRow({ vhost, environment }: Client, { definition }: Exchange): ReportRows['exchanges'] {
+  const { name, type, internal } = definition;
+  const topic = environment.sources.targetOf(vhost.name, name)?.topicName ?? '';
+  return { ...declared(definition), ...governed(vhost.governorsOfExchange(name)), type, internal, topic };
+}
+
+function bindingRow(binding: Binding): ReportRows['bindings'] {
+  const { source, destinationType, destination, routingKey, args } = binding;
+  return { source, destinationType, destination, routingKey, arguments: tableToJson(args), key: bindingKeyOf(binding) };
+}
+
+export function report(
+  client: Client,
+  { kind, names, offset }: ManagementAction & { action: 'report' },
+  respond: (page: Result<Report<unknown>>) => void,
+): void {
+  const { vhost, principal, environment } = client;
+  const { security } = environment;
+  const seesAll = security.authorize(principal, 'describe', CLUSTER) === null;
+  const sees = (type: 'queue' | 'exchange', name: string): boolean =>
+    !name.startsWith(REPLY_TO) &&
+    (seesAll || security.authorize(principal, 'describe', rightOn('describe', type, vhost.name, name)) === null);
+  const visible = (type: 'queue' | 'exchange', all: ReadonlyMap<string, unknown>): string[] =>
+    (names?.filter((name) => all.has(name)) ?? [...all.keys()].sort()).filter((name) => sees(type, name));
+  const page = <Item, Row>(all: readonly Item[], rowOf: (item: Item) => Row, size = REPORT_ROWS_MAX): Report<Row> => ({
+    items: all.slice(offset, offset + size).map(rowOf),
+    total: all.length,
+  });
+  if (kind === 'queueNames') respond(ok(page(visible('queue', vhost.queues), String, NAMES_MAX)));
+  else if (kind === 'exchangeNames') respond(ok(page(visible('exchange', vhost.exchanges), String, NAMES_MAX)));
+  else if (kind === 'exchanges')
+    respond(ok(page(visible('exchange', vhost.exchanges), (name) => exchangeRow(client, vhost.exchange(name)))));
+  else if (kind === 'bindings') {
+    const touching = names?.flatMap((name) => {
+      const exchange = vhost.exchanges.get(name);
+      return [
+        ...(vhost.queues.get(name)?.incoming ?? []),
+        ...(exchange?.incoming ?? []),
+        ...(exchange?.outgoing ?? []),
+      ];
+    });
+    const all = [...new Set(touching ?? vhost.bindings.values())];
+    respond(
+      ok(
+        page(
+          all.filter((one) => sees('exchange', one.source) && sees(one.destinationType, one.destination)),
+          bindingRow,
+        ),
+      ),
+    );
+  } else if (kind === 'policies') {
+    const scope = { type: 'queue', name: vhostPrefix(vhost.name) } as const;
+    const maySee = seesAll || security.authorize(principal, 'describeConfigs', scope) === null;
+    respond(ok(page(maySee ? vhost.policies.all : [], ({ runAs: _, ...policy }) => policy)));
+  } else {
+    const { items, total } = page(visible('queue', vhost.queues), (name) => vhost.queues.get(name) as AmqpQueue);
+    countAll(client.primary, items, (remote) => {
+      if (!remote.ok) return respond(remote);
+      const existing = items.filter((queue) => vhost.queues.get(queue.definition.name) === queue);
+      const countsOf = (queue: AmqpQueue): QueueCounts =>
+        isLocal(queue) ? vhost.statisticsOf(queue) : (remote.value.get(queue) ?? NO_COUNTS);
+      respond(ok({ items: existing.map((queue) => queueRow(client, queue, countsOf(queue))), total }));
+    });
+  }
+}

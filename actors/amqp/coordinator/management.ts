@@ -1,0 +1,260 @@
+/** Executes the actions of operators and tools, each in a short session with its user's rights. */
+import type { Address } from '../../../runtime/actor.ts';
+import { CLUSTER } from '../../../src/model/access.ts';
+import type {
+  AmqpChange,
+  ChangeOutcome,
+  GotMessage,
+  ManagementAction,
+  Refused,
+} from '../../../src/model/amqp/management.ts';
+import { vhostPrefix } from '../../../src/model/amqp/mapping.ts';
+import { failed, ok, type Result } from '../../../src/model/faults.ts';
+import { MIB } from '../../../src/model/limits.ts';
+import { AmqpError, type Reason, reasonOf } from '../../../src/protocols/amqp/errors.ts';
+import { checkShort, propertiesFromJson, propertiesToJson, tableFromJson } from '../../../src/protocols/amqp/json.ts';
+import { type Binding, bindingId } from '../../../src/protocols/amqp/matchers.ts';
+import { checkPolicy } from '../../../src/protocols/amqp/policies.ts';
+import { bufferOf } from '../../../src/protocols/amqp/wire.ts';
+import { gather } from '../../requests/request-context.ts';
+import { type Answer, type SettledRange, STATUS, type TopologyMethod } from '../contract.ts';
+import { Client } from './client.ts';
+import { bindingKeyOf, report } from './management-reports.ts';
+import type { Role } from './role.ts';
+import { Session, unlessFailed } from './session.ts';
+import { askPeer, type ManageCommand } from './sync.ts';
+
+type Respond<T = unknown> = (result: Result<T>) => void;
+type Action<Name> = ManagementAction & { readonly action: Name };
+
+const CHANNEL = 1;
+/** One `get` takes no further message once it has this much. */
+const GOT_BYTES_MAX = 4 * MIB;
+const FLAGS = { ticket: 0, noWait: false, passive: false } as const;
+
+let lastSession = 0;
+
+export function manage(role: Role, command: ManageCommand, from: Address, respond: Respond): void {
+  const { vhost, principal, action } = command;
+  const attach = {
+    op: 'attach',
+    vhost,
+    principal,
+    connection: `management-${++lastSession}`,
+    epoch: 0,
+    resume: [],
+  } as const;
+  const session = new Session(new Client(role, from, attach));
+  const finish: Respond = (result) => {
+    session.close(false);
+    respond(result);
+  };
+  const attempt = (run: () => void) => () => {
+    try {
+      run();
+    } catch (error) {
+      finish(ok({ error: reasonOf(error) }));
+    }
+  };
+  if (action.action === 'report') report(session.client, action, finish);
+  else if (action.action === 'get') get(session, command, action, finish);
+  else if (action.action === 'publish') attempt(() => publish(session, action, finish))();
+  else if (action.action === 'change')
+    role.whenReady(unlessFailed(finish, () => changeAll(session, action.changes, finish)));
+  else {
+    role.vhost.clear();
+    role.whenSettled(unlessFailed(finish, () => finish(ok({}))));
+  }
+}
+
+function changeAll(session: Session, changes: readonly AmqpChange[], respond: Respond<ChangeOutcome[]>): void {
+  const settle = gather<Result<ChangeOutcome>>(changes.length, (results) =>
+    respond(
+      (results.find((result) => !result.ok) as Result<never>) ??
+        ok(results.flatMap((result) => (result.ok ? result.value : []))),
+    ),
+  );
+  for (const [index, change] of changes.entries())
+    try {
+      execute(session, change, (result) => settle(index, result));
+    } catch (error) {
+      settle(index, ok({ error: reasonOf(error) }));
+    }
+}
+
+/** @throws AmqpError before it has started anything. */
+function execute(session: Session, change: AmqpChange, respond: Respond<ChangeOutcome>): void {
+  const { client } = session;
+  if (change.change === 'policy' || change.change === 'deletePolicy') {
+    const existed = changePolicy(client, change);
+    client.role.whenSettled(unlessFailed(respond, () => respond(ok({ existed }))));
+    return;
+  }
+  const [method, outcome] = methodOf(client, change);
+  session.handle({ op: 'topology', method, serverNamed: false }, (answer) => {
+    if (!answer.ok) respond(answer);
+    else respond(ok(answer.value.error === undefined ? outcome : { error: answer.value.error }));
+  });
+}
+
+/** Policies need `alterConfigs` on the queue whose name is only the virtual host's prefix, or `alter` on the cluster. */
+function changePolicy(client: Client, change: AmqpChange & { change: 'policy' | 'deletePolicy' }): boolean {
+  const { vhost, principal, runAs, environment } = client;
+  const { security } = environment;
+  const { name, operator } = change;
+  const scope = { type: 'queue', name: vhostPrefix(vhost.name) } as const;
+  const denial = security.authorize(principal, 'alter', CLUSTER);
+  const refusal = denial && (operator ? denial : security.authorize(principal, 'alterConfigs', scope));
+  security.audit(principal, {
+    operation: `amqp.${change.change}`,
+    resource: scope,
+    details: change,
+    error: refusal?.code,
+  });
+  if (refusal) throw new AmqpError('ACCESS_REFUSED', refusal.message);
+  const existed = vhost.policies.get(name, operator) !== undefined;
+  const { change: kind, ...policy } = change;
+  if (kind === 'policy') checkPolicy(policy as AmqpChange & { change: 'policy' });
+  const stored = 'pattern' in policy ? { ...policy, ...(runAs && { runAs }) } : null;
+  if (stored !== null || existed) vhost.setPolicy(name, operator, stored, client.targetOf(null).topicName);
+  return existed;
+}
+
+function methodOf(
+  { vhost }: Client,
+  change: Exclude<AmqpChange, { change: 'policy' | 'deletePolicy' }>,
+): [TopologyMethod, ChangeOutcome] {
+  if ('source' in change) {
+    const { source, destinationType, destination } = change;
+    const hasEnds = (one: Binding): boolean =>
+      one.destinationType === destinationType && one.destination === destination;
+    const binding =
+      change.change === 'bind'
+        ? {
+            source,
+            destinationType,
+            destination,
+            routingKey: checkShort('a routing key', change.routingKey),
+            args: tableFromJson(change.arguments),
+          }
+        : [...(vhost.exchanges.get(source)?.outgoing ?? [])].find(
+            (one) => hasEnds(one) && bindingKeyOf(one) === change.key,
+          );
+    if (binding === undefined) throw new AmqpError('NOT_FOUND', `no such binding in vhost '${vhost.name}'`);
+    const { routingKey, args } = binding;
+    const ends = { ...FLAGS, exchange: source, routingKey, args };
+    const method: TopologyMethod =
+      destinationType === 'queue'
+        ? { ...ends, name: `queue.${change.change}`, queue: destination }
+        : { ...ends, name: `exchange.${change.change}`, destination };
+    return [method, { existed: vhost.bindings.has(bindingId(binding)), key: bindingKeyOf(binding) }];
+  }
+  const name = checkShort('a name', change.name);
+  const existed = (
+    change.change === 'exchange' || change.change === 'deleteExchange' ? vhost.exchanges : vhost.queues
+  ).has(name);
+  if (!('arguments' in change)) {
+    const { ifUnused, ifEmpty } = change;
+    if (change.change === 'deleteExchange')
+      return [{ ...FLAGS, name: 'exchange.delete', exchange: name, ifUnused }, { existed }];
+    return [
+      {
+        ...FLAGS,
+        name: change.change === 'purge' ? 'queue.purge' : 'queue.delete',
+        queue: name,
+        ifUnused,
+        ifEmpty,
+      } as TopologyMethod,
+      { existed },
+    ];
+  }
+  const common = {
+    ...FLAGS,
+    durable: change.durable,
+    autoDelete: change.autoDelete,
+    args: tableFromJson(change.arguments),
+  };
+  return change.change === 'queue'
+    ? [{ ...common, name: 'queue.declare', queue: name, exclusive: false }, { existed }]
+    : [
+        { ...common, name: 'exchange.declare', exchange: name, type: change.type, internal: change.internal },
+        { existed },
+      ];
+}
+
+function publish(session: Session, action: Action<'publish'>, respond: Respond<boolean | Refused>): void {
+  const { principal, environment } = session.client;
+  const body = Buffer.from(action.payload, 'base64');
+  const { user_id: user = principal.user } = action.properties;
+  if (environment.security.enabled && user !== principal.user)
+    throw new AmqpError('PRECONDITION_FAILED', `user_id must be that of the authenticated user, '${principal.user}'`);
+  if (body.length > environment.options.messageBytesMax)
+    throw new AmqpError(
+      'PRECONDITION_FAILED',
+      `message size ${body.length} is larger than configured max size ${environment.options.messageBytesMax}`,
+    );
+  const message = [
+    CHANNEL,
+    action.exchange,
+    checkShort('a routing key', action.routingKey),
+    propertiesFromJson(action.properties),
+    body,
+  ] as const;
+  session.handle({ op: 'publish', messages: [message] }, (answer) => {
+    if (!answer.ok) return respond(answer);
+    const status = answer.value.error ?? answer.value.statuses?.[0];
+    if (typeof status === 'object') respond(ok({ error: status }));
+    else if (status === STATUS.blocked) respond(failed('OVERLOADED', 'publishers of this exchange are blocked'));
+    else if (status === STATUS.nacked)
+      respond(ok({ error: { replyCode: 406, replyText: 'a queue has refused the message, or it may not be stored' } }));
+    else respond(ok(status === STATUS.routed));
+  });
+}
+
+/** All messages are taken before any is settled, so that a released one does not come again. */
+function get(
+  session: Session,
+  command: ManageCommand,
+  { queue, count, mode, truncate }: Action<'get'>,
+  respond: Respond<GotMessage[] | Refused>,
+): void {
+  const messages: GotMessage[] = [];
+  const settled: SettledRange[] = [];
+  let bytes = 0;
+  const settle = (action: SettledRange['action'], then: Result<GotMessage[] | { error: Reason }>): void => {
+    const progress = {
+      op: 'progress',
+      settled: settled.map((range) => ({ ...range, action })),
+      written: 0,
+      closed: [],
+    } as const;
+    session.handle(progress, () => session.handle({ op: 'commit' }, () => respond(then)));
+  };
+  const took = (answer: Result<Answer>): void => {
+    if (!answer.ok) settle('release', answer);
+    else if (answer.value.at !== undefined) askPeer(session.client.environment, answer.value.at, command, respond);
+    else if (answer.value.error !== undefined) settle('release', ok({ error: answer.value.error }));
+    else if (answer.value.got === undefined) settle(mode, ok(messages));
+    else add(answer.value.got);
+  };
+  const add = (got: NonNullable<Answer['got']>): void => {
+    const [position, redelivered, exchange, routingKey, headers, body] = got.message;
+    const payload = bufferOf(body).toString('base64', 0, truncate);
+    const properties = propertiesToJson(headers);
+    messages.push({
+      exchange,
+      routingKey,
+      redelivered,
+      messageCount: got.messageCount,
+      properties,
+      bytes: body.length,
+      payload,
+    });
+    settled.push({ origin: got.origin, action: mode, first: position, last: position });
+    bytes += payload.length + JSON.stringify(properties).length;
+    if (messages.length < count && bytes < GOT_BYTES_MAX) session.client.environment.host.after(0, next);
+    else settle(mode, ok(messages));
+  };
+  const next = (): void => session.handle({ op: 'get', channel: CHANNEL, queue, noAck: false }, took);
+  next();
+}

@@ -1,0 +1,100 @@
+/** Manages AMQP virtual hosts: keeps their metadata documents, and passes the other actions to their primary coordinators. */
+import { ANONYMOUS, CLUSTER } from '../../src/model/access.ts';
+import { AMQP_DOCUMENTS, isVhostName, VHOST_RULE, type VhostListing } from '../../src/model/amqp/management.ts';
+import type { AmqpOptions } from '../../src/model/amqp/options.ts';
+import { findVhost } from '../../src/model/amqp/vhosts.ts';
+import { failed, ok, type Result } from '../../src/model/faults.ts';
+import { nestsTooDeep } from '../../src/model/json.ts';
+import { allNodesMerge } from '../../src/model/ordered-topics.ts';
+import { coordinatorOfScope } from '../../src/model/queue.ts';
+import { managementAction, vhostRecord } from '../../src/protocols/native/calls/amqp.ts';
+import { type Shape, ValidationContext } from '../../src/protocols/native/shape.ts';
+import type { AmqpRequest } from '../../src/requests/amqp.ts';
+import { AMQP_EXTENSION } from '../amqp/contract.ts';
+import { updateDocument } from './named-queues/parts.ts';
+import { askCoordinator } from './queues.ts';
+import { type Done, NO_HOLDS, type RequestContext, refuse } from './request-context.ts';
+
+const DOCUMENT_CHARS_MAX = 8_192;
+const VHOSTS_MAX = 1_000;
+
+function parse(json: string): Result<unknown> {
+  try {
+    return nestsTooDeep(json) ? failed('INVALID_REQUEST', 'the JSON nests too deep') : ok(JSON.parse(json));
+  } catch {
+    return failed('INVALID_REQUEST', 'json is not valid JSON');
+  }
+}
+
+function check<T>(shape: Shape<T>, value: unknown): Result<T> {
+  const validation = new ValidationContext(true);
+  const checked = shape.read(value, validation);
+  return checked === undefined ? { ok: false, fault: validation.fault() } : ok(checked);
+}
+
+/** Everyone may know the virtual hosts. The documents of a user are for that user, and for those who describe the cluster. */
+function listing(context: RequestContext, options: AmqpOptions): VhostListing {
+  const principal = context.principal?.();
+  const seesAll = principal === undefined || !context.security?.authorize(principal, 'describe', CLUSTER);
+  const documents = context.metadata.documents
+    .list(AMQP_DOCUMENTS)
+    .filter(({ key }) => seesAll || key.startsWith('vhost/') || key === `user/${principal.user}`);
+  const created = documents.flatMap(({ key }) => (key.startsWith('vhost/') ? key.slice('vhost/'.length) : []));
+  return {
+    configured: [...options.vhosts],
+    documents: Object.fromEntries(documents.map(({ key, json }) => [key, JSON.parse(json)])),
+    topics: Object.fromEntries([...options.vhosts, ...created].map((vhost) => [vhost, options.topicOf(vhost)[0]])),
+  };
+}
+
+function checkDocument(
+  { metadata }: RequestContext,
+  { name: key, json }: AmqpRequest,
+  value: unknown,
+): Result<unknown> {
+  if (json.length > DOCUMENT_CHARS_MAX)
+    return failed('INVALID_REQUEST', `a document may have ${DOCUMENT_CHARS_MAX} characters`);
+  if (value === null || !key.startsWith('vhost/')) return ok(value);
+  if (!isVhostName(key.slice('vhost/'.length))) return failed('INVALID_NAME', VHOST_RULE);
+  const others = metadata.documents
+    .list(AMQP_DOCUMENTS)
+    .filter((one) => one.key.startsWith('vhost/') && one.key !== key);
+  return others.length < VHOSTS_MAX
+    ? check(vhostRecord, value)
+    : failed('INVALID_REQUEST', `there may be ${VHOSTS_MAX} virtual hosts`);
+}
+
+export function amqpCall(context: RequestContext, request: AmqpRequest, done: Done): void {
+  const { action, name } = request;
+  const options = context.amqp;
+  const given = parse(request.json);
+  const respond = (result: Result<unknown>): void =>
+    result.ok ? done({ call: 'amqp', json: JSON.stringify(result.value) }, NO_HOLDS) : refuse(done, result.fault);
+  if (!given.ok) respond(given);
+  else if (options === undefined) respond(failed('INVALID_REQUEST', 'this node has no AMQP settings'));
+  else if (action === 'vhosts') respond(ok(listing(context, options)));
+  else if (!allNodesMerge(context.metadata))
+    respond(
+      failed('INVALID_REQUEST', 'a node of an earlier release cannot manage virtual hosts; upgrade all nodes first'),
+    );
+  else if (action === 'write') {
+    const decide = (): Result<unknown> => checkDocument(context, request, given.value);
+    updateDocument(context, { namespace: AMQP_DOCUMENTS, key: name }, decide, done, () => respond(ok(null)));
+  } else {
+    const checked = check(managementAction, { ...(given.value as object), action });
+    const vhost = findVhost(options, context.metadata.documents, name);
+    const principal = context.principal?.() ?? { user: ANONYMOUS, address: '' };
+    if (!checked.ok) respond(checked);
+    else if (vhost === undefined || (vhost.deleting && action !== 'clear'))
+      respond(ok({ error: { replyCode: 404, replyText: `NOT_FOUND - no vhost '${name}'` } }));
+    else {
+      const command = { op: 'manage', vhost: name, principal, action: checked.value };
+      askCoordinator(
+        context,
+        coordinatorOfScope(name),
+        { call: 'queueCommand', extension: AMQP_EXTENSION, scope: name, command },
+        (reply) => respond(reply.ok ? ok((reply.value as { result: unknown }).result) : reply),
+      );
+    }
+  }
+}

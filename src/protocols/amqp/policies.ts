@@ -1,0 +1,139 @@
+/** Validates policies, finds those of a queue or exchange, and merges them with its arguments by RabbitMQ's rules. */
+import type { Principal } from '../../model/access.ts';
+import type { Arguments, Policy } from '../../model/amqp/management.ts';
+import { safePattern } from '../../model/safe-pattern.ts';
+import { appliesToQueue, exchangeArguments, policyArguments, type QueueArguments } from './arguments.ts';
+import { AmqpError } from './errors.ts';
+import { checkShort, tableFromJson } from './json.ts';
+
+/** Part of the storage format. */
+export interface StoredPolicy extends Policy {
+  /** The user whose rights its dead letters and alternate exchanges need. */
+  readonly runAs?: Principal;
+}
+
+/** The lowest value wins, of the queue's argument and both policies. Only these are allowed in an operator policy. */
+const LIMITS = ['expires', 'message-ttl', 'max-length', 'max-length-bytes', 'delivery-limit', 'max-age'];
+/** The queue's own argument wins. */
+const OTHERS = [
+  'overflow',
+  'dead-letter-exchange',
+  'dead-letter-routing-key',
+  'dead-letter-strategy',
+  'consumer-timeout',
+];
+/** They tune RabbitMQ's storage or placement, and promise nothing. */
+const HINT =
+  /^(queue-(mode|version|leader-locator|master-locator)|max-in-memory-(length|bytes)|stream-(max-segment|filter)-size-bytes)$/;
+export const POLICIES_MAX = 5_000;
+const DEFINITION_CHARS_MAX = 1_000;
+
+interface Compiled {
+  readonly policy: StoredPolicy;
+  readonly pattern: RegExp;
+  readonly args: QueueArguments;
+  readonly alternate: string | undefined;
+}
+
+/** The policies that govern a queue or exchange. */
+export interface Governors {
+  readonly ordinary: Compiled | undefined;
+  readonly operator: Compiled | undefined;
+}
+
+const invalid = (detail: string): AmqpError => new AmqpError('PRECONDITION_FAILED', detail);
+
+function parsed({ name, definition }: Policy): Pick<Compiled, 'args' | 'alternate'> {
+  const known = Object.entries(definition).filter(([key]) => LIMITS.includes(key) || OTHERS.includes(key));
+  const subject = `policy '${name}'`;
+  return {
+    args: policyArguments(tableFromJson(Object.fromEntries(known.map(([key, value]) => [`x-${key}`, value]))), subject),
+    alternate: exchangeArguments('direct', tableFromJson(definition), subject)['alternate-exchange'],
+  };
+}
+
+/** @throws AmqpError if a part of the policy could not be honoured. */
+export function checkPolicy(policy: Policy): void {
+  const { name, operator, definition, applyTo } = policy;
+  const allowed = operator ? [...LIMITS, 'overflow'] : [...LIMITS, ...OTHERS, 'alternate-exchange'];
+  const unknown = Object.keys(definition).find((key) => !allowed.includes(key) && !HINT.test(key));
+  const pattern = safePattern(policy.pattern);
+  if (checkShort('the name of a policy', name) === '') throw invalid('a policy needs a name');
+  if (unknown !== undefined) throw invalid(`policy key '${unknown}' is not supported; use ${allowed.join(', ')}`);
+  if (Object.keys(definition).length === 0 || JSON.stringify(definition).length > DEFINITION_CHARS_MAX)
+    throw invalid(`the definition of a policy must have a key, and at most ${DEFINITION_CHARS_MAX} characters`);
+  if (operator && (applyTo === 'exchanges' || applyTo === 'all'))
+    throw invalid('an operator policy applies only to queues');
+  if (!pattern.ok) throw invalid(pattern.fault.message);
+  parsed(policy);
+}
+
+/** A negative delivery limit is none. */
+const lower = (a: number, b: number): number => (a < 0 || b < 0 ? Math.max(a, b) : Math.min(a, b));
+
+export function withPolicies(declared: QueueArguments, { ordinary, operator }: Governors): QueueArguments {
+  if (ordinary === undefined && operator === undefined) return declared;
+  const merged: Record<string, unknown> = { ...declared };
+  const type = declared['x-queue-type'] ?? 'classic';
+  for (const governor of [ordinary, operator])
+    for (const [key, value] of Object.entries(governor?.args ?? {})) {
+      if (!appliesToQueue(type, key)) continue;
+      if (merged[key] === undefined || (governor === operator && key === 'x-overflow' && !(key in declared)))
+        merged[key] = value;
+      else if (LIMITS.includes(key.slice(2))) merged[key] = lower(merged[key] as number, value as number);
+    }
+  return merged;
+}
+
+export function effectiveDefinition({ ordinary, operator }: Governors): Arguments {
+  const merged = { ...ordinary?.policy.definition };
+  for (const [key, value] of Object.entries(operator?.policy.definition ?? {})) {
+    const own = merged[key];
+    merged[key] = typeof own === 'number' && typeof value === 'number' ? lower(own, value) : value;
+  }
+  return merged;
+}
+
+const TARGETS: Readonly<Record<string, readonly Policy['applyTo'][]>> = {
+  exchange: ['all', 'exchanges'],
+  classic: ['all', 'queues', 'classic_queues'],
+  quorum: ['all', 'queues', 'quorum_queues'],
+  stream: ['all', 'queues', 'streams'],
+};
+
+/** The policies of a virtual host, the highest priority first. Between equals, the name decides. */
+export class Policies {
+  readonly #all: readonly Compiled[];
+
+  constructor(all: readonly Compiled[] = []) {
+    this.#all = all;
+  }
+
+  get all(): StoredPolicy[] {
+    return this.#all.map(({ policy }) => policy);
+  }
+
+  get(name: string, operator: boolean): StoredPolicy | undefined {
+    return this.#all.find(({ policy }) => policy.name === name && policy.operator === operator)?.policy;
+  }
+
+  /** @param policy checked before; null deletes it. */
+  with(name: string, operator: boolean, policy: StoredPolicy | null): Policies {
+    const others = this.#all.filter((one) => one.policy.name !== name || one.policy.operator !== operator);
+    if (policy === null) return new Policies(others);
+    const all = [...others, { policy, pattern: new RegExp(policy.pattern), ...parsed(policy) }];
+    return new Policies(
+      all.sort(({ policy: a }, { policy: b }) => b.priority - a.priority || (a.name < b.name ? -1 : 1)),
+    );
+  }
+
+  /** @param kind `exchange`, or the type of a queue. */
+  of(kind: string, name: string): Governors {
+    const find = (operator: boolean): Compiled | undefined =>
+      this.#all.find(
+        ({ policy, pattern }) =>
+          policy.operator === operator && TARGETS[kind]?.includes(policy.applyTo) && pattern.test(name),
+      );
+    return { ordinary: find(false), operator: find(true) };
+  }
+}

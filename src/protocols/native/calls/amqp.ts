@@ -1,0 +1,91 @@
+/** amqp: manages virtual hosts. The shapes of its JSON parts are checked after the rights. */
+import {
+  type AmqpChange,
+  type Arguments,
+  CHANGES_MAX,
+  GET_MODES,
+  type ManagementAction,
+  POLICY_TARGETS,
+  QUEUE_TYPES,
+  REPORT_KINDS,
+  REPORT_ROWS_MAX,
+  type VhostRecord,
+} from '../../../model/amqp/management.ts';
+import { AMQP_ACTIONS } from '../../../requests/amqp.ts';
+import { define } from '../call.ts';
+import { anyString, flag, integer, list, natural, nullable, oneOf, type Shape, struct, text } from '../shape.ts';
+
+const GOT_MESSAGES_MAX = 1_000;
+
+export const amqp = define(
+  'amqp',
+  125,
+  { action: oneOf(...AMQP_ACTIONS), name: text(0, 1_000), json: anyString },
+  { json: anyString },
+);
+
+const table: Shape<Arguments> = {
+  read: (value, context) =>
+    typeof value === 'object' && value !== null && !Array.isArray(value)
+      ? (value as Arguments)
+      : context.refuse('not an object'),
+};
+
+/** Chooses the fields by the value of one of them. */
+function tagged<T>(
+  tag: string,
+  variants: Readonly<Record<string, Readonly<Record<string, Shape<unknown>>>>>,
+): Shape<T> {
+  const shapes = new Map(
+    Object.entries(variants).map(([name, fields]) => [
+      name,
+      struct<Record<string, unknown>>({ ...fields, [tag]: anyString } as never),
+    ]),
+  );
+  return {
+    read(value, context) {
+      const shape = shapes.get(String((value as Record<string, unknown> | null)?.[tag]));
+      return shape
+        ? (shape.read(value, context) as T | undefined)
+        : context.refuse(`${tag} must be one of ${[...shapes.keys()].join(', ')}`);
+    },
+  };
+}
+
+const declared = { name: anyString, durable: flag, autoDelete: flag, arguments: table };
+const removal = { name: anyString, ifUnused: flag, ifEmpty: flag };
+const ends = { source: anyString, destinationType: oneOf('queue', 'exchange'), destination: anyString };
+
+const change = tagged<AmqpChange>('change', {
+  queue: declared,
+  exchange: { ...declared, type: anyString, internal: flag },
+  deleteQueue: removal,
+  deleteExchange: removal,
+  purge: removal,
+  bind: { ...ends, routingKey: anyString, arguments: table },
+  unbind: { ...ends, key: anyString },
+  policy: {
+    name: anyString,
+    operator: flag,
+    pattern: anyString,
+    applyTo: oneOf(...POLICY_TARGETS),
+    priority: integer(-32_768, 32_767),
+    definition: table,
+  },
+  deletePolicy: { name: anyString, operator: flag },
+});
+
+export const managementAction = tagged<ManagementAction>('action', {
+  report: { kind: oneOf(...REPORT_KINDS), names: nullable(list(anyString, REPORT_ROWS_MAX)), offset: natural() },
+  change: { changes: list(change, CHANGES_MAX) },
+  publish: { exchange: anyString, routingKey: anyString, properties: table, payload: anyString },
+  get: { queue: anyString, count: integer(1, GOT_MESSAGES_MAX), mode: oneOf(...GET_MODES), truncate: natural() },
+  clear: {},
+});
+
+export const vhostRecord = struct<VhostRecord>({
+  description: anyString,
+  tags: list(anyString, 100),
+  defaultQueueType: oneOf(...QUEUE_TYPES),
+  deleting: flag,
+});
