@@ -43,15 +43,21 @@ const importRules: readonly ImportRule[] = [
   },
   {
     from: /^src\/cli\//,
-    ours: ['src/cli/', 'src/client/', 'src/compression/', 'src/model/', COMMON, 'src/log/'],
+    ours: ['src/cli/', 'src/client/', 'src/compression/', 'src/model/', 'src/rabbitmq/', COMMON, 'src/log/'],
     others: ['node:', '*'],
     why: 'the CLI reaches the broker through the public client',
   },
   {
     from: /^src\/admin\//,
-    ours: ['src/admin/', 'src/client/', 'src/model/', 'src/schemas/', 'src/settings', COMMON],
+    ours: ['src/admin/', 'src/client/', 'src/model/', 'src/rabbitmq/', 'src/schemas/', 'src/settings', COMMON],
     others: ['node:', '*'],
     why: 'the admin server reaches the broker through the client or injected functions',
+  },
+  {
+    from: /^src\/rabbitmq\//,
+    ours: ['src/rabbitmq/', 'src/client/', 'src/model/', 'src/protocols/amqp/', COMMON],
+    others: [],
+    why: "RabbitMQ's concepts are built on the public client",
   },
   {
     from: /^src\/(client|compression)\//,
@@ -93,7 +99,7 @@ const importRules: readonly ImportRule[] = [
     from: /^actors\//,
     ours: [
       'actors/',
-      'src/(?!(?:admin|portal|plugins|schemas|cli|client|cluster|compression|remote|security|settings|testing)/)[^/]+/',
+      'src/(?!(?:admin|portal|plugins|rabbitmq|schemas|cli|client|cluster|compression|remote|security|settings|testing)/)[^/]+/',
       'runtime/(actor|ports|address|bridge|dead-letters)\\.ts$',
     ],
     others: [],

@@ -1,5 +1,6 @@
 /** Raises the data directory's format once its data needs that, so that earlier releases refuse the directory. */
 import type { Context } from '../../runtime/actor.ts';
+import { AMQP_DOCUMENTS } from '../../src/model/amqp/management.ts';
 import type { SharedMetadata } from '../../src/model/metadata/shared-metadata.ts';
 import { packsRetained } from '../../src/model/mqtt/level.ts';
 import { needsMerging } from '../../src/model/ordered-topics.ts';
@@ -28,7 +29,7 @@ export class FolderFormat {
   }
 
   noteDocuments(metadata: SharedMetadata): void {
-    if (packsRetained(metadata)) this.#raise();
+    if (packsRetained(metadata) || metadata.documents.version(AMQP_DOCUMENTS) > 0) this.#raise();
   }
 
   #raise(): void {

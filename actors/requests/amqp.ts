@@ -1,6 +1,13 @@
 /** Manages AMQP virtual hosts: keeps their metadata documents, and passes the other actions to their primary coordinators. */
 import { ANONYMOUS, CLUSTER } from '../../src/model/access.ts';
-import { AMQP_DOCUMENTS, isVhostName, VHOST_RULE, type VhostListing } from '../../src/model/amqp/management.ts';
+import {
+  AMQP_DOCUMENTS,
+  isVhostName,
+  type ManagementAction,
+  VHOST_RULE,
+  type VhostListing,
+} from '../../src/model/amqp/management.ts';
+import { isTopicOf, policyScope } from '../../src/model/amqp/mapping.ts';
 import type { AmqpOptions } from '../../src/model/amqp/options.ts';
 import { findVhost } from '../../src/model/amqp/vhosts.ts';
 import { failed, ok, type Result } from '../../src/model/faults.ts';
@@ -49,19 +56,34 @@ function listing(context: RequestContext, options: AmqpOptions): VhostListing {
 
 function checkDocument(
   { metadata }: RequestContext,
+  options: AmqpOptions,
   { name: key, json }: AmqpRequest,
   value: unknown,
 ): Result<unknown> {
   if (json.length > DOCUMENT_CHARS_MAX)
     return failed('INVALID_REQUEST', `a document may have ${DOCUMENT_CHARS_MAX} characters`);
   if (value === null || !key.startsWith('vhost/')) return ok(value);
-  if (!isVhostName(key.slice('vhost/'.length))) return failed('INVALID_NAME', VHOST_RULE);
+  const vhost = key.slice('vhost/'.length);
+  if (!isVhostName(vhost)) return failed('INVALID_NAME', VHOST_RULE);
+  const topic = metadata.topic(options.topicOf(vhost)[0]);
+  if (topic !== undefined && !isTopicOf(vhost, topic.settings) && !findVhost(options, metadata.documents, vhost))
+    return failed('INVALID_NAME', `the virtual host needs the topic ${topic.name}, which was not created for it`);
   const others = metadata.documents
     .list(AMQP_DOCUMENTS)
     .filter((one) => one.key.startsWith('vhost/') && one.key !== key);
   return others.length < VHOSTS_MAX
     ? check(vhostRecord, value)
     : failed('INVALID_REQUEST', `there may be ${VHOSTS_MAX} virtual hosts`);
+}
+
+/** Earlier releases do not know policies, so a document raises the data format before the first is stored. */
+function setsPolicy({ security, principal }: RequestContext, vhost: string, action: ManagementAction): boolean {
+  const caller = principal?.();
+  const mayChange =
+    caller === undefined ||
+    !security?.authorize(caller, 'alter', CLUSTER) ||
+    !security.authorize(caller, 'alterConfigs', policyScope(vhost));
+  return mayChange && action.action === 'change' && action.changes.some(({ change }) => change === 'policy');
 }
 
 export function amqpCall(context: RequestContext, request: AmqpRequest, done: Done): void {
@@ -78,7 +100,7 @@ export function amqpCall(context: RequestContext, request: AmqpRequest, done: Do
       failed('INVALID_REQUEST', 'a node of an earlier release cannot manage virtual hosts; upgrade all nodes first'),
     );
   else if (action === 'write') {
-    const decide = (): Result<unknown> => checkDocument(context, request, given.value);
+    const decide = (): Result<unknown> => checkDocument(context, options, request, given.value);
     updateDocument(context, { namespace: AMQP_DOCUMENTS, key: name }, decide, done, () => respond(ok(null)));
   } else {
     const checked = check(managementAction, { ...(given.value as object), action });
@@ -89,12 +111,16 @@ export function amqpCall(context: RequestContext, request: AmqpRequest, done: Do
       respond(ok({ error: { replyCode: 404, replyText: `NOT_FOUND - no vhost '${name}'` } }));
     else {
       const command = { op: 'manage', vhost: name, principal, action: checked.value };
-      askCoordinator(
-        context,
-        coordinatorOfScope(name),
-        { call: 'queueCommand', extension: AMQP_EXTENSION, scope: name, command },
-        (reply) => respond(reply.ok ? ok((reply.value as { result: unknown }).result) : reply),
-      );
+      const ask = (): void =>
+        askCoordinator(
+          context,
+          coordinatorOfScope(name),
+          { call: 'queueCommand', extension: AMQP_EXTENSION, scope: name, command },
+          (reply) => respond(reply.ok ? ok((reply.value as { result: unknown }).result) : reply),
+        );
+      const marker = { namespace: AMQP_DOCUMENTS, key: 'policies' };
+      if (setsPolicy(context, name, checked.value)) updateDocument(context, marker, () => ok(true), done, ask);
+      else ask();
     }
   }
 }

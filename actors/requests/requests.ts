@@ -28,7 +28,7 @@ import { Fetches } from './fetches.ts';
 import { type JobDone, Jobs } from './jobs.ts';
 import { hasLargeResponse, LargeResponses } from './large-responses.ts';
 import { findMessages } from './lookup.ts';
-import { mqttCall } from './mqtt.ts';
+import { isMqttRequest, mqttCall } from './mqtt.ts';
 import { namedQueueCall } from './named-queues/calls.ts';
 import { node } from './node.ts';
 import { partitionCall } from './partitions.ts';
@@ -333,13 +333,6 @@ export class Requests {
       case 'amqp':
         amqpCall(context, request, done);
         break;
-      case 'mqttSessions':
-      case 'mqttSession':
-      case 'deleteMqttSession':
-      case 'mqttRetained':
-      case 'deleteMqttRetained':
-        mqttCall(context, request, done);
-        break;
       case 'freshId':
         done({ call: 'freshId', id: context.freshId() }, NO_HOLDS);
         break;
@@ -357,6 +350,7 @@ export class Requests {
         break;
       default:
         if (isQueueRequest(request)) queueCall(context, request, done);
+        else if (isMqttRequest(request)) mqttCall(context, request, done);
         else groupCallWithRocketmq(context, request, done);
     }
   }

@@ -7,7 +7,7 @@ import {
   type Report,
   type ReportRows,
 } from '../../../src/model/amqp/management.ts';
-import { vhostPrefix } from '../../../src/model/amqp/mapping.ts';
+import { policyScope } from '../../../src/model/amqp/mapping.ts';
 import { ok, type Result } from '../../../src/model/faults.ts';
 import { fnv1a } from '../../../src/model/text.ts';
 import { queueSettingsOf } from '../../../src/protocols/amqp/arguments.ts';
@@ -18,7 +18,8 @@ import { REPLY_TO } from '../contract.ts';
 import type { Client } from './client.ts';
 import { countAll } from './reports.ts';
 import { rightOn } from './rights.ts';
-import { NO_COUNTS, type QueueCounts } from './sync.ts';
+import { NO_COUNTS } from './sync.ts';
+import type { QueueCounts } from './traffic.ts';
 import { NO_STATISTICS } from './traffic.ts';
 import {
   type AmqpQueue,
@@ -119,7 +120,7 @@ export function report(
       ),
     );
   } else if (kind === 'policies') {
-    const scope = { type: 'queue', name: vhostPrefix(vhost.name) } as const;
+    const scope = policyScope(vhost.name);
     const maySee = seesAll || security.authorize(principal, 'describeConfigs', scope) === null;
     respond(ok(page(maySee ? vhost.policies.all : [], ({ runAs: _, ...policy }) => policy)));
   } else {

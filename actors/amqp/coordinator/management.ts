@@ -8,7 +8,7 @@ import type {
   ManagementAction,
   Refused,
 } from '../../../src/model/amqp/management.ts';
-import { vhostPrefix } from '../../../src/model/amqp/mapping.ts';
+import { policyScope } from '../../../src/model/amqp/mapping.ts';
 import { failed, ok, type Result } from '../../../src/model/faults.ts';
 import { MIB } from '../../../src/model/limits.ts';
 import { AmqpError, type Reason, reasonOf } from '../../../src/protocols/amqp/errors.ts';
@@ -102,7 +102,7 @@ function changePolicy(client: Client, change: AmqpChange & { change: 'policy' | 
   const { vhost, principal, runAs, environment } = client;
   const { security } = environment;
   const { name, operator } = change;
-  const scope = { type: 'queue', name: vhostPrefix(vhost.name) } as const;
+  const scope = policyScope(vhost.name);
   const denial = security.authorize(principal, 'alter', CLUSTER);
   const refusal = denial && (operator ? denial : security.authorize(principal, 'alterConfigs', scope));
   security.audit(principal, {

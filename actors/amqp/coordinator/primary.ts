@@ -16,7 +16,8 @@ import { History, type HistoryRecord } from './history.ts';
 import { Peer, type PeerOwner } from './peer.ts';
 import { furtherCoordinators, placeQueue } from './placement.ts';
 import { type Done, Role } from './role.ts';
-import { askPeer, epochOf, merged, NO_PRESSURE, type QueueAction, type QueueCounts, RETRY_MS } from './sync.ts';
+import { askPeer, epochOf, merged, NO_PRESSURE, type QueueAction, RETRY_MS } from './sync.ts';
+import type { QueueCounts } from './traffic.ts';
 import type { AmqpQueue, Change, QueueDefinition } from './virtual-host.ts';
 
 /** Steps that all secondaries have are dropped in groups, which saves log records. */

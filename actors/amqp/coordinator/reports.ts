@@ -9,7 +9,8 @@ import { REPLY_TO } from '../contract.ts';
 import type { Primary } from './primary.ts';
 import { alternateRights, bindingRights, deadLetterRights } from './rights.ts';
 import type { Sources } from './sources.ts';
-import { NO_COUNTS, type QueueCounts } from './sync.ts';
+import { NO_COUNTS } from './sync.ts';
+import type { QueueCounts } from './traffic.ts';
 import { type AmqpQueue, countsOf, declarerOf, type Exchange, isLocal, type VirtualHost } from './virtual-host.ts';
 
 type RemoteCounts = Map<AmqpQueue, QueueCounts | undefined>;

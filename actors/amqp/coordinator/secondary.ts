@@ -11,12 +11,12 @@ import {
   type InspectCommand,
   merged,
   NO_COUNTS,
-  type QueueCounts,
   RETRY_MS,
   type Step,
   type SyncCommand,
   type Synced,
 } from './sync.ts';
+import type { QueueCounts } from './traffic.ts';
 import { type AmqpQueue, type Change, countsOf, isLocal, type LocalQueue } from './virtual-host.ts';
 
 /** Part of the storage format. `copied` has the version of the last step that the copy includes. */

@@ -7,7 +7,7 @@
  * it goes to an alternate exchange or is returned.
  */
 import type { Principal } from '../../../src/model/access.ts';
-import type { ManagementAction, QueueStatistics } from '../../../src/model/amqp/management.ts';
+import type { ManagementAction } from '../../../src/model/amqp/management.ts';
 import { ok, type Result } from '../../../src/model/faults.ts';
 import type { PartitionId, TopicId } from '../../../src/model/ids.ts';
 import { leaderAddress } from '../../messaging/leaders.ts';
@@ -19,6 +19,7 @@ import {
 import { AMQP_EXTENSION } from '../contract.ts';
 import type { Cut, RecordPosition } from './cut.ts';
 import type { Environment } from './environment.ts';
+import type { QueueCounts } from './traffic.ts';
 import type { Change } from './virtual-host.ts';
 
 export interface Step {
@@ -80,18 +81,6 @@ export interface InspectCommand {
   readonly vhost: string;
   readonly queues: readonly string[];
   readonly action: QueueAction;
-}
-
-export interface QueueCounts {
-  readonly ready: number;
-  readonly unacked: number;
-  readonly consumers: number;
-  /** How many messages they can take now. */
-  readonly credit: number;
-  /** The queue has expired or lost its last consumer, and waits for the primary to delete it. */
-  readonly abandoned: boolean;
-  /** Only for the action `count`. */
-  readonly statistics?: QueueStatistics;
 }
 
 /** Secondary to primary: delete this queue if it is abandoned. */

@@ -21,7 +21,8 @@ import type { Method } from '../../../src/protocols/amqp/methods.ts';
 import { type Overtaken, REPLY_TO, type TopologyCommand, type TopologyMethod } from '../contract.ts';
 import type { Client } from './client.ts';
 import { alternateRights, bindingRights, deadLetterRights } from './rights.ts';
-import type { QueueAction, QueueCounts } from './sync.ts';
+import type { QueueAction } from './sync.ts';
+import type { QueueCounts } from './traffic.ts';
 import {
   type AmqpQueue,
   countsOf,

@@ -1,6 +1,18 @@
 /** Counts the messages that pass through a queue. */
 import type { QueueStatistics, Traffic } from '../../../src/model/amqp/management.ts';
 
+export interface QueueCounts {
+  readonly ready: number;
+  readonly unacked: number;
+  readonly consumers: number;
+  /** How many messages they can take now. */
+  readonly credit: number;
+  /** The queue has expired or lost its last consumer, and waits for the primary to delete it. */
+  readonly abandoned: boolean;
+  /** Only for the action `count`. */
+  readonly statistics?: QueueStatistics;
+}
+
 /** Rates are averages over at least this time, once the queue is that old. */
 const WINDOW_MS = 5_000;
 const NONE: Traffic = { published: 0, delivered: 0, acked: 0 };

@@ -37,7 +37,7 @@ import { AMQP_EXTENSION, type Outgoing, REPLY_TO } from '../contract.ts';
 import type { Environment } from './environment.ts';
 import { alternateRights, bindingRights } from './rights.ts';
 import type { Source } from './sources.ts';
-import type { QueueCounts } from './sync.ts';
+import type { QueueCounts } from './traffic.ts';
 import { QueueTraffic } from './traffic.ts';
 
 interface Definition<Arguments> {

@@ -7,6 +7,7 @@ import { type CommandContext, command, globalsOf, print } from '../command.ts';
 import { CommandError, EXIT, usage } from '../exit.ts';
 import { planMosquitto } from '../import/mosquitto.ts';
 import type { ImportedUser, ImportPlan, Note } from '../import/plan.ts';
+import { rabbitmqImport } from './import-rabbitmq.ts';
 
 const RULES_PER_REQUEST = 200;
 const USERS_AT_ONCE = 16;
@@ -14,7 +15,10 @@ const USERS_AT_ONCE = 16;
 export function importCommand(context: CommandContext): Command {
   return command('import', 'Take over the settings, accounts and rules of another broker.', [
     'callboard import mosquitto /etc/mosquitto/mosquitto.conf --dry-run',
-  ]).addCommand(mosquitto(context));
+    'callboard import rabbitmq definitions.json --dry-run',
+  ])
+    .addCommand(mosquitto(context))
+    .addCommand(rabbitmqImport(context));
 }
 
 function mosquitto(context: CommandContext): Command {

@@ -18,10 +18,16 @@ export const vhostOf = ({ amqpVhost }: Mapped): string => amqpVhost || '/';
 
 export const mapsExchange = ({ amqpExchange }: Mapped): boolean => !!amqpExchange && amqpExchange !== VHOST_TOPIC_MARK;
 
+export const isTopicOf = (vhost: string, settings: Mapped): boolean =>
+  settings.amqpExchange === VHOST_TOPIC_MARK && vhostOf(settings) === vhost;
+
 export const mapSameExchange = (a: Mapped, b: Mapped): boolean =>
   mapsExchange(a) && a.amqpExchange === b.amqpExchange && vhostOf(a) === vhostOf(b);
 
 export const vhostPrefix = (vhost: string): string => `/${encodeURIComponent(vhost)}/`;
+
+/** The resource on which the policies of a virtual host need rights. */
+export const policyScope = (vhost: string) => ({ type: 'queue', name: vhostPrefix(vhost) }) as const;
 
 /** Names a queue or exchange in access rules and metrics. No two virtual hosts share a result. */
 export const qualifiedName = (vhost: string, name: string): string =>

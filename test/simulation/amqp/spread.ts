@@ -24,7 +24,7 @@ export function* widening(run: Run): Task<Task> {
 }
 
 /** Consecutive queues go to different coordinators. */
-function* declare(run: Run, queues: Record<string, Record<string, string | number>>): Task<Channel> {
+export function* declare(run: Run, queues: Record<string, Record<string, string | number>>): Task<Channel> {
   const channel = yield* Channel.open(run, 'admin');
   for (const [queue, args] of Object.entries(queues))
     yield* channel.call('queue.declare', { queue, durable: true, args: table(args) });

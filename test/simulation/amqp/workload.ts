@@ -7,6 +7,7 @@ import { AMQP_PORT } from './client.ts';
 import { exclusiveConsumers, exclusiveQueues } from './exclusive.ts';
 import { heldMessages } from './held.ts';
 import { jobs } from './jobs.ts';
+import { policies } from './policies.ts';
 import { rebinding, relay, sharedPrefetch, widening } from './spread.ts';
 
 export const amqp: ClusterWorkload = {
@@ -46,6 +47,7 @@ export const amqp: ClusterWorkload = {
     'amqp: relay message',
     'amqp: limited message',
     'amqp: held message',
+    'amqp: message under a policy',
     'amqp: delivery under a shared limit',
   ],
   *start(run) {
@@ -56,6 +58,7 @@ export const amqp: ClusterWorkload = {
       relay: yield* relay(run),
       'shared prefetch': yield* sharedPrefetch(run),
       'held messages': yield* heldMessages(run),
+      policies: yield* policies(run),
       bindings: bindings(run),
       'exclusive consumers': exclusiveConsumers(run),
       'exclusive queues': exclusiveQueues(run),

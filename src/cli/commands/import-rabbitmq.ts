@@ -1,0 +1,91 @@
+/** `callboard import rabbitmq`: takes over a definitions file. */
+import { readFileSync, statSync } from 'node:fs';
+import type { Command } from 'commander';
+import { nestsTooDeep } from '../../model/json.ts';
+import { MIB } from '../../model/limits.ts';
+import type { DefinitionsPlan, Note } from '../../rabbitmq/import-plan.ts';
+import { withTimedClient, withTimeout } from '../client.ts';
+import { type CommandContext, command, globalsOf, print } from '../command.ts';
+import { CommandError, EXIT, usage } from '../exit.ts';
+
+const FILE_BYTES_MAX = 256 * MIB;
+const EXPORT_HINT = 'Write the file with rabbitmqctl export_definitions definitions.json.';
+
+/** PowerShell saves redirected output as UTF-16. */
+function readJson(path: string): unknown {
+  if (statSync(path).size > FILE_BYTES_MAX) throw new Error(`it exceeds ${FILE_BYTES_MAX / MIB} MiB`);
+  const bytes = readFileSync(path);
+  const encoding = { fffe: 'utf-16le', feff: 'utf-16be' }[bytes.toString('hex', 0, 2)] ?? 'utf-8';
+  const text = new TextDecoder(encoding, { fatal: true }).decode(bytes);
+  if (nestsTooDeep(text)) throw new Error('it nests too deep');
+  try {
+    return JSON.parse(text);
+  } catch {
+    // The parser's message would quote the file, which has password hashes.
+    throw new Error('it is not valid JSON');
+  }
+}
+
+async function readPlan(path: string, vhost: string | undefined): Promise<DefinitionsPlan> {
+  const { planDefinitions } = await import('../../rabbitmq/import-plan.ts');
+  try {
+    return planDefinitions(readJson(path), vhost);
+  } catch (error) {
+    throw usage(`cannot import ${path}: ${(error as Error).message}`, EXPORT_HINT);
+  }
+}
+
+function countsOf({ vhosts, users, permissions, changes }: DefinitionsPlan): Record<string, number> {
+  const count = (kind: string): number => changes.filter(({ change }) => change.change === kind).length;
+  return {
+    vhosts: vhosts.size,
+    users: users.length,
+    permissions: permissions.length,
+    policies: count('policy'),
+    exchanges: count('exchange'),
+    queues: count('queue'),
+    bindings: count('bind'),
+  };
+}
+
+const section = (title: string, notes: readonly Note[]): string[] =>
+  notes.length === 0
+    ? []
+    : ['', title, ...notes.map(({ at, message }) => `  ${at}: ${message}`.replace(/\p{Cc}/gu, '?'))];
+
+export function rabbitmqImport(context: CommandContext): Command {
+  const target = command('rabbitmq', "Import RabbitMQ's virtual hosts, users, permissions, policies and topology.", [
+    'callboard import rabbitmq definitions.json --dry-run',
+    'callboard import rabbitmq definitions.json',
+  ])
+    .argument('<file>', 'the output of rabbitmqctl export_definitions')
+    .option('--vhost <name>', 'the existing virtual host to import into, for the export of a single one')
+    .option('--dry-run', 'report what would be imported; needs no node');
+  return withTimeout(target).action(async (path: string) => {
+    const { vhost, dryRun = false } = target.opts<{ vhost?: string; dryRun?: boolean }>();
+    const plan = await readPlan(path, vhost);
+    const { applyDefinitions } = await import('../../rabbitmq/import.ts');
+    const { Management } = await import('../../rabbitmq/management.ts');
+    const { failures, notes: later } = dryRun
+      ? { failures: [], notes: [] }
+      : await withTimedClient(target, context, (client, limits) =>
+          applyDefinitions(new Management(client, limits), plan),
+        );
+    const counts = countsOf(plan);
+    const notes = [...plan.notes, ...later].map(({ at, message }) => ({ at, message }));
+    const listed = Object.entries(counts).map(([kind, count]) => `${kind} ${count}`);
+    print(context, globalsOf(target, context).json, { dryRun, counts, notes, failures }, () =>
+      [
+        `${dryRun ? 'Would import' : failures.length > 0 ? 'Tried to import' : 'Imported'}: ${listed.join(', ')}.`,
+        ...section('Not taken as it was:', notes),
+        ...section('Refused by the broker:', failures),
+      ].join('\n'),
+    );
+    if (failures.length > 0)
+      throw new CommandError(
+        EXIT.failed,
+        `the broker has refused ${failures.length} of the definitions`,
+        'Remove the causes, and run the import again.',
+      );
+  });
+}
