@@ -25,7 +25,7 @@ ENV CALLBOARD_ROCKETMQ_HOST=0.0.0.0
 ENV CALLBOARD_ADMIN_HOST=0.0.0.0
 ENV CALLBOARD_CLUSTER_HOST=0.0.0.0
 VOLUME /data
-EXPOSE 1883 5672 7625 7626 7680 9092 9876
+EXPOSE 1883 5672 7625 7626 7680 9092 9876 15672
 HEALTHCHECK --interval=10s --start-period=60s \
   CMD ["node", "-e", "fetch('http://127.0.0.1:7680/health/ready').then(({ ok }) => process.exit(ok ? 0 : 1))"]
 ENTRYPOINT ["callboard"]

@@ -27,10 +27,10 @@ import { NodeRandom } from '../runtime/platform/random.ts';
 import type { Logger } from '../runtime/ports.ts';
 import { System, type SystemOptions } from '../runtime/threads/system.ts';
 import type { AdminHost } from './admin/broker.ts';
-import type { Admin } from './admin/server.ts';
 import { adminHostOf } from './admin-host.ts';
 import type { RunningNode } from './cli/index.ts';
 import { resolveSettings, thisMachine } from './config.ts';
+import type { HttpPorts } from './http-ports.ts';
 import { resolvePorts } from './listen-ports.ts';
 import { partitionFolder } from './log/format/paths.ts';
 import { planMemory } from './memory.ts';
@@ -40,7 +40,7 @@ import { type ListenerStatus, openListeners, usesQuic } from './model/listeners.
 import { OUTAGES } from './model/metadata/health.ts';
 import { PluginService } from './plugins/service.ts';
 import { NodeSecurity } from './security/node-security.ts';
-import { checkTransports, proxyOf } from './security/transports.ts';
+import { checkTransports } from './security/transports.ts';
 import { tlsOf } from './settings/auth.ts';
 import { isClustered } from './settings/cluster.ts';
 import { hasOutsideListener, type Settings } from './settings.ts';
@@ -273,6 +273,7 @@ async function runIn(
     kafka: ports['kafka.port'] === undefined ? null : { host: settings['kafka.host'], port: ports['kafka.port'] },
     listeners,
     admin: { host: admin.host, port: admin.port },
+    ...(admin.managementPort && { managementPort: admin.managementPort }),
     ...(cluster && { clusterNode: settings.node }),
     ...(settings['auth.enabled'] ? { auth: true } : {}),
     ...(tlsOf(settings) ? { tls: ['native', 'kafka', 'admin'].filter((name) => tlsOf(settings, name)) } : {}),
@@ -294,7 +295,7 @@ async function serve(
   security: NodeSecurity,
   host: AdminHost,
   failure: Promise<Error>,
-): Promise<Admin> {
+): Promise<HttpPorts> {
   await system.start(plan);
   await Promise.race([security.start(), failure.then((error) => Promise.reject(error))]);
   const admin = await serveAdmin(system, plan, security, host);
@@ -354,7 +355,12 @@ function systemOf(
   };
 }
 
-async function serveAdmin(system: System, plan: ShardPlan, security: NodeSecurity, host: AdminHost): Promise<Admin> {
+async function serveAdmin(
+  system: System,
+  plan: ShardPlan,
+  security: NodeSecurity,
+  host: AdminHost,
+): Promise<HttpPorts> {
   const { settings } = plan;
   const view = {
     unready: () => {
@@ -369,20 +375,7 @@ async function serveAdmin(system: System, plan: ShardPlan, security: NodeSecurit
       })),
   };
   // Imported lazily, because node:http is slow to load.
-  const { startAdmin } = await import('./admin/server.ts');
-  const { AdminServices } = await import('./admin/services.ts');
-  const tls = tlsOf(settings, 'admin');
-  const proxy = proxyOf(settings, 'admin');
-  const warn = (reason: string): void => host.logger.warn({ reason }, 'the admin port could not accept');
-  const proxies = proxy && (await import('../runtime/net/proxy.ts'));
-  return startAdmin({
-    behindProxy: proxy && ((server) => proxies?.readProxyHeaders(server, proxy, warn)),
-    secure: tls && (await import('../runtime/net/https.ts')).httpsServers(tls),
-    host: settings['admin.host'],
-    port: settings['admin.port'],
-    view,
-    services: new AdminServices(host),
-  });
+  return (await import('./http-ports.ts')).openHttpPorts(host, view, plan.listeners);
 }
 
 /** Expected number of listener actors: one per port on each shard that accepts connections. */

@@ -9,7 +9,7 @@ import { schemaError } from './errors.ts';
 import type { Access, Operation } from './openapi.ts';
 import { ClientPool, Session } from './session.ts';
 
-type ParamNames<Path> = Path extends `${string}:${infer Name}/${infer Rest}`
+export type ParamNames<Path> = Path extends `${string}:${infer Name}/${infer Rest}`
   ? Name | ParamNames<Rest>
   : Path extends `${string}:${infer Name}`
     ? Name

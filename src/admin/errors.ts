@@ -1,6 +1,7 @@
 /** Maps errors to HTTP statuses and to the API's one error format. */
 import type { ErrorObject } from 'ajv';
 import { CallboardError } from '../client/errors.ts';
+import { ManagementError } from '../rabbitmq/errors.ts';
 
 export class ApiError extends Error {
   readonly status: number;
@@ -35,8 +36,12 @@ const STATUSES: readonly (readonly [RegExp, number])[] = [
   [/^(INTERNAL|DATA_DAMAGED|LOCAL_FAILURE)$/, 500],
 ];
 
+const MANAGEMENT_CODES = { 400: 'INVALID_REQUEST', 403: 'ACCESS_DENIED', 404: 'NOT_FOUND' };
+
 export function toApiError(error: Error & { statusCode?: number }): ApiError {
   if (error instanceof ApiError) return error;
+  if (error instanceof ManagementError)
+    return new ApiError(error.status, MANAGEMENT_CODES[error.status], error.message);
   if (error instanceof CallboardError) {
     const status = STATUSES.find(([codes]) => codes.test(error.code))?.[1] ?? (error.retryable ? 503 : 400);
     return new ApiError(status, error.code, error.message, { hint: error.hint });

@@ -5,7 +5,7 @@ import { createRequire } from 'node:module';
 import type { AddressInfo, Socket } from 'node:net';
 import { Connections, REQUESTS_MAX, type RequestKind } from './connections.ts';
 import type { Metric, Metrics } from './metrics.ts';
-import { type AdminServices, Lazy } from './services.ts';
+import { Lazy, type Services } from './services.ts';
 
 // An ES import would also load Node's fetch and WebSocket clients, which costs 20 ms and 3 MiB at startup.
 const { createServer }: typeof import('node:http') = createRequire(import.meta.url)('node:http');
@@ -24,7 +24,9 @@ export interface AdminOptions {
   /** 0 picks a free port. */
   readonly port: number;
   readonly view: NodeView;
-  readonly services?: AdminServices;
+  /** The setting that errors name. Default: `admin.port`. */
+  readonly setting?: string;
+  readonly services?: Services;
   /** Creates an HTTPS server to use instead of an HTTP server. */
   readonly secure?: ((options: ServerOptions) => Server) | undefined;
   /** Puts the PROXY protocol in front of the server's connection handlers. */
@@ -96,7 +98,8 @@ const text = (status: number, message: string): HttpResponse => ({
  * Resolves once the server is listening.
  * @throws Error naming the host and port if they cannot be bound.
  */
-export async function startAdmin({ host, port, view, services, secure, behindProxy }: AdminOptions): Promise<Admin> {
+export async function startAdmin(options: AdminOptions): Promise<Admin> {
+  const { view, services, secure, behindProxy } = options;
   const metrics = new Lazy(() => loadMetrics(view));
   const scrape = async (request: IncomingMessage): Promise<HttpResponse> => {
     const registry = await metrics.get();
@@ -131,7 +134,7 @@ export async function startAdmin({ host, port, view, services, secure, behindPro
     );
   });
   server.on('clientError', rejectMalformed);
-  const address = await listening(server, host, port);
+  const address = await listening(server, options);
   services?.start();
   return { host: address.address, port: address.port, close: () => close(server).then(() => services?.close()) };
 }
@@ -223,13 +226,13 @@ function rejectMalformed(error: NodeJS.ErrnoException, socket: Socket): void {
   socket.end(`HTTP/1.1 ${status}\r\nconnection: close\r\ncontent-length: 0\r\n\r\n`, () => socket.destroy());
 }
 
-function listening(server: Server, host: string, port: number): Promise<AddressInfo> {
+function listening(server: Server, { host, port, setting = 'admin.port' }: AdminOptions): Promise<AddressInfo> {
   return new Promise((resolve, reject) => {
     server.once('error', (error: NodeJS.ErrnoException) => {
       const why =
         error.code === 'EADDRINUSE'
-          ? 'the port is in use; stop the other process or change admin.port'
-          : `${error.message}; see admin.host and admin.port`;
+          ? `the port is in use; stop the other process or change ${setting}`
+          : `${error.message}; see admin.host and ${setting}`;
       reject(new Error(`the admin server cannot listen on ${host}:${port}: ${why}`, { cause: error }));
     });
     server.listen({ host, port, exclusive: true }, () => {

@@ -27,6 +27,9 @@ export class Lazy<T> {
 
 const APP_PATHS = /^\/(api|assets|registry)(\/|\?|$)|^\/(\?|$)/;
 
+/** What a server passes requests to. */
+export type Services = Pick<AdminServices, 'start' | 'serves' | 'handle' | 'labelledMetrics' | 'close'>;
+
 export class AdminServices {
   readonly #host: AdminHost;
   readonly #stopping = new AbortController();
@@ -58,6 +61,18 @@ export class AdminServices {
       (core) => core.scrape(request),
       () => '',
     );
+  }
+
+  /** RabbitMQ's management API, for a port of its own. */
+  management(): Services {
+    const app = new Lazy(async () => (await import('./rabbitmq/app.ts')).createManagementApp(await this.#core.get()));
+    return {
+      start: () => {},
+      serves: ({ url = '' }) => url.startsWith('/api/'),
+      handle: async (request, response) => (await app.get()).routing(request, response),
+      labelledMetrics: (request) => this.labelledMetrics(request),
+      close: async () => (await app.peek())?.close(),
+    };
   }
 
   async close(): Promise<void> {

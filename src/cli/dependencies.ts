@@ -51,6 +51,8 @@ export interface RunningNode {
   /** The listeners of all protocols. */
   readonly listeners?: readonly ListenerStatus[];
   readonly admin: HostPort;
+  /** RabbitMQ's management API, on the host of `admin`. */
+  readonly managementPort?: number;
   /** The node's id. Absent on a standalone node. */
   readonly clusterNode?: number;
   /** Present if clients must log in. */

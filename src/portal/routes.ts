@@ -5,7 +5,7 @@ import type { IconName } from './components/icon.tsx';
 import { AccessPage } from './pages/access.tsx';
 import { ActorsPage } from './pages/actors.tsx';
 import { AlertsPage } from './pages/alerts.tsx';
-import { AmqpPage } from './pages/amqp.tsx';
+import { AmqpDetailPage, AmqpPage } from './pages/amqp.tsx';
 import { ArchivePage, ArchivesPage } from './pages/archive.tsx';
 import { ClientsPage } from './pages/clients.tsx';
 import { ClusterPage } from './pages/cluster.tsx';
@@ -36,7 +36,7 @@ export const SECTIONS: Readonly<Record<string, readonly Route[]>> = {
     { path: 'topics', title: 'Topics', icon: 'layers', page: TopicsPage, detail: TopicPage },
     { path: 'groups', title: 'Consumer groups', icon: 'fork', page: GroupsPage, detail: GroupPage },
     { path: 'queues', title: 'Queues', icon: 'queue', page: QueuesPage, detail: QueuePage },
-    { path: 'amqp', title: 'AMQP', icon: 'fork', page: AmqpPage },
+    { path: 'amqp', title: 'AMQP', icon: 'fork', page: AmqpPage, detail: AmqpDetailPage },
     { path: 'dead-letters', title: 'Dead letters', icon: 'tray', page: DeadLettersPage, detail: DeadLettersOfPage },
     { path: 'scheduled', title: 'Scheduled', icon: 'clock', page: ScheduledPage },
     { path: 'archive', title: 'Archive', icon: 'tray', page: ArchivesPage, detail: ArchivePage },

@@ -25,10 +25,11 @@ export const amqpRules = {
   'amqp.enabled': optionalProtocol('AMQP'),
   'amqp.host': setting('Address that AMQP listens on.', text, '127.0.0.1'),
   'amqp.port': setting('Port for AMQP 0-9-1 clients; 0 picks a free one.', integer(0, 65_535), 5672),
-  'amqp.managementPort': {
-    ...setting("Port of RabbitMQ's management API, on admin.host; 0 is off.", integer(0, 65_535), 0),
-    defaultText: '15672 if it is free, amqp.port is 5672 and admin.api is on, else 0',
-  },
+  'amqp.managementPort': setting<number | 'auto'>(
+    "Port of RabbitMQ's management API, on admin.host; 0 is off. With auto it is 15672, if that is free, AMQP listens on 5672 and admin.api is on.",
+    { allowed: 'auto, or a port', parse: (given) => (given === 'auto' ? given : integer(0, 65_535).parse(given)) },
+    'auto',
+  ),
   'amqp.vhosts': setting(
     'Virtual hosts that always exist. The management API adds others.',
     list('names of up to 64 bytes', (name) => utf8Bytes(name) <= 64),

@@ -17,9 +17,6 @@ export const optionalProtocol = (title: string): Rule<Enabled> => ({
   defaultText: 'true if one of its ports is set, false in an embedded node or with another native.port, else auto',
 });
 
-const AMQP_PORT = 5672;
-/** A node starts without this port if it is in use. */
-export const MANAGEMENT_PORT = 15_672;
 const ROCKETMQ_PORT = 9876;
 /** RocketMQ's tools derive it from the broker's port. */
 const VIP_PORT = ROCKETMQ_PORT - 2;
@@ -96,7 +93,4 @@ export function defaultOptionalProtocols(
   }
   if (isDefault('rocketmq.vipPort') && values.get('rocketmq.port') === ROCKETMQ_PORT && !isUsed(values, VIP_PORT))
     values.set('rocketmq.vipPort', VIP_PORT);
-  const isUsualAmqp = values.get('amqp.enabled') !== false && values.get('amqp.port') === AMQP_PORT;
-  if (isDefault('amqp.managementPort') && isUsualAmqp && values.get('admin.api') && !isUsed(values, MANAGEMENT_PORT))
-    values.set('amqp.managementPort', MANAGEMENT_PORT);
 }

@@ -6,6 +6,7 @@ import fc from 'fast-check';
 import { startNode } from '../../src/node.ts';
 import { indentJson } from '../../src/portal/messages/decode.ts';
 import { startCluster } from '../../src/testing/index.ts';
+import { open, subscribe } from '../clients/amqp/harness.ts';
 import { apiClient, basic } from '../support/http.ts';
 import { persistent, Wire } from '../support/mqtt-wire.ts';
 import { startFolder } from '../support/object-stores.ts';
@@ -21,6 +22,7 @@ const node = await startNode({
   ...store.settings,
   engine: 'memory',
   'mqtt.port': 0,
+  'amqp.port': 0,
   'auth.enabled': true,
   'admin.password': password,
 });
@@ -99,6 +101,30 @@ inBrowser('an operator finds and deletes an MQTT session and a retained message'
   await page.getByText('<b>on</b>').waitFor();
   await act('Delete', {});
   t.like(await api('GET /mqtt/retained'), { total: 1, items: [{ name: 'shed/pump' }] });
+});
+
+inBrowser('an operator publishes to an AMQP exchange, then peeks at, purges and deletes its queue', async (t) => {
+  const { page, visit } = portal;
+  const port = node.listeners?.find(({ name }) => name === 'amqp')?.port as number;
+  const { channel } = await open(t, port, { username: 'admin', password });
+  const queue = '<i>jobs</i>/100%';
+  await channel.assertQueue(queue);
+  await channel.bindQueue(queue, 'amq.topic', 'jobs.#');
+  await visit('amqp/exchanges');
+  await page.getByRole('link', { name: 'amq.topic' }).click();
+  await act('Publish', { 'Routing key': 'jobs.new', Payload: '<b>work</b>' });
+  await page.getByRole('link', { name: queue }).click();
+  await page.getByRole('link', { name: 'Messages', exact: true }).click();
+  await act('Peek', {});
+  await page.getByText('<b>work</b>').waitFor();
+  t.is((await channel.checkQueue(queue)).messageCount, 1);
+  await act('Purge', { Type: queue });
+  t.is((await channel.checkQueue(queue)).messageCount, 0);
+  const consumer = await subscribe(channel, queue);
+  await page.getByRole('link', { name: 'Consumers', exact: true }).click();
+  await page.getByText(consumer.consumerTag).waitFor();
+  await act('Delete queue', { Type: queue });
+  t.falsy(await consumer.next());
 });
 
 inBrowser('an operator finds a message by its key', async (t) => {

@@ -134,6 +134,13 @@ const API: Record<string, HttpRow> = {
   'GET /amqp/queues': [DESCRIBE],
   'GET /amqp/exchanges': [DESCRIBE],
   'GET /amqp/bindings': [DESCRIBE],
+  'GET /amqp/queue': ['describe queue a', { query: 'name=a', deniedStatus: 404 }],
+  'GET /amqp/exchange': ['describe exchange x', { query: 'name=x', deniedStatus: 404 }],
+  'POST /amqp/exchange/publish': ['write exchange x', { query: 'name=x' }],
+  'POST /amqp/queue/peek': ['read queue a', { query: 'name=a' }],
+  'POST /amqp/queue/purge': ['read queue a', { query: 'name=a' }],
+  'DELETE /amqp/queue': ['delete queue a', { query: 'name=a' }],
+  'DELETE /amqp/exchange': ['delete exchange x', { query: 'name=x' }],
   // the cluster
   'GET /overview': [DESCRIBE],
   'GET /node': [DESCRIBE],

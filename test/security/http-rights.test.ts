@@ -2,6 +2,7 @@
 import { subscribe } from 'node:diagnostics_channel';
 import test from 'ava';
 import type { FastifyInstance } from 'fastify';
+import { Management } from '../../src/rabbitmq/management.ts';
 import { basic } from '../support/http.ts';
 import { PASSWORD, rule, secureNode, weaker } from '../support/secure-node.ts';
 import { HTTP_ROWS, type HttpCase, PARAMETERS, STATIC_ROUTES } from './http-rights-table.ts';
@@ -14,12 +15,17 @@ subscribe('fastify.initialization', (message) => {
   });
 });
 
-const secure = await secureNode({ 'tls.except': 'admin,kafka' });
+const secure = await secureNode({ 'tls.except': 'admin,kafka', 'amqp.port': 0 });
 await secure.addUser('app');
 await secure.admin.admin().createTopic('t');
 await secure.admin
   .producer()
   .sendBatch(['redriven', 'discarded'].map((value) => ({ topic: 'q.dlq', value, headers: { 'dlq.queue': 'q' } })));
+const declared = { durable: true, autoDelete: false, arguments: {} };
+await new Management(secure.admin).changeAll('/', [
+  { change: 'queue', name: 'a', ...declared },
+  { change: 'exchange', name: 'x', type: 'fanout', internal: false, ...declared },
+]);
 test.after.always(() => secure.stop());
 
 async function send(route: string, { body, query = '' }: HttpCase, headers = {}) {

@@ -3,7 +3,7 @@ import type { GroupSummary } from '../../model/group.ts';
 import { type MetricName, queueSamples, type Sample } from '../../model/metrics.ts';
 import type { ClusterStatus } from '../../requests/cluster.ts';
 import type { DescribeGroupReply, NodeReply } from '../../requests/request.ts';
-import { type Broker, mapConcurrently, nullIfRefused } from '../broker.ts';
+import { type Broker, mapConcurrently, nullIfRefused, type ShardRef } from '../broker.ts';
 
 export interface NodeReading {
   readonly status: NodeReply;
@@ -103,3 +103,9 @@ export const membersOf = (
   { nodes, node }: ClusterStatus,
 ): readonly { node: number; shards: number; reachable: boolean }[] =>
   nodes.length > 0 ? nodes : [{ node, shards: broker.settings.shards, reachable: true }];
+
+export async function shardsOf(broker: Broker): Promise<ShardRef[]> {
+  return membersOf(broker, await broker.call({ call: 'describeCluster' }))
+    .filter(({ reachable }) => reachable)
+    .flatMap(({ node, shards }) => Array.from({ length: shards }, (_, shard) => ({ node, shard })));
+}

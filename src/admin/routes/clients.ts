@@ -2,15 +2,9 @@
 import { Type } from '@sinclair/typebox';
 import { SLOW_CLIENT_BYTES } from '../../requests/monitoring.ts';
 import { type Api, PAGE } from '../api.ts';
-import { type Broker, nullIfRefused, type ShardRef } from '../broker.ts';
+import { nullIfRefused, type ShardRef } from '../broker.ts';
 import { notFound } from '../errors.ts';
-import { membersOf } from '../monitoring/collect.ts';
-
-async function shardsOf(broker: Broker): Promise<ShardRef[]> {
-  return membersOf(broker, await broker.call({ call: 'describeCluster' }))
-    .filter(({ reachable }) => reachable)
-    .flatMap(({ node, shards }) => Array.from({ length: shards }, (_, shard) => ({ node, shard })));
-}
+import { shardsOf } from '../monitoring/collect.ts';
 
 /** A client's id is this prefix and the name of its actor. */
 const prefixOf = ({ node, shard }: ShardRef): string => `${node}:${shard}:`;

@@ -4,6 +4,7 @@ import type { Api } from '../api.ts';
 import { loginRoutes, rightsRoutes, userRoutes } from './access.ts';
 import { alertRoutes } from './alerts.ts';
 import { amqpRoutes } from './amqp.ts';
+import { amqpObjectRoutes } from './amqp-objects.ts';
 import { archiveRoutes } from './archive.ts';
 import { clientRoutes } from './clients.ts';
 import { clusterRoutes } from './cluster.ts';
@@ -32,6 +33,7 @@ export const ROUTES: readonly ((api: Api) => void)[] = [
   clientRoutes,
   mqttRoutes,
   amqpRoutes,
+  amqpObjectRoutes,
   clusterRoutes,
   alertRoutes,
   pluginRoutes,

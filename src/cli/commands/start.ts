@@ -68,11 +68,12 @@ function banner(version: string, node: RunningNode): string {
   const others = openListeners(node.listeners ?? [])
     .filter(({ name }) => name !== 'native' && name !== 'kafka')
     .map((listener) => `, ${formatListener(listener)}`);
+  const management = node.managementPort ? `, port ${node.managementPort} (RabbitMQ's management API)` : '';
   const server = node.tls?.includes('native') ? `tls://${native}` : native;
   const elsewhere = server === '127.0.0.1:7625' ? '' : ` --server ${server}`;
   return `Callboard ${version}: ${node.clusterNode ? `cluster node ${node.clusterNode}` : 'one node'}, ${shards}, Node ${process.versions.node}
   clients  ${native} (native protocol)${kafka}${others.join('')}
-  admin    ${node.tls?.includes('admin') ? 'https' : 'http'}://${formatHostPort(node.admin.host, node.admin.port)} (portal, /api/v1, /health/live, /health/ready, /metrics)
+  admin    ${node.tls?.includes('admin') ? 'https' : 'http'}://${formatHostPort(node.admin.host, node.admin.port)} (portal, /api/v1, /health/live, /health/ready, /metrics)${management}
   data     ${node.folder} (${node.storage === 'direct' ? 'written directly' : 'written through the page cache'})
   an ack   ${ackGuarantee(node)}
 

@@ -6,15 +6,11 @@ import { Select } from '../components/action.tsx';
 import { Empty, Links, Page, Pending, Tabs } from '../components/layout.tsx';
 import { type Column, PagedTable } from '../components/table.tsx';
 import { count } from '../format.ts';
+import { AmqpExchangePage, AmqpQueuePage, bindingColumns, lifetime, objectLink } from './amqp-object.tsx';
 
-function lifetime({ durable, exclusive, autoDelete }: Partial<AmqpRows['queues']>): string {
-  if (exclusive) return 'exclusive';
-  return `${durable ? 'durable' : 'transient'}${autoDelete ? ', auto-delete' : ''}`;
-}
-
-const COLUMNS: { [Kind in keyof AmqpRows]: Column<AmqpRows[Kind]>[] } = {
+const columnsOf = (vhost: string): { [Kind in keyof AmqpRows]: Column<AmqpRows[Kind]>[] } => ({
   queues: [
-    ['Name', ({ name }) => name, 'code'],
+    ['Name', ({ name }) => objectLink('queue', vhost, name), 'code'],
     ['Type', ({ type }) => type],
     ['Lifetime', lifetime],
     ['Ready', ({ ready }) => count(ready), 'number'],
@@ -22,23 +18,25 @@ const COLUMNS: { [Kind in keyof AmqpRows]: Column<AmqpRows[Kind]>[] } = {
     ['Consumers', ({ consumers }) => count(consumers), 'number'],
   ],
   exchanges: [
-    ['Name', ({ name }) => name || '(default)', 'code'],
+    ['Name', ({ name }) => objectLink('exchange', vhost, name), 'code'],
     ['Type', ({ type }) => type],
     ['Lifetime', lifetime],
     ['Topic', ({ topic }) => <Links to="topics" names={[topic]} />],
     ['Bindings', ({ bindings }) => count(bindings), 'number'],
   ],
-  bindings: [
-    ['Exchange', ({ source }) => source, 'code'],
-    ['Routing key', ({ routingKey }) => routingKey, 'code'],
-    ['To', ({ destinationType }) => destinationType],
-    ['Destination', ({ destination }) => destination, 'code'],
-  ],
-};
+  bindings: bindingColumns(vhost),
+});
+
+/** Outlasts a visit to a queue's page. */
+let lastChosen = '';
 
 export function AmqpPage({ tab }: { tab: string }) {
   const { data, error } = useApi<{ items: string[] }>('/amqp/vhosts', 10_000);
-  const [chosen, choose] = useState('');
+  const [chosen, setChosen] = useState(lastChosen);
+  const choose = (name: string): void => {
+    lastChosen = name;
+    setChosen(name);
+  };
   if (data === undefined) return <Pending error={error} />;
   const vhost = chosen || (data.items[0] ?? '/');
   const options = Object.fromEntries([...data.items, vhost].map((name) => [name, `Virtual host ${name}`]));
@@ -50,7 +48,7 @@ export function AmqpPage({ tab }: { tab: string }) {
       rowKey={(row) => JSON.stringify(row)}
       tools={<Select aria-label="Virtual host" options={options} value={vhost} onChange={choose} />}
       empty={<Empty title={`No ${kind} yet`}>AMQP clients declare them when they connect.</Empty>}
-      columns={COLUMNS[kind]}
+      columns={columnsOf(vhost)[kind]}
     />
   );
   return (
@@ -62,4 +60,12 @@ export function AmqpPage({ tab }: { tab: string }) {
       />
     </Page>
   );
+}
+
+/** The name is that of a list, or `queue/VHOST/NAME`, or the same for an exchange. */
+export function AmqpDetailPage({ name: id, tab }: { name: string; tab: string }) {
+  const [, kind, vhost = '', name = ''] = /^(queue|exchange)\/([^/]+)\/(.*)$/s.exec(id) ?? [];
+  if (kind === undefined) return <AmqpPage tab={id} />;
+  const Detail = kind === 'queue' ? AmqpQueuePage : AmqpExchangePage;
+  return <Detail key={id} vhost={decodeURIComponent(vhost)} name={name} tab={tab} />;
 }

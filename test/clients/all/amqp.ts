@@ -1,17 +1,19 @@
-/** The AMQP part of `npm run test:clients:all`: pika, Celery, RabbitMQ's Java client, Spring AMQP and NestJS. */
+/** The AMQP part of `npm run test:clients:all`: pika, Celery with Flower, RabbitMQ's Java client, Spring AMQP, NestJS and definitions. */
 import { execFile } from 'node:child_process';
 import { mkdirSync } from 'node:fs';
 import { join } from 'node:path';
 import { promisify } from 'node:util';
+import { freePorts } from '../../../src/testing/free-ports.ts';
 import { once, run } from '../../bench/kafka/tools.ts';
 import { pythonWith } from './clients.ts';
 import { deploy } from './deployment.ts';
+import { checkDefinitions } from './rabbitmq-definitions.ts';
 import type { Run } from './stage.ts';
 
 type Command = [program: string, ...args: string[]];
 type Install = (run: Run) => Command;
 
-const PYTHON_PACKAGES = ['pika==1.5.2', 'celery==5.7.0'];
+const PYTHON_PACKAGES = ['pika==1.5.2', 'celery==5.7.0', 'flower==2.2.0'];
 const JAVA_CLIENT = ['com.rabbitmq:amqp-client:5.25.0', 'org.slf4j:slf4j-api:1.7.36'];
 const SPRING = [
   'org.springframework.amqp:spring-rabbit:3.2.5',
@@ -35,7 +37,7 @@ const here = (path: string): string => join(import.meta.dirname, path);
 
 const python =
   (file: string): Install =>
-  ({ tools, say }) => [pythonWith(tools, 'amqp-python', PYTHON_PACKAGES, say), here(file)];
+  ({ tools, say }) => [pythonWith(tools, 'amqp-python-flower', PYTHON_PACKAGES, say), here(file)];
 
 const java =
   (name: string, jars: readonly string[], file: string): Install =>
@@ -60,7 +62,7 @@ const CLIENTS: Readonly<Record<string, Install>> = {
   nestjs: nest,
 };
 
-export const AMQP_CLIENTS = Object.keys(CLIENTS);
+export const AMQP_CLIENTS = [...Object.keys(CLIENTS), 'rabbitmq-definitions'];
 
 /**
  * A program gets the ports of the last and the first node, so that its producers and consumers can use different ones.
@@ -68,11 +70,14 @@ export const AMQP_CLIENTS = Object.keys(CLIENTS);
  */
 export async function checkAmqpClient(name: string, options: Run): Promise<void> {
   mkdirSync(options.tools, { recursive: true });
+  if (name === 'rabbitmq-definitions') return checkDefinitions(options);
   const [program, ...args] = (CLIENTS[name] as Install)(options);
-  const deployment = await deploy(options.nodes);
+  const managementPort = await freePorts(options.nodes);
+  const env = { ...process.env, MANAGEMENT_PORT: `${managementPort}`, FREE_PORT: `${await freePorts()}` };
+  const deployment = await deploy(options.nodes, (node) => ({ 'amqp.managementPort': managementPort + node - 1 }));
   const ports = deployment.ports('amqp.port');
   try {
-    await promisify(execFile)(program, [...args, `${ports.at(-1)}`, `${ports[0]}`], { timeout: 300_000 });
+    await promisify(execFile)(program, [...args, `${ports.at(-1)}`, `${ports[0]}`], { env, timeout: 300_000 });
   } finally {
     await deployment.stop();
   }

@@ -16,14 +16,9 @@ import { isAsked, type Run } from './stage.ts';
 
 const HELP = `Usage: npm run test:clients:all -- [options]
 The Kafka clients need Java 17 with Maven, Go, Python with venv, and a C++ compiler with the headers of the system's Node.js.
-<<<<<<< HEAD
 The MQTT checks (paho-mqtt, mosquitto, mosquitto-bridge, mosquitto-import, node-red, haproxy) need Python, Mosquitto with its client tools, and HAProxy.
-The RocketMQ checks (rocketmq-4, rocketmq-5, rocketmq-grpc) need Java with Maven.
-=======
-The MQTT checks (paho-mqtt, mosquitto) need Python and the mosquitto client tools.
 The RocketMQ checks (rocketmq-4, -5, -grpc, -go and -python) need Java with Maven, Go, Python, unshare and ip.
->>>>>>> 7f247b14 (wip)
-The AMQP checks (pika, celery, amqp-java, spring-amqp, nestjs) need Python, and Java with Maven.
+The AMQP checks (pika, celery, amqp-java, spring-amqp, nestjs, rabbitmq-definitions) need Python, Java with Maven, and micromamba.
 
   --protocol NAME  only kafka, rocketmq, amqp or mqtt
   --client TEXT    only the client named TEXT, or else those whose name contains it

@@ -1,7 +1,10 @@
-"""Runs a Celery client and a worker with three queues against the brokers on two local ports."""
+"""Runs a Celery client, a worker with three queues and Flower against the brokers on two local ports."""
+import json
+import os
 import subprocess
 import sys
 import time
+import urllib.request
 
 from celery import Celery
 
@@ -41,6 +44,34 @@ def check():
     assert len(app.control.ping(timeout=60, limit=1)) == 1
 
 
+def check_flower():
+    """Flower learns the queues from the worker, and their lengths from the management API."""
+    port, management = os.environ["FREE_PORT"], os.environ["MANAGEMENT_PORT"]
+    options = ["--address=127.0.0.1", f"--port={port}", f"--broker-api=http://guest:guest@127.0.0.1:{management}/api/"]
+    command = [sys.executable, "-m", "celery", "--broker", app.conf.broker_url, "flower", *options]
+    opener = urllib.request.build_opener(urllib.request.ProxyHandler({}))
+
+    def get(path):
+        try:
+            return json.load(opener.open(f"http://127.0.0.1:{port}/api/{path}", timeout=30))
+        except OSError:
+            return {}
+
+    with subprocess.Popen(command, env={**os.environ, "FLOWER_UNAUTHENTICATED_API": "true"}) as flower:
+        try:
+            expected, deadline = {"celery": (10, 1), "mail": (0, 1), "reports": (0, 1)}, time.time() + 90
+            while True:
+                get("workers?refresh=1")
+                queues = get("queues/length").get("active_queues", [])
+                lengths = {queue["name"]: (queue["messages"], queue["consumers"]) for queue in queues}
+                if lengths == expected:
+                    break
+                assert time.time() < deadline, lengths
+                time.sleep(0.5)
+        finally:
+            flower.terminate()
+
+
 if __name__ == "__main__":
     if IS_WORKER:
         app.worker_main(sys.argv[3:])
@@ -51,5 +82,6 @@ if __name__ == "__main__":
             try:
                 check_turns(waiting)
                 check()
+                check_flower()
             finally:
                 worker.terminate()
