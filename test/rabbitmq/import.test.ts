@@ -40,7 +40,7 @@ const WHOLE = {
     { vhost, name: 'short', pattern: '^jobs$', 'apply-to': 'queues', definition: { 'max-length': 2 }, priority: 0 },
   ],
   exchanges: [{ name: 'events', ...declared, type: 'topic', internal: false, arguments: {} }],
-  queues: [{ name: 'jobs', ...declared, type: 'quorum', arguments: { 'x-queue-type': 'quorum' } }],
+  queues: [{ name: 'jobs', ...declared, arguments: { 'x-queue-type': 'quorum' } }],
   bindings: [binding],
 };
 const DEFINITIONS = {

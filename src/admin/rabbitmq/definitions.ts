@@ -9,7 +9,7 @@ import { listVhosts } from '../../rabbitmq/vhosts.ts';
 import { storedClusterName, versionsOf } from './overview.ts';
 import type { Call, Router } from './router.ts';
 import { permissionView, userViews } from './users.ts';
-import { bindingDefinition, exchangeDefinition, policyValue, policyView, queueDefinition, vhostView } from './views.ts';
+import { bindingDefinition, exchangeDefinition, policyValue, policyView, queueDefinition, vhostDefinition } from './views.ts';
 
 const DEFINITIONS_BYTES_MAX = 32 * MIB;
 const NOTES_SHOWN = 20;
@@ -46,7 +46,7 @@ async function exportAll({ broker, management }: Call): Promise<object> {
   return {
     ...versionsOf(broker),
     users: await userViews(broker, users.all),
-    vhosts: vhosts.map(vhostView),
+    vhosts: vhosts.map(vhostDefinition),
     permissions: users.permissions.map(permissionView),
     topic_permissions: [],
     global_parameters: clusterName === undefined ? [] : [{ name: 'cluster_name', value: clusterName }],

@@ -10,11 +10,11 @@ import { amqpConnections, disconnect } from '../amqp-connections.ts';
 import type { Broker } from '../broker.ts';
 import { listed, withColumns } from './lists.ts';
 import { type Call, created, type Router } from './router.ts';
-import { policyView, totalsOf, vhostView } from './views.ts';
+import { policyView, totalsOf, vhostDefinition } from './views.ts';
 
 async function withTotals(management: Management, vhost: Vhost): Promise<object> {
   const { counts, message_stats } = totalsOf(await management.rows(vhost.name, 'queues'));
-  return { ...vhostView(vhost), tracing: false, protected_from_deletion: false, ...counts, message_stats };
+  return { ...vhostDefinition(vhost), default_queue_type: vhost.defaultQueueType, tracing: false, protected_from_deletion: false, ...counts, message_stats };
 }
 
 async function deleteTopicOf(broker: Broker, vhost: string, topic: string): Promise<void> {

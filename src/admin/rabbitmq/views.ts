@@ -36,7 +36,6 @@ type Declared = ReportRows['queues' | 'exchanges'];
 const declared = (vhost: string, row: Declared) => ({
   name: row.name,
   vhost,
-  type: row.type,
   durable: row.durable,
   auto_delete: row.autoDelete,
   arguments: row.arguments,
@@ -49,6 +48,7 @@ export const queueDefinition = (vhost: string, row: ReportRows['queues']) => ({
 
 export const exchangeDefinition = (vhost: string, row: ReportRows['exchanges']) => ({
   ...declared(vhost, row),
+  type: row.type,
   internal: row.internal,
 });
 
@@ -62,6 +62,7 @@ export function queueView(vhost: string, row: ReportRows['queues']) {
   const node = nodeName(row.node);
   return {
     ...queueDefinition(vhost, row),
+    type: row.type,
     ...counts,
     message_stats,
     message_bytes_ready: row.readyBytes,
@@ -100,7 +101,7 @@ export const policyValue = ({ pattern, applyTo, definition, priority }: Policy) 
 
 export const policyView = (vhost: string, policy: Policy) => ({ vhost, name: policy.name, ...policyValue(policy) });
 
-export function vhostView({ name, description, tags, defaultQueueType }: Vhost) {
+export function vhostDefinition({ name, description, tags, defaultQueueType }: Vhost) {
   const metadata = { description, tags, default_queue_type: defaultQueueType };
-  return { name, ...metadata, metadata };
+  return { name, description, tags, metadata };
 }

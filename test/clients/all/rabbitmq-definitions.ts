@@ -136,10 +136,10 @@ async function verdicts(port: number): Promise<Record<string, boolean>> {
 
 type Entry = Record<string, never>;
 
-/** Leaves out the accounts that each broker starts with, and what the import reports. */
+/** Leaves out what each broker starts with, and what the import reports. */
 function comparable(definitions: Record<string, Entry[]>): Record<string, Entry[]> {
   const isOwn = (entry: Entry): boolean =>
-    ['guest', 'admin'].includes(entry.user ?? entry.name ?? '') || entry.component === 'vhost-limits';
+    /^(guest|admin|bystander.*)$/.test(entry.user ?? entry.name ?? '') || entry.component === 'vhost-limits';
   const order = (entry: Entry): string =>
     ['vhost', 'name', 'user', 'source', 'destination'].map((key) => entry[key]).join();
   const sections = ['users', 'vhosts', 'permissions', 'parameters', 'policies', 'queues', 'exchanges', 'bindings'];
