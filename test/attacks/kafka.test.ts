@@ -227,7 +227,7 @@ test.serial(
       const deleted = await wire.request(deleteTopics, 6, { topics: [{ name, topicId: NO_UUID }], timeoutMs: 60_000 });
       t.is(deleted?.responses[0]?.errorCode, errors.NONE, name);
     }
-    for (const name of ['', '.', '..', '../../x', 'a/b', 'a\0b', '__consumer_offsets', 'ä', 'x'.repeat(10_000)]) {
+    for (const name of ['', '.', '..', '../../x', 'a/b', 'a\0b', '__transaction_state', 'ä', 'x'.repeat(10_000)]) {
       const answer = await wire.request(metadata, 12, { topics: [{ topicId: NO_UUID, name }] });
       t.is(answer?.topics[0]?.errorCode, errors.INVALID_TOPIC_EXCEPTION, name.slice(0, 20));
     }

@@ -26,9 +26,9 @@ test('small batches for another shard share messages, and keep their bytes and o
       stored.map(({ bytes }) => bytes.subarray(16)),
       batches.map((batch) => Uint8Array.from(batch.subarray(16))),
     );
-    // One to the stage and one from the partition for each request, and far fewer between the shards.
-    const messages = (world.counters.get('actor_messages') ?? 0) - before;
-    t.true(messages < 2.75 * batches.length, `${messages} messages`);
+    // Each request passes to and from the stage, and to and from the partition. Far fewer go between the shards.
+    const messages = (world.counters.get('actor_messages') ?? 0) - before - 4 * batches.length;
+    t.true(messages < 0.75 * batches.length, `${messages} messages`);
     t.true(leased(world) <= 2 * SLAB_BYTES);
   });
 });
