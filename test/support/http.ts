@@ -1,6 +1,8 @@
 /** Helpers for tests of the admin API. */
 
-export const basic = (user: string, password: string) => ({ authorization: `Basic ${Buffer.from(`${user}:${password}`).toString('base64')}` });
+export const basic = (user: string, password: string) => ({
+  authorization: `Basic ${Buffer.from(`${user}:${password}`).toString('base64')}`,
+});
 
 export type ApiClient = ReturnType<typeof apiClient>;
 

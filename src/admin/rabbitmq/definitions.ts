@@ -9,7 +9,14 @@ import { listVhosts } from '../../rabbitmq/vhosts.ts';
 import { storedClusterName, versionsOf } from './overview.ts';
 import type { Call, Router } from './router.ts';
 import { permissionView, userViews } from './users.ts';
-import { bindingDefinition, exchangeDefinition, policyValue, policyView, queueDefinition, vhostDefinition } from './views.ts';
+import {
+  bindingDefinition,
+  exchangeDefinition,
+  policyValue,
+  policyView,
+  queueDefinition,
+  vhostDefinition,
+} from './views.ts';
 
 const DEFINITIONS_BYTES_MAX = 32 * MIB;
 const NOTES_SHOWN = 20;

@@ -14,7 +14,14 @@ import { policyView, totalsOf, vhostDefinition } from './views.ts';
 
 async function withTotals(management: Management, vhost: Vhost): Promise<object> {
   const { counts, message_stats } = totalsOf(await management.rows(vhost.name, 'queues'));
-  return { ...vhostDefinition(vhost), default_queue_type: vhost.defaultQueueType, tracing: false, protected_from_deletion: false, ...counts, message_stats };
+  return {
+    ...vhostDefinition(vhost),
+    default_queue_type: vhost.defaultQueueType,
+    tracing: false,
+    protected_from_deletion: false,
+    ...counts,
+    message_stats,
+  };
 }
 
 async function deleteTopicOf(broker: Broker, vhost: string, topic: string): Promise<void> {
