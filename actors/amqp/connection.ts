@@ -173,7 +173,10 @@ export class AmqpConnection implements PushHandler, ChannelOwner, LinkOwner {
   }
 
   interrupted(why: Interruption, cause: string): void {
-    if (why === 'shutdown' && this.#phase !== 'header')
+    const vhost = this.#session?.vhost;
+    if (why === 'shutdown' && vhost !== undefined && !this.#exists(vhost))
+      this.#sendClose(reason('CONNECTION_FORCED', `vhost '${vhost}' is deleted`));
+    else if (why === 'shutdown' && this.#phase !== 'header')
       this.#sendClose(reason('CONNECTION_FORCED', `broker forced connection closure with reason 'shutdown': ${cause}`));
   }
 

@@ -75,7 +75,7 @@ export class Dispatcher {
     // A ban can end without a change of the rules.
     const revoked = runAs && declarersOf(runAs).map((user) => security.revoked(user));
     const target = queue.settings.deadLetterTopic;
-    return JSON.stringify([security.version, runAs, revoked, target, topicsVersion]);
+    return JSON.stringify([security.version, runAs, revoked, target, topicsVersion, queue.traits.deadLetterTerms]);
   }
 
   /** Returns when to try again. */

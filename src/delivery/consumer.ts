@@ -59,4 +59,6 @@ export interface QueueTraits {
   readonly ranksConsumers?: boolean;
   /** A dead letter that cannot be moved is never dropped. */
   readonly keepsDeadLetters?: boolean;
+  /** What else decides whether a dead letter may be moved. Parked ones are tried again when it changes. */
+  readonly deadLetterTerms?: unknown;
 }

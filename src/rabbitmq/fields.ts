@@ -99,7 +99,7 @@ export function queueOf(name: string, fields: Fields): AmqpChange & { change: 'q
 export const exchangeOf = (name: string, fields: Fields): AmqpChange & { change: 'exchange' } => ({
   change: 'exchange',
   ...declared(name, fields),
-  type: fields.text('type'),
+  type: fields.text('type', 'direct'),
   internal: fields.flag('internal', false),
 });
 

@@ -1,5 +1,5 @@
 /** Reads a RabbitMQ definitions file, and decides without a broker what can be taken over. */
-import { type AmqpChange, isVhostName, VHOST_RULE, type VhostRecord } from '../model/amqp/management.ts';
+import { type AmqpChange, isVhostName, type Policy, VHOST_RULE, type VhostRecord } from '../model/amqp/management.ts';
 import { checkSupported, exchangeArguments, queueArguments } from '../protocols/amqp/arguments.ts';
 import { AmqpError } from '../protocols/amqp/errors.ts';
 import { tableFromJson } from '../protocols/amqp/json.ts';
@@ -34,8 +34,11 @@ export interface DefinitionsPlan {
 }
 
 const SECTIONS = ['vhosts', 'users', 'permissions', 'policies', 'exchanges', 'queues', 'bindings'] as const;
-/** RabbitMQ 4 ignores them too. */
-const MIRRORING = /^ha-/;
+/** A policy with such a key applies only to one type of queue, and must not reach others without it. */
+const ONLY_FOR = new Map<string, Policy['applyTo']>([
+  ['target-group-size', 'quorum_queues'],
+  ['initial-cluster-size', 'streams'],
+]);
 
 class Planner {
   clusterName: string | undefined;
@@ -178,23 +181,20 @@ class Planner {
 
   /** Keeps the keys that can be honoured. A policy without any still hides those of lower priority. */
   #takePolicy(entry: Fields, at: string, policy: AmqpChange & { change: 'policy' }): void {
-    const placeholder = policy.operator ? { 'max-in-memory-length': 0 } : { 'queue-version': 2 };
+    const placeholder = { 'queue-version': 2 };
+    let { applyTo } = policy;
     checkPolicy({ ...policy, definition: placeholder });
     const kept = Object.entries(policy.definition).filter(([key, value]) => {
       try {
         checkPolicy({ ...policy, definition: { [key]: value } });
         return true;
       } catch (error) {
-        const why = MIRRORING.test(key) ? 'every queue is replicated' : (error as Error).message;
-        this.notes.push({
-          at,
-          message: `'${key}' is left out: ${why}`,
-          ...(MIRRORING.test(key) && { harmless: true }),
-        });
+        applyTo = ONLY_FOR.get(key) ?? applyTo;
+        this.notes.push({ at, message: `'${key}' is left out: ${(error as Error).message}` });
         return false;
       }
     });
-    this.#add(entry, at, { ...policy, definition: kept.length > 0 ? Object.fromEntries(kept) : placeholder });
+    this.#add(entry, at, { ...policy, applyTo, definition: kept.length > 0 ? Object.fromEntries(kept) : placeholder });
   }
 
   #exchange(entry: Fields, at: string): void {

@@ -15,13 +15,16 @@ import {
   type VhostListing,
 } from '../model/amqp/management.ts';
 import type { AmqpRequest } from '../requests/amqp.ts';
-import { missing, unlessRefused } from './errors.ts';
+import { ManagementError, missing, unlessRefused } from './errors.ts';
 
 type Fields<Name> = Omit<Extract<ManagementAction, { action: Name }>, 'action'>;
 
 /** A written document reaches this node's shards within milliseconds, unless the node has lost its cluster. */
 const VISIBLE_POLLS_MAX = 100;
 const VISIBLE_POLL_MS = 20;
+
+const pause = (): Promise<void> => new Promise((resolve) => setTimeout(resolve, VISIBLE_POLL_MS));
+const isMissing = (error: unknown): boolean => error instanceof ManagementError && error.status === 404;
 
 export function chunks<T>(items: readonly T[], size: number): T[][] {
   return Array.from({ length: Math.ceil(items.length / size) }, (_, at) => items.slice(at * size, (at + 1) * size));
@@ -31,6 +34,9 @@ export class Management {
   readonly client: Client;
   readonly access: Access;
   readonly options: CallOptions;
+
+  /** For lists across virtual hosts, of which one may be deleted meanwhile. */
+  skipsMissing = false;
 
   constructor(client: Client, options: CallOptions = {}) {
     this.client = client;
@@ -46,8 +52,7 @@ export class Management {
   async write(key: string, value: object | null): Promise<void> {
     const read = async (): Promise<string> => JSON.stringify((await this.listing()).documents[key] ?? null);
     await this.#call('write', key, value);
-    for (let polls = 0; polls < VISIBLE_POLLS_MAX && (await read()) !== JSON.stringify(value); polls++)
-      await new Promise((resolve) => setTimeout(resolve, VISIBLE_POLL_MS));
+    for (let polls = 0; polls < VISIBLE_POLLS_MAX && (await read()) !== JSON.stringify(value); polls++) await pause();
   }
 
   /** Returns all rows that the user may see, or with `names` those of these queues or exchanges. */
@@ -59,7 +64,12 @@ export class Management {
     const rows: ReportRows[Kind][] = [];
     for (const some of names === undefined ? [null] : chunks(names, REPORT_ROWS_MAX))
       for (let offset = 0, total = 1; offset < total; ) {
-        const page = await this.#call<Report<ReportRows[Kind]>>('report', vhost, { kind, names: some, offset });
+        const page = await this.#call<Report<ReportRows[Kind]>>('report', vhost, { kind, names: some, offset }).catch(
+          (error) => {
+            if (this.skipsMissing && isMissing(error)) return { items: [], total: 0 };
+            throw error;
+          },
+        );
         rows.push(...page.items);
         offset += kind === 'queues' || page.items.length === 0 ? REPORT_ROWS_MAX : page.items.length;
         total = page.total;
@@ -97,7 +107,14 @@ export class Management {
 
   /** Creates the virtual host's topic, so that no other client can take its name. */
   async start(vhost: string): Promise<void> {
-    await this.#call('change', vhost, { changes: [] });
+    for (let polls = 0; ; polls++)
+      try {
+        return void (await this.#call('change', vhost, { changes: [] }));
+      } catch (error) {
+        // Its coordinator may be on a node that learns of it later.
+        if (!isMissing(error) || polls >= VISIBLE_POLLS_MAX) throw error;
+        await pause();
+      }
   }
 
   async clear(vhost: string): Promise<void> {

@@ -122,6 +122,12 @@ export class Users {
     return before !== undefined;
   }
 
+  /** Ends the user's logins with a password. An account cannot exist without one, so it gets one that nobody knows. */
+  async clearPassword(name: string): Promise<void> {
+    const { access, options } = this.#management;
+    if (this.#accounts.has(name)) await access.alterUser(name, { password: crypto.randomUUID() }, options);
+  }
+
   /** The caller may be deleting itself, so its rights go last. */
   async delete(name: string): Promise<void> {
     const { access, options } = this.#management;

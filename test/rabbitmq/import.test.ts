@@ -50,7 +50,7 @@ const DEFINITIONS = {
   permissions: [...WHOLE.permissions, { user: 'old', vhost, configure: '', write: '.*', read: 'obs$' }],
   topic_permissions: [{ user: 'old', vhost, exchange: 'events', write: '^public', read: '.*' }],
   parameters: [{ vhost, component: 'shovel', name: 'move', value: {} }],
-  policies: [{ ...WHOLE.policies[0], definition: { 'max-length': 2, 'ha-mode': 'all', 'federation-upstream': 'a' } }],
+  policies: [{ ...WHOLE.policies[0], definition: { 'max-length': 2, 'federation-upstream': 'a' } }],
   exchanges: [...WHOLE.exchanges, { name: 'dice', ...declared, type: 'x-random' }],
   bindings: [binding, { ...binding, source: 'dice' }],
 };
@@ -71,7 +71,6 @@ test.serial('a dry run and the API report what has no equivalent, and change not
     "'obs$'",
     "exchange 'events' is denied",
     'shovel',
-    'ha-mode',
     'federation-upstream',
     'x-random',
     "binding of 'dice'",

@@ -72,9 +72,18 @@ test('rules cover only names that the pattern matches, and all of them if they c
 });
 
 test('patterns that could backtrack for long are refused, and any text gets an answer', (t) => {
-  for (const pattern of ['^amq\\.', '.*', '^(a|b)\\..*\\.dlq$', '^(?!amq\\.).*'])
+  for (const pattern of [
+    '^[a-z]+(-[a-z]+)*\\.dlq$',
+    '^(\\w+\\.)+zz$',
+    '^(a|b)*zz',
+    '(?i)\\A[[:alpha:]]+\\z',
+    '.*',
+    '^(a|b)\\..*\\.dlq$',
+    '^(?!amq\\.).*',
+  ])
     t.true(safePattern(pattern).ok, pattern);
-  for (const pattern of ['(a+)+$', '(a|a)*b', '.*.*.*.*x', '(a)\\1', '(']) t.false(safePattern(pattern).ok, pattern);
+  for (const pattern of ['(a+)+$', '(\\w+a)+$', '(a|)*b', '(a[a-z]*)*$', '(a|a)*b', '.*.*.*.*x', '(a)\\1', '('])
+    t.false(safePattern(pattern).ok, pattern);
   const answers = (text: string): boolean => typeof safePattern(text).ok === typeof translate(text).isExact;
   fc.assert(fc.property(fc.oneof(patterns, fc.string()), answers), { seed: 1, numRuns: 2_000 });
 });

@@ -10,6 +10,7 @@ import { assert } from '../../../src/model/assert.ts';
 import { MIB } from '../../../src/model/limits.ts';
 import { contentBytes, type StoredMessage } from '../../../src/model/message.ts';
 import type { Delivery, QueueSettings } from '../../../src/model/queue.ts';
+import { reachesLimit, rejectsPublishes } from '../../../src/protocols/amqp/arguments.ts';
 import { DELAY_MS_MAX, delayOf } from '../../../src/protocols/amqp/delays.ts';
 import { HEADER } from '../../../src/protocols/amqp/properties.ts';
 import { noteRefusal } from '../../delivery/refusals.ts';
@@ -39,15 +40,18 @@ const SETTINGS: Partial<QueueSettings> = {
   backoff: { type: 'exponential', initialMs: 50, maxMs: 2_000 },
 };
 
-const isEmpty = (handle: QueueHandle): boolean => {
+function lengthOf(handle: QueueHandle): number {
   const { ready, leased, delayed } = handle.report(0, []);
-  return ready + leased + delayed === 0;
-};
+  return ready + leased + delayed;
+}
+
+const isEmpty = (handle: QueueHandle): boolean => lengthOf(handle) === 0;
 
 export class HeldMessages {
   readonly #role: Role;
   /** By the JSON of their purpose. */
   readonly #queues = new Map<string, QueueHandle>();
+  readonly #meanBytes = new WeakMap<QueueHandle, number>();
 
   constructor(role: Role) {
     this.#role = role;
@@ -63,6 +67,32 @@ export class HeldMessages {
   has(purpose: Purpose): boolean {
     const handle = this.#queues.get(JSON.stringify(purpose));
     return handle !== undefined && !isEmpty(handle);
+  }
+
+  /** The dead letters that wait, by the name of their queue. */
+  get waiting(): Map<string, { messages: number; bytes: number }> {
+    const found = new Map<string, { messages: number; bytes: number }>();
+    for (const [key, handle] of this.#queues) {
+      const [kind, source] = JSON.parse(key) as Purpose;
+      const { messages = 0, bytes = 0 } = found.get(source) ?? {};
+      const length = kind === 'dead' ? lengthOf(handle) : 0;
+      // Only the size of the ready ones is known, and most wait for their next attempt.
+      const size = Math.max(handle.readyBytes, length * (this.#meanBytes.get(handle) ?? 0));
+      if (length > 0) found.set(source, { messages: messages + length, bytes: bytes + size });
+    }
+    return found;
+  }
+
+  /** The queues that refuse publishes, because their waiting dead letters count toward their length limits. */
+  get rejecting(): string[] {
+    if (this.#queues.size === 0) return [];
+    return [...this.waiting].flatMap(([name, { messages, bytes }]) => {
+      const queue = this.#role.vhost.queues.get(name);
+      const { ready = 0, readyBytes = 0 } = queue?.handle ?? {};
+      return queue && rejectsPublishes(queue.args) && reachesLimit(queue.args, messages + ready, bytes + readyBytes)
+        ? name
+        : [];
+    });
   }
 
   /** Returns the queue for a purpose. May be called during routing. */
@@ -101,6 +131,8 @@ export class HeldMessages {
       owner: OWNER,
       credit,
       deliver: (deliveries, stored) => {
+        const bytes = deliveries.reduce((sum, { value }) => sum + (value?.length ?? 0), 0);
+        this.#meanBytes.set(handle, bytes / deliveries.length);
         for (const [index, delivery] of deliveries.entries()) {
           const settle: Settle = (isFinished) => {
             const { position } = delivery;
@@ -164,8 +196,9 @@ export class HeldMessages {
       return true;
     }
     const source = sources.get(tag);
-    const exchange = exchangeOf(source, message);
-    const routingKey = routingKeyOf(source, message);
+    // A policy may have changed the destination.
+    const exchange = origin?.args['x-dead-letter-exchange'] ?? exchangeOf(source, message);
+    const routingKey = origin?.args['x-dead-letter-routing-key'] ?? routingKeyOf(source, message);
     const target = sources.targetOf(vhost.name, exchange);
     const { queues, isDelayed } = destinationsOf(vhost, exchange, routingKey, message.headers);
     if (origin === undefined || target === undefined || (queues.size === 0 && !isDelayed)) return false;

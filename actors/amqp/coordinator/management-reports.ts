@@ -50,7 +50,12 @@ function declared({ name, durable, autoDelete, args, declaredArgs }: ExchangeDef
   return { name, durable, autoDelete, arguments: { ...known, ...JSON.parse(declaredArgs ?? '{}') } as Arguments };
 }
 
-function queueRow({ vhost, environment }: Client, queue: AmqpQueue, counts: QueueCounts): ReportRows['queues'] {
+function queueRow(
+  { vhost, environment }: Client,
+  queue: AmqpQueue,
+  counts: QueueCounts,
+  held: number,
+): ReportRows['queues'] {
   const { definition, args, remote } = queue;
   const type = args['x-queue-type'] ?? 'classic';
   const { ready, unacked, consumers, statistics = NO_STATISTICS } = counts;
@@ -64,6 +69,7 @@ function queueRow({ vhost, environment }: Client, queue: AmqpQueue, counts: Queu
     node: environment.metadata.leaderOf(remote?.at ?? vhost.primary) ?? 0,
     ready,
     unacked,
+    held,
     consumers,
     deliveryLimit: Math.max(-1, deliveriesMax - 1),
   };
@@ -130,7 +136,10 @@ export function report(
       const existing = items.filter((queue) => vhost.queues.get(queue.definition.name) === queue);
       const countsOf = (queue: AmqpQueue): QueueCounts =>
         isLocal(queue) ? vhost.statisticsOf(queue) : (remote.value.get(queue) ?? NO_COUNTS);
-      respond(ok({ items: existing.map((queue) => queueRow(client, queue, countsOf(queue))), total }));
+      const { waiting } = client.primary.held;
+      const rowOf = (queue: AmqpQueue) =>
+        queueRow(client, queue, countsOf(queue), waiting.get(queue.definition.name)?.messages ?? 0);
+      respond(ok({ items: existing.map(rowOf), total }));
     });
   }
 }

@@ -6,6 +6,7 @@ import type {
   ChangeOutcome,
   GotMessage,
   ManagementAction,
+  Policy,
   Refused,
 } from '../../../src/model/amqp/management.ts';
 import { policyScope } from '../../../src/model/amqp/mapping.ts';
@@ -14,10 +15,10 @@ import { MIB } from '../../../src/model/limits.ts';
 import { AmqpError, type Reason, reasonOf } from '../../../src/protocols/amqp/errors.ts';
 import { checkShort, propertiesFromJson, propertiesToJson, tableFromJson } from '../../../src/protocols/amqp/json.ts';
 import { type Binding, bindingId } from '../../../src/protocols/amqp/matchers.ts';
-import { checkPolicy } from '../../../src/protocols/amqp/policies.ts';
+import { checkPolicy, Policies } from '../../../src/protocols/amqp/policies.ts';
 import { bufferOf } from '../../../src/protocols/amqp/wire.ts';
 import { gather } from '../../requests/request-context.ts';
-import { type Answer, type SettledRange, STATUS, type TopologyMethod } from '../contract.ts';
+import { type Answer, REPLY_TO, type SettledRange, STATUS, type TopologyMethod } from '../contract.ts';
 import { Client } from './client.ts';
 import { bindingKeyOf, report } from './management-reports.ts';
 import type { Role } from './role.ts';
@@ -116,8 +117,27 @@ function changePolicy(client: Client, change: AmqpChange & { change: 'policy' | 
   const { change: kind, ...policy } = change;
   if (kind === 'policy') checkPolicy(policy as AmqpChange & { change: 'policy' });
   const stored = 'pattern' in policy ? { ...policy, ...(runAs && { runAs }) } : null;
+  if (stored !== null) requireTargets(client, stored);
   if (stored !== null || existed) vhost.setPolicy(name, operator, stored, client.targetOf(null).topicName);
   return existed;
+}
+
+/** A policy's dead letters and alternate exchanges need the rights of the user who sets it. */
+function requireTargets(client: Client, policy: Policy): void {
+  const { queues, exchanges } = client.vhost;
+  const { 'dead-letter-exchange': deadLetters, 'alternate-exchange': alternate } = policy.definition;
+  const alone = new Policies().with(policy.name, false, { ...policy, operator: false });
+  if (typeof deadLetters === 'string') {
+    client.require('write', 'exchange', deadLetters);
+    for (const [name, { args }] of queues)
+      if (alone.of(args['x-queue-type'] ?? 'classic', name).ordinary && !name.startsWith(REPLY_TO))
+        client.require('read', 'queue', name);
+  }
+  if (typeof alternate === 'string') {
+    client.require('write', 'exchange', alternate);
+    for (const name of exchanges.keys())
+      if (name !== '' && alone.of('exchange', name).ordinary) client.require('read', 'exchange', name);
+  }
 }
 
 function methodOf(

@@ -88,6 +88,10 @@ export class Primary extends Role<HistoryRecord> implements PeerOwner {
     this.vhost.deleteQueue(queue);
   }
 
+  protected override ownRejecting(): readonly string[] {
+    return this.held.rejecting;
+  }
+
   /** A new secondary gets queues once it reads the virtual host's topic. */
   place(definition: QueueDefinition): PartitionId | undefined {
     const following = this.#peers.filter(({ state }) => state.follows.length > 0).map(({ log }) => log);

@@ -11,7 +11,7 @@ import { alternateRights, bindingRights, deadLetterRights } from './rights.ts';
 import type { Sources } from './sources.ts';
 import { NO_COUNTS } from './sync.ts';
 import type { QueueCounts } from './traffic.ts';
-import { type AmqpQueue, countsOf, declarerOf, type Exchange, isLocal, type VirtualHost } from './virtual-host.ts';
+import { type AmqpQueue, countsOf, type Exchange, isLocal, type VirtualHost } from './virtual-host.ts';
 
 type RemoteCounts = Map<AmqpQueue, QueueCounts | undefined>;
 
@@ -77,19 +77,22 @@ export function reviewVirtualHost(review: Review, vhost: VirtualHost, sources: S
   const named = (name: string): string => qualifiedName(vhost.name, name);
   for (const queue of vhost.queues.values()) {
     const { definition } = queue;
-    const exchange = definition.args['x-dead-letter-exchange'];
+    const exchange = queue.args['x-dead-letter-exchange'];
     const target = exchange === undefined ? undefined : sources.targetOf(vhost.name, exchange);
     const runAs =
       target &&
       review.visit(
         'queue',
         named(definition.name),
-        declarerOf(queue),
+        vhost.deadLetterUserOf(queue),
         deadLetterRights(target, definition.name, queue.args),
       );
-    if (runAs !== undefined) vhost.assignQueue(queue, runAs);
+    if (runAs === undefined) continue;
+    const policy = vhost.deadLetterPolicyOf(queue);
+    if (policy === undefined) vhost.assignQueue(queue, runAs);
+    else vhost.assignPolicy(policy, runAs);
   }
-  for (const { definition } of vhost.exchanges.values()) {
+  for (const { definition: declared, effective: definition } of vhost.exchanges.values()) {
     if (definition.args['alternate-exchange'] === undefined) continue;
     const runAs = review.visit(
       'exchange',
@@ -97,7 +100,11 @@ export function reviewVirtualHost(review: Review, vhost: VirtualHost, sources: S
       definition.runAs,
       alternateRights(vhost.name, definition),
     );
-    if (runAs !== undefined) vhost.assign({ exchange: definition.name }, runAs);
+    if (runAs === undefined) continue;
+    const policy =
+      'alternate-exchange' in declared.args ? undefined : vhost.governorsOfExchange(declared.name).ordinary?.policy;
+    if (policy === undefined) vhost.assign({ exchange: declared.name }, runAs);
+    else vhost.assignPolicy(policy, runAs);
   }
   for (const binding of vhost.bindings.values()) {
     const runAs = review.visit(

@@ -57,10 +57,14 @@ export abstract class Role<Entry = unknown> implements TopologyOwner {
     return others.length === 0 ? own : [...own, ...others];
   }
 
+  protected ownRejecting(): readonly string[] {
+    return this.vhost.rejecting;
+  }
+
   /** The queues of all secondaries that take no further message. */
   get rejecting(): readonly string[] {
     const { rejecting: others = [] } = this.pressure;
-    const own = this.vhost.rejecting;
+    const own = this.ownRejecting();
     return own.length === 0
       ? others
       : [...own, ...others.filter((name) => this.vhost.queues.get(name)?.handle === null)];
@@ -95,7 +99,7 @@ export abstract class Role<Entry = unknown> implements TopologyOwner {
   protected get ownPressure(): Pressure {
     const { host } = this.environment;
     const { queues } = this.congestion;
-    const rejecting = this.vhost.rejecting;
+    const rejecting = this.ownRejecting();
     if (!host.full && this.vhost.declarers.size + queues.length + rejecting.length === 0) return NO_PRESSURE;
     const exceeding = [...this.vhost.declarers.values()].filter((user) => host.checkShare(user) !== null);
     return { full: host.full, users: exceeding.map(({ user }) => user), queues, rejecting };

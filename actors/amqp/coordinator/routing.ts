@@ -63,7 +63,7 @@ export class Routing implements Destinations {
     this.#message = message;
     this.#tag = tag;
     this.#add = add;
-    this.#keeper = this.#keeperOf(message, exchange);
+    this.#keeper = this.#keeperOf(message, source, exchange);
     this.#isRouted = false;
     this.#elsewhere = undefined;
     if (fixed === undefined) this.#role.vhost.route(exchange, routingKeysOf(source, message), message.headers, this);
@@ -108,11 +108,16 @@ export class Routing implements Destinations {
     return true;
   }
 
-  /** The queue that has dead-lettered the message, if it asks for at-least-once delivery. */
-  #keeperOf({ headers }: StoredMessage, exchange: string): AmqpQueue | undefined {
+  /**
+   * The queue that has dead-lettered the message, if it asks for at-least-once delivery. A policy may have changed its exchange
+   * since, which is accepted where the topic's writers can reach every queue anyway.
+   */
+  #keeperOf({ headers }: StoredMessage, source: Source, exchange: string): AmqpQueue | undefined {
     const name = this.#primary === null ? undefined : shortText(headerBytes(headers, HEADER.keptBy));
     const queue = name === undefined ? undefined : this.#role.vhost.queues.get(name);
-    return queue && keepsDeadLetters(queue.args) && queue.args['x-dead-letter-exchange'] === exchange
+    return queue &&
+      keepsDeadLetters(queue.args) &&
+      (source.exchange === null || queue.args['x-dead-letter-exchange'] === exchange)
       ? queue
       : undefined;
   }

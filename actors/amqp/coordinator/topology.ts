@@ -313,7 +313,7 @@ function deleteQueue(client: Client, method: Method<'queue.delete'>, inspected?:
   const counts = isLocal(queue) ? countsOf(queue) : inspected?.queue === queue ? inspected : undefined;
   if (counts === undefined) return { queue, action: 'count' };
   const hasGrown = counts === inspected && queue.arrivals > inspected.arrivals;
-  if (method.ifEmpty && (counts.ready > 0 || hasGrown))
+  if (method.ifEmpty && (counts.ready > 0 || hasGrown || client.primary.held.waiting.has(name)))
     throw new AmqpError('PRECONDITION_FAILED', `${vhost.describe('queue', name)} not empty`);
   if (method.ifUnused && counts.consumers > 0)
     throw new AmqpError('PRECONDITION_FAILED', `${vhost.describe('queue', name)} in use`);

@@ -12,6 +12,7 @@ import type { PartitionId } from '../../../src/model/ids.ts';
 import { coordinatorOfScope } from '../../../src/model/queue.ts';
 import { mergeQueueSettings } from '../../../src/model/queue-settings.ts';
 import type { RecordHeader } from '../../../src/model/record.ts';
+import { compilePattern } from '../../../src/model/safe-pattern.ts';
 import {
   DELAYED_TYPE,
   EXCHANGE_TYPES,
@@ -19,6 +20,7 @@ import {
   keepsDeadLetters,
   type QueueArguments,
   queueSettingsOf,
+  reachesLimit,
   rejectsPublishes,
   routingTypeOf,
 } from '../../../src/protocols/amqp/arguments.ts';
@@ -168,7 +170,6 @@ const PREDECLARED = new Map([
   ...EXCHANGE_TYPES.map((type) => [`amq.${type}`, type] as const),
 ]);
 const TIMER_MS_MAX = 3_600_000;
-const NO_LIMIT = Number.POSITIVE_INFINITY;
 const NO_NAMES: readonly string[] = [];
 
 /** Heap estimates. A binding may need a trie node for each word. */
@@ -256,11 +257,15 @@ export class VirtualHost {
     return name === '' ? { ordinary: undefined, operator: undefined } : this.policies.of('exchange', name);
   }
 
-  /** The user who has named the dead-letter exchange. */
+  /** The policy that has named the dead-letter exchange, if the queue's declaration has not. */
+  deadLetterPolicyOf({ definition: { name, args }, args: effective }: AmqpQueue): StoredPolicy | undefined {
+    if ('x-dead-letter-exchange' in args || effective === args) return undefined;
+    return this.policies.of(args['x-queue-type'] ?? 'classic', name).ordinary?.policy;
+  }
+
   deadLetterUserOf(queue: AmqpQueue): Principal | undefined {
-    const { name, args } = queue.definition;
-    if ('x-dead-letter-exchange' in args || queue.args === args) return declarerOf(queue);
-    return this.policies.of(args['x-queue-type'] ?? 'classic', name).ordinary?.policy.runAs;
+    const policy = this.deadLetterPolicyOf(queue);
+    return policy === undefined ? declarerOf(queue) : policy.runAs;
   }
 
   /**
@@ -269,9 +274,7 @@ export class VirtualHost {
    */
   get rejecting(): readonly string[] {
     if (this.#limitedEarly.size === 0) return NO_NAMES;
-    const isFull = ({ args, handle }: LocalQueue): boolean =>
-      handle.ready >= (args['x-max-length'] ?? NO_LIMIT) ||
-      handle.readyBytes >= (args['x-max-length-bytes'] ?? NO_LIMIT);
+    const isFull = ({ args, handle }: LocalQueue): boolean => reachesLimit(args, handle.ready, handle.readyBytes);
     return [...this.#limitedEarly].filter(isFull).map(({ definition }) => definition.name);
   }
 
@@ -324,6 +327,16 @@ export class VirtualHost {
 
   assign(assignee: Assignee, runAs: Principal): void {
     this.execute({ type: 'assigned', ...assignee, runAs });
+  }
+
+  assignPolicy(policy: StoredPolicy, runAs: Principal): void {
+    this.execute({
+      type: 'policy',
+      name: policy.name,
+      operator: policy.operator,
+      policy: { ...policy, runAs },
+      topic: '',
+    });
   }
 
   assignQueue(queue: AmqpQueue, runAs: Principal): void {
@@ -511,7 +524,7 @@ export class VirtualHost {
     if (policy !== null) this.#host.charge(POLICY_BYTES, policy.runAs?.user);
     this.policies = this.policies.with(name, operator, policy);
     // Only the names that either version matches can change their policy.
-    const patterns = [before, policy].flatMap((one) => (one ? new RegExp(one.pattern) : []));
+    const patterns = [before, policy].flatMap((one) => (one ? compilePattern(one.pattern) : []));
     const mayChange = (name: string): boolean => patterns.some((pattern) => pattern.test(name));
     for (const [name, exchange] of this.exchanges)
       if (mayChange(name)) exchange.effective = this.#effective(exchange.definition);
@@ -534,6 +547,7 @@ export class VirtualHost {
       unackedUpToMemory: true,
       ranksConsumers: args['x-queue-type'] === 'quorum',
       keepsDeadLetters: keepsDeadLetters(args),
+      deadLetterTerms: [args['x-dead-letter-exchange'], this.deadLetterPolicyOf(queue)?.runAs],
     };
     if (this.#isLimitedEarly(args)) this.#limitedEarly.add(queue);
     else this.#limitedEarly.delete(queue);

@@ -40,7 +40,9 @@ export function healthRoutes(router: Router): void {
     return wanted.split(',').every((name) => open.includes(name)) ? null : 'no listener has this protocol';
   });
 
-  const serving = ['virtual-hosts', 'is-in-service', 'ready-to-serve-clients'].map((name) => `/health/checks/${name}`);
+  const serving = ['virtual-hosts', 'is-in-service', 'ready-to-serve-clients', 'metadata-store/initialized'].map(
+    (name) => `/health/checks/${name}`,
+  );
   check([...serving, '/healthchecks/node', '/aliveness-test/:vhost'], async ({ management, vhosts }) => {
     try {
       for (const vhost of await vhosts()) await management.rows(vhost, 'exchangeNames', ['']);

@@ -155,6 +155,10 @@ export function overviewRoutes(router: Router): void {
   router.get('/global-parameters', 'describe', async (call) => [
     { name: 'cluster_name', value: await clusterName(call) },
   ]);
+  router.get('/version', 'delegated', async ({ reply }) => {
+    reply.type('application/json');
+    return JSON.stringify(RABBITMQ_VERSION);
+  });
   router.get('/extensions', 'delegated', async () => []);
 
   router.get('/feature-flags', 'delegated', async () =>

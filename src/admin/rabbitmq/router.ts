@@ -66,7 +66,8 @@ export class Router {
     const management = new Management(await session.client());
     const params = request.params as Record<string, string>;
     const { vhost } = params;
-    if (vhost !== undefined) await findVhost(management, vhost);
+    if (vhost === undefined) management.skipsMissing = true;
+    else await findVhost(management, vhost);
     return {
       params,
       query: new Fields(

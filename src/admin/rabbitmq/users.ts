@@ -58,7 +58,10 @@ export function userRoutes(router: Router): void {
     const users = await Users.load(management);
     if (users.find(params.user) === undefined && !body.has('password') && !body.has('password_hash'))
       throw badRequest("a new user needs 'password' or 'password_hash'");
-    return created(call, await users.put(userOf(params.user, body)));
+    const user = userOf(params.user, body);
+    const existed = await users.put(user);
+    if (user.secret === undefined) await users.clearPassword(user.name);
+    return created(call, existed);
   });
 
   router.delete('/users/:user', 'admin', async ({ management, params }) =>

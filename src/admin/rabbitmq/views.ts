@@ -18,7 +18,7 @@ export function totalsOf(queues: readonly ReportRows['queues'][]) {
     withRate(name, sum(queues.map(({ totals }) => totals[kind])), rateOf(kind));
   return {
     counts: {
-      ...withRate('messages', ready + unacked),
+      ...withRate('messages', ready + unacked + sum(queues.map(({ held }) => held))),
       ...withRate('messages_ready', ready),
       ...withRate('messages_unacknowledged', unacked),
     },
@@ -66,6 +66,7 @@ export function queueView(vhost: string, row: ReportRows['queues']) {
     ...counts,
     message_stats,
     message_bytes_ready: row.readyBytes,
+    messages_dlx: row.held,
     consumers: row.consumers,
     exclusive: row.exclusive,
     state: 'running',

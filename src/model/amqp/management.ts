@@ -116,6 +116,8 @@ export interface ReportRows {
       readonly node: number;
       readonly ready: number;
       readonly unacked: number;
+      /** At-least-once dead letters that wait for a target. */
+      readonly held: number;
       readonly consumers: number;
       /** -1 for none. */
       readonly deliveryLimit: number;

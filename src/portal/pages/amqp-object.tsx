@@ -177,6 +177,7 @@ export function AmqpQueuePage({ vhost, name, tab }: Props) {
       <Stats>
         <Stat label="Ready" value={count(queue.ready)} />
         <Stat label="Unacknowledged" value={count(queue.unacked)} />
+        {queue.held > 0 && <Stat label="Waiting dead letters" value={count(queue.held)} />}
         <Stat label="Consumers" value={count(queue.consumers)} />
         <Stat label="Incoming per second" value={count(Math.round(queue.rates.published))} />
         <Stat label="Delivered per second" value={count(Math.round(queue.rates.delivered))} />

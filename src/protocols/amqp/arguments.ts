@@ -138,6 +138,10 @@ export function queueArguments(
 
 export const rejectsPublishes = (args: QueueArguments): boolean => (args['x-overflow'] ?? 'drop-head') !== 'drop-head';
 
+export const reachesLimit = (args: QueueArguments, messages: number, bytes: number): boolean =>
+  messages >= (args['x-max-length'] ?? Number.POSITIVE_INFINITY) ||
+  bytes >= (args['x-max-length-bytes'] ?? Number.POSITIVE_INFINITY);
+
 export const keepsDeadLetters = (args: QueueArguments): boolean =>
   args['x-dead-letter-strategy'] === 'at-least-once' && 'x-dead-letter-exchange' in args;
 

@@ -1,7 +1,7 @@
 /** Validates policies, finds those of a queue or exchange, and merges them with its arguments by RabbitMQ's rules. */
 import type { Principal } from '../../model/access.ts';
 import type { Arguments, Policy } from '../../model/amqp/management.ts';
-import { safePattern } from '../../model/safe-pattern.ts';
+import { compilePattern, safePattern } from '../../model/safe-pattern.ts';
 import { appliesToQueue, exchangeArguments, policyArguments, type QueueArguments } from './arguments.ts';
 import { AmqpError } from './errors.ts';
 import { checkShort, tableFromJson } from './json.ts';
@@ -24,13 +24,22 @@ const OTHERS = [
 ];
 /** They tune RabbitMQ's storage or placement, and promise nothing. */
 const HINT =
-  /^(queue-(mode|version|leader-locator|master-locator)|max-in-memory-(length|bytes)|stream-(max-segment|filter)-size-bytes)$/;
+  /^(ha-[a-z-]+|queue-(mode|version|leader-locator|master-locator)|max-in-memory-(length|bytes)|stream-(max-segment|filter)-size-bytes)$/;
+/** As in RabbitMQ, a policy with such a key does not apply to that type of queue at all. */
+const UNSUPPORTED: Readonly<Record<string, RegExp>> = {
+  classic: /^(max-age|stream-max-segment-size-bytes|delivery-limit|dead-letter-strategy|max-in-memory-.*)$/,
+  quorum: /^(max-age|stream-max-segment-size-bytes|queue-mode|queue-master-locator|ha-.*)$/,
+  stream:
+    /^(expires|message-ttl|max-length|overflow|delivery-limit|queue-mode|queue-master-locator|(dead-letter|max-in-memory|ha)-.*)$/,
+};
 export const POLICIES_MAX = 5_000;
 const DEFINITION_CHARS_MAX = 1_000;
 
 interface Compiled {
   readonly policy: StoredPolicy;
   readonly pattern: RegExp;
+  /** `exchange`, and the types of queues. */
+  readonly kinds: readonly string[];
   readonly args: QueueArguments;
   readonly alternate: string | undefined;
 }
@@ -101,6 +110,11 @@ const TARGETS: Readonly<Record<string, readonly Policy['applyTo'][]>> = {
   stream: ['all', 'queues', 'streams'],
 };
 
+const kindsOf = ({ applyTo, definition }: Policy): string[] =>
+  Object.keys(TARGETS).filter(
+    (kind) => TARGETS[kind]?.includes(applyTo) && !Object.keys(definition).some((key) => UNSUPPORTED[kind]?.test(key)),
+  );
+
 /** The policies of a virtual host, the highest priority first. Between equals, the name decides. */
 export class Policies {
   readonly #all: readonly Compiled[];
@@ -121,7 +135,10 @@ export class Policies {
   with(name: string, operator: boolean, policy: StoredPolicy | null): Policies {
     const others = this.#all.filter((one) => one.policy.name !== name || one.policy.operator !== operator);
     if (policy === null) return new Policies(others);
-    const all = [...others, { policy, pattern: new RegExp(policy.pattern), ...parsed(policy) }];
+    const all = [
+      ...others,
+      { policy, pattern: compilePattern(policy.pattern), kinds: kindsOf(policy), ...parsed(policy) },
+    ];
     return new Policies(
       all.sort(({ policy: a }, { policy: b }) => b.priority - a.priority || (a.name < b.name ? -1 : 1)),
     );
@@ -131,8 +148,7 @@ export class Policies {
   of(kind: string, name: string): Governors {
     const find = (operator: boolean): Compiled | undefined =>
       this.#all.find(
-        ({ policy, pattern }) =>
-          policy.operator === operator && TARGETS[kind]?.includes(policy.applyTo) && pattern.test(name),
+        ({ policy, pattern, kinds }) => policy.operator === operator && kinds.includes(kind) && pattern.test(name),
       );
     return { ordinary: find(false), operator: find(true) };
   }

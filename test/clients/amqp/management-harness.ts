@@ -30,7 +30,7 @@ export async function managedNode(options: NodeOptions = {}) {
   /** Returns the body of a success. */
   const api = async (route: string, body?: unknown) => {
     const response = await call(route, body);
-    if (response.status >= 300) throw new Error(`${route}: ${response.status} ${response.body.reason}`);
+    if (response.status >= 300) throw new Error(`${route}: ${response.status} ${response.body?.reason}`);
     return response.body;
   };
   const login = (t: ExecutionContext, vhost: string, username = 'admin', password = PASSWORD) =>
@@ -40,5 +40,7 @@ export async function managedNode(options: NodeOptions = {}) {
     await api(`PUT /vhosts/${vhost}`, settings);
     return { vhost, ...(await login(t, vhost)) };
   };
+  // The first request loads the API, which blocks this thread. Other requests could miss their header deadline meanwhile.
+  await api('GET /whoami');
   return { node, url, as, call, api, login, newHost, server: `127.0.0.1:${node.native.port}` };
 }

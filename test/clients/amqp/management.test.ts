@@ -154,8 +154,10 @@ test('permissions become rules that apply to open connections and to the API', a
   t.regex((await permit({ read: '\\.log$' })).body.reason, /not a list of names and prefixes/);
   await api(`DELETE /permissions/${vhost}/app`);
   await t.throwsAsync(app.assertQueue('app.more'), { code: 403 });
-  await api('DELETE /users/app');
+  await api('PUT /users/app', { password_hash: '' });
   t.is((await as('app')('GET /whoami')).status, 401);
+  await api('DELETE /users/app');
+  t.is((await call('GET /users/app')).status, 404);
 });
 
 test('each tag gives its rights, and a user without rights changes and reads nothing', async (t) => {

@@ -6,10 +6,10 @@ import test, { type ExecutionContext } from 'ava';
 import { connect } from '../../../src/client/index.ts';
 import { until } from '../../support/until.ts';
 import { drain, send, subscribe } from './harness.ts';
-import { managedNode, PASSWORD } from './management-harness.ts';
+import { ALL, managedNode, PASSWORD } from './management-harness.ts';
 
 const QUEUES = ['q0', 'q1', 'q2'];
-const { node, api, login, server } = await managedNode();
+const { node, api, as, login, server } = await managedNode();
 const client = await connect({ server, user: 'admin', password: PASSWORD });
 test.after.always(() => client.close().then(node.stop));
 
@@ -113,6 +113,63 @@ test('a policy gives an exchange its alternate, and expires unused queues', asyn
   t.is(await dead(1), 'a');
   await set({ expires: 100 });
   await until('the queues expire', async () => (await api(`GET /queues/${vhost}`)).length === 1);
+});
+
+test('a policy with a key that a type of queue lacks leaves such queues to the next policy', async (t) => {
+  const { vhost, channel, set } = await spreadHost(t);
+  await set({ 'max-length': 1, 'delivery-limit': 5 }, { priority: 5 });
+  await set({ 'max-length': 3 }, { pattern: '(?i)^Q' }, `policies/${vhost}/next`);
+  await send(channel, 'q0', 'abcd');
+  t.is(await drain(channel, 'q0'), 'bcd');
+});
+
+test('waiting dead letters count toward their queue, and follow a corrected policy', async (t) => {
+  const { vhost, channel, set, dead } = await spreadHost(t, { 'x-queue-type': 'quorum' });
+  const kept = {
+    'message-ttl': 1,
+    'max-length': 2,
+    overflow: 'reject-publish',
+    'dead-letter-strategy': 'at-least-once',
+  };
+  await set({ ...kept, 'dead-letter-exchange': 'typo' });
+  for (const queue of QUEUES) {
+    await send(channel, queue, 'a');
+    await until('one waits', async () => (await api(`GET /queues/${vhost}/${queue}`)).messages_dlx === 1);
+  }
+  await t.throwsAsync((await login(t, vhost)).channel.deleteQueue('q0', { ifEmpty: true }), { code: 406 });
+  let confirmed = QUEUES.length;
+  for (const queue of QUEUES)
+    for (
+      let own = 1;
+      await send(channel, queue, 'a').then(
+        () => true,
+        () => false,
+      );
+      confirmed++
+    ) {
+      t.true(++own < 50);
+      await until('it waits', async () => (await api(`GET /queues/${vhost}/${queue}`)).messages_dlx === own);
+    }
+  await set({ ...kept, ...TO_DEAD });
+  t.is((await dead(confirmed)).length, confirmed);
+});
+
+test("a policy's dead letters need the rights of its user, and move on once another is assigned", async (t) => {
+  const { vhost, channel, dead } = await spreadHost(t);
+  const policy = { pattern: '^q', definition: { 'max-length': 0, ...TO_DEAD } };
+  const setAsAnn = async (): Promise<number> => (await as('ann')(`PUT /policies/${vhost}/p`, policy)).status;
+  await api('PUT /users/ann', { password: PASSWORD, tags: 'policymaker' });
+  await api(`PUT /permissions/${vhost}/ann`, { ...ALL, read: '' });
+  t.is(await setAsAnn(), 401);
+  await api(`PUT /permissions/${vhost}/ann`, ALL);
+  t.is(await setAsAnn(), 201);
+  await api('DELETE /users/ann');
+  for (const queue of QUEUES) await send(channel, queue, 'a');
+  const stopped = async () => (await client.access().delegations()).items.filter(({ user }) => user === 'ann');
+  t.is((await stopped()).length, QUEUES.length);
+  await client.access().assign('admin', { type: 'queue', name: `/${vhost}/q0` });
+  t.is(await dead(3), 'aaa');
+  t.deepEqual(await stopped(), []);
 });
 
 test('policies and virtual hosts outlast a restart', async (t) => {
