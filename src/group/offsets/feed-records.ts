@@ -2,9 +2,10 @@
  * Encodes a feed's entries as Kafka's `__consumer_offsets` does: OffsetCommitKey (version 1) with OffsetCommitValue, and
  * GroupMetadataKey (version 2) with GroupMetadataValue. Values have version 3, the last without tagged fields.
  */
-import { BATCH_HEADER_BYTES, emptyBatch, stampBatch } from '../../model/batch.ts';
+import { BATCH_HEADER_BYTES, stampBatch } from '../../model/batch.ts';
 import { BatchBuilder } from '../../model/batch-builder.ts';
 import { writeBigInt64, writeInt16, writeInt32 } from '../../model/bytes.ts';
+import { epochMarkerBatch } from '../../model/control.ts';
 import type { Crc32c } from '../../model/crc.ts';
 import type { Epoch, Offset } from '../../model/ids.ts';
 import { KIB, MIB } from '../../model/limits.ts';
@@ -32,9 +33,12 @@ export interface FeedRead {
   mayDescribe(group: string): boolean;
 }
 
-/** Returns batches, and the offset after them. The last batch is empty if the read ends with entries that are left out. */
+/**
+ * Returns batches, and the offset after them. If the read ends with entries that are left out, a control batch takes the
+ * reader past them. An empty batch would too, but librdkafka takes a response with nothing else for an oversized message.
+ */
 export function readFeed(feed: OffsetsFeed, groups: Groups, read: FeedRead, crc32c: Crc32c) {
-  const bytesMax = Math.min(read.bytesMax, READ_BYTES_MAX) - 2 * BATCH_HEADER_BYTES;
+  const bytesMax = Math.min(read.bytesMax, READ_BYTES_MAX) - 2 * BATCH_HEADER_BYTES - RECORD_OVERHEAD_BYTES;
   const builder = new BatchBuilder();
   const batches: Uint8Array[] = [];
   let [bytes, entries, covered, next] = [0, 0, read.offset, feed.end];
@@ -56,7 +60,7 @@ export function readFeed(feed: OffsetsFeed, groups: Groups, read: FeedRead, crc3
     covered = offset + 1;
   }
   close();
-  if (covered < next) batches.push(stamped(emptyBatch(crc32c), next - 1));
+  if (covered < next) batches.push(stamped(epochMarkerBatch(crc32c), next - 1));
   return { bytes: join(batches), next };
 }
 

@@ -1,6 +1,6 @@
 /** Decodes the records of `__consumer_offsets`, following Kafka's schemas. */
-import { equal } from 'node:assert/strict';
-import { BATCH_HEADER_BYTES, batchesIn, readNextOffset } from '../../../src/model/batch.ts';
+import { equal, notEqual } from 'node:assert/strict';
+import { BATCH_HEADER_BYTES, batchesIn, readNextOffset, readRecordCount } from '../../../src/model/batch.ts';
 import { Records } from '../../../src/model/record.ts';
 import { Reader } from '../../../src/protocols/kafka/codec/reader.ts';
 
@@ -45,7 +45,8 @@ export function describeBatches(bytes: Uint8Array): { records: string[]; next: n
   let next: number | undefined;
   for (const batch of batchesIn(bytes)) {
     const records = new Records(batch, batch.subarray(BATCH_HEADER_BYTES));
-    while (records.next()) described.push(describeRecord(records.key, records.value));
+    notEqual(readRecordCount(batch), 0, 'librdkafka fails on responses that have only empty batches');
+    while (records.next()) if (!records.control) described.push(describeRecord(records.key, records.value));
     equal(records.damaged, false);
     next = readNextOffset(batch);
   }
