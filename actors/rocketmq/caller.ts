@@ -1,6 +1,6 @@
 /** The broker as one logged-in user may use it. */
 
-import { delegationOf, denyIndirect, onGroupTopic } from '../../src/access/indirect.ts';
+import { delegationOf, denyIndirect, onGroupTopic, onTopic } from '../../src/access/indirect.ts';
 import {
   type Action,
   CLUSTER,
@@ -14,7 +14,7 @@ import { id, type TopicId } from '../../src/model/ids.ts';
 import { ENVELOPE_BYTES } from '../../src/model/rocketmq.ts';
 import type { Topic, TopicSettings } from '../../src/model/topic.ts';
 import { errorOf, invalid, RocketmqError, unwrap } from '../../src/protocols/rocketmq/errors.ts';
-import { groupOfRetryTopic } from '../../src/protocols/rocketmq/names.ts';
+import { groupOfDeadLetterTopic, groupOfRetryTopic } from '../../src/protocols/rocketmq/names.ts';
 import type { ControlRequest, CreateTopicRequest, ReplyOf } from '../../src/requests/request.ts';
 import type { TopicIdPartition } from '../../src/requests/topic-id-partition.ts';
 import { type Task, wait } from '../messaging/task.ts';
@@ -69,7 +69,18 @@ export class Caller {
   }
 
   require(action: Action, type: ResourceType, name: string): void {
-    this.requireAll(rightsOf(action, type, name));
+    this.requireAll(this.rightsFor(action, type, name));
+  }
+
+  /** A dead-letter topic can be described and read with a rule of its own, or else with `read` on its group. */
+  rightsFor(action: Action, type: ResourceType, name: string): Right[] {
+    const rights = rightsOf(action, type, name);
+    const group =
+      type === 'topic' && (action === 'read' || action === 'describe') ? groupOfDeadLetterTopic(name) : null;
+    if (group === null) return rights;
+    const asMember: Right[] = [{ action: 'read', type: 'group', name: group }, onTopic(action, name, true)];
+    const allows = (some: Right[]): boolean => denyIndirect(this.session.security, this.principal, some) === null;
+    return !allows(rights) && allows(asMember) ? asMember : rights;
   }
 
   requireCluster(action: Action): void {
@@ -155,6 +166,6 @@ export class Caller {
   }
 
   #denial(action: Action, type: ResourceType, name: string): Fault | null {
-    return denyIndirect(this.session.security, this.principal, rightsOf(action, type, name));
+    return denyIndirect(this.session.security, this.principal, this.rightsFor(action, type, name));
   }
 }

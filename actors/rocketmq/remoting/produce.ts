@@ -24,7 +24,7 @@ import {
 import { bufferOf } from '../../../src/protocols/rocketmq/reader.ts';
 import { checkProperties, fromRecord, type RocketMessage, toRecord } from '../../../src/protocols/rocketmq/records.ts';
 import type { Task } from '../../messaging/task.ts';
-import { type Caller, DEFAULT_QUEUES, rightsOf } from '../caller.ts';
+import { type Caller, DEFAULT_QUEUES } from '../caller.ts';
 import { FIRST_RETRY_LEVEL, groupConfig, retryDelaysOf } from '../configs.ts';
 import { askRegistry, checkClientId } from '../memberships.ts';
 import { type AddressedMessage, address, checkBodySize, delayAt, recall, sendResultOf } from '../sending.ts';
@@ -237,7 +237,7 @@ export function* sendBack({ fields, caller, peer }: Exchange): Task<Outgoing> {
       group,
       retryTopic(group),
       { ...toRecord(message), deliverAt: caller.now + delayMs },
-      rightsOf('read', 'topic', topic.name),
+      caller.rightsFor('read', 'topic', topic.name),
     );
   }
   return {};

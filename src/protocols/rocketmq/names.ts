@@ -9,6 +9,7 @@ export const BROKER_NAME = 'callboard';
 /** Producers use the route of this topic for one that does not exist yet. */
 export const TEMPLATE_TOPIC = 'TBW102';
 const RETRY_PREFIX = '.RETRY.';
+const DEAD_LETTER_PREFIX = '.DLQ.';
 
 const STORED_BAR = '.-7C-.';
 /** Fields of every send response. Clients trace a send only if they get both. */
@@ -41,7 +42,9 @@ export function wireSubscription(subscription: {
 }
 
 export const retryTopic = (group: string): string => RETRY_PREFIX + group;
-export const deadLetterTopic = (group: string): string => `.DLQ.${group}`;
+export const deadLetterTopic = (group: string): string => DEAD_LETTER_PREFIX + group;
+export const groupOfDeadLetterTopic = (topic: string): string | null =>
+  topic.startsWith(DEAD_LETTER_PREFIX) ? topic.slice(DEAD_LETTER_PREFIX.length) : null;
 export const groupOfRetryTopic = (topic: string): string | null =>
   topic.startsWith(RETRY_PREFIX) ? topic.slice(RETRY_PREFIX.length) : null;
 
