@@ -6,7 +6,7 @@ import { inspect } from '../../src/group/inspect.ts';
 import { emptyGroup } from '../../src/group/offsets/offsets.ts';
 import { alterSettings } from '../../src/group/settings.ts';
 import { unreachable } from '../../src/model/assert.ts';
-import { fault } from '../../src/model/faults.ts';
+import { fault, ok, type Result } from '../../src/model/faults.ts';
 import type { GroupTime } from '../../src/model/group-settings.ts';
 import type { InspectGroupRequest } from '../../src/requests/classic.ts';
 import type {
@@ -103,20 +103,25 @@ export class GroupAdministration {
   }
 
   #describe(incoming: Incoming<DescribeGroupRequest>): void {
-    const { group: name } = incoming.ask;
+    const { group: name, popped } = incoming.ask;
     const classicGroup = this.#state.groups.classicGroups.get(name);
-    // A classic group has no persisted state until its first join phase completes.
-    const group = this.#state.groups.get(name) ?? (classicGroup === undefined ? undefined : new Group(name));
+    // A classic group has no persisted state until its first join phase completes, and a POP group may never have any.
+    const group = this.#state.groups.get(name) ?? (classicGroup || popped ? new Group(name) : undefined);
     if (group === undefined) {
       this.#log.refuse(incoming, fault('UNKNOWN_GROUP', `group ${incoming.ask.group} does not exist`));
       return;
     }
-    const { questions: queries, reply } = describeGroup(group, classicGroup, this.#state.topics);
+    const { questions: queries, reply } = describeGroup(group, classicGroup, this.#state.topics, popped);
     this.queries.ask(queries, (responses) => this.#log.respond(incoming, reply(responses, this.#context.now())));
   }
 
+  #groupToReset({ group: name, creates }: ResetGroupRequest): Result<Group> {
+    const group = emptyGroup(this.#state.groups, name);
+    return creates && !group.ok && group.fault.code === 'UNKNOWN_GROUP' ? ok(new Group(name)) : group;
+  }
+
   #reset(incoming: Incoming<ResetGroupRequest>): void {
-    const group = emptyGroup(this.#state.groups, incoming.ask.group);
+    const group = this.#groupToReset(incoming.ask);
     if (!group.ok) {
       this.#log.refuse(incoming, group.fault);
       return;
@@ -125,7 +130,7 @@ export class GroupAdministration {
     const plan = planReset(places, this.#state.topics);
     this.queries.ask(plan.questions, (responses) => {
       // Members may have joined while the partitions were queried.
-      const still = emptyGroup(this.#state.groups, incoming.ask.group);
+      const still = this.#groupToReset(incoming.ask);
       if (!still.ok) {
         this.#log.refuse(incoming, still.fault);
         return;

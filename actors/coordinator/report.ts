@@ -10,10 +10,10 @@ import {
   stateOf,
 } from '../../src/group/describe.ts';
 import type { Group } from '../../src/group/group.ts';
-import { fromTopicPartitions, type PartitionKey } from '../../src/group/partition-sets.ts';
+import { fromTopicPartitions, type PartitionKey, partitionKey } from '../../src/group/partition-sets.ts';
 import type { Lag } from '../../src/model/group.ts';
 import { id } from '../../src/model/ids.ts';
-import type { DescribeGroupReply } from '../../src/requests/request.ts';
+import type { DescribeGroupReply, DescribeGroupRequest } from '../../src/requests/groups.ts';
 import type { PartitionQuery, QueryResponses } from './partition-queries.ts';
 import type { GroupTopics } from './topics.ts';
 
@@ -23,6 +23,7 @@ export interface GroupDescription {
   reply(responses: QueryResponses, now: number): DescribeGroupReply;
 }
 
+type Popped = NonNullable<DescribeGroupRequest['popped']>;
 type Row = Omit<DescribeGroupReply['partitions'][number], 'begin' | 'end' | 'lag'>;
 
 /** Captures the group's state immediately; `reply` adds the partitions' responses later. */
@@ -30,18 +31,20 @@ export function describeGroup(
   group: Group,
   classicGroup: ClassicGroup | undefined,
   topics: GroupTopics,
+  popped: Popped = [],
 ): GroupDescription {
   const head = { call: 'describeGroup', group: group.name, ...present(group, classicGroup, topics) } as const;
   const owners = new Map<PartitionKey, string>();
   for (const { member, owned } of head.members) for (const key of fromTopicPartitions(owned)) owners.set(key, member);
+  const starts = popStarts(popped, topics);
   const rows: Row[] = [];
   const queries: PartitionQuery[] = [];
-  for (const { topic, partition, key } of placesOf(group, owners.keys())) {
+  for (const { topic, partition, key } of placesOf(group, [...owners.keys(), ...starts.keys()])) {
     const partitionId = topics.partition(topic, partition);
     const topicName = topics.byId(topic)?.name;
     // Skip a topic that was just deleted.
     if (partitionId === undefined || topicName === undefined) continue;
-    const committed = committedAt(group, key);
+    const committed = Math.max(committedAt(group, key), starts.get(key) ?? -1);
     rows.push({ topic, partition, topicName, committed, member: owners.get(key) ?? '' });
     const offset = id<never>(Math.max(0, committed));
     queries.push({ partition: partitionId, ask: (request) => ({ type: 'measure', request, offset }) });
@@ -51,6 +54,16 @@ export function describeGroup(
     partitions: rows.map((row, index) => ({ ...row, ...measures(row.committed, responses[index] ?? null, now) })),
   });
   return { questions: queries, reply };
+}
+
+/** A POP group reads all partitions of its topics, but gets a queue for one only when it first pops there. */
+function popStarts(popped: Popped, topics: GroupTopics): Map<PartitionKey, number> {
+  const starts = new Map<PartitionKey, number>();
+  for (const topic of new Set(popped.map((one) => one.topic)))
+    for (let index = 0; index < (topics.byId(topic)?.partitions ?? 0); index++)
+      starts.set(partitionKey(topic, index), 0);
+  for (const { topic, partition, start } of popped) starts.set(partitionKey(topic, partition), start);
+  return starts;
 }
 
 function present(

@@ -86,7 +86,9 @@ export class QueueCalls {
 
   /** An unavailable partition leaves its queues' counts incomplete instead of failing the list. */
   #list({ name, extension }: RequestOf<'listQueues'>, { commit }: Caller): void {
-    const queues = [...this.#engine.state.queues.values()].filter(
+    const { state } = this.#engine;
+    const candidates = name !== undefined && extension === undefined ? state.named(name) : state.queues.values();
+    const queues = [...candidates].filter(
       (queue) => queue.extension === extension && (name ?? queue.ref.name) === queue.ref.name,
     );
     const settle = gather<QueueReport>(queues.length, (reports) => commit({ call: 'listQueues', queues: reports }));

@@ -45,7 +45,7 @@ import {
   refuse,
   tooManyInFlight,
 } from './request-context.ts';
-import { groupCallWithRocketmq } from './rocketmq-members.ts';
+import { groupCallWithRocketmq } from './rocketmq-groups.ts';
 import { schedulingCall } from './scheduling.ts';
 import type { ConnectionSecurity } from './security.ts';
 import { Topics } from './topics.ts';

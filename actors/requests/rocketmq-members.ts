@@ -1,12 +1,8 @@
-/**
- * Adds RocketMQ consumers to the requests that administer groups. They assign their own queues, so the group coordinator
- * has only their offsets; the members are in the RocketMQ registry of the queue coordinators.
- */
-import { fault, ok, type Result } from '../../src/model/faults.ts';
-import type { GroupSummary, MemberReport } from '../../src/model/group.ts';
+/** Asks the queue coordinators for the members of RocketMQ groups, and for the queues that they pop. */
+import { ok, type Result } from '../../src/model/faults.ts';
 import type { PartitionId } from '../../src/model/ids.ts';
-import { coordinatorOfScope } from '../../src/model/queue.ts';
-import type { GroupRequest } from '../coordinator/contract.ts';
+import { coordinatorOfScope, type PartitionQueueRef, type QueueReport } from '../../src/model/queue.ts';
+import type { QueueReply, QueueRequest } from '../../src/requests/queues.ts';
 import { queueLogsInUse } from '../delivery/in-use.ts';
 import { leaderAddress } from '../messaging/leaders.ts';
 import {
@@ -15,12 +11,27 @@ import {
   queueCoordinatorAddress,
 } from '../queue-coordinator/contract.ts';
 import type { Member, RegistryCommand } from '../rocketmq/contract.ts';
-import { groupCall } from './groups.ts';
-import { type Done, gather, NO_HOLDS, type RequestContext, refuse } from './request-context.ts';
+import { gather, type RequestContext } from './request-context.ts';
+
+export type PopQueue = QueueReport & { readonly queue: PartitionQueueRef };
 
 /** A slow queue coordinator must not hold up the administration of other groups. */
 const LIST_MS_MAX = 2_000;
-const PROTOCOL = 'rocketmq';
+export const PROTOCOL = 'rocketmq';
+
+function askBriefly(
+  context: RequestContext,
+  log: PartitionId,
+  ask: QueueRequest,
+  then: (reply: Result<QueueReply>) => void,
+): void {
+  context.tracker.ask<QueueCoordinatorRequest, QueueCoordinatorResponse>(
+    leaderAddress(context.metadata, log, queueCoordinatorAddress),
+    (request) => ({ type: 'queueRequest', request, ask }),
+    (response) => then(response.type === 'queueReply' ? ok(response.reply) : { ok: false, fault: response.fault }),
+    context.monotonic() + LIST_MS_MAX,
+  );
+}
 
 function list(
   context: RequestContext,
@@ -28,15 +39,8 @@ function list(
   command: RegistryCommand,
   then: (members: Result<Member[]>) => void,
 ): void {
-  const ask = { call: 'queueCommand', extension: PROTOCOL, scope: command.roster, command } as const;
-  context.tracker.ask<QueueCoordinatorRequest, QueueCoordinatorResponse>(
-    leaderAddress(context.metadata, log, queueCoordinatorAddress),
-    (request) => ({ type: 'queueRequest', request, ask }),
-    (response) => {
-      if (response.type !== 'queueReply') then({ ok: false, fault: response.fault });
-      else then(ok(response.reply.call === 'queueCommand' ? (response.reply.result as Member[]) : []));
-    },
-    context.monotonic() + LIST_MS_MAX,
+  askBriefly(context, log, { call: 'queueCommand', extension: PROTOCOL, scope: command.roster, command }, (reply) =>
+    then(reply.ok ? ok(reply.value.call === 'queueCommand' ? (reply.value.result as Member[]) : []) : reply),
   );
 }
 
@@ -56,60 +60,30 @@ export function listRosters(
     list(context, log, { type: 'list', roster: `${role}:`, isPrefix: true }, (result) => settle(index, result));
 }
 
-function membersOf(context: RequestContext, group: string, then: (members: readonly Member[]) => void): void {
+export function membersOf(context: RequestContext, group: string, then: (members: Result<Member[]>) => void): void {
   const roster = `consumer:${group}` as const;
   const log = coordinatorOfScope(roster);
-  if (!queueLogsInUse(context.metadata).includes(log)) then([]);
-  else list(context, log, { type: 'list', roster }, (members) => then(members.ok ? members.value : []));
+  if (!queueLogsInUse(context.metadata).includes(log)) then(ok([]));
+  else list(context, log, { type: 'list', roster }, then);
 }
 
-const reportOf = ({ clientId, clientAddr, consumer }: Member): MemberReport => ({
-  member: clientId,
-  client: clientAddr,
-  epoch: 0,
-  topics: consumer?.subscriptions.map(({ topic }) => topic) ?? [],
-  owned: [],
-  target: [],
-});
+/** Native queues and share groups have partition queues too, but not RocketMQ's dead-letter topic. */
+const isPopQueue = (report: QueueReport): report is PopQueue =>
+  'topic' in report.queue && report.settings.deadLetterTopic === `.DLQ.${report.queue.name}`;
 
-function merged(listed: readonly GroupSummary[], rosters: ReadonlyMap<string, Member[]>): GroupSummary[] {
-  const groups = new Map(listed.map((summary) => [summary.group, summary]));
-  for (const [group, { length: members }] of rosters)
-    if (!groups.get(group)?.members)
-      groups.set(group, { group, state: 'stable', members, kind: 'classic', protocolType: PROTOCOL });
-  return [...groups.values()].sort((a, b) => (a.group < b.group ? -1 : 1));
-}
-
-function describe(context: RequestContext, request: GroupRequest & { call: 'describeGroup' }, done: Done): void {
-  const { call, group } = request;
-  groupCall(context, request, (reply, holds) => {
-    const isUnknown = reply?.call === 'refused' && reply.fault.code === 'UNKNOWN_GROUP';
-    if (!isUnknown && (reply?.call !== call || reply.members.length > 0)) return done(reply, holds);
-    membersOf(context, group, (found) => {
-      if (found.length === 0) return done(reply, holds);
-      const partitions = reply?.call === call ? reply.partitions : [];
-      const members = found.map(reportOf);
-      done({ call, group, state: 'stable', epoch: 0, assignor: PROTOCOL, members, partitions }, NO_HOLDS);
-    });
+/** The queues of one POP or gRPC group, or of all. */
+export function listPopQueues(
+  context: RequestContext,
+  name: string | undefined,
+  then: (queues: Result<PopQueue[]>) => void,
+): void {
+  const logs = queueLogsInUse(context.metadata);
+  const settle = gather<Result<QueueReply>>(logs.length, (results) => {
+    const queues = results.flatMap((one) => (one.ok && one.value.call === 'listQueues' ? one.value.queues : []));
+    then(results.find((result) => !result.ok) ?? ok(queues.filter(isPopQueue)));
   });
-}
-
-/** Kafka clients get only what the group coordinators know, because they describe groups in Kafka's own terms. */
-export function groupCallWithRocketmq(context: RequestContext, request: GroupRequest, done: Done): void {
-  if (context.redirects) groupCall(context, request, done);
-  else if (request.call === 'describeGroup') describe(context, request, done);
-  else if (request.call === 'groups')
-    groupCall(context, request, (reply, holds) => {
-      if (reply?.call !== 'groups') return done(reply, holds);
-      listRosters(context, 'consumer', (rosters) =>
-        done(rosters.ok ? { ...reply, groups: merged(reply.groups, rosters.value) } : reply, holds),
-      );
-    });
-  // Connected consumers would overwrite the result with their next commit.
-  else if (request.call === 'deleteGroup' || (request.call === 'resetGroup' && !request.dryRun))
-    membersOf(context, request.group, ({ length }) => {
-      if (length === 0) groupCall(context, request, done);
-      else refuse(done, fault('GROUP_NOT_EMPTY', `group ${request.group} has ${length} RocketMQ consumers`));
-    });
-  else groupCall(context, request, done);
+  for (const [index, log] of logs.entries())
+    askBriefly(context, log, { call: 'listQueues', ...(name !== undefined && { name }) }, (result) =>
+      settle(index, result),
+    );
 }

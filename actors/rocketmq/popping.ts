@@ -97,7 +97,7 @@ export class Popper {
     requireConsumable(caller, group, topic);
     if (pop.invisibleMs < 1) throw invalid('the invisible time must be at least 1 ms');
     const deadline = context.monotonic() + Math.min(pop.waitMs, WAIT_MS_MAX);
-    if (!(yield* session.awaitReadQuota(deadline))) return [];
+    if (!(yield* session.awaitReadAllowed(group, deadline))) return [];
     const bytes = topic.partitions.length * POLL_BYTES;
     if (!session.reserve(bytes)) throw new RocketmqError('busy', 'too many queues are being polled');
     const messages: Delivery[] = [];
@@ -111,6 +111,7 @@ export class Popper {
       if (requests.length === 0) yield* session.sleep(waitMs);
       else if (messages.length === 0) yield* poll(caller, requests, Math.min(waitMs, WAIT_MS_MAX), messages);
       requireConsumable(caller, group, topic);
+      if (session.isGroupPaused(group)) return [];
       const { resumes, owner = '', messagesMax } = requests[0] ?? {};
       const taken = messages.splice(0, messagesMax);
       if (resumes && taken[0] !== undefined) remember(this.#attempts, owner, taken[0].partition, ATTEMPTS_KEPT);

@@ -55,7 +55,14 @@ export function* commit(caller: Caller, group: string, positions: readonly Posit
     leaderEpoch: -1,
     metadata: '',
   }));
-  const { parts } = yield* caller.session.call({ call: 'commitOffsets', group, generation: -1, member: '', offsets });
+  const { parts } = yield* caller.session.call({
+    call: 'commitOffsets',
+    group,
+    generation: -1,
+    member: '',
+    offsets,
+    isRocketmq: true,
+  });
   for (const part of parts) succeeded(part);
 }
 

@@ -2,6 +2,7 @@
 import type { Message } from '../../runtime/actor.ts';
 import { type Credentials, NO_SECURITY, originOf, type Principal, type Security } from '../../src/model/access.ts';
 import type { Result } from '../../src/model/faults.ts';
+import { groupLimitsOf } from '../../src/model/group-limits.ts';
 import type { TopicId } from '../../src/model/ids.ts';
 import { IDLE_MS_MAX, KIB, MIB } from '../../src/model/limits.ts';
 import { contentBytes, type NewMessage, type PublishOutcome } from '../../src/model/message.ts';
@@ -38,7 +39,7 @@ const INPUT_BYTES_MAX = 16 * MIB;
 /** Requests with large responses that may run at once, and the unsent output at which they wait. */
 const READS_MAX = 8;
 const UNSENT_BYTES_MAX = MIB;
-/** Keeps a client without long polling from spinning while it is over its quota. */
+/** Keeps a client without long polling from spinning while it is over its quota or its group is paused. */
 const QUOTA_WAIT_MS_MIN = 500;
 const CACHE_ENTRIES_MAX = 1_024;
 
@@ -207,11 +208,16 @@ export class Session {
     return wait((then) => this.connection.context.after(ms, resume(then)));
   }
 
-  /** Waits until the client's fetch quota allows a read. Returns false if that is after the monotonic `deadline`. */
-  *awaitReadQuota(deadline: number): Task<boolean> {
+  isGroupPaused(group: string): boolean {
+    return groupLimitsOf(this.connection.requestContext.metadata.documents, group)?.paused === true;
+  }
+
+  /** Waits until the group is not paused and the fetch quota allows a read. Returns false if that is after the monotonic `deadline`. */
+  *awaitReadAllowed(group: string, deadline: number): Task<boolean> {
     const { context } = this.connection;
     for (let hasWaited = false; ; hasWaited = true) {
-      const delayMs = this.throttle === null ? 0 : yield* this.throttle.readDelay();
+      const quotaMs = this.throttle === null ? 0 : yield* this.throttle.readDelay();
+      const delayMs = this.isGroupPaused(group) ? QUOTA_WAIT_MS_MIN : quotaMs;
       const leftMs = deadline - context.monotonic();
       if (delayMs === 0) return true;
       if ((hasWaited && leftMs <= 0) || !this.connection.open) return false;

@@ -88,6 +88,8 @@ export class QueueState {
   readonly changedOffsets = new Set<PartitionId>();
   lastId = 0;
   readonly #byRef = new Map<string, Queue>();
+  /** Only the queues that belong to no extension. */
+  readonly #byName = new Map<string, Set<Queue>>();
   readonly #environment: QueueEnvironment;
   readonly #budget: CoordinatorStateBudget;
   #charged = 0;
@@ -100,6 +102,11 @@ export class QueueState {
 
   find(ref: QueueRef): Queue | undefined {
     return this.#byRef.get(keyOf(ref));
+  }
+
+  /** The parts of a native queue, share group or POP group. */
+  named(name: string): Iterable<Queue> {
+    return this.#byName.get(name) ?? [];
   }
 
   has(queue: Queue): boolean {
@@ -233,6 +240,8 @@ export class QueueState {
     queue.throttledUntil = 0;
     this.queues.set(id, queue);
     this.#byRef.set(keyOf(ref), queue);
+    if (queue.extension === undefined)
+      this.#byName.set(ref.name, (this.#byName.get(ref.name) ?? new Set<Queue>()).add(queue));
     this.lastId = Math.max(this.lastId, id);
     this.recharge(queue);
   }
@@ -243,6 +252,8 @@ export class QueueState {
     if (queue === undefined) return;
     this.queues.delete(id);
     this.#byRef.delete(keyOf(queue.ref));
+    const namesakes = this.#byName.get(queue.ref.name);
+    if (namesakes?.delete(queue) && namesakes.size === 0) this.#byName.delete(queue.ref.name);
     this.recharge(queue);
   }
 

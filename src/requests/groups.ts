@@ -133,6 +133,8 @@ export interface GroupsReply {
 export interface DescribeGroupRequest {
   readonly call: 'describeGroup';
   readonly group: string;
+  /** Added by the broker: the first unfinished offset of each queue that RocketMQ consumers of the group pop. */
+  readonly popped?: readonly (TopicIdPartition & { readonly start: number })[];
 }
 export interface DescribeGroupReply {
   readonly call: 'describeGroup';
@@ -158,6 +160,8 @@ export interface ResetGroupRequest {
   readonly places: readonly (TopicIdPartition & { readonly to: OffsetAt | { readonly offset: Offset } })[];
   /** Return the new offsets without committing them. */
   readonly dryRun: boolean;
+  /** Added by the broker for a group that RocketMQ consumers pop, which need not have committed any offset. */
+  readonly creates?: true;
 }
 export interface ResetGroupReply {
   readonly call: 'resetGroup';

@@ -73,7 +73,7 @@ export function* pull(exchange: Exchange): Task<Outgoing> {
   if (consumed >= 0) run(commit(caller, group, [{ ...place, offset: consumed }]));
   const first = fields.long('queueOffset');
   for (let offset = first, reads = 1; ; reads++) {
-    const mayRead = yield* caller.session.awaitReadQuota(deadline);
+    const mayRead = yield* caller.session.awaitReadAllowed(group, deadline);
     const page = offset < 0 ? null : yield* caller.session.throttled(peer.reader.read(topic, place.partition, offset));
     if (page === null) {
       const range = { begin: yield* offsetAt(caller, place, 'begin'), end: yield* offsetAt(caller, place, 'end') };

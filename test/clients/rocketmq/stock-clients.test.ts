@@ -4,6 +4,13 @@ import test from 'ava';
 import { connect } from '../../../src/client/index.ts';
 import { startNode } from '../../../src/node.ts';
 import { alterClientQuotas } from '../../../src/protocols/kafka/calls/alter-client-quotas.ts';
+import { deleteGroups } from '../../../src/protocols/kafka/calls/delete-groups.ts';
+import { describeGroups } from '../../../src/protocols/kafka/calls/describe-groups.ts';
+import { listGroups } from '../../../src/protocols/kafka/calls/list-groups.ts';
+import { offsetCommit } from '../../../src/protocols/kafka/calls/offset-commit.ts';
+import { offsetDelete } from '../../../src/protocols/kafka/calls/offset-delete.ts';
+import { NO_UUID } from '../../../src/protocols/kafka/codec/reader.ts';
+import { errors } from '../../../src/protocols/kafka/faults.ts';
 import type { Command } from '../../../src/protocols/rocketmq/frame.ts';
 import { CODE, type GrpcRequest } from '../../../src/protocols/rocketmq/grpc/schema.ts';
 import { freePorts } from '../../../src/testing/free-ports.ts';
@@ -243,6 +250,79 @@ test("members of both protocols appear in RocketMQ's and Callboard's group reque
   leaving.write({ group: { name: group } });
   await leaving.all();
   t.deepEqual(await members(), ['remoting']);
+});
+
+test('a group that only pops is listed with its lag, and can be reset and deleted', async (t) => {
+  const group = 'administered';
+  await update(group, 2);
+  for (const body of 'abc') await wire.send(group, body);
+  const extraInfo = (await receive(group, { batchSize: 1 })).responses[1]?.message?.system?.receiptHandle ?? '';
+  await wire.request(200_051, { consumerGroup: group, topic: group, extraInfo });
+  await wire.send(group, 'd', {}, { e: 1 });
+  const listed = async () => (await admin.listGroups()).find((one) => one.group === group);
+  const lags = async () =>
+    (await admin.describeGroup(group)).partitions.map(({ lag }) => lag !== 'unknown' && lag.messages);
+  t.like(await listed(), { state: 'empty' });
+  t.like(await admin.resetGroup(group, group, 'end', { dryRun: true }), [{ from: 1, to: 3 }]);
+  t.deepEqual(await lags(), [2, 1]);
+  await admin.resetGroup(group, group, 'end');
+  t.deepEqual(await lags(), [0, 0]);
+  t.is((await (await open()).pop(group, { pollTime: 0 })).code, 210);
+  await admin.resetGroup(group, group, 'beginning');
+  t.deepEqual(bodiesOf(await wire.pop(group, { queueId: 0 })), [...'abc']);
+  await admin.deleteGroup(group);
+  t.is(await listed(), undefined);
+  t.deepEqual(bodiesOf(await wire.pop(group, { queueId: 0 })), [...'abc']);
+  await admin.deleteGroup(group);
+  await t.throwsAsync(admin.deleteGroup(group), { code: 'UNKNOWN_GROUP' });
+});
+
+test("Kafka's admin requests see RocketMQ consumers, and change a group only while it has none", async (t) => {
+  const groupId = 'guarded';
+  const kafka = await Wire.connect(node.kafka?.port ?? 0);
+  t.teardown(() => kafka.end());
+  const topics = [
+    { name: groupId, topicId: NO_UUID, partitions: [{ partitionIndex: 0, committedOffset: 1, committedMetadata: '' }] },
+  ];
+  const alter = async () =>
+    (await kafka.request(offsetCommit, 8, { groupId, memberId: '', topics }))?.topics[0]?.partitions[0]?.errorCode;
+  const drop = async () => (await kafka.request(offsetDelete, 0, { groupId, topics }))?.errorCode;
+  const remove = async () => (await kafka.request(deleteGroups, 2, { groupsNames: [groupId] }))?.results[0]?.errorCode;
+  const described = async () => (await kafka.request(describeGroups, 4, { groups: [groupId] }))?.groups[0];
+  const popped = async () => bodiesOf(await wire.pop(groupId)).join('');
+  for (const body of 'ab') await wire.send(groupId, body);
+  const member = await open();
+  await member.join(groupId, 'live');
+  t.is(await popped(), 'ab');
+  t.like(await described(), { groupState: 'Stable', protocolType: 'consumer', members: [{ clientId: 'live' }] });
+  const listed = (await kafka.request(listGroups, 4, { statesFilter: [], typesFilter: [] }))?.groups.find(
+    (one) => one.groupId === groupId,
+  );
+  t.like(listed, { groupState: 'Stable', protocolType: 'consumer' });
+  t.deepEqual(
+    [await alter(), await drop(), await remove()],
+    [errors.UNKNOWN_MEMBER_ID, errors.NON_EMPTY_GROUP, errors.NON_EMPTY_GROUP],
+  );
+  member.socket.destroy();
+  await until(async () => (await described())?.groupState === 'Empty');
+  t.deepEqual([await alter(), await popped()], [errors.NONE, 'b']);
+  t.deepEqual([await drop(), await popped()], [errors.NONE, 'ab']);
+  t.deepEqual([await remove(), await popped()], [errors.NONE, 'ab']);
+});
+
+test('a paused group gets no messages until it is resumed, also from polls that were waiting', async (t) => {
+  const group = 'paused';
+  await update(group, 1);
+  await wire.pop(group, { pollTime: 0 });
+  const [pulling, popping] = [wire.pull(group), wire.pop(group)];
+  await wire.pull(group, 0, { sysFlag: 4 });
+  await admin.limitGroup(group, { paused: true });
+  await until(async () => (await wire.pull(group, 0, { sysFlag: 4 })).code === 20);
+  await wire.send(group, 'held');
+  const held = await Promise.all([wire.pull(group, 0, { sysFlag: 4 }), wire.pop(group, { pollTime: 0 }), popping]);
+  t.deepEqual(held.flatMap(bodiesOf), []);
+  await admin.limitGroup(group, { paused: false });
+  t.deepEqual([await pulling, await wire.pop(group)].flatMap(bodiesOf), ['held', 'held']);
 });
 
 test('a dead letter is resent to a consumer of either protocol, which also reports its status', async (t) => {

@@ -28,7 +28,8 @@ export const serveListGroups = service(listGroups, function* (request, { broker 
   if (!shared.ok) return refused(shared.fault);
   const others = listed.value.groups.map(({ group, state, kind, protocolType }) => ({
     groupId: group,
-    protocolType,
+    // Kafka's tools list only groups of this type as consumer groups.
+    protocolType: protocolType === 'rocketmq' ? 'consumer' : protocolType,
     groupState: STATES[state],
     groupType: kind,
   }));

@@ -15,7 +15,7 @@ export const resetGroup: Call<'resetGroup'> = {
   kind: 16,
   request: plain<'resetGroup', ResetGroupRequest>(
     'resetGroup',
-    struct<Omit<ResetGroupRequest, 'call'>>({
+    struct<Omit<ResetGroupRequest, 'call' | 'creates'>>({
       group: groupName,
       places: parts(struct<ResetGroupRequest['places'][number]>({ ...partitionFields, to })),
       dryRun: flag,
