@@ -42,7 +42,7 @@ export const mqttRules = {
     'mqtt',
   ),
   'mqtt.qos0': setting(
-    'With memory, QoS 0 messages reach MQTT subscribers without being stored. QoS 1 and 2 stay durable.',
+    'With log, QoS 0 messages are stored like others. With memory, they reach MQTT subscribers without that. QoS 1 and 2 stay durable.',
     oneOf('log', 'memory'),
     'log',
   ),

@@ -216,8 +216,7 @@ test('1,000 concurrent requests get their own replies, and errors and timeouts s
   await t.throwsAsync(client.request({ topic: 'double' }, { timeoutMs: 50 }), { code: 'TIMED_OUT' });
 });
 
-// Beside the busy tests, connecting can take so long that the CLI prints a notice first.
-test.serial('invalid arguments are usage errors', async (t) => {
+test('invalid arguments are usage errors', async (t) => {
   const lines = [
     'pub a b --delay soon',
     'pub a b --at 2027-02-30',
@@ -229,5 +228,6 @@ test.serial('invalid arguments are usage errors', async (t) => {
     'queue alter q --set leaseMs=0',
     'group limit g --messages 0',
   ];
-  for (const line of lines) t.regex(await run(line, 2), /^callboard: /);
+  // On a busy machine, a notice about the slow connection can come first.
+  for (const line of lines) t.regex(await run(line, 2), /^(No node answers.*\n)?callboard: /);
 });

@@ -132,7 +132,7 @@ test('sub filters as a reader, group member and queue worker', async (t) => {
   t.like(await api('GET /groups/filtered'), { partitions: [{ committed: 5_000 }] });
   t.regex(await run('sub plain -q filtered-queue --tag new'), /has a different filter/);
   t.regex(await run('sub orders --filter', 'n = '), /^2 .*position 5/);
-  await t.throwsAsync(admin.queues.alter('filtered-queue', { filter: 'n' }), { message: /position 2/ });
+  await t.throwsAsync(admin.queues.alter('filtered-queue', { filter: 'n = ' }), { message: /position 5/ });
 });
 
 test('a group refuses a member whose filter differs from that of the live members', async (t) => {

@@ -153,7 +153,7 @@ function checkRocketMq(nodes: Nodes): void {
     const topic = 'rocket';
     t.is((await wire.request(14, { consumerGroup: topic, topic, queueId: 0 })).fields.count('offset'), 1);
     t.deepEqual(bodiesOf(await wire.pull(topic, 0, { subscription: '*' })), ['first', 'second']);
-    t.regex((await wire.send(topic, 'unordered')).remark, /accepts FIFO messages/);
+    t.regex(Buffer.from((await wire.request(351, { topic })).body).toString(), /"message.type":"FIFO"/);
     t.not((await (await nodes.rocketmq('another key')).pull(topic)).code, 0);
   });
 }
