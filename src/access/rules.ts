@@ -27,6 +27,8 @@ const PLACEHOLDER = /%[uc]|\$\{(?:username|clientid)\}/g;
 const ROOT_VHOST = vhostPrefix('/');
 /** A level that no rule can name. */
 const OTHER_LEVEL = '\0';
+/** In a filled deny rule, makes its level stand for one or more levels. */
+const ANY_LEVELS = '\x01';
 /** What `#` can stand for: no level, a few, and more than any rule has. */
 const TAILS = [0, 1, 2, 130].map((levels) => `/${OTHER_LEVEL}`.repeat(levels));
 
@@ -90,7 +92,8 @@ const coversAction = (rule: LoginRule, action: Action): boolean =>
 
 /**
  * The rule's name with its placeholders filled, or else whether the rule covers everything. A rule does not apply to a
- * subject without such a value. A value that would add levels or wildcards gets no right from it, and every denial.
+ * subject without such a value. A value that would add levels or wildcards gets no right from it; in a deny rule it
+ * becomes {@link ANY_LEVELS}.
  */
 function filled({ type, name, effect }: LoginRule, { user, client }: Subject): string | boolean {
   if ((type !== 'mqtt' && type !== 'mqttClient') || !/[%{]/.test(name)) return name;
@@ -98,7 +101,10 @@ function filled({ type, name, effect }: LoginRule, { user, client }: Subject): s
   const result = name.replace(PLACEHOLDER, (placeholder) => {
     const value = placeholder.includes('u') ? (user === ANONYMOUS ? undefined : user) : client;
     if (value === undefined) verdict = false;
-    else if (type === 'mqtt' && /[+#/]|^\*$/.test(value)) verdict ??= effect === 'deny';
+    else if (type === 'mqtt' && /[+#/]|^\*$/.test(value)) {
+      if (effect === 'deny') return value[0] === '$' ? `$${ANY_LEVELS}` : ANY_LEVELS;
+      verdict = false;
+    }
     return value ?? '';
   });
   // Nor may a value turn a rule into one for `$SYS`.
@@ -109,11 +115,26 @@ function coversName(rule: LoginRule, subject: Subject, name: string): boolean {
   if (rule.type === 'cluster' || (rule.name === '*' && !rule.prefix)) return true;
   const own = filled(rule, subject);
   if (typeof own === 'boolean') return own;
-  if (rule.type === 'mqtt') return coversFilter(rule, own, name);
+  if (rule.type === 'mqtt')
+    return coversFilter(rule, rule.effect === 'deny' ? stretched(own, rule.prefix, name) : own, name);
   // Names in the virtual host / have no prefix, so a rule for all of them needs this spelling.
   const isAmqp = rule.type === 'queue' || rule.type === 'exchange';
   const asked = isAmqp && own.startsWith(ROOT_VHOST) && name[0] !== '/' ? ROOT_VHOST + name : name;
   return rule.prefix ? asked.startsWith(own) : asked === own;
+}
+
+/** Replaces the levels from the first to the last {@link ANY_LEVELS} with wildcards that fit the length of `asked`. */
+function stretched(own: string, isPrefix: boolean, asked: string): string {
+  if (!own.includes(ANY_LEVELS)) return own;
+  const levels = own.split('/');
+  const head = levels.slice(
+    0,
+    levels.findIndex((level) => level.includes(ANY_LEVELS)),
+  );
+  const tail = levels.slice(levels.findLastIndex((level) => level.includes(ANY_LEVELS)) + 1);
+  if (isPrefix || own.endsWith('#') || asked.endsWith('#')) return [...head, '#'].join('/');
+  const count = Math.max(1, asked.split('/').length - head.length - tail.length);
+  return [...head, ...new Array<string>(count).fill('+'), ...tail].join('/');
 }
 
 /** An allow rule must cover every topic that the filter matches. A deny rule applies if it covers any. */

@@ -73,6 +73,15 @@ test('%c is the client id, and no value widens a rule', (t) => {
   t.false(own('$SYS', '$SYS/broker', '%c/#'));
   t.true(own('d1', 'u/d1', ['$', '{username}/$', '{clientid}'].join('')));
   t.false(reads([rule('#'), deny('fleet/%c/secret')], { user: 'u', client: 'a/b' }, 'fleet/a/b/secret'));
+  for (const client of ['a/b', '+', '#']) {
+    const allowed = (pattern: string) =>
+      ['cfg/a/key', 'cfg/a/b/key', 'cfg/+/+', 'cfg/#', 'cfg/a/other', 'tele/a/key'].filter((name) =>
+        reads([rule('#'), deny(pattern)], { user: 'u', client }, name),
+      );
+    t.deepEqual(allowed('cfg/%c/key'), ['cfg/a/other', 'tele/a/key']);
+    t.deepEqual(allowed('cfg/%c/#'), ['tele/a/key']);
+  }
+  t.false(reads([rule('$SYS/#'), deny('%c/key')], { user: 'u', client: '$SYS/a' }, '$SYS/a/key'));
   t.false(reads([rule('users/%u')], { user: 'ANONYMOUS' }, 'users/ANONYMOUS'));
   const connects = (name: string) =>
     permits([rule('%u-', { type: 'mqttClient', prefix: true })], { user: 'u' }, 'read', { type: 'mqttClient', name });
