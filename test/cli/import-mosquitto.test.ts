@@ -144,7 +144,8 @@ test("the rules never grant more than Mosquitto's, and as much unless a note say
     );
     let notes = 0;
     const rules = rulesOf(linesOf('acl', text.join('\n')), ['a', 'b'], () => notes++);
-    for (const user of ['a', 'b'])
+    // The account `later` is added after the import.
+    for (const user of ['a', 'b', 'later'])
       for (const action of ['read', 'write'] as const)
         for (const name of ['a', 'b', 'a/a', 'a/b', 'b/b', 'a/b/c']) {
           const own = rules.filter((rule) => rule.user === user || rule.user === '*');
@@ -152,11 +153,38 @@ test("the rules never grant more than Mosquitto's, and as much unless a note say
             permits(own, { user }, action, { type: 'mqtt', name }),
             mosquittoAllows(acl, user, action, name),
           ];
-          if (ours !== theirs && (ours || notes === 0)) return false;
+          if (ours !== theirs && (ours || (notes === 0 && user !== 'later'))) return false;
         }
     return true;
   });
   t.notThrows(() => fc.assert(check, { seed: 1, numRuns: 500 }));
+});
+
+test('a pattern reaches no user that Mosquitto would deny, and its deny spares unrelated names', (t) => {
+  const imported = (text: string, users: string[]) => {
+    const notes: string[] = [];
+    const rules = rulesOf(linesOf('acl', text), users, (at, message) => notes.push(`${at} ${message}`));
+    const writes = (user: string, name: string, client = 'c') =>
+      permits(
+        rules.filter((rule) => [user, '*'].includes(rule.user)),
+        { user, client },
+        'write',
+        { type: 'mqtt', name },
+      );
+    return { writes, notes: notes.join('\n') };
+  };
+  const exempt = imported('user a\ntopic #\npattern u/%u/#\npattern deny u/%u/locked\npattern open', ['a', 'b']);
+  t.deepEqual(
+    ['a', 'b', 'later'].map((user) => exempt.writes(user, `u/${user}/locked`)),
+    [true, false, false],
+  );
+  t.true(exempt.writes('b', 'u/b/x') && exempt.writes('later', 'open'));
+  t.regex(exempt.notes, /^acl:3 stored for each imported user, because the pattern deny at acl:4 [^\n]*$/);
+  const { writes } = imported('user a\ntopic tele/#\npattern deny cfg/%c/key\npattern cfg/#', ['a', 'site/7']);
+  t.deepEqual(
+    [writes('a', 'tele/x', 'x/y'), writes('a', 'cfg/x/y/key', 'x/y'), writes('a', 'cfg/x'), writes('site/7', 'cfg/x')],
+    [true, false, true, false],
+  );
 });
 
 test('any ACL text gives only valid rules', (t) => {

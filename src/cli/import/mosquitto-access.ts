@@ -81,10 +81,41 @@ export function rulesOf(lines: readonly Line[], users: readonly string[] | null,
       rules.push({ ...ruleFor(owner, 'mqtt', widened(filter), access), at });
     }
   }
-  const denies = (rule: AclRule): boolean => rule.user === '*' && rule.effect === 'deny';
+  const patterns = rules.filter((rule) => rule.user === '*');
+  const denies = new Map(
+    patterns
+      .filter(({ effect }) => effect === 'deny')
+      .map((deny) => [deny, withExceptions(deny, rules, users, report)]),
+  );
+  const perUser = [...denies].flatMap(([deny, stored]) => (stored[0] === deny ? [] : [deny]));
+  const deniesById = [...denies.keys()].some(({ name }) => name.includes('%c'));
   return rules
-    .flatMap((rule) => (denies(rule) ? withExceptions(rule, rules, users, report) : [rule]))
+    .flatMap((rule) => {
+      if (rule.user !== '*' || rule.effect === 'deny') return denies.get(rule) ?? [rule];
+      if (deniesById && !rule.name.includes('%c'))
+        report(rule.at, 'this pattern also applies to client ids with /, + or #, which get no pattern in Mosquitto');
+      return withoutStrangers(rule, perUser, users, report);
+    })
     .map(({ at: _, ...rule }) => rule);
+}
+
+/** Stores a `pattern` grant for each known user if, as a rule for all, it would reach a user that Mosquitto denies. */
+function withoutStrangers<Rule extends AclRule & { at: string }>(
+  allow: Rule,
+  perUserDenies: readonly Rule[],
+  users: readonly string[] | null,
+  report: Report,
+): Rule[] {
+  // Without its `$`, a name also meets the placeholders that could stand for it.
+  const general = ({ name }: Rule): string => name.replace(/[^/]*%[uc][^/]*/g, '+').replace(/^\$/, '_');
+  const deny = perUserDenies.find((rule) => intersection(general(rule), general(allow)) !== null);
+  const isPlain = (user: string): boolean => !/[+#/]/.test(user);
+  if (users === null || (deny === undefined && (allow.name.includes('%u') || users.every(isPlain)))) return [allow];
+  const reason = deny
+    ? `the pattern deny at ${deny.at} exempts a user`
+    : 'Mosquitto grants no pattern to a user name with /, + or #';
+  report(allow.at, `stored for each imported user, because ${reason}; accounts that you add later do not get it`);
+  return [...users.filter(isPlain), ANONYMOUS].map((user) => ({ ...allow, user }));
 }
 
 /** In Mosquitto a user's own rule beats a `pattern deny`. Here every deny rule wins, so it goes to the other users only. */
