@@ -63,7 +63,7 @@ interface Session {
   readonly policy: ClientPolicy;
   readonly publisher: Publisher;
   readonly link: SessionLink;
-  /** How long a PINGRESP may wait for the responses before it: half the keep-alive. */
+  /** How long a PINGRESP may wait for the responses before it: a quarter of the keep-alive. MQTT.js gives up at half. */
   readonly pingMs: number;
   readonly endsWithConnection: boolean;
   readonly isBridge: boolean;
@@ -393,7 +393,7 @@ export class MqttConnection implements PushHandler, PipelineOwner, LinkOwner {
       policy,
       publisher,
       link,
-      pingMs: idleMs / 3,
+      pingMs: idleMs / 6,
       endsWithConnection: command.sessionExpiry === 0,
       isBridge,
       takesChanges: session.takesChanges === true,

@@ -1,4 +1,4 @@
-/** An MQTT connection whose first CONNECT attempt fails after it has reached a coordinator. */
+/** An MQTT connection whose coordinator fails or does not answer. */
 import test from 'ava';
 import { generate } from 'mqtt-packet';
 import type { PushConnection } from '../../../actors/connection/push-connection.ts';
@@ -55,4 +55,42 @@ test('only the coordinator that accepted the CONNECT can send packets, and none 
   push('62020002', former);
   push('62020003', watched[0] as Address);
   t.deepEqual(written, [CONNACK, '62020003']);
+});
+
+test('a PINGRESP waits for an unavailable coordinator for a quarter of the keep-alive', (t) => {
+  const written: string[] = [];
+  const mailbox: Message[] = [];
+  const timers: { ms: number; message: Message }[] = [];
+  const pending: ((reply: object) => void)[] = [];
+  const link = {
+    open: true,
+    socket: { remote: '127.0.0.1:1' },
+    services: { heapBudget: new HeapBudget(MIB) },
+    context: {
+      node: 1,
+      monotonic: () => 0,
+      when: (start: (done: (value: unknown) => void) => void, wrap: (value: unknown) => Message) =>
+        start((value) => mailbox.push(wrap(value))),
+      after: (ms: number, message: Message) => timers.push({ ms, message }),
+      watch: () => undefined,
+    },
+    request: (_request: object, done: (reply: object) => void) => pending.push(done),
+    send: (views: Uint8Array[]) => written.push(Buffer.concat(views).toString('hex')),
+    established: () => undefined,
+  };
+  const connection = new MqttConnection(link as unknown as PushConnection, mqttOptionsOf(settings, 8 * MIB));
+  const turn = (...packets: Parameters<typeof generate>[0][]): void => {
+    for (const bytes of packets.map((packet) => generate(packet)))
+      connection.frame(bytes, 0, connection.measure(bytes, 0));
+    for (const message of mailbox.splice(0)) connection.receive(message, {} as Address);
+    connection.afterTurn();
+  };
+  turn({ cmd: 'connect', clientId: 'device', clean: false, protocolVersion: 4, keepalive: 60 });
+  const result = { sessionPresent: true, persistent: true, hasNoLocal: false, mappings: [] };
+  pending.shift()?.({ call: 'queueCommand', result });
+  turn({ cmd: 'unsubscribe', messageId: 1, unsubscriptions: ['a'] }, { cmd: 'pingreq' });
+  t.deepEqual(written, [CONNACK]);
+  mailbox.push(...timers.filter(({ ms }) => ms <= 15_000).map(({ message }) => message));
+  turn();
+  t.deepEqual(written, [CONNACK, 'd000']);
 });
