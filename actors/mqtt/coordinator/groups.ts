@@ -36,6 +36,8 @@ export type GroupCommand = {
   | { readonly op: 'ack'; readonly owner: string; readonly positions: readonly number[] }
   /** Ends the poll, and returns the owner's messages to the queue. */
   | { readonly op: 'release'; readonly owner: string }
+  /** QoS 0 messages that a member could not take. They have no lease that `release` would end. */
+  | { readonly op: 'return'; readonly messages: readonly Outgoing[] }
 );
 
 interface Poller extends Consumer {
@@ -136,6 +138,10 @@ export class Groups {
       case 'ack':
         for (const first of command.positions)
           group?.queue?.settle({ first, last: first, action: 'ack' }, command.owner);
+        break;
+      case 'return':
+        if (group !== undefined) for (const message of command.messages) this.offerVolatile(group, message);
+        this.dealVolatile();
         break;
       case 'release':
         if (group !== undefined) release(group, command.owner);

@@ -7,7 +7,7 @@ import type { Subscription } from '../../../src/routing/subscription-table.ts';
 import { freshUuid } from '../../uuid.ts';
 import { type Environment, RETRY_MS, type Respond } from './environment.ts';
 import type { GroupCommand } from './groups.ts';
-import type { Feed, Outgoing } from './outbox.ts';
+import { detached, type Feed, type Outgoing } from './outbox.ts';
 import type { Link, Session } from './session.ts';
 
 /** Pause after a message that the member may not read. The other members get it meanwhile. */
@@ -54,12 +54,8 @@ export class SharedFeed implements Feed {
     if (this.#subscription === undefined || this.#isPolling || isResending || quota <= 0 || room === 0) return;
     this.#isPolling = true;
     this.#ask<Outgoing[]>({ op: 'poll', group, owner: this.#owner, messages: quota, bytes: room }, (result) => {
-      if (this.#isClosed) return;
-      const subscription = this.#subscription;
-      if (!result.ok || subscription === undefined) this.#restart(RETRY_MS);
-      else if (!result.value.every(({ topic, source, headers }) => this.#link.feed.mayRead(topic, source, headers)))
-        this.#restart(DENIED_RETRY_MS);
-      else this.#deliver(result.value, subscription);
+      if (result.ok) this.#polled(result.value);
+      else if (!this.#isClosed) this.#restart(RETRY_MS);
     });
   }
 
@@ -72,6 +68,19 @@ export class SharedFeed implements Feed {
 
   get #subscription(): Subscription | undefined {
     return this.#session.link === this.#link ? this.#session.groups?.get(this.group) : undefined;
+  }
+
+  #polled(messages: readonly Outgoing[]): void {
+    const subscription = this.#subscription;
+    if (!this.#isClosed) {
+      if (subscription === undefined) this.#restart(RETRY_MS);
+      else if (messages.every(({ topic, source, headers }) => this.#link.feed.mayRead(topic, source, headers))) {
+        this.#deliver(messages, subscription);
+        return;
+      } else this.#restart(DENIED_RETRY_MS);
+    }
+    const unleased = messages.filter(({ position }) => position < 0).map(detached);
+    if (unleased.length > 0) this.#ask({ op: 'return', group: this.group, messages: unleased });
   }
 
   #deliver(messages: readonly Outgoing[], { options, id }: Subscription): void {

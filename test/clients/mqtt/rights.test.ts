@@ -96,6 +96,24 @@ test.serial(
   },
 );
 
+test.serial('the QoS 0 messages of a member that has lost its right go to the other members', async (t) => {
+  const own = await freePorts();
+  const node = await secureNode({ 'mqtt.port': own, 'tls.except': 'mqtt', 'mqtt.qos0': 'memory' });
+  t.teardown(node.stop);
+  await node.addUser('worker', 'read mqttClient', 'read mqtt jobs');
+  const join = (username: string): Promise<Wire> => Wire.connect(own, { username, password: Buffer.from(PASSWORD) });
+  const [worker, mate] = [await join('worker'), await join('admin')];
+  for (const member of [worker, mate]) await member.subscribe('$share/g/jobs');
+  await node.access.removeRules([rule('worker', 'read mqtt jobs')]);
+  const jobs = [...'0123456789'];
+  mate.send(...jobs.map((job) => mate.message('jobs', job, { qos: 0 })));
+  t.deepEqual(
+    (await mate.take(jobs.length)).sort(),
+    jobs.map((job) => `jobs=${job}`),
+  );
+  await worker.expectNothing();
+});
+
 test.serial('with mqtt.onDenied: drop, a denied message or will is dropped and its client stays', async (t) => {
   const own = await freePorts();
   const lenient = await secureNode({ 'mqtt.port': own, 'tls.except': 'mqtt', 'mqtt.onDenied': 'drop' });
