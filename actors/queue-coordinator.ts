@@ -134,6 +134,8 @@ class QueueCoordinator implements Actor, StateMachine<CoordinatorRecord> {
   // ---- StateMachine
 
   reset(): void {
+    if (this.#phase === 'serving')
+      for (const extension of this.#parts.engine.extensions.values()) extension.deposed?.();
     if (this.#phase !== 'loading') {
       this.#phase = 'ended';
       this.#context.stop();

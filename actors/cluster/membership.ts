@@ -11,10 +11,15 @@ import type { NodeId } from '../../src/model/ids.ts';
 import type { ClusterNode } from '../../src/model/metadata/cluster.ts';
 import { addressProblem } from '../../src/model/metadata/endpoints.ts';
 import { type Impairment, isDisabling, OUTAGES, type Outage } from '../../src/model/metadata/health.ts';
+import type { MqttOptions } from '../../src/model/mqtt/options.ts';
+import { coordinatorOfScope } from '../../src/model/queue.ts';
 import { type CatalogRequest, type CatalogResponse, catalogAddress } from '../catalog/contract.ts';
+import { queueLogsInUse } from '../delivery/in-use.ts';
 import { type Continuation, resume } from '../messaging/continuation.ts';
 import { type MetadataChanged, metadataCacheAddress } from '../metadata-cache/contract.ts';
+import { MQTT_EXTENSION, RETAINED_SCOPE, type SaveCommand } from '../mqtt/contract.ts';
 import { type ReplicationInit, ShardReplicas } from '../partition/replication/contract.ts';
+import { type QueueCoordinatorResponse, queueCoordinatorAddress } from '../queue-coordinator/contract.ts';
 import { type ClusterInit, membershipAddress, type NodeReport, RaftStatus, type Standing } from './contract.ts';
 import { DiskProbe } from './disk-probe.ts';
 import { ServiceStatus } from './service-status.ts';
@@ -22,6 +27,7 @@ import { ServiceStatus } from './service-status.ts';
 type Inbox =
   | MetadataChanged
   | CatalogResponse
+  | QueueCoordinatorResponse
   | Standing
   | PeersChanged
   | Down
@@ -29,13 +35,15 @@ type Inbox =
   | Continuation
   | { readonly type: 'tick' }
   | { readonly type: 'checkHealth' };
-type MembershipInit = ClusterInit & ReplicationInit;
+type MembershipInit = ClusterInit & ReplicationInit & { readonly mqtt?: MqttOptions };
 
 const RETRY_MS = 50;
 /** Unchanged reports are repeated, because a link reset may have lost one. */
 const REPORT_MS = 500;
 const WARN_MS = 10_000;
 const SET_ASIDE_MS = 2_000;
+/** How long a shutdown waits for the retained MQTT values that are only in memory. */
+const SAVE_MS_MAX = 2_000;
 /** Health is checked four times per failure timeout, but disks are not held to a shorter timeout than the default. */
 const CHECK_MS_MIN = 250;
 
@@ -81,9 +89,9 @@ class Membership implements Actor<Inbox> {
     else if (message.type === 'metadataChanged') this.#shardTokens.set(from.name, message.shardToken ?? '');
     else if (message.type === 'down') this.#shardTokens.delete(message.address.name);
     else if (message.type === 'peersChanged') this.#repeat();
+    else if (from.name.startsWith('queue-coordinator/')) this.#handOver();
     else if (message.type === 'refused' && !message.fault.retryable) this.#rejection = message.fault.message;
-    else if (message.type === 'drain')
-      this.#stopDeadline = this.#context.monotonic() + this.#init.cluster.failureTimeoutMs;
+    else if (message.type === 'drain') this.#drain();
   }
 
   afterTurn(): void {
@@ -136,6 +144,30 @@ class Membership implements Actor<Inbox> {
 
   get #tokens(): string[] {
     return [...this.#shardTokens.values()].sort();
+  }
+
+  /** A coordinator can no longer write once its successor is appointed, so it saves first. */
+  #drain(): void {
+    const { metadata, mqtt } = this.#init;
+    const log = coordinatorOfScope(RETAINED_SCOPE);
+    if (mqtt?.qos0 !== 'memory' || !metadata.leads(log) || !queueLogsInUse(metadata).includes(log)) {
+      this.#handOver();
+      return;
+    }
+    const command: SaveCommand = { op: 'save' };
+    this.#context.send(queueCoordinatorAddress(this.#context.node, log), {
+      type: 'queueRequest',
+      request: 1,
+      ask: { call: 'queueCommand', extension: MQTT_EXTENSION, scope: '', command },
+    });
+    this.#context.after(
+      SAVE_MS_MAX,
+      resume(() => this.#handOver()),
+    );
+  }
+
+  #handOver(): void {
+    this.#stopDeadline ??= this.#context.monotonic() + this.#init.cluster.failureTimeoutMs;
   }
 
   #checkHealth(): void {

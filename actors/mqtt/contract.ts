@@ -120,6 +120,26 @@ export interface RetainCommand {
   readonly messages: readonly NewMessage[];
 }
 
+/** The node is about to stop. Answered once the retained values in memory are saved; later ones are saved at once. */
+export interface SaveCommand {
+  readonly op: 'save';
+}
+
+/** The unsaved retained values of a deposed coordinator, for its successor. It may be repeated. */
+export interface InheritCommand {
+  readonly op: 'inherit';
+  readonly values: readonly {
+    readonly name: string;
+    readonly message: NewMessage;
+    readonly allowance: Allowance | undefined;
+    /** Identifies the saved value that this one hid. Empty if there was none. */
+    readonly replaces: string;
+  }[];
+}
+
+/** How long after a change of leader an {@link InheritCommand} is retried and accepted. */
+export const INHERIT_MS = 5_000;
+
 export interface Claimed {
   /** In the order of the claims. */
   readonly refusals?: readonly (Fault | null)[];
@@ -194,6 +214,8 @@ export type RelayRequest =
       readonly followsLog: boolean;
     }
   | { readonly type: 'mqttEvents'; readonly events: readonly MqttEvent[] }
+  /** From a deposed coordinator, which stops before it could reach its successor. */
+  | { readonly type: 'mqttBequeath'; readonly command: InheritCommand }
   /** From a coordinator whose interest has grown → {@link RelayResponse} */
   | { readonly type: 'mqttWake'; readonly request: number; readonly log: PartitionId };
 

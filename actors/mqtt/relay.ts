@@ -20,7 +20,9 @@ import {
 } from '../queue-coordinator/contract.ts';
 import {
   ALL_COORDINATORS,
+  INHERIT_MS,
   INTEREST,
+  type InheritCommand,
   MQTT_EXTENSION,
   RETAINED_SCOPE,
   type RelayCommand,
@@ -42,7 +44,7 @@ interface Target {
   until: number;
   /** Counts the wake-ups, so that an answer from before one is ignored. */
   wakes: number;
-  /** After a failure, it gets one batch at a time and no publisher waits for it. */
+  /** After a failure, it gets one batch of messages at a time and no publisher waits for it. */
   state: 'healthy' | 'failed' | 'probing';
 }
 
@@ -50,6 +52,7 @@ const BATCH_BYTES = 256 * KIB;
 const ANSWER_MS_MAX = 3_000;
 const INTEREST_MS = 30_000;
 const TALLY_MS = 1_000;
+const RETRY_MS = 20;
 
 class Relay implements Actor {
   readonly #client: BrokerClient;
@@ -95,6 +98,9 @@ class Relay implements Actor {
         for (const target of targets) this.#send(target, { op: 'events', events: message.events }, () => {});
         break;
       }
+      case 'mqttBequeath':
+        this.#bequeath(message.command, this.#client.context.monotonic() + INHERIT_MS);
+        break;
       case 'mqttWake':
         for (const target of this.#targets) if (target.log === message.log) wake(target);
         this.#reply(from, message.request);
@@ -139,7 +145,7 @@ class Relay implements Actor {
   #send(target: Target, command: RelayCommand, done: () => void): void {
     const { state, wakes } = target;
     if (state !== 'healthy') done();
-    if (state === 'probing') {
+    if (state === 'probing' && command.op === 'relay') {
       this.#client.context.count('mqtt_relay_failures', 1);
       return;
     }
@@ -155,6 +161,13 @@ class Relay implements Actor {
     });
   }
 
+  #bequeath(command: InheritCommand, until: number): void {
+    this.#ask(coordinatorOfScope(RETAINED_SCOPE), command, ({ type }) => {
+      if (type === 'refused' && this.#client.context.monotonic() < until)
+        this.#client.after(RETRY_MS, () => this.#bequeath(command, until));
+    });
+  }
+
   #sendTally(): void {
     this.#ask(coordinatorOfScope(RETAINED_SCOPE), { op: 'tally', relayed: this.#tally }, () => {});
     this.#tally = { messages: 0, bytes: 0, payloadBytes: 0 };
@@ -163,7 +176,7 @@ class Relay implements Actor {
   /** Returns the name of the actor that was asked. */
   #ask(
     log: PartitionId,
-    command: RelayCommand | TallyCommand,
+    command: RelayCommand | TallyCommand | InheritCommand,
     then: (response: QueueCoordinatorResponse) => void,
   ): string {
     const leader = leaderAddress(this.#client.metadata, log, queueCoordinatorAddress);

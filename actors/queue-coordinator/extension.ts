@@ -181,6 +181,8 @@ export interface QueueExtension<Entry = unknown, Command = unknown> {
   loaded?(): void;
   /** The node is stopping. What is proposed here is still logged, but no callback runs any more. */
   draining?(): void;
+  /** The coordinator has lost its log and is about to stop. It can still send messages, but not propose. */
+  deposed?(): void;
   /** Handles `queueCommand`. `respond` sends at once, so wrap it in `whenCommitted` where that matters. */
   command(command: Command, from: Address, respond: (result: Result<unknown>) => void): void;
   /**

@@ -11,10 +11,12 @@ import {
   type ClaimCommand,
   type ConnectCommand,
   INTEREST,
+  type InheritCommand,
   type LinkCommand,
   type RelayCommand,
   type ResumeCommand,
   type RetainCommand,
+  type SaveCommand,
   type TallyCommand,
 } from '../contract.ts';
 import { Environment, RETAINED_COORDINATOR, type Respond, refusal } from './environment.ts';
@@ -45,6 +47,8 @@ type Command =
   | ClaimCommand
   | ResumeCommand
   | RetainCommand
+  | SaveCommand
+  | InheritCommand
   | RelayCommand
   | TallyCommand
   | GroupCommand
@@ -140,6 +144,10 @@ export class MqttExtension implements QueueExtension<MqttRecord, Command> {
     this.#retained?.saveNow();
   }
 
+  deposed(): void {
+    this.#retained?.succession.bequeath();
+  }
+
   topicsChanged(): void {
     this.#sources.topicsChanged();
   }
@@ -149,7 +157,7 @@ export class MqttExtension implements QueueExtension<MqttRecord, Command> {
     const session = this.#lifecycle.connected.get(address.name);
     this.#handover.release(address.name);
     session?.link?.outbox.push({ type: 'mqttClose', reason: REASON.serverBusy, text: 'the session was unreachable' });
-    if (session !== undefined) this.#lifecycle.disconnect(session, 'postpone', 'node_down');
+    if (session !== undefined) this.#lifecycle.connectionLost(session);
     else if (address.name.startsWith('queue-coordinator/')) this.#groups.coordinatorDown(address);
   }
 
@@ -187,6 +195,12 @@ export class MqttExtension implements QueueExtension<MqttRecord, Command> {
         break;
       case 'retain':
         this.#retained?.retain(command, respond);
+        break;
+      case 'save':
+        this.#retained?.saveFromNowOn(() => respond(ok(null)));
+        break;
+      case 'inherit':
+        this.#retained?.inherit(command, respond);
         break;
       case 'tally':
         this.#statistics.tally(command);

@@ -41,9 +41,9 @@ export class Lifecycle {
   readonly #flapping: FlappingDetector;
   readonly #expiries: Deadlines<Session>;
   readonly #presence: Presence;
-  /** The sessions that were connected when the previous coordinator stopped, at about this time. */
-  readonly #orphans = new Set<Session>();
-  #loadedAt = 0;
+  /** The sessions that have lost their connection to a failure, and when. They are reported after a grace period. */
+  readonly #orphans = new Map<Session, number>();
+  readonly #graceEnds: Deadlines<Session>;
 
   constructor(
     environment: Environment,
@@ -60,6 +60,7 @@ export class Lifecycle {
     this.#wills = wills;
     this.#handover = handover;
     this.#flapping = new FlappingDetector(environment.options);
+    this.#graceEnds = new Deadlines(environment.host, (session) => this.#giveUp(session));
     this.#expiries = new Deadlines(environment.host, (session) => {
       environment.totals.expired++;
       this.#end(session);
@@ -68,17 +69,12 @@ export class Lifecycle {
 
   /** In a cluster, the connections of recovered sessions get as long to return as their wills wait. */
   loaded(): void {
-    this.#loadedAt = this.#environment.now;
     for (const session of this.#store.sessions.values()) {
       this.#store.recoverQueue(session);
       if (session.offlineAt !== 0) this.#scheduleExpiry(session);
-      else if (session.peer !== null && this.#isResumable) this.#orphans.add(session);
+      else if (session.peer !== null && this.#isResumable) this.#addOrphan(session);
       else this.#giveUp(session);
     }
-    if (this.#orphans.size > 0)
-      this.#environment.host.after(FAILOVER_GRACE_MS, () => {
-        for (const session of this.#orphans) this.#giveUp(session);
-      });
   }
 
   connect(command: ConnectCommand, from: Address, respond: Respond<Connected>): void {
@@ -104,6 +100,17 @@ export class Lifecycle {
     this.#goOffline(session, expiry, this.#environment.now);
   }
 
+  /** The event waits as the will does, because the sessions of its subscribers may be moving off the same failed node. */
+  connectionLost(session: Session): void {
+    if (!this.#isResumable || !session.peer?.id) {
+      this.disconnect(session, 'postpone', 'node_down');
+      return;
+    }
+    this.#unlink(session);
+    this.#wills.disconnected(session.client, 'postpone', session.expiry);
+    this.#addOrphan(session);
+  }
+
   /** Ends a session for an operator. Returns false if there is none. */
   delete(clientId: string): boolean {
     const session = this.#store.sessions.get(clientId);
@@ -116,7 +123,7 @@ export class Lifecycle {
       });
       this.disconnect(session, 'publish', 'kicked', 0);
     } else if (session !== undefined) {
-      if (this.#orphans.delete(session)) this.#reportDisconnected(session, 'kicked');
+      if (this.#removeOrphan(session)) this.#reportDisconnected(session, 'kicked');
       this.#wills.sessionDeleted(clientId);
       this.#end(session);
     }
@@ -136,7 +143,7 @@ export class Lifecycle {
       return;
     }
     if (session.link !== null) this.#unlink(session);
-    this.#orphans.delete(session);
+    this.#removeOrphan(session);
     // Only the present leader can commit this record.
     this.#goOnline(session, session.expiry, session.peer);
     const inflight = this.#store.inflightOf(session);
@@ -146,10 +153,23 @@ export class Lifecycle {
     link.outbox.progress(acks, 0);
   }
 
+  #addOrphan(session: Session): void {
+    const { now } = this.#environment;
+    this.#orphans.set(session, now);
+    this.#graceEnds.add(session, now + FAILOVER_GRACE_MS);
+  }
+
+  #removeOrphan(session: Session): boolean {
+    const since = this.#orphans.get(session);
+    if (since !== undefined) this.#graceEnds.delete(session, since + FAILOVER_GRACE_MS);
+    return this.#orphans.delete(session);
+  }
+
   #giveUp(session: Session): void {
-    this.#orphans.delete(session);
+    const since = this.#orphans.get(session) ?? this.#environment.now;
+    this.#removeOrphan(session);
     if (session.peer !== null) this.#reportDisconnected(session, 'node_down');
-    this.#goOffline(session, session.expiry, this.#loadedAt);
+    this.#goOffline(session, session.expiry, since);
   }
 
   #reportDisconnected(session: Session, reason: DisconnectReason): void {

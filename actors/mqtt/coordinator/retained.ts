@@ -17,7 +17,14 @@ import { expiryOf, HEADER, qosOf } from '../../../src/protocols/mqtt/records.ts'
 import { type PackedEntries, type Retained, RetainedIndex, unpack } from '../../../src/routing/retained-index.ts';
 import { noteRefusal } from '../../delivery/refusals.ts';
 import type { QueueHandle } from '../../queue-coordinator/extension.ts';
-import { type ClaimCommand, type Claimed, MQTT_EXTENSION, RETAINED_SCOPE, type RetainCommand } from '../contract.ts';
+import {
+  type ClaimCommand,
+  type Claimed,
+  type InheritCommand,
+  MQTT_EXTENSION,
+  RETAINED_SCOPE,
+  type RetainCommand,
+} from '../contract.ts';
 import { type Environment, type Respond, refusal } from './environment.ts';
 import { Packing } from './packing.ts';
 import {
@@ -29,6 +36,7 @@ import {
   type UnsavedMatch,
 } from './retained-matches.ts';
 import { RetainedShares } from './retained-shares.ts';
+import { RetainedSuccession } from './retained-succession.ts';
 import type { Sources } from './sources.ts';
 import { type Unsaved, UnsavedRetained } from './unsaved-retained.ts';
 
@@ -72,6 +80,7 @@ const recordOf = ({
 export class RetainedStore implements Consumer {
   readonly owner = 'retained';
   readonly credit = { messages: 0, bytes: 0 };
+  readonly succession: RetainedSuccession;
   readonly #environment: Environment;
   readonly #sources: Sources;
   readonly #index = new RetainedIndex();
@@ -85,6 +94,7 @@ export class RetainedStore implements Consumer {
   readonly #unsaved: UnsavedRetained;
   /** Tells the copies of values that came through memory apart. Negative, so that it is no offset. */
   #lastSaved = 0;
+  #isStopping = false;
 
   constructor(environment: Environment, sources: Sources) {
     this.#environment = environment;
@@ -92,6 +102,7 @@ export class RetainedStore implements Consumer {
     this.#packing = new Packing(environment);
     this.#shares = new RetainedShares(environment, this.#index);
     this.#unsaved = new UnsavedRetained(environment, (name, value) => this.#save(name, value));
+    this.succession = new RetainedSuccession(environment, sources, this.#index, this.#unsaved);
   }
 
   get size(): number {
@@ -120,6 +131,7 @@ export class RetainedStore implements Consumer {
     const queue = this.#environment.host.declare(QUEUE, { deliveriesMax: -1 });
     if (!queue.ok) return queue.fault;
     this.#queue = queue.value;
+    this.succession.start();
     queue.value.subscribe(this);
     this.#work();
     return null;
@@ -159,7 +171,8 @@ export class RetainedStore implements Consumer {
   retain({ allowance, messages }: RetainCommand, respond: Respond): void {
     const apply = (): void => {
       for (const message of messages) this.#retainInMemory(message, allowance);
-      respond(ok(null));
+      if (this.#isStopping) this.#unsaved.saveAll(() => respond(ok(null)));
+      else respond(ok(null));
     };
     this.#unsaved.whenRoom(() =>
       this.#environment.host.barrier((failure) =>
@@ -173,11 +186,24 @@ export class RetainedStore implements Consumer {
     this.#unsaved.saveNow();
   }
 
+  saveFromNowOn(saved: () => void): void {
+    this.#isStopping = true;
+    this.#unsaved.saveAll(saved);
+  }
+
+  /** Needs no barrier: what the log holds beyond the predecessor's state is newer, and replaces these values. */
+  inherit({ values }: InheritCommand, respond: Respond): void {
+    for (const value of values)
+      if (this.succession.accepts(value)) this.#retainInMemory(value.message, value.allowance);
+    this.#unsaved.saveAll(() => respond(ok(null)));
+  }
+
   #retainInMemory(message: NewMessage, allowance: RetainCommand['allowance']): void {
     const { host, options, security } = this.#environment;
     const name = this.#sources.nameOf(0, message.key)?.text;
     const sourceLog = host.topics.get(message.topic)?.partitions[0];
     if (name === undefined || sourceLog === undefined) return;
+    if (!message.value?.length) this.succession.noteDeleted(name);
     if (!this.#unsaved.has(name) && this.#index.get(name) === undefined) {
       if (!message.value?.length) return;
       const isFull = host.full || this.size + this.#unsaved.size >= options.retainedMax;
@@ -187,7 +213,7 @@ export class RetainedStore implements Consumer {
       }
     }
     const denial = denyIndirect(security, undefined, [onTopic('write', options.retainedTopic)]);
-    if (denial === null) this.#unsaved.set(name, { ...message, sourceLog });
+    if (denial === null) this.#unsaved.set(name, { ...message, sourceLog, allowance });
     else noteRefusal(host.context, 'retained', name, denial);
   }
 
@@ -259,6 +285,7 @@ export class RetainedStore implements Consumer {
     const topic = this.#sources.retainedTopic;
     const tombstone = { key: Buffer.from(name), value: null, headers: [textHeader(HEADER.source, 'expiry')] };
     const failure = topic === undefined ? null : this.#environment.host.move({ ...tombstone, topic });
+    this.succession.noteDeleted(name);
     if (failure === null) this.#propose({ type: 'retainedDeleted', name });
     return failure;
   }
@@ -360,6 +387,7 @@ export class RetainedStore implements Consumer {
     }
     this.#unsaved.delete(name);
     const value = message.value?.length ? message.value : null; // [MQTT-3.3.1-6]
+    if (value === null) this.succession.noteDeleted(name);
     if (current === undefined && (value === null || host.full || this.size >= options.retainedMax)) {
       if (value !== null) host.context.count('mqtt_retained_refused', 1);
       return true;

@@ -2,6 +2,7 @@
  * Retained values that were set at QoS 0 with `mqtt.qos0: memory`. They hide the saved value of their name, and only
  * the last one of each name is saved, a second after the first change and at most every five seconds.
  */
+import type { Allowance } from '../../../src/model/access.ts';
 import type { PartitionId } from '../../../src/model/ids.ts';
 import { MIB } from '../../../src/model/limits.ts';
 import { contentBytes, type MessageContent } from '../../../src/model/message.ts';
@@ -12,6 +13,7 @@ import type { Environment } from './environment.ts';
 export interface Unsaved extends MessageContent {
   /** A partition of the topic that would have held the message. */
   readonly sourceLog: PartitionId;
+  readonly allowance: Allowance | undefined;
 }
 
 const SAVE_DELAY_MS = 1_000;
@@ -46,13 +48,23 @@ export class UnsavedRetained {
     return this.#values.size;
   }
 
+  entries(): Iterable<readonly [name: string, value: Unsaved]> {
+    return this.#values;
+  }
+
   has(name: string): boolean {
     return this.#values.size > 0 && this.#values.has(name);
   }
 
-  set(name: string, { key, value, headers, sourceLog }: Unsaved): void {
+  set(name: string, { key, value, headers, sourceLog, allowance }: Unsaved): void {
     const copies = headers.map((header) => ({ key: header.key, value: copy(header.value) }));
-    const unsaved = { key: copy(key), value: value?.length ? copy(value) : null, headers: copies, sourceLog };
+    const unsaved = {
+      key: copy(key),
+      value: value?.length ? copy(value) : null,
+      headers: copies,
+      sourceLog,
+      allowance,
+    };
     this.#charge(bytesOf(unsaved) - bytesOf(this.#values.get(name)));
     this.#values.set(name, unsaved);
     const now = this.#environment.host.context.monotonic();
@@ -86,6 +98,14 @@ export class UnsavedRetained {
       if (!this.#save(name, value)) break;
       this.delete(name);
     }
+  }
+
+  /** Calls back once no value is left and the last is committed. */
+  saveAll(then: () => void): void {
+    const { host } = this.#environment;
+    if (this.holds === 0) this.saveNow();
+    if (this.#values.size === 0) host.whenCommitted(then);
+    else host.after(RETRY_MS, () => this.saveAll(then));
   }
 
   #saveAt(dueAt: number): void {

@@ -1,6 +1,7 @@
 /** MQTT state across `kill -9`, on one node and on three. */
 import test from 'ava';
 import { connect, type MqttClient } from 'mqtt';
+import { connect as connectNative } from '../../../src/client/index.ts';
 import { coordinatorOfScope } from '../../../src/model/queue.ts';
 import { freePorts } from '../../../src/testing/free-ports.ts';
 import { startCluster } from '../../../src/testing/index.ts';
@@ -122,11 +123,15 @@ needs('ci').serial(
         const options = { ...(index % 4 < 2 && persistent(clientId)), clientId, will: willOf('news/will') };
         const wire = await Wire.connect(healthy[index % 2] as number, options);
         await wire.subscribe('news/#');
+        await wire.subscribe('$SYS/brokers/1/clients/+/disconnected');
         return wire;
       }),
     );
     const publisher = await Wire.connect(healthy[0] as number);
-    await Wire.connect(doomed, { will: willOf('news/doomed') });
+    await Wire.connect(doomed, { clientId: 'doomed', will: willOf('news/doomed') });
+    // These cover several coordinators, so that some have one that survives.
+    const lost = ['doomed', ...[...ids.values()].map((id) => `lost-${id}`)];
+    await Promise.all(lost.slice(1).map((clientId) => Wire.connect(doomed, { clientId })));
     await cluster.kill(1);
     const late = clients.map((wire, index) => {
       wire.send({ cmd: 'subscribe', messageId: 1, subscriptions: [{ topic: `late/${index}`, qos: 0 }] });
@@ -134,10 +139,54 @@ needs('ci').serial(
     });
     await Promise.all(late);
     await publisher.publish('news/after', '');
-    for (const wire of clients) t.deepEqual((await wire.take(2)).sort(), ['news/after=', 'news/doomed=gone']);
+    const expected = ['news/after=', 'news/doomed=gone', ...lost.map((id) => `${id} node_down`)].sort();
+    for (const wire of clients) {
+      const received = await wire.take(expected.length);
+      const brief = received.map((text) => text.replace(/^\$SYS.*clients\/(.*?)\/.*"reason":"(\w+)".*/, '$1 $2'));
+      t.deepEqual(brief.sort(), expected);
+    }
     for (const [index, wire] of clients.entries()) {
       await publisher.publish(`late/${index}`, '', { qos: 0 });
       t.deepEqual(await wire.take(), [`late/${index}=`]);
     }
   },
 );
+
+needs('long').serial('unsaved retained values survive the shutdown and the drain of any node', async (t) => {
+  const cluster = await startCluster({
+    settings: { 'mqtt.port': 0, 'mqtt.qos0': 'memory', 'cluster.failureTimeoutMs': 5_000 },
+  });
+  t.teardown(() => cluster.stop());
+  const open = (id: number): Promise<Wire> => Wire.connect(cluster.node((id % 3) + 1).settings['mqtt.port'] as number);
+  const survives = async (id: number, how: string, handOver: () => Promise<unknown>): Promise<void> => {
+    const name = `${how}/${id}`;
+    const wire = await open(id);
+    await wire.publish(name, 'old', { retain: true });
+    await wire.publish(name, 'new', { qos: 0, retain: true });
+    await wire.expectNothing();
+    await handOver();
+    await until(`${name} has its new value`, async () => {
+      const reader = await open(id);
+      await reader.subscribe(name);
+      const [value] = await reader.take();
+      await reader.disconnect();
+      return value === `${name}=new`;
+    });
+  };
+  const client = await connectNative({ server: cluster.servers.join() });
+  t.teardown(() => client.close());
+  for (const id of [1, 2, 3]) {
+    await survives(id, 'drain', async () => {
+      await client.admin().drainNode(id);
+      await until(`node ${id} leads nothing`, async () =>
+        (await client.admin().describeCluster()).groups.every(({ leader }) => leader !== id),
+      );
+    });
+    await client.admin().drainNode(id, { cancel: true });
+  }
+  for (const id of [1, 2, 3]) {
+    await survives(id, 'stop', () => cluster.node(id).stop());
+    await cluster.heal();
+  }
+  t.pass();
+});
