@@ -251,7 +251,7 @@ for (const scheme of ['mqtts', 'wss'])
     const client = await connectAsync(url, options);
     t.teardown(() => client.endAsync(true));
     const received = new Promise((resolve) => client.once('message', resolve));
-    await t.throwsAsync(client.subscribeAsync('users/#'), { message: /not authorized/i });
+    await t.throwsAsync(client.subscribeAsync('users/other/#'), { message: /not authorized/i });
     await client.subscribeAsync(`users/${scheme}/#`);
     await t.throwsAsync(client.publishAsync('users/other/a', '', { qos: 1 }), { message: /not authorized/i });
     await client.publishAsync(`users/${scheme}/a`, 'hello', { qos: 1 });
