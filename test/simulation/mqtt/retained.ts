@@ -43,13 +43,23 @@ function* write(run: Run, written: Written): Task {
   session.end();
 }
 
-/** Returns the last value received for each name, or null if the connection was lost. */
+/**
+ * Returns the last value received for each name, or null if the connection was lost. Uses QoS 2, because the connection
+ * outlasts a failover, after which QoS 1 messages may repeat.
+ */
 function* subscribe(run: Run, clientId: string, before: Written, stayMs: number): Task<Map<string, number> | null> {
   const values = new Map<string, number>();
+  const unreleased = new Set<number>();
   const link: Link = new Link(run, { clientId, clean: true }, (packet) => {
+    if (packet.cmd === 'pubrel') {
+      unreleased.delete(packet.messageId ?? 0);
+      link.send({ cmd: 'pubcomp', messageId: packet.messageId ?? 0 });
+    }
     if (packet.cmd !== 'publish') return;
     const { topic, payload, retain, messageId = 0 } = packet;
-    link.send({ cmd: 'puback', messageId });
+    link.send({ cmd: 'pubrec', messageId });
+    if (unreleased.has(messageId)) return;
+    unreleased.add(messageId);
     if (payload.length === 0) return run.check(!retain, `${clientId} received a deletion as a retained value`);
     const value = Number(String(payload));
     const least = values.get(topic) ?? before.get(topic)?.number ?? 0;
@@ -59,7 +69,7 @@ function* subscribe(run: Run, clientId: string, before: Written, stayMs: number)
     if (retain) run.mark('mqtt: retained value');
     values.set(topic, value);
   });
-  if ((yield* link.accepted()) && (yield* link.subscribe('state/#', 1))) yield* link.stay(stayMs);
+  if ((yield* link.accepted()) && (yield* link.subscribe('state/#', 2))) yield* link.stay(stayMs);
   const wasOpen = link.connection.open;
   link.connection.close();
   return wasOpen ? values : null;
