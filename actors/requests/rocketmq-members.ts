@@ -53,7 +53,11 @@ export function listRosters(
   const logs = queueLogsInUse(context.metadata);
   const settle = gather<Result<Member[]>>(logs.length, (results) => {
     const members = results.flatMap((result) => (result.ok ? result.value : []));
-    const groups = Map.groupBy(members, ({ roster = '' }) => roster.slice(role.length + 1));
+    const groups = new Map<string, Member[]>();
+    for (const member of members) {
+      const group = (member.roster ?? '').slice(role.length + 1);
+      if (groups.get(group)?.push(member) === undefined) groups.set(group, [member]);
+    }
     then(results.find((result) => !result.ok) ?? ok(groups));
   });
   for (const [index, log] of logs.entries())
