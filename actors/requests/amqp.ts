@@ -39,7 +39,7 @@ function check<T>(shape: Shape<T>, value: unknown): Result<T> {
   return checked === undefined ? { ok: false, fault: validation.fault() } : ok(checked);
 }
 
-/** Everyone may know the virtual hosts. The documents of a user are for that user, and for those who describe the cluster. */
+/** Lists all virtual hosts. Without `describe` on the cluster, the only user document is the caller's own. */
 function listing(context: RequestContext, options: AmqpOptions): VhostListing {
   const principal = context.principal?.();
   const seesAll = principal === undefined || !context.security?.authorize(principal, 'describe', CLUSTER);

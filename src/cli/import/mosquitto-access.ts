@@ -56,7 +56,7 @@ function widened(filter: string): string {
   return [...levels.slice(0, end < 0 ? -1 : end), '#'].join('/');
 }
 
-/** @param users those who can log in, or null if certificates can name others. */
+/** @param users all user names, or null if certificate logins make the list incomplete. */
 export function rulesOf(lines: readonly Line[], users: readonly string[] | null, report: Report): AclRule[] {
   const rules: (AclRule & { at: string })[] = [];
   // Rules before the first `user` line are for anonymous clients.
