@@ -25,7 +25,7 @@ export interface MetadataCacheInit {
   readonly autoCreate: boolean;
   readonly metadata?: ShardMetadata;
   readonly cluster?: { readonly seeds: readonly string[] };
-  readonly raisedIdentity?: IdentityFile | undefined;
+  readonly raisedIdentities?: readonly IdentityFile[] | undefined;
 }
 
 /**
@@ -84,7 +84,7 @@ class MetadataCache implements Actor<Inbox> {
     this.#shared = new SharedMetadataUpdater(context, this.#metadata, init.cluster?.seeds ?? []);
     this.#copy = new MetadataCopy(context.shard, context.shards);
     this.#subscribers = new Subscribers(context, (subscriber) => ({ type: 'wake', what: 'subscriber', subscriber }));
-    this.#format = new FolderFormat(context, init.raisedIdentity);
+    this.#format = new FolderFormat(context, init.raisedIdentities ?? []);
     this.#subscribe();
   }
 

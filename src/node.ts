@@ -14,7 +14,7 @@ import {
   type DataFolder,
   FolderError,
   openFolder,
-  raisedIdentity,
+  raisedIdentities,
   raiseFormat,
 } from '../runtime/disk/data-directory.ts';
 import { probeDirect } from '../runtime/disk/direct-io.ts';
@@ -322,7 +322,7 @@ async function planOf(
     startedAt: id<Timestamp>(Date.now()),
     memoryEpoch: id<Epoch>(folder.opening),
     folder: folder.path,
-    raisedIdentity: raisedIdentity(folder),
+    raisedIdentities: raisedIdentities(folder),
     direct: refusal === null,
     listeners,
     arenaBytes,

@@ -55,8 +55,7 @@ export interface ShardPlan {
   readonly memoryEpoch: Epoch;
   /** Absolute path of the data directory. */
   readonly folder: string;
-  /** Absent if the directory has the highest format. */
-  readonly raisedIdentity?: NodeInit['raisedIdentity'];
+  readonly raisedIdentities?: NodeInit['raisedIdentities'];
   readonly direct: boolean;
   /** Resolved by the main thread, because all shards listen on the same port. */
   readonly listeners: readonly ListenerStatus[];
@@ -107,7 +106,7 @@ export const compose: Compose = (init, { node, shard, shards, arenas, borrow }):
       presets: protocols.presets,
     },
     autoCreate: settings['topics.autoCreate'],
-    raisedIdentity: plan.raisedIdentity,
+    raisedIdentities: plan.raisedIdentities,
     initialRebalanceMs: settings['groups.initialRebalanceMs'],
     startedAt: plan.startedAt,
     memoryEpoch: plan.memoryEpoch,

@@ -1,13 +1,13 @@
 /** Raises the data directory's format once its data needs that, so that earlier releases refuse the directory. */
 import type { Context } from '../../runtime/actor.ts';
-import { AMQP_DOCUMENTS } from '../../src/model/amqp/management.ts';
+import { formatNeeded } from '../../src/model/folder-format.ts';
 import type { SharedMetadata } from '../../src/model/metadata/shared-metadata.ts';
-import { packsRetained } from '../../src/model/mqtt/level.ts';
 import { needsMerging } from '../../src/model/ordered-topics.ts';
 import type { Topic } from '../../src/model/topic.ts';
 import { type Continuation, resume } from '../messaging/continuation.ts';
 
 export interface IdentityFile {
+  readonly format: number;
   readonly path: string;
   readonly text: string;
 }
@@ -16,37 +16,45 @@ const RETRY_MS = 5_000;
 
 export class FolderFormat {
   readonly #context: Context<Continuation>;
-  #raised: IdentityFile | undefined;
+  readonly #higher: readonly IdentityFile[];
+  #needed: IdentityFile | undefined;
+  /** One write at a time, so that a lower format never replaces a higher one. */
+  #writing = false;
 
-  /** @param raised the identity file in the higher format, unless the directory has that format already. */
-  constructor(context: Context<Continuation>, raised: IdentityFile | undefined) {
+  /** @param higher the identity file in each format above the one that the directory had at the start. */
+  constructor(context: Context<Continuation>, higher: readonly IdentityFile[]) {
     this.#context = context;
-    this.#raised = context.shard === 0 ? raised : undefined;
+    this.#higher = context.shard === 0 ? higher : [];
   }
 
   note(topic: Topic): void {
-    if (needsMerging(topic)) this.#raise();
+    if (needsMerging(topic)) this.#raise(3);
   }
 
   noteDocuments(metadata: SharedMetadata): void {
-    if (packsRetained(metadata) || metadata.documents.version(AMQP_DOCUMENTS) > 0) this.#raise();
+    if (this.#higher.length > 0) this.#raise(formatNeeded(metadata));
   }
 
-  #raise(): void {
-    if (this.#raised === undefined) return;
-    this.#write(this.#raised);
-    this.#raised = undefined;
+  #raise(format: number): void {
+    const file = this.#higher.find((candidate) => candidate.format === format);
+    if (file === undefined || format <= (this.#needed?.format ?? 0)) return;
+    this.#needed = file;
+    if (!this.#writing) this.#write();
   }
 
-  #write(file: IdentityFile): void {
+  #write(): void {
+    const file = this.#needed as IdentityFile;
+    this.#writing = true;
     this.#context.disk.replace(file.path, Buffer.from(file.text), (error) =>
       resume(() => {
-        if (error === null) return;
-        this.#context.log.warn({ error }, `could not raise the format in ${file.path}; retrying`);
-        this.#context.after(
-          RETRY_MS,
-          resume(() => this.#write(file)),
-        );
+        if (error !== null) {
+          this.#context.log.warn({ error }, `could not raise the format in ${file.path}; retrying`);
+          this.#context.after(
+            RETRY_MS,
+            resume(() => this.#write()),
+          );
+        } else if (file === this.#needed) this.#writing = false;
+        else this.#write();
       }),
     );
   }

@@ -16,8 +16,8 @@ import type { WriteFence } from './write-fence.ts';
 const crc32: typeof zlib.crc32 = zlib.crc32 ?? createRequire(import.meta.url)('@node-rs/crc32').crc32;
 
 /** Incremented when older versions can no longer read the directory. */
-export const FOLDER_FORMAT = 3;
-/** Every start raises a folder to this format. It gets {@link FOLDER_FORMAT} only once its data needs that. */
+export const FOLDER_FORMAT = 4;
+/** Every start raises a folder to this format. It gets a higher one only once its data needs that. */
 const STARTED_FORMAT = 2;
 /** A folder keeps this format until {@link raiseFormat} is called, which a node does before its shards start. */
 const INITIAL_FORMAT = 1;
@@ -199,7 +199,9 @@ function readIdentity(folder: string): FolderIdentity | null {
   if (typeof format === 'number' && format > FOLDER_FORMAT) throw newerFormat(folder, format);
   if (wrong !== null) throw new FolderError('UNREADABLE', `${path}: ${wrong}. Restore it from a backup.`);
   const valid =
-    (format === INITIAL_FORMAT || format === STARTED_FORMAT || format === FOLDER_FORMAT) &&
+    typeof format === 'number' &&
+    Number.isInteger(format) &&
+    format >= INITIAL_FORMAT &&
     typeof clusterId === 'string' &&
     clusterId !== '' &&
     Number.isSafeInteger(nodeId) &&
@@ -250,10 +252,13 @@ export function raiseFormat({ path, identity }: DataFolder): void {
     replaceFileDurably(path, IDENTITY_FILE, checkedText({ ...identity, format: STARTED_FORMAT }, crc32));
 }
 
-/** The identity file in the highest format, for a shard to write. Undefined if the folder has that format. */
-export function raisedIdentity({ identity }: DataFolder): { path: string; text: string } | undefined {
-  if (identity.format === FOLDER_FORMAT) return undefined;
-  return { path: IDENTITY_FILE, text: checkedText({ ...identity, format: FOLDER_FORMAT }, crc32) };
+/** The identity file in each higher format, for a shard to write. */
+export function raisedIdentities({ identity }: DataFolder): { format: number; path: string; text: string }[] {
+  const from = Math.max(identity.format, STARTED_FORMAT) + 1;
+  return Array.from({ length: FOLDER_FORMAT - from + 1 }, (_, index) => {
+    const format = from + index;
+    return { format, path: IDENTITY_FILE, text: checkedText({ ...identity, format }, crc32) };
+  });
 }
 
 export function replaceFileDurably(folder: string, name: string, content: string | Uint8Array): void {
