@@ -4,17 +4,20 @@ import type { ChaosAnomalies, ChaosReport } from '../model/chaos.ts';
 const WIDTH = 1_000;
 const HEIGHT = 280;
 
+const VERDICTS = { passed: 'PASSED', failed: 'FAILED', none: 'NO VERDICT' };
+
 const describe = ({ lost, duplicated, reordered }: ChaosAnomalies): string =>
   `${lost} lost, ${duplicated} duplicated, ${reordered} reordered`;
 const escapeHtml = (text: string): string => text.replace(/[&<>"']/g, (character) => `&#${character.charCodeAt(0)};`);
 
 export function chaosText(report: ChaosReport): string {
   return [
-    `${report.passed ? 'PASSED' : 'FAILED'} with seed ${report.seed} and ${report.faults.length} faults`,
+    `${VERDICTS[report.verdict]} with seed ${report.seed} and ${report.faults.length} faults`,
     `  log          ${report.acknowledged} acknowledged: ${describe(report.log)}`,
     `  consumer     ${report.processed} processed: ${describe(report.consumer)}`,
     `  slowest ack  ${report.unavailableMs} ms`,
     ...report.failures.map((failure) => `  failure      ${failure}`),
+    ...report.unfinished.map((reason) => `  unfinished   ${reason}`),
   ].join('\n');
 }
 
@@ -60,6 +63,7 @@ polyline { fill: none; stroke: currentColor; stroke-width: 2 }
 <svg viewBox="-60 -10 ${WIDTH + 90} ${HEIGHT + 40}" role="img" aria-label="Throughput and faults over time">
 ${[...axes, ...bands, ...lines].join('\n')}
 </svg>
+${report.nodeLogs.map((log) => `<details><summary>The end of a node's log</summary><pre>${escapeHtml(log)}</pre></details>`).join('\n')}
 </html>
 `;
 }

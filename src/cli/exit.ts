@@ -15,6 +15,8 @@ export const EXIT = {
   damaged: 5,
   /** `log verify` cannot tell whether it found damage or an unacknowledged write torn by a crash. */
   unclear: 6,
+  /** `chaos` found no failure, but could not finish its checks. */
+  noVerdict: 7,
   /** Ctrl-C or SIGTERM before the work was done. */
   interrupted: 130,
 } as const;
@@ -28,6 +30,7 @@ export const EXIT_HELP = `Exit codes:
   4  the node refused; its reason is printed
   5  damage found (log verify)
   6  either damage or a torn write (log verify)
+  7  the run ended without a verdict (chaos)
   130  interrupted`;
 
 /** An expected failure of a command. */

@@ -35,6 +35,17 @@ export interface ChaosOptions {
   readonly exactlyOnce?: boolean;
   /** Fail if the program processes a partition out of order. Always checked for the built-in consumer. */
   readonly ordered?: boolean;
+  /** Start the load only once the program has printed `ready`. For subscriptions that miss earlier messages. */
+  readonly waitsForReady?: boolean;
+  /**
+   * After the faults, how long to wait without progress for messages that the cluster still holds, on top of their
+   * lease. The run then ends without a verdict. Default: 90,000.
+   */
+  readonly waitMsMax?: number;
+  /** Settings of every node, by the keys of the settings file. They override those in `config`. */
+  readonly settings?: Readonly<Record<string, unknown>>;
+  /** The path of a settings file for every node. */
+  readonly config?: string;
   readonly onProgress?: (line: string) => void;
   readonly signal?: AbortSignal;
 }
@@ -49,7 +60,13 @@ export interface ChaosFault {
 
 export interface ChaosReport {
   readonly passed: boolean;
+  /** `none` if the run found no failure but could not finish its checks. */
+  readonly verdict: 'passed' | 'failed' | 'none';
   readonly failures: readonly string[];
+  /** Why the run could not finish its checks. Nothing is counted as lost by a check that did not finish. */
+  readonly unfinished: readonly string[];
+  /** The end of each node's log, if the run could not finish. */
+  readonly nodeLogs: readonly string[];
   readonly seed: number;
   readonly acknowledged: number;
   readonly processed: number;

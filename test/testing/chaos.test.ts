@@ -3,20 +3,23 @@ import { execFile } from 'node:child_process';
 import { mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
+import { fileURLToPath } from 'node:url';
 import test from 'ava';
 import { chaosHtml } from '../../src/cli/chaos-report.ts';
+import { CHAOS_SCENARIOS } from '../../src/model/chaos.ts';
 import { History } from '../../src/testing/chaos/history.ts';
+import { runChaos } from '../../src/testing/chaos/run.ts';
 import { BIN } from '../support/node.ts';
 import { needs } from '../support/optional.ts';
 
 const folder = mkdtempSync(join(tmpdir(), 'callboard-chaos-'));
 test.after.always(() => rmSync(folder, { recursive: true }));
 
-const example = readFileSync(new URL('../../docs/examples/chaos-consumer.mjs', import.meta.url), 'utf8');
-writeFileSync(
-  join(folder, 'consumer.mjs'),
-  example.replace("'callboard'", `'${import.meta.resolve('../../src/client/index.ts')}'`),
-);
+for (const name of ['consumer', 'worker']) {
+  const example = readFileSync(new URL(`../../docs/examples/chaos-${name}.mjs`, import.meta.url), 'utf8');
+  const client = import.meta.resolve('../../src/client/index.ts');
+  writeFileSync(join(folder, `${name}.mjs`), example.replace("'callboard'", `'${client}'`));
+}
 
 const chaos = (...args: string[]) =>
   new Promise<{ code: unknown; stdout: string; stderr: string }>((resolve) => {
@@ -61,6 +64,47 @@ needs('ci')('no message is lost to broken disks and links', async (t) => {
   );
 });
 
+needs('long')('a correct queue worker with the default lease passes ten runs', async (t) => {
+  t.timeout(3_600_000);
+  for (const [seed, scenario] of CHAOS_SCENARIOS.entries()) {
+    const flags = [`--scenario=${scenario}`, `--seed=${seed}`, '--html=worker.html'];
+    const { code, stdout, stderr } = await chaos(...flags, '--', process.execPath, 'worker.mjs');
+    t.is(code, 0, stdout + stderr);
+  }
+});
+
+needs('long')('a queue worker that acknowledges too early fails', async (t) => {
+  const { code, stdout, stderr } = await chaos('--scenario=pause', '--', process.execPath, 'worker.mjs', '--ack-early');
+  t.is(code, 1, stdout + stderr);
+  t.regex(JSON.parse(stdout).failures.join(), /^the consumer never processed/);
+});
+
+needs('long')('an AMQP consumer gets its address and the messages of the topic', async (t) => {
+  const program = fileURLToPath(new URL('fixtures/amqp-consumer.ts', import.meta.url));
+  const { code, stdout, stderr } = await chaos('--scenario=slow-disk', '--wait-ready', '--', process.execPath, program);
+  t.is(code, 0, stdout + stderr);
+});
+
+needs('ci')('a run whose nodes do not start has no verdict, and still writes its report', async (t) => {
+  const { code, stdout } = await chaos('--plugins=absent.ts', '--html=none.html');
+  t.is(code, 7);
+  t.regex(JSON.parse(stdout).unfinished.join(), /^node \d exited: .*absent\.ts: the file does not exist$/);
+  t.regex(readFileSync(join(folder, 'none.html'), 'utf8'), /NO VERDICT/);
+});
+
+test('node settings are checked before the nodes start', async (t) => {
+  await t.throwsAsync(runChaos({ settings: { 'native.port': 1 } }), { message: /cannot set native\.port/ });
+  await t.throwsAsync(runChaos({ settings: { shard: 1 } }), { message: /did you mean shards/ });
+  await t.throwsAsync(runChaos({ config: join(folder, 'absent.yaml') }), { message: /cannot be read/ });
+});
+
+test('a check that did not finish counts nothing as lost', (t) => {
+  const history = new History();
+  history.recordAcknowledged('p0-0', 0);
+  history.unfinished.add('node 1 did not become ready');
+  t.like(history.report(1, {}), { verdict: 'none', passed: false, log: { lost: 0 }, consumer: { lost: 0 } });
+});
+
 test('an unknown scenario is a usage error that lists the known ones', async (t) => {
   const { code, stderr } = await chaos('--scenario=meteor');
   t.is(code, 2);
@@ -75,6 +119,7 @@ test('loss, duplicates, reordering and slow acknowledgements are reported, with 
   const history = new History();
   for (const value of ['p0-1', 'p0-2', '<script>']) history.recordAcknowledged(value, -20_000);
   for (const value of ['p0-2', 'p0-1', 'p0-1']) history.log.add(value);
+  Object.assign(history.complete, { log: true, consumer: true });
   const report = history.report(1, {});
   t.like(report, { passed: false, log: { lost: 1, duplicated: 1, reordered: 1 }, consumer: { lost: 3 } });
   t.regex(report.failures.at(-1) ?? '', /an acknowledgement took/);

@@ -7,19 +7,36 @@ import { chaosHtml, chaosText } from '../chaos-report.ts';
 import { type CommandContext, command, globalsOf, print } from '../command.ts';
 import { EXIT, usage } from '../exit.ts';
 import { parseCount, parseDuration } from '../parse.ts';
+import { flagsOf, withSettings } from './start.ts';
+
+const EXIT_CODES = { passed: EXIT.ok, failed: EXIT.failed, none: EXIT.noVerdict };
 
 interface Flags
-  extends Record<'scenario' | 'duration' | 'nodes' | 'rate' | 'topic' | 'maxUnavailable' | 'html', string> {
+  extends Record<'scenario' | 'duration' | 'nodes' | 'rate' | 'topic' | 'maxUnavailable' | 'maxWait' | 'html', string> {
   readonly seed?: string;
   readonly exactlyOnce?: true;
   readonly ordered?: true;
+  readonly waitReady?: true;
+}
+
+/** Adds the flags of `start`, without listing them in the help. */
+function withNodeFlags(target: Command, { dependencies }: CommandContext): Command {
+  for (const option of withSettings(command('start', '', []), dependencies).options) {
+    const isSetting = dependencies.settings.some(({ flag }) => flag === option.long);
+    if (isSetting) target.addOption(option.hideHelp());
+  }
+  return target
+    .option('--config <file>', 'YAML settings file for the nodes')
+    .addHelpText('after', '\nThe flags of "callboard start", such as --plugins and --shards, apply to every node.');
 }
 
 export function chaosCommand(context: CommandContext): Command {
-  return command('chaos', 'Start a local cluster, inject faults, and check that no message is lost.', [
+  const chaos = command('chaos', 'Start a local cluster, inject faults, and check that no message is lost.', [
     'callboard chaos --scenario kill-leader,partition,pause,slow-disk --duration 60s',
     'callboard chaos --seed 7 -- node my-consumer.js',
-  ])
+    'callboard chaos --plugins ./count.ts --shards 2 -- node my-consumer.js',
+  ]);
+  return withNodeFlags(chaos, context)
     .argument(
       '[program...]',
       'a program that uses $CHAOS_TOPIC and prints "processed VALUE" or "sent VALUE" for each message',
@@ -31,6 +48,8 @@ export function chaosCommand(context: CommandContext): Command {
     .option('--rate <count>', 'messages per second', '200')
     .option('--topic <name>', 'the topic that carries the load', 'chaos')
     .option('--max-unavailable <time>', 'fail if an acknowledgement takes longer', '15s')
+    .option('--max-wait <time>', 'end without a verdict if undelivered messages make no progress for this long', '90s')
+    .option('--wait-ready', 'start the load once the program has printed "ready"')
     .option('--exactly-once', 'fail if the consumer processes a message twice')
     .option('--ordered', 'fail if the program processes a partition out of order')
     .option('--html <file>', 'where to write the timeline', 'chaos-report.html')
@@ -46,6 +65,9 @@ export function chaosCommand(context: CommandContext): Command {
         rate: parseCount(flags.rate, 1, 'rate'),
         topic: flags.topic,
         unavailableMsMax: parseDuration(flags.maxUnavailable),
+        waitMsMax: parseDuration(flags.maxWait),
+        waitsForReady: flags.waitReady === true,
+        ...flagsOf(self, context.dependencies),
         exactlyOnce: flags.exactlyOnce === true,
         ...(flags.ordered && { ordered: true }),
         ...(flags.seed !== undefined && { seed: parseCount(flags.seed, 0, 'seed') }),
@@ -61,6 +83,6 @@ export function chaosCommand(context: CommandContext): Command {
       });
       print(context, json, report, () => `${chaosText(report)}\n  timeline     ${flags.html}`);
       await writeFile(flags.html, chaosHtml(report));
-      context.setExitCode(report.passed ? EXIT.ok : EXIT.failed);
+      context.setExitCode(EXIT_CODES[report.verdict]);
     });
 }

@@ -38,11 +38,26 @@ export class History {
   readonly consumer = new Observed();
   readonly faults: ChaosFault[] = [];
   readonly errors = new Set<string>();
+  /** Why the run could not finish its checks. */
+  readonly unfinished = new Set<string>();
+  /** The streams that were read to their end, so that what they lack is lost. */
+  readonly complete = { log: false, consumer: false };
+  nodeLogs: readonly string[] = [];
+  deadLettered = 0;
   /** The harness's own acknowledged messages, all of which the consumer must process. */
   readonly produced: string[] = [];
   #unavailableMs = 0;
   readonly #timeline: { acknowledged: number; processed: number }[] = [];
-  readonly #startedAt = performance.now();
+  #startedAt = performance.now();
+
+  /** Call when the load starts. */
+  restartClock(): void {
+    this.#startedAt = performance.now();
+  }
+
+  get isCutShort(): boolean {
+    return this.errors.size + this.unfinished.size > 0;
+  }
 
   get elapsedMs(): number {
     return Math.round(performance.now() - this.#startedAt);
@@ -71,28 +86,35 @@ export class History {
     seed: number,
     { unavailableMsMax = 15_000, exactlyOnce, program, ordered = !program }: ChaosOptions,
   ): ChaosReport {
-    const { acknowledged, faults } = this;
-    const log = this.log.anomalies(acknowledged);
-    const consumer = this.consumer.anomalies(this.hasConsumer ? this.produced : []);
+    const { acknowledged, faults, complete } = this;
+    const log = this.log.anomalies(complete.log ? acknowledged : []);
+    const consumer = this.consumer.anomalies(complete.consumer && this.hasConsumer ? this.produced : []);
+    const deadLetters = this.deadLettered > 0 ? `; queues moved ${this.deadLettered} to dead letters` : '';
     const unavailableMs = this.#unavailableMs;
     const examples = (observed: Observed): string => observed.missing(acknowledged).slice(0, 3).join(', ');
     const failures = [
       ...this.errors,
-      faults.length === 0 && 'no fault was injected',
-      acknowledged.length === 0 && 'no message was acknowledged',
+      !this.isCutShort && faults.length === 0 && 'no fault was injected',
+      !this.isCutShort && acknowledged.length === 0 && 'no message was acknowledged',
       log.lost > 0 && `${log.lost} acknowledged messages are missing from the log, such as ${examples(this.log)}`,
       log.duplicated > 0 && `the log has ${log.duplicated} duplicates`,
       log.reordered > 0 && `the log has ${log.reordered} messages out of order`,
-      consumer.lost > 0 && `the consumer never processed ${consumer.lost} messages, such as ${examples(this.consumer)}`,
+      consumer.lost > 0 &&
+        `the consumer never processed ${consumer.lost} messages, such as ${examples(this.consumer)}${deadLetters}`,
       exactlyOnce && consumer.duplicated > 0 && `the consumer processed ${consumer.duplicated} messages again`,
       ordered && consumer.reordered > 0 && `the consumer processed ${consumer.reordered} messages out of order`,
       unavailableMs > unavailableMsMax &&
         `an acknowledgement took ${unavailableMs} ms; the limit is ${unavailableMsMax} ms`,
     ].filter((failure) => typeof failure === 'string');
     const counts = { acknowledged: acknowledged.length, processed: this.consumer.values.size };
+    const unfinished = [...this.unfinished];
+    const verdict = failures.length > 0 ? 'failed' : unfinished.length > 0 ? 'none' : 'passed';
     return {
-      passed: failures.length === 0,
+      passed: verdict === 'passed',
+      verdict,
       failures,
+      unfinished,
+      nodeLogs: this.nodeLogs,
       seed,
       ...counts,
       log,

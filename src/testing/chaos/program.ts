@@ -1,4 +1,4 @@
-/** Runs the user's program during a chaos run, and reads its `processed VALUE` and `sent VALUE` lines. */
+/** Runs the user's program during a chaos run, and reads its `processed VALUE`, `sent VALUE` and `ready` lines. */
 import { type ChildProcess, spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { createInterface } from 'node:readline';
@@ -7,6 +7,7 @@ import type { History } from './history.ts';
 export class Program {
   /** The number of messages that the current process has reported. */
   reports = 0;
+  isReady = false;
   readonly #command: readonly string[];
   readonly #environment: Readonly<Record<string, string>>;
   readonly #history: History;
@@ -35,13 +36,15 @@ export class Program {
     process.once('exit', killOnExit);
     this.#child = child;
     this.reports = 0;
-    child.on('error', (error) => history.errors.add(`cannot run ${file}: ${error.message}`));
+    child.on('error', (error) => history.unfinished.add(`cannot run ${file}: ${error.message}`));
     child.on('close', (code, signal) => {
       process.off('exit', killOnExit);
-      if (this.#child === child && code !== 0) history.errors.add(`the program exited with ${code ?? signal}`);
+      if (this.#child === child && child.pid !== undefined && code !== 0)
+        history.errors.add(`the program exited with ${code ?? signal}`);
       this.#child = null;
     });
     createInterface({ input: child.stdout }).on('line', (line) => {
+      this.isReady ||= line === 'ready';
       const [, kind, value] = /^(processed|sent) (.+)$/.exec(line) ?? [];
       if (value === undefined) return;
       this.reports++;

@@ -4,16 +4,22 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { SeededRandom } from '../../../runtime/simulated/random.ts';
 import { type Client, connect } from '../../client/index.ts';
 import { CHAOS_SCENARIOS, type ChaosOptions, type ChaosReport, type ChaosScenario } from '../../model/chaos.ts';
-import { checkName } from '../../model/topic.ts';
+import { checkName, type Topic } from '../../model/topic.ts';
 import { startCluster, type TestCluster } from '../cluster.ts';
+import { readBacklog } from './backlog.ts';
 import { History, messageValue } from './history.ts';
 import { Program } from './program.ts';
+import { nodeSettings, programEnvironment } from './setup.ts';
 
 const PARTITIONS = 3;
 /** The history is kept in memory. */
 const MESSAGES_MAX = 5_000_000;
 /** Longer than the 45 s for which a Kafka group waits for a killed member. */
 const STALL_MS_MAX = 60_000;
+/** Time for a program to report the messages that it has already acknowledged. */
+const STRAGGLER_MS = 2_000;
+const PROGRESS_MS = 5_000;
+const LOG_CHARS_MAX = 20_000;
 /** How long a node acknowledges records that its backup lacks. */
 const BACKUP_AGE_MS = 2_000;
 /** A partial fault lasts this much longer, because the cluster tolerates a short one. */
@@ -46,23 +52,46 @@ export const SCENARIOS: Readonly<Record<ChaosScenario, (cluster: TestCluster, no
     },
   };
 
-/** @throws RangeError for invalid options. A failed check is reported in the result instead. */
+/**
+ * @throws RangeError or ConfigError for invalid options, and the reason of an aborted signal. A failed check, and a run
+ * that could not finish, are reported in the result instead.
+ */
 export async function runChaos(given: ChaosOptions = {}): Promise<ChaosReport> {
   const options = withDefaults(given);
-  const cluster = await startCluster({ nodes: options.nodes });
+  const { nodes, topic: name, program, seed, signal, onProgress } = options;
+  const settings = await nodeSettings(options, nodes);
+  const history = new History();
+  let cluster: TestCluster | undefined;
   let client: Client | undefined;
   try {
+    onProgress?.(`starting ${nodes} nodes, with seed ${seed}`);
+    cluster = await startCluster({ nodes, settings });
     client = await connect({ servers: cluster.servers });
-    await client.admin().createTopic(options.topic, { partitions: PARTITIONS });
-    return (await new ChaosRun(cluster, client, options).execute()).report(options.seed, options);
+    const admin = client.admin();
+    await admin.createTopic(name, {
+      partitions: PARTITIONS,
+      settings: program ? { mqttPrefix: name, amqpExchange: name } : {},
+    });
+    const { topic } = await admin.describeTopic(name);
+    await new ChaosRun(cluster, client, topic, history, options).execute();
+  } catch (error) {
+    if (signal?.aborted) throw error;
+    // The error of a node that does not start ends with its log.
+    const [reason = '', ...log] = (error as Error).message.split('\n');
+    const cause = log.find((line) => /^\w*Error: /.test(line));
+    history.unfinished.add(cause === undefined ? reason.replace(/:$/, '') : `${reason} ${cause}`);
+    history.nodeLogs = [log.join('\n')];
   } finally {
+    if (cluster !== undefined && history.unfinished.size > 0)
+      history.nodeLogs = cluster.nodes.map(({ id, log }) => `node ${id}\n${log.slice(-LOG_CHARS_MAX)}`);
     await Promise.allSettled([client?.close({ signal: AbortSignal.timeout(2_000) })]);
-    await cluster.stop();
+    await cluster?.stop();
   }
+  return history.report(seed, options);
 }
 
 type Options = ChaosOptions &
-  Required<Pick<ChaosOptions, 'scenarios' | 'durationMs' | 'seed' | 'nodes' | 'rate' | 'topic'>>;
+  Required<Pick<ChaosOptions, 'scenarios' | 'durationMs' | 'seed' | 'nodes' | 'rate' | 'topic' | 'waitMsMax'>>;
 
 function withDefaults(given: ChaosOptions): Options {
   const {
@@ -72,6 +101,7 @@ function withDefaults(given: ChaosOptions): Options {
     nodes = 3,
     rate = 200,
     topic = 'chaos',
+    waitMsMax = 90_000,
   } = given;
   if (scenarios.length === 0 || scenarios.some((name) => !CHAOS_SCENARIOS.includes(name)))
     throw new RangeError(`scenario is "${scenarios}"; expected one or more of ${CHAOS_SCENARIOS.join(', ')}`);
@@ -82,75 +112,99 @@ function withDefaults(given: ChaosOptions): Options {
     throw new RangeError(`rate and duration give ${messages} messages; expected 1 to ${MESSAGES_MAX}`);
   const name = checkName('topic', topic);
   if (!name.ok) throw new RangeError(name.fault.message);
-  return { ...given, scenarios, durationMs, seed, nodes, rate, topic };
+  if (!(waitMsMax >= 0)) throw new RangeError(`waitMsMax is ${waitMsMax}; expected 0 or more`);
+  if (given.waitsForReady && !given.program) throw new RangeError('only a program can report that it is ready');
+  return { ...given, scenarios, durationMs, seed, nodes, rate, topic, waitMsMax };
 }
 
 class ChaosRun {
   readonly #cluster: TestCluster;
   readonly #client: Client;
   readonly #options: Options;
-  readonly #history = new History();
+  readonly #topic: Topic;
+  readonly #history: History;
   readonly #program: Program | undefined;
+  /** The offset of each acknowledged message, by its sequence number. */
+  readonly #offsets: number[] = [];
   #sent = 0;
+  #waitingFor = '';
+  #hasEnded = false;
 
-  constructor(cluster: TestCluster, client: Client, options: Options) {
+  constructor(cluster: TestCluster, client: Client, topic: Topic, history: History, options: Options) {
     this.#cluster = cluster;
     this.#client = client;
+    this.#topic = topic;
+    this.#history = history;
     this.#options = options;
-    const environment = {
-      CALLBOARD_SERVER: cluster.servers.join(),
-      KAFKA_BROKERS: cluster.brokers.join(),
-      CHAOS_TOPIC: options.topic,
-    };
-    this.#program = options.program && new Program(options.program, environment, this.#history);
+    this.#program = options.program && new Program(options.program, programEnvironment(cluster, topic.name), history);
   }
 
-  async execute(): Promise<History> {
+  async execute(): Promise<void> {
     const history = this.#history;
-    const { topic, rate } = this.#options;
+    const { topic, rate, waitsForReady } = this.#options;
     const producer = this.#client.producer();
     const send = (): Promise<unknown> => {
-      const partition = this.#sent % PARTITIONS;
-      const value = messageValue(partition, this.#sent++);
+      const sequence = this.#sent++;
+      const partition = sequence % PARTITIONS;
+      const value = messageValue(partition, sequence);
       const sentAt = history.elapsedMs;
-      return producer
-        .send({ topic, partition, key: value, value })
-        .then(() => history.recordAcknowledged(value, sentAt), this.#fail('a send'));
+      return producer.send({ topic, partition, key: value, value }).then(({ offset }) => {
+        this.#offsets[sequence] = offset;
+        history.recordAcknowledged(value, sentAt);
+      }, this.#fail('a send'));
     };
-    const load = setInterval(() => {
-      while (this.#sent < (history.elapsedMs * rate) / 1_000) void send();
-    }, 10);
     const consumer = this.#program
       ? undefined
       : this.#client.consumer({ group: 'chaos', topics: [topic], from: 'begin' });
+    const progress = setInterval(() => this.#showCounts(), PROGRESS_MS);
+    let load: NodeJS.Timeout | undefined;
     try {
+      history.restartClock();
       this.#program?.start();
+      if (waitsForReady) await this.#waitForProgram('"ready"', ({ isReady }) => isReady);
+      history.restartClock();
+      load = setInterval(() => {
+        while (this.#sent < (history.elapsedMs * rate) / 1_000) void send();
+      }, 10);
       consumer?.run((message) => history.recordProcessed(message.text() ?? '')).catch(this.#fail('the consumer'));
       await this.#injectFaults();
       clearInterval(load);
-      this.#options.onProgress?.('checking the history');
-      await this.#waitForProgram();
+      this.#show('checking the history');
+      await this.#waitForWork();
       const lastValues = Array.from({ length: PARTITIONS }, (_, index) =>
         messageValue((this.#sent + index) % PARTITIONS, this.#sent + index),
       );
       await Promise.all(lastValues.map(send));
-      await this.#waitForConsumer(lastValues);
+      history.complete.consumer = await this.#waitForConsumer(lastValues);
       await consumer?.close().catch(this.#fail('the consumer'));
+      await this.#program?.kill();
+      await this.#readLog();
+      history.complete.log = true;
     } finally {
+      this.#hasEnded = true;
       clearInterval(load);
+      clearInterval(progress);
       await this.#program?.kill();
     }
-    await this.#readLog();
-    return history;
+  }
+
+  #show(text: string): void {
+    this.#options.onProgress?.(`${(this.#history.elapsedMs / 1_000).toFixed(1)} s: ${text}`);
+  }
+
+  #showCounts(): void {
+    const { acknowledged, consumer } = this.#history;
+    const waiting = this.#waitingFor && `; waiting ${this.#waitingFor}`;
+    this.#show(`${acknowledged.length} acknowledged, ${consumer.values.size} processed${waiting}`);
   }
 
   async #injectFaults(): Promise<void> {
     const history = this.#history;
-    const { scenarios, durationMs, seed, onProgress } = this.#options;
+    const { scenarios, durationMs, seed } = this.#options;
     const random = new SeededRandom(seed);
     for (let round = 0; round < scenarios.length || history.elapsedMs < durationMs; round++) {
-      await this.#waitForProgram();
-      if (history.errors.size > 0) return;
+      await this.#waitForWork();
+      if (history.isCutShort) return;
       await this.#sleep(random.between(500, 2_500));
       if (this.#program?.running) {
         await this.#program.kill();
@@ -160,11 +214,12 @@ class ChaosRun {
       const kind = scenarios[round % scenarios.length] as ChaosScenario;
       const node = await this.#leaderOf(random.below(PARTITIONS));
       const fromMs = history.elapsedMs;
-      onProgress?.(`${(fromMs / 1_000).toFixed(1)} s: ${kind} on node ${node}`);
+      this.#show(`${kind} on node ${node}`);
       await SCENARIOS[kind](this.#cluster, node);
       await this.#sleep(random.between(1_500, 3_500));
-      await this.#cluster.heal();
-      history.faults.push({ kind, node, fromMs, toMs: history.elapsedMs });
+      this.#waitingFor = 'for the nodes to be ready';
+      await this.#cluster.heal().finally(() => history.faults.push({ kind, node, fromMs, toMs: history.elapsedMs }));
+      this.#waitingFor = '';
     }
   }
 
@@ -178,51 +233,95 @@ class ChaosRun {
   }
 
   /** A kill tests nothing unless the program is at work. */
-  async #waitForProgram(): Promise<void> {
-    const program = this.#program;
-    const deadline = performance.now() + STALL_MS_MAX;
-    while (program?.running && program.reports === 0 && this.#history.errors.size === 0) {
-      if (performance.now() > deadline)
-        this.#history.errors.add(
-          `the program printed no "processed VALUE" or "sent VALUE" line for ${STALL_MS_MAX / 1_000} s`,
-        );
-      await this.#sleep(50);
-    }
+  #waitForWork(): Promise<void> {
+    return this.#waitForProgram('"processed VALUE" or "sent VALUE"', ({ reports }) => reports > 0);
   }
 
-  /** Once the last message of every partition is processed, stragglers get only a short time. */
-  async #waitForConsumer(lastValues: readonly string[]): Promise<void> {
-    const { consumer, errors, hasConsumer, produced } = this.#history;
-    let missing = produced;
-    for (
-      let idleMs = 0;
-      hasConsumer && missing.length > 0 && errors.size === 0 && this.#program?.running !== false;
-      idleMs += 100
-    ) {
-      if (idleMs > (consumer.missing(lastValues).length === 0 ? 2_000 : STALL_MS_MAX)) return;
-      await this.#sleep(100);
+  /** The messages of a killed worker may all be leased, so its successor gets as long as it would after the faults. */
+  async #waitForProgram(line: string, hasPrinted: (program: Program) => boolean): Promise<void> {
+    const program = this.#program;
+    const { waitMsMax } = this.#options;
+    const startedAt = performance.now();
+    let leaseMs: number | undefined;
+    this.#waitingFor = `for the program to print ${line}`;
+    while (program?.running && !hasPrinted(program) && !this.#history.isCutShort) {
+      const waitedMs = performance.now() - startedAt;
+      if (waitedMs > Math.max(STALL_MS_MAX, waitMsMax) + (leaseMs ?? 0)) {
+        if (leaseMs === undefined) leaseMs = (await this.#readBacklog(this.#history.produced)).leaseMs;
+        else this.#history.unfinished.add(`the program printed no ${line} line for ${Math.round(waitedMs / 1_000)} s`);
+      }
+      await this.#sleep(50);
+    }
+    this.#waitingFor = '';
+  }
+
+  /**
+   * Waits while the cluster holds messages for the consumer. Without any, stragglers get only a short time once the
+   * last message of every partition is processed.
+   * @returns whether the messages that are still missing are lost.
+   */
+  async #waitForConsumer(lastValues: readonly string[]): Promise<boolean> {
+    const history = this.#history;
+    const { consumer, hasConsumer } = history;
+    let missing = consumer.missing(history.produced);
+    let progressAt = performance.now();
+    let heldAt = progressAt;
+    let leaseMs = 0;
+    while (hasConsumer && missing.length > 0) {
+      if (history.isCutShort) return false;
+      await this.#sleep(500);
+      const backlog = await this.#readBacklog(missing);
+      const now = performance.now();
       const before = missing.length;
       missing = consumer.missing(missing);
-      if (missing.length < before) idleMs = 0;
+      if (missing.length < before) progressAt = now;
+      history.deadLettered = backlog.deadLettered;
+      leaseMs = Math.max(leaseMs, backlog.leaseMs);
+      const holders = backlog.holders.slice(0, 3).join(', ');
+      const hasExited = this.#program?.running === false;
+      this.#waitingFor = `for ${missing.length} messages${holders && `: ${holders}`}`;
+      if (holders === '') {
+        const graceMs = hasExited || consumer.missing(lastValues).length === 0 ? STRAGGLER_MS : STALL_MS_MAX;
+        if (now - Math.max(progressAt, heldAt) > graceMs) break;
+        continue;
+      }
+      heldAt = now;
+      if (missing.length > 0 && (hasExited || now - progressAt > this.#options.waitMsMax + leaseMs))
+        history.unfinished.add(`${missing.length} messages were neither processed nor lost in time: ${holders}`);
     }
+    this.#waitingFor = '';
+    return true;
+  }
+
+  #readBacklog(values: readonly string[]): ReturnType<typeof readBacklog> {
+    const highest = new Array<number>(PARTITIONS).fill(-1);
+    for (const value of values) {
+      const sequence = Number(value.slice(value.indexOf('-') + 1));
+      const partition = sequence % PARTITIONS;
+      highest[partition] = Math.max(highest[partition] as number, this.#offsets[sequence] as number);
+    }
+    const adminUrls = this.#cluster.nodes.map(({ adminUrl }) => adminUrl);
+    return readBacklog(this.#client, adminUrls, this.#topic, highest, AbortSignal.timeout(STALL_MS_MAX));
   }
 
   /** Appends an end marker to each partition and reads up to it. */
   async #readLog(): Promise<void> {
     const { topic } = this.#options;
     const value = `end of run ${randomInt(1e9)}`;
-    await this.#client
+    // An interceptor may change the marker, so its offset identifies it.
+    const markers = await this.#client
       .producer()
-      .sendBatch(Array.from({ length: PARTITIONS }, (_, partition) => ({ topic, partition, value })));
+      .sendBatch(Array.from({ length: PARTITIONS }, (_, partition) => ({ topic, partition, key: value, value })));
     let open = PARTITIONS;
     for await (const message of this.#client.reader({ topic, from: 'begin' })) {
-      if (message.text() !== value) this.#history.log.add(message.text() ?? '');
+      if (message.offset !== markers[message.partition]?.offset) this.#history.log.add(message.text() ?? '');
       else if (--open === 0) return;
     }
   }
 
+  /** Closing the client after a run that could not finish fails its pending calls, which is not a finding. */
   #fail(what: string): (error: Error) => void {
-    return (error) => void this.#history.errors.add(`${what} failed: ${error.message}`);
+    return (error) => void (this.#hasEnded || this.#history.errors.add(`${what} failed: ${error.message}`));
   }
 
   #sleep(ms: number): Promise<void> {
