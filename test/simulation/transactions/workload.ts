@@ -3,6 +3,7 @@
  * offset n + 1 in the same transaction. New instances replace old ones, which keep running until they are fenced.
  * Checks atomicity, isolation, fencing, that each input is processed exactly once, and that no transaction hangs.
  * A lag tool follows `__consumer_offsets`, and must see only committed offsets and end with the latest.
+ * A share group at each isolation level reads one partition, and must get every record that its level allows.
  */
 import { kafkaSessionFactory } from '../../../actors/listener/kafka.ts';
 import { coordinatorOf } from '../../../src/group/hash.ts';
@@ -16,11 +17,13 @@ import { batchOf } from '../workload.ts';
 import { Client, KAFKA_PORT } from './client.ts';
 import { Consumer, stableOffset } from './consumer.ts';
 import { Producer } from './producer.ts';
+import { ShareGroup } from './share-group.ts';
 
 const INPUT = { topic: 'input', partition: 0 };
 /** More than an application can process, so that its offsets stay within the log. */
 const INPUT_RECORDS = 500;
 const OUTPUTS = [0, 1, 2].map((partition) => ({ topic: 'output', partition }));
+const SHARED = { topic: 'output', partition: 0 };
 const TIMEOUT_MS = 10_000;
 
 interface Transaction {
@@ -36,7 +39,7 @@ export const transactions: ClusterWorkload = {
   name: 'transactions',
   settings: { 'kafka.enabled': true },
   listeners: [{ name: 'kafka', port: KAFKA_PORT, setup: () => kafkaSessionFactory }],
-  actors: /^(produce|transactions|coordinator|connection)\//,
+  actors: /^(produce|transactions|coordinator|queue-coordinator|share-sessions|connection)\//,
   crashPoints: { ending: 0.03, ended: 0.05, settled: 0.03 },
   marks: [
     'transactions: commit in version 1',
@@ -46,6 +49,11 @@ export const transactions: ClusterWorkload = {
     'transactions: abandoned transaction',
     'transactions: record read',
     'transactions: offset seen by a lag tool',
+    'transactions: shared record accepted',
+    'transactions: uncommitted record shared',
+    'transactions: share session closed',
+    'transactions: share session lost',
+    'transactions: wrong share session epoch',
   ],
   *start(run) {
     const { id: topic } = yield* run.createTopic(INPUT.topic);
@@ -72,6 +80,8 @@ class Applications {
   readonly #latest = new Map<string, number>();
   /** Each application's offset according to `__consumer_offsets`. */
   readonly #watched = new Map<string, number>();
+  /** The records whose write to {@link SHARED} was acknowledged. */
+  readonly #shared: string[] = [];
 
   constructor(run: Run) {
     this.#run = run;
@@ -82,6 +92,11 @@ class Applications {
     const live = OUTPUTS.map((place) => new Consumer(run, 'live consumer', place));
     for (const consumer of live) run.cluster.spawn(this.#consume(consumer));
     for (const application of ['app-1', 'app-2']) run.cluster.spawn(this.#watchOffsets(application));
+    const clean = new ShareGroup(run, 'read_committed', SHARED, (record) => this.#expectCommitted(record));
+    const dirty = new ShareGroup(run, 'read_uncommitted', SHARED, (record) => {
+      if (this.#byRecord.get(record)?.commit === 'never') run.mark('transactions: uncommitted record shared');
+    });
+    for (const group of [clean, dirty]) run.cluster.spawn(group.start());
     yield* run.all([this.#supervise('app-1', 1), this.#supervise('app-2', 2), this.#abandon()]);
     const late = OUTPUTS.map((place) => new Consumer(run, 'late consumer', place));
     for (const consumer of late) run.cluster.spawn(this.#consume(consumer));
@@ -102,6 +117,12 @@ class Applications {
       run.check(!isCommitted || missing.length === 0, `${name} is committed without ${missing}`);
       return isCommitted;
     });
+    yield* run.expectAll('committed records that the read_committed share group lacks', () =>
+      clean.received.lacking(late[SHARED.partition]?.records ?? []),
+    );
+    yield* run.expectAll('records that the read_uncommitted share group lacks', () =>
+      dirty.received.lacking(this.#shared),
+    );
     for (const application of this.#latest.keys()) {
       const inputs = committed.filter((each) => each.application === application).map(({ input }) => input);
       const offset = yield* stableOffset(run, new Client(run, 'checker'), application, INPUT);
@@ -133,12 +154,14 @@ class Applications {
   }
 
   *#consume(consumer: Consumer): Task {
-    for (;;)
-      for (const record of yield* consumer.poll())
-        this.#run.check(
-          (this.#byRecord.get(record)?.commit ?? 'never') !== 'never',
-          `a read_committed consumer saw ${record}, whose transaction is open, aborted or fenced`,
-        );
+    for (;;) for (const record of yield* consumer.poll()) this.#expectCommitted(record);
+  }
+
+  #expectCommitted(record: string): void {
+    this.#run.check(
+      (this.#byRecord.get(record)?.commit ?? 'never') !== 'never',
+      `a read_committed consumer saw ${record}, whose transaction is open, aborted or fenced`,
+    );
   }
 
   /** Starts a new instance when the current one has failed, and sometimes although it is healthy. */
@@ -207,7 +230,9 @@ class Applications {
       const record = `${transaction.name}#${transaction.records.length} ~0`;
       transaction.records.push(record);
       this.#byRecord.set(record, transaction);
-      if (!(yield* producer.send(cluster.pick(OUTPUTS), [record]))) return false;
+      const place = cluster.pick(OUTPUTS);
+      if (!(yield* producer.send(place, [record]))) return false;
+      if (place.partition === SHARED.partition) this.#shared.push(record);
       yield* cluster.sleep(0, 100);
     }
     return true;
