@@ -25,6 +25,8 @@ const BYTES_MAX = 256 * KIB;
 const SINGLE_ATTEMPTS_MAX = 16;
 /** Heap estimate for polling one queue. */
 const POLL_BYTES = 2 * KIB;
+/** How long the other queues are still polled after one has failed. */
+const POLL_AFTER_ERROR_MS = 1_000;
 
 export interface Pop {
   readonly group: string;
@@ -204,15 +206,27 @@ function* takeReady({ session }: Caller, requests: readonly AcquireRequest[], me
   }
 }
 
-/** The first delivery ends the other polls. An unavailable queue is an error only if no other one delivers. */
+/**
+ * The first delivery ends the other polls. An unavailable queue is an error only if no other one delivers soon, because
+ * its messages have to wait for the client's next request.
+ */
 function* poll({ session }: Caller, requests: readonly AcquireRequest[], waitMs: number, messages: Delivery[]): Task {
   const waiting = new Set(requests);
-  function* pollOne(request: AcquireRequest): Task {
-    const reply = yield* session.call({ ...request, waitMs, bytesMax: Math.ceil(request.bytesMax / requests.length) });
-    waiting.delete(request);
-    if (messages.push(...reply.messages) === 0) return;
+  let hasFailed = false;
+  function cancelOthers(): void {
     for (const { queue, owner = '' } of waiting) run(session.call({ call: 'cancelAcquire', queue, owner }));
     waiting.clear();
+  }
+  function* pollOne(request: AcquireRequest): Task {
+    const bytesMax = Math.ceil(request.bytesMax / requests.length);
+    const reply = yield* attempt(session.call({ ...request, waitMs, bytesMax }));
+    waiting.delete(request);
+    if (reply instanceof RocketmqError) {
+      if (!hasFailed) run(session.sleep(POLL_AFTER_ERROR_MS), cancelOthers);
+      hasFailed = true;
+      throw reply;
+    }
+    if (messages.push(...reply.messages) > 0) cancelOthers();
   }
   const error = (yield* allSettled(requests.map(pollOne))).find((outcome) => outcome instanceof RocketmqError);
   if (error !== undefined && messages.length === 0) throw error;

@@ -2,7 +2,7 @@
 import test from 'ava';
 import { receive } from '../../actors/requests/named-queues/receive.ts';
 import type { RequestContext } from '../../actors/requests/request-context.ts';
-import { ok } from '../../src/model/faults.ts';
+import { fault, ok } from '../../src/model/faults.ts';
 import { id } from '../../src/model/ids.ts';
 import { ShardMetadata } from '../../src/model/metadata/shared-metadata.ts';
 import type { ReceiveReply } from '../../src/requests/named-queues.ts';
@@ -12,8 +12,8 @@ interface Asked {
   settle(response: unknown): void;
 }
 
-/** Starts a request for partitions 0 and 1, which may wait for one second. */
-function start(bytesMax = 1_000) {
+/** Starts a request for partitions 0 and 1, which by default may wait for one second. */
+function start(bytesMax = 1_000, waitMs = 1_000) {
   const metadata = new ShardMetadata(id(1));
   const document = { json: JSON.stringify({ name: 'q', kind: 'partition', settings: {}, share: {} }) };
   metadata.documents.get = () => document as never;
@@ -29,7 +29,7 @@ function start(bytesMax = 1_000) {
   const topics = { locate: (_: unknown, then: (log: unknown) => void) => then(ok(64)) };
   const context = { metadata, tracker, topics, longPolls: new Set(), monotonic: () => now };
   const places = [0, 1].map((partition) => ({ topic: id<never>(1), partition: id<never>(partition) }));
-  const request = { call: 'receive', name: 'q', owner: 'o', places, messagesMax: 10, bytesMax, waitMs: 1_000 } as const;
+  const request = { call: 'receive', name: 'q', owner: 'o', places, messagesMax: 10, bytesMax, waitMs } as const;
   receive(context as unknown as RequestContext, { ...request, share: true }, (reply) =>
     responses.push((reply as ReceiveReply).parts.map(({ queue }) => ('partition' in queue ? queue.partition : -1))),
   );
@@ -44,6 +44,11 @@ function start(bytesMax = 1_000) {
       const reply = { messages: [], ...(bytes > 0 ? leased : { batches: [], leases: [] }) };
       asked.splice(at, 1)[0]?.settle({ type: 'queueReply', reply });
     },
+    fail(partition: number) {
+      const at = asked.findIndex(({ ask }) => ask.call === 'acquire' && ask.queue.partition === partition);
+      asked.splice(at, 1)[0]?.settle({ type: 'refused', fault: fault('UNAVAILABLE', 'the coordinator has stopped') });
+    },
+    cancelled: () => asked.filter(({ ask }) => ask.call === 'cancelAcquire').map(({ ask }) => ask.queue.partition),
     advance(ms: number) {
       now += ms;
       for (const [number, { at, run }] of [...alarms]) if (at <= now && alarms.delete(number)) run();
@@ -75,4 +80,15 @@ test('when two parts deliver at once, only the first may exceed the byte limit',
   const { responses, released, answer } = start(1_500);
   for (const bytes of [0, 1_000]) for (const partition of [0, 1]) answer(partition, bytes);
   t.deepEqual([responses, released()], [[[0]], [1]]);
+});
+
+test('a part that fails ends a long poll early, so that the next request can get its messages', (t) => {
+  const { responses, cancelled, answer, fail, advance } = start(1_000, 30_000);
+  for (const partition of [0, 1]) answer(partition);
+  fail(0);
+  advance(1_000);
+  t.deepEqual(cancelled(), [1]);
+  answer(1);
+  advance(100);
+  t.deepEqual(responses, [[0]]);
 });

@@ -19,6 +19,8 @@ const ERROR_DELAY_MS = 100;
 const SLOW_PART_MS = 500;
 /** How long an empty response waits, beyond the request's own wait, for the parts that have not responded. */
 const LATE_PART_MS = 3_000;
+/** How long the other parts are still polled after one has failed, whose messages wait for the next request. */
+const POLL_AFTER_ERROR_MS = 1_000;
 
 export function receive(context: RequestContext, request: ReceiveRequest, done: Done): void {
   const { name, places } = request;
@@ -96,7 +98,6 @@ class Reception {
   }
 
   #polled(queue: QueueRef, reply: Result<AcquireReply>): void {
-    const { owner } = this.#request;
     const wasEmpty = this.#leased === 0;
     const now = this.#context.monotonic();
     this.#waiting.delete(queue);
@@ -104,12 +105,18 @@ class Reception {
     if (this.#hasResponded) return;
     if (!reply.ok) this.#parts.push({ queue, messages: [], fault: reply.fault });
     if (this.#waiting.size === 0) this.#finish();
-    else if (wasEmpty && this.#leased > 0) {
-      this.#setAlarm(now + SLOW_PART_MS, () => this.#finish());
-      for (const other of this.#waiting)
-        askQueue(this.#context, { call: 'cancelAcquire', queue: other, owner }, () => {});
+    else if (wasEmpty && this.#leased > 0) this.#cancelPolls();
+    else if (!reply.ok && wasEmpty && now + POLL_AFTER_ERROR_MS < (this.#pollEndsAt ?? now)) {
+      this.#pollEndsAt = now + POLL_AFTER_ERROR_MS;
+      this.#setAlarm(this.#pollEndsAt, () => this.#cancelPolls());
     } else if (this.#alarm === null)
       this.#setAlarm(Math.max(now, this.#pollEndsAt ?? now) + LATE_PART_MS, () => this.#finish());
+  }
+
+  #cancelPolls(): void {
+    const { owner } = this.#request;
+    this.#setAlarm(this.#context.monotonic() + SLOW_PART_MS, () => this.#finish());
+    for (const queue of this.#waiting) askQueue(this.#context, { call: 'cancelAcquire', queue, owner }, () => {});
   }
 
   /** Errors alone are delayed, because clients poll again at once. */
