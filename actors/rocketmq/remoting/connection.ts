@@ -135,6 +135,7 @@ export class RemotingConnection implements PushHandler {
         content: signedContent(command),
         signature: fields.text('Signature', ''),
       })));
+    this.#peer.refreshStoreAddress();
     const response = handler({ command, fields, body, peer: this.#peer, caller: new Caller(this.#session, principal) });
     return 'next' in response ? yield* response : response;
   }

@@ -18,6 +18,7 @@ import { Popper } from '../popping.ts';
 import type { Session } from '../session.ts';
 import { CheckBacks } from '../transactions.ts';
 import { LogReader } from './log-reader.ts';
+import { isIpv4, storeAddress } from './nodes.ts';
 
 export interface Exchange extends Pick<Command, 'fields' | 'body'> {
   readonly command: Command;
@@ -56,7 +57,9 @@ export class Peer {
   readonly filters = new Filters();
   readonly remote: string;
   readonly brokerAddress: string;
-  readonly storeHostHex: string;
+  /** See {@link storeAddress}. */
+  storeAddress: string;
+  storeHostHex: string;
   clientId = '';
 
   constructor(session: Session) {
@@ -71,8 +74,17 @@ export class Peer {
     this.reader = new LogReader(session);
     this.remote = socket.remote;
     this.brokerAddress = formatHostPort(advertised?.host ?? host.replace(/^::ffff:/, ''), advertised?.port ?? port);
+    this.storeAddress = this.brokerAddress;
     // Message ids have room only for an IP address.
-    this.storeHostHex = hostHex(/^[\d.:]+$/.test(this.brokerAddress) ? this.brokerAddress : formatHostPort(host, port));
+    this.storeHostHex = hostHex(isIpv4(this.brokerAddress) ? this.brokerAddress : formatHostPort(host, port));
+  }
+
+  /** Follows the loss and return of nodes. */
+  refreshStoreAddress(): void {
+    const address = storeAddress(this);
+    if (address === this.storeAddress) return;
+    this.storeAddress = address;
+    this.storeHostHex = hostHex(address);
   }
 
   encode(

@@ -30,11 +30,14 @@ export class PlainSends {
   readonly #session: Session;
   readonly #refuse: Refuse;
   readonly #bornHost: RecordHeader;
-  readonly #results: SendResults;
+  readonly #peer: Peer;
+  #results: SendResults;
   /** The latest run, until it has been answered. */
   #run: Run | null = null;
 
-  constructor({ session, remote, storeHostHex }: Peer, refuse: Refuse) {
+  constructor(peer: Peer, refuse: Refuse) {
+    const { session, remote, storeHostHex } = peer;
+    this.#peer = peer;
     this.#session = session;
     this.#refuse = refuse;
     const { key, value } = bornHostHeader(remote);
@@ -89,6 +92,8 @@ export class PlainSends {
 
   #answer(run: Run, outcomes: readonly PublishOutcome[]): void {
     const { sends, topic } = run;
+    const { storeHostHex } = this.#peer;
+    if (this.#results.storeHostHex !== storeHostHex) this.#results = new SendResults(storeHostHex);
     const out = Buffer.allocUnsafe(sends.length * SendResults.BYTES_MAX);
     let end = 0;
     for (let index = 0; index < sends.length; index++) {

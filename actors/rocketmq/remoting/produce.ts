@@ -170,7 +170,7 @@ export function* sendReply(exchange: Exchange): Task<Outgoing> {
     properties: encodeProperties(properties),
     bornTimestamp: bornAt,
     bornHost,
-    storeHost: peer.brokerAddress,
+    storeHost: peer.storeAddress,
     storeTimestamp: caller.now,
   };
   const frame = oneWayFrame({ code: TO_CLIENT.reply, fields, body });

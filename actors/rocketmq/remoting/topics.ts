@@ -67,7 +67,7 @@ export function* route(exchange: Exchange): Task<Outgoing> {
 }
 
 export function clusterInfo(exchange: Exchange): Outgoing {
-  const broker = brokerData(exchange);
+  const broker = { ...brokerData(exchange), brokerAddrs: { 0: exchange.peer.storeAddress } };
   return {
     body: jsonBody({
       brokerAddrTable: { [BROKER_NAME]: broker },

@@ -151,9 +151,11 @@ const HEX = ascii('0123456789ABCDEF');
 export class SendResults {
   /** No response is longer. */
   static readonly BYTES_MAX = 256;
+  readonly storeHostHex: string;
   readonly #beforeId: Uint8Array;
 
   constructor(storeHostHex: string) {
+    this.storeHostHex = storeHostHex;
     this.#beforeId = ascii(`{"code":0,"extFields":${JSON.stringify(TRACING).slice(0, -1)},"msgId":"${storeHostHex}`);
   }
 
