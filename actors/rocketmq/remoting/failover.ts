@@ -11,8 +11,6 @@
  * Tools would count the spare brokers' data again, so only connections that are known to send or consume get them.
  */
 import type { Down, Message } from '../../../runtime/actor.ts';
-import { formatHostPort } from '../../../src/model/host-port.ts';
-import type { NodeId } from '../../../src/model/ids.ts';
 import { RocketmqError } from '../../../src/protocols/rocketmq/errors.ts';
 import { BROKER_NAME, groupOfRetryTopic, wireName } from '../../../src/protocols/rocketmq/names.ts';
 import type { Task } from '../../messaging/task.ts';
@@ -22,30 +20,25 @@ import type { Roster } from '../contract.ts';
 import { askRegistry } from '../memberships.ts';
 import { attempt, run } from '../outcomes.ts';
 import { positionsOf } from '../positions.ts';
+import { otherNodes } from './nodes.ts';
 import { type Exchange, oneWayFrame, type Peer, TO_CLIENT } from './peer.ts';
 
 const SPARES_MAX = 2;
 /** The 5.x Java client rebalances at most once a second. */
 const REPEAT_MS = 500;
-const REPEATS_AFTER_LOSS = 20;
 /** A consumer that picks an entry without an address twice in a row skips its retry topic in that rebalance. */
-const REPEATS_AFTER_CHANGE = 7;
+const REPEATS = 20;
+/** With three for each real entry, 1 in 256 consumers has not fetched the route after four rebalances. */
+const BLANKS_PER_BROKER = 3;
+/**
+ * The 5.x Java client fails the pulls on a closed connection only if it handles the close before any thread reconnects.
+ * Otherwise they time out after 30 s. A rebalance reconnects, so it must not follow the loss at once.
+ */
+const CLOSE_HANDLED_MS = 300;
 
 export interface RouteBroker {
   readonly brokerName: string;
   readonly brokerAddrs: Readonly<Record<number, string | null>>;
-}
-
-const isLoopback = (address: string): boolean => /^(localhost:|127\.|\[::1\])/.test(address);
-
-/** The other live nodes that this connection's client can reach at addresses of their own. */
-function otherNodes({ session, brokerAddress }: Peer): { readonly node: NodeId; readonly address: string }[] {
-  const { metadata, isReachable } = session.connection.requestContext;
-  return metadata.cluster.members.flatMap(({ id: node, alive, endpoints: { rocketmq } }) => {
-    if (node === metadata.node || !alive || !isReachable(node) || metadata.wasJustLost(node) || !rocketmq) return [];
-    const address = formatHostPort(rocketmq.host, rocketmq.port);
-    return address === brokerAddress || (isLoopback(address) && !isLoopback(brokerAddress)) ? [] : { node, address };
-  });
 }
 
 function* isNew(caller: Caller, group: string): Task<boolean> {
@@ -67,19 +60,21 @@ export function* spareBrokers({ peer, caller, command }: Exchange, topic: string
     const id = caller.knownTopic(topic)?.id;
     return id !== undefined && (isGo || session.sentTo.has(id)) ? spares : [];
   }
-  if (isGo || session.memberships.get(`consumer:${group}`) !== undefined) {
-    // Half of the entries are blank. They come before the real one of their name, which replaces them in the client's
-    // table of addresses. Java fails on an empty map, and Go takes null for an address.
-    const blank = { brokerName: spares[0]?.brokerName ?? '', brokerAddrs: isGo ? {} : { 1: null } };
-    return [...new Array<RouteBroker>(spares.length + 1).fill(blank), ...spares];
-  }
+  const hasJoined = (): boolean => isGo || session.memberships.get(`consumer:${group}`) !== undefined;
   // As in RocketMQ, a group that has never connected has no retry topic. Its first consumer asks again once it has joined.
-  if (
+  const isUnknown =
+    !hasJoined() &&
     session.connection.requestContext.metadata.topic(topic) === undefined &&
-    (yield* attempt(isNew(caller, group))) === true
-  )
-    throw new RocketmqError('unknownTopic', `topic ${topic} does not exist`);
-  return [];
+    (yield* attempt(isNew(caller, group))) === true;
+  // A starting consumer asks from two threads, so its heartbeat may have arrived meanwhile.
+  if (!hasJoined()) {
+    if (isUnknown) throw new RocketmqError('unknownTopic', `topic ${topic} does not exist`);
+    return [];
+  }
+  // The blank entries come before the real one of their name, which replaces them in the client's table of addresses.
+  // Java fails on an empty map, and Go takes null for an address.
+  const blank = { brokerName: spares[0]?.brokerName ?? '', brokerAddrs: isGo ? {} : { 1: null } };
+  return [...new Array<RouteBroker>(BLANKS_PER_BROKER * (spares.length + 1)).fill(blank), ...spares];
 }
 
 /** Call for each heartbeat of a consumer, so that {@link Rebalances} learns of a lost node. */
@@ -92,13 +87,15 @@ export class Rebalances {
   readonly #peer: Peer;
   /** How many more times each group is told to rebalance. */
   readonly #repeats = new Map<Roster, number>();
+  /** Monotonic ms. */
+  #quietUntil = 0;
 
   constructor(peer: Peer) {
     this.#peer = peer;
   }
 
   membersChanged(roster: Roster): void {
-    this.#request(roster, this.#peer.session.connection.requestContext.metadata.clustered ? REPEATS_AFTER_CHANGE : 1);
+    this.#request(roster, this.#peer.session.connection.requestContext.metadata.clustered ? REPEATS : 1);
   }
 
   observe(message: Message): void {
@@ -106,10 +103,10 @@ export class Rebalances {
     const { memberships, connection } = this.#peer.session;
     const { node, name } = (message as Down).address;
     if (node === connection.context.node || !name.startsWith('metadata-cache/')) return;
+    this.#quietUntil = connection.context.monotonic() + CLOSE_HANDLED_MS;
     // The registry may know the client by its connection to the lost node.
     memberships.scheduleRejoin();
-    for (const roster of memberships.rosters)
-      if (roster.startsWith('consumer:')) this.#request(roster, REPEATS_AFTER_LOSS);
+    for (const roster of memberships.rosters) if (roster.startsWith('consumer:')) this.#request(roster, REPEATS);
   }
 
   #request(roster: Roster, times: number): void {
@@ -122,6 +119,11 @@ export class Rebalances {
     const { session } = this.#peer;
     const fields = { consumerGroup: wireName(roster.replace('consumer:', '')) };
     for (let left = this.#repeats.get(roster) ?? 0; left > 0; left = this.#repeats.get(roster) ?? 0) {
+      const quietMs = this.#quietUntil - session.connection.context.monotonic();
+      if (quietMs > 0) {
+        yield* session.sleep(Math.ceil(quietMs));
+        continue;
+      }
       this.#repeats.set(roster, left - 1);
       this.#peer.push(oneWayFrame({ code: TO_CLIENT.consumersChanged, fields }));
       if (left > 1) yield* session.sleep(REPEAT_MS);

@@ -12,6 +12,7 @@ import { connect } from '../../../src/client/index.ts';
 import { compress } from '../../../src/compression/compression.ts';
 import { startNode } from '../../../src/node.ts';
 import { METHODS, RESOLUTION } from '../../../src/protocols/rocketmq/grpc/schema.ts';
+import { hostHex } from '../../../src/protocols/rocketmq/names.ts';
 import { startCluster } from '../../../src/testing/cluster.ts';
 import { freePorts } from '../../../src/testing/free-ports.ts';
 import { sized } from '../../support/long.ts';
@@ -386,19 +387,39 @@ needs('ci')('members, locks, offsets, leases and replies span a cluster and surv
     handles.set(topic, messagesOf(await retried(() => b.pop(topic)))[0]?.properties.get('POP_CK') ?? '');
     t.true(await a.lock(topic, 'a'));
   }
+  let endedPolls = 0;
+  const poller = await via(2);
+  for (const topic of topics)
+    poller.pop(topic).then(
+      () => endedPolls++,
+      (error) => t.log(error),
+    );
   const brokersOf = async (client: Remoting, topic: string): Promise<string[]> =>
     JSON.parse(String((await client.request(105, { topic })).body)).brokerDatas.map(
       ({ brokerName }: Header) => brokerName,
     );
   t.deepEqual(await brokersOf(a, 'a'), ['callboard', 'callboard-2', 'callboard-3']);
-  t.deepEqual(await brokersOf(b, '%RETRY%a'), ['callboard', ...new Array(4).fill('callboard-1'), 'callboard-3']);
+  t.deepEqual(await brokersOf(b, '%RETRY%a'), ['callboard', ...new Array(10).fill('callboard-1'), 'callboard-3']);
   const tool = await via(3);
   t.deepEqual([await brokersOf(tool, 'a'), await brokersOf(tool, '%RETRY%a')], [['callboard'], ['callboard']]);
+  // A consumer whose heartbeat overtakes its route request must not be left with the route of a tool.
+  const [starting] = await Promise.all([b.request(105, { topic: '%RETRY%new' }), b.join('new', 'b')]);
+  t.true(starting.code === 17 || JSON.parse(String(starting.body)).brokerDatas.length > 1);
+  // Tools compare the host in a message with the broker's address, and get the two from different nodes.
+  const first = `127.0.0.1:${cluster.node(1).settings['rocketmq.port']}`;
+  const offsetId = (await retried(() => b.send('tracked', 'tracked'))).fields.text('msgId');
+  const viewed = await tool.request(33, { offset: String(BigInt(`0x${offsetId.slice(16)}`)) });
+  const { brokerAddrTable } = JSON.parse(String((await tool.request(106)).body));
+  t.is(brokerAddrTable.callboard.brokerAddrs[0], first);
+  t.is(offsetId.slice(0, 16), hostHex(first));
+  t.true(Buffer.from(viewed.body).includes(Buffer.from(offsetId.slice(0, 16), 'hex')));
   const asking = tool.request(307, { consumerGroup: 'a', clientId: 'b' });
   b.respond(await until(() => b.pushed.find(({ code }) => code === 307)), { body: Buffer.from('status') });
   t.is(String((await asking).body), 'status');
   await cluster.kill(3);
   await until(async () => (await brokersOf(a, 'a')).length === 2);
+  // A long poll that has lost one of its queues ends early.
+  await until(() => endedPolls > 0, { timeoutMs: 30_000 });
   for (const [topic, extraInfo] of handles) {
     await until(async () => (await b.members(topic)) === 'a,b');
     t.false(await b.lock(topic, 'b'));
