@@ -73,8 +73,7 @@ class Coordinator implements Actor<Inbox>, StateMachine<GroupRecord> {
   #requests = 0;
   #ticking = false;
   #draining = false;
-  /** Interval of the expiry scan. The first scan waits as long, so that consumers can reconnect after a restart. */
-  readonly #expireMs: number;
+  readonly #init: CoordinatorInit;
 
   constructor(context: Context<Inbox>, partition: PartitionId, init: CoordinatorInit) {
     this.#context = context;
@@ -83,13 +82,19 @@ class Coordinator implements Actor<Inbox>, StateMachine<GroupRecord> {
     this.#metadata = metadataOf(context, init);
     this.#calls = new GroupCalls(context, this.#log, nextRequest, init);
     this.#offsetsTopic = new OffsetsTopic(context, this.#log, this.#calls, init.codec.crc32c);
-    this.#expireMs = Math.min(EXPIRE_MS_MAX, Math.ceil(init.offsetRetentionMs / 10));
+    this.#init = init;
     this.#log.start();
     this.#follow();
     this.#wakeAfter(this.#expireMs, 'expire');
   }
 
+  /** Interval of the expiry scan. The first scan waits as long, so that consumers can reconnect after a restart. */
+  get #expireMs(): number {
+    return Math.min(EXPIRE_MS_MAX, Math.ceil(this.#init.offsetRetentionMs / 10));
+  }
+
   receive(message: Inbox, from: Address): void {
+    this.#calls.groups.configure(this.#init);
     if (!this.#log.receive(message, from)) this.#handle(message as Exclude<Inbox, StateLogWake>, from);
     this.#log.flush();
     if (this.#calls.waits && !this.#ticking) {

@@ -7,7 +7,6 @@
 import type { Actor, Context, Down, Drain } from '../runtime/actor.ts';
 import type { Listening, ListenOptions, Socket } from '../runtime/ports.ts';
 import type { TopicDefaults } from '../src/catalog/decide.ts';
-import type { Migration } from '../src/group/groups.ts';
 import { assert } from '../src/model/assert.ts';
 import { fault } from '../src/model/faults.ts';
 import type { GroupBounds } from '../src/model/group-settings.ts';
@@ -49,10 +48,6 @@ export interface ListenerInit {
   readonly fields: FieldsCodec;
   /** Defaults for new topics. */
   readonly defaults: TopicDefaults;
-  readonly autoCreate: boolean;
-  /** Retention of unused committed offsets. */
-  readonly offsetRetentionMs: number;
-  readonly migration: Migration;
   readonly groupBounds: GroupBounds;
   /** Epoch of in-memory partitions; changes on every node start. */
   readonly memoryEpoch: Epoch;
@@ -80,6 +75,8 @@ class Listener implements Actor<Inbox> {
   readonly #context: Context<Inbox>;
   readonly #protocol: ListenerName;
   readonly #init: ListenerInit;
+  /** The node's own object, in which the limit can change. */
+  readonly #limits: Pick<ListenerInit, 'connectionsMax'>;
   /** Null until the protocol module is loaded. */
   #served: SessionFactory | PushProtocol | null = null;
   #loading = false;
@@ -97,6 +94,7 @@ class Listener implements Actor<Inbox> {
     this.#context = context;
     this.#protocol = protocol as ListenerName;
     this.#init = { ...init, requests: { ...init.requests, meter: init.traffic?.meter(protocol) } };
+    this.#limits = init;
     this.#frameBudget = new FrameBudget(init.frameBudgetBytes, () => context.monotonic());
     const options = init.listeners[this.#protocol];
     assert(options !== undefined, `protocol ${protocol} is not enabled`);
@@ -172,7 +170,7 @@ class Listener implements Actor<Inbox> {
 
   /** Queues a socket until the protocol is loaded, subject to the connection limit. */
   #wait(socket: Socket): void {
-    if (this.#waiting.length < this.#init.connectionsMax) this.#waiting.push(socket);
+    if (this.#waiting.length < this.#limits.connectionsMax) this.#waiting.push(socket);
     else socket.destroy();
     this.#load();
   }
@@ -191,7 +189,7 @@ class Listener implements Actor<Inbox> {
       return;
     }
     const full =
-      this.#connections >= this.#init.connectionsMax ||
+      this.#connections >= this.#limits.connectionsMax ||
       (isPush && served.admits?.(this.#context.monotonic()) === false);
     if (this.#draining || full || !this.#init.requests.heapBudget.take(CONNECTION_BYTES)) {
       this.#refuse(socket, session);

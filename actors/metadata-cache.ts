@@ -8,6 +8,7 @@ import type { Actor, Address, Context, Down } from '../runtime/actor.ts';
 import { unreachable } from '../src/model/assert.ts';
 import { type Fault, type FaultCode, fault } from '../src/model/faults.ts';
 import type { PartitionId, TopicId } from '../src/model/ids.ts';
+import type { NodeSettings } from '../src/model/live-settings.ts';
 import { ShardMetadata } from '../src/model/metadata/shared-metadata.ts';
 import { quoteShort } from '../src/model/text.ts';
 import type { Topic } from '../src/model/topic.ts';
@@ -23,6 +24,7 @@ import type { PartitionConfiguration } from './partition/contract.ts';
 export interface MetadataCacheInit {
   /** The `topics.autoCreate` setting: a lookup with `create` set creates a missing topic. */
   readonly autoCreate: boolean;
+  readonly settings?: NodeSettings;
   readonly metadata?: ShardMetadata;
   readonly cluster?: { readonly seeds: readonly string[] };
   readonly raisedIdentities?: readonly IdentityFile[] | undefined;
@@ -60,7 +62,7 @@ export function makeMetadataCache(context: Context<Inbox>, _key: string, init: u
 
 class MetadataCache implements Actor<Inbox> {
   readonly #context: Context<Inbox>;
-  readonly #autoCreate: boolean;
+  readonly #init: MetadataCacheInit;
   readonly #metadata: ShardMetadata;
   readonly #copy: MetadataCopy;
   readonly #shared: SharedMetadataUpdater;
@@ -79,7 +81,7 @@ class MetadataCache implements Actor<Inbox> {
 
   constructor(context: Context<Inbox>, init: MetadataCacheInit) {
     this.#context = context;
-    this.#autoCreate = init.autoCreate;
+    this.#init = init;
     this.#metadata = init.metadata ?? new ShardMetadata(context.node);
     this.#shared = new SharedMetadataUpdater(context, this.#metadata, init.cluster?.seeds ?? []);
     this.#copy = new MetadataCopy(context.shard, context.shards);
@@ -196,7 +198,7 @@ class MetadataCache implements Actor<Inbox> {
       );
     else if (typeof message.topic === 'number' || !message.create)
       this.#refuse(message, from, 'UNKNOWN_TOPIC', `topic ${shown(message.topic)} does not exist`);
-    else if (!this.#autoCreate)
+    else if (!this.#init.autoCreate)
       this.#refuse(
         message,
         from,
@@ -292,6 +294,8 @@ class MetadataCache implements Actor<Inbox> {
     const changes = this.#copy.apply(message);
     if (message.type === 'copy' && !message.last) return;
     this.#format.noteDocuments(this.#metadata);
+    for (const problem of this.#init.settings?.follow(this.#metadata.documents) ?? [])
+      if (this.#context.shard === 0) this.#context.log.warn({ problem }, 'a cluster setting cannot apply on this node');
     for (const { topic, gone } of changes) {
       if (before) this.#configure(topic.partitions);
       this.#format.note(topic);

@@ -50,6 +50,7 @@ export class ConfigError extends Error {
 const COMMAND_NAMES = [
   'CALLBOARD_CONFIG',
   'CALLBOARD_SERVER',
+  'CALLBOARD_PROFILE',
   'CALLBOARD_USER',
   'CALLBOARD_PASSWORD',
   'CALLBOARD_TOKEN',
@@ -113,6 +114,10 @@ export function resolveSettings(sources: Sources): Resolved {
     Object.entries(sources.flags ?? {}).map(([key, value]) => ({ key, value, where: flagName(key) })),
   );
   const isDefault = (key: string): boolean => origins.get(key)?.from === 'default';
+  for (const key of settingKeys.filter((one) => one.endsWith('.host') && isDefault(one))) {
+    values.set(key, values.get('host'));
+    origins.set(key, origins.get('host') as Origin);
+  }
   const memory = values.get('memory') as number;
   const shards = values.get('shards') as number;
   // If only one of `memory` and `shards` is set, adjust the other's default to fit.
@@ -144,8 +149,11 @@ const withoutSecrets = (_key: string, value: unknown): unknown =>
 
 /** Returns the parsed value or an error message. */
 function check({ key, value }: Given): string | { readonly value: unknown } {
-  if (!Object.hasOwn(rules, key)) return unknownName(key, settingKeys);
-  const rule: Rule<unknown> = rules[key as SettingKey];
+  return Object.hasOwn(rules, key) ? checkSetting(key as SettingKey, value) : unknownName(key, settingKeys);
+}
+
+export function checkSetting(key: SettingKey, value: unknown): string | { readonly value: unknown } {
+  const rule: Rule<unknown> = rules[key];
   const parsed = rule.parse(value);
   return parsed === undefined
     ? `must be ${rule.allowed}; it is ${rule.secret ? HIDDEN : JSON.stringify(value, withoutSecrets)}`
@@ -160,8 +168,9 @@ function checkConstraints({ settings, origins }: Resolved, problems: Problem[]):
   const hosts = new Set(enabledListeners(settings).map(({ protocol }) => `${protocol}.host` as const));
   for (const key of [...hosts, 'admin.host'] as const) {
     if (settings.insecure || settings['auth.enabled'] || isLoopback(settings[key])) continue;
+    if (origins[key] === origins.host && problems.some((problem) => problem.key === 'host')) continue;
     refuse(
-      key,
+      origins[key] === origins.host ? 'host' : key,
       `${settings[key]} can be reached from other machines, and there is no authentication: anyone could read, write and delete all data. Listen on 127.0.0.1, use --auth-enabled, or accept the risk with --insecure`,
     );
   }
@@ -176,6 +185,18 @@ function checkConstraints({ settings, origins }: Resolved, problems: Problem[]):
   const topic = checkTopic(topicDefaults(settings));
   if (topic !== null)
     refuse(topic.message.startsWith('engine') ? 'topics.engine' : 'topics.compactionLagMsMin', topic.message);
+  checkSizes(settings, refuse);
+}
+
+/** The broken constraints among those that involve live settings. The catalog checks the topic defaults. */
+export function conflictsOf(settings: Settings): { readonly key: SettingKey; readonly message: string }[] {
+  const conflicts: { key: SettingKey; message: string }[] = [];
+  for (const check of [checkGroupTimes, checkSizes])
+    check(settings, (key, message) => conflicts.push({ key, message }));
+  return conflicts;
+}
+
+function checkSizes(settings: Settings, refuse: (key: SettingKey, message: string) => void): void {
   const { shards } = settings;
   const memory = minimumMemory(shards);
   if (settings.memory < memory)
@@ -300,5 +321,5 @@ function readEnvironment(environment: Readonly<Record<string, string | undefined
 function unknownName(name: string, known: readonly string[]): string {
   const suggestion = didYouMean(name, known);
   // The full list fills a screen, so print it only if there is no close match to suggest.
-  return `unknown setting${suggestion === '' ? `. Known settings: ${known.join(', ')}` : `${suggestion} "callboard start --help" lists all settings`}`;
+  return `unknown setting${suggestion === '' ? `. Known settings: ${known.join(', ')}` : `${suggestion} "callboard start --help-all" lists all settings`}`;
 }

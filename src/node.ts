@@ -22,7 +22,7 @@ import { WriteFence } from '../runtime/disk/write-fence.ts';
 import { PORTS_CAN_BE_SHARED } from '../runtime/net/listener.ts';
 import { reach } from '../runtime/net/reachability.ts';
 import { NodeClock } from '../runtime/platform/clock.ts';
-import { createLogger } from '../runtime/platform/logger.ts';
+import { createLogger, createSharedLevel, type LoggerOptions, setLevel } from '../runtime/platform/logger.ts';
 import { NodeRandom } from '../runtime/platform/random.ts';
 import type { Logger } from '../runtime/ports.ts';
 import { System, type SystemOptions } from '../runtime/threads/system.ts';
@@ -30,6 +30,7 @@ import type { AdminHost } from './admin/broker.ts';
 import { adminHostOf } from './admin-host.ts';
 import type { RunningNode } from './cli/index.ts';
 import { resolveSettings, thisMachine } from './config.ts';
+import { followSettings } from './follow-settings.ts';
 import type { HttpPorts } from './http-ports.ts';
 import { resolvePorts } from './listen-ports.ts';
 import { partitionFolder } from './log/format/paths.ts';
@@ -43,6 +44,7 @@ import { NodeSecurity } from './security/node-security.ts';
 import { checkTransports } from './security/transports.ts';
 import { tlsOf } from './settings/auth.ts';
 import { isClustered } from './settings/cluster.ts';
+import { LiveSettings } from './settings/live.ts';
 import { hasOutsideListener, type Settings } from './settings.ts';
 import type { ShardPlan } from './shard.ts';
 import { VERSION } from './version.ts';
@@ -139,12 +141,15 @@ export interface RunOptions {
 
 /** Starts a node with already validated settings. */
 export async function runNode(settings: Settings, options: RunOptions = {}): Promise<RunningNode> {
-  const logger = createLogger({ level: settings['log.level'], format: settings['log.format'], fields: {} });
+  const live = new LiveSettings(settings);
+  const log = { level: createSharedLevel(), format: settings['log.format'] };
+  live.watch((current) => setLevel(log.level, current['log.level']));
+  const logger = createLogger({ ...log, fields: {} });
   const { promise: failure, resolve: failed } = deferred<Error>();
   const fence = new WriteFence();
   // Created first, so that the workers load their modules while this thread opens the data directory.
   const system = new System({
-    ...systemOf(settings, fence),
+    ...systemOf(settings, fence, log),
     treeUrl: options.shardUrl ?? here(isClustered(settings) ? 'cluster/shard' : 'shard'),
     here: options.here === true,
     logger,
@@ -166,13 +171,11 @@ export async function runNode(settings: Settings, options: RunOptions = {}): Pro
       await system.stop(0);
       failed(error);
     });
-    const node = await runIn(folder, settings, system, security, plugins, logger, failure).catch(
-      async (error: unknown) => {
-        await system.stop(STOP_MS_MAX);
-        await folder.release();
-        throw error;
-      },
-    );
+    const node = await runIn(folder, live, system, security, plugins, logger, failure).catch(async (error: unknown) => {
+      await system.stop(STOP_MS_MAX);
+      await folder.release();
+      throw error;
+    });
     for (const { name, error } of node.listeners ?? [])
       if (error !== undefined) logger.warn({ listener: name, error }, 'running without a listener');
     warnIfUnreachable(settings, node, logger);
@@ -217,13 +220,14 @@ function unflushedError(unfinished: readonly string[]): Error | null {
 
 async function runIn(
   folder: DataFolder,
-  settings: Settings,
+  live: LiveSettings,
   system: System,
   security: NodeSecurity,
   plugins: PluginService,
   logger: Logger,
   failure: Promise<Error>,
 ): Promise<RunningNode> {
+  const settings = live.current;
   if (!isClustered(settings) && existsSync(join(folder.path, CLUSTER_FILE)))
     throw new FolderError('OTHER_CLUSTER', `${folder.path} belongs to a cluster node. Start it with cluster.join.`);
   await checkTransports(settings);
@@ -240,7 +244,7 @@ async function runIn(
     pluginHooks: plugins.hooks,
     remoteChannel: settings['remote.url'] ? `${security.channel}.remote` : undefined,
   };
-  const host = adminHostOf(plan, system, security, logger);
+  const host = adminHostOf({ ...plan, settings: live.view((current) => ({ ...current })) }, system, security, logger);
   const remote = plan.remoteChannel
     ? await (await import('./remote/service.ts')).RemoteService.open(host, plan.remoteChannel)
     : undefined;
@@ -251,9 +255,12 @@ async function runIn(
     },
   );
   plugins.start();
+  const ending = new AbortController();
+  void followSettings(live, system, ending.signal);
   cluster?.folder.clearCrashOnce(() => hasJoined(system));
   const { promise: stopped, resolve: stoppedInOrder } = deferred<Error | null>();
   const ended = Promise.race([failure, stopped]).then(async (error) => {
+    ending.abort();
     await admin.close();
     remote?.close();
     await plugins.stop();
@@ -299,6 +306,7 @@ async function serve(
   await system.start(plan);
   await Promise.race([security.start(), failure.then((error) => Promise.reject(error))]);
   const admin = await serveAdmin(system, plan, security, host);
+  plan.adminPort?.fill(admin.port);
   try {
     await untilReady(system, listenersOf(plan), failure);
     return admin;
@@ -325,6 +333,7 @@ async function planOf(
     raisedIdentities: raisedIdentities(folder),
     direct: refusal === null,
     listeners,
+    adminPort: new Uint16Array(new SharedArrayBuffer(2)),
     arenaBytes,
     heapBudgetBytes,
     rereadBytes: Math.floor((thisMachine().memoryBytes * REREAD_SHARE) / settings.shards),
@@ -334,6 +343,7 @@ async function planOf(
 function systemOf(
   settings: Settings,
   fence: WriteFence,
+  log: LoggerOptions,
 ): Omit<SystemOptions, 'here' | 'treeUrl' | 'logger' | 'failed'> {
   const { shards } = settings;
   const { arenaBytes, ringBytes, oldHeapMib, youngHeapMib } = planMemory(settings.memory, shards);
@@ -346,7 +356,7 @@ function systemOf(
     ports: {
       folder: resolve(settings.data),
       fence: fence.memory,
-      log: { level: settings['log.level'], format: settings['log.format'] },
+      log,
       jobs: Object.fromEntries(JOBS.map((job) => [job, here('jobs')])),
       jobThreadsMax: 1,
       jobsWaitingMax: 64,

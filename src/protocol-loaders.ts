@@ -3,9 +3,9 @@
 import type { LoadProtocol, ProtocolSetup } from '../actors/listener.ts';
 import type { ListenerName } from './model/listeners.ts';
 import { amqpOptionsOf } from './settings/amqp.ts';
+import type { LiveSettings } from './settings/live.ts';
 import { mqttOptionsOf } from './settings/mqtt.ts';
 import { rocketmqOptionsOf } from './settings/rocketmq.ts';
-import type { Settings } from './settings.ts';
 
 const lazy =
   (load: () => Promise<ProtocolSetup>): LoadProtocol =>
@@ -19,14 +19,18 @@ interface ShardFacts {
   readonly accepting: number;
 }
 
-export function setUpProtocols(settings: Settings, { version, batchBytesLimit, accepting }: ShardFacts) {
-  const mqttOptions = mqttOptionsOf(settings, batchBytesLimit);
+export function setUpProtocols(live: LiveSettings, { version, batchBytesLimit, accepting }: ShardFacts) {
+  const settings = live.current;
+  const mqttOptions = live.view((current) => mqttOptionsOf(current, batchBytesLimit));
   const amqpOptions = amqpOptionsOf(settings, batchBytesLimit, version);
-  const rocketmqOptions = rocketmqOptionsOf(settings, batchBytesLimit);
+  const rocketmqOptions = live.view((current) => rocketmqOptionsOf(current, batchBytesLimit));
+  // MQTT and AMQP connections keep the limits that they announced to their clients.
+  const newMqtt = live.latest((current) => mqttOptionsOf(current, batchBytesLimit));
+  const newAmqp = live.latest((current) => amqpOptionsOf(current, batchBytesLimit, version));
   const mqtt = (shards: number): LoadProtocol =>
     lazy(async () => {
       const { mqttProtocol } = await import('../actors/mqtt/listener.ts');
-      return () => mqttProtocol(mqttOptions, shards);
+      return () => mqttProtocol(newMqtt, shards);
     });
   const rocketmq = (dialect: 'remoting' | 'grpc'): LoadProtocol =>
     lazy(async () => {
@@ -36,7 +40,7 @@ export function setUpProtocols(settings: Settings, { version, batchBytesLimit, a
     });
   const amqp = lazy(async () => {
     const { AmqpConnection } = await import('../actors/amqp/connection.ts');
-    return () => ({ createHandler: (link) => new AmqpConnection(link, amqpOptions) });
+    return () => ({ createHandler: (link) => new AmqpConnection(link, newAmqp()) });
   });
   const native = lazy(async () => (await import('../actors/listener/native.ts')).nativeSessionFactory);
   const loaders: Record<ListenerName, LoadProtocol> = {

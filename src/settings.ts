@@ -6,6 +6,7 @@
 import { defaultMemory, minimumMemory, shardsIn } from './memory.ts';
 import { GROUP_BOUNDS, type GroupBounds, type GroupTime, type TimeBounds } from './model/group-settings.ts';
 import { FRAME_BYTES_MAX, GIB, KIB, MIB } from './model/limits.ts';
+import { type Liveness, livenessOf } from './model/live-settings.ts';
 import { HIDDEN, hideUrlSecrets } from './model/printable.ts';
 import { TOPIC_DEFAULTS, TOPIC_SETTING_RULES, type TopicSettings } from './model/topic.ts';
 import { NO_UNITS, parseQuantity, showBytes, showQuantity, unitsHelp, unitsOf } from './model/units.ts';
@@ -81,6 +82,7 @@ export const rules = {
     defaultText:
       '512MiB per shard and at least 1GiB, within a quarter of the available memory; or the minimum for the shards if larger',
   } satisfies Rule<number>,
+  host: setting('Address that all listeners use, unless their own host setting names another.', text, '127.0.0.1'),
   'native.host': setting('Address that the native protocol listens on.', text, '127.0.0.1'),
   'native.port': setting('Port of the native protocol; 0 picks a free one.', integer(0, 65_535), 7625),
   ...transportRules('native', 'the native protocol'),
@@ -295,11 +297,15 @@ export interface SettingDescription {
   readonly defaultText: string;
   /** Whether the flag takes no value. */
   readonly isSwitch: boolean;
+  /** When `callboard config set` takes effect; `restart` if it cannot change the setting. */
+  readonly applies: Liveness;
 }
 export const settingDescriptions: readonly SettingDescription[] = settingKeys.map((key) => {
   const rule: Rule<unknown> = rules[key];
   const defaultText =
-    rule.defaultText ?? showValue(key, rule.byDefault({ cores: 1, memoryBytes: GIB, terminal: false }));
+    rule.defaultText ??
+    (key.endsWith('.host') ? 'as host' : undefined) ??
+    showValue(key, rule.byDefault({ cores: 1, memoryBytes: GIB, terminal: false }));
   return {
     key,
     environment: environmentName(key),
@@ -308,6 +314,7 @@ export const settingDescriptions: readonly SettingDescription[] = settingKeys.ma
     allowed: rule.allowed,
     defaultText,
     isSwitch: key === 'insecure',
+    applies: livenessOf(key),
   };
 });
 

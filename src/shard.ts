@@ -33,6 +33,8 @@ import { setUpProtocols } from './protocol-loaders.ts';
 import { remotePort } from './remote/channel.ts';
 import { shardSecurity } from './security/shard-security.ts';
 import { transportOf } from './security/transports.ts';
+import { tlsOf } from './settings/auth.ts';
+import { LiveSettings } from './settings/live.ts';
 import { schedulerLimitsOf } from './settings/scheduler.ts';
 import { groupBoundsOf, type Settings, topicDefaults } from './settings.ts';
 
@@ -59,6 +61,8 @@ export interface ShardPlan {
   readonly direct: boolean;
   /** Resolved by the main thread, because all shards listen on the same port. */
   readonly listeners: readonly ListenerStatus[];
+  /** Shared memory, because the admin server binds its port after the shards have started. */
+  readonly adminPort?: Uint16Array;
   readonly arenaBytes: number;
   readonly heapBudgetBytes: number;
   /** Page cache budget of one shard for segments that are read repeatedly. */
@@ -68,10 +72,24 @@ export interface ShardPlan {
 /** An empty host advertises the address that the client connected to. */
 const advertised = (text: string): HostPort => parseHostPort(text) ?? { host: '' };
 
+/** These fields of the `init` change with the live settings, so actors read them at each use. */
+const liveInitOf = (settings: Settings, accepting: number) => ({
+  autoCreate: settings['topics.autoCreate'],
+  initialRebalanceMs: settings['groups.initialRebalanceMs'],
+  offsetRetentionMs: settings['groups.offsetRetentionMs'],
+  migration: settings['groups.migration'],
+  transactionMsMax: settings['transactions.timeoutMsMax'],
+  transactionalIdMs: settings['transactions.idRetentionMs'],
+  freeBytesMin: settings['disk.freeBytesMin'],
+  freeRatioMin: settings['disk.freeRatioMin'],
+  connectionsMax: Math.ceil(settings['limits.connections'] / accepting),
+});
+
 export const compose: Compose = (init, { node, shard, shards, arenas, borrow }): Composition => {
   const plan = init as ShardPlan;
   const crc32c = crcInArenas(plainCrc32c, arenas, borrow);
   const { settings } = plan;
+  const live = new LiveSettings(settings);
   const accepting = PORTS_CAN_BE_SHARED ? shards : 1;
   const metadata = new ShardMetadata(node, plan.shardToken);
   const facts = {
@@ -83,6 +101,10 @@ export const compose: Compose = (init, { node, shard, shards, arenas, borrow }):
     folder: plan.folder,
     direct: plan.direct,
     listeners: plan.listeners,
+    get admin() {
+      const port = plan.adminPort?.[0];
+      return port && settings['admin.api'] ? { port, tls: tlsOf(settings, 'admin') !== undefined } : undefined;
+    },
   };
   const shared = accepting > 1;
   const listeners: NodeInit['listeners'] = Object.fromEntries(
@@ -90,36 +112,28 @@ export const compose: Compose = (init, { node, shard, shards, arenas, borrow }):
       .filter(({ name }) => shard === 0 || !usesQuic(name))
       .map(({ name, host, port }) => [name, { host, port, shared, ...transportOf(settings, name) }]),
   );
-  const security = plan.securityChannel
-    ? shardSecurity(settings, metadata, `${plan.securityChannel}.${shard}`)
-    : undefined;
+  const security = plan.securityChannel ? shardSecurity(live, metadata, `${plan.securityChannel}.${shard}`) : undefined;
   const plugins = new ShardPlugins(metadata, hookReader(plan.pluginHooks));
   const batchBytesLimit = batchLimitOf(plan.arenaBytes);
-  const protocols = setUpProtocols(settings, { version: plan.version, batchBytesLimit, accepting });
+  const protocols = setUpProtocols(live, { version: plan.version, batchBytesLimit, accepting });
   const nodeInit: NodeInit = {
     metadata,
     codec: { encode: encodeValue, decode: decodeValue, crc32c },
-    defaults: {
-      partitions: settings['topics.partitions'],
+    settings: live,
+    ...liveInitOf(settings, accepting),
+    defaults: live.view((current) => ({
+      partitions: current['topics.partitions'],
       settings: topicDefaults(settings),
       hasRemoteStore: Boolean(plan.remoteChannel),
       presets: protocols.presets,
-    },
-    autoCreate: settings['topics.autoCreate'],
+    })),
     raisedIdentities: plan.raisedIdentities,
-    initialRebalanceMs: settings['groups.initialRebalanceMs'],
     startedAt: plan.startedAt,
     memoryEpoch: plan.memoryEpoch,
-    offsetRetentionMs: settings['groups.offsetRetentionMs'],
-    migration: settings['groups.migration'],
-    groupBounds: groupBoundsOf(settings),
-    schedulerLimits: schedulerLimitsOf(settings),
-    transactionMsMax: settings['transactions.timeoutMsMax'],
-    transactionalIdMs: settings['transactions.idRetentionMs'],
+    groupBounds: live.view(groupBoundsOf),
+    schedulerLimits: live.view(schedulerLimitsOf),
     crc32c,
     ...journalSize(plan.arenaBytes),
-    freeBytesMin: settings['disk.freeBytesMin'],
-    freeRatioMin: settings['disk.freeRatioMin'],
     remote: plan.remoteChannel ? remotePort(`${plan.remoteChannel}.${shard}`, settings) : undefined,
     memoryEnds: new Map(),
     compactions: new CompactionLock(),
@@ -139,7 +153,6 @@ export const compose: Compose = (init, { node, shard, shards, arenas, borrow }):
     ...protocols.options,
     advertised: advertised(settings['kafka.advertised']),
     outside: advertised(settings['kafka.outsideAdvertised']),
-    connectionsMax: Math.ceil(settings['limits.connections'] / accepting),
     frameBytesMax: settings['limits.frameBytes'],
     batchBytesLimit,
     frameBudgetBytes: frameBudgetOf(plan.arenaBytes),
@@ -147,6 +160,7 @@ export const compose: Compose = (init, { node, shard, shards, arenas, borrow }):
     traffic: new ShardTraffic(),
     requests: {
       amqp: protocols.options.amqp,
+      settings: live,
       crc32c,
       plugins,
       security,
@@ -155,5 +169,6 @@ export const compose: Compose = (init, { node, shard, shards, arenas, borrow }):
       heapBudget: new HeapBudget(plan.heapBudgetBytes),
     },
   };
+  live.watch((current) => Object.assign(nodeInit, liveInitOf(current, accepting)));
   return { tree: nodeTree(() => accepting, Object.keys(listeners) as ListenerName[], LAZY_KINDS), init: nodeInit };
 };

@@ -15,8 +15,8 @@ export function kafkaSessionFactory(init: ListenerInit, node: number, listener =
   const advertised = listener === 'outside' ? init.outside : init.advertised;
   const { metadata } = init.requests;
   const { version, folder: logDir } = init.requests.facts;
-  const { defaults, autoCreate, offsetRetentionMs, migration, groupBounds, memoryEpoch, frameBytesMax } = init;
-  const settings = { logDir, defaults, autoCreate, offsetRetentionMs, migration, groupBounds, memoryEpoch };
+  const { defaults, groupBounds, memoryEpoch, frameBytesMax } = init;
+  const settings = { logDir, defaults, groupBounds, memoryEpoch };
   // A single batch may exceed the frame limit, unless the operator lowered that limit.
   const batchFrame = frameBytesMax < FRAME_BYTES_MAX ? 0 : (init.batchBytesLimit ?? 0) + FRAME_OVERHEAD_BYTES;
   return (socket) => {

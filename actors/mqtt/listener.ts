@@ -5,14 +5,14 @@ import { MqttConnection } from './connection.ts';
 import { RetainedGate } from './retained-gate.ts';
 
 /** @param shards the number of shards that accept connections. */
-export function mqttProtocol(options: MqttOptions, shards: number): PushProtocol {
-  const perSecond = Math.ceil(options.connectionsPerSecondMax / shards);
-  let tokens = perSecond;
+export function mqttProtocol(options: () => MqttOptions, shards: number): PushProtocol {
+  let tokens = Number.POSITIVE_INFINITY;
   let refilledAt = 0;
   const gate = new RetainedGate();
   return {
-    createHandler: (connection) => new MqttConnection(connection, options, gate),
+    createHandler: (connection) => new MqttConnection(connection, options(), gate),
     admits(now) {
+      const perSecond = Math.ceil(options().connectionsPerSecondMax / shards);
       if (perSecond === 0) return true;
       tokens = Math.min(perSecond, tokens + ((now - refilledAt) * perSecond) / 1_000);
       refilledAt = now;

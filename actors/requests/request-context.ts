@@ -6,6 +6,7 @@ import type { AmqpOptions } from '../../src/model/amqp/options.ts';
 import type { Crc32c } from '../../src/model/crc.ts';
 import { type Fault, fault, type Result } from '../../src/model/faults.ts';
 import type { PartitionId, TopicId } from '../../src/model/ids.ts';
+import type { NodeSettings } from '../../src/model/live-settings.ts';
 import type { ShardMetadata } from '../../src/model/metadata/shared-metadata.ts';
 import type { NodeReply, Reply, Request } from '../../src/requests/request.ts';
 import { type HeapBudget, PARTITION_REQUEST_BYTES } from '../heap-budget.ts';
@@ -25,6 +26,7 @@ export interface NodeFacts {
   /** Whether the data directory supports direct I/O. */
   readonly direct: boolean;
   readonly listeners?: NodeReply['listeners'];
+  readonly admin?: NodeReply['admin'] | undefined;
 }
 
 export interface RequestContext {
@@ -44,6 +46,7 @@ export interface RequestContext {
   isReachable(node: Address['node']): boolean;
   readonly crc32c: Crc32c;
   readonly plugins?: ShardPlugins;
+  readonly settings?: NodeSettings;
   readonly facts: NodeFacts;
   readonly heapBudget: HeapBudget;
   readonly inFlightBudget: InFlightBudget;

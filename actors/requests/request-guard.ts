@@ -133,8 +133,8 @@ function isAudited({ audit }: Rights, request: ControlRequest): boolean {
 }
 
 function audited(security: ConnectionSecurity, principal: Principal, request: ControlRequest, done: Done): Done {
-  const { call: operation, principal: _, ...details } = { principal, ...request };
-  const { needs, each } = RIGHTS[operation] as Rights;
+  const { needs, each, audited: shown } = RIGHTS[request.call] as Rights;
+  const { call: operation, principal: _, ...details } = { principal, ...(shown?.(request) ?? request) };
   const topic = each && partitionsOf(request, each[0])[0]?.topic;
   const { type, name } = needs(request)[0] ?? (topic === undefined ? CLUSTER : { type: 'topic', name: topic });
   const resource = { type, name: typeof name === 'string' ? name : (security.topic(name)?.name ?? String(name)) };

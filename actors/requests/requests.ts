@@ -7,6 +7,7 @@ import type { Address, Context, Down } from '../../runtime/actor.ts';
 import type { AmqpOptions } from '../../src/model/amqp/options.ts';
 import type { Crc32c } from '../../src/model/crc.ts';
 import { fault } from '../../src/model/faults.ts';
+import type { NodeSettings } from '../../src/model/live-settings.ts';
 import { isAccessRequest } from '../../src/requests/access.ts';
 import type { ControlRequest, FetchRequest, Reply } from '../../src/requests/request.ts';
 import type { CatalogResponse } from '../catalog/contract.ts';
@@ -48,6 +49,7 @@ import {
 import { groupCallWithRocketmq } from './rocketmq-groups.ts';
 import { schedulingCall } from './scheduling.ts';
 import type { ConnectionSecurity } from './security.ts';
+import { settingsCall } from './settings.ts';
 import { Topics } from './topics.ts';
 import type { ProtocolMeter } from './traffic.ts';
 import { transactionCall } from './transactions.ts';
@@ -58,6 +60,7 @@ export interface RequestServices extends WithMetadata {
   readonly security?: ConnectionSecurity | undefined;
   readonly crc32c: Crc32c;
   readonly plugins?: ShardPlugins;
+  readonly settings?: NodeSettings;
   readonly amqp?: AmqpOptions;
   readonly facts: NodeFacts;
   readonly heapBudget: HeapBudget;
@@ -350,6 +353,7 @@ export class Requests {
         break;
       default:
         if (isQueueRequest(request)) queueCall(context, request, done);
+        else if (request.call === 'settings' || request.call === 'alterSettings') settingsCall(context, request, done);
         else if (isMqttRequest(request)) mqttCall(context, request, done);
         else groupCallWithRocketmq(context, request, done);
     }

@@ -12,8 +12,10 @@ type PinoModule = typeof import('pino');
 
 export type LogLevel = 'debug' | 'info' | 'warn' | 'error';
 export type LogFormat = 'json' | 'pretty';
+/** A level that the loggers of all threads follow. See {@link setLevel}. */
+export type SharedLevel = Uint8Array;
 export interface LoggerOptions {
-  readonly level: LogLevel;
+  readonly level: LogLevel | SharedLevel;
   readonly format: LogFormat;
   /** Fields added to every line, such as the shard. */
   readonly fields?: Readonly<Record<string, unknown>>;
@@ -30,6 +32,12 @@ const LEVELS: readonly LogLevel[] = ['debug', 'info', 'warn', 'error'];
 /** pino is loaded after startup, but before clients are likely to exhaust the file descriptors. */
 const LOAD_AFTER_MS = 1_000;
 
+export const createSharedLevel = (): SharedLevel => new Uint8Array(new SharedArrayBuffer(1));
+
+export function setLevel(shared: SharedLevel, level: LogLevel): void {
+  shared[0] = LEVELS.indexOf(level);
+}
+
 /** Loads pino at the first log line or after one second, to keep it out of the startup path. */
 export function createLogger(options: LoggerOptions): Logger {
   let pino: Pick<Pino, LogLevel> | null = null;
@@ -43,11 +51,11 @@ export function createLogger(options: LoggerOptions): Logger {
     }
   };
   setTimeout(loaded, LOAD_AFTER_MS).unref();
-  const least = LEVELS.indexOf(options.level);
+  const least = typeof options.level === 'string' ? [LEVELS.indexOf(options.level)] : options.level;
   const writes =
     (level: LogLevel): Logger[LogLevel] =>
     (fields, message) => {
-      if (LEVELS.indexOf(level) >= least) loaded()[level](fields, message);
+      if (LEVELS.indexOf(level) >= (least[0] as number)) loaded()[level](fields, message);
     };
   return { debug: writes('debug'), info: writes('info'), warn: writes('warn'), error: writes('error') };
 }
@@ -65,7 +73,7 @@ function withoutPino({ fields: own, write = toStandardError }: LoggerOptions, wh
 function openPino(options: LoggerOptions): Pino {
   const { pino, stdSerializers, stdTimeFunctions } = createRequire(import.meta.url)('pino') as PinoModule;
   const settings: PinoOptions = {
-    level: options.level,
+    level: 'debug',
     base: options.fields ?? {},
     timestamp: stdTimeFunctions.isoTime,
     formatters: { level: (level) => ({ level }) },

@@ -8,7 +8,7 @@ import { NodeNetwork } from '../net/listener.ts';
 import type { Ports } from '../ports.ts';
 import { ThreadPool } from '../threads/pool.ts';
 import { NodeClock } from './clock.ts';
-import { createLogger, type LogFormat, type LogLevel } from './logger.ts';
+import { createLogger, type LoggerOptions } from './logger.ts';
 import { NodeRandom } from './random.ts';
 
 export interface PortSettings {
@@ -16,7 +16,7 @@ export interface PortSettings {
   readonly folder: string;
   /** The memory of the directory's `WriteFence`. Without it, writes do not depend on a lease. */
   readonly fence?: SharedArrayBuffer;
-  readonly log: { readonly level: LogLevel; readonly format: LogFormat };
+  readonly log: Pick<LoggerOptions, 'level' | 'format'>;
   /** Maps each job name to the URL of the module that exports it. */
   readonly jobs: Readonly<Record<string, string>>;
   /** Maximum job threads per shard. */

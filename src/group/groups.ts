@@ -48,7 +48,7 @@ export class Groups {
   readonly classicGroups: ClassicGroups;
   readonly creators: Creators;
 
-  readonly #migration: Migration;
+  #migration: Migration;
   readonly #budget: CoordinatorStateBudget;
   /** Defaults and limits for per-group timeouts. */
   readonly bounds: GroupBounds;
@@ -65,6 +65,12 @@ export class Groups {
     this.bounds = bounds;
     this.#budget = budget;
     this.creators = new Creators(budget, { size: GROUPS_PER_COORDINATOR_MAX, unit: 'groups on this coordinator' });
+  }
+
+  /** Takes the current values of settings that can change while the node runs. */
+  configure(rules: { readonly initialRebalanceMs: number; readonly migration: Migration }): void {
+    this.classicGroups.initialRebalanceMs = rules.initialRebalanceMs;
+    this.#migration = rules.migration;
   }
 
   /** Returns these groups' memory to the shared budget. Call when discarding this object. */

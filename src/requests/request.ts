@@ -55,6 +55,7 @@ import type { NamedQueueReply, NamedQueueRequest, ShareGroupReply, ShareGroupReq
 import type { PluginsReply, PluginsRequest } from './plugins.ts';
 import type { QueueReply, QueueRequest } from './queues.ts';
 import type { SchedulingReply, SchedulingRequest } from './scheduling.ts';
+import type { AlterSettingsReply, AlterSettingsRequest, SettingsReply, SettingsRequest } from './settings.ts';
 import type { OffsetAt, TopicIdPartition } from './topic-id-partition.ts';
 import type { TransactionReply, TransactionRequest } from './transactions.ts';
 
@@ -316,6 +317,8 @@ export interface NodeReply {
   readonly partitions: number;
   /** Absent in the replies of older nodes. */
   readonly listeners?: readonly ListenerStatus[];
+  /** The admin API's port. Absent if the API is off, and in the replies of older nodes. */
+  readonly admin?: { readonly port: number; readonly tls: boolean };
   readonly storage: {
     readonly folder: string;
     readonly direct: boolean;
@@ -368,6 +371,8 @@ export type ControlRequest = Exclude<Request, ProduceRequest>;
 export type Request =
   | QueueRequest
   | PluginsRequest
+  | SettingsRequest
+  | AlterSettingsRequest
   | AuthenticateRequest
   | AccessRequest
   | DelegationsRequest
@@ -397,6 +402,8 @@ export type Request =
 export type Reply =
   | QueueReply
   | PluginsReply
+  | SettingsReply
+  | AlterSettingsReply
   | AuthenticateReply
   | AccessReply
   | DelegationsReply

@@ -2,6 +2,8 @@
 
 import { type Action, CLUSTER, type ResourceType } from '../model/access.ts';
 import type { TopicId } from '../model/ids.ts';
+import { livenessOf } from '../model/live-settings.ts';
+import { HIDDEN } from '../model/printable.ts';
 import type { QueueRef } from '../model/queue.ts';
 import type { DefineQueueRequest } from './named-queues.ts';
 import type { CallName, ProduceRequest, Reply, Request } from './request.ts';
@@ -27,6 +29,8 @@ export interface Rights<Q = Request, R = Reply> {
   visible?(reply: R, may: (type: ResourceType, name: string | TopicId, action?: Action) => boolean): R;
   /** Whether the request is an administrative change. The audit log names the resource of the first need. */
   readonly audit?: true | ((request: Q) => boolean);
+  /** The request as the audit log may show it. */
+  audited?(request: Q): Q;
 }
 
 const need = (action: Action, type: ResourceType, name: string | TopicId): Need => ({ action, type, name });
@@ -257,6 +261,16 @@ export const RIGHTS: { readonly [C in CallName]: Rights<OfCall<Request, C>, OfCa
   // Every description of a topic's configuration includes the defaults.
   defaults: { needs: loginOnly },
   alterDefaults: { needs: onCluster('alterConfigs'), audit: true },
+  settings: { needs: onCluster('describeConfigs') },
+  alterSettings: {
+    needs: onCluster('alterConfigs'),
+    audit: true,
+    // The refused value of another setting may be a secret.
+    audited: (r) => ({
+      ...r,
+      changes: r.changes.map(({ key, value }) => ({ key, value: livenessOf(key) === 'restart' ? HIDDEN : value })),
+    }),
+  },
   throttle: { needs: loginOnly },
   freshId: { needs: loginOnly },
 };

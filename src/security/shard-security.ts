@@ -5,14 +5,15 @@ import { SASL_MECHANISMS } from '../model/access.ts';
 import { ok, type Result } from '../model/faults.ts';
 import type { ShardMetadata } from '../model/metadata/shared-metadata.ts';
 import { checkMechanism, keepsAuditLog, policyOptionsOf } from '../settings/auth.ts';
-import type { Settings } from '../settings.ts';
+import type { LiveSettings } from '../settings/live.ts';
 import { type SecurityCall, SecurityChannel } from './channel.ts';
 import { identify } from './identify.ts';
 
 const LOAD_POLL_MS = 5;
 const LOAD_MS_MAX = 10_000;
 
-export function shardSecurity(settings: Settings, metadata: ShardMetadata, channelName: string): ConnectionSecurity {
+export function shardSecurity(live: LiveSettings, metadata: ShardMetadata, channelName: string): ConnectionSecurity {
+  const settings = live.current;
   const options = policyOptionsOf(settings);
   const audits = keepsAuditLog(settings);
   let parsed = new Policy(options);
@@ -40,7 +41,9 @@ export function shardSecurity(settings: Settings, metadata: ShardMetadata, chann
   return {
     enabled: options.enabled,
     audits,
-    autoCreatesTopics: settings['topics.autoCreate'],
+    get autoCreatesTopics() {
+      return live.current['topics.autoCreate'];
+    },
     get version() {
       return metadata.documents.version(AUTH_NAMESPACE);
     },

@@ -6,6 +6,7 @@ import type { Socket } from '../../runtime/ports.ts';
 import { resolveSettings } from '../../src/config.ts';
 import { GIB, MIB } from '../../src/model/limits.ts';
 import { setUpProtocols } from '../../src/protocol-loaders.ts';
+import { LiveSettings } from '../../src/settings/live.ts';
 import { SimulatedCluster } from '../../src/testing/simulation/cluster.ts';
 import { NATIVE_PORT, type SimulatedClusterNode } from '../../src/testing/simulation/node.ts';
 import {
@@ -29,7 +30,9 @@ const settings = {
 } as const;
 
 const { loaders } = setUpProtocols(
-  resolveSettings({ flags: settings, machine: { cores: 1, memoryBytes: GIB, terminal: false } }).settings,
+  new LiveSettings(
+    resolveSettings({ flags: settings, machine: { cores: 1, memoryBytes: GIB, terminal: false } }).settings,
+  ),
   { version: '0.0.0', batchBytesLimit: 4 * MIB, accepting: 1 },
 );
 const load = (loader: LoadProtocol) => new Promise<unknown>((resolve) => loader(resolve)) as Promise<ProtocolSetup>;

@@ -20,19 +20,37 @@ topics:
 \`\`\`
 
 An unknown key or invalid value prevents startup. The error gives its location and the accepted values.
+
+## Live settings
+
+\`\`\`sh
+callboard config set log.level debug   # on every node, without a restart
+callboard config get mqtt              # a running node's values, by key or section
+callboard config unset log.level       # back to what each node started with
+\`\`\`
+
+The column *Live* says whether a setting can be changed this way, and whether the change applies at once or to new connections. No path,
+URL, module or secret is live. The portal's Settings page, \`PUT /api/v1/settings/KEY\` and
+[Kafka's broker configs](kafka-compatibility.md#topic-configs) make the same changes. They need \`alterConfigs\` on the cluster, and are audited.
+
+- A change is stored in the metadata log. It survives restarts, and overrides flags, variables and the file.
+- **A live \`topics.*\` default also applies to existing topics** that have no value of their own, so a shorter retention deletes their
+  older records. A default in the settings file applies only to new topics.
+- Settings that depend on each other can be changed together: \`config set groups.sessionMsMax=2min groups.sessionMs=90s\`. If a change
+  conflicts with the bounds that another node started with, that node keeps its own values in that section and logs a warning.
 `;
 
 const sectionOf = ({ key }: SettingDescription): string => /^(\w+)\./.exec(key)?.[1] ?? 'General';
 
-function row({ key, defaultText, description, allowed }: SettingDescription): string {
-  const cells = [`\`${key}\``, defaultText, description, allowed];
+function row({ key, defaultText, description, allowed, applies }: SettingDescription): string {
+  const cells = [`\`${key}\``, defaultText, description, allowed, applies === 'restart' ? '' : applies];
   return `| ${cells.map((cell) => cell.replaceAll('|', '\\|')).join(' | ')} |\n`;
 }
 
 export function configurationPage(): string {
   const sections = [...Map.groupBy(settingDescriptions, sectionOf)].map(
     ([name, settings]) =>
-      `## ${name}\n\n| Key | Default | Description | Values |\n|---|---|---|---|\n${settings.map(row).join('')}`,
+      `## ${name}\n\n| Key | Default | Description | Values | Live |\n|---|---|---|---|---|\n${settings.map(row).join('')}`,
   );
   return [INTRODUCTION, ...sections].join('\n');
 }

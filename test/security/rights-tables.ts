@@ -259,6 +259,8 @@ export function nativeRows(topic: number): Readonly<Record<string, readonly Row[
     deleteMqttSession: [['alter cluster', { clientId: 'none' }]],
     mqttRetained: [['alter cluster', { filter: '#', after: '', limit: 1 }]],
     deleteMqttRetained: [['alter cluster', { filter: 'none' }]],
+    settings: [['describeConfigs cluster', {}]],
+    alterSettings: [['alterConfigs cluster', { changes: [], validateOnly: true }]],
     plugins: [
       ['describe cluster', { action: 'list', name: '' }],
       ['alter cluster', { action: 'reload', name: 'none' }],

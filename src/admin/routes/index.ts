@@ -18,10 +18,12 @@ import { pluginRoutes } from './plugins.ts';
 import { queueRoutes } from './queues.ts';
 import { scheduledRoutes } from './scheduled.ts';
 import { schemaRoutes } from './schemas.ts';
+import { settingRoutes } from './settings.ts';
 import { topicRoutes } from './topics.ts';
 
 export const ROUTES: readonly ((api: Api) => void)[] = [
   overviewRoutes,
+  settingRoutes,
   topicRoutes,
   messageRoutes,
   lookupRoutes,

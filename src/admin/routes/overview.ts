@@ -1,7 +1,5 @@
-/** The cluster's key figures, and this node's status and settings. */
-import { CLUSTER } from '../../model/access.ts';
-import { publicValue, type Settings, settingDescriptions, showValue } from '../../settings.ts';
-import { type Api, PAGE, page } from '../api.ts';
+/** The cluster's key figures, and this node's status. */
+import type { Api } from '../api.ts';
 import type { Core } from '../core.ts';
 import { replicationOf, total, totalsBy } from '../monitoring/collect.ts';
 import type { TimeSeries } from '../monitoring/history.ts';
@@ -9,7 +7,6 @@ import { totalsOf } from '../monitoring/sampler.ts';
 import type { Session } from '../session.ts';
 
 export type Overview = Awaited<ReturnType<typeof overview>>;
-export type SettingReport = ReturnType<typeof describeSettings>[number];
 
 async function overview({ sampler }: Core, session: Session) {
   const snapshot = await sampler.snapshot();
@@ -44,12 +41,6 @@ async function overview({ sampler }: Core, session: Session) {
   };
 }
 
-const describeSettings = (settings: Settings) =>
-  settingDescriptions.map(({ key, description, defaultText, flag, environment }) => {
-    const value = showValue(key, publicValue(settings, key));
-    return { key, value, default: defaultText, description, flag, environment };
-  });
-
 export function overviewRoutes(api: Api): void {
   api.get(
     '/overview',
@@ -59,14 +50,5 @@ export function overviewRoutes(api: Api): void {
 
   api.get('/node', { summary: 'Get the status of this node', access: 'delegated' }, async ({ session }) =>
     (await session.admin()).node(),
-  );
-
-  api.get(
-    '/settings',
-    { summary: 'List the settings of this node, without secrets', access: 'delegated', query: PAGE },
-    async ({ session, query }) => {
-      session.require('describeConfigs', CLUSTER);
-      return page(describeSettings(api.broker.settings), query);
-    },
   );
 }

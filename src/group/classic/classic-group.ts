@@ -318,7 +318,7 @@ export class ClassicGroup {
     this.#unsynced.clear();
     const wasEmpty = this.#phase === 'empty';
     this.#phase = 'preparing';
-    const { initialRebalanceMs } = this.#shared;
+    const initialRebalanceMs = this.#shared.initialRebalanceMs();
     if (wasEmpty && initialRebalanceMs > 0) {
       this.#initial = { leftMs: Math.max(0, this.#membership.rebalanceMs - initialRebalanceMs), grown: false };
       this.#joinUntil = now + initialRebalanceMs;
@@ -330,7 +330,7 @@ export class ClassicGroup {
   }
 
   #onJoinTimeout(now: number): void {
-    const { initialRebalanceMs } = this.#shared;
+    const initialRebalanceMs = this.#shared.initialRebalanceMs();
     if (this.#initial?.grown === true && this.#initial.leftMs > 0) {
       const moreMs = Math.min(initialRebalanceMs, this.#initial.leftMs);
       this.#initial = { leftMs: this.#initial.leftMs - moreMs, grown: false };
@@ -414,7 +414,7 @@ export interface Shared {
   /** Accounts for the memory of member metadata and assignments. A negative value frees it. */
   charge(bytes: number): void;
   /** How long the first rebalance of an empty group waits for more members. */
-  readonly initialRebalanceMs: number;
+  initialRebalanceMs(): number;
 }
 
 /** A classic group's members, with its leader, instance ids and supported protocols. */

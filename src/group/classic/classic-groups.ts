@@ -27,12 +27,12 @@ export class ClassicGroups {
   readonly #groups = new Map<string, ClassicGroup>();
   readonly #charged = new Map<string, Charged>();
   readonly #users = new Usage();
-  readonly #initialRebalanceMs: number;
+  /** How long the first rebalance of an empty group waits for more members. */
+  initialRebalanceMs: number;
   #bytes = 0;
 
-  /** @param initialRebalanceMs how long the first rebalance of an empty group waits for more members. */
   constructor(initialRebalanceMs: number) {
-    this.#initialRebalanceMs = initialRebalanceMs;
+    this.initialRebalanceMs = initialRebalanceMs;
   }
 
   get size(): number {
@@ -98,7 +98,7 @@ export class ClassicGroups {
     const charged: Charged = { bytes: 0, allowance: undefined };
     this.#charged.set(name, charged);
     return {
-      initialRebalanceMs: this.#initialRebalanceMs,
+      initialRebalanceMs: () => this.initialRebalanceMs,
       charge: (bytes) => {
         this.#bytes += bytes;
         charged.bytes += bytes;

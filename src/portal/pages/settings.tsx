@@ -1,5 +1,5 @@
 /** The settings with which this node runs. */
-import type { SettingReport } from '../../admin/routes/overview.ts';
+import type { SettingReport } from '../../admin/routes/settings.ts';
 import { Facts, Page } from '../components/layout.tsx';
 import { PagedTable } from '../components/table.tsx';
 

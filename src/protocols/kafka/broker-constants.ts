@@ -18,4 +18,4 @@ export const NO_AUTHORIZER = {
 } as const;
 
 /** Kafka's ConfigResource.Type ids. */
-export const resourceTypes = { topic: 2, node: 4, group: 32 } as const;
+export const resourceTypes = { topic: 2, node: 4, logger: 8, group: 32 } as const;

@@ -35,12 +35,6 @@ export interface Broker {
   readonly logDir: string;
   /** Static defaults for new topics. */
   readonly defaults: { readonly partitions: number; readonly settings: TopicSettings };
-  /** Topics are created when they are first used. */
-  readonly autoCreate: boolean;
-  /** Retention time of unused committed offsets. */
-  readonly offsetRetentionMs: number;
-  /** The value of group.consumer.migration.policy. */
-  readonly migration: string;
   /** Defaults and bounds for KIP-848 session timeouts and heartbeat intervals. */
   readonly groupBounds: GroupBounds;
   /** Leader epoch of in-memory topics. It increases on every start, because their logs restart empty. */

@@ -28,6 +28,7 @@ import { queueCalls } from './calls/queues.ts';
 import { resetGroup } from './calls/reset-group.ts';
 import { resolve } from './calls/resolve.ts';
 import { schedulingCalls } from './calls/scheduling.ts';
+import { settingsCalls } from './calls/settings.ts';
 import { topics } from './calls/topics.ts';
 import { transactionCalls } from './calls/transactions.ts';
 
@@ -59,6 +60,7 @@ export const calls: { readonly [C in NativeCallName]: Call<C> } = {
   findMessages,
   node,
   plugins,
+  ...settingsCalls,
   ...clusterCalls,
 };
 

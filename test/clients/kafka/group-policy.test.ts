@@ -108,6 +108,6 @@ test('the policy is reported as group.consumer.migration.policy', async (t) => {
   const told = (await client.request(describeConfigs, 4, asked))?.results[0]?.configs;
   t.deepEqual(
     told?.map(({ name, value, readOnly }) => [name, value, readOnly]),
-    [['group.consumer.migration.policy', 'upgrade', true]],
+    [['group.consumer.migration.policy', 'upgrade', false]],
   );
 });

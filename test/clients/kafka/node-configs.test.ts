@@ -69,7 +69,7 @@ test('a per-node config overrides the cluster default, and each reports its sour
   t.deepEqual(await of('1'), [['2000', ALL, false, forAll, byDefault]]);
   const set = [`log.segment.bytes=2097152 ${OF_NODE}`, `log.segment.bytes=268435456 ${BY_DEFAULT}`];
   t.deepEqual(await sources(client, NODE, '1', 'log.segment.bytes'), [['2097152', OF_NODE, false, ...set]]);
-  t.like(await sources(client, NODE, '1', 'num.partitions'), [['4', OF_NODE, true]]);
+  t.like(await sources(client, NODE, '1', 'num.partitions'), [['4', OF_NODE, false]]);
 });
 
 test('topics inherit the defaults that they do not override, and report the source', async (t) => {
@@ -177,19 +177,15 @@ test('an invalid node id, config or value is rejected and changes nothing', asyn
     t.is(await configValues(client, NODE, name), errors.INVALID_REQUEST);
   }
   const wrong = [
-    ...[
-      'num.partitions',
-      'node.id',
-      'auto.create.topics.enable',
-      'offsets.retention.minutes',
-      'default.replication.factor',
-    ],
+    ...['log.dirs', 'node.id', 'listeners', 'fetch.max.bytes', 'default.replication.factor'],
     ...['group.consumer.session.timeout.ms', 'retention.ms', 'callboard.engine', 'nothing', ''],
     ...['constructor', 'toString', '__proto__', 'x'.repeat(30_000)],
   ].map((name) => [name, '1'] as const);
   const values = [
     ...['x', '', '-2', '1e3', '1.5', '9'.repeat(30_000)].map((value) => ['log.retention.ms', value] as const),
     ['log.roll.ms', '0'],
+    ['num.partitions', '0'],
+    ['auto.create.topics.enable', 'maybe'],
     ['message.max.bytes', '99999999999'],
     ['log.cleanup.policy', 'other'],
     ['compression.type', 'lz'],
@@ -204,7 +200,7 @@ test('an invalid node id, config or value is rejected and changes nothing', asyn
       t.true((answer?.errorMessage?.length ?? 0) <= 1_000);
       t.is(await replace(client, name, { [setting]: value }), errors.INVALID_REQUEST, setting.slice(0, 50));
     }
-  t.is(await alter(client, NODE, '1', ['num.partitions', DELETE, null]), errors.INVALID_REQUEST);
+  t.is(await alter(client, NODE, '1', ['node.id', DELETE, null]), errors.INVALID_REQUEST);
   t.is(await alter(client, NODE, '1', ['log.retention.ms', SET, null]), errors.INVALID_REQUEST);
   const twice = ['log.retention.ms', SET, '5'] as const;
   t.is(await alter(client, NODE, '1', twice, twice), errors.INVALID_REQUEST);

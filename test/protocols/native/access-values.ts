@@ -1,7 +1,9 @@
 /** Generators for the requests and replies of the access, MQTT and AMQP calls. */
+
 import fc from 'fast-check';
 import { ACTIONS, RESOURCE_TYPES, SASL_MECHANISMS, SCRAM_MECHANISMS, TOPIC_MODES } from '../../../src/model/access.ts';
 import { DELEGATION_TYPES } from '../../../src/model/delegations.ts';
+import { LIVENESS } from '../../../src/model/live-settings.ts';
 import { SESSION_STATES } from '../../../src/model/mqtt/reports.ts';
 import { AMQP_ACTIONS } from '../../../src/requests/amqp.ts';
 
@@ -60,6 +62,11 @@ export const accessRequests = {
   deleteMqttSession: message('deleteMqttSession', { clientId: name }),
   mqttRetained: message('mqttRetained', { filter: name, after: name, limit }),
   deleteMqttRetained: message('deleteMqttRetained', { filter: name }),
+  settings: message('settings', {}),
+  alterSettings: message('alterSettings', {
+    changes: few(record({ key: name, value: fc.option(name) })),
+    validateOnly: flag,
+  }),
   amqp: message('amqp', { action: fc.constantFrom(...AMQP_ACTIONS), name, json: fc.json() }),
   delegations: message('delegations', { type: fc.constantFrom(...DELEGATION_TYPES), name, assign: name }),
 };
@@ -90,6 +97,18 @@ export const accessReplies = {
     ),
   }),
   deleteMqttRetained: message('deleteMqttRetained', { deleted: count, more: flag }),
+  settings: message('settings', {
+    settings: few(
+      record({
+        key: name,
+        json: name,
+        text: name,
+        from: fc.constantFrom('cluster', 'node'),
+        applies: fc.constantFrom(...LIVENESS),
+      }),
+    ),
+  }),
+  alterSettings: message('alterSettings', {}),
   delegations: message('delegations', {
     items: few(record({ type: fc.constantFrom(...DELEGATION_TYPES), name, user: name, refusal: name })),
     more: flag,

@@ -3,7 +3,8 @@ import { amqp } from '../amqp/workload.ts';
 import { mqtt } from '../mqtt/workload.ts';
 import { queues } from '../queues/workload.ts';
 import { rocketmq } from '../rocketmq/workload.ts';
+import { settings } from '../settings.ts';
 import { transactions } from '../transactions/workload.ts';
 import type { ClusterWorkload } from './workload.ts';
 
-export const WORKLOADS: readonly ClusterWorkload[] = [queues, mqtt, amqp, rocketmq, transactions];
+export const WORKLOADS: readonly ClusterWorkload[] = [queues, mqtt, amqp, rocketmq, transactions, settings];

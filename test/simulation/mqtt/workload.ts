@@ -17,7 +17,10 @@ export const mqtt: ClusterWorkload = {
     {
       name: 'mqtt',
       port: MQTT_PORT,
-      setup: (settings) => (init) => mqttProtocol(mqttOptionsOf(settings, init.batchBytesLimit as number), 1),
+      setup: (settings) => (init) => {
+        const options = mqttOptionsOf(settings, init.batchBytesLimit as number);
+        return mqttProtocol(() => options, 1);
+      },
     },
   ],
   actors: /^(produce|queue-coordinator|batcher|mqtt-relay|push-connection)\//,

@@ -10,17 +10,15 @@ import type { Broker } from '../service.ts';
 import { allBrokers, defaultReplicas } from '../topology.ts';
 import { configTypes } from './config-values.ts';
 import { configSources, type DescribedConfig } from './configs.ts';
-import { showGroupBounds } from './group-configs.ts';
 
 /**
  * Kafka 4 removed inter.broker.protocol.version, but tools still use it to detect features and assume 1.0 without it.
  */
 const LIKE_KAFKA = '4.0-IV3';
 
-export function staticBrokerConfigs(broker: Broker, { retentionMs, segmentMs }: TopicSettings): DescribedConfig[] {
-  const { node, defaults, autoCreate, offsetRetentionMs, migration, groupBounds } = broker;
-  const { listeners, logDir } = broker;
-  const { partitions } = defaults;
+export function staticBrokerConfigs(broker: Broker, defaults: TopicSettings): DescribedConfig[] {
+  const { node, listeners, logDir } = broker;
+  const { retentionMs, segmentMs } = defaults;
   const replicas = defaultReplicas(broker);
   const rack = allBrokers(broker).find(({ nodeId }) => nodeId === node)?.rack;
   const { int, boolean, string, list } = configTypes;
@@ -37,11 +35,7 @@ export function staticBrokerConfigs(broker: Broker, { retentionMs, segmentMs }: 
     config('broker.id', node, int, 'Id of this node.'),
     ...(rack ? [config('broker.rack', rack, string, 'Rack of this node.')] : []),
     config('inter.broker.protocol.version', LIKE_KAFKA, string, 'Kafka version that this broker is compatible with.'),
-    config('num.partitions', partitions, int, 'Default partition count of new topics.'),
-    config('default.replication.factor', defaults.settings.replicas || replicas, int, 'Replicas of new topics.'),
-    config('auto.create.topics.enable', autoCreate, boolean, 'Create a topic when it is first used.'),
-    config('offsets.retention.minutes', Math.ceil(offsetRetentionMs / 60_000), int, 'How long offsets are kept.'),
-    config('group.consumer.migration.policy', migration, string, 'Allowed online migrations between group protocols.'),
+    config('default.replication.factor', defaults.replicas || replicas, int, 'Replicas of new topics.'),
     config('process.roles', 'broker,controller', list, 'Every node has both roles.'),
     config(
       'listeners',
@@ -77,7 +71,6 @@ export function staticBrokerConfigs(broker: Broker, { retentionMs, segmentMs }: 
     config('group.coordinator.rebalance.protocols', 'classic,consumer', list, 'Supported group protocols.'),
     config('group.min.session.timeout.ms', CLASSIC_SESSION_MS.min, int, 'Minimum session timeout in classic groups.'),
     config('group.max.session.timeout.ms', CLASSIC_SESSION_MS.max, int, 'Maximum session timeout in classic groups.'),
-    ...showGroupBounds(groupBounds).map(([name, value, what]) => config(name, value, int, what)),
   ];
 }
 

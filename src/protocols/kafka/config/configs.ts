@@ -28,7 +28,15 @@ import {
 } from './config-values.ts';
 
 /** Values of the ConfigSource field in DescribeConfigs. */
-export const configSources = { topic: 1, alteredHere: 2, altered: 3, node: 4, byDefault: 5, group: 8 } as const;
+export const configSources = {
+  topic: 1,
+  alteredHere: 2,
+  altered: 3,
+  node: 4,
+  byDefault: 5,
+  logger: 6,
+  group: 8,
+} as const;
 
 export interface Config extends ValueType {
   /** The setting that the config controls; null if it has no effect. */

@@ -24,6 +24,7 @@ import {
   shown,
   topicConfigs,
 } from './configs.ts';
+import { settingConfigNames } from './setting-configs.ts';
 import { throttleConfigNames } from './throttle-configs.ts';
 
 /** Topic config name → broker config name. */
@@ -139,12 +140,12 @@ export function scopeOf(resourceName: string, { node }: Broker): Result<Defaults
 export function defaultsChangeOf(given: readonly ConfigEntry[], scope: DefaultsScope): Result<DefaultsChange> {
   let settings: DefaultsChange['settings'] = {};
   for (const { name, value } of given) {
-    if (throttleConfigNames.includes(name)) continue;
+    if (throttleConfigNames.includes(name) || settingConfigNames.includes(name)) continue;
     const config = nodeConfigs.get(name);
     if (config === undefined || config.setting === null)
       return failed(
         'INVALID_REQUEST',
-        `${shown(name)} cannot be altered at runtime; dynamic configs: ${[...nodeConfigNames, ...throttleConfigNames].join(', ')}`,
+        `${shown(name)} cannot be altered at runtime; dynamic configs: ${[...nodeConfigNames, ...settingConfigNames, ...throttleConfigNames].join(', ')}`,
       );
     const text = value === null ? null : config.normalize(value.trim());
     if (text === undefined)

@@ -50,19 +50,6 @@ function synonymsOf(time: GroupTime, bounds: GroupBounds): NonNullable<Described
   return set === byDefault ? [builtIn] : [{ name, value: `${set}`, source: configSources.node }, builtIn];
 }
 
-/** The broker configs for the default, minimum and maximum of each group config. */
-export function showGroupBounds(bounds: GroupBounds): (readonly [name: string, value: number, about: string])[] {
-  return [...times].flatMap(([name, time]) => {
-    const { least, most, default: byDefault } = bounds[time];
-    const bounded = (word: string): string => `group.${name.replace('.', `.${word}.`)}`;
-    return [
-      [`group.${name}`, byDefault, about[time]] as const,
-      [bounded('min'), least, 'Minimum for the per-group override.'] as const,
-      [bounded('max'), most, 'Maximum for the per-group override.'] as const,
-    ];
-  });
-}
-
 export function groupChangeOf(given: readonly ConfigEntry[], bounds: GroupBounds): Result<GroupSettingsChange> {
   let change: GroupSettingsChange = {};
   for (const { name, value } of given) {

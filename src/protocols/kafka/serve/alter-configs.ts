@@ -1,6 +1,7 @@
-/** AlterConfigs and IncrementalAlterConfigs, for topics, groups and the broker's topic defaults and throttles. */
+/** AlterConfigs and IncrementalAlterConfigs, for topics, groups and the broker's topic defaults, live settings and throttles. */
 import { type Fault, failed, ok, type Result } from '../../../model/faults.ts';
 import type { GroupSettingsChange } from '../../../model/group-settings.ts';
+import type { SettingChange } from '../../../model/live-settings.ts';
 import type { MoveThrottle } from '../../../model/metadata/throttles.ts';
 import type { DefaultsChange } from '../../../model/topic-defaults.ts';
 import type { DefineQueueRequest } from '../../../requests/named-queues.ts';
@@ -11,6 +12,7 @@ import { splitList } from '../config/config-values.ts';
 import { type ConfigEntry, configNames, configValue, type ParsedSettings, settingsOf } from '../config/configs.ts';
 import { askDefaults, type Defaults, defaultsChangeOf, nodeConfigNames, scopeOf } from '../config/default-configs.ts';
 import { groupChangeOf, groupConfigNames } from '../config/group-configs.ts';
+import { loggerChangesOf, settingChangesOf, settingConfigNames } from '../config/setting-configs.ts';
 import { shareChangeOf } from '../config/share-configs.ts';
 import { throttleChangeOf, throttleConfigNames } from '../config/throttle-configs.ts';
 import { controllerErrorOf, coordinatorErrorOf, errors } from '../faults.ts';
@@ -81,7 +83,7 @@ export const serveIncrementalAlterConfigs = service(
 /** The configs that AlterConfigs resets when the request omits them. */
 function namesOf(resourceType: number): readonly string[] {
   if (resourceType === resourceTypes.topic) return configNames;
-  if (resourceType === resourceTypes.node) return [...nodeConfigNames, ...throttleConfigNames];
+  if (resourceType === resourceTypes.node) return [...nodeConfigNames, ...settingConfigNames, ...throttleConfigNames];
   return resourceType === resourceTypes.group ? groupConfigNames : [];
 }
 
@@ -184,13 +186,13 @@ function* alter(changes: readonly Change[], validateOnly: boolean, peer: Peer): 
   });
 }
 
-const ALTERABLE: readonly number[] = [resourceTypes.topic, resourceTypes.group, resourceTypes.node];
+const ALTERABLE: readonly number[] = Object.values(resourceTypes);
 
 function plan(change: Change, { broker }: Peer): ValidChange | ResponseEntry {
   const { resourceType, resourceName, given } = change;
   const refused = ({ code, message }: Fault): ResponseEntry => response(change, controllerErrorOf(code), message);
   if (!ALTERABLE.includes(resourceType))
-    return response(change, errors.INVALID_REQUEST, 'resource type must be topic, group or broker');
+    return response(change, errors.INVALID_REQUEST, 'resource type must be topic, group, broker or broker logger');
   if (!given.ok) return refused(given.fault);
   if (resourceType === resourceTypes.topic && resourceName === '')
     return response(
@@ -202,13 +204,20 @@ function plan(change: Change, { broker }: Peer): ValidChange | ResponseEntry {
     const parsed = settingsOf(given.value);
     return parsed.ok ? { call: 'alterTopic', name: resourceName, ...parsed.value } : refused(parsed.fault);
   }
+  if (resourceType === resourceTypes.logger) {
+    const scope = scopeOf(resourceName, broker);
+    const changes = scope.ok ? loggerChangesOf(given.value) : scope;
+    return changes.ok ? { call: 'alterSettings', changes: changes.value } : refused(changes.fault);
+  }
   if (resourceType === resourceTypes.node) {
     const scope = scopeOf(resourceName, broker);
     const altered = scope.ok ? defaultsChangeOf(given.value, scope.value) : scope;
     if (!altered.ok) return refused(altered.fault);
+    const settings = settingChangesOf(given.value, resourceName === '' || broker.topology === undefined);
+    if (!settings.ok) return refused(settings.fault);
     const throttle = throttleChangeOf(given.value, resourceName === '' ? undefined : broker.node);
     return throttle.ok
-      ? { call: 'alterDefaults', change: altered.value, throttle: throttle.value }
+      ? { call: 'alterDefaults', change: altered.value, settings: settings.value, throttle: throttle.value }
       : refused(throttle.fault);
   }
   const error = checkGroup(resourceName);
@@ -223,7 +232,13 @@ function plan(change: Change, { broker }: Peer): ValidChange | ResponseEntry {
 /** A validated change, as an internal request. */
 type ValidChange =
   | ({ readonly call: 'alterTopic'; readonly name: string } & ParsedSettings)
-  | { readonly call: 'alterDefaults'; readonly change: DefaultsChange; readonly throttle: MoveThrottle | null }
+  | {
+      readonly call: 'alterDefaults';
+      readonly change: DefaultsChange;
+      readonly settings: readonly SettingChange[];
+      readonly throttle: MoveThrottle | null;
+    }
+  | { readonly call: 'alterSettings'; readonly changes: readonly SettingChange[] }
   | {
       readonly call: 'alterGroup';
       readonly group: string;
@@ -234,7 +249,9 @@ type ValidChange =
 function codeOf(one: ValidChange, cause: Fault): number {
   if (one.call === 'alterGroup') return coordinatorErrorOf(cause.code);
   if (one.call === 'alterTopic') return errorOfNamed(cause, one.name);
-  return cause.code === 'INVALID_SETTING' ? errors.INVALID_REQUEST : controllerErrorOf(cause.code);
+  return cause.code === 'INVALID_SETTING' && one.call === 'alterDefaults'
+    ? errors.INVALID_REQUEST
+    : controllerErrorOf(cause.code);
 }
 const faultOf = (result: Result<unknown>): Fault | undefined => (result.ok ? undefined : result.fault);
 
@@ -243,18 +260,33 @@ function* execute(
   validateOnly: boolean,
   outcomes: Map<ValidChange, Fault | undefined>,
 ): HandlerSteps<void> {
-  if (valid.length === 0) return;
-  const replies = yield valid.map((one) => ({ ...one, validateOnly }));
-  for (const [index, one] of valid.entries()) {
+  const checked: ValidChange[] = [];
+  for (const one of valid) {
+    // Checked first, so that an invalid setting leaves the resource's other configs unchanged.
+    const fault = one.call === 'alterDefaults' ? faultOf(yield* alterSettings(one.settings, true)) : undefined;
+    if (fault === undefined) checked.push(one);
+    else outcomes.set(one, fault);
+  }
+  if (checked.length === 0) return;
+  const replies = yield checked.map((one) => ({ ...one, validateOnly }));
+  for (const [index, one] of checked.entries()) {
     const result = resultOf(one.call, replies[index]);
     outcomes.set(one, faultOf(result.ok ? yield* finish(one, validateOnly) : result));
   }
 }
 
+function* alterSettings(changes: readonly SettingChange[], validateOnly: boolean): HandlerSteps<Result<unknown>> {
+  return changes.length === 0
+    ? ok(null)
+    : yield* ask<'alterSettings'>({ call: 'alterSettings', changes, validateOnly });
+}
+
 /** Applies the configs that are stored apart from the others of their resource. */
 function* finish(one: ValidChange, validateOnly: boolean): HandlerSteps<Result<unknown>> {
   if (one.call === 'alterGroup' && one.share !== null) return yield* ask<'defineQueue'>({ ...one.share, validateOnly });
-  if (one.call !== 'alterDefaults' || one.throttle === null || validateOnly) return ok(null);
+  if (one.call !== 'alterDefaults' || validateOnly) return ok(null);
+  const stored = yield* alterSettings(one.settings, false);
+  if (!stored.ok || one.throttle === null) return stored;
   return yield* ask<'changeCluster'>({ call: 'changeCluster', change: { kind: 'throttle', ...one.throttle } });
 }
 

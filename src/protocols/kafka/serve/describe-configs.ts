@@ -1,6 +1,7 @@
 /** DescribeConfigs, for topics, groups and the broker. */
 
 import type { Result } from '../../../model/faults.ts';
+import type { SettingsReply } from '../../../requests/settings.ts';
 import { resourceTypes } from '../broker-constants.ts';
 import {
   type DescribeConfigsRequest,
@@ -18,11 +19,12 @@ import {
   showDefaults,
 } from '../config/default-configs.ts';
 import { showGroupConfigs } from '../config/group-configs.ts';
+import { showLoggers, showSettings } from '../config/setting-configs.ts';
 import { showShareConfigs } from '../config/share-configs.ts';
 import { showThrottles } from '../config/throttle-configs.ts';
 import { coordinatorErrorOf, errorOf, errors } from '../faults.ts';
 import { checkGroup } from '../group-names.ts';
-import { type HandlerSteps, resultOf } from '../handler-steps.ts';
+import { ask, type HandlerSteps, resultOf } from '../handler-steps.ts';
 import { lookUpReadable } from '../look-up.ts';
 import { type Broker, type Peer, service } from '../service.ts';
 import { errorOfNamed } from '../topic-names.ts';
@@ -35,17 +37,21 @@ const RESOURCES: Readonly<Record<number, 'topic' | 'group'>> = {
   [resourceTypes.group]: 'group',
 };
 
+const OF_NODE: readonly number[] = [resourceTypes.node, resourceTypes.logger];
+
 export const serveDescribeConfigs = service(describeConfigs, function* (request, peer) {
   const ofTopics = request.resources.filter(({ resourceType }) => resourceType === resourceTypes.topic);
-  const ofNode = request.resources.filter(({ resourceType }) => resourceType === resourceTypes.node);
+  const ofNode = request.resources.filter(({ resourceType }) => OF_NODE.includes(resourceType));
   const defaults = ofTopics.length + ofNode.length > 0 ? yield* askDefaults(peer.broker) : null;
+  const settings = ofNode.length > 0 ? yield* ask<'settings'>({ call: 'settings' }) : null;
   const topics = defaults === null ? null : yield* describeTopics(ofTopics, defaults);
   const groups = yield* describeGroups(request.resources, peer);
   const results = request.resources.map((requested) => {
     const type = RESOURCES[requested.resourceType] ?? 'cluster';
     const denied = peer.access.authorize('describeConfigs', { type, name: requested.resourceName });
     if (denied !== null) return show(refused(errorOf(denied.code), denied.message), requested, request);
-    const response = topics?.get(requested) ?? groups.get(requested) ?? describeOther(requested, defaults, peer.broker);
+    const response =
+      topics?.get(requested) ?? groups.get(requested) ?? describeOther(requested, defaults, settings, peer.broker);
     return show(response, requested, request);
   });
   return { results };
@@ -122,19 +128,28 @@ function* describeGroups(
 function describeOther(
   { resourceType, resourceName }: RequestEntry,
   defaults: Result<Defaults> | null,
+  settings: Result<SettingsReply> | null,
   broker: Broker,
 ): Described {
-  if (resourceType !== resourceTypes.node || defaults === null)
-    return refused(errors.INVALID_REQUEST, `resource type must be topic, group or broker, got ${resourceType}`);
+  if (!OF_NODE.includes(resourceType) || defaults === null || settings === null)
+    return refused(
+      errors.INVALID_REQUEST,
+      `resource type must be topic, group, broker or broker logger, got ${resourceType}`,
+    );
   const scope = scopeOf(resourceName, broker);
   if (!scope.ok) return refused(errorOf(scope.fault.code), scope.fault.message);
+  if (!settings.ok) return refused(errorOf(settings.fault.code), settings.fault.message);
+  const values = settings.value.settings;
+  if (resourceType === resourceTypes.logger) return known(defaults, () => showLoggers(values));
   if (scope.value === 'all')
     return known(defaults, (current) => [
       ...showAlteredForAll(current),
+      ...showSettings(values.filter(({ from }) => from === 'cluster')),
       ...showThrottles(current.throttles, undefined),
     ]);
   return known(defaults, (current) => [
     ...staticBrokerConfigs(broker, current.inForce),
+    ...showSettings(values),
     ...showDefaults(current),
     ...showThrottles(current.throttles, broker.node),
   ]);

@@ -10,9 +10,9 @@ import { ask } from '../handler-steps.ts';
 import { service } from '../service.ts';
 import { liveBrokers } from '../topology.ts';
 
-/** Valid resource types that have no instances here: broker loggers and client metrics. */
-const WITHOUT = [8, 16];
-const KNOWN: readonly number[] = [...Object.values(resourceTypes), ...WITHOUT];
+/** A valid resource type that has no instances here. */
+const CLIENT_METRICS = 16;
+const KNOWN: readonly number[] = [...Object.values(resourceTypes), CLIENT_METRICS];
 
 export const serveListConfigResources = service(listConfigResources, function* (request, { broker, access }, version) {
   const denied = access.authorize('describeConfigs', CLUSTER);
@@ -32,9 +32,8 @@ export const serveListConfigResources = service(listConfigResources, function* (
     for (const resourceName of new Set([...altered.value.groups, ...shared]))
       configResources.push({ resourceName, resourceType: resourceTypes.group });
   }
-  if (wanted(resourceTypes.node))
-    for (const { nodeId } of liveBrokers(broker))
-      configResources.push({ resourceName: String(nodeId), resourceType: resourceTypes.node });
+  for (const resourceType of [resourceTypes.logger, resourceTypes.node].filter(wanted))
+    for (const { nodeId } of liveBrokers(broker)) configResources.push({ resourceName: String(nodeId), resourceType });
   if (wanted(resourceTypes.topic)) {
     const listed = yield* ask<'topics'>({ call: 'topics' });
     if (!listed.ok) return { errorCode: errorOf(listed.fault.code), configResources: [] };
