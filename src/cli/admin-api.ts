@@ -3,25 +3,68 @@ import { type IncomingMessage, request as plainRequest } from 'node:http';
 import { request as secureRequest } from 'node:https';
 import { json } from 'node:stream/consumers';
 import type { Command } from 'commander';
-import { withTimeout } from './client.ts';
-import type { CommandContext } from './command.ts';
+import { type Client, connect } from '../client/client.ts';
+import { CallboardError } from '../client/errors.ts';
+import { CONNECT_MS_MAX, withTimeout } from './client.ts';
+import { type CommandContext, globalsOf } from './command.ts';
 import { credentialsOf } from './credentials.ts';
 import { CommandError, EXIT, usage } from './exit.ts';
 import { parseDuration } from './parse.ts';
+import { optionsOf } from './profiles.ts';
 
-const DEFAULT_URL = 'http://127.0.0.1:7680';
+const DEFAULT_PORT = 7680;
 
 export const withAdminUrl = (target: Command): Command =>
-  withTimeout(target).option('--admin <url>', `a node's admin port (default: ${DEFAULT_URL})`);
+  withTimeout(target).option(
+    '--admin <url>',
+    "a node's admin port (default: the one that the node at --server reports)",
+  );
 
-function baseUrl(self: Command, { console: { environment } }: CommandContext): string {
-  const { admin, server = environment.CALLBOARD_SERVER } = self.optsWithGlobals();
-  if (!admin && server)
-    throw usage('this command uses the admin port, not the server address', 'Give --admin http://host:7680.');
-  const url: string = admin || DEFAULT_URL;
-  if (!/^https?:\/\//.test(url) || !URL.canParse(url))
-    throw usage(`"${url}" is not an http or https URL`, `Write it like ${DEFAULT_URL}.`);
-  return url.replace(/\/$/, '');
+const discovered = new WeakMap<Command, Promise<string>>();
+
+function baseUrl(self: Command, context: CommandContext): Promise<string> | string {
+  const { environment } = context.console;
+  const { admin, server = environment.CALLBOARD_SERVER, ca = environment.CALLBOARD_CA } = optionsOf(self, environment);
+  if (admin === undefined && !server && !ca) return `http://127.0.0.1:${DEFAULT_PORT}`;
+  if (admin === undefined) {
+    if (!discovered.has(self)) discovered.set(self, discover(self, context));
+    return discovered.get(self) as Promise<string>;
+  }
+  if (!/^https?:\/\//.test(admin) || !URL.canParse(admin))
+    throw usage(`"${admin}" is not an http or https URL`, `Write it like http://127.0.0.1:${DEFAULT_PORT}.`);
+  return admin.replace(/\/$/, '');
+}
+
+/** Asks the servers in turn, because the port must be on the host that reported it. */
+async function discover(self: Command, context: CommandContext): Promise<string> {
+  const { servers } = globalsOf(self, context);
+  const credentials = credentialsOf(self, context.console);
+  const { signal } = context;
+  const connectTimeoutMs = Math.min(parseDuration(self.opts().timeout), CONNECT_MS_MAX) / servers.length;
+  let failure: unknown;
+  for (const server of servers) {
+    const url = new URL(server.includes('://') ? server : `tcp://${server}`);
+    const isSecure = /^(tls|wss|quic|https):/.test(url.protocol) || !!credentials.tls;
+    let client: Client | undefined;
+    try {
+      client = await connect({ ...credentials, server, discover: false, connectTimeoutMs, signal });
+      // An earlier release reports no port, and a user who may not describe the cluster is not told.
+      const reported = await client.call({ call: 'node' }, { signal }).catch(unlessDenied);
+      const { port, tls } = reported?.admin ?? { port: DEFAULT_PORT, tls: isSecure };
+      return `${tls ? 'https' : 'http'}://${url.hostname}:${port}`;
+    } catch (error) {
+      if (!(error instanceof CallboardError && error.retryable)) throw error;
+      failure = error;
+    } finally {
+      await client?.close();
+    }
+  }
+  throw failure;
+}
+
+function unlessDenied(error: unknown): null {
+  if (error instanceof CallboardError && error.code.endsWith('_DENIED')) return null;
+  throw error;
 }
 
 /** Sends `fields` as the query of a GET or the body of a POST. */
@@ -32,7 +75,7 @@ export async function callAdmin<T>(
   path: string,
   fields: object,
 ): Promise<T> {
-  const base = baseUrl(self, context);
+  const base = await baseUrl(self, context);
   const timeout = parseDuration(self.opts().timeout);
   const { user, password, token, tls } = credentialsOf(self, context.console);
   const bearer = typeof token === 'function' ? await token() : token;
@@ -55,7 +98,13 @@ export async function callAdmin<T>(
     );
     request.on('timeout', () => request.destroy(new Error('timed out')));
     request.on('error', ({ message }) =>
-      reject(new CommandError(EXIT.unreachable, `no admin API answers at ${base} (${message})`, 'Check --admin.')),
+      reject(
+        new CommandError(
+          EXIT.unreachable,
+          `no admin API answers at ${base} (${message})`,
+          'Give its URL with --admin.',
+        ),
+      ),
     );
     request.end(method === 'POST' ? JSON.stringify(fields) : undefined);
   });

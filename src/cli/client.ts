@@ -6,7 +6,7 @@ import { credentialsOf } from './credentials.ts';
 import { parseDuration } from './parse.ts';
 
 /** A node that does not complete the handshake within this time is reported as unreachable. */
-const CONNECT_MS_MAX = 5_000;
+export const CONNECT_MS_MAX = 5_000;
 const TIMEOUT_DEFAULT = '30s';
 const CONNECTION_CHECK_MS = 100;
 /** An outage is reported on standard error once it has lasted a full second. */

@@ -3,6 +3,7 @@ import { Command } from 'commander';
 import { printableLines } from '../model/printable.ts';
 import type { Console, Dependencies } from './dependencies.ts';
 import { DEFAULT_SERVER, parseServers } from './parse.ts';
+import { optionsOf } from './profiles.ts';
 
 export interface CommandContext {
   readonly dependencies: Dependencies;
@@ -24,7 +25,7 @@ export function globalsOf(
   command: Command,
   { console }: CommandContext,
 ): GlobalOptions & { readonly servers: string[] } {
-  const given = command.optsWithGlobals<{ server?: string; json?: boolean }>();
+  const given = optionsOf(command, console.environment);
   const server = given.server ?? (console.environment.CALLBOARD_SERVER || DEFAULT_SERVER);
   return { server, servers: parseServers(server), json: given.json === true };
 }

@@ -4,6 +4,7 @@ import type { Command } from 'commander';
 import type { ConnectOptions } from '../client/index.ts';
 import type { Console } from './dependencies.ts';
 import { usage } from './exit.ts';
+import { optionsOf } from './profiles.ts';
 
 export function withCredentialOptions(root: Command): Command {
   return root
@@ -27,7 +28,7 @@ function read(file: string): string {
 }
 
 export function credentialsOf(command: Command, { environment }: Console): ConnectOptions {
-  const given = command.optsWithGlobals<Record<string, string | undefined>>();
+  const given = optionsOf(command, environment);
   const { ca = environment.CALLBOARD_CA, clientCert: cert, clientKey: key = cert, tokenFile, passwordFile } = given;
   const files = Object.entries({ ca, cert, key }).flatMap(([name, file]) => (file ? [[name, read(file)]] : []));
   const tls = files.length > 0 && Object.fromEntries(files);

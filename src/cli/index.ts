@@ -13,6 +13,7 @@ import type { Console, Dependencies } from './dependencies.ts';
 import { CommandError, EXIT, EXIT_HELP, toFailure } from './exit.ts';
 import { DEFAULT_SERVER } from './parse.ts';
 import { processConsole } from './process.ts';
+import { optionsOf } from './profiles.ts';
 
 export type {
   Console,
@@ -59,14 +60,16 @@ export async function cli(
     if (interrupt.signal.aborted) console.exit(EXIT.interrupted);
     interrupt.abort();
   });
+  let root: Command | undefined;
   try {
-    await (await program(context, argv)).parseAsync(argv, { from: 'user' });
+    root = await program(context, argv);
+    await root.parseAsync(argv, { from: 'user' });
     // When output is redirected to a file, a failure of the last write is only emitted on the next turn.
     await turn();
     const failure = unwritten();
-    return failure === null ? state.exitCode : report(failure, argv, console);
+    return failure === null ? state.exitCode : report(failure, argv, console, root);
   } catch (error) {
-    return state.readerGone ? EXIT.ok : report(unwritten() ?? error, argv, console);
+    return state.readerGone ? EXIT.ok : report(unwritten() ?? error, argv, console, root);
   } finally {
     forget();
   }
@@ -81,14 +84,17 @@ async function program(context: CommandContext, argv: readonly string[]): Promis
       '--server <host:port>',
       `comma-separated node addresses (default: CALLBOARD_SERVER, else ${DEFAULT_SERVER})`,
     )
+    .option('--profile <name>', 'a saved connection (default: CALLBOARD_PROFILE, else the current one)')
     .option('--json', 'print JSON, one value per line')
     .helpCommand(false)
     .addHelpText('after', `\n${EXAMPLES}\n\n${EXIT_HELP}`);
   withCredentialOptions(root);
   for (const load of wanted(argv)) root.addCommand((await load())(context));
   for (const command of everyCommand(root)) {
+    const alias = ALIASES.get(command.name());
+    if (alias !== undefined && !command.aliases().includes(alias)) command.alias(alias);
     command
-      .configureHelp({ showGlobalOptions: true, optionDescription: describeOption })
+      .configureHelp({ showGlobalOptions: command.name() !== 'start', optionDescription: describeOption })
       .configureOutput({
         writeOut: (text) => void console.output.write(text),
         writeErr: (text) => void console.errors.write(text),
@@ -99,6 +105,13 @@ async function program(context: CommandContext, argv: readonly string[]): Promis
   }
   return root;
 }
+
+/** The names that other brokers' tools use. */
+const ALIASES = new Map([
+  ['list', 'ls'],
+  ['pub', 'produce'],
+  ['sub', 'consume'],
+]);
 
 const EXAMPLES = `Quick start:
   $ callboard start
@@ -136,11 +149,13 @@ const commands: Readonly<Record<string, Load>> = {
   chaos: async () => (await import('./commands/chaos.ts')).chaosCommand,
   status: async () => (await import('./commands/status.ts')).statusCommand,
   config: async () => (await import('./commands/config.ts')).configCommand,
+  profile: async () => (await import('./commands/profile.ts')).profileCommand,
+  completion: async () => (await import('./commands/completion.ts')).completionCommand,
 };
 
-/** Selects the command named by the first argument, or all commands if it names none (such as `--help`). */
+/** Selects the command named by the first argument, or all commands if it names none (such as `--help`) or needs them. */
 function wanted([first = '']: readonly string[]): readonly Load[] {
-  const named = Object.hasOwn(commands, first) ? commands[first] : undefined;
+  const named = first !== 'completion' && Object.hasOwn(commands, first) ? commands[first] : undefined;
   return named === undefined ? Object.values(commands) : [named];
 }
 
@@ -162,11 +177,11 @@ function everyCommand(command: Command): Command[] {
 }
 
 /** Prints the error and returns the exit code. */
-function report(error: unknown, argv: readonly string[], console: Console): number {
+function report(error: unknown, argv: readonly string[], console: Console, root: Command | undefined): number {
   // Commander has already printed its message. It also throws for --help and --version, with code 0.
   if (error instanceof CommanderError) return error.exitCode === 0 ? EXIT.ok : EXIT.usage;
-  const at = argv.findIndex((word) => /^--server(=|$)/.test(word));
-  const given = argv[at] === '--server' ? argv[at + 1] : argv[at]?.slice('--server='.length);
+  // A client has been created by then, so the profile is readable.
+  const given = error instanceof CallboardError && root ? optionsOf(root, console.environment).server : undefined;
   const server = (given ?? console.environment.CALLBOARD_SERVER) || DEFAULT_SERVER;
   const { exitCode, code, message, hint } = toFailure(error, server);
   // A node's message can quote the text of other clients, and never has several lines of its own.

@@ -1,7 +1,6 @@
 /** Parsers for command-line arguments. Each throws a usage error that describes the accepted forms. */
-import { didYouMean } from '../model/nearest.ts';
-import { TOPIC_SETTING_RULES } from '../model/topic.ts';
-import { parseQuantity, TIME_UNITS, unitsHelp, unitsOf } from '../model/units.ts';
+import { readTopicSetting, TOPIC_SETTING_NAMES } from '../model/topic-setting-text.ts';
+import { parseQuantity, TIME_UNITS } from '../model/units.ts';
 import { usage } from './exit.ts';
 
 export const DEFAULT_SERVER = '127.0.0.1:7625';
@@ -35,20 +34,10 @@ export function parsePair(text: string, what: string): readonly [name: string, v
 export function parseTopicSettings(pairs: readonly string[]): Record<string, unknown> {
   const settings = new Map<string, unknown>();
   for (const pair of pairs) {
-    const [name, text] = parsePair(pair, 'setting');
-    if (!Object.hasOwn(TOPIC_SETTING_RULES, name)) {
-      const known = Object.keys(TOPIC_SETTING_RULES);
-      const unknown = `unknown topic setting ${JSON.stringify(name)}${didYouMean(name, known)}`;
-      throw usage(unknown, `Known settings: ${known.join(', ')}.`);
-    }
-    const rule = TOPIC_SETTING_RULES[name as keyof typeof TOPIC_SETTING_RULES];
-    const units = unitsOf(name);
-    const flag = [true, false].find((one) => String(one) === text && rule.check(one));
-    const value =
-      flag ?? parseQuantity(text, units) ?? (name === 'dirtyRatioMin' && text.trim() !== '' ? Number(text) : text);
-    if (!rule.check(value))
-      throw usage(`${name} cannot be ${JSON.stringify(text)}`, `It must be ${rule.allowed}${unitsHelp(units)}.`);
-    settings.set(name, value);
+    const read = readTopicSetting(...parsePair(pair, 'setting'));
+    if (read.ok) settings.set(...read.value);
+    else if (read.fault.code === 'INVALID_SETTING') throw usage(read.fault.message);
+    else throw usage(read.fault.message, `Known settings: ${TOPIC_SETTING_NAMES.join(', ')}.`);
   }
   return Object.fromEntries(settings);
 }

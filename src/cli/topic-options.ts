@@ -23,7 +23,7 @@ export const withTopicOptions = (target: Command): Command =>
     .option('--min-insync-replicas <number>', 'replicas that must store a write with acks=all')
     .option(
       '--set <name=value>',
-      'topic setting (repeatable), such as durability=interval, retentionMs=7d or engine=memory',
+      'topic setting (repeatable), such as durability=interval, retentionMs=7d or cleanup.policy=compact',
       collect,
       [],
     );

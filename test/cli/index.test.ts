@@ -39,7 +39,7 @@ test('the version is printed', async (t) => {
 test('invalid arguments exit with 2 and describe the accepted values', async (t) => {
   const wrong: [string[], RegExp][] = [
     [['topci'], /^callboard: unknown command 'topci'\n\(Did you mean topic\?\)\nSee "callboard --help"\.\n$/],
-    [['topic', 'create'], /missing required argument 'name'\nSee "callboard topic create --help"\./],
+    [['topic', 'create'], /missing required argument 'names'\nSee "callboard topic create --help"\./],
     [['pub', 'orders', 'x', '--acks', 'some'], /Allowed choices are all, leader, none/],
     [['pub', 'orders', 'x', '--header', 'nonsense'], /"nonsense" is not a valid header\nWrite it as name=value/],
     [['pub', 'orders', 'x', '--timeout', 'soon'], /not a valid duration/],
@@ -48,12 +48,12 @@ test('invalid arguments exit with 2 and describe the accepted values', async (t)
     [['sub', 'orders', '--count', '0'], /integer of at least 1/],
     [['topic', 'create', 'x', '--set', 'colour=1'], /unknown topic setting "colour"\nKnown settings: engine, /],
     [
-      ['topic', 'create', 'x', '--set', 'retention.ms=1'],
-      /"retention\.ms"; did you mean retentionMs\?\nKnown settings: engine, /,
+      ['topic', 'create', 'x', '--set', 'retention_ms=1'],
+      /"retention_ms"; did you mean retentionMs\?\nKnown settings: engine, /,
     ],
     [
       ['topic', 'create', 'x', '--set', 'segmentBytes=3parsecs'],
-      /segmentBytes cannot be "3parsecs"\nIt must be .* 64KiB/,
+      /segmentBytes cannot be "3parsecs"; it must be .* 64KiB/,
     ],
     [['topic', 'alter', 'x'], /nothing to change/],
     [['group', 'reset', 'g', '--topic', 'x'], /required option '--to/],

@@ -1,9 +1,9 @@
 /** `callboard start`: starts a node, prints its addresses and durability guarantee, and shuts it down on a signal. */
-import type { Command } from 'commander';
+import { type Command, Option } from 'commander';
 import { formatHostPort } from '../../model/host-port.ts';
 import { formatListener, openListeners } from '../../model/listeners.ts';
 import { type CommandContext, command, print } from '../command.ts';
-import type { Dependencies, RunningNode, StartFlags } from '../dependencies.ts';
+import type { Dependencies, RunningNode, SettingText, StartFlags } from '../dependencies.ts';
 import { CommandError, EXIT } from '../exit.ts';
 
 export function startCommand(context: CommandContext): Command {
@@ -17,18 +17,42 @@ export function startCommand(context: CommandContext): Command {
   });
 }
 
+/** The settings that `--help` shows, in this order. */
+const ESSENTIAL = [
+  'data',
+  'host',
+  'auth.enabled',
+  'admin.password',
+  'tls.cert',
+  'tls.key',
+  'cluster.join',
+  'cluster.token',
+  'memory',
+  'shards',
+  'plugins',
+  'log.level',
+];
+
 /** Adds a flag for every setting. */
-export function withSettings(target: Command, dependencies: Dependencies): Command {
+export function withSettings(target: Command, { settings }: Dependencies): Command {
   target.option('--config <file>', 'YAML settings file (default: callboard.yaml, if it exists)');
-  for (const { flag, description, defaultText, isSwitch, allowed } of dependencies.settings)
-    target.option(
-      isSwitch ? flag : `${flag} ${allowed === 'true or false' && defaultText === 'false' ? '[value]' : '<value>'}`,
-      `${description} (default: ${defaultText})`,
+  const rank = ({ key }: SettingText): number => (ESSENTIAL.includes(key) ? ESSENTIAL.indexOf(key) : ESSENTIAL.length);
+  for (const setting of settings.toSorted((a, b) => rank(a) - rank(b))) {
+    const { key, flag, description, defaultText, isSwitch, allowed } = setting;
+    const value = allowed === 'true or false' && defaultText === 'false' ? '[value]' : '<value>';
+    const help = defaultText === '' ? description : `${description} (default: ${defaultText})`;
+    target.addOption(new Option(isSwitch ? flag : `${flag} ${value}`, help).hideHelp(!ESSENTIAL.includes(key)));
+  }
+  return target
+    .option('--help-all', `list all ${settings.length} settings`)
+    .on('option:help-all', () => {
+      for (const option of target.options) option.hideHelp(false);
+      target.help();
+    })
+    .addHelpText(
+      'after',
+      '\nEvery flag is also a key of the settings file and an environment variable: --native-port, native.port,\nCALLBOARD_NATIVE_PORT. Flags win over the environment, the environment over the file. See "callboard config".',
     );
-  return target.addHelpText(
-    'after',
-    '\nEvery flag is also a key of the settings file and an environment variable: --native-port, native.port,\nCALLBOARD_NATIVE_PORT. Flags win over the environment, the environment over the file. See "callboard config".',
-  );
 }
 
 export function flagsOf(self: Command, { settings }: Dependencies): StartFlags {

@@ -2,15 +2,16 @@
  * `callboard topic`: creates, lists, describes, alters and deletes topics. Settings are validated before connecting.
  */
 
-import { createInterface } from 'node:readline/promises';
 import { Command } from 'commander';
+import type { Admin } from '../../client/admin.ts';
 import { NO_NODE, type ReplicaReport } from '../../model/metadata/replicas.ts';
-import type { Topic } from '../../model/topic.ts';
+import { mayExpire, type Topic } from '../../model/topic.ts';
 import { showQuantity, showTime } from '../../model/units.ts';
 import type { DescribeTopicReply } from '../../requests/request.ts';
-import { withTimedClient, withTimeout } from '../client.ts';
+import { type RequestLimits, withTimedClient, withTimeout } from '../client.ts';
 import { type CommandContext, command, globalsOf, print } from '../command.ts';
-import { CommandError, EXIT, usage } from '../exit.ts';
+import { confirm } from '../confirm.ts';
+import { usage } from '../exit.ts';
 import { type Row, table } from '../output.ts';
 import { type TopicOptions, topicChangeOf, withTopicOptions } from '../topic-options.ts';
 
@@ -24,17 +25,34 @@ export function topicCommand(context: CommandContext): Command {
     .addCommand(remove(context));
 }
 
+/** Runs `work` for each topic in turn, and prints its result. The first failure ends the command. */
+function forEach<T>(
+  invoked: Command,
+  context: CommandContext,
+  work: (admin: Admin, name: string, bounds: RequestLimits) => Promise<T>,
+  text: (result: T) => string,
+): Promise<void> {
+  return withTimedClient(invoked, context, async (client, bounds) => {
+    for (const name of invoked.args) {
+      const result = await work(client.admin(), name, bounds);
+      print(context, globalsOf(invoked, context).json, result, () => text(result));
+    }
+  });
+}
+
 function create(context: CommandContext): Command {
-  const self = command('create', 'Create a topic.', [
+  const self = command('create', 'Create topics.', [
     'callboard topic create orders --partitions 8',
-    'callboard topic create clicks --set durability=interval --set retentionMs=2d',
-  ]).argument('<name>');
-  return withTimeout(withTopicOptions(self)).action(async (name: string, options: TopicOptions, invoked: Command) => {
+    'callboard topic create clicks views --set durability=interval --set retentionMs=2d',
+  ]).argument('<names...>');
+  return withTimeout(withTopicOptions(self)).action((_names: unknown, options: TopicOptions) => {
     const change = topicChangeOf(options);
-    const topic = await withTimedClient(invoked, context, (client, bounds) =>
-      client.admin().createTopic(name, { ...change, ...bounds }),
+    return forEach(
+      self,
+      context,
+      (admin, name, bounds) => admin.createTopic(name, { ...change, ...bounds }),
+      (topic) => `Created ${topic.name} with ${partitionsOf(topic)}.`,
     );
-    print(context, globalsOf(invoked, context).json, topic, () => `Created ${name} with ${partitionsOf(topic)}.`);
   });
 }
 
@@ -50,30 +68,34 @@ function list(context: CommandContext): Command {
 }
 
 function describe(context: CommandContext): Command {
-  const self = command('describe', 'Show the settings and partitions of a topic.', [
+  const self = command('describe', 'Show the settings and partitions of topics.', [
     'callboard topic describe orders',
-  ]).argument('<name>');
-  return withTimeout(self).action(async (name: string, _options: unknown, invoked: Command) => {
-    const response = await withTimedClient(invoked, context, (client, bounds) =>
-      client.admin().describeTopic(name, bounds),
-    );
-    print(context, globalsOf(invoked, context).json, response, () => describeText(response));
-  });
+  ]).argument('<names...>');
+  return withTimeout(self).action((names: readonly string[]) =>
+    forEach(
+      self,
+      context,
+      (admin, name, bounds) => admin.describeTopic(name, bounds),
+      (response) => describeText(response) + (response.topic.name === names.at(-1) ? '' : '\n'),
+    ),
+  );
 }
 
 function alter(context: CommandContext): Command {
-  const self = command('alter', 'Change the settings of a topic, or add partitions.', [
+  const self = command('alter', 'Change the settings of topics, or add partitions.', [
     'callboard topic alter orders --partitions 16',
-    'callboard topic alter orders --set retentionMs=30d',
-  ]).argument('<name>');
-  return withTimeout(withTopicOptions(self)).action(async (name: string, options: TopicOptions, invoked: Command) => {
+    'callboard topic alter orders clicks --set retentionMs=30d',
+  ]).argument('<names...>');
+  return withTimeout(withTopicOptions(self)).action((_names: unknown, options: TopicOptions) => {
     const change = topicChangeOf(options);
     if (change.partitions === undefined && Object.keys(change.settings).length === 0)
       throw usage('nothing to change', 'Give --partitions or --set.');
-    const topic = await withTimedClient(invoked, context, (client, bounds) =>
-      client.admin().alterTopic(name, { ...change, ...bounds }),
+    return forEach(
+      self,
+      context,
+      (admin, name, bounds) => admin.alterTopic(name, { ...change, ...bounds }),
+      (topic) => `Changed ${topic.name}: ${partitionsOf(topic)}.`,
     );
-    print(context, globalsOf(invoked, context).json, topic, () => `Changed ${name}: ${partitionsOf(topic)}.`);
   });
 }
 
@@ -84,31 +106,15 @@ function remove(context: CommandContext): Command {
   ])
     .argument('<names...>')
     .option('--yes', 'skip the confirmation prompt');
-  return withTimeout(self).action(async (names: readonly string[], options: { yes?: boolean }, invoked: Command) => {
+  return withTimeout(self).action(async (names: readonly string[], options: { yes?: boolean }) => {
     if (!options.yes) await confirm(context, `Delete ${names.join(', ')} and all stored messages?`);
-    await withTimedClient(invoked, context, async (client, bounds) => {
-      for (const name of names) {
-        await client.admin().deleteTopic(name, bounds);
-        print(context, globalsOf(invoked, context).json, { deleted: name }, () => `Deleted ${name}.`);
-      }
-    });
+    await forEach(
+      self,
+      context,
+      (admin, name, bounds) => admin.deleteTopic(name, bounds).then(() => ({ deleted: name })),
+      ({ deleted }) => `Deleted ${deleted}.`,
+    );
   });
-}
-
-/** Asks for confirmation on a terminal. Scripts are not prompted. */
-async function confirm({ console, signal }: CommandContext, question: string): Promise<void> {
-  if (!console.input.isTTY || !console.errors.isTTY) return;
-  const terminal = createInterface({ input: console.input, output: console.errors });
-  try {
-    const response = await terminal.question(`${question} [y/N] `, { signal });
-    if (!/^y(es)?$/i.test(response.trim())) throw new CommandError(EXIT.failed, 'nothing was deleted');
-  } catch (error) {
-    // During a prompt, readline receives Ctrl-C as a key press and throws AbortError; no signal is raised.
-    const isKey = error instanceof Error && error.name === 'AbortError';
-    throw isKey ? new CommandError(EXIT.interrupted, 'interrupted') : error;
-  } finally {
-    terminal.close();
-  }
 }
 
 const partitionsOf = ({ partitions }: Topic): string =>
@@ -119,7 +125,8 @@ const summaryRow = ({ name, partitions, settings, remoteEngine }: Topic): Row =>
   partitions: partitions.length,
   engine: remoteEngine ? 'remote' : settings.engine,
   durability: settings.engine === 'memory' ? 'none' : settings.durability,
-  retention: settings.retentionMs < 0 ? 'forever' : showTime(settings.retentionMs),
+  retention: settings.retentionMs < 0 || !mayExpire(settings) ? 'forever' : showTime(settings.retentionMs),
+  cleanup: settings.cleanup,
 });
 
 function describeText({ topic, partitions, placement }: Omit<DescribeTopicReply, 'call'>): string {
