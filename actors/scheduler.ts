@@ -1,5 +1,5 @@
 /**
- * Holds delayed messages and appends them to their partitions when they are due. Kind `scheduler`, keyed by its state
+ * Holds delayed, repeating and deduplicated messages and appends them to their partitions when they are due. Kind `scheduler`, keyed by its state
  * log. It starts on demand, and once it has been used, also with the node and after a failover.
  * Lives on: shard `key % shards`. View: the waiting messages of its partitions.
  */
@@ -7,15 +7,23 @@ import type { Actor, Address, Context, Message } from '../runtime/actor.ts';
 import { decodeScheduleRecord, type ScheduleRecord } from '../src/delivery/schedule/schedule.ts';
 import { NO_SECURITY } from '../src/model/access.ts';
 import { type Fault, fault, type Result } from '../src/model/faults.ts';
+import { FORMATS_DOCUMENTS, format4Document } from '../src/model/folder-format.ts';
 import { id, type PartitionId } from '../src/model/ids.ts';
 import { KIB, MIB } from '../src/model/limits.ts';
 import type { ShardMetadata } from '../src/model/metadata/shared-metadata.ts';
+import type { CompileCron } from '../src/model/repeat.ts';
 import type { SchedulingReply } from '../src/requests/scheduling.ts';
 import { BrokerClient } from './delivery/broker-client.ts';
-import { markInUse } from './delivery/in-use.ts';
+import { ensureDocument, markInUse } from './delivery/in-use.ts';
 import { securityOf } from './requests/security.ts';
 import { SchedulerCalls } from './scheduler/calls.ts';
-import type { SchedulerLimits, SchedulerRequest, SchedulerResponse } from './scheduler/contract.ts';
+import {
+  HOME_FEATURE,
+  needsFormat4,
+  type SchedulerLimits,
+  type SchedulerRequest,
+  type SchedulerResponse,
+} from './scheduler/contract.ts';
 import { Term } from './scheduler/term.ts';
 import { StateLog, type StateMachine } from './state/log.ts';
 import type { StateCodec } from './state/record.ts';
@@ -24,6 +32,7 @@ export interface SchedulerInit {
   readonly codec: StateCodec;
   readonly metadata?: ShardMetadata;
   readonly schedulerLimits: SchedulerLimits;
+  readonly compileCron: CompileCron;
 }
 
 interface Incoming extends SchedulerRequest {
@@ -34,7 +43,7 @@ interface Incoming extends SchedulerRequest {
 const PENDING_BYTES_MAX = 16 * MIB;
 
 const bytesOf = ({ ask }: SchedulerRequest): number =>
-  2 * KIB + ('batch' in ask ? ask.batch.length : 0) + ('times' in ask ? 16 * ask.times.length : 0);
+  2 * KIB + ('batch' in ask ? ask.batch.length : 0) + ('times' in ask ? (ask.ids ? 600 : 16) * ask.times.length : 0);
 
 export function makeScheduler(context: Context, key: string, init: unknown): Actor {
   return new Scheduler(context, id<PartitionId>(Number(key)), init as SchedulerInit);
@@ -52,6 +61,7 @@ class Scheduler implements Actor, StateMachine<ScheduleRecord> {
   readonly #serving = new Set<Incoming>();
   #pendingBytes = 0;
   #usage: 'unmarked' | 'marking' | 'marked' = 'unmarked';
+  #format: 'unmarked' | 'marking' | 'marked' = 'unmarked';
   #draining = false;
 
   constructor(context: Context, partition: PartitionId, init: SchedulerInit) {
@@ -67,6 +77,7 @@ class Scheduler implements Actor, StateMachine<ScheduleRecord> {
       client: this.#client,
       crc32c: init.codec.crc32c,
       security: securityOf(init) ?? NO_SECURITY,
+      compileCron: init.compileCron,
     });
     this.#client.topics.start(() => this.loaded());
     this.#log.start();
@@ -134,7 +145,13 @@ class Scheduler implements Actor, StateMachine<ScheduleRecord> {
         this.#usage = 'marked';
       });
     }
-    if (this.#calls === null || this.#usage === 'marking') return;
+    if (this.#format === 'unmarked' && this.#queued.some(({ ask }) => needsFormat4(ask))) {
+      this.#format = 'marking';
+      ensureDocument(this.#client, FORMATS_DOCUMENTS, format4Document(HOME_FEATURE), () => {
+        this.#format = 'marked';
+      });
+    }
+    if (this.#calls === null || this.#usage === 'marking' || this.#format === 'marking') return;
     for (const incoming of this.#queued.splice(0)) {
       this.#serving.add(incoming);
       this.#calls.serve(incoming.ask, (outcome) => this.#complete(incoming, outcome));

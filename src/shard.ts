@@ -19,6 +19,7 @@ import type { Compose, Composition } from '../runtime/threads/shard-host.ts';
 import { decodeValue, encodeValue, fieldsCodec } from '../runtime/transport/envelope.ts';
 import { LAZY_KINDS } from './actor-loaders.ts';
 import type { ClusterPlan } from './cluster/plan.ts';
+import { compileCron } from './cron.ts';
 import { RECORD_CACHE_BYTES_MAX, RecordCache } from './delivery/record-cache.ts';
 import { ProducerBudget, UnindexedBudget } from './log/budgets.ts';
 import { FlushPace } from './log/partition/flush-pace.ts';
@@ -132,9 +133,10 @@ export const compose: Compose = (init, { node, shard, shards, arenas, borrow }):
     memoryEpoch: plan.memoryEpoch,
     groupBounds: live.view(groupBoundsOf),
     schedulerLimits: live.view(schedulerLimitsOf),
+    compileCron,
     crc32c,
     ...journalSize(plan.arenaBytes),
-    remote: plan.remoteChannel ? remotePort(`${plan.remoteChannel}.${shard}`, settings) : undefined,
+    remote: plan.remoteChannel ? remotePort(`$plan.remoteChannel.$shard`, settings) : undefined,
     memoryEnds: new Map(),
     compactions: new CompactionLock(),
     unindexed: new UnindexedBudget(plan.arenaBytes),

@@ -3,6 +3,7 @@
  * request; the others cost nothing.
  */
 import { id, type PartitionId } from '../../src/model/ids.ts';
+import type { DocumentWrite } from '../../src/model/metadata/documents.ts';
 import type { ShardMetadata } from '../../src/model/metadata/shared-metadata.ts';
 import { type CatalogRequest, type CatalogResponse, catalogAddress } from '../catalog/contract.ts';
 import type { BrokerClient } from './broker-client.ts';
@@ -19,19 +20,19 @@ export function queueLogsInUse(metadata: ShardMetadata): PartitionId[] {
   return actorsInUse(metadata).flatMap(({ name, log }) => (name.startsWith('queue-coordinator/') ? log : []));
 }
 
-/** Registers the calling actor, and retries until that succeeds. */
+/** Registers the calling actor. */
 export function markInUse(client: BrokerClient, then: () => void): void {
-  const { self, node } = client.context;
-  if (client.metadata.documents.get(NAMESPACE, self.name) !== undefined) then();
+  ensureDocument(client, NAMESPACE, { key: client.context.self.name, json: 'true' }, then);
+}
+
+/** Writes a document unless it exists, and retries until that succeeds. */
+export function ensureDocument(client: BrokerClient, namespace: string, write: DocumentWrite, then: () => void): void {
+  const retry = (): void => ensureDocument(client, namespace, write, then);
+  if (client.metadata.documents.get(namespace, write.key) !== undefined) then();
   else
     client.ask<CatalogRequest, CatalogResponse & { type: 'documentsWritten' }>(
-      catalogAddress(node),
-      (request) => ({
-        type: 'writeDocuments',
-        request,
-        namespace: NAMESPACE,
-        writes: [{ key: self.name, json: 'true' }],
-      }),
-      (response) => (response.type === 'refused' ? client.after(RETRY_MS, () => markInUse(client, then)) : then()),
+      catalogAddress(client.context.node),
+      (request) => ({ type: 'writeDocuments', request, namespace, writes: [write] }),
+      (response) => (response.type === 'refused' ? client.after(RETRY_MS, retry) : then()),
     );
 }

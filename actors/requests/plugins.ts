@@ -2,16 +2,15 @@
 
 import { fault } from '../../src/model/faults.ts';
 import type { PluginStatus } from '../../src/model/plugins.ts';
-import type { PrepareMessageRequest } from '../../src/requests/half-messages.ts';
 import type { PluginsRequest } from '../../src/requests/plugins.ts';
-import type { ScheduleRequest } from '../../src/requests/scheduling.ts';
+import type { RequestOf } from '../../src/requests/request.ts';
 import { type Done, NO_HOLDS, RESPONSE_MS_MAX, type RequestContext, refuse } from './request-context.ts';
 import { schedulingCall } from './scheduling.ts';
 
 /** Delayed messages are intercepted when they are accepted, while their client can still receive an error. */
 export function scheduleIntercepted(
   context: RequestContext,
-  request: ScheduleRequest | PrepareMessageRequest,
+  request: RequestOf<'schedule' | 'repeat' | 'prepareMessage'>,
   done: Done,
 ): void {
   const { topics, plugins, tracker } = context;

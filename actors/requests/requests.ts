@@ -311,6 +311,7 @@ export class Requests {
         this.#quotas.settle((throttleMs) => done({ call: 'throttle', throttleMs }, NO_HOLDS));
         break;
       case 'schedule':
+      case 'repeat':
       case 'prepareMessage':
         scheduleIntercepted(context, request, done);
         break;
@@ -318,6 +319,8 @@ export class Requests {
       case 'reschedule':
       case 'listScheduled':
       case 'countScheduled':
+      case 'removeRepeat':
+      case 'listRepeats':
       case 'resolveMessage':
       case 'claimChecks':
         schedulingCall(context, request, done);

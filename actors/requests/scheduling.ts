@@ -1,12 +1,28 @@
-/** Routes requests about delayed messages to the scheduler of their partition. */
+/** Routes requests about delayed and repeating messages to their scheduler. */
 
 import { delegationOf, onTopic } from '../../src/access/indirect.ts';
-import { ok, type Result } from '../../src/model/faults.ts';
+import { BATCH_HEADER_BYTES } from '../../src/model/batch.ts';
+import { BatchBuilder } from '../../src/model/batch-builder.ts';
+import { shortCrc32c } from '../../src/model/crc.ts';
+import { fault, ok, type Result } from '../../src/model/faults.ts';
+import { FORMATS_DOCUMENTS, format4Document } from '../../src/model/folder-format.ts';
 import type { PartitionId } from '../../src/model/ids.ts';
+import { Records } from '../../src/model/record.ts';
 import type { ClaimChecksRequest } from '../../src/requests/half-messages.ts';
-import type { SchedulingReply, SchedulingRequest } from '../../src/requests/scheduling.ts';
+import type {
+  CountScheduledReply,
+  ListScheduledReply,
+  ListScheduledRequest,
+  ScheduledCount,
+  SchedulingReply,
+  SchedulingRequest,
+} from '../../src/requests/scheduling.ts';
 import { leaderAddress } from '../messaging/leaders.ts';
 import {
+  FIRST_GUEST_ID,
+  HOME_FEATURE,
+  homeSchedulerOf,
+  needsFormat4,
   SCHEDULERS,
   type SchedulerRequest,
   type SchedulerResponse,
@@ -23,24 +39,85 @@ import {
   refuse,
 } from './request-context.ts';
 
+const HOME_LEVEL = 4;
+
 export function schedulingCall(context: RequestContext, request: SchedulingRequest, done: Done): void {
-  if (request.call === 'claimChecks') {
-    claimChecks(context, request, done);
-    return;
-  }
-  if (request.call !== 'countScheduled') {
-    askScheduler(context, schedulerOf(request), withSender(context, request), (reply) =>
+  const isNew = needsFormat4(request) || request.call === 'removeRepeat' || request.call === 'listRepeats';
+  if (isNew && context.metadata.cluster.featureLevel < HOME_LEVEL)
+    refuse(done, fault('UNSUPPORTED_VERSION', 'repeating messages and deduplication need all nodes to be upgraded'));
+  else if (request.call === 'claimChecks') claimChecks(context, request, done);
+  else if (request.call === 'countScheduled') countScheduled(context, request, done);
+  else if (request.call === 'listScheduled' && mayHaveGuests(context, request)) listBoth(context, request, done);
+  else
+    askScheduler(context, ownerOf(request), withSender(context, request), (reply) =>
       reply.ok ? done(reply.value, NO_HOLDS) : refuse(done, reply.fault),
     );
-    return;
+}
+
+function ownerOf(request: Extract<SchedulingRequest, { topic: unknown }>): PartitionId {
+  switch (request.call) {
+    case 'repeat':
+    case 'removeRepeat':
+    case 'listRepeats':
+      return homeSchedulerOf(request.topic);
+    case 'schedule':
+      return request.ids === undefined ? schedulerOf(request) : homeSchedulerOf(request.topic);
+    case 'cancelScheduled':
+    case 'reschedule':
+      return request.id < FIRST_GUEST_ID ? schedulerOf(request) : homeSchedulerOf(request.topic);
+    default:
+      return schedulerOf(request);
   }
-  const settle = gatherWhole<SchedulingReply>(SCHEDULERS.length, done, (replies) =>
-    done(
-      { call: 'countScheduled', parts: replies.flatMap((reply) => ('parts' in reply ? reply.parts : [])) },
-      NO_HOLDS,
-    ),
-  );
+}
+
+function countScheduled(context: RequestContext, request: SchedulingRequest, done: Done): void {
+  const settle = gatherWhole<SchedulingReply>(SCHEDULERS.length, done, (replies) => {
+    const counts = replies as readonly CountScheduledReply[];
+    const parts = new Map<string, ScheduledCount>();
+    for (const part of counts.flatMap((count) => count.parts)) {
+      const key = `${part.topic}/${part.partition}`;
+      const { messages = 0, deliverAt = Infinity } = parts.get(key) ?? {};
+      parts.set(key, { ...part, messages: part.messages + messages, deliverAt: Math.min(part.deliverAt, deliverAt) });
+    }
+    const repeating = counts.flatMap((count) => count.repeating ?? []);
+    done({ call: 'countScheduled', parts: [...parts.values()], ...(repeating.length > 0 && { repeating }) }, NO_HOLDS);
+  });
   for (const [index, log] of SCHEDULERS.entries()) askScheduler(context, log, request, (reply) => settle(index, reply));
+}
+
+/** Whether the topic's home scheduler may also hold messages for the partition. */
+const mayHaveGuests = ({ metadata }: RequestContext, request: ListScheduledRequest): boolean =>
+  request.id === undefined &&
+  schedulerOf(request) !== homeSchedulerOf(request.topic) &&
+  metadata.documents.get(FORMATS_DOCUMENTS, format4Document(HOME_FEATURE).key) !== undefined;
+
+/** The merged page ends with the first of the two pages that ends, because that scheduler may have more. */
+function listBoth(context: RequestContext, request: ListScheduledRequest, done: Done): void {
+  const logs = [schedulerOf(request), homeSchedulerOf(request.topic)];
+  const settle = gatherWhole<SchedulingReply>(logs.length, done, (replies) => {
+    const pages = replies as readonly ListScheduledReply[];
+    const merged = pages
+      .flatMap(({ handles, batch }) => {
+        if (handles.length === 0) return [];
+        const records = new Records(batch, batch.subarray(BATCH_HEADER_BYTES));
+        return handles.map((handle) => {
+          records.next();
+          const { key, value, headers } = records;
+          return { handle, key, value, headers, isLast: handle === handles.at(-1) };
+        });
+      })
+      .sort((one, other) => one.handle.deliverAt - other.handle.deliverAt || one.handle.id - other.handle.id);
+    const page = merged.slice(0, Math.min(request.countMax, merged.findIndex(({ isLast }) => isLast) + 1));
+    const builder = new BatchBuilder(0);
+    for (const { key, value, headers } of page) builder.add(0, key, value, headers);
+    const batch =
+      page.length === 0
+        ? new Uint8Array(0)
+        : builder.finish((bytes, seed = 0) => shortCrc32c(bytes, 0, bytes.length, seed) >>> 0);
+    const total = pages.reduce((sum, one) => sum + one.total, 0);
+    done({ call: 'listScheduled', total, handles: page.map(({ handle }) => handle), batch }, NO_HOLDS);
+  });
+  for (const [index, log] of logs.entries()) askScheduler(context, log, request, (reply) => settle(index, reply));
 }
 
 function withSender({ security, principal }: RequestContext, request: SchedulingRequest): SchedulingRequest {

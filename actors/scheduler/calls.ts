@@ -3,7 +3,7 @@
 import { onTopic } from '../../src/access/indirect.ts';
 import { Review } from '../../src/access/review.ts';
 import { checkDueTime, measureRecords } from '../../src/delivery/schedule/admission.ts';
-import { ENTRY_BYTES, packEntries } from '../../src/delivery/schedule/due-index.ts';
+import { ENTRY_BYTES } from '../../src/delivery/schedule/due-index.ts';
 import { type Receipt, type Target, takeEntries } from '../../src/delivery/schedule/schedule.ts';
 import { unreachable } from '../../src/model/assert.ts';
 import type { ReviewQuery } from '../../src/model/delegations.ts';
@@ -23,9 +23,12 @@ import type {
 } from '../../src/requests/scheduling.ts';
 import { partitionAt } from '../requests/topics.ts';
 import type { SchedulerLimits } from './contract.ts';
+import { Deduplication } from './deduplication.ts';
 import { Dispatcher } from './dispatcher.ts';
 import { HalfMessageCalls } from './half-message-calls.ts';
+import { enterMessages } from './intake.ts';
 import { PayloadLog } from './payload-log.ts';
+import { Repeater } from './repeater.ts';
 import type { Term } from './term.ts';
 
 type Outcome = Result<SchedulingReply>;
@@ -42,6 +45,8 @@ export class SchedulerCalls {
   readonly #payloads: PayloadLog;
   readonly #dispatcher: Dispatcher;
   readonly #halves: HalfMessageCalls;
+  readonly #repeater: Repeater;
+  readonly #deduplication: Deduplication;
 
   /** The state log must be writable. */
   constructor(term: Term, limits: SchedulerLimits) {
@@ -50,6 +55,8 @@ export class SchedulerCalls {
     this.#payloads = new PayloadLog(term);
     this.#dispatcher = new Dispatcher(term, this.#payloads);
     this.#halves = new HalfMessageCalls(term, limits, this.#payloads, this.#dispatcher);
+    this.#repeater = new Repeater(term, limits, this.#payloads, this.#dispatcher);
+    this.#deduplication = new Deduplication(term, limits);
     for (const target of term.schedule.targets()) this.#dispatcher.wake(target);
     this.#cleanLater();
   }
@@ -81,6 +88,15 @@ export class SchedulerCalls {
       case 'claimChecks':
         this.#halves.claim(ask, done);
         break;
+      case 'repeat':
+        this.#term.lookUp(ask.topic, (topic) => done(topic.ok ? this.#repeater.put(ask, topic.value) : topic));
+        break;
+      case 'removeRepeat':
+        done(this.#repeater.remove(ask));
+        break;
+      case 'listRepeats':
+        this.#term.lookUp(ask.topic, (topic) => done(topic.ok ? this.#repeater.list(ask, topic.value) : topic));
+        break;
       default:
         unreachable(ask);
     }
@@ -107,16 +123,58 @@ export class SchedulerCalls {
       if (repeated !== null) return done(repeated);
       const sizes = topic.ok ? this.#admit(ask, baseTime, topic.value) : topic;
       if (!sizes.ok) return done(sizes);
-      this.#payloads.append(ask.batch, (offset) =>
-        done(offset.ok ? (this.#repeated(ask) ?? this.#enter(ask, baseTime, offset.value, sizes.value)) : offset),
-      );
+      if (this.#deduplication.duplicates(ask)?.includes(false) === false)
+        return done(
+          ok(
+            this.#enter(
+              ask,
+              baseTime,
+              0,
+              sizes.value,
+              ask.times.map(() => true),
+            ),
+          ),
+        );
+      this.#payloads.append(ask.batch, (offset) => {
+        if (!offset.ok) return done(offset);
+        const retried = this.#repeated(ask);
+        if (retried !== null) return done(retried);
+        const reply = this.#enter(ask, baseTime, offset.value, sizes.value, this.#deduplication.duplicates(ask));
+        this.#addOffsets(ask, reply, (whole) => done(ok(whole)));
+      });
     });
+  }
+
+  /** Deduplicated messages without a delay stand in for a produce request, whose response waits for the append. */
+  #addOffsets(ask: ScheduleRequest, reply: ScheduleReply, then: (reply: ScheduleReply) => void): void {
+    const { handles, duplicates } = reply;
+    if (duplicates?.includes(false) !== true || ask.relative !== true || ask.times.some((time) => time > 0))
+      then(reply);
+    else
+      this.#dispatcher.watch(
+        this.#term.schedule.target(ask) as Target,
+        handles.filter((_, index) => !duplicates[index]).map(({ id }) => id),
+        (offsets) =>
+          then({
+            ...reply,
+            offsets: handles.map(({ id }, index) => (duplicates[index] ? -1 : (offsets.get(id) ?? -1))),
+          }),
+      );
   }
 
   /** The original outcome, if the request is a retry. */
   #repeated(ask: ScheduleRequest): Result<ScheduleReply> | null {
     const receipt = ask.token === undefined ? undefined : this.#term.schedule.receipt(ask.token);
-    return receipt === undefined ? null : ok({ call: 'schedule', handles: handlesOf(ask, receipt) });
+    return receipt === undefined ? null : ok(this.#replyTo(ask, receipt));
+  }
+
+  #replyTo(ask: ScheduleRequest, receipt: Receipt): ScheduleReply {
+    const own = handlesOf(ask, receipt);
+    return {
+      call: 'schedule',
+      handles: own.map((handle, index) => handle ?? this.#deduplication.originalOf(ask, index)),
+      ...(ask.ids && { duplicates: own.map((handle) => handle === null) }),
+    };
   }
 
   #admit(ask: ScheduleRequest, baseTime: number, topic: Topic): Result<number[]> {
@@ -135,7 +193,7 @@ export class SchedulerCalls {
         'SCHEDULER_FULL',
         `the scheduler of ${topic.name}/${ask.partition} holds ${schedule.count} messages; the limit is ${messagesMax}`,
       );
-    const exceeded = this.#checkSender(ask);
+    const exceeded = this.#checkSender(ask) ?? this.#deduplication.refusal(ask);
     return exceeded === null
       ? measureRecords(ask.batch, ask.times.length, topic, services.crc32c)
       : { ok: false, fault: exceeded };
@@ -157,28 +215,26 @@ export class SchedulerCalls {
     );
   }
 
-  #enter(ask: ScheduleRequest, baseTime: number, baseOffset: number, sizes: readonly number[]): Result<ScheduleReply> {
-    const { schedule, services } = this.#term;
-    const { topic, partition, token, delegation } = ask;
-    const receipt = { firstId: schedule.target(ask)?.nextId ?? 0, baseTime };
-    const handles = handlesOf(ask, receipt);
-    const entries = handles.map(({ deliverAt, id }, index) => ({
-      deliverAt,
-      id,
-      offset: baseOffset + index,
-      size: sizes[index] as number,
-    }));
-    services.log.propose({
-      topic,
-      partition,
-      type: 'scheduled',
-      entries: packEntries(entries),
-      ...(delegation && { delegation }),
-    });
-    if (token !== undefined) services.log.propose({ type: 'receipt', token, ...receipt });
-    services.context.count('scheduled_accepted', entries.length);
-    this.#dispatcher.wake(schedule.target(ask) as Target);
-    return ok({ call: 'schedule', handles });
+  #enter(
+    ask: ScheduleRequest,
+    baseTime: number,
+    baseOffset: number,
+    sizes: readonly number[],
+    duplicates: readonly boolean[] | undefined,
+  ): ScheduleReply {
+    const { token, times } = ask;
+    const messages = times
+      .map((time, index) => ({ deliverAt: baseTime + time, offset: baseOffset + index, size: sizes[index] as number }))
+      .filter((_, index) => !duplicates?.[index]);
+    const receipt = {
+      firstId: enterMessages(this.#term, this.#dispatcher, ask, messages),
+      baseTime,
+      ...(duplicates?.includes(true) && { dropped: duplicates.map(Number).join('') }),
+    };
+    if (duplicates !== undefined) this.#deduplication.remember(ask, handlesOf(ask, receipt));
+    if (token !== undefined && (messages.length > 0 || duplicates === undefined))
+      this.#term.services.log.propose({ type: 'receipt', token, ...receipt });
+    return this.#replyTo(ask, receipt);
   }
 
   #cancel({ call, ...handle }: CancelScheduledRequest): Outcome {
@@ -227,7 +283,8 @@ export class SchedulerCalls {
       .targets()
       .filter(({ waiting }) => waiting.count > 0)
       .map(({ id, waiting }) => ({ ...id, messages: waiting.count, deliverAt: waiting.nextDue }));
-    return ok({ call: 'countScheduled', parts });
+    const repeating = [...new Set(this.#term.schedule.repeats.all().map(({ topic }) => topic))];
+    return ok({ call: 'countScheduled', parts, ...(repeating.length > 0 && { repeating }) });
   }
 
   #review(query: ReviewQuery): Outcome {
@@ -241,6 +298,7 @@ export class SchedulerCalls {
       if (runAs !== undefined)
         services.log.propose({ ...id, type: 'target', nextId, epoch, sequence, assigned: { runAs, rights } });
     }
+    this.#repeater.review(review);
     return ok({ call: 'countScheduled', parts: [], findings: review.findings });
   }
 
@@ -248,6 +306,8 @@ export class SchedulerCalls {
     this.#term.after(CLEAN_INTERVAL_MS, () => {
       this.#dispatcher.dropDeleted();
       this.#halves.expire();
+      this.#repeater.dropDeleted();
+      this.#deduplication.expire();
       this.#payloads.clean(() => this.#cleanLater());
     });
   }
@@ -262,8 +322,12 @@ function findById<Entry extends DueKey>(entries: Iterable<Entry>, id: number): {
   return { found: [] };
 }
 
-function handlesOf({ topic, partition, times }: ScheduleRequest, { firstId, baseTime }: Receipt): ScheduleHandle[] {
-  return times.map((time, index) => ({ topic, partition, deliverAt: baseTime + time, id: firstId + index }));
+/** Null stands for a duplicate. */
+function handlesOf({ topic, partition, times }: ScheduleRequest, receipt: Receipt): (ScheduleHandle | null)[] {
+  let id = receipt.firstId;
+  return times.map((time, index) =>
+    receipt.dropped?.[index] === '1' ? null : { topic, partition, deliverAt: receipt.baseTime + time, id: id++ },
+  );
 }
 
 const notWaiting = (handle: ScheduleHandle): Outcome =>

@@ -1,7 +1,13 @@
 /** Requests and responses of the scheduler actor, and its placement. */
 import type { Address } from '../../runtime/actor.ts';
 import type { Fault } from '../../src/model/faults.ts';
-import { FIRST_SCHEDULER_PARTITION, id, type PartitionId, SCHEDULER_PARTITIONS } from '../../src/model/ids.ts';
+import {
+  FIRST_SCHEDULER_PARTITION,
+  id,
+  type PartitionId,
+  SCHEDULER_PARTITIONS,
+  type TopicId,
+} from '../../src/model/ids.ts';
 import type { SchedulingReply, SchedulingRequest } from '../../src/requests/scheduling.ts';
 import type { TopicIdPartition } from '../../src/requests/topic-id-partition.ts';
 
@@ -33,6 +39,22 @@ export const SCHEDULERS = Array.from({ length: SCHEDULER_PARTITIONS }, (_, index
 /** Part of the storage format. */
 export const schedulerOf = ({ topic, partition }: TopicIdPartition): PartitionId =>
   id(FIRST_SCHEDULER_PARTITION + ((topic + partition) % SCHEDULER_PARTITIONS));
+
+/**
+ * Keeps the topic's repeating messages and deduplication ids. It also delivers their messages, to any partition, because a
+ * message must be logged atomically with its tick or id.
+ */
+export const homeSchedulerOf = (topic: TopicId): PartitionId => schedulerOf({ topic, partition: id(0) });
+
+/** A home scheduler numbers its messages for another scheduler's partition from here, so that a handle finds them. */
+export const FIRST_GUEST_ID = 2 ** 47;
+
+/** Names the document that precedes the first repeating message or deduplication id. */
+export const HOME_FEATURE = 'repeats-and-ids';
+
+/** Whether the request stores records that releases before feature level 4 cannot read. */
+export const needsFormat4 = (ask: SchedulingRequest): boolean =>
+  ask.call === 'repeat' || (ask.call === 'schedule' && ask.ids !== undefined);
 
 export const schedulerAddress = (node: Address['node'], log: PartitionId): Address<SchedulerRequest> => ({
   node,

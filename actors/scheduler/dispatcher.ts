@@ -28,6 +28,8 @@ const RETRY_MS = 100;
 /** For faults that need an operator, such as a lowered batch size limit. */
 const BLOCKED_RETRY_MS = 5_000;
 
+const WATCH_MS_MAX = 5_000;
+
 export class Dispatcher {
   readonly #term: Term;
   readonly #payloads: PayloadLog;
@@ -35,6 +37,8 @@ export class Dispatcher {
   readonly #active = new Set<Target>();
   /** Due targets that wait for a free move, oldest first. */
   readonly #queued = new Set<Target>();
+  /** By message id. */
+  readonly #watchers = new Map<Target, Map<number, (offset: number) => void>>();
 
   constructor(term: Term, payloads: PayloadLog) {
     this.#term = term;
@@ -53,6 +57,21 @@ export class Dispatcher {
         topic.ok ? this.#start(target, topic.value) : this.#failed(target, topic.fault),
       );
     }
+  }
+
+  /** Calls back with the offsets of due messages once they are appended. After a timeout, some are missing. */
+  watch(target: Target, ids: readonly number[], then: (offsets: ReadonlyMap<number, number>) => void): void {
+    const watchers = this.#watchers.get(target) ?? new Map<number, (offset: number) => void>();
+    const offsets = new Map<number, number>();
+    const finish = (): void => {
+      timer.cancel();
+      for (const id of ids) watchers.delete(id);
+      if (watchers.size === 0) this.#watchers.delete(target);
+      then(offsets);
+    };
+    const timer = this.#term.after(WATCH_MS_MAX, finish);
+    this.#watchers.set(target, watchers);
+    for (const id of ids) watchers.set(id, (offset) => void (offsets.set(id, offset).size === ids.length && finish()));
   }
 
   /** Drops and counts the messages of deleted topics. */
@@ -133,12 +152,16 @@ export class Dispatcher {
       if (!records.ok) return this.#failed(target, records.fault);
       const bytes = records.value.finish(crc32c, { producer });
       term.whenCommitted(() =>
-        term.ask(
+        term.ask<'appended'>(
           partition,
           (request) => ({ type: 'append', request, acks: 'all', bytes }),
           (appended) => {
             if (!appended.ok) return this.#failed(target, appended.fault);
             context.count('scheduled_delivered', target.moving.length);
+            const watchers = this.#watchers.get(target);
+            if (watchers !== undefined)
+              for (const [index, { id }] of target.moving.entries())
+                watchers.get(id)?.(appended.value.baseOffset + index);
             log.propose({ ...target.id, type: 'moveFinished' });
             this.#continue(target);
           },

@@ -8,6 +8,7 @@ import type { Security } from '../../src/model/access.ts';
 import type { Crc32c } from '../../src/model/crc.ts';
 import { failed, ok, type Result } from '../../src/model/faults.ts';
 import type { PartitionId, TopicId } from '../../src/model/ids.ts';
+import type { CompileCron } from '../../src/model/repeat.ts';
 import type { Topic } from '../../src/model/topic.ts';
 import type { BrokerClient } from '../delivery/broker-client.ts';
 import { type Continuation, resume } from '../messaging/continuation.ts';
@@ -22,6 +23,7 @@ export interface SchedulerServices {
   readonly client: BrokerClient;
   readonly crc32c: Crc32c;
   readonly security: Security;
+  readonly compileCron: CompileCron;
 }
 
 type ResponseOf<Type> = Extract<PartitionResponse, { type: Type }>;

@@ -22,6 +22,10 @@ export const SCHEDULED_PER_REQUEST_MAX = 1_000;
 /** Size of the batch in one request of a native client. */
 export const SCHEDULED_BATCH_BYTES_MAX = 8 * MIB;
 
+/** Messages per request that have deduplication ids. */
+export const DEDUPLICATED_PER_REQUEST_MAX = 256;
+export const DEDUPLICATION_ID_CHARS_MAX = 256;
+
 export const formatHandle = ({ topic, partition, deliverAt, id }: ScheduleHandle): string =>
   `${topic}-${partition}-${deliverAt}-${id}`;
 

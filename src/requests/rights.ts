@@ -183,8 +183,16 @@ export const RIGHTS: { readonly [C in CallName]: Rights<OfCall<Request, C>, OfCa
   listScheduled: { needs: (r) => onTopics('read', [r]) },
   countScheduled: {
     needs: loginOnly,
-    visible: (r, may) => ({ ...r, parts: r.parts.filter(({ topic }) => may('topic', topic)) }),
+    visible: (r, may) => ({
+      ...r,
+      parts: r.parts.filter(({ topic }) => may('topic', topic)),
+      ...(r.repeating && { repeating: r.repeating.filter((topic) => may('topic', topic, 'read')) }),
+    }),
   },
+  // The scheduler also demands `delete` for replacing another user's repeating message.
+  repeat: { needs: (r) => onTopics('write', [r]) },
+  removeRepeat: { needs: (r) => onTopics('delete', [r]) },
+  listRepeats: { needs: (r) => onTopics('read', [r]) },
   // transactional messages; a producer group has the rights of the transactional id of the same name
   prepareMessage: { needs: (r) => [need('write', 'transaction', r.group), ...onTopics('write', [r])] },
   resolveMessage: { needs: (r) => [need('write', 'transaction', r.group), ...onTopics('write', [r])] },

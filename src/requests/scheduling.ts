@@ -2,9 +2,17 @@
 
 import type { Delegation } from '../model/access.ts';
 import type { Findings, ReviewQuery } from '../model/delegations.ts';
+import type { TopicId } from '../model/ids.ts';
 import type { DueKey, ScheduleHandle } from '../model/schedule.ts';
 import type { HalfMessageReply, HalfMessageRequest } from './half-messages.ts';
+import type { RepeatsReply, RepeatsRequest } from './repeats.ts';
 import type { TopicIdPartition } from './topic-id-partition.ts';
+
+/** Later messages to the topic with the same id are dropped for `windowMs`. */
+export interface DeduplicationId {
+  readonly id: string;
+  readonly windowMs: number;
+}
 
 /** Stores records and appends each to the partition when it is due. All are accepted, or none. */
 export interface ScheduleRequest extends TopicIdPartition {
@@ -17,6 +25,8 @@ export interface ScheduleRequest extends TopicIdPartition {
   readonly relative?: boolean;
   /** Makes retries safe: a recent request with the same token is not scheduled again. */
   readonly token?: string;
+  /** One per record. */
+  readonly ids?: readonly DeduplicationId[];
   /** Added by the broker: the sender, and the rights that it needs when the records are due. */
   readonly delegation?: Delegation | undefined;
   /** Added by the broker: a protocol's own limit, which applies if `scheduler.delayMsMax` is lower. */
@@ -25,7 +35,12 @@ export interface ScheduleRequest extends TopicIdPartition {
 
 export interface ScheduleReply {
   readonly call: 'schedule';
+  /** A duplicate has the handle of the first message with its id. */
   readonly handles: readonly ScheduleHandle[];
+  /** With `ids`: whether each record was dropped. */
+  readonly duplicates?: readonly boolean[];
+  /** With `ids` and no delay: the offset of each record, or -1 for a duplicate and one that is not known yet. */
+  readonly offsets?: readonly number[];
 }
 
 export interface CancelScheduledRequest extends ScheduleHandle {
@@ -75,11 +90,14 @@ export interface CountScheduledReply {
   readonly call: 'countScheduled';
   /** The partitions that have waiting messages. */
   readonly parts: readonly ScheduledCount[];
+  /** The topics that have repeating messages. */
+  readonly repeating?: readonly TopicId[];
   readonly findings?: Findings;
 }
 
 export type SchedulingRequest =
   | HalfMessageRequest
+  | RepeatsRequest
   | ScheduleRequest
   | CancelScheduledRequest
   | RescheduleRequest
@@ -89,6 +107,7 @@ export type SchedulingRequest =
 
 export type SchedulingReply =
   | HalfMessageReply
+  | RepeatsReply
   | ScheduleReply
   | { readonly call: 'cancelScheduled' }
   | RescheduleReply

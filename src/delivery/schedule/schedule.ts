@@ -7,6 +7,8 @@ import type { PartitionIndex, TopicId } from '../../model/ids.ts';
 import { type DueKey, HELD, SCHEDULED_PER_REQUEST_MAX } from '../../model/schedule.ts';
 import { type DueEntry, DueIndex, packEntries, unpackEntries } from './due-index.ts';
 import { HalfMessages, type HalfRecord } from './half-messages.ts';
+import { type RepeatRecord, Repeats } from './repeats.ts';
+import { SeenIds, type SeenRecord } from './seen-ids.ts';
 import { SenderMemory, type SenderRun, Senders } from './senders.ts';
 
 export interface TargetId {
@@ -19,6 +21,8 @@ export interface Receipt {
   readonly firstId: number;
   /** The time that the request's delays count from; 0 for absolute times. */
   readonly baseTime: number;
+  /** A digit per message, 1 for a duplicate, which has no id. Absent if there is none. */
+  readonly dropped?: string;
 }
 
 /** `entries` are packed with {@link packEntries}. */
@@ -45,6 +49,8 @@ export type TargetChange =
 
 export type ScheduleRecord =
   | HalfRecord
+  | RepeatRecord
+  | SeenRecord
   | (TargetId & TargetChange)
   | ({ readonly type: 'receipt'; readonly token: string } & Receipt)
   | { readonly type: 'payloadEnd'; readonly offset: number };
@@ -64,6 +70,11 @@ const RECORD_TYPES: readonly unknown[] = [
   'payloadEnd',
   'half',
   'decided',
+  'repeat',
+  'repeatTicked',
+  'repeatRemoved',
+  'idsSeen',
+  'idsExpired',
 ] satisfies ScheduleRecord['type'][];
 
 /** Returns null for an unknown record type. The batch checksum covers the fields. */
@@ -92,6 +103,8 @@ const keyOf = ({ topic, partition }: TargetId): string => `${topic}/${partition}
 
 export class Schedule {
   readonly halves = new HalfMessages();
+  readonly repeats = new Repeats();
+  readonly seen = new SeenIds();
   readonly senderMemory = new SenderMemory();
   readonly #targets = new Map<string, Target>();
   readonly #receipts = new Map<string, Receipt>();
@@ -131,6 +144,9 @@ export class Schedule {
   apply(record: ScheduleRecord): void {
     if (record.type === 'payloadEnd') this.#payloadEnd = record.offset;
     else if (record.type === 'half' || record.type === 'decided') this.halves.apply(record);
+    else if (record.type === 'repeat' || record.type === 'repeatTicked' || record.type === 'repeatRemoved')
+      this.repeats.apply(record);
+    else if (record.type === 'idsSeen' || record.type === 'idsExpired') this.seen.apply(record);
     else if (record.type === 'receipt') {
       this.#receipts.set(record.token, record);
       if (this.#receipts.size > RECEIPTS_MAX) this.#receipts.delete(this.#receipts.keys().next().value as string);
@@ -145,7 +161,9 @@ export class Schedule {
   *snapshot(): Generator<ScheduleRecord> {
     yield { type: 'payloadEnd', offset: this.#payloadEnd };
     yield* this.halves.snapshot();
-    for (const [token, { firstId, baseTime }] of this.#receipts) yield { type: 'receipt', token, firstId, baseTime };
+    yield* this.repeats.all();
+    yield* this.seen.snapshot();
+    for (const [token, receipt] of this.#receipts) yield { ...receipt, type: 'receipt', token };
     for (const { id, waiting, senders, moving, nextId, epoch, sequence } of this.#targets.values()) {
       yield { ...id, type: 'target', nextId, epoch, sequence };
       if (moving.length > 0) yield { ...id, type: 'moveStarted', entries: packEntries(moving) };
@@ -181,9 +199,10 @@ export class Schedule {
     const { waiting, senders } = target;
     switch (change.type) {
       case 'scheduled': {
-        const { nextId: first } = target;
+        const entries = unpackEntries(change.entries);
+        const first = entries[0]?.id ?? target.nextId;
         const { delegation } = change;
-        for (const entry of unpackEntries(change.entries)) this.#insert(target, entry);
+        for (const entry of entries) this.#insert(target, entry);
         if (delegation !== undefined && target.nextId > first)
           senders.add({ first, end: target.nextId, waiting: target.nextId - first, delegation });
         break;

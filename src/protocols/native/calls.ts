@@ -25,6 +25,7 @@ import { plugins } from './calls/plugins.ts';
 import { produce } from './calls/produce.ts';
 import { producer } from './calls/producer.ts';
 import { queueCalls } from './calls/queues.ts';
+import { repeatCalls } from './calls/repeats.ts';
 import { resetGroup } from './calls/reset-group.ts';
 import { resolve } from './calls/resolve.ts';
 import { schedulingCalls } from './calls/scheduling.ts';
@@ -56,6 +57,7 @@ export const calls: { readonly [C in NativeCallName]: Call<C> } = {
   ...queueCalls,
   ...transactionCalls,
   ...schedulingCalls,
+  ...repeatCalls,
   ...halfMessageCalls,
   findMessages,
   node,

@@ -16,6 +16,7 @@ const place = { topic: count, partition: small };
 const partitionQueue = record({ name, ...place });
 const queue = fc.oneof(partitionQueue, record({ name }));
 const handle = { ...place, deliverAt: count, id: count };
+const timing = { name, cron: name, timeZone: name, everyMs: small.map((ms) => ms + 100), catchUpMs: small };
 const settings = fc.constantFrom({}, { leaseMs: 5 }, QUEUE_DEFAULTS);
 const content = {
   key: fc.option(bytes),
@@ -90,6 +91,12 @@ const CALLS = {
     { total: count, handles: some(record(handle)), batch: bytes },
   ],
   countScheduled: [{}, { parts: some(record({ ...place, ...counts('messages deliverAt') })) }],
+  repeat: [{ topic: count, ...timing, partition: small, batch: bytes }, { nextAt: count }],
+  removeRepeat: [{ topic: count, name }, {}],
+  listRepeats: [
+    { topic: count, after: name },
+    { repeats: some(record({ ...timing, ...content, ...counts('nextAt ticks'), refusal: name })) },
+  ],
   prepareMessage: [{ ...place, group: name, batch: bytes, checkAfterMs: count, token: name }, { id: count }],
   resolveMessage: [{ ...place, id: count, group: name, commit: fc.boolean() }, { committed: fc.boolean() }],
   claimChecks: [{ group: name }, { checks: some(record({ ...place, ...content, ...counts('id attempt') })) }],

@@ -21,7 +21,7 @@ export const textOf = ({ value }: MessageContent): string => Buffer.from(value ?
 export class Broker {
   readonly cluster: SimulatedCluster;
   readonly run: Run;
-  readonly #logs = new Map<TopicId, PartitionId>();
+  readonly #logs = new Map<TopicId, readonly PartitionId[]>();
   #published = 0;
 
   constructor(run: Run) {
@@ -29,9 +29,9 @@ export class Broker {
     this.cluster = run.cluster;
   }
 
-  *createTopic(name: string, settings: Partial<TopicSettings> = {}): Task<Topic> {
-    const topic = yield* this.run.createTopic(name, 1, settings);
-    this.#logs.set(topic.id, topic.partitions[0] as PartitionId);
+  *createTopic(name: string, settings: Partial<TopicSettings> = {}, partitions = 1): Task<Topic> {
+    const topic = yield* this.run.createTopic(name, partitions, settings);
+    this.#logs.set(topic.id, topic.partitions);
     return topic;
   }
 
@@ -63,7 +63,7 @@ export class Broker {
     const { queue } = ask;
     const log =
       'topic' in queue
-        ? coordinatorOfPartition(this.#logs.get(queue.topic) as PartitionId)
+        ? coordinatorOfPartition(this.#logs.get(queue.topic)?.[queue.partition] as PartitionId)
         : coordinatorOfScope(queue.scope ?? queue.name);
     const response = yield* this.#ask<QueueCoordinatorResponse>(
       (metadata) => leaderAddress(metadata, log, queueCoordinatorAddress),
@@ -82,11 +82,15 @@ export class Broker {
     }
   }
 
+  *messagesOf(source: QueueRef | Topic, partition = 0): Task<readonly Delivery[]> {
+    const queue: QueueRef = 'id' in source ? { name: 'verifier', topic: source.id, partition: id(partition) } : source;
+    yield* this.call({ call: 'declareQueue', queue });
+    return (yield* this.call({ call: 'peekQueue', queue, from: 0, messagesMax: 10_000 })).messages;
+  }
+
   /** Everything in a queue or topic. Reports a message that is there twice. */
   *contentsOf(source: QueueRef | Topic): Task<Map<string, Delivery>> {
-    const queue: QueueRef = 'id' in source ? { name: 'verifier', topic: source.id, partition: id(0) } : source;
-    yield* this.call({ call: 'declareQueue', queue });
-    const { messages } = yield* this.call({ call: 'peekQueue', queue, from: 0, messagesMax: 10_000 });
+    const messages = yield* this.messagesOf(source);
     const contents = new Map(messages.map((message) => [textOf(message), message]));
     if (contents.size < messages.length) this.cluster.violate(`${source.name} holds a message twice`);
     return contents;

@@ -1,4 +1,5 @@
-/** The queue workload: leases, bindings, order and delayed messages, through the actors' own messages. */
+/** The queue workload: leases, bindings, order, and delayed, repeating and deduplicated messages, through the actors' own messages. */
+
 import { VHOST_TOPIC_MARK } from '../../../src/model/amqp/mapping.ts';
 import type { ClusterWorkload } from '../cluster/workload.ts';
 import { bindingWorkload } from './bindings.ts';
@@ -6,6 +7,7 @@ import { Broker } from './broker.ts';
 import { delayWorkload } from './delays.ts';
 import { leaseWorkload } from './leases.ts';
 import { orderWorkload } from './order.ts';
+import { deduplicationWorkload, repeatWorkload } from './repeats.ts';
 
 /** Decompression makes routing lag behind the confirms. */
 const ROUTED = { compression: 'gzip', keepUnconsumed: true, retentionMs: 1_000, segmentMs: 1_000 } as const;
@@ -19,6 +21,8 @@ export const queues: ClusterWorkload = {
     'queues: dead letter',
     'queues: message routed by a binding',
     'queues: delayed message',
+    'queues: repeated tick',
+    'queues: duplicate dropped',
     'queues: order across partitions',
   ],
   *start(run) {
@@ -31,6 +35,8 @@ export const queues: ClusterWorkload = {
       bindings: bindingWorkload(broker, yield* broker.createTopic('routed', ROUTED)),
       order: orderWorkload(broker, yield* broker.createTopic('ordered', ORDERED)),
       'delayed messages': delayWorkload(broker, yield* broker.createTopic('delayed')),
+      'repeating messages': repeatWorkload(broker, yield* broker.createTopic('repeating')),
+      deduplication: deduplicationWorkload(broker, yield* broker.createTopic('deduplicated', {}, 2)),
     };
   },
 };

@@ -1,11 +1,13 @@
 /** schedule, cancelScheduled, reschedule, listScheduled and countScheduled. The raw bytes are one record batch. */
 import {
+  DEDUPLICATED_PER_REQUEST_MAX,
+  DEDUPLICATION_ID_CHARS_MAX,
   type DueKey,
   SCHEDULED_BATCH_BYTES_MAX,
   SCHEDULED_PER_REQUEST_MAX,
   type ScheduleHandle,
 } from '../../../model/schedule.ts';
-import type { ScheduledCount } from '../../../requests/scheduling.ts';
+import type { DeduplicationId, ScheduledCount } from '../../../requests/scheduling.ts';
 import type { Call, Direction } from '../call.ts';
 import { partitionFields } from '../common-shapes.ts';
 import { plainCall, plainFields } from '../plain-call.ts';
@@ -39,6 +41,11 @@ export function withBatch<T extends { readonly call: string; readonly batch: Uin
   };
 }
 
+const deduplicationId = struct<DeduplicationId>({
+  id: text(1, DEDUPLICATION_ID_CHARS_MAX),
+  windowMs: integer(1, Number.MAX_SAFE_INTEGER),
+});
+
 const schedule: Call<'schedule'> = {
   kind: 60,
   request: withBatch('schedule', {
@@ -46,8 +53,13 @@ const schedule: Call<'schedule'> = {
     times: list(natural(), SCHEDULED_PER_REQUEST_MAX),
     relative: optional(flag),
     token: optional(text(1, 64)),
+    ids: optional(list(deduplicationId, DEDUPLICATED_PER_REQUEST_MAX)),
   }),
-  reply: plainFields('schedule', { handles }),
+  reply: plainFields('schedule', {
+    handles,
+    duplicates: optional(list(flag, DEDUPLICATED_PER_REQUEST_MAX)),
+    offsets: optional(list(integer(-1, Number.MAX_SAFE_INTEGER), DEDUPLICATED_PER_REQUEST_MAX)),
+  }),
 };
 
 const listScheduled: Call<'listScheduled'> = {
@@ -67,5 +79,13 @@ export const schedulingCalls = {
   cancelScheduled: plainCall('cancelScheduled', 61, handleFields, {}),
   reschedule: plainCall('reschedule', 62, { ...handleFields, to: natural(), relative: optional(flag) }, { handle }),
   listScheduled,
-  countScheduled: plainCall('countScheduled', 64, {}, { parts: list(count, Number.MAX_SAFE_INTEGER) }),
+  countScheduled: plainCall(
+    'countScheduled',
+    64,
+    {},
+    {
+      parts: list(count, Number.MAX_SAFE_INTEGER),
+      repeating: optional(list(partitionFields.topic, Number.MAX_SAFE_INTEGER)),
+    },
+  ),
 };

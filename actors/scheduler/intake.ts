@@ -1,0 +1,28 @@
+/** Logs stored payloads as waiting messages. */
+import { type DueEntry, packEntries } from '../../src/delivery/schedule/due-index.ts';
+import type { Target, TargetId } from '../../src/delivery/schedule/schedule.ts';
+import type { Delegation } from '../../src/model/access.ts';
+import { FIRST_GUEST_ID, schedulerOf } from './contract.ts';
+import type { Dispatcher } from './dispatcher.ts';
+import type { Term } from './term.ts';
+
+/** Gives the messages consecutive ids, and returns the first. */
+export function enterMessages(
+  { schedule, services }: Term,
+  dispatcher: Dispatcher,
+  { topic, partition, delegation }: TargetId & { readonly delegation?: Delegation | undefined },
+  messages: readonly Omit<DueEntry, 'id'>[],
+): number {
+  const place = { topic, partition };
+  const firstId = schedule.target(place)?.nextId ?? (schedulerOf(place) === services.partition ? 0 : FIRST_GUEST_ID);
+  if (messages.length === 0) return firstId;
+  services.log.propose({
+    ...place,
+    type: 'scheduled',
+    entries: packEntries(messages.map((message, index) => ({ ...message, id: firstId + index }))),
+    ...(delegation && { delegation }),
+  });
+  services.context.count('scheduled_accepted', messages.length);
+  dispatcher.wake(schedule.target(place) as Target);
+  return firstId;
+}

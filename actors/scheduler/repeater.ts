@@ -1,0 +1,338 @@
+/**
+ * Serves the requests about repeating messages, and turns their ticks into due messages. A tick's message and the time of
+ * the next tick are logged in one step, so that a new leader neither repeats nor skips a tick.
+ */
+import type { Timer } from '../../runtime/actor.ts';
+import { denyIndirect, onTopic } from '../../src/access/indirect.ts';
+import type { Review } from '../../src/access/review.ts';
+import { measureRecords } from '../../src/delivery/schedule/admission.ts';
+import { type Repeat, type RepeatId, repeatBytes } from '../../src/delivery/schedule/repeats.ts';
+import { BATCH_HEADER_BYTES } from '../../src/model/batch.ts';
+import { BatchBuilder, recordBytesMax } from '../../src/model/batch-builder.ts';
+import { type Fault, failed, fault, ok, type Result } from '../../src/model/faults.ts';
+import { id, type PartitionIndex } from '../../src/model/ids.ts';
+import { partitionOfKey } from '../../src/model/key-hash.ts';
+import { KIB, MIB } from '../../src/model/limits.ts';
+import { contentBytes, type MessageContent } from '../../src/model/message.ts';
+import { textHeader } from '../../src/model/properties.ts';
+import { type RecordHeader, Records } from '../../src/model/record.ts';
+import {
+  type NextTick,
+  REPEAT_HEADER,
+  REPEAT_MESSAGE_BYTES_MAX,
+  REPEATS_PER_PAGE_MAX,
+  type RepeatTiming,
+} from '../../src/model/repeat.ts';
+import { HELD } from '../../src/model/schedule.ts';
+import { quoteShort } from '../../src/model/text.ts';
+import type { Topic } from '../../src/model/topic.ts';
+import type {
+  ListRepeatsRequest,
+  RemoveRepeatRequest,
+  RepeatReport,
+  RepeatRequest,
+  RepeatsReply,
+} from '../../src/requests/repeats.ts';
+import { noteRefusal } from '../delivery/refusals.ts';
+import { partitionAt } from '../requests/topics.ts';
+import type { SchedulerLimits } from './contract.ts';
+import type { Dispatcher } from './dispatcher.ts';
+import { enterMessages } from './intake.ts';
+import type { PayloadLog } from './payload-log.ts';
+import type { Term } from './term.ts';
+
+type Outcome = Result<RepeatsReply>;
+
+/** Memory for the definitions of one scheduler: about 7,000 with small messages. */
+const BYTES_MAX = 16 * MIB;
+/** Limits on a page of a listing, and on the ticks of one payload batch. */
+const BATCH_BYTES = 128 * KIB;
+const TICKS_PER_BATCH = 16;
+const PARALLEL_BATCHES = 32;
+/** Timers are monotonic, so they must wake this often to notice a jump of the wall clock. */
+const SLEEP_MS_MAX = 1_000;
+/** Bounds how often all definitions are scanned. */
+const SLEEP_MS_MIN = 10;
+const RETRY_MS = 500;
+
+export class Repeater {
+  readonly #term: Term;
+  readonly #limits: SchedulerLimits;
+  readonly #payloads: PayloadLog;
+  readonly #dispatcher: Dispatcher;
+  readonly #compiled = new WeakMap<RepeatTiming, Result<NextTick>>();
+  /** Those that are being fired, or wait for a retry. */
+  readonly #busy = new WeakSet<Repeat>();
+  /** Latest first. */
+  #due: Repeat[] = [];
+  #firing = 0;
+  #timer: Timer | undefined;
+
+  constructor(term: Term, limits: SchedulerLimits, payloads: PayloadLog, dispatcher: Dispatcher) {
+    this.#term = term;
+    this.#limits = limits;
+    this.#payloads = payloads;
+    this.#dispatcher = dispatcher;
+    this.#scan();
+  }
+
+  get #now(): number {
+    return Math.floor(this.#term.services.context.now());
+  }
+
+  put(ask: RepeatRequest, topic: Topic): Outcome {
+    const { schedule, services } = this.#term;
+    const { call, name, partition, batch, delegation, topic: _, ...timing } = ask;
+    const content = this.#admit(ask, topic);
+    if (!content.ok) return content;
+    const next = this.#compile(timing);
+    if (!next.ok) return next;
+    const current = schedule.repeats.get(ask);
+    const nextAt = current && isSameTiming(current.timing, timing) ? current.nextAt : next.value(this.#now);
+    if (nextAt === null)
+      return failed('INVALID_REQUEST', `cron ${quoteShort(timing.cron ?? '')} matches no future time`);
+    const repeat: Repeat = {
+      type: 'repeat',
+      topic: topic.id,
+      name,
+      timing,
+      content: content.value,
+      nextAt,
+      ticks: current?.ticks ?? 0,
+      ...(partition !== undefined && { partition }),
+      ...(delegation && { delegation }),
+    };
+    const refusal = this.#checkOwner(repeat, current, topic) ?? this.#checkMemory(repeat, current);
+    if (refusal !== null) return { ok: false, fault: refusal };
+    services.log.propose(repeat);
+    this.#scanAfter(0);
+    return ok({ call, nextAt });
+  }
+
+  remove({ call, topic, name }: RemoveRepeatRequest): Outcome {
+    if (this.#term.schedule.repeats.get({ topic, name }) === undefined)
+      return {
+        ok: false,
+        fault: {
+          ...fault('UNKNOWN_SCHEDULED', `the topic has no repeating message named ${quoteShort(name)}`),
+          hint: 'List the repeating messages to see their names.',
+        },
+      };
+    this.#remove({ topic, name });
+    return ok({ call });
+  }
+
+  list({ call, after = '' }: ListRepeatsRequest, topic: Topic): Outcome {
+    const later = this.#term.schedule.repeats.all().filter((one) => one.topic === topic.id && one.name > after);
+    const repeats: RepeatReport[] = [];
+    let bytes = 0;
+    for (const repeat of later.sort((one, other) => (one.name < other.name ? -1 : 1))) {
+      const { name, timing, content, partition, nextAt, ticks } = repeat;
+      const refusal = (this.#obstacle(repeat, topic) ?? this.#denial(repeat, topic))?.message;
+      const optional = { ...(partition !== undefined && { partition }), ...(refusal && { refusal }) };
+      bytes += contentBytes(content);
+      if (repeats.push({ name, ...timing, ...content, nextAt, ticks, ...optional }) === REPEATS_PER_PAGE_MAX) break;
+      if (bytes >= BATCH_BYTES) break;
+    }
+    return ok({ call, repeats });
+  }
+
+  review(review: Review): void {
+    const { schedule, services } = this.#term;
+    for (const repeat of schedule.repeats.all()) {
+      const topic = services.client.topics.get(repeat.topic);
+      if (topic === undefined) continue;
+      const rights = [onTopic('write', topic.name)];
+      const runAs = review.visit('delayed', topic.name, repeat.delegation?.runAs, rights);
+      if (runAs !== undefined) services.log.propose({ ...repeat, delegation: { runAs, rights } });
+    }
+  }
+
+  /** Removes the repeating messages of deleted topics. */
+  dropDeleted(): void {
+    const { repeats } = this.#term.schedule;
+    for (const topic of new Set(repeats.all().map((repeat) => repeat.topic)))
+      this.#term.lookUp(topic, (found) => {
+        if (!found.ok) for (const repeat of repeats.all()) if (repeat.topic === topic) this.#remove(repeat);
+      });
+  }
+
+  #remove({ topic, name }: RepeatId): void {
+    this.#term.services.log.propose({ type: 'repeatRemoved', topic, name });
+  }
+
+  // ---- admission
+
+  #admit({ batch, partition }: RepeatRequest, topic: Topic): Result<MessageContent> {
+    const place = partitionAt(topic, { topic: topic.id, partition: partition ?? id(0) });
+    const sizes = place.ok ? measureRecords(batch, 1, topic, this.#term.services.crc32c) : place;
+    if (!sizes.ok) return sizes;
+    // Leaves room for the headers that each tick adds.
+    const bytesMax = Math.min(REPEAT_MESSAGE_BYTES_MAX, topic.settings.batchBytesMax - KIB);
+    if (batch.length > bytesMax)
+      return failed('BATCH_TOO_LARGE', `a repeating message has ${batch.length} bytes; the limit is ${bytesMax}`);
+    const copy = new Uint8Array(batch);
+    const records = new Records(copy, copy.subarray(BATCH_HEADER_BYTES));
+    records.next();
+    return ok({ key: records.key, value: records.value, headers: records.headers });
+  }
+
+  /** Replacing another user's message removes it, so it takes the same right. */
+  #checkOwner({ delegation }: Repeat, current: Repeat | undefined, topic: Topic): Fault | null {
+    const owner = current?.delegation?.runAs.user;
+    if (delegation === undefined || owner === undefined || owner === delegation.runAs.user) return null;
+    const denied = denyIndirect(this.#term.services.security, delegation.runAs, [onTopic('delete', topic.name)]);
+    return denied && { ...denied, message: `another user has a repeating message of this name: ${denied.message}` };
+  }
+
+  #checkMemory(repeat: Repeat, current: Repeat | undefined): Fault | null {
+    const { schedule, services } = this.#term;
+    const { bytes, bytesByUser } = schedule.repeats;
+    const runAs = repeat.delegation?.runAs;
+    const freed = current === undefined ? 0 : repeatBytes(current);
+    const budget = { size: BYTES_MAX, unit: 'bytes of repeating messages', code: 'SCHEDULER_FULL' } as const;
+    if (bytes - freed + repeatBytes(repeat) > BYTES_MAX)
+      return {
+        ...fault(budget.code, `the scheduler's repeating messages have reached their limit of ${BYTES_MAX} bytes`),
+        hint: 'Remove repeating messages.',
+      };
+    const added = repeatBytes(repeat) - (current?.delegation?.runAs.user === runAs?.user ? freed : 0);
+    return bytesByUser.check(runAs && services.security.allowance(runAs), added, budget);
+  }
+
+  #compile(timing: RepeatTiming): Result<NextTick> {
+    const { cron, timeZone, everyMs } = timing;
+    if (everyMs !== undefined && cron === undefined && timeZone === undefined) return ok((after) => after + everyMs);
+    if (cron === undefined || everyMs !== undefined)
+      return failed('INVALID_REQUEST', 'give either cron, with an optional timeZone, or everyMs');
+    const compiled = this.#compiled.get(timing) ?? this.#term.services.compileCron(cron, timeZone ?? 'UTC');
+    this.#compiled.set(timing, compiled);
+    return compiled;
+  }
+
+  // ---- ticks
+
+  #scanAfter(ms: number): void {
+    this.#timer?.cancel();
+    this.#timer = this.#term.after(ms, () => this.#scan());
+  }
+
+  #scan(): void {
+    const now = this.#now;
+    const all = this.#term.schedule.repeats.all();
+    if (all.length === 0) return;
+    this.#due = all.filter(({ nextAt }) => nextAt <= now).sort((one, other) => other.nextAt - one.nextAt);
+    this.#fireDue();
+    const nextAt = all.reduce((first, one) => Math.min(first, this.#busy.has(one) ? Infinity : one.nextAt), Infinity);
+    this.#scanAfter(this.#due.length > 0 ? SLEEP_MS_MAX : Math.min(nextAt - now, SLEEP_MS_MAX));
+  }
+
+  #fireDue(): void {
+    while (this.#firing < PARALLEL_BATCHES && this.#due.length > 0) {
+      const repeat = this.#due.pop() as Repeat;
+      if (this.#busy.has(repeat) || !this.#isCurrent(repeat)) continue;
+      this.#busy.add(repeat);
+      this.#firing++;
+      // A turn of its own keeps the stack flat and the shard responsive.
+      this.#term.after(0, () => this.#fire(repeat, () => this.#fired(repeat)));
+    }
+  }
+
+  #fired(repeat: Repeat): void {
+    this.#firing--;
+    if (this.#isCurrent(repeat)) this.#term.after(RETRY_MS, () => this.#busy.delete(repeat));
+    this.#fireDue();
+    if (this.#firing === 0) this.#scanAfter(SLEEP_MS_MIN);
+  }
+
+  #isCurrent(repeat: Repeat): boolean {
+    return this.#term.schedule.repeats.get(repeat) === repeat;
+  }
+
+  #fire(repeat: Repeat, done: () => void): void {
+    const { context, crc32c } = this.#term.services;
+    this.#term.lookUp(repeat.topic, (topic) => {
+      const next = this.#compile(repeat.timing);
+      if (!topic.ok && this.#isCurrent(repeat)) this.#remove(repeat);
+      if (!topic.ok || !next.ok || !this.#isCurrent(repeat) || this.#obstacle(repeat, topic.value)) return done();
+      const { times, nextAt } = dueTicks(repeat, next.value, this.#now);
+      const denied = this.#denial(repeat, topic.value);
+      if (denied !== null) {
+        noteRefusal(context, 'delayed', topic.value.name, denied);
+        this.#advance(repeat, nextAt, 0);
+        return done();
+      }
+      const { key, value } = repeat.content;
+      const builder = new BatchBuilder(0);
+      for (const time of times) builder.add(time, key, value, headersOf(repeat, time));
+      this.#payloads.append(builder.finish(crc32c), (base) => {
+        if (base.ok && this.#isCurrent(repeat)) {
+          const size = sizeOf(repeat);
+          const messages = times.map((deliverAt, index) => ({ deliverAt, offset: base.value + index, size }));
+          enterMessages(
+            this.#term,
+            this.#dispatcher,
+            { ...repeat, partition: partitionOf(repeat, topic.value) },
+            messages,
+          );
+          this.#advance(repeat, nextAt, times.length);
+        }
+        done();
+      });
+    });
+  }
+
+  #advance({ topic, name, ticks }: Repeat, nextAt: number | null, sent: number): void {
+    const { log, context } = this.#term.services;
+    context.count('repeat_ticks', sent);
+    if (nextAt === null) this.#remove({ topic, name });
+    else log.propose({ type: 'repeatTicked', topic, name, nextAt, ticks: ticks + sent });
+  }
+
+  /** Ticks wait for these faults to clear, as they do during an outage. */
+  #obstacle(repeat: Repeat, topic: Topic): Fault | null {
+    const { schedule, services } = this.#term;
+    const next = this.#compile(repeat.timing);
+    if (!next.ok) return next.fault;
+    if (schedule.count >= this.#limits.messagesMax) return fault('SCHEDULER_FULL', 'the scheduler is full');
+    if (sizeOf(repeat) > topic.settings.batchBytesMax - BATCH_HEADER_BYTES)
+      return fault('BATCH_TOO_LARGE', `the message exceeds the batchBytesMax of ${topic.name}`);
+    return denyIndirect(services.security, undefined, [onTopic('write', topic.name)]);
+  }
+
+  /** Ticks are skipped while the sender lacks its right. */
+  #denial({ delegation }: Repeat, topic: Topic): Fault | null {
+    return denyIndirect(this.#term.services.security, delegation?.runAs, [onTopic('write', topic.name)]);
+  }
+}
+
+const isSameTiming = (one: RepeatTiming, other: RepeatTiming): boolean =>
+  one.cron === other.cron && one.everyMs === other.everyMs && (one.timeZone ?? 'UTC') === (other.timeZone ?? 'UTC');
+
+const headersOf = ({ content, name }: Repeat, time: number): RecordHeader[] => [
+  ...content.headers,
+  textHeader(REPEAT_HEADER.name, name),
+  textHeader(REPEAT_HEADER.tick, time),
+];
+
+const sizeOf = (repeat: Repeat): number =>
+  recordBytesMax(repeat.content.key, repeat.content.value, headersOf(repeat, HELD));
+
+function partitionOf({ partition, content: { key }, ticks }: Repeat, { partitions }: Topic): PartitionIndex {
+  return partition ?? id(key === null ? ticks % partitions.length : partitionOfKey(key, partitions.length));
+}
+
+/** The first due tick also stands for the others that are older than `catchUpMs`. */
+function dueTicks(repeat: Repeat, next: NextTick, now: number): { times: number[]; nextAt: number | null } {
+  const { everyMs, catchUpMs } = repeat.timing;
+  const countMax = Math.min(TICKS_PER_BATCH, Math.ceil(BATCH_BYTES / sizeOf(repeat)));
+  const times: number[] = [];
+  let nextAt: number | null = repeat.nextAt;
+  do {
+    const tick: number = nextAt;
+    const from = Math.max(tick, now - catchUpMs);
+    times.push(tick);
+    nextAt = next(everyMs === undefined ? from : from - ((from - tick) % everyMs));
+  } while (nextAt !== null && nextAt <= now && times.length < countMax);
+  return { times, nextAt };
+}
