@@ -132,6 +132,7 @@ const commands: Readonly<Record<string, Load>> = {
   queue: async () => (await import('./commands/queue.ts')).queueCommand,
   dlq: async () => (await import('./commands/dlq.ts')).dlqCommand,
   scheduled: async () => (await import('./commands/scheduled.ts')).scheduledCommand,
+  repeat: async () => (await import('./commands/repeat.ts')).repeatCommand,
   mqtt: async () => (await import('./commands/mqtt.ts')).mqttCommand,
   cluster: async () => (await import('./commands/cluster.ts')).clusterCommand,
   node: async () => (await import('./commands/node.ts')).nodeCommand,

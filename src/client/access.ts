@@ -1,9 +1,11 @@
 /** Manages accounts, ACL rules, bans and topic modes. Changes apply to all nodes and to open connections. */
+
 import type { AclRule, Ban, TopicMode } from '../model/access.ts';
 import type { AlterUserRequest, AuditEntry, TopicAccess, UserDescription } from '../requests/access.ts';
 import type { DelegationsReply, DelegationsRequest } from '../requests/delegations.ts';
 import type { CallOptions } from './network/call.ts';
 import type { ReconnectingConnection } from './network/reconnecting-connection.ts';
+import { CALL_OPTIONS, checkOptions } from './option-check.ts';
 
 export type UserOptions = Pick<AlterUserRequest, 'password' | 'passwordHash' | 'signingKey' | 'admin'>;
 
@@ -30,59 +32,71 @@ export class Access {
   }
 
   async users(options?: CallOptions): Promise<readonly UserDescription[]> {
+    checkOptions(this.#connection.reporter, 'access.users()', options, CALL_OPTIONS);
     return (await this.#connection.call({ call: 'users' }, options)).users;
   }
 
   /** @throws USER_EXISTS */
   async addUser(name: string, user: UserOptions, options?: CallOptions): Promise<void> {
+    checkOptions(this.#connection.reporter, 'access.addUser()', options, CALL_OPTIONS);
     await this.#connection.call({ ...user, call: 'alterUser', name, create: true }, options);
   }
 
   /** Replacing a password or signing key ends the user's logins. @throws UNKNOWN_USER */
   async alterUser(name: string, change: UserOptions, options?: CallOptions): Promise<void> {
+    checkOptions(this.#connection.reporter, 'access.alterUser()', options, CALL_OPTIONS);
     await this.#connection.call({ ...change, call: 'alterUser', name, create: false }, options);
   }
 
   /** Also deletes the user's rules. @throws UNKNOWN_USER */
   async deleteUser(name: string, options?: CallOptions): Promise<void> {
+    checkOptions(this.#connection.reporter, 'access.deleteUser()', options, CALL_OPTIONS);
     await this.#connection.call({ call: 'deleteUser', name }, options);
   }
 
   async rules(options?: CallOptions): Promise<readonly AclRule[]> {
+    checkOptions(this.#connection.reporter, 'access.rules()', options, CALL_OPTIONS);
     return (await this.#connection.call({ call: 'acls' }, options)).rules;
   }
 
   /** Adds up to 1,000 rules atomically, such as `{ user: 'billing', action: 'read', name: 'orders', prefix: true }`. */
   async addRules(rules: readonly RuleOptions[], options?: CallOptions): Promise<void> {
+    checkOptions(this.#connection.reporter, 'access.addRules()', options, CALL_OPTIONS);
     await this.#connection.call({ call: 'alterAcls', add: rules.map(withDefaults), remove: [] }, options);
   }
 
   /** Returns how many of the rules existed. */
   async removeRules(rules: readonly RuleOptions[], options?: CallOptions): Promise<number> {
+    checkOptions(this.#connection.reporter, 'access.removeRules()', options, CALL_OPTIONS);
     return (await this.#connection.call({ call: 'alterAcls', add: [], remove: rules.map(withDefaults) }, options))
       .removed;
   }
 
   async bans(options?: CallOptions): Promise<readonly Ban[]> {
+    checkOptions(this.#connection.reporter, 'access.bans()', options, CALL_OPTIONS);
     return (await this.#connection.call({ call: 'bans' }, options)).bans;
   }
 
   async ban(ban: Ban, options?: CallOptions): Promise<void> {
+    checkOptions(this.#connection.reporter, 'access.ban()', options, CALL_OPTIONS);
     await this.#connection.call({ call: 'alterBan', ban }, options);
   }
 
-  unban(ban: Omit<Ban, 'until'>, options?: CallOptions): Promise<void> {
+  async unban(ban: Omit<Ban, 'until'>, options?: CallOptions): Promise<void> {
+    checkOptions(this.#connection.reporter, 'access.unban()', options, CALL_OPTIONS);
     return this.ban({ ...ban, until: 0 }, options);
   }
 
   /** Returns the topic's mode and the users who may produce to it or consume from it. */
   async topic(name: string, options?: CallOptions): Promise<TopicAccess> {
+    checkOptions(this.#connection.reporter, 'access.topic()', options, CALL_OPTIONS);
     const { call: _, ...access } = await this.#connection.call({ call: 'topicAccess', name }, options);
     return access;
   }
 
   /** The mode binds administrators too, and also works without authentication. */
   async setTopicMode(name: string, mode: TopicMode, options?: CallOptions): Promise<void> {
+    checkOptions(this.#connection.reporter, 'access.setTopicMode()', options, CALL_OPTIONS);
     await this.#connection.call({ call: 'topicAccess', name, mode }, options);
   }
 
@@ -91,6 +105,7 @@ export class Access {
    * right. With `name`, lists that object in any case.
    */
   async delegations(selection: DelegationSelection = {}, options?: CallOptions): Promise<Delegations> {
+    checkOptions(this.#connection.reporter, 'access.delegations()', options, CALL_OPTIONS);
     const { items, more } = await this.#connection.call({ ...selection, call: 'delegations' }, options);
     return { items, more };
   }
@@ -100,12 +115,14 @@ export class Access {
    * a right stays as it is, and is returned with a `refusal`.
    */
   async assign(user: string, selection: DelegationSelection = {}, options?: CallOptions): Promise<Delegations> {
+    checkOptions(this.#connection.reporter, 'access.assign()', options, CALL_OPTIONS);
     const { items, more } = await this.#connection.call({ ...selection, call: 'delegations', assign: user }, options);
     return { items, more };
   }
 
   /** Returns the connected node's newest entries, oldest first. `limit` is at most 1,000. */
   async auditLog(limit = 100, options?: CallOptions): Promise<readonly AuditEntry[]> {
+    checkOptions(this.#connection.reporter, 'access.auditLog()', options, CALL_OPTIONS);
     return (await this.#connection.call({ call: 'auditLog', limit }, options)).entries;
   }
 }

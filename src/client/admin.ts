@@ -8,7 +8,7 @@ import type { NodeId, PartitionId } from '../model/ids.ts';
 import { id, type PartitionIndex } from '../model/ids.ts';
 import { NO_THROTTLE } from '../model/metadata/throttles.ts';
 import type { PluginAction, PluginStatus } from '../model/plugins.ts';
-import type { Topic, TopicSettings } from '../model/topic.ts';
+import { TOPIC_SETTING_RULES, type Topic, type TopicSettings } from '../model/topic.ts';
 import type { ClusterChange, ClusterStatus, MoveStatus, NodeTree } from '../requests/cluster.ts';
 import type {
   DescribeGroupReply,
@@ -19,14 +19,17 @@ import type {
   NodeReply,
 } from '../requests/request.ts';
 import type { TopicIdPartition } from '../requests/topic-id-partition.ts';
-import { CallboardError } from './errors.ts';
+import { CallboardError, toError } from './errors.ts';
 import type { TopicPartition } from './message.ts';
 import type { CallOptions } from './network/call.ts';
 import type { ReconnectingConnection } from './network/reconnecting-connection.ts';
+import { advice, CALL_OPTIONS, callOptions, checkOptions } from './option-check.ts';
 import { type Position, type TimedPosition, wireOffset, wirePosition } from './position.ts';
 import { DeadLetters } from './queue/dead-letters.ts';
 import { QueueAdmin } from './queue/queue-admin.ts';
+import { RepeatAdmin } from './queue/repeats.ts';
 import { ScheduledAdmin } from './queue/scheduled-admin.ts';
+import { type WithUnits, withoutUnits } from './settings.ts';
 import type { Topics } from './topics.ts';
 
 /** The result of an offset lookup. */
@@ -64,10 +67,32 @@ export interface ResetPartition extends TopicPartition {
   readonly error?: CallboardError;
 }
 
+export interface TopicChange extends CallOptions {
+  readonly partitions?: number;
+  readonly settings?: WithUnits<TopicSettings>;
+}
+
+/** Ignoring one of these would leave a topic that keeps less data, or fewer copies, than the caller asked for. */
+const PROTECTS_DATA = /retention|cleanup|replicas|durability|engine|unconsumed|tiered|archive|compaction/i;
+const SETTING_NAMES = Object.keys(TOPIC_SETTING_RULES);
+const TOPIC_RULES = {
+  refused: {
+    ...advice(SETTING_NAMES.filter((name) => PROTECTS_DATA.test(name)).join(' '), 'it belongs in settings'),
+    ...advice('configEntries config configs', 'use settings'),
+    replicationFactor: 'use settings: { replicas }',
+    retention: 'use settings: { retentionMs }',
+  },
+  advised: { ...advice(SETTING_NAMES.join(' '), 'it belongs in settings'), numPartitions: 'use partitions' },
+  guarded: ['settings'],
+};
+const CREATE_TOPIC_OPTIONS = callOptions('partitions settings ifNotExists', TOPIC_RULES);
+const ALTER_TOPIC_OPTIONS = callOptions('partitions settings', TOPIC_RULES);
+
 export class Admin {
   readonly queues: QueueAdmin;
   readonly deadLetters: DeadLetters;
   readonly scheduled: ScheduledAdmin;
+  readonly repeats: RepeatAdmin;
   readonly #connection: ReconnectingConnection;
   readonly #topics: Topics;
 
@@ -78,23 +103,27 @@ export class Admin {
     this.queues = new QueueAdmin(connection, topics);
     this.deadLetters = new DeadLetters(connection, topics);
     this.scheduled = new ScheduledAdmin(connection);
+    this.repeats = new RepeatAdmin(connection, topics);
   }
 
-  async createTopic(
-    name: string,
-    options: { readonly partitions?: number; readonly settings?: Partial<TopicSettings> } & CallOptions = {},
-  ): Promise<Topic> {
-    const { partitions, settings = {}, ...call } = options;
-    const count = partitions === undefined ? {} : { partitions };
-    return (await this.#connection.call({ call: 'createTopic', name, settings, ...count }, call)).topic;
+  /** With `ifNotExists`, an existing topic is returned as it is, whatever its partitions and settings. */
+  async createTopic(name: string, options: TopicChange & { readonly ifNotExists?: boolean } = {}): Promise<Topic> {
+    checkOptions(this.#connection.reporter, 'admin.createTopic()', options, CREATE_TOPIC_OPTIONS);
+    const { partitions, settings, ifNotExists = false, ...call } = options;
+    const request = { name, settings: withoutUnits(settings), ...(partitions !== undefined && { partitions }) };
+    try {
+      return (await this.#connection.call({ call: 'createTopic', ...request }, call)).topic;
+    } catch (error) {
+      if (!ifNotExists || toError(error).code !== 'TOPIC_EXISTS') throw error;
+      return this.#topics.refresh(name, call);
+    }
   }
 
   /** Changes settings or adds partitions. The partition count cannot be reduced. */
-  async alterTopic(
-    name: string,
-    options: { readonly partitions?: number; readonly settings?: Partial<TopicSettings> } & CallOptions,
-  ): Promise<Topic> {
-    const { partitions, settings = {}, ...call } = options;
+  async alterTopic(name: string, options: TopicChange): Promise<Topic> {
+    checkOptions(this.#connection.reporter, 'admin.alterTopic()', options, ALTER_TOPIC_OPTIONS);
+    const { partitions, settings: given, ...call } = options;
+    const settings = withoutUnits(given);
     const count = partitions === undefined ? {} : { partitions };
     const { topic } = await this.#connection.call({ call: 'alterTopic', name, settings, ...count }, call);
     this.#topics.forget(name);
@@ -103,16 +132,19 @@ export class Admin {
 
   /** Deletes the topic with all its messages. */
   async deleteTopic(name: string, options: CallOptions = {}): Promise<void> {
+    checkOptions(this.#connection.reporter, 'admin.deleteTopic()', options, CALL_OPTIONS);
     await this.#connection.call({ call: 'deleteTopic', name }, options);
     this.#topics.forget(name);
   }
 
   async listTopics(options: CallOptions = {}): Promise<readonly Topic[]> {
+    checkOptions(this.#connection.reporter, 'admin.listTopics()', options, CALL_OPTIONS);
     return (await this.#connection.call({ call: 'topics' }, options)).topics;
   }
 
   /** Returns the topic with each partition's offsets, size and damaged ranges. */
   async describeTopic(name: string, options: CallOptions = {}): Promise<Omit<DescribeTopicReply, 'call'>> {
+    checkOptions(this.#connection.reporter, 'admin.describeTopic()', options, CALL_OPTIONS);
     const { call: _, ...description } = await this.#connection.call({ call: 'describeTopic', name }, options);
     return description;
   }
@@ -123,6 +155,7 @@ export class Admin {
     at: TimedPosition,
     options: { readonly partitions?: readonly number[] } & CallOptions = {},
   ): Promise<readonly PartitionOffset[]> {
+    checkOptions(this.#connection.reporter, 'admin.offsets()', options, callOptions('partitions'));
     const { partitions, ...call } = options;
     const known = await this.#topics.refresh(topic, call);
     const wanted = partitions ?? known.partitions.keys();
@@ -139,11 +172,13 @@ export class Admin {
   }
 
   async listGroups(options: CallOptions = {}): Promise<readonly GroupSummary[]> {
+    checkOptions(this.#connection.reporter, 'admin.listGroups()', options, CALL_OPTIONS);
     return (await this.#connection.call({ call: 'groups' }, options)).groups;
   }
 
   /** Returns the group's members, their assignments and each partition's lag. */
   async describeGroup(group: string, options: CallOptions = {}): Promise<GroupDescription> {
+    checkOptions(this.#connection.reporter, 'admin.describeGroup()', options, CALL_OPTIONS);
     const {
       call: _,
       members,
@@ -173,6 +208,12 @@ export class Admin {
     to: Position,
     options: { readonly partitions?: readonly number[]; readonly dryRun?: boolean } & CallOptions = {},
   ): Promise<readonly ResetPartition[]> {
+    checkOptions(
+      this.#connection.reporter,
+      'admin.resetGroup()',
+      options,
+      callOptions('partitions dryRun', { strict: true }),
+    );
     const { partitions, dryRun = false, ...call } = options;
     const known = await this.#topics.refresh(topic, call);
     const wanted = partitions ?? known.partitions.keys();
@@ -190,18 +231,28 @@ export class Admin {
   }
 
   /** Pauses or rate-limits a group's native consumers, and returns its limits. The group need not exist yet. */
-  async limitGroup(group: string, change: Partial<GroupLimits> = {}, options: CallOptions = {}): Promise<GroupLimits> {
-    const { call: _, ...limits } = await this.#connection.call({ ...change, call: 'limitGroup', group }, options);
+  async limitGroup(
+    group: string,
+    change: WithUnits<GroupLimits> = {},
+    options: CallOptions = {},
+  ): Promise<GroupLimits> {
+    checkOptions(this.#connection.reporter, 'admin.limitGroup()', options, CALL_OPTIONS);
+    const { call: _, ...limits } = await this.#connection.call(
+      { ...withoutUnits<GroupLimits>(change), call: 'limitGroup', group },
+      options,
+    );
     return limits;
   }
 
   /** Deletes an empty group and its committed offsets. */
   async deleteGroup(group: string, options: CallOptions = {}): Promise<void> {
+    checkOptions(this.#connection.reporter, 'admin.deleteGroup()', options, CALL_OPTIONS);
     await this.#connection.call({ call: 'deleteGroup', group }, options);
   }
 
   /** Lists the plugins of all live nodes. */
   async listPlugins(options: CallOptions = {}): Promise<readonly PluginStatus[]> {
+    checkOptions(this.#connection.reporter, 'admin.listPlugins()', options, CALL_OPTIONS);
     return (await this.#connection.call({ call: 'plugins', action: 'list', name: '' }, options)).plugins;
   }
 
@@ -211,23 +262,27 @@ export class Admin {
     action: Exclude<PluginAction, 'list'>,
     options: CallOptions = {},
   ): Promise<readonly PluginStatus[]> {
+    checkOptions(this.#connection.reporter, 'admin.changePlugin()', options, CALL_OPTIONS);
     return (await this.#connection.call({ call: 'plugins', action, name }, options)).plugins;
   }
 
   /** Returns the node's identity, shard states and storage status. */
   async node(options: CallOptions = {}): Promise<Omit<NodeReply, 'call'>> {
+    checkOptions(this.#connection.reporter, 'admin.node()', options, CALL_OPTIONS);
     const { call: _, ...node } = await this.#connection.call({ call: 'node' }, options);
     return node;
   }
 
   /** Returns the nodes, partition groups and moves. A standalone node has none. */
   async describeCluster(options: CallOptions = {}): Promise<ClusterStatus> {
+    checkOptions(this.#connection.reporter, 'admin.describeCluster()', options, CALL_OPTIONS);
     const { call: _, ...status } = await this.#connection.call({ call: 'describeCluster' }, options);
     return status;
   }
 
   /** Returns the live actors of every node. */
   async clusterTree(options: CallOptions = {}): Promise<readonly NodeTree[]> {
+    checkOptions(this.#connection.reporter, 'admin.clusterTree()', options, CALL_OPTIONS);
     return (await this.#connection.call({ call: 'clusterTree' }, options)).nodes;
   }
 
@@ -242,6 +297,7 @@ export class Admin {
     replicas: readonly number[] | null,
     options: CallOptions = {},
   ): Promise<void> {
+    checkOptions(this.#connection.reporter, 'admin.movePartition()', options, CALL_OPTIONS);
     if (replicas?.length === 0)
       throw new CallboardError('INVALID_OPTION', 'replicas is empty; give node ids, or null to cancel');
     const partition = await this.#partitionId(topic, index, options);
@@ -250,32 +306,40 @@ export class Admin {
 
   /** Makes an in-sync replica the leader and preferred leader of a partition. */
   async transferLeader(topic: string, index: number, node: number, options: CallOptions = {}): Promise<void> {
+    checkOptions(this.#connection.reporter, 'admin.transferLeader()', options, CALL_OPTIONS);
     const partition = await this.#partitionId(topic, index, options);
     await this.#change({ kind: 'transfer', partition, to: node as NodeId }, options);
   }
 
   /** Moves leaderships off a node, and its replicas if other nodes can take them. `cancel` makes it active again. */
-  async drainNode(
-    node: number,
-    { cancel = false, ...call }: { readonly cancel?: boolean } & CallOptions = {},
-  ): Promise<void> {
+  async drainNode(node: number, options: { readonly cancel?: boolean } & CallOptions = {}): Promise<void> {
+    checkOptions(
+      this.#connection.reporter,
+      'admin.drainNode()',
+      options,
+      callOptions('cancel', { guarded: ['cancel'] }),
+    );
+    const { cancel = false, ...call } = options;
     await this.#change({ kind: 'drain', node: node as NodeId, cancel }, call);
   }
 
   /** Removes a live or dead node once its replicas have been copied elsewhere. */
-  async removeNode(
-    node: number,
-    { replaceWith, ...call }: { readonly replaceWith?: number } & CallOptions = {},
-  ): Promise<void> {
+  async removeNode(node: number, options: { readonly replaceWith?: number } & CallOptions = {}): Promise<void> {
+    checkOptions(this.#connection.reporter, 'admin.removeNode()', options, callOptions('replaceWith'));
+    const { replaceWith, ...call } = options;
     const replacement = replaceWith === undefined ? {} : { replaceWith: replaceWith as NodeId };
     await this.#change({ kind: 'removeNode', node: node as NodeId, ...replacement }, call);
   }
 
   /** Spreads replicas and leaders evenly, and returns the planned moves. `dryRun` starts none of them. */
-  rebalance({
-    dryRun = false,
-    ...call
-  }: { readonly dryRun?: boolean } & CallOptions = {}): Promise<readonly MoveStatus[]> {
+  async rebalance(options: { readonly dryRun?: boolean } & CallOptions = {}): Promise<readonly MoveStatus[]> {
+    checkOptions(
+      this.#connection.reporter,
+      'admin.rebalance()',
+      options,
+      callOptions('dryRun', { guarded: ['dryRun'] }),
+    );
+    const { dryRun = false, ...call } = options;
     return this.#change({ kind: 'rebalance', dryRun }, call);
   }
 
@@ -287,8 +351,10 @@ export class Admin {
    */
   async throttleMoves(
     bytesPerSecond: number | null,
-    { node, ...call }: { readonly node?: number } & CallOptions = {},
+    options: { readonly node?: number } & CallOptions = {},
   ): Promise<void> {
+    checkOptions(this.#connection.reporter, 'admin.throttleMoves()', options, callOptions('node'));
+    const { node, ...call } = options;
     if (bytesPerSecond !== null && !(Number.isSafeInteger(bytesPerSecond) && bytesPerSecond >= 0))
       throw new CallboardError(
         'INVALID_OPTION',
@@ -300,6 +366,7 @@ export class Admin {
 
   /** Continues a partition group that has lost its quorum with its live replicas. Acknowledged data may be lost. */
   async recoverGroup(group: number, options: CallOptions = {}): Promise<void> {
+    checkOptions(this.#connection.reporter, 'admin.recoverGroup()', options, CALL_OPTIONS);
     await this.#change({ kind: 'recover', group }, options);
   }
 

@@ -7,62 +7,85 @@ import { isConfidential } from '../model/access.ts';
 import type { ReplyOf, Request } from '../requests/request.ts';
 import { Access } from './access.ts';
 import { Admin } from './admin.ts';
+import {
+  BROADCAST_OPTIONS,
+  CONSUMER_OPTIONS,
+  ENQUEUE_OPTIONS,
+  FIND_OPTIONS,
+  HALF_MESSAGE_OPTIONS,
+  PRODUCER_OPTIONS,
+  QUEUE_OPTIONS,
+  READER_OPTIONS,
+  REQUEST_OPTIONS,
+  RESPOND_OPTIONS,
+  TRANSACTIONAL_PRODUCER_OPTIONS,
+} from './client-options.ts';
+import { type ConnectOptions, checkConnectOptions } from './connect-options.ts';
 import { Broadcast, type BroadcastOptions } from './consumer/broadcast.ts';
 import { isInCallback, outsideCallback } from './consumer/callback-scope.ts';
 import { Consumer, type ConsumerOptions } from './consumer/consumer.ts';
 import { Reader, type ReaderOptions } from './consumer/reader.ts';
 import { aborted, CallboardError } from './errors.ts';
 import { type FindOptions, find } from './fetch/find.ts';
+import { checkHandler, RUN_OPTIONS } from './handlers.ts';
 import { type Interceptor, type InterceptorOptions, interceptSend } from './interceptors.ts';
-import type { OutgoingMessage, Sent } from './message.ts';
-import type { BackoffOptions } from './network/backoff.ts';
-import { type BootstrapOptions, configuredServers, followEndpoint } from './network/bootstrap.ts';
+import { DEDUPLICATION_MISTAKES, type OutgoingMessage, type Sent } from './message.ts';
+import { configuredServers, followEndpoint } from './network/bootstrap.ts';
 import type { CallOptions } from './network/call.ts';
-import { type LoginOptions, loginOf } from './network/login.ts';
+import { loginOf } from './network/login.ts';
 import { ReconnectingConnection } from './network/reconnecting-connection.ts';
 import { RouteMonitor } from './network/route-monitor.ts';
 import { Routes } from './network/routes.ts';
 import { isEncrypted, loadTransport, schemeOf } from './network/transports.ts';
+import { CALL_OPTIONS, checkOptions, type OptionRules, pick, SIGNAL_OPTION } from './option-check.ts';
 import { positive } from './options.ts';
-import type { Clock, Random, TlsOptions, Transport, World } from './ports.ts';
+import type { World } from './ports.ts';
 import { Producer, type ProducerOptions } from './producer/producer.ts';
 import { TransactionalProducer, type TransactionalProducerOptions } from './producer/transactional-producer.ts';
 import { enqueue } from './queue/enqueue.ts';
 import { HalfMessageProducer, type HalfMessageProducerOptions } from './queue/half-message-producer.ts';
 import { QueueConsumer, type QueueOptions, type QueueRunOptions } from './queue/queue-consumer.ts';
+import { isRepeat, REPEAT_ADVICE, type Repeating, type RepeatOptions, repeat } from './queue/repeats.ts';
 import { type RequestOptions, RequestReply, type Responder } from './queue/request-reply.ts';
 import { type DueTime, type Scheduled, ScheduleSender } from './queue/schedule-sender.ts';
 import type { ReceivedMessage } from './received-message.ts';
+import { splitTyped, type Typed, type TypedSource } from './serializers.ts';
+import { watchStatus } from './status.ts';
 import { systemClock, systemRandom } from './system.ts';
 import { Topics } from './topics.ts';
-import { ignore } from './wait.ts';
+import { forceOnAbort, ignore } from './wait.ts';
 
-export interface ConnectOptions extends LoginOptions, BootstrapOptions, InterceptorOptions {
-  /** Connects with TLS. A server can also select its transport: `tls://`, `ws://`, `wss://` or `quic://`. */
-  readonly tls?: boolean | TlsOptions;
-  /** Also connect to the other nodes of a cluster, for failover and to reach leaders directly; default true. */
-  readonly discover?: boolean;
-  /** A name shown in the node's logs and in group descriptions, up to 255 characters; default `callboard-client`. */
-  readonly clientId?: string;
-  /** Timeout for the initial connection in ms, shared among all servers; default 10,000. */
-  readonly connectTimeoutMs?: number;
-  /** The connection is considered dead if a response takes longer than this, in ms; default 30,000. */
-  readonly requestTimeoutMs?: number;
-  /** Delays between reconnection attempts and retries. */
-  readonly backoff?: BackoffOptions;
-  /** Cancels the initial connection attempt. */
-  readonly signal?: AbortSignal;
-  readonly transport?: Transport;
-  readonly clock?: Clock;
-  readonly random?: Random;
-}
+/** Options whose `topics` are typed, which gives each message its decoded value as `data`. */
+type WithTypedTopics<Options, Value> = Omit<Options, 'topics'> & {
+  readonly topics: TypedSource<Value> | readonly TypedSource<Value>[];
+};
+
+const SCHEDULE_OPTIONS: OptionRules = {
+  names: new Set(['delayMs', 'at']),
+  refused: { ...DEDUPLICATION_MISTAKES, ...REPEAT_ADVICE },
+};
 
 interface Closable {
   close(options?: { readonly signal?: AbortSignal }): Promise<void>;
 }
 
-/** Connects to a node, or rejects if none responds in time. Once connected, the client reconnects automatically. */
-export async function connect(options: ConnectOptions = {}): Promise<Client> {
+/**
+ * Connects to a node, or rejects if none responds in time. Once connected, the client reconnects automatically.
+ * @example await connect('broker-1:7625,broker-2:7625', { user, password });
+ */
+export function connect(servers: string | URL | readonly string[], options?: ConnectOptions): Promise<Client>;
+export function connect(options?: ConnectOptions): Promise<Client>;
+export async function connect(
+  first?: ConnectOptions | string | URL | readonly string[],
+  second?: ConnectOptions,
+): Promise<Client> {
+  const namesServers = typeof first === 'string' || first instanceof URL || Array.isArray(first);
+  if (!namesServers && first !== undefined && typeof first !== 'object')
+    throw new CallboardError('INVALID_OPTION', `connect() takes 'host:port' or options, not a ${typeof first}`);
+  const options: ConnectOptions = namesServers
+    ? { ...second, ...(first !== '' && { servers: [first].flat().map(String) }) }
+    : ((first as ConnectOptions | undefined) ?? second ?? {});
+  const reporter = checkConnectOptions(options);
   const connectTimeoutMs = positive('connectTimeoutMs', options.connectTimeoutMs ?? 10_000);
   const configured = configuredServers(options);
   const bootstrap =
@@ -87,11 +110,13 @@ export async function connect(options: ConnectOptions = {}): Promise<Client> {
     connectTimeoutMs: servers.length === 1 ? connectTimeoutMs : connectTimeoutMs / (servers.length + 1),
     requestTimeoutMs: positive('requestTimeoutMs', options.requestTimeoutMs ?? 30_000),
     backoff: options.backoff ?? {},
+    reporter,
   });
   try {
     await connection.ready.wait({ clock: world.clock, timeoutMs: connectTimeoutMs, signal: options.signal });
     if (connection.greeting === null)
       throw connection.failure ?? new CallboardError('DISCONNECTED', 'no server answered in time');
+    watchStatus(connection, options.onStatus);
     return new Client(connection, options.interceptors);
   } catch (error) {
     connection.close();
@@ -109,6 +134,7 @@ export class Client {
   readonly #forget = (closable: Closable): void => void this.#open.delete(closable);
   /** Opens an additional connection to the same servers. */
   readonly #newConnection = (): ReconnectingConnection => new ReconnectingConnection(this.#connection.options);
+  readonly #force = new AbortController();
   #scheduler: ScheduleSender | undefined;
   #requestReply: RequestReply | undefined;
   #closing: Promise<void> | null = null;
@@ -127,36 +153,49 @@ export class Client {
   }
 
   producer(options: ProducerOptions = {}): Producer {
-    this.#checkOpen();
+    this.#check('producer()', options, PRODUCER_OPTIONS);
     return this.#keep(new Producer(this.#connection, this.#topics, this.#intercepted(options), this.#forget));
   }
 
   /** Creates a producer that writes to several topics, and commits consumed offsets, atomically. */
   transactionalProducer(options: TransactionalProducerOptions): TransactionalProducer {
-    this.#checkOpen();
+    this.#check('transactionalProducer()', options, TRANSACTIONAL_PRODUCER_OPTIONS);
     return this.#keep(
       new TransactionalProducer(this.#connection, this.#topics, this.#intercepted(options), this.#forget),
     );
   }
 
   /** Creates a reader, which reads partitions from a given position without joining a group. */
-  reader(options: ReaderOptions): Reader {
-    this.#checkOpen();
-    return this.#keep(new Reader(this.#newConnection, this.#topics, this.#intercepted(options), this.#forget));
+  reader<Value>(options: Omit<ReaderOptions, 'topic'> & { readonly topic: TypedSource<Value> }): Reader<Typed<Value>>;
+  reader(options: ReaderOptions): Reader;
+  reader(options: Omit<ReaderOptions, 'topic'> & { readonly topic: unknown }): Reader {
+    this.#check('reader()', options, READER_OPTIONS);
+    return this.#keep(
+      new Reader(this.#newConnection, this.#topics, this.#consuming<ReaderOptions>(options, 'topic'), this.#forget),
+    );
   }
 
   /** Creates a reader of a whole topic that stores its offsets in a local file. */
   broadcast(options: BroadcastOptions): Broadcast {
-    this.#checkOpen();
+    this.#check('broadcast()', options, BROADCAST_OPTIONS);
     return this.#keep(
       new Broadcast(this.#connection, this.#newConnection, this.#topics, this.#intercepted(options), this.#forget),
     );
   }
 
   /** Creates a group consumer. It joins the group when the first message is requested. */
-  consumer(options: ConsumerOptions): Consumer {
-    this.#checkOpen();
-    return this.#keep(new Consumer(this.#newConnection, this.#topics, this.#intercepted(options), this.#forget));
+  consumer<Value>(options: WithTypedTopics<ConsumerOptions, Value>): Consumer<Typed<Value>>;
+  consumer(options: ConsumerOptions): Consumer;
+  consumer(options: ConsumerOptions | WithTypedTopics<ConsumerOptions, unknown>): Consumer {
+    this.#check('consumer()', options, CONSUMER_OPTIONS);
+    return this.#keep(
+      new Consumer(
+        this.#newConnection,
+        this.#topics,
+        this.#consuming<ConsumerOptions>(options, 'topics'),
+        this.#forget,
+      ),
+    );
   }
 
   /**
@@ -164,12 +203,13 @@ export class Client {
    * @example for await (const message of client.find({ topic: 'orders', key: 'A-17' })) console.log(message.text());
    */
   find(options: FindOptions): AsyncGenerator<ReceivedMessage, void, undefined> {
-    this.#checkOpen();
+    this.#check('find()', options, FIND_OPTIONS);
     return find(this.#connection, this.#topics, options);
   }
 
   /** Sends one request of the native protocol. For tools; applications use the methods above. */
-  call<R extends Request>(request: R, options: CallOptions = {}): Promise<ReplyOf<R['call']>> {
+  async call<R extends Request>(request: R, options: CallOptions = {}): Promise<ReplyOf<R['call']>> {
+    checkOptions(this.#connection.reporter, 'call()', options, CALL_OPTIONS);
     return this.#connection.call(request, options);
   }
 
@@ -183,13 +223,18 @@ export class Client {
    * Creates a worker of a queue.
    * @example await client.queue({ queue: 'work', topics: 'orders' }).run(async (message) => ship(message.json()));
    */
-  queue(options: QueueOptions): QueueConsumer {
-    this.#checkOpen();
-    return this.#keep(new QueueConsumer(this.#newConnection, this.#intercepted(options), this.#forget));
+  queue<Value>(options: WithTypedTopics<QueueOptions, Value>): QueueConsumer<Typed<Value>>;
+  queue(options: QueueOptions): QueueConsumer;
+  queue(options: QueueOptions | WithTypedTopics<QueueOptions, unknown>): QueueConsumer {
+    this.#check('queue()', options, QUEUE_OPTIONS);
+    return this.#keep(
+      new QueueConsumer(this.#newConnection, this.#consuming<QueueOptions>(options, 'topics'), this.#forget),
+    );
   }
 
   /** Sends to a topic of a queue with a length limit, and rejects with QUEUE_FULL if the queue refuses the message. */
-  enqueue(queue: string, message: OutgoingMessage, options: CallOptions = {}): Promise<Sent> {
+  async enqueue(queue: string, message: OutgoingMessage, options: CallOptions = {}): Promise<Sent> {
+    checkOptions(this.#connection.reporter, 'enqueue()', options, ENQUEUE_OPTIONS);
     return interceptSend(
       this.#interceptors,
       message,
@@ -199,10 +244,19 @@ export class Client {
   }
 
   /**
+   * Makes the broker append the message at every tick, until `admin().repeats.remove`.
+   * @example await client.schedule({ topic: 'reports', value: 'daily' }, { name: 'daily', cron: '0 9 * * *', timeZone: 'Europe/Berlin' });
+   */
+  schedule(message: OutgoingMessage, timing: RepeatOptions): Promise<Repeating>;
+  /**
    * Stores a message and appends it to its topic when it is due, with that time as its timestamp.
    * @example const { handle } = await client.schedule({ topic: 'orders', value: 'hi' }, { delayMs: 10_000 });
    */
-  schedule(message: OutgoingMessage, due: DueTime): Promise<Scheduled> {
+  schedule(message: OutgoingMessage, due: DueTime): Promise<Scheduled>;
+  async schedule(message: OutgoingMessage, due: DueTime | RepeatOptions): Promise<Scheduled | Repeating> {
+    if (isRepeat(due))
+      return interceptSend(this.#interceptors, message, (final) => repeat(this.#connection, this.#topics, final, due));
+    checkOptions(this.#connection.reporter, 'schedule()', due, SCHEDULE_OPTIONS);
     this.#scheduler ??= new ScheduleSender(this.#connection, this.#topics);
     const scheduler = this.#scheduler;
     return interceptSend(this.#interceptors, message, (final) => scheduler.send(final, due));
@@ -216,7 +270,7 @@ export class Client {
    * await half.commit();
    */
   halfMessages(options: HalfMessageProducerOptions): HalfMessageProducer {
-    this.#checkOpen();
+    this.#check('halfMessages()', options, HALF_MESSAGE_OPTIONS);
     return this.#keep(
       new HalfMessageProducer(this.#connection, this.#topics, this.#intercepted(options), this.#forget),
     );
@@ -224,15 +278,21 @@ export class Client {
 
   /** Sends a request and resolves with its reply. Rejects with TIMED_OUT, or RESPONDER_FAILED if the handler threw. */
   async request(message: OutgoingMessage, options: RequestOptions = {}): Promise<ReceivedMessage> {
+    this.#check('request()', options, REQUEST_OPTIONS);
     const exchange = this.#exchange();
     return interceptSend(this.#interceptors, message, (final) => exchange.request(final, options));
   }
 
   /** Answers requests as a worker of a queue, until the client closes or the signal is aborted. */
   async respond(options: QueueOptions & QueueRunOptions, responder: Responder): Promise<void> {
+    this.#check('respond()', options, RESPOND_OPTIONS);
+    checkHandler('respond(), after its options,', responder);
     const exchange = this.#exchange();
-    const worker = this.queue(options);
-    await worker.run((request) => exchange.respond(request, responder), options).finally(() => worker.close());
+    const { failed } = this.#connection.reporter.sink(`responder ${options.queue}`, options.onError);
+    const worker = this.queue(pick(options, QUEUE_OPTIONS));
+    await worker
+      .run((request) => exchange.respond(request, responder, failed), pick(options, RUN_OPTIONS))
+      .finally(() => worker.close());
   }
 
   /** Returns the API for managing topics, groups and offsets. */
@@ -242,28 +302,31 @@ export class Client {
   }
 
   /**
-   * Flushes producers, commits and closes consumers, closes readers, then disconnects. Aborting `signal` stops waiting
+   * Closes consumers and workers, flushes producers, then disconnects. Aborting `signal` stops waiting for handlers and
    * for the node; unacknowledged messages then fail and are reported to `onError`.
    */
   close(options: { readonly signal?: AbortSignal } = {}): Promise<void> {
+    checkOptions(this.#connection.reporter, 'close()', options, SIGNAL_OPTION);
     const open = [...this.#open];
-    if (!open.some(isInCallback)) {
-      this.#closing ??= this.#close(options);
-      return this.#closing;
-    }
+    const isInside = open.some(isInCallback);
+    this.#closing ??= isInside ? outsideCallback(() => this.#close()) : this.#close();
+    forceOnAbort(options.signal, this.#force, this.#closing);
+    if (!isInside) return this.#closing;
     // The full close waits for the calling handler. Give the handler a promise for everything else, with the same errors.
-    this.#closing ??= outsideCallback(() => this.#close(options));
-    this.#closing.catch(ignore);
-    return Promise.all(open.map((closable) => closable.close(options))).then(ignore);
+    return Promise.all(open.map((closable) => closable.close({ signal: this.#force.signal }))).then(ignore);
   }
 
   [Symbol.asyncDispose](): Promise<void> {
     return this.close();
   }
 
-  async #close(options: { readonly signal?: AbortSignal }): Promise<void> {
-    const ends = await Promise.allSettled([...this.#open].map((closable) => closable.close(options)));
-    // Handlers may reply or schedule until their consumers have closed.
+  async #close(): Promise<void> {
+    const options = { signal: this.#force.signal };
+    const closeAll = (closables: readonly Closable[]) => Promise.allSettled(closables.map((one) => one.close(options)));
+    const workers = [...this.#open].filter((one) => one instanceof Consumer || one instanceof QueueConsumer);
+    // Handlers may send, reply or schedule until their consumers have closed.
+    const ends = workers.length === 0 ? [] : await closeAll(workers);
+    ends.push(...(await closeAll([...this.#open])));
     ends.push(
       ...(await Promise.allSettled([this.#requestReply?.close(options), this.#scheduler?.flush(options.signal)])),
     );
@@ -281,6 +344,25 @@ export class Client {
   #intercepted<T extends InterceptorOptions>(options: T): T {
     if (this.#interceptors.length === 0) return options;
     return { ...options, interceptors: [...this.#interceptors, ...(options.interceptors ?? [])] };
+  }
+
+  /** Replaces typed topics by their names and an interceptor. */
+  #consuming<T extends InterceptorOptions>(options: InterceptorOptions, field: 'topic' | 'topics'): T {
+    const typed = splitTyped(Reflect.get(options, field));
+    const all = this.#intercepted(options);
+    if (typed === null) return all as T;
+    const interceptors = [typed.interceptor, ...(all.interceptors ?? [])];
+    return { ...all, [field]: field === 'topic' ? typed.names[0] : typed.names, interceptors } as unknown as T;
+  }
+
+  #check(where: string, options: unknown, rules: OptionRules): void {
+    this.#checkOpen();
+    if (typeof options !== 'object' && rules !== PRODUCER_OPTIONS && rules !== REQUEST_OPTIONS)
+      throw new CallboardError(
+        'INVALID_OPTION',
+        `${where} takes an object with the options ${[...rules.names].join(', ')}`,
+      );
+    checkOptions(this.#connection.reporter, where, options, rules);
   }
 
   #keep<T extends Closable>(closable: T): T {

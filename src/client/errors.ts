@@ -9,6 +9,7 @@ export type ClientCode =
   | 'INVALID_OPTION'
   | 'UNSUPPORTED_HERE'
   | 'RESPONDER_FAILED'
+  | 'NO_RESPONDERS'
   | 'ALREADY_DECIDED'
   | 'OUTCOME_UNKNOWN'
   | 'LOCAL_FAILURE';
@@ -33,6 +34,7 @@ const clientKinds: Record<ClientCode, { readonly retryable: boolean; readonly hi
     retryable: false,
     hint: 'A check-back, an operator or the check limit decided the message first.',
   },
+  NO_RESPONDERS: { retryable: true, hint: 'Start a responder for the topic with client.respond().' },
   RESPONDER_FAILED: { retryable: false, hint: 'The handler of the request threw this error.' },
   UNSUPPORTED_HERE: { retryable: false, hint: 'Use a newer Node, or another option.' },
 };
@@ -72,6 +74,13 @@ function isClientCode(code: FaultCode | ClientCode): code is ClientCode {
 /** Creates an ABORTED error whose cause is the signal's reason. */
 export function aborted(signal: AbortSignal): CallboardError {
   return new CallboardError('ABORTED', 'the call was aborted', { cause: signal.reason });
+}
+
+/** Copies an error, which several calls may share, and gives it the stack that `origin` has captured. */
+export function withStackOf(origin: Error, error: CallboardError): CallboardError {
+  const copy = new CallboardError(error.code, error.message, error);
+  copy.stack = `${copy.name}: ${copy.message}\n${origin.stack?.replace(/^Error\n/, '')}`;
+  return copy;
 }
 
 /** Wraps any other thrown value, such as one from a user callback, as LOCAL_FAILURE. */

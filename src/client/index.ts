@@ -1,4 +1,4 @@
-/** The public exports of the `callboard` package. */
+/** The public exports of the `callboard` and `callboard-client` packages. */
 /// <reference types="node" preserve="true" />
 
 export type { AclRule, Ban, TopicMode } from '../model/access.ts';
@@ -26,20 +26,24 @@ export {
   type GroupPartition,
   type PartitionOffset,
   type ResetPartition,
+  type TopicChange,
 } from './admin.ts';
 export { type BusinessConsumerOptions, BusinessId, type BusinessIdOptions } from './business/business-id.ts';
 export type { BusinessLocation } from './business/directory.ts';
-export { Client, type ConnectOptions, connect } from './client.ts';
+export { Client, connect } from './client.ts';
+export type { ClientStatus, ConnectOptions } from './connect-options.ts';
 export { Broadcast, type BroadcastOptions } from './consumer/broadcast.ts';
 export { type CommitOffset, Consumer, type ConsumerOptions } from './consumer/consumer.ts';
 export { type PollOptions, Reader, type ReaderOptions, type ReadOptions } from './consumer/reader.ts';
-export type { Handler, RunOptions } from './consumer/workers.ts';
+export type { BatchHandler, HandledMessage, Handler, RunOptions } from './consumer/workers.ts';
 export { CallboardError, type ClientCode } from './errors.ts';
 export type { MessageFilter } from './fetch/filter.ts';
 export type { FindOptions } from './fetch/find.ts';
+export type { BatchOptions } from './handlers.ts';
 export type { Interceptor, SendOutcome } from './interceptors.ts';
-export type { Message, OutgoingMessage, Payload, Sent, TopicPartition } from './message.ts';
+export type { Deduplication, Message, OutgoingMessage, Payload, Sent, TopicPartition } from './message.ts';
 export { parseServer } from './network/address.ts';
+export type { Duration } from './options.ts';
 export type { Clock, Random, ServerAddress, Socket, SocketHandlers, TlsOptions, Transport } from './ports.ts';
 export type { Position, TimedPosition } from './position.ts';
 export { murmur2, type Partitioner, partitionOfKey } from './producer/partitioner.ts';
@@ -59,6 +63,7 @@ export type {
 } from './queue/half-message-producer.ts';
 export type { DeclareQueueOptions, QueueAdmin, QueueCounts, QueueDescription } from './queue/queue-admin.ts';
 export {
+  type QueueBatchHandler,
   QueueConsumer,
   type QueueHandler,
   type QueueOptions,
@@ -66,6 +71,7 @@ export {
   type ReceiveOptions,
 } from './queue/queue-consumer.ts';
 export { QueueMessage, type RetryOptions } from './queue/queue-message.ts';
+export type { RepeatAdmin, Repeating, RepeatingMessage, RepeatOptions } from './queue/repeats.ts';
 export type { RequestOptions, Responder } from './queue/request-reply.ts';
 export type { DueTime, Scheduled } from './queue/schedule-sender.ts';
 export type {
@@ -75,5 +81,7 @@ export type {
   ScheduledPartition,
 } from './queue/scheduled-admin.ts';
 export type { ReceivedMessage } from './received-message.ts';
-export { type Serializer, serializers, type TypedTopic, typedTopic } from './serializers.ts';
+export type { Logger } from './reporter.ts';
+export { type Serializer, serializers, type Typed, type TypedTopic, typedTopic } from './serializers.ts';
+export type { WithUnits } from './settings.ts';
 export { type OpenTelemetryApi, tracing } from './tracing.ts';

@@ -1,7 +1,9 @@
 /** Hooks around sending and consuming. They run in list order, except that `afterSend` runs in reverse. */
+
 import { type CallboardError, toError } from './errors.ts';
-import { checkMessage, type OutgoingMessage, type Sent } from './message.ts';
+import { checkMembers, checkMessage, type OutgoingMessage, type Sent } from './message.ts';
 import type { ReceivedMessage } from './received-message.ts';
+import type { Reporter } from './reporter.ts';
 
 /** `sent` is absent for `schedule` and `request`, which do not learn an offset. */
 export interface SendOutcome {
@@ -32,7 +34,11 @@ export interface InterceptedSend {
 }
 
 /** @throws CallboardError if a hook throws or returns an invalid message. */
-export function beginSend(interceptors: readonly Interceptor[], original: OutgoingMessage): InterceptedSend {
+export function beginSend(
+  interceptors: readonly Interceptor[],
+  original: OutgoingMessage,
+  reporter?: Reporter,
+): InterceptedSend {
   const entered: [Interceptor, OutgoingMessage][] = [];
   const finish = (outcome: SendOutcome): void => {
     for (const [interceptor, seen] of entered.splice(0).reverse())
@@ -44,7 +50,7 @@ export function beginSend(interceptors: readonly Interceptor[], original: Outgoi
       message = interceptor.beforeSend?.(message) ?? message;
       entered.push([interceptor, message]);
     }
-    const invalid = checkMessage(message);
+    const invalid = checkMessage(message) ?? checkMembers(message, reporter);
     if (invalid !== null) throw invalid;
     return { message, finish };
   } catch (thrown) {

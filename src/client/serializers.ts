@@ -1,6 +1,9 @@
 /** Typed topics: serializers bound to a topic name, for use with every way of sending and receiving. */
+
 import { decode, encode } from '@msgpack/msgpack';
+import { DEAD_LETTER } from '../model/properties.ts';
 import { CallboardError, toError } from './errors.ts';
+import type { Interceptor } from './interceptors.ts';
 import type { Message, OutgoingMessage } from './message.ts';
 
 /** Null keys and values (tombstones) bypass the serializer. */
@@ -37,6 +40,39 @@ export interface TypedTopic<Value, Key = string> {
   ): OutgoingMessage;
   /** @throws CallboardError LOCAL_FAILURE, naming the partition and offset, if a serializer throws. */
   decode(message: Message): { readonly key: Key | null; readonly value: Value | null };
+  /** Decodes only the value. @throws CallboardError LOCAL_FAILURE like `decode`, and for a tombstone. */
+  value(message: Message): Value;
+}
+
+/** A message of a typed topic. Reading `data` decodes its value, and throws like {@link TypedTopic.value}. */
+export interface Typed<Value> {
+  readonly data: Value;
+}
+
+/** What consuming needs of a typed topic. */
+export type TypedSource<Value> = Pick<TypedTopic<Value>, 'name' | 'value'>;
+
+const isTyped = (topic: unknown): topic is TypedSource<unknown> => typeof Object(topic).value === 'function';
+
+/** Returns the names of the topics, and the interceptor that adds `data`; or null if none is typed. */
+export function splitTyped(topics: unknown): { names: string[]; interceptor: Interceptor } | null {
+  const all = [topics].flat();
+  const byName = new Map(all.filter(isTyped).map((topic) => [topic.name, topic]));
+  if (byName.size === 0) return null;
+  const beforeConsume: Interceptor['beforeConsume'] = (message) => {
+    // A retried message arrives from another topic.
+    const topic = byName.get(message.topic) ?? byName.get(message.header(DEAD_LETTER.topic) ?? '');
+    let decoded: Typed<unknown> | undefined;
+    const get = (): unknown => {
+      decoded ??= { data: topic?.value(message) };
+      return decoded.data;
+    };
+    Object.defineProperty(message, 'data', { get, configurable: true });
+  };
+  return {
+    names: all.map((topic) => (isTyped(topic) ? topic.name : (topic as string))),
+    interceptor: { beforeConsume },
+  };
 }
 
 /**
@@ -49,6 +85,8 @@ export function typedTopic<Value, Key = string>(
   name: string,
   formats: { readonly value: Serializer<Value>; readonly key?: Serializer<Key> },
 ): TypedTopic<Value, Key> {
+  if (typeof formats?.value?.serialize !== 'function')
+    throw new CallboardError('INVALID_OPTION', 'typedTopic() takes a name and { value: serializer, key?: serializer }');
   const keys = formats.key ?? (serializers.text() as unknown as Serializer<Key>);
   return {
     name,
@@ -62,6 +100,14 @@ export function typedTopic<Value, Key = string>(
     decode({ topic, partition, offset, key, value }) {
       try {
         return { key: key && keys.deserialize(key), value: value && formats.value.deserialize(value) };
+      } catch (cause) {
+        throw failure(`${topic}/${partition} offset ${offset} cannot be decoded`, cause);
+      }
+    },
+    value({ topic, partition, offset, value }) {
+      try {
+        if (value === null) throw new TypeError('it is a tombstone');
+        return formats.value.deserialize(value);
       } catch (cause) {
         throw failure(`${topic}/${partition} offset ${offset} cannot be decoded`, cause);
       }

@@ -1,4 +1,4 @@
-/** The default clock and random source. Pending timers keep the process alive until they fire or are cancelled. */
+/** The default clock, random source and warning channel. Pending timers keep the process alive until they fire or are cancelled. */
 import { randomUUID } from 'node:crypto';
 import type { Clock, Random } from './ports.ts';
 
@@ -22,3 +22,6 @@ export const systemClock: Clock = {
 };
 
 export const systemRandom: Random = { next: () => Math.random(), uuid: () => randomUUID() };
+
+export const emitWarning = (text: string, code: string): void =>
+  process.emitWarning(text, { type: 'CallboardWarning', code });

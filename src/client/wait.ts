@@ -5,19 +5,45 @@ import type { Clock } from './ports.ts';
 /** A no-op, for rejections that are reported elsewhere. */
 export const ignore = (): void => undefined;
 
+const abortListeners = new WeakMap<AbortSignal, Set<() => void>>();
+
+function runAbortListeners(this: AbortSignal): void {
+  for (const listener of [...(abortListeners.get(this) ?? [])]) listener();
+}
+
+/**
+ * Calls `run` when the signal aborts, at once if it has. Returns a function that unsubscribes. All subscribers share one
+ * event listener, because Node warns of a leak above ten.
+ */
+export function onAbort(signal: AbortSignal | undefined, run: () => void): () => void {
+  if (signal?.aborted) run();
+  if (!signal || signal.aborted) return ignore;
+  const listeners = abortListeners.get(signal) ?? new Set();
+  if (listeners.size === 0) signal.addEventListener('abort', runAbortListeners, { once: true });
+  abortListeners.set(signal, listeners.add(run));
+  return () => {
+    if (listeners.delete(run) && listeners.size === 0) signal.removeEventListener('abort', runAbortListeners);
+  };
+}
+
+/** Lets the signal of any call of `close`, not only the first, cut the wait for `closing` short. */
+export function forceOnAbort(signal: AbortSignal | undefined, force: AbortController, closing: Promise<unknown>): void {
+  const leave = onAbort(signal, () => force.abort(signal?.reason));
+  closing.then(leave, leave);
+}
+
 /** Resolves after `ms`, or rejects as soon as the signal is aborted. */
 export function pause(clock: Clock, ms: number, signal?: AbortSignal): Promise<void> {
   return new Promise((resolve, reject) => {
     if (signal?.aborted) return reject(aborted(signal));
     const cancel = clock.after(ms, () => {
-      signal?.removeEventListener('abort', onAbort);
+      leave();
       resolve();
     });
-    const onAbort = (): void => {
+    const leave = onAbort(signal, () => {
       cancel();
       reject(aborted(signal as AbortSignal));
-    };
-    signal?.addEventListener('abort', onAbort, { once: true });
+    });
   });
 }
 
@@ -47,7 +73,7 @@ export class Gate {
       const leave = (): void => {
         this.#waiters.delete(waiter);
         cancel();
-        signal?.removeEventListener('abort', onAbort);
+        unsubscribe();
       };
       const waiter: Waiter = {
         resolve: () => {
@@ -59,11 +85,10 @@ export class Gate {
           reject(error);
         },
       };
-      const onAbort = (): void => waiter.reject(aborted(signal as AbortSignal));
+      const unsubscribe = onAbort(signal, () => waiter.reject(aborted(signal as AbortSignal)));
       this.#waiters.add(waiter);
       // An expired deadline gives a negative timeout, which fires on the next turn.
       if (timeoutMs !== undefined) cancel = clock.after(Math.max(timeoutMs, 0), waiter.resolve);
-      signal?.addEventListener('abort', onAbort, { once: true });
     });
   }
 
@@ -82,10 +107,7 @@ export class Gate {
 export function abortable<T>(work: Promise<T>, signal?: AbortSignal): Promise<T> {
   if (signal === undefined) return work;
   return new Promise((resolve, reject) => {
-    const onAbort = (): void => reject(aborted(signal));
-    if (signal.aborted) onAbort();
-    else signal.addEventListener('abort', onAbort, { once: true });
-    work.then(resolve, reject).finally(() => signal.removeEventListener('abort', onAbort));
+    work.then(resolve, reject).finally(onAbort(signal, () => reject(aborted(signal))));
   });
 }
 

@@ -7,7 +7,7 @@ export function didYouMean(name: string, known: readonly string[]): string {
 }
 
 /** Returns the closest known name within a few edits. The last component of a dotted name also matches. */
-function nearest(name: string, known: readonly string[]): string | undefined {
+export function nearest(name: string, known: readonly string[]): string | undefined {
   const plain = (word: string): string => word.toLowerCase().replaceAll(/[-_. ]/g, '');
   let best: string | undefined;
   let bestEdits = Math.max(2, Math.floor(name.length / 3)) + 1;

@@ -2,7 +2,7 @@
 import { setTimeout } from 'node:timers/promises';
 import type { Logger } from '../../runtime/ports.ts';
 import type { System } from '../../runtime/threads/system.ts';
-import type { ConnectOptions } from '../client/client.ts';
+import type { ConnectOptions } from '../client/connect-options.ts';
 import {
   type Action,
   type Allowance,

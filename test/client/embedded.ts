@@ -1,11 +1,11 @@
 /** Test fixture: a client connected to a real node in this process. */
-import { type Client, connect } from '../../src/client/index.ts';
+import { type Client, type ConnectOptions, connect } from '../../src/client/index.ts';
 import { type NodeOptions, startNode } from '../../src/node.ts';
 
-export async function embedded(options: NodeOptions = {}) {
+export async function embedded(options: NodeOptions = {}, login: ConnectOptions = {}) {
   const node = await startNode({ engine: 'memory', 'topics.engine': 'local', ...options });
   const server = `127.0.0.1:${node.native.port}`;
-  const client = await connect({ server });
+  const client = await connect({ server, ...login });
   return { node, server, client, stop: () => client.close().finally(node.stop) };
 }
 
@@ -23,4 +23,10 @@ export async function valuesIn(client: Client, topic: string): Promise<string[]>
   while (ends.some(([partition, end]) => (reader.positions().get(partition) ?? 0) < end))
     for (const message of await reader.poll({ waitMs: 50 })) values.push(String(message.value));
   return values;
+}
+
+export function recordingLogger() {
+  const lines: string[] = [];
+  const at = (level: string) => (text: string) => void lines.push(`${level} ${text}`);
+  return { lines, info: at('info'), warn: at('warn'), error: at('error') };
 }

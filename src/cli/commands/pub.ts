@@ -2,10 +2,12 @@
  * `callboard pub`: sends messages from arguments, a file or standard input. While the node is unreachable, each message
  * is retried until its timeout.
  */
+
 import { createReadStream } from 'node:fs';
 import { readFile } from 'node:fs/promises';
 import { type Command, Option } from 'commander';
 import { toError } from '../../client/errors.ts';
+import type { Deduplication } from '../../client/message.ts';
 import type { Producer, ProducerOptions } from '../../client/producer/producer.ts';
 import { AckedFile } from '../acked.ts';
 import { withClient } from '../client.ts';
@@ -17,7 +19,7 @@ import { Progress } from '../output.ts';
 import { parseCount, parseDuration } from '../parse.ts';
 import { type Input, Publisher } from '../publisher.ts';
 import { publishDelayed } from '../queues/delayed-publisher.ts';
-import { type DueOptions, parseDue, withDueOptions } from '../queues/options.ts';
+import { type DueOptions, parseDelay, parseDue, withDueOptions } from '../queues/options.ts';
 import { Tally } from '../tally.ts';
 
 interface PubOptions extends InputOptions, DueOptions {
@@ -29,6 +31,8 @@ interface PubOptions extends InputOptions, DueOptions {
   readonly acked?: string;
   readonly compression: NonNullable<ProducerOptions['compression']>;
   readonly timeout: string;
+  readonly dedupId?: string;
+  readonly dedupWindow?: string;
 }
 
 export function pubCommand(context: CommandContext): Command {
@@ -61,6 +65,11 @@ export function pubCommand(context: CommandContext): Command {
         'none',
       ),
     )
+    .option('--dedup-id <id>', 'drop the message if the topic has recently accepted one with this id')
+    .option(
+      '--dedup-window <duration>',
+      'how long an id counts (default: 5min); without --dedup-id, the id is the message-id header',
+    )
     .option('--timeout <duration>', 'how long to retry each message, including while the node is unreachable', '120s');
   return withDueOptions(self).action(
     (topic: string, messages: readonly string[], options: PubOptions, invoked: Command) =>
@@ -85,9 +94,10 @@ async function publish(
   const timeoutMs = parseDuration(options.timeout);
   const parse = lineParser(topic, options);
   const repeat = parseCount(options.repeat, 1, 'repeat count');
-  const due = parseDue(options);
+  const deduplication = deduplicationOf(options, messages);
+  const due = parseDue(options) ?? (deduplication === undefined ? null : { delayMs: 0 });
   if (due !== null && (acked !== undefined || acks !== 'all' || compression !== 'none' || skipInvalid))
-    throw usage('--acked, --acks, --compression and --skip-invalid cannot be used with --delay or --at');
+    throw usage('--acked, --acks, --compression and --skip-invalid cannot be used with --delay, --at or deduplication');
   const input = await openInput(context, messages, options);
   const unit = Array.isArray(input) ? 'message' : 'line';
   if (acked !== undefined && acks === 'none') throw usage('--acked cannot be used with --acks none');
@@ -96,7 +106,7 @@ async function publish(
 
   if (due !== null)
     return withClient(invoked, context, timeoutMs, (client) =>
-      publishDelayed(context, client, input, { topic, parse, repeat, unit, due, json }),
+      publishDelayed(context, client, input, { topic, parse, repeat, unit, due, deduplication, json }),
     );
   const tally = new Tally(acked === undefined ? null : new AckedFile(acked), acks);
   const stopReason = await withClient(invoked, context, timeoutMs, async (client) => {
@@ -117,6 +127,15 @@ async function publish(
   if (context.interrupted.aborted) throw new CommandError(EXIT.interrupted, 'interrupted');
   tally.check();
   if (stopReason !== null) throw stopReason;
+}
+
+function deduplicationOf(options: PubOptions, messages: readonly string[]): Deduplication | undefined {
+  const { dedupId: id, dedupWindow, file, input, keySeparator } = options;
+  const isSingle = messages.length === 1 || (file !== undefined && input === undefined && keySeparator === undefined);
+  if (id !== undefined && !isSingle)
+    throw usage('--dedup-id needs a single message', 'For several, use --dedup-window and their message-id headers.');
+  if (id === undefined && dedupWindow === undefined) return undefined;
+  return { id, windowMs: dedupWindow === undefined ? undefined : parseDelay(dedupWindow) };
 }
 
 async function openInput(

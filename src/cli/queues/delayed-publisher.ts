@@ -1,5 +1,5 @@
-/** The send loop of `pub --delay` and `pub --at`: prints each message's handle, and stops at the first failure. */
-import type { Client, DueTime, Scheduled } from '../../client/index.ts';
+/** The send loop of `pub` with a delay or deduplication: prints each message's handle, and stops at the first failure. */
+import type { Client, Deduplication, DueTime, Scheduled } from '../../client/index.ts';
 import { abortable } from '../../client/wait.ts';
 import { type CommandContext, print } from '../command.ts';
 import { CommandError, usage } from '../exit.ts';
@@ -9,6 +9,13 @@ import type { Input, PublisherOptions } from '../publisher.ts';
 import { isoTime } from '../record.ts';
 
 const IN_FLIGHT_MAX = 1_000;
+
+function describe({ duplicate, handle, deliverAt, topic, partition }: Scheduled, due: DueTime): string {
+  if (duplicate) return 'Dropped as a duplicate.';
+  return duplicate === false && 'delayMs' in due && due.delayMs === 0
+    ? `Sent to ${topic}/${partition}.`
+    : `Scheduled ${handle} for ${isoTime(deliverAt)}.`;
+}
 
 export async function publishDelayed(
   context: CommandContext,
@@ -20,15 +27,20 @@ export async function publishDelayed(
     repeat,
     unit,
     due,
+    deduplication,
     json,
-  }: Omit<PublisherOptions, 'skipInvalid' | 'raw'> & { due: DueTime; json: boolean },
+  }: Omit<PublisherOptions, 'skipInvalid' | 'raw'> & {
+    due: DueTime;
+    deduplication: Deduplication | undefined;
+    json: boolean;
+  },
 ): Promise<void> {
   const { partitions } = await client.producer().topic(topic, { signal: context.signal });
   const pending: Promise<Scheduled>[] = [];
   const flush = async (): Promise<void> => {
     const results = await abortable(Promise.allSettled(pending.splice(0)), context.signal);
     for (const { value } of results.filter((result) => result.status === 'fulfilled'))
-      print(context, json, value, () => `Scheduled ${value.handle} for ${isoTime(value.deliverAt)}.`);
+      print(context, json, value, () => describe(value, due));
     for (const result of results) if (result.status === 'rejected') throw result.reason;
   };
   let number = 0;
@@ -45,7 +57,7 @@ export async function publishDelayed(
     for (const line of lines) {
       const message = parseNext(line);
       for (let copy = 0; message !== null && copy < repeat; copy++)
-        if (pending.push(client.schedule(message, due)) >= IN_FLIGHT_MAX) await flush();
+        if (pending.push(client.schedule({ ...message, deduplication }, due)) >= IN_FLIGHT_MAX) await flush();
     }
   };
   for await (const lines of input) await send(lines).finally(flush);

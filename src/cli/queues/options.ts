@@ -3,7 +3,7 @@ import type { Command } from 'commander';
 import type { Backoff, DueTime, QueueSettings } from '../../client/index.ts';
 import { didYouMean } from '../../model/nearest.ts';
 import { QUEUE_DEFAULTS } from '../../model/queue.ts';
-import { mergeQueueSettings } from '../../model/queue-settings.ts';
+import { mergeQueueSettings, parseBackoff } from '../../model/queue-settings.ts';
 import { BYTE_UNITS, parseQuantity, showTime, TIME_UNITS, unitsOf } from '../../model/units.ts';
 import { usage } from '../exit.ts';
 import { parsePair } from '../parse.ts';
@@ -30,20 +30,10 @@ export function parseDue({ delay, at }: DueOptions): DueTime | null {
 }
 
 /** Unlike a timeout, a delay may be 0 or last for months. A bare number means seconds. */
-function parseDelay(text: string): number {
+export function parseDelay(text: string): number {
   const ms = parseQuantity(/^\d+$/.test(text) ? `${text}s` : text, TIME_UNITS);
   if (ms !== undefined && ms >= 0) return ms;
   throw usage(`"${text}" is not a valid delay`, 'Give seconds, or a number with a unit: 500ms, 10s, 30d.');
-}
-
-/** `5s` is fixed, `1s..10min` exponential, and `1s,5s,1min` a list. */
-function parseBackoff(text: string): Backoff {
-  const [, initial, max] = /^(.+)\.\.(.+)$/.exec(text) ?? [];
-  if (initial !== undefined && max !== undefined)
-    return { type: 'exponential', initialMs: parseDelay(initial), maxMs: parseDelay(max) };
-  return text.includes(',')
-    ? { type: 'list', delaysMs: text.split(',').map(parseDelay) }
-    : { type: 'fixed', delayMs: parseDelay(text) };
 }
 
 export function showBackoff(backoff: Backoff): string {
@@ -58,7 +48,11 @@ function parseSetting(name: string, text: string): unknown {
       `unknown queue setting ${JSON.stringify(name)}${didYouMean(name, known)}`,
       `Known settings: ${known.join(', ')}.`,
     );
-  if (name === 'backoff') return parseBackoff(text);
+  if (name === 'backoff') {
+    const backoff = parseBackoff(text);
+    if (backoff !== undefined) return backoff;
+    throw usage(`"${text}" is not a valid delay`, 'Give a backoff such as 5s, 1s..10min or 1s,5s,1min.');
+  }
   const type = typeof QUEUE_DEFAULTS[name as keyof QueueSettings];
   if (type === 'number') return parseQuantity(text, name === 'bytesPerSecondMax' ? BYTE_UNITS : unitsOf(name)) ?? text;
   return type === 'boolean' && /^(true|false)$/.test(text) ? text === 'true' : text;

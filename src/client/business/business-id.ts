@@ -2,13 +2,17 @@
  * A stream that can move between clusters, like TubeMQ's business id. Senders use its current location. Consumers also keep
  * reading former locations until those are retired, so neither a backlog nor a sender that switches late leaves a gap.
  */
+
 import { checkName } from '../../model/topic.ts';
-import { type Client, type ConnectOptions, connect } from '../client.ts';
+import { type Client, connect } from '../client.ts';
+import type { ConnectOptions } from '../connect-options.ts';
 import type { ConsumerOptions } from '../consumer/consumer.ts';
 import type { Reader } from '../consumer/reader.ts';
 import type { Handler, RunOptions } from '../consumer/workers.ts';
 import { CallboardError, toError } from '../errors.ts';
+import { RUN_OPTIONS } from '../handlers.ts';
 import type { OutgoingMessage, Sent } from '../message.ts';
+import { pick } from '../option-check.ts';
 import type { Producer, ProducerOptions } from '../producer/producer.ts';
 import { systemClock } from '../system.ts';
 import { Gate, ignore, pause } from '../wait.ts';
@@ -182,7 +186,8 @@ export class BusinessId {
       }
     }
     try {
-      await client.consumer({ ...options, topics: topic, from: 'begin' }).run(handler, options);
+      const { concurrency: _concurrency, timeoutMs: _timeoutMs, signal: _signal, ...member } = options;
+      await client.consumer({ ...member, topics: topic, from: 'begin' }).run(handler, pick(options, RUN_OPTIONS));
     } finally {
       await client.close();
     }

@@ -2,11 +2,13 @@
  * Reads a whole topic without a group, so every process receives every message. Offsets are saved in a local file to
  * survive restarts. A message counts as processed when the next one is requested.
  */
+
 import { CallboardError, toError } from '../errors.ts';
 import type { ReconnectingConnection } from '../network/reconnecting-connection.ts';
 import { positive } from '../options.ts';
 import { checkPosition, type Position, type TimedPosition } from '../position.ts';
 import type { ReceivedMessage } from '../received-message.ts';
+import type { ErrorSink } from '../reporter.ts';
 import type { Topics } from '../topics.ts';
 import { ignore } from '../wait.ts';
 import { readOffsets, writeOffsets } from './offset-file.ts';
@@ -27,6 +29,7 @@ export class Broadcast {
   readonly #topics: Topics;
   readonly #options: BroadcastOptions;
   readonly #saveMs: number;
+  readonly #errors: ErrorSink;
   readonly #newConnection: () => ReconnectingConnection;
   readonly #onClose: (broadcast: Broadcast) => void;
   /** Offset of the next message to process, by partition. */
@@ -54,6 +57,7 @@ export class Broadcast {
     this.#topics = topics;
     this.#options = options;
     this.#saveMs = positive('saveMs', options.saveMs ?? 10_000);
+    this.#errors = connection.reporter.sink(`broadcast of ${options.topic}`, options.onError);
     this.#onClose = onClose;
   }
 
@@ -143,7 +147,7 @@ export class Broadcast {
   #saveLater(): void {
     this.#cancelTimer = this.#connection.options.world.clock.after(this.#saveMs, () => {
       this.save()
-        .catch((thrown: unknown) => this.#options.onError?.(toError(thrown)))
+        .catch((thrown: unknown) => this.#errors.failed(toError(thrown)))
         .finally(() => {
           if (this.#closing === null) this.#saveLater();
         });

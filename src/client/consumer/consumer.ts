@@ -8,16 +8,30 @@ import { retryTopicOf } from '../../model/named-queue.ts';
 import { CallboardError, toError } from '../errors.ts';
 import { Feed } from '../fetch/feed.ts';
 import type { PartitionStream } from '../fetch/partition-stream.ts';
+import {
+  BATCH_MESSAGES_DEFAULT,
+  BATCH_OPTIONS,
+  type BatchOptions,
+  checkHandler,
+  handlerTimeout,
+  RUN_OPTIONS,
+  RunningHandlers,
+  signalOf,
+  wasInterrupted,
+} from '../handlers.ts';
 import { wrapHandler } from '../interceptors.ts';
 import type { Message, TopicPartition } from '../message.ts';
 import type { ReconnectingConnection } from '../network/reconnecting-connection.ts';
-import { notNegative, positive } from '../options.ts';
+import { checkOptions, SIGNAL_OPTION } from '../option-check.ts';
+import { notNegative, positive, requiredName } from '../options.ts';
 import { checkPosition, type Position, type TimedPosition } from '../position.ts';
 import { checkRetryPolicy, GroupRetry, type RetryPolicy } from '../queue/group-retry.ts';
-import type { RetryOptions } from '../queue/queue-message.ts';
+import { topicNames } from '../queue/queue-admin.ts';
+import { RETRY_OPTIONS, type RetryOptions } from '../queue/queue-message.ts';
 import type { ReceivedMessage } from '../received-message.ts';
+import type { ErrorSink } from '../reporter.ts';
 import type { Topics } from '../topics.ts';
-import { EventLoopYield, ignore } from '../wait.ts';
+import { abortable, EventLoopYield, forceOnAbort, ignore, onAbort } from '../wait.ts';
 import { Assignment, type OwnedPartition, partitionOf, type StoredOffset } from './assignment.ts';
 import { isInCallback, runCallback } from './callback-scope.ts';
 import { Commits, type TransactionWriter } from './commits.ts';
@@ -25,7 +39,7 @@ import { Membership } from './membership.ts';
 import type { Progress } from './progress.ts';
 import { feedOptions, type ReadOptions } from './reader.ts';
 import { Throttle } from './throttle.ts';
-import { type Handler, type RunOptions, runHandler } from './workers.ts';
+import { type BatchHandler, type HandledMessage, type Handler, type RunOptions, runHandler } from './workers.ts';
 
 export interface ConsumerOptions extends ReadOptions {
   readonly group: string;
@@ -56,12 +70,12 @@ export interface ConsumerOptions extends ReadOptions {
   readonly sessionMs?: number;
   /** Time allowed for releasing revoked partitions, in ms; default 300,000. */
   readonly rebalanceMs?: number;
-  /** Called before the first message of newly assigned partitions. It may call `seek`. */
-  readonly onAssigned?: (partitions: readonly TopicPartition[]) => void | Promise<void>;
+  /** Called before the first message of newly assigned partitions. It may call `seek`. All three may be async. */
+  readonly onAssigned?: (partitions: readonly TopicPartition[]) => void;
   /** Called after in-flight messages finish and before the partitions are released. It may call `commit`. */
-  readonly onRevoked?: (partitions: readonly TopicPartition[]) => void | Promise<void>;
+  readonly onRevoked?: (partitions: readonly TopicPartition[]) => void;
   /** Called when the session has expired and the partitions can no longer be committed. Defaults to `onRevoked`. */
-  readonly onLost?: (partitions: readonly TopicPartition[]) => void | Promise<void>;
+  readonly onLost?: (partitions: readonly TopicPartition[]) => void;
 }
 
 /** Offset of the next message to process in a partition. */
@@ -79,7 +93,19 @@ const REVOKE_SHARE = 0.75;
 /** Timeout for the commit on revocation. After a longer outage the partitions are reassigned anyway. */
 const LAST_COMMIT_MS_MAX = 10_000;
 
-export class Consumer {
+/** Shared and not enumerable, like the other helpers of a message. */
+const SIGNAL: PropertyDescriptor = {
+  configurable: true,
+  get(this: Message) {
+    return signalOf(this);
+  },
+  set(value) {
+    Object.defineProperty(this, 'signal', { value, writable: true, enumerable: true });
+  },
+};
+
+/** `Extra` holds the `data` of a typed topic. */
+export class Consumer<Extra = unknown> {
   readonly #fetchConnection: ReconnectingConnection;
   readonly #groupConnection: ReconnectingConnection;
   readonly #options: ConsumerOptions;
@@ -91,11 +117,13 @@ export class Consumer {
   readonly #eventLoop: EventLoopYield;
   readonly #throttle: Throttle;
   readonly #retry: GroupRetry | null;
+  readonly #errors: ErrorSink;
+  readonly #handlers: RunningHandlers;
+  readonly #force = new AbortController();
   #started = false;
   #closedFromCallback = false;
   #failure: CallboardError | null = null;
   #closing: Promise<void> | null = null;
-  #closeSignal: AbortSignal | undefined;
   #inFlight: { readonly progress: Progress; readonly offset: number } | null = null;
   #running: Promise<void> | null = null;
 
@@ -110,12 +138,12 @@ export class Consumer {
   ) {
     this.#options = options;
     this.#onClose = onClose;
-    const given = typeof options.topics === 'string' ? [options.topics] : (options.topics ?? []);
+    const given = topicNames(options.topics);
     const sessionMs = positive('sessionMs', options.sessionMs ?? 45_000);
     const rebalanceMs = positive('rebalanceMs', options.rebalanceMs ?? 300_000);
     const intervalMs = notNegative('autoCommitMs', options.autoCommitMs ?? 1_000);
     const { group, instance, assignor = 'sticky', from = 'end' } = options;
-    if (given.length === 0) throw new CallboardError('INVALID_OPTION', 'topics must name at least one topic');
+    requiredName('group', group);
     checkPosition(from, 'from');
     const policy = options.retry ? checkRetryPolicy(options.retry) : null;
     const retryTopic = policy === null ? undefined : retryTopicOf(group);
@@ -126,7 +154,9 @@ export class Consumer {
     this.#eventLoop = new EventLoopYield(this.#fetchConnection.options.world.clock);
     this.#throttle = new Throttle(this.#fetchConnection.options.world.clock);
     this.#retry = policy && new GroupRetry(this.#groupConnection, group, policy);
-    const onTransientError = (error: CallboardError): void => options.onError?.(error);
+    this.#errors = this.#groupConnection.reporter.sink(`group ${group}`, options.onError);
+    this.#handlers = new RunningHandlers(this.#fetchConnection.options.world.clock);
+    const onTransientError = this.#errors.transient;
     this.#feed = new Feed(this.#fetchConnection, { ...feed, waitsForTopics: true }, onTransientError, (stream) =>
       this.#assignment.progressOf(stream)?.moved(stream.position),
     );
@@ -159,7 +189,10 @@ export class Consumer {
         holds: (places, settled) => this.#membership.holds(places, settled),
         assigned: (partitions) => this.#invokeCallback(options.onAssigned, partitions),
         revoked: (ownedPartitions) => this.#revoked(ownedPartitions),
-        lost: (partitions) => this.#invokeCallback(options.onLost ?? options.onRevoked, partitions),
+        lost: (partitions) => {
+          this.#interrupt(partitions);
+          return this.#invokeCallback(options.onLost ?? options.onRevoked, partitions);
+        },
         failed: (error) => this.#fail(error),
         transientError: onTransientError,
       },
@@ -201,7 +234,7 @@ export class Consumer {
    * Yields messages until `break`, `close` or an error. A message counts as processed when the next one is requested,
    * so call {@link markProcessed} for the last one if you `break`.
    */
-  async *[Symbol.asyncIterator](): AsyncGenerator<ReceivedMessage, void, undefined> {
+  async *[Symbol.asyncIterator](): AsyncGenerator<ReceivedMessage & Extra, void, undefined> {
     this.join();
     this.#finishInFlight();
     for (;;) {
@@ -220,7 +253,7 @@ export class Consumer {
       const progress = this.#markDelivered(message);
       if (progress === null) continue;
       this.#inFlight = { progress, offset: message.offset };
-      yield message;
+      yield message as ReceivedMessage & Extra;
       this.#finishInFlight();
     }
   }
@@ -229,7 +262,23 @@ export class Consumer {
    * Calls `handler` for each message until `close`, the signal or an error. If the handler throws, `run` rejects and
    * the message is redelivered later. Up to `concurrency` messages per partition are handled at once.
    */
-  run(handler: Handler, options: RunOptions = {}): Promise<void> {
+  run(handler: Handler<Extra>, options: RunOptions = {}): Promise<void> {
+    checkHandler('run()', handler);
+    checkOptions(this.#groupConnection.reporter, 'run()', options, RUN_OPTIONS);
+    const wrapped = wrapHandler(this.#options, handler as Handler);
+    return this.#run((messages) => wrapped(messages[0] as HandledMessage), 1, options);
+  }
+
+  /** Like {@link run}, for consecutive messages of one partition. If the handler throws, all of them are redelivered. */
+  runBatch(handler: BatchHandler<Extra>, options: BatchOptions = {}): Promise<void> {
+    checkHandler('runBatch()', handler);
+    checkOptions(this.#groupConnection.reporter, 'runBatch()', options, BATCH_OPTIONS);
+    const messagesMax = positive('messagesMax', options.messagesMax ?? BATCH_MESSAGES_DEFAULT);
+    return this.#run((messages) => (handler as BatchHandler)([...messages]), messagesMax, options);
+  }
+
+  #run(handler: BatchHandler, messagesMax: number, options: RunOptions): Promise<void> {
+    const timeoutMs = handlerTimeout(options);
     this.join();
     if (this.#running !== null) throw new CallboardError('INVALID_OPTION', 'the consumer is already running a handler');
     const { clock } = this.#fetchConnection.options.world;
@@ -243,8 +292,8 @@ export class Consumer {
       failure: () => this.#failure,
       closed: () => this.#closing !== null,
     };
-    const wrapped = wrapHandler(this.#options, handler);
-    const running = runHandler(source, (message) => this.#handle(wrapped, message), options).finally(() => {
+    const work = (messages: ReceivedMessage[]): Promise<void> => this.#handle(handler, messages, timeoutMs);
+    const running = runHandler(source, work, messagesMax, options).finally(() => {
       this.#running = null;
     });
     this.#running = running;
@@ -256,6 +305,7 @@ export class Consumer {
    * this before the message counts as processed.
    */
   async retry(message: Message, options: RetryOptions = {}): Promise<void> {
+    checkOptions(this.#groupConnection.reporter, 'retry()', options, RETRY_OPTIONS);
     await this.#retries().retry(message, options);
   }
 
@@ -275,6 +325,7 @@ export class Consumer {
     what?: Message | readonly CommitOffset[],
     options: { readonly signal?: AbortSignal } = {},
   ): Promise<void> {
+    checkOptions(this.#groupConnection.reporter, 'commit()', options, SIGNAL_OPTION);
     if (what === undefined) await this.#commits.processed(this.#assignment.all, options);
     else if (isMessage(what)) {
       this.markProcessed(what);
@@ -325,17 +376,19 @@ export class Consumer {
 
   /** Moves the read position of an owned partition. Seeking does not move the committed offset backwards. */
   async seek(partition: TopicPartition, to: Position, options: { readonly signal?: AbortSignal } = {}): Promise<void> {
+    checkOptions(this.#groupConnection.reporter, 'seek()', options, SIGNAL_OPTION);
     await this.#feed.seek(this.#ownedPartition(partition).stream, to, options.signal);
   }
 
   /**
-   * Waits for running handlers, commits processed messages, leaves the group (temporarily, for a static member) and
-   * disconnects. Aborting `signal` stops waiting for the node. Inside a `run` handler it resolves early, and the
+   * Aborts the signals of the messages in handlers, waits for those handlers, commits processed messages, leaves the group (temporarily, for a static member) and
+   * disconnects. Aborting `signal` ends the wait. Inside a `run` handler it resolves early, and the
    * consumer closes after the handler returns and before `run` settles.
    */
   close(options: { readonly signal?: AbortSignal } = {}): Promise<void> {
-    if (this.#closing === null) this.#closeSignal = options.signal;
-    this.#closing ??= this.#close(options.signal);
+    checkOptions(this.#groupConnection.reporter, 'close()', options, SIGNAL_OPTION);
+    this.#closing ??= this.#close();
+    forceOnAbort(options.signal, this.#force, this.#closing);
     return isInCallback(this) ? this.#closeFromCallback() : this.#closing;
   }
 
@@ -350,17 +403,21 @@ export class Consumer {
     return this.close();
   }
 
-  async #close(signal: AbortSignal | undefined): Promise<void> {
+  async #close(): Promise<void> {
     this.#commits.stop();
     // Yield so that `#closing` is set before the loops waiting for messages wake up.
     await Promise.resolve();
     this.#feed.arrived.open();
+    const { signal } = this.#force;
+    const closed = new CallboardError('CLOSED', 'the consumer is closing');
+    this.#handlers.interrupt(closed);
+    onAbort(signal, () => this.#handlers.abandon(closed));
     try {
-      await this.#running?.catch(ignore);
-      await this.#assignment.close();
+      await abortable(this.#running?.catch(ignore) ?? Promise.resolve(), signal).catch(ignore);
+      await abortable(this.#assignment.close(), signal);
       await this.#membership.leave(this.#options.instance === undefined, signal);
     } catch (thrown) {
-      this.#options.onError?.(toError(thrown));
+      this.#errors.transient(toError(thrown));
     } finally {
       this.#feed.close(new CallboardError('CLOSED', 'the consumer was closed'));
       this.#fetchConnection.close();
@@ -375,13 +432,26 @@ export class Consumer {
     return this.#retry;
   }
 
-  #handle(handler: Handler, message: ReceivedMessage): Promise<void> {
-    const handled = runCallback(this, handler, message);
+  #handle(handler: BatchHandler, messages: ReceivedMessage[], timeoutMs: number | undefined): Promise<void> {
+    for (const message of messages) Object.defineProperty(message, 'signal', SIGNAL);
+    const handled = this.#handlers.run(messages, timeoutMs, () =>
+      runCallback(this, handler, messages as HandledMessage[]),
+    );
     if (this.#retry === null) return handled;
-    return handled.catch((error) => {
-      this.#options.onError?.(toError(error));
-      return this.retry(message, { error });
+    return handled.catch(async (error) => {
+      if (wasInterrupted(messages, error)) throw error;
+      this.#errors.failed(toError(error));
+      await Promise.all(messages.map((message) => this.retry(message, { error })));
     });
+  }
+
+  /** Tells the handlers that are still running that another member will receive their messages. */
+  #interrupt(partitions: readonly TopicPartition[]): void {
+    this.#handlers.interrupt(
+      new CallboardError('UNKNOWN_PARTITION', 'the consumer no longer owns the partition'),
+      (message) =>
+        partitions.some(({ topic, partition }) => topic === message.topic && partition === message.partition),
+    );
   }
 
   #finishInFlight(): void {
@@ -399,16 +469,15 @@ export class Consumer {
   }
 
   async #revoked(ownedPartitions: readonly OwnedPartition[]): Promise<void> {
-    await this.#invokeCallback(
-      this.#options.onRevoked,
-      ownedPartitions.map(({ stream }) => partitionOf(stream)),
-    );
+    const partitions = ownedPartitions.map(({ stream }) => partitionOf(stream));
+    this.#interrupt(partitions);
+    await this.#invokeCallback(this.#options.onRevoked, partitions);
     if (!this.#commits.automatic) return;
     try {
-      await this.#commits.processed(ownedPartitions, { timeoutMs: LAST_COMMIT_MS_MAX, signal: this.#closeSignal });
+      await this.#commits.processed(ownedPartitions, { timeoutMs: LAST_COMMIT_MS_MAX, signal: this.#force.signal });
     } catch (thrown) {
       // The next owner will receive the uncommitted messages again, so none are lost.
-      this.#options.onError?.(toError(thrown));
+      this.#errors.transient(toError(thrown));
     }
   }
 
@@ -421,13 +490,13 @@ export class Consumer {
       if (callback !== undefined) await runCallback(this, callback, partitions);
     } catch (thrown) {
       // A failing callback must not block the rebalance, because other members are waiting.
-      this.#options.onError?.(toError(thrown));
+      this.#errors.transient(toError(thrown));
     }
   }
 
   #fenced(error: CallboardError): void {
     this.#assignment.fence();
-    this.#options.onError?.(error);
+    this.#errors.transient(error);
   }
 
   #fail(error: CallboardError): void {

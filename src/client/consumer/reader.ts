@@ -2,6 +2,7 @@
  * Reads partitions without a consumer group. The caller chooses the start position and tracks its own offsets. A reader
  * of a whole topic also picks up partitions that are added later.
  */
+
 import { id, type PartitionIndex } from '../../model/ids.ts';
 import { MIB } from '../../model/limits.ts';
 import type { Topic } from '../../model/topic.ts';
@@ -11,12 +12,14 @@ import { filterExpression, type MessageFilter } from '../fetch/filter.ts';
 import { PartitionStream } from '../fetch/partition-stream.ts';
 import type { InterceptorOptions } from '../interceptors.ts';
 import type { ReconnectingConnection } from '../network/reconnecting-connection.ts';
-import { notNegative, positive } from '../options.ts';
+import { checkOptions, rulesOf, SIGNAL_OPTION } from '../option-check.ts';
+import { notNegative, positive, requiredName } from '../options.ts';
 import { checkPosition, findOffsets, type Position, type TimedPosition } from '../position.ts';
 import { checkPartition } from '../producer/partitioner.ts';
 import type { ReceivedMessage } from '../received-message.ts';
+import type { ErrorSink } from '../reporter.ts';
 import type { Topics } from '../topics.ts';
-import { ignore } from '../wait.ts';
+import { ignore, pause } from '../wait.ts';
 
 export interface ReadOptions extends InterceptorOptions {
   /** The broker sends only matching messages. The others count as consumed, so a group's members need the same filter. */
@@ -42,6 +45,8 @@ export interface ReaderOptions extends ReadOptions {
    * Start position, for all partitions or per partition. Defaults to `begin`, also for partitions missing from the map.
    */
   readonly from?: Position | ReadonlyMap<number, Position>;
+  /** Wait for a missing topic instead of failing with UNKNOWN_TOPIC. `from: 'end'` then includes its first message. */
+  readonly wait?: boolean;
 }
 
 export interface PollOptions {
@@ -55,13 +60,22 @@ export interface PollOptions {
 /** Interval at which a reader of a whole topic checks for new partitions. */
 const DISCOVERY_INTERVAL_MS = 10_000;
 
-export class Reader {
+const TOPIC_POLL_MS = 250;
+const POLL_OPTIONS = rulesOf<PollOptions>(
+  { max: 1, waitMs: 1, signal: 1 },
+  { advised: { messagesMax: 'use max', timeoutMs: 'use waitMs' } },
+);
+
+/** `Extra` holds the `data` of a typed topic. */
+export class Reader<Extra = unknown> {
   readonly #connection: ReconnectingConnection;
   readonly #topics: Topics;
   readonly #options: ReaderOptions;
   readonly #feed: Feed;
   readonly #onClose: (reader: Reader) => void;
   readonly #abort = new AbortController();
+  readonly #errors: ErrorSink;
+  #wasMissing = false;
   #topic: Topic | null = null;
   #opening: Promise<void> | null = null;
   #discoversPartitions: boolean;
@@ -76,6 +90,7 @@ export class Reader {
     onClose: (reader: Reader) => void,
   ) {
     const { from = 'begin' } = options;
+    requiredName('topic', options.topic);
     for (const position of isMap(from) ? from.values() : [from]) checkPosition(position, 'from');
     const feed = feedOptions(options);
     const connection = newConnection();
@@ -84,13 +99,39 @@ export class Reader {
     this.#options = options;
     this.#discoversPartitions = options.partitions === undefined;
     this.#onClose = onClose;
-    this.#feed = new Feed(connection, { ...feed, waitsForTopics: false }, (error) => options.onError?.(error));
+    this.#errors = connection.reporter.sink(`reader of ${options.topic}`, options.onError);
+    this.#feed = new Feed(connection, { ...feed, waitsForTopics: false }, this.#errors.transient);
   }
 
   /** Resolves the topic and the start offsets. `poll` calls this automatically. */
   async open(options: { readonly signal?: AbortSignal | undefined } = {}): Promise<void> {
+    checkOptions(this.#connection.reporter, 'open()', options, SIGNAL_OPTION);
+    if (this.#options.wait && this.#opening === null) await this.#awaitTopic(Infinity, options.signal);
+    await this.#start(options.signal);
+  }
+
+  /** Returns false if the topic is still missing after `waitMs`. */
+  async #awaitTopic(waitMs: number, signal: AbortSignal | undefined): Promise<boolean> {
+    const { clock } = this.#connection.options.world;
+    const deadlineMs = clock.monotonicMs() + waitMs;
+    for (;;) {
+      if (this.#closed) throw closedError();
+      try {
+        await this.#topics.refresh(this.#options.topic, { signal });
+        return true;
+      } catch (error) {
+        if (toError(error).code !== 'UNKNOWN_TOPIC') throw error;
+      }
+      this.#wasMissing = true;
+      const leftMs = deadlineMs - clock.monotonicMs();
+      if (leftMs <= 0) return false;
+      await pause(clock, Math.min(leftMs, TOPIC_POLL_MS), signal);
+    }
+  }
+
+  async #start(signal: AbortSignal | undefined): Promise<void> {
     if (this.#closed) throw closedError();
-    this.#opening ??= this.#open(options.signal);
+    this.#opening ??= this.#open(signal);
     try {
       await this.#opening;
     } catch (error) {
@@ -100,25 +141,28 @@ export class Reader {
   }
 
   /** Returns as soon as messages are available, or returns an empty array after `waitMs`. */
-  async poll(options: PollOptions = {}): Promise<ReceivedMessage[]> {
-    await this.open(options);
+  async poll(options: PollOptions = {}): Promise<(ReceivedMessage & Extra)[]> {
+    checkOptions(this.#connection.reporter, 'poll()', options, POLL_OPTIONS);
+    const { waitMs = 1_000, signal } = options;
+    if (this.#options.wait && this.#opening === null && !(await this.#awaitTopic(waitMs, signal))) return [];
+    await this.#start(signal);
     const messages: ReceivedMessage[] = [];
     const max = options.max ?? 500;
-    const first = await this.#feed.next({ timeoutMs: options.waitMs ?? 1_000, signal: options.signal });
+    const first = await this.#feed.next({ timeoutMs: waitMs, signal });
     for (let message = first; message !== null; ) {
       messages.push(message);
       if (messages.length >= max) break;
       message = this.#takeMore();
     }
-    return messages;
+    return messages as (ReceivedMessage & Extra)[];
   }
 
   /** Yields messages until `break`, `close` or an error. */
-  async *[Symbol.asyncIterator](): AsyncGenerator<ReceivedMessage, void, undefined> {
+  async *[Symbol.asyncIterator](): AsyncGenerator<ReceivedMessage & Extra, void, undefined> {
     while (!this.#closed) {
       // Take one message at a time, so that leaving the loop does not discard any.
       const message = this.#takeMore() ?? (await this.#pollOpen())[0];
-      if (message !== undefined) yield message;
+      if (message !== undefined) yield message as ReceivedMessage & Extra;
     }
   }
 
@@ -199,7 +243,8 @@ export class Reader {
   async #open(signal: AbortSignal | undefined): Promise<void> {
     const topic = await this.#topics.resolve(this.#options.topic, { signal });
     this.#topic = topic;
-    const { from = 'begin' } = this.#options;
+    const given = this.#options.from ?? 'begin';
+    const from = this.#wasMissing && (given === 'end' || given === 'latest') ? 'begin' : given;
     const start = (partition: number): Position => (isMap(from) ? (from.get(partition) ?? 'begin') : from);
     await this.#add([...(this.#options.partitions ?? topic.partitions.keys())], start, signal);
     if (this.#discoversPartitions) this.#scheduleDiscovery();
@@ -234,7 +279,7 @@ export class Reader {
   #scheduleDiscovery(): void {
     if (this.#closed) return;
     this.#cancelDiscovery = this.#connection.options.world.clock.after(DISCOVERY_INTERVAL_MS, () => {
-      this.#discoverPartitions().catch((thrown: unknown) => this.#options.onError?.(toError(thrown)));
+      this.#discoverPartitions().catch((thrown: unknown) => this.#errors.transient(toError(thrown)));
     });
   }
 

@@ -1,10 +1,12 @@
 /**
- * Implements `Consumer.run`: starts handlers in offset order, with a concurrency limit per partition. Stops at the
+ * Implements `Consumer.run` and `runBatch`: starts handlers in offset order, with a concurrency limit per partition. Stops at the
  * first failure and waits for the handlers still running.
  */
+
 import type { CallboardError } from '../errors.ts';
 import type { Feed } from '../fetch/feed.ts';
 import type { PartitionStream } from '../fetch/partition-stream.ts';
+import { type HandlerOptions, wasInterrupted } from '../handlers.ts';
 import { positive } from '../options.ts';
 import type { Clock } from '../ports.ts';
 import type { ReceivedMessage } from '../received-message.ts';
@@ -12,15 +14,17 @@ import { EventLoopYield } from '../wait.ts';
 import type { Progress } from './progress.ts';
 import type { Throttle } from './throttle.ts';
 
-/** Processes one message. The message counts as processed when the handler returns or its promise resolves. */
-export type Handler = (message: ReceivedMessage) => void | Promise<void>;
+/** `signal` aborts when the handler times out, the consumer loses the partition, or the consumer starts to close. */
+export type HandledMessage = ReceivedMessage & { readonly signal: AbortSignal };
 
-export interface RunOptions {
-  /** Maximum concurrent handlers per partition. The default of 1 preserves order. */
-  readonly concurrency?: number;
-  /** Aborting makes `run` resolve once the running handlers finish. */
-  readonly signal?: AbortSignal;
-}
+/** Processes one message. The message counts as processed when the handler returns or its promise resolves. */
+export type Handler<Extra = unknown> = (message: HandledMessage & Extra) => void | Promise<void>;
+/** Processes consecutive messages of one partition. */
+export type BatchHandler<Extra = unknown> = (messages: (HandledMessage & Extra)[]) => void | Promise<void>;
+
+export type RunOptions = HandlerOptions;
+
+type Work = (messages: ReceivedMessage[]) => Promise<void>;
 
 export interface WorkSource {
   readonly feed: Feed;
@@ -35,8 +39,13 @@ export interface WorkSource {
   closed(): boolean;
 }
 
-export async function runHandler(source: WorkSource, handler: Handler, options: RunOptions): Promise<void> {
-  const workers = new Workers(source, handler, positive('concurrency', options.concurrency ?? 1));
+export async function runHandler(
+  source: WorkSource,
+  handler: Work,
+  messagesMax: number,
+  options: RunOptions,
+): Promise<void> {
+  const workers = new Workers(source, handler, positive('concurrency', options.concurrency ?? 1), messagesMax);
   try {
     await workers.run(options.signal);
   } finally {
@@ -48,7 +57,8 @@ export async function runHandler(source: WorkSource, handler: Handler, options: 
 
 class Workers {
   readonly #source: WorkSource;
-  readonly #handler: Handler;
+  readonly #handler: Work;
+  readonly #messagesMax: number;
   readonly #concurrency: number;
   readonly #active = new Map<PartitionStream, number>();
   #running = 0;
@@ -56,7 +66,8 @@ class Workers {
   /** The first error that a handler threw. */
   failure: unknown;
 
-  constructor(source: WorkSource, handler: Handler, concurrency: number) {
+  constructor(source: WorkSource, handler: Work, concurrency: number, messagesMax: number) {
+    this.#messagesMax = messagesMax;
     this.#source = source;
     this.#handler = handler;
     this.#concurrency = concurrency;
@@ -94,9 +105,17 @@ class Workers {
     const stream = this.#source.feed.fetcher.current as PartitionStream;
     const progress = this.#source.handed(message);
     if (progress === null) return;
+    const messages = [message];
+    while (messages.length < this.#messagesMax && this.#source.throttle.waitMs <= 0) {
+      // A stream's error is left for the next turn, so that the messages before it are handled.
+      const next = this.#source.feed.take((other) => other === stream && other.peek() !== null);
+      if (next === null) break;
+      this.#source.handed(next);
+      messages.push(next);
+    }
     this.#active.set(stream, (this.#active.get(stream) ?? 0) + 1);
     this.#running += 1;
-    this.#work(message, progress, stream).finally(() => {
+    this.#work(messages, progress, stream).finally(() => {
       this.#running -= 1;
       const left = (this.#active.get(stream) ?? 1) - 1;
       if (left === 0) this.#active.delete(stream);
@@ -105,12 +124,13 @@ class Workers {
     });
   }
 
-  async #work(message: ReceivedMessage, progress: Progress, stream: PartitionStream): Promise<void> {
+  async #work(messages: ReceivedMessage[], progress: Progress, stream: PartitionStream): Promise<void> {
     try {
-      await this.#handler(message);
-      this.#source.processed(progress, message.offset);
+      await this.#handler(messages);
+      for (const { offset } of messages) this.#source.processed(progress, offset);
     } catch (thrown) {
       // The message stays uncommitted and will be redelivered.
+      if (wasInterrupted(messages, thrown)) return;
       if (!this.failed) this.failure = thrown;
       this.failedIn.add(stream);
     }

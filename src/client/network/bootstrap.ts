@@ -25,7 +25,9 @@ export function configuredServers(
   { argv, env }: Pick<NodeJS.Process, 'argv' | 'env'> = process,
 ): ServerAddress[] | URL {
   // Treat an empty variable as unset: Compose files expand unset variables to empty strings.
-  const given = options.servers ?? [options.server ?? flagValue(argv) ?? (env.CALLBOARD_SERVER || '127.0.0.1:7625')];
+  const given = [
+    options.servers ?? options.server ?? flagValue(argv) ?? (env.CALLBOARD_SERVER || '127.0.0.1:7625'),
+  ].flat();
   const [first] = given;
   if (first === undefined) throw new CallboardError('INVALID_OPTION', 'servers is empty');
   if (given.length === 1 && typeof first === 'string' && /^https?:\/\//.test(first) && URL.canParse(first))

@@ -2,11 +2,13 @@
  * Runs one request with retries, backoff, a deadline and cancellation. It settles exactly once and then removes its
  * timers and listeners.
  */
+
 import type { Fault, FaultCode } from '../../model/faults.ts';
 import type { Reply, Request } from '../../requests/request.ts';
 import { aborted, CallboardError } from '../errors.ts';
+import { duration } from '../options.ts';
 import type { World } from '../ports.ts';
-import { type Gate, ignore } from '../wait.ts';
+import { type Gate, ignore, onAbort } from '../wait.ts';
 import { Backoff, type BackoffOptions } from './backoff.ts';
 import type { ResponseHandler } from './connection.ts';
 
@@ -54,6 +56,8 @@ const IDEMPOTENT_CALLS: ReadonlySet<Request['call']> = new Set([
   'releaseLeases',
   'limitGroup',
   'schedule',
+  'repeat',
+  'listRepeats',
   'listScheduled',
   'countScheduled',
   'prepareMessage',
@@ -94,6 +98,7 @@ export class Call implements ResponseHandler {
   readonly #cancelled = new AbortController();
   #cancelDeadline = ignore;
   #cancelPause = ignore;
+  #unsubscribe = ignore;
   #last: CallboardError | null = null;
   #ended = false;
 
@@ -107,7 +112,8 @@ export class Call implements ResponseHandler {
     this.#connection = connection;
     this.#request = request;
     this.#signal = options.signal;
-    this.#timeoutMs = options.timeoutMs ?? TIMEOUT_MS_DEFAULT;
+    const timeoutMs = options.timeoutMs ?? TIMEOUT_MS_DEFAULT;
+    this.#timeoutMs = typeof timeoutMs === 'string' ? duration('timeoutMs', timeoutMs) : timeoutMs;
     this.#backoff = new Backoff(connection.options.world.random, connection.options.backoff);
     this.#resolve = resolve;
     this.#reject = reject;
@@ -118,7 +124,7 @@ export class Call implements ResponseHandler {
       this.#fail(aborted(this.#signal));
       return;
     }
-    this.#signal?.addEventListener('abort', this.#abort, { once: true });
+    this.#unsubscribe = onAbort(this.#signal, this.#abort);
     this.#cancelDeadline = this.#connection.options.world.clock.after(this.#timeoutMs, () =>
       this.#fail(this.#timeoutError()),
     );
@@ -182,7 +188,7 @@ export class Call implements ResponseHandler {
     this.#ended = true;
     this.#cancelDeadline();
     this.#cancelPause();
-    this.#signal?.removeEventListener('abort', this.#abort);
+    this.#unsubscribe();
     this.#cancelled.abort();
   }
 }

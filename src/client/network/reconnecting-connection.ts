@@ -3,10 +3,12 @@
  * reconnects until their deadline; other calls are never sent twice.
  */
 
+import { formatHostPort } from '../../model/host-port.ts';
 import type { Reply, ReplyOf, Request } from '../../requests/request.ts';
-import { CallboardError } from '../errors.ts';
+import { CallboardError, withStackOf } from '../errors.ts';
 import type { ServerAddress, World } from '../ports.ts';
-import { Gate } from '../wait.ts';
+import { Reporter } from '../reporter.ts';
+import { Gate, ignore } from '../wait.ts';
 import { Backoff, type BackoffOptions } from './backoff.ts';
 import { Call, type CallChannel, type CallOptions } from './call.ts';
 import { Connection, type ResponseHandler } from './connection.ts';
@@ -26,6 +28,7 @@ export interface ReconnectOptions {
   readonly connectTimeoutMs: number;
   readonly requestTimeoutMs: number;
   readonly backoff: BackoffOptions;
+  readonly reporter?: Reporter;
 }
 
 /** Waiting does not cure these, so pending calls fail at once. Reconnecting continues. */
@@ -33,6 +36,11 @@ const LOGIN_FAULTS: readonly string[] = ['AUTHENTICATION_REQUIRED', 'AUTHENTICAT
 
 export class ReconnectingConnection implements CallChannel {
   readonly options: ReconnectOptions;
+  readonly reporter: Reporter;
+  /** `host:port` of the node that was last connected. */
+  server = '';
+  /** Called when an established connection is lost, and on `close`. */
+  onEnded = ignore;
   readonly #backoff: Backoff;
   readonly #stopWatchingRoutes: (() => void) | undefined;
   readonly #ready = new Gate();
@@ -46,6 +54,7 @@ export class ReconnectingConnection implements CallChannel {
 
   constructor(options: ReconnectOptions) {
     this.options = options;
+    this.reporter = options.reporter ?? new Reporter();
     this.#backoff = new Backoff(options.world.random, options.backoff);
     // A node that hangs or is cut off keeps its sockets open.
     this.#stopWatchingRoutes = options.routes?.onChange((failed) => {
@@ -93,8 +102,10 @@ export class ReconnectingConnection implements CallChannel {
 
   /** Sends a request and retries it, where that is safe, until its deadline. */
   call<R extends Request>(request: R, options: CallOptions = {}): Promise<ReplyOf<R['call']>> {
+    // An error is created when its response arrives, and would have only the socket's frames.
+    const origin = new Error();
     return new Promise<Reply>((resolve, reject) => {
-      new Call(this, request, options, resolve, reject).start();
+      new Call(this, request, options, resolve, (error) => reject(withStackOf(origin, error))).start();
     }) as Promise<ReplyOf<R['call']>>;
   }
 
@@ -111,6 +122,7 @@ export class ReconnectingConnection implements CallChannel {
     this.#stopWatchingRoutes?.();
     this.#connection?.close(this.#closed);
     this.#ready.fail(this.#closed);
+    this.onEnded();
   }
 
   #connect(): void {
@@ -121,7 +133,7 @@ export class ReconnectingConnection implements CallChannel {
       { ...rest, server, transport: world.transport, clock: world.clock },
       {
         ready: (greeting) => {
-          if (seeds.includes(server) || greeting.cluster === routes?.cluster) this.#opened(greeting);
+          if (seeds.includes(server) || greeting.cluster === routes?.cluster) this.#opened(server, greeting);
           else this.reconnect(`${server.host}:${server.port} belongs to another cluster`);
         },
         closed: (error) => this.#lost(error),
@@ -130,7 +142,8 @@ export class ReconnectingConnection implements CallChannel {
     this.#connection = connection;
   }
 
-  #opened(greeting: Greeting): void {
+  #opened({ host, port }: ServerAddress, greeting: Greeting): void {
+    this.server = formatHostPort(host, port);
     this.#backoff.reset();
     this.#greeting = greeting;
     this.#lastFailure = null;
@@ -139,6 +152,7 @@ export class ReconnectingConnection implements CallChannel {
   }
 
   #lost(error: CallboardError): void {
+    const wasReady = this.isReady;
     this.#connection = null;
     this.#greeting = null;
     if (this.#closed !== null) return;
@@ -147,5 +161,6 @@ export class ReconnectingConnection implements CallChannel {
     this.#server += 1;
     this.#stopTimer = this.options.world.clock.after(this.#backoff.nextMs(), () => this.#connect());
     this.options.onDisconnect?.();
+    if (wasReady) this.onEnded();
   }
 }

@@ -9,18 +9,23 @@ import { ignore } from '../wait.ts';
 
 /** Receives the outcome of one record: either `delivered` or `failed`, once. */
 export interface Receipt {
-  delivered(topic: string, partition: number, baseOffset: number): void;
+  delivered(topic: string, partition: number, baseOffset: number, duplicate?: boolean): void;
   failed(error: CallboardError): void;
   /** Called when the record is added to a batch, with its index in that batch. */
   placed(index: number, timestamp: number): void;
 }
 
-const sentOf = (topic: string, partition: number, baseOffset: number, index: number, timestamp: number): Sent => ({
-  topic,
-  partition,
-  offset: baseOffset < 0 ? -1 : baseOffset + index,
-  timestamp,
-});
+function sentOf(
+  topic: string,
+  partition: number,
+  baseOffset: number,
+  index: number,
+  timestamp: number,
+  duplicate: boolean | undefined,
+): Sent {
+  const sent = { topic, partition, offset: baseOffset < 0 ? -1 : baseOffset + index, timestamp };
+  return duplicate === undefined ? sent : { ...sent, duplicate };
+}
 
 /** The promise for a single message. */
 export class SingleDelivery implements Receipt {
@@ -42,8 +47,8 @@ export class SingleDelivery implements Receipt {
     this.#timestamp = timestamp;
   }
 
-  delivered(topic: string, partition: number, baseOffset: number): void {
-    this.#resolve(sentOf(topic, partition, baseOffset, this.#index, this.#timestamp));
+  delivered(topic: string, partition: number, baseOffset: number, duplicate?: boolean): void {
+    this.#resolve(sentOf(topic, partition, baseOffset, this.#index, this.#timestamp, duplicate));
   }
 
   failed(error: CallboardError): void {
@@ -79,8 +84,8 @@ export class GroupDelivery {
         index = at;
         timestamp = time;
       },
-      delivered: (topic, partition, baseOffset) =>
-        this.#stored(slot, sentOf(topic, partition, baseOffset, index, timestamp)),
+      delivered: (topic, partition, baseOffset, duplicate) =>
+        this.#stored(slot, sentOf(topic, partition, baseOffset, index, timestamp, duplicate)),
       failed: (error) => this.failed(error),
     };
   }
@@ -107,9 +112,9 @@ export function interceptedReceipt(receipt: Receipt | null, { finish }: Intercep
       timestamp = time;
       receipt?.placed(at, time);
     },
-    delivered(topic, partition, baseOffset) {
-      finish({ sent: sentOf(topic, partition, baseOffset, index, timestamp) });
-      receipt?.delivered(topic, partition, baseOffset);
+    delivered(topic, partition, baseOffset, duplicate) {
+      finish({ sent: sentOf(topic, partition, baseOffset, index, timestamp, duplicate) });
+      receipt?.delivered(topic, partition, baseOffset, duplicate);
     },
     failed(error) {
       finish({ error });

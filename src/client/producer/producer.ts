@@ -13,11 +13,21 @@ import type { Acks } from '../../requests/request.ts';
 import { aborted, CallboardError, toError } from '../errors.ts';
 import { Fifo } from '../fifo.ts';
 import { beginSend, type InterceptorOptions } from '../interceptors.ts';
-import { checkMessage, messageBytes, type OutgoingMessage, type Sent } from '../message.ts';
+import {
+  checkMembers,
+  checkMessage,
+  messageBytes,
+  type OutgoingMessage,
+  refuseDeduplication,
+  SEND_MISTAKES,
+  type Sent,
+} from '../message.ts';
 import type { ReconnectingConnection } from '../network/reconnecting-connection.ts';
+import { advice, checkOptions, rulesOf, SIGNAL_OPTION } from '../option-check.ts';
 import { notNegative, oneOf, positive } from '../options.ts';
+import { ScheduleSender } from '../queue/schedule-sender.ts';
 import type { Topics } from '../topics.ts';
-import { Gate } from '../wait.ts';
+import { forceOnAbort, Gate, onAbort } from '../wait.ts';
 import { Accumulator, type Outgoing } from './accumulator.ts';
 import { GroupDelivery, interceptedReceipt, type Receipt, SingleDelivery } from './delivery.ts';
 import type { Batch, FlushGroup } from './partition-queue.ts';
@@ -60,6 +70,19 @@ export interface SendOptions {
   readonly signal?: AbortSignal;
 }
 
+const SEND_OPTIONS = rulesOf<SendOptions>(
+  { signal: 1 },
+  {
+    refused: { ...SEND_MISTAKES, ...advice('value key headers', 'it belongs in the message') },
+    advised: {
+      ...advice('partition timestamp', 'it belongs in the message'),
+      ...advice('acks compression', 'it is an option of client.producer()'),
+      ...advice('timeout timeoutMs', 'use signal, or the deliveryTimeoutMs of client.producer()'),
+      ...advice('attempts backoff', "use the queue's settings deliveriesMax and backoff"),
+    },
+  },
+);
+
 /** Interval between deadline checks for messages that are waiting for memory. */
 const SWEEP_MS = 100;
 
@@ -82,6 +105,12 @@ export class Producer {
   readonly #blocked = new Fifo<Outgoing>();
   readonly #settled = new Gate();
   readonly #onClose: (producer: Producer) => void;
+  readonly #isTransactional: boolean;
+  /** Hears of lost messages that have no promise, if there is no `onError`. */
+  readonly #reportOneWay: (error: CallboardError) => void;
+  readonly #force = new AbortController();
+  #deduplicating: ScheduleSender | undefined;
+  #sentOneWay = false;
   #rounds: FlushGroup[] = [];
   #round: FlushGroup = { left: 0, flushed: false };
   #usedBytes = 0;
@@ -105,6 +134,8 @@ export class Producer {
     this.#topics = topics;
     this.#options = options;
     this.#onClose = onClose;
+    this.#isTransactional = transaction !== undefined;
+    this.#reportOneWay = connection.reporter.sink('a message of sendOneWay() may be lost', undefined).failed;
     this.#memoryBytesMax = positive('memoryBytes', options.memoryBytes ?? 32 * MIB);
     this.#deliveryTimeoutMs = positive('deliveryTimeoutMs', options.deliveryTimeoutMs ?? 120_000);
     const { requestTimeoutMs, world, routes } = connection.options;
@@ -148,23 +179,25 @@ export class Producer {
   }
 
   /** Returns a topic's partitions and settings. Like `send`, it creates a missing topic unless `createTopics` is false. */
-  topic(name: string, { signal }: SendOptions = {}): Promise<Topic> {
+  async topic(name: string, options: SendOptions = {}): Promise<Topic> {
+    checkOptions(this.#connection.reporter, 'producer.topic()', options, SIGNAL_OPTION);
     return this.#topics.resolve(name, {
       create: this.#options.createTopics ?? true,
       timeoutMs: this.#deliveryTimeoutMs,
-      signal,
+      signal: options.signal,
     });
   }
 
   /** Sends a message and resolves when it is acknowledged. Waits first if the producer is full. */
-  send(message: OutgoingMessage, options: SendOptions = {}): Promise<Sent> {
+  send(message: OutgoingMessage, options?: SendOptions): Promise<Sent> {
     const delivery = new SingleDelivery();
-    if (options.signal?.aborted) {
-      delivery.failed(aborted(options.signal));
+    const refusal = options === undefined ? null : this.#checkSendOptions('send()', options);
+    if (refusal !== null) {
+      delivery.failed(refusal);
       return delivery.promise;
     }
     const outgoing = this.#offer(message, delivery);
-    if (outgoing !== null && options.signal !== undefined) this.#watch([outgoing], delivery, options.signal);
+    if (outgoing !== null && options?.signal !== undefined) this.#watch([outgoing], delivery, options.signal);
     return delivery.promise;
   }
 
@@ -173,10 +206,15 @@ export class Producer {
    * be stored.
    */
   sendBatch(messages: readonly OutgoingMessage[], options: SendOptions = {}): Promise<readonly Sent[]> {
+    if (!Array.isArray(messages))
+      return Promise.reject(
+        new CallboardError('INVALID_OPTION', 'sendBatch() takes an array such as [{ topic, value }]'),
+      );
     const delivery = new GroupDelivery(messages.length);
     const { signal } = options;
-    if (signal?.aborted) {
-      delivery.failed(aborted(signal));
+    const refusal = this.#checkSendOptions('sendBatch()', options);
+    if (refusal !== null) {
+      delivery.failed(refusal);
       return delivery.promise;
     }
     const offered = messages.map((message, slot) => this.#offer(message, delivery.member(slot)));
@@ -185,24 +223,27 @@ export class Producer {
   }
 
   /**
-   * Sends without a promise; failures are reported only to `onError`.
+   * Sends without a promise; failures are reported only to `onError`, or else as warnings.
    * @returns false if the producer is full and did not accept the message. Await {@link writable} and try again.
    * @throws CallboardError if the message is invalid or the producer is closed.
    */
   sendOneWay(message: OutgoingMessage): boolean {
     this.#checkAccepts(message);
     if (this.full) return false;
+    this.#sentOneWay = true;
     this.#take(this.#outgoing(message, null));
     return true;
   }
 
   /** Resolves when the producer can accept another message. */
   async writable(options: SendOptions = {}): Promise<void> {
+    checkOptions(this.#connection.reporter, 'writable()', options, SIGNAL_OPTION);
     while (this.full && this.#closing === null) await this.#wait(options.signal);
   }
 
   /** Sends open batches immediately, and resolves when every earlier message is acknowledged or has failed. */
   async flush(options: SendOptions = {}): Promise<void> {
+    checkOptions(this.#connection.reporter, 'flush()', options, SIGNAL_OPTION);
     const rounds = [...this.#rounds, this.#round].filter((round) => round.left > 0);
     this.#rounds = rounds;
     this.#round = { left: 0, flushed: false };
@@ -216,7 +257,9 @@ export class Producer {
 
   /** Stops accepting messages, flushes and closes. Aborting `signal` fails the remaining messages. */
   close(options: SendOptions = {}): Promise<void> {
-    this.#closing ??= this.#close(options);
+    checkOptions(this.#connection.reporter, 'close()', options, SIGNAL_OPTION);
+    this.#closing ??= this.#close();
+    forceOnAbort(options.signal, this.#force, this.#closing);
     return this.#closing;
   }
 
@@ -224,11 +267,11 @@ export class Producer {
     return this.close();
   }
 
-  async #close(options: SendOptions): Promise<void> {
+  async #close(): Promise<void> {
     // Yield so that `#closing` is set, and new messages are rejected, before the flush starts.
     await Promise.resolve();
     try {
-      await this.flush(options);
+      await this.flush({ signal: this.#force.signal });
     } finally {
       const error = closedError();
       this.#cancelSweep?.();
@@ -238,6 +281,15 @@ export class Producer {
       this.#accumulator.closeAll();
       this.#sender.close(error);
       this.#onClose(this);
+    }
+  }
+
+  #checkSendOptions(where: string, options: SendOptions): CallboardError | null {
+    try {
+      checkOptions(this.#connection.reporter, where, options, SEND_OPTIONS);
+      return options?.signal?.aborted ? aborted(options.signal) : null;
+    } catch (thrown) {
+      return toError(thrown);
     }
   }
 
@@ -262,14 +314,18 @@ export class Producer {
   }
 
   #checkAccepts(message: OutgoingMessage): void {
-    const error = this.#closing === null ? checkMessage(message) : closedError();
+    if (this.#closing !== null) throw closedError();
+    // An interceptor may turn unknown members into known ones, so those are checked afterwards.
+    const error =
+      checkMessage(message) ?? (this.#options.interceptors ? null : checkMembers(message, this.#connection.reporter));
     if (error !== null) throw error;
     if (this.#options.failFast && !this.#sender.connected)
       throw new CallboardError('DISCONNECTED', 'no node is connected', { cause: this.#connection.failure });
   }
 
   #outgoing(original: OutgoingMessage, own: Receipt | null): Outgoing {
-    const send = this.#options.interceptors && beginSend(this.#options.interceptors, original);
+    const send =
+      this.#options.interceptors && beginSend(this.#options.interceptors, original, this.#connection.reporter);
     const message = send?.message ?? original;
     const receipt = send ? interceptedReceipt(own, send) : own;
     const deadlineMs = this.#nowMs() + this.#deliveryTimeoutMs;
@@ -279,7 +335,36 @@ export class Producer {
   #take(outgoing: Outgoing): void {
     outgoing.round.left += 1;
     this.#usedBytes += outgoing.bytes;
-    this.#accumulator.add(outgoing);
+    if (outgoing.message.deduplication === undefined) this.#accumulator.add(outgoing);
+    else void this.#sendDeduplicated(outgoing);
+  }
+
+  /** The topic's scheduler keeps the ids, so these messages go through it instead of straight to their partition. */
+  async #sendDeduplicated(outgoing: Outgoing): Promise<void> {
+    const { message, receipt, bytes, round } = outgoing;
+    const { createTopics, partitioner } = this.#options;
+    const limits = { timeoutMs: this.#deliveryTimeoutMs, signal: this.#force.signal };
+    this.#deduplicating ??= new ScheduleSender(this.#connection, this.#topics, {
+      createTopics,
+      partitioner,
+      ...limits,
+    });
+    try {
+      if (this.#isTransactional) refuseDeduplication(message, 'a message in a transaction');
+      const { topic, partition, offset, deliverAt, duplicate } = await this.#deduplicating.append(message, {
+        delayMs: 0,
+      });
+      receipt?.placed(0, deliverAt);
+      receipt?.delivered(topic, partition, offset, duplicate);
+      this.#release(bytes, round, 1);
+    } catch (thrown) {
+      this.#refused(outgoing, toError(thrown));
+    }
+  }
+
+  #lost(error: CallboardError, topic: string, messages: number): void {
+    if (this.#options.onError !== undefined) this.#options.onError(error, { topic, messages });
+    else if (this.#sentOneWay) this.#reportOneWay(error);
   }
 
   #stored(batch: Batch, baseOffset: number): void {
@@ -294,7 +379,7 @@ export class Producer {
     const topic = batch.queue.topicName;
     for (const receipt of batch.receipts) receipt.failed(error);
     if (CHANGED.has(error.code)) this.#accumulator.forget(topic);
-    this.#options.onError?.(error, { topic, messages: batch.count });
+    this.#lost(error, topic, batch.count);
     this.#release(batch.memoryBytes, batch.round, batch.count);
   }
 
@@ -307,7 +392,7 @@ export class Producer {
   /** Fails a message that is not charged against the memory limit. */
   #abandon(outgoing: Outgoing, error: CallboardError): void {
     outgoing.receipt?.failed(error);
-    this.#options.onError?.(error, { topic: outgoing.message.topic, messages: 1 });
+    this.#lost(error, outgoing.message.topic, 1);
     outgoing.round.left -= 1;
     this.#settled.open();
   }
@@ -377,12 +462,7 @@ export class Producer {
 }
 
 function watchSignal(signal: AbortSignal, work: Promise<unknown>, fired: () => void): void {
-  if (signal.aborted) {
-    fired();
-    return;
-  }
-  signal.addEventListener('abort', fired, { once: true });
-  const leave = (): void => signal.removeEventListener('abort', fired);
+  const leave = onAbort(signal, fired);
   work.then(leave, leave);
 }
 

@@ -2,7 +2,7 @@
 import type { Consumer } from '../consumer/consumer.ts';
 import { CallboardError } from '../errors.ts';
 import type { Message, OutgoingMessage, Sent } from '../message.ts';
-import type { Producer } from './producer.ts';
+import type { Producer, SendOptions } from './producer.ts';
 
 export interface Transaction {
   /** Need not be awaited: the commit waits for every send, and any failed send aborts the transaction. */
@@ -27,14 +27,14 @@ export class OpenTransaction implements Transaction {
     return !this.#hasSent && this.inputs.size === 0;
   }
 
-  send(message: OutgoingMessage): Promise<Sent> {
+  send(message: OutgoingMessage, options?: SendOptions): Promise<Sent> {
     this.#checkOpen();
-    return this.#track(this.#producer.send(message));
+    return this.#track(this.#producer.send(message, options));
   }
 
-  sendBatch(messages: readonly OutgoingMessage[]): Promise<readonly Sent[]> {
+  sendBatch(messages: readonly OutgoingMessage[], options?: SendOptions): Promise<readonly Sent[]> {
     this.#checkOpen();
-    return messages.length === 0 ? Promise.resolve([]) : this.#track(this.#producer.sendBatch(messages));
+    return messages.length === 0 ? Promise.resolve([]) : this.#track(this.#producer.sendBatch(messages, options));
   }
 
   consumed(consumer: Consumer, messages: Message | readonly Message[]): void {

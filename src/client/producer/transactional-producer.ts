@@ -2,13 +2,15 @@
  * Runs transactions one after another under one transactional id. Each has its own producer epoch (KIP-890), so a delayed
  * request can never become part of a later transaction.
  */
+
 import { id } from '../../model/ids.ts';
 import { isInCallback, runCallback } from '../consumer/callback-scope.ts';
 import { CallboardError } from '../errors.ts';
 import type { ReconnectingConnection } from '../network/reconnecting-connection.ts';
+import { checkOptions, SIGNAL_OPTION } from '../option-check.ts';
 import { positive } from '../options.ts';
 import type { Topics } from '../topics.ts';
-import { abortable, ignore } from '../wait.ts';
+import { abortable, forceOnAbort, ignore } from '../wait.ts';
 import { Producer, type ProducerOptions, type SendOptions } from './producer.ts';
 import type { TransactionBinding } from './sender.ts';
 import { OpenTransaction, type Transaction } from './transaction.ts';
@@ -26,6 +28,7 @@ export class TransactionalProducer {
   readonly #timeoutMs: number;
   readonly #newProducer: () => Producer;
   readonly #onClose: (producer: TransactionalProducer) => void;
+  readonly #force = new AbortController();
   #producer: Producer;
   #identity = { producer: -1, epoch: -1 };
   /** Settles when all transactions requested so far have ended. */
@@ -76,11 +79,13 @@ export class TransactionalProducer {
   }
 
   /** Waits for the requested transactions, unless `signal` is aborted or the caller is inside one of them. */
-  close({ signal }: SendOptions = {}): Promise<void> {
-    this.#closing ??= abortable(this.#last, signal)
+  close(options: SendOptions = {}): Promise<void> {
+    checkOptions(this.#connection.reporter, 'close()', options, SIGNAL_OPTION);
+    this.#closing ??= abortable(this.#last, this.#force.signal)
       .catch(ignore)
       .then(() => this.#discardSends())
       .then(() => this.#onClose(this));
+    forceOnAbort(options.signal, this.#force, this.#closing);
     return isInCallback(this) ? Promise.resolve() : this.#closing;
   }
 

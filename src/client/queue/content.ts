@@ -2,7 +2,15 @@
 
 import type { MessageContent } from '../../model/message.ts';
 import type { Delivery } from '../../model/queue.ts';
-import { checkMessage, type Message, type OutgoingMessage, type Payload, recordHeaders } from '../message.ts';
+import {
+  checkMembers,
+  checkMessage,
+  type Message,
+  type OutgoingMessage,
+  type Payload,
+  recordHeaders,
+} from '../message.ts';
+import type { Reporter } from '../reporter.ts';
 
 const ERROR_CHARS_MAX = 1_000;
 
@@ -12,8 +20,8 @@ const bufferOf = (bytes: Uint8Array | null): Buffer | null =>
   bytes === null || Buffer.isBuffer(bytes) ? bytes : Buffer.from(bytes.buffer, bytes.byteOffset, bytes.length);
 
 /** @throws CallboardError INVALID_OPTION if the message is invalid. */
-export function contentOf(message: OutgoingMessage): MessageContent {
-  const error = checkMessage(message);
+export function contentOf(message: OutgoingMessage, reporter?: Reporter): MessageContent {
+  const error = checkMessage(message) ?? checkMembers(message, reporter);
   if (error !== null) throw error;
   return { key: bytesOf(message.key), value: bytesOf(message.value), headers: recordHeaders(message.headers) };
 }

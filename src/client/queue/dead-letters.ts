@@ -2,6 +2,7 @@
  * Lists, deletes and redrives the dead letters of a queue or consumer group. A built-in queue on the dead-letter topic,
  * named like the topic, records which of them are resolved.
  */
+
 import type { PartitionIndex } from '../../model/ids.ts';
 import { deadLetterTopicOf, type QueueDefinition, retryTopicOf } from '../../model/named-queue.ts';
 import { DEAD_LETTER, headerNumber, headerText } from '../../model/properties.ts';
@@ -10,6 +11,7 @@ import { CallboardError, toError } from '../errors.ts';
 import type { TopicPartition } from '../message.ts';
 import type { CallOptions } from '../network/call.ts';
 import type { ReconnectingConnection } from '../network/reconnecting-connection.ts';
+import { callOptions, checkOptions } from '../option-check.ts';
 import { positive } from '../options.ts';
 import { findOffsets } from '../position.ts';
 import { ReceivedMessage } from '../received-message.ts';
@@ -46,6 +48,10 @@ export interface RedriveOptions extends DeadLetterSelection {
 }
 
 const PAGE_MESSAGES = 200;
+const LIST_OPTIONS = callOptions('ids search limit');
+/** An ignored condition would select every dead letter. */
+const DELETE_OPTIONS = { ...LIST_OPTIONS, strict: true };
+const REDRIVE_OPTIONS = callOptions('ids search limit to messagesPerSecond', { strict: true });
 
 export class DeadLetters {
   readonly #connection: ReconnectingConnection;
@@ -59,6 +65,7 @@ export class DeadLetters {
 
   /** Returns the unresolved dead letters of a queue or group, by default at most 100. */
   async list(name: string, options: DeadLetterSelection = {}): Promise<DeadLetter[]> {
+    checkOptions(this.#connection.reporter, 'deadLetters.list()', options, LIST_OPTIONS);
     const found: DeadLetter[] = [];
     for await (const { letters } of this.#pages(name, { ...options, limit: options.limit ?? 100 }))
       found.push(...letters);
@@ -67,6 +74,7 @@ export class DeadLetters {
 
   /** Marks dead letters as resolved and returns their number. The topic keeps them until its retention ends. */
   async delete(name: string, options: DeadLetterSelection = {}): Promise<number> {
+    checkOptions(this.#connection.reporter, 'deadLetters.delete()', options, DELETE_OPTIONS);
     let count = 0;
     for await (const { queue, letters } of this.#pages(name, options))
       count += (
@@ -77,6 +85,7 @@ export class DeadLetters {
 
   /** Moves dead letters back to their consumers, each exactly once, and returns their number. */
   async redrive(name: string, options: RedriveOptions = {}): Promise<number> {
+    checkOptions(this.#connection.reporter, 'deadLetters.redrive()', options, REDRIVE_OPTIONS);
     const rate =
       options.messagesPerSecond === undefined ? Infinity : positive('messagesPerSecond', options.messagesPerSecond);
     let moveTo = options.to === undefined ? undefined : (await this.#topics.refresh(options.to, options)).name;

@@ -1,7 +1,7 @@
 /** Publishes through a queue, so that the publisher learns when its length limit refuses the message. */
 import type { PartitionIndex } from '../../model/ids.ts';
 import { CallboardError } from '../errors.ts';
-import type { OutgoingMessage, Sent } from '../message.ts';
+import { type OutgoingMessage, refuseDeduplication, type Sent } from '../message.ts';
 import type { CallOptions } from '../network/call.ts';
 import type { ReconnectingConnection } from '../network/reconnecting-connection.ts';
 import type { Topics } from '../topics.ts';
@@ -14,7 +14,8 @@ export async function enqueue(
   message: OutgoingMessage,
   options: CallOptions,
 ): Promise<Sent> {
-  const content = contentOf(message);
+  const content = contentOf(message, connection.reporter);
+  refuseDeduplication(message, 'a message for enqueue()');
   const { topic, partition, timestamp = connection.options.world.clock.now() } = message;
   const { id } = await topics.resolve(topic, options);
   const messages = [

@@ -2,6 +2,7 @@
  * Retry and dead letters for consumer groups. A failed message is skipped by scheduling a copy to `<group>.retry`, which
  * the group also consumes. At the delivery limit the copy goes to `<group>.dlq` instead.
  */
+
 import { deadLetterTopicOf, NATIVE_BACKOFF, retryTopicOf } from '../../model/named-queue.ts';
 import { DEAD_LETTER, headerNumber, headerText } from '../../model/properties.ts';
 import type { Backoff, DeadLetterReason, QueueSettings } from '../../model/queue.ts';
@@ -9,6 +10,8 @@ import { mergeQueueSettings, retryDelayMs } from '../../model/queue-settings.ts'
 import { CallboardError } from '../errors.ts';
 import type { Message } from '../message.ts';
 import type { ReconnectingConnection } from '../network/reconnecting-connection.ts';
+import type { Duration } from '../options.ts';
+import { withoutUnits } from '../settings.ts';
 import { Topics } from '../topics.ts';
 import { errorText } from './content.ts';
 import { ensureTopic } from './ensure-topic.ts';
@@ -19,13 +22,17 @@ export interface RetryPolicy {
   /** Attempts before a message becomes a dead letter; default 5, or -1 for no limit. */
   readonly deliveriesMax?: number;
   /** Default: exponential from 1 s to 10 min. */
-  readonly backoff?: Backoff;
+  readonly backoff?: Backoff | string;
 }
 
 const HISTORY: ReadonlySet<string> = new Set(Object.values(DEAD_LETTER));
 
 export function checkRetryPolicy(policy: RetryPolicy | true): QueueSettings {
-  const settings = mergeQueueSettings(undefined, { backoff: NATIVE_BACKOFF, ...(policy !== true && policy) }, false);
+  const settings = mergeQueueSettings(
+    undefined,
+    { backoff: NATIVE_BACKOFF, ...(policy !== true && withoutUnits<QueueSettings>(policy)) },
+    false,
+  );
   if (settings.ok) return settings.value;
   throw new CallboardError('INVALID_OPTION', `retry: ${settings.fault.message}`);
 }
@@ -35,9 +42,9 @@ export class GroupRetry {
   readonly #topics: Topics;
   readonly #sender: ScheduleSender;
   readonly #group: string;
-  readonly #policy: Required<RetryPolicy>;
+  readonly #policy: QueueSettings;
 
-  constructor(connection: ReconnectingConnection, group: string, policy: Required<RetryPolicy>) {
+  constructor(connection: ReconnectingConnection, group: string, policy: QueueSettings) {
     this.#connection = connection;
     this.#topics = new Topics(connection);
     this.#sender = new ScheduleSender(connection, this.#topics);
@@ -67,7 +74,7 @@ export class GroupRetry {
     return isRetry ? (headerNumber(headers, DEAD_LETTER.deliveries) ?? 0) + 1 : 1;
   }
 
-  async #copy(message: Message, error: unknown, reason: DeadLetterReason | null, delayMs: number): Promise<void> {
+  async #copy(message: Message, error: unknown, reason: DeadLetterReason | null, delayMs: Duration): Promise<void> {
     const topic = reason === null ? retryTopicOf(this.#group) : deadLetterTopicOf(this.#group);
     const origin = (['topic', 'partition', 'offset'] as const).map(
       (field) =>

@@ -7,11 +7,19 @@ import type { CheckBack, HalfMessageId } from '../../requests/half-messages.ts';
 import { crc32c } from '../checksum.ts';
 import { CallboardError, toError } from '../errors.ts';
 import { type InterceptorOptions, interceptSend } from '../interceptors.ts';
-import type { Message, OutgoingMessage, TopicPartition } from '../message.ts';
+import {
+  type Message,
+  type OutgoingMessage,
+  refuseDeduplication,
+  SEND_MISTAKES,
+  type TopicPartition,
+} from '../message.ts';
 import type { CallOptions } from '../network/call.ts';
 import type { ReconnectingConnection } from '../network/reconnecting-connection.ts';
+import { CALL_OPTIONS, callOptions, checkOptions } from '../option-check.ts';
 import { notNegative, oneOf, positive } from '../options.ts';
 import { checkPartition, partitionOfKey } from '../producer/partitioner.ts';
+import type { ErrorSink } from '../reporter.ts';
 import type { Topics } from '../topics.ts';
 import { ignore, pause } from '../wait.ts';
 import { buffersOf, contentOf } from './content.ts';
@@ -53,6 +61,8 @@ export interface HalfMessage extends TopicPartition {
 /** Polling pauses while this many calls of `check` are running. */
 const RUNNING_CHECKS_MAX = 256;
 
+const PREPARE_OPTIONS = callOptions('checkAfterMs', { refused: SEND_MISTAKES });
+
 const idOf = ({ topic, partition, id }: HalfMessageId): string => `${topic}-${partition}-${id}`;
 
 export class HalfMessageProducer {
@@ -60,6 +70,7 @@ export class HalfMessageProducer {
   readonly #topics: Topics;
   readonly #options: HalfMessageProducerOptions;
   readonly #onClose: (producer: HalfMessageProducer) => void;
+  readonly #errors: ErrorSink;
   readonly #stop = new AbortController();
   readonly #polling: Promise<void>;
   #runningChecks = 0;
@@ -79,18 +90,21 @@ export class HalfMessageProducer {
     this.#topics = topics;
     this.#options = options;
     this.#onClose = onClose;
+    this.#errors = connection.reporter.sink(`producer group ${options.group}`, options.onError);
     this.#polling = this.#poll(positive('pollMs', options.pollMs ?? 1_000));
   }
 
   /** Stores a half message. Run the local transaction afterwards, then commit or roll back. */
-  prepare(message: OutgoingMessage, options: PrepareOptions = {}): Promise<HalfMessage> {
+  async prepare(message: OutgoingMessage, options: PrepareOptions = {}): Promise<HalfMessage> {
+    checkOptions(this.#connection.reporter, 'prepare()', options, PREPARE_OPTIONS);
     return interceptSend(this.#options.interceptors ?? [], message, (final) => this.#prepare(final, options));
   }
 
   async #prepare(message: OutgoingMessage, { checkAfterMs, ...limits }: PrepareOptions): Promise<HalfMessage> {
     if (this.#stop.signal.aborted) throw new CallboardError('CLOSED', 'the producer was closed');
     const { clock, random } = this.#connection.options.world;
-    const { key, value, headers } = contentOf(message);
+    const { key, value, headers } = contentOf(message, this.#connection.reporter);
+    refuseDeduplication(message, 'a transactional message');
     const delay = checkAfterMs !== undefined && { checkAfterMs: Math.ceil(notNegative('checkAfterMs', checkAfterMs)) };
     const topic = await this.#topics.resolve(message.topic, { ...limits, create: true });
     const count = topic.partitions.length;
@@ -131,6 +145,7 @@ export class HalfMessageProducer {
   }
 
   async #resolve(message: HalfMessageId, commit: boolean, options: CallOptions = {}): Promise<void> {
+    checkOptions(this.#connection.reporter, commit ? 'commit()' : 'rollback()', options, CALL_OPTIONS);
     const { topic, partition, id } = message;
     const { group } = this.#options;
     const { committed } = await this.#connection.call(
@@ -178,6 +193,6 @@ export class HalfMessageProducer {
   }
 
   readonly #report = (error: unknown): void => {
-    if (!this.#stop.signal.aborted) this.#options.onError?.(toError(error));
+    if (!this.#stop.signal.aborted) this.#errors.transient(toError(error));
   };
 }

@@ -1,4 +1,5 @@
 /** Creates, inspects and changes queues. Counts and operations cover all partitions of a queue. */
+
 import type { TopicId } from '../../model/ids.ts';
 import type { QueueDefinition } from '../../model/named-queue.ts';
 import {
@@ -13,7 +14,9 @@ import { filterExpression, type MessageFilter } from '../fetch/filter.ts';
 import type { TopicPartition } from '../message.ts';
 import type { CallOptions } from '../network/call.ts';
 import type { ReconnectingConnection } from '../network/reconnecting-connection.ts';
+import { advice, CALL_NAMES, CALL_OPTIONS, checkOptions, DESTRUCTIVE_CALL_OPTIONS, rulesOf } from '../option-check.ts';
 import { type Position, type TimedPosition, wireOffset, wirePosition } from '../position.ts';
+import { type WithUnits, withoutUnits } from '../settings.ts';
 import type { Topics } from '../topics.ts';
 
 export interface DeclareQueueOptions {
@@ -22,7 +25,7 @@ export interface DeclareQueueOptions {
   /** Where the queue starts in a topic that is new to it; default `begin`. */
   readonly from?: TimedPosition;
   /** Changes the queue for all its workers. A queue with priorities or a length limit receives only later messages. */
-  readonly settings?: Partial<QueueSettings>;
+  readonly settings?: WithUnits<QueueSettings>;
   /** The queue skips other messages. An existing queue must already have this filter; `alter` changes it. */
   readonly filter?: MessageFilter | undefined;
 }
@@ -44,8 +47,15 @@ export interface QueueDescription extends QueueCounts {
 const COUNTS = ['ready', 'leased', 'delayed', 'parked'] as const;
 const TOTALS = ['delivered', 'acked', 'retried', 'expired', 'deadLettered', 'dropped'] as const;
 
+export const DECLARE_OPTIONS = rulesOf<DeclareQueueOptions & CallOptions>(
+  { ...CALL_NAMES, topics: 1, from: 1, settings: 1, filter: 1 },
+  { advised: advice(Object.keys(QUEUE_DEFAULTS).join(' '), 'it belongs in settings') },
+);
+
 export function topicNames(topics: DeclareQueueOptions['topics']): readonly string[] {
   const names = typeof topics === 'string' ? [topics] : topics;
+  if ([topics as unknown].flat().some((name) => name instanceof RegExp))
+    throw new CallboardError('INVALID_OPTION', 'topics must be names; patterns are not supported');
   if (Array.isArray(names) && names.length > 0) return names;
   throw new CallboardError('INVALID_OPTION', 'topics must name at least one topic');
 }
@@ -63,8 +73,12 @@ export class QueueAdmin {
 
   /** Creates the queue, or adds topics and settings to it. */
   async declare(name: string, options: DeclareQueueOptions & CallOptions): Promise<QueueDefinition> {
+    checkOptions(this.#connection.reporter, 'queues.declare()', options, DECLARE_OPTIONS);
     const { filter, timeoutMs, signal } = options;
-    const settings = { ...options.settings, ...(filter !== undefined && { filter: filterExpression(filter) }) };
+    const settings = {
+      ...withoutUnits(options.settings),
+      ...(filter !== undefined && { filter: filterExpression(filter) }),
+    };
     const from = wirePosition(options.from ?? 'begin', 'from');
     const found = await Promise.all(
       topicNames(options.topics).map((topic) => this.#topics.refresh(topic, { create: true, timeoutMs, signal })),
@@ -76,13 +90,16 @@ export class QueueAdmin {
   }
 
   /** @example await queues.alter('work', { paused: true }); */
-  async alter(name: string, settings: Partial<QueueSettings>, options: CallOptions = {}): Promise<QueueSettings> {
+  async alter(name: string, change: WithUnits<QueueSettings>, options: CallOptions = {}): Promise<QueueSettings> {
+    checkOptions(this.#connection.reporter, 'queues.alter()', options, CALL_OPTIONS);
+    const settings = withoutUnits(change);
     const { definition } = await this.#connection.call({ call: 'defineQueue', name, settings }, options);
     return { ...QUEUE_DEFAULTS, ...definition.settings };
   }
 
   /** Lists the native queues and Kafka share groups. */
   async list(options: CallOptions = {}): Promise<QueueDescription[]> {
+    checkOptions(this.#connection.reporter, 'queues.list()', options, CALL_OPTIONS);
     const { definitions } = await this.#connection.call({ call: 'queueDefinitions' }, options);
     if (definitions.length === 0) return [];
     const { queues } = await this.#connection.call({ call: 'listQueues' }, options);
@@ -99,17 +116,20 @@ export class QueueAdmin {
   }
 
   async describe(name: string, options: CallOptions = {}): Promise<QueueDescription> {
+    checkOptions(this.#connection.reporter, 'queues.describe()', options, CALL_OPTIONS);
     const { definition, parts } = await this.#find(name, options);
     return describe(definition, parts, await this.#topicNames(options));
   }
 
   /** Drops the messages that are not leased, and returns their number. The topics keep them. */
-  purge(name: string, options: CallOptions = {}): Promise<number> {
+  async purge(name: string, options: CallOptions = {}): Promise<number> {
+    checkOptions(this.#connection.reporter, 'queues.purge()', options, DESTRUCTIVE_CALL_OPTIONS);
     return this.#countEach(name, options, (queue) => this.#connection.call({ call: 'purgeQueue', queue }, options));
   }
 
   /** Retries or dead-letters the parked poison messages, and returns their number. */
-  unpark(name: string, action: 'retry' | 'dead-letter', options: CallOptions = {}): Promise<number> {
+  async unpark(name: string, action: 'retry' | 'dead-letter', options: CallOptions = {}): Promise<number> {
+    checkOptions(this.#connection.reporter, 'queues.unpark()', options, CALL_OPTIONS);
     return this.#countEach(name, options, (queue) =>
       this.#connection.call({ call: 'unparkQueue', queue, action }, options),
     );
@@ -117,6 +137,7 @@ export class QueueAdmin {
 
   /** Restarts the queue at a position of one topic. Acks and leases in that topic are forgotten. */
   async reset(name: string, topic: string, position: Position, options: CallOptions = {}): Promise<void> {
+    checkOptions(this.#connection.reporter, 'queues.reset()', options, DESTRUCTIVE_CALL_OPTIONS);
     const to =
       typeof position === 'object' && 'offset' in position ? wireOffset(position.offset) : wirePosition(position);
     const { id } = await this.#topics.refresh(topic, options);
@@ -128,6 +149,7 @@ export class QueueAdmin {
 
   /** Deletes the queue's settings and progress. Its topics and dead letters remain. */
   async delete(name: string, options: CallOptions = {}): Promise<void> {
+    checkOptions(this.#connection.reporter, 'queues.delete()', options, CALL_OPTIONS);
     await this.#connection.call({ call: 'dropQueue', name }, options);
   }
 

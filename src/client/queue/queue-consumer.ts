@@ -1,13 +1,29 @@
 /** A worker of a queue. Workers share partitions message by message, and each message is settled on its own. */
+
 import { QUEUE_BATCH_MAX } from '../../model/named-queue.ts';
 import { isInCallback, runCallback } from '../consumer/callback-scope.ts';
 import { CallboardError, toError } from '../errors.ts';
 import { Fifo } from '../fifo.ts';
+import {
+  abortMessage,
+  BATCH_MESSAGES_DEFAULT,
+  BATCH_OPTIONS,
+  type BatchOptions,
+  checkHandler,
+  type HandlerOptions,
+  handlerTimeout,
+  RUN_OPTIONS,
+  RunningHandlers,
+  wasInterrupted,
+} from '../handlers.ts';
 import { type InterceptorOptions, isSkipped, wrapHandler } from '../interceptors.ts';
 import type { ReconnectingConnection } from '../network/reconnecting-connection.ts';
-import { notNegative, positive } from '../options.ts';
+import { checkOptions, rulesOf, SIGNAL_OPTION } from '../option-check.ts';
+import { notNegative, positive, requiredName } from '../options.ts';
 import type { Clock } from '../ports.ts';
-import { abortable, EventLoopYield, Gate, ignore, pause } from '../wait.ts';
+import type { ErrorSink } from '../reporter.ts';
+import { abortable, EventLoopYield, forceOnAbort, Gate, ignore, onAbort, pause } from '../wait.ts';
+import { LeaseSize } from './lease-size.ts';
 import { type DeclareQueueOptions, topicNames } from './queue-admin.ts';
 import type { QueueMessage } from './queue-message.ts';
 import { QueueSource } from './source.ts';
@@ -15,9 +31,12 @@ import { QueueSource } from './source.ts';
 export interface QueueOptions extends DeclareQueueOptions, InterceptorOptions {
   /** The queue's name. It is created on first use. */
   readonly queue: string;
-  /** Messages leased per request, up to 5,000; default 10. Use 1 for long tasks, and hundreds for throughput. */
+  /**
+   * Messages leased per request, up to 5,000; use hundreds for throughput. By default `run` leases only what it will
+   * start soon, and `receive` and `for await` lease 10.
+   */
   readonly prefetch?: number;
-  /** Called for transient errors, failed settlements and errors of a `run` handler. */
+  /** Called for transient errors, failed settlements and errors of a `run` handler. Replaces the warnings. */
   readonly onError?: (error: CallboardError) => void;
 }
 
@@ -29,35 +48,55 @@ export interface ReceiveOptions {
   readonly signal?: AbortSignal | undefined;
 }
 
-export interface QueueRunOptions {
-  /** Handlers that run at once; default 1. */
-  readonly concurrency?: number;
-  /** Aborting makes `run` resolve once the running handlers finish. */
-  readonly signal?: AbortSignal;
+export type QueueRunOptions = HandlerOptions;
+
+export type QueueHandler<Extra = unknown> = (message: QueueMessage & Extra) => void | Promise<void>;
+export type QueueBatchHandler<Extra = unknown> = (messages: (QueueMessage & Extra)[]) => void | Promise<void>;
+
+/** One call of `run` or `runBatch`. */
+interface Run {
+  readonly handler: QueueBatchHandler;
+  readonly concurrency: number;
+  readonly messagesMax: number;
+  readonly timeoutMs: number | undefined;
+  readonly signal: AbortSignal | undefined;
+  readonly leaseSize: LeaseSize;
+  busy: number;
 }
 
-export type QueueHandler = (message: QueueMessage) => void | Promise<void>;
-
+const RECEIVE_OPTIONS = rulesOf<ReceiveOptions>(
+  { messagesMax: 1, waitMs: 1, signal: 1 },
+  { advised: { max: 'use messagesMax', timeoutMs: 'use waitMs' } },
+);
+const PREFETCH_DEFAULT = 10;
 const POLL_MS = 2_000;
 const RETRY_MS = 200;
+const BUFFERED_MS_MAX = 500;
 /** After this time, closing leaves the remaining messages to their lease timeouts. */
 const CLOSE_MS_MAX = 10_000;
+const FORCED_CLOSE_MS = 200;
 
-export class QueueConsumer {
+/** `Extra` holds the `data` of a typed topic. */
+export class QueueConsumer<Extra = unknown> {
   readonly #connection: ReconnectingConnection;
   readonly #clock: Clock;
   readonly #source: QueueSource;
   readonly #prefetch: number;
-  readonly #options: InterceptorOptions;
-  readonly #onError: (error: CallboardError) => void;
+  readonly #options: QueueOptions;
+  readonly #errors: ErrorSink;
+  readonly #handlers: RunningHandlers;
+  readonly #force = new AbortController();
   readonly #onClose: (consumer: QueueConsumer) => void;
   readonly #buffer = new Fifo<QueueMessage>();
   /** Prefetched messages and those in a handler. Their leases are renewed. */
   readonly #held = new Set<QueueMessage>();
+  /** The latest time at which a renewed lease can end. */
+  readonly #expiries = new WeakMap<QueueMessage, number>();
   readonly #workers = new Set<Promise<unknown>>();
   readonly #polled = new Gate();
   #polling: Promise<void> | null = null;
   #cancelRenewal: (() => void) | null = null;
+  #cancelReturn = ignore;
   #closing: Promise<void> | null = null;
 
   /** Use `client.queue()` instead. The consumer opens and owns one connection. */
@@ -67,20 +106,24 @@ export class QueueConsumer {
     onClose: (consumer: QueueConsumer) => void,
   ) {
     topicNames(options.topics);
-    this.#prefetch = batchSize('prefetch', options.prefetch ?? 10);
-    this.#onError = options.onError ?? ignore;
+    requiredName('queue', options.queue);
+    this.#prefetch = batchSize('prefetch', options.prefetch ?? PREFETCH_DEFAULT);
     this.#onClose = onClose;
     this.#options = options;
     this.#connection = newConnection();
     this.#clock = this.#connection.options.world.clock;
-    this.#source = new QueueSource(this.#connection, options.queue, options, this.#onError);
+    this.#errors = this.#connection.reporter.sink(`queue ${options.queue}`, options.onError);
+    this.#handlers = new RunningHandlers(this.#clock);
+    this.#source = new QueueSource(this.#connection, options.queue, options, this.#errors.transient);
   }
 
   /**
    * Leases some messages, or returns none after `waitMs`. Settle or extend each before its lease ends.
    * @example for (const message of await queue.receive({ waitMs: 1_000 })) await message.ack();
    */
-  async receive({ messagesMax = this.#prefetch, waitMs, signal }: ReceiveOptions = {}): Promise<QueueMessage[]> {
+  async receive(options: ReceiveOptions = {}): Promise<(QueueMessage & Extra)[]> {
+    checkOptions(this.#connection.reporter, 'receive()', options, RECEIVE_OPTIONS);
+    const { messagesMax = this.#prefetch, waitMs, signal } = options;
     this.#checkOpen();
     batchSize('messagesMax', messagesMax);
     const deadline = waitMs === undefined ? Infinity : this.#clock.monotonicMs() + notNegative('waitMs', waitMs);
@@ -91,7 +134,7 @@ export class QueueConsumer {
   }
 
   /** Yields messages until `break` or `close`. Settle or extend each before its lease ends. */
-  async *[Symbol.asyncIterator](): AsyncGenerator<QueueMessage, void, undefined> {
+  async *[Symbol.asyncIterator](): AsyncGenerator<QueueMessage & Extra, void, undefined> {
     this.#checkOpen();
     const eventLoop = new EventLoopYield(this.#clock);
     while (this.#closing === null) {
@@ -105,26 +148,30 @@ export class QueueConsumer {
    * Calls `handler` for each message until `close` or the signal, and renews the lease meanwhile. Unless the handler
    * settles the message, it is acked when the handler returns and nacked when it throws.
    */
-  async run(handler: QueueHandler, { concurrency = 1, signal }: QueueRunOptions = {}): Promise<void> {
-    this.#checkOpen();
-    const workers = Promise.allSettled(
-      Array.from({ length: batchSize('concurrency', concurrency) }, () =>
-        this.#work(wrapHandler(this.#options, handler), signal),
-      ),
-    );
-    this.#workers.add(workers);
-    const failure = (await workers).find((worker) => worker.status === 'rejected');
-    this.#workers.delete(workers);
-    await (this.#closing ?? this.#source.settler.flush());
-    if (failure !== undefined && signal?.aborted !== true) throw failure.reason;
+  async run(handler: QueueHandler<Extra>, options: QueueRunOptions = {}): Promise<void> {
+    checkHandler('run()', handler);
+    checkOptions(this.#connection.reporter, 'run()', options, RUN_OPTIONS);
+    const wrapped = wrapHandler(this.#options, handler as QueueHandler);
+    await this.#run((messages) => wrapped(messages[0] as QueueMessage), 1, options);
+  }
+
+  /** Like {@link run}, for several messages at a time. Those that the handler has not settled share its outcome. */
+  async runBatch(handler: QueueBatchHandler<Extra>, options: BatchOptions = {}): Promise<void> {
+    checkHandler('runBatch()', handler);
+    checkOptions(this.#connection.reporter, 'runBatch()', options, BATCH_OPTIONS);
+    const messagesMax = batchSize('messagesMax', options.messagesMax ?? BATCH_MESSAGES_DEFAULT);
+    await this.#run((messages) => (handler as QueueBatchHandler)([...messages]), messagesMax, options);
   }
 
   /**
-   * Waits for running handlers and pending settlements, and returns unsettled messages to the queue. Aborting `signal`
-   * stops waiting for the node. Inside a handler it resolves early, and the consumer closes before `run` settles.
+   * Aborts the signals of the messages in handlers, waits for those handlers and for pending settlements, and returns
+   * unsettled messages to the queue. Aborting `signal` ends the wait. Inside a handler it resolves early, and the
+   * consumer closes before `run` settles.
    */
   close(options: { readonly signal?: AbortSignal } = {}): Promise<void> {
-    this.#closing ??= this.#close(options.signal);
+    checkOptions(this.#connection.reporter, 'close()', options, SIGNAL_OPTION);
+    this.#closing ??= this.#close();
+    forceOnAbort(options.signal, this.#force, this.#closing);
     return isInCallback(this) ? Promise.resolve() : this.#closing;
   }
 
@@ -132,12 +179,22 @@ export class QueueConsumer {
     return this.close();
   }
 
-  async #close(signal: AbortSignal | undefined): Promise<void> {
+  async #close(): Promise<void> {
+    // Yield so that `#closing` is set before any listener of a signal runs.
+    await Promise.resolve();
+    const { signal } = this.#force;
+    const closed = new CallboardError('CLOSED', 'the queue consumer is closing');
     this.#polled.open();
+    this.#handlers.interrupt(closed);
+    const leave = onAbort(signal, () => this.#handlers.abandon(closed));
     await Promise.all(this.#workers);
+    leave();
     this.#cancelRenewal?.();
+    this.#cancelReturn();
     const cancelTimeout = this.#clock.after(CLOSE_MS_MAX, () => this.#connection.close());
-    await abortable(this.#release(), signal).catch(ignore);
+    const released = this.#release();
+    // Even after an abort, a moment's wait spares the messages the rest of their leases.
+    await abortable(released, signal).catch(() => this.#within(FORCED_CLOSE_MS, released));
     cancelTimeout();
     this.#connection.close();
     this.#onClose(this);
@@ -151,45 +208,92 @@ export class QueueConsumer {
     if (this.#buffer.size > buffered) await this.#source.release();
   }
 
-  async #work(handler: QueueHandler, signal: AbortSignal | undefined): Promise<void> {
+  #within(ms: number, work: Promise<void>): Promise<void> {
+    return new Promise((resolve) => {
+      const cancel = this.#clock.after(ms, resolve);
+      void work.catch(ignore).then(cancel).then(resolve);
+    });
+  }
+
+  async #run(handler: QueueBatchHandler, messagesMax: number, options: HandlerOptions): Promise<void> {
+    this.#checkOpen();
+    const { signal } = options;
+    const concurrency = batchSize('concurrency', options.concurrency ?? 1);
+    const timeoutMs = handlerTimeout(options);
+    const run: Run = { handler, concurrency, messagesMax, timeoutMs, signal, leaseSize: new LeaseSize(), busy: 0 };
+    const workers = Promise.allSettled(Array.from({ length: concurrency }, () => this.#work(run)));
+    this.#workers.add(workers);
+    const failure = (await workers).find((worker) => worker.status === 'rejected');
+    this.#workers.delete(workers);
+    await (this.#closing ?? this.#source.settler.flush());
+    if (failure !== undefined && signal?.aborted !== true) throw failure.reason;
+  }
+
+  async #work(run: Run): Promise<void> {
     const eventLoop = new EventLoopYield(this.#clock);
     await eventLoop.nextTurn();
-    while (this.#closing === null && signal?.aborted !== true) {
+    while (this.#closing === null && run.signal?.aborted !== true) {
       if (eventLoop.due) await eventLoop.nextTurn();
-      else if (this.#buffer.size === 0) await this.#fill(this.#prefetch, POLL_MS, signal);
-      else await this.#handle(handler, this.#buffer.shift() as QueueMessage);
+      else if (this.#buffer.size === 0) await this.#lease(run);
+      else {
+        const messages: QueueMessage[] = [];
+        while (messages.length < run.messagesMax && this.#buffer.size > 0)
+          messages.push(this.#buffer.shift() as QueueMessage);
+        await this.#handle(run, messages);
+      }
     }
   }
 
-  async #handle(handler: QueueHandler, message: QueueMessage): Promise<void> {
+  #lease({ concurrency, busy, messagesMax, leaseSize, signal }: Run): Promise<void> {
+    if (this.#options.prefetch !== undefined) return this.#fill(Math.max(this.#prefetch, messagesMax), POLL_MS, signal);
+    const ahead = messagesMax === 1 ? leaseSize.ahead(concurrency) : 0;
+    const count = Math.min(QUEUE_BATCH_MAX, (concurrency - busy) * messagesMax + ahead);
+    // Leasing ahead pays off only with a backlog, so such a request does not wait.
+    return this.#fill(count, ahead > 0 ? 0 : POLL_MS, signal, leaseSize);
+  }
+
+  async #handle(run: Run, messages: QueueMessage[]): Promise<void> {
+    const startedMs = this.#clock.monotonicMs();
+    run.busy++;
     try {
-      await runCallback(this, handler, message);
-      if (!message.settled) void message.ack();
+      await this.#handlers.run(messages, run.timeoutMs, () => runCallback(this, run.handler, messages));
+      for (const message of messages) if (!message.settled) void message.ack();
     } catch (error) {
-      if (!message.settled) void message.nack({ error });
-      this.#onError(toError(error));
+      // A message that was interrupted by `close` is released instead.
+      if (this.#closing !== null && wasInterrupted(messages, error)) return;
+      for (const message of messages) if (!message.settled && this.#held.has(message)) void message.nack({ error });
+      this.#errors.failed(toError(error));
     } finally {
-      this.#held.delete(message);
+      run.busy--;
+      run.leaseSize.handled(this.#clock.monotonicMs() - startedMs);
+      for (const message of messages) this.#held.delete(message);
     }
   }
 
-  #take(): QueueMessage {
+  #take(): QueueMessage & Extra {
     const message = this.#buffer.shift() as QueueMessage;
     this.#held.delete(message);
-    return message;
+    return message as QueueMessage & Extra;
   }
 
   /** Waits for one poll if the buffer is empty. Concurrent callers share it, and an abort leaves it running. */
-  async #fill(messagesMax: number, waitMs: number, signal: AbortSignal | undefined): Promise<void> {
+  async #fill(
+    messagesMax: number,
+    waitMs: number,
+    signal: AbortSignal | undefined,
+    leaseSize?: LeaseSize,
+  ): Promise<void> {
     if (this.#buffer.size > 0) return;
-    this.#polling ??= this.#poll(messagesMax, Math.ceil(Math.max(0, Math.min(waitMs, POLL_MS))));
+    this.#polling ??= this.#poll(messagesMax, Math.ceil(Math.max(0, Math.min(waitMs, POLL_MS))), leaseSize);
     await this.#polled.wait({ clock: this.#clock, signal });
   }
 
-  async #poll(messagesMax: number, waitMs: number): Promise<void> {
+  async #poll(messagesMax: number, waitMs: number, leaseSize: LeaseSize | undefined): Promise<void> {
     try {
       await this.#source.prepare();
-      for (const message of this.#closing === null ? await this.#source.receive(messagesMax, waitMs) : []) {
+      const received = this.#closing === null ? await this.#source.receive(messagesMax, waitMs) : [];
+      leaseSize?.received(received.length, messagesMax);
+      for (const message of received) {
         if (isSkipped(this.#options, message)) {
           void message.ack();
           continue;
@@ -198,10 +302,11 @@ export class QueueConsumer {
         this.#held.add(message);
       }
       if (this.#closing === null) this.#renewLater();
+      if (this.#closing === null && leaseSize !== undefined) this.#returnLater();
     } catch (thrown) {
       const error = toError(thrown);
       if (error.retryable) {
-        this.#onError(error);
+        this.#errors.transient(error);
         await pause(this.#clock, RETRY_MS);
       } else this.#polled.fail(error);
     } finally {
@@ -210,19 +315,44 @@ export class QueueConsumer {
     }
   }
 
+  /** Messages that were leased ahead go back to the queue if a slow job holds them up. */
+  #returnLater(): void {
+    this.#cancelReturn();
+    if (this.#buffer.size <= 1) return;
+    this.#cancelReturn = this.#clock.after(BUFFERED_MS_MAX, () => {
+      while (this.#buffer.size > 0) void this.#take().release();
+    });
+  }
+
   #renewLater(): void {
     if (this.#held.size === 0) return;
     this.#cancelRenewal ??= this.#clock.after(this.#source.leaseMs / 3, () => {
       this.#cancelRenewal = null;
-      for (const message of this.#held)
-        if (!message.settled) message.extend().catch((error) => this.#lost(message, error));
+      for (const message of this.#held) if (!message.settled) this.#renew(message);
       this.#renewLater();
     });
   }
 
+  #renew(message: QueueMessage): void {
+    const { leaseMs } = this.#source;
+    const sentMs = this.#clock.monotonicMs();
+    // A worker that is cut off gets no refusal, but its lease ends all the same.
+    const expiresMs = this.#expiries.get(message) ?? sentMs + leaseMs;
+    if (sentMs >= expiresMs) {
+      this.#lost(message, new CallboardError('STALE_LEASE', `the lease could not be renewed within ${leaseMs} ms`));
+      return;
+    }
+    this.#expiries.set(message, expiresMs);
+    message.extend().then(
+      () => this.#expiries.set(message, this.#clock.monotonicMs() + leaseMs),
+      (error) => this.#lost(message, error),
+    );
+  }
+
   /** A prefetched message whose lease has ended may be with another worker by now. */
   #lost(message: QueueMessage, error: CallboardError): void {
-    if (error.retryable) return;
+    if (error.retryable || message.settled) return;
+    abortMessage(message, error);
     this.#held.delete(message);
     this.#buffer.remove(new Set([message]));
   }

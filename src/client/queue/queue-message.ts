@@ -1,19 +1,29 @@
 /** A message leased from a queue, with the methods that settle it. */
+
 import type { Delivery, QueueRef } from '../../model/queue.ts';
 import { CallboardError } from '../errors.ts';
-import { notNegative, positive } from '../options.ts';
+import { signalOf } from '../handlers.ts';
+import { checkOptions, rulesOf } from '../option-check.ts';
+import { type Duration, duration, positive } from '../options.ts';
 import { ReceivedMessage } from '../received-message.ts';
+import { ignore } from '../wait.ts';
 import { errorText, messageOf } from './content.ts';
 import type { Decision, Settler } from './settler.ts';
 
 export interface RetryOptions {
   /** Overrides the backoff, in ms. */
-  readonly delayMs?: number;
+  readonly delayMs?: Duration;
   /** Recorded if the message becomes a dead letter. */
   readonly error?: unknown;
 }
 
+export const RETRY_OPTIONS = rulesOf<RetryOptions>(
+  { delayMs: 1, error: 1 },
+  { advised: { requeue: 'nack() delivers the message again, and reject() dead-letters it' } },
+);
+
 const ACK: Decision = { action: 'ack' };
+const RELEASE: Decision = { action: 'release' };
 
 /** Each method resolves once its effect is committed, and rejects with STALE_LEASE if the lease has ended. */
 export class QueueMessage extends ReceivedMessage {
@@ -36,9 +46,14 @@ export class QueueMessage extends ReceivedMessage {
     this.#settler = settler;
   }
 
-  /** True once `ack`, `nack` or `reject` was called. */
+  /** True once `ack`, `nack`, `reject` or `release` was called. */
   get settled(): boolean {
     return this.#outcome !== null;
+  }
+
+  /** Aborts when the handler times out, the worker loses the lease, or the worker starts to close. */
+  get signal(): AbortSignal {
+    return signalOf(this);
   }
 
   /** Finishes the message. */
@@ -48,10 +63,12 @@ export class QueueMessage extends ReceivedMessage {
   }
 
   /** Delivers the message again after the queue's backoff, or dead-letters it at the delivery limit. */
-  nack({ delayMs, error }: RetryOptions = {}): Promise<void> {
+  nack(options: RetryOptions = {}): Promise<void> {
+    checkOptions(this.#settler.reporter, 'nack()', options, RETRY_OPTIONS);
+    const { delayMs, error } = options;
     return this.#settle({
       action: 'nack',
-      ...(delayMs !== undefined && { delayMs: Math.ceil(notNegative('delayMs', delayMs)) }),
+      ...(delayMs !== undefined && { delayMs: duration('delayMs', delayMs) }),
       ...reasonOf(error),
     });
   }
@@ -61,11 +78,16 @@ export class QueueMessage extends ReceivedMessage {
     return this.#settle({ action: 'reject', ...reasonOf(error) });
   }
 
+  /** Returns the message to the queue at once, without counting the delivery. */
+  release(): Promise<void> {
+    return this.#settle(RELEASE);
+  }
+
   /** Restarts the lease, by default with the queue's `leaseMs`. */
-  extend(leaseMs?: number): Promise<void> {
-    const duration = leaseMs === undefined ? {} : { delayMs: Math.ceil(positive('leaseMs', leaseMs)) };
+  extend(leaseMs?: Duration): Promise<void> {
+    const lease = leaseMs === undefined ? {} : { delayMs: positive('leaseMs', duration('leaseMs', leaseMs)) };
     this.#extended = true;
-    return this.#settler.settle(this.#queue, this.#delivery, { action: 'extend', ...duration });
+    return this.#settler.settle(this.#queue, this.#delivery, { action: 'extend', ...lease });
   }
 
   #settle(decision: Decision): Promise<void> {
@@ -74,9 +96,11 @@ export class QueueMessage extends ReceivedMessage {
       committed: this.#settler.settle(this.#queue, this.#delivery, decision),
     };
     const { action, committed } = this.#outcome;
-    return action === decision.action
-      ? committed
-      : Promise.reject(new CallboardError('STALE_LEASE', `the message was already settled with ${action}`));
+    if (action === decision.action) return committed;
+    const refused = Promise.reject(new CallboardError('STALE_LEASE', `the message was already settled with ${action}`));
+    // Like the others, this promise may be ignored. A handler that has timed out often does so.
+    refused.catch(ignore);
+    return refused;
   }
 }
 

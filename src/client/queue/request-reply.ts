@@ -1,15 +1,17 @@
 /** Request/reply over topics, with the `reply-to` and `correlation-id` headers that MQTT, AMQP and RocketMQ also use. */
+
 import { headerBytes, PROPERTY } from '../../model/properties.ts';
 import { Reader } from '../consumer/reader.ts';
 import { CallboardError, toError } from '../errors.ts';
-import type { OutgoingMessage, Payload } from '../message.ts';
+import { wasInterrupted } from '../handlers.ts';
+import { type OutgoingMessage, type Payload, refuseDeduplication } from '../message.ts';
 import type { CallOptions } from '../network/call.ts';
 import { ReconnectingConnection } from '../network/reconnecting-connection.ts';
 import { positive } from '../options.ts';
 import { Producer } from '../producer/producer.ts';
 import type { ReceivedMessage } from '../received-message.ts';
 import type { Topics } from '../topics.ts';
-import { abortable, ignore } from '../wait.ts';
+import { abortable, ignore, onAbort, pause } from '../wait.ts';
 import { contentOf, errorText } from './content.ts';
 import { ensureTopic } from './ensure-topic.ts';
 import type { QueueMessage } from './queue-message.ts';
@@ -17,10 +19,15 @@ import type { QueueMessage } from './queue-message.ts';
 export interface RequestOptions extends CallOptions {
   /** The topic for replies; default `<topic>.reply`. Requesters that share it each read all its replies. */
   readonly replyTo?: string;
+  /**
+   * Fail with NO_RESPONDERS after about a second, instead of waiting for the timeout, if no queue worker is taking the
+   * topic's requests. Needs the `describe` right on the responders' queue.
+   */
+  readonly requireResponder?: boolean;
 }
 
 /** Returns the reply's value. An exception is sent to the requester. */
-export type Responder = (request: ReceivedMessage) => Payload | Promise<Payload>;
+export type Responder = (request: ReceivedMessage & { readonly signal: AbortSignal }) => Payload | Promise<Payload>;
 
 interface Pending {
   readonly replyTo: string;
@@ -29,6 +36,7 @@ interface Pending {
 }
 
 const ERROR_HEADER = 'reply-error';
+const RESPONDER_CHECK_MS = 500;
 const REPLY_TOPIC_SETTINGS = { retentionMs: 3_600_000, segmentMs: 3_600_000 };
 
 export class RequestReply {
@@ -46,9 +54,10 @@ export class RequestReply {
 
   async request(
     message: OutgoingMessage,
-    { timeoutMs = 30_000, signal, replyTo = `${message.topic}.reply` }: RequestOptions,
+    { timeoutMs = 30_000, signal, requireResponder, replyTo = `${message.topic}.reply` }: RequestOptions,
   ): Promise<ReceivedMessage> {
     const { clock, random } = this.#connection.options.world;
+    refuseDeduplication(message, 'a request');
     const id = random.uuid();
     const expiresAt = clock.now() + Math.ceil(positive('timeoutMs', timeoutMs));
     const own = { [PROPERTY.correlationId]: id, [PROPERTY.replyTo]: replyTo, [PROPERTY.expiresAt]: String(expiresAt) };
@@ -57,6 +66,7 @@ export class RequestReply {
       ...Object.entries(own),
     ];
     let cancelTimeout = ignore;
+    const ended = requireResponder ? new AbortController() : undefined;
     const reply = new Promise<ReceivedMessage>((resolve, reject) => {
       this.#pending.set(id, { replyTo, resolve, reject });
       cancelTimeout = clock.after(timeoutMs, () =>
@@ -64,15 +74,17 @@ export class RequestReply {
       );
       this.#listen(replyTo)
         .then(() => (this.#pending.has(id) ? this.#producer.send({ ...message, headers }) : undefined))
+        .then(() => ended && this.#watchResponders(message.topic, ended.signal))
         .catch(reject);
     });
     return abortable(reply, signal).finally(() => {
       cancelTimeout();
+      ended?.abort();
       this.#pending.delete(id);
     });
   }
 
-  async respond(request: QueueMessage, responder: Responder): Promise<void> {
+  async respond(request: QueueMessage, responder: Responder, onError: (error: CallboardError) => void): Promise<void> {
     const topic = request.header(PROPERTY.replyTo);
     if (!topic) return request.reject(`the request has no ${PROPERTY.replyTo} header`);
     const headers: Record<string, Payload> = {
@@ -80,11 +92,38 @@ export class RequestReply {
     };
     let value: Payload;
     try {
-      value = await responder(request);
+      const result = await new Promise<Payload>((resolve, reject) => {
+        // A timeout is answered like an exception, so the request is not delivered again.
+        onAbort(request.signal, () => {
+          if (request.signal.reason.code !== 'TIMED_OUT') return;
+          if (!request.settled) void request.ack();
+          reject(request.signal.reason);
+        });
+        Promise.resolve(responder(request)).then(resolve, reject);
+      });
+      value = contentOf({ topic, value: result }).value;
     } catch (error) {
+      // Another responder takes over a request that was interrupted by `close`.
+      if (wasInterrupted([request], error)) throw error;
       headers[ERROR_HEADER] = errorText(error);
+      if (error !== request.signal.reason) onError(toError(error));
     }
     await this.#producer.send({ topic, value, headers });
+  }
+
+  /** Rejects once the topic's queues have had no lease and made no delivery between two checks. */
+  async #watchResponders(name: string, signal: AbortSignal): Promise<void> {
+    const { id } = await this.#topics.resolve(name, { signal });
+    for (let before = -1; ; ) {
+      await pause(this.#connection.options.world.clock, RESPONDER_CHECK_MS, signal);
+      const parts = (await this.#connection.call({ call: 'listQueues' }, { signal })).queues.filter(
+        ({ queue, bindings }) => ('topic' in queue ? queue.topic === id : bindings.includes(id)),
+      );
+      const delivered = parts.reduce((sum, { totals }) => sum + totals.delivered, 0);
+      if (delivered === before && parts.every(({ leased }) => leased === 0))
+        throw new CallboardError('NO_RESPONDERS', `no responder is taking the requests on ${name}`);
+      before = delivered;
+    }
   }
 
   async close(options: { readonly signal?: AbortSignal }): Promise<void> {

@@ -1,33 +1,54 @@
-/** Sends delayed messages in small batches. Each batch carries a token, so retries do not schedule it twice. */
+/** Sends delayed and deduplicated messages in small batches. Each batch carries a token, so retries do not schedule it twice. */
+
 import { BatchBuilder, recordBytesMax } from '../../model/batch-builder.ts';
 import type { PartitionIndex } from '../../model/ids.ts';
 import { KIB } from '../../model/limits.ts';
-import { formatHandle, SCHEDULED_PER_REQUEST_MAX, type ScheduleHandle } from '../../model/schedule.ts';
+import type { MessageContent } from '../../model/message.ts';
+import { headerText, PROPERTY, textHeader } from '../../model/properties.ts';
+import {
+  DEDUPLICATED_PER_REQUEST_MAX,
+  formatHandle,
+  SCHEDULED_PER_REQUEST_MAX,
+  type ScheduleHandle,
+} from '../../model/schedule.ts';
 import type { Topic } from '../../model/topic.ts';
+import type { DeduplicationId, ScheduleReply } from '../../requests/scheduling.ts';
 import { crc32c } from '../checksum.ts';
 import { CallboardError, toError } from '../errors.ts';
-import type { OutgoingMessage, TopicPartition } from '../message.ts';
+import type { Deduplication, OutgoingMessage, TopicPartition } from '../message.ts';
+import type { CallOptions } from '../network/call.ts';
 import type { ReconnectingConnection } from '../network/reconnecting-connection.ts';
-import { notNegative } from '../options.ts';
-import { checkPartition, partitionOfKey, Sticky } from '../producer/partitioner.ts';
+import { advice, checkOptions, rulesOf } from '../option-check.ts';
+import { type Duration, duration, notNegative, positive } from '../options.ts';
+import { checkPartition, type Partitioner, partitionOfKey, Sticky } from '../producer/partitioner.ts';
+import type { Reporter } from '../reporter.ts';
 import type { Topics } from '../topics.ts';
 import { Gate } from '../wait.ts';
 import { contentOf } from './content.ts';
 
 /** A delay on the broker's clock, or a time: a Date, or ms since the Unix epoch. A time in the past means now. */
-export type DueTime = { readonly delayMs: number } | { readonly at: Date | number };
+export type DueTime = { readonly delayMs: Duration } | { readonly at: Date | number };
 
 export interface Scheduled extends TopicPartition {
   /** Identifies the message for `cancel` and `reschedule`. */
   readonly handle: string;
   /** Milliseconds since the Unix epoch. */
   readonly deliverAt: number;
+  /** Only for a message with `deduplication`: true if the broker dropped it. The other fields then describe the first. */
+  readonly duplicate?: boolean;
+}
+
+/** How a producer's deduplicated messages are sent. */
+export interface SenderOptions extends CallOptions {
+  readonly createTopics?: boolean | undefined;
+  readonly partitioner?: Partitioner | undefined;
 }
 
 interface Batch {
   readonly builder: BatchBuilder;
   readonly times: number[];
-  readonly handles: Promise<readonly ScheduleHandle[]>;
+  readonly ids: DeduplicationId[];
+  readonly reply: Promise<ScheduleReply>;
 }
 
 /** The broker reads a whole batch to deliver one of its messages. */
@@ -41,30 +62,62 @@ const RESENT_ALONE: readonly CallboardError['code'][] = [
   'INVALID_REQUEST',
 ];
 
+const WINDOW_MS_DEFAULT = 300_000;
+const DEDUPLICATION_OPTIONS = rulesOf<Deduplication>(
+  { id: 1, windowMs: 1 },
+  { strict: true, advised: advice('ttl ttlMs', 'use windowMs') },
+);
+
+/** Validates a message, and adds its deduplication id as a header. */
+function deduplicatedContent(message: OutgoingMessage, reporter: Reporter): MessageContent & { id?: DeduplicationId } {
+  const content = contentOf(message, reporter);
+  if (message.deduplication === undefined) return content;
+  checkOptions(reporter, 'deduplication', message.deduplication, DEDUPLICATION_OPTIONS);
+  const header = headerText(content.headers, PROPERTY.messageId);
+  const { id = header, windowMs = WINDOW_MS_DEFAULT } = message.deduplication ?? {};
+  if (typeof id !== 'string' || id === '')
+    throw new CallboardError(
+      'INVALID_OPTION',
+      `deduplication needs a non-empty string as its id, or a ${PROPERTY.messageId} header`,
+    );
+  return {
+    ...content,
+    ...(header === undefined && { headers: [...content.headers, textHeader(PROPERTY.messageId, id)] }),
+    id: { id, windowMs: positive('windowMs', duration('windowMs', windowMs)) },
+  };
+}
+
 export function wireTime(due: DueTime): { time: number; relative: boolean } {
-  const { delayMs, at } = (due ?? {}) as { delayMs?: number; at?: Date | number };
-  if (delayMs !== undefined && at === undefined)
-    return { time: Math.ceil(notNegative('delayMs', delayMs)), relative: true };
+  const { delayMs, at } = (due ?? {}) as { delayMs?: Duration; at?: Date | number };
+  if (delayMs !== undefined && at === undefined) return { time: duration('delayMs', delayMs), relative: true };
   if (at !== undefined && delayMs === undefined)
     return { time: Math.ceil(notNegative('at', at instanceof Date ? at.getTime() : at)), relative: false };
-  throw new CallboardError('INVALID_OPTION', 'give either delayMs or at');
+  throw new CallboardError('INVALID_OPTION', 'give either delayMs or at; schedule() also takes cron or everyMs');
 }
 
 export class ScheduleSender {
   readonly #connection: ReconnectingConnection;
   readonly #topics: Topics;
+  readonly #options: SenderOptions;
   readonly #sticky: Sticky;
   readonly #open = new Map<string, Batch>();
   readonly #idle = new Gate();
   #unfinished = 0;
 
-  constructor(connection: ReconnectingConnection, topics: Topics) {
+  constructor(connection: ReconnectingConnection, topics: Topics, options: SenderOptions = {}) {
+    this.#options = options;
     this.#connection = connection;
     this.#topics = topics;
     this.#sticky = new Sticky(connection.options.world.random);
   }
 
   async send(message: OutgoingMessage, due: DueTime): Promise<Scheduled> {
+    const { offset: _, ...scheduled } = await this.append(message, due);
+    return scheduled;
+  }
+
+  /** Like {@link send}. The offset is -1 unless the message is deduplicated and has no delay. */
+  async append(message: OutgoingMessage, due: DueTime): Promise<Scheduled & { readonly offset: number }> {
     this.#unfinished++;
     try {
       return await this.#send(message, due, false);
@@ -78,29 +131,46 @@ export class ScheduleSender {
   }
 
   /** @param alone do not share a batch, which the broker accepts or refuses as a whole. */
-  async #send(message: OutgoingMessage, due: DueTime, alone: boolean): Promise<Scheduled> {
-    const { key, value, headers } = contentOf(message);
+  async #send(
+    message: OutgoingMessage,
+    due: DueTime,
+    alone: boolean,
+  ): Promise<Scheduled & { readonly offset: number }> {
+    const { key, value, headers, id } = deduplicatedContent(message, this.#connection.reporter);
     const { time, relative } = wireTime(due);
-    const topic = this.#topics.known(message.topic) ?? (await this.#topics.refresh(message.topic, { create: true }));
+    const { createTopics: create = true, partitioner, ...limits } = this.#options;
+    const topic =
+      this.#topics.known(message.topic) ?? (await this.#topics.refresh(message.topic, { ...limits, create }));
     const count = topic.partitions.length;
     const partition = checkPartition(
-      message.partition ?? (key === null ? this.#sticky.of(count) : partitionOfKey(key, count)),
+      message.partition ??
+        partitioner?.(key, count, { topic: topic.name, value }) ??
+        (key === null ? this.#sticky.of(count) : partitionOfKey(key, count)),
       count,
       topic.name,
     );
-    const name = `${topic.id}/${partition}/${relative}`;
+    const name = `${topic.id}/${partition}/${relative}/${id !== undefined}`;
     const open = alone ? undefined : this.#open.get(name);
     const fits =
       open !== undefined &&
-      open.times.length < SCHEDULED_PER_REQUEST_MAX &&
+      open.times.length < (id === undefined ? SCHEDULED_PER_REQUEST_MAX : DEDUPLICATED_PER_REQUEST_MAX) &&
       open.builder.bytes + recordBytesMax(key, value, headers) <= BATCH_BYTES;
     const batch = fits ? open : this.#openBatch(topic, partition as PartitionIndex, relative);
     if (!alone) this.#open.set(name, batch);
     batch.builder.add(this.#connection.options.world.clock.now(), key, value, headers);
+    if (id !== undefined) batch.ids.push(id);
     const index = batch.times.push(time) - 1;
     try {
-      const handle = (await batch.handles)[index] as ScheduleHandle;
-      return { topic: topic.name, partition, handle: formatHandle(handle), deliverAt: handle.deliverAt };
+      const { handles, duplicates, offsets } = await batch.reply;
+      const handle = handles[index] as ScheduleHandle;
+      return {
+        topic: topic.name,
+        partition: handle.partition,
+        handle: formatHandle(handle),
+        deliverAt: handle.deliverAt,
+        offset: offsets?.[index] ?? -1,
+        ...(duplicates && { duplicate: duplicates[index] === true }),
+      };
     } catch (error) {
       // The refusal may be due to another message, or to a topic that was recreated.
       const { code } = toError(error);
@@ -114,22 +184,20 @@ export class ScheduleSender {
     const { clock, random } = this.#connection.options.world;
     const builder = new BatchBuilder();
     const times: number[] = [];
-    const handles = new Promise<void>((resolve) => clock.soon(resolve)).then(async () => {
+    const ids: DeduplicationId[] = [];
+    const reply = new Promise<void>((resolve) => clock.soon(resolve)).then(() => {
       this.#open.clear();
       this.#sticky.turn(partition, topic.partitions.length);
-      const batch = builder.finish(crc32c);
-      return (
-        await this.#connection.call({
-          call: 'schedule',
-          topic: topic.id,
-          partition,
-          batch,
-          times,
-          relative,
-          token: random.uuid(),
-        })
-      ).handles;
+      const request = {
+        topic: topic.id,
+        partition,
+        batch: builder.finish(crc32c),
+        times,
+        relative,
+        token: random.uuid(),
+      };
+      return this.#connection.call({ call: 'schedule', ...request, ...(ids.length > 0 && { ids }) }, this.#options);
     });
-    return { builder, times, handles };
+    return { builder, times, ids, reply };
   }
 }

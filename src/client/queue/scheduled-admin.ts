@@ -1,4 +1,5 @@
 /** Lists, cancels and reschedules delayed messages. */
+
 import { BATCH_HEADER_BYTES } from '../../model/batch.ts';
 import { Records } from '../../model/record.ts';
 import {
@@ -13,6 +14,7 @@ import { CallboardError } from '../errors.ts';
 import type { Message, TopicPartition } from '../message.ts';
 import type { CallOptions } from '../network/call.ts';
 import type { ReconnectingConnection } from '../network/reconnecting-connection.ts';
+import { CALL_OPTIONS, callOptions, checkOptions } from '../option-check.ts';
 import { positive } from '../options.ts';
 import { buffersOf } from './content.ts';
 import { type DueTime, type Scheduled, wireTime } from './schedule-sender.ts';
@@ -46,11 +48,13 @@ export class ScheduledAdmin {
 
   /** Returns the number of waiting messages for each partition that has any. */
   async count(options: Omit<ListScheduledOptions, 'limit'> = {}): Promise<ScheduledPartition[]> {
+    checkOptions(this.#connection.reporter, 'scheduled.count()', options, callOptions('topic'));
     return (await this.#counts(options)).map(({ name, ...count }) => ({ ...count, topic: name }));
   }
 
   /** Returns the messages that are due next, in that order. */
   async list(options: ListScheduledOptions = {}): Promise<ScheduledMessage[]> {
+    checkOptions(this.#connection.reporter, 'scheduled.list()', options, callOptions('topic limit'));
     const limit = Math.ceil(positive('limit', options.limit ?? 100));
     let found: ScheduledMessage[] = [];
     for (const part of await this.#counts(options)) {
@@ -62,6 +66,7 @@ export class ScheduledAdmin {
 
   /** @throws CallboardError UNKNOWN_SCHEDULED if the message was already delivered, cancelled or rescheduled. */
   async cancel(handle: string, options: CallOptions = {}): Promise<void> {
+    checkOptions(this.#connection.reporter, 'scheduled.cancel()', options, CALL_OPTIONS);
     await this.#connection.call({ call: 'cancelScheduled', ...checkHandle(handle) }, options);
   }
 
@@ -71,6 +76,10 @@ export class ScheduledAdmin {
     due: DueTime,
     options: CallOptions = {},
   ): Promise<Pick<Scheduled, 'handle' | 'deliverAt'>> {
+    checkOptions(this.#connection.reporter, 'scheduled.reschedule()', options, CALL_OPTIONS);
+    checkOptions(this.#connection.reporter, 'the time of scheduled.reschedule()', due, {
+      names: new Set(['delayMs', 'at']),
+    });
     const { time, relative } = wireTime(due);
     const reply = await this.#connection.call(
       { call: 'reschedule', ...checkHandle(handle), to: time, relative },

@@ -1,7 +1,9 @@
 /** Sends the settlements of one event-loop turn together, merging adjacent messages into ranges. */
+
 import type { Delivery, QueueRef, Settlement } from '../../model/queue.ts';
 import { CallboardError, toError } from '../errors.ts';
 import type { ReconnectingConnection } from '../network/reconnecting-connection.ts';
+import type { Reporter } from '../reporter.ts';
 import { ignore } from '../wait.ts';
 
 export type Decision = Pick<Settlement, 'action' | 'delayMs' | 'reason'>;
@@ -24,12 +26,14 @@ interface Batch {
 const RANGES_MAX = 256;
 
 export class Settler {
+  readonly reporter: Reporter;
   readonly #connection: ReconnectingConnection;
   readonly #onError: (error: CallboardError) => void;
   readonly #open = new Map<QueueRef, Batch>();
   readonly #unfinished = new Set<Promise<unknown>>();
 
   constructor(connection: ReconnectingConnection, onError: (error: CallboardError) => void) {
+    this.reporter = connection.reporter;
     this.#connection = connection;
     this.#onError = onError;
   }

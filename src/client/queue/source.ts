@@ -1,4 +1,5 @@
 /** The requests of a queue consumer: declares the queue, tracks its partitions, and leases and releases messages. */
+
 import type { PartitionIndex, TopicId } from '../../model/ids.ts';
 import { MIB } from '../../model/limits.ts';
 import { type QueueDefinition, retryTopicOf } from '../../model/named-queue.ts';
@@ -6,8 +7,9 @@ import { QUEUE_DEFAULTS } from '../../model/queue.ts';
 import type { TopicIdPartition } from '../../requests/topic-id-partition.ts';
 import { CallboardError } from '../errors.ts';
 import type { ReconnectingConnection } from '../network/reconnecting-connection.ts';
+import { pick } from '../option-check.ts';
 import { Topics } from '../topics.ts';
-import { type DeclareQueueOptions, QueueAdmin, topicNames } from './queue-admin.ts';
+import { DECLARE_OPTIONS, type DeclareQueueOptions, QueueAdmin, topicNames } from './queue-admin.ts';
 import { QueueMessage } from './queue-message.ts';
 import { Settler } from './settler.ts';
 import { deliveriesOf } from './stored-deliveries.ts';
@@ -42,7 +44,7 @@ export class QueueSource {
     this.#topics = new Topics(connection);
     this.#name = name;
     this.#owner = connection.options.world.random.uuid();
-    this.#options = options;
+    this.#options = pick(options, DECLARE_OPTIONS);
     this.#onError = onError;
   }
 

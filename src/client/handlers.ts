@@ -1,0 +1,120 @@
+/** Tracks the running handlers of a consumer or queue worker: their timeouts, and the signals of their messages. */
+import { CallboardError } from './errors.ts';
+import type { Message } from './message.ts';
+import { advice, type OptionRules, rulesOf } from './option-check.ts';
+import { type Duration, duration, positive } from './options.ts';
+import type { Clock } from './ports.ts';
+
+export interface HandlerOptions {
+  /** Handlers that run at once; default 1. A group consumer runs this many per partition, and 1 preserves order. */
+  readonly concurrency?: number;
+  /**
+   * A handler that takes longer counts as having thrown TIMED_OUT, and `message.signal` aborts. The handler itself keeps
+   * running unless it heeds that signal. By default there is no limit.
+   */
+  readonly timeoutMs?: Duration;
+  /** Aborting makes `run` resolve once the running handlers finish. */
+  readonly signal?: AbortSignal;
+}
+
+export interface BatchOptions extends HandlerOptions {
+  /** Most messages in a batch; default 100. A batch holds what has arrived, and does not wait to fill up. */
+  readonly messagesMax?: number;
+}
+
+const RUN_NAMES = { concurrency: 1, timeoutMs: 1, signal: 1 } as const;
+const RUN_RULES = {
+  refused: advice('autoCommit autoAck noAck', 'run() settles each message; use for await to do that yourself'),
+  advised: {
+    ...advice('onError prefetch retry settings', 'it is an option of client.queue() or client.consumer()'),
+    ...advice('batchSize size max', 'use runBatch() with messagesMax'),
+  },
+};
+export const RUN_OPTIONS: OptionRules = rulesOf<HandlerOptions>(RUN_NAMES, RUN_RULES);
+export const BATCH_OPTIONS: OptionRules = rulesOf<BatchOptions>({ ...RUN_NAMES, messagesMax: 1 }, RUN_RULES);
+export const BATCH_MESSAGES_DEFAULT = 100;
+
+export function checkHandler(where: string, handler: unknown): void {
+  if (typeof handler !== 'function')
+    throw new CallboardError(
+      'INVALID_OPTION',
+      `${where} takes a function and then its options, such as (message) => {}, not a value of type ${typeof handler}`,
+    );
+}
+
+export const handlerTimeout = ({ timeoutMs }: HandlerOptions): number | undefined =>
+  timeoutMs === undefined ? undefined : positive('timeoutMs', duration('timeoutMs', timeoutMs));
+
+/** Few handlers use the signal, so it is created on demand. */
+const controllers = new WeakMap<Message, AbortController>();
+
+function controllerOf(message: Message): AbortController {
+  const controller = controllers.get(message) ?? new AbortController();
+  controllers.set(message, controller);
+  return controller;
+}
+
+export const signalOf = (message: Message): AbortSignal => controllerOf(message).signal;
+export const abortMessage = (message: Message, reason: CallboardError): void => controllerOf(message).abort(reason);
+
+/** Whether a handler ended only because its consumer is closing, or no longer has the message. */
+export function wasInterrupted(messages: readonly Message[], thrown: unknown): boolean {
+  return messages.some((message) => {
+    const reason = controllers.get(message)?.signal.reason as CallboardError | undefined;
+    if (reason === undefined || reason.code === 'TIMED_OUT') return false;
+    return thrown === reason || (thrown instanceof Error && (thrown.cause === reason || thrown.name === 'AbortError'));
+  });
+}
+
+interface Running {
+  readonly messages: readonly Message[];
+  giveUp(error: unknown): void;
+}
+
+export class RunningHandlers {
+  readonly #clock: Clock;
+  readonly #running = new Set<Running>();
+
+  constructor(clock: Clock) {
+    this.#clock = clock;
+  }
+
+  /** Settles like `work`, unless it times out or is abandoned first. */
+  run(messages: readonly Message[], timeoutMs: number | undefined, work: () => Promise<void>): Promise<void> {
+    return new Promise((resolve, reject) => {
+      const end = (): void => {
+        cancelTimeout?.();
+        this.#running.delete(running);
+      };
+      const giveUp = (error: unknown): void => {
+        end();
+        reject(error);
+      };
+      const running = { messages, giveUp };
+      const cancelTimeout =
+        timeoutMs === undefined
+          ? undefined
+          : this.#clock.after(timeoutMs, () => {
+              const { topic, partition, offset } = messages[0] as Message;
+              const text = `the handler of ${topic}/${partition} offset ${offset} did not finish within ${timeoutMs} ms`;
+              const error = new CallboardError('TIMED_OUT', text, { hint: 'Raise the timeoutMs of run().' });
+              giveUp(error);
+              for (const message of messages) abortMessage(message, error);
+            });
+      this.#running.add(running);
+      work().then(() => resolve(end()), giveUp);
+    });
+  }
+
+  /** Aborts the signals of the messages that are being handled. */
+  interrupt(reason: CallboardError, applies: (message: Message) => boolean = () => true): void {
+    for (const { messages } of [...this.#running])
+      for (const message of messages.filter(applies)) abortMessage(message, reason);
+  }
+
+  /** Also stops waiting for the handlers. */
+  abandon(reason: CallboardError): void {
+    this.interrupt(reason);
+    for (const { giveUp } of [...this.#running]) giveUp(reason);
+  }
+}

@@ -1,0 +1,24 @@
+/** Decides how many messages a worker without `prefetch` leases, so that slow jobs do not wait behind each other. */
+
+/** A worker leases ahead what it expects to start within this time. */
+const AHEAD_MS = 50;
+const AHEAD_MAX = 9;
+
+export class LeaseSize {
+  /** Rises at once and falls gradually. */
+  #handlerMs = Infinity;
+  #hasBacklog = false;
+
+  handled(ms: number): void {
+    this.#handlerMs = this.#handlerMs === Infinity ? ms : Math.max(ms, (this.#handlerMs + ms) / 2);
+  }
+
+  received(count: number, asked: number): void {
+    this.#hasBacklog = count >= asked;
+  }
+
+  /** Messages to lease beyond those that can start now. The jobs that follow a pause may be of another kind. */
+  ahead(concurrency: number): number {
+    return this.#hasBacklog ? Math.min(AHEAD_MAX, Math.floor((concurrency * AHEAD_MS) / this.#handlerMs)) : 0;
+  }
+}

@@ -1,0 +1,29 @@
+/** Lets topic and queue settings be written with units, as on the command line. */
+import { parseBackoff } from '../model/queue-settings.ts';
+import { BYTE_UNITS, NO_UNITS, parseQuantity, unitsOf } from '../model/units.ts';
+import { CallboardError } from './errors.ts';
+
+type HasUnits = `${string}${'Ms' | 'Bytes'}${'' | 'Max' | 'Min'}` | 'bytesPerSecondMax' | 'backoff';
+
+/** Times and sizes may be text such as `30s` or `64MiB`, and `backoff` may be `5s`, `1s..10min` or `1s,5s,1min`. */
+export type WithUnits<Settings> = {
+  readonly [Name in keyof Settings]?: Name extends HasUnits ? Settings[Name] | string : Settings[Name];
+};
+
+/** @throws CallboardError INVALID_SETTING for text that is not a quantity. The node checks everything else. */
+export function withoutUnits<Settings>(settings: WithUnits<Settings> | undefined): Partial<Settings> {
+  if (settings !== undefined && typeof settings !== 'object')
+    throw new CallboardError('INVALID_OPTION', `settings must be an object, not ${typeof settings}`);
+  const entries = Object.entries(settings ?? {}).map(([name, value]) => {
+    const units = name === 'bytesPerSecondMax' ? BYTE_UNITS : unitsOf(name);
+    if (typeof value !== 'string' || (units === NO_UNITS && name !== 'backoff')) return [name, value];
+    const parsed = name === 'backoff' ? parseBackoff(value) : parseQuantity(value, units);
+    if (parsed !== undefined) return [name, parsed];
+    const example = name === 'backoff' ? '5s, 1s..10min or 1s,5s,1min' : units === BYTE_UNITS ? '64MiB' : '30s or 7d';
+    throw new CallboardError(
+      'INVALID_SETTING',
+      `${name} is ${JSON.stringify(value)}; expected a value like ${example}`,
+    );
+  });
+  return Object.fromEntries(entries);
+}
