@@ -127,6 +127,8 @@ class MetadataCache implements Actor<Inbox> {
       case 'documentsWritten':
       case 'clusterChanged':
       case 'quorum':
+      case 'snapshot':
+      case 'restored':
       case 'charged':
       case 'quotas':
       case 'defaults':

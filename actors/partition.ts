@@ -12,9 +12,10 @@ import { PartitionLog } from '../src/log/partition/partition-log.ts';
 import { finishRecovery } from '../src/log/partition/replay.ts';
 import { Producers } from '../src/log/producers/producers.ts';
 import { unreachable } from '../src/model/assert.ts';
+import { isPinned, isRestoring, restoreRefusal } from '../src/model/backup.ts';
 import type { Crc32c } from '../src/model/crc.ts';
 import { type Fault, fault } from '../src/model/faults.ts';
-import { FIRST_USER_PARTITION, id, type PartitionId } from '../src/model/ids.ts';
+import { CATALOG_PARTITION, FIRST_USER_PARTITION, id, type PartitionId } from '../src/model/ids.ts';
 import type { EmitMetric } from '../src/model/metrics.ts';
 import type { Engine, TopicSettings } from '../src/model/topic.ts';
 import { type JournalResponse, journalAddress, type StorageInit } from './journal/contract.ts';
@@ -61,6 +62,9 @@ type State = 'starting' | 'listing' | 'ready' | 'draining' | 'gone';
 const STARTUP_QUEUE_MAX = 10_000;
 /** Retry interval for the partition's metadata lookup. */
 const LOOKUP_RETRY_MS = 2_000;
+/** How often a partition with remote storage checks whether its restore has finished. */
+const RESTORE_CHECK_MS = 500;
+const REFUSED_IN_RESTORE: readonly PartitionRequest['type'][] = ['append', 'mark', 'read', 'watch', 'find', 'hold'];
 /**
  * A partition that crashes during shutdown is restarted, because only its recovery can save acknowledged batches from a
  * journal file whose fsync failed. The limit keeps a permanently broken partition from using up the shutdown timeout.
@@ -291,6 +295,13 @@ class PartitionActor implements Actor<Inbox> {
 
   #attachRemote(): void {
     if (this.#parts === null || this.#identity === null || !needsRemote(this.#parts, this.#init)) return;
+    if (isRestoring(this.#init.metadata?.documents)) {
+      this.#context.after(
+        RESTORE_CHECK_MS,
+        resume(() => this.#attachRemote()),
+      );
+      return;
+    }
     const leads = (): boolean =>
       this.#state === 'ready' && (this.#replication === null || this.#replica?.isServing === true);
     this.#remote ??= new PartitionRemote(this.#context, this.#parts, this.#identity, this.#init, leads);
@@ -351,6 +362,8 @@ class PartitionActor implements Actor<Inbox> {
   #request(message: PartitionRequest, from: Address): void {
     this.#parts?.maintenance.used();
     if (this.#state === 'gone') this.#refuse(message, from, unknown(this.#partition));
+    else if (message.type === 'trim' && this.#isPinned)
+      this.#refuse(message, from, fault('UNAVAILABLE', 'a backup is reading this log'));
     else if (this.#replica !== null) this.#replica.admit(message, from);
     else if (this.#parts !== null && this.#state !== 'listing') this.#serve(this.#parts, message, from);
     else if (this.#startupQueue.length >= STARTUP_QUEUE_MAX)
@@ -359,13 +372,27 @@ class PartitionActor implements Actor<Inbox> {
     else this.#refuse(message, from, fault('OVERLOADED', 'too many batches are queued for starting partitions'));
   }
 
+  /** The owner of an internal log deletes what its present state no longer needs, but a backup has an earlier state. */
+  get #isPinned(): boolean {
+    const documents = this.#init.metadata?.documents;
+    return (
+      this.#partition < FIRST_USER_PARTITION && !isRestoring(documents) && isPinned(documents, this.#context.now())
+    );
+  }
+
+  #restoreRefusal({ type }: PartitionRequest): Fault | null {
+    const documents = this.#init.metadata?.documents;
+    if (!isRestoring(documents) || this.#partition === CATALOG_PARTITION) return null;
+    return REFUSED_IN_RESTORE.includes(type) ? restoreRefusal(documents) : null;
+  }
+
   /** Queued appends must not pin all memory, because partition and journal recovery need some to finish. */
   #mayWait(message: PartitionRequest): boolean {
     return message.type !== 'append' || message.lease === undefined || !this.#init.pendingAppends.isFull;
   }
 
   #serve({ producers, appends, reads, maintenance }: Parts, message: PartitionRequest, from: Address): void {
-    const refusal = this.#remote?.refusal(message);
+    const refusal = this.#restoreRefusal(message) ?? this.#remote?.refusal(message);
     if (refusal) this.#refuse(message, from, refusal);
     if (refusal || this.#remote?.serve(message, from)) return;
     switch (message.type) {
@@ -377,12 +404,25 @@ class PartitionActor implements Actor<Inbox> {
         if (this.#state === 'draining') this.#refuse(message, from, fault('SHUTTING_DOWN', 'the node is stopping'));
         else appends.mark(message, from);
         break;
+      case 'appendAt':
+        if (this.#state === 'draining') this.#refuse(message, from, fault('SHUTTING_DOWN', 'the node is stopping'));
+        else appends.appendAt(message, from);
+        break;
+      case 'hold':
+        appends.hold(message.holder, message.ms);
+        reads.confirm({ type: 'confirm', request: message.request }, from);
+        break;
+      case 'release':
+        if (appends.holds?.release(message.holder)) reads.confirm({ type: 'confirm', request: message.request }, from);
+        else this.#refuse(message, from, fault('UNAVAILABLE', 'the log was not held until the cut was complete'));
+        break;
       case 'producers': {
         const { request } = message;
         this.#context.reply(from, { type: 'producers', request, producers: producers.report() } as PartitionResponse);
         break;
       }
       case 'read':
+        appends.holds?.noteRead();
         reads.read(message, from);
         break;
       case 'taken':

@@ -27,6 +27,7 @@ import { batchLimitOf, frameBudgetOf } from './memory.ts';
 import { CoordinatorStateBudget } from './model/coordinator-state-budget.ts';
 import { type HostPort, parseHostPort } from './model/host-port.ts';
 import type { Epoch, Timestamp } from './model/ids.ts';
+import { KIB } from './model/limits.ts';
 import { type ListenerName, type ListenerStatus, openListeners, usesQuic } from './model/listeners.ts';
 import { ShardMetadata } from './model/metadata/shared-metadata.ts';
 import { hookReader } from './plugins/hook-table.ts';
@@ -106,6 +107,7 @@ export const compose: Compose = (init, { node, shard, shards, arenas, borrow }):
       const port = plan.adminPort?.[0];
       return port && settings['admin.api'] ? { port, tls: tlsOf(settings, 'admin') !== undefined } : undefined;
     },
+    batchBytesMax: Math.min(settings['limits.frameBytes'] - KIB, batchLimitOf(plan.arenaBytes)),
   };
   const shared = accepting > 1;
   const listeners: NodeInit['listeners'] = Object.fromEntries(

@@ -43,9 +43,24 @@ const importRules: readonly ImportRule[] = [
   },
   {
     from: /^src\/cli\//,
-    ours: ['src/cli/', 'src/client/', 'src/compression/', 'src/model/', 'src/rabbitmq/', COMMON, 'src/log/'],
+    ours: [
+      'src/cli/',
+      'src/backup/',
+      'src/client/',
+      'src/compression/',
+      'src/model/',
+      'src/rabbitmq/',
+      COMMON,
+      'src/log/',
+    ],
     others: ['node:', '*'],
     why: 'the CLI reaches the broker through the public client',
+  },
+  {
+    from: /^src\/backup\//,
+    ours: ['src/', 'actors/state/record\\.ts$', 'runtime/transport/envelope\\.ts$'],
+    others: ['node:'],
+    why: 'backups reach the broker through the client, and share only its formats',
   },
   {
     from: /^src\/admin\//,

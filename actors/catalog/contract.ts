@@ -1,6 +1,8 @@
 /** The catalog actor's requests and responses, and the updates that it pushes to metadata caches. */
 
 import type { Address } from '../../runtime/actor.ts';
+import type { RestoreStep } from '../../src/catalog/restore.ts';
+import type { PortableRecord } from '../../src/catalog/restore-checks.ts';
 import type { Allowance, Principal } from '../../src/model/access.ts';
 import type { Fault } from '../../src/model/faults.ts';
 import type { NodeId, ProducerEpoch, ProducerId, TopicId } from '../../src/model/ids.ts';
@@ -52,6 +54,10 @@ export type CatalogRequest =
       readonly writes: readonly DocumentWrite[];
       readonly allowance?: Allowance | undefined;
     }
+  /** → `snapshot`, from this node's copy, with the version of the document namespace. */
+  | { readonly type: 'snapshot'; readonly request: number; readonly namespace: string }
+  /** → `restored` */
+  | { readonly type: 'restore'; readonly request: number; readonly step: RestoreStep; readonly validateOnly: boolean }
   /** → `clusterChanged`. A standalone node refuses it. */
   | { readonly type: 'cluster'; readonly request: number; readonly command: ClusterCommand }
   /** → `quorum`, from the controller. A standalone node refuses it. */
@@ -100,6 +106,18 @@ export interface QuorumStatus {
 export type CatalogResponse =
   | { readonly type: 'documentsWritten'; readonly request: number; readonly version: number }
   | { readonly type: 'clusterChanged'; readonly request: number; readonly moves: readonly RequestedMove[] }
+  | {
+      readonly type: 'snapshot';
+      readonly request: number;
+      readonly version: number;
+      readonly records: readonly PortableRecord[];
+    }
+  | {
+      readonly type: 'restored';
+      readonly request: number;
+      readonly startedAt: number;
+      readonly notes: readonly string[];
+    }
   | { readonly type: 'quorum'; readonly request: number; readonly quorum: QuorumStatus }
   | { readonly type: 'changed'; readonly request: number; readonly topic: Topic }
   | {

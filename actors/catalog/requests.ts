@@ -1,4 +1,5 @@
 /** Evaluates catalog requests. The standalone catalog and the cluster's controller share this logic. */
+
 import type { Catalog } from '../../src/catalog/catalog.ts';
 import {
   decideChange,
@@ -9,14 +10,16 @@ import {
   type TopicDefaults,
 } from '../../src/catalog/decide.ts';
 import type { CatalogRecord } from '../../src/catalog/record.ts';
+import { decideRestore, portableRecords } from '../../src/catalog/restore.ts';
 import { unreachable } from '../../src/model/assert.ts';
+import { restoreRefusal } from '../../src/model/backup.ts';
 import { ok, type Result } from '../../src/model/faults.ts';
 import { id } from '../../src/model/ids.ts';
 import type { Topic } from '../../src/model/topic.ts';
 import type { CatalogRequest, CatalogResponse } from './contract.ts';
 import type { Publisher } from './publisher.ts';
 
-const QUERIES = ['charge', 'quotas', 'defaults'] as const;
+const QUERIES = ['charge', 'quotas', 'defaults', 'snapshot'] as const;
 
 export type ClientRequest = Exclude<CatalogRequest, { readonly type: 'subscribe' | 'applied' }>;
 /** Requests that any node answers from its own copy. */
@@ -34,7 +37,8 @@ export const isQuery = (message: ClientRequest): message is Query => QUERIES.som
 export const isValidateOnly = (message: Mutation): boolean =>
   'validateOnly' in message && message.validateOnly === true;
 
-export function answerQuery({ quotas, defaults, shared }: Catalog, message: Query, monotonic: number): CatalogResponse {
+export function answerQuery(catalog: Catalog, message: Query, monotonic: number): CatalogResponse {
+  const { quotas, defaults, shared } = catalog;
   const { request } = message;
   switch (message.type) {
     case 'charge':
@@ -47,6 +51,13 @@ export function answerQuery({ quotas, defaults, shared }: Catalog, message: Quer
       return { type: 'quotas', request, quotas: [...quotas.all()] };
     case 'defaults':
       return { type: 'defaults', request, altered: defaults };
+    case 'snapshot':
+      return {
+        type: 'snapshot',
+        request,
+        version: shared.documents.version(message.namespace),
+        records: portableRecords(catalog),
+      };
     default:
       return unreachable(message);
   }
@@ -87,7 +98,15 @@ export function decideMutation(
         version: documents.version(namespace),
       }));
     }
+    case 'restore': {
+      const decision = decideRestore(catalog, message.step, defaults, now);
+      if (!decision.ok) return decision;
+      const { records, ...result } = decision.value;
+      return ok({ records, response: () => ({ type: 'restored', request, ...result }) });
+    }
     default: {
+      const restoring = restoreRefusal(catalog.shared.documents);
+      if (restoring !== null) return { ok: false, fault: restoring };
       const change = decideChange(catalog, message, defaults, now);
       if (!change.ok) return change;
       return ok({

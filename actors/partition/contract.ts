@@ -2,8 +2,10 @@
  * The messages that a partition actor accepts and sends. `→` names the reply. In replies, `begin` is the log start
  * offset and `end` is the high watermark (`records`) or the last stable offset (`measured`, `described`).
  */
+
 import type { Address, Lease } from '../../runtime/actor.ts';
 import type { Aborted } from '../../src/log/producers/transactions.ts';
+import type { BatchRange } from '../../src/model/batch-range.ts';
 import type { Fault } from '../../src/model/faults.ts';
 import type { Epoch, NodeId, Offset, PartitionId, PartitionIndex, Timestamp, TopicId } from '../../src/model/ids.ts';
 import { holdsPayloads } from '../../src/model/ids.ts';
@@ -61,6 +63,17 @@ type PartitionCall =
       /** The producer's first batch for this partition was sent earlier and is not acknowledged yet. */
       readonly follows?: true | undefined;
     }
+  /**
+   * Appends another log's batches, which the sender has checked, at their own offsets and fills the gaps between them
+   * → `appended`, whose `baseOffset` is the log end offset. What the log already has is skipped, and it may take less than
+   * the range. The reply waits for the commit of what it took. Until the log reaches the end of the range that `isLast`,
+   * a new leader appends no epoch marker. Only during a restore, when nothing else is appended.
+   */
+  | ({ readonly type: 'appendAt'; readonly request: number; readonly isLast: boolean } & BatchRange)
+  /** Acknowledges no append beyond the high watermark, for up to `ms` → `found`, with that offset. */
+  | { readonly type: 'hold'; readonly request: number; readonly holder: string; readonly ms: number }
+  /** Ends a hold → `found` if it has lasted until now, and no other replica has led meanwhile. */
+  | { readonly type: 'release'; readonly request: number; readonly holder: string }
   /**
    * Writes a transaction marker → `appended`, once committed, or immediately if the producer has no open transaction.
    */

@@ -11,6 +11,7 @@ export function hasLargeResponse(request: Request): boolean {
   switch (request.call) {
     case 'topics':
     case 'findMessages':
+    case 'backup':
     case 'describeCluster':
     case 'changeCluster':
     case 'clusterTree':

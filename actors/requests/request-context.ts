@@ -27,6 +27,8 @@ export interface NodeFacts {
   readonly direct: boolean;
   readonly listeners?: NodeReply['listeners'];
   readonly admin?: NodeReply['admin'] | undefined;
+  /** The largest batch that fits both a frame and the shard's memory. */
+  readonly batchBytesMax?: number;
 }
 
 export interface RequestContext {

@@ -22,6 +22,7 @@ import type { ShardPlugins } from '../plugins/shard-plugins.ts';
 import type { TransactionsResponse } from '../transactions/contract.ts';
 import { freshUuid } from '../uuid.ts';
 import { amqpCall } from './amqp.ts';
+import { backupCall } from './backups.ts';
 import { changeTopic, defaultsCall, producer, resolve, topics } from './catalog.ts';
 import { clusterCall } from './cluster.ts';
 import { delegations } from './delegations.ts';
@@ -338,6 +339,12 @@ export class Requests {
         break;
       case 'amqp':
         amqpCall(context, request, done);
+        break;
+      case 'backup':
+      case 'readLog':
+      case 'restore':
+      case 'appendAt':
+        backupCall(context, request, done);
         break;
       case 'freshId':
         done({ call: 'freshId', id: context.freshId() }, NO_HOLDS);

@@ -7,10 +7,12 @@
  * fails, the state is ahead of the log, so all waiters are failed and the state is reloaded.
  *
  * In a cluster the owner runs on every node, but holds state only on the log's leader, and reloads it at each epoch.
+ * While a restore writes the log, the owner holds no state anywhere.
  */
 
 import type { Address, Context, Down, Message } from '../../runtime/actor.ts';
 import { assert, unreachable } from '../../src/model/assert.ts';
+import { isRestoring, restoreRefusal } from '../../src/model/backup.ts';
 import { type Fault, type FaultCode, fault } from '../../src/model/faults.ts';
 import { type Epoch, id, type Offset, type PartitionId } from '../../src/model/ids.ts';
 import { MIB } from '../../src/model/limits.ts';
@@ -81,6 +83,8 @@ export class StateLog<Entry> {
   readonly #id: PartitionId;
   /** Null if the log is not replicated. */
   readonly #metadata: ShardMetadata | null;
+  /** Also set on a standalone node, except for the catalog's own log. */
+  readonly #watchedMetadata: ShardMetadata | undefined;
   /** The epoch in which this node leads the log; null if it does not, and undefined before the start. */
   #epoch: Epoch | null | undefined;
   /** Pinned to the incarnation that was replayed, so that a stale append cannot land after a later replay. */
@@ -114,6 +118,7 @@ export class StateLog<Entry> {
   ) {
     this.#id = partition;
     this.#metadata = metadata?.clustered ? metadata : null;
+    this.#watchedMetadata = metadata;
     this.#context = context;
     this.#machine = machine;
     this.#codec = codec;
@@ -125,8 +130,11 @@ export class StateLog<Entry> {
 
   /** Begins the replay. Call once, before the first message. */
   start(): void {
-    if (this.#metadata === null) this.#load();
-    else this.#subscribe();
+    if (this.#metadata === null) {
+      this.#epoch = id<Epoch>(0);
+      this.#load();
+    }
+    if (this.#watchedMetadata !== undefined) this.#subscribe();
   }
 
   /** The leader epoch in which the state was loaded; 0 on a standalone node. */
@@ -147,7 +155,8 @@ export class StateLog<Entry> {
 
   /** Set while the log is unreadable, led elsewhere or without a quorum. Reject every request with this fault. */
   get failure(): Fault | null {
-    if (this.#phase === 'standby') return this.#metadata?.notLeader(this.#id) ?? null;
+    if (this.#phase === 'standby')
+      return restoreRefusal(this.#watchedMetadata?.documents) ?? this.#watchedMetadata?.notLeader(this.#id) ?? null;
     return this.#phase === 'failed' || this.#phase === 'isolated' ? this.#fault : null;
   }
 
@@ -191,11 +200,11 @@ export class StateLog<Entry> {
   }
 
   /**
-   * Returns true if the message was meant only for the state log. In a cluster, the owner is left with
+   * Returns true if the message was meant only for the state log. The owner is left with
    * `metadataChanged` and the metadata cache's `down`, which it may ignore.
    */
   receive(message: Message, from: Address): boolean {
-    if (this.#metadata !== null) this.#followLeadership(this.#metadata);
+    if (this.#watchedMetadata !== undefined) this.#followLeadership(this.#watchedMetadata);
     if (message.type === 'stateLog') {
       this.#woken(message as StateLogWake);
       return true;
@@ -226,7 +235,7 @@ export class StateLog<Entry> {
 
   /** Discards the state whenever the epoch changes, because another leader may have written in between. */
   #followLeadership(metadata: ShardMetadata): void {
-    const epoch = metadata.leads(this.#id) ? (metadata.cluster.placementOf(this.#id)?.epoch ?? null) : null;
+    const epoch = this.#epochLed(metadata);
     if (epoch === this.#epoch) return;
     this.#epoch = epoch;
     this.#fault = null;
@@ -235,6 +244,11 @@ export class StateLog<Entry> {
     if (epoch === null) this.#standBy();
     else this.#load();
     for (const settled of waiting) settled(this.refusal);
+  }
+
+  #epochLed(metadata: ShardMetadata): Epoch | null {
+    if (!metadata.leads(this.#id) || isRestoring(metadata.documents)) return null;
+    return metadata.clustered ? (metadata.cluster.placementOf(this.#id)?.epoch ?? null) : id<Epoch>(0);
   }
 
   #confirm(settled: Settled): void {
@@ -343,7 +357,7 @@ export class StateLog<Entry> {
 
   /** Returns true if the terminated actor is this log's partition. */
   #down(ended: Address): boolean {
-    if (this.#metadata !== null && ended.name === this.#metadataCache.name) this.#subscribeLater();
+    if (this.#watchedMetadata !== undefined && ended.name === this.#metadataCache.name) this.#subscribeLater();
     if (ended.name !== this.#name) return false;
     // Ignore the termination of an incarnation older than the one in use.
     if (ended.incarnation !== 0 && ended.incarnation < this.#partition.incarnation) return true;

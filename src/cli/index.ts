@@ -139,6 +139,7 @@ const commands: Readonly<Record<string, Load>> = {
   partition: async () => (await import('./commands/partition.ts')).partitionCommand,
   business: async () => (await import('./commands/business.ts')).businessCommand,
   archive: async () => (await import('./commands/archive.ts')).archiveCommand,
+  backup: async () => (await import('./commands/backup.ts')).backupCommand,
   plugin: async () => (await import('./commands/plugin.ts')).pluginCommand,
   user: async () => (await import('./commands/user.ts')).userCommand,
   acl: async () => (await import('./commands/acl.ts')).aclCommand,

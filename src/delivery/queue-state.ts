@@ -40,7 +40,10 @@ export type QueueRecord =
     }
   /** The records below `begin` were deleted, so indexed queues drop their entries. */
   | { readonly type: 'trimmed'; readonly log: PartitionId; readonly begin: number }
-  /** A log that can lose records has a new epoch. If `end` is set, the earlier records from there on are gone. */
+  /**
+   * A log that can lose records has a new epoch, or -1 if it was another cluster's. If `end` is set, the earlier records
+   * from there on are gone.
+   */
   | { readonly type: 'epoch'; readonly log: PartitionId; readonly epoch: number; readonly end?: number };
 
 export const QUEUE_RECORD_TYPES: ReadonlySet<string> = new Set<QueueRecord['type']>([
@@ -184,7 +187,8 @@ export class QueueState {
           if (queue.window.backlog.indexed) dropEntries(queue, record.log, 0, record.begin);
         break;
       case 'epoch':
-        this.epochs.set(record.log, record.epoch);
+        if (record.epoch < 0) this.epochs.delete(record.log);
+        else this.epochs.set(record.log, record.epoch);
         if (record.end !== undefined) this.#truncate(record.log, record.end);
     }
   }

@@ -24,7 +24,7 @@ const ANONYMOUS = {
 
 /** Yields the batches from `from` to the range's end. Only a batch without records can straddle either bound. */
 export function* batchesOfRange(
-  { bytes, end, batchEpoch }: Range,
+  { bytes, end, batchEpoch }: Pick<Range, 'bytes' | 'end' | 'batchEpoch'>,
   from: Offset,
   crc32c: Crc32c,
 ): Generator<Uint8Array> {

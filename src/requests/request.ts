@@ -22,6 +22,7 @@ import type { ConfigTextChange, Topic, TopicSettings } from '../model/topic.ts';
 import type { AccessReply, AccessRequest, AuthenticateReply, AuthenticateRequest } from './access.ts';
 import type { AdministrationReply, AdministrationRequest } from './administration.ts';
 import type { AmqpReply, AmqpRequest } from './amqp.ts';
+import type { BackupsReply, BackupsRequest } from './backups.ts';
 import type { ClassicReply, ClassicRequest } from './classic.ts';
 import type { ClusterReply, ClusterRequest } from './cluster.ts';
 import type { DelegationsReply, DelegationsRequest } from './delegations.ts';
@@ -378,6 +379,7 @@ export type Request =
   | DelegationsRequest
   | MqttRequest
   | AmqpRequest
+  | BackupsRequest
   | ClusterRequest
   | ProduceRequest
   | FetchRequest
@@ -409,6 +411,7 @@ export type Reply =
   | DelegationsReply
   | MqttReply
   | AmqpReply
+  | BackupsReply
   | ClusterReply
   | ProduceReply
   | FetchReply

@@ -245,6 +245,11 @@ export const RIGHTS: { readonly [C in CallName]: Rights<OfCall<Request, C>, OfCa
   },
   delegations: { needs: onCluster('alter'), audit: (r) => r.assign !== undefined },
   auditLog: { needs: onCluster('alter') },
+  // backups hold every record and credential; the steps between the audited ones are refused without the first
+  backup: { needs: onCluster('alter'), audit: (r) => r.action === 'begin' || r.action === 'end' },
+  readLog: { needs: onCluster('alter') },
+  restore: { needs: onCluster('alter'), audit: (r) => r.action === 'begin' || r.action === 'finish' },
+  appendAt: { needs: onCluster('alter') },
   // AMQP; the coordinator checks and audits the other actions for each queue and exchange
   amqp: {
     needs: (r) => (r.action === 'write' || r.action === 'clear' ? onCluster('alter')() : []),

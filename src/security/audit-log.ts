@@ -14,7 +14,9 @@ const READ_CHARS_MAX = 512 * 1024;
 const FAILURES_PER_MINUTE_MAX = 100;
 const SECRET_NAME = /password|secret|token|signingKey/i;
 
-const hideSecrets = (name: string, value: unknown): unknown => (value && SECRET_NAME.test(name) ? '(hidden)' : value);
+/** Raw bytes can hold anything, such as the accounts of a backup. */
+const hideSecrets = (name: string, value: unknown): unknown =>
+  value instanceof Uint8Array || (value && SECRET_NAME.test(name)) ? '(hidden)' : value;
 
 export class AuditLog {
   readonly #folder: string;

@@ -9,6 +9,7 @@ import type { PartitionLog } from '../../../src/log/partition/partition-log.ts';
 import { removeBefore, retain, trim, uploadedTo } from '../../../src/log/partition/retention.ts';
 import type { Segment } from '../../../src/log/partition/segment.ts';
 import type { Producers } from '../../../src/log/producers/producers.ts';
+import { isPinned, isRestoring } from '../../../src/model/backup.ts';
 import { type Fault, fault } from '../../../src/model/faults.ts';
 import type { Offset } from '../../../src/model/ids.ts';
 import { isCompacted, mayExpire, segmentMsOf } from '../../../src/model/topic.ts';
@@ -167,11 +168,17 @@ export class PartitionMaintenance {
           this.#saveEstimatedAges();
           this.retain();
           this.#boundProducers();
-          this.compaction.runIfDue();
+          if (!this.#keepsRecords) this.compaction.runIfDue();
           this.#retainLater();
         }),
       ),
     );
+  }
+
+  /** Compaction and the consumers' progress go by later records and state than a running backup or restore has. */
+  get #keepsRecords(): boolean {
+    const documents = this.#parts.init.metadata?.documents;
+    return isRestoring(documents) || isPinned(documents, this.#context.now());
   }
 
   retain(): void {
@@ -188,11 +195,12 @@ export class PartitionMaintenance {
       identity,
       metadata: metadataOf(this.#context, init),
       deleteBefore: (offset) => {
-        if (this.expires && mayExpire(log.settings)) this.#forget(removeBefore(log, Math.min(offset, uploadedTo(log))));
+        if (this.expires && mayExpire(log.settings) && !this.#keepsRecords)
+          this.#forget(removeBefore(log, Math.min(offset, uploadedTo(log))));
         this.#segmentsSeen = log.segments.length;
       },
     });
-    this.unconsumed.advance();
+    if (!isRestoring(init.metadata?.documents)) this.unconsumed.advance();
   }
 
   /** Schedules file deletion for segments that were removed from the log. */

@@ -121,6 +121,12 @@ export class LeaderRequests implements AppendQuorum {
   // ---- requests
 
   admit(message: PartitionRequest, from: Address): void {
+    // The next copied batch takes the place of the epoch marker, so it cannot wait until the recovered log is committed.
+    if (message.type === 'appendAt') {
+      if (this.leader.isRecovered && !this.leader.store.busy) this.#serve(message, from);
+      else this.#giveUp({ message, from }, 'the leader is recovering its log');
+      return;
+    }
     if (this.leader.isServing && this.#held.length === 0) {
       this.#serve(message, from);
       return;
@@ -134,9 +140,9 @@ export class LeaderRequests implements AppendQuorum {
   #serve(message: PartitionRequest, from: Address): void {
     const { log, maintenance } = this.#parts;
     const { leader } = this;
-    if (message.type === 'append' || message.type === 'mark') {
+    if (message.type === 'append' || message.type === 'appendAt' || message.type === 'mark') {
       const shortage = this.#shortage(message.type === 'append' ? message.acks : 'all');
-      const diskFull = message.type === 'append' ? this.#shard.diskFullFor(log) : null;
+      const diskFull = message.type === 'mark' ? null : this.#shard.diskFullFor(log);
       if (diskFull !== null) this.#handler.refuse(message, from, diskFull);
       else if (shortage === null) this.#handler.serve(message, from);
       else this.#giveUp({ message, from }, shortage);
@@ -155,7 +161,7 @@ export class LeaderRequests implements AppendQuorum {
   #dependsOnLogEnd(message: PartitionRequest): boolean {
     if (message.type === 'read') return message.offset > this.#parts.log.logEndOffset;
     if (message.type === 'find') return message.at !== 'begin';
-    return message.type === 'confirm' || message.type === 'trim';
+    return message.type === 'confirm' || message.type === 'release' || message.type === 'trim';
   }
 
   #describe(request: number, from: Address): void {

@@ -101,6 +101,7 @@ export class PartitionStore implements ReplicaStore {
   }
 
   appendEpochMarker(epoch: Epoch): boolean {
+    if (this.#parts.appends.isEndReserved) return false;
     return this.#appendAll([epochMarkerBatch(this.log.tools.crc32c)], epoch);
   }
 

@@ -9,21 +9,26 @@ import { DIRECT_FLAG, ENTRY_BYTES, readEntryFlags } from '../../../src/log/forma
 import type { Chunk } from '../../../src/log/partition/chunk.ts';
 import { type PartitionLog, TAIL_BLOCK_NEEDED } from '../../../src/log/partition/partition-log.ts';
 import type { Producers } from '../../../src/log/producers/producers.ts';
+import { isRestoring } from '../../../src/model/backup.ts';
 import { readProducerEpoch, readProducerId } from '../../../src/model/batch.ts';
+import { checkContinuation, withoutCoordinatorEpoch } from '../../../src/model/batch-range.ts';
 import { isBrokerProducer } from '../../../src/model/broker-producer.ts';
 import { isControl, markerBatch } from '../../../src/model/control.ts';
 import { type Fault, fault } from '../../../src/model/faults.ts';
 import type { Offset } from '../../../src/model/ids.ts';
+import { batchesOfRange } from '../../../src/replication/range.ts';
 import { type JournalRequest, type JournalResponse, journalAddress, type StorageInit } from '../../journal/contract.ts';
 import { type Continuation, resume } from '../../messaging/continuation.ts';
 import { Volume } from '../../requests/traffic.ts';
 import type { TransactionsResponse } from '../../transactions/contract.ts';
 import { isSilent, type PartitionIdentity, type PartitionRequest, type PartitionResponse } from '../contract.ts';
 import { type Held, HeldRequests, type PendingAppendBudget } from '../held-requests.ts';
+import { Holds } from './holds.ts';
 import { VERIFY_MS_MAX, Verifications } from './verifications.ts';
 import { type AppendQuorum, type Waiter, Waiters } from './waiters.ts';
 
 export type Append = PartitionRequest & { readonly type: 'append' };
+type AppendAt = PartitionRequest & { readonly type: 'appendAt' };
 type Mark = PartitionRequest & { readonly type: 'mark' };
 
 export interface AppendEvents {
@@ -59,6 +64,10 @@ export class PartitionAppends {
   #isPaused = false;
   /** A replica's last write error, and the end of the batches that it is writing again. */
   #failure: { readonly fault: Fault; readonly end: Offset } | null = null;
+  readonly #metadata: StorageInit['metadata'];
+  /** Where the log that is being copied into this one ends, once that is known. */
+  #copyEnd = Number.POSITIVE_INFINITY;
+  #copyAwaitsTailBlock = false;
   #retryMs = RETRY_MS_MIN;
   #refusal: { readonly fault: Fault; readonly until: number } | null = null;
 
@@ -72,6 +81,7 @@ export class PartitionAppends {
   ) {
     this.#context = context;
     this.#identity = identity;
+    this.#metadata = metadata;
     this.#verifications = new Verifications(
       context as unknown as Context<never>,
       () => ++this.#lastRequest,
@@ -147,6 +157,7 @@ export class PartitionAppends {
 
   /** Retries pending appends after the tail block was loaded or memory was freed. */
   retryPending(): void {
+    this.#copyAwaitsTailBlock = false;
     for (const { message, from } of this.#pending.take()) this.append(message, from);
   }
 
@@ -171,6 +182,72 @@ export class PartitionAppends {
       this.#repeat(message, waiterOf(message, from, verdict.baseOffset, verdict.nextOffset));
     else if (verdict.kind === 'begin' && !granted) this.#verify(message, from);
     else this.#place(message, from);
+  }
+
+  // ---- copies of other logs
+
+  /** The next offset belongs to a batch that has yet to be copied, so no epoch marker may take it. */
+  get isEndReserved(): boolean {
+    return isRestoring(this.#metadata?.documents) && this.#log.logEndOffset < this.#copyEnd;
+  }
+
+  /** Queues nothing: the reply tells the sender where to continue. */
+  appendAt(message: AppendAt, from: Address): void {
+    const { request, start, end, isLast } = message;
+    const log = this.#log;
+    const before = log.logEndOffset;
+    const refusal = isRestoring(this.#metadata?.documents)
+      ? (this.#refusalNow() ?? checkContinuation(message, before))
+      : fault('UNAVAILABLE', 'no restore is running');
+    if (refusal !== null) {
+      this.#context.reply(from, { type: 'refused', request, fault: refusal } satisfies PartitionResponse);
+      return;
+    }
+    if (isLast) this.#copyEnd = end;
+    if (start <= before && !this.hasWaiting && !this.#copyAwaitsTailBlock) this.#copy(message);
+    const next = log.logEndOffset;
+    if (next === before) {
+      const response: PartitionResponse = { type: 'appended', request, baseOffset: next, begin: log.firstOffset };
+      this.#context.reply(from, response);
+      return;
+    }
+    this.#waiters.placed({ from, request, base: next, next, durably: false });
+    this.store();
+  }
+
+  #copy({ bytes, end }: AppendAt): void {
+    const log = this.#log;
+    const { epoch, tools } = log;
+    const now = this.#context.now();
+    for (const batch of batchesOfRange(
+      { bytes, end: end as Offset, batchEpoch: epoch },
+      log.logEndOffset,
+      tools.crc32c,
+    )) {
+      const placed = log.appendInEpoch(withoutCoordinatorEpoch(batch, tools.crc32c), epoch, now);
+      if (placed === TAIL_BLOCK_NEEDED) {
+        this.#copyAwaitsTailBlock = true;
+        this.#events.tailBlockNeeded();
+        return;
+      }
+      if (!placed.ok) {
+        this.#context.send(this.#journal, { type: 'hurry' });
+        return;
+      }
+      this.#producers.append(placed.value.chunk.batchAt(placed.value.index));
+    }
+  }
+
+  // ---- the cut of a backup
+
+  /** Null until the first hold. */
+  get holds(): Holds | null {
+    return this.#waiters.holds;
+  }
+
+  hold(holder: string, ms: number): void {
+    this.#waiters.holds ??= new Holds(this.#context, this.#log);
+    this.#waiters.holds.add(holder, ms);
   }
 
   // ---- transactions

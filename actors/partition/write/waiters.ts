@@ -1,10 +1,12 @@
 /** Tracks appends that await acknowledgement, and replies when their batches are committed or truncated. */
+
 import type { Address, Context } from '../../../runtime/actor.ts';
 import type { PartitionLog } from '../../../src/log/partition/partition-log.ts';
 import type { Fault } from '../../../src/model/faults.ts';
 import type { Offset } from '../../../src/model/ids.ts';
 import type { Continuation } from '../../messaging/continuation.ts';
 import type { PartitionResponse } from '../contract.ts';
+import type { Holds } from './holds.ts';
 
 export interface Waiter {
   readonly from: Address;
@@ -34,6 +36,7 @@ const ANSWERED_MAX = 1_024;
 
 export class Waiters {
   quorum: AppendQuorum | null = null;
+  holds: Holds | null = null;
   readonly #context: Context<Continuation>;
   readonly #log: PartitionLog;
   /** Sorted by offset; the first `#answered` entries are complete. */
@@ -72,6 +75,7 @@ export class Waiters {
     const committed = Math.min(
       this.quorum?.acknowledgedTo ?? this.#log.highWatermark,
       this.#log.remote?.acknowledgedTo ?? Number.POSITIVE_INFINITY,
+      this.holds?.acknowledgedTo ?? Number.POSITIVE_INFINITY,
     );
     let waiter = this.#inOrder[this.#answered];
     while (waiter !== undefined && waiter.next <= committed) {

@@ -86,7 +86,9 @@ function poolOf(namespace: string, key: string): Pool {
   if (namespace === 'schemas') return 'schemas';
   if (namespace.startsWith('remote-')) return 'remote logs';
   if (namespace.startsWith('plugin-')) return 'plugin state';
-  return ['actors-in-use', 'disabled-plugins', 'alerts'].includes(namespace) ? 'node state' : 'queues and groups';
+  return ['actors-in-use', 'disabled-plugins', 'alerts', 'backups'].includes(namespace)
+    ? 'node state'
+    : 'queues and groups';
 }
 
 const sizeOf = (document: Pick<DocumentWrite, 'key' | 'json'> | undefined): number =>

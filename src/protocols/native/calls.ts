@@ -5,6 +5,7 @@ import type { Call } from './call.ts';
 import { accessCalls } from './calls/access.ts';
 import { alterTopic } from './calls/alter-topic.ts';
 import { amqp } from './calls/amqp.ts';
+import { backupCalls } from './calls/backups.ts';
 import { clusterCalls } from './calls/cluster.ts';
 import { commit } from './calls/commit.ts';
 import { committed } from './calls/committed.ts';
@@ -36,6 +37,7 @@ import { transactionCalls } from './calls/transactions.ts';
 export const calls: { readonly [C in NativeCallName]: Call<C> } = {
   ...accessCalls,
   amqp,
+  ...backupCalls,
   ...mqttCalls,
   produce,
   fetch,

@@ -4,17 +4,22 @@ import { dirname, join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { type Attempt, nullIfMissing, type ObjectStore, StoreError } from './store.ts';
 
-/** As in the data directory: other local users cannot read the records. */
-const FOLDER_MODE = 0o750;
-const FILE_MODE = 0o640;
+/** Who may read the objects. `group` is as in the data directory. */
+export type Readers = 'group' | 'owner';
+const MODES = { group: { folder: 0o750, file: 0o640 }, owner: { folder: 0o700, file: 0o600 } } as const;
 
 function translate({ code = '', message }: NodeJS.ErrnoException): never {
   if (code === 'ENOENT') throw new StoreError('missing', message);
   throw new StoreError(['EACCES', 'EPERM', 'EROFS', 'ENOTDIR'].includes(code) ? 'rejected' : 'unavailable', message);
 }
 
-async function withFile<T>(path: string, flags: string, use: (file: FileHandle) => Promise<T>): Promise<T> {
-  const file = await open(path, flags, FILE_MODE);
+async function withFile<T>(
+  path: string,
+  flags: string,
+  use: (file: FileHandle) => Promise<T>,
+  mode?: number,
+): Promise<T> {
+  const file = await open(path, flags, mode);
   return use(file).finally(() => file.close());
 }
 
@@ -29,24 +34,26 @@ async function readFully(file: FileHandle, position: number, into: Buffer): Prom
   return into.subarray(0, filled);
 }
 
-async function writeDurably(path: string, bytes: Uint8Array): Promise<void> {
-  const firstCreated = (await mkdir(dirname(path), { recursive: true, mode: FOLDER_MODE })) ?? path;
-  await withFile(path, 'w', async (file) => {
+async function writeDurably(path: string, bytes: Uint8Array, readers: Readers): Promise<void> {
+  const modes = MODES[readers];
+  const firstCreated = (await mkdir(dirname(path), { recursive: true, mode: modes.folder })) ?? path;
+  const write = async (file: FileHandle): Promise<void> => {
     await file.writeFile(bytes);
     await file.sync();
-  });
+  };
+  await withFile(path, 'w', write, modes.file);
   // Windows cannot fsync a directory.
   if (process.platform === 'win32') return;
   for (let entry = path; entry.length >= firstCreated.length; entry = dirname(entry))
     await withFile(dirname(entry), 'r', (folder) => folder.sync());
 }
 
-export function folderStore(url: URL, attempt: Attempt): ObjectStore {
+export function folderStore(url: URL, attempt: Attempt, readers: Readers = 'group'): ObjectStore {
   const root = fileURLToPath(url);
   const at = <T>(key: string, run: (path: string) => Promise<T>): Promise<T> =>
     attempt(() => run(join(root, key)).catch(translate));
   return {
-    put: (key, bytes) => at(key, (path) => writeDurably(path, bytes)),
+    put: (key, bytes) => at(key, (path) => writeDurably(path, bytes, readers)),
     get: (key, range, into) =>
       at(key, (path) =>
         withFile(path, 'r', async (file) => {

@@ -1,6 +1,7 @@
 /** Loads the adapter for `remote.url`, and gives it the timeout and retry policy. */
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { RemoteSettings } from '../../settings/remote.ts';
+import type { Readers } from './folder.ts';
 import { type Attempt, type ObjectStore, StoreError } from './store.ts';
 
 const ATTEMPTS_MAX = 3;
@@ -34,11 +35,18 @@ function retrying(timeoutMs: number, closed: AbortSignal): Attempt {
   };
 }
 
-/** @param closed cancels all requests and closes the connections. */
-export async function openStore(settings: RemoteSettings, closed: AbortSignal): Promise<ObjectStore> {
+/**
+ * @param closed cancels all requests and closes the connections.
+ * @param readers decides the file modes in a folder.
+ */
+export async function openStore(
+  settings: RemoteSettings,
+  closed: AbortSignal,
+  readers?: Readers,
+): Promise<ObjectStore> {
   const url = new URL(settings['remote.url']);
   const attempt = retrying(settings['remote.timeoutMs'], closed);
-  if (url.protocol === 'file:') return (await import('./folder.ts')).folderStore(url, attempt);
+  if (url.protocol === 'file:') return (await import('./folder.ts')).folderStore(url, attempt, readers);
   if (url.protocol === 's3:') return (await import('./s3.ts')).s3Store(url, settings, attempt, closed);
   return (await import('./webhdfs.ts')).webHdfsStore(url, settings, attempt);
 }

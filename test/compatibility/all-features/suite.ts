@@ -5,6 +5,7 @@
 import { rmSync } from 'node:fs';
 import type { ConfirmChannel, GetMessage } from 'amqplib';
 import test from 'ava';
+import { callboard } from '../../support/node.ts';
 import { read, readTexts } from '../../support/plugins.ts';
 import { bodiesOf } from '../../support/rocketmq-wire.ts';
 import { root } from '../../support/source.ts';
@@ -13,7 +14,7 @@ import { differences, missingNames, type Names } from '../compare.ts';
 import { readFixture, restoreFolder } from '../fixtures.ts';
 import { readDefinitions, SCHEMAS, sessionOf, TIERED_VALUES } from './contents.ts';
 import { apiKeys, commandKeys, metricTypes } from './interfaces.ts';
-import { type Layout, type Nodes, startNodes } from './nodes.ts';
+import { type Layout, type Nodes, PASSWORD, startNodes } from './nodes.ts';
 
 export interface Recorded {
   readonly definitions: unknown;
@@ -25,10 +26,25 @@ export interface Recorded {
 const take = (channel: ConfirmChannel, queue: string) =>
   until(`a message in ${queue}`, () => channel.get(queue)) as Promise<GetMessage>;
 
-export async function checkRecording(layout: Layout): Promise<void> {
-  const recorded = readFixture<Recorded>(`all-features-${layout}`);
-  const folder = restoreFolder(`all-features-${layout}`);
-  const nodes = await startNodes(root, layout, folder, () => ({ 'alerts.intervalMs': 500 }));
+/** Starts empty nodes, and restores the recorded backup from the folder. */
+async function startRestored(layout: Layout, folder: string): Promise<Nodes> {
+  const nodes = await startNodes(root, layout, folder, () => ({ 'admin.password': PASSWORD }));
+  const { code, stderr } = await callboard(['backup', 'restore', '--from', folder], {
+    server: nodes.cluster.node(1).server,
+    env: { CALLBOARD_USER: 'admin', CALLBOARD_PASSWORD: PASSWORD },
+  });
+  if (code === 0) return nodes;
+  await nodes.cluster.stop();
+  throw new Error(stderr);
+}
+
+export async function checkRecording(layout: Layout, from: 'folders' | 'backup' = 'folders'): Promise<void> {
+  const isBackup = from === 'backup';
+  const recorded = readFixture<Recorded>(`all-features-${isBackup ? 'cluster' : layout}`);
+  const folder = restoreFolder(isBackup ? 'backup' : `all-features-${layout}`);
+  const nodes = isBackup
+    ? await startRestored(layout, folder)
+    : await startNodes(root, layout, folder, () => ({ 'alerts.intervalMs': 500 }));
   const [client, app] = [await nodes.connect(), await nodes.connect('app')];
   const admin = client.admin();
 
@@ -47,18 +63,7 @@ export async function checkRecording(layout: Layout): Promise<void> {
     t.deepEqual(differences(recorded.definitions, definitions), []);
   });
 
-  test.serial('commands keep their exit codes and JSON keys', async (t) => {
-    t.deepEqual(missingNames(recorded.commands, await commandKeys(root, nodes)), []);
-  });
-
-  test.serial('every route of the admin API keeps its status and keys, and metrics their names', async (t) => {
-    t.deepEqual(missingNames(recorded.api, await apiKeys(nodes)), []);
-    // A metric appears with its first sample. The validator's count of this rejection is the only plugin counter.
-    await t.throwsAsync(nodes.api('POST /topics/JSON/messages', { messages: [{ value: 'invalid' }] }));
-    await until('all metrics', async () => missingNames(recorded.metrics, await metricTypes(nodes)), {
-      accept: ({ length }) => length === 0,
-    });
-  });
+  if (!isBackup) checkInterfaces(nodes, recorded);
 
   test('rules, bans and topic modes are enforced', async (t) => {
     await using reader = await nodes.connect('reader');
@@ -82,7 +87,12 @@ export async function checkRecording(layout: Layout): Promise<void> {
     t.true(TIERED_VALUES.every((value, index) => tiered[index]?.value?.equals(value)));
     t.is(tiered.length, TIERED_VALUES.length + 1);
     t.deepEqual(await readTexts(client, 'remote', 2), ['in the store', 'new']);
-    t.like(await nodes.api('GET /archives/archived/messages?key=kept'), { items: [{ value: 'in the store' }] });
+    // A restored topic fills a new archive.
+    const archived = await until(() => nodes.api('GET /archives/archived/messages?key=kept'), {
+      accept: ({ items }) => !isBackup || items.length > 0,
+      retryErrors: isBackup,
+    });
+    t.like(archived, { items: [{ value: 'in the store' }] });
   });
 
   for (const [topic, { valid, invalid }] of Object.entries(SCHEMAS))
@@ -145,6 +155,21 @@ export async function checkRecording(layout: Layout): Promise<void> {
   checkRocketMq(nodes);
   checkAmqp(nodes);
   checkMqtt(nodes);
+}
+
+function checkInterfaces(nodes: Nodes, recorded: Recorded): void {
+  test.serial('commands keep their exit codes and JSON keys', async (t) => {
+    t.deepEqual(missingNames(recorded.commands, await commandKeys(root, nodes)), []);
+  });
+
+  test.serial('every route of the admin API keeps its status and keys, and metrics their names', async (t) => {
+    t.deepEqual(missingNames(recorded.api, await apiKeys(nodes)), []);
+    // A metric appears with its first sample. The validator's count of this rejection is the only plugin counter.
+    await t.throwsAsync(nodes.api('POST /topics/JSON/messages', { messages: [{ value: 'invalid' }] }));
+    await until('all metrics', async () => missingNames(recorded.metrics, await metricTypes(nodes)), {
+      accept: ({ length }) => length === 0,
+    });
+  });
 }
 
 function checkRocketMq(nodes: Nodes): void {

@@ -5,6 +5,7 @@ import { fault, faultCodes } from '../../../src/model/faults.ts';
 import type { Hello, HelloAnswer } from '../../../src/protocols/native/calls/hello.ts';
 import type { NativeCallName, ReplyOf, RequestOf } from '../../../src/requests/request.ts';
 import { accessReplies, accessRequests } from './access-values.ts';
+import { backupReplies, backupRequests } from './backup-values.ts';
 import { clusterReplies, clusterRequests } from './cluster-values.ts';
 import { pluginsReply, pluginsRequest } from './plugin-values.ts';
 import { anyQueueReply, anyQueueRequest } from './queue-values.ts';
@@ -74,6 +75,7 @@ const groupState = fc.constantFrom('empty', 'assigning', 'reconciling', 'prepari
 export const anyRequest: { readonly [C in NativeCallName]: Arb<RequestOf<C>> } = {
   ...anyQueueRequest,
   ...accessRequests,
+  ...backupRequests,
   ...clusterRequests,
   plugins: pluginsRequest,
   ...transactionRequests,
@@ -154,6 +156,7 @@ export const anyRequest: { readonly [C in NativeCallName]: Arb<RequestOf<C>> } =
 export const anyReply: { readonly [C in NativeCallName]: Arb<ReplyOf<C>> } = {
   ...anyQueueReply,
   ...accessReplies,
+  ...backupReplies,
   ...clusterReplies,
   plugins: pluginsReply,
   ...transactionReplies,

@@ -1,0 +1,133 @@
+/**
+ * Takes a consistent cut of all logs. Every state log is held, then the ends of the other logs and the catalog are read,
+ * and the holds are released. If all of them have lasted, no coordinator has decided anything in between, so the cut is a
+ * state that a crash could have left: each transaction and each move is either complete or still known to its coordinator.
+ */
+import type { PortableRecord } from '../../src/catalog/restore-checks.ts';
+import { BACKUP_DOCUMENTS, INTERNAL_LOGS, isStateLog } from '../../src/model/backup.ts';
+import { type Fault, failed, ok, type Result } from '../../src/model/faults.ts';
+import { id, type PartitionId } from '../../src/model/ids.ts';
+import type { Cut, LogId } from '../../src/requests/backups.ts';
+import { type CatalogRequest, type CatalogResponse, catalogAddress } from '../catalog/contract.ts';
+import { type Task, wait } from '../messaging/task.ts';
+import type { PartitionRequest, PartitionResponse } from '../partition/contract.ts';
+import type { RequestContext } from './request-context.ts';
+
+const IN_FLIGHT_MAX = 256;
+/** Below the time after which a client gives up its connection. */
+const PREPARE_MS_MAX = 15_000;
+/** The holds end by themselves after this time, plus 1 ms for each log up to the maximum. */
+const HOLD_MS: readonly [least: number, most: number] = [3_000, 10_000];
+const RELEASE_MS_MAX = 3_000;
+
+type Offsets = Map<PartitionId, number>;
+type Snapshot = Extract<CatalogResponse, { readonly type: 'snapshot' }>;
+
+const INTERNAL = INTERNAL_LOGS.map((log): LogId => ({ topic: id(0), log }));
+const HELD = INTERNAL.filter(({ log }) => isStateLog(log));
+
+const logsOf = (records: readonly PortableRecord[]): LogId[] => [
+  ...INTERNAL,
+  ...records.flatMap((record) =>
+    record.type === 'topic' ? record.topic.partitions.map((log) => ({ topic: record.topic.id, log })) : [],
+  ),
+];
+
+/** @param renew writes the backup's pin, and returns the new version of its namespace. */
+export function* takeCut(
+  context: RequestContext,
+  renew: (deadline: number) => Task<Result<number>>,
+): Task<Result<Cut>> {
+  const prepared = context.monotonic() + PREPARE_MS_MAX;
+  const first = yield* readCatalog(context, prepared);
+  if (!first.ok) return first;
+  const known = logsOf(first.value.records);
+  const begins: Offsets = new Map();
+  const findBegins = (logs: readonly LogId[], deadline: number): Task<Fault | null> =>
+    askAll(context, logs, (request) => ({ type: 'find', request, at: 'begin' }), deadline, begins);
+  // This also starts the partitions, which keeps the hold short.
+  const unready = yield* findBegins(known, prepared);
+  if (unready !== null) return { ok: false, fault: unready };
+
+  const holder = context.freshId();
+  const ms = Math.min(HOLD_MS[0] + known.length, HOLD_MS[1]);
+  const deadline = context.monotonic() + ms;
+  const ends: Offsets = new Map();
+  const findEnds = (logs: readonly LogId[]): Task<Fault | null> => {
+    const missing = logs.filter(({ log }) => !ends.has(log));
+    return askAll(context, missing, (request) => ({ type: 'confirm', request }), deadline, ends);
+  };
+  function* whileHeld(): Task<Result<Snapshot>> {
+    const refusal =
+      (yield* askAll(context, HELD, (request) => ({ type: 'hold', request, holder, ms }), deadline, ends)) ??
+      (yield* findEnds(known));
+    if (refusal !== null) return { ok: false, fault: refusal };
+    // Once this node has applied the write, it has every earlier change of the catalog too.
+    const version = yield* renew(deadline);
+    const catalog = version.ok ? yield* readCatalog(context, deadline, version.value) : version;
+    if (!catalog.ok) return catalog;
+    const added = logsOf(catalog.value.records).filter(({ log }) => !begins.has(log));
+    const late = (yield* findBegins(added, deadline)) ?? (yield* findEnds(added));
+    return late === null ? catalog : { ok: false, fault: late };
+  }
+  const catalog = yield* whileHeld();
+  const released = context.monotonic() + RELEASE_MS_MAX;
+  const lapsed = yield* askAll(context, HELD, (request) => ({ type: 'release', request, holder }), released, new Map());
+  if (!catalog.ok) return catalog;
+  if (lapsed !== null) return { ok: false, fault: lapsed };
+  const { records } = catalog.value;
+  const logs = logsOf(records).map((one) => ({ ...one, begin: begins.get(one.log) ?? 0, end: ends.get(one.log) ?? 0 }));
+  return ok({
+    cluster: context.facts.cluster,
+    featureLevel: context.metadata.cluster.featureLevel,
+    metadata: records,
+    logs: logs.filter(({ end }) => end > 0),
+  });
+}
+
+function* readCatalog(context: RequestContext, deadline: number, versionMin = 0): Task<Result<Snapshot>> {
+  const response = yield* wait<Snapshot | (CatalogResponse & { type: 'refused' })>((resume) =>
+    context.tracker.ask<CatalogRequest, Snapshot>(
+      catalogAddress(context.node),
+      (request) => ({ type: 'snapshot', request, namespace: BACKUP_DOCUMENTS }),
+      resume,
+      deadline,
+    ),
+  );
+  if (response.type === 'refused') return { ok: false, fault: response.fault };
+  return response.version < versionMin ? failed('UNAVAILABLE', "this node's metadata is behind") : ok(response);
+}
+
+/** Stores the offset that each log reports. Returns the first failure, as a retriable one, after which it asks no more. */
+function askAll(
+  context: RequestContext,
+  logs: readonly LogId[],
+  make: (request: number) => PartitionRequest,
+  deadline: number,
+  offsets: Offsets,
+): Task<Fault | null> {
+  return wait((resume) => {
+    let failure: Fault | null = null;
+    let [sent, pending] = [0, 0];
+    const pump = (): void => {
+      for (; failure === null && sent < logs.length && pending < IN_FLIGHT_MAX; pending++) ask(logs[sent++] as LogId);
+      if (pending === 0) resume(failure);
+    };
+    const ask = (one: LogId): void => {
+      const settle = (response: PartitionResponse): void => {
+        if (response.type === 'found') offsets.set(one.log, response.offset);
+        else if (response.type === 'refused')
+          failure ??= failed('UNAVAILABLE', `${nameOf(context, one)}: ${response.fault.message}`).fault;
+        pending--;
+        pump();
+      };
+      context.tracker.ask(context.topics.addressOf(one.log), make, settle, deadline);
+    };
+    pump();
+  });
+}
+
+export function nameOf({ metadata }: RequestContext, { topic: topicId, log }: LogId): string {
+  const topic = metadata.topic(topicId);
+  return topic === undefined ? `log ${log}` : `partition ${topic.partitions.indexOf(log)} of ${topic.name}`;
+}

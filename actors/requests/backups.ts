@@ -1,0 +1,220 @@
+/** Serves the requests of `callboard backup`. The command itself reads and writes the backup's files. */
+import type { RestoreStep } from '../../src/catalog/restore.ts';
+import {
+  BACKUP_DOCUMENTS,
+  BACKUP_LEVEL,
+  INTERNAL_LOGS,
+  isRestoring,
+  PIN_MS,
+  pinKey,
+  pinsOf,
+  restoreRefusal,
+} from '../../src/model/backup.ts';
+import { checkRange } from '../../src/model/batch-range.ts';
+import { type Fault, failed, fault, ok, type Result } from '../../src/model/faults.ts';
+import { BATCH_BYTES_MAX } from '../../src/model/limits.ts';
+import type { DocumentWrite } from '../../src/model/metadata/documents.ts';
+import type {
+  AppendAtRequest,
+  BackupRequest,
+  BackupsReply,
+  BackupsRequest,
+  LogId,
+  ReadLogRequest,
+  RestoreNeeds,
+  RestoreRequest,
+} from '../../src/requests/backups.ts';
+import { type CatalogRequest, type CatalogResponse, catalogAddress } from '../catalog/contract.ts';
+import type { Refused } from '../messaging/request-tracker.ts';
+import { runTask, type Task, wait } from '../messaging/task.ts';
+import type { PartitionRequest, PartitionResponse } from '../partition/contract.ts';
+import { nameOf, takeCut } from './backup-cut.ts';
+import { type Done, NO_HOLDS, type RequestContext, refuse } from './request-context.ts';
+
+/** Below the time after which a client gives up its connection. */
+const WAIT_MS = 20_000;
+const BACKUPS_MAX = 16;
+const NO_BYTES = new Uint8Array(0);
+
+type Handler = Task<Result<BackupsReply>>;
+
+export function backupCall(context: RequestContext, request: BackupsRequest, done: Done): void {
+  const { loaded, registered, cluster } = context.metadata;
+  if (!loaded || !registered) refuse(done, fault('UNAVAILABLE', 'the node is starting'));
+  else if (cluster.featureLevel < BACKUP_LEVEL)
+    refuse(done, fault('INVALID_REQUEST', 'backups need this release on every node; upgrade all nodes first'));
+  else
+    runTask(handle(context, request), (reply) => (reply.ok ? done(reply.value, NO_HOLDS) : refuse(done, reply.fault)));
+}
+
+function handle(context: RequestContext, request: BackupsRequest): Handler {
+  if (request.call === 'backup') return backup(context, request);
+  if (request.call === 'readLog') return readLog(context, request);
+  return request.call === 'restore' ? restore(context, request) : appendAt(context, request);
+}
+
+function* askCatalog<Type extends CatalogResponse['type']>(
+  context: RequestContext,
+  make: (request: number) => CatalogRequest & { readonly request: number },
+  deadline = context.monotonic() + WAIT_MS,
+): Task<Result<CatalogResponse & { type: Type }>> {
+  const response = yield* wait<CatalogResponse | Refused>((resume) =>
+    context.tracker.ask<CatalogRequest, CatalogResponse>(catalogAddress(context.node), make, resume, deadline),
+  );
+  return response.type === 'refused' ? { ok: false, fault: response.fault } : ok(response as never);
+}
+
+function* askLog<Type extends PartitionResponse['type']>(
+  context: RequestContext,
+  one: LogId,
+  make: (request: number) => PartitionRequest,
+): Task<Result<PartitionResponse & { type: Type }>> {
+  const response = yield* wait<PartitionResponse>((resume) =>
+    context.tracker.ask(context.topics.addressOf(one.log), make, resume, context.monotonic() + WAIT_MS),
+  );
+  if (response.type !== 'refused') return ok(response as never);
+  const { code, message } = response.fault;
+  // A former replica may not know a partition that still exists. If it was deleted, the retry finds no topic.
+  return failed(code === 'UNKNOWN_PARTITION' ? 'UNAVAILABLE' : code, `${nameOf(context, one)}: ${message}`);
+}
+
+function checkLog({ metadata }: RequestContext, { topic, log }: LogId): Fault | null {
+  const logs = topic === 0 ? INTERNAL_LOGS : metadata.topic(topic)?.partitions;
+  if (logs === undefined) return fault('UNKNOWN_TOPIC', `there is no topic with id ${topic}`);
+  return logs.includes(log) ? null : fault('UNKNOWN_PARTITION', `topic ${topic} has no log ${log}`);
+}
+
+// ---- backup
+
+function checkPin(context: RequestContext, backup: string): Fault | null {
+  const pin = context.metadata.documents.get(BACKUP_DOCUMENTS, pinKey(backup));
+  // This node may not have the document yet.
+  if (pin === undefined) return fault('UNAVAILABLE', `no backup ${backup} is running`);
+  if (context.now() < Number(pin.json)) return null;
+  return fault('INVALID_REQUEST', `backup ${backup} has stalled for ${PIN_MS / 1_000} s, and must start over`);
+}
+
+function* writePins(context: RequestContext, writes: DocumentWrite[], deadline?: number): Task<Result<number>> {
+  const written = yield* askCatalog<'documentsWritten'>(
+    context,
+    (request) => ({ type: 'writeDocuments', request, namespace: BACKUP_DOCUMENTS, writes }),
+    deadline,
+  );
+  return written.ok ? ok(written.value.version) : written;
+}
+
+function* backup(context: RequestContext, { action, id }: BackupRequest): Handler {
+  const key = pinKey(id);
+  const pin = (): DocumentWrite => ({ key, json: String(Math.floor(context.now()) + PIN_MS) });
+  const refusal = action === 'begin' ? checkBegin(context) : action === 'end' ? null : checkPin(context, id);
+  if (refusal !== null) return { ok: false, fault: refusal };
+  if (action === 'cut') {
+    const cut = yield* takeCut(context, (deadline) => writePins(context, [pin()], deadline));
+    return cut.ok ? ok({ call: 'backup', bytes: new TextEncoder().encode(JSON.stringify(cut.value)) }) : cut;
+  }
+  const lapsed = pinsOf(context.metadata.documents)
+    .filter(({ until }) => until + PIN_MS < context.now())
+    .map((old) => ({ key: old.key, json: null }));
+  const written = yield* writePins(context, [...lapsed, action === 'end' ? { key, json: null } : pin()]);
+  return written.ok ? ok({ call: 'backup', bytes: NO_BYTES }) : written;
+}
+
+function checkBegin(context: RequestContext): Fault | null {
+  const { documents } = context.metadata;
+  const restoring = restoreRefusal(documents);
+  if (restoring !== null) return fault('INVALID_REQUEST', restoring.message);
+  if (pinsOf(documents).filter(({ until }) => until > context.now()).length < BACKUPS_MAX) return null;
+  return fault('INVALID_REQUEST', `${BACKUPS_MAX} backups are running or were killed within ${PIN_MS / 1_000} s`);
+}
+
+function* readLog(context: RequestContext, asked: ReadLogRequest): Handler {
+  const { offset, bytesMax } = asked;
+  const refusal = checkPin(context, asked.id) ?? checkLog(context, asked);
+  if (refusal !== null) return { ok: false, fault: refusal };
+  const read = yield* askLog<'records'>(context, asked, (request) => ({
+    type: 'read',
+    request,
+    offset,
+    bytesMax,
+    uncommitted: true,
+  }));
+  if (read.ok) {
+    const { begin, bytes, lease } = read.value;
+    // Retention may have passed the offset during the read, which leaves the batches valid.
+    const reply = { call: 'readLog', begin: begin > offset ? offset : begin, bytes: new Uint8Array(bytes) } as const;
+    lease?.release();
+    return ok(reply);
+  }
+  if (read.fault.code !== 'OFFSET_OUT_OF_RANGE') return read;
+  const found = yield* askLog<'found'>(context, asked, (request) => ({ type: 'find', request, at: 'begin' }));
+  if (!found.ok) return found;
+  return found.value.offset > offset ? ok({ call: 'readLog', begin: found.value.offset, bytes: NO_BYTES }) : read;
+}
+
+// ---- restore
+
+function checkNeeds(context: RequestContext, needs: RestoreNeeds, batchBytesMax: number): Fault | null {
+  if (needs.featureLevel > context.metadata.cluster.featureLevel)
+    return fault('INVALID_REQUEST', 'the backup is from a newer release; upgrade all nodes first');
+  if (needs.batchBytes <= batchBytesMax) return null;
+  return fault(
+    'BATCH_TOO_LARGE',
+    `the backup has a batch of ${needs.batchBytes} bytes, and this node takes ${batchBytesMax}; raise limits.frameBytes or memory`,
+  );
+}
+
+function stepOf({ action, id, needs, bytes }: RestoreRequest): Result<RestoreStep> {
+  if (action === 'check' || action === 'begin')
+    return needs ? ok({ action: 'begin', id, keyIds: needs.keyIds }) : failed('INVALID_REQUEST', 'needs is missing');
+  const malformed = failed('INVALID_REQUEST', 'the raw bytes must be a JSON array');
+  try {
+    const records: unknown = JSON.parse(new TextDecoder().decode(bytes));
+    return Array.isArray(records) ? ok({ action, id, records }) : malformed;
+  } catch {
+    return malformed;
+  }
+}
+
+function* restore(context: RequestContext, asked: RestoreRequest): Handler {
+  const { batchBytesMax = BATCH_BYTES_MAX } = context.facts;
+  const refusal = asked.needs && checkNeeds(context, asked.needs, batchBytesMax);
+  if (refusal) return { ok: false, fault: refusal };
+  const step = stepOf(asked);
+  if (!step.ok) return step;
+  const result = yield* askCatalog<'restored'>(context, (request) => ({
+    type: 'restore',
+    request,
+    step: step.value,
+    validateOnly: asked.action === 'check',
+  }));
+  if (!result.ok) return result;
+  return ok({ call: 'restore', startedAt: result.value.startedAt, notes: result.value.notes, batchBytesMax });
+}
+
+function* appendAt(context: RequestContext, asked: AppendAtRequest): Handler {
+  const { start, end, bytes, begin } = asked;
+  // This node may not have the metadata of the restore yet.
+  if (!isRestoring(context.metadata.documents)) return failed('UNAVAILABLE', 'no restore is running');
+  const unknown = checkLog(context, asked);
+  if (unknown !== null) return failed('UNAVAILABLE', unknown.message);
+  const refusal = checkRange(asked, context.crc32c);
+  if (refusal !== null) return { ok: false, fault: refusal };
+  const isLast = begin !== undefined;
+  const appended = yield* askLog<'appended'>(context, asked, (request) => ({
+    type: 'appendAt',
+    request,
+    start,
+    end,
+    bytes,
+    isLast,
+  }));
+  if (!appended.ok) return appended;
+  const reply = ok({ call: 'appendAt', next: appended.value.baseOffset } as const);
+  if (!isLast || appended.value.baseOffset < end) return reply;
+  const committed = yield* askLog<'found'>(context, asked, (request) => ({ type: 'confirm', request }));
+  if (!committed.ok) return committed;
+  if (committed.value.offset < end) return failed('UNAVAILABLE', `${nameOf(context, asked)} is not committed yet`);
+  if (begin === 0) return reply;
+  const trimmed = yield* askLog(context, asked, (request) => ({ type: 'trim', request, offset: begin }));
+  return trimmed.ok ? reply : trimmed;
+}

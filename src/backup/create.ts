@@ -1,0 +1,256 @@
+/** Creates a backup: pins the logs, takes a cut, and copies what the previous backup lacks. */
+import { randomBytes } from 'node:crypto';
+import type { PortableRecord } from '../catalog/restore-checks.ts';
+import { crc32c } from '../client/checksum.ts';
+import { CallboardError } from '../client/index.ts';
+import { PIN_MS } from '../model/backup.ts';
+import { batchesIn, hasValidCrc, readBaseOffset, readNextOffset, readRecordCount } from '../model/batch.ts';
+import { id as brand } from '../model/ids.ts';
+import { MIB } from '../model/limits.ts';
+import { isCompacted, type Topic } from '../model/topic.ts';
+import type { Cut, ReadLogReply } from '../requests/backups.ts';
+import { call, inParallel, type Job, pause } from './job.ts';
+import {
+  BACKUP_FORMAT,
+  type BackedUpLog,
+  type Manifest,
+  type ObjectRef,
+  objectsOf,
+  type Piece,
+  sha256,
+  sizeOf,
+} from './manifest.ts';
+import type { Target } from './target.ts';
+import { topicsOf } from './verify.ts';
+
+/** An object is closed at the first batch that reaches this size, so equal batches give equal objects. */
+const PIECE_BYTES = 4 * MIB;
+const RENEW_MS = PIN_MS / 5;
+/** How long the command tries to remove its pin, which otherwise lapses. */
+const UNPIN_MS = 5_000;
+
+export interface Created {
+  readonly manifest: Manifest;
+  /** The backup that this one continues, if it could use any of its objects. */
+  readonly basedOn: string | null;
+  readonly notes: readonly string[];
+}
+
+type CutLog = Cut['logs'][number];
+
+/** Ids sort by age, also within a second and if the clock was set back. */
+function nextId(ids: readonly string[]): string {
+  const [, ...parts] =
+    /^(\d{4})(\d\d)(\d\d)T(\d\d)(\d\d)(\d\d)Z/.exec(ids.findLast((id) => /^\d{8}T/.test(id)) ?? '') ?? [];
+  const last = Date.parse(`${parts.slice(0, 3).join('-')}T${parts.slice(3).join(':')}Z`) || 0;
+  const time = new Date(Math.max(Date.now(), last + 1_000)).toISOString().replace(/[-:]|\.\d+/g, '');
+  return `${time}-${randomBytes(3).toString('hex')}`;
+}
+
+/** @param recheck reads the objects that are taken over from the previous backup, and replaces damaged ones. */
+export async function createBackup(target: Target, job: Job, recheck = true): Promise<Created> {
+  const { progress, signal } = job;
+  const id = nextId(await target.ids());
+  const newest = await target.newest(({ state }) => state === 'complete');
+  const previous = newest?.state === 'complete' ? newest.manifest : undefined;
+  const objects = previous === undefined ? [] : objectsOf(previous);
+  const usable = new Set<string>();
+  progress.begin('checking the previous backup', sizeOf(objects));
+  await inParallel(objects, signal, async (object) => {
+    if (await (recheck ? target.isIntact(object) : target.has(object))) usable.add(object.hash);
+    progress.done += object.bytes;
+  });
+  progress.begin('taking a consistent cut');
+  await call(job, { call: 'backup', action: 'begin', id });
+  try {
+    await target.start(id);
+    const created = await new Creation(target, job, id, previous, usable).run();
+    await target.finish(created.manifest);
+    const lost = objects.filter(({ hash }) => !usable.has(hash)).length;
+    const damage = `backup ${previous?.id} had missing or damaged objects (${lost}); this backup does not depend on them`;
+    return lost === 0 ? created : { ...created, notes: [damage, ...created.notes] };
+  } finally {
+    const limits = { timeoutMs: UNPIN_MS, signal: AbortSignal.timeout(UNPIN_MS) };
+    await Promise.allSettled([call({ ...job, ...limits }, { call: 'backup', action: 'end', id })]);
+  }
+}
+
+class Creation {
+  readonly #target: Target;
+  readonly #job: Job;
+  readonly #id: string;
+  readonly #previous: Manifest | undefined;
+  readonly #usable: ReadonlySet<string>;
+  readonly #notes: string[] = [];
+  readonly #deleted = new Set<number>();
+  #renewedAt = performance.now();
+  #isIncremental = false;
+
+  constructor(target: Target, job: Job, id: string, previous: Manifest | undefined, usable: ReadonlySet<string>) {
+    this.#target = target;
+    this.#job = job;
+    this.#id = id;
+    this.#previous = previous;
+    this.#usable = usable;
+  }
+
+  async run(): Promise<Created> {
+    const job = this.#job;
+    const { bytes } = await call(job, { call: 'backup', action: 'cut', id: this.#id });
+    const createdAt = Date.now();
+    const cut: Cut = JSON.parse(new TextDecoder().decode(bytes));
+    const topics = new Map(topicsOf(cut.metadata as PortableRecord[]).map((topic) => [topic.id, topic]));
+    const earlier = new Map(this.#previous?.logs.map((log) => [log.log, log]));
+    if (this.#previous?.cluster !== cut.cluster) earlier.clear();
+    job.progress.begin(
+      'copying',
+      cut.logs.reduce((sum, { begin, end }) => sum + end - begin, 0),
+    );
+    const logs = await inParallel(cut.logs, job.signal, (log, signal) =>
+      this.#copyUnlessDeleted({ ...job, signal }, log, topics.get(log.topic), earlier.get(log.log)),
+    );
+    for (const { id, name, settings } of topics.values())
+      if (this.#deleted.has(id)) this.#notes.push(`topic ${name}: left out, because it was deleted during the backup`);
+      else if (settings.archive) this.#notes.push(`topic ${name}: its archive is not part of the backup`);
+    const metadata = (cut.metadata as PortableRecord[]).filter(
+      (record) => record.type !== 'topic' || !this.#deleted.has(record.topic.id),
+    );
+    const manifest: Manifest = {
+      format: BACKUP_FORMAT,
+      id: this.#id,
+      createdAt,
+      cluster: cut.cluster,
+      featureLevel: cut.featureLevel,
+      topics: topics.size - this.#deleted.size,
+      metadata: await this.#target.write(Buffer.from(JSON.stringify(metadata))),
+      logs: logs.flatMap((log) => (log === null || this.#deleted.has(log.topic) ? [] : log)),
+    };
+    return { manifest, basedOn: this.#isIncremental ? (this.#previous?.id ?? null) : null, notes: this.#notes };
+  }
+
+  async #copyUnlessDeleted(job: Job, log: CutLog, topic?: Topic, earlier?: BackedUpLog): Promise<BackedUpLog | null> {
+    try {
+      return await this.#copy(job, log, topic, earlier);
+    } catch (error) {
+      if (!(error instanceof CallboardError && error.code === 'UNKNOWN_TOPIC')) throw error;
+      this.#deleted.add(log.topic);
+      return null;
+    }
+  }
+
+  async #read(job: Job, { topic, log }: CutLog, offset: number, bytesMax = MIB): Promise<ReadLogReply> {
+    if (performance.now() - this.#renewedAt > RENEW_MS) {
+      this.#renewedAt = performance.now();
+      await call(job, { call: 'backup', action: 'renew', id: this.#id });
+    }
+    return call(job, { call: 'readLog', id: this.#id, topic, log, offset: brand(offset), bytesMax });
+  }
+
+  /**
+   * The pieces of the previous backup that are still part of the log. Compaction rewrites the past, and may have done so
+   * under other settings. A log that has lost records and reused their offsets no longer has the same last batch.
+   */
+  async #reusable(job: Job, log: CutLog, topic: Topic | undefined, earlier: BackedUpLog | undefined): Promise<Piece[]> {
+    if (earlier?.last === undefined || earlier.version !== (topic?.version ?? 0)) return [];
+    if ((topic && isCompacted(topic.settings)) || earlier.begin > log.begin) return [];
+    if (earlier.end > log.end || earlier.end <= log.begin) return [];
+    const [last] = batchesIn((await this.#read(job, log, Math.max(earlier.last.offset, log.begin), 1)).bytes);
+    if (last === undefined || sha256(last) !== earlier.last.hash) return [];
+    const pieces = earlier.pieces.filter(({ end }) => end > log.begin);
+    const lost = pieces.findIndex(({ hash }: ObjectRef) => !this.#usable.has(hash));
+    return lost < 0 ? pieces : pieces.slice(0, lost);
+  }
+
+  async #copy(job: Job, log: CutLog, topic: Topic | undefined, earlier: BackedUpLog | undefined): Promise<BackedUpLog> {
+    const name = topic ? `partition ${topic.partitions.indexOf(log.log)} of ${topic.name}` : `internal log ${log.log}`;
+    const copy = new LogCopy(this.#target, log, await this.#reusable(job, log, topic, earlier), earlier);
+    this.#isIncremental ||= copy.next > log.begin;
+    let [counted, movedAt] = [log.begin, performance.now()];
+    while (copy.next < log.end) {
+      const before = copy.next;
+      const { begin, bytes } = await this.#read(job, log, before);
+      if (begin <= before) await copy.add(bytes);
+      else if (topic === undefined) throw new Error(`${name} was trimmed during the backup; repeat the backup`);
+      else copy.startOver(begin);
+      job.progress.done += copy.next - counted;
+      counted = copy.next;
+      if (copy.next > before) movedAt = performance.now();
+      else if (performance.now() - movedAt < job.timeoutMs) await pause(job);
+      else throw new Error(`${name} has lost offset ${before} during the backup; repeat the backup`);
+    }
+    job.progress.done += log.end - counted;
+    const copied = await copy.finish(topic?.version ?? 0);
+    if (copied.begin > log.begin)
+      this.#notes.push(
+        `${name}: starts at offset ${copied.begin}, because earlier records were deleted during the backup`,
+      );
+    return copied;
+  }
+}
+
+/** Packs the batches of one log into pieces. */
+class LogCopy {
+  /** The offset to read. */
+  next: number;
+  readonly #target: Target;
+  readonly #log: CutLog;
+  #begin: number;
+  #pieces: Piece[];
+  #last: BackedUpLog['last'];
+  /** The open piece. */
+  #start: number;
+  #batches: Uint8Array[] = [];
+  #bytes = 0;
+
+  constructor(target: Target, log: CutLog, reused: Piece[], earlier: BackedUpLog | undefined) {
+    this.#target = target;
+    this.#log = log;
+    this.#begin = log.begin;
+    this.#pieces = reused;
+    this.next = reused.at(-1)?.end ?? log.begin;
+    this.#start = this.next;
+    if (reused.length > 0 && this.next === earlier?.end) this.#last = earlier.last;
+  }
+
+  async add(read: Uint8Array): Promise<void> {
+    for (const batch of batchesIn(Buffer.from(read))) {
+      const [base, next] = [readBaseOffset(batch), readNextOffset(batch)];
+      if (!hasValidCrc(batch, 0, crc32c)) throw new Error(`offset ${base} of log ${this.#log.log} arrived damaged`);
+      // Only the start of a log can fall within a batch that has records. Replicas may divide a gap differently.
+      const isFirst = this.next === this.#begin && readRecordCount(batch) > 0;
+      if (next <= this.#log.end && next > this.next && (base >= this.next || isFirst)) {
+        this.#start = Math.min(this.#start, base);
+        this.#batches.push(batch);
+        this.#bytes += batch.length;
+      }
+      this.next = Math.max(this.next, Math.min(next, this.#log.end));
+      if (this.#bytes >= PIECE_BYTES) await this.#close();
+    }
+  }
+
+  /** Retention has overtaken the copy. A log with a hole would hide the loss, so the backup starts where the log does. */
+  startOver(begin: number): void {
+    this.#begin = Math.min(begin, this.#log.end);
+    this.next = this.#begin;
+    this.#start = this.#begin;
+    this.#pieces = [];
+    this.#batches = [];
+    this.#bytes = 0;
+    this.#last = undefined;
+  }
+
+  async finish(version: number): Promise<BackedUpLog> {
+    if (this.next > this.#start) await this.#close();
+    const begin = Math.min(this.#begin, this.#log.end);
+    return { ...this.#log, begin, pieces: this.#pieces, ...(this.#last && { last: this.#last }), version };
+  }
+
+  async #close(): Promise<void> {
+    const last = this.#batches.at(-1);
+    if (last !== undefined) this.#last = { offset: readBaseOffset(last), hash: sha256(last) };
+    const object = await this.#target.write(Buffer.concat(this.#batches.splice(0)));
+    this.#pieces.push({ ...object, start: this.#start, end: this.next });
+    this.#start = this.next;
+    this.#bytes = 0;
+  }
+}

@@ -1,0 +1,131 @@
+/** The manifest of a backup: a line of JSON that lists its objects, and a line with its SHA-256. See docs/backup.md. */
+import { createHash } from 'node:crypto';
+import {
+  anyString,
+  list,
+  natural,
+  optional,
+  type Shape,
+  struct,
+  ValidationContext,
+} from '../protocols/native/shape.ts';
+import type { LogId } from '../requests/backups.ts';
+
+export const BACKUP_FORMAT = 1;
+
+/** An object is named by the SHA-256 of its content. */
+export interface ObjectRef {
+  readonly hash: string;
+  readonly bytes: number;
+}
+
+/** An object with the batches of the offsets from `start` up to `end`. */
+export interface Piece extends ObjectRef {
+  readonly start: number;
+  readonly end: number;
+}
+
+export interface BackedUpLog extends LogId {
+  readonly begin: number;
+  readonly end: number;
+  /** Consecutive, from at or before `begin` up to `end`. */
+  readonly pieces: readonly Piece[];
+  /** The last batch. If the log still has it, the next backup continues from here. */
+  readonly last?: { readonly offset: number; readonly hash: string };
+  /** The version of the log's topic; 0 for an internal log. */
+  readonly version: number;
+}
+
+export interface Manifest {
+  readonly format: number;
+  readonly id: string;
+  /** Unix ms. */
+  readonly createdAt: number;
+  readonly cluster: string;
+  readonly featureLevel: number;
+  readonly topics: number;
+  /** The catalog records, as a JSON array. */
+  readonly metadata: ObjectRef;
+  readonly logs: readonly BackedUpLog[];
+}
+
+/** The backup cannot be restored as it is. */
+export class BackupDamaged extends Error {
+  override readonly name = 'BackupDamaged';
+}
+
+export const sha256 = (bytes: Uint8Array | string): string => createHash('sha256').update(bytes).digest('hex');
+
+const hash: Shape<string> = {
+  read: (value, context) =>
+    typeof value === 'string' && /^[0-9a-f]{64}$/.test(value) ? value : context.refuse('not a SHA-256'),
+};
+const object = { hash, bytes: natural() };
+const UNLIMITED = Number.POSITIVE_INFINITY;
+
+const shape = struct<Manifest>({
+  format: natural(),
+  id: anyString,
+  createdAt: natural(),
+  cluster: anyString,
+  featureLevel: natural(),
+  topics: natural(),
+  metadata: struct(object),
+  logs: list(
+    struct<BackedUpLog>({
+      topic: natural(),
+      log: natural(),
+      begin: natural(),
+      end: natural(),
+      pieces: list(struct<Piece>({ ...object, start: natural(), end: natural() }), UNLIMITED),
+      last: optional(struct({ offset: natural(), hash })),
+      version: natural(),
+    }),
+    UNLIMITED,
+  ),
+});
+
+export function encodeManifest(manifest: Manifest): Uint8Array {
+  const line = JSON.stringify(manifest);
+  return Buffer.from(`${line}\n${sha256(line)}\n`);
+}
+
+function isContiguous({ begin, end, pieces }: BackedUpLog): boolean {
+  if (pieces.length === 0) return begin === end;
+  const follow = pieces.every((piece, at) => piece.start < piece.end && piece.end === (pieces[at + 1]?.start ?? end));
+  return follow && (pieces[0] as Piece).start <= begin && begin <= end;
+}
+
+/** @throws BackupDamaged, or an Error if the format is newer. */
+export function decodeManifest(bytes: Buffer, id: string): Manifest {
+  const line = bytes.subarray(0, Math.max(0, bytes.indexOf('\n')));
+  if (bytes.toString('latin1', line.length) !== `\n${sha256(line)}\n`)
+    throw new BackupDamaged('its manifest does not match its checksum');
+  const value = parseJson(line, 'its manifest');
+  const { format } = Object(value);
+  if (format > BACKUP_FORMAT)
+    throw new Error(`backup ${id} has format ${format}, and this release reads format ${BACKUP_FORMAT}; upgrade it`);
+  const context = new ValidationContext(false);
+  const manifest = shape.read(value, context);
+  if (manifest === undefined) throw new BackupDamaged(`its manifest is malformed: ${context.fault().message}`);
+  if (manifest.id !== id) throw new BackupDamaged('its manifest belongs to another backup');
+  const broken = manifest.logs.find((log) => !isContiguous(log));
+  if (broken !== undefined) throw new BackupDamaged(`its manifest lacks a part of log ${broken.log}`);
+  return manifest;
+}
+
+/** @throws BackupDamaged */
+export function parseJson(bytes: Buffer, what: string): unknown {
+  try {
+    return JSON.parse(bytes.toString());
+  } catch {
+    throw new BackupDamaged(`${what} is not JSON`);
+  }
+}
+
+export const objectsOf = ({ metadata, logs }: Manifest): ObjectRef[] => [
+  metadata,
+  ...logs.flatMap(({ pieces }) => pieces),
+];
+
+export const sizeOf = (objects: readonly ObjectRef[]): number => objects.reduce((sum, { bytes }) => sum + bytes, 0);

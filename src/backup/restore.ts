@@ -1,0 +1,200 @@
+/**
+ * Restores a backup into an empty cluster: verifies it, closes the cluster to clients, loads the topics, appends each log
+ * at its offsets, and opens the cluster with the last of the metadata. A repeated restore continues where the logs end.
+ */
+import type { PortableRecord } from '../catalog/restore-checks.ts';
+import { CallboardError } from '../client/index.ts';
+import { INTERNAL_LOGS, isStateLog } from '../model/backup.ts';
+import { batchesIn, readBaseOffset, readNextOffset } from '../model/batch.ts';
+import { type BatchRange, RANGE_OFFSETS_MAX } from '../model/batch-range.ts';
+import { id, type Offset, type PartitionIndex } from '../model/ids.ts';
+import { KIB, MIB } from '../model/limits.ts';
+import type { Topic } from '../model/topic.ts';
+import type { LogId, RestoreRequest } from '../requests/backups.ts';
+import { call, inParallel, type Job, pause } from './job.ts';
+import { type BackedUpLog, type Manifest, sizeOf } from './manifest.ts';
+import { restoredState, STATE_BEGIN } from './state-logs.ts';
+import type { Target } from './target.ts';
+import { keyIdsOf, readMetadata, readState, topicsOf, verifyBackup } from './verify.ts';
+
+/** Each page of metadata is one entry of the metadata log. */
+const PAGE_CHARS = 32 * KIB;
+const PARTITIONS_PER_REQUEST = 1_000;
+const NO_BYTES = new Uint8Array(0);
+
+/** The batches of a log. */
+interface Source extends LogId {
+  readonly begin: number;
+  readonly end: number;
+  /** The size for which the log counts in the progress. */
+  readonly weight: number;
+  /** Some batches in offset order. Before `end`, there are no others that end after the offset. */
+  around(offset: number): Promise<{ readonly batches: readonly Uint8Array[]; readonly end: number }>;
+}
+
+/** @returns what was adapted to the cluster, or needs attention. */
+export async function restoreBackup(target: Target, manifest: Manifest, job: Job): Promise<string[]> {
+  const step = (action: RestoreRequest['action'], more: Partial<RestoreRequest>) =>
+    call(job, { call: 'restore', action, id: manifest.id, bytes: NO_BYTES, ...more } as RestoreRequest);
+  const metadata = await readMetadata(target, manifest);
+  // Most refusals need not wait for the verification.
+  await step('check', { needs: { featureLevel: manifest.featureLevel, batchBytes: 0, keyIds: keyIdsOf(metadata) } });
+  const needs = await verifyBackup(target, manifest, job);
+  const { startedAt, batchBytesMax } = await step('begin', { needs });
+
+  const notes: string[] = [];
+  const load = async (pages: readonly Uint8Array[]): Promise<void> => {
+    for (const bytes of pages) notes.push(...(await step('load', { bytes })).notes);
+  };
+  job.progress.begin('creating the topics');
+  await load(pagesOf(metadata.filter(({ type }) => type !== 'documents')));
+
+  const logs = new Map(manifest.logs.map((log) => [log.log, log]));
+  const unused = INTERNAL_LOGS.filter((log) => isStateLog(log) && !logs.has(log)).map(
+    (log): BackedUpLog => ({ topic: id(0), log, begin: 0, end: 0, pieces: [], version: 0 }),
+  );
+  const write = (log: BackedUpLog, signal: AbortSignal): Promise<void> =>
+    restoreLog({ ...job, signal }, target, log, startedAt, Math.min(MIB, batchBytesMax));
+  const total = sizeOf(manifest.logs.flatMap(({ pieces }) => pieces));
+  job.progress.begin('restoring', total);
+  await inParallel([...manifest.logs, ...unused], job.signal, write);
+  // A node that restarted meanwhile may have lost records of a topic without fsync.
+  const topics = topicsOf(metadata);
+  const volatile = topics.filter(({ settings }) => settings.engine === 'memory' || settings.durability !== 'fsync');
+  job.progress.begin('checking the topics without fsync');
+  await inParallel(
+    volatile.flatMap(({ partitions }) => partitions.flatMap((log) => logs.get(log) ?? [])),
+    job.signal,
+    write,
+  );
+
+  job.progress.begin('loading accounts, schemas and other metadata');
+  const pages = pagesOf(documentsOf(metadata));
+  await load(pages.slice(0, -1));
+  notes.push(...(await step('finish', { bytes: pages.at(-1) as Uint8Array })).notes);
+  job.progress.begin('ending open transactions');
+  return [...notes, ...(await awaitTransactions(job, topics, logs))];
+}
+
+/** One record for each document. Those that could lock out the restoring user come last, with the end of the restore. */
+function documentsOf(metadata: readonly PortableRecord[]): PortableRecord[] {
+  const rank = (namespace: string, key = ''): number =>
+    namespace !== 'auth' ? 0 : key.startsWith('ban/') || key.startsWith('rule/["deny"') ? 2 : 1;
+  return metadata
+    .flatMap((record) =>
+      record.type === 'documents' ? record.written.map((document) => ({ ...record, written: [document] })) : [],
+    )
+    .sort((a, b) => rank(a.namespace, a.written[0]?.key) - rank(b.namespace, b.written[0]?.key));
+}
+
+/** JSON arrays, of which the last is the fullest. There is at least one. */
+function pagesOf(records: readonly PortableRecord[]): Uint8Array[] {
+  const pages: string[][] = [[]];
+  let chars = 0;
+  for (const json of records.map((record) => JSON.stringify(record)).reverse()) {
+    if (chars > 0 && chars + json.length > PAGE_CHARS) {
+      pages.push([]);
+      chars = 0;
+    }
+    pages.at(-1)?.unshift(json);
+    chars += json.length;
+  }
+  return pages.reverse().map((page) => Buffer.from(`[${page.join()}]`));
+}
+
+async function restoreLog(job: Job, target: Target, log: BackedUpLog, now: number, bytesMax: number): Promise<void> {
+  const { topic, pieces } = log;
+  const probe = { call: 'appendAt', topic, log: log.log, start: 0, end: 0, bytes: NO_BYTES } as const;
+  const { next } = await call(job, probe);
+  const weight = sizeOf(pieces);
+  if (!isStateLog(log.log)) {
+    const around: Source['around'] = async (offset) => {
+      const piece = pieces.find(({ end }) => end > offset);
+      return { batches: piece ? [...batchesIn(await target.read(piece))] : [], end: piece?.end ?? log.end };
+    };
+    await append(job, { ...log, weight, around }, next, bytesMax);
+  } else if (next > 0 || log.end > 0) {
+    const batches = restoredState(log.log, await readState(target, log), now);
+    const end = readNextOffset(batches.at(-1) as Uint8Array);
+    await append(
+      job,
+      { ...log, begin: STATE_BEGIN, end, weight, around: async () => ({ batches, end }) },
+      next,
+      bytesMax,
+    );
+  }
+}
+
+/** Sends one range at a time, each from where the partition says that its log ends. */
+async function append(job: Job, source: Source, from: number, bytesMax: number): Promise<void> {
+  const { topic, log, begin, end, weight } = source;
+  let loaded = { batches: [] as readonly Uint8Array[], start: 0, end: 0 };
+  let [next, counted, movedAt] = [from, 0, performance.now()];
+  for (;;) {
+    const isLast = next >= end;
+    if (!isLast && (next < loaded.start || next >= loaded.end))
+      loaded = { ...(await source.around(next)), start: next };
+    const range = isLast
+      ? { start: end, end, bytes: NO_BYTES, begin: id<Offset>(begin) }
+      : rangeAt(next, loaded, bytesMax);
+    const reply = await call(job, { call: 'appendAt', topic, log, ...range });
+    const done = isLast && reply.next >= end ? weight : (weight * Math.max(0, reply.next - begin)) / (end - begin + 1);
+    job.progress.done += done - counted;
+    counted = done;
+    if (isLast && reply.next >= end) return;
+    if (reply.next !== next) movedAt = performance.now();
+    else if (performance.now() - movedAt < job.timeoutMs) await pause(job);
+    else throw new Error(`log ${log} takes no records at offset ${next}; the node may lack memory or disk space`);
+    ({ next } = reply);
+  }
+}
+
+function rangeAt(start: number, loaded: Awaited<ReturnType<Source['around']>>, bytesMax: number): BatchRange {
+  const taken: Uint8Array[] = [];
+  let [end, length] = [Math.min(loaded.end, start + RANGE_OFFSETS_MAX), 0];
+  for (const batch of loaded.batches) {
+    if (readNextOffset(batch) <= start) continue;
+    if (readNextOffset(batch) > end || (length > 0 && length + batch.length > bytesMax)) {
+      end = Math.min(end, readBaseOffset(batch));
+      break;
+    }
+    taken.push(batch);
+    length += batch.length;
+  }
+  return {
+    start: Math.min(start, ...taken.slice(0, 1).map((batch) => readBaseOffset(batch))),
+    end,
+    bytes: Buffer.concat(taken),
+  };
+}
+
+/** Consumers stop at an open transaction, so the restore is over only when the coordinators have ended them. */
+async function awaitTransactions(
+  job: Job,
+  topics: readonly Topic[],
+  logs: ReadonlyMap<number, BackedUpLog>,
+): Promise<string[]> {
+  const waiting = topics.flatMap(({ id: topic, partitions }) =>
+    partitions.flatMap((log, index) => {
+      const end = logs.get(log)?.end;
+      return end === undefined ? [] : { topic, partition: id<PartitionIndex>(index), end };
+    }),
+  );
+  const deadline = performance.now() + job.timeoutMs;
+  try {
+    while (waiting.length > 0 && performance.now() < deadline) {
+      const asked = waiting.splice(0, PARTITIONS_PER_REQUEST);
+      const { parts } = await call(job, {
+        call: 'offsets',
+        parts: asked.map(({ topic, partition }) => ({ topic, partition, at: 'end' })),
+      });
+      const open = asked.filter(({ end }, at) => !(Object(parts[at]).offset >= end));
+      waiting.push(...open);
+      if (open.length > 0) await pause(job);
+    }
+  } catch (error) {
+    if (!(error instanceof CallboardError)) throw error;
+    return [`could not check that open transactions have ended: ${error.message}`];
+  }
+  return waiting.length === 0 ? [] : [`${waiting.length} partitions do not show consumers their last records yet`];
+}

@@ -1,0 +1,90 @@
+/** The requests with which `callboard backup` reads and restores a cluster. None names a path or URL. */
+import type { BatchRange } from '../model/batch-range.ts';
+import type { Offset, PartitionId, TopicId } from '../model/ids.ts';
+
+export const BACKUP_ACTIONS = ['begin', 'renew', 'cut', 'end'] as const;
+export const RESTORE_ACTIONS = ['check', 'begin', 'load', 'finish'] as const;
+
+/** `begin` pins the logs, `renew` extends the pin and `end` removes it. `cut` takes a consistent cut. */
+export interface BackupRequest {
+  readonly call: 'backup';
+  readonly action: (typeof BACKUP_ACTIONS)[number];
+  readonly id: string;
+}
+export interface BackupReply {
+  readonly call: 'backup';
+  /** A {@link Cut} as JSON; empty for the other actions. */
+  readonly bytes: Uint8Array;
+}
+
+/** A partition of a topic, or with topic 0, an internal one. */
+export interface LogId {
+  readonly topic: TopicId;
+  readonly log: PartitionId;
+}
+
+/** A state that a crash of the whole cluster could have left. */
+export interface Cut {
+  readonly cluster: string;
+  readonly featureLevel: number;
+  /** Catalog records, without those that concern only this cluster. */
+  readonly metadata: readonly unknown[];
+  /** Only the logs that have ever had a record. */
+  readonly logs: readonly (LogId & { readonly begin: number; readonly end: number })[];
+}
+
+/** Reads committed batches, with markers and aborted transactions, for a backup whose pin is valid. */
+export interface ReadLogRequest extends LogId {
+  readonly call: 'readLog';
+  readonly id: string;
+  readonly offset: Offset;
+  readonly bytesMax: number;
+}
+export interface ReadLogReply {
+  readonly call: 'readLog';
+  /** If this is above the requested offset, there are no batches. */
+  readonly begin: Offset;
+  readonly bytes: Uint8Array;
+}
+
+/** What a backup needs of the cluster that restores it. */
+export interface RestoreNeeds {
+  readonly featureLevel: number;
+  /** The size of its largest batch. */
+  readonly batchBytes: number;
+  /** The keys with which its secrets are encrypted. */
+  readonly keyIds: readonly string[];
+}
+
+/** `check` is `begin` without an effect. `finish` is a last `load` that also opens the cluster to clients. */
+export interface RestoreRequest {
+  readonly call: 'restore';
+  readonly action: (typeof RESTORE_ACTIONS)[number];
+  readonly id: string;
+  readonly needs?: RestoreNeeds;
+  /** For `load` and `finish`: a JSON array of the cut's catalog records. */
+  readonly bytes: Uint8Array;
+}
+export interface RestoreReply {
+  readonly call: 'restore';
+  /** When the first attempt of this restore began, in Unix ms. */
+  readonly startedAt: number;
+  readonly batchBytesMax: number;
+  /** What was adapted to this cluster. */
+  readonly notes: readonly string[];
+}
+
+/** Appends batches at their own offsets. Repeating it has no effect. */
+export interface AppendAtRequest extends LogId, BatchRange {
+  readonly call: 'appendAt';
+  /** Set on the last range: waits until the whole log is committed, and makes this its start offset. */
+  readonly begin?: Offset;
+}
+export interface AppendAtReply {
+  readonly call: 'appendAt';
+  /** The log end offset, at which the next range must start. After a failover it can be lower than before. */
+  readonly next: Offset;
+}
+
+export type BackupsRequest = BackupRequest | ReadLogRequest | RestoreRequest | AppendAtRequest;
+export type BackupsReply = BackupReply | ReadLogReply | RestoreReply | AppendAtReply;
