@@ -1,5 +1,5 @@
 /**
- * Takes a consistent cut of all logs. Every state log is held, then the ends of the other logs and the catalog are read,
+ * Takes a consistent cut of all logs. Every state log is held, then the catalog and the ends of the other logs are read,
  * and the holds are released. If all of them have lasted, no coordinator has decided anything in between, so the cut is a
  * state that a crash could have left: each transaction and each move is either complete or still known to its coordinator.
  */
@@ -25,6 +25,8 @@ type Snapshot = Extract<CatalogResponse, { readonly type: 'snapshot' }>;
 
 const INTERNAL = INTERNAL_LOGS.map((log): LogId => ({ topic: id(0), log }));
 const HELD = INTERNAL.filter(({ log }) => isStateLog(log));
+
+const isSchemas = (record: PortableRecord): boolean => record.type === 'documents' && record.namespace === 'schemas';
 
 const logsOf = (records: readonly PortableRecord[]): LogId[] => [
   ...INTERNAL,
@@ -53,29 +55,33 @@ export function* takeCut(
   const ms = Math.min(HOLD_MS[0] + known.length, HOLD_MS[1]);
   const deadline = context.monotonic() + ms;
   const ends: Offsets = new Map();
-  const findEnds = (logs: readonly LogId[]): Task<Fault | null> => {
-    const missing = logs.filter(({ log }) => !ends.has(log));
-    return askAll(context, missing, (request) => ({ type: 'confirm', request }), deadline, ends);
-  };
+  // Once this node has applied a write, it has every earlier change of the catalog too.
+  function* readLatest(until: number): Task<Result<Snapshot>> {
+    const version = yield* renew(until);
+    return version.ok ? yield* readCatalog(context, until, version.value) : version;
+  }
+  // The catalog precedes the ends, because documents can hold offsets too.
   function* whileHeld(): Task<Result<Snapshot>> {
-    const refusal =
-      (yield* askAll(context, HELD, (request) => ({ type: 'hold', request, holder, ms }), deadline, ends)) ??
-      (yield* findEnds(known));
-    if (refusal !== null) return { ok: false, fault: refusal };
-    // Once this node has applied the write, it has every earlier change of the catalog too.
-    const version = yield* renew(deadline);
-    const catalog = version.ok ? yield* readCatalog(context, deadline, version.value) : version;
+    const unheld = yield* askAll(context, HELD, (request) => ({ type: 'hold', request, holder, ms }), deadline, ends);
+    if (unheld !== null) return { ok: false, fault: unheld };
+    const catalog = yield* readLatest(deadline);
     if (!catalog.ok) return catalog;
-    const added = logsOf(catalog.value.records).filter(({ log }) => !begins.has(log));
-    const late = (yield* findBegins(added, deadline)) ?? (yield* findEnds(added));
-    return late === null ? catalog : { ok: false, fault: late };
+    const others = logsOf(catalog.value.records).filter(({ log }) => !ends.has(log));
+    const added = others.filter(({ log }) => !begins.has(log));
+    const refusal =
+      (yield* findBegins(added, deadline)) ??
+      (yield* askAll(context, others, (request) => ({ type: 'confirm', request }), deadline, ends));
+    return refusal === null ? catalog : { ok: false, fault: refusal };
   }
   const catalog = yield* whileHeld();
   const released = context.monotonic() + RELEASE_MS_MAX;
   const lapsed = yield* askAll(context, HELD, (request) => ({ type: 'release', request, holder }), released, new Map());
   if (!catalog.ok) return catalog;
   if (lapsed !== null) return { ok: false, fault: lapsed };
-  const { records } = catalog.value;
+  // The last records may use a schema that was registered during the cut.
+  const later = yield* readLatest(released);
+  if (!later.ok) return later;
+  const records = [...catalog.value.records.filter((one) => !isSchemas(one)), ...later.value.records.filter(isSchemas)];
   const logs = logsOf(records).map((one) => ({ ...one, begin: begins.get(one.log) ?? 0, end: ends.get(one.log) ?? 0 }));
   return ok({
     cluster: context.facts.cluster,

@@ -22,7 +22,7 @@ import type { ShardPlugins } from '../plugins/shard-plugins.ts';
 import type { TransactionsResponse } from '../transactions/contract.ts';
 import { freshUuid } from '../uuid.ts';
 import { amqpCall } from './amqp.ts';
-import { backupCall } from './backups.ts';
+import { backupCall, isBackupRequest } from './backups.ts';
 import { changeTopic, defaultsCall, producer, resolve, topics } from './catalog.ts';
 import { clusterCall } from './cluster.ts';
 import { delegations } from './delegations.ts';
@@ -340,12 +340,6 @@ export class Requests {
       case 'amqp':
         amqpCall(context, request, done);
         break;
-      case 'backup':
-      case 'readLog':
-      case 'restore':
-      case 'appendAt':
-        backupCall(context, request, done);
-        break;
       case 'freshId':
         done({ call: 'freshId', id: context.freshId() }, NO_HOLDS);
         break;
@@ -364,6 +358,7 @@ export class Requests {
       default:
         if (isQueueRequest(request)) queueCall(context, request, done);
         else if (request.call === 'settings' || request.call === 'alterSettings') settingsCall(context, request, done);
+        else if (isBackupRequest(request)) backupCall(context, request, done);
         else if (isMqttRequest(request)) mqttCall(context, request, done);
         else groupCallWithRocketmq(context, request, done);
     }

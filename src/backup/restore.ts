@@ -69,7 +69,7 @@ export async function restoreBackup(target: Target, manifest: Manifest, job: Job
   );
 
   job.progress.begin('loading accounts, schemas and other metadata');
-  const pages = pagesOf(documentsOf(metadata));
+  const pages = pagesOf(await withNewRouters(job, documentsOf(metadata)));
   await load(pages.slice(0, -1));
   notes.push(...(await step('finish', { bytes: pages.at(-1) as Uint8Array })).notes);
   job.progress.begin('ending open transactions');
@@ -85,6 +85,19 @@ function documentsOf(metadata: readonly PortableRecord[]): PortableRecord[] {
       record.type === 'documents' ? record.written.map((document) => ({ ...record, written: [document] })) : [],
     )
     .sort((a, b) => rank(a.namespace, a.written[0]?.key) - rank(b.namespace, b.written[0]?.key));
+}
+
+/**
+ * The cut may have more of a plugin route's target than of its source. Under its old producer id, the route would take the
+ * source's next records for duplicates.
+ */
+async function withNewRouters(job: Job, records: readonly PortableRecord[]): Promise<PortableRecord[]> {
+  return inParallel(records, job.signal, async (record) => {
+    if (record.type !== 'documents' || !record.namespace.startsWith('plugin-routes/')) return record;
+    const { producerId } = await call(job, { call: 'producer' });
+    const renewed = (json: string): string => JSON.stringify({ ...JSON.parse(json), producerId, counts: {} });
+    return { ...record, written: record.written.map((document) => ({ ...document, json: renewed(document.json) })) };
+  });
 }
 
 /** JSON arrays, of which the last is the fullest. There is at least one. */
