@@ -167,9 +167,6 @@ export class Session {
   /** Verifies the signature of an access key that has no login yet. An empty key leaves only the client certificate. */
   *login(accessKey: string, signed: () => { content: Uint8Array; signature: string }): Task<Principal> {
     const { security, connection } = this;
-    // Until then a restarted node has only the older accounts, and clients do not retry a refused login.
-    if (security.enabled && !connection.requestContext.metadata.registered)
-      throw new RocketmqError('unavailable', 'the node has not joined its cluster yet');
     const user = security.enabled ? accessKey : '';
     const credentials: Credentials = user === '' ? { type: 'none' } : { type: 'signature', user, ...signed() };
     this.#loggingIn++;

@@ -46,8 +46,10 @@ const AUTHORIZATION_CHARS_MAX = 512;
  */
 const UNUSED_MS_MAX = 45_000;
 
-const clientIdOf = ({ metadata }: CallOpening): string =>
-  (metadata['x-mq-client-id'] ?? '').slice(0, CLIENT_ID_CHARS_MAX);
+/** The Go client adds all its headers again with each retry of a send. Node keeps the first `authorization` and joins the others. */
+const firstOf = ({ metadata }: CallOpening, name: string): string => metadata[name]?.split(', ', 1)[0] ?? '';
+
+const clientIdOf = (call: CallOpening): string => firstOf(call, 'x-mq-client-id').slice(0, CLIENT_ID_CHARS_MAX);
 
 export class GrpcConnection implements PushHandler {
   readonly #session: Session;
@@ -139,7 +141,8 @@ export class GrpcConnection implements PushHandler {
   }
 
   *#serve<M extends GrpcMethod>(method: M, call: OpenCall, payload: Buffer): Task {
-    const { authorization = '', 'x-mq-date-time': signed = '' } = call.metadata;
+    const { authorization = '' } = call.metadata;
+    const signed = firstOf(call, 'x-mq-date-time');
     const [, accessKey = '', signature = ''] =
       AUTHORIZATION.exec(authorization.slice(0, AUTHORIZATION_CHARS_MAX)) ?? [];
     const principal =
@@ -151,7 +154,7 @@ export class GrpcConnection implements PushHandler {
     const result = handler(decode(requestType, payload), {
       ...this.#shared,
       caller: new Caller(this.#session, principal),
-      identity: { clientId: clientIdOf(call), language: call.metadata['x-mq-language'] ?? '' },
+      identity: { clientId: clientIdOf(call), language: firstOf(call, 'x-mq-language') },
       isOpen: () => this.#calls.has(call.number),
       write,
     }) as Task<object | null> | object | null;

@@ -1,7 +1,7 @@
 /** Sends single gRPC requests over plain HTTP/2, including those that a client library would refuse to send. */
 import { createHmac } from 'node:crypto';
 import { once } from 'node:events';
-import type { ClientHttp2Session, ClientHttp2Stream } from 'node:http2';
+import type { ClientHttp2Session, ClientHttp2Stream, OutgoingHttpHeaders } from 'node:http2';
 import { GRPC_SERVICE, type GrpcMethod } from '../../../src/model/rocketmq.ts';
 import { decode, type Type } from '../../../src/protocols/rocketmq/grpc/protobuf.ts';
 import {
@@ -20,7 +20,7 @@ export function signedHeaders(user: string, secret: string): Record<string, stri
   };
 }
 
-const openStream = (session: ClientHttp2Session, method: string, headers: Record<string, string>): ClientHttp2Stream =>
+const openStream = (session: ClientHttp2Session, method: string, headers: OutgoingHttpHeaders): ClientHttp2Stream =>
   session.request({
     ':method': 'POST',
     ':path': `/${GRPC_SERVICE}/${method}`,
@@ -72,7 +72,7 @@ export async function grpcStatus(
   session: ClientHttp2Session,
   method: string,
   message: Uint8Array,
-  headers: Record<string, string> = {},
+  headers: OutgoingHttpHeaders = {},
 ): Promise<number> {
   const stream = openStream(session, method, headers);
   stream.end(prefixed(message, 'grpc-encoding' in headers));

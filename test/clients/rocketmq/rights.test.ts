@@ -172,6 +172,15 @@ test.serial('sends that arrive together are checked for their own users, with th
   t.deepEqual(await sendAs(writer, writer), [16, 16]);
 });
 
+test.serial("a gRPC login succeeds with the repeated headers of the Go client's retries", async (t) => {
+  const session = connect(`https://127.0.0.1:${portOf(broker.node, 'rocketmq_grpc')}`, broker.tls);
+  t.teardown(() => session.destroy());
+  await broker.access.addUser('retrier', { signingKey: secret });
+  const signed = signedHeaders('retrier', secret);
+  const headers = { ...signed, 'x-mq-date-time': [signed['x-mq-date-time'] ?? '', '20260101T000001Z'] };
+  t.not(await grpcStatus(session, 'Heartbeat', new Uint8Array(0), headers), 40_100);
+});
+
 test.serial('every gRPC method checks its rights', async (t) => {
   const session = connect(`https://127.0.0.1:${portOf(broker.node, 'rocketmq_grpc')}`, broker.tls);
   t.teardown(() => session.destroy());
