@@ -11,7 +11,6 @@
  * Tools would count the spare brokers' data again, so only connections that are known to send or consume get them.
  */
 import type { Down, Message } from '../../../runtime/actor.ts';
-import { RocketmqError } from '../../../src/protocols/rocketmq/errors.ts';
 import { BROKER_NAME, groupOfRetryTopic, wireName } from '../../../src/protocols/rocketmq/names.ts';
 import type { Task } from '../../messaging/task.ts';
 import { metadataCacheAddress } from '../../metadata-cache/contract.ts';
@@ -20,6 +19,7 @@ import type { Roster } from '../contract.ts';
 import { askRegistry } from '../memberships.ts';
 import { attempt, run } from '../outcomes.ts';
 import { positionsOf } from '../positions.ts';
+import { remember } from '../session.ts';
 import { otherNodes } from './nodes.ts';
 import { type Exchange, oneWayFrame, type Peer, TO_CLIENT } from './peer.ts';
 
@@ -36,6 +36,9 @@ const BLANKS_PER_BROKER = 3;
  */
 const CLOSE_HANDLED_MS = 300;
 
+/** A consumer of a new group may ask for its route again after it has joined through another node. */
+const START_MS = 10_000;
+
 export interface RouteBroker {
   readonly brokerName: string;
   readonly brokerAddrs: Readonly<Record<number, string | null>>;
@@ -44,6 +47,20 @@ export interface RouteBroker {
 function* isNew(caller: Caller, group: string): Task<boolean> {
   const members = yield* askRegistry(caller.session, { type: 'list', roster: `consumer:${group}` });
   return members.length === 0 && (yield* positionsOf(caller, group)).size === 0;
+}
+
+/**
+ * A starting consumer asks for its routes before it joins, just like a tool, and keeps them until its next poll. Only if
+ * the group has never been used is there nothing that a tool could get wrong.
+ */
+function* isConsumer(peer: Peer, caller: Caller, group: string, retryTopic: string): Task<boolean> {
+  const { context, requestContext } = peer.session.connection;
+  const isKnown = (): boolean =>
+    peer.memberships.get(`consumer:${group}`) !== undefined || (peer.starting.get(group) ?? 0) > context.monotonic();
+  if (!isKnown() && requestContext.metadata.topic(retryTopic) === undefined)
+    if ((yield* attempt(isNew(caller, group))) === true) remember(peer.starting, group, context.monotonic() + START_MS);
+  // A starting consumer has two threads, so its heartbeat may have arrived meanwhile.
+  return isKnown();
 }
 
 /** The brokers to add to a topic's route. */
@@ -60,17 +77,7 @@ export function* spareBrokers({ peer, caller, command }: Exchange, topic: string
     const id = caller.knownTopic(topic)?.id;
     return id !== undefined && (isGo || session.sentTo.has(id)) ? spares : [];
   }
-  const hasJoined = (): boolean => isGo || session.memberships.get(`consumer:${group}`) !== undefined;
-  // As in RocketMQ, a group that has never connected has no retry topic. Its first consumer asks again once it has joined.
-  const isUnknown =
-    !hasJoined() &&
-    session.connection.requestContext.metadata.topic(topic) === undefined &&
-    (yield* attempt(isNew(caller, group))) === true;
-  // A starting consumer asks from two threads, so its heartbeat may have arrived meanwhile.
-  if (!hasJoined()) {
-    if (isUnknown) throw new RocketmqError('unknownTopic', `topic ${topic} does not exist`);
-    return [];
-  }
+  if (!isGo && !(yield* isConsumer(peer, caller, group, topic))) return [];
   // The blank entries come before the real one of their name, which replaces them in the client's table of addresses.
   // Java fails on an empty map, and Go takes null for an address.
   const blank = { brokerName: spares[0]?.brokerName ?? '', brokerAddrs: isGo ? {} : { 1: null } };

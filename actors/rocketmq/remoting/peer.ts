@@ -55,6 +55,8 @@ export class Peer {
   readonly checkBacks = new CheckBacks();
   readonly popper = new Popper();
   readonly filters = new Filters();
+  /** The new groups whose routes the client has asked for, each with the monotonic time until which it counts as starting. */
+  readonly starting = new Map<string, number>();
   readonly remote: string;
   readonly brokerAddress: string;
   /** See {@link storeAddress}. */

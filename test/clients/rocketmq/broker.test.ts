@@ -402,9 +402,9 @@ needs('ci')('members, locks, offsets, leases and replies span a cluster and surv
   t.deepEqual(await brokersOf(b, '%RETRY%a'), ['callboard', ...new Array(10).fill('callboard-1'), 'callboard-3']);
   const tool = await via(3);
   t.deepEqual([await brokersOf(tool, 'a'), await brokersOf(tool, '%RETRY%a')], [['callboard'], ['callboard']]);
-  // A consumer whose heartbeat overtakes its route request must not be left with the route of a tool.
-  const [starting] = await Promise.all([b.request(105, { topic: '%RETRY%new' }), b.join('new', 'b')]);
-  t.true(starting.code === 17 || JSON.parse(String(starting.body)).brokerDatas.length > 1);
+  // The first consumer of a group asks before it joins, and again while it joins.
+  t.is((await brokersOf(b, '%RETRY%new')).length, 12);
+  t.is((await Promise.all([brokersOf(b, '%RETRY%new'), b.join('new', 'b')]))[0].length, 12);
   // Tools compare the host in a message with the broker's address, and get the two from different nodes.
   const first = `127.0.0.1:${cluster.node(1).settings['rocketmq.port']}`;
   const offsetId = (await retried(() => b.send('tracked', 'tracked'))).fields.text('msgId');
