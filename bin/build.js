@@ -1,7 +1,7 @@
 /** Builds dist/: ES modules for everything, and a CommonJS client for Jest and Node versions that cannot require them. */
 const { execFileSync } = require('node:child_process');
-const { cpSync, existsSync, mkdirSync, readdirSync, readFileSync, rmSync, writeFileSync } = require('node:fs');
-const { dirname, join } = require('node:path');
+const { cpSync, existsSync, mkdirSync, readdirSync, rmSync, writeFileSync } = require('node:fs');
+const { dirname, isAbsolute, join } = require('node:path');
 
 // npm runs `prepare` for git installs and `npm pack`, but also in a clone, which runs the sources and needs no build:
 // on `npm ci`, on every `npx callboard`, and on installs that omit the compiler.
@@ -31,14 +31,19 @@ mkdirSync(commonjs);
 for (const name of filesIn(dist, '.d.ts')) cpSync(join(dist, name), join(commonjs, name));
 writeFileSync(join(commonjs, 'package.json'), '{ "type": "commonjs" }\n');
 
-tsc('tsconfig.cjs.json');
-for (const name of filesIn(commonjs, '.js')) {
-  const path = join(commonjs, name);
-  const code = readFileSync(path, 'utf8')
-    .replace(/^const require = .*createRequire\)\(import\.meta\.url\);$/m, '')
-    .replaceAll('import.meta.url', "require('node:url').pathToFileURL(__filename).href");
-  writeFileSync(path, code);
-}
+import('rolldown').then(({ build }) =>
+  build({
+    input: {
+      'src/client/index': join(root, 'src/client/index.ts'),
+      'src/plugins/index': join(root, 'src/plugins/index.ts'),
+    },
+    platform: 'node',
+    external: (name) => !name.startsWith('.') && !isAbsolute(name),
+    transform: { target: 'node20' },
+    // Jest cannot run import().
+    output: { dir: commonjs, format: 'cjs', dynamicImportInCjs: false },
+  }),
+);
 
 // The broker's workers are ES modules. Its exports are all async, so CommonJS can forward to them.
 const broker = JSON.stringify('../../src/node.js');

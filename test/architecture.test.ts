@@ -132,7 +132,12 @@ const importRules: readonly ImportRule[] = [
     others: ['node:', 'preact', 'vite'],
     why: "the portal shares only the model and the API's types",
   },
-  { from: /^bin\//, ours: [...EVERYTHING, 'dist/'], others: ['node:'], why: 'the launcher only selects what to load' },
+  {
+    from: /^bin\//,
+    ours: [...EVERYTHING, 'dist/'],
+    others: ['node:', 'rolldown'],
+    why: 'the launcher only selects what to load',
+  },
   {
     from: /^(test|scripts|deploy)\//,
     ours: [''],

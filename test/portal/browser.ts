@@ -6,10 +6,9 @@ import { root } from '../support/source.ts';
 
 export const buildPortal = (): void => void execFileSync(process.execPath, [join(root, 'src', 'portal', 'build.js')]);
 
-/** `problems` collects script errors, policy violations and requests to other servers. */
-export async function openPortal(url: string) {
+export async function launchChromium(...args: string[]) {
   const { chromium } = await import('playwright-core');
-  const browser = await chromium.launch({
+  return chromium.launch({
     executablePath: findProgram('chromium') ?? 'chromium',
     args: [
       '--disable-gpu',
@@ -18,8 +17,14 @@ export async function openPortal(url: string) {
       '--disable-background-networking',
       '--disable-component-update',
       '--disable-sync',
+      ...args,
     ],
   });
+}
+
+/** `problems` collects script errors, policy violations and requests to other servers. */
+export async function openPortal(url: string) {
+  const browser = await launchChromium();
   const page = await browser.newPage({ baseURL: url, viewport: { width: 1360, height: 900 } });
   page.setDefaultTimeout(60_000);
   const problems: string[] = [];

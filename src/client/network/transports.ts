@@ -1,21 +1,9 @@
-/** Chooses the transport from the servers' URL scheme. All but TCP load on first use. */
+/** Loads the transport of a URL scheme. All but TCP load on first use. */
 import { isIP } from 'node:net';
 import { CallboardError } from '../errors.ts';
-import type { ServerAddress, TlsOptions, Transport } from '../ports.ts';
+import type { TlsOptions, Transport } from '../ports.ts';
+import type { Scheme } from './schemes.ts';
 import { attachStream, tcp } from './tcp.ts';
-
-type Scheme = NonNullable<ServerAddress['scheme']>;
-
-export function schemeOf(servers: readonly ServerAddress[], tls: boolean): Scheme {
-  const [scheme = 'tcp', other] = new Set(servers.map((server) => server.scheme ?? (tls ? 'tls' : 'tcp')));
-  if (other !== undefined)
-    throw new CallboardError('INVALID_OPTION', `all servers must use one transport, got ${scheme} and ${other}`);
-  if (tls && !isEncrypted(scheme))
-    throw new CallboardError('INVALID_OPTION', `tls cannot be combined with ${scheme}:// servers`);
-  return scheme;
-}
-
-export const isEncrypted = (scheme: Scheme): boolean => scheme !== 'tcp' && scheme !== 'ws';
 
 export async function loadTransport(scheme: Scheme, tls: TlsOptions): Promise<Transport> {
   if (scheme === 'tcp') return tcp;
