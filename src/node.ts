@@ -44,6 +44,7 @@ import { NodeSecurity } from './security/node-security.ts';
 import { checkTransports } from './security/transports.ts';
 import { tlsOf } from './settings/auth.ts';
 import { isClustered } from './settings/cluster.ts';
+import type { GivenSettings } from './settings/given.ts';
 import { LiveSettings } from './settings/live.ts';
 import { hasOutsideListener, type Settings } from './settings.ts';
 import type { ShardPlan } from './shard.ts';
@@ -79,7 +80,7 @@ const READY_POLL_MS = 1;
 const REACH_MS_MAX = 3_000;
 
 /** Options of an embedded node. The keys are those of the settings file. */
-export interface NodeOptions extends Partial<Settings> {
+export interface NodeOptions extends GivenSettings {
   /**
    * Selects defaults for tests: in-memory topics, one shard in the calling thread, free ports, and a temporary data
    * directory that is removed on stop.

@@ -28,7 +28,7 @@ import { Reader, type ReaderOptions } from './consumer/reader.ts';
 import { aborted, CallboardError } from './errors.ts';
 import { type FindOptions, find } from './fetch/find.ts';
 import { checkHandler, RUN_OPTIONS } from './handlers.ts';
-import { type Interceptor, type InterceptorOptions, interceptSend } from './interceptors.ts';
+import { checkInterceptors, type Interceptor, type InterceptorOptions, interceptSend } from './interceptors.ts';
 import { DEDUPLICATION_MISTAKES, type OutgoingMessage, type Sent } from './message.ts';
 import { configuredServers, followEndpoint } from './network/bootstrap.ts';
 import type { CallOptions } from './network/call.ts';
@@ -364,6 +364,7 @@ export class Client {
         `${where} takes an object with the options ${[...rules.names].join(', ')}`,
       );
     checkOptions(this.#connection.reporter, where, options, rules);
+    checkInterceptors(this.#connection.reporter, options ?? {});
   }
 
   #keep<T extends Closable>(closable: T): T {

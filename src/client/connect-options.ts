@@ -1,6 +1,6 @@
 /** The options of `connect`, and their validation. */
 import { CallboardError } from './errors.ts';
-import type { InterceptorOptions } from './interceptors.ts';
+import { checkInterceptors, type InterceptorOptions } from './interceptors.ts';
 import type { BackoffOptions } from './network/backoff.ts';
 import type { BootstrapOptions } from './network/bootstrap.ts';
 import type { LoginOptions } from './network/login.ts';
@@ -93,5 +93,6 @@ export function checkConnectOptions(options: ConnectOptions): Reporter {
   const reporter = new Reporter(logger, options.clock);
   checkOptions(reporter, 'connect()', options, (server ?? servers) === undefined ? RULES_WITHOUT_SERVER : RULES);
   checkOptions(reporter, 'the backoff of connect()', options.backoff, BACKOFF_RULES);
+  checkInterceptors(reporter, options);
   return reporter;
 }

@@ -27,6 +27,14 @@ export interface InterceptorOptions {
   readonly interceptors?: readonly Interceptor[] | undefined;
 }
 
+const HOOKS = ['beforeSend', 'afterSend', 'beforeConsume', 'aroundHandler'] as const;
+
+/** An interceptor may have members of its own, so only one without any hook is taken for a mistake. */
+export function checkInterceptors(reporter: Reporter, { interceptors }: InterceptorOptions): void {
+  if (Array.isArray(interceptors) && interceptors.some((one) => HOOKS.every((hook) => one?.[hook] === undefined)))
+    reporter.mistake('interceptor', () => `an interceptor has none of the hooks ${HOOKS.join(', ')}`);
+}
+
 export interface InterceptedSend {
   readonly message: OutgoingMessage;
   /** Runs the `afterSend` hooks. Later calls do nothing. */

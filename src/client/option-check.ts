@@ -57,7 +57,7 @@ function suggestion(name: string, { names }: OptionRules): string | undefined {
 /** Names the unknown option, and says what to write instead. */
 export function describeUnknown(where: string, name: string, rules: OptionRules, noun = 'option'): string {
   const close = suggestion(name, rules);
-  const fallback = close === undefined ? `it takes ${[...rules.names].join(', ')}` : `did you mean ${close}?`;
+  const fallback = close === undefined ? `it takes ${[...rules.names].join(', ') || 'none'}` : `did you mean ${close}?`;
   const help = lookUp(rules.refused, name) ?? lookUp(rules.advised, name) ?? fallback;
   return `${where} has no ${noun} ${JSON.stringify(name.slice(0, 64))}; ${help}`;
 }

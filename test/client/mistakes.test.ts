@@ -1,7 +1,10 @@
 /** Unknown and misplaced options, settings with units, and what the client tells a program without being asked. */
+
 import test from 'ava';
 import { type CallboardError, type ClientStatus, connect, serializers, typedTopic } from '../../src/client/index.ts';
 import { Reporter } from '../../src/client/reporter.ts';
+import { LIST_SETTINGS } from '../../src/settings/given.ts';
+import { rules, settingKeys } from '../../src/settings.ts';
 import { until } from '../support/until.ts';
 import { embedded, first, recordingLogger, valuesIn } from './embedded.ts';
 
@@ -25,6 +28,7 @@ test('an option whose loss would do harm is refused, with what to write instead'
     [/"body"/, client, 'schedule', { topic: 'mistakes', body: 'x' }, { delayMs: 0 }],
     [/"body"/, client, 'enqueue', 'mistakes', { topic: 'mistakes', body: 'x' }],
     [/"body"/, client, 'request', { topic: 'mistakes', body: 'x' }],
+    [/use client.schedule/, producer, 'sendOneWay', message, { delayMs: 1 }],
     [/takes an array/, producer, 'sendBatch', { topicMessages: [] }],
     [/use client.schedule/, producer, 'send', message, { delayMs: 1 }],
     [/use client.schedule/, producer, 'send', { ...message, delay: 1 }],
@@ -57,6 +61,7 @@ test('any other unknown option works as before, and causes one warning', async (
     await js(other.producer(), 'send', { topic: 'warned', value: 'x', header: {} });
     await js(other, 'queue', { queue: 'q', topics: 'warned', deliveriesMax: 1, concurrency: 2, unset: undefined });
     await js(other.admin(), 'listTopics', { timeout: 5 });
+    await js(other, 'producer', { interceptors: [{ onSend: () => undefined }] });
   }
   t.deepEqual(
     own.lines.filter((line) => line.startsWith('warn')),
@@ -66,6 +71,7 @@ test('any other unknown option works as before, and causes one warning', async (
       'queue() has no option "deliveriesMax"; it belongs in settings',
       'queue() has no option "concurrency"; it is an option of run() or runBatch()',
       'admin.listTopics() has no option "timeout"; did you mean timeoutMs?',
+      'an interceptor has none of the hooks beforeSend, afterSend, beforeConsume, aroundHandler',
     ].map((text) => `warn callboard: ${text}`),
   );
 });
@@ -101,6 +107,10 @@ test('settings take units, and createTopic can tolerate an existing topic', asyn
     backoff: { type: 'exponential', initialMs: 1_000, maxMs: 600_000 },
   });
   await t.throwsAsync(admin.queues.alter('units', { leaseMs: 'soon' }), { code: 'INVALID_SETTING' });
+});
+
+test("the type of an embedded node's options takes an array for every list setting", (t) => {
+  t.deepEqual(settingKeys.filter((key) => /list of/.test(rules[key].allowed)).sort(), [...LIST_SETTINGS].sort());
 });
 
 test("an error's stack includes the caller", async (t) => {

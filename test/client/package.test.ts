@@ -43,7 +43,7 @@ if (CI) {
     const access = {
       'auth.enabled': true,
       'admin.password': login.password,
-      'native.wsOrigins': 'http://allowed.test',
+      'native.wsOrigins': ['http://allowed.test'],
     };
     broker = await embedded({ ...access, 'topics.partitions': 1, 'native.wsPort': wsPort }, login);
     await broker.client.access().addUser('page', { password: login.password, admin: true });

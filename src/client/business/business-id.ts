@@ -12,8 +12,9 @@ import type { Handler, RunOptions } from '../consumer/workers.ts';
 import { CallboardError, toError } from '../errors.ts';
 import { RUN_OPTIONS } from '../handlers.ts';
 import type { OutgoingMessage, Sent } from '../message.ts';
-import { pick } from '../option-check.ts';
+import { checkOptions, pick, rulesOf } from '../option-check.ts';
 import type { Producer, ProducerOptions } from '../producer/producer.ts';
+import { Reporter } from '../reporter.ts';
 import { systemClock } from '../system.ts';
 import { Gate, ignore, pause } from '../wait.ts';
 import { applyChange, type BusinessLocation, Directory, keyOf } from './directory.ts';
@@ -27,11 +28,16 @@ export interface BusinessIdOptions {
 export type BusinessConsumerOptions = Omit<ConsumerOptions, 'topics' | 'from' | 'storedOffset'> & RunOptions;
 
 const RECONNECT_MS = 1_000;
+const OPTIONS = rulesOf<BusinessIdOptions>({ connectOptions: 1, producer: 1 });
+/** An ignored topic would move the stream to the wrong one. */
+const MOVE_OPTIONS = rulesOf<BusinessLocation>({ server: 1, topic: 1 }, { guarded: ['topic'] });
+const RETIRE_OPTIONS = rulesOf<{ force: boolean }>({ force: 1 });
 
 export class BusinessId {
   readonly id: string;
   readonly #directory: Directory;
   readonly #options: BusinessIdOptions;
+  readonly #reporter = new Reporter();
   readonly #changed = new Gate();
   #locations: readonly BusinessLocation[] = [];
   #following: Promise<Reader> | undefined;
@@ -46,6 +52,7 @@ export class BusinessId {
     const name = checkName('topic', id);
     if (!name.ok)
       throw new CallboardError('INVALID_NAME', `a business id is named like a topic: ${name.fault.message}`);
+    checkOptions(this.#reporter, 'BusinessId', options, OPTIONS);
     this.id = id;
     this.#directory = new Directory(directory, id);
     this.#options = options;
@@ -59,13 +66,9 @@ export class BusinessId {
   }
 
   /** Creates or moves the id. The cluster must be reachable, and must have the topic or create it automatically. */
-  async move({
-    server,
-    topic = this.id,
-  }: {
-    readonly server: string;
-    readonly topic?: string | undefined;
-  }): Promise<void> {
+  async move(to: { readonly server: string; readonly topic?: string | undefined }): Promise<void> {
+    checkOptions(this.#reporter, 'move()', to, MOVE_OPTIONS);
+    const { server, topic = this.id } = to;
     const client = await this.#connect(server);
     await client
       .producer()
@@ -78,9 +81,10 @@ export class BusinessId {
    * Makes consumers stop reading the former locations. Senders must have switched by then.
    * @throws CallboardError INVALID_REQUEST if one has unconsumed messages. `force` gives those up.
    */
-  async retire({ force = false }: { readonly force?: boolean } = {}): Promise<void> {
+  async retire(options: { readonly force?: boolean } = {}): Promise<void> {
+    checkOptions(this.#reporter, 'retire()', options, RETIRE_OPTIONS);
     for (const location of (await this.locations()).slice(1)) {
-      if (!force) {
+      if (!options.force) {
         const client = await this.#connect(location.server);
         await checkDrained(client, location).finally(() => client.close());
       }

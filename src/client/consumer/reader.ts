@@ -12,7 +12,7 @@ import { filterExpression, type MessageFilter } from '../fetch/filter.ts';
 import { PartitionStream } from '../fetch/partition-stream.ts';
 import type { InterceptorOptions } from '../interceptors.ts';
 import type { ReconnectingConnection } from '../network/reconnecting-connection.ts';
-import { checkOptions, rulesOf, SIGNAL_OPTION } from '../option-check.ts';
+import { checkOptions, pick, rulesOf, SIGNAL_OPTION } from '../option-check.ts';
 import { notNegative, positive, requiredName } from '../options.ts';
 import { checkPosition, findOffsets, type Position, type TimedPosition } from '../position.ts';
 import { checkPartition } from '../producer/partitioner.ts';
@@ -201,7 +201,8 @@ export class Reader<Extra = unknown> {
 
   /** Fetches the current end offset of each partition. */
   async ends(options: { readonly signal?: AbortSignal } = {}): Promise<Map<number, number>> {
-    await this.open(options);
+    checkOptions(this.#connection.reporter, 'ends()', options, SIGNAL_OPTION);
+    await this.open(pick(options, SIGNAL_OPTION));
     const streams = this.#feed.fetcher.streams;
     const wanted = streams.map((place) => ({ place, at: 'end' as const }));
     const offsets = await findOffsets(this.#connection, wanted, options);

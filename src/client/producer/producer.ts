@@ -83,6 +83,8 @@ const SEND_OPTIONS = rulesOf<SendOptions>(
   },
 );
 
+const ONE_WAY_OPTIONS = { ...SEND_OPTIONS, names: new Set<string>() };
+
 /** Interval between deadline checks for messages that are waiting for memory. */
 const SWEEP_MS = 100;
 
@@ -227,7 +229,9 @@ export class Producer {
    * @returns false if the producer is full and did not accept the message. Await {@link writable} and try again.
    * @throws CallboardError if the message is invalid or the producer is closed.
    */
-  sendOneWay(message: OutgoingMessage): boolean {
+  sendOneWay(message: OutgoingMessage): boolean;
+  sendOneWay(message: OutgoingMessage, options?: unknown): boolean {
+    if (options !== undefined) checkOptions(this.#connection.reporter, 'sendOneWay()', options, ONE_WAY_OPTIONS);
     this.#checkAccepts(message);
     if (this.full) return false;
     this.#sentOneWay = true;

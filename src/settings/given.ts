@@ -1,0 +1,29 @@
+/** The type of the settings that a program passes to a node. */
+import type { Settings } from '../settings.ts';
+
+export const LIST_SETTINGS = [
+  'native.wsOrigins',
+  'admin.allowedHosts',
+  'mqtt.wsOrigins',
+  'mqtt.rewrite',
+  'mqtt.autoSubscribe',
+  'amqp.vhosts',
+  'proxy.listeners',
+  'proxy.addresses',
+  'auth.mechanisms',
+  'auth.superusers',
+  'auth.encryptionKeys',
+  'tls.except',
+  'cluster.join',
+  'cluster.nats',
+  'plugins',
+] as const satisfies readonly (keyof Settings)[];
+
+type Item<Key> = Key extends 'plugins' ? string | { readonly file: string; readonly options?: object } : string;
+
+/** A list may be an array, or text with commas. */
+export type GivenSettings = {
+  readonly [Key in keyof Settings]?: Key extends (typeof LIST_SETTINGS)[number]
+    ? string | readonly Item<Key>[]
+    : Settings[Key];
+};
