@@ -278,7 +278,18 @@ function routes(context: RequestContext, topics: readonly TopicId[], done: Done)
       2 * reached < nodes.filter(({ alive }) => alive).length);
   const distinct = [...new Set(topics)];
   const settle = gather<RoutesReply['topics']>(distinct.length, (found) =>
-    done({ call: 'routes', cluster: context.facts.cluster, version, nodes, isolated, topics: found.flat() }, NO_HOLDS),
+    done(
+      {
+        call: 'routes',
+        cluster: context.facts.cluster,
+        version,
+        nodes,
+        isolated,
+        topics: found.flat(),
+        ...(context.facts.admin && { admin: context.facts.admin }),
+      },
+      NO_HOLDS,
+    ),
   );
   const leaderOf = (partition: PartitionId): number => metadata.leaderOf(partition) ?? -1;
   distinct.forEach((topic, index) => {

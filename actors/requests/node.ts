@@ -48,7 +48,7 @@ function storageOf(
 }
 
 function replyOf(
-  { node: number, facts: { version, cluster, startedAt, listeners = [], admin } }: RequestContext,
+  { node: number, facts: { version, cluster, startedAt, listeners = [] } }: RequestContext,
   topics: readonly Topic[],
   responses: readonly (ShardStatusReport | Refused)[],
   storage: NodeReply['storage'],
@@ -71,6 +71,5 @@ function replyOf(
     partitions,
     storage,
     listeners,
-    ...(admin && { admin }),
   };
 }

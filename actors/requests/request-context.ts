@@ -8,6 +8,7 @@ import { type Fault, fault, type Result } from '../../src/model/faults.ts';
 import type { PartitionId, TopicId } from '../../src/model/ids.ts';
 import type { NodeSettings } from '../../src/model/live-settings.ts';
 import type { ShardMetadata } from '../../src/model/metadata/shared-metadata.ts';
+import type { RoutesReply } from '../../src/requests/cluster.ts';
 import type { NodeReply, Reply, Request } from '../../src/requests/request.ts';
 import { type HeapBudget, PARTITION_REQUEST_BYTES } from '../heap-budget.ts';
 import type { RequestTracker } from '../messaging/request-tracker.ts';
@@ -26,7 +27,7 @@ export interface NodeFacts {
   /** Whether the data directory supports direct I/O. */
   readonly direct: boolean;
   readonly listeners?: NodeReply['listeners'];
-  readonly admin?: NodeReply['admin'] | undefined;
+  readonly admin?: RoutesReply['admin'] | undefined;
   /** The largest batch that fits both a frame and the shard's memory. */
   readonly batchBytesMax?: number;
 }

@@ -8,23 +8,15 @@ import {
   patternOf,
   type Resource,
   type ResourceType,
-  type ScramMechanism,
   type TopicMode,
 } from '../model/access.ts';
 import { type AddressRange, inRange, parseAddress, parseRange } from '../model/address-range.ts';
 import { type Fault, type FaultCode, fault } from '../model/faults.ts';
 import type { MetadataDocument } from '../model/metadata/documents.ts';
+import type { ScramCredentials } from '../model/password-hash.ts';
 import { denyingRule, permits } from './rules.ts';
 
 export const AUTH_NAMESPACE = 'auth';
-
-/** What a server stores for a password (RFC 5802), in base64. */
-export interface ScramCredential {
-  readonly iterations: number;
-  readonly salt: string;
-  readonly storedKey: string;
-  readonly serverKey: string;
-}
 
 /** A secret as it is, or encrypted: the nonce, ciphertext and tag in base64. */
 export type StoredSecret = string | { readonly keyId: string; readonly encrypted: string };
@@ -34,7 +26,7 @@ export interface Account {
   readonly admin: boolean;
   /** A random value. It is replaced together with a credential, which ends existing logins. */
   readonly stamp: string;
-  readonly scram: Readonly<Partial<Record<ScramMechanism, ScramCredential>>>;
+  readonly scram: ScramCredentials;
   /** From another broker. It stands in for `scram` until the password is set again. */
   readonly passwordHash?: string | undefined;
   readonly signingKey?: StoredSecret | undefined;

@@ -7,6 +7,7 @@ import type { Broker } from './broker.ts';
 import type { Core } from './core.ts';
 import { schemaError } from './errors.ts';
 import type { Access, Operation } from './openapi.ts';
+import { RegistryStore } from './schemas/store.ts';
 import { ClientPool, Session } from './session.ts';
 
 export type ParamNames<Path> = Path extends `${string}:${infer Name}/${infer Rest}`
@@ -21,6 +22,7 @@ interface RouteOptions<Query, Body> {
   readonly access?: Access;
   readonly query?: Query;
   readonly body?: Body;
+  readonly bodyBytesMax?: number;
   /** Numbers in the body that a double would change arrive as `ExactNumber`. */
   readonly exactNumbers?: true;
   /** The status of a success. By default 200, or 204 if the handler returns nothing. */
@@ -84,6 +86,7 @@ export class Api {
   readonly fastify: FastifyInstance;
   readonly core: Core;
   readonly broker: Broker;
+  readonly schemas: RegistryStore;
   readonly operations: Operation[] = [];
   readonly get = this.#method('get');
   readonly post = this.#method('post');
@@ -98,7 +101,11 @@ export class Api {
     this.core = core;
     this.broker = core.broker;
     this.#pool = new ClientPool(core.broker.host);
-    fastify.addHook('onClose', async () => this.#pool.close());
+    this.schemas = new RegistryStore(core.broker);
+    fastify.addHook('onClose', async () => {
+      this.#pool.close();
+      this.schemas.close();
+    });
   }
 
   /** Authenticates and authorizes the caller. The session ends with the response. */
@@ -115,7 +122,7 @@ export class Api {
   }
 
   #method(method: Operation['method']): AddRoute {
-    return (path, { summary, access = 'admin', status, exactNumbers, ...fields }, handler) => {
+    return (path, { summary, access = 'admin', status, exactNumbers, bodyBytesMax, ...fields }, handler) => {
       const query = exactly(fields.query ?? {});
       const body = exactly(fields.body ?? {});
       this.operations.push({ method, path, summary, access, query, body: fields.body && body });
@@ -123,6 +130,7 @@ export class Api {
         method: method.toUpperCase(),
         url: `/api/v1${path}`,
         ...(access === 'public' ? { bodyLimit: PUBLIC_BODY_BYTES_MAX } : {}),
+        ...(bodyBytesMax && { bodyLimit: bodyBytesMax }),
         config: { exactNumbers },
         // This hook runs before the body is read.
         onRequest: async (request, reply) => {

@@ -6,7 +6,12 @@ import { ManagementError } from '../rabbitmq/errors.ts';
 export class ApiError extends Error {
   readonly status: number;
   readonly code: string;
-  readonly details: { readonly field?: string; readonly hint?: string };
+  readonly details: {
+    readonly field?: string;
+    readonly hint?: string;
+    readonly problems?: readonly object[];
+    readonly changes?: readonly object[];
+  };
 
   constructor(status: number, code: string, message: string, details: ApiError['details'] = {}) {
     super(message);

@@ -14,11 +14,21 @@ import { optionsOf } from './profiles.ts';
 
 const DEFAULT_PORT = 7680;
 
-export const withAdminUrl = (target: Command): Command =>
-  withTimeout(target).option(
+export const withAdminUrl = (target: Command, timeout?: string): Command =>
+  withTimeout(target, timeout).option(
     '--admin <url>',
     "a node's admin port (default: the one that the node at --server reports)",
   );
+
+export class AdminRefusal extends CommandError {
+  /** The error as the API has sent it. */
+  readonly details: object;
+
+  constructor(error: { readonly message: string; readonly hint?: string }) {
+    super(EXIT.refused, error.message, error.hint);
+    this.details = error;
+  }
+}
 
 const discovered = new WeakMap<Command, Promise<string>>();
 
@@ -48,9 +58,9 @@ async function discover(self: Command, context: CommandContext): Promise<string>
     let client: Client | undefined;
     try {
       client = await connect({ ...credentials, server, discover: false, connectTimeoutMs, signal });
-      // An earlier release reports no port, and a user who may not describe the cluster is not told.
-      const reported = await client.call({ call: 'node' }, { signal }).catch(unlessDenied);
-      const { port, tls } = reported?.admin ?? { port: DEFAULT_PORT, tls: isSecure };
+      const reported = await client.call({ call: 'routes', topics: [] }, { signal });
+      // An earlier release reports no port.
+      const { port, tls } = reported.admin ?? { port: DEFAULT_PORT, tls: isSecure };
       return `${tls ? 'https' : 'http'}://${url.hostname}:${port}`;
     } catch (error) {
       if (!(error instanceof CallboardError && error.retryable)) throw error;
@@ -60,11 +70,6 @@ async function discover(self: Command, context: CommandContext): Promise<string>
     }
   }
   throw failure;
-}
-
-function unlessDenied(error: unknown): null {
-  if (error instanceof CallboardError && error.code.endsWith('_DENIED')) return null;
-  throw error;
 }
 
 /** Sends `fields` as the query of a GET or the body of a POST. */
@@ -110,9 +115,7 @@ export async function callAdmin<T>(
   });
   const body = (await json(response).catch(() => null)) as { error?: { message: string; hint?: string } } | null;
   if (response.statusCode === 200 && body !== null) return body as T;
-  throw new CommandError(
-    EXIT.refused,
-    body?.error?.message ?? `unexpected response from ${base} (status ${response.statusCode})`,
-    body?.error?.hint,
+  throw new AdminRefusal(
+    body?.error ?? { message: `unexpected response from ${base} (status ${response.statusCode})` },
   );
 }

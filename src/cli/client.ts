@@ -13,8 +13,8 @@ const CONNECTION_CHECK_MS = 100;
 const CHECKS_BEFORE_NOTICE = 11;
 
 /** Adds `--timeout` to a request/response command. */
-export function withTimeout(target: Command): Command {
-  return target.option('--timeout <duration>', 'how long to wait for the node', TIMEOUT_DEFAULT);
+export function withTimeout(target: Command, byDefault = TIMEOUT_DEFAULT): Command {
+  return target.option('--timeout <duration>', 'how long to wait for the node', byDefault);
 }
 
 /** Runs `work` with a connected client, and closes the client even if `work` throws. */

@@ -61,7 +61,7 @@ export interface AlterUserRequest {
   /** If true the account must not exist yet; if false it must exist. */
   readonly create: boolean;
   readonly password?: string;
-  /** In place of `password`: a hash from Mosquitto or RabbitMQ (src/model/password-hash.ts). Such an account cannot log in with SCRAM. */
+  /** In place of `password`: an exported hash, `!` for no password, or a hash from Mosquitto or RabbitMQ, which does not allow SCRAM. */
   readonly passwordHash?: string;
   /** The secret key of RocketMQ clients; empty to remove it. */
   readonly signingKey?: string;

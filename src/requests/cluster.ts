@@ -130,6 +130,8 @@ export interface RoutesReply {
   readonly nodes: readonly NodeRoute[];
   /** The node cannot reach the controller or has been removed, so its routes may be stale. */
   readonly isolated: boolean;
+  /** This node's admin port. Absent if the API is off, and in the replies of older nodes. */
+  readonly admin?: { readonly port: number; readonly tls: boolean };
   /** The leader of each partition. Unknown topics are omitted. */
   readonly topics: readonly { readonly topic: TopicId; readonly leaders: readonly number[] }[];
 }

@@ -318,8 +318,6 @@ export interface NodeReply {
   readonly partitions: number;
   /** Absent in the replies of older nodes. */
   readonly listeners?: readonly ListenerStatus[];
-  /** The admin API's port. Absent if the API is off, and in the replies of older nodes. */
-  readonly admin?: { readonly port: number; readonly tls: boolean };
   readonly storage: {
     readonly folder: string;
     readonly direct: boolean;

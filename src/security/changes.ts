@@ -6,7 +6,13 @@ import { ITERATIONS_MAX, ITERATIONS_MIN, SCRAM_HASHES } from '../client/network/
 import { type AclRule, type Ban, CLUSTER, type Principal, TOPIC_MODES, type TopicMode } from '../model/access.ts';
 import { inRange, parseAddress, parseRange } from '../model/address-range.ts';
 import type { DocumentWrite } from '../model/metadata/documents.ts';
-import { FOREIGN_HASH_RULE, parseForeignHash } from '../model/password-hash.ts';
+import {
+  formatScramHash,
+  NO_PASSWORD,
+  PASSWORD_HASH_RULE,
+  parseForeignHash,
+  parseScramHash,
+} from '../model/password-hash.ts';
 import { checkName } from '../model/topic.ts';
 import type { AlterScramRequest, AlterUserRequest } from '../requests/access.ts';
 import type { Keyring } from './keyring.ts';
@@ -29,12 +35,18 @@ function writeAccount(policy: Policy, name: string, account: Omit<Account, 'name
   };
 }
 
-function checkForeignHash(hash: string, password: string | undefined): void {
+type Password = Pick<Account, 'scram' | 'passwordHash'>;
+
+function passwordOfHash(hash: string): Password {
+  const scram = hash === NO_PASSWORD ? {} : parseScramHash(hash);
+  if (scram !== null) return { scram };
   const parsed = parseForeignHash(hash);
-  if (password !== undefined) throw invalid('a user can get a password or a password hash, but not both');
-  if (parsed === null) throw invalid(FOREIGN_HASH_RULE);
+  if (parsed === null) throw invalid(PASSWORD_HASH_RULE);
   if (parsed.type === 'argon2id' && !('argon2Sync' in crypto)) throw invalid('argon2id hashes need Node 24.7 or later');
+  return { scram: {}, passwordHash: hash };
 }
+
+const textOf = ({ passwordHash, scram }: Password): string => passwordHash ?? formatScramHash(scram);
 
 export async function alterUser(
   policy: Policy,
@@ -53,15 +65,18 @@ export async function alterUser(
     [password, signingKey].some((secret = '') => secret.length > SECRET_CHARS_MAX || secret.includes('\0'))
   )
     throw invalid(`a password or signing key must have 1 to ${SECRET_CHARS_MAX} characters and no NUL`);
-  if (passwordHash !== undefined) checkForeignHash(passwordHash, password);
-  const isNewHash = passwordHash !== undefined && passwordHash !== before?.passwordHash;
+  if (password !== undefined && passwordHash !== undefined)
+    throw invalid('a user can get a password or a password hash, but not both');
+  const kept: Password = { scram: before?.scram ?? {}, passwordHash: before?.passwordHash };
+  const hashed = passwordHash === undefined ? kept : passwordOfHash(passwordHash);
   const replacesSecret =
-    password !== undefined || isNewHash || (signingKey !== undefined && before?.signingKey !== undefined);
+    password !== undefined ||
+    textOf(hashed) !== textOf(kept) ||
+    (signingKey !== undefined && before?.signingKey !== undefined);
   return writeAccount(policy, name, {
     admin: request.admin ?? before?.admin ?? false,
     stamp: before === undefined || replacesSecret ? randomUUID() : before.stamp,
-    scram: password === undefined ? (isNewHash ? {} : (before?.scram ?? {})) : await passwords.credentialsFor(password),
-    passwordHash: password === undefined ? (passwordHash ?? before?.passwordHash) : undefined,
+    ...(password === undefined ? hashed : { scram: await passwords.credentialsFor(password) }),
     signingKey:
       (signingKey ? keyring.seal(signingKey, documentKeys.user(name)) : (signingKey ?? before?.signingKey)) ||
       undefined,

@@ -1,10 +1,10 @@
 /** Hashes and verifies passwords on a thread of their own. Only SCRAM credentials are stored, and PLAIN is checked against them. */
 import { createHash, randomBytes, timingSafeEqual } from 'node:crypto';
 import { ThreadPool } from '../../runtime/threads/pool.ts';
-import type { Account, ScramCredential } from '../access/policy.ts';
+import type { Account } from '../access/policy.ts';
 import { SCRAM_HASHES, scramHmac, scramKeys } from '../client/network/scram-keys.ts';
 import { SCRAM_MECHANISMS, type ScramMechanism } from '../model/access.ts';
-import { parseForeignHash } from '../model/password-hash.ts';
+import { parseForeignHash, type ScramCredential } from '../model/password-hash.ts';
 import type { SaltedPassword } from '../requests/access.ts';
 import { Refusal } from './refusal.ts';
 

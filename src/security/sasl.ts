@@ -1,7 +1,8 @@
 /** The server's side of the SASL messages: PLAIN (RFC 4616), OAUTHBEARER (RFC 7628) and SCRAM (RFC 5802). */
-import type { ScramCredential } from '../access/policy.ts';
+
 import { scramHash, scramHmac, xor } from '../client/network/scram-keys.ts';
 import type { Credentials, ScramMechanism } from '../model/access.ts';
+import type { ScramCredential } from '../model/password-hash.ts';
 import { sameSecret } from './passwords.ts';
 import { loginFailure } from './refusal.ts';
 

@@ -15,9 +15,9 @@ import type { RecordHeader } from '../../../src/model/record.ts';
 import { compilePattern } from '../../../src/model/safe-pattern.ts';
 import {
   DELAYED_TYPE,
-  EXCHANGE_TYPES,
   type ExchangeArguments,
   keepsDeadLetters,
+  PREDECLARED_EXCHANGES,
   type QueueArguments,
   queueSettingsOf,
   reachesLimit,
@@ -164,11 +164,6 @@ export const countsOf = ({ handle, consumers, abandoned }: LocalQueue) => ({
   abandoned,
 });
 
-const PREDECLARED = new Map([
-  ['', 'direct'],
-  ['amq.match', 'headers'],
-  ...EXCHANGE_TYPES.map((type) => [`amq.${type}`, type] as const),
-]);
 const TIMER_MS_MAX = 3_600_000;
 const NO_NAMES: readonly string[] = [];
 
@@ -206,7 +201,7 @@ export class VirtualHost {
     this.#bindingChecks = new RepeatedChecks(security, (binding) => bindingRights(name, binding));
     this.#alternateChecks = new RepeatedChecks(security, (definition) => alternateRights(name, definition));
     this.name = name;
-    for (const [exchange, type] of PREDECLARED)
+    for (const [exchange, type] of PREDECLARED_EXCHANGES)
       this.#addExchange({ name: exchange, type, durable: true, autoDelete: false, internal: false, args: {} });
   }
 
@@ -369,7 +364,7 @@ export class VirtualHost {
   /** Leaves the virtual host as it was when it was new. */
   clear(): void {
     for (const queue of this.queues.values()) this.deleteQueue(queue);
-    for (const [name, exchange] of this.exchanges) if (!PREDECLARED.has(name)) this.deleteExchange(exchange);
+    for (const [name, exchange] of this.exchanges) if (!PREDECLARED_EXCHANGES.has(name)) this.deleteExchange(exchange);
     for (const binding of this.bindings.values()) this.unbind(binding);
     for (const { name, operator } of this.policies.all)
       this.execute({ type: 'policy', name, operator, policy: null, topic: '' });
@@ -509,7 +504,7 @@ export class VirtualHost {
     for (const policy of this.policies.all)
       yield { type: 'policy', name: policy.name, operator: policy.operator, policy, topic: '' };
     for (const [name, { definition }] of this.exchanges)
-      if (!PREDECLARED.has(name)) yield { type: 'exchange', definition };
+      if (!PREDECLARED_EXCHANGES.has(name)) yield { type: 'exchange', definition };
     for (const queue of this.queues.values()) yield this.#recordOf(queue);
     for (const binding of this.bindings.values()) yield { type: 'bound', binding };
   }

@@ -8,6 +8,7 @@ import { Users } from '../../rabbitmq/users.ts';
 import { deleteVhost, findVhost, listVhosts, putVhost, type Vhost } from '../../rabbitmq/vhosts.ts';
 import { amqpConnections, disconnect } from '../amqp-connections.ts';
 import type { Broker } from '../broker.ts';
+import type { Session } from '../session.ts';
 import { listed, withColumns } from './lists.ts';
 import { type Call, created, type Router } from './router.ts';
 import { policyView, totalsOf, vhostDefinition } from './views.ts';
@@ -37,6 +38,12 @@ async function deleteTopicOf(broker: Broker, vhost: string, topic: string): Prom
   }
 }
 
+export const removeVhost = (broker: Broker, session: Session, management: Management, name: string): Promise<void> =>
+  deleteVhost(management, name, {
+    disconnect: async () => disconnect(broker, await amqpConnections(broker, session, name)),
+    deleteTopic: (topic) => deleteTopicOf(broker, name, topic),
+  });
+
 /** As in RabbitMQ, the creator of a virtual host gets every permission in it. */
 async function permitCreator({ management, session }: Call, vhost: string): Promise<void> {
   const { user } = session.principal;
@@ -64,10 +71,7 @@ export function vhostRoutes(router: Router): void {
   });
 
   router.delete('/vhosts/:name', 'admin', ({ management, broker, session, params: { name } }) =>
-    deleteVhost(management, name, {
-      disconnect: async () => disconnect(broker, await amqpConnections(broker, session, name)),
-      deleteTopic: (topic) => deleteTopicOf(broker, name, topic),
-    }),
+    removeVhost(broker, session, management, name),
   );
 }
 

@@ -4,9 +4,9 @@ import { DEFAULT_RULES, MEASURES, type Measure } from '../alerts/rules.ts';
 import { type Api, oneOf, PAGE, page } from '../api.ts';
 import { invalid, notFound } from '../errors.ts';
 
-const RULES_MAX = 100;
+export const RULES_MAX = 100;
 
-const RULE = {
+export const RULE = {
   measure: oneOf(Object.keys(MEASURES) as Measure[]),
   subject: Type.String({
     default: '*',
@@ -24,6 +24,11 @@ const RULE = {
   severity: oneOf(['warning', 'critical'], { default: 'warning' }),
   enabled: Type.Boolean({ default: true }),
 };
+
+export function checkRuleName(name: string): void {
+  if (!/^\w[\w.-]{0,63}$/.test(name))
+    throw invalid('name', 'must have 1 to 64 letters, digits, dots, underscores or hyphens');
+}
 
 export function alertRoutes(api: Api): void {
   const { alerts } = api.core;
@@ -51,8 +56,7 @@ export function alertRoutes(api: Api): void {
     '/alerts/rules/:name',
     { summary: 'Create or replace an alert rule', body: RULE },
     async ({ session, params: { name }, body }) => {
-      if (!/^\w[\w.-]{0,63}$/.test(name))
-        throw invalid('name', 'must have 1 to 64 letters, digits, dots, underscores or hyphens');
+      checkRuleName(name);
       const others = (await alerts.rules()).filter((rule) => rule.name !== name);
       if (others.length >= RULES_MAX) throw invalid('name', `is new, and the limit of ${RULES_MAX} rules is reached`);
       await alerts.setRule(name, { name, ...body });

@@ -8,6 +8,7 @@ import { amqpObjectRoutes } from './amqp-objects.ts';
 import { archiveRoutes } from './archive.ts';
 import { clientRoutes } from './clients.ts';
 import { clusterRoutes } from './cluster.ts';
+import { configurationRoutes } from './configuration.ts';
 import { deadLetterRoutes } from './dead-letters.ts';
 import { groupRoutes } from './groups.ts';
 import { lookupRoutes } from './lookup.ts';
@@ -24,6 +25,7 @@ import { topicRoutes } from './topics.ts';
 export const ROUTES: readonly ((api: Api) => void)[] = [
   overviewRoutes,
   settingRoutes,
+  configurationRoutes,
   topicRoutes,
   messageRoutes,
   lookupRoutes,

@@ -8,7 +8,6 @@ import { FRAME_BYTES, schemaIdOf } from '../../schemas/validator.ts';
 import { type Api, oneOf, PAGE, page } from '../api.ts';
 import { invalid, notFound } from '../errors.ts';
 import { confluentApi, resourceOf, SUBJECT } from '../schemas/confluent-api.ts';
-import { RegistryStore } from '../schemas/store.ts';
 
 const subjects = (part: string) =>
   Type.Array(SUBJECT, { default: [], maxItems: 16, description: `Subjects that ${part} must match.` });
@@ -40,10 +39,9 @@ async function decode({ registry, run }: Workspace, payload: Buffer): Promise<st
 }
 
 export function schemaRoutes(api: Api): void {
-  const store = new RegistryStore(api.broker);
+  const store = api.schemas;
   const access = 'delegated';
   api.fastify.register(confluentApi(api, store), { prefix: '/registry' });
-  api.fastify.addHook('onClose', async () => store.close());
 
   api.get(
     '/schemas',

@@ -2,13 +2,14 @@
 import { Command } from 'commander';
 import type { QueueDescription, QueueSettings } from '../../client/index.ts';
 import { QUEUE_DEFAULTS } from '../../model/queue.ts';
+import { showBackoff } from '../../model/queue-setting-text.ts';
 import { showQuantity } from '../../model/units.ts';
 import { type CommandContext, collect, command } from '../command.ts';
 import { usage } from '../exit.ts';
 import { table } from '../output.ts';
 import { POSITION_HELP, parsePosition } from '../position.ts';
 import { type AdminWork, adminAction, counted } from '../queues/admin-action.ts';
-import { parseQueueSettings, showBackoff } from '../queues/options.ts';
+import { parseQueueSettings } from '../queues/options.ts';
 
 const onQueue = (name: string, summary: string, ...examples: string[]): Command =>
   command(

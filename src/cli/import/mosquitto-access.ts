@@ -2,7 +2,7 @@
 import { type AclRule, ANONYMOUS } from '../../model/access.ts';
 import { includes, intersection } from '../../model/mqtt/overlap.ts';
 import { isFilter } from '../../model/mqtt/topics.ts';
-import { FOREIGN_HASH_RULE, parseForeignHash } from '../../model/password-hash.ts';
+import { PASSWORD_HASH_RULE, parseForeignHash } from '../../model/password-hash.ts';
 import { directiveOf, type Line } from './mosquitto-files.ts';
 import type { ImportedUser, Report } from './plan.ts';
 
@@ -34,7 +34,7 @@ export function usersOf(lines: readonly Line[], report: Report): ImportedUser[] 
     if (passwordHash === undefined) report(at, 'skipped: the line must be USER:HASH');
     else if (!isUser(name)) report(at, `skipped: ${USER_RULE}`);
     else if (parseForeignHash(passwordHash) === null)
-      report(at, `skipped user ${name}: ${FOREIGN_HASH_RULE}; "mosquitto_passwd -U" hashes a file of plain passwords`);
+      report(at, `skipped user ${name}: ${PASSWORD_HASH_RULE}; "mosquitto_passwd -U" hashes a file of plain passwords`);
     else if (users.has(name)) report(at, `skipped: user ${name} is also at ${users.get(name)?.at}`);
     else users.set(name, { at, name, passwordHash });
   }

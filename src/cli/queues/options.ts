@@ -1,10 +1,9 @@
 /** Parses due times and queue settings. */
 import type { Command } from 'commander';
-import type { Backoff, DueTime, QueueSettings } from '../../client/index.ts';
-import { didYouMean } from '../../model/nearest.ts';
-import { QUEUE_DEFAULTS } from '../../model/queue.ts';
-import { mergeQueueSettings, parseBackoff } from '../../model/queue-settings.ts';
-import { BYTE_UNITS, parseQuantity, showTime, TIME_UNITS, unitsOf } from '../../model/units.ts';
+import type { DueTime, QueueSettings } from '../../client/index.ts';
+import { QUEUE_SETTING_NAMES, readQueueSetting } from '../../model/queue-setting-text.ts';
+import { mergeQueueSettings } from '../../model/queue-settings.ts';
+import { parseQuantity, TIME_UNITS } from '../../model/units.ts';
 import { usage } from '../exit.ts';
 import { parsePair } from '../parse.ts';
 import { parseTime } from '../position.ts';
@@ -36,26 +35,11 @@ export function parseDelay(text: string): number {
   throw usage(`"${text}" is not a valid delay`, 'Give seconds, or a number with a unit: 500ms, 10s, 30d.');
 }
 
-export function showBackoff(backoff: Backoff): string {
-  if (backoff.type === 'exponential') return `${showTime(backoff.initialMs)}..${showTime(backoff.maxMs)}`;
-  return backoff.type === 'fixed' ? showTime(backoff.delayMs) : backoff.delaysMs.map(showTime).join();
-}
-
 function parseSetting(name: string, text: string): unknown {
-  const known = Object.keys(QUEUE_DEFAULTS);
-  if (!known.includes(name))
-    throw usage(
-      `unknown queue setting ${JSON.stringify(name)}${didYouMean(name, known)}`,
-      `Known settings: ${known.join(', ')}.`,
-    );
-  if (name === 'backoff') {
-    const backoff = parseBackoff(text);
-    if (backoff !== undefined) return backoff;
-    throw usage(`"${text}" is not a valid delay`, 'Give a backoff such as 5s, 1s..10min or 1s,5s,1min.');
-  }
-  const type = typeof QUEUE_DEFAULTS[name as keyof QueueSettings];
-  if (type === 'number') return parseQuantity(text, name === 'bytesPerSecondMax' ? BYTE_UNITS : unitsOf(name)) ?? text;
-  return type === 'boolean' && /^(true|false)$/.test(text) ? text === 'true' : text;
+  const read = readQueueSetting(name, text);
+  if (read.ok) return read.value;
+  const { code, message } = read.fault;
+  throw usage(message, code === 'INVALID_NAME' ? `Known settings: ${QUEUE_SETTING_NAMES.join(', ')}.` : undefined);
 }
 
 /** Parses `--set name=value` pairs, and validates them by the same rules as the node. */

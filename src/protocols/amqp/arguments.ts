@@ -167,6 +167,12 @@ export function queueSettingsOf(args: QueueArguments, topic: string): Partial<Qu
 }
 
 export const EXCHANGE_TYPES = ['direct', 'fanout', 'topic', 'headers'] as const;
+/** The exchanges that every virtual host has, with their types. */
+export const PREDECLARED_EXCHANGES: ReadonlyMap<string, string> = new Map([
+  ['', 'direct'],
+  ['amq.match', 'headers'],
+  ...EXCHANGE_TYPES.map((type) => [`amq.${type}`, type] as const),
+]);
 export const DELAYED_TYPE = 'x-delayed-message';
 export const HASH_TYPE = 'x-consistent-hash';
 const ROUTING_TYPES = [...EXCHANGE_TYPES, HASH_TYPE] as const;

@@ -180,6 +180,7 @@ const routes: Call<'routes'> = {
       version: count,
       nodes: nodeRoutes,
       isolated: flag,
+      admin: optional(struct({ port: natural(), tls: flag })),
       topics: many(struct({ topic: natural(), leaders: many(nodeOrNone) })),
     }),
   ),

@@ -40,7 +40,6 @@ export const node: Call<'node'> = {
       partitions: natural(),
       storage,
       listeners: optional(list(listener, 256)),
-      admin: optional(struct<NonNullable<NodeReply['admin']>>({ port: natural(), tls: flag })),
     }),
   ),
 };

@@ -1,0 +1,152 @@
+/** `callboard export` and `callboard apply`: the cluster's configuration as a YAML file. */
+import { readFileSync } from 'node:fs';
+import { buffer } from 'node:stream/consumers';
+import type { Command } from 'commander';
+import { isMap, isNode, isScalar, isSeq, visit } from 'yaml';
+import { printable } from '../../model/printable.ts';
+import { decodeTextFile } from '../../model/text-file.ts';
+import { parseYaml, stringifyYaml, suspiciousCharacter, type YamlFile } from '../../yaml-file.ts';
+import { AdminRefusal, callAdmin, withAdminUrl } from '../admin-api.ts';
+import { type CommandContext, command, globalsOf, print } from '../command.ts';
+import { canConfirm, confirm } from '../confirm.ts';
+import { usage } from '../exit.ts';
+
+interface Change {
+  readonly action: 'create' | 'change' | 'delete';
+  readonly kind: string;
+  readonly name: string;
+  readonly details: readonly string[];
+}
+type Path = readonly (string | number)[];
+
+/** Longer than the node works on one request. */
+const TIMEOUT = '2min';
+const FILE_BYTES_MAX = 32 * 1024 * 1024;
+const SIGNS = { create: '+', change: '~', delete: '-' };
+
+export function exportCommand(context: CommandContext): Command {
+  const self = withAdminUrl(
+    command('export', 'Print the topics, queues, users, rules and other configuration as YAML.', [
+      'callboard export > cluster.yaml',
+      'callboard export --with-passwords | callboard apply - --profile staging',
+    ]),
+    TIMEOUT,
+  ).option('--with-passwords', 'include the hashes of passwords, so that accounts keep them in another cluster');
+  return self.action(async ({ withPasswords = false }) => {
+    const document = await callAdmin<object>(self, context, 'GET', '/configuration', { passwords: withPasswords });
+    if (globalsOf(self, context).json) print(context, true, document, () => '');
+    else context.console.output.write(stringifyYaml(document));
+  });
+}
+
+export function applyCommand(context: CommandContext): Command {
+  const self = withAdminUrl(
+    command('apply', 'Create and change what a configuration file lists. An invalid file changes nothing.', [
+      'callboard apply cluster.yaml --dry-run',
+      'callboard apply cluster.yaml --prune',
+    ]),
+    TIMEOUT,
+  )
+    .argument('<file>', 'YAML or JSON, as "export" writes it; - reads standard input')
+    .option('--dry-run', 'only show the changes')
+    .option('--prune', "also delete and reset what the file's sections do not list")
+    .option('--yes', 'skip the confirmation prompt of --prune');
+  return self.action(async (name: string, { dryRun = false, prune = false, yes = false }) => {
+    const file = parseYaml(name === '-' ? 'standard input' : name, await read(name, context));
+    const document = documentOf(file);
+    const { json } = globalsOf(self, context);
+    const request = (isDry: boolean) =>
+      callAdmin<{ changes: Change[]; more: boolean }>(self, context, 'POST', '/configuration', {
+        document,
+        prune,
+        dryRun: isDry,
+      }).catch((error) => {
+        if (!(error instanceof AdminRefusal)) throw error;
+        const { problems, changes = [] } = error.details as {
+          problems?: { path: Path; message: string }[];
+          changes?: Change[];
+        };
+        if (!json) print(context, false, null, () => describe(changes));
+        throw problems ? invalid(problems.map(({ path, message }) => `${locate(file, path)}: ${message}`)) : error;
+      });
+    if (prune && !dryRun && !yes && canConfirm(context)) {
+      const deletions = (await request(true)).changes.filter(({ action }) => action === 'delete');
+      if (deletions.length > 0) await confirm(context, `${describe(deletions)}\nDelete these?`);
+    }
+    const changes: Change[] = [];
+    for (let more = true; more; ) {
+      const part = await request(dryRun);
+      changes.push(...part.changes);
+      if (!json) print(context, false, null, () => describe(part.changes));
+      more = part.more;
+    }
+    const count = `${changes.length} change${changes.length === 1 ? '' : 's'}`;
+    print(context, json, { dryRun, changes }, () =>
+      changes.length === 0 ? 'Nothing to change.' : dryRun ? `Would make ${count}.` : `Made ${count}.`,
+    );
+  });
+}
+
+async function read(name: string, { console }: CommandContext): Promise<string> {
+  let bytes: Buffer;
+  try {
+    bytes = name === '-' ? await buffer(console.input) : readFileSync(name);
+  } catch (error) {
+    throw usage(`cannot read ${name} (${(error as NodeJS.ErrnoException).code})`);
+  }
+  if (bytes.length > FILE_BYTES_MAX) throw usage(`${name} is larger than 32 MiB`, 'Split it, and apply each part.');
+  return decodeTextFile(bytes);
+}
+
+const invalid = (problems: readonly string[]): Error =>
+  usage(problems.map(printable).join('\n'), 'Nothing was changed.');
+
+function documentOf({ document, errors, where }: YamlFile): unknown {
+  const problems = errors.map(({ where: at, message }) => `${at}: ${message}`);
+  visit(document, {
+    Scalar(_key, { type, value, range }) {
+      const wrong = type === 'PLAIN' ? suspiciousCharacter(value) : undefined;
+      if (wrong !== undefined) problems.push(`${where(range?.[0])}: a value ${wrong}`);
+      // JSON would turn these into null or round them.
+      if (typeof value === 'number' && !(Math.abs(value) <= Number.MAX_SAFE_INTEGER))
+        problems.push(`${where(range?.[0])}: the number is too large`);
+      if (value === '__proto__' && _key === 'key') problems.push(`${where(range?.[0])}: __proto__ cannot be a key`);
+    },
+  });
+  if (problems.length === 0 && !isMap(document.contents))
+    problems.push(`${where(undefined)}: must be a map of sections, such as topics; "callboard export" shows the form`);
+  if (problems.length > 0) throw invalid(problems);
+  try {
+    return JSON.parse(JSON.stringify(document.toJS()));
+  } catch (error) {
+    // An alias that is unknown, circular or repeated too often.
+    throw invalid([`${where(undefined)}: ${(error as Error).message.split('\n')[0]}`]);
+  }
+}
+
+/** The line and the name of a value, such as `cluster.yaml:7: topics[orders].partitions`. A missing value has its parent's line. */
+function locate({ document, where }: YamlFile, path: Path): string {
+  let node: unknown = document.contents;
+  let at: number | undefined;
+  let name = '';
+  for (const step of path) {
+    const pair = isMap(node)
+      ? node.items.find(({ key }) => String(isScalar(key) ? key.value : key) === step)
+      : undefined;
+    node = isSeq(node) ? node.items[Number(step)] : pair?.value;
+    const start = pair?.key ?? node;
+    if (isNode(start)) at = start.range?.[0] ?? at;
+    const label = isMap(node) ? (node.get('name') ?? node.get('vhost') ?? step) : step;
+    name += typeof step === 'number' ? `[${label}]` : `${name === '' ? '' : '.'}${step}`;
+  }
+  return name === '' ? where(at) : `${where(at)}: ${name}`;
+}
+
+const describe = (changes: readonly Change[]): string =>
+  changes
+    .flatMap(({ action, kind, name, details }) => [
+      `${SIGNS[action]} ${kind} ${name}`,
+      ...details.map((detail) => `    ${detail}`),
+    ])
+    .map(printable)
+    .join('\n');

@@ -1,0 +1,233 @@
+/** `export` and `apply` against real nodes with accounts. */
+import { mkdtempSync, readFileSync, rmSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import anyTest from 'ava';
+import fc from 'fast-check';
+import { cli } from '../../src/cli/index.ts';
+import { connect } from '../../src/client/index.ts';
+import { parseScramHash } from '../../src/model/password-hash.ts';
+import { startNode } from '../../src/node.ts';
+import { startCluster } from '../../src/testing/index.ts';
+import { parseYaml, stringifyYaml } from '../../src/yaml-file.ts';
+import { testConsole, testDependencies } from '../support/console.ts';
+import { needs } from '../support/optional.ts';
+import { root } from '../support/source.ts';
+
+const test = anyTest.serial;
+const PASSWORD = 'the-first-password';
+const SECURED = { 'auth.enabled': true, 'admin.password': PASSWORD, 'amqp.port': 0, 'log.level': 'error' } as const;
+const EXAMPLE = /```yaml\n(.*?)```/s.exec(readFileSync(join(root, 'docs/export-apply.md'), 'utf8'))?.[1] as string;
+const folder = mkdtempSync(join(tmpdir(), 'callboard-apply-'));
+
+const commandsOf =
+  (server: string) =>
+  async (words: string, input = '', user = 'admin', password = PASSWORD) => {
+    const console = testConsole(input, {
+      CALLBOARD_SERVER: server,
+      CALLBOARD_USER: user,
+      CALLBOARD_PASSWORD: password,
+    });
+    const code = await cli(words.split(' '), testDependencies(), console);
+    return { code, out: console.out(), err: console.err() };
+  };
+
+async function start(name: string) {
+  const node = await startNode({ engine: 'memory', 'topics.engine': 'local', data: join(folder, name), ...SECURED });
+  const server = `127.0.0.1:${node.native.port}`;
+  return { node, server, run: commandsOf(server) };
+}
+
+const [source, target] = [await start('source'), await start('target')];
+const { run } = source;
+anyTest.after.always(async () => {
+  await Promise.all([source.node.stop(), target.node.stop()]);
+  rmSync(folder, { recursive: true });
+});
+
+const MORE = `
+topics:
+  - name: sensors
+    settings: { mqttPrefix: sensors, retention.ms: 1h }
+    mode: write-only
+  - { name: "2024" }
+queues:
+  - { name: urgent, topics: orders, settings: { priorityMax: 3, messagesPerSecondMax: 0.5, backoff: [1s, 5s] } }
+amqp:
+  - vhost: "night\\u00a0shift"
+    defaultQueueType: quorum
+    exchanges: [{ name: "a: #b", type: headers }]
+    queues: [{ name: q }, { name: "“classic”", type: classic, arguments: { x-max-length: 5 } }]
+    bindings: [{ source: "a: #b", queue: q, arguments: { x-match: any, k: 1 } }, { source: amq.topic, exchange: "a: #b" }]
+users: [{ name: no-password }]
+rules: [{ user: "*", effect: deny, action: alter, type: cluster, address: 10.0.0.0/8 }]
+quotas: [{ default: user, fetchRate: 1000 }, { client: app, requestPercentage: 12.5 }]
+alerts: [{ name: disk-space, enabled: false }]
+schemas:
+  compatibility: NONE
+  subjects:
+    - name: user
+      versions:
+        - type: PROTOBUF
+          references: [{ name: id.proto, subject: id, version: 3 }]
+          schema: |
+            syntax = "proto3";
+            import "id.proto";
+            message User { Id id = 1; }
+    - name: id
+      versions: [{ version: 3, id: 40, type: PROTOBUF, schema: 'syntax = "proto3"; message Id { int32 n = 1; }' }]
+`;
+
+test('a dry run shows the changes and makes none', async (t) => {
+  const before = (await run('export')).out;
+  const { out, err } = await run('apply - --dry-run', EXAMPLE);
+  t.is(err, '');
+  t.regex(out, /^\+ topic orders\n {4}partitions: 8\n/m);
+  t.regex(out, /Would make \d+ changes/);
+  t.notRegex(out, /change-me/);
+  t.is((await run('export')).out, before);
+});
+
+test('applying a file twice changes nothing the second time', async (t) => {
+  for (const file of [EXAMPLE, MORE]) {
+    t.like(await run('apply -', file), { code: 0, err: '' });
+    t.is((await run('apply -', file)).out, 'Nothing to change.\n');
+  }
+  const client = await connect({ server: source.server, user: 'billing', password: 'change-me' });
+  t.teardown(() => client.close());
+  t.is((await client.admin().describeTopic('orders')).topic.settings.retentionMs, 30 * 86_400_000);
+  t.regex((await run('pub orders nonsense')).err, /schema/i);
+  t.is((await run('status', '', 'no-password', '!')).code, 4);
+});
+
+test('an export that is applied to an empty node exports the same again', async (t) => {
+  const { out } = await run('export');
+  t.notRegex(out, /SCRAM/);
+  t.like(await target.run('apply -', out), { code: 0, err: '' });
+  t.is((await target.run('export')).out, out);
+  t.is((await run('apply - --prune', out)).out, 'Nothing to change.\n');
+  t.regex(out, /version: 3\n +id: 40/);
+});
+
+test('accounts keep their passwords through an export with hashes', async (t) => {
+  const { out } = await run('export --with-passwords');
+  t.is((await target.run('topic list', '', 'billing', 'change-me')).code, 4);
+  t.regex((await target.run('apply -', out)).out, /~ user admin\n {4}new password\nMade/);
+  t.is((await target.run('topic list', '', 'billing', 'change-me')).code, 0);
+  t.is((await target.run('export --with-passwords')).out, out);
+});
+
+test('an invalid file changes nothing, and each error has its line', async (t) => {
+  const before = (await run('export')).out;
+  const invalid: Record<string, RegExp> = {
+    'topic: []': /:3: topic: unknown field; did you mean topics/,
+    '  - name: fine': /:3: topics\[fine\]: is listed twice/,
+    '  - name: 007': /:3: .*name: must be text; put it in quotes/,
+    '  - name: a b': /:3: .*characters that are not allowed/,
+    '  - name: b\n    settings:\n      retentionMs: soon': /:5: topics\[b\]\.settings\.retentionMs: .*like 500ms/,
+    '  - { name: orders, partitions: 1 }': /:3: .*can only grow/,
+    '  - { name: b, settings: { replicas: 3 } }': /:3: .*standalone/,
+    '  - { name: b, settings: { mqttPrefix: x } }\n  - { name: c, settings: { mqttPrefix: x/y } }':
+      /:4: .*overlaps that of b/,
+    '  - { name: b, schema: { value: absent } }': /:3: .*'absent' not found/,
+    '\t- name: b': /:3: not YAML/,
+    '  - *nowhere': /alias/,
+    'settings:\n  log.level: warn\n  data: /tmp': /:5: .*not a live setting/,
+    'queues: [{ name: q, topics: absent }]': /:3: .*topic absent is not in the file/,
+    'queues: [{ name: invoices, settings: { ordered: all } }]': /:3: .*cannot be changed/,
+    'amqp:\n  - queues: [{ name: x, arguments: { x-max-length: many } }]': /:4: .*x-max-length/,
+    'amqp:\n  - bindings: [{ source: absent, queue: x }]': /:4: .*exchange absent is not in the file/,
+    'amqp:\n  - vhost: shop\n    exchanges: [{ name: events, type: fanout }]': /:5: .*cannot be changed/,
+    'users: [{ name: admin, admin: false }]': /:3: .*applies the file/,
+    'users: [{ name: x, passwordHash: abc }]': /:3: .*a password hash must be/,
+    'rules: [{ user: x, action: read, name: t, address: nowhere }]': /:3: .*address must be/,
+    'quotas: [{ user: x }]': /:3: .*must have one of produceRate/,
+    'alerts: [{ name: x, measure: lag, above: 1 }]': /:3: .*measure must be one of/,
+    'schemas:\n  subjects: [{ name: s, versions: [{ schema: "{" }] }]': /:4: .*Invalid AVRO/,
+    'schemas:\n  subjects: [{ name: s, versions: [{ version: 1, id: 40, schema: \'"int"\' }] }]': /:4: .*id 40 belongs/,
+    'schemas:\n  subjects: [{ name: orders-value, versions: [{ schema: \'"int"\' }] }]': /:4: .*compatible/,
+  };
+  for (const [lines, reason] of Object.entries(invalid)) {
+    const { code, err } = await run('apply -', `topics:\n  - name: fine\n${lines}\n`);
+    t.is(code, 2, lines);
+    t.regex(err, reason);
+  }
+  t.regex((await run('apply -', '')).err, /must be a map of sections/);
+  t.is((await run('export')).out, before);
+});
+
+test('a file from Windows applies', async (t) => {
+  t.regex((await run('apply - --dry-run', '\ufefftopics:\r\n\u00a0\u00a0- name: crlf\r\n')).out, /^\+ topic crlf\n/);
+});
+
+test('only an administrator exports and applies', async (t) => {
+  await run(
+    'apply -',
+    'users: [{ name: ops, password: secret }]\nrules: [{ user: ops, action: alter, type: cluster }]',
+  );
+  for (const user of [
+    ['billing', 'change-me'],
+    ['ops', 'secret'],
+  ])
+    for (const words of ['export', 'apply -']) t.like(await run(words, 'topics: []', ...user), { code: 4, out: '' });
+});
+
+test('nothing is deleted or reset without --prune, and with it only in the sections of the file', async (t) => {
+  const file = 'topics: [{ name: orders }]\nqueues: []\nschemas: {}\namqp: []';
+  t.is((await run('apply -', file)).out, 'Nothing to change.\n');
+  await run('topic create invoices.dlq');
+  const { out, err } = await run('apply - --prune', file);
+  t.is(err, '');
+  for (const line of [
+    '- topic sensors',
+    '- queue urgent',
+    '- schema binding orders',
+    '- schema id',
+    '- AMQP virtual host shop',
+  ])
+    t.true(out.includes(`${line}\n`), line);
+  t.regex(out, /retentionMs: 30d -> \(default\)/);
+  t.deepEqual(
+    (await run('topic list')).out.match(/^[a-z]\S+/gm)?.filter((name) => name !== 'amqp'),
+    ['invoices.dlq', 'orders'],
+  );
+  t.regex((await run('export')).out, /name: billing/);
+  t.is((await run('apply - --prune', file)).out, 'Nothing to change.\n');
+  t.regex((await run('apply - --prune', 'users: []')).err, /must list admin/);
+  const access =
+    'users: [{ name: admin, admin: true }]\nrules: [{ user: ops, action: read, name: t }]\nquotas: []\nalerts: []\nsettings: {}';
+  t.is((await run('apply - --prune', access)).err, '');
+  t.regex(
+    (await run('export')).out,
+    /^settings: \{\}.*users:\n {2}- name: admin\n {4}admin: true\nrules:\n {2}- user: ops\n[^-]*quotas: \[\]\nalerts: \[\]\n$/s,
+  );
+});
+
+anyTest('any text survives the YAML of an export', (t) => {
+  const odd = fc.constantFrom(...' \n\r\t#:-"\'“<\u00a0\u200b\ufeff\u0085\u2028\u001b\ufffd😀a1');
+  const text = fc.oneof(fc.string({ unit: odd }), fc.string({ unit: 'binary' }));
+  const survives = fc.property(text, text, (key, value) => {
+    const document = { list: [{ name: value, arguments: { [key]: value } }] };
+    const read = parseYaml('file', stringifyYaml(document));
+    return read.errors.length === 0 && JSON.stringify(read.document.toJS()) === JSON.stringify(document);
+  });
+  t.notThrows(() => fc.assert(survives, { seed: 1, numRuns: 300 }));
+});
+
+anyTest('a SCRAM hash is accepted only whole', (t) => {
+  const hash = `SCRAM-SHA-256$4096:c2FsdA==$${'A'.repeat(43)}=:${'B'.repeat(43)}=`;
+  t.like(parseScramHash(hash), { 'SCRAM-SHA-256': { iterations: 4_096, salt: 'c2FsdA==' } });
+  for (const wrong of [`${hash} ${hash}`, hash.replace('256', '512'), hash.replace('4096', '99999')])
+    t.is(parseScramHash(wrong), null);
+  for (let length = 0; length < hash.length; length++) t.is(parseScramHash(hash.slice(0, length)), null);
+});
+
+needs('ci').serial('an export applies to three nodes, which all show it', async (t) => {
+  const cluster = await startCluster({ settings: SECURED });
+  t.teardown(() => cluster.stop());
+  const [first, , third] = cluster.nodes.map(({ server }) => commandsOf(server));
+  const { out } = await target.run('export');
+  t.like(await first?.('apply -', out), { code: 0, err: '' });
+  t.is((await third?.('export'))?.out, out);
+  t.regex((await third?.('config get log.level'))?.out ?? '', /cluster/);
+});
