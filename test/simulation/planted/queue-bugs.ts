@@ -47,6 +47,22 @@ export const queueBugs: readonly PlantedBug[] = [
     workload,
   },
   {
+    name: 'queues: replacing a repeating message restarts it',
+    file: 'actors/scheduler/repeater.ts',
+    old: 'isSameTiming(current.timing, timing) ? current.nextAt',
+    planted: 'isSameTiming(current.timing, timing) && current.nextAt > this.#now ? current.nextAt',
+    why: 'the ticks that an outage has delayed are lost',
+    workload,
+  },
+  {
+    name: 'queues: deduplicated request retried as a new one',
+    file: 'actors/scheduler/calls.ts',
+    old: '(messages.length > 0 || duplicates === undefined)',
+    planted: 'duplicates === undefined',
+    why: 'a sender whose response was lost is told that its own message is a duplicate',
+    workload,
+  },
+  {
     name: 'queues: due time rounded down',
     file: 'actors/batcher.ts',
     old: 'deliverAt: message.deliverAt }',
