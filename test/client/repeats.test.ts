@@ -6,6 +6,7 @@ import test from 'ava';
 import { cli } from '../../src/cli/index.ts';
 import { connect, type OutgoingMessage } from '../../src/client/index.ts';
 import { testConsole, testDependencies } from '../support/console.ts';
+import { needs } from '../support/optional.ts';
 import { until } from '../support/until.ts';
 import { embedded, first, numbers, valuesIn } from './embedded.ts';
 
@@ -135,7 +136,7 @@ test('the CLI sets, lists and removes repeating messages, and reports a duplicat
   t.regex(await run('pub', 'cli', 'x', '--dedup-id', 'a'), /^Dropped as a duplicate/);
 });
 
-test('a full scheduler refuses new ids, and a restart keeps the windows and merges old ticks', async (t) => {
+needs('ci')('a full scheduler refuses new ids, and a restart keeps the windows and merges old ticks', async (t) => {
   const data = mkdtempSync(join(tmpdir(), 'callboard-repeats-'));
   t.teardown(() => rmSync(data, { recursive: true, force: true }));
   const options = { data, 'topics.partitions': 1, 'scheduler.messagesMax': 10_000 };

@@ -73,8 +73,9 @@ function decode(field: string, value: unknown, encoding: Encoding | undefined): 
 /** @param field the message's path in the request, for errors. */
 export function outgoingMessage(topic: string, message: Static<typeof NEW_MESSAGE>, field: string): OutgoingMessage {
   return {
-    ...message,
     topic,
+    partition: message.partition,
+    ...(message.timestamp !== undefined && { timestamp: message.timestamp }),
     key: decode(`${field}.key`, message.key, message.keyEncoding),
     value: decode(`${field}.value`, message.value, message.valueEncoding),
     headers: (message.headers ?? []).map(
