@@ -48,7 +48,7 @@ import {
   tooManyInFlight,
 } from './request-context.ts';
 import { groupCallWithRocketmq } from './rocketmq-groups.ts';
-import { schedulingCall } from './scheduling.ts';
+import { isSchedulingRequest, schedulingCall } from './scheduling.ts';
 import type { ConnectionSecurity } from './security.ts';
 import { settingsCall } from './settings.ts';
 import { Topics } from './topics.ts';
@@ -316,16 +316,6 @@ export class Requests {
       case 'prepareMessage':
         scheduleIntercepted(context, request, done);
         break;
-      case 'cancelScheduled':
-      case 'reschedule':
-      case 'listScheduled':
-      case 'countScheduled':
-      case 'removeRepeat':
-      case 'listRepeats':
-      case 'resolveMessage':
-      case 'claimChecks':
-        schedulingCall(context, request, done);
-        break;
       case 'defineQueue':
       case 'queueDefinitions':
       case 'dropQueue':
@@ -359,6 +349,7 @@ export class Requests {
         if (isQueueRequest(request)) queueCall(context, request, done);
         else if (request.call === 'settings' || request.call === 'alterSettings') settingsCall(context, request, done);
         else if (isBackupRequest(request)) backupCall(context, request, done);
+        else if (isSchedulingRequest(request)) schedulingCall(context, request, done);
         else if (isMqttRequest(request)) mqttCall(context, request, done);
         else groupCallWithRocketmq(context, request, done);
     }

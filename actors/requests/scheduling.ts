@@ -41,6 +41,23 @@ import {
 
 const HOME_LEVEL = 4;
 
+const CALLS: Record<SchedulingRequest['call'], true> = {
+  schedule: true,
+  cancelScheduled: true,
+  reschedule: true,
+  listScheduled: true,
+  countScheduled: true,
+  repeat: true,
+  removeRepeat: true,
+  listRepeats: true,
+  prepareMessage: true,
+  resolveMessage: true,
+  claimChecks: true,
+};
+
+export const isSchedulingRequest = (request: { readonly call: string }): request is SchedulingRequest =>
+  Object.hasOwn(CALLS, request.call);
+
 export function schedulingCall(context: RequestContext, request: SchedulingRequest, done: Done): void {
   const isNew = needsFormat4(request) || request.call === 'removeRepeat' || request.call === 'listRepeats';
   if (isNew && context.metadata.cluster.featureLevel < HOME_LEVEL)

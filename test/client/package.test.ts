@@ -11,7 +11,6 @@ import test from 'ava';
 import * as source from '../../src/client/index.ts';
 import { MIB } from '../../src/model/limits.ts';
 import { launchChromium } from '../portal/browser.ts';
-import { CI } from '../support/long.ts';
 import { freePort } from '../support/node.ts';
 import { needs } from '../support/optional.ts';
 import { root } from '../support/source.ts';
@@ -32,29 +31,27 @@ let broker: Awaited<ReturnType<typeof embedded>>;
 let wsPort: number;
 const installed = (...path: string[]): string => join(folder, 'node_modules', 'callboard-client', ...path);
 
-if (CI) {
-  test.before(async () => {
-    folder = mkdtempSync(join(tmpdir(), 'callboard-client-test-'));
-    await run(process.execPath, [join(root, 'scripts', 'pack-client.ts'), '--pack-destination', folder]);
-    const [tarball] = readdirSync(folder);
-    writeFileSync(join(folder, 'package.json'), '{ "private": true }\n');
-    await run('npm', ['install', '--offline', '--no-audit', '--no-fund', `./${tarball}`], { cwd: folder });
-    wsPort = await freePort();
-    const access = {
-      'auth.enabled': true,
-      'admin.password': login.password,
-      'native.wsOrigins': ['http://allowed.test'],
-    };
-    broker = await embedded({ ...access, 'topics.partitions': 1, 'native.wsPort': wsPort }, login);
-    await broker.client.access().addUser('page', { password: login.password, admin: true });
-    for (const compression of CODECS)
-      await broker.client.producer({ compression }).send({ topic: 'codecs', value: LONG_TEXT });
-  });
-  test.after.always(async () => {
-    await broker?.stop();
-    rmSync(folder, { recursive: true, force: true });
-  });
-}
+test.before(async () => {
+  folder = mkdtempSync(join(tmpdir(), 'callboard-client-test-'));
+  await run(process.execPath, [join(root, 'scripts', 'pack-client.ts'), '--pack-destination', folder]);
+  const [tarball] = readdirSync(folder);
+  writeFileSync(join(folder, 'package.json'), '{ "private": true }\n');
+  await run('npm', ['install', '--offline', '--no-audit', '--no-fund', `./${tarball}`], { cwd: folder });
+  wsPort = await freePort();
+  const access = {
+    'auth.enabled': true,
+    'admin.password': login.password,
+    'native.wsOrigins': ['http://allowed.test'],
+  };
+  broker = await embedded({ ...access, 'topics.partitions': 1, 'native.wsPort': wsPort }, login);
+  await broker.client.access().addUser('page', { password: login.password, admin: true });
+  for (const compression of CODECS)
+    await broker.client.producer({ compression }).send({ topic: 'codecs', value: LONG_TEXT });
+});
+test.after.always(async () => {
+  await broker?.stop();
+  if (folder !== undefined) rmSync(folder, { recursive: true, force: true });
+});
 
 /** Runs in Node and in the page, so it must not refer to anything outside itself. */
 async function exercise(library: typeof source, server: string, options: source.ConnectOptions, topic: string) {
@@ -107,8 +104,7 @@ inCi('it works with import and require, over TCP and WebSocket, and exports what
 inCi('its types compile in ES module and CommonJS projects', async (t) => {
   const program = `import { connect, type Sent } from 'callboard-client';
     export const send = async (): Promise<Sent> => (await connect('host:1')).producer().send({ topic: 'a', value: 'b' });
-    // @ts-expect-error
-    void connect({ brokers: [] });`;
+    export const isTyped: 0 extends 1 & Sent ? never : true = true;`;
   for (const name of ['typed.mts', 'typed.cts']) writeFileSync(join(folder, name), program);
   const flags = ['--noEmit', '--strict', '--module', 'node16', '--typeRoots', join(root, 'node_modules', '@types')];
   const compiler = join(root, 'node_modules', 'typescript', 'bin', 'tsc');
