@@ -12,6 +12,7 @@ import type { PartitionId } from '../src/model/ids.ts';
 import { MIB } from '../src/model/limits.ts';
 import { contentBytes, type NewMessage } from '../src/model/message.ts';
 import type { ShardMetadata } from '../src/model/metadata/shared-metadata.ts';
+import { BROKER_ORIGIN } from '../src/model/plugins.ts';
 import type { Topic } from '../src/model/topic.ts';
 import type { BatcherRequest, BatcherResponse, Intercepted } from './batcher/contract.ts';
 import { publishDelayed } from './batcher/delayed.ts';
@@ -140,7 +141,7 @@ class Batcher implements Actor {
 
   #intercept(publication: Publication, now: number): void {
     const { context, topics } = this.#client;
-    const { request, messages, fromPlugin, interceptOnly } = publication.request;
+    const { request, messages, fromPlugin, interceptOnly, origin = BROKER_ORIGIN } = publication.request;
     const interceptor = this.#interceptors?.[fromPlugin ? 'plugins' : 'clients'];
     const proceed = interceptOnly
       ? gather<Result<NewMessage>>(messages.length, (results) =>
@@ -153,7 +154,7 @@ class Batcher implements Actor {
     for (const [index, message] of messages.entries()) {
       const topic = interceptor?.active ? topics.get(message.topic) : undefined;
       if (topic !== undefined && interceptor?.applies(topic.id, topic.name))
-        interceptor.add(message, topic.name, (result) => proceed(index, result));
+        interceptor.add(message, topic.name, message.origin ?? origin, (result) => proceed(index, result));
       else proceed(index, ok(message));
     }
   }

@@ -4,6 +4,7 @@
  * listener.
  * Lives on: the shard that accepted it. View: one client.
  */
+
 import type { Actor, Context, Down, Drain, Lease, Timer } from '../runtime/actor.ts';
 import type { DiskError, Socket } from '../runtime/ports.ts';
 import { originOf } from '../src/model/access.ts';
@@ -12,6 +13,7 @@ import { type Fault, fault } from '../src/model/faults.ts';
 import { FRAME_MS_MAX, HELLO_MS_MAX, IDLE_MS_MAX, LOGIN_MS_MAX, WRITE_MS_MAX } from '../src/model/limits.ts';
 import { OUTAGES } from '../src/model/metadata/health.ts';
 import { NumberMap } from '../src/model/number-map.ts';
+import type { RecordOrigin } from '../src/model/plugins.ts';
 import type { ProtocolSession, SessionAction } from '../src/protocols/session.ts';
 import type { ControlRequest, Reply } from '../src/requests/request.ts';
 import type { FrameBudget } from './connection/frame-budget.ts';
@@ -30,6 +32,7 @@ import { journalAddress } from './journal/contract.ts';
 import { type Continuation, resume } from './messaging/continuation.ts';
 import { downFault } from './messaging/request-tracker.ts';
 import type { OutOfService } from './metadata-cache/contract.ts';
+import { connectionOrigin } from './plugins/origin.ts';
 import type { Produced } from './produce/contract.ts';
 import { type Done, NO_HOLDS, refuse } from './requests/request-context.ts';
 import { type RequestServices, Requests, type RequestsMessage } from './requests/requests.ts';
@@ -382,6 +385,18 @@ class Connection implements Actor<Inbox>, Writer, LoginOwner, FrameOwner, Produc
     this.#produces = null;
   }
 
+  get origin(): RecordOrigin {
+    // The admin API's connections are local, but their logins have the caller's address.
+    const address = this.#login?.restrictedPrincipal?.address;
+    const origin = connectionOrigin(
+      this.#services.meter?.protocol,
+      this.#login?.user,
+      this.#session.client,
+      this.#socket.remote,
+    );
+    return address === undefined ? origin : { ...origin, address };
+  }
+
   get throttle(): Requests | null {
     if (this.#services.metadata?.quotas.isEmpty !== false) return null;
     this.#requests ??= this.#makeRequests();
@@ -409,6 +424,7 @@ class Connection implements Actor<Inbox>, Writer, LoginOwner, FrameOwner, Produc
       principal: () => this.#login?.restrictedPrincipal,
       denyRead: (topic) => this.#login?.denyRead(topic) ?? null,
       client: () => this.#session.client,
+      origin: () => this.origin,
       unsentBytes: () => this.#writer.bytes,
       mute: (ms) => this.#mute(ms),
     });

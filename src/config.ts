@@ -144,8 +144,10 @@ export function resolveSettings(sources: Sources): Resolved {
   return resolved;
 }
 
-const withoutSecrets = (_key: string, value: unknown): unknown =>
-  typeof value === 'string' ? hideUrlSecrets(value) : value;
+const withoutSecrets = (key: string, value: unknown): unknown => {
+  if (key === 'options') return HIDDEN;
+  return typeof value === 'string' ? hideUrlSecrets(value.replace(/("options"\s*:).*/s, `$1${HIDDEN}`)) : value;
+};
 
 /** Returns the parsed value or an error message. */
 function check({ key, value }: Given): string | { readonly value: unknown } {

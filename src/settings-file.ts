@@ -1,5 +1,5 @@
 /** Parses the YAML settings file into keys, values and line numbers. config.ts validates them. */
-import { isMap, isScalar, isSeq } from 'yaml';
+import { isMap, isScalar, isSeq, type Node, visit } from 'yaml';
 import { parseYaml, suspiciousCharacter } from './yaml-file.ts';
 
 /** One configuration error. */
@@ -21,6 +21,16 @@ export interface SettingsFile {
   readonly problems: readonly Problem[];
 }
 
+function hasAlias(node: Node): boolean {
+  let found = false;
+  visit(node, {
+    Alias() {
+      found = true;
+    },
+  });
+  return found;
+}
+
 /** Flattens the file to dotted keys, so `a: {b: 1}` and `a.b: 1` are equivalent. */
 export function readSettingsFile(name: string, source: string): SettingsFile {
   const { document, errors, where } = parseYaml(name, source);
@@ -37,6 +47,8 @@ export function readSettingsFile(name: string, source: string): SettingsFile {
       if (message === undefined) given.push({ key: path, value: node.value, where: where(at) });
       else problems.push({ where: where(at), key: path, message });
     } else if (isSeq(node) && path !== '' && node.items.every(isScalar)) {
+      given.push({ key: path, value: node.toJSON(), where: where(at) });
+    } else if (isSeq(node) && path === 'plugins' && !hasAlias(node)) {
       given.push({ key: path, value: node.toJSON(), where: where(at) });
     } else if (node !== null || path !== '') {
       const message =

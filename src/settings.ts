@@ -29,7 +29,7 @@ import {
   text,
   time,
 } from './settings/parsers.ts';
-import { pluginRules } from './settings/plugins.ts';
+import { pluginRules, withoutOptions } from './settings/plugins.ts';
 import { remoteRules } from './settings/remote.ts';
 import { rocketmqRules } from './settings/rocketmq.ts';
 import { schedulerRules } from './settings/scheduler.ts';
@@ -328,6 +328,7 @@ export function publicValue(settings: Settings, key: SettingKey): unknown {
   const { secret }: Rule<unknown> = rules[key];
   const value = settings[key];
   if (secret && value !== '') return HIDDEN;
+  if (key === 'plugins') return withoutOptions(settings.plugins);
   return typeof value === 'string' ? hideUrlSecrets(value) : value;
 }
 

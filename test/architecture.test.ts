@@ -119,7 +119,7 @@ const importRules: readonly ImportRule[] = [
   {
     from: /^src\/plugins\//,
     ours: ['src/', 'runtime/', 'actors/[^/]+/(contract|request-tracker)\\.ts$'],
-    others: ['node:', 'sucrase'],
+    others: ['node:', 'sucrase', 'ajv', 'ajv-formats'],
     why: 'the plugin host reaches actors only by message',
   },
   {

@@ -227,7 +227,7 @@ export class AmqpConnection implements PushHandler, ChannelOwner, LinkOwner {
   attachment(link: CoordinatorLink): ReturnType<LinkOwner['attachment']> {
     const resume =
       this.#phase === 'closing' ? [] : [...this.#byId.values()].flatMap((channel) => channel.resumption(link));
-    return { connection: this.#id, principal: this.#principal as Principal, resume };
+    return { connection: this.#id, name: this.client, principal: this.#principal as Principal, resume };
   }
 
   blocked(isBlocked: boolean): void {

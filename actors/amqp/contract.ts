@@ -67,6 +67,8 @@ export interface AttachCommand {
   readonly op: 'attach';
   readonly vhost: string;
   readonly connection: string;
+  /** The name that the client gave its connection. Absent from earlier releases. */
+  readonly name?: string;
   readonly epoch: number;
   readonly principal: Principal;
   readonly resume: readonly (ConsumeCommand | PrefetchCommand)[];

@@ -25,7 +25,7 @@ import {
 export interface LinkOwner {
   readonly link: PushConnection;
   readonly options: AmqpOptions;
-  attachment(link: CoordinatorLink): Pick<AttachCommand, 'connection' | 'principal' | 'resume'>;
+  attachment(link: CoordinatorLink): Pick<AttachCommand, 'connection' | 'name' | 'principal' | 'resume'>;
   after(ms: number, run: () => void): void;
   fail(why: Reason): void;
 }

@@ -3,12 +3,15 @@
 import type { Address } from '../../runtime/actor.ts';
 import type { Result } from '../../src/model/faults.ts';
 import type { NewMessage, PublishOutcome } from '../../src/model/message.ts';
+import type { RecordOrigin } from '../../src/model/plugins.ts';
 
 /** → `published`, once every message is committed or has failed. Replies to different requests may be reordered. */
 export interface BatcherRequest {
   readonly type: 'publish';
   readonly request: number;
   readonly messages: readonly NewMessage[];
+  /** The publisher of the messages that name none. */
+  readonly origin?: RecordOrigin | undefined;
   /** Schemas apply to these messages, but interceptors do not. */
   readonly fromPlugin?: true;
   /** Only applies interceptors and schemas → `intercepted`. For callers that append the messages themselves. */

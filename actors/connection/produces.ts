@@ -2,9 +2,11 @@
  * A connection's produce requests: hands each to the shard's produce stage, and sends the responses. It keeps them in a
  * linked list, because touching a connection's own tables costs more than all the rest of a small request.
  */
+
 import type { Context, Lease } from '../../runtime/actor.ts';
 import type { Principal } from '../../src/model/access.ts';
 import type { Fault } from '../../src/model/faults.ts';
+import type { RecordOrigin } from '../../src/model/plugins.ts';
 import type { ProduceCall, ProtocolSession } from '../../src/protocols/session.ts';
 import { type Produce, type Produced, produceAddress } from '../produce/contract.ts';
 import { ProduceSource } from '../produce/source.ts';
@@ -13,6 +15,7 @@ import type { RequestServices, Requests } from '../requests/requests.ts';
 export interface ProducesOwner {
   /** The request layer if the client has a quota, otherwise null. */
   readonly throttle: Requests | null;
+  readonly origin: RecordOrigin;
   /** The request's frame is no longer in flight. */
   finished(frameBytes: number): void;
   /** The views must be written or copied at once. */
@@ -70,7 +73,7 @@ export class ConnectionProduces {
     this.#meter = services.meter;
     this.#owner = owner;
     this.#stage = produceAddress(context.node, context.shard);
-    this.#source = new ProduceSource(session.redirects ? 'redirected' : 'forwarded');
+    this.#source = new ProduceSource(session.redirects ? 'redirected' : 'forwarded', owner);
     this.#isSerial = session.isSerial;
     context.watch(this.#stage);
   }

@@ -3,6 +3,7 @@
  * request layer; a {@link PushHandler} supplies the protocol.
  * Lives on: the shard that accepted it. View: one client.
  */
+
 import type { Actor, Address, Context, Drain, Lease, Message, Timer } from '../../runtime/actor.ts';
 import type { DiskError, Socket } from '../../runtime/ports.ts';
 import {
@@ -16,10 +17,12 @@ import {
 } from '../../src/model/limits.ts';
 import type { NewMessage } from '../../src/model/message.ts';
 import { OUTAGES } from '../../src/model/metadata/health.ts';
+import type { RecordOrigin } from '../../src/model/plugins.ts';
 import type { ControlRequest } from '../../src/requests/request.ts';
 import type { BatcherResponse } from '../batcher/contract.ts';
 import { CONNECTION_BYTES } from '../heap-budget.ts';
 import type { OutOfService } from '../metadata-cache/contract.ts';
+import { connectionOrigin } from '../plugins/origin.ts';
 import { type Done, NO_HOLDS, type RequestContext } from '../requests/request-context.ts';
 import { type RequestServices, Requests, type RequestsMessage } from '../requests/requests.ts';
 import type { FrameBudget } from './frame-budget.ts';
@@ -169,7 +172,13 @@ export class PushConnection implements Actor<Inbox>, Writer {
   publish(messages: readonly NewMessage[], receiver: PublishReceiver): void {
     this.context.count('requests', 1);
     this.#publishes ??= new PushPublishes(this.context, this.services.meter);
-    this.#publishes.start(messages, receiver, this.context.monotonic());
+    const origin = this.services.plugins?.mayIntercept ? this.origin() : undefined;
+    this.#publishes.start(messages, receiver, this.context.monotonic(), origin);
+  }
+
+  /** The client, as interceptors see it. */
+  origin(user = this.#handler.user): RecordOrigin {
+    return connectionOrigin(this.services.meter?.protocol, user, this.#handler.client, this.socket.remote);
   }
 
   /** Executes a request of the protocol-independent layer. `done` may be called synchronously. */
@@ -194,6 +203,7 @@ export class PushConnection implements Actor<Inbox>, Writer {
       openedAt: this.openedAt,
       client: () => this.#handler.client,
       user: () => this.#handler.user,
+      origin: () => this.origin(),
       unsentBytes: () => this.unsentBytes,
       mute: (ms) => this.mute(ms),
     });

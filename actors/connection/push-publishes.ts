@@ -2,9 +2,11 @@
  * A push connection's requests to its shard's batcher. Many clients send one message at a time, so these bypass the
  * request layer and allocate no closure or timer.
  */
+
 import type { Address, Context, Down } from '../../runtime/actor.ts';
 import { type Fault, fault } from '../../src/model/faults.ts';
 import type { NewMessage, PublishOutcome } from '../../src/model/message.ts';
+import type { RecordOrigin } from '../../src/model/plugins.ts';
 import { type BatcherRequest, type BatcherResponse, batcherAddress } from '../batcher/contract.ts';
 import { RESPONSE_MS_MAX } from '../requests/request-context.ts';
 import type { ProtocolMeter } from '../requests/traffic.ts';
@@ -49,8 +51,8 @@ export class PushPublishes {
     return this.#first === null ? Number.POSITIVE_INFINITY : this.#first.startedAt + RESPONSE_MS_MAX;
   }
 
-  start(messages: readonly NewMessage[], receiver: PublishReceiver, now: number): void {
-    const request: BatcherRequest = { type: 'publish', request: --this.#number, messages };
+  start(messages: readonly NewMessage[], receiver: PublishReceiver, now: number, origin?: RecordOrigin): void {
+    const request: BatcherRequest = { type: 'publish', request: --this.#number, messages, origin };
     const pending: Pending = { request, receiver, startedAt: now, next: null };
     if (this.#last === null) this.#first = pending;
     else this.#last.next = pending;

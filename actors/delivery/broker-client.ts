@@ -6,6 +6,7 @@ import { fault, ok, type Result } from '../../src/model/faults.ts';
 import type { PartitionId } from '../../src/model/ids.ts';
 import type { NewMessage, PublishOutcome } from '../../src/model/message.ts';
 import type { ShardMetadata } from '../../src/model/metadata/shared-metadata.ts';
+import type { RecordOrigin } from '../../src/model/plugins.ts';
 import { type BatcherRequest, type BatcherResponse, batcherAddress, type Intercepted } from '../batcher/contract.ts';
 import { type Continuation, resume } from '../messaging/continuation.ts';
 import { FirstDeadline } from '../messaging/first-deadline.ts';
@@ -139,12 +140,16 @@ export class BrokerClient {
   }
 
   /** Applies interceptors and schemas without publishing. Calls back at once if the node has none. */
-  intercept(messages: readonly NewMessage[], then: (results: readonly Result<NewMessage>[]) => void): void {
+  intercept(
+    messages: readonly NewMessage[],
+    then: (results: readonly Result<NewMessage>[]) => void,
+    origin?: RecordOrigin,
+  ): void {
     if (messages.length === 0 || !this.#plugins?.mayIntercept) then(messages.map(ok));
     else
       this.ask<BatcherRequest, Intercepted>(
         batcherAddress(this.context.node, this.context.shard),
-        (request) => ({ type: 'publish', request, messages, interceptOnly: true }),
+        (request) => ({ type: 'publish', request, messages, origin, interceptOnly: true }),
         (response) =>
           then(
             response.type === 'intercepted'

@@ -226,7 +226,8 @@ export class MqttConnection implements PushHandler, PipelineOwner, LinkOwner {
   }
 
   command(command: LinkCommand, done: (result: unknown) => void): void {
-    this.#session?.link.command(command, done);
+    const isIntercepted = command.op === 'exactlyOnce' && this.#link.services.plugins?.mayIntercept;
+    this.#session?.link.command(isIntercepted ? { ...command, origin: this.#link.origin() } : command, done);
   }
 
   respond({ response, packetId, name = '', outcome }: Entry): void {

@@ -10,6 +10,7 @@ import { id, type PartitionId, type TopicId } from '../../src/model/ids.ts';
 import type { NewMessage } from '../../src/model/message.ts';
 import type { DisconnectReason, MqttEvent } from '../../src/model/mqtt/events.ts';
 import type { Mapping } from '../../src/model/mqtt/mapping.ts';
+import type { RecordOrigin } from '../../src/model/plugins.ts';
 import { FIRST_QUEUE_PARTITION, QUEUE_PARTITIONS } from '../../src/model/queue.ts';
 import type { ApplicationMessage, Version } from '../../src/protocols/mqtt/packets.ts';
 import type { Relayed } from '../../src/protocols/mqtt/relayed.ts';
@@ -162,7 +163,7 @@ export type LinkCommand =
   /** Pipelined packets, which share a commit. */
   | { readonly op: 'changes'; readonly changes: SubscriptionChange[] }
   /** → an {@link ExactlyOnceOutcome} per step. */
-  | { readonly op: 'exactlyOnce'; readonly steps: readonly ExactlyOnceStep[] }
+  | { readonly op: 'exactlyOnce'; readonly steps: readonly ExactlyOnceStep[]; readonly origin?: RecordOrigin }
   /** Reports the client's acknowledgements, and returns `writtenBytes` to the output window. */
   | {
       readonly op: 'progress';

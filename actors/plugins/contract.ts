@@ -4,8 +4,9 @@ import type { Address, Lease } from '../../runtime/actor.ts';
 import type { Result } from '../../src/model/faults.ts';
 import type { NodeId, Offset, PartitionId, PartitionIndex } from '../../src/model/ids.ts';
 import type { Sample } from '../../src/model/metrics.ts';
-import type { BrokerEvent, PluginAction } from '../../src/model/plugins.ts';
+import type { BrokerEvent, PluginAction, RecordOrigin } from '../../src/model/plugins.ts';
 import type { Topic } from '../../src/model/topic.ts';
+import type { ActorStatus } from '../../src/requests/cluster.ts';
 
 /** Comes with one record batch. */
 export interface InterceptCall {
@@ -18,6 +19,35 @@ export interface InterceptCall {
   readonly hasSchema: boolean;
   /** The validator must know at least this version of the schema registry. */
   readonly registryVersion: number;
+  /** Set if the shard knows of added plugins that the hooks lack. The host must first load this version of them. */
+  readonly addedVersion?: number;
+  /** Who published the records, from each index on. */
+  readonly origins?: readonly (readonly [index: number, origin: RecordOrigin])[];
+}
+
+/** → the status of the plugins. The host repeats the call on every node with `local` set. */
+export interface ManageCall {
+  readonly kind: 'manage';
+  /** `check` loads a file without starting it → its manifest. */
+  readonly action: PluginAction | 'check';
+  readonly name: string;
+  readonly local?: true;
+  readonly file?: string | undefined;
+  /** JSON. */
+  readonly options?: string | undefined;
+  /** The version of the added plugins that has the change. */
+  readonly version?: number;
+}
+
+export interface PluginReport {
+  readonly samples: readonly Sample[];
+  readonly actors: readonly ActorStatus[];
+}
+
+export interface PartitionSelection {
+  readonly patterns: readonly string[];
+  /** Selects all partitions if this node leads the given log, instead of those that it leads. */
+  readonly ledWith?: PartitionId;
 }
 
 export type Rejection = readonly [index: number, reason: string];
@@ -25,8 +55,7 @@ export type Rejection = readonly [index: number, reason: string];
 export type PluginCall =
   /** → the rejections, and a new batch with the same record count if any record changed. */
   | InterceptCall
-  /** → the status of the plugins. The host repeats the call on every node with `local` set. */
-  | { readonly kind: 'manage'; readonly action: PluginAction; readonly name: string; readonly local?: true }
+  | ManageCall
   /** Comes with a serialized message from a plugin actor. */
   | { readonly kind: 'deliver'; readonly plugin: string; readonly actor: string }
   | { readonly kind: 'events'; readonly events: readonly BrokerEvent[] }
@@ -78,13 +107,16 @@ export type PluginGatewayRequest =
       /** The host's long poll → `PluginWork[]`. With `followTopics`, the gateway reports topic and leader changes. */
       | { readonly type: 'takeWork'; readonly followTopics: boolean }
       | { readonly type: 'finishWork'; readonly caller: Caller; readonly outcome: PluginOutcome }
-      | { readonly type: 'reportMetrics'; readonly samples: readonly Sample[] }
+      | { readonly type: 'followTopics' }
+      | { readonly type: 'report'; readonly report: PluginReport }
+      /** → the `ActorStatus[]` of the last report. From feature level 4 on. */
+      | { readonly type: 'describePlugins' }
       /** → `NodeId[]` */
       | { readonly type: 'liveNodes' }
       /** → `NodeId`; this node if there is no leader. */
       | { readonly type: 'findLeader'; readonly partition: PartitionId }
       /** → `LedPartition[]` */
-      | { readonly type: 'ledPartitions'; readonly patterns: readonly string[] }
+      | ({ readonly type: 'ledPartitions' } & PartitionSelection)
       /** → whether the offset became readable within `waitMs`. */
       | {
           readonly type: 'awaitOffset';

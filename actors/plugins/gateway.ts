@@ -9,11 +9,12 @@ import { failed, ok, type Result } from '../../src/model/faults.ts';
 import { MIB } from '../../src/model/limits.ts';
 import type { ShardMetadata } from '../../src/model/metadata/shared-metadata.ts';
 import type { Sample } from '../../src/model/metrics.ts';
+import { ADDED_PLUGINS_LEVEL } from '../../src/model/plugins.ts';
 import { type Continuation, resume } from '../messaging/continuation.ts';
 import { leaderAddress, metadataOf, type WithMetadata } from '../messaging/leaders.ts';
 import { type Refused, RequestTracker, type RequestTrackerMessage } from '../messaging/request-tracker.ts';
 import { type PartitionRequest, partitionAddress } from '../partition/contract.ts';
-import type { Caller, PluginCall, PluginGatewayRequest, PluginResult, PluginWork } from './contract.ts';
+import type { Caller, PluginCall, PluginGatewayRequest, PluginReport, PluginResult, PluginWork } from './contract.ts';
 import { TopicEvents, type TopicEventsMessage } from './topic-events.ts';
 
 type Ready = { readonly type: 'ready'; readonly request: number };
@@ -29,7 +30,7 @@ class PluginGateway implements Actor<Inbox> {
   readonly #tracker: RequestTracker;
   readonly #queue: PluginWork[] = [];
   #queuedBytes = 0;
-  #samples: readonly Sample[] = [];
+  #report: PluginReport = { samples: [], actors: [] };
   #poll: Caller | null = null;
   #topics: TopicEvents | null = null;
 
@@ -81,7 +82,9 @@ class PluginGateway implements Actor<Inbox> {
   }
 
   metrics(emit: (...sample: Sample) => void): void {
-    for (const sample of this.#samples) emit(...sample);
+    // A node of an earlier release cannot sample a metric that it does not know.
+    const isUpgraded = this.#metadata.cluster.featureLevel >= ADDED_PLUGINS_LEVEL;
+    for (const sample of this.#report.samples) if (isUpgraded || sample[0] !== 'plugin_failing') emit(...sample);
   }
 
   inspect(): unknown {
@@ -105,9 +108,16 @@ class PluginGateway implements Actor<Inbox> {
         this.#respond(caller, ok(null));
         break;
       }
-      case 'reportMetrics':
-        this.#samples = message.samples;
+      case 'followTopics':
+        this.#topics ??= new TopicEvents(this.#context, metadata);
         this.#respond(caller, ok(null));
+        break;
+      case 'report':
+        this.#report = message.report;
+        this.#respond(caller, ok(null));
+        break;
+      case 'describePlugins':
+        this.#respond(caller, ok(this.#report.actors));
         break;
       case 'liveNodes': {
         const live = metadata.cluster.members.filter(({ alive }) => alive).map(({ id }) => id);
@@ -118,7 +128,7 @@ class PluginGateway implements Actor<Inbox> {
         this.#respond(caller, ok(metadata.leaderOf(message.partition) ?? metadata.node));
         break;
       case 'ledPartitions':
-        this.#respond(caller, ok(this.#topics?.ledPartitions(message.patterns) ?? []));
+        this.#respond(caller, ok(this.#topics?.ledPartitions(message) ?? []));
         break;
       case 'awaitOffset':
         this.#awaitOffset(message, caller);

@@ -1,4 +1,5 @@
 /** Passes single messages through interceptors and schema validation, in one call per topic and turn. */
+
 import { BATCH_HEADER_BYTES } from '../../src/model/batch.ts';
 import { BatchBuilder } from '../../src/model/batch-builder.ts';
 import type { Crc32c } from '../../src/model/crc.ts';
@@ -6,6 +7,7 @@ import { failed, ok, type Result } from '../../src/model/faults.ts';
 import type { TopicId } from '../../src/model/ids.ts';
 import { KIB, MIB } from '../../src/model/limits.ts';
 import { contentBytes, type NewMessage } from '../../src/model/message.ts';
+import type { RecordOrigin } from '../../src/model/plugins.ts';
 import { Records } from '../../src/model/record.ts';
 import type { RequestTracker } from '../messaging/request-tracker.ts';
 import type { InterceptCall, PluginOutcome, Rejection } from './contract.ts';
@@ -23,7 +25,7 @@ type Then = (result: Result<NewMessage>) => void;
 interface Group {
   /** Null if the messages only wait for earlier ones of their topic. */
   readonly call: InterceptCall | null;
-
+  readonly origins: [index: number, origin: RecordOrigin][];
   readonly entries: { readonly message: NewMessage; readonly done: Then }[];
   bytes: number;
 }
@@ -60,7 +62,7 @@ export class MessageInterceptor {
   }
 
   /** Accepted messages of a topic reach `done` in order. Call {@link flush} at the end of the turn. */
-  add(message: NewMessage, name: string, done: Then): void {
+  add(message: NewMessage, name: string, origin: RecordOrigin, done: Then): void {
     const { topic } = message;
     const pending = this.#pendingBytes.get(topic) ?? 0;
     if (pending >= TOPIC_BYTES_MAX) {
@@ -71,10 +73,12 @@ export class MessageInterceptor {
     this.#pendingBytes.set(topic, pending + bytes);
     const group = this.#open.get(topic) ?? {
       call: this.#tools.plugins.interceptCall(name, true, this.#fromPlugin),
+      origins: [],
       entries: [],
       bytes: 0,
     };
     this.#open.set(topic, group);
+    if (group.origins.at(-1)?.[1] !== origin) group.origins.push([group.entries.length, origin]);
     group.entries.push({ message, done });
     group.bytes += bytes;
     if (group.bytes >= CALL_BYTES_MAX) this.#send(topic, group);
@@ -101,7 +105,7 @@ export class MessageInterceptor {
     }
     plugins.call(
       tracker,
-      { call: group.call, payload: builder.finish(crc32c) },
+      { call: { ...group.call, origins: group.origins }, payload: builder.finish(crc32c) },
       clock.monotonic() + TIMEOUT_MS,
       finish,
     );

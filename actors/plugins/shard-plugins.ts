@@ -3,7 +3,13 @@ import type { Context, Lease } from '../../runtime/actor.ts';
 import { type Fault, fault, ok, type Result } from '../../src/model/faults.ts';
 import { SCHEMAS_NAMESPACE, schemaDocumentKey } from '../../src/model/metadata/schemas.ts';
 import type { ShardMetadata } from '../../src/model/metadata/shared-metadata.ts';
-import { type BrokerEvent, matchesTopic, type PluginHooks } from '../../src/model/plugins.ts';
+import {
+  ADDED_PLUGINS,
+  type BrokerEvent,
+  matchesTopic,
+  type PluginHooks,
+  type RecordOrigin,
+} from '../../src/model/plugins.ts';
 import type { RequestTracker } from '../messaging/request-tracker.ts';
 import {
   type InterceptCall,
@@ -36,16 +42,23 @@ export class ShardPlugins {
   /** False if no topic can have an interceptor or a schema, which spares the check of each topic. */
   get mayIntercept(): boolean {
     const { loaded, documents } = this.#metadata;
-    return !loaded || documents.version(SCHEMAS_NAMESPACE) > 0 || this.hooks().intercepts.length > 0;
+    if (!loaded || documents.version(SCHEMAS_NAMESPACE) > 0) return true;
+    const { intercepts, addedVersion } = this.hooks();
+    return intercepts.length > 0 || documents.version(ADDED_PLUGINS) > addedVersion;
   }
 
   /** Returns null if publishes to the topic are stored as they are. */
   interceptCall(topic: string, independent: boolean, fromPlugin = false): InterceptCall | null {
     const { documents } = this.#metadata;
     const hasSchema = documents.get(SCHEMAS_NAMESPACE, schemaDocumentKey('topic', topic)) !== undefined;
-    if (!hasSchema && (fromPlugin || !matchesTopic(this.hooks().intercepts, topic))) return null;
+    const hooks = this.hooks();
+    const addedVersion = documents.version(ADDED_PLUGINS);
+    // Until the host knows the added plugins, any topic may have an interceptor.
+    const isHostBehind = !fromPlugin && addedVersion > hooks.addedVersion;
+    if (!hasSchema && !isHostBehind && (fromPlugin || !matchesTopic(hooks.intercepts, topic))) return null;
     const registryVersion = documents.version(SCHEMAS_NAMESPACE);
-    return { kind: 'intercept', topic, independent, fromPlugin, hasSchema, registryVersion };
+    const call = { kind: 'intercept', topic, independent, fromPlugin, hasSchema, registryVersion } as const;
+    return isHostBehind ? { ...call, addedVersion } : call;
   }
 
   /** Takes ownership of the lease. The actor must pass `pluginResult` messages to the tracker. */
@@ -66,12 +79,14 @@ export class ShardPlugins {
   /** Takes ownership of the lease. `then` gets the rewritten batch, or undefined if no record has changed. */
   interceptBatch(
     tracker: RequestTracker,
-    call: InterceptCall,
+    intercept: InterceptCall,
+    origin: RecordOrigin,
     batch: Uint8Array,
     lease: Lease | undefined,
     deadline: number,
     then: (result: Result<Uint8Array | undefined>) => void,
   ): void {
+    const call = { ...intercept, origins: [[0, origin]] } as const;
     const fields = lease ? { call, bytes: batch, lease } : { call, payload: batch };
     this.call<readonly Rejection[]>(tracker, fields, deadline, ({ result, batch: rewritten }) => {
       const rejection = result.ok ? result.value[0] : undefined;

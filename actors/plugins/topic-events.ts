@@ -6,7 +6,7 @@ import { type BrokerEvent, matchesTopic } from '../../src/model/plugins.ts';
 import { isInternal, type Topic } from '../../src/model/topic.ts';
 import { type Continuation, resume } from '../messaging/continuation.ts';
 import { type MetadataChanged, type MetadataResponse, metadataCacheAddress } from '../metadata-cache/contract.ts';
-import type { LedPartition, PluginCall } from './contract.ts';
+import type { LedPartition, PartitionSelection, PluginCall } from './contract.ts';
 
 export type TopicEventsMessage =
   | MetadataChanged
@@ -55,11 +55,11 @@ export class TopicEvents {
     return [{ kind: 'partitionsChanged' }, { kind: 'events', events: this.#events.splice(0) }];
   }
 
-  ledPartitions(patterns: readonly string[]): LedPartition[] {
+  ledPartitions({ patterns, ledWith }: PartitionSelection): LedPartition[] {
     return [...this.#topics.values()]
       .filter(({ name }) => matchesTopic(patterns, name))
       .flatMap((topic) => topic.partitions.map((id, index) => ({ id, index: index as PartitionIndex, topic })))
-      .filter(({ id }) => this.#metadata.leads(id));
+      .filter(({ id }) => this.#metadata.leads(ledWith ?? id));
   }
 
   #subscribe(): void {

@@ -113,7 +113,16 @@ export class Admission {
       if (!result.ok) slot.fault = result.fault;
       else if (result.value !== undefined) slot.fault = this.#replace(slot, result.value);
     });
-    services.plugins?.interceptBatch(tracker, call, slot.bytes, slot.lease?.retain(), slot.deadline, intercepted);
+    const { origin } = slot.submission.message.source.owner;
+    services.plugins?.interceptBatch(
+      tracker,
+      call,
+      origin,
+      slot.bytes,
+      slot.lease?.retain(),
+      slot.deadline,
+      intercepted,
+    );
   }
 
   /** Checks the batches and applies their topics' settings. Compressed batches are opened on a job thread. */

@@ -3,6 +3,7 @@
 import type { Principal } from '../../src/model/access.ts';
 import { NO_PRODUCER, readBaseSequence, readProducerId } from '../../src/model/batch.ts';
 import type { PartitionId } from '../../src/model/ids.ts';
+import { BROKER_ORIGIN, type RecordOrigin } from '../../src/model/plugins.ts';
 import { TimestampAudit } from '../../src/model/timestamp-audit.ts';
 import type { TopicKey } from '../../src/requests/request.ts';
 import { SequenceGaps } from './sequence-gaps.ts';
@@ -19,6 +20,8 @@ const ENTRIES_MAX = 1_024;
 /** The tables are created lazily, because a node may have very many connections. */
 export class ProduceSource {
   readonly kind: SourceKind;
+  /** Asked only for interceptors. */
+  readonly owner: { readonly origin: RecordOrigin };
   /** Set by the owner. Requests that are still in the stage's mailbox are then dropped. */
   isClosed = false;
   #audit: TimestampAudit | null = null;
@@ -27,7 +30,8 @@ export class ProduceSource {
   #newProducers: Map<PartitionId, number> | null = null;
   #writable: { readonly principal: Principal; readonly version: number; readonly topics: Set<TopicKey> } | null = null;
 
-  constructor(kind: SourceKind) {
+  constructor(kind: SourceKind, owner: ProduceSource['owner'] = { origin: BROKER_ORIGIN }) {
+    this.owner = owner;
     this.kind = kind;
   }
 

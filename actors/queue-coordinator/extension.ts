@@ -2,6 +2,7 @@
  * How a protocol adds its own matcher, state records and commands to the queue coordinator. An extension runs inside
  * the coordinator actor. If the state log fails or moves, the actor stops and pending callbacks never run.
  */
+
 import type { Address, Context, Timer } from '../../runtime/actor.ts';
 import type { Review } from '../../src/access/review.ts';
 import type { Consumer, Enqueued, EnqueueOptions, QueueTraits } from '../../src/delivery/consumer.ts';
@@ -15,6 +16,7 @@ import type {
   RecordLocation,
   StoredMessage,
 } from '../../src/model/message.ts';
+import type { RecordOrigin } from '../../src/model/plugins.ts';
 import type {
   DeadLetterReason,
   Delivery,
@@ -170,7 +172,11 @@ export interface ExtensionHost<Entry = unknown> {
   /** Calls back once the pending moves, to all topics by default, are appended. May call back at once. */
   whenMoved(then: () => void, topic?: TopicId): void;
   /** A client's message must pass through this before `move`, which applies no plugins or schemas. May call back at once. */
-  intercept(messages: readonly NewMessage[], then: (results: readonly Result<NewMessage>[]) => void): void;
+  intercept(
+    messages: readonly NewMessage[],
+    then: (results: readonly Result<NewMessage>[]) => void,
+    origin: RecordOrigin,
+  ): void;
 }
 
 export interface QueueExtension<Entry = unknown, Command = unknown> {

@@ -50,7 +50,7 @@ export function extensionHost(name: string, engine: Engine, router: Router, publ
     routedTo: (partition) => state.routed.get(partition),
     limit: (partition, offset) => router.limit(partition, offset),
     publish: (messages, then) => publisher.publish(messages, then),
-    intercept: (messages, then) => engine.client.intercept(messages, then),
+    intercept: (messages, then, origin) => engine.client.intercept(messages, then, origin),
     isMovingTo: (topic) => engine.mover.isMovingTo(topic),
     whenMoved: (then, topic) => engine.mover.whenMoved(then, topic),
     move: (message, appended) => engine.mover.move(message, appended),

@@ -20,7 +20,9 @@ import {
   THROTTLES_NAMESPACE,
   throttleWrites,
 } from '../../src/model/metadata/throttles.ts';
+import { ADDED_PLUGINS_LEVEL } from '../../src/model/plugins.ts';
 import type {
+  ActorStatus,
   ClusterChange,
   ClusterRequest,
   MoveStatus,
@@ -33,6 +35,7 @@ import type {
 } from '../../src/requests/cluster.ts';
 import { type CatalogRequest, type CatalogResponse, catalogAddress } from '../catalog/contract.ts';
 import type { PartitionRequest, PartitionResponse } from '../partition/contract.ts';
+import { type PluginGatewayRequest, type PluginResult, pluginGatewayAddress } from '../plugins/contract.ts';
 import { type ShardStatusRequest, type ShardTreeReport, shardStatusAddress } from '../shard-status.ts';
 import { type Done, gather, NO_HOLDS, RESPONSE_MS_MAX, type RequestContext, refuse } from './request-context.ts';
 
@@ -243,7 +246,9 @@ function clusterTree(context: RequestContext, done: Done): void {
   if (members.length === 0) members.push({ node: context.node, name: '', count: context.shards });
   const settleNode = gather<NodeTree>(members.length, (nodes) => done({ call: 'clusterTree', nodes }, NO_HOLDS));
   members.forEach(({ node, name, count }, index) => {
-    const settle = gather<ShardTree>(count, (shards) => settleNode(index, { node, name, shards }));
+    const settle = gather<ShardTree>(count, (shards) =>
+      addPlugins(context, node, shards, (all) => settleNode(index, { node, name, shards: all })),
+    );
     for (let shard = 0; shard < count; shard++)
       context.tracker.ask<ShardStatusRequest, ShardTreeReport>(
         onNode(context.node, shardStatusAddress(node, shard)),
@@ -256,6 +261,29 @@ function clusterTree(context: RequestContext, done: Done): void {
         context.monotonic() + STATUS_WAIT_MS,
       );
   });
+}
+
+/** Plugins are processes of the node. They appear below the gateway, which is on shard 0. */
+function addPlugins(
+  context: RequestContext,
+  node: NodeId,
+  shards: readonly ShardTree[],
+  then: (shards: readonly ShardTree[]) => void,
+): void {
+  const [first, ...rest] = shards;
+  const isKnown = context.plugins !== undefined && context.metadata.cluster.featureLevel >= ADDED_PLUGINS_LEVEL;
+  if (!isKnown || first === undefined || first.fault !== undefined) then(shards);
+  else
+    context.tracker.ask<PluginGatewayRequest, PluginResult<ActorStatus[]>>(
+      onNode(context.node, pluginGatewayAddress(node)),
+      (request) => ({ type: 'describePlugins', request }),
+      (response) => {
+        const plugins = response.type === 'pluginResult' && response.result.ok ? response.result.value : [];
+        const kinds = plugins.length > 0 ? [...first.kinds, { kind: 'plugin', count: plugins.length }] : first.kinds;
+        then([{ ...first, actors: [...first.actors, ...plugins], kinds }, ...rest]);
+      },
+      context.monotonic() + STATUS_WAIT_MS,
+    );
 }
 
 export const nodeRoutesOf = ({ members }: ClusterState): NodeRoute[] =>

@@ -1,7 +1,7 @@
 /** Passes delayed messages through interceptors and schema validation, and forwards plugin administration. */
 
 import { fault } from '../../src/model/faults.ts';
-import type { PluginStatus } from '../../src/model/plugins.ts';
+import { ADDED_PLUGINS_LEVEL, BROKER_ORIGIN, type PluginStatus } from '../../src/model/plugins.ts';
 import type { PluginsRequest } from '../../src/requests/plugins.ts';
 import type { RequestOf } from '../../src/requests/request.ts';
 import { type Done, NO_HOLDS, RESPONSE_MS_MAX, type RequestContext, refuse } from './request-context.ts';
@@ -19,22 +19,33 @@ export function scheduleIntercepted(
     if (!topic.ok) return refuse(done, topic.fault);
     const call = plugins?.interceptCall(topic.value.name, false);
     if (!call) return schedulingCall(context, request, done);
-    plugins?.interceptBatch(tracker, call, request.batch, undefined, deadline, (result) => {
+    const client = context.origin?.() ?? BROKER_ORIGIN;
+    // The requests of one RocketMQ connection may come from several users.
+    const origin = { ...client, user: request.delegation?.runAs.user ?? client.user };
+    plugins?.interceptBatch(tracker, call, origin, request.batch, undefined, deadline, (result) => {
       if (result.ok) schedulingCall(context, { ...request, batch: result.value ?? request.batch }, done);
       else refuse(done, result.fault);
     });
   });
 }
 
-export function pluginsCall(context: RequestContext, { action, name }: PluginsRequest, done: Done): void {
+export function pluginsCall(
+  context: RequestContext,
+  { action, name, file, options }: PluginsRequest,
+  done: Done,
+): void {
   if (context.plugins === undefined) {
     refuse(done, fault('UNAVAILABLE', 'this node has no plugin host'));
+    return;
+  }
+  if ((action === 'add' || action === 'remove') && context.metadata.cluster.featureLevel < ADDED_PLUGINS_LEVEL) {
+    refuse(done, fault('UNSUPPORTED_VERSION', `cannot ${action} a plugin until every node is upgraded`));
     return;
   }
   const deadline = context.monotonic() + RESPONSE_MS_MAX;
   context.plugins.call<PluginStatus[]>(
     context.tracker,
-    { call: { kind: 'manage', action, name } },
+    { call: { kind: 'manage', action, name, file, options } },
     deadline,
     ({ result }) => {
       if (result.ok) done({ call: 'plugins', plugins: result.value }, NO_HOLDS);

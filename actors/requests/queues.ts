@@ -48,7 +48,19 @@ export function queueCall(context: RequestContext, request: QueueRequest, done: 
     context.topics.locate(request.queue, (log) =>
       log.ok ? askCoordinator(context, coordinatorOfPartition(log.value), request, respond) : respond(log),
     );
-  else askCoordinator(context, coordinatorOfScope(request.queue.scope ?? request.queue.name), request, respond);
+  else
+    askCoordinator(
+      context,
+      coordinatorOfScope(request.queue.scope ?? request.queue.name),
+      withOrigin(context, request),
+      respond,
+    );
+}
+
+function withOrigin(context: RequestContext, request: QueueRequest): QueueRequest {
+  if (request.call !== 'enqueue' || !context.plugins?.mayIntercept || context.origin === undefined) return request;
+  const origin = context.origin();
+  return { ...request, messages: request.messages.map((message) => ({ ...message, origin })) };
 }
 
 function list(context: RequestContext, request: QueueRequest, done: Done): void {

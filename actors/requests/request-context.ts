@@ -8,6 +8,7 @@ import { type Fault, fault, type Result } from '../../src/model/faults.ts';
 import type { PartitionId, TopicId } from '../../src/model/ids.ts';
 import type { NodeSettings } from '../../src/model/live-settings.ts';
 import type { ShardMetadata } from '../../src/model/metadata/shared-metadata.ts';
+import type { RecordOrigin } from '../../src/model/plugins.ts';
 import type { RoutesReply } from '../../src/requests/cluster.ts';
 import type { NodeReply, Reply, Request } from '../../src/requests/request.ts';
 import { type HeapBudget, PARTITION_REQUEST_BYTES } from '../heap-budget.ts';
@@ -65,6 +66,8 @@ export interface RequestContext {
   readonly host: string;
   /** Client id of the connection. */
   client(): string;
+  /** The client, as interceptors see it. */
+  origin?(): RecordOrigin;
   /** The logged-in user, whose quotas apply. */
   user?(): string | undefined;
   /** Returns the reason if the client may not read the topic now. */

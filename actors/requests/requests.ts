@@ -96,7 +96,16 @@ export class Requests {
     services: RequestServices,
     connection: Pick<
       RequestContext,
-      'host' | 'openedAt' | 'redirects' | 'client' | 'user' | 'principal' | 'denyRead' | 'unsentBytes' | 'mute'
+      | 'host'
+      | 'openedAt'
+      | 'redirects'
+      | 'client'
+      | 'origin'
+      | 'user'
+      | 'principal'
+      | 'denyRead'
+      | 'unsentBytes'
+      | 'mute'
     >,
   ) {
     const tracker = new RequestTracker(context, lastRequest, services.heapBudget.caches);

@@ -28,6 +28,7 @@ export interface BodyTools {
 
 export interface Publish extends PublishReceiver {
   readonly messages: readonly NewMessage[];
+  readonly user: string;
 }
 
 /** A push consumer keeps one pull open for each of its queues. */
@@ -190,8 +191,8 @@ export class Session {
   }
 
   /** Checks no rights. */
-  publish(messages: readonly NewMessage[]): Task<readonly PublishOutcome[]> {
-    return wait((published) => this.enqueue({ messages, published }));
+  publish(messages: readonly NewMessage[], { user }: Principal): Task<readonly PublishOutcome[]> {
+    return wait((published) => this.enqueue({ messages, user, published }));
   }
 
   /** Checks no rights. The messages of one turn share a request to the batcher. */
@@ -306,7 +307,16 @@ export class Session {
       this.connection.services.meter?.received(next - first, valueBytes);
       this.received(topic, next - first, bytes);
     }
-    this.connection.publish(messages, only ?? { published: (outcomes) => distribute(pending, outcomes) });
+    const sent = this.connection.services.plugins?.mayIntercept ? this.#withOrigins(pending) : messages;
+    this.connection.publish(sent, only ?? { published: (outcomes) => distribute(pending, outcomes) });
+  }
+
+  /** The connection's latest login need not be that of a message's producer. */
+  #withOrigins(pending: readonly Publish[]): NewMessage[] {
+    return pending.flatMap(({ messages, user }) => {
+      const origin = this.connection.origin(user);
+      return messages.map((message) => ({ ...message, origin }));
+    });
   }
 }
 

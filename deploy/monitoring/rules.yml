@@ -73,3 +73,9 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "Actors keep crashing on {{ $labels.instance }}; see its log."
+      - alert: CallboardPluginDown
+        expr: max by (job, instance, plugin) (callboard_plugin_failing) > 0
+        for: 1m
+        labels: { severity: critical }
+        annotations:
+          summary: "Plugin {{ $labels.plugin }} is down or stalled on {{ $labels.instance }}; see callboard plugin list."

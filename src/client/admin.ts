@@ -256,10 +256,23 @@ export class Admin {
     return (await this.#connection.call({ call: 'plugins', action: 'list', name: '' }, options)).plugins;
   }
 
-  /** Reloads, disables or enables a plugin, and returns its status on each node. */
+  /**
+   * Starts a module from every node's `plugin.folder`, or gives an added plugin new options. Returns its status on each node.
+   * @throws CallboardError INVALID_PLUGIN, naming each live node that cannot load it. Nothing has changed then.
+   */
+  async addPlugin(
+    file: string,
+    pluginOptions: object = {},
+    options: CallOptions = {},
+  ): Promise<readonly PluginStatus[]> {
+    const request = { call: 'plugins', action: 'add', name: '', file, options: JSON.stringify(pluginOptions) } as const;
+    return (await this.#connection.call(request, options)).plugins;
+  }
+
+  /** Reloads, disables, enables or removes a plugin, and returns its status on each node. */
   async changePlugin(
     name: string,
-    action: Exclude<PluginAction, 'list'>,
+    action: Exclude<PluginAction, 'list' | 'add'>,
     options: CallOptions = {},
   ): Promise<readonly PluginStatus[]> {
     checkOptions(this.#connection.reporter, 'admin.changePlugin()', options, CALL_OPTIONS);

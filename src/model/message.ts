@@ -3,6 +3,7 @@
 import type { Delegation } from './access.ts';
 import type { Fault } from './faults.ts';
 import type { Offset, PartitionId, PartitionIndex, TopicId } from './ids.ts';
+import type { RecordOrigin } from './plugins.ts';
 import type { RecordHeader } from './record.ts';
 
 export interface MessageContent {
@@ -26,6 +27,8 @@ export interface NewMessage extends MessageContent {
   readonly delayMsAllowed?: number;
   /** A delayed message with the token of a recent one is not scheduled again. */
   readonly token?: string;
+  /** For interceptors, if the messages of one request have several publishers. Set only if a plugin may ask. */
+  readonly origin?: RecordOrigin;
 }
 
 export type PublishOutcome =

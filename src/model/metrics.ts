@@ -42,6 +42,7 @@ export const METRICS = {
   group_lag_messages: gauge(['group', 'topic'], 'Messages after the committed offsets.'),
   group_lag_seconds: gauge(['group', 'topic'], 'Age of the oldest message after the committed offsets.'),
   plugin_up: gauge(['plugin'], '1 while the plugin is running.'),
+  plugin_failing: gauge(['plugin'], '1 while an enabled plugin is down, has just crashed, or has a stalled partition.'),
   plugin_restarts: counter(['plugin'], 'Failures of the plugin.'),
   plugin_memory_bytes: gauge(['plugin'], 'Resident memory of the plugin process.'),
   plugin_bypassed_batches: counter(['plugin'], 'Batches stored unchanged because the plugin was down.'),

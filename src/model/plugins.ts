@@ -1,10 +1,48 @@
 /** Plugin types and rules that the shards, the plugin host and the clients share. */
+import { failed, ok, type Result } from './faults.ts';
+import { KIB } from './limits.ts';
 import type { MqttEvent } from './mqtt/events.ts';
 import { isInternal } from './topic.ts';
 
 export const PLUGIN_STATES = ['starting', 'running', 'restarting', 'disabled', 'stopped'] as const;
-export const PLUGIN_ACTIONS = ['list', 'reload', 'disable', 'enable'] as const;
+export const PLUGIN_ACTIONS = ['list', 'reload', 'disable', 'enable', 'add', 'remove'] as const;
 export type PluginAction = (typeof PLUGIN_ACTIONS)[number];
+
+/** With 100 patterns each, their JSON fits the table of hooks. */
+export const PLUGINS_MAX = 32;
+export const OPTIONS_CHARS_MAX = 64 * KIB;
+/** The documents of the plugins that were added at run time. */
+export const ADDED_PLUGINS = 'plugin-added';
+/** From this feature level on, nodes load added plugins, and report failing plugins to each other. */
+export const ADDED_PLUGINS_LEVEL = 4;
+
+export const isOptions = (value: unknown): value is object =>
+  typeof value === 'object' && value !== null && !Array.isArray(value);
+
+/** The fault does not quote the text, which may hold secrets. */
+export function parseOptions(json: string): Result<object> {
+  const refusal = failed('INVALID_PLUGIN', `options must be a JSON object of up to ${OPTIONS_CHARS_MAX} characters`);
+  try {
+    const options: unknown = JSON.parse(json);
+    return isOptions(options) && json.length <= OPTIONS_CHARS_MAX ? ok(options) : refusal;
+  } catch {
+    return refusal;
+  }
+}
+
+/** The client that published a record. */
+export interface RecordOrigin {
+  /** `broker` for a message that the broker publishes itself, such as an MQTT event. */
+  readonly protocol: 'native' | 'kafka' | 'mqtt' | 'amqp' | 'rocketmq' | 'broker';
+  /** The logged-in user, or `ANONYMOUS`. */
+  readonly user: string;
+  /** Chosen by the client, and not verified. For AMQP, the connection's name. Empty if there is none. */
+  readonly clientId: string;
+  /** The client's IP address. Empty if it is not known. */
+  readonly address: string;
+}
+
+export const BROKER_ORIGIN: RecordOrigin = { protocol: 'broker', user: 'ANONYMOUS', clientId: '', address: '' };
 
 /** One plugin on one node. */
 export interface PluginStatus {
@@ -21,6 +59,12 @@ export interface PluginStatus {
   readonly onFailure: 'open' | 'closed';
   /** Resident memory of its process. */
   readonly memoryBytes: number;
+  /** It was added at run time, and not by the `plugins` setting. This and the next two are absent from earlier releases. */
+  readonly added?: boolean;
+  /** How many partitions its consumer reads on this node. */
+  readonly partitions?: number;
+  /** Up to ten partitions that make no progress, each with the reason. */
+  readonly stalled?: readonly string[];
 }
 
 export type BrokerEvent =
@@ -40,9 +84,11 @@ export type BrokerEvent =
 export interface PluginHooks {
   readonly intercepts: readonly string[];
   readonly events: boolean;
+  /** The version of the added plugins that these hooks include. */
+  readonly addedVersion: number;
 }
 
-export const NO_HOOKS: PluginHooks = { intercepts: [], events: false };
+export const NO_HOOKS: PluginHooks = { intercepts: [], events: false, addedVersion: 0 };
 
 /** A pattern is a topic name, or a prefix followed by `*`. Internal topics never match. */
 export const matchesTopic = (patterns: readonly string[], topic: string): boolean =>

@@ -1,20 +1,31 @@
 /** Requests from the plugin host and its workers to the broker's actors. A refusal is thrown as a CallboardError. */
 import { type CatalogResponse, catalogAddress } from '../../actors/catalog/contract.ts';
+import { coordinatorAddress, type GroupRequest } from '../../actors/coordinator/contract.ts';
 import type { Refused } from '../../actors/messaging/request-tracker.ts';
 import { type MetadataResponse, metadataCacheAddress } from '../../actors/metadata-cache/contract.ts';
 import { type PartitionRequest, type PartitionResponse, partitionAddress } from '../../actors/partition/contract.ts';
 import { type PluginGatewayRequest, type PluginResult, pluginGatewayAddress } from '../../actors/plugins/contract.ts';
+import {
+  type TransactionsCall,
+  type TransactionsResponse,
+  transactionsAddress,
+} from '../../actors/transactions/contract.ts';
 import type { Address, Message } from '../../runtime/actor.ts';
 import { CallboardError } from '../client/errors.ts';
+import { coordinatorOf } from '../group/hash.ts';
 import { type Fault, fault, isFaultCode } from '../model/faults.ts';
 import type { NodeId, PartitionId } from '../model/ids.ts';
 import type { DocumentWrite } from '../model/metadata/documents.ts';
-import type { Topic } from '../model/topic.ts';
+import type { Topic, TopicSettings } from '../model/topic.ts';
+import type { ReplyOf } from '../requests/request.ts';
+import type { Writer } from '../transaction/decide.ts';
+import { transactionsOf } from '../transaction/hash.ts';
 
 export type Ask = (to: Address, message: Message) => Promise<Message>;
 
 /** The bridge actor numbers the requests. */
 type Unnumbered<Request> = Request extends unknown ? Omit<Request, 'request'> : never;
+type Undated<Call> = Call extends unknown ? Omit<Call, 'openedAt'> : never;
 type OfType<Union, Type> = Extract<Union, { readonly type: Type }>;
 
 /** Long polls end before a request's 30 s timeout. */
@@ -60,11 +71,52 @@ export class Broker {
     return this.ask(partitionAddress(await this.leaderOf(id), id), message);
   }
 
-  /** Creates a missing topic if the node allows auto-creation. */
-  async topic(name: string): Promise<Topic> {
-    const request = { type: 'resolve', topic: name, create: true } as const;
+  async group<Request extends GroupRequest & { group: string }>(ask: Request): Promise<ReplyOf<Request['call']>> {
+    const log = coordinatorOf(ask.group) as PartitionId;
+    const to = coordinatorAddress(await this.leaderOf(log), log);
+    const request = { type: 'ask', client: ask.group, host: '', openedAt: Date.now(), ask } as const;
+    const { reply }: { reply: ReplyOf<Request['call']> } = await this.ask(to, request);
+    return reply;
+  }
+
+  /** Opens a transactional id or ends its transaction, and returns the identity for the next transaction. */
+  async transact(call: Undated<Extract<TransactionsCall, { call: 'open' | 'end' }>>): Promise<Writer> {
+    const log = transactionsOf(call.transaction) as PartitionId;
+    const to = transactionsAddress(await this.leaderOf(log), log);
+    const ask = { ...call, openedAt: Date.now() };
+    const { result }: TransactionsResponse = await this.ask(to, { type: 'transact', ask });
+    if (!result.ok) throw CallboardError.from(result.fault);
+    const { producer, epoch } = result.value as Writer;
+    return { producer, epoch };
+  }
+
+  /** @param create creates a missing topic if the node allows auto-creation. */
+  async topic(name: string, create = true): Promise<Topic> {
+    const request = { type: 'resolve', topic: name, create } as const;
     const { topic }: OfType<MetadataResponse, 'resolved'> = await this.ask(metadataCacheAddress(this.node, 0), request);
     return topic;
+  }
+
+  /** Creates or widens a topic that a plugin needs for itself, also if the node allows no auto-creation. */
+  async ensureTopic(name: string, partitions: number, settings: Partial<TopicSettings>): Promise<Topic> {
+    const catalog = catalogAddress(this.node);
+    const find = (): Promise<Topic | null> =>
+      this.topic(name, false).catch((error) =>
+        faultOf(error).code === 'UNKNOWN_TOPIC' ? null : Promise.reject(error),
+      );
+    const found = await find();
+    if (found !== null && found.partitions.length >= partitions) return found;
+    try {
+      const { topic }: OfType<CatalogResponse, 'changed'> = await (found === null
+        ? this.ask(catalog, { type: 'create', name, partitions, settings, onDemand: false })
+        : this.ask(catalog, { type: 'alter', name, partitions, settings: {} }));
+      return topic;
+    } catch (error) {
+      // Another partition's consumer may have been first.
+      const topic = await find();
+      if (topic === null || topic.partitions.length < partitions) throw error;
+      return topic;
+    }
   }
 
   newProducer(): Promise<OfType<CatalogResponse, 'producer'>> {

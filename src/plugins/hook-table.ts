@@ -5,9 +5,6 @@
 import { MIB } from '../model/limits.ts';
 import { NO_HOOKS, type PluginHooks } from '../model/plugins.ts';
 
-/** With 100 patterns each, their JSON fits the table. */
-export const PLUGINS_MAX = 32;
-
 /** The version is odd while the text is being written. */
 const [VERSION, LENGTH] = [0, 1];
 
@@ -18,7 +15,7 @@ export class HookTable {
   #version = 0;
   #hooks = NO_HOOKS;
 
-  constructor(memory = new SharedArrayBuffer(MIB)) {
+  constructor(memory = new SharedArrayBuffer(2 * MIB)) {
     this.memory = memory;
     this.#header = new Int32Array(memory, 0, 2);
     this.#text = Buffer.from(memory, this.#header.byteLength);

@@ -4,9 +4,10 @@
 import type { OutgoingMessage, Payload, Sent } from '../client/message.ts';
 import type { ReceivedMessage } from '../client/received-message.ts';
 import type { Credentials, Identity, Origin } from '../model/access.ts';
-import type { BrokerEvent } from '../model/plugins.ts';
+import type { BrokerEvent, RecordOrigin } from '../model/plugins.ts';
+import type { Backoff } from '../model/queue.ts';
 
-export type { BrokerEvent, OutgoingMessage, ReceivedMessage, Sent };
+export type { Backoff, BrokerEvent, OutgoingMessage, ReceivedMessage, RecordOrigin, Sent };
 
 type Awaitable<T> = T | Promise<T>;
 
@@ -14,7 +15,7 @@ type Awaitable<T> = T | Promise<T>;
 export type Topics = string | readonly string[];
 
 /** A record that is not stored yet. Do not modify it; return a {@link Verdict} instead. */
-export type InterceptedRecord = Omit<ReceivedMessage, 'partition' | 'offset'>;
+export type InterceptedRecord = Omit<ReceivedMessage, 'partition' | 'offset'> & { readonly origin: RecordOrigin };
 
 /** Omitted members stay as they are. */
 export interface Verdict {
@@ -61,7 +62,50 @@ export interface PluginState {
   update<T>(key: string, change: (value: T | undefined) => T): Promise<T>;
 }
 
-export interface ActorContext<Inbox = never> {
+/**
+ * JSON values by key, held in memory and stored in a compacted topic. Changes are committed together with the consumed
+ * offset and the handler's messages. A key has up to 1,024 characters, and a value up to 256 KiB.
+ */
+export interface KeyedStore {
+  readonly size: number;
+  has(key: string): boolean;
+  /** Returns a copy. Changing it has no effect until it is `set`. */
+  get<T>(key: string): T | undefined;
+  /** A value of undefined deletes the key. */
+  set(key: string, value: unknown): void;
+  /** Stores and returns what `change` makes of the value. */
+  update<T>(key: string, change: (value: T | undefined) => T): T;
+  delete(key: string): void;
+  /** In no particular order. */
+  entries<T>(): Iterable<[key: string, value: T]>;
+}
+
+/** The part of https://standardschema.dev that is needed here. Zod, Valibot and ArkType implement it. */
+export interface StandardSchema<Output> {
+  readonly '~standard': {
+    validate(value: unknown): Awaitable<
+      | { readonly value: Output; readonly issues?: undefined }
+      | {
+          readonly issues: readonly {
+            readonly message: string;
+            readonly path?: readonly (PropertyKey | { readonly key: PropertyKey })[] | undefined;
+          }[];
+        }
+    >;
+  };
+}
+
+/** A JSON Schema of an object, or a Standard Schema. */
+export type OptionsSchema<Options = unknown> = StandardSchema<Options> | Readonly<Record<string, unknown>> | object;
+
+/** The type of `context.options` unless {@link definePlugin} is given one. */
+export type UntypedOptions = Readonly<Record<string, unknown>>;
+
+export interface ActorContext<Inbox = never, Options = UntypedOptions> {
+  /** The plugin's options, checked and with the schema's defaults. */
+  readonly options: Options;
+  /** Unix ms. Unlike `Date.now`, it follows the manual clock of `testPlugin`. */
+  now(): number;
   readonly self: ActorAddress<Inbox> & { readonly node: number };
   readonly state: PluginState;
   readonly log: Readonly<Record<'debug' | 'info' | 'warn' | 'error', (message: string) => void>>;
@@ -74,7 +118,7 @@ export interface ActorContext<Inbox = never> {
   /** The next interval starts when the message has been handled. */
   every(ms: number, message: Inbox): Timer;
   /** Starts a child. If it throws, `create` is called again after a backoff; a sixth crash in a minute crashes its parent. */
-  spawn<Message>(name: string, create: () => Behavior<Message>): ActorAddress<Message>;
+  spawn<Message>(name: string, create: () => Behavior<Message, Options>): ActorAddress<Message>;
   /** Stops a child once it has handled the messages in its mailbox. */
   stop(child: ActorAddress<never>): Promise<void>;
   /** Resolves once the message is committed. Schemas apply to it, but interceptors do not. */
@@ -84,15 +128,38 @@ export interface ActorContext<Inbox = never> {
   gauge(name: string, value: number): void;
 }
 
-/** An actor's handlers run one at a time: the next starts when the previous one's promise has settled. */
-export interface Behavior<Inbox = never> {
-  start?(context: ActorContext<Inbox>): unknown;
-  receive?(message: Inbox, context: ActorContext<Inbox>, from: ActorAddress): unknown;
-  /** Called on reload, disable and shutdown, but not after a crash. */
-  stop?(context: ActorContext<Inbox>): unknown;
+export interface ConsumeContext<Inbox = never, Options = UntypedOptions> extends ActorContext<Inbox, Options> {
+  /** The store of the messages' partition, or the one store of a singleton. It needs `consume.store`. */
+  readonly store: KeyedStore;
+  /** Moves one of this call's messages to the dead-letter topic, if the handler then returns. */
+  reject(message: ReceivedMessage, error?: unknown): void;
+  /**
+   * With `store` or `exactlyOnce`, this adds the message to the handler's transaction and resolves at once, with offset
+   * -1. A message that its topic refuses then fails the whole call.
+   */
+  publish(message: OutgoingMessage): Promise<Sent>;
 }
 
-export interface Plugin<Inbox = never> extends Behavior<Inbox> {
+export interface RetryPolicy {
+  /** Attempts for a message on its own before it becomes a dead letter. Default: 5; -1 for no limit. */
+  readonly deliveriesMax?: number;
+  /** The message's partition waits this long before each retry. Default: exponential from 100 ms to 30 s. */
+  readonly backoff?: Backoff;
+}
+
+/** An actor's handlers run one at a time: the next starts when the previous one's promise has settled. */
+export interface Behavior<Inbox = never, Options = UntypedOptions> {
+  start?(context: ActorContext<Inbox, Options>): unknown;
+  receive?(message: Inbox, context: ActorContext<Inbox, Options>, from: ActorAddress): unknown;
+  /** Called on reload, disable, removal and shutdown, but not after a crash. */
+  stop?(context: ActorContext<Inbox, Options>): unknown;
+}
+
+export interface Plugin<Inbox = never, Options = UntypedOptions> extends Behavior<Inbox, Options> {
+  /** The schema of the plugin's options, which are checked when it loads. Without one, it takes none. */
+  readonly options?: OptionsSchema<Options>;
+  /** Returns the members that depend on the options, such as `consume` with its topics. They replace those given here. */
+  configure?(options: Options): Awaitable<Partial<Omit<Plugin<Inbox, Options>, 'options' | 'configure'>>>;
   /** 1 to 64 letters, digits, `_` or `-`, starting with a letter. */
   readonly name: string;
   /** Time limit for one message or batch. Default: the `plugin.deadlineMs` setting. */
@@ -103,7 +170,10 @@ export interface Plugin<Inbox = never> extends Behavior<Inbox> {
     /** Default: the `plugin.onFailure` setting. */
     readonly onFailure?: 'open' | 'closed';
     /** Runs again when a producer retries, and should then give the same verdict. No verdict accepts the record. */
-    handle(record: InterceptedRecord, context: ActorContext<Inbox>): Awaitable<Verdict | undefined> | Awaitable<void>;
+    handle(
+      record: InterceptedRecord,
+      context: ActorContext<Inbox, Options>,
+    ): Awaitable<Verdict | undefined> | Awaitable<void>;
   };
   readonly consume?: {
     readonly topics: Topics;
@@ -111,24 +181,43 @@ export interface Plugin<Inbox = never> extends Behavior<Inbox> {
     readonly from?: 'begin' | 'end';
     /** Messages per call. Default: 500. */
     readonly batchMax?: number;
-    /** Receives consecutive messages of one partition, at least once. Their offset is committed when it returns. */
-    handle(messages: readonly [ReceivedMessage, ...ReceivedMessage[]], context: ActorContext<Inbox>): unknown;
+    /** One node reads all partitions, and another takes over if it fails. By default each node reads those that it leads. */
+    readonly singleton?: boolean;
+    /**
+     * Retries a failed call without a restart, and moves a message that keeps failing to the dead-letter topic. By
+     * default the plugin restarts, and the partition is retried without a limit.
+     */
+    readonly retry?: boolean | RetryPolicy;
+    /** Default: `plugin.NAME.dlq`. Naming one implies `retry`. */
+    readonly deadLetterTopic?: string;
+    /** Commits what the handler publishes in one transaction with the offset. */
+    readonly exactlyOnce?: boolean;
+    /** Gives the handler `context.store`. Implies `exactlyOnce`. */
+    readonly store?: boolean;
+    /** Receives consecutive messages of one partition, at least once. Their offset is committed after it has returned. */
+    handle(
+      messages: readonly [ReceivedMessage, ...ReceivedMessage[]],
+      context: ConsumeContext<Inbox, Options>,
+    ): unknown;
   };
-  onEvent?(event: BrokerEvent, context: ActorContext<Inbox>): unknown;
+  onEvent?(event: BrokerEvent, context: ActorContext<Inbox, Options>): unknown;
   /** Returns the client's identity, or undefined if this plugin does not accept the credentials. */
-  authenticate?(login: Login, context: ActorContext<Inbox>): Awaitable<Identity | undefined>;
+  authenticate?(login: Login, context: ActorContext<Inbox, Options>): Awaitable<Identity | undefined>;
   /** Like `authenticate`, for MQTT clients without a password. `login.certificate` is verified, and `login.username` is not. */
-  identify?(login: Origin, context: ActorContext<Inbox>): Awaitable<Identity | undefined>;
+  identify?(login: Origin, context: ActorContext<Inbox, Options>): Awaitable<Identity | undefined>;
 }
 
 /**
- * Types a plugin module's default export. `Inbox` is the union of the messages that `receive` handles.
+ * Types a plugin module's default export. `Inbox` is the union of the messages that `receive` handles, and `Options`
+ * is the type that the `options` schema describes.
  * @example
  * export default definePlugin({
  *   name: 'require-key',
  *   intercept: { topics: 'orders', handle: ({ key }) => (key === null ? { reject: 'the key is missing' } : {}) },
  * });
  */
-export function definePlugin<Inbox = never>(plugin: Plugin<Inbox>): Plugin<Inbox> {
+export function definePlugin<Inbox = never, Options = UntypedOptions>(
+  plugin: Plugin<Inbox, Options>,
+): Plugin<Inbox, Options> {
   return plugin;
 }

@@ -1,6 +1,7 @@
-/** Connects the plugin gateway to the plugin host. Without plugins, the host is loaded by the first call to it. */
+/** Connects the plugin gateway to the plugin host. Without plugins, the host is loaded when it is first needed. */
 
 import { setTimeout } from 'node:timers/promises';
+import { metadataCacheAddress } from '../../actors/metadata-cache/contract.ts';
 import {
   type PluginOutcome,
   type PluginResult,
@@ -12,7 +13,9 @@ import type { System } from '../../runtime/threads/system.ts';
 import type { Authenticator } from '../model/access.ts';
 import { failed } from '../model/faults.ts';
 import type { NodeId } from '../model/ids.ts';
+import { ADDED_PLUGINS } from '../model/plugins.ts';
 import type { Settings } from '../settings.ts';
+import { HookTable } from './hook-table.ts';
 import type { PluginHost } from './host/host.ts';
 
 /** The longest timer that Node supports. */
@@ -27,8 +30,11 @@ export class PluginService {
   #host: PluginHost | undefined;
   #metricsTimer: NodeJS.Timeout | undefined;
   #stopped = false;
-  /** The memory of the hook table, for the shards. Undefined without plugins. */
-  hooks: SharedArrayBuffer | undefined;
+  #started = false;
+  #reportedSamples = 0;
+  readonly #hookTable = new HookTable();
+  /** The memory of the hook table, for the shards. */
+  readonly hooks = this.#hookTable.memory;
 
   constructor(settings: Settings, system: System, logger: Logger) {
     this.#settings = settings;
@@ -38,13 +44,15 @@ export class PluginService {
 
   /** @throws if a configured module cannot be loaded. */
   async load(): Promise<void> {
-    if (this.#settings.plugins !== '') this.hooks = await (await this.#loadHost()).load();
+    if (this.#settings.plugins !== '') await (await this.#loadHost()).load();
   }
 
   /** Call once the shards are running. */
   start(): void {
+    this.#started = true;
     this.#host?.start();
     void this.#poll();
+    void this.#awaitAddedPlugins();
   }
 
   readonly authenticate: Authenticator = async (credentials, origin) =>
@@ -59,25 +67,44 @@ export class PluginService {
   async #loadHost(): Promise<PluginHost> {
     const { PluginHost } = await import('./host/host.ts');
     if (this.#stopped) throw new Error('the node is stopping');
-    this.#host ??= new PluginHost(this.#settings, (to, message) => this.#system.ask(to, message), this.#logger);
+    this.#host ??= new PluginHost(
+      this.#settings,
+      this.#hookTable,
+      (to, message) => this.#system.ask(to, message),
+      this.#logger,
+    );
     this.#metricsTimer ??= setInterval(() => this.#reportMetrics(), METRICS_MS).unref();
+    if (this.#started) this.#host.start();
     return this.#host;
   }
 
+  async #awaitAddedPlugins(): Promise<void> {
+    const cache = metadataCacheAddress(this.#settings.node as NodeId, 0);
+    const read = {
+      type: 'readDocuments',
+      request: 0,
+      namespace: ADDED_PLUGINS,
+      knownVersion: 0,
+      waitMs: POLL_MS - 1,
+    } as const;
+    while (!this.#stopped && this.#host === undefined) {
+      const { version = 0 } = (await this.#system.ask(cache, read, POLL_MS)) as { version?: number };
+      if (version === 0) await setTimeout(RETRY_MS, undefined, { ref: false });
+      else await this.#loadHost().catch((error) => this.#logger.error({ error: String(error) }, 'cannot load plugins'));
+    }
+  }
+
   #reportMetrics(): void {
-    const samples = this.#host?.metrics() ?? [];
-    if (samples.length > 0)
-      void this.#system.ask(pluginGatewayAddress(this.#settings.node as NodeId), {
-        type: 'reportMetrics',
-        request: 0,
-        samples,
-      });
+    const report = (this.#host as PluginHost).report();
+    if (report.samples.length + this.#reportedSamples === 0) return;
+    this.#reportedSamples = report.samples.length;
+    void this.#system.ask(pluginGatewayAddress(this.#settings.node as NodeId), { type: 'report', request: 0, report });
   }
 
   async #poll(): Promise<void> {
     const gateway = pluginGatewayAddress(this.#settings.node as NodeId);
-    const poll = { type: 'takeWork', request: 0, followTopics: this.#settings.plugins !== '' } as const;
     while (!this.#stopped) {
+      const poll = { type: 'takeWork', request: 0, followTopics: this.#host?.hasPlugins === true } as const;
       const { result } = (await this.#system.ask(gateway, poll, POLL_MS)) as Partial<PluginResult<PluginWork[]>>;
       if (!result?.ok) {
         await setTimeout(RETRY_MS, undefined, { ref: false });

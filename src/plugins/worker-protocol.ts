@@ -4,12 +4,16 @@ import type { InterceptCall, PluginCall, PluginOutcome, Rejection } from '../../
 import type { Address, Message } from '../../runtime/actor.ts';
 import type { Logger } from '../../runtime/ports.ts';
 import type { Credentials, Origin } from '../model/access.ts';
-import type { NodeId } from '../model/ids.ts';
+import type { NodeId, PartitionId } from '../model/ids.ts';
 
 export interface WorkerOptions {
   /** Absolute path of the module, or null for the built-in schema validator. */
   readonly file: string | null;
+  /** As the operator gave them. */
+  readonly options: object;
   readonly node: NodeId;
+  /** The timeout of the consumer's transactions. */
+  readonly transactionMs: number;
   readonly deadlineMs: number;
   readonly memoryBytes: number;
   readonly onFailure: 'open' | 'closed';
@@ -32,6 +36,33 @@ export interface PluginMetric {
   value: number;
 }
 
+/** A partition that waits, because the `consume` handler failed at this offset. */
+export interface Stall {
+  readonly partition: PartitionId;
+  /** `topic/index` */
+  readonly place: string;
+  readonly offset: number;
+  /** The messages before this offset are delivered one by one. */
+  readonly aloneUntil: number;
+  /** Failed calls. 0 while it is not known which message of a batch fails. */
+  readonly attempts: number;
+  readonly error: string;
+}
+
+/** Adds the stall of a handler whose process has ended. */
+export const withStall = (stalls: readonly Stall[], attempt: Stall, reason: string): Stall[] => [
+  ...stalls.filter(({ partition }) => partition !== attempt.partition),
+  { ...attempt, error: reason },
+];
+
+export interface WorkerReport {
+  readonly memoryBytes: number;
+  readonly metrics: readonly PluginMetric[];
+  readonly partitions: number;
+  /** The partitions that cannot be read or committed, each with the reason. */
+  readonly blocked: readonly string[];
+}
+
 /** `rejected` lists the records that earlier interceptors refused. */
 export type ChainedIntercept = InterceptCall & { readonly rejected: readonly Rejection[] };
 export type WorkerCall =
@@ -41,14 +72,18 @@ export type WorkerCall =
 
 export type ToWorker =
   | { readonly type: 'load'; readonly options: WorkerOptions }
-  | { readonly type: 'start' | 'stop' | 'ping' }
+  | { readonly type: 'start'; readonly stalls: readonly Stall[] }
+  | { readonly type: 'stop' | 'ping' }
   | { readonly type: 'call'; readonly id: number; readonly call: WorkerCall; readonly bytes: Uint8Array }
   | { readonly type: 'response'; readonly id: number; readonly response: Message };
 
 export type FromWorker =
   | { readonly type: 'loaded'; readonly manifest: Manifest }
   | { readonly type: 'started' }
-  | { readonly type: 'pong'; readonly memoryBytes: number; readonly metrics: readonly PluginMetric[] }
+  | ({ readonly type: 'pong' } & WorkerReport)
+  /** The stall that applies if the process ends before the next such message. */
+  | { readonly type: 'attempt'; readonly stall: Stall | null }
+  | { readonly type: 'stalls'; readonly stalls: readonly Stall[] }
   | { readonly type: 'outcome'; readonly id: number; readonly outcome: PluginOutcome }
   | { readonly type: 'ask'; readonly id: number; readonly to: Address; readonly message: Message }
   | { readonly type: 'log'; readonly level: keyof Logger; readonly text: string };

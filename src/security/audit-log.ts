@@ -12,7 +12,8 @@ const DETAILS_CHARS_MAX = 16_384;
 const READ_CHARS_MAX = 512 * 1024;
 /** Failed operations are limited, so that a user without rights cannot quickly rotate the history away. */
 const FAILURES_PER_MINUTE_MAX = 100;
-const SECRET_NAME = /password|secret|token|signingKey/i;
+/** A plugin's options may hold secrets under any name. */
+const SECRET_NAME = /password|secret|token|signingKey|^options$/i;
 
 /** Raw bytes can hold anything, such as the accounts of a backup. */
 const hideSecrets = (name: string, value: unknown): unknown =>

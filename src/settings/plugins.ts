@@ -1,13 +1,61 @@
 /** The settings that load plugins and limit them. */
 import { GIB, MIB } from '../model/limits.ts';
-import { bytes, list, oneOf, setting, time } from './parsers.ts';
+import { isOptions } from '../model/plugins.ts';
+import { HIDDEN } from '../model/printable.ts';
+import { bytes, oneOf, optionalText, type Parser, setting, splitList, time } from './parsers.ts';
 
-const isLocalModule = (path: string): boolean => /\.(m?ts|[cm]?js)$/.test(path) && !/^[a-z]{2,}:/i.test(path);
+export interface ConfiguredPlugin {
+  readonly file: string;
+  readonly options?: object;
+}
+
+export const isLocalModule = (path: string): boolean => /\.(m?ts|[cm]?js)$/.test(path) && !/^[a-z]{2,}:/i.test(path);
+
+function isEntry(entry: unknown): entry is ConfiguredPlugin {
+  const { file, options = {}, ...rest } = (isOptions(entry) ? entry : {}) as Record<string, unknown>;
+  return typeof file === 'string' && isLocalModule(file) && isOptions(options) && Object.keys(rest).length === 0;
+}
+
+/** The setting holds paths separated by commas, or a JSON array if a plugin has options. */
+export const configuredPlugins = (value: string): ConfiguredPlugin[] =>
+  value.startsWith('[') ? JSON.parse(value) : splitList(value).map((file) => ({ file }));
+
+function itemsOf(given: unknown): unknown {
+  if (typeof given !== 'string') return given;
+  try {
+    return /^\s*\[/.test(given) ? JSON.parse(given) : [given];
+  } catch {
+    return undefined;
+  }
+}
+
+const pluginList: Parser<string> = {
+  allowed: 'a comma-separated list of paths of .ts or .js files, or a YAML or JSON list of paths and { file, options }',
+  parse: (given) => {
+    const items = itemsOf(given);
+    if (!Array.isArray(items)) return undefined;
+    const entries = items.flatMap((item) =>
+      typeof item === 'string' ? splitList(item).map((file) => ({ file })) : [item],
+    );
+    if (!entries.every(isEntry)) return undefined;
+    const isPlain = entries.every(({ file, options }) => options === undefined && !file.includes(','));
+    return isPlain ? entries.map(({ file }) => file).join() : JSON.stringify(entries);
+  },
+};
+
+/** Options may hold secrets under any name. */
+export const withoutOptions = (value: string): string =>
+  value.startsWith('[')
+    ? JSON.stringify(
+        configuredPlugins(value).map(({ file, options }) => ({ file, ...(options && { options: HIDDEN }) })),
+      )
+    : value;
 
 export const pluginRules = {
-  plugins: setting(
-    "Plugin modules on this node's disk. Interceptors run in this order.",
-    list('paths of .ts or .js files', isLocalModule),
+  plugins: setting("Plugin modules on this node's disk. Interceptors run in this order.", pluginList, ''),
+  'plugin.folder': setting(
+    'The folder from which "callboard plugin add" may load modules. If empty, this node loads no added plugins.',
+    optionalText,
     '',
   ),
   'plugin.deadlineMs': setting(

@@ -5,14 +5,19 @@ import fc from 'fast-check';
 import { TopicOrder } from '../../actors/plugins/topic-order.ts';
 import type { TopicId } from '../../src/model/ids.ts';
 import type { Behavior } from '../../src/plugins/index.ts';
-import { type ActorServices, PluginActor } from '../../src/plugins/worker/actor.ts';
+import { type ActorServices, PluginActor, SYSTEM_CLOCK } from '../../src/plugins/worker/actor.ts';
 import { until } from '../support/until.ts';
 
 const SELF = { plugin: 'test', node: 1 };
 
-async function start(behavior: Behavior<unknown>): Promise<{ actor: PluginActor; crashes: unknown[] }> {
+async function start(behavior: Behavior<unknown, unknown>): Promise<{ actor: PluginActor; crashes: unknown[] }> {
   const crashes: unknown[] = [];
-  const services = { deadlineMs: 60_000, api: { log: { warn: String } }, crash: (why: unknown) => crashes.push(why) };
+  const services = {
+    deadlineMs: 60_000,
+    clock: SYSTEM_CLOCK,
+    api: { log: { warn: String } },
+    crash: (why: unknown) => crashes.push(why),
+  };
   const actor = new PluginActor(services as unknown as ActorServices, SELF, () => behavior);
   await actor.start();
   return { actor, crashes };
@@ -50,7 +55,7 @@ test('timers fire once, repeat, or are cancelled', async (t) => {
 
 test('a crashed child restarts with fresh state and keeps its mailbox, until it crashes too often', async (t) => {
   const counts: number[] = [];
-  const createChild = (): Behavior<string> => {
+  const createChild = (): Behavior<string, unknown> => {
     let count = 0;
     return { receive: (message) => (message === 'count' ? counts.push(++count) : Promise.reject(message)) };
   };

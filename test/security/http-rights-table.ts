@@ -162,6 +162,8 @@ const API: Record<string, HttpRow> = {
   'PUT /alerts/rules/:name': [ALTER, { body: { measure: Object.keys(MEASURES)[0], above: 1 } }],
   'DELETE /alerts/rules/:name': [ALTER],
   'GET /plugins': [DESCRIBE],
+  'POST /plugins': [ALTER, { body: { file: 'none.ts' }, status: 400 }],
+  'DELETE /plugins/:name': [ALTER, MISSING],
   'POST /plugins/:name/reload': [ALTER, MISSING],
   'POST /plugins/:name/disable': [ALTER, MISSING],
   'POST /plugins/:name/enable': [ALTER, MISSING],

@@ -1,8 +1,10 @@
 /** A connection as the coordinator sees it: its identity, its rights and its output window. */
+
 import type { Address } from '../../../runtime/actor.ts';
 import { runAsOf } from '../../../src/access/indirect.ts';
 import type { Action, Principal, Right } from '../../../src/model/access.ts';
 import { assert } from '../../../src/model/assert.ts';
+import type { RecordOrigin } from '../../../src/model/plugins.ts';
 import { AmqpError } from '../../../src/protocols/amqp/errors.ts';
 import type { AttachCommand, SessionPush } from '../contract.ts';
 import type { Environment } from './environment.ts';
@@ -20,6 +22,7 @@ export class Client {
   readonly address: Address;
   readonly connection: string;
   readonly epoch: number;
+  readonly #name: string;
   readonly window = new OutputWindow();
   principal: Principal;
 
@@ -30,6 +33,7 @@ export class Client {
     this.address = address;
     this.connection = command.connection;
     this.epoch = command.epoch;
+    this.#name = command.name ?? '';
     this.principal = command.principal;
   }
 
@@ -37,6 +41,12 @@ export class Client {
   get primary(): Primary {
     assert(this.role instanceof Primary, 'a secondary got a command for the primary');
     return this.role;
+  }
+
+  /** The client, as interceptors see it. */
+  get origin(): RecordOrigin {
+    const { user, address } = this.principal;
+    return { protocol: 'amqp', user, clientId: this.#name, address };
   }
 
   /** The user that new objects record. */

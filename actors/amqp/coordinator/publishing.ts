@@ -123,7 +123,8 @@ export class Publishing {
     if (stored.length === 0) finish([]);
     else {
       role.storedAt = environment.host.context.monotonic();
-      environment.host.publish(stored, finish);
+      const origin = environment.mayIntercept() && this.#client.origin;
+      environment.host.publish(origin ? stored.map((record) => ({ ...record, origin })) : stored, finish);
     }
   }
 

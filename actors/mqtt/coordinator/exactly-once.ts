@@ -3,11 +3,13 @@
  * PUBLISH that is resent after any failure is stored once. A release is committed before its PUBCOMP, or a reused id
  * could be taken for a duplicate.
  */
+
 import { failed, ok, type Result } from '../../../src/model/faults.ts';
 import type { NewMessage } from '../../../src/model/message.ts';
 import { REASON } from '../../../src/protocols/mqtt/reasons.ts';
+import { mqttOrigin } from '../../plugins/origin.ts';
 import type { ExtensionHost } from '../../queue-coordinator/extension.ts';
-import type { ExactlyOnceOutcome, ExactlyOnceStep } from '../contract.ts';
+import type { ExactlyOnceOutcome, ExactlyOnceStep, LinkCommand } from '../contract.ts';
 import type { Respond } from './environment.ts';
 import type { Session, SessionStore } from './session.ts';
 
@@ -19,7 +21,7 @@ export function receiveExactlyOnce(
   host: ExtensionHost,
   store: SessionStore,
   session: Session,
-  steps: readonly ExactlyOnceStep[],
+  { steps, origin = mqttOrigin(session.client, session.user) }: Extract<LinkCommand, { op: 'exactlyOnce' }>,
   respond: Respond<ExactlyOnceOutcome[]>,
 ): void {
   const { link } = session;
@@ -36,7 +38,7 @@ export function receiveExactlyOnce(
   /** The scheduler has its own log, so a crash between the two commits can repeat a delayed message. */
   const schedule = (packetId: number, message: NewMessage, index: number): number => {
     open++;
-    host.publish([message], ([outcome]) => {
+    host.publish([{ ...message, origin }], ([outcome]) => {
       outcomes[index] = outcome !== undefined && 'fault' in outcome ? outcome.fault : accept(packetId);
       settled();
     });
@@ -71,8 +73,12 @@ export function receiveExactlyOnce(
   };
   // Delayed messages are intercepted by `publish`.
   const messages = steps.flatMap(({ message }) => (message === null || message.deliverAt !== undefined ? [] : message));
-  host.intercept(messages, (results) => {
-    for (const [index, result] of results.entries()) intercepted.set(messages[index] as NewMessage, result);
-    proceed();
-  });
+  host.intercept(
+    messages,
+    (results) => {
+      for (const [index, result] of results.entries()) intercepted.set(messages[index] as NewMessage, result);
+      proceed();
+    },
+    origin,
+  );
 }

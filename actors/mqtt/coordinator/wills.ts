@@ -10,6 +10,7 @@ import type { ApplicationMessage } from '../../../src/protocols/mqtt/packets.ts'
 import { encodeProperties } from '../../../src/protocols/mqtt/properties.ts';
 import { headersOf } from '../../../src/protocols/mqtt/records.ts';
 import { noteRefusal } from '../../delivery/refusals.ts';
+import { mqttOrigin } from '../../plugins/origin.ts';
 import type { ClaimCommand, ConnectCommand, WillAction } from '../contract.ts';
 import { authorizePublish } from '../rights.ts';
 import { Deadlines } from './deadlines.ts';
@@ -192,11 +193,15 @@ export class Wills {
     };
     this.#claim(will);
     let isWaiting = true;
-    host.intercept([record], ([result]) => {
-      isWaiting = false;
-      if (result && this.#byId.get(will.id) === will)
-        this.#settle(will, result.ok ? host.move(result.value) : result.fault);
-    });
+    host.intercept(
+      [record],
+      ([result]) => {
+        isWaiting = false;
+        if (result && this.#byId.get(will.id) === will)
+          this.#settle(will, result.ok ? host.move(result.value) : result.fault);
+      },
+      mqttOrigin(will.client, runAs?.user, runAs?.address),
+    );
     // A reconnect must not cancel the will while a plugin has it.
     if (isWaiting) this.#schedule(will, now + INTERCEPT_RETRY_MS, 'never');
   }

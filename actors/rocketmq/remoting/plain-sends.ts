@@ -82,6 +82,7 @@ export class PlainSends {
     const run: Run = {
       topic,
       first,
+      user: principal.user,
       sends: [],
       messages: [],
       bytes: 0,

@@ -126,7 +126,9 @@ function* store(exchange: Exchange, topic: Topic, message: RocketMessage): Task<
   const requester = message.properties.get('REPLY_TO_CLIENT');
   if (requester !== undefined && group === null && (peer.clientId || requester) === requester)
     yield* awaitReplies(exchange, requester);
-  const results = (yield* caller.session.publish(records)).map((outcome) => sendResultOf(topic, message, outcome));
+  const results = (yield* caller.session.publish(records, caller.principal)).map((outcome) =>
+    sendResultOf(topic, message, outcome),
+  );
   const { offset: queueOffset = 0, recallHandle } = results[0] ?? {};
   const msgId = results
     .map(({ offset, waiting }) => {
@@ -194,7 +196,12 @@ function* publishCopy(
   caller.requireAll(rights);
   const delegation = content.deliverAt === undefined ? undefined : caller.delegation(rights);
   const topic = yield* caller.ensureTopic(name, 1);
-  succeeded((yield* caller.session.publish([{ ...content, delegation, topic: topic.id, partition: id(0) }]))[0]);
+  succeeded(
+    (yield* caller.session.publish(
+      [{ ...content, delegation, topic: topic.id, partition: id(0) }],
+      caller.principal,
+    ))[0],
+  );
 }
 
 function* deadLetter(caller: Caller, group: string, message: RocketMessage, reason: string): Task {

@@ -79,6 +79,10 @@ export const MEASURES = {
       complete: true,
     }),
   },
+  pluginsFailing: {
+    unit: 'nodes on which it is down or stalled',
+    read: ({ samples, complete }) => ({ values: totalsBy(samples, 'plugin_failing'), complete }),
+  },
 } satisfies Record<string, { unit: string; read(snapshot: Snapshot): Measurement }>;
 
 export type Measure = keyof typeof MEASURES;
@@ -86,7 +90,7 @@ export type Measure = keyof typeof MEASURES;
 export interface AlertRule {
   readonly name: string;
   readonly measure: Measure;
-  /** A group, queue or node. A trailing `*` matches any ending. */
+  /** A group, queue, node or plugin. A trailing `*` matches any ending. */
   readonly subject: string;
   readonly above: number;
   /** How long the value must stay above the threshold to fire, and at or below it to clear. */
@@ -113,6 +117,7 @@ export const DEFAULT_RULES: readonly AlertRule[] = [
   rule('node-down', 'nodesDown', 0, 60_000, 'critical'),
   rule('node-impaired', 'nodeImpairments', 0, 15_000, 'critical'),
   rule('records-set-aside', 'setAsideFiles', 0, 0, 'critical'),
+  rule('plugin-down', 'pluginsFailing', 0, 60_000, 'critical'),
 ];
 
 export const covers = ({ subject: pattern }: AlertRule, subject: string): boolean =>

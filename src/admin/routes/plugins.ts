@@ -1,4 +1,5 @@
 /** Lists and manages the plugins of all nodes. */
+import { Type } from '@sinclair/typebox';
 import { type Api, PAGE, page } from '../api.ts';
 
 const SUMMARIES = { reload: 'Reload a plugin from disk', disable: 'Disable a plugin', enable: 'Enable a plugin' };
@@ -6,6 +7,22 @@ const SUMMARIES = { reload: 'Reload a plugin from disk', disable: 'Disable a plu
 export function pluginRoutes(api: Api): void {
   api.get('/plugins', { summary: 'List plugins', access: 'delegated', query: PAGE }, async ({ session, query }) =>
     page(await (await session.admin()).listPlugins(), query),
+  );
+  api.post(
+    '/plugins',
+    {
+      summary: "Add a plugin from the nodes' plugin.folder, or replace its options",
+      access: 'delegated',
+      body: { file: Type.String({ minLength: 1 }), options: Type.Optional(Type.Record(Type.String(), Type.Unknown())) },
+    },
+    async ({ session, body }) => ({ items: await (await session.admin()).addPlugin(body.file, body.options) }),
+  );
+  api.delete(
+    '/plugins/:name',
+    { summary: 'Remove an added plugin', access: 'delegated' },
+    async ({ session, params }) => ({
+      items: await (await session.admin()).changePlugin(params.name, 'remove'),
+    }),
   );
   for (const action of ['reload', 'disable', 'enable'] as const)
     api.post(

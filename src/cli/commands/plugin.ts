@@ -1,45 +1,76 @@
-/** `callboard plugin`: lists, reloads, disables and enables the plugins of all nodes. */
+/** `callboard plugin`: lists, adds, removes, reloads, disables and enables the plugins of all nodes. */
+import { readFile } from 'node:fs/promises';
 import type { Command } from 'commander';
 import { MIB } from '../../model/limits.ts';
-import { PLUGIN_ACTIONS, type PluginAction, type PluginStatus } from '../../model/plugins.ts';
+import { PLUGIN_ACTIONS, type PluginAction, type PluginStatus, parseOptions } from '../../model/plugins.ts';
+import { printable } from '../../model/printable.ts';
 import { withTimedClient, withTimeout } from '../client.ts';
 import { type CommandContext, command, globalsOf, print } from '../command.ts';
+import { usage } from '../exit.ts';
 import { table } from '../output.ts';
 
-const SUMMARIES: Readonly<Record<PluginAction, string>> = {
-  list: 'List the plugins of every node.',
-  reload: "Load a plugin's file again. If that fails, the old code keeps running.",
-  disable: 'Stop a plugin until it is enabled. Publishes to its topics are stored unchanged.',
-  enable: 'Start a disabled plugin.',
+/** The summary and an example's arguments. */
+const HELP: Readonly<Record<PluginAction, readonly [string, string]>> = {
+  list: ['List the plugins of every node.', ''],
+  reload: ["Load a plugin's file again. If that fails, the old code keeps running.", ' redact'],
+  disable: ['Stop a plugin until it is enabled. Publishes to its topics are stored unchanged.', ' redact'],
+  enable: ['Start a disabled plugin.', ' redact'],
+  add: [
+    "Start a module from every node's plugin.folder, or give an added plugin new options.",
+    ` device-stats.ts --options '{"topic":"readings"}'`,
+  ],
+  remove: ['Stop and forget an added plugin. Its offsets, state and dead letters stay.', ' redact'],
 };
 
 export function pluginCommand(context: CommandContext): Command {
-  const parent = command('plugin', 'List, reload, disable and enable plugins.', [
+  const parent = command('plugin', 'List, add, remove, reload, disable and enable plugins.', [
     'callboard plugin list',
     'callboard plugin reload redact',
   ]);
   for (const action of PLUGIN_ACTIONS) {
-    const self = withTimeout(
-      command(action, SUMMARIES[action], [`callboard plugin ${action}${action === 'list' ? '' : ' redact'}`]),
-    );
-    if (action !== 'list') self.argument('<name>', "the plugin's name");
+    const [summary, example] = HELP[action];
+    const self = withTimeout(command(action, summary, [`callboard plugin ${action}${example}`]));
+    if (action === 'add')
+      self
+        .argument('<file>', 'the name of a .ts or .js file in plugin.folder')
+        .option('--options <json>', 'a JSON object, or @FILE for a local file that has one', '{}');
+    else if (action !== 'list') self.argument('<name>', "the plugin's name");
     self.action(async () => {
-      const plugins = await withTimedClient(self, context, (client, limits) =>
-        action === 'list'
-          ? client.admin().listPlugins(limits)
-          : client.admin().changePlugin(self.args[0] as string, action, limits),
+      const [subject = ''] = self.args;
+      const options = action === 'add' ? await readOptions(self.opts().options) : {};
+      const plugins = await withTimedClient(self, context, (client, limits) => {
+        if (action === 'list') return client.admin().listPlugins(limits);
+        if (action === 'add') return client.admin().addPlugin(subject, options, limits);
+        return client.admin().changePlugin(subject, action, limits);
+      });
+      const isGone = action === 'remove' && plugins.length === 0;
+      print(context, globalsOf(self, context).json, plugins, () =>
+        isGone ? `Removed ${subject}.` : pluginsText(plugins),
       );
-      print(context, globalsOf(self, context).json, plugins, () => pluginsText(plugins));
     });
     parent.addCommand(self);
   }
   return parent;
 }
 
+async function readOptions(given: string): Promise<object> {
+  const json = given.startsWith('@')
+    ? await readFile(given.slice(1), 'utf8').catch((error: Error) => {
+        throw usage(`cannot read --options ${given}: ${error.message}`);
+      })
+    : given;
+  const options = parseOptions(json);
+  if (!options.ok) throw usage(`--${options.fault.message}`);
+  return options.value;
+}
+
 function pluginsText(plugins: readonly PluginStatus[]): string {
   if (plugins.length === 0) return 'No plugins. Load one with "callboard start --plugins ./my-plugin.ts".';
-  return table(
-    plugins.map(({ name, node, state, restarts, memoryBytes, intercepts, consumes, lastError }) => ({
+  const stalls = plugins.flatMap(({ name, node, stalled = [] }) =>
+    stalled.map((text) => `${name} on node ${node} is stalled at ${printable(text)}`),
+  );
+  const rows = table(
+    plugins.map(({ name, node, state, restarts, memoryBytes, intercepts, consumes, partitions, lastError }) => ({
       name,
       node,
       state,
@@ -47,7 +78,9 @@ function pluginsText(plugins: readonly PluginStatus[]): string {
       memory: `${Math.round(memoryBytes / MIB)} MiB`,
       intercepts: intercepts.join() || '-',
       consumes: consumes.join() || '-',
+      partitions: (consumes.length > 0 ? partitions : undefined) ?? '-',
       'last error': lastError || '-',
     })),
   );
+  return [rows, ...stalls].join('\n');
 }

@@ -1,71 +1,144 @@
-/** Lists, reloads, disables and enables plugins on all nodes. A disabled plugin has a document under its name. */
-import { setTimeout } from 'node:timers/promises';
-import type { PluginCall } from '../../../actors/plugins/contract.ts';
+/** Lists, adds, removes, reloads, disables and enables plugins on all nodes. */
+import { basename } from 'node:path';
+import type { ManageCall } from '../../../actors/plugins/contract.ts';
+import { CallboardError } from '../../client/errors.ts';
 import { failed, ok, type Result } from '../../model/faults.ts';
 import type { NodeId } from '../../model/ids.ts';
-import type { PluginAction, PluginStatus } from '../../model/plugins.ts';
-import { type Broker, faultOf, LONG_POLL_MS } from '../broker.ts';
-import type { PluginSupervisor } from './supervisor.ts';
+import { ADDED_PLUGINS, PLUGINS_MAX, type PluginStatus, parseOptions } from '../../model/plugins.ts';
+import { type Broker, faultOf } from '../broker.ts';
+import type { Manifest } from '../worker-protocol.ts';
+import type { AddedPlugin } from './added-plugins.ts';
+import type { HostServices } from './instance.ts';
+import { DISABLED_PLUGINS, type Roster } from './roster.ts';
+import { loadInstance } from './supervisor.ts';
 
-const NAMESPACE = 'disabled-plugins';
-const RETRY_MS = 100;
+type Step = Omit<ManageCall, 'kind' | 'local'>;
+
+const invalid = (message: string): CallboardError => new CallboardError('INVALID_PLUGIN', message);
 
 export class PluginAdministration {
+  readonly #roster: Roster;
+  readonly #services: HostServices;
   readonly #broker: Broker;
-  readonly #plugins: readonly PluginSupervisor[];
 
-  constructor(broker: Broker, plugins: readonly PluginSupervisor[]) {
-    this.#broker = broker;
-    this.#plugins = plugins;
+  constructor(roster: Roster, services: HostServices) {
+    this.#roster = roster;
+    this.#services = services;
+    this.#broker = roster.broker;
   }
 
-  /** Starts the enabled plugins, and applies later changes, including those made while this node was cut off. */
-  async follow(): Promise<void> {
-    let knownVersion = -1;
-    while (this.#plugins.some(({ state }) => state !== 'stopped')) {
-      try {
-        const { version, documents } = await this.#broker.readDocuments(NAMESPACE, knownVersion, LONG_POLL_MS);
-        if (version === knownVersion) continue;
-        knownVersion = version;
-        for (const plugin of this.#plugins)
-          void plugin.setEnabled(!documents.some(({ key }) => key === plugin.manifest.name));
-      } catch {
-        // The shard is restarting, or the node has not joined its cluster yet.
-        await setTimeout(RETRY_MS, undefined, { ref: false });
-      }
-    }
-  }
-
-  manage({ action, name, local }: Extract<PluginCall, { kind: 'manage' }>): Promise<Result<PluginStatus[]>> {
-    if (local)
-      return this.#applyHere(action, name).then(ok, (error: Error) =>
+  manage(call: ManageCall): Promise<Result<unknown>> {
+    if (call.local)
+      return this.#applyHere(call).then(ok, (error: Error) =>
         failed('INVALID_PLUGIN', `node ${this.#broker.node}: ${error.message}`),
       );
-    return this.#applyEverywhere(action, name).catch((error) => ({ ok: false, fault: faultOf(error) }));
+    return this.#applyEverywhere(call).then(ok, (error) => ({ ok: false, fault: faultOf(error) }));
   }
 
-  async #applyEverywhere(action: PluginAction, name: string): Promise<Result<PluginStatus[]>> {
-    const all = await this.#broadcast('list', '');
-    if (action === 'list') return ok(all);
+  async #applyEverywhere(call: ManageCall): Promise<PluginStatus[]> {
+    const { action, name } = call;
+    const all = await this.#broadcast({ action: 'list', name: '' });
+    if (action === 'list') return all;
+    if (action === 'add') return this.#add(call, all);
     const names = new Set(all.map((plugin) => plugin.name));
     if (!names.has(name))
-      return failed('UNKNOWN_PLUGIN', `no plugin is named "${name}"; loaded: ${[...names].join(', ') || 'none'}`);
-    if (action !== 'reload')
-      await this.#broker.writeDocuments(NAMESPACE, [{ key: name, json: action === 'disable' ? '{}' : null }]);
-    return ok(await this.#broadcast(action, name));
+      throw new CallboardError(
+        'UNKNOWN_PLUGIN',
+        `no plugin is named "${name}"; loaded: ${[...names].join(', ') || 'none'}`,
+      );
+    if (action === 'remove') return this.#remove(name);
+    if (action !== 'reload') await this.#writeDisabled(name, action === 'disable');
+    const statuses = await this.#broadcast({ action, name });
+    if (action === 'reload') await this.#storeManifest(name);
+    return statuses;
   }
 
-  async #broadcast(action: PluginAction, name: string): Promise<PluginStatus[]> {
-    const request = { type: 'pluginCall', call: { kind: 'manage', action, name, local: true } } as const;
+  /** Stores nothing unless every live node can load the file with these options. */
+  async #add({ file = '', options = '{}' }: Step, all: readonly PluginStatus[]): Promise<PluginStatus[]> {
+    const parsed = parseOptions(options);
+    if (!parsed.ok) throw CallboardError.from(parsed.fault);
+    const manifests = await this.#broadcast<Manifest>({ action: 'check', name: '', file, options });
+    const names = [...new Set(manifests.map(({ name }) => name))];
+    if (names.length > 1) throw invalid(`${file} differs between the nodes: it is named ${names.join(' and ')}`);
+    const manifest = manifests[0] as Manifest;
+    const { name } = manifest;
+    const configured = all.find((plugin) => plugin.name === name && !plugin.added);
+    if (configured) throw invalid(`the plugins setting of node ${configured.node} already has a plugin named ${name}`);
+    const others = new Set(all.map((plugin) => plugin.name).filter((other) => other !== name));
+    if (others.size >= PLUGINS_MAX) throw invalid(`cannot add ${name}: the limit is ${PLUGINS_MAX} plugins`);
+    const { stored, version: ifVersion } = await this.#readAdded(name);
+    if (stored && stored.file !== basename(file))
+      throw invalid(`${stored.file} was already added under the name ${name}; remove it first`);
+    if (!stored) await this.#writeDisabled(name, false);
+    const now = Date.now();
+    const added: AddedPlugin = {
+      ...{ file: basename(file), options: parsed.value, manifest },
+      ...{ addedAt: stored?.addedAt ?? now, changedAt: now },
+    };
+    const { version } = await this.#broker.writeDocuments(ADDED_PLUGINS, [
+      { key: name, json: JSON.stringify(added), ifVersion },
+    ]);
+    const statuses = await this.#broadcast({ action: 'add', name, version });
+    const broken = statuses.find(({ state, stalled }) => state === 'restarting' && !stalled?.length);
+    if (broken) throw invalid(`${name} was added, but keeps restarting on node ${broken.node}: ${broken.lastError}`);
+    return statuses;
+  }
+
+  async #remove(name: string): Promise<PluginStatus[]> {
+    if ((await this.#readAdded(name)).stored === undefined)
+      throw invalid(`${name} comes from the plugins setting; disable it, or remove it there and restart the nodes`);
+    const { version } = await this.#broker.writeDocuments(ADDED_PLUGINS, [{ key: name, json: null }]);
+    const statuses = await this.#broadcast({ action: 'remove', name, version });
+    if (statuses.length === 0) await this.#writeDisabled(name, false);
+    return statuses;
+  }
+
+  async #storeManifest(name: string): Promise<void> {
+    const { stored, version: ifVersion } = await this.#readAdded(name);
+    const manifest = this.#roster.named(name)?.manifest;
+    if (stored && manifest)
+      await this.#broker.writeDocuments(ADDED_PLUGINS, [
+        { key: name, json: JSON.stringify({ ...stored, manifest }), ifVersion },
+      ]);
+  }
+
+  async #readAdded(name: string): Promise<{ stored: AddedPlugin | undefined; version: number }> {
+    const document = (await this.#broker.readDocuments(ADDED_PLUGINS)).documents.find(({ key }) => key === name);
+    return { stored: document && JSON.parse(document.json), version: document?.version ?? 0 };
+  }
+
+  #writeDisabled(name: string, isDisabled: boolean): Promise<unknown> {
+    return this.#broker.writeDocuments(DISABLED_PLUGINS, [{ key: name, json: isDisabled ? '{}' : null }]);
+  }
+
+  /** @throws with the errors of all nodes that fail. */
+  async #broadcast<T = PluginStatus>(step: Step): Promise<T[]> {
+    const request = { type: 'pluginCall', call: { kind: 'manage', ...step, local: true } } as const;
     const nodes = await this.#broker.gateway<NodeId[]>({ type: 'liveNodes' });
-    return (await Promise.all(nodes.map((node) => this.#broker.gateway<PluginStatus[]>(request, node)))).flat();
+    const results = await Promise.allSettled(nodes.map((node) => this.#broker.gateway<T[]>(request, node)));
+    const faults = results.flatMap((result) => (result.status === 'rejected' ? faultOf(result.reason) : []));
+    if (faults[0])
+      throw CallboardError.from({ ...faults[0], message: faults.map(({ message }) => message).join('; ') });
+    return results.flatMap((result) => (result.status === 'fulfilled' ? result.value : []));
   }
 
-  async #applyHere(action: PluginAction, name: string): Promise<PluginStatus[]> {
-    if (action === 'list') return this.#plugins.map(({ status }) => status);
-    const plugin = this.#plugins.find(({ manifest }) => manifest.name === name);
+  async #applyHere({ action, name, file = '', options = '{}', version = 0 }: Step): Promise<unknown[]> {
+    const roster = this.#roster;
+    if (action === 'check') {
+      const [instance, manifest] = await loadInstance(roster.sourceOf(file, JSON.parse(options), true), this.#services);
+      instance.kill('it was only checked');
+      return [manifest];
+    }
+    if (action === 'list') {
+      await roster.reach((await this.#broker.readDocuments(ADDED_PLUGINS, roster.addedVersion)).version);
+      return roster.all.map(({ status }) => status);
+    }
+    await roster.reach(version);
+    const plugin = roster.named(name);
     if (plugin === undefined) return [];
-    await (action === 'reload' ? plugin.reload() : plugin.setEnabled(action === 'enable'));
+    if (action === 'reload') await plugin.reload();
+    else if (action === 'add' || action === 'remove') await plugin.settled();
+    else await plugin.setEnabled(action === 'enable');
     return [plugin.status];
   }
 }

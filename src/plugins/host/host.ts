@@ -1,61 +1,61 @@
 /** Owns the node's plugins and its schema validator, and passes each call from the gateway to the right ones. */
 
-import { resolve } from 'node:path';
-import type { InterceptCall, PluginCall, PluginOutcome, Rejection } from '../../../actors/plugins/contract.ts';
+import type {
+  InterceptCall,
+  PluginCall,
+  PluginOutcome,
+  PluginReport,
+  Rejection,
+} from '../../../actors/plugins/contract.ts';
 import type { Logger } from '../../../runtime/ports.ts';
 import { failed, ok } from '../../model/faults.ts';
-import type { NodeId } from '../../model/ids.ts';
 import type { Sample } from '../../model/metrics.ts';
 import { matchesTopic } from '../../model/plugins.ts';
 import { Refusal } from '../../security/refusal.ts';
-import { splitList } from '../../settings/parsers.ts';
 import type { Settings } from '../../settings.ts';
-import { type Ask, Broker } from '../broker.ts';
-import { HookTable, PLUGINS_MAX } from '../hook-table.ts';
+import type { Ask } from '../broker.ts';
+import type { HookTable } from '../hook-table.ts';
 import type { Identity, Login } from '../index.ts';
-
 import { PluginAdministration } from './administration.ts';
 import type { HostServices } from './instance.ts';
+import { Roster } from './roster.ts';
 import { PluginSupervisor } from './supervisor.ts';
 
 const STOPPING = { result: failed('SHUTTING_DOWN', 'the node is stopping') };
 
 export class PluginHost {
-  readonly #settings: Settings;
   readonly #services: HostServices;
-  readonly #plugins: PluginSupervisor[] = [];
-  readonly #hooks = new HookTable();
+  readonly #roster: Roster;
+  readonly #hooks: HookTable;
   readonly #administration: PluginAdministration;
   #validator: PluginSupervisor | undefined;
   #loadingValidator: Promise<PluginSupervisor> | undefined;
   #stopping = false;
 
-  constructor(settings: Settings, ask: Ask, logger: Logger) {
-    this.#settings = settings;
+  constructor(settings: Settings, hooks: HookTable, ask: Ask, logger: Logger) {
     this.#services = { ask, logger };
-    this.#administration = new PluginAdministration(new Broker(settings.node as NodeId, ask), this.#plugins);
+    this.#hooks = hooks;
+    this.#roster = new Roster(settings, this.#services, () => this.#publishHooks());
+    this.#administration = new PluginAdministration(this.#roster, this.#services);
   }
 
-  /** The caller must call {@link stop} even if this throws. */
-  async load(): Promise<SharedArrayBuffer> {
-    const files = splitList(this.#settings.plugins);
-    if (files.length > PLUGINS_MAX) throw new Error(`plugins names ${files.length} files; the limit is ${PLUGINS_MAX}`);
-    for (const file of files) {
-      const plugin = await this.#supervise(resolve(file));
-      const namesake = this.#named(plugin.manifest.name);
-      this.#plugins.push(plugin);
-      if (namesake) throw new Error(`${namesake.status.file} and ${file} are both named ${plugin.manifest.name}`);
-    }
+  get hasPlugins(): boolean {
+    return this.#roster.all.length > 0;
+  }
+
+  /** Loads the plugins of the settings. The caller must call {@link stop} even if this throws. */
+  async load(): Promise<void> {
+    await this.#roster.loadConfigured();
     this.#publishHooks();
-    return this.#hooks.memory;
   }
 
+  /** Call once the shards are running. Further calls have no effect. */
   start(): void {
-    void this.#administration.follow();
+    this.#roster.follow();
   }
 
   async stop(): Promise<void> {
-    await Promise.all(this.#plugins.map((plugin) => plugin.stop()));
+    await this.#roster.stop();
     // The validator stops last, because a plugin's `stop` handler may publish.
     this.#stopping = true;
     await Promise.allSettled([this.#loadingValidator]);
@@ -70,11 +70,11 @@ export class PluginHost {
       case 'manage':
         return { result: await this.#administration.manage(call) };
       case 'deliver':
-        return (await this.#named(call.plugin)?.call(call, bytes)) ?? { result: ok('unreachable') };
+        return (await this.#roster.named(call.plugin)?.call(call, bytes)) ?? { result: ok('unreachable') };
 
       case 'events':
       case 'partitionsChanged':
-        for (const plugin of this.#plugins)
+        for (const plugin of this.#roster.all)
           if (call.kind !== 'events' || plugin.manifest.events) void plugin.call(call, bytes);
         return { result: ok(null) };
     }
@@ -94,35 +94,21 @@ export class PluginHost {
     return null;
   }
 
-  metrics(): Sample[] {
-    return this.#plugins
-      .concat(this.#validator ?? [])
-      .flatMap(({ status, metrics, bypassed }): Sample[] => [
-        ['plugin_up', [status.name], Number(status.state === 'running')],
-        ['plugin_restarts', [status.name], status.restarts],
-        ['plugin_memory_bytes', [status.name], status.memoryBytes],
-        ['plugin_bypassed_batches', [status.name], bypassed],
-        ...metrics.map(({ name, kind, value }): Sample => [`plugin_${kind}`, [status.name, name], value]),
-      ]);
+  report(): PluginReport {
+    const plugins = this.#roster.all.concat(this.#validator ?? []);
+    const samples = plugins.flatMap(({ status, isFailing, metrics, bypassed }): Sample[] => [
+      ['plugin_up', [status.name], Number(status.state === 'running')],
+      ['plugin_failing', [status.name], Number(isFailing)],
+      ['plugin_restarts', [status.name], status.restarts],
+      ['plugin_memory_bytes', [status.name], status.memoryBytes],
+      ['plugin_bypassed_batches', [status.name], bypassed],
+      ...metrics.map(({ name, kind, value }): Sample => [`plugin_${kind}`, [status.name, name], value]),
+    ]);
+    return { samples, actors: plugins.map(({ actor }) => actor) };
   }
 
   get #enabled(): PluginSupervisor[] {
-    return this.#plugins.filter(({ state }) => state !== 'disabled');
-  }
-
-  #named(name: string): PluginSupervisor | undefined {
-    return this.#plugins.find(({ manifest }) => manifest.name === name);
-  }
-
-  #supervise(file: string | null): Promise<PluginSupervisor> {
-    const {
-      node,
-      'plugin.deadlineMs': deadlineMs,
-      'plugin.memory': memoryBytes,
-      'plugin.onFailure': onFailure,
-    } = this.#settings;
-    const options = { file, node: node as NodeId, deadlineMs, memoryBytes, onFailure };
-    return PluginSupervisor.load(options, this.#services, () => this.#publishHooks());
+    return this.#roster.all.filter(({ state }) => state !== 'disabled');
   }
 
   #publishHooks(): void {
@@ -130,11 +116,12 @@ export class PluginHost {
     this.#hooks.write({
       intercepts: manifests.flatMap(({ intercepts }) => intercepts),
       events: manifests.some(({ events }) => events),
+      addedVersion: this.#roster.addedVersion,
     });
   }
 
   #loadValidator(): Promise<PluginSupervisor> {
-    this.#loadingValidator ??= this.#supervise(null).then(
+    this.#loadingValidator ??= PluginSupervisor.load(this.#roster.sourceOf(null), this.#services, () => undefined).then(
       (validator) => {
         this.#validator = validator;
         void validator.setEnabled(true);
@@ -150,6 +137,10 @@ export class PluginHost {
 
   /** The validator runs last, so that it sees the records as they will be stored. */
   async #intercept(call: InterceptCall, original: Uint8Array): Promise<PluginOutcome> {
+    if (call.addedVersion !== undefined) {
+      await this.#roster.reach(call.addedVersion);
+      if (this.#roster.addedVersion < call.addedVersion) return STOPPING;
+    }
     const chain = call.fromPlugin
       ? []
       : this.#enabled.filter(({ manifest }) => matchesTopic(manifest.intercepts, call.topic));

@@ -3,7 +3,15 @@ import type { PluginOutcome } from '../../../actors/plugins/contract.ts';
 import type { Logger } from '../../../runtime/ports.ts';
 import { startWorkerProcess, type WorkerProcess } from '../../../runtime/processes/worker-process.ts';
 import type { Ask } from '../broker.ts';
-import type { FromWorker, Manifest, PluginMetric, ToWorker, WorkerCall, WorkerOptions } from '../worker-protocol.ts';
+import type {
+  FromWorker,
+  Manifest,
+  Stall,
+  ToWorker,
+  WorkerCall,
+  WorkerOptions,
+  WorkerReport,
+} from '../worker-protocol.ts';
 
 const WORKER_URL = new URL(`../worker/main${import.meta.url.slice(-3)}`, import.meta.url);
 const PING_MS = 250;
@@ -29,8 +37,10 @@ export class PluginInstance {
   readonly loaded: Promise<Manifest | null>;
   /** Resolves with the reason. */
   readonly ended: Promise<string>;
-  metrics: readonly PluginMetric[] = [];
-  memoryBytes = 0;
+  report: WorkerReport = { memoryBytes: 0, metrics: [], partitions: 0, blocked: [] };
+  /** The stall that applies if the process ends now. */
+  attempt: Stall | null = null;
+  #onStalls: ((stalls: readonly Stall[]) => void) | undefined;
 
   constructor(options: WorkerOptions, services: HostServices) {
     this.#services = services;
@@ -51,8 +61,9 @@ export class PluginInstance {
   }
 
   /** Runs the plugin's `start` handler, and resolves with whether it succeeded. */
-  start(): Promise<boolean> {
-    this.#process.send({ type: 'start' });
+  start(stalls: readonly Stall[], onStalls: (stalls: readonly Stall[]) => void): Promise<boolean> {
+    this.#onStalls = onStalls;
+    this.#process.send({ type: 'start', stalls });
     return new Promise((resolve) => {
       this.#onStarted = resolve;
       void this.ended.then(() => resolve(false));
@@ -98,8 +109,13 @@ export class PluginInstance {
         break;
       case 'pong':
         this.#silentMs = 0;
-        this.metrics = message.metrics;
-        this.memoryBytes = message.memoryBytes;
+        this.report = message;
+        break;
+      case 'attempt':
+        this.attempt = message.stall;
+        break;
+      case 'stalls':
+        this.#onStalls?.(message.stalls);
         break;
       case 'outcome':
         // A ping may be queued behind many batches.

@@ -4,13 +4,24 @@ import { Fifo } from '../../client/fifo.ts';
 import { failed } from '../../model/faults.ts';
 import { KIB, MIB } from '../../model/limits.ts';
 import type { PluginStatus } from '../../model/plugins.ts';
-import type { Manifest, PluginMetric, WorkerCall, WorkerOptions } from '../worker-protocol.ts';
+import type { ActorStatus } from '../../requests/cluster.ts';
+import {
+  type Manifest,
+  type PluginMetric,
+  type Stall,
+  type WorkerCall,
+  type WorkerOptions,
+  withStall,
+} from '../worker-protocol.ts';
 import { type HostServices, PluginInstance } from './instance.ts';
 
 const BACKOFF_MS_MIN = 100;
 const BACKOFF_MS_MAX = 30_000;
 /** After running this long, the next restart is quick again. */
 const STABLE_MS = 10_000;
+/** The supervision tree counts the crashes of this period. */
+const CRASH_WINDOW_MS = 600_000;
+const STALLS_SHOWN_MAX = 10;
 const QUEUE_BYTES_MAX = 64 * MIB;
 /** Calls beyond this wait in the host, where they do not count against the plugin's memory. */
 const IN_FLIGHT_BYTES_MAX = 2 * MIB;
@@ -32,20 +43,26 @@ interface Lane {
   inFlightBytes: number;
 }
 
-async function loadInstance(options: WorkerOptions, services: HostServices): Promise<[PluginInstance, Manifest]> {
-  const instance = new PluginInstance(options, services);
+export interface PluginSource {
+  readonly worker: WorkerOptions;
+  /** Only for an added plugin: finds its file, anew for each load. */
+  locate?(): Promise<string>;
+}
+
+export async function loadInstance(source: PluginSource, services: HostServices): Promise<[PluginInstance, Manifest]> {
+  const file = (await source.locate?.()) ?? source.worker.file;
+  const instance = new PluginInstance({ ...source.worker, file }, services);
   const manifest = await instance.loaded;
-  if (manifest === null)
-    throw new Error(`cannot load ${options.file ?? 'the schema validator'}: ${await instance.ended}`);
+  if (manifest === null) throw new Error(`cannot load ${file ?? 'the schema validator'}: ${await instance.ended}`);
   return [instance, manifest];
 }
 
 export class PluginSupervisor {
-  readonly #options: WorkerOptions;
+  #source: PluginSource;
   readonly #services: HostServices;
   readonly #changed: () => void;
   readonly #lanes = new Map<string, Lane>();
-  #instance: PluginInstance | null;
+  #instance: PluginInstance | null = null;
   /** Serializes starts, reloads and stops. */
   #transition: Promise<unknown> = Promise.resolve();
   #restartTimer: NodeJS.Timeout | undefined;
@@ -54,6 +71,9 @@ export class PluginSupervisor {
   #inFlightBytes = 0;
   #restarts = 0;
   #lastError = '';
+  #crashedAt: number[] = [];
+  #stalls: readonly Stall[] = [];
+  #calls = 0;
   /** Calls wait while the plugin is `starting`, and fail at once while it is `restarting` after a failure. */
   state: PluginStatus['state'] = 'starting';
   manifest: Manifest;
@@ -64,45 +84,69 @@ export class PluginSupervisor {
    * Loads the module. The plugin starts with the first call of {@link setEnabled}.
    * @param changed called when the manifest or the state has changed.
    */
-  static async load(options: WorkerOptions, services: HostServices, changed: () => void): Promise<PluginSupervisor> {
-    return new PluginSupervisor(options, services, changed, await loadInstance(options, services));
+  static async load(source: PluginSource, services: HostServices, changed: () => void): Promise<PluginSupervisor> {
+    const [instance, manifest] = await loadInstance(source, services);
+    const plugin = new PluginSupervisor(source, services, changed, manifest);
+    plugin.#instance = instance;
+    return plugin;
   }
 
-  private constructor(
-    options: WorkerOptions,
-    services: HostServices,
-    changed: () => void,
-    loaded: [PluginInstance, Manifest],
-  ) {
-    this.#options = options;
+  /** @param manifest applies until the module has been loaded. */
+  constructor(source: PluginSource, services: HostServices, changed: () => void, manifest: Manifest) {
+    this.#source = source;
     this.#services = services;
     this.#changed = changed;
-    [this.#instance, this.manifest] = loaded;
+    this.manifest = manifest;
   }
 
   get status(): PluginStatus {
     const { name, intercepts, consumes, onFailure } = this.manifest;
+    const { worker, locate } = this.#source;
+    const { memoryBytes = 0, partitions = 0, blocked = [] } = this.#instance?.report ?? {};
+    const stalls = this.#stalls.map(({ place, offset, error }) => `${place} offset ${offset}: ${error}`);
     return {
       name,
-      node: this.#options.node,
-      file: this.#options.file ?? '',
+      node: worker.node,
+      file: worker.file ?? '',
       state: this.state,
       restarts: this.#restarts,
       lastError: this.#lastError,
       intercepts,
       consumes,
       onFailure,
-      memoryBytes: this.#instance?.memoryBytes ?? 0,
+      memoryBytes,
+      added: locate !== undefined,
+      partitions,
+      stalled: [...blocked, ...stalls].slice(0, STALLS_SHOWN_MAX),
+    };
+  }
+
+  /** A plugin that keeps crashing is running most of the time, so a recent crash counts too. */
+  get isFailing(): boolean {
+    const { state, stalled = [] } = this.status;
+    const hasCrashed = this.#crashedAt.some((at) => performance.now() - at < STABLE_MS);
+    return state !== 'disabled' && (state !== 'running' || stalled.length > 0 || hasCrashed);
+  }
+
+  /** Its entry in the supervision tree. */
+  get actor(): ActorStatus {
+    return {
+      name: `plugin/${this.manifest.name}`,
+      parent: 'plugin-gateway',
+      state: this.state === 'running' && this.status.stalled?.length ? 'stalled' : this.state,
+      directive: 'restart',
+      mailbox: this.#calls,
+      crashes: this.#recentCrashes().length,
     };
   }
 
   get metrics(): readonly PluginMetric[] {
-    return this.#instance?.metrics ?? [];
+    return this.#instance?.report.metrics ?? [];
   }
 
   /** Resolves with null if the plugin is not running, or fails before it responds. */
   async call(call: WorkerCall, bytes: Uint8Array): Promise<PluginOutcome | null> {
-    const name = this.#options.file === null && call.kind === 'intercept' ? call.topic : '';
+    const name = this.#source.worker.file === null && call.kind === 'intercept' ? call.topic : '';
     const lane = this.#lanes.get(name) ?? { queue: new Fifo<QueuedCall>(), pendingBytes: 0, inFlightBytes: 0 };
     const isFull = lane.pendingBytes >= QUEUE_BYTES_MAX || this.#pendingBytes >= LANES_QUEUE_BYTES_MAX;
     if (isFull && call.kind !== 'partitionsChanged')
@@ -111,20 +155,46 @@ export class PluginSupervisor {
     this.#lanes.set(name, lane);
     lane.pendingBytes += size;
     this.#pendingBytes += size;
+    this.#calls++;
     const outcome = await new Promise<PluginOutcome | null>((resolve) => {
       lane.queue.push({ call, bytes, resolve });
       this.#dispatchLane(lane);
     });
     lane.pendingBytes -= size;
     this.#pendingBytes -= size;
+    this.#calls--;
     if (lane.pendingBytes === 0) this.#lanes.delete(name);
     return outcome;
+  }
+
+  /** Loads the module ahead of the start. If that fails, the start tries again and reports the error. */
+  preload(): Promise<unknown> {
+    const load = async (): Promise<void> => {
+      this.#instance = await this.#loadAgain();
+    };
+    return Promise.allSettled([this.#serialize(load)]);
+  }
+
+  /** Resolves once the starts and reloads that were requested so far have ended. */
+  settled(): Promise<unknown> {
+    return this.#transition;
+  }
+
+  /** Restarts the plugin with other options. Unlike after a failed reload, the old ones never keep running. */
+  replace(source: PluginSource, manifest: Manifest): Promise<void> {
+    return this.#serialize(async () => {
+      this.#source = source;
+      this.manifest = manifest;
+      if (this.state === 'disabled') return;
+      await this.#retire('starting');
+      await this.#restart();
+    });
   }
 
   setEnabled(enabled: boolean): Promise<void> {
     return this.#serialize(async () => {
       if (!enabled) await this.#retire('disabled');
-      else if (this.state === 'starting') await this.#run(this.#instance as PluginInstance);
+      else if (this.state === 'starting') await (this.#instance ? this.#run(this.#instance) : this.#restart());
       else if (this.state === 'disabled') {
         this.#enter('starting');
         await this.#restart();
@@ -155,11 +225,11 @@ export class PluginSupervisor {
   }
 
   async #loadAgain(): Promise<PluginInstance> {
-    const [instance, manifest] = await loadInstance(this.#options, this.#services);
+    const [instance, manifest] = await loadInstance(this.#source, this.#services);
     if (manifest.name !== this.manifest.name) {
       instance.kill('renamed');
       throw new Error(
-        `plugin ${this.manifest.name} is now named ${manifest.name}; renaming needs a restart of the node`,
+        `plugin ${this.manifest.name} is now named ${manifest.name}; to rename it, ${this.#source.locate ? 'remove and add it' : 'restart the node'}`,
       );
     }
     this.manifest = manifest;
@@ -178,9 +248,13 @@ export class PluginSupervisor {
     this.#instance = instance;
     void instance.ended.then((reason) => {
       if (performance.now() - startedAt > STABLE_MS) this.#backoffMs = BACKOFF_MS_MIN;
-      if (this.#instance === instance) this.#failed(reason);
+      if (this.#instance === instance) this.#failed(reason, instance.attempt);
     });
-    const started = await instance.start();
+    const started = await instance.start(this.#stalls, (stalls) => {
+      if (this.#instance !== instance) return;
+      this.#stalls = stalls;
+      this.#lastError = stalls.at(-1)?.error ?? this.#lastError;
+    });
     if (started && this.#instance === instance) this.#enter('running');
     return started;
   }
@@ -188,18 +262,27 @@ export class PluginSupervisor {
   async #retire(state: PluginStatus['state']): Promise<void> {
     const instance = this.#instance;
     this.#instance = null;
+    this.#stalls = [];
     this.#backoffMs = BACKOFF_MS_MIN;
     clearTimeout(this.#restartTimer);
     this.#enter(state);
     await instance?.stop();
   }
 
-  #failed(reason: string): void {
+  #recentCrashes(): number[] {
+    return this.#crashedAt.filter((at) => performance.now() - at < CRASH_WINDOW_MS);
+  }
+
+  /** @param attempt set if the `consume` handler was running. Its partition then backs off instead of the whole plugin. */
+  #failed(reason: string, attempt: Stall | null = null): void {
+    if (attempt !== null) this.#backoffMs = BACKOFF_MS_MIN;
     const waitMs = this.#backoffMs;
     this.#services.logger.error({ plugin: this.manifest.name, reason, waitMs }, 'a plugin failed and will restart');
     this.#instance = null;
     this.#lastError = reason.split('\n', 1)[0] as string;
     this.#restarts++;
+    this.#crashedAt = [...this.#recentCrashes(), performance.now()];
+    if (attempt !== null) this.#stalls = withStall(this.#stalls, attempt, this.#lastError);
     this.#backoffMs = Math.min(2 * waitMs, BACKOFF_MS_MAX);
     this.#enter('restarting');
     const restart = async (): Promise<void> => {

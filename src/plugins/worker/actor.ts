@@ -9,12 +9,28 @@ const CRASH_WINDOW_MS = 60_000;
 const BACKOFF_MS_MIN = 50;
 const TIMER_MS_MAX = 2 ** 31 - 1;
 
-type Context = ActorContext<unknown>;
+type Context = ActorContext<unknown, unknown>;
+
+/** The time of a plugin's timers and retries. Deadlines always use real time. */
+export interface PluginClock {
+  /** Unix ms. */
+  now(): number;
+  after(ms: number, run: () => void): Timer;
+}
+
+export const SYSTEM_CLOCK: PluginClock = {
+  now: Date.now,
+  after(ms, run) {
+    const timeout = setTimeout(run, ms);
+    return { cancel: () => clearTimeout(timeout) };
+  },
+};
 
 /** What all actors of a plugin share. */
 export interface ActorServices {
   readonly deadlineMs: number;
-  readonly api: Pick<Context, 'state' | 'log' | 'nodes' | 'publish' | 'count' | 'gauge'>;
+  readonly clock: PluginClock;
+  readonly api: Pick<Context, 'options' | 'now' | 'state' | 'log' | 'nodes' | 'publish' | 'count' | 'gauge'>;
   send(from: ActorAddress, to: ActorAddress<never>, message: unknown): Promise<Delivery>;
   /** Ends the plugin's process. */
   crash(reason: unknown): void;
@@ -22,21 +38,22 @@ export interface ActorServices {
 
 export class PluginActor {
   readonly #services: ActorServices;
-  readonly #create: () => Behavior<unknown>;
+  readonly #create: () => Behavior<unknown, unknown>;
   readonly #parent: PluginActor | null;
   readonly #context: Context;
   readonly #children = new Map<string, PluginActor>();
   readonly #timers = new Set<Timer>();
-  #behavior: Behavior<unknown> | null = null;
+  #behavior: Behavior<unknown, unknown> | null = null;
   #tail: Promise<unknown> = Promise.resolve();
   #queued = 0;
+  #unfinished = 0;
   #crashedAt: number[] = [];
   #ended = false;
 
   constructor(
     services: ActorServices,
     self: Context['self'],
-    create: () => Behavior<unknown>,
+    create: () => Behavior<unknown, unknown>,
     parent: PluginActor | null = null,
   ) {
     this.#services = services;
@@ -48,13 +65,18 @@ export class PluginActor {
       send: (to, message) => services.send(self, to, message),
       after: (ms, message) => this.#startTimer(ms, message, false),
       every: (ms, message) => this.#startTimer(ms, message, true),
-      spawn: (name, createChild) => this.#spawn(name, createChild as () => Behavior<unknown>),
+      spawn: (name, createChild) => this.#spawn(name, createChild as () => Behavior<unknown, unknown>),
       stop: (child) => this.#stopChild(child),
     };
   }
 
   get isFull(): boolean {
     return this.#queued >= MAILBOX_MAX;
+  }
+
+  /** True while this actor or a descendant has a handler to run. */
+  get isBusy(): boolean {
+    return this.#unfinished > 0 || [...this.#children.values()].some(({ isBusy }) => isBusy);
   }
 
   /** Finds a descendant by the names on the way to it. */
@@ -65,6 +87,7 @@ export class PluginActor {
   /** Queues a handler, and resolves with whether it ran and succeeded. */
   run(handler: (context: Context) => unknown): Promise<boolean> {
     this.#queued++;
+    this.#unfinished++;
     const result = this.#tail.then(async () => {
       // Lets the process answer pings between handlers.
       await turn();
@@ -74,6 +97,7 @@ export class PluginActor {
         await sleep(BACKOFF_MS_MIN * 2 ** this.#crashedAt.length);
         await this.#attempt(() => this.#incarnate());
       }
+      this.#unfinished--;
       return succeeded;
     });
     this.#tail = result;
@@ -98,6 +122,12 @@ export class PluginActor {
       await this.#behavior?.stop?.(context);
       this.#release();
     });
+  }
+
+  /** Ends the actor as a crash does, without its `stop` handler. */
+  kill(): void {
+    this.#ended = true;
+    this.#release();
   }
 
   #incarnate(): unknown {
@@ -137,14 +167,11 @@ export class PluginActor {
   #release(): void {
     this.#behavior = null;
     for (const timer of this.#timers) timer.cancel();
-    for (const child of this.#children.values()) {
-      child.#ended = true;
-      child.#release();
-    }
+    for (const child of this.#children.values()) child.kill();
     this.#children.clear();
   }
 
-  #spawn(name: string, create: () => Behavior<unknown>): ActorAddress {
+  #spawn(name: string, create: () => Behavior<unknown, unknown>): ActorAddress {
     expect(NAME.test(name) && !this.#children.has(name), "the child's name", name, `an unused name of ${NAME_HELP}`);
     const { self } = this.#context;
     const address = { ...self, actor: self.actor === undefined ? name : `${self.actor}/${name}` };
@@ -167,13 +194,14 @@ export class PluginActor {
     const fire = async (context: Context): Promise<void> => {
       if (!this.#timers.has(timer)) return;
       await this.#behavior?.receive?.(message, context, context.self);
-      if (repeats && this.#timers.has(timer)) timeout.refresh();
+      if (repeats && this.#timers.has(timer)) timeout = arm();
       else timer.cancel();
     };
-    const timeout = setTimeout(() => this.run(fire), ms);
+    const arm = (): Timer => this.#services.clock.after(ms, () => this.run(fire));
+    let timeout = arm();
     const timer: Timer = {
       cancel: () => {
-        clearTimeout(timeout);
+        timeout.cancel();
         this.#timers.delete(timer);
       },
     };

@@ -1,10 +1,10 @@
 /** Validates the records of one batch in short turns, within a budget of processor time. */
 import type { Rejection } from '../../../actors/plugins/contract.ts';
+import type { ReceivedMessage } from '../../client/received-message.ts';
 import { MIB } from '../../model/limits.ts';
 import type { Records } from '../../model/record.ts';
 import { finishesWithin, processorMs } from '../../schemas/time-limit.ts';
 import { NotCompiled } from '../../schemas/validator.ts';
-import type { InterceptedRecord } from '../index.ts';
 import type { ChainedIntercept } from '../worker-protocol.ts';
 import { REASON_CHARS_MAX } from './interceptor.ts';
 import { messageAt } from './records.ts';
@@ -26,7 +26,7 @@ export interface Problem {
  * @param failure is the result of every check, instead of running it.
  * @throws NotCompiled
  */
-export type FindProblem = (record: InterceptedRecord, failure?: string) => Problem | null;
+export type FindProblem = (record: ReceivedMessage, failure?: string) => Problem | null;
 
 export class BatchValidation {
   readonly #call: ChainedIntercept;
@@ -64,7 +64,7 @@ export class BatchValidation {
    */
   async takeTurn(records: Records): Promise<boolean> {
     for (let index = 0; index < this.#index; index++) records.next();
-    const next = (): InterceptedRecord | null => (records.next() ? messageAt(records, this.#call.topic, -1) : null);
+    const next = (): ReceivedMessage | null => (records.next() ? messageAt(records, this.#call.topic, -1) : null);
     const startedMs = processorMs();
     try {
       if (this.#usedMs >= this.#budget.batchMs) this.#failRest(next);
@@ -79,7 +79,7 @@ export class BatchValidation {
     return this.#isDone;
   }
 
-  #checkMany(next: () => InterceptedRecord | null): void {
+  #checkMany(next: () => ReceivedMessage | null): void {
     const isFinished = finishesWithin(2 * TURN_MS, () => {
       const end = performance.now() + TURN_MS;
       do this.#check(next());
@@ -88,7 +88,7 @@ export class BatchValidation {
     if (!isFinished) this.#slow = { usedMs: 0, attempts: 0 };
   }
 
-  #checkSlow(record: InterceptedRecord | null, slow: { usedMs: number; attempts: number }): void {
+  #checkSlow(record: ReceivedMessage | null, slow: { usedMs: number; attempts: number }): void {
     const bytes = (record?.key?.length ?? 0) + (record?.value?.length ?? 0);
     const budgetMs = Math.round(this.#budget.recordMs + (this.#budget.recordMsPerMib * bytes) / MIB);
     const [index, startedMs] = [this.#index, processorMs()];
@@ -103,12 +103,12 @@ export class BatchValidation {
     if (this.#index > index) this.#slow = null;
   }
 
-  #failRest(next: () => InterceptedRecord | null): void {
+  #failRest(next: () => ReceivedMessage | null): void {
     const failure = `validating its batch took more than ${this.#budget.batchMs} ms; send smaller batches or simplify the schema`;
     while (!this.#isDone) this.#check(next(), failure);
   }
 
-  #check(record: InterceptedRecord | null, failure?: string): void {
+  #check(record: ReceivedMessage | null, failure?: string): void {
     const problem = record === null || this.#skipped.has(this.#index) ? null : this.#findProblem(record, failure);
     if (problem !== null) this.#problems.set(this.#index, problem);
     this.#isDone ||= record === null || (problem?.rejects === true && !this.#call.independent);

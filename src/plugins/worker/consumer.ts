@@ -1,88 +1,299 @@
-/** Delivers a partition's messages to a plugin at least once, with offsets in the group `plugin.<name>`. */
-import { coordinatorAddress, type GroupRequest } from '../../../actors/coordinator/contract.ts';
+/**
+ * Delivers the messages of partitions to a plugin's `consume` handler. A failure holds back only its own partition, which
+ * is retried with backoff until the handler succeeds or the message becomes a dead letter.
+ */
+import type { LedPartition } from '../../../actors/plugins/contract.ts';
 import { CallboardError } from '../../client/errors.ts';
+import type { OutgoingMessage, Sent } from '../../client/message.ts';
+import { errorText } from '../../client/queue/content.ts';
 import type { ReceivedMessage } from '../../client/received-message.ts';
-import { coordinatorOf } from '../../group/hash.ts';
 import type { Offset, PartitionId } from '../../model/ids.ts';
 import { MIB } from '../../model/limits.ts';
 import { contentBytes } from '../../model/message.ts';
-import type { ReplyOf } from '../../requests/request.ts';
+import { DEAD_LETTER } from '../../model/properties.ts';
+import type { DeadLetterReason } from '../../model/queue.ts';
+import { retryDelayMs } from '../../model/queue-settings.ts';
+import { SCHEDULED_BATCH_BYTES_MAX } from '../../model/schedule.ts';
 import type { Broker } from '../broker.ts';
-import type { Plugin } from '../index.ts';
-import type { PluginActor } from './actor.ts';
-import type { OpenCursor } from './tailer.ts';
+import type { ActorContext, ConsumeContext } from '../index.ts';
+import type { Stall } from '../worker-protocol.ts';
+import type { PluginActor, PluginClock } from './actor.ts';
+import type { ConsumePlan } from './consume-plan.ts';
+import { expect } from './definition.ts';
+import type { Ledger } from './ledger.ts';
+import { type Draft, draftOf, type Output, type Publisher } from './publisher.ts';
+import { type Batch, inBatches, offsetAfter } from './records.ts';
+import { type StoreChanges, StoreView } from './store.ts';
+import type { Cursor } from './tailer.ts';
 
-const BATCH_MESSAGES_DEFAULT = 500;
-const BATCH_BYTES_MAX = 4 * MIB;
 /** An unchanged offset is committed again this often, so that it does not expire. */
 const RECOMMIT_MS = 600_000;
+/** The calls for one read share a transaction, up to this age and size. */
+const TRANSACTION_MS = 100;
+const TRANSACTION_BYTES = 4 * MIB;
+const HISTORY: ReadonlySet<string> = new Set(Object.values(DEAD_LETTER));
 
-type Batch = [ReceivedMessage, ...ReceivedMessage[]];
-
-async function askCoordinator<Request extends GroupRequest & { group: string }>(
-  broker: Broker,
-  ask: Request,
-): Promise<ReplyOf<Request['call']>> {
-  const log = coordinatorOf(ask.group) as PartitionId;
-  const to = coordinatorAddress(await broker.leaderOf(log), log);
-  const request = { type: 'ask', client: ask.group, host: '', openedAt: Date.now(), ask } as const;
-  const { reply }: { reply: ReplyOf<Request['call']> } = await broker.ask(to, request);
-  return reply;
+/** The host keeps the stalls, so that attempts also count if the handler ends the process. */
+export interface StallKeeper {
+  /** Announces the stall that applies if the process ends now; null for none. Resolves once the host will get it. */
+  attempt(stall: Stall | null): Promise<void>;
+  keep(stalls: readonly Stall[]): void;
 }
 
-/** Groups messages, because a compressed read can expand to far more than fits in memory. */
-export function* inBatches(messages: Iterable<ReceivedMessage>, countMax: number): Generator<Batch> {
-  const batch: ReceivedMessage[] = [];
-  let bytes = 0;
-  for (const message of messages) {
-    bytes += contentBytes(message);
-    if (batch.push(message) < countMax && bytes < BATCH_BYTES_MAX) continue;
-    yield batch.splice(0) as Batch;
-    bytes = 0;
+export interface ConsumerTools {
+  readonly plan: ConsumePlan;
+  readonly broker: Broker;
+  readonly actor: PluginActor;
+  readonly publisher: Publisher;
+  readonly clock: PluginClock;
+  readonly keeper: StallKeeper;
+  readonly api: Pick<ActorContext, 'log' | 'count'>;
+}
+
+export class Stalls {
+  readonly #keeper: StallKeeper;
+  readonly #byPartition = new Map<PartitionId, Stall>();
+
+  constructor(keeper: StallKeeper) {
+    this.#keeper = keeper;
   }
-  if (batch.length > 0) yield batch as Batch;
+
+  get all(): Stall[] {
+    return [...this.#byPartition.values()];
+  }
+
+  get(partition: PartitionId): Stall | undefined {
+    return this.#byPartition.get(partition);
+  }
+
+  restore(stalls: readonly Stall[]): void {
+    for (const stall of stalls) this.#byPartition.set(stall.partition, stall);
+  }
+
+  set(stall: Stall): void {
+    this.#byPartition.set(stall.partition, stall);
+    this.#keeper.keep(this.all);
+  }
+
+  end(partition: PartitionId): void {
+    if (this.#byPartition.delete(partition)) this.#keeper.keep(this.all);
+  }
 }
 
-export const offsetAfter = (batch: Batch): Offset => ((batch.at(-1) as ReceivedMessage).offset + 1) as Offset;
+/** What one call of the handler has done. None of it takes effect if the call fails. */
+interface Call {
+  readonly drafts: Draft[];
+  readonly rejected: Map<ReceivedMessage, string>;
+  store?: StoreView;
+  isOpen: boolean;
+}
 
-export function consumerCursors(
-  broker: Broker,
-  name: string,
-  consume: NonNullable<Plugin<unknown>['consume']>,
-  actor: PluginActor,
-): OpenCursor {
-  const { from = 'begin', batchMax = BATCH_MESSAGES_DEFAULT } = consume;
-  const group = `plugin.${name}`;
-  return async ({ id, topic, index }, restartAt) => {
-    const place = { topic: topic.id, partition: index };
-    const { parts } = await askCoordinator(broker, { call: 'committed', group, places: [place] });
-    let offset = restartAt ?? ((parts[0]?.offset ?? -1) as Offset);
-    let committedAt = performance.now();
-    const commit = async (next: Offset): Promise<void> => {
-      const reply = await askCoordinator(broker, {
-        call: 'commit',
-        group,
-        member: '',
-        epoch: -1,
-        offsets: [{ ...place, offset: next }],
-      });
-      if (reply.parts[0]?.fault) throw CallboardError.from(reply.parts[0].fault);
-      offset = next;
-      committedAt = performance.now();
-    };
-    if (offset < 0) await commit((await broker.partition<'found'>(id, { type: 'find', at: from })).offset);
-    return {
-      get offset() {
-        return offset;
-      },
-      async advance(messages, next) {
-        for (const batch of inBatches(messages, batchMax)) {
-          const end = offsetAfter(batch);
-          if (!(await actor.run((context) => consume.handle(batch, context)))) throw new Error('the handler failed');
-          await commit(end);
+export class ConsumerCursor implements Cursor {
+  readonly #tools: ConsumerTools;
+  readonly #stalls: Stalls;
+  readonly #partition: LedPartition;
+  readonly #ledger: Ledger;
+  /** After a batch has failed, its messages are delivered one by one, to find the one that fails. */
+  #aloneUntil = 0;
+  #retryAt = 0;
+  #committedAt: number;
+  #changes: StoreChanges = new Map();
+  #outputs: Output[] = [];
+  #uncommittedBytes = 0;
+  offset: Offset;
+
+  constructor(tools: ConsumerTools, stalls: Stalls, partition: LedPartition, ledger: Ledger) {
+    this.#tools = tools;
+    this.#stalls = stalls;
+    this.#partition = partition;
+    this.#ledger = ledger;
+    this.offset = ledger.offset;
+    this.#committedAt = tools.clock.now();
+    this.#endPassedStall();
+    const stall = stalls.get(partition.id);
+    if (stall !== undefined) this.#holdBack(stall);
+  }
+
+  async advance(messages: Iterable<ReceivedMessage>, next: Offset): Promise<number> {
+    const { plan, clock } = this.#tools;
+    if (clock.now() >= this.#retryAt)
+      await this.#ledger.exclusively(async () => {
+        let startedAt = clock.now();
+        let isFinished = true;
+        for (const batch of inBatches(messages, (first) => (first.offset < this.#aloneUntil ? 1 : plan.batchMax))) {
+          isFinished = await this.#deliver(batch);
+          if (!isFinished) break;
+          const isDue = clock.now() - startedAt >= TRANSACTION_MS || this.#uncommittedBytes >= TRANSACTION_BYTES;
+          if (this.#ledger.isTransactional && !isDue) continue;
+          await this.#commit();
+          startedAt = clock.now();
         }
-        if (next > offset || performance.now() - committedAt > RECOMMIT_MS) await commit(next);
+        if (isFinished && next > this.offset) this.offset = next;
+        await this.#commit();
+      });
+    return Math.max(0, this.#retryAt - clock.now());
+  }
+
+  async #commit(): Promise<void> {
+    const now = this.#tools.clock.now();
+    if (this.offset === this.#ledger.offset && now - this.#committedAt <= RECOMMIT_MS) return;
+    await this.#ledger.commit(this.offset, this.#changes, this.#outputs);
+    this.#changes = new Map();
+    this.#outputs = [];
+    this.#uncommittedBytes = 0;
+    this.#committedAt = now;
+    this.#endPassedStall();
+  }
+
+  #endPassedStall(): void {
+    const { id } = this.#partition;
+    if ((this.#stalls.get(id)?.offset ?? this.offset) < this.offset) this.#stalls.end(id);
+  }
+
+  /** Returns false if the batch must be delivered again. */
+  async #deliver(batch: Batch): Promise<boolean> {
+    const { plan, api } = this.#tools;
+    const { id, topic, index } = this.#partition;
+    const [first] = batch;
+    const known = this.#stalls.get(id);
+    const { attempts = 0, error = '' } = known?.offset === first.offset ? known : {};
+    if (batch.length === 1 && attempts >= plan.deliveriesMax) {
+      await this.#deadLetter(new Map([[first, error]]), 'delivery-limit', attempts);
+      this.offset = offsetAfter(batch);
+      // Committed at once, because the attempts are forgotten when a later message fails.
+      await this.#commit();
+      return true;
+    }
+    const isolates = plan.deliveriesMax !== Number.POSITIVE_INFINITY;
+    const stall: Stall = {
+      partition: id,
+      place: `${topic.name}/${index}`,
+      offset: first.offset,
+      aloneUntil: isolates ? Math.max(this.#aloneUntil, offsetAfter(batch)) : 0,
+      attempts: isolates && batch.length > 1 ? 0 : attempts + 1,
+      error: '',
+    };
+    const failure = await this.#call(batch, stall);
+    if (failure === null) {
+      this.offset = offsetAfter(batch);
+      return true;
+    }
+    api.count('consume_failures');
+    api.log.warn(`the handler failed at ${stall.place} offset ${stall.offset}: ${failure}`);
+    this.#stalls.set({ ...stall, error: failure });
+    this.#holdBack(stall);
+    return false;
+  }
+
+  #holdBack({ aloneUntil, attempts }: Stall): void {
+    const { plan, clock } = this.#tools;
+    const waits = attempts > 0 && attempts < plan.deliveriesMax;
+    this.#aloneUntil = aloneUntil;
+    this.#retryAt = waits ? clock.now() + retryDelayMs(plan.backoff, attempts, 0) : 0;
+  }
+
+  /** Returns why the call failed, or null. */
+  async #call(batch: Batch, stall: Stall): Promise<string | null> {
+    const { plan, actor, keeper, publisher } = this.#tools;
+    const call: Call = { drafts: [], rejected: new Map(), isOpen: true };
+    let failure: string | null = null;
+    const hasRun = await actor.run(async (context) => {
+      await keeper.attempt(stall);
+      try {
+        await this.#handle(batch, this.#contextOf(context, call, batch));
+      } catch (error) {
+        if (plan.restartsOnFailure) throw error;
+        failure = errorText(error);
+      } finally {
+        call.isOpen = false;
+      }
+      void keeper.attempt(null);
+    });
+    if (!hasRun) throw new Error('the handler failed');
+    if (failure !== null) return failure;
+    const outputs = await publisher.prepare(call.drafts).catch((error: Error) => {
+      if (error instanceof CallboardError && error.retryable) throw error;
+      return `cannot publish: ${errorText(error)}`;
+    });
+    if (typeof outputs === 'string') return outputs;
+    this.#stage(outputs);
+    for (const [key, json] of call.store?.changes ?? []) {
+      this.#changes.set(key, json);
+      this.#uncommittedBytes += key.length + (json?.length ?? 0);
+    }
+    await this.#deadLetter(call.rejected, 'rejected', Math.max(1, stall.attempts));
+    return null;
+  }
+
+  /** A message of the retry topic no longer belongs to the partition whose store it needs. */
+  #handle(batch: Batch, context: ConsumeContext<unknown, unknown>): unknown {
+    const { handle, hasStore, retryTopic } = this.#tools.plan;
+    if (!hasStore || this.#ledger.store !== undefined) return handle(batch, context);
+    for (const message of batch)
+      context.reject(message, `a plugin with a store per partition cannot read ${retryTopic}; redrive with --to TOPIC`);
+    return undefined;
+  }
+
+  #contextOf(context: ActorContext<unknown, unknown>, call: Call, batch: Batch): ConsumeContext<unknown, unknown> {
+    const { store: committed, isTransactional } = this.#ledger;
+    const earlier = this.#changes;
+    const checkOpen = (): void => {
+      if (!call.isOpen) throw new Error('the consume handler has returned, so its transaction has ended');
+    };
+    const buffer = (message: OutgoingMessage): Promise<Sent> => {
+      checkOpen();
+      const draft = draftOf(message, context.now());
+      call.drafts.push(draft);
+      const { topic, partition = -1, timestamp } = draft;
+      return Promise.resolve({ topic, partition, offset: -1, timestamp });
+    };
+    let members: Set<ReceivedMessage> | undefined;
+    return {
+      ...context,
+      ...(isTransactional && { publish: buffer }),
+      get store() {
+        if (committed === undefined) throw new TypeError('context.store needs consume.store: true');
+        call.store ??= new StoreView(committed, earlier, checkOpen);
+        return call.store;
+      },
+      reject(message, error = '') {
+        checkOpen();
+        members ??= new Set(batch);
+        expect(members.has(message), 'the rejected message', message, 'one of the messages of this call');
+        call.rejected.set(message, errorText(error));
       },
     };
-  };
+  }
+
+  #stage(outputs: readonly Output[]): void {
+    for (const output of outputs) {
+      this.#outputs.push(output);
+      this.#uncommittedBytes += contentBytes(output);
+    }
+  }
+
+  async #deadLetter(errors: Map<ReceivedMessage, string>, reason: DeadLetterReason, deliveries: number): Promise<void> {
+    if (errors.size === 0) return;
+    const { plan, broker, publisher, clock, api } = this.#tools;
+    const topic = plan.deadLetterTopic;
+    await broker.ensureTopic(topic, 1, { cleanup: 'delete', batchBytesMax: SCHEDULED_BATCH_BYTES_MAX });
+    const letters = [...errors].map(([message, error]): OutgoingMessage => {
+      const isRedriven = message.topic === plan.retryTopic;
+      const origin = (field: 'topic' | 'partition' | 'offset'): string | number =>
+        (isRedriven && message.header(DEAD_LETTER[field])) || message[field];
+      const history = {
+        ...{ queue: plan.group, topic: origin('topic'), partition: origin('partition'), offset: origin('offset') },
+        ...{ reason, error, deliveries },
+      };
+      const headers = [
+        ...message.headers.filter(({ key }) => !HISTORY.has(key)).map(({ key, value }) => [key, value] as const),
+        ...Object.entries(history).map(([field, value]) => [DEAD_LETTER[field as 'queue'], String(value)] as const),
+      ];
+      return { topic, key: message.key, value: message.value, headers };
+    });
+    if (this.#ledger.isTransactional)
+      this.#stage(await publisher.prepare(letters.map((letter) => draftOf(letter, clock.now()))));
+    else await Promise.all(letters.map((letter) => publisher.publish(letter)));
+    api.count('dead_letters', letters.length);
+  }
 }

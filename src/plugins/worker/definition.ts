@@ -3,9 +3,20 @@ import { existsSync } from 'node:fs';
 import module from 'node:module';
 import { pathToFileURL } from 'node:url';
 import { inspect } from 'node:util';
+import { mergeQueueSettings } from '../../model/queue-settings.ts';
+import { checkName, isInternal } from '../../model/topic.ts';
 import type { Plugin, Topics } from '../index.ts';
 import type { Manifest, WorkerOptions } from '../worker-protocol.ts';
 import { load, resolve } from './module-hooks.ts';
+import { checkOptions } from './options.ts';
+
+export type AnyPlugin = Plugin<unknown, unknown>;
+
+/** A plugin with its checked options, and the members that follow from them. */
+export interface Configured {
+  readonly definition: AnyPlugin;
+  readonly options: unknown;
+}
 
 export const NAME = /^[A-Za-z][\w-]{0,63}$/;
 export const NAME_HELP = '1 to 64 letters, digits, _ or -, starting with a letter';
@@ -50,15 +61,51 @@ const object =
     for (const [key, check] of Object.entries(members)) check(given[key], `${path}.${key}`);
   };
 
+const flag = optional(oneOf(true, false));
+const retryPolicy = object({
+  deliveriesMax: optional(
+    rule('a whole number from 1, or -1', (value) => value === -1 || (Number.isInteger(value) && Number(value) >= 1)),
+  ),
+  backoff: optional((backoff, path) => {
+    const merged = mergeQueueSettings(undefined, { backoff } as object, false);
+    if (!merged.ok) throw new TypeError(`${path}: ${merged.fault.message}`);
+  }),
+});
+const consumeMembers = object({
+  topics,
+  from: optional(oneOf('begin', 'end')),
+  batchMax: optional(integer(1, 100_000)),
+  singleton: flag,
+  retry: optional((value, path) => typeof value === 'boolean' || retryPolicy(value, path)),
+  deadLetterTopic: optional(
+    rule('a topic name', (value) => checkName('topic', value).ok && !isInternal(String(value))),
+  ),
+  exactlyOnce: flag,
+  store: flag,
+  handle: handler,
+});
+const consume: Check = (value, path) => {
+  consumeMembers(value, path);
+  const { topics, store, exactlyOnce, deadLetterTopic = '' } = value as NonNullable<AnyPlugin['consume']>;
+  expect(!store || exactlyOnce !== false, `${path}.exactlyOnce`, exactlyOnce, 'true, because of store');
+  expect(
+    !listOf(topics).includes(deadLetterTopic),
+    `${path}.deadLetterTopic`,
+    deadLetterTopic,
+    'a topic that it does not consume',
+  );
+};
+
 const plugin = object({
   name: rule(NAME_HELP, (value) => typeof value === 'string' && NAME.test(value)),
+  // An ArkType schema is a function.
+  options: optional(rule('a JSON Schema or a Standard Schema', (value) => Object(value) === value)),
+  configure: optional(handler),
   deadlineMs: optional(integer(100, 600_000)),
   intercept: optional(
     object({ topics, routesTo: optional(topics), onFailure: optional(oneOf('open', 'closed')), handle: handler }),
   ),
-  consume: optional(
-    object({ topics, from: optional(oneOf('begin', 'end')), batchMax: optional(integer(1, 100_000)), handle: handler }),
-  ),
+  consume: optional(consume),
   start: optional(handler),
   receive: optional(handler),
   stop: optional(handler),
@@ -67,22 +114,29 @@ const plugin = object({
   identify: optional(handler),
 });
 
-export function checkDefinition(exported: unknown): Plugin<unknown> {
+export function checkDefinition(exported: unknown): AnyPlugin {
   expect(exported !== undefined, 'the default export', exported, 'definePlugin({ name, … })');
   plugin(exported, 'plugin');
-  return exported as Plugin<unknown>;
+  return exported as AnyPlugin;
 }
 
-export async function importPlugin(file: string): Promise<Plugin<unknown>> {
+export async function configure(exported: unknown, given: object): Promise<Configured> {
+  const declared = checkDefinition(exported);
+  const options = await checkOptions(declared.options, given);
+  if (declared.configure === undefined) return { definition: declared, options };
+  return { definition: checkDefinition({ ...declared, ...(await declared.configure(options)) }), options };
+}
+
+export async function importPlugin(file: string, options: object): Promise<Configured> {
   if (!existsSync(file)) throw new Error('the file does not exist');
   if (module.registerHooks) module.registerHooks({ load, resolve });
   else module.register(`./module-hooks${import.meta.url.slice(-3)}`, import.meta.url);
-  return checkDefinition((await import(pathToFileURL(file).href)).default);
+  return configure((await import(pathToFileURL(file).href)).default, options);
 }
 
 export const listOf = (given: Topics | undefined): string[] => [given ?? []].flat();
 
-export const manifestOf = (definition: Plugin<unknown>, defaults: WorkerOptions): Manifest => ({
+export const manifestOf = (definition: AnyPlugin, defaults: WorkerOptions): Manifest => ({
   name: definition.name,
   deadlineMs: definition.deadlineMs ?? defaults.deadlineMs,
   onFailure: definition.intercept?.onFailure ?? defaults.onFailure,

@@ -8,8 +8,7 @@
 import type { LedPartition } from '../../../actors/plugins/contract.ts';
 import { crc32c } from '../../client/checksum.ts';
 import type { ReceivedMessage } from '../../client/received-message.ts';
-import { BATCH_HEADER_BYTES, SEQUENCE_MAX } from '../../model/batch.ts';
-import { recordBytesMax } from '../../model/batch-builder.ts';
+import { SEQUENCE_MAX } from '../../model/batch.ts';
 import { stampTime } from '../../model/batch-policy.ts';
 import type { Offset, PartitionId, ProducerEpoch, ProducerId } from '../../model/ids.ts';
 import { MIB } from '../../model/limits.ts';
@@ -17,11 +16,10 @@ import { matchesTopic } from '../../model/plugins.ts';
 import type { Topic } from '../../model/topic.ts';
 import { type Broker, LONG_POLL_MS } from '../broker.ts';
 import type { Manifest } from '../worker-protocol.ts';
-import { inBatches, offsetAfter } from './consumer.ts';
-import { buildBatch, type TimedContent } from './records.ts';
+import { buildBatch, inBatches, offsetAfter, runsOf, type TimedContent } from './records.ts';
 import { parseRoute, ROUTE_HEADER } from './route-header.ts';
 import { DurableState } from './state.ts';
-import type { Cursor, OpenCursor } from './tailer.ts';
+import type { Cursor, TailedSource } from './tailer.ts';
 
 const CHECKPOINT_MS = 5_000;
 const CHECKPOINTS_CHARS_MAX = 2 * MIB;
@@ -41,22 +39,6 @@ interface Checkpoint {
 interface Routed {
   readonly topic: Topic;
   readonly records: TimedContent[];
-}
-
-/** Splits records into runs that fit a batch. */
-function* runsOf(records: readonly TimedContent[], bytesMax: number): Generator<TimedContent[]> {
-  const run: TimedContent[] = [];
-  let bytes = BATCH_HEADER_BYTES;
-  for (const record of records) {
-    const size = recordBytesMax(record.key, record.value, record.headers);
-    if (run.length > 0 && bytes + size > bytesMax) {
-      yield run.splice(0);
-      bytes = BATCH_HEADER_BYTES;
-    }
-    run.push(record);
-    bytes += size;
-  }
-  if (run.length > 0) yield run;
 }
 
 class Forwarder implements Cursor {
@@ -86,8 +68,8 @@ class Forwarder implements Cursor {
     return this.#position.offset;
   }
 
-  async advance(messages: Iterable<ReceivedMessage>, next: Offset): Promise<void> {
-    for (const round of inBatches(messages, ROUND_MESSAGES_MAX)) {
+  async advance(messages: Iterable<ReceivedMessage>, next: Offset): Promise<number> {
+    for (const round of inBatches(messages, () => ROUND_MESSAGES_MAX)) {
       const targets = [...(await this.#groupByTarget(round))];
       const counts = { ...this.#position.counts };
       // A replay from further back could count records that went to a deleted topic of the same name.
@@ -98,6 +80,7 @@ class Forwarder implements Cursor {
     }
     if (next > this.offset) this.#position = { ...this.#position, offset: next };
     if (performance.now() - this.#savedAt > CHECKPOINT_MS) await this.#save();
+    return 0;
   }
 
   async #save(): Promise<void> {
@@ -163,10 +146,10 @@ class Forwarder implements Cursor {
   }
 }
 
-export function forwarderCursors(broker: Broker, manifest: Manifest): OpenCursor {
+export function forwardedSource(broker: Broker, manifest: Manifest): TailedSource {
   const checkpoints = new DurableState(broker, `plugin-routes/${manifest.name}`, CHECKPOINTS_CHARS_MAX);
   const opened = new Set<PartitionId>();
-  return async ({ id, topic, index }: LedPartition, restartAt) => {
+  const open = async ({ id, topic, index }: LedPartition, restartAt: Offset | null): Promise<Cursor> => {
     // An in-memory log may have restarted at offset 0 since another process wrote the checkpoint.
     const mayBeReset = topic.settings.engine === 'memory' && !opened.has(id);
     const key = `${topic.name}/${index}`;
@@ -183,4 +166,5 @@ export function forwarderCursors(broker: Broker, manifest: Manifest): OpenCursor
     opened.add(id);
     return new Forwarder(broker, manifest, current, store);
   };
+  return { selection: { patterns: manifest.intercepts }, open };
 }

@@ -17,13 +17,13 @@ import {
 import { recordBytesMax } from '../../model/batch-builder.ts';
 import { checkBatch, scanRecords } from '../../model/batch-check.ts';
 import { failed, ok, type Result } from '../../model/faults.ts';
-import { matchesTopic } from '../../model/plugins.ts';
+import { BROKER_ORIGIN, matchesTopic } from '../../model/plugins.ts';
 import { Records } from '../../model/record.ts';
 import { checkName, isCompacted, type Topic } from '../../model/topic.ts';
 import { type Broker, faultOf } from '../broker.ts';
-import type { ActorContext, InterceptedRecord, Plugin, Verdict } from '../index.ts';
+import type { ActorContext, InterceptedRecord, Verdict } from '../index.ts';
 import type { ChainedIntercept, Manifest } from '../worker-protocol.ts';
-import { expect, listOf } from './definition.ts';
+import { type AnyPlugin, expect, listOf } from './definition.ts';
 import { buildBatch, messageAt, type TimedContent, toBuffer } from './records.ts';
 import { parseRoute, routeHeader } from './route-header.ts';
 
@@ -35,7 +35,7 @@ const VERDICT_MEMBERS = ['key', 'value', 'headers', 'route', 'reject'];
 export interface InterceptorSetup {
   readonly broker: Broker;
   readonly manifest: Manifest;
-  readonly intercept: NonNullable<Plugin<unknown>['intercept']>;
+  readonly intercept: NonNullable<AnyPlugin['intercept']>;
   /** Limit on a batch's uncompressed size. */
   readonly batchBytesMax: number;
 }
@@ -80,7 +80,7 @@ export class BatchInterception {
     this.#rejected = new Map(call.rejected);
   }
 
-  async run(batch: Uint8Array, context: ActorContext<unknown>): Promise<PluginOutcome<Rejection[]>> {
+  async run(batch: Uint8Array, context: ActorContext<unknown, unknown>): Promise<PluginOutcome<Rejection[]>> {
     const body = openBody(batch, this.#setup.batchBytesMax);
     if (!body.ok) return { result: body };
     try {
@@ -94,13 +94,17 @@ export class BatchInterception {
     }
   }
 
-  async #handleAll(records: Records, context: ActorContext<unknown>): Promise<void> {
+  async #handleAll(records: Records, context: ActorContext<unknown, unknown>): Promise<void> {
     const { manifest, intercept } = this.#setup;
-    const { topic, independent } = this.#call;
+    const { topic, independent, origins = [] } = this.#call;
+    let origin = BROKER_ORIGIN;
+    let nextOrigin = 0;
     for (let index = 0; records.next() && (independent || this.#rejected.size === 0); index++) {
+      const run = origins[nextOrigin];
+      if (run?.[0] === index) [origin, nextOrigin] = [Object.freeze(run[1]), nextOrigin + 1];
       if (this.#rejected.has(index)) continue;
       // Frozen, so that an assignment fails instead of being ignored.
-      const record = Object.freeze(messageAt(records, topic, -1));
+      const record = Object.freeze(Object.assign(messageAt(records, topic, -1), { origin }));
       let verdict: Verdict | undefined;
       try {
         const returned = intercept.handle(record, context);

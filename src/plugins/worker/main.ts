@@ -4,6 +4,8 @@ import type { Logger } from '../../../runtime/ports.ts';
 import { enforceLimits, exitWithReason } from '../../../runtime/processes/limits.ts';
 import { type Ask, Broker } from '../broker.ts';
 import type { FromWorker, ToWorker, WorkerOptions } from '../worker-protocol.ts';
+import { SYSTEM_CLOCK } from './actor.ts';
+import type { StallKeeper } from './consumer.ts';
 import { importPlugin } from './definition.ts';
 import { RunningPlugin } from './running-plugin.ts';
 
@@ -12,8 +14,12 @@ let lastRequest = 0;
 let plugin: RunningPlugin;
 
 const send = (message: FromWorker): Promise<void> => new Promise((resolve) => process.send?.(message, () => resolve()));
-const sendPong = (): Promise<void> =>
-  send({ type: 'pong', memoryBytes: process.memoryUsage.rss(), metrics: [...plugin.metrics.values()] });
+const sendPong = (): Promise<void> => send({ type: 'pong', memoryBytes: process.memoryUsage.rss(), ...plugin.report });
+
+const keeper: StallKeeper = {
+  attempt: (stall) => send({ type: 'attempt', stall }),
+  keep: (stalls) => void send({ type: 'stalls', stalls }),
+};
 
 const ask: Ask = (to, message) =>
   new Promise((resolve) => {
@@ -24,11 +30,12 @@ const ask: Ask = (to, message) =>
 async function load(options: WorkerOptions): Promise<RunningPlugin> {
   const logAt = (level: keyof Logger) => (text: string) => void send({ type: 'log', level, text: String(text) });
   const log = { debug: logAt('debug'), info: logAt('info'), warn: logAt('warn'), error: logAt('error') };
-  const environment = { options, broker: new Broker(options.node, ask), log, crash: exitWithReason };
-  if (options.file !== null) return new RunningPlugin(await importPlugin(options.file), environment);
+  const broker = new Broker(options.node, ask);
+  const environment = { options, broker, log, keeper, clock: SYSTEM_CLOCK, crash: exitWithReason };
+  if (options.file !== null) return new RunningPlugin(await importPlugin(options.file, options.options), environment);
   const { SchemaValidator } = await import('./schema-validator.ts');
-  const validator = new SchemaValidator(environment.broker);
-  return new RunningPlugin(validator.definition, { ...environment, validator });
+  const validator = new SchemaValidator(broker);
+  return new RunningPlugin({ definition: validator.definition, options: {} }, { ...environment, validator });
 }
 
 async function receive(message: ToWorker): Promise<unknown> {
@@ -38,7 +45,7 @@ async function receive(message: ToWorker): Promise<unknown> {
       plugin = await load(message.options).catch((error) => Promise.reject(error?.message ?? error));
       return send({ type: 'loaded', manifest: plugin.manifest });
     case 'start':
-      await plugin.start();
+      await plugin.start(message.stalls);
       await sendPong();
       await send({ type: 'started' });
       return plugin.refreshPartitions();

@@ -1,14 +1,22 @@
 /** Converts between record batches and the messages that plugins see. */
+import type { PartitionResponse } from '../../../actors/partition/contract.ts';
 import { crc32c } from '../../client/checksum.ts';
+import { CallboardError } from '../../client/errors.ts';
 import type { Payload } from '../../client/message.ts';
 import { ReceivedMessage } from '../../client/received-message.ts';
-import { compress } from '../../compression/compression.ts';
-import { type BatchProducer, codecOf, stampProducer } from '../../model/batch.ts';
-import { BatchBuilder } from '../../model/batch-builder.ts';
+import { compress, decompress } from '../../compression/compression.ts';
+import { BATCH_HEADER_BYTES, type BatchProducer, codecOf, stampProducer } from '../../model/batch.ts';
+import { BatchBuilder, recordBytesMax } from '../../model/batch-builder.ts';
 import { writeInt16, writeInt64 } from '../../model/bytes.ts';
-import type { MessageContent } from '../../model/message.ts';
-import type { Records } from '../../model/record.ts';
+import { committedIn } from '../../model/committed-batches.ts';
+import type { Offset } from '../../model/ids.ts';
+import { DECOMPRESSED_BYTES_MAX, MIB } from '../../model/limits.ts';
+import { contentBytes, type MessageContent } from '../../model/message.ts';
+import { openRecords, type Records } from '../../model/record.ts';
 
+const BATCH_BYTES_MAX = 4 * MIB;
+
+export type Batch = [ReceivedMessage, ...ReceivedMessage[]];
 export type TimedContent = MessageContent & { readonly timestamp: number };
 
 export function toBuffer(payload: Payload): Buffer | null {
@@ -27,6 +35,57 @@ export const messageAt = (records: Records, topic: string, partition: number): R
     value: toBuffer(records.value),
     headers: records.headers.map(({ key, value }) => ({ key, value: toBuffer(value) })),
   });
+
+/** Yields the committed messages of a read, starting at `from`. */
+export function* committedMessages(
+  { bytes, aborted = [] }: Extract<PartitionResponse, { type: 'records' }>,
+  topic: string,
+  partition: number,
+  from: Offset,
+): Generator<ReceivedMessage> {
+  for (const batch of committedIn(bytes, aborted)) {
+    const opened = openRecords(batch, decompress, DECOMPRESSED_BYTES_MAX);
+    if (!opened.ok) throw CallboardError.from(opened.fault);
+    const records = opened.value;
+    while (records.next()) if (records.offset >= from) yield messageAt(records, topic, partition);
+    if (records.damaged)
+      throw new CallboardError('CORRUPT_BATCH', `a batch after offset ${from} has malformed records`);
+  }
+}
+
+/** Groups messages, because a compressed read can expand to far more than fits in memory. */
+export function* inBatches(
+  messages: Iterable<ReceivedMessage>,
+  countMax: (first: ReceivedMessage) => number,
+): Generator<Batch> {
+  const batch: ReceivedMessage[] = [];
+  let bytes = 0;
+  for (const message of messages) {
+    bytes += contentBytes(message);
+    if (batch.push(message) < countMax(batch[0] as ReceivedMessage) && bytes < BATCH_BYTES_MAX) continue;
+    yield batch.splice(0) as Batch;
+    bytes = 0;
+  }
+  if (batch.length > 0) yield batch as Batch;
+}
+
+export const offsetAfter = (batch: Batch): Offset => ((batch.at(-1) as ReceivedMessage).offset + 1) as Offset;
+
+/** Splits records into runs that fit a batch. */
+export function* runsOf(records: readonly TimedContent[], bytesMax: number): Generator<TimedContent[]> {
+  const run: TimedContent[] = [];
+  let bytes = BATCH_HEADER_BYTES;
+  for (const record of records) {
+    const size = recordBytesMax(record.key, record.value, record.headers);
+    if (run.length > 0 && bytes + size > bytesMax) {
+      yield run.splice(0);
+      bytes = BATCH_HEADER_BYTES;
+    }
+    run.push(record);
+    bytes += size;
+  }
+  if (run.length > 0) yield run;
+}
 
 /** Builds a batch with the given producer fields, and the codec and flags in `attributes`. */
 export function buildBatch(records: readonly TimedContent[], producer: BatchProducer, attributes = 0): Uint8Array {

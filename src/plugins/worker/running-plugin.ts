@@ -6,12 +6,22 @@ import type { NodeId } from '../../model/ids.ts';
 import { MIB } from '../../model/limits.ts';
 import { type BrokerEvent, matchesTopic } from '../../model/plugins.ts';
 import { type Broker, faultOf } from '../broker.ts';
-import type { ActorAddress, ActorContext, Delivery, Identity, Login, Plugin } from '../index.ts';
-import type { ChainedIntercept, Manifest, PluginMetric, WorkerCall, WorkerOptions } from '../worker-protocol.ts';
+import type { ActorAddress, ActorContext, Delivery, Identity, Login } from '../index.ts';
+import type {
+  ChainedIntercept,
+  Manifest,
+  PluginMetric,
+  Stall,
+  WorkerCall,
+  WorkerOptions,
+  WorkerReport,
+} from '../worker-protocol.ts';
 import { type ActorServices, PluginActor } from './actor.ts';
-import { consumerCursors } from './consumer.ts';
-import { expect, manifestOf, NAME, NAME_HELP } from './definition.ts';
-import { forwarderCursors } from './forwarder.ts';
+import { planOf } from './consume-plan.ts';
+import type { StallKeeper } from './consumer.ts';
+import { Consumption } from './consumption.ts';
+import { type AnyPlugin, type Configured, expect, manifestOf, NAME, NAME_HELP } from './definition.ts';
+import { forwardedSource } from './forwarder.ts';
 import { BatchInterception } from './interceptor.ts';
 import { Publisher } from './publisher.ts';
 import type { SchemaValidator } from './schema-validator.ts';
@@ -20,11 +30,14 @@ import { Tailer } from './tailer.ts';
 
 const REJECTION_LOG_MS = 1_000;
 const METRICS_MAX = 100;
+/** These do not count against the limit. */
+const CONSUME_METRICS = ['consume_failures', 'dead_letters'];
 const MESSAGE_BYTES_MAX = MIB;
 /** A batch is copied several times, so it may take only this share of the memory limit. */
 const BATCH_MEMORY_SHARE = 1 / 16;
 
-export interface WorkerEnvironment extends Pick<ActorServices, 'crash'> {
+export interface WorkerEnvironment extends Pick<ActorServices, 'crash' | 'clock'> {
+  readonly keeper: StallKeeper;
   readonly options: WorkerOptions;
   readonly broker: Broker;
   readonly log: ActorContext['log'];
@@ -38,20 +51,24 @@ type Respond = (outcome: PluginOutcome) => Promise<void>;
 export class RunningPlugin {
   readonly manifest: Manifest;
   readonly metrics = new Map<string, PluginMetric>();
-  readonly #definition: Plugin<unknown>;
+  readonly actor: PluginActor;
+  readonly consumption: Consumption | undefined;
+  readonly #definition: AnyPlugin;
   readonly #environment: WorkerEnvironment;
-  readonly #actor: PluginActor;
   readonly #tailers: Tailer[] = [];
   #nextLogAt = 0;
 
-  constructor(definition: Plugin<unknown>, environment: WorkerEnvironment) {
-    const { broker, options, log, crash } = environment;
+  constructor({ definition, options: own }: Configured, environment: WorkerEnvironment) {
+    const { broker, options, log, crash, clock, keeper } = environment;
     this.#definition = definition;
     this.#environment = environment;
     this.manifest = manifestOf(definition, options);
-    const { name, deadlineMs, consumes, intercepts, routesTo } = this.manifest;
-    const publisher = new Publisher(broker);
+    const { name, deadlineMs, routesTo } = this.manifest;
+    const now = (): number => clock.now();
+    const publisher = new Publisher(broker, now);
     const api: ActorServices['api'] = {
+      options: own,
+      now,
       log,
       state: new DurableState(broker, `plugin-state/${name}`),
       nodes: () => broker.gateway({ type: 'liveNodes' }),
@@ -59,19 +76,31 @@ export class RunningPlugin {
       count: (metric, by = 1) => this.#measure('counter', metric, by),
       gauge: (metric, value) => this.#measure('gauge', metric, value),
     };
-    const services = { api, deadlineMs, crash, send: this.#send.bind(this) };
-    this.#actor = new PluginActor(services, { plugin: name, node: broker.node }, () => definition);
-    if (definition.consume)
-      this.#tailers.push(
-        new Tailer(broker, consumes, consumerCursors(broker, name, definition.consume, this.#actor), log.warn),
-      );
-    if (routesTo.length > 0)
-      this.#tailers.push(new Tailer(broker, intercepts, forwarderCursors(broker, this.manifest), log.warn));
+    const services = { api, deadlineMs, crash, clock, send: this.#send.bind(this) };
+    this.actor = new PluginActor(services, { plugin: name, node: broker.node }, () => definition);
+    if (definition.consume) {
+      const plan = planOf(name, definition.consume);
+      const tools = { plan, broker, actor: this.actor, publisher, clock, keeper, api };
+      this.consumption = new Consumption(tools, options.transactionMs);
+      this.#tailers.push(new Tailer(broker, this.consumption, log.warn));
+      for (const metric of CONSUME_METRICS) api.count(metric, 0);
+    }
+    if (routesTo.length > 0) this.#tailers.push(new Tailer(broker, forwardedSource(broker, this.manifest), log.warn));
     if (definition.intercept) for (const metric of ['records_intercepted', 'records_rejected']) api.count(metric, 0);
   }
 
-  async start(): Promise<void> {
-    await this.#actor.start();
+  get report(): Omit<WorkerReport, 'memoryBytes'> {
+    return {
+      metrics: [...this.metrics.values()],
+      partitions: this.consumption ? (this.#tailers[0] as Tailer).partitions : 0,
+      blocked: this.#tailers.flatMap(({ blocked }) => blocked),
+    };
+  }
+
+  /** @param stalls those that the plugin's previous process left. */
+  async start(stalls: readonly Stall[]): Promise<void> {
+    this.consumption?.stalls.restore(stalls);
+    await this.actor.start();
   }
 
   refreshPartitions(): void {
@@ -81,7 +110,7 @@ export class RunningPlugin {
   async stop(): Promise<void> {
     await Promise.all(this.#tailers.map((tailer) => tailer.stop()));
     await this.#environment.validator?.finishBatches();
-    await this.#actor.stop();
+    await this.actor.stop();
   }
 
   handle(call: WorkerCall, bytes: Uint8Array, respond: Respond): Promise<unknown> {
@@ -89,9 +118,9 @@ export class RunningPlugin {
     switch (call.kind) {
       case 'intercept':
         if (validator !== undefined) return this.#validate(validator, call, bytes).then(respond);
-        return this.#actor.run((context) => this.#intercept(call, bytes, context, respond));
+        return this.actor.run((context) => this.#intercept(call, bytes, context, respond));
       case 'authenticate':
-        return this.#actor.run(async (context) =>
+        return this.actor.run(async (context) =>
           respond({ result: ok(await this.#authenticate(call.login, context)) }),
         );
       case 'deliver':
@@ -105,7 +134,7 @@ export class RunningPlugin {
     }
   }
 
-  async #authenticate(login: Login, context: ActorContext<unknown>): Promise<Identity | null> {
+  async #authenticate(login: Login, context: ActorContext<unknown, unknown>): Promise<Identity | null> {
     const identity = await this.#definition[login.type === 'none' ? 'identify' : 'authenticate']?.(login, context);
     if (!identity) return null;
     const { user, expiresAt, rules } = identity;
@@ -119,14 +148,14 @@ export class RunningPlugin {
   }
 
   #notify(event: BrokerEvent): void {
-    if (this.#actor.isFull) this.#measure('counter', 'events_dropped', 1);
-    else void this.#actor.run((context) => this.#definition.onEvent?.(event, context));
+    if (this.actor.isFull) this.#measure('counter', 'events_dropped', 1);
+    else void this.actor.run((context) => this.#definition.onEvent?.(event, context));
   }
 
   async #intercept(
     call: ChainedIntercept,
     batch: Uint8Array,
-    context: ActorContext<unknown>,
+    context: ActorContext<unknown, unknown>,
     respond: Respond,
   ): Promise<void> {
     const { broker } = this.#environment;
@@ -179,7 +208,7 @@ export class RunningPlugin {
 
   #deliver(path: string, bytes: Uint8Array): Delivery {
     const [message, from] = deserialize(bytes);
-    return this.#actor.find(path.split('/'))?.deliver(message, from) ?? 'unreachable';
+    return this.actor.find(path.split('/'))?.deliver(message, from) ?? 'unreachable';
   }
 
   #measure(kind: PluginMetric['kind'], name: string, value: number): void {
@@ -192,7 +221,7 @@ export class RunningPlugin {
     let metric = this.metrics.get(name);
     if (metric === undefined) {
       expect(typeof name === 'string' && NAME.test(name), "the metric's name", name, NAME_HELP);
-      if (this.metrics.size >= METRICS_MAX)
+      if (this.metrics.size >= METRICS_MAX + (this.consumption ? CONSUME_METRICS.length : 0))
         throw new RangeError(`cannot add ${name}: a plugin can have ${METRICS_MAX} metrics`);
       metric = { name, kind, value: 0 };
       this.metrics.set(name, metric);

@@ -4,6 +4,7 @@
  */
 import { setImmediate, setTimeout } from 'node:timers/promises';
 import type { PluginOutcome, Rejection } from '../../../actors/plugins/contract.ts';
+import type { ReceivedMessage } from '../../client/received-message.ts';
 import { readRecordCount } from '../../model/batch.ts';
 import { ok } from '../../model/faults.ts';
 import { SCHEMAS_NAMESPACE } from '../../model/metadata/schemas.ts';
@@ -11,9 +12,10 @@ import { Records } from '../../model/record.ts';
 import { Registry, splitKey } from '../../schemas/registry.ts';
 import { type CheckRecord, compileBinding, NotCompiled } from '../../schemas/validator.ts';
 import { type Broker, LONG_POLL_MS } from '../broker.ts';
-import type { ActorContext, InterceptedRecord, Plugin } from '../index.ts';
+import type { ActorContext } from '../index.ts';
 import type { ChainedIntercept } from '../worker-protocol.ts';
 import { BatchValidation, type Problem } from './batch-validation.ts';
+import type { AnyPlugin } from './definition.ts';
 import { openBody } from './interceptor.ts';
 import { parseRoute } from './route-header.ts';
 
@@ -35,7 +37,7 @@ export class SchemaValidator {
   #lastTurn: Promise<unknown> = Promise.resolve();
   #lastTurnMs = 0;
 
-  readonly definition: Plugin<unknown> = {
+  readonly definition: AnyPlugin = {
     // Plugins cannot have a name like this.
     name: '_schemas',
     deadlineMs: DEADLINE_MS,
@@ -94,7 +96,7 @@ export class SchemaValidator {
     }
   }
 
-  #findProblem(record: InterceptedRecord, failure?: string): Problem | null {
+  #findProblem(record: ReceivedMessage, failure?: string): Problem | null {
     let problem: Problem | null = null;
     for (const topic of [record.topic, ...record.headers.flatMap((header) => parseRoute(header)?.topic ?? [])]) {
       const binding = this.#registry.get('topic', topic);

@@ -1,18 +1,14 @@
 /**
- * Reads the committed records of the matching partitions that this node leads. Leadership divides the work among the
- * nodes, so no consumer group has to rebalance.
+ * Reads the committed records of the matching partitions that this node leads, or of all of them if it leads a given log.
+ * Leadership divides the work among the nodes, so no consumer group has to rebalance.
  */
 import { setTimeout } from 'node:timers/promises';
-import type { LedPartition } from '../../../actors/plugins/contract.ts';
-import { CallboardError } from '../../client/errors.ts';
+import type { LedPartition, PartitionSelection } from '../../../actors/plugins/contract.ts';
 import type { ReceivedMessage } from '../../client/received-message.ts';
-import { decompress } from '../../compression/compression.ts';
-import { committedIn } from '../../model/committed-batches.ts';
 import type { Offset, PartitionId } from '../../model/ids.ts';
-import { DECOMPRESSED_BYTES_MAX, KIB } from '../../model/limits.ts';
-import { openRecords } from '../../model/record.ts';
+import { KIB } from '../../model/limits.ts';
 import { type Broker, faultOf, LONG_POLL_MS } from '../broker.ts';
-import { messageAt } from './records.ts';
+import { committedMessages } from './records.ts';
 
 const READ_BYTES_MAX = 256 * KIB;
 /** Partitions share this many read slots, which bounds memory. */
@@ -24,49 +20,52 @@ const RETRY_MS_MAX = 10_000;
 export interface Cursor {
   /** The next offset to read. */
   readonly offset: Offset;
-  /** Handles the messages and advances to `next`. Also called without messages while the partition is idle. */
-  advance(messages: Iterable<ReceivedMessage>, next: Offset): Promise<void>;
+  /**
+   * Handles the messages and advances to `next`, or less far. Also called without messages while the partition is idle.
+   * @returns how long to wait before the next read, in ms.
+   */
+  advance(messages: Iterable<ReceivedMessage>, next: Offset): Promise<number>;
 }
 
-/** @param restartAt overrides the saved position, which is no longer in the log. */
-export type OpenCursor = (partition: LedPartition, restartAt: Offset | null) => Promise<Cursor>;
-
-function* decode(
-  batches: Iterable<Uint8Array>,
-  { topic, index }: LedPartition,
-  from: Offset,
-): Generator<ReceivedMessage> {
-  for (const batch of batches) {
-    const opened = openRecords(batch, decompress, DECOMPRESSED_BYTES_MAX);
-    if (!opened.ok) throw CallboardError.from(opened.fault);
-    const records = opened.value;
-    while (records.next()) if (records.offset >= from) yield messageAt(records, topic.name, index);
-    if (records.damaged)
-      throw new CallboardError('CORRUPT_BATCH', `a batch after offset ${from} has malformed records`);
-  }
+export interface TailedSource {
+  readonly selection: PartitionSelection;
+  /** Narrows the selection. */
+  reads?(topic: string): boolean;
+  assigned?(partitions: ReadonlySet<PartitionId>): void;
+  /** @param restartAt overrides the saved position, which is no longer in the log. */
+  open(partition: LedPartition, restartAt: Offset | null): Promise<Cursor>;
 }
 
 export class Tailer {
   readonly #broker: Broker;
-  readonly #patterns: readonly string[];
-  readonly #open: OpenCursor;
+  readonly #source: TailedSource;
   readonly #warn: (text: string) => void;
   readonly #tailed = new Map<PartitionId, LedPartition>();
+  readonly #errors = new Map<LedPartition, string>();
   readonly #slots: Promise<unknown>[] = [];
   #stopped = false;
 
-  constructor(broker: Broker, patterns: readonly string[], open: OpenCursor, warn: (text: string) => void) {
+  constructor(broker: Broker, source: TailedSource, warn: (text: string) => void) {
     this.#broker = broker;
-    this.#patterns = patterns;
-    this.#open = open;
+    this.#source = source;
     this.#warn = warn;
+  }
+
+  get partitions(): number {
+    return this.#tailed.size;
+  }
+
+  /** The partitions whose last read or commit failed, each with the reason. */
+  get blocked(): string[] {
+    return [...this.#errors.values()];
   }
 
   /** Call when partitions or their leaders have changed. */
   async refresh(): Promise<void> {
     while (!this.#stopped) {
       try {
-        return this.#assign(await this.#broker.gateway({ type: 'ledPartitions', patterns: this.#patterns }));
+        const led = await this.#broker.gateway<LedPartition[]>({ type: 'ledPartitions', ...this.#source.selection });
+        return this.#assign(led.filter(({ topic }) => this.#source.reads?.(topic.name) ?? true));
       } catch {
         await setTimeout(RETRY_MS_MIN);
       }
@@ -82,6 +81,7 @@ export class Tailer {
   #assign(partitions: readonly LedPartition[]): void {
     const ids = new Set(partitions.map(({ id }) => id));
     for (const id of this.#tailed.keys()) if (!ids.has(id)) this.#tailed.delete(id);
+    this.#source.assigned?.(ids);
     for (const partition of partitions.filter(({ id }) => !this.#tailed.has(id))) {
       this.#tailed.set(partition.id, partition);
       void this.#tail(partition);
@@ -101,10 +101,12 @@ export class Tailer {
         const restartAt = isOutOfRange
           ? (await this.#broker.partition<'found'>(id, { type: 'find', at: 'begin' })).offset
           : null;
-        const cursor = await this.#open(partition, restartAt);
+        const cursor = await this.#source.open(partition, restartAt);
         while (this.#isTailed(partition)) {
-          await this.#inSlot(id, () => this.#read(partition, cursor));
+          const waitMs = await this.#inSlot(id, () => this.#read(partition, cursor));
           retryMs = RETRY_MS_MIN;
+          this.#errors.delete(partition);
+          if (waitMs > 0) await setTimeout(Math.min(waitMs, LONG_POLL_MS));
           await this.#broker.gateway({
             type: 'awaitOffset',
             partition: id,
@@ -116,27 +118,26 @@ export class Tailer {
       } catch (error) {
         const { code, message } = faultOf(error);
         isOutOfRange = code === 'OFFSET_OUT_OF_RANGE';
+        this.#errors.set(partition, `${topic.name}/${index}: ${message}`);
         await setTimeout(retryMs);
         retryMs = Math.min(2 * retryMs, RETRY_MS_MAX);
         if (this.#isTailed(partition)) this.#warn(`retrying ${topic.name}/${index}: ${message}`);
       }
     }
+    this.#errors.delete(partition);
   }
 
-  #inSlot(id: PartitionId, work: () => Promise<void>): Promise<void> {
+  #inSlot(id: PartitionId, work: () => Promise<number>): Promise<number> {
     const result = Promise.resolve(this.#slots[id % READ_SLOTS]).then(work);
     this.#slots[id % READ_SLOTS] = Promise.allSettled([result]);
     return result;
   }
 
-  async #read(partition: LedPartition, cursor: Cursor): Promise<void> {
-    if (!this.#isTailed(partition)) return;
+  async #read(partition: LedPartition, cursor: Cursor): Promise<number> {
+    if (!this.#isTailed(partition)) return 0;
+    const { id, topic, index } = partition;
     const { offset } = cursor;
-    const {
-      bytes,
-      aborted = [],
-      next,
-    } = await this.#broker.partition<'records'>(partition.id, { type: 'read', offset, bytesMax: READ_BYTES_MAX });
-    await cursor.advance(decode(committedIn(bytes, aborted), partition, offset), next);
+    const read = await this.#broker.partition<'records'>(id, { type: 'read', offset, bytesMax: READ_BYTES_MAX });
+    return cursor.advance(committedMessages(read, topic.name, index, offset), read.next);
   }
 }

@@ -20,6 +20,7 @@ const MEASURES: Readonly<Record<Measure, string>> = {
   unavailablePartitions: 'Unavailable partitions',
   nodesDown: 'Nodes down',
   setAsideFiles: 'Files of set-aside records',
+  pluginsFailing: 'Nodes on which a plugin is down or stalled',
   nodeImpairments: 'Impaired nodes',
 };
 

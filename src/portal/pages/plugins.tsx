@@ -27,11 +27,17 @@ export const PluginsPage = () => (
       url="/plugins"
       noun="plugins"
       rowKey={({ name, node }) => `${node}/${name}`}
-      empty={<Empty title="No plugins are loaded">Plugins are named in the node's settings.</Empty>}
-      detail={({ file, onFailure, lastError }) => (
+      empty={
+        <Empty title="No plugins are loaded">
+          Name them in the node's settings, or run <code>callboard plugin add</code>.
+        </Empty>
+      }
+      detail={({ file, onFailure, lastError, added, partitions = 0, stalled = [] }) => (
         <Facts
           of={[
-            ['File', file],
+            ['File', added ? `${file}, added from plugin.folder` : file],
+            ['Partitions it reads', String(partitions)],
+            ['Stalled', stalled.join('; ') || 'None'],
             ['While it is down', onFailure === 'open' ? 'Messages pass' : 'Messages are refused'],
             ['Last error', lastError || 'None'],
           ]}
@@ -39,7 +45,15 @@ export const PluginsPage = () => (
       )}
       columns={[
         ['Name', ({ name }) => <strong>{name}</strong>],
-        ['State', ({ state }) => <Badge tone={TONES[state]}>{state}</Badge>],
+        [
+          'State',
+          ({ state, stalled }) =>
+            state === 'running' && stalled?.length ? (
+              <Badge tone="bad">stalled</Badge>
+            ) : (
+              <Badge tone={TONES[state]}>{state}</Badge>
+            ),
+        ],
         ['Intercepts', ({ intercepts }) => intercepts.join(', ') || '–', 'code'],
         ['Consumes', ({ consumes }) => consumes.join(', ') || '–', 'code'],
         ['Node', ({ node }) => node, 'number'],

@@ -13,7 +13,7 @@ export interface Backlog {
 }
 
 /** The retry topics of native and RocketMQ groups. */
-const RETRY_TOPIC = /\.retry$|^.RETRY./;
+const RETRY_TOPIC = /\.retry$|^\.RETRY\./;
 
 /** @param missing for each partition of the topic, the highest offset that is not processed yet, or -1. */
 export async function readBacklog(

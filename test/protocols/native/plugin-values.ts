@@ -17,9 +17,15 @@ const status = fc.record(
     consumes: fc.array(name),
     onFailure: fc.constantFrom('open', 'closed'),
     memoryBytes: fc.nat(),
+    added: fc.boolean(),
+    partitions: fc.nat(),
+    stalled: fc.array(name),
   },
   PLAIN,
 );
 
-export const pluginsRequest = fc.record({ call, action: fc.constantFrom(...PLUGIN_ACTIONS), name }, PLAIN);
+export const pluginsRequest = fc.record(
+  { call, action: fc.constantFrom(...PLUGIN_ACTIONS), name, file: fc.constant('a.ts'), options: fc.constant('{}') },
+  { ...PLAIN, requiredKeys: ['call', 'action', 'name'] },
+);
 export const pluginsReply = fc.record({ call, plugins: fc.array(status) }, PLAIN);

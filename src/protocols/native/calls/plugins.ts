@@ -1,8 +1,8 @@
-/** plugins: lists the plugins, or reloads, disables or enables one. */
-import { PLUGIN_ACTIONS, PLUGIN_STATES, type PluginStatus } from '../../../model/plugins.ts';
+/** plugins: lists the plugins, or adds, removes, reloads, disables or enables one. */
+import { OPTIONS_CHARS_MAX, PLUGIN_ACTIONS, PLUGIN_STATES, type PluginStatus } from '../../../model/plugins.ts';
 import type { PluginsReply, PluginsRequest } from '../../../requests/plugins.ts';
 import { type Call, plain } from '../call.ts';
-import { anyString, list, natural, oneOf, struct, text } from '../shape.ts';
+import { anyString, flag, list, natural, oneOf, optional, struct, text } from '../shape.ts';
 
 const ITEMS_MAX = 10_000;
 
@@ -17,10 +17,21 @@ const status = struct<PluginStatus>({
   consumes: list(anyString, ITEMS_MAX),
   onFailure: oneOf('open', 'closed'),
   memoryBytes: natural(),
+  added: optional(flag),
+  partitions: optional(natural()),
+  stalled: optional(list(anyString, ITEMS_MAX)),
 });
 
 export const plugins: Call<'plugins'> = {
   kind: 80,
-  request: plain<'plugins', PluginsRequest>('plugins', struct({ action: oneOf(...PLUGIN_ACTIONS), name: text(0, 64) })),
+  request: plain<'plugins', PluginsRequest>(
+    'plugins',
+    struct<Omit<PluginsRequest, 'call'>>({
+      action: oneOf(...PLUGIN_ACTIONS),
+      name: text(0, 64),
+      file: optional(text(1, 4_096)),
+      options: optional(text(2, OPTIONS_CHARS_MAX)),
+    }),
+  ),
   reply: plain<'plugins', PluginsReply>('plugins', struct({ plugins: list(status, ITEMS_MAX) })),
 };

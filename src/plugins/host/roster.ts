@@ -1,0 +1,161 @@
+/** The node's plugins: those of its settings, then those that were added at run time. Follows which are added and disabled. */
+import { EventEmitter, once } from 'node:events';
+import { resolve } from 'node:path';
+import { setTimeout } from 'node:timers/promises';
+import type { NodeId } from '../../model/ids.ts';
+import type { MetadataDocument } from '../../model/metadata/documents.ts';
+import { ADDED_PLUGINS, PLUGINS_MAX } from '../../model/plugins.ts';
+import { configuredPlugins } from '../../settings/plugins.ts';
+import type { Settings } from '../../settings.ts';
+import { Broker, LONG_POLL_MS } from '../broker.ts';
+import { type AddedPlugin, locate } from './added-plugins.ts';
+import type { HostServices } from './instance.ts';
+import { type PluginSource, PluginSupervisor } from './supervisor.ts';
+
+/** A disabled plugin has a document under its name. */
+export const DISABLED_PLUGINS = 'disabled-plugins';
+const RETRY_MS = 100;
+const TRANSACTION_MS = 60_000;
+
+export class Roster {
+  readonly broker: Broker;
+  readonly configured: PluginSupervisor[] = [];
+  readonly #settings: Settings;
+  readonly #services: HostServices;
+  readonly #changed: () => void;
+  readonly #applied = new EventEmitter().setMaxListeners(0);
+  /** Removed plugins that are still stopping. */
+  readonly #leaving = new Set<Promise<void>>();
+  #added = new Map<string, { readonly stored: AddedPlugin; readonly plugin: PluginSupervisor }>();
+  /** Undefined until it has been read. No plugin starts before. */
+  #disabled: ReadonlySet<string> | undefined;
+  #isFollowing = false;
+  #stopped = false;
+  /** The version of the added plugins that `all` reflects. */
+  addedVersion = 0;
+
+  /** @param changed called when a plugin's manifest or state, or the set of plugins, has changed. */
+  constructor(settings: Settings, services: HostServices, changed: () => void) {
+    this.#settings = settings;
+    this.#services = services;
+    this.#changed = changed;
+    this.broker = new Broker(settings.node as NodeId, services.ask);
+  }
+
+  /** In the order of their interceptors. */
+  get all(): PluginSupervisor[] {
+    return [...this.configured, ...[...this.#added.values()].map(({ plugin }) => plugin)];
+  }
+
+  named(name: string): PluginSupervisor | undefined {
+    return this.all.find(({ manifest }) => manifest.name === name);
+  }
+
+  /** @param file null for the schema validator. */
+  sourceOf(file: string | null, options: object = {}, isAdded = false): PluginSource {
+    const settings = this.#settings;
+    return {
+      worker: {
+        file,
+        options,
+        node: settings.node as NodeId,
+        deadlineMs: settings['plugin.deadlineMs'],
+        memoryBytes: settings['plugin.memory'],
+        onFailure: settings['plugin.onFailure'],
+        transactionMs: Math.min(TRANSACTION_MS, settings['transactions.timeoutMsMax']),
+      },
+      ...(isAdded && { locate: () => locate(settings['plugin.folder'], file as string) }),
+    };
+  }
+
+  /** The caller must call {@link stop} even if this throws. */
+  async loadConfigured(): Promise<void> {
+    const entries = configuredPlugins(this.#settings.plugins);
+    if (entries.length > PLUGINS_MAX)
+      throw new Error(`plugins names ${entries.length} files; the limit is ${PLUGINS_MAX}`);
+    for (const { file, options } of entries) {
+      const plugin = await PluginSupervisor.load(this.sourceOf(resolve(file), options), this.#services, this.#changed);
+      const namesake = this.named(plugin.manifest.name);
+      this.configured.push(plugin);
+      if (namesake) throw new Error(`${namesake.status.file} and ${file} are both named ${plugin.manifest.name}`);
+    }
+  }
+
+  /** Starts the enabled plugins, and applies later changes, including those made while this node was cut off. */
+  follow(): void {
+    if (this.#isFollowing) return;
+    this.#isFollowing = true;
+    void this.#follow(ADDED_PLUGINS, (documents, version) => this.#applyAdded(documents, version));
+    void this.#follow(DISABLED_PLUGINS, async (documents) => {
+      this.#disabled = new Set(documents.map(({ key }) => key));
+      for (const plugin of this.all) this.#applyEnabled(plugin);
+    });
+  }
+
+  /** Resolves once `all` reflects this version of the added plugins, or the node is stopping. */
+  async reach(version: number): Promise<void> {
+    while (this.addedVersion < version && !this.#stopped) await once(this.#applied, 'applied');
+  }
+
+  async stop(): Promise<void> {
+    this.#stopped = true;
+    this.#applied.emit('applied');
+    await Promise.all([...this.#leaving, ...this.all.map((plugin) => plugin.stop())]);
+  }
+
+  async #follow(
+    namespace: string,
+    apply: (documents: readonly MetadataDocument[], version: number) => Promise<void>,
+  ): Promise<void> {
+    let knownVersion = -1;
+    while (!this.#stopped) {
+      try {
+        const { version, documents } = await this.broker.readDocuments(namespace, knownVersion, LONG_POLL_MS);
+        if (version === knownVersion || this.#stopped) continue;
+        await apply(documents, version);
+        knownVersion = version;
+      } catch {
+        // The shard is restarting, or the node has not joined its cluster yet.
+        await setTimeout(RETRY_MS, undefined, { ref: false });
+      }
+    }
+  }
+
+  #applyEnabled(plugin: PluginSupervisor): void {
+    if (this.#disabled !== undefined) void plugin.setEnabled(!this.#disabled.has(plugin.manifest.name));
+  }
+
+  async #applyAdded(documents: readonly MetadataDocument[], version: number): Promise<void> {
+    if (documents.length > 0) await this.broker.gateway({ type: 'followTopics' });
+    if (this.#stopped) return;
+    const before = this.#added;
+    const loading: Promise<unknown>[] = [];
+    this.#added = new Map();
+    const entries = documents.map(({ key, json }) => [key, JSON.parse(json) as AddedPlugin] as const);
+    for (const [name, stored] of entries.sort(([, one], [, other]) => one.addedAt - other.addedAt)) {
+      if (this.configured.some(({ manifest }) => manifest.name === name)) {
+        this.#services.logger.warn({ plugin: name }, 'the plugins setting overrides an added plugin of the same name');
+        continue;
+      }
+      const source = this.sourceOf(stored.file, stored.options, true);
+      const known = before.get(name);
+      before.delete(name);
+      const plugin = known?.plugin ?? new PluginSupervisor(source, this.#services, this.#changed, stored.manifest);
+      this.#added.set(name, { stored, plugin });
+      if (known === undefined) {
+        const loaded = plugin.preload();
+        // The file may have been edited while the node was down, so the stored manifest may lack topics.
+        if (stored.changedAt < performance.timeOrigin) loading.push(loaded);
+        this.#applyEnabled(plugin);
+      } else if (known.stored.changedAt !== stored.changedAt) void plugin.replace(source, stored.manifest);
+    }
+    for (const { plugin } of before.values()) {
+      const stopped = plugin.stop().then(() => void this.#leaving.delete(stopped));
+      this.#leaving.add(stopped);
+    }
+    await Promise.all(loading);
+    this.addedVersion = version;
+    this.#changed();
+    this.#applied.emit('applied');
+  }
+}

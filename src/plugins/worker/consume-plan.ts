@@ -1,0 +1,57 @@
+/** A plugin's `consume` declaration with its defaults, and the names of the group and the topics that belong to it. */
+import { deadLetterTopicOf, retryTopicOf } from '../../model/named-queue.ts';
+import { matchesTopic } from '../../model/plugins.ts';
+import type { Backoff } from '../../model/queue.ts';
+import type { AnyPlugin } from './definition.ts';
+import { listOf } from './definition.ts';
+
+type Consume = NonNullable<AnyPlugin['consume']>;
+
+const BATCH_MESSAGES_DEFAULT = 500;
+const DELIVERIES_DEFAULT = 5;
+const BACKOFF_DEFAULT: Backoff = { type: 'exponential', initialMs: 100, maxMs: 30_000 };
+const PLUGIN_TOPIC = /^plugin\.[\w-]+\.(dlq|retry|state(\..+)?)$/;
+
+export interface ConsumePlan extends Required<Pick<Consume, 'handle' | 'from' | 'batchMax' | 'deadLetterTopic'>> {
+  readonly group: string;
+  /** The declared topics and the retry topic, which gets redriven dead letters. */
+  readonly patterns: readonly string[];
+  readonly retryTopic: string;
+  readonly isSingleton: boolean;
+  readonly hasStore: boolean;
+  readonly isTransactional: boolean;
+  /** A plugin without a retry policy may rely on a restart to repair itself, such as to connect again. */
+  readonly restartsOnFailure: boolean;
+  readonly deliveriesMax: number;
+  readonly backoff: Backoff;
+  /** A wildcard leaves out the state and dead letters of plugins, which would feed the consumer its own output. */
+  reads(topic: string): boolean;
+}
+
+export function planOf(name: string, consume: Consume): ConsumePlan {
+  const group = `plugin.${name}`;
+  const { from = 'begin', batchMax = BATCH_MESSAGES_DEFAULT, deadLetterTopic = deadLetterTopicOf(group) } = consume;
+  const retry = consume.retry ?? consume.deadLetterTopic !== undefined;
+  const { deliveriesMax = DELIVERIES_DEFAULT, backoff = BACKOFF_DEFAULT } = typeof retry === 'object' ? retry : {};
+  const retryTopic = retryTopicOf(group);
+  const patterns = [...listOf(consume.topics), retryTopic];
+  return {
+    handle: (messages, context) => consume.handle(messages, context),
+    ...{ from, batchMax, deadLetterTopic, group, patterns, retryTopic, backoff },
+    isSingleton: consume.singleton === true,
+    hasStore: consume.store === true,
+    isTransactional: consume.store === true || consume.exactlyOnce === true,
+    restartsOnFailure: retry === false,
+    deliveriesMax: retry === false || deliveriesMax < 0 ? Number.POSITIVE_INFINITY : deliveriesMax,
+    reads: (topic) =>
+      topic !== deadLetterTopic &&
+      (PLUGIN_TOPIC.test(topic) ? patterns.includes(topic) : matchesTopic(patterns, topic)),
+  };
+}
+
+/** The state topic of the store that a topic's messages use. The retry topic has a store only in a singleton. */
+export function stateTopicOf({ group, hasStore, isSingleton, retryTopic }: ConsumePlan, topic: string): string | null {
+  if (!hasStore) return null;
+  if (isSingleton) return `${group}.state`;
+  return topic === retryTopic ? null : `${group}.state.${topic}`;
+}

@@ -1,0 +1,54 @@
+/** Connects a plugin's consumer to the partitions that this node reads for it, and to the ledgers of their progress. */
+import type { LedPartition } from '../../../actors/plugins/contract.ts';
+import { coordinatorOf } from '../../group/hash.ts';
+import type { Offset, PartitionId } from '../../model/ids.ts';
+import { ConsumerCursor, type ConsumerTools, Stalls } from './consumer.ts';
+import { type Ledger, openGroupLedger } from './ledger.ts';
+import type { Cursor, TailedSource } from './tailer.ts';
+import { Task } from './transaction-ledger.ts';
+
+export class Consumption implements TailedSource {
+  readonly stalls: Stalls;
+  readonly selection: TailedSource['selection'];
+  readonly #tools: ConsumerTools;
+  readonly #transactionMs: number;
+  /** By partition. A singleton has one, under the key null. */
+  readonly #tasks = new Map<PartitionId | null, Task>();
+
+  constructor(tools: ConsumerTools, transactionMs: number) {
+    const { patterns, isSingleton, group } = tools.plan;
+    this.#tools = tools;
+    this.#transactionMs = transactionMs;
+    this.stalls = new Stalls(tools.keeper);
+    // A singleton runs beside its group's coordinator, and so fails over with it.
+    this.selection = { patterns, ...(isSingleton && { ledWith: coordinatorOf(group) as PartitionId }) };
+  }
+
+  reads(topic: string): boolean {
+    return this.#tools.plan.reads(topic);
+  }
+
+  /** Frees the stores of the partitions that have moved to another node. */
+  assigned(partitions: ReadonlySet<PartitionId>): void {
+    for (const id of this.#tasks.keys())
+      if (id === null ? partitions.size === 0 : !partitions.has(id)) this.#tasks.delete(id);
+    for (const { partition } of this.stalls.all) if (!partitions.has(partition)) this.stalls.end(partition);
+  }
+
+  async open(partition: LedPartition, restartAt: Offset | null): Promise<Cursor> {
+    return this.cursorOn(partition, await this.#openLedger(partition, restartAt));
+  }
+
+  cursorOn(partition: LedPartition, ledger: Ledger): Cursor {
+    return new ConsumerCursor(this.#tools, this.stalls, partition, ledger);
+  }
+
+  #openLedger(partition: LedPartition, restartAt: Offset | null): Promise<Ledger> {
+    const { broker, plan } = this.#tools;
+    if (!plan.isTransactional) return openGroupLedger(broker, plan, partition, restartAt);
+    const key = plan.isSingleton ? null : partition.id;
+    const task = this.#tasks.get(key) ?? new Task({ broker, plan, timeoutMs: this.#transactionMs }, partition);
+    this.#tasks.set(key, task);
+    return task.open(partition, restartAt);
+  }
+}

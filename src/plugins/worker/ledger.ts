@@ -1,0 +1,59 @@
+/** Where a consumer's progress in a partition is committed. This file has the plain form: an offset in the plugin's group. */
+import type { LedPartition } from '../../../actors/plugins/contract.ts';
+import { CallboardError } from '../../client/errors.ts';
+import type { Offset } from '../../model/ids.ts';
+import type { Broker } from '../broker.ts';
+import type { ConsumePlan } from './consume-plan.ts';
+import type { Output } from './publisher.ts';
+import type { StoreChanges, StoredValues } from './store.ts';
+
+/** After an error, a new ledger must be opened. */
+export interface Ledger {
+  /** The committed offset. */
+  readonly offset: Offset;
+  /** The committed values, if the consumer has a store. */
+  readonly store: StoredValues | undefined;
+  /** Only a transactional ledger takes changes and outputs. */
+  readonly isTransactional: boolean;
+  /** Partitions that share a store take turns. */
+  exclusively(work: () => Promise<void>): Promise<void>;
+  commit(offset: Offset, changes: StoreChanges, outputs: readonly Output[]): Promise<void>;
+}
+
+/** Returns the offset at which to continue, and whether it is committed. */
+export async function findStart(
+  broker: Broker,
+  { group, from, retryTopic }: ConsumePlan,
+  { id, topic, index }: LedPartition,
+  restartAt: Offset | null,
+): Promise<{ offset: Offset; isCommitted: boolean }> {
+  const { parts } = await broker.group({ call: 'committed', group, places: [{ topic: topic.id, partition: index }] });
+  if (parts[0]?.unstable) throw new CallboardError('UNAVAILABLE', 'a transaction is committing its offset');
+  const offset = restartAt ?? ((parts[0]?.offset ?? -1) as Offset);
+  if (offset >= 0) return { offset, isCommitted: true };
+  const at = topic.name === retryTopic ? 'begin' : from;
+  return { offset: (await broker.partition<'found'>(id, { type: 'find', at })).offset, isCommitted: false };
+}
+
+export async function openGroupLedger(
+  broker: Broker,
+  plan: ConsumePlan,
+  partition: LedPartition,
+  restartAt: Offset | null,
+): Promise<Ledger> {
+  const start = await findStart(broker, plan, partition, restartAt);
+  const ledger = {
+    offset: start.offset,
+    store: undefined,
+    isTransactional: false,
+    exclusively: (work: () => Promise<void>) => work(),
+    async commit(offset: Offset): Promise<void> {
+      const offsets = [{ topic: partition.topic.id, partition: partition.index, offset }];
+      const { parts } = await broker.group({ call: 'commit', group: plan.group, member: '', epoch: -1, offsets });
+      if (parts[0]?.fault) throw CallboardError.from(parts[0].fault);
+      ledger.offset = offset;
+    },
+  };
+  if (!start.isCommitted) await ledger.commit(start.offset);
+  return ledger;
+}

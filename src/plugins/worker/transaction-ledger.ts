@@ -1,0 +1,201 @@
+/**
+ * Commits a consumer's offset, the changes to its store and its output in one transaction.
+ *
+ * A task is one partition, or all partitions of a singleton. It has one transactional id and one partition of a state
+ * topic. Opening the id fences the task's previous owner and ends its transaction, so the state and the offsets that are
+ * read afterwards belong together, and stay current until this owner commits or is fenced in turn.
+ */
+import type { LedPartition } from '../../../actors/plugins/contract.ts';
+import { crc32c } from '../../client/checksum.ts';
+import { CallboardError } from '../../client/errors.ts';
+import { TRANSACTIONAL_FLAG } from '../../model/batch.ts';
+import { stampTime } from '../../model/batch-policy.ts';
+import type { Offset, PartitionId, ProducerEpoch, ProducerId } from '../../model/ids.ts';
+import { MIB } from '../../model/limits.ts';
+import type { Topic, TopicSettings } from '../../model/topic.ts';
+import type { Writer } from '../../transaction/decide.ts';
+import type { Broker } from '../broker.ts';
+import { type ConsumePlan, stateTopicOf } from './consume-plan.ts';
+import { findStart, type Ledger } from './ledger.ts';
+import type { Output } from './publisher.ts';
+import { buildBatch, committedMessages, runsOf, type TimedContent } from './records.ts';
+import { applyChanges, type StoreChanges, type StoredValues } from './store.ts';
+
+/** Only closed segments are compacted, so small ones keep the log short that a new owner must read. */
+const STATE_SETTINGS: Partial<TopicSettings> = {
+  cleanup: 'compact',
+  engine: 'local',
+  durability: 'fsync',
+  segmentBytes: 16 * MIB,
+  batchBytesMax: MIB,
+};
+const NO_WRITER: Writer = { producer: -1, epoch: -1 };
+
+/** The time from opening the transactional id to the first error. */
+interface Session {
+  writer: Writer;
+  /** The latest ledger of each partition. An earlier one may hold messages that the latest has committed. */
+  readonly ledgers: Map<PartitionId, Ledger>;
+}
+
+interface State {
+  readonly topic: Topic;
+  readonly log: PartitionId;
+  readonly values: StoredValues;
+  /** `values` has every committed record before this offset, so a new session reads only the rest. */
+  readTo: Offset;
+}
+
+export interface TaskTools {
+  readonly broker: Broker;
+  readonly plan: ConsumePlan;
+  readonly timeoutMs: number;
+}
+
+export class Task {
+  readonly #tools: TaskTools;
+  readonly #transaction: string;
+  #session: Session | null = null;
+  #state: State | undefined;
+  #tail: Promise<unknown> = Promise.resolve();
+
+  constructor(tools: TaskTools, { topic, index }: LedPartition) {
+    const { group, isSingleton } = tools.plan;
+    this.#tools = tools;
+    this.#transaction = isSingleton ? group : `${group}/${topic.name}/${index}`;
+  }
+
+  open(partition: LedPartition, restartAt: Offset | null): Promise<Ledger> {
+    const { broker, plan } = this.#tools;
+    return this.#inTurn(async () => {
+      const session = this.#session ?? (await this.#openSession(partition));
+      const start = await findStart(broker, plan, partition, restartAt);
+      const ledger = {
+        offset: start.offset,
+        store: this.#state?.values,
+        isTransactional: true,
+        exclusively: (work: () => Promise<void>): Promise<void> =>
+          this.#inTurn(async () => {
+            if (this.#session !== session || session.ledgers.get(partition.id) !== ledger)
+              throw new CallboardError('UNAVAILABLE', 'its transactional id was opened again');
+            await work();
+          }),
+        commit: async (offset: Offset, changes: StoreChanges, outputs: readonly Output[]): Promise<void> => {
+          // The outcome of a failed commit is unknown until a new session has read it.
+          this.#session = null;
+          await this.#commit(session, partition, offset, changes, outputs);
+          this.#session = session;
+          ledger.offset = offset;
+        },
+      };
+      session.ledgers.set(partition.id, ledger);
+      if (!start.isCommitted) await ledger.commit(start.offset, new Map(), []);
+      return ledger;
+    });
+  }
+
+  #inTurn<T>(work: () => Promise<T>): Promise<T> {
+    const result = this.#tail.then(work);
+    this.#tail = Promise.allSettled([result]);
+    return result;
+  }
+
+  async #openSession(partition: LedPartition): Promise<Session> {
+    const { broker, plan, timeoutMs } = this.#tools;
+    const stateTopic = stateTopicOf(plan, partition.topic.name);
+    const [index, count] = plan.isSingleton ? [0, 1] : [partition.index, partition.topic.partitions.length];
+    const topic = stateTopic === null ? null : await broker.ensureTopic(stateTopic, count, STATE_SETTINGS);
+    if (topic !== null && topic.settings.cleanup !== 'compact')
+      throw new Error(`the cleanup of ${topic.name} is ${topic.settings.cleanup}; a store needs compact`);
+    const transaction = this.#transaction;
+    const writer = await broker.transact({ call: 'open', transaction, timeoutMs, before: NO_WRITER });
+    if (topic !== null) await this.#restore(topic, topic.partitions[index] as PartitionId);
+    this.#session = { writer, ledgers: new Map() };
+    return this.#session;
+  }
+
+  async #restore(topic: Topic, log: PartitionId): Promise<void> {
+    const { broker } = this.#tools;
+    if (this.#state?.log !== log) {
+      const { offset } = await broker.partition<'found'>(log, { type: 'find', at: 'begin' });
+      this.#state = { topic, log, values: new Map(), readTo: offset };
+    }
+    const state = this.#state;
+    // A deposed or new leader could report an end that lacks the last transaction.
+    const { offset: end } = await broker.partition<'found'>(log, { type: 'confirm', barrier: true });
+    while (state.readTo < end) {
+      const read = await broker.partition<'records'>(log, { type: 'read', offset: state.readTo, bytesMax: MIB });
+      if (read.next <= state.readTo) throw new CallboardError('UNAVAILABLE', `${topic.name} has an open transaction`);
+      for (const { key, value } of committedMessages(read, topic.name, 0, state.readTo))
+        if (value === null) state.values.delete(String(key));
+        else state.values.set(String(key), value.toString());
+      state.readTo = read.next;
+    }
+  }
+
+  async #commit(
+    session: Session,
+    { topic, index }: LedPartition,
+    offset: Offset,
+    changes: StoreChanges,
+    outputs: readonly Output[],
+  ): Promise<void> {
+    const { broker, plan } = this.#tools;
+    const { writer } = session;
+    const transaction = this.#transaction;
+    const state = this.#state;
+    const byLog = new Map<PartitionId, Output[]>();
+    for (const output of outputs) {
+      if (output.log === state?.log) throw new Error(`a plugin cannot publish to its state topic, ${state.topic.name}`);
+      if (byLog.get(output.log)?.push(output) === undefined) byLog.set(output.log, [output]);
+    }
+    const stageOffset = async (): Promise<void> => {
+      const { parts } = await broker.group({
+        ...{ call: 'commitInTransaction', group: plan.group, member: '', generation: -1 },
+        ...{ transaction, ...writer, joins: true },
+        offsets: [{ topic: topic.id, partition: index, offset, leaderEpoch: -1, metadata: '' }],
+      } as const);
+      if (parts[0]?.fault) throw CallboardError.from(parts[0].fault);
+    };
+    const [stateEnd] = await Promise.all([
+      state && this.#append(writer, state.topic, state.log, recordsOf(changes)),
+      stageOffset(),
+      ...[...byLog].map(([log, records]) => this.#append(writer, (records[0] as Output).target, log, records)),
+    ]);
+    session.writer = await broker.transact({ call: 'end', transaction, ...writer, commit: true, protocol: 2 });
+    if (state === undefined || stateEnd === undefined) return;
+    applyChanges(state.values, changes);
+    state.readTo = stateEnd;
+  }
+
+  /** Each transaction has its own epoch (KIP-890), so its sequences start at 0. Returns the offset after the records. */
+  async #append(
+    { producer, epoch }: Writer,
+    { settings }: Topic,
+    log: PartitionId,
+    records: readonly TimedContent[],
+  ): Promise<Offset | undefined> {
+    const identity = { producerId: producer as ProducerId, producerEpoch: epoch as ProducerEpoch };
+    const transaction = { id: this.#transaction, joins: true };
+    let baseSequence = 0;
+    let end: Offset | undefined;
+    for (const run of runsOf(records, Math.min(settings.batchBytesMax, MIB))) {
+      const bytes = buildBatch(run, { ...identity, baseSequence }, TRANSACTIONAL_FLAG);
+      if (settings.timestamps === 'append') stampTime(bytes, Date.now(), crc32c);
+      const request = { type: 'append', acks: 'all', bytes, transaction } as const;
+      end = ((await this.#tools.broker.partition<'appended'>(log, request)).baseOffset + run.length) as Offset;
+      baseSequence += run.length;
+    }
+    return end;
+  }
+}
+
+function recordsOf(changes: StoreChanges): TimedContent[] {
+  const timestamp = Date.now();
+  return Array.from(changes, ([key, json]) => ({
+    key: Buffer.from(key),
+    value: json === null ? null : Buffer.from(json),
+    headers: [],
+    timestamp,
+  }));
+}

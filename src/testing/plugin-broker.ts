@@ -1,0 +1,127 @@
+/** The broker of `testPlugin`: answers a plugin's requests from memory, and records what it publishes and sends. */
+import { deserialize } from 'node:v8';
+import type { BatcherRequest } from '../../actors/batcher/contract.ts';
+import type { CatalogRequest } from '../../actors/catalog/contract.ts';
+import type { MetadataRequest } from '../../actors/metadata-cache/contract.ts';
+import type { PluginGatewayRequest } from '../../actors/plugins/contract.ts';
+import type { Message } from '../../runtime/actor.ts';
+import { ReceivedMessage } from '../client/received-message.ts';
+import { admit } from '../delivery/admission.ts';
+import { type Fault, fault, ok } from '../model/faults.ts';
+import { id, type PartitionId, type TopicId } from '../model/ids.ts';
+import type { NewMessage, PublishOutcome } from '../model/message.ts';
+import type { MetadataDocument } from '../model/metadata/documents.ts';
+import { TOPIC_DEFAULTS, type Topic, type TopicSettings } from '../model/topic.ts';
+import type { Ask } from '../plugins/broker.ts';
+import type { ActorAddress } from '../plugins/index.ts';
+import { toBuffer } from '../plugins/worker/records.ts';
+
+type Request = BatcherRequest | CatalogRequest | MetadataRequest | PluginGatewayRequest;
+
+export class MemoryBroker {
+  readonly sent: { readonly to: ActorAddress; readonly message: unknown }[] = [];
+  readonly published: ReceivedMessage[] = [];
+  readonly #partitions: number;
+  readonly #now: () => number;
+  readonly #topics = new Map<string, Topic>();
+  readonly #logs: ReceivedMessage[][] = [];
+  readonly #documents = new Map<string, Map<string, MetadataDocument>>();
+  #version = 0;
+
+  constructor(partitions: number, now: () => number) {
+    this.#partitions = partitions;
+    this.#now = now;
+  }
+
+  get topics(): Topic[] {
+    return [...this.#topics.values()];
+  }
+
+  log(partition: PartitionId): readonly ReceivedMessage[] {
+    return this.#logs[partition] ?? [];
+  }
+
+  documents(namespace: string): MetadataDocument[] {
+    return [...(this.#documents.get(namespace)?.values() ?? [])];
+  }
+
+  /** Creates a missing topic. */
+  topic(name: string, count = this.#partitions, settings: Partial<TopicSettings> = {}): Topic {
+    const topic = this.#topics.get(name) ?? {
+      id: id<TopicId>(this.#topics.size),
+      name,
+      createdAt: id(this.#now()),
+      partitions: Array.from({ length: count }, () => id<PartitionId>(this.#logs.push([]) - 1)),
+      settings: { ...TOPIC_DEFAULTS, ...settings },
+      version: 0,
+    };
+    this.#topics.set(name, topic);
+    return topic;
+  }
+
+  append(message: NewMessage): ReceivedMessage | Fault {
+    const topic = this.topics[message.topic] as Topic;
+    const admitted = admit(message, topic, this.#now(), 0);
+    if ('code' in admitted) return admitted;
+    const log = this.#logs[admitted.log] as ReceivedMessage[];
+    const stored = new ReceivedMessage({
+      ...{ topic: topic.name, partition: admitted.partition, offset: log.length, timestamp: admitted.timestamp },
+      ...{ key: toBuffer(message.key), value: toBuffer(message.value) },
+      headers: message.headers.map(({ key, value }) => ({ key, value: toBuffer(value) })),
+    });
+    log.push(stored);
+    return stored;
+  }
+
+  publish(message: NewMessage): PublishOutcome {
+    const stored = this.append(message);
+    if ('code' in stored) return { fault: stored };
+    this.published.push(stored);
+    return { partition: id(stored.partition), offset: id(stored.offset) };
+  }
+
+  readonly ask: Ask = async (to, request) => this.#answer(to.node, request as Request) as Message;
+
+  #answer(node: number, request: Request): object {
+    switch (request.type) {
+      case 'resolve': {
+        const name = String(request.topic);
+        if (request.create || this.#topics.has(name)) return { type: 'resolved', topic: this.topic(name) };
+        return { type: 'refused', fault: fault('UNKNOWN_TOPIC', `topic ${name} does not exist`) };
+      }
+      case 'create':
+        return { type: 'changed', topic: this.topic(request.name, request.partitions, request.settings) };
+      case 'publish':
+        return { type: 'published', outcomes: request.messages.map((message) => this.publish(message)) };
+      case 'readDocuments': {
+        const version = this.#documents.has(request.namespace) ? this.#version : 0;
+        return { type: 'documents', version, documents: this.documents(request.namespace) };
+      }
+      case 'writeDocuments':
+        return this.#write(request);
+      case 'liveNodes':
+        return { type: 'pluginResult', result: ok([node]) };
+      case 'pluginCall': {
+        const { plugin, actor } = request.call as Extract<typeof request.call, { kind: 'deliver' }>;
+        const [message] = deserialize(request.payload as Uint8Array);
+        this.sent.push({ to: { plugin, node, ...(actor && { actor }) }, message });
+        return { type: 'pluginResult', result: ok('sent') };
+      }
+      default:
+        throw new Error(`testPlugin has no answer to ${request.type}`);
+    }
+  }
+
+  #write({ namespace, writes }: Extract<CatalogRequest, { type: 'writeDocuments' }>): object {
+    const documents = this.#documents.get(namespace) ?? new Map<string, MetadataDocument>();
+    const versionOf = (key: string): number => documents.get(key)?.version ?? 0;
+    if (writes.some(({ key, ifVersion = versionOf(key) }) => ifVersion !== versionOf(key)))
+      return { type: 'refused', fault: fault('VERSION_CONFLICT', 'the document has changed') };
+    const version = ++this.#version;
+    for (const { key, json } of writes)
+      if (json === null) documents.delete(key);
+      else documents.set(key, { key, json, version });
+    this.#documents.set(namespace, documents);
+    return { type: 'documentsWritten', version };
+  }
+}

@@ -1,0 +1,370 @@
+/** Runs a plugin in a test's own process, with the code of the real host on a broker in memory and a manual clock. */
+import { setImmediate } from 'node:timers/promises';
+import { serialize } from 'node:v8';
+import type { LedPartition, PluginOutcome, Rejection } from '../../actors/plugins/contract.ts';
+import { CallboardError } from '../client/errors.ts';
+import type { OutgoingMessage } from '../client/message.ts';
+import type { ReceivedMessage } from '../client/received-message.ts';
+import { ANONYMOUS } from '../model/access.ts';
+import { BATCH_HEADER_BYTES } from '../model/batch.ts';
+import { id, type NodeId, type Offset, type PartitionId } from '../model/ids.ts';
+import { MIB } from '../model/limits.ts';
+import type { BrokerEvent, RecordOrigin } from '../model/plugins.ts';
+import { Records } from '../model/record.ts';
+import { Broker } from '../plugins/broker.ts';
+import type { ActorAddress, Identity, Login, Plugin, Timer } from '../plugins/index.ts';
+import { type ConsumePlan, planOf, stateTopicOf } from '../plugins/worker/consume-plan.ts';
+import { type Configured, configure, expect } from '../plugins/worker/definition.ts';
+import type { Ledger } from '../plugins/worker/ledger.ts';
+import { draftOf } from '../plugins/worker/publisher.ts';
+import { buildBatch, messageAt } from '../plugins/worker/records.ts';
+import { parseRoute, ROUTE_HEADER } from '../plugins/worker/route-header.ts';
+import { RunningPlugin } from '../plugins/worker/running-plugin.ts';
+import { applyChanges, type StoredValues } from '../plugins/worker/store.ts';
+import type { Cursor } from '../plugins/worker/tailer.ts';
+import { type Stall, type WorkerCall, withStall } from '../plugins/worker-protocol.ts';
+import { ManualClock } from './manual-clock.ts';
+import { MemoryBroker } from './plugin-broker.ts';
+
+export interface TestPluginOptions {
+  /** The plugin's options, as an operator would give them. */
+  readonly options?: object;
+  /** Where the clock starts, in Unix ms. Default: the present. */
+  readonly now?: number;
+  /** The number of partitions of each topic. Default: 1. */
+  readonly partitions?: number;
+}
+
+export interface Interception {
+  /** The record as it is stored, or null if it was rejected. */
+  readonly stored: ReceivedMessage | null;
+  readonly rejected: string | null;
+  /** The topics that get a copy. */
+  readonly routedTo: readonly string[];
+}
+
+const NODE = id<NodeId>(1);
+const LOCAL_CLIENT: RecordOrigin = { protocol: 'native', user: ANONYMOUS, clientId: '', address: '127.0.0.1' };
+/** The defaults of a node. */
+const WORKER = { file: '', options: {}, node: NODE, deadlineMs: 5_000, memoryBytes: 512 * MIB, transactionMs: 60_000 };
+const NO_BYTES = new Uint8Array(0);
+
+/**
+ * Checks a plugin and its options as a node does, and starts it.
+ * @example
+ * const plugin = await testPlugin(deviceStats, { options: { topic: 'readings' } });
+ * await plugin.consume({ topic: 'readings', key: 'a', value: '{"temp":21}' });
+ * assert.deepEqual(plugin.store().get('a'), { count: 1, mean: 21 });
+ */
+export async function testPlugin<Inbox, Options>(
+  plugin: Plugin<Inbox, Options>,
+  { options = {}, now = Date.now(), partitions = 1, ...unknown }: TestPluginOptions = {},
+): Promise<TestedPlugin<Inbox>> {
+  const [misplaced] = Object.keys(unknown);
+  expect(misplaced === undefined, 'an option of testPlugin', misplaced, 'options, now or partitions');
+  expect(Number.isSafeInteger(now) && now >= 0, 'now', now, 'a time in Unix ms');
+  expect(Number.isInteger(partitions) && partitions >= 1 && partitions <= 1_000, 'partitions', partitions, '1 to 1000');
+  const tested = new TestedPlugin<Inbox>(await configure(plugin, JSON.parse(JSON.stringify(options))), now, partitions);
+  await tested.restart();
+  return tested;
+}
+
+/**
+ * Each method resolves once the plugin is idle. If a handler throws where a node would restart the plugin, it is
+ * restarted here too, and the method rejects with the error.
+ */
+export class TestedPlugin<Inbox = never> {
+  readonly logs: { readonly level: 'debug' | 'info' | 'warn' | 'error'; readonly text: string }[] = [];
+  /** What restarted the plugin. */
+  readonly crashes: unknown[] = [];
+  readonly #configured: Configured;
+  readonly #plan: ConsumePlan | undefined;
+  readonly #clock: ManualClock;
+  readonly #broker: MemoryBroker;
+  readonly #offsets = new Map<PartitionId, Offset>();
+  /** By `state topic/partition`. */
+  readonly #stores = new Map<string, StoredValues>();
+  readonly #cursors = new Map<PartitionId, { readonly cursor: Cursor; retry?: Timer | undefined }>();
+  #running: RunningPlugin | undefined;
+  #stalls: readonly Stall[] = [];
+  #attempt: Stall | null = null;
+  /** Resolves when the current incarnation crashes, which ends the wait for a handler that hangs. */
+  #crashed: Promise<void> = Promise.resolve();
+  #isDown = false;
+
+  /** Use {@link testPlugin} instead. */
+  constructor(configured: Configured, now: number, partitions: number) {
+    const { name, consume } = configured.definition;
+    this.#configured = configured;
+    this.#plan = consume && planOf(name, consume);
+    this.#clock = new ManualClock(now);
+    this.#broker = new MemoryBroker(partitions, () => this.now);
+  }
+
+  get now(): number {
+    return this.#clock.now();
+  }
+
+  /** The committed messages of `context.publish`, in order. */
+  get published(): ReceivedMessage[] {
+    return this.#broker.published.filter(({ topic }) => topic !== this.#plan?.deadLetterTopic);
+  }
+
+  get deadLetters(): ReceivedMessage[] {
+    return this.#broker.published.filter(({ topic }) => topic === this.#plan?.deadLetterTopic);
+  }
+
+  /** The messages of `context.send` to other plugins and nodes. */
+  get sent(): readonly { readonly to: ActorAddress; readonly message: unknown }[] {
+    return this.#broker.sent;
+  }
+
+  /** The messages whose offsets are not committed, because their partition waits for a retry. */
+  get pending(): ReceivedMessage[] {
+    return this.#partitions().flatMap(({ id }) => this.#broker.log(id).slice(this.#offsets.get(id) ?? 0));
+  }
+
+  /** The values of `context.state`. */
+  get state(): Record<string, unknown> {
+    const documents = this.#broker.documents(`plugin-state/${this.#configured.definition.name}`);
+    return Object.fromEntries(documents.map(({ key, json }) => [key, JSON.parse(json)]));
+  }
+
+  /** The counters and gauges since the last start. */
+  get metrics(): Record<string, number> {
+    return Object.fromEntries([...(this.#running?.metrics ?? [])].map(([name, { value }]) => [name, value]));
+  }
+
+  /** A copy of a partition's committed store. The topic may be omitted if only one has been consumed. */
+  store<T = unknown>(topic?: string, partition = 0): Map<string, T> {
+    const plan = this.#plan;
+    if (!plan?.hasStore) throw new TypeError('the plugin has no store');
+    const topics = [...new Set(this.#partitions().map((one) => one.topic.name))];
+    expect(topic !== undefined || plan.isSingleton || topics.length < 2, 'topic', topic, topics.join(' or '));
+    const values = this.#storeOf(plan, topic ?? topics[0] ?? '', partition) ?? [];
+    return new Map([...values].map(([key, json]) => [key, JSON.parse(json)]));
+  }
+
+  /** Appends messages to their topics, without interceptors, and lets the plugin consume them. */
+  async consume(messages: OutgoingMessage | readonly OutgoingMessage[]): Promise<void> {
+    for (const message of [messages].flat()) {
+      expect(this.#plan?.reads(message.topic) === true, 'topic', message.topic, 'one that the plugin consumes');
+      this.#append(message.topic, draftOf(message, this.now));
+    }
+    await this.#settle();
+  }
+
+  /**
+   * Publishes a record as a client does. An accepted record is stored, and reaches `consume` if that covers its topic.
+   * If the interceptor throws, the result is what the client would get, and the error is in {@link crashes}.
+   */
+  async intercept(message: OutgoingMessage, origin: Partial<RecordOrigin> = {}): Promise<Interception> {
+    const draft = draftOf(message, this.now);
+    const batch = buildBatch([draft], { producerId: id(0), producerEpoch: id(0), baseSequence: 0 });
+    const { topic } = draft;
+    const flags = { independent: true, fromPlugin: false, hasSchema: false, registryVersion: 0 };
+    const origins = [[0, { ...LOCAL_CLIENT, ...origin }]] as const;
+    const outcome = await this.#call({ kind: 'intercept', topic, ...flags, origins, rejected: [] }, batch);
+    if (outcome?.result.ok === false) throw CallboardError.from(outcome.result.fault);
+    if (outcome !== null && this.#isDown) await this.#start();
+    const [, rejected = null] = (outcome?.result.value as Rejection[] | undefined)?.[0] ?? [];
+    let result: Interception = { stored: null, rejected, routedTo: [] };
+    if (outcome !== null && rejected === null) {
+      const final = outcome.batch ?? batch;
+      const records = new Records(final, final.subarray(BATCH_HEADER_BYTES));
+      records.next();
+      const record = messageAt(records, topic, -1);
+      const routes = record.headers.flatMap((header) => parseRoute(header) ?? []);
+      const { key, value, headers, timestamp } = record;
+      const stored = this.#append(topic, { ...draft, key, value, headers });
+      const copy = { key, value, timestamp, headers: headers.filter((header) => header.key !== ROUTE_HEADER) };
+      for (const route of routes) this.#append(route.topic, { ...copy, ...route, partition: id(route.partition) });
+      result = { stored, rejected, routedTo: routes.map((route) => route.topic) };
+    }
+    await this.#settle();
+    return result;
+  }
+
+  /** Sends a message to `receive`, or to the child with this path. */
+  async send(message: Inbox, actor = ''): Promise<void> {
+    const from = { plugin: 'test', node: NODE };
+    const outcome = await this.#call({ kind: 'deliver', plugin: '', actor }, serialize([message, from]));
+    expect(
+      outcome?.result.ok === true && outcome.result.value === 'sent',
+      'actor',
+      actor,
+      'the path of a running child',
+    );
+    await this.#settle();
+  }
+
+  async emit(event: BrokerEvent): Promise<void> {
+    await this.#call({ kind: 'events', events: [event] });
+    await this.#settle();
+  }
+
+  /** Calls `authenticate`, or `identify` for the type `none`. Resolves with null if the plugin does not accept the login. */
+  async login(login: Login): Promise<Identity | null> {
+    const outcome = await this.#call({ kind: 'authenticate', login });
+    await this.#settle();
+    return outcome?.result.ok ? (outcome.result.value as Identity | null) : null;
+  }
+
+  /** Moves the clock, and runs the timers and retries that become due, in order. */
+  async advance(ms: number): Promise<void> {
+    expect(Number.isSafeInteger(ms) && ms >= 0, 'ms', ms, 'a whole number from 0');
+    const end = this.now + ms;
+    const crashes = this.crashes.length;
+    while (this.#clock.step(end)) await this.#work();
+    if (this.crashes.length > crashes) throw this.crashes[crashes];
+  }
+
+  /** Ends the plugin as a crash does, and starts it on its committed state. Variables of its module keep their values. */
+  async restart(): Promise<void> {
+    await this.#start();
+    await this.#settle();
+  }
+
+  /** Runs the `stop` handlers. */
+  async stop(): Promise<void> {
+    await Promise.race([this.#running?.stop(), this.#crashed]);
+    this.#running = undefined;
+    if (this.#isDown) throw this.crashes.at(-1);
+  }
+
+  [Symbol.asyncDispose](): Promise<void> {
+    return this.#running ? this.stop() : Promise.resolve();
+  }
+
+  get #plugin(): RunningPlugin {
+    if (this.#running === undefined) throw new Error('the plugin has stopped');
+    return this.#running;
+  }
+
+  /** @throws if the `start` handler fails. */
+  async #start(): Promise<void> {
+    this.#running?.actor.kill();
+    for (const { retry } of this.#cursors.values()) retry?.cancel();
+    this.#cursors.clear();
+    this.#isDown = false;
+    let onCrash = (): void => undefined;
+    this.#crashed = new Promise((resolve) => {
+      onCrash = resolve;
+    });
+    const isCurrent = (): boolean => this.#running === running && !this.#isDown;
+    const logAt = (level: 'debug' | 'info' | 'warn' | 'error') => (text: string) =>
+      void this.logs.push({ level, text: String(text) });
+    const running: RunningPlugin = new RunningPlugin(this.#configured, {
+      options: { ...WORKER, onFailure: 'closed' },
+      // A handler that outlives its incarnation can no longer reach the broker.
+      broker: new Broker(NODE, (to, request) =>
+        isCurrent() ? this.#broker.ask(to, request) : new Promise(() => null),
+      ),
+      log: { debug: logAt('debug'), info: logAt('info'), warn: logAt('warn'), error: logAt('error') },
+      clock: this.#clock,
+      keeper: {
+        attempt: async (stall) => {
+          if (isCurrent()) this.#attempt = stall;
+        },
+        keep: (stalls) => {
+          if (isCurrent()) this.#stalls = stalls;
+        },
+      },
+      crash: (reason) => {
+        if (!isCurrent()) return;
+        if (this.#attempt !== null) this.#stalls = withStall(this.#stalls, this.#attempt, String(reason));
+        this.#attempt = null;
+        this.#isDown = true;
+        this.crashes.push(reason instanceof Error ? reason : new Error(String(reason)));
+        running.actor.kill();
+        onCrash();
+      },
+    });
+    this.#running = running;
+    await Promise.race([running.start(this.#stalls), this.#crashed]);
+    if (this.#isDown) throw this.crashes.at(-1);
+  }
+
+  /** Resolves with null if the plugin crashes before it responds. */
+  async #call(call: WorkerCall, bytes: Uint8Array = NO_BYTES): Promise<PluginOutcome | null> {
+    const outcomes: PluginOutcome[] = [];
+    const handled = this.#plugin.handle(call, bytes, async (outcome) => void outcomes.push(outcome));
+    await Promise.race([handled, this.#crashed]);
+    return outcomes[0] ?? null;
+  }
+
+  async #settle(): Promise<void> {
+    const crashes = this.crashes.length - Number(this.#isDown);
+    await this.#work();
+    if (this.crashes.length > crashes) throw this.crashes[crashes];
+  }
+
+  async #work(): Promise<void> {
+    do {
+      await setImmediate();
+      if (this.#isDown) await this.#start();
+    } while (this.#plugin.actor.isBusy || (await this.#deliver()));
+  }
+
+  /** Delivers the messages of one partition. Returns false if none has any that are due. */
+  async #deliver(): Promise<boolean> {
+    for (const partition of this.#partitions()) {
+      const log = this.#broker.log(partition.id);
+      const state = this.#cursors.get(partition.id) ?? { cursor: this.#open(partition) };
+      this.#cursors.set(partition.id, state);
+      const { cursor } = state;
+      if (state.retry !== undefined || cursor.offset >= log.length) continue;
+      const advanced = cursor.advance(log.slice(cursor.offset), id(log.length));
+      const waitMs = await Promise.race([advanced, this.#crashed]).catch((error) =>
+        this.#isDown ? 0 : Promise.reject(error),
+      );
+      if (waitMs)
+        state.retry = this.#clock.after(waitMs, () => {
+          state.retry = undefined;
+        });
+      return true;
+    }
+    return false;
+  }
+
+  #open(partition: LedPartition): Cursor {
+    const plan = this.#plan as ConsumePlan;
+    const store = this.#storeOf(plan, partition.topic.name, partition.index);
+    const offsets = this.#offsets;
+    const ledger: Ledger = {
+      get offset() {
+        return offsets.get(partition.id) ?? id<Offset>(0);
+      },
+      store,
+      isTransactional: plan.isTransactional,
+      exclusively: (work) => work(),
+      commit: async (offset, changes, outputs) => {
+        offsets.set(partition.id, offset);
+        if (store !== undefined) applyChanges(store, changes);
+        for (const output of outputs) this.#broker.publish({ ...output, topic: output.target.id });
+      },
+    };
+    return this.#plugin.consumption?.cursorOn(partition, ledger) as Cursor;
+  }
+
+  #storeOf(plan: ConsumePlan, topic: string, partition: number): StoredValues | undefined {
+    const stateTopic = stateTopicOf(plan, topic);
+    if (stateTopic === null) return undefined;
+    const key = `${stateTopic}/${plan.isSingleton ? 0 : partition}`;
+    const values = this.#stores.get(key) ?? new Map();
+    this.#stores.set(key, values);
+    return values;
+  }
+
+  #partitions(): LedPartition[] {
+    return this.#broker.topics
+      .filter(({ name }) => this.#plan?.reads(name))
+      .flatMap((topic) => topic.partitions.map((log, index): LedPartition => ({ id: log, index: id(index), topic })));
+  }
+
+  #append(topic: string, draft: ReturnType<typeof draftOf>): ReceivedMessage {
+    const stored = this.#broker.append({ ...draft, topic: this.#broker.topic(topic).id });
+    if ('code' in stored) throw CallboardError.from(stored);
+    return stored;
+  }
+}
