@@ -7,6 +7,7 @@ import type { PortableRecord } from '../../src/catalog/restore-checks.ts';
 import { BACKUP_DOCUMENTS, INTERNAL_LOGS, isStateLog } from '../../src/model/backup.ts';
 import { type Fault, failed, ok, type Result } from '../../src/model/faults.ts';
 import { id, type PartitionId } from '../../src/model/ids.ts';
+import { SCHEMAS_NAMESPACE } from '../../src/model/metadata/schemas.ts';
 import type { Cut, LogId } from '../../src/requests/backups.ts';
 import { type CatalogRequest, type CatalogResponse, catalogAddress } from '../catalog/contract.ts';
 import { type Task, wait } from '../messaging/task.ts';
@@ -26,7 +27,8 @@ type Snapshot = Extract<CatalogResponse, { readonly type: 'snapshot' }>;
 const INTERNAL = INTERNAL_LOGS.map((log): LogId => ({ topic: id(0), log }));
 const HELD = INTERNAL.filter(({ log }) => isStateLog(log));
 
-const isSchemas = (record: PortableRecord): boolean => record.type === 'documents' && record.namespace === 'schemas';
+const isSchemas = (record: PortableRecord): boolean =>
+  record.type === 'documents' && record.namespace === SCHEMAS_NAMESPACE;
 
 const logsOf = (records: readonly PortableRecord[]): LogId[] => [
   ...INTERNAL,

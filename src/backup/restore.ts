@@ -9,7 +9,7 @@ import { batchesIn, readBaseOffset, readNextOffset } from '../model/batch.ts';
 import { type BatchRange, RANGE_OFFSETS_MAX } from '../model/batch-range.ts';
 import { id, type Offset, type PartitionIndex } from '../model/ids.ts';
 import { KIB, MIB } from '../model/limits.ts';
-import type { Topic } from '../model/topic.ts';
+import { mayExpire, type Topic } from '../model/topic.ts';
 import type { LogId, RestoreRequest } from '../requests/backups.ts';
 import { call, inParallel, type Job, pause } from './job.ts';
 import { type BackedUpLog, type Manifest, sizeOf } from './manifest.ts';
@@ -32,8 +32,11 @@ interface Source extends LogId {
   around(offset: number): Promise<{ readonly batches: readonly Uint8Array[]; readonly end: number }>;
 }
 
-/** @returns what was adapted to the cluster, or needs attention. */
-export async function restoreBackup(target: Target, manifest: Manifest, job: Job): Promise<string[]> {
+/**
+ * @param retention false switches retention by age off, so that an old backup does not expire at once.
+ * @returns what was adapted to the cluster, or needs attention.
+ */
+export async function restoreBackup(target: Target, manifest: Manifest, job: Job, retention = true): Promise<string[]> {
   const step = (action: RestoreRequest['action'], more: Partial<RestoreRequest>) =>
     call(job, { call: 'restore', action, id: manifest.id, bytes: NO_BYTES, ...more } as RestoreRequest);
   const metadata = await readMetadata(target, manifest);
@@ -42,12 +45,13 @@ export async function restoreBackup(target: Target, manifest: Manifest, job: Job
   const needs = await verifyBackup(target, manifest, job);
   const { startedAt, batchBytesMax } = await step('begin', { needs });
 
-  const notes: string[] = [];
+  const notes = retention ? expiryNotes(topicsOf(metadata), Date.now() - manifest.createdAt) : [];
   const load = async (pages: readonly Uint8Array[]): Promise<void> => {
     for (const bytes of pages) notes.push(...(await step('load', { bytes })).notes);
   };
   job.progress.begin('creating the topics');
-  await load(pagesOf(metadata.filter(({ type }) => type !== 'documents')));
+  const definitions = metadata.filter(({ type }) => type !== 'documents');
+  await load(pagesOf(retention ? definitions : definitions.map(withoutRetention)));
 
   const logs = new Map(manifest.logs.map((log) => [log.log, log]));
   const unused = INTERNAL_LOGS.filter((log) => isStateLog(log) && !logs.has(log)).map(
@@ -74,6 +78,22 @@ export async function restoreBackup(target: Target, manifest: Manifest, job: Job
   notes.push(...(await step('finish', { bytes: pages.at(-1) as Uint8Array })).notes);
   job.progress.begin('ending open transactions');
   return [...notes, ...(await awaitTransactions(job, topics, logs))];
+}
+
+/** A topic with `keepUnconsumed` keeps what its consumers need anyway. */
+const expiresByAge = ({ settings }: Topic): boolean =>
+  mayExpire(settings) && settings.retentionMs >= 0 && !settings.keepUnconsumed;
+
+const expiryNotes = (topics: readonly Topic[], ageMs: number): string[] =>
+  topics
+    .filter((topic) => expiresByAge(topic) && topic.settings.retentionMs < ageMs)
+    .map(({ name }) => `topic ${name}: its records are older than its retentionMs; only --no-retention keeps them`);
+
+function withoutRetention(record: PortableRecord): PortableRecord {
+  if (record.type !== 'topic' || !expiresByAge(record.topic)) return record;
+  const { settings, own, configText: { retentionMs: _, ...configText } = {} } = record.topic;
+  const owned = own && { own: [...new Set([...own, 'retentionMs' as const])] };
+  return { ...record, topic: { ...record.topic, settings: { ...settings, retentionMs: -1 }, configText, ...owned } };
 }
 
 /** One record for each document. Those that could lock out the restoring user come last, with the end of the restore. */
@@ -201,7 +221,10 @@ async function awaitTransactions(
         call: 'offsets',
         parts: asked.map(({ topic, partition }) => ({ topic, partition, at: 'end' })),
       });
-      const open = asked.filter(({ end }, at) => !(Object(parts[at]).offset >= end));
+      const open = asked.filter(({ end }, at) => {
+        const part = parts[at];
+        return part !== undefined && ('fault' in part ? part.fault.retryable : part.offset < end);
+      });
       waiting.push(...open);
       if (open.length > 0) await pause(job);
     }

@@ -6,6 +6,8 @@ import { BackupDamaged, type Manifest, objectsOf, sizeOf } from '../../backup/ma
 import { restoreBackup } from '../../backup/restore.ts';
 import { type Listed, openTarget, type Target } from '../../backup/target.ts';
 import { verifyBackup } from '../../backup/verify.ts';
+import { CallboardError } from '../../client/index.ts';
+import { printable } from '../../model/printable.ts';
 import { quoteShort } from '../../model/text.ts';
 import { withClient } from '../client.ts';
 import { type CommandContext, command, globalsOf, print } from '../command.ts';
@@ -72,14 +74,22 @@ async function usingTarget<T>(
   }
 }
 
-function usingCluster<T>(
+async function usingCluster<T>(
   self: Command,
   context: CommandContext,
   job: Pick<Job, 'progress' | 'signal'>,
   work: (job: Job) => Promise<T>,
 ): Promise<T> {
   const timeoutMs = parseDuration(self.opts().timeout);
-  return withClient(self, context, Math.min(timeoutMs, CONNECT_MS), (client) => work({ ...job, client, timeoutMs }));
+  try {
+    return await withClient(self, context, Math.min(timeoutMs, CONNECT_MS), (client) =>
+      work({ ...job, client, timeoutMs }),
+    );
+  } catch (error) {
+    // These refusals say what to do, and the code's general hint is about malformed requests.
+    const isExplained = error instanceof CallboardError && ['INVALID_REQUEST', 'BATCH_TOO_LARGE'].includes(error.code);
+    throw isExplained ? new CommandError(EXIT.refused, printable(error.message)) : error;
+  }
 }
 
 /** The backup that `--id` names, or else all. */
@@ -196,11 +206,14 @@ function restore(context: CommandContext): Command {
   ]);
   return withRetries(withTarget(self, 'from'))
     .option('--id <backup>', 'the backup to restore (default: the newest that was finished)')
+    .option('--no-retention', 'set retentionMs to -1 in the restored topics, so that old records do not expire')
     .action(async () => {
       const { manifest, notes } = await usingTarget(self, context, async (target, local) => {
         const chosen = await manifestToRestore(self, target);
         try {
-          const said = await usingCluster(self, context, local, (job) => restoreBackup(target, chosen, job));
+          const said = await usingCluster(self, context, local, (job) =>
+            restoreBackup(target, chosen, job, self.opts().retention),
+          );
           return { manifest: chosen, notes: said };
         } catch (error) {
           if (error instanceof BackupDamaged) throw damaged(chosen.id, error.message);

@@ -1,5 +1,6 @@
 /** The workloads of the cluster simulation, besides the partition workload that `callboard/testing` exports. */
 import { amqp } from '../amqp/workload.ts';
+import { backup } from '../backup/workload.ts';
 import { mqtt } from '../mqtt/workload.ts';
 import { queues } from '../queues/workload.ts';
 import { rocketmq } from '../rocketmq/workload.ts';
@@ -7,4 +8,4 @@ import { settings } from '../settings.ts';
 import { transactions } from '../transactions/workload.ts';
 import type { ClusterWorkload } from './workload.ts';
 
-export const WORKLOADS: readonly ClusterWorkload[] = [queues, mqtt, amqp, rocketmq, transactions, settings];
+export const WORKLOADS: readonly ClusterWorkload[] = [queues, mqtt, amqp, rocketmq, transactions, settings, backup];

@@ -1,4 +1,4 @@
-/** Bugs that the MQTT, AMQP, RocketMQ and Kafka transaction workloads of the cluster simulation must catch. */
+/** Bugs that the MQTT, AMQP, RocketMQ, Kafka transaction and backup workloads of the cluster simulation must catch. */
 import type { PlantedBug } from './bugs.ts';
 
 const caughtBy = (workload: string, bugs: readonly PlantedBug[]): PlantedBug[] =>
@@ -199,4 +199,21 @@ const transactions = caughtBy('transactions', [
   },
 ]);
 
-export const protocolBugs: readonly PlantedBug[] = [...mqtt, ...amqp, ...rocketmq, ...transactions];
+const backup = caughtBy('backup', [
+  {
+    name: 'a held state log acknowledges',
+    file: 'actors/partition/write/waiters.ts',
+    old: 'this.holds?.acknowledgedTo ?? Number.POSITIVE_INFINITY',
+    planted: 'Number.POSITIVE_INFINITY',
+    why: 'a cut shows a write without one that it depends on',
+  },
+  {
+    name: 'an epoch marker interrupts a restore',
+    file: 'actors/partition/replication/store.ts',
+    old: 'if (this.#parts.appends.isEndReserved) return false;',
+    planted: '',
+    why: 'the marker takes the offset of a restored record',
+  },
+]);
+
+export const protocolBugs: readonly PlantedBug[] = [...mqtt, ...amqp, ...rocketmq, ...transactions, ...backup];
