@@ -138,7 +138,7 @@ export const compose: Compose = (init, { node, shard, shards, arenas, borrow }):
     compileCron,
     crc32c,
     ...journalSize(plan.arenaBytes),
-    remote: plan.remoteChannel ? remotePort(`$plan.remoteChannel.$shard`, settings) : undefined,
+    remote: plan.remoteChannel ? remotePort(`${plan.remoteChannel}.${shard}`, settings) : undefined,
     memoryEnds: new Map(),
     compactions: new CompactionLock(),
     unindexed: new UnindexedBudget(plan.arenaBytes),
