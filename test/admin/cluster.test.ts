@@ -12,7 +12,8 @@ import type { AlertEvent } from '../../src/admin/alerts/evaluator.ts';
 import { freePorts } from '../../src/testing/free-ports.ts';
 import { startCluster } from '../../src/testing/index.ts';
 import { apiClient } from '../support/http.ts';
-import { needs } from '../support/optional.ts';
+import { missing, needs } from '../support/optional.ts';
+import { example } from '../support/plugins.ts';
 import { root } from '../support/source.ts';
 import { until } from '../support/until.ts';
 
@@ -30,12 +31,14 @@ const webhook = createServer(async (request, response) => {
   response.end();
 }).listen(webhookPort, '127.0.0.1');
 const cluster = await startCluster({
-  settings: {
+  settings: (node) => ({
+    // A shipped rule needs a plugin's metrics.
+    ...(node === 1 && missing('ci', 'prometheus') === null && { plugins: example('redact') }),
     'alerts.intervalMs': 500,
     'alerts.topic': 'alerts',
     'alerts.webhook': `http://127.0.0.1:${webhookPort}/`,
     'cluster.failureTimeoutMs': 15_000,
-  },
+  }),
 });
 anyTest.after.always(() => cluster.stop().finally(() => webhook.close()));
 let api = apiClient(cluster.node(1).adminUrl);

@@ -1,7 +1,8 @@
 /** When alerts fire and clear. */
 import test from 'ava';
 import { AlertEvaluator, type AlertState } from '../../src/admin/alerts/evaluator.ts';
-import type { AlertRule } from '../../src/admin/alerts/rules.ts';
+import { type AlertRule, DEFAULT_RULES, MEASURES } from '../../src/admin/alerts/rules.ts';
+import type { Snapshot } from '../../src/admin/monitoring/sampler.ts';
 
 const RULE: AlertRule = {
   name: 'lag',
@@ -41,4 +42,19 @@ test('an alert clears when its subject is deleted', (t) => {
 
 test('a rule ignores other subjects', (t) => {
   t.deepEqual(eventsOf([9, 9, 9], { subject: 'batch' }), []);
+});
+
+test('a plugin that fails on one node for a minute fires the default alert', (t) => {
+  const samples = [
+    ['a', 0],
+    ['a', 1],
+    ['b', 0],
+  ].map(([plugin, value]) => ['plugin_failing', [plugin], value]);
+  const measure = () => MEASURES.pluginsFailing.read({ samples, complete: true } as unknown as Snapshot);
+  const rules = DEFAULT_RULES.filter(({ name }) => name === 'plugin-down');
+  const evaluator = new AlertEvaluator();
+  let state: AlertState = { firing: [], events: [] };
+  for (const at of [0, 30_000, 60_000]) state = evaluator.evaluate(state, rules, measure, at);
+  t.like(state.events, [{ state: 'firing', subject: 'a', at: 60_000 }]);
+  t.is(state.events.length, 1);
 });

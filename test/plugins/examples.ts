@@ -2,7 +2,7 @@
 import { execFile, spawn } from 'node:child_process';
 import { createHmac } from 'node:crypto';
 import { once } from 'node:events';
-import { appendFileSync, cpSync, mkdtempSync, readFileSync } from 'node:fs';
+import { appendFileSync, cpSync, mkdtempSync, readFileSync, writeFileSync } from 'node:fs';
 import { createServer } from 'node:http';
 import { join } from 'node:path';
 import { json } from 'node:stream/consumers';
@@ -23,6 +23,11 @@ export async function runPluginExamples(t: ExecutionContext, project: string, no
   const bin = join(installed, 'bin', 'callboard.js');
   const cwd = mkdtempSync(join(project, 'plugins-'));
   cpSync(join(installed, 'docs/examples/plugins'), cwd, { recursive: true });
+
+  const [, unitTest = ''] = /```js\n(.*?)```/s.exec(readFileSync(join(root, 'docs/plugins.md'), 'utf8')) ?? [];
+  writeFileSync(join(cwd, 'stats.test.mjs'), unitTest);
+  // It imports TypeScript, which needs a recent Node.
+  await promisify(execFile)(process.execPath, ['stats.test.mjs'], { cwd, timeout: 60_000 });
 
   const posted = new Set<string>();
   const webhook = { stalls: false, stalled: false, port: await freePort() };

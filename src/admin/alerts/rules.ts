@@ -80,7 +80,7 @@ export const MEASURES = {
     }),
   },
   pluginsFailing: {
-    unit: 'nodes on which it is down or stalled',
+    unit: 'instances down or stalled',
     read: ({ samples, complete }) => ({ values: totalsBy(samples, 'plugin_failing'), complete }),
   },
 } satisfies Record<string, { unit: string; read(snapshot: Snapshot): Measurement }>;
