@@ -3,9 +3,11 @@
  * shard and an optional suffix, started on demand.
  * Lives on: every shard. View: the diagnostics of the shard's actors.
  */
+
 import type { Actor, Address, Context, Timer } from '../runtime/actor.ts';
 import { type Fault, fault } from '../src/model/faults.ts';
 import { type EmitMetric, type Sample, SampleSet } from '../src/model/metrics.ts';
+import { sortItems } from '../src/model/sort.ts';
 import type { Topic } from '../src/model/topic.ts';
 import {
   type ClientQuery,
@@ -111,7 +113,7 @@ class Monitor implements Actor<Inbox> {
     return set.samples;
   }
 
-  #clients({ search, slow, inDetail, offset, limit }: ClientQuery): MonitorResults['clients'] {
+  #clients({ search, slow, inDetail, sort, offset, limit }: ClientQuery): MonitorResults['clients'] {
     const items: ClientReport[] = [];
     const wanted = search.toLowerCase();
     const matches = ({ protocol, remote, client, user, unsentBytes = 0 }: ClientReport): boolean =>
@@ -125,9 +127,9 @@ class Monitor implements Actor<Inbox> {
         actor: name,
       });
       if ((slow || search !== '') && !matches(report())) return;
-      if (total++ >= offset && items.length < limit) items.push(report(inDetail));
+      if ((total++ >= offset && items.length < limit) || sort) items.push(report(inDetail));
     });
-    return { total, items };
+    return { total, items: sort ? sortItems(items, sort).slice(offset, offset + limit) : items };
   }
 
   #disconnect(name: string): boolean {

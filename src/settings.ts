@@ -8,6 +8,7 @@ import { GROUP_BOUNDS, type GroupBounds, type GroupTime, type TimeBounds } from 
 import { FRAME_BYTES_MAX, GIB, KIB, MIB } from './model/limits.ts';
 import { type Liveness, livenessOf } from './model/live-settings.ts';
 import { HIDDEN, hideUrlSecrets } from './model/printable.ts';
+import { TOPIC_SETTING_ABOUT } from './model/setting-descriptions.ts';
 import { TOPIC_DEFAULTS, TOPIC_SETTING_RULES, type TopicSettings } from './model/topic.ts';
 import { NO_UNITS, parseQuantity, showBytes, showQuantity, unitsHelp, unitsOf } from './model/units.ts';
 import { adminRules } from './settings/admin.ts';
@@ -38,14 +39,14 @@ import { transportRules } from './settings/transports.ts';
 export type { Machine, Rule } from './settings/parsers.ts';
 
 /** Defines the node-wide default of a topic setting. It uses the topic's validation and also accepts unit suffixes. */
-function topicDefault<K extends keyof TopicSettings>(name: K, description: string): Rule<TopicSettings[K]> {
+function topicDefault<K extends keyof TopicSettings>(name: K): Rule<TopicSettings[K]> {
   const rule = TOPIC_SETTING_RULES[name];
   const units = unitsOf(name);
   const parse = (given: unknown): TopicSettings[K] | undefined => {
     const value = units === NO_UNITS ? normalize(given, TOPIC_DEFAULTS[name]) : parseQuantity(given, units);
     return rule.check(value) ? (value as TopicSettings[K]) : undefined;
   };
-  return setting(description, { allowed: rule.allowed + unitsHelp(units), parse }, TOPIC_DEFAULTS[name]);
+  return setting(TOPIC_SETTING_ABOUT[name], { allowed: rule.allowed + unitsHelp(units), parse }, TOPIC_DEFAULTS[name]);
 }
 
 /** Converts a string to a number if the setting is numeric, and otherwise lower-cases it to match enum values. */
@@ -119,80 +120,29 @@ export const rules = {
   ...pluginRules,
   'topics.autoCreate': setting('Create a topic when it is first used.', boolean, true),
   'topics.partitions': setting('Default partition count of new topics.', integer(1, 10_000), 4),
-  'topics.engine': topicDefault(
-    'engine',
-    'Storage engine. local stores records on disk; memory loses them when the process exits; remote needs remote.url.',
-  ),
-  'topics.durability': topicDefault(
-    'durability',
-    'fsync acknowledges records once they are on disk; interval acknowledges first and fsyncs within flushIntervalMs.',
-  ),
-  'topics.flushIntervalMs': topicDefault(
-    'flushIntervalMs',
-    'Maximum time from acknowledgement to fsync when durability is interval.',
-  ),
-  'topics.retentionMs': topicDefault('retentionMs', 'Age after which records may be deleted; -1 keeps them forever.'),
-  'topics.retentionBytes': topicDefault(
-    'retentionBytes',
-    'Partition size above which the oldest segments are deleted; -1 means no limit.',
-  ),
-  'topics.segmentBytes': topicDefault('segmentBytes', 'Size at which a new segment is started.'),
-  'topics.segmentMs': topicDefault('segmentMs', 'Age at which a new segment is started.'),
-  'topics.batchBytesMax': topicDefault('batchBytesMax', 'Maximum size of a record batch.'),
-  'topics.cleanup': topicDefault(
-    'cleanup',
-    'Cleanup policy. delete removes old segments by age and size; compact keeps the newest record of each key; compact,delete does both; none keeps everything.',
-  ),
-  'topics.tombstoneRetentionMs': topicDefault('tombstoneRetentionMs', 'How long a compacted topic keeps tombstones.'),
-  'topics.compactionLagMsMin': topicDefault(
-    'compactionLagMsMin',
-    'Minimum age of a record before it can be compacted.',
-  ),
-  'topics.compactionLagMsMax': topicDefault(
-    'compactionLagMsMax',
-    'Age at which records are compacted regardless of dirtyRatioMin; -1 means no limit.',
-  ),
-  'topics.dirtyRatioMin': topicDefault(
-    'dirtyRatioMin',
-    'Fraction of uncompacted bytes at which a partition is compacted.',
-  ),
-  'topics.timestamps': topicDefault(
-    'timestamps',
-    "Timestamp type. create keeps the producer's timestamp; append uses the broker's clock.",
-  ),
-  'topics.timestampBeforeMsMax': topicDefault(
-    'timestampBeforeMsMax',
-    "How far a record's timestamp may be behind the broker's clock; -1 means no limit.",
-  ),
-  'topics.timestampAfterMsMax': topicDefault(
-    'timestampAfterMsMax',
-    "How far a record's timestamp may be ahead of the broker's clock; -1 means no limit.",
-  ),
-  'topics.compression': topicDefault(
-    'compression',
-    "Codec of stored batches: none, gzip, snappy, lz4 or zstd; producer keeps the producer's codec.",
-  ),
-  'topics.replicas': topicDefault(
-    'replicas',
-    'Replication factor in a cluster; 0 means one replica per node, up to three.',
-  ),
-  'topics.minInsyncReplicas': topicDefault(
-    'minInsyncReplicas',
-    'Replicas that must store a write with acks=all. A majority is always required.',
-  ),
-  'topics.keyIndex': topicDefault('keyIndex', 'Index keys and message ids, so that lookups need not scan.'),
-  'topics.keepUnconsumed': topicDefault(
-    'keepUnconsumed',
-    'Retention spares records that a queue or consumer group has not consumed.',
-  ),
-  'topics.unconsumedBytesMax': topicDefault(
-    'unconsumedBytesMax',
-    "With keepUnconsumed, limits the bytes from a partition's oldest unconsumed record on; -1 is unlimited.",
-  ),
-  'topics.unconsumedOverflow': topicDefault(
-    'unconsumedOverflow',
-    'At unconsumedBytesMax: refuse rejects new records, and drop-oldest deletes the oldest segments.',
-  ),
+  'topics.engine': topicDefault('engine'),
+  'topics.durability': topicDefault('durability'),
+  'topics.flushIntervalMs': topicDefault('flushIntervalMs'),
+  'topics.retentionMs': topicDefault('retentionMs'),
+  'topics.retentionBytes': topicDefault('retentionBytes'),
+  'topics.segmentBytes': topicDefault('segmentBytes'),
+  'topics.segmentMs': topicDefault('segmentMs'),
+  'topics.batchBytesMax': topicDefault('batchBytesMax'),
+  'topics.cleanup': topicDefault('cleanup'),
+  'topics.tombstoneRetentionMs': topicDefault('tombstoneRetentionMs'),
+  'topics.compactionLagMsMin': topicDefault('compactionLagMsMin'),
+  'topics.compactionLagMsMax': topicDefault('compactionLagMsMax'),
+  'topics.dirtyRatioMin': topicDefault('dirtyRatioMin'),
+  'topics.timestamps': topicDefault('timestamps'),
+  'topics.timestampBeforeMsMax': topicDefault('timestampBeforeMsMax'),
+  'topics.timestampAfterMsMax': topicDefault('timestampAfterMsMax'),
+  'topics.compression': topicDefault('compression'),
+  'topics.replicas': topicDefault('replicas'),
+  'topics.minInsyncReplicas': topicDefault('minInsyncReplicas'),
+  'topics.keyIndex': topicDefault('keyIndex'),
+  'topics.keepUnconsumed': topicDefault('keepUnconsumed'),
+  'topics.unconsumedBytesMax': topicDefault('unconsumedBytesMax'),
+  'topics.unconsumedOverflow': topicDefault('unconsumedOverflow'),
   'groups.initialRebalanceMs': setting(
     'How long an empty classic group waits for more members before its first rebalance. Each new member extends the wait.',
     time(0, 60_000),

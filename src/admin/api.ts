@@ -60,28 +60,6 @@ export const oneOf = <const Value extends string>(
 export const natural = (description: string) =>
   Type.Integer({ minimum: 0, maximum: Number.MAX_SAFE_INTEGER, description });
 
-export const PAGE = {
-  search: Type.String({ default: '', maxLength: 300, description: 'Keeps items that contain this text, in any case.' }),
-  offset: Type.Integer({ default: 0, minimum: 0, maximum: Number.MAX_SAFE_INTEGER, description: 'Items to skip.' }),
-  limit: Type.Integer({ default: 50, minimum: 1, maximum: 500 }),
-};
-
-export interface Page<Item> {
-  readonly items: readonly Item[];
-  readonly total: number;
-}
-
-/** Filters a list by `textOf` its items, which is by default all their values, and returns one page. */
-export function page<Item extends object | string>(
-  items: readonly Item[],
-  { search, offset, limit }: Static<TObject<typeof PAGE>>,
-  textOf = (item: Item): string => (typeof item === 'string' ? item : Object.values(item).join(' ')),
-): Page<Item> {
-  const matching =
-    search === '' ? items : items.filter((item) => textOf(item).toLowerCase().includes(search.toLowerCase()));
-  return { items: matching.slice(offset, offset + limit), total: matching.length };
-}
-
 export class Api {
   readonly fastify: FastifyInstance;
   readonly core: Core;

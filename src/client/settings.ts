@@ -1,5 +1,5 @@
 /** Lets topic and queue settings be written with units, as on the command line. */
-import { parseBackoff } from '../model/queue-settings.ts';
+import { parseBackoff } from '../model/backoff.ts';
 import { BYTE_UNITS, NO_UNITS, parseQuantity, unitsOf } from '../model/units.ts';
 import { CallboardError } from './errors.ts';
 

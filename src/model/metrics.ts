@@ -38,6 +38,7 @@ export const METRICS = {
   queue_dead_lettered_messages: counter(['queue'], 'Messages moved to a dead-letter topic.'),
   disk_used_ratio: gauge([], 'Used fraction of the data disk.'),
   // The controller alone reports the following, for the whole cluster.
+  dead_letter_messages: gauge(['topic'], 'Dead letters that are neither redriven nor discarded.'),
   group_members: gauge(['group'], 'Members of the consumer group.'),
   group_lag_messages: gauge(['group', 'topic'], 'Messages after the committed offsets.'),
   group_lag_seconds: gauge(['group', 'topic'], 'Age of the oldest message after the committed offsets.'),

@@ -1,16 +1,12 @@
 /** Reads and shows a queue setting as people write it. */
+
+import { parseBackoff } from './backoff.ts';
 import { failed, ok, type Result } from './faults.ts';
 import { didYouMean } from './nearest.ts';
-import { type Backoff, QUEUE_DEFAULTS, type QueueSettings } from './queue.ts';
-import { parseBackoff } from './queue-settings.ts';
-import { BYTE_UNITS, parseQuantity, showTime, unitsOf } from './units.ts';
+import { QUEUE_DEFAULTS, type QueueSettings } from './queue.ts';
+import { BYTE_UNITS, parseQuantity, unitsOf } from './units.ts';
 
 export const QUEUE_SETTING_NAMES = Object.keys(QUEUE_DEFAULTS);
-
-export function showBackoff(backoff: Backoff): string {
-  if (backoff.type === 'exponential') return `${showTime(backoff.initialMs)}..${showTime(backoff.maxMs)}`;
-  return backoff.type === 'fixed' ? showTime(backoff.delayMs) : backoff.delaysMs.map(showTime).join();
-}
 
 /** Converts the text to the setting's type. `mergeQueueSettings` validates the result. */
 export function readQueueSetting(name: string, text: string): Result<unknown> {

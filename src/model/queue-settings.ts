@@ -5,7 +5,6 @@ import { compileFilter, FILTER_CHARS_MAX } from './filter/filter.ts';
 import { type Backoff, QUEUE_DEFAULTS, type QueueSettings } from './queue.ts';
 import { quoteShort } from './text.ts';
 import { checkName, isInternal } from './topic.ts';
-import { parseQuantity, TIME_UNITS } from './units.ts';
 
 /** Longest lease and longest retry delay. */
 export const LEASE_MS_MAX = 7 * 24 * 3_600_000;
@@ -40,18 +39,6 @@ function isBackoff(value: unknown): boolean {
     return isDelay(backoff.maxMs) && isIntegerIn(backoff.initialMs, 1, backoff.maxMs);
   if (backoff?.type !== 'list' || !Array.isArray(backoff.delaysMs)) return false;
   return isIntegerIn(backoff.delaysMs.length, 1, BACKOFF_STEPS_MAX) && backoff.delaysMs.every(isDelay);
-}
-
-/** `5s` is fixed, `1s..10min` exponential, and `1s,5s,1min` a list. A bare number means seconds. */
-export function parseBackoff(text: string): Backoff | undefined {
-  const isRange = text.includes('..');
-  const delaysMs = text
-    .split(isRange ? '..' : ',')
-    .map((delay) => parseQuantity(/^\d+$/.test(delay) ? `${delay}s` : delay, TIME_UNITS) ?? -1);
-  const [first = -1, second = -1] = delaysMs;
-  if (delaysMs.some((ms) => ms < 0) || (isRange && delaysMs.length !== 2)) return undefined;
-  if (isRange) return { type: 'exponential', initialMs: first, maxMs: second };
-  return delaysMs.length > 1 ? { type: 'list', delaysMs } : { type: 'fixed', delayMs: first };
 }
 
 const RULES: Record<keyof QueueSettings, Rule> = {

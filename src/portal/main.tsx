@@ -4,8 +4,10 @@ import { useEffect, useErrorBoundary, useState } from 'preact/hooks';
 import { refresh, request, useApi } from './api.ts';
 import { Icon } from './components/icon.tsx';
 import { Badge, Empty, Pending, Problem } from './components/layout.tsx';
+import { plural } from './format.ts';
 import { LoginPage } from './pages/login.tsx';
 import { SECTIONS } from './routes.ts';
+import { splitHash } from './url-state.ts';
 
 interface Caller {
   readonly user: string;
@@ -16,10 +18,10 @@ interface Caller {
 }
 
 function useHash(): string {
-  const [hash, setHash] = useState(location.hash);
+  const [hash, setHash] = useState(splitHash()[0]);
   useEffect(() => {
-    window.onhashchange = () => setHash(location.hash);
-    setHash(location.hash);
+    window.onhashchange = () => setHash(splitHash()[0]);
+    setHash(splitHash()[0]);
   }, []);
   return hash;
 }
@@ -38,17 +40,22 @@ async function logOut(): Promise<void> {
 
 function Sidebar({ caller, current }: { caller: Caller; current: string }) {
   const firing = useApi<{ total: number }>(caller.seesCluster ? '/alerts?limit=1' : null, 5_000).data?.total ?? 0;
+  const [open, setOpen] = useState(false);
   return (
-    <aside>
+    <aside class={open ? 'open' : undefined}>
       <a class="brand" href="#/">
         Callboard
       </a>
+      <button type="button" class="menu" aria-expanded={open} onClick={() => setOpen(!open)}>
+        {firing > 0 && <Badge tone="bad">{plural(firing, 'alert')}</Badge>}
+        Menu
+      </button>
       <nav aria-label="Main">
         {Object.entries(SECTIONS).map(([section, routes]) => (
           <div key={section}>
             {section && <p>{section}</p>}
             {routes.map(({ path, title, icon }) => (
-              <a key={path} href={`#/${path}`} aria-current={path === current && 'page'}>
+              <a key={path} href={`#/${path}`} aria-current={path === current && 'page'} onClick={() => setOpen(false)}>
                 <Icon name={icon} />
                 {title}
                 {path === 'alerts' && firing > 0 && <Badge tone="bad">{firing}</Badge>}

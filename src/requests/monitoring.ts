@@ -23,6 +23,8 @@ export interface ClientQuery {
   readonly slow: boolean;
   /** Adds the channels and consumers of AMQP connections. */
   readonly inDetail?: boolean;
+  /** See `sortItems`. */
+  readonly sort?: string;
   readonly offset: number;
   readonly limit: number;
 }

@@ -1,5 +1,9 @@
 /** Generates docs/configuration.md from the settings table. Run it with `npm run docs:settings`. */
 import { writeFileSync } from 'node:fs';
+import { TOPIC_SETTING_ABOUT } from '../../src/model/setting-descriptions.ts';
+import { TOPIC_DEFAULTS, TOPIC_SETTING_RULES } from '../../src/model/topic.ts';
+import { KAFKA_NAMES, TOPIC_SETTING_NAMES } from '../../src/model/topic-setting-text.ts';
+import { unitsHelp, unitsOf } from '../../src/model/units.ts';
 import { type SettingDescription, settingDescriptions } from '../../src/settings.ts';
 
 const INTRODUCTION = `# Configuration
@@ -47,12 +51,29 @@ function row({ key, defaultText, description, allowed, applies }: SettingDescrip
   return `| ${cells.map((cell) => cell.replaceAll('|', '\\|')).join(' | ')} |\n`;
 }
 
+function topicSection(): string {
+  const kafkaNames = new Map([...KAFKA_NAMES].map(([kafka, own]) => [own, `\`${kafka}\``]));
+  const rows = TOPIC_SETTING_NAMES.map((name) => {
+    const values = TOPIC_SETTING_RULES[name].allowed + unitsHelp(unitsOf(name));
+    const own = `| ${TOPIC_SETTING_ABOUT[name]} ${values[0]?.toUpperCase()}${values.slice(1)}.`;
+    return `| \`${name}\` | ${kafkaNames.get(name) ?? ''} ${name in TOPIC_DEFAULTS ? `| See \`topics.${name}\`.` : own} |\n`;
+  });
+  return `## Settings of a topic
+
+Give them with \`callboard topic create NAME --set retentionMs=30d\`, \`topic alter\`, or in a [file](export-apply.md). The
+[\`topics.*\` settings](#topics) are their defaults. The others are off until they are set.
+
+| Setting | Kafka's name | Description |
+|---|---|---|
+${rows.join('')}`;
+}
+
 export function configurationPage(): string {
   const sections = [...Map.groupBy(settingDescriptions, sectionOf)].map(
     ([name, settings]) =>
       `## ${name}\n\n| Key | Default | Description | Values | Live |\n|---|---|---|---|---|\n${settings.map(row).join('')}`,
   );
-  return [INTRODUCTION, ...sections].join('\n');
+  return [INTRODUCTION, ...sections, topicSection()].join('\n');
 }
 
 if (import.meta.main) writeFileSync(new URL('../../docs/configuration.md', import.meta.url), configurationPage());

@@ -4,6 +4,7 @@ import type { Review } from '../../../src/access/review.ts';
 import { qualifiedName } from '../../../src/model/amqp/mapping.ts';
 import type { AmqpQuery, AmqpRows } from '../../../src/model/amqp/reports.ts';
 import { ok, type Result } from '../../../src/model/faults.ts';
+import { sortItems } from '../../../src/model/sort.ts';
 import { gather } from '../../requests/request-context.ts';
 import { REPLY_TO } from '../contract.ts';
 import type { Primary } from './primary.ts';
@@ -17,26 +18,28 @@ type RemoteCounts = Map<AmqpQueue, QueueCounts | undefined>;
 
 export function listTopology(
   primary: Primary | undefined,
-  { kind, search, offset, limit }: AmqpQuery,
-  respond: (page: Result<{ items: AmqpRows[keyof AmqpRows][]; total: number }>) => void,
+  { kind, search, sort, offset, limit }: AmqpQuery,
+  respond: (page: Result<{ items: readonly AmqpRows[keyof AmqpRows][]; total: number }>) => void,
 ): void {
-  const page = <Item>(all: ReadonlyMap<string, Item>) => {
+  let total = 0;
+  /** A sorted list needs the rows of all matches, and any other only those of the page. */
+  const select = <Item>(all: ReadonlyMap<string, Item>): Item[] => {
     const keys = [...all.keys()]
       .filter((key) => key.toLowerCase().includes(search.toLowerCase()) && !key.startsWith(REPLY_TO))
       .sort();
-    return { items: keys.slice(offset, offset + limit).map((key) => all.get(key) as Item), total: keys.length };
+    total = keys.length;
+    return (sort ? keys : keys.slice(offset, offset + limit)).map((key) => all.get(key) as Item);
   };
-  if (primary === undefined) respond(ok({ items: [], total: 0 }));
-  else if (kind === 'bindings') {
-    const { items, total } = page(primary.vhost.bindings);
-    respond(ok({ items: items.map(({ args: _, runAs: __, ...row }) => row), total }));
-  } else if (kind === 'exchanges') {
-    const { items, total } = page(primary.vhost.exchanges);
-    respond(ok({ items: items.map((exchange) => exchangeRow(primary, exchange)), total }));
-  } else {
-    const { items, total } = page(primary.vhost.queues);
-    countAll(primary, items, (counts) =>
-      respond(counts.ok ? ok({ items: items.map((queue) => queueRow(queue, counts.value)), total }) : counts),
+  const finish = (rows: readonly AmqpRows[keyof AmqpRows][]): void =>
+    respond(ok({ items: sort ? sortItems(rows, sort).slice(offset, offset + limit) : rows, total }));
+  if (primary === undefined) finish([]);
+  else if (kind === 'bindings') finish(select(primary.vhost.bindings).map(({ args: _, runAs: __, ...row }) => row));
+  else if (kind === 'exchanges')
+    finish(select(primary.vhost.exchanges).map((exchange) => exchangeRow(primary, exchange)));
+  else {
+    const queues = select(primary.vhost.queues);
+    countAll(primary, queues, (counts) =>
+      counts.ok ? finish(queues.map((queue) => queueRow(queue, counts.value))) : respond(counts),
     );
   }
 }

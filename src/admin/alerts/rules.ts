@@ -38,6 +38,14 @@ export const MEASURES = {
       complete,
     }),
   },
+  deadLetters: {
+    unit: 'unresolved dead letters',
+    // An unavailable partition leaves its topic out.
+    read: ({ samples, complete, cluster }) => ({
+      values: totalsBy(samples, 'dead_letter_messages'),
+      complete: complete && replicationOf(cluster).unavailable === 0,
+    }),
+  },
   diskUsedPercent: {
     unit: 'percent of its disk in use',
     read: ({ nodes }) => ({
@@ -110,6 +118,7 @@ const rule = (
 export const DEFAULT_RULES: readonly AlertRule[] = [
   rule('consumer-lag', 'lagMessages', 100_000, 300_000, 'warning'),
   rule('queue-backlog', 'queuePending', 100_000, 300_000, 'warning'),
+  rule('dead-letters', 'deadLetters', 0, 60_000, 'warning'),
   rule('disk-space', 'diskUsedPercent', 90, 60_000, 'critical'),
   rule('server-errors', 'errorsPerMinute', 10, 60_000, 'warning'),
   rule('missing-replicas', 'underReplicatedPartitions', 0, 60_000, 'warning'),

@@ -1,7 +1,9 @@
 /** The `queues` section: native queues. Kafka's share groups belong to their consumers, like consumer groups. */
+
+import { showBackoff } from '../../model/backoff.ts';
 import { deadLetterTopicOf, NATIVE_BACKOFF, retryTopicOf } from '../../model/named-queue.ts';
 import { QUEUE_DEFAULTS, type QueueSettings } from '../../model/queue.ts';
-import { readQueueSetting, showBackoff } from '../../model/queue-setting-text.ts';
+import { readQueueSetting } from '../../model/queue-setting-text.ts';
 import { mergeQueueSettings } from '../../model/queue-settings.ts';
 import { checkName } from '../../model/topic.ts';
 import type { Entry } from './entry.ts';

@@ -3,8 +3,9 @@ import { isUtf8 } from 'node:buffer';
 import { type Static, Type } from '@sinclair/typebox';
 import type { Message, OutgoingMessage } from '../../client/message.ts';
 import { stringifyExact } from '../../model/json.ts';
-import { exactly, natural, oneOf, PAGE } from '../api.ts';
+import { exactly, natural, oneOf } from '../api.ts';
 import { invalid } from '../errors.ts';
+import { FIXED_PAGE } from '../lists.ts';
 
 type Encoding = 'utf8' | 'base64';
 
@@ -42,7 +43,10 @@ export const messageJson = ({ topic, partition, offset, timestamp, ...content }:
 
 /** For lists that can only be read from their start. */
 export const LISTED_MESSAGES_MAX = 1_000;
-export const MESSAGE_PAGE = { ...PAGE, offset: Type.Integer({ default: 0, minimum: 0, maximum: LISTED_MESSAGES_MAX }) };
+export const MESSAGE_PAGE = {
+  ...FIXED_PAGE,
+  offset: Type.Integer({ default: 0, minimum: 0, maximum: LISTED_MESSAGES_MAX }),
+};
 
 const TEXT = Type.Unsafe<string | null>({ type: ['string', 'null'] });
 const ENCODING = Type.Optional(oneOf(['utf8', 'base64']));

@@ -2,6 +2,7 @@
 import { CallboardError } from '../../client/errors.ts';
 import { PartitionStream } from '../../client/fetch/partition-stream.ts';
 import type { Message } from '../../client/message.ts';
+import type { Filter } from '../../model/filter/filter.ts';
 import { id, type Offset, type PartitionIndex } from '../../model/ids.ts';
 import { KIB, MIB } from '../../model/limits.ts';
 import type { Topic } from '../../model/topic.ts';
@@ -19,6 +20,7 @@ export interface ScanOptions {
   readonly backwards: boolean;
   readonly limit: number;
   readonly search: string;
+  readonly filter: Filter;
 }
 
 /** A request that reaches one of these limits returns what it has, with a cursor. */
@@ -160,7 +162,7 @@ export async function scan(
   session: Session,
   topic: Topic,
   ranges: readonly Range[],
-  { backwards, limit, search }: ScanOptions,
+  { backwards, limit, search, filter }: ScanOptions,
 ): Promise<{ messages: Message[]; scanned: number }> {
   const windowBytes = Math.min(MIB, Math.floor(WINDOWS_BYTES_MAX / ranges.length));
   const scans = ranges.map((range) => new PartitionScan(session, topic, range, backwards, windowBytes));
@@ -184,7 +186,7 @@ export async function scan(
     if (next.head === undefined) break;
     const message = next.take();
     scanned++;
-    if (text !== '' && !contains(message, text)) continue;
+    if (!filter(message) || (text !== '' && !contains(message, text))) continue;
     messages.push(message);
     bytes += sizeOf(message);
   }

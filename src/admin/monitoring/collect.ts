@@ -4,6 +4,7 @@ import { type MetricName, queueSamples, type Sample } from '../../model/metrics.
 import type { ClusterStatus } from '../../requests/cluster.ts';
 import type { DescribeGroupReply, NodeReply } from '../../requests/request.ts';
 import { type Broker, mapConcurrently, nullIfRefused, type ShardRef } from '../broker.ts';
+import { deadLetterSources, unresolvedIn } from './dead-letters.ts';
 
 export interface NodeReading {
   readonly status: NodeReply;
@@ -22,6 +23,7 @@ export interface GroupReading extends GroupSummary {
 
 /** Measuring a group costs a request per partition. Groups with members come first. */
 const GROUPS_MAX = 2_000;
+const DEAD_LETTER_TOPICS_MAX = 500;
 const GROUPS_MS_MAX = 3_000;
 
 export const sum = (values: readonly number[]): number => values.reduce((total, value) => total + value, 0);
@@ -82,12 +84,23 @@ export async function readGroups(broker: Broker, status: NodeReply): Promise<Gro
 
 /** Native queues and share groups span nodes, and their backlog takes a request to each partition. */
 export async function readQueues(broker: Broker): Promise<Sample[]> {
-  const names = new Set((await broker.call({ call: 'queueDefinitions' })).definitions.map(({ name }) => name));
-  if (names.size === 0) return [];
-  const { queues } = await broker.call({ call: 'listQueues' });
+  const { definitions } = await broker.call({ call: 'queueDefinitions' });
+  const names = new Set(definitions.map(({ name }) => name));
+  const queues = names.size === 0 ? [] : (await broker.call({ call: 'listQueues' })).queues;
+  const deadLetterTopics = new Set(
+    deadLetterSources(await broker.monitor({ kind: 'topicNames' }), definitions).values(),
+  );
+  const unresolved = await mapConcurrently(
+    [...deadLetterTopics].slice(0, DEAD_LETTER_TOPICS_MAX),
+    async (topic): Promise<Sample[]> => {
+      const count = await unresolvedIn(broker, topic).catch(nullIfRefused);
+      return count === null ? [] : [['dead_letter_messages', [topic], count]];
+    },
+  );
   return queues
     .filter(({ queue }) => names.has(queue.name))
-    .flatMap((report) => queueSamples(report.queue.name, report));
+    .flatMap((report) => queueSamples(report.queue.name, report))
+    .concat(unresolved.flat());
 }
 
 export function replicationOf({ groups, moves }: ClusterStatus) {

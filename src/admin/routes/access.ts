@@ -1,8 +1,9 @@
 /** Logins, users, ACL rules, bans, topic modes and the audit log. */
 import { Type } from '@sinclair/typebox';
 import { ACTIONS, CLUSTER, RESOURCE_TYPES, TOPIC_MODES } from '../../model/access.ts';
-import { type Api, natural, oneOf, PAGE, page } from '../api.ts';
+import { type Api, natural, oneOf } from '../api.ts';
 import { notFound } from '../errors.ts';
+import { PAGE, page } from '../lists.ts';
 
 const access = 'delegated';
 const AUDIT_ENTRIES = 1_000;

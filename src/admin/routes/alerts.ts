@@ -1,8 +1,9 @@
 /** Firing alerts, their history and their rules. */
 import { Type } from '@sinclair/typebox';
 import { DEFAULT_RULES, MEASURES, type Measure } from '../alerts/rules.ts';
-import { type Api, oneOf, PAGE, page } from '../api.ts';
+import { type Api, oneOf } from '../api.ts';
 import { invalid, notFound } from '../errors.ts';
+import { PAGE, page } from '../lists.ts';
 
 export const RULES_MAX = 100;
 

@@ -2,7 +2,8 @@
 import { Type } from '@sinclair/typebox';
 import { VHOST_TOPIC_MARK, vhostOf } from '../../model/amqp/mapping.ts';
 import type { AmqpQuery } from '../../model/amqp/reports.ts';
-import { type Api, PAGE } from '../api.ts';
+import type { Api } from '../api.ts';
+import { checkSort, PAGE, type Page } from '../lists.ts';
 
 export function amqpRoutes(api: Api): void {
   const { broker } = api;
@@ -24,10 +25,12 @@ export function amqpRoutes(api: Api): void {
         access: 'describe',
         query: { vhost: Type.String({ default: '/' }), ...PAGE },
       },
-      async ({ query: { vhost, search, offset, limit } }) => {
+      async ({ query: { vhost, search, sort, offset, limit } }) => {
         if (!(await vhostsInUse()).includes(vhost)) return { items: [], total: 0 };
-        const command: AmqpQuery = { op: 'list', kind, vhost, search, offset, limit };
-        return (await broker.call({ call: 'queueCommand', extension: 'amqp', scope: vhost, command })).result;
+        const command: AmqpQuery = { op: 'list', kind, vhost, search, sort, offset, limit };
+        const { result } = await broker.call({ call: 'queueCommand', extension: 'amqp', scope: vhost, command });
+        checkSort((result as Page<object>).items, sort);
+        return result;
       },
     );
 }

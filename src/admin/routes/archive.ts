@@ -1,9 +1,10 @@
 /** Finds, downloads and restores archived messages. */
 import { type Static, type TObject, Type } from '@sinclair/typebox';
 import { parseHead, REMOTE_NAMESPACES, type RemoteHead } from '../../model/remote.ts';
-import { type Api, natural, oneOf, PAGE, page } from '../api.ts';
+import { type Api, natural, oneOf } from '../api.ts';
 import { mapConcurrently, nullIfRefused } from '../broker.ts';
 import { ApiError, invalid, notFound } from '../errors.ts';
+import { PAGE, page } from '../lists.ts';
 import { type MessageJson, messageJson } from '../messages/json.ts';
 import type { Session } from '../session.ts';
 

@@ -1,10 +1,15 @@
 /** Lists and disconnects the clients of all nodes and protocols. */
 import { Type } from '@sinclair/typebox';
+import { sortItems } from '../../model/sort.ts';
 import { SLOW_CLIENT_BYTES } from '../../requests/monitoring.ts';
-import { type Api, PAGE } from '../api.ts';
+import { type Api, oneOf } from '../api.ts';
 import { nullIfRefused, type ShardRef } from '../broker.ts';
-import { notFound } from '../errors.ts';
+import { invalid, notFound } from '../errors.ts';
+import { PAGE } from '../lists.ts';
 import { shardsOf } from '../monitoring/collect.ts';
+
+const SORTED_BY = ['client', 'protocol', 'user', 'remote', 'node', 'openedAt', 'unsentBytes'];
+const SORTED_OFFSET_MAX = 1_000;
 
 /** A client's id is this prefix and the name of its actor. */
 const prefixOf = ({ node, shard }: ShardRef): string => `${node}:${shard}:`;
@@ -15,15 +20,27 @@ export function clientRoutes(api: Api): void {
 
   api.get(
     '/clients',
-    { summary: 'List connected clients', access: 'describe', query: { ...PAGE, slow } },
+    {
+      summary: 'List connected clients',
+      access: 'describe',
+      query: {
+        ...PAGE,
+        sort: oneOf(['', ...SORTED_BY.flatMap((field) => [field, `-${field}`])], { default: '' }),
+        slow,
+      },
+    },
     async ({ query }) => {
+      const { sort, offset, limit } = query;
+      if (sort !== '' && offset > SORTED_OFFSET_MAX)
+        throw invalid('offset', `must be at most ${SORTED_OFFSET_MAX} in a sorted list`);
       const items = [];
       let total = 0;
       for (const at of await shardsOf(broker)) {
-        const rest: { offset: number; limit: number } = {
-          offset: Math.max(0, query.offset - total),
-          limit: query.limit - items.length,
-        };
+        // Any shard may have the whole beginning of a sorted list.
+        const rest: { offset: number; limit: number } =
+          sort === ''
+            ? { offset: Math.max(0, offset - total), limit: limit - items.length }
+            : { offset: 0, limit: offset + limit };
         const found = await broker.monitor({ kind: 'clients', ...query, ...rest }, at).catch(nullIfRefused);
         total += found?.total ?? 0;
         for (const { actor, ...client } of found?.items ?? [])
@@ -34,7 +51,7 @@ export function clientRoutes(api: Api): void {
             slow: (client.unsentBytes ?? 0) > SLOW_CLIENT_BYTES,
           });
       }
-      return { items, total };
+      return { items: sort === '' ? items : sortItems(items, sort).slice(offset, offset + limit), total };
     },
   );
 

@@ -1,11 +1,12 @@
 /** Searches, redrives and deletes the dead letters of a queue or consumer group. */
 import { Type } from '@sinclair/typebox';
 import type { DeadLetter } from '../../client/queue/dead-letters.ts';
-import { deadLetterTopicOf } from '../../model/named-queue.ts';
-import { type Api, PAGE, page } from '../api.ts';
+import type { Api } from '../api.ts';
+import { nullIfRefused } from '../broker.ts';
+import { describedPage, PAGE } from '../lists.ts';
 import { MESSAGE_PAGE, messageJson } from '../messages/json.ts';
+import { deadLetterSources, unresolvedIn } from '../monitoring/dead-letters.ts';
 
-const SUFFIX = deadLetterTopicOf('');
 const search = Type.String({ default: '', maxLength: 300, description: 'Text in the key, the value or the error.' });
 const SELECTION = {
   ids: Type.Optional(
@@ -33,17 +34,15 @@ export function deadLetterRoutes(api: Api): void {
       const topics = (await api.broker.monitor({ kind: 'topicNames' })).filter((name) =>
         session.may('describe', { type: 'topic', name }),
       );
-      const sources = new Map(
-        topics.filter((topic) => topic.endsWith(SUFFIX)).map((topic) => [topic.slice(0, -SUFFIX.length), topic]),
-      );
-      for (const {
-        name,
-        settings: { deadLetterTopic = '' },
-      } of (await session.call({ call: 'queueDefinitions' })).definitions)
-        if (topics.includes(deadLetterTopic)) sources.set(name, deadLetterTopic);
-      return page(
+      const sources = deadLetterSources(topics, (await session.call({ call: 'queueDefinitions' })).definitions);
+      return describedPage(
         [...sources].sort().map(([name, topic]) => ({ name, topic })),
         query,
+        ({ name, topic }) => `${name} ${topic}`,
+        async (source) => ({
+          ...source,
+          unresolved: await unresolvedIn(api.broker, source.topic).catch(nullIfRefused),
+        }),
       );
     },
   );

@@ -3,9 +3,10 @@ import { Type } from '@sinclair/typebox';
 import { CallboardError } from '../../client/errors.ts';
 import type { Position } from '../../client/position.ts';
 import { id, type Offset, type PartitionIndex } from '../../model/ids.ts';
-import { type Api, natural, oneOf, PAGE, page } from '../api.ts';
-import { mapConcurrently, nullIfRefused } from '../broker.ts';
+import { type Api, natural, oneOf } from '../api.ts';
+import { nullIfRefused } from '../broker.ts';
 import { invalid, toApiError } from '../errors.ts';
+import { describedPage, PAGE } from '../lists.ts';
 import { CURSOR, parseCursor } from '../messages/cursor.ts';
 import { lagByTopic, totalLag } from '../monitoring/collect.ts';
 
@@ -34,22 +35,21 @@ export function groupRoutes(api: Api): void {
     { summary: 'List consumer groups with their lag', access, query: PAGE },
     async ({ session, query }) => {
       const { groups } = await session.call({ call: 'groups' });
-      const listed = page(
+      return describedPage(
         groups.toSorted((a, b) => a.group.localeCompare(b.group)),
         query,
         ({ group }) => group,
+        async (summary) => {
+          const topics = await session
+            .call({ call: 'describeGroup', group: summary.group })
+            .then(lagByTopic, nullIfRefused);
+          return {
+            ...summary,
+            topics: topics?.map(({ topic }) => topic) ?? [],
+            lag: topics?.length ? totalLag(topics) : null,
+          };
+        },
       );
-      const items = await mapConcurrently(listed.items, async (summary) => {
-        const topics = await session
-          .call({ call: 'describeGroup', group: summary.group })
-          .then(lagByTopic, nullIfRefused);
-        return {
-          ...summary,
-          topics: topics?.map(({ topic }) => topic) ?? [],
-          lag: topics?.length ? totalLag(topics) : null,
-        };
-      });
-      return { ...listed, items };
     },
   );
 

@@ -1,6 +1,7 @@
 /** Produces, consumes and searches messages over HTTP. */
 import { type Static, type TObject, Type } from '@sinclair/typebox';
 import type { TimedPosition } from '../../client/position.ts';
+import { compileFilter } from '../../model/filter/filter.ts';
 import type { Topic } from '../../model/topic.ts';
 import { type Api, natural, oneOf } from '../api.ts';
 import { invalid, toApiError } from '../errors.ts';
@@ -21,6 +22,7 @@ const READ = {
     maxLength: 1_000,
     description: 'Text in the key, value or headers, in any case.',
   }),
+  filter: Type.String({ default: '', maxLength: 4_000, description: "A condition on headers, such as region = 'eu'." }),
   limit: Type.Integer({ default: 50, minimum: 1, maximum: 1_000 }),
   waitMs: Type.Integer({
     default: 0,
@@ -67,6 +69,8 @@ async function readMessages(session: Session, name: string, query: ReadQuery) {
   const [first, second] = (['offset', 'timestamp', 'group'] as const).filter((field) => query[field] !== undefined);
   if (second !== undefined) throw invalid(second, `cannot be combined with ${first}`);
   session.require('read', { type: 'topic', name });
+  const filter = compileFilter(query.filter);
+  if (!filter.ok) throw invalid('filter', `is invalid: ${filter.fault.message}`);
   const topic = await session.topic(name);
   const backwards = query.order === 'newest';
   const cursorOf = (ranges: Range[]): string =>
@@ -77,7 +81,7 @@ async function readMessages(session: Session, name: string, query: ReadQuery) {
     await session.waiting(() => fetchOnce(session, topic, ranges, 1, query.waitMs));
     ranges = await rangesOf(session, topic, { ...query, cursor: cursorOf(ranges) });
   }
-  const { messages, scanned } = await scan(session, topic, ranges, { ...query, backwards });
+  const { messages, scanned } = await scan(session, topic, ranges, { ...query, backwards, filter: filter.value });
   return { items: messages.map(messageJson), scanned, cursor: cursorOf(ranges), more: hasMore(ranges) };
 }
 

@@ -1,8 +1,9 @@
 /** The MQTT sessions and retained messages of the whole cluster. */
 import { Type } from '@sinclair/typebox';
 import { SESSION_STATES, type SessionPage } from '../../model/mqtt/reports.ts';
-import { type Api, oneOf, PAGE } from '../api.ts';
+import { type Api, oneOf } from '../api.ts';
 import { notFound } from '../errors.ts';
+import { PAGE } from '../lists.ts';
 
 const FILTER = { minLength: 1, description: 'An MQTT topic filter. In a URL, # is %23 and + is %2B.' };
 const after = (what: string) => Type.String({ default: '', description: `The last ${what} of the previous page.` });

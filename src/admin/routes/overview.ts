@@ -8,15 +8,18 @@ import type { Session } from '../session.ts';
 
 export type Overview = Awaited<ReturnType<typeof overview>>;
 
-async function overview({ sampler }: Core, session: Session) {
+async function overview({ sampler, alerts }: Core, session: Session) {
   const snapshot = await sampler.snapshot();
   const { cluster, nodes, groups, samples, rates } = snapshot;
   const status = nodes.get(cluster.node)?.status;
   const current = totalsOf(snapshot);
   const history = Object.fromEntries(Object.keys(current).map((key) => [key, sampler.history.get(key)]));
   const connections = totalsBy(samples, 'protocol_connections');
+  const { firing } = await alerts.state();
   return {
     cluster: cluster.cluster,
+    alerts: { firing: firing.length, critical: firing.filter(({ severity }) => severity === 'critical').length },
+    failingPlugins: [...totalsBy(samples, 'plugin_failing')].filter(([, count]) => count > 0).length,
     topics: status?.topics ?? null,
     partitions: status?.partitions ?? null,
     groups: groups?.length ?? null,

@@ -1,6 +1,7 @@
 /** Lists and manages the plugins of all nodes. */
 import { Type } from '@sinclair/typebox';
-import { type Api, PAGE, page } from '../api.ts';
+import type { Api } from '../api.ts';
+import { PAGE, page } from '../lists.ts';
 
 const SUMMARIES = { reload: 'Reload a plugin from disk', disable: 'Disable a plugin', enable: 'Enable a plugin' };
 

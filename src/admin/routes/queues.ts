@@ -1,7 +1,8 @@
 /** Work queues and Kafka share groups. */
 import { Type } from '@sinclair/typebox';
-import { type Api, oneOf, PAGE, page } from '../api.ts';
+import { type Api, oneOf } from '../api.ts';
 import { invalid } from '../errors.ts';
+import { PAGE, page } from '../lists.ts';
 import { positionOf, RESET } from './groups.ts';
 
 const SETTINGS = Type.Record(Type.String(), Type.Unknown(), {

@@ -2,8 +2,9 @@
 import { Type } from '@sinclair/typebox';
 import type { DueTime } from '../../client/queue/schedule-sender.ts';
 import type { ScheduledMessage } from '../../client/queue/scheduled-admin.ts';
-import { type Api, natural, page } from '../api.ts';
+import { type Api, natural } from '../api.ts';
 import { invalid } from '../errors.ts';
+import { page } from '../lists.ts';
 import { contentJson, LISTED_MESSAGES_MAX, MESSAGE_PAGE, NEW_MESSAGE, outgoingMessage } from '../messages/json.ts';
 import { sum } from '../monitoring/collect.ts';
 

@@ -5,8 +5,9 @@ import { bind, type Workspace } from '../../schemas/changes.ts';
 import { JobFailure } from '../../schemas/jobs.ts';
 import { documentWrite, type Registry } from '../../schemas/registry.ts';
 import { FRAME_BYTES, schemaIdOf } from '../../schemas/validator.ts';
-import { type Api, oneOf, PAGE, page } from '../api.ts';
+import { type Api, oneOf } from '../api.ts';
 import { invalid, notFound } from '../errors.ts';
+import { PAGE, page } from '../lists.ts';
 import { confluentApi, resourceOf, SUBJECT } from '../schemas/confluent-api.ts';
 
 const subjects = (part: string) =>
@@ -49,14 +50,13 @@ export function schemaRoutes(api: Api): void {
     async ({ query }) => {
       const registry = await store.read();
       const latest = new Map(registry.allVersions().map((one) => [one.subject, one]));
-      const { items, total } = page([...latest.values()], query, ({ subject }) => subject);
-      const described = items.map((one) => ({
+      const described = [...latest.values()].map((one) => ({
         ...one,
         schemaType: registry.schema(one.id).schemaType,
         compatibility: registry.compatibility(one.subject),
         topics: registry.topicsBoundTo(one.subject),
       }));
-      return { items: described, total };
+      return page(described, query, ({ subject }) => subject);
     },
   );
   api.post(

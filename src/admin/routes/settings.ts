@@ -1,7 +1,8 @@
 /** This node's settings, and changes of the live ones for the whole cluster. */
 import { Type } from '@sinclair/typebox';
 import { settingDescriptions } from '../../settings.ts';
-import { type Api, PAGE, page } from '../api.ts';
+import type { Api } from '../api.ts';
+import { PAGE, page } from '../lists.ts';
 import type { Session } from '../session.ts';
 
 export type SettingReport = Awaited<ReturnType<typeof describeSettings>>[number];

@@ -1,10 +1,12 @@
 /** Lists, creates, changes and deletes topics. */
 import { Type } from '@sinclair/typebox';
+import { NO_NODE } from '../../model/metadata/replicas.ts';
 import { checkName, checkTopicSettings, TOPIC_SETTING_RULES, type TopicSettings } from '../../model/topic.ts';
 import type { DescribeTopicReply } from '../../requests/request.ts';
-import { type Api, PAGE, page } from '../api.ts';
-import { mapConcurrently, nullIfRefused } from '../broker.ts';
+import type { Api } from '../api.ts';
+import { nullIfRefused } from '../broker.ts';
 import { invalid } from '../errors.ts';
+import { describedPage, PAGE, page } from '../lists.ts';
 import { sum, totalsBy } from '../monitoring/collect.ts';
 
 const CHANGE = {
@@ -15,7 +17,7 @@ const CHANGE = {
 export type TopicSummary = ReturnType<typeof summarize>;
 
 /** Totals are null while a partition is unavailable. `messages` counts offsets, including those of compacted records. */
-function summarize({ topic, partitions }: DescribeTopicReply) {
+function summarize({ topic, partitions, placement = [] }: DescribeTopicReply) {
   const reports = partitions.flatMap((partition) => ('fault' in partition ? [] : [partition]));
   const isComplete = reports.length === partitions.length;
   return {
@@ -24,6 +26,10 @@ function summarize({ topic, partitions }: DescribeTopicReply) {
     partitions: partitions.length,
     messages: isComplete ? sum(reports.map(({ begin, end }) => end - begin)) : null,
     bytes: isComplete ? sum(reports.map(({ bytes }) => bytes)) : null,
+    unavailable: partitions.filter((part) => 'fault' in part || placement[part.partition]?.leader === NO_NODE).length,
+    underReplicated: placement.filter(({ replicas, adding, inSync }) =>
+      replicas.some((node) => !inSync.includes(node) && !adding.includes(node)),
+    ).length,
     settings: topic.settings,
     overridden: topic.own ?? [],
   };
@@ -45,17 +51,18 @@ export function topicRoutes(api: Api): void {
       api.broker.monitor({ kind: 'topicNames' }),
       api.core.sampler.snapshot(),
     ]);
-    const { items, total } = page(
-      names.filter((name) => session.may('describe', { type: 'topic', name })).sort(),
-      query,
-    );
     const enqueued = totalsBy(rates ?? [], 'topic_enqueued_messages');
-    const describe = async (name: string) => ({
-      name,
-      ...(await session.call({ call: 'describeTopic', name }).then(summarize, nullIfRefused)),
-      messagesPerSecond: enqueued.get(name) ?? 0,
-    });
-    return { items: await mapConcurrently(items, describe), total };
+    const visible = names.filter((name) => session.may('describe', { type: 'topic', name })).sort();
+    return describedPage(
+      visible.map((name) => ({ name, messagesPerSecond: enqueued.get(name) ?? 0 })),
+      query,
+      ({ name }) => name,
+      async ({ name, messagesPerSecond }) => ({
+        name,
+        ...(await session.call({ call: 'describeTopic', name }).then(summarize, nullIfRefused)),
+        messagesPerSecond,
+      }),
+    );
   });
 
   api.post(
@@ -112,6 +119,16 @@ export function topicRoutes(api: Api): void {
           : [];
       });
       return page(consumers, query, ({ group }) => group);
+    },
+  );
+
+  api.get(
+    '/topics/:name/queues',
+    { summary: 'List the queues and share groups that consume a topic', access, query: PAGE },
+    async ({ session, params: { name }, query }) => {
+      await session.topic(name);
+      const queues = (await (await session.admin()).queues.list()).filter(({ topics }) => topics.includes(name));
+      return page(queues, query, (queue) => queue.name);
     },
   );
 

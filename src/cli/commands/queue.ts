@@ -1,8 +1,8 @@
 /** `callboard queue`: creates, inspects and changes queues, including those of Kafka share groups. */
 import { Command } from 'commander';
 import type { QueueDescription, QueueSettings } from '../../client/index.ts';
+import { showBackoff } from '../../model/backoff.ts';
 import { QUEUE_DEFAULTS } from '../../model/queue.ts';
-import { showBackoff } from '../../model/queue-setting-text.ts';
 import { showQuantity } from '../../model/units.ts';
 import { type CommandContext, collect, command } from '../command.ts';
 import { usage } from '../exit.ts';

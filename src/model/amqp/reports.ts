@@ -32,6 +32,8 @@ export interface AmqpQuery {
   readonly kind: keyof AmqpRows;
   /** Only rows whose names contain this text. */
   readonly search: string;
+  /** See `sortItems`. */
+  readonly sort?: string;
   readonly offset: number;
   readonly limit: number;
 }

@@ -130,7 +130,7 @@ export const Facts = ({ of }: { of: readonly (readonly [string, Content])[] }) =
 export const Links = ({ to, names }: { to: string; names: readonly string[] }) => (
   <span class="links">
     {names.slice(0, 4).map((name) => (
-      <a key={name} href={`#/${to}/${encodeURIComponent(name)}`}>
+      <a key={name} href={`#/${to}/${encodeURIComponent(name)}`} title={name}>
         {name}
       </a>
     ))}

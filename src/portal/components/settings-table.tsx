@@ -1,4 +1,7 @@
 /** Shows and edits the settings of a topic or queue, with units such as 7d or 64MiB. */
+
+import { parseBackoff, showBackoff } from '../../model/backoff.ts';
+import type { Backoff } from '../../model/queue.ts';
 import { parseQuantity, showQuantity, unitsOf } from '../../model/units.ts';
 import { request } from '../api.ts';
 import { Action, type Values } from './action.tsx';
@@ -6,14 +9,11 @@ import { Badge, Card } from './layout.tsx';
 import { Table } from './table.tsx';
 
 const show = (name: string, value: unknown): string =>
-  typeof value === 'object'
-    ? JSON.stringify(value)
-    : typeof value === 'number'
-      ? showQuantity(name, value)
-      : String(value);
+  name === 'backoff' ? showBackoff(value as Backoff) : showQuantity(name, value);
 
 /** The current value gives the type. */
 function parse(name: string, text: string, current: unknown): unknown {
+  if (name === 'backoff') return parseBackoff(text) ?? text;
   if (typeof current === 'number') return parseQuantity(text, unitsOf(name)) ?? Number(text);
   return typeof current === 'string' ? text : JSON.parse(text);
 }
@@ -22,11 +22,13 @@ export function SettingsTable({
   url,
   settings,
   overridden,
+  about,
   allowed,
 }: {
   url: string;
   settings: object;
   overridden: readonly string[];
+  about: Values;
   allowed?: Values;
 }) {
   const edit = (name: string, current: unknown) => (
@@ -54,13 +56,14 @@ export function SettingsTable({
         rows={Object.entries(settings)}
         rowKey={([name]) => name}
         columns={[
-          ['Setting', ([name]) => name, 'code'],
+          ['Setting', ([name]) => name, 'code', '0'],
           ['Value', ([name, value]) => show(name, value), 'code'],
           [
             'Source',
             ([name]) =>
               overridden.includes(name) ? <Badge tone="accent">custom</Badge> : <span class="muted">default</span>,
           ],
+          ['Description', ([name]) => <span class="muted">{about[name]}</span>, 'text'],
           ['', ([name, value]) => edit(name, value), 'actions'],
         ]}
       />

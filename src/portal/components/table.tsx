@@ -1,14 +1,18 @@
 /** Tables. They render one page at a time, however long the list is. */
 import { useEffect, useState } from 'preact/hooks';
+import { sortItems } from '../../model/sort.ts';
 import { useApi, withQuery } from '../api.ts';
 import { count } from '../format.ts';
+import { splitHash, useUrlState } from '../url-state.ts';
 import { Icon } from './icon.tsx';
 import { Card, type Content, Empty, Pending, Problem } from './layout.tsx';
 
 export type Column<Row> = readonly [
   title: string,
   cell: (row: Row) => Content,
-  kind?: 'number' | 'code' | 'wide' | 'text' | 'actions',
+  kind?: 'number' | 'code' | 'wide' | 'fill' | 'text' | 'actions' | '',
+  /** The field that a click on the title sorts by. */
+  sort?: string,
 ];
 
 interface TableProps<Row> {
@@ -37,7 +41,7 @@ function TableRow<Row>({ row, columns, detail }: Pick<TableProps<Row>, 'columns'
           </td>
         )}
         {columns.map(([title, cell, kind]) => (
-          <td key={title} class={kind}>
+          <td key={title} class={kind} data-title={title}>
             {cell(row)}
           </td>
         ))}
@@ -53,18 +57,49 @@ function TableRow<Row>({ row, columns, detail }: Pick<TableProps<Row>, 'columns'
   );
 }
 
-export function Rows<Row>({ rows, columns, rowKey, detail, empty }: TableProps<Row> & { rows: readonly Row[] }) {
+type Sorting = [sort: string, onChange: (sort: string) => void];
+
+/** Figures sort with the largest first. A second click reverses the order, and a third restores the list's own. */
+function Heading<Row>({ column: [title, , kind, field], sorting }: { column: Column<Row>; sorting?: Sorting }) {
+  if (field === undefined || sorting === undefined)
+    return (
+      <th scope="col" class={kind}>
+        {title}
+      </th>
+    );
+  const [sort, onChange] = sorting;
+  const [first, second] = kind === 'number' ? [`-${field}`, field] : [field, `-${field}`];
+  const order = sort === field ? 'ascending' : sort === `-${field}` ? 'descending' : 'none';
+  return (
+    <th scope="col" class={kind} aria-sort={order}>
+      <button
+        type="button"
+        class="quiet"
+        onClick={() => onChange(sort === first ? second : sort === second ? '' : first)}
+      >
+        {title}
+      </button>
+    </th>
+  );
+}
+
+export function Rows<Row>({
+  rows,
+  columns,
+  rowKey,
+  detail,
+  empty,
+  sorting,
+}: TableProps<Row> & { rows: readonly Row[]; sorting?: Sorting }) {
   if (rows.length === 0) return <>{empty}</>;
   return (
     <div class="scroll">
-      <table>
+      <table class="rows">
         <thead>
           <tr>
             {detail && <th />}
-            {columns.map(([title, , kind]) => (
-              <th key={title} scope="col" class={kind}>
-                {title}
-              </th>
+            {columns.map((column) => (
+              <Heading key={column[0]} column={column} sorting={sorting} />
             ))}
           </tr>
         </thead>
@@ -100,21 +135,27 @@ function Pager({ offset, total, onChange }: { offset: number; total: number; onC
 
 export function Table<Row>({ rows, ...table }: TableProps<Row> & { rows: readonly Row[] }) {
   const [offset, setOffset] = useState(0);
+  const sorting = useState('');
   return (
     <>
-      <Rows rows={rows.slice(offset, offset + PAGE_ROWS)} {...table} />
+      <Rows rows={sortItems(rows, sorting[0]).slice(offset, offset + PAGE_ROWS)} sorting={sorting} {...table} />
       <Pager offset={offset} total={rows.length} onChange={setOffset} />
     </>
   );
 }
 
-/** Reports its text once the typing pauses. `onChange` must not change between renders. */
-export function Search({ label, onChange }: { label: string; onChange: (text: string) => void }) {
-  const [text, setText] = useState('');
+/** Puts its text into a parameter of the URL once the typing pauses. */
+export function Search({ label, name = 'search' }: { label: string; name?: string }) {
+  const [value, onChange] = useUrlState(name);
+  const [text, setText] = useState(value);
+  useEffect(() => setText(value), [value]);
   useEffect(() => {
-    const timer = setTimeout(onChange, 250, text);
+    if (text === value) return;
+    // The user may have left the page by then.
+    const [path] = splitHash();
+    const timer = setTimeout(() => splitHash()[0] === path && onChange(text), 250);
     return () => clearTimeout(timer);
-  }, [text, onChange]);
+  }, [text]);
   return (
     <input
       type="search"
@@ -140,20 +181,24 @@ export function PagedTable<Row>({
   tools?: Content;
   toolsFor?: (rows: readonly Row[], search: string) => Content;
 }) {
-  const [search, setSearch] = useState('');
+  const [search] = useUrlState('search');
+  const [given, setSort] = useUrlState('sort');
+  const sort = table.columns.some(([, , , field]) => given.replace(/^-/, '') === field) ? given : '';
   const [offset, setOffset] = useState(0);
-  useEffect(() => setOffset(0), [search]);
+  useEffect(() => setOffset(0), [search, sort]);
   const { data, error } = useApi<{ items: Row[]; total: number; more?: boolean }>(
-    withQuery(url, { search, offset, limit: PAGE_ROWS }),
+    withQuery(url, { search, sort, offset, limit: PAGE_ROWS }),
     4_000,
   );
+  // A shared link may ask for an order that the list has become too long for.
+  useEffect(() => void (data === undefined && error?.status === 400 && setSort('')), [error]);
   if (data === undefined) return <Pending error={error} />;
   return (
     <>
       <Problem error={error} />
       <Card>
         <div class="toolbar">
-          <Search label={`Search ${noun}`} onChange={setSearch} />
+          <Search label={`Search ${noun}`} />
           <span class="muted grow">
             {data.more && 'At least '}
             {count(data.total)} {search ? 'found' : 'in total'}
@@ -161,7 +206,12 @@ export function PagedTable<Row>({
           {tools}
           {toolsFor?.(data.items, search)}
         </div>
-        <Rows rows={data.items} empty={search ? <Empty title={`No ${noun} match “${search}”`} /> : empty} {...table} />
+        <Rows
+          rows={data.items}
+          sorting={[sort, setSort]}
+          empty={search ? <Empty title={`No ${noun} match “${search}”`} /> : empty}
+          {...table}
+        />
         <Pager offset={offset} total={data.total} onChange={setOffset} />
       </Card>
     </>

@@ -6,6 +6,7 @@ import { Select } from '../components/action.tsx';
 import { Card, Empty, Problem } from '../components/layout.tsx';
 import { type Column, Rows, Search } from '../components/table.tsx';
 import { count, plural, time } from '../format.ts';
+import { useUrlState } from '../url-state.ts';
 import { CONTENT_COLUMNS, download, MessageDetail } from './content.tsx';
 import { useMessages } from './use-messages.ts';
 
@@ -18,6 +19,7 @@ const STARTS = {
 };
 /** The API merges at most this many partitions. */
 const MERGED_PARTITIONS_MAX = 256;
+const ALL = 'all';
 
 export const COLUMNS: readonly Column<MessageJson>[] = [
   ['Time', ({ timestamp }) => time(timestamp)],
@@ -27,28 +29,33 @@ export const COLUMNS: readonly Column<MessageJson>[] = [
 ];
 
 export function MessageBrowser({ topic, partitions, version }: { topic: string; partitions: number; version: number }) {
-  const choices = [
-    ...(partitions > MERGED_PARTITIONS_MAX ? [] : ['All partitions']),
-    ...Array.from({ length: partitions }, (_, index) => `Partition ${index}`),
-  ];
-  const [partition, setPartition] = useState(choices[0] ?? '');
-  const [{ start, at }, seek] = useState({ start: 'newest', at: '' });
-  const [search, setSearch] = useState('');
+  const isMerged = partitions <= MERGED_PARTITIONS_MAX;
+  const choices = Object.fromEntries([
+    ...(isMerged ? [[ALL, 'All partitions']] : []),
+    ...Array.from({ length: partitions }, (_, index) => [`p${index}`, `Partition ${index}`]),
+  ]);
+  const [partition, setPartition] = useUrlState('partition', isMerged ? ALL : 'p0');
+  const [start, setStart] = useUrlState('start', 'newest');
+  const [at, setAt] = useUrlState('at');
+  const [search] = useUrlState('search');
+  const [filter] = useUrlState('filter');
   const [reloads, setReloads] = useState(0);
   const live = start === 'live';
   const url = withQuery(path`/topics/${topic}/messages`, {
     order: live || start === 'newest' ? 'newest' : 'oldest',
     partition: /\d+/.exec(partition)?.[0],
     search,
-    ...(at && { [start]: start === 'offset' ? at : Date.parse(at) }),
+    filter,
+    ...(at && start === 'offset' && { offset: at }),
+    ...(at && start === 'timestamp' && { timestamp: Date.parse(at) }),
   });
   const { items, scanned, more, busy, error, loadMore, stop } = useMessages(url, live, version + reloads);
   const position = {
     value: at,
-    onChange: (event: Event) => seek({ start, at: (event.target as HTMLInputElement).value }),
+    onChange: (event: Event) => setAt((event.target as HTMLInputElement).value),
   };
   const empty =
-    search || at ? (
+    search || filter || at ? (
       <Empty title="No matching messages" />
     ) : (
       <Empty title="No messages yet" command={`callboard pub ${topic} hello`}>
@@ -60,9 +67,18 @@ export function MessageBrowser({ topic, partitions, version }: { topic: string; 
       <Problem error={error} />
       <Card>
         <div class="toolbar">
-          <Search label="Search keys, values and headers" onChange={setSearch} />
+          <Search label="Search keys, values and headers" />
+          <Search label="Filter on headers: region = 'eu'" name="filter" />
           <Select aria-label="Partitions" options={choices} value={partition} onChange={setPartition} />
-          <Select aria-label="Start" options={STARTS} value={start} onChange={(start) => seek({ start, at: '' })} />
+          <Select
+            aria-label="Start"
+            options={STARTS}
+            value={start}
+            onChange={(chosen) => {
+              setAt('');
+              setStart(chosen);
+            }}
+          />
           {start === 'offset' && <input type="number" min={0} aria-label="Offset" placeholder="Offset" {...position} />}
           {start === 'timestamp' && <input type="datetime-local" step={1} aria-label="Time" {...position} />}
           <span class="grow" />
@@ -84,7 +100,7 @@ export function MessageBrowser({ topic, partitions, version }: { topic: string; 
           <span role="status">
             {busy && 'Reading… '}
             {plural(items.length, 'message')}
-            {search && ` found in ${count(scanned)}`}
+            {(search || filter) && ` found in ${count(scanned)}`}
           </span>
           {busy && !live && (
             <button type="button" onClick={stop}>

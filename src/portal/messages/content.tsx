@@ -4,6 +4,7 @@ import { useEffect, useState } from 'preact/hooks';
 import type { MessageJson } from '../../admin/messages/json.ts';
 import { request } from '../api.ts';
 import { Select } from '../components/action.tsx';
+import { Json } from '../components/json.tsx';
 import { Badge, Facts } from '../components/layout.tsx';
 import type { Column } from '../components/table.tsx';
 import { bytes } from '../format.ts';
@@ -78,7 +79,11 @@ export function MessageDetail({ message }: { message: MessageContent }) {
             Download message
           </button>
         </div>
-        <pre>{value === null ? 'null (a tombstone)' : text}</pre>
+        {value !== null && (view === 'JSON' || view === 'Schema') && isJson(text ?? '') ? (
+          <Json key={view} text={text ?? ''} />
+        ) : (
+          <pre>{value === null ? 'null (a tombstone)' : text}</pre>
+        )}
       </div>
       <div class="stack">
         <h3>Key</h3>

@@ -5,6 +5,7 @@ import { path, withQuery } from '../api.ts';
 import { Card, Empty, Problem } from '../components/layout.tsx';
 import { Rows } from '../components/table.tsx';
 import { plural } from '../format.ts';
+import { useUrlState } from '../url-state.ts';
 import { COLUMNS } from './browser.tsx';
 import { download, MessageDetail } from './content.tsx';
 import { useMessages } from './use-messages.ts';
@@ -42,25 +43,32 @@ function Results({ topic, url, version }: { topic: string; url: string; version:
 }
 
 export function MessageLookup({ topic, indexed }: { topic: string; indexed: boolean }) {
-  const [search, setSearch] = useState({ url: '', version: 0 });
+  const [key, setKey] = useUrlState('key');
+  const [messageId, setMessageId] = useUrlState('messageId');
+  const [since, setSince] = useUrlState('since');
+  const [until, setUntil] = useUrlState('until');
+  const [version, setVersion] = useState(0);
+  const times = { since: since && Date.parse(since), until: until && Date.parse(until) + 999 };
+  const url = withQuery(path`/topics/${topic}/lookup`, { key, messageId, ...times });
   function submit(event: Event): void {
     event.preventDefault();
-    const { since, until, ...terms } = Object.fromEntries(new FormData(event.target as HTMLFormElement));
-    const times = { since: since && Date.parse(String(since)), until: until && Date.parse(String(until)) + 999 };
-    setSearch({ url: withQuery(path`/topics/${topic}/lookup`, { ...terms, ...times }), version: search.version + 1 });
+    const form = new FormData(event.target as HTMLFormElement);
+    const setters = { key: setKey, messageId: setMessageId, since: setSince, until: setUntil };
+    for (const [name, set] of Object.entries(setters)) set(String(form.get(name)));
+    setVersion(version + 1);
   }
   return (
     <Card>
       <form class="toolbar" onSubmit={submit}>
-        <input name="key" aria-label="Key" placeholder="Key" />
-        <input name="messageId" aria-label="Message id" placeholder="Message id" />
-        <input name="since" type="datetime-local" step={1} aria-label="Earliest time" />
+        <input name="key" defaultValue={key} aria-label="Key" placeholder="Key" />
+        <input name="messageId" defaultValue={messageId} aria-label="Message id" placeholder="Message id" />
+        <input name="since" defaultValue={since} type="datetime-local" step={1} aria-label="Earliest time" />
         to
-        <input name="until" type="datetime-local" step={1} aria-label="Latest time" />
+        <input name="until" defaultValue={until} type="datetime-local" step={1} aria-label="Latest time" />
         <button type="submit">Find</button>
       </form>
-      {search.url ? (
-        <Results topic={topic} {...search} />
+      {version > 0 || key || messageId || since || until ? (
+        <Results topic={topic} url={url} version={version} />
       ) : (
         <Empty title="Find messages by key, id or time" command={`callboard find ${topic} --key KEY`}>
           {indexed

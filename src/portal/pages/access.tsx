@@ -57,8 +57,8 @@ const Users = () => (
     }
     empty={<Empty title="No users yet">One account works for every protocol.</Empty>}
     columns={[
-      ['Name', ({ name }) => <strong>{name}</strong>],
-      ['Role', ({ admin }) => (admin ? <Badge tone="accent">administrator</Badge> : <Badge>user</Badge>)],
+      ['Name', ({ name }) => <strong>{name}</strong>, '', 'name'],
+      ['Role', ({ admin }) => (admin ? <Badge tone="accent">administrator</Badge> : <Badge>user</Badge>), '', 'admin'],
       [
         'Credentials',
         ({ mechanisms, hasSigningKey }) =>
@@ -93,11 +93,11 @@ const Rules = () => (
     tools={<Action label="Add rule" kind="primary" fields={RULE} run={addRule} />}
     empty={<Empty title="No rules yet">Users other than administrators may do only what a rule allows.</Empty>}
     columns={[
-      ['User', ({ user }) => <strong>{user}</strong>],
-      ['Effect', ({ effect }) => <Badge tone={effect === 'allow' ? 'good' : 'bad'}>{effect}</Badge>],
-      ['Action', ({ action }) => action],
-      ['Resource', resourceOf, 'code'],
-      ['From', ({ address }) => (address === '*' ? 'Anywhere' : address)],
+      ['User', ({ user }) => <strong>{user}</strong>, '', 'user'],
+      ['Effect', ({ effect }) => <Badge tone={effect === 'allow' ? 'good' : 'bad'}>{effect}</Badge>, '', 'effect'],
+      ['Action', ({ action }) => action, '', 'action'],
+      ['Resource', resourceOf, 'code', 'name'],
+      ['From', ({ address }) => (address === '*' ? 'Anywhere' : address), '', 'address'],
       [
         '',
         (rule) => (
@@ -139,8 +139,8 @@ const Bans = () => (
     }
     empty={<Empty title="No bans">A ban keeps out a user or an address, whatever its rights.</Empty>}
     columns={[
-      ['Name', ({ name }) => name, 'code'],
-      ['Type', ({ type }) => type],
+      ['Name', ({ name }) => name, 'code', 'name'],
+      ['Type', ({ type }) => type, '', 'type'],
       ['Until', ({ until }) => (until === undefined ? 'Permanent' : time(until))],
       [
         '',
@@ -167,11 +167,11 @@ const Audit = () => (
     }
     detail={({ details }) => <pre>{details ?? 'No details'}</pre>}
     columns={[
-      ['Time', (entry) => time(Date.parse(entry.time))],
-      ['User', ({ user }) => user],
-      ['Address', ({ address }) => address, 'code'],
-      ['Operation', ({ operation }) => operation],
-      ['Resource', ({ resource }) => resource, 'code'],
+      ['Time', (entry) => time(Date.parse(entry.time)), '', 'time'],
+      ['User', ({ user }) => user, '', 'user'],
+      ['Address', ({ address }) => address, 'code', 'address'],
+      ['Operation', ({ operation }) => operation, '', 'operation'],
+      ['Resource', ({ resource }) => resource, 'code', 'resource'],
       ['Result', ({ error }) => <Badge tone={error ? 'bad' : 'good'}>{error ?? 'ok'}</Badge>],
     ]}
   />

@@ -1,4 +1,5 @@
 /** The live supervision tree: nodes, shards, actor kinds, actors and their children. */
+
 import { useState } from 'preact/hooks';
 import type { ActorStatus, NodeTree, ShardTree } from '../../requests/cluster.ts';
 import { useApi } from '../api.ts';
@@ -6,6 +7,7 @@ import { Icon } from '../components/icon.tsx';
 import { Badge, Bar, Card, Page, Pending, Stat, Stats } from '../components/layout.tsx';
 import { Search } from '../components/table.tsx';
 import { count, plural } from '../format.ts';
+import { useUrlState } from '../url-state.ts';
 
 interface Branch extends Partial<ActorStatus> {
   readonly name: string;
@@ -80,7 +82,7 @@ function BranchRows({ branch, depth, openDepth }: { branch: Branch; depth: numbe
 
 export function ActorsPage() {
   const { data, error } = useApi<{ nodes: NodeTree[] }>('/cluster/tree');
-  const [search, setSearch] = useState('');
+  const [search] = useUrlState('search');
   if (data === undefined) return <Pending error={error} />;
   const shards = data.nodes.flatMap((node) => node.shards);
   const roots = data.nodes.map((node) => ({
@@ -102,7 +104,7 @@ export function ActorsPage() {
       </Stats>
       <Card>
         <div class="toolbar">
-          <Search label="Search actors" onChange={setSearch} />
+          <Search label="Search actors" />
         </div>
         <div class="scroll">
           <table class="tree">

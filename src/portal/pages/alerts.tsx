@@ -14,6 +14,7 @@ const MEASURES: Readonly<Record<Measure, string>> = {
   lagMessages: 'Group lag in messages',
   lagSeconds: 'Group lag in seconds',
   queuePending: 'Pending messages of a queue',
+  deadLetters: 'Unresolved dead letters of a topic',
   diskUsedPercent: 'Disk use in percent',
   errorsPerMinute: 'Server errors per minute',
   underReplicatedPartitions: 'Under-replicated partitions',
@@ -69,18 +70,18 @@ function ruleActions(rule: Rule) {
 }
 
 const RULES: readonly Column<Rule>[] = [
-  ['Rule', ({ name }) => <strong>{name}</strong>],
+  ['Rule', ({ name }) => <strong>{name}</strong>, '', 'name'],
   ['Condition', ({ measure, above }) => `${MEASURES[measure]} > ${above.toLocaleString('en')}`],
-  ['For', ({ forMs }) => duration(forMs)],
-  ['Applies to', ({ subject }) => (subject === '*' ? 'All' : subject)],
+  ['For', ({ forMs }) => duration(forMs), '', 'forMs'],
+  ['Applies to', ({ subject }) => (subject === '*' ? 'All' : subject), '', 'subject'],
   ['Severity', (rule) => (rule.enabled ? severity(rule) : <Badge>off</Badge>)],
   ['', ruleActions, 'actions'],
 ];
 
 const EVENTS: readonly Column<AlertEvent>[] = [
-  ['Time', ({ at }) => time(at)],
+  ['Time', ({ at }) => time(at), '', 'at'],
   ['State', (event) => (event.state === 'cleared' ? <Badge tone="good">cleared</Badge> : severity(event))],
-  ['Rule', ({ rule }) => <strong>{rule}</strong>],
+  ['Rule', ({ rule }) => <strong>{rule}</strong>, '', 'rule'],
   ['Details', ({ text }) => text.slice(text.indexOf(':') + 1), 'text'],
 ];
 

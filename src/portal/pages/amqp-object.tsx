@@ -34,9 +34,9 @@ export function lifetime({ durable, exclusive, autoDelete }: Partial<AmqpRows['q
 }
 
 export const bindingColumns = (vhost: string): Column<AmqpRows['bindings']>[] => [
-  ['Exchange', ({ source }) => objectLink('exchange', vhost, source), 'code'],
-  ['Routing key', ({ routingKey }) => routingKey, 'code'],
-  ['To', ({ destinationType }) => destinationType],
+  ['Exchange', ({ source }) => objectLink('exchange', vhost, source), 'code', 'source'],
+  ['Routing key', ({ routingKey }) => routingKey, 'code', 'routingKey'],
+  ['To', ({ destinationType }) => destinationType, '', 'destinationType'],
   ['Destination', ({ destinationType, destination }) => objectLink(destinationType, vhost, destination), 'code'],
 ];
 
@@ -131,9 +131,9 @@ function Peek({ vhost, name }: Omit<Props, 'tab'>) {
           </>
         )}
         columns={[
-          ['Exchange', ({ exchange }) => objectLink('exchange', vhost, exchange), 'code'],
-          ['Routing key', ({ routingKey }) => routingKey, 'code'],
-          ['Bytes', ({ bytes }) => count(bytes), 'number'],
+          ['Exchange', ({ exchange }) => objectLink('exchange', vhost, exchange), 'code', 'exchange'],
+          ['Routing key', ({ routingKey }) => routingKey, 'code', 'routingKey'],
+          ['Bytes', ({ bytes }) => count(bytes), 'number', 'bytes'],
           ['Payload', excerptOf, 'wide'],
         ]}
       />
@@ -142,12 +142,12 @@ function Peek({ vhost, name }: Omit<Props, 'tab'>) {
 }
 
 const CONSUMER_COLUMNS: readonly Column<AmqpConsumer>[] = [
-  ['Tag', ({ tag }) => tag, 'code'],
-  ['User', ({ user }) => user],
-  ['Address', ({ remote }) => remote, 'code'],
-  ['Channel', ({ channel }) => channel, 'number'],
-  ['Acknowledges', ({ noAck }) => (noAck ? 'no' : 'yes')],
-  ['Prefetch', ({ prefetch }) => prefetch || 'unlimited', 'number'],
+  ['Tag', ({ tag }) => tag, 'code', 'tag'],
+  ['User', ({ user }) => user, '', 'user'],
+  ['Address', ({ remote }) => remote, 'code', 'remote'],
+  ['Channel', ({ channel }) => channel, 'number', 'channel'],
+  ['Acknowledges', ({ noAck }) => (noAck ? 'no' : 'yes'), '', 'noAck'],
+  ['Prefetch', ({ prefetch }) => prefetch || 'unlimited', 'number', 'prefetch'],
 ];
 
 export function AmqpQueuePage({ vhost, name, tab }: Props) {

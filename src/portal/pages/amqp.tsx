@@ -1,28 +1,29 @@
 /** The queues, exchanges and bindings of AMQP virtual hosts. */
-import { useState } from 'preact/hooks';
+
 import type { AmqpRows } from '../../model/amqp/reports.ts';
 import { useApi, withQuery } from '../api.ts';
 import { Select } from '../components/action.tsx';
 import { Empty, Links, Page, Pending, Tabs } from '../components/layout.tsx';
 import { type Column, PagedTable } from '../components/table.tsx';
 import { count } from '../format.ts';
+import { useUrlState } from '../url-state.ts';
 import { AmqpExchangePage, AmqpQueuePage, bindingColumns, lifetime, objectLink } from './amqp-object.tsx';
 
 const columnsOf = (vhost: string): { [Kind in keyof AmqpRows]: Column<AmqpRows[Kind]>[] } => ({
   queues: [
-    ['Name', ({ name }) => objectLink('queue', vhost, name), 'code'],
-    ['Type', ({ type }) => type],
+    ['Name', ({ name }) => objectLink('queue', vhost, name), 'code', 'name'],
+    ['Ready', ({ ready }) => count(ready), 'number', 'ready'],
+    ['Unacknowledged', ({ unacked }) => count(unacked), 'number', 'unacked'],
+    ['Consumers', ({ consumers }) => count(consumers), 'number', 'consumers'],
+    ['Type', ({ type }) => type, '', 'type'],
     ['Lifetime', lifetime],
-    ['Ready', ({ ready }) => count(ready), 'number'],
-    ['Unacknowledged', ({ unacked }) => count(unacked), 'number'],
-    ['Consumers', ({ consumers }) => count(consumers), 'number'],
   ],
   exchanges: [
-    ['Name', ({ name }) => objectLink('exchange', vhost, name), 'code'],
-    ['Type', ({ type }) => type],
+    ['Name', ({ name }) => objectLink('exchange', vhost, name), 'code', 'name'],
+    ['Type', ({ type }) => type, '', 'type'],
     ['Lifetime', lifetime],
-    ['Topic', ({ topic }) => <Links to="topics" names={[topic]} />],
-    ['Bindings', ({ bindings }) => count(bindings), 'number'],
+    ['Topic', ({ topic }) => <Links to="topics" names={[topic]} />, '', 'topic'],
+    ['Bindings', ({ bindings }) => count(bindings), 'number', 'bindings'],
   ],
   bindings: bindingColumns(vhost),
 });
@@ -32,13 +33,13 @@ let lastChosen = '';
 
 export function AmqpPage({ tab }: { tab: string }) {
   const { data, error } = useApi<{ items: string[] }>('/amqp/vhosts', 10_000);
-  const [chosen, setChosen] = useState(lastChosen);
+  const [chosen, setChosen] = useUrlState('vhost');
   const choose = (name: string): void => {
     lastChosen = name;
     setChosen(name);
   };
   if (data === undefined) return <Pending error={error} />;
-  const vhost = chosen || (data.items[0] ?? '/');
+  const vhost = chosen || lastChosen || (data.items[0] ?? '/');
   const options = Object.fromEntries([...data.items, vhost].map((name) => [name, `Virtual host ${name}`]));
   const list = <Kind extends keyof AmqpRows>(kind: Kind) => (
     <PagedTable<AmqpRows[Kind]>

@@ -1,4 +1,5 @@
 /** The archives, and the search within one. */
+
 import { useEffect, useState } from 'preact/hooks';
 import type { ArchivedJson, ArchiveJson } from '../../admin/routes/archive.ts';
 import { path, request, withQuery } from '../api.ts';
@@ -7,6 +8,7 @@ import { Card, Empty, Links, Page, Problem } from '../components/layout.tsx';
 import { type Column, PagedTable, Rows, Search } from '../components/table.tsx';
 import { bytes, count, plural, time } from '../format.ts';
 import { CONTENT_COLUMNS, download, MessageDetail } from '../messages/content.tsx';
+import { useUrlState } from '../url-state.ts';
 
 export const ArchivesPage = () => (
   <Page title="Archive" about="Messages that are kept in the remote store after retention has deleted them.">
@@ -20,10 +22,10 @@ export const ArchivesPage = () => (
         </Empty>
       }
       columns={[
-        ['Topic', ({ topic }) => <Links to="archive" names={[topic]} />],
-        ['Partitions', ({ partitions }) => partitions, 'number'],
-        ['Size', (archive) => bytes(archive.bytes), 'number'],
-        ['Newest message', ({ newest }) => (newest < 0 ? '–' : time(newest))],
+        ['Topic', ({ topic }) => <Links to="archive" names={[topic]} />, '', 'topic'],
+        ['Partitions', ({ partitions }) => partitions, 'number', 'partitions'],
+        ['Size', (archive) => bytes(archive.bytes), 'number', 'bytes'],
+        ['Newest message', ({ newest }) => (newest < 0 ? '–' : time(newest)), '', 'newest'],
       ]}
     />
   </Page>
@@ -45,9 +47,9 @@ const restore = ({ topic, partition, offset, timestamp }: ArchivedJson) => (
 );
 
 const COLUMNS: readonly Column<ArchivedJson>[] = [
-  ['Time', ({ timestamp }) => time(timestamp)],
-  ['Partition', ({ partition }) => partition, 'number'],
-  ['Offset', ({ offset }) => count(offset), 'number'],
+  ['Time', ({ timestamp }) => time(timestamp), '', 'timestamp'],
+  ['Partition', ({ partition }) => partition, 'number', 'partition'],
+  ['Offset', ({ offset }) => count(offset), 'number', 'offset'],
   ...CONTENT_COLUMNS,
   ['Consumed by', ({ consumedBy }) => <Links to="groups" names={consumedBy} />],
   ['', restore, 'actions'],
@@ -99,7 +101,7 @@ function Results({ topic, url }: { topic: string; url: string }) {
 }
 
 export function ArchivePage({ name }: { name: string }) {
-  const [key, setKey] = useState('');
+  const [key] = useUrlState('key');
   const [times, setTimes] = useState({});
   const url = withQuery(path`/archives/${name}/messages`, { key, ...times });
   const timeInput = (field: 'from' | 'to') => (
@@ -114,7 +116,7 @@ export function ArchivePage({ name }: { name: string }) {
     <Page title={`Archive of ${name}`}>
       <Card>
         <div class="toolbar">
-          <Search label="Exact key" onChange={setKey} /> from {timeInput('from')} to {timeInput('to')}
+          <Search label="Exact key" name="key" /> from {timeInput('from')} to {timeInput('to')}
         </div>
         <Results key={url} topic={name} url={url} />
       </Card>

@@ -1,12 +1,12 @@
 /** The clients that are connected to any node. */
 
-import { useState } from 'preact/hooks';
 import type { ClientReport } from '../../requests/monitoring.ts';
 import { path, request } from '../api.ts';
 import { Action, Select } from '../components/action.tsx';
 import { Badge, Empty, Facts, Page, Tabs } from '../components/layout.tsx';
 import { PagedTable } from '../components/table.tsx';
 import { age, bytes } from '../format.ts';
+import { useUrlState } from '../url-state.ts';
 import { MqttRetained } from './mqtt-retained.tsx';
 import { MqttSessions } from './mqtt-sessions.tsx';
 
@@ -24,10 +24,10 @@ const disconnect = ({ id, client, remote }: Client) => (
 );
 
 function Connections() {
-  const [slow, setSlow] = useState('false');
+  const [slow, setSlow] = useUrlState('slow', 'false');
   return (
     <PagedTable<Client>
-      url={`/clients?slow=${slow}`}
+      url={`/clients?slow=${slow === 'true'}`}
       noun="clients"
       rowKey={({ id }) => id}
       tools={
@@ -62,12 +62,12 @@ function Connections() {
             </>
           ),
         ],
-        ['Protocol', ({ protocol }) => <Badge>{protocol}</Badge>],
-        ['User', ({ user }) => user ?? '–'],
-        ['Address', ({ remote }) => remote, 'code'],
-        ['Node', ({ node }) => node, 'number'],
-        ['Connected for', ({ openedAt }) => age(openedAt), 'number'],
-        ['Unsent', ({ unsentBytes }) => bytes(unsentBytes), 'number'],
+        ['Protocol', ({ protocol }) => <Badge>{protocol}</Badge>, '', 'protocol'],
+        ['User', ({ user }) => user ?? '–', '', 'user'],
+        ['Address', ({ remote }) => remote, 'code', 'remote'],
+        ['Node', ({ node }) => node, 'number', 'node'],
+        ['Connected for', ({ openedAt }) => age(openedAt), 'number', 'openedAt'],
+        ['Unsent', ({ unsentBytes }) => bytes(unsentBytes), 'number', 'unsentBytes'],
         ['', disconnect, 'actions'],
       ]}
     />

@@ -95,9 +95,9 @@ const Throttles = ({ throttles }: { throttles: readonly MoveThrottle[] }) => (
     rows={throttles}
     rowKey={({ node = 0 }) => node}
     columns={[
-      ['Node', ({ node }) => node ?? 'Default'],
-      ['Send', ({ send }) => rate(send), 'number'],
-      ['Receive', ({ receive }) => rate(receive), 'number'],
+      ['Node', ({ node }) => node ?? 'Default', '', 'node'],
+      ['Send', ({ send }) => rate(send), 'number', 'send'],
+      ['Receive', ({ receive }) => rate(receive), 'number', 'receive'],
       [
         '',
         ({ node }) => (
@@ -176,12 +176,12 @@ export function ClusterPage() {
               ),
             ],
             ['State', nodeState],
-            ['Address', ({ name }) => name, 'code'],
-            ['Rack', ({ rack }) => rack || '–'],
-            ['Version', ({ version }) => version],
-            ['Shards', ({ shards }) => shards, 'number'],
-            ['Leaders', ({ leaders }) => count(leaders), 'number'],
-            ['Replicas', ({ replicas }) => count(replicas), 'number'],
+            ['Address', ({ name }) => name, 'code', 'name'],
+            ['Rack', ({ rack }) => rack || '–', '', 'rack'],
+            ['Version', ({ version }) => version, '', 'version'],
+            ['Shards', ({ shards }) => shards, 'number', 'shards'],
+            ['Leaders', ({ leaders }) => count(leaders), 'number', 'leaders'],
+            ['Replicas', ({ replicas }) => count(replicas), 'number', 'replicas'],
             ['', nodeActions, 'actions'],
           ]}
         />
@@ -204,12 +204,12 @@ export function ClusterPage() {
           rows={groups}
           rowKey={({ group }) => group}
           columns={[
-            ['Group', ({ group }) => group],
-            ['Health', ({ health }) => <Badge tone={HEALTH[health]}>{health}</Badge>],
+            ['Group', ({ group }) => group, '', 'group'],
+            ['Health', ({ health }) => <Badge tone={HEALTH[health]}>{health}</Badge>, '', 'health'],
             ['Replicas', (group) => <Replicas {...group} />],
-            ['Storage', ({ storage }) => storage],
-            ['Epoch', ({ epoch }) => epoch, 'number'],
-            ['Partitions', ({ partitions }) => count(partitions), 'number'],
+            ['Storage', ({ storage }) => storage, '', 'storage'],
+            ['Epoch', ({ epoch }) => epoch, 'number', 'epoch'],
+            ['Partitions', ({ partitions }) => count(partitions), 'number', 'partitions'],
           ]}
         />
       </Card>

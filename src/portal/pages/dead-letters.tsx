@@ -4,7 +4,7 @@ import { path, request } from '../api.ts';
 import { Action, type Field, type Values } from '../components/action.tsx';
 import { Badge, Empty, Links, Page } from '../components/layout.tsx';
 import { PagedTable } from '../components/table.tsx';
-import { optionalNumber, plural, time } from '../format.ts';
+import { count, optionalNumber, plural, time } from '../format.ts';
 import { CONTENT_COLUMNS, download, MessageDetail } from '../messages/content.tsx';
 
 const TARGET: Field = {
@@ -20,12 +20,12 @@ export function DeadLetters({ name }: { name: string }) {
   const resolve =
     (action: 'redrive' | 'discard', selection: object) =>
     async ({ to, rate }: Values) => {
-      const { count } = await request<{ count: number }>('POST', `${url}/${action}`, {
+      const done = await request<{ count: number }>('POST', `${url}/${action}`, {
         ...selection,
         to: to || undefined,
         messagesPerSecond: optionalNumber(rate),
       });
-      return `${plural(count, 'message')} ${action === 'redrive' ? 'redriven' : 'discarded'}`;
+      return `${plural(done.count, 'message')} ${action === 'redrive' ? 'redriven' : 'discarded'}`;
     };
   const tools = (items: readonly DeadLetterJson[], search: string) =>
     items.length > 0 && (
@@ -93,7 +93,7 @@ export const DeadLettersOfPage = ({ name }: { name: string }) => (
 
 export const DeadLettersPage = () => (
   <Page title="Dead letters" about="Messages that a queue or group gave up on. Choose one to inspect and redrive them.">
-    <PagedTable<{ name: string; topic: string }>
+    <PagedTable<{ name: string; topic: string; unresolved: number | null }>
       url="/dead-letters"
       noun="queues and groups"
       rowKey={({ name }) => name}
@@ -101,8 +101,9 @@ export const DeadLettersPage = () => (
         <Empty title="No dead letters">A message arrives here when it is rejected or has used up its retries.</Empty>
       }
       columns={[
-        ['Queue or group', ({ name }) => <Links to="dead-letters" names={[name]} />],
-        ['Dead-letter topic', ({ topic }) => topic, 'code'],
+        ['Queue or group', ({ name }) => <Links to="dead-letters" names={[name]} />, '', 'name'],
+        ['Unresolved', ({ unresolved }) => count(unresolved), 'number', 'unresolved'],
+        ['Dead-letter topic', ({ topic }) => topic, 'code', 'topic'],
       ]}
     />
   </Page>

@@ -10,9 +10,11 @@ import { ResetOffsets } from '../components/reset-offsets.tsx';
 import { PagedTable, Table } from '../components/table.tsx';
 import { compact, count, duration } from '../format.ts';
 
-const State = ({ state }: { state: GroupState }) => (
-  <Badge tone={state === 'stable' ? 'good' : state === 'empty' ? undefined : 'warn'}>{state}</Badge>
-);
+/** A plugin commits offsets without joining its group, which therefore has no members. */
+function State({ group, state }: { group: string; state: GroupState }) {
+  if (state === 'empty' && group.startsWith('plugin.')) return <Badge tone="accent">plugin</Badge>;
+  return <Badge tone={state === 'stable' ? 'good' : state === 'empty' ? undefined : 'warn'}>{state}</Badge>;
+}
 
 export const GroupTable = ({ url }: { url: string }) => (
   <PagedTable<GroupSummary & { topics: string[]; lag: { messages: number; seconds: number } | null }>
@@ -25,12 +27,12 @@ export const GroupTable = ({ url }: { url: string }) => (
       </Empty>
     }
     columns={[
-      ['Group', ({ group }) => <Links to="groups" names={[group]} />],
-      ['State', ({ state }) => <State state={state} />],
+      ['Group', ({ group }) => <Links to="groups" names={[group]} />, '', 'group'],
+      ['Lag', ({ lag }) => count(lag?.messages), 'number', 'lag.messages'],
+      ['Behind by', ({ lag }) => duration(lag && lag.seconds * 1_000), 'number', 'lag.seconds'],
+      ['Members', ({ members }) => count(members), 'number', 'members'],
+      ['State', (summary) => <State {...summary} />, '', 'state'],
       ['Topics', ({ topics }) => <Links to="topics" names={topics} />],
-      ['Members', ({ members }) => count(members), 'number'],
-      ['Lag', ({ lag }) => count(lag?.messages), 'number'],
-      ['Behind by', ({ lag }) => duration(lag && lag.seconds * 1_000), 'number'],
     ]}
   />
 );
@@ -50,8 +52,8 @@ const Offsets = ({ partitions, members }: GroupDescription) => (
       rowKey={({ topic, partition }) => `${topic}/${partition}`}
       empty={<Empty title="No committed offsets" />}
       columns={[
-        ['Topic', ({ topic }) => <Links to="topics" names={[topic]} />],
-        ['Partition', ({ partition }) => partition],
+        ['Topic', ({ topic }) => <Links to="topics" names={[topic]} />, '', 'topic'],
+        ['Partition', ({ partition }) => partition, '', 'partition'],
         [
           'Consumer',
           (row) => members.find(({ member }) => member === row.member)?.client ?? <span class="muted">unassigned</span>,
@@ -62,9 +64,9 @@ const Offsets = ({ partitions, members }: GroupDescription) => (
             <Bar value={committed >= end ? 1 : Math.max(0, committed - begin) / (end - begin)} />
           ),
         ],
-        ['Committed', ({ committed }) => count(committed), 'number'],
-        ['End offset', ({ end }) => count(end), 'number'],
-        ['Lag', (row) => count(lagOf(row)?.messages), 'number'],
+        ['Committed', ({ committed }) => count(committed), 'number', 'committed'],
+        ['End offset', ({ end }) => count(end), 'number', 'end'],
+        ['Lag', (row) => count(lagOf(row)?.messages), 'number', 'lag.messages'],
       ]}
     />
   </Card>
@@ -77,10 +79,10 @@ const Members = ({ members }: { members: readonly GroupMember[] }) => (
       rowKey={({ member }) => member}
       empty={<Empty title="No members">The group keeps its offsets while its consumers are stopped.</Empty>}
       columns={[
-        ['Client', ({ client }) => client],
-        ['Member id', ({ member }) => member, 'code'],
+        ['Client', ({ client }) => client, '', 'client'],
+        ['Member id', ({ member }) => member, 'code', 'member'],
         ['Topics', ({ topics }) => <Links to="topics" names={topics} />],
-        ['Partitions', ({ owned }) => count(owned.length), 'number'],
+        ['Partitions', ({ owned }) => count(owned.length), 'number', 'owned.length'],
       ]}
     />
   </Card>
@@ -116,7 +118,7 @@ export function GroupPage({ name, tab }: { name: string; tab: string }) {
           value={duration(isKnown ? 1_000 * Math.max(...lags.map(({ seconds }) => seconds)) : null)}
         />
         <Stat label="Members" value={count(group.members.length)} />
-        <Stat label="State" value={<State state={group.state} />} />
+        <Stat label="State" value={<State group={name} state={group.state} />} />
       </Stats>
       <Chart title="Lag" format={compact} lines={{ Messages: group.lagHistory }} />
       <Tabs

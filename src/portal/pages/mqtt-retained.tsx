@@ -1,11 +1,13 @@
 /** Retained MQTT messages, by topic filter. */
-import { useCallback, useState } from 'preact/hooks';
+
+import { useEffect, useState } from 'preact/hooks';
 import type { RetainedPage } from '../../model/mqtt/reports.ts';
 import { request, useApi, withQuery } from '../api.ts';
 import { Action } from '../components/action.tsx';
 import { Card, Empty, Facts, Pending, Problem } from '../components/layout.tsx';
 import { Rows, Search } from '../components/table.tsx';
 import { bytes, count, plural, time } from '../format.ts';
+import { useUrlState } from '../url-state.ts';
 import { PageButtons } from './mqtt-sessions.tsx';
 
 /** Each query scans the matching names, so the page refreshes seldom. */
@@ -17,11 +19,10 @@ async function remove(filter: string): Promise<string> {
 }
 
 export function MqttRetained() {
-  const [query, setQuery] = useState({ filter: '#', after: '', limit: 50 });
-  const search = useCallback(
-    (text: string) => setQuery((before) => ({ ...before, filter: text || '#', after: '' })),
-    [],
-  );
+  const [filter] = useUrlState('filter');
+  const [after, setAfter] = useState('');
+  useEffect(() => setAfter(''), [filter]);
+  const query = { filter: filter || '#', after, limit: 50 };
   const { data, error } = useApi<RetainedPage>(withQuery('/mqtt/retained', query), POLL_MS);
   if (data === undefined) return <Pending error={error} />;
   const preview = async (): Promise<string> =>
@@ -30,13 +31,9 @@ export function MqttRetained() {
     <Card>
       <Problem error={error} />
       <div class="toolbar">
-        <Search label="Topic filter, such as home/#" onChange={search} />
+        <Search label="Topic filter, such as home/#" name="filter" />
         <span class="muted grow">{count(data.total)} in total</span>
-        <PageButtons
-          after={query.after}
-          last={data.items[query.limit - 1]?.name}
-          onChange={(after) => setQuery({ ...query, after })}
-        />
+        <PageButtons after={query.after} last={data.items[query.limit - 1]?.name} onChange={setAfter} />
         <Action
           label="Delete all matches"
           kind="danger"

@@ -1,11 +1,13 @@
 /** MQTT sessions, including those of offline clients. */
-import { useCallback, useState } from 'preact/hooks';
+
+import { useEffect, useState } from 'preact/hooks';
 import type { SessionDetails, SessionPage, SessionReport } from '../../model/mqtt/reports.ts';
 import { path, request, useApi, withQuery } from '../api.ts';
 import { Action, Select } from '../components/action.tsx';
 import { Badge, Card, Empty, Pending, Problem } from '../components/layout.tsx';
 import { Rows, Search, Table } from '../components/table.tsx';
 import { count, duration, time } from '../format.ts';
+import { useUrlState } from '../url-state.ts';
 
 const STATES = { all: 'All sessions', connected: 'Connected', offline: 'Offline', slow: 'Slow subscribers' };
 
@@ -53,8 +55,11 @@ const remove = ({ clientId }: SessionReport) => (
 );
 
 export function MqttSessions() {
-  const [query, setQuery] = useState({ state: 'all', search: '', after: '', limit: 50 });
-  const find = useCallback((search: string) => setQuery((before) => ({ ...before, search, after: '' })), []);
+  const [search] = useUrlState('search');
+  const [state, setState] = useUrlState('state', 'all');
+  const [after, setAfter] = useState('');
+  useEffect(() => setAfter(''), [search, state]);
+  const query = { state, search, after, limit: 50 };
   const { data, error } = useApi<SessionPage>(withQuery('/mqtt/sessions', query), 5_000);
   if (data === undefined) return <Pending error={error} />;
   const last = data.items[query.limit - 1];
@@ -62,15 +67,10 @@ export function MqttSessions() {
     <Card>
       <Problem error={error} />
       <div class="toolbar">
-        <Search label="Search sessions" onChange={find} />
-        <Select
-          aria-label="Show"
-          options={STATES}
-          value={query.state}
-          onChange={(state) => setQuery({ ...query, state, after: '' })}
-        />
+        <Search label="Search sessions" />
+        <Select aria-label="Show" options={STATES} value={query.state} onChange={setState} />
         <span class="muted grow">{count(data.total)} in total</span>
-        <PageButtons after={query.after} last={last?.clientId} onChange={(after) => setQuery({ ...query, after })} />
+        <PageButtons after={query.after} last={last?.clientId} onChange={setAfter} />
       </div>
       <Rows
         rows={data.items}

@@ -2,18 +2,28 @@
 import type { Overview } from '../../admin/routes/overview.ts';
 import { useApi } from '../api.ts';
 import { Chart } from '../components/chart.tsx';
-import { Badge, Bar, Card, Empty, Links, Page, Pending, Stat, Stats } from '../components/layout.tsx';
+import { Badge, Bar, Card, Empty, Links, Page, Pending, Stat, Stats, type Tone } from '../components/layout.tsx';
 import { Table } from '../components/table.tsx';
 import { age, bytes, compact, count, duration, plural } from '../format.ts';
 
 type Node = Overview['nodes'][number];
 
-function Health({ nodes, replication: { unavailable, underReplicated } }: Overview) {
+const linked = (page: string, tone: Tone, text: string) => (
+  <a href={`#/${page}`}>
+    <Badge tone={tone}>{text}</Badge>
+  </a>
+);
+
+/** Shows the worst problem. It is healthy only if no alert fires. */
+function Health({ nodes, alerts, failingPlugins, replication: { unavailable, underReplicated } }: Overview) {
   const down = nodes.filter(({ storage }) => storage === null).length;
-  if (unavailable > 0) return <Badge tone="bad">{plural(unavailable, 'partition')} unavailable</Badge>;
+  if (unavailable > 0) return linked('cluster', 'bad', `${plural(unavailable, 'partition')} unavailable`);
   if (nodes.some(({ storage }) => storage?.refusingWrites)) return <Badge tone="bad">A disk is full</Badge>;
-  if (down > 0) return <Badge tone="warn">{plural(down, 'node')} not responding</Badge>;
-  if (underReplicated > 0) return <Badge tone="warn">{plural(underReplicated, 'partition')} under-replicated</Badge>;
+  if (alerts.critical > 0) return linked('alerts', 'bad', plural(alerts.critical, 'critical alert'));
+  if (failingPlugins > 0) return linked('plugins', 'bad', `${plural(failingPlugins, 'plugin')} failing`);
+  if (down > 0) return linked('cluster', 'warn', `${plural(down, 'node')} not responding`);
+  if (underReplicated > 0) return linked('topics', 'warn', `${plural(underReplicated, 'partition')} under-replicated`);
+  if (alerts.firing > 0) return linked('alerts', 'warn', plural(alerts.firing, 'alert'));
   return <Badge tone="good">● Healthy</Badge>;
 }
 
@@ -34,8 +44,8 @@ const Lists = ({ nodes, busiestTopics, listeners }: Overview) => (
         rows={nodes}
         rowKey={({ node }) => node}
         columns={[
-          ['Node', ({ node }) => node],
-          ['Uptime', ({ startedAt }) => age(startedAt)],
+          ['Node', ({ node }) => node, '', 'node'],
+          ['Uptime', ({ startedAt }) => age(startedAt), '', 'startedAt'],
           ['Disk', disk],
         ]}
       />
@@ -46,8 +56,8 @@ const Lists = ({ nodes, busiestTopics, listeners }: Overview) => (
         rowKey={({ name }) => name}
         empty={<Empty title="No traffic right now" />}
         columns={[
-          ['Topic', ({ name }) => <Links to="topics" names={[name]} />],
-          ['Messages/s', ({ messagesPerSecond }) => compact(messagesPerSecond), 'number'],
+          ['Topic', ({ name }) => <Links to="topics" names={[name]} />, 'fill'],
+          ['Messages/s', ({ messagesPerSecond }) => compact(messagesPerSecond), 'number', 'messagesPerSecond'],
         ]}
       />
     </Card>
@@ -56,9 +66,9 @@ const Lists = ({ nodes, busiestTopics, listeners }: Overview) => (
         rows={listeners}
         rowKey={({ name }) => name}
         columns={[
-          ['Protocol', ({ name }) => name],
+          ['Protocol', ({ name }) => name, '', 'name'],
           ['Address', ({ host, port, error }) => error ?? `${host}:${port}`, 'code'],
-          ['Clients', ({ connections }) => count(connections), 'number'],
+          ['Clients', ({ connections }) => count(connections), 'number', 'connections'],
         ]}
       />
     </Card>

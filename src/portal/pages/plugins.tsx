@@ -44,7 +44,7 @@ export const PluginsPage = () => (
         />
       )}
       columns={[
-        ['Name', ({ name }) => <strong>{name}</strong>],
+        ['Name', ({ name }) => <strong>{name}</strong>, '', 'name'],
         [
           'State',
           ({ state, stalled }) =>
@@ -53,12 +53,14 @@ export const PluginsPage = () => (
             ) : (
               <Badge tone={TONES[state]}>{state}</Badge>
             ),
+          '',
+          'state',
         ],
         ['Intercepts', ({ intercepts }) => intercepts.join(', ') || '–', 'code'],
         ['Consumes', ({ consumes }) => consumes.join(', ') || '–', 'code'],
-        ['Node', ({ node }) => node, 'number'],
-        ['Restarts', ({ restarts }) => restarts, 'number'],
-        ['Memory', ({ memoryBytes }) => bytes(memoryBytes), 'number'],
+        ['Node', ({ node }) => node, 'number', 'node'],
+        ['Restarts', ({ restarts }) => restarts, 'number', 'restarts'],
+        ['Memory', ({ memoryBytes }) => bytes(memoryBytes), 'number', 'memoryBytes'],
         ['', actions, 'actions'],
       ]}
     />

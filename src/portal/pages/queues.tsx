@@ -2,6 +2,7 @@
 import type { TimeSeries } from '../../admin/monitoring/history.ts';
 import type { QueueDescription } from '../../client/queue/queue-admin.ts';
 import { QUEUE_DEFAULTS, type QueueSettings } from '../../model/queue.ts';
+import { QUEUE_SETTING_ABOUT } from '../../model/setting-descriptions.ts';
 import { path, request, useApi } from '../api.ts';
 import { Action, type Field, type Values } from '../components/action.tsx';
 import { Chart } from '../components/chart.tsx';
@@ -21,14 +22,34 @@ const create = ({ topics = '', ...rest }: Values) =>
   request('POST', '/queues', { ...rest, topics: topics.split(/[\s,]+/).filter(Boolean) });
 
 const COUNTS: readonly Column<Pick<QueueDescription, 'ready' | 'leased' | 'delayed'>>[] = [
-  ['Ready', ({ ready }) => count(ready), 'number'],
-  ['In progress', ({ leased }) => count(leased), 'number'],
-  ['Awaiting retry', ({ delayed }) => count(delayed), 'number'],
+  ['Ready', ({ ready }) => count(ready), 'number', 'ready'],
+  ['In progress', ({ leased }) => count(leased), 'number', 'leased'],
+  ['Awaiting retry', ({ delayed }) => count(delayed), 'number', 'delayed'],
 ];
 
 function state({ settings, parked }: QueueDescription) {
   if (parked > 0) return <Badge tone="bad">{count(parked)} parked</Badge>;
   return settings.paused ? <Badge tone="warn">paused</Badge> : <Badge tone="good">active</Badge>;
+}
+
+const COLUMNS: readonly Column<QueueDescription>[] = [
+  ['Queue', ({ name }) => <Links to="queues" names={[name]} />, '', 'name'],
+  ...COUNTS,
+  ['State', state],
+  ['Topics', ({ topics }) => <Links to="topics" names={topics} />],
+  ['Acknowledged', ({ totals }) => count(totals.acked), 'number', 'totals.acked'],
+  ['Dead-lettered', ({ totals }) => count(totals.deadLettered), 'number', 'totals.deadLettered'],
+];
+
+/** Nothing if no queue reads the topic. */
+export function TopicQueues({ url }: { url: string }) {
+  const queues = useApi<{ items: QueueDescription[] }>(`${url}?limit=500`, 4_000).data?.items ?? [];
+  if (queues.length === 0) return null;
+  return (
+    <Card title="Queues">
+      <Table rows={queues} rowKey={({ name }) => name} columns={COLUMNS} />
+    </Card>
+  );
 }
 
 export const QueuesPage = () => (
@@ -42,14 +63,7 @@ export const QueuesPage = () => (
       noun="queues"
       rowKey={({ name }) => name}
       empty={<Empty title="No queues yet">A queue hands a topic's messages to any number of workers.</Empty>}
-      columns={[
-        ['Name', ({ name }) => <Links to="queues" names={[name]} />],
-        ['State', state],
-        ['Topics', ({ topics }) => <Links to="topics" names={topics} />],
-        ...COUNTS,
-        ['Acknowledged', ({ totals }) => count(totals.acked), 'number'],
-        ['Dead-lettered', ({ totals }) => count(totals.deadLettered), 'number'],
-      ]}
+      columns={COLUMNS}
     />
   </Page>
 );
@@ -110,9 +124,9 @@ export function QueuePage({ name, tab }: { name: string; tab: string }) {
         <Empty title="This queue keeps its own order">It receives the messages of {queue.topics.join(', ')}.</Empty>
       }
       columns={[
-        ['Topic', ({ topic }) => <Links to="topics" names={[topic]} />],
-        ['Partition', ({ partition }) => partition],
-        ['First unfinished offset', ({ start }) => count(start), 'number'],
+        ['Topic', ({ topic }) => <Links to="topics" names={[topic]} />, '', 'topic'],
+        ['Partition', ({ partition }) => partition, '', 'partition'],
+        ['First unfinished offset', ({ start }) => count(start), 'number', 'start'],
         ...COUNTS,
       ]}
     />
@@ -134,7 +148,7 @@ export function QueuePage({ name, tab }: { name: string; tab: string }) {
         panels={{
           Partitions: <Card>{partitions}</Card>,
           'Dead letters': <DeadLetters name={name} />,
-          Settings: <SettingsTable url={url} settings={settings} overridden={overridden} />,
+          Settings: <SettingsTable url={url} settings={settings} overridden={overridden} about={QUEUE_SETTING_ABOUT} />,
         }}
       />
     </Page>

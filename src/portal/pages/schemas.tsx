@@ -1,10 +1,13 @@
 /** The schema registry, and the binding of subjects to a topic. */
-import { useState } from 'preact/hooks';
+import { diffLines } from 'diff';
+import { useMemo } from 'preact/hooks';
 import { path, request, useApi } from '../api.ts';
 import { Action, type Field, Select, type Values } from '../components/action.tsx';
+import { Json } from '../components/json.tsx';
 import { Badge, Card, Empty, Facts, Links, Page, Pending } from '../components/layout.tsx';
 import { PagedTable } from '../components/table.tsx';
-import { indentJson } from '../messages/decode.ts';
+import { indentJson, isJson } from '../messages/decode.ts';
+import { useUrlState } from '../url-state.ts';
 
 interface Subject {
   readonly subject: string;
@@ -48,12 +51,12 @@ export const SchemasPage = () => (
         </Empty>
       }
       columns={[
-        ['Subject', ({ subject }) => <Links to="schemas" names={[subject]} />],
+        ['Subject', ({ subject }) => <Links to="schemas" names={[subject]} />, '', 'subject'],
         ['Format', ({ schemaType = 'AVRO' }) => <Badge>{FORMATS[schemaType]}</Badge>],
-        ['Compatibility', ({ compatibility }) => compatibility],
+        ['Compatibility', ({ compatibility }) => compatibility, '', 'compatibility'],
         ['Enforced on', ({ topics }) => <Links to="topics" names={topics} />],
-        ['Version', ({ version }) => version, 'number'],
-        ['Id', ({ id }) => id, 'number'],
+        ['Version', ({ version }) => version, 'number', 'version'],
+        ['Id', ({ id }) => id, 'number', 'id'],
         [
           '',
           ({ subject, compatibility }) => (
@@ -71,17 +74,37 @@ export const SchemasPage = () => (
   </Page>
 );
 
+function Changes({ url, from, to }: { url: string; from: number; to: string }) {
+  const { data, error } = useApi<{ schema: string }>(`${url}/versions/${from}`, 600_000);
+  const parts = useMemo(
+    () => data && diffLines(`${indentJson(data.schema)}\n`, `${to}\n`, { timeout: 1_000 }),
+    [data, to],
+  );
+  if (data === undefined) return <Pending error={error} />;
+  return (
+    <Card title={`Changes since version ${from}`}>
+      <pre class="diff">
+        {parts?.map(({ added, removed, value }, index) => {
+          const Part = added ? 'ins' : removed ? 'del' : 'span';
+          return <Part key={index}>{value.replace(/^(?=.)/gm, added ? '+ ' : removed ? '- ' : '  ')}</Part>;
+        }) ?? 'The versions differ too much to compare.'}
+      </pre>
+    </Card>
+  );
+}
+
 export function SubjectPage({ name }: { name: string }) {
   const url = path`/registry/subjects/${name}`;
-  const [version, setVersion] = useState('latest');
+  const [version, setVersion] = useUrlState('version', 'latest');
   const versions = useApi<number[]>(`${url}/versions`, 10_000).data ?? [];
   const { data, error } = useApi<Subject & { schema: string; references?: unknown }>(
-    `${url}/versions/${version}`,
+    url + path`/versions/${version}`,
     10_000,
   );
   if (data === undefined) return <Pending error={error} />;
   const { schemaType = 'AVRO', references } = data;
   const text = indentJson(data.schema);
+  const previous = versions.findLast((one) => one < data.version);
   const actions = (
     <>
       <Action
@@ -113,8 +136,9 @@ export function SubjectPage({ name }: { name: string }) {
           />
         }
       >
-        <pre>{text}</pre>
+        {isJson(text) ? <Json key={data.id} text={text} /> : <pre>{text}</pre>}
       </Card>
+      {previous !== undefined && <Changes key={previous} url={url} from={previous} to={text} />}
     </Page>
   );
 }

@@ -1,12 +1,50 @@
-/** The settings with which this node runs. */
+/** This node's settings, of which the live ones can be changed for the whole cluster. */
 import type { SettingReport } from '../../admin/routes/settings.ts';
-import { Facts, Page } from '../components/layout.tsx';
+import { path, request } from '../api.ts';
+import { Action } from '../components/action.tsx';
+import { Badge, Facts, Page } from '../components/layout.tsx';
 import { PagedTable } from '../components/table.tsx';
+
+function effectOf({ key, applies }: SettingReport): string {
+  if (applies === 'new connections') return 'It applies to new connections on every node.';
+  const isDefault = key.startsWith('topics.') && !/autoCreate|partitions/.test(key);
+  return `It applies to every node at once.${isDefault ? ' Topics without a value of their own follow it, which can delete messages.' : ''}`;
+}
+
+const actions = (setting: SettingReport) => {
+  const { key, value, allowed, applies, from } = setting;
+  const url = path`/settings/${key}`;
+  if (applies === 'restart') return <span class="muted">needs a restart</span>;
+  return (
+    <>
+      {from === 'cluster' && (
+        <Action label="Unset" title={`Unset ${key}`} run={() => request('DELETE', url)}>
+          Each node returns to the value that it started with.
+        </Action>
+      )}
+      <Action
+        label="Edit"
+        title={`Edit ${key}`}
+        fields={[{ name: 'value', label: 'Value', initial: value, help: allowed }]}
+        run={(values) => request('PUT', url, values)}
+      >
+        {effectOf(setting)}
+      </Action>
+    </>
+  );
+};
+
+const shown = ({ value, from, ...setting }: SettingReport) => (
+  <>
+    {value === setting.default ? value : <strong>{value}</strong>}{' '}
+    {from === 'cluster' && <Badge tone="accent">changed</Badge>}
+  </>
+);
 
 export const SettingsPage = () => (
   <Page
     title="Settings"
-    about="This node reads them at start-up. Topics and queues are changed on their own pages."
+    about="The values on this node. Topics and queues are changed on their own pages."
     actions={<a href="api/v1/openapi.json">OpenAPI description</a>}
   >
     <PagedTable<SettingReport>
@@ -18,19 +56,17 @@ export const SettingsPage = () => (
           of={[
             ['Value', setting.value],
             ['Default', setting.default],
+            ['Accepts', setting.allowed],
             ['Flag', setting.flag],
             ['Variable', setting.environment],
           ]}
         />
       )}
       columns={[
-        ['Setting', ({ key }) => key, 'code'],
-        [
-          'Value',
-          (setting) => (setting.value === setting.default ? setting.value : <strong>{setting.value}</strong>),
-          'code',
-        ],
+        ['Setting', ({ key }) => key, 'code', 'key'],
+        ['Value', shown, 'code', 'from'],
         ['Description', ({ description }) => <span class="muted">{description}</span>, 'text'],
+        ['', actions, 'actions'],
       ]}
     />
   </Page>

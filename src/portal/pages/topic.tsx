@@ -4,6 +4,7 @@ import { useState } from 'preact/hooks';
 import type { TopicSummary } from '../../admin/routes/topics.ts';
 import { TOPIC_MODES } from '../../model/access.ts';
 import type { Fault } from '../../model/faults.ts';
+import { TOPIC_SETTING_ABOUT } from '../../model/setting-descriptions.ts';
 import type { TopicAccess } from '../../requests/access.ts';
 import type { PartitionReport } from '../../requests/request.ts';
 import { path, request, useApi } from '../api.ts';
@@ -17,6 +18,7 @@ import { MessageLookup } from '../messages/lookup.tsx';
 import { SendMessage } from '../messages/send.tsx';
 import { Replicas } from './cluster.tsx';
 import { GroupTable } from './groups.tsx';
+import { TopicQueues } from './queues.tsx';
 import { SchemaBinding } from './schemas.tsx';
 import { retentionOf } from './topics.tsx';
 
@@ -62,13 +64,13 @@ function Partitions({ url, total }: { url: string; total: number }) {
         </Action>
       }
       columns={[
-        ['Partition', ({ partition }) => partition],
+        ['Partition', ({ partition }) => partition, '', 'partition'],
         ['State', health],
         ['Replicas', ({ replicas, ...rest }) => (replicas ? <Replicas replicas={replicas} {...rest} /> : 'This node')],
-        ['First offset', ({ begin }) => count(begin), 'number'],
-        ['End offset', ({ end }) => count(end), 'number'],
-        ['Size', (partition) => bytes(partition.bytes), 'number'],
-        ['Segments', ({ segments }) => count(segments), 'number'],
+        ['First offset', ({ begin }) => count(begin), 'number', 'begin'],
+        ['End offset', ({ end }) => count(end), 'number', 'end'],
+        ['Size', (partition) => bytes(partition.bytes), 'number', 'bytes'],
+        ['Segments', ({ segments }) => count(segments), 'number', 'segments'],
         ['', move, 'actions'],
       ]}
     />
@@ -76,14 +78,24 @@ function Partitions({ url, total }: { url: string; total: number }) {
 }
 
 function Settings({ url, topic }: { url: string; topic: TopicSummary }) {
-  return <SettingsTable url={url} {...topic} allowed={useApi<Values>('/topic-settings', 600_000).data} />;
+  return (
+    <SettingsTable
+      url={url}
+      {...topic}
+      about={TOPIC_SETTING_ABOUT}
+      allowed={useApi<Values>('/topic-settings', 600_000).data}
+    />
+  );
 }
 
 function Access({ url }: { url: string }) {
   const { data, error } = useApi<TopicAccess>(url, 10_000);
-  if (data === undefined) return <Pending error={error} />;
-  const users = (names: readonly string[]): string =>
-    names.includes('*') ? 'Every user' : names.join(', ') || 'No users';
+  const secured = useApi<{ secured: boolean }>('/login', 60_000).data?.secured;
+  if (data === undefined || secured === undefined) return <Pending error={error} />;
+  const users = (names: readonly string[], mode: string): string => {
+    if (secured) return names.includes('*') ? 'Every user' : names.join(', ') || 'No users';
+    return ['read-write', mode].includes(data.mode) ? 'Anyone, because logins are off' : 'Nobody, because of the mode';
+  };
   return (
     <Card
       title="Who may use this topic"
@@ -98,8 +110,8 @@ function Access({ url }: { url: string }) {
       <Facts
         of={[
           ['Mode', data.mode],
-          ['Producers', users(data.producers)],
-          ['Consumers', users(data.consumers)],
+          ['Producers', users(data.producers, 'write-only')],
+          ['Consumers', users(data.consumers, 'read-only')],
         ]}
       />
     </Card>
@@ -141,7 +153,12 @@ export function TopicPage({ name, tab }: { name: string; tab: string }) {
           Messages: <MessageBrowser topic={name} partitions={topic.partitions} version={sent} />,
           Find: <MessageLookup topic={name} indexed={topic.settings.keyIndex === true} />,
           Partitions: <Partitions url={url} total={topic.partitions} />,
-          Consumers: <GroupTable url={`${url}/groups`} />,
+          Consumers: (
+            <>
+              <TopicQueues url={`${url}/queues`} />
+              <GroupTable url={`${url}/groups`} />
+            </>
+          ),
           Settings: <Settings url={url} topic={topic} />,
           Schema: <SchemaBinding url={`${url}/schema`} />,
           Access: <Access url={`${url}/access`} />,

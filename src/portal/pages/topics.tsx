@@ -3,7 +3,7 @@ import type { TopicSummary } from '../../admin/routes/topics.ts';
 import type { TopicSettings } from '../../model/topic.ts';
 import { path, request } from '../api.ts';
 import { Action, type Field, type Values } from '../components/action.tsx';
-import { Empty, Links, Page } from '../components/layout.tsx';
+import { Badge, Empty, Links, Page } from '../components/layout.tsx';
 import { PagedTable } from '../components/table.tsx';
 import { bytes, compact, count, duration, optionalNumber, parseDuration } from '../format.ts';
 
@@ -40,6 +40,16 @@ async function create({ name = '', partitions, replicas, retention, cleanup }: V
 export const retentionOf = ({ retentionMs, cleanup }: TopicSettings): string =>
   retentionMs < 0 || !cleanup.includes('delete') ? 'No age limit' : duration(retentionMs);
 
+export function topicState({ unavailable, underReplicated }: Partial<TopicSummary>) {
+  if (unavailable === undefined) return <Badge tone="bad">unavailable</Badge>;
+  if (unavailable > 0) return <Badge tone="bad">{count(unavailable)} unavailable</Badge>;
+  return underReplicated ? (
+    <Badge tone="warn">{count(underReplicated)} under-replicated</Badge>
+  ) : (
+    <Badge tone="good">online</Badge>
+  );
+}
+
 export const TopicsPage = () => (
   <Page
     title="Topics"
@@ -60,13 +70,14 @@ export const TopicsPage = () => (
         </Empty>
       }
       columns={[
-        ['Name', ({ name }) => <Links to="topics" names={[name]} />],
-        ['Cleanup', ({ settings }) => settings && CLEANUP[settings.cleanup]],
-        ['Retention', ({ settings }) => settings && retentionOf(settings)],
-        ['Partitions', ({ partitions }) => count(partitions), 'number'],
-        ['Messages', ({ messages }) => count(messages), 'number'],
-        ['Size', (topic) => bytes(topic.bytes), 'number'],
-        ['In per second', ({ messagesPerSecond }) => compact(messagesPerSecond), 'number'],
+        ['Name', ({ name }) => <Links to="topics" names={[name]} />, '', 'name'],
+        ['Messages', ({ messages }) => count(messages), 'number', 'messages'],
+        ['In per second', ({ messagesPerSecond }) => compact(messagesPerSecond), 'number', 'messagesPerSecond'],
+        ['Size', (topic) => bytes(topic.bytes), 'number', 'bytes'],
+        ['Partitions', ({ partitions }) => count(partitions), 'number', 'partitions'],
+        ['State', topicState, '', 'underReplicated'],
+        ['Cleanup', ({ settings }) => settings && CLEANUP[settings.cleanup], '', 'settings.cleanup'],
+        ['Retention', ({ settings }) => settings && retentionOf(settings), '', 'settings.retentionMs'],
       ]}
     />
   </Page>
