@@ -1,7 +1,14 @@
 /** Publishes a plugin's messages in order, with one request for those of the same turn, or prepares them for a transaction. */
 import { type BatcherResponse, batcherAddress, type Intercepted } from '../../../actors/batcher/contract.ts';
 import { CallboardError } from '../../client/errors.ts';
-import { checkMessage, type OutgoingMessage, recordHeaders, type Sent } from '../../client/message.ts';
+import {
+  checkMembers,
+  checkMessage,
+  type OutgoingMessage,
+  recordHeaders,
+  refuseDeduplication,
+  type Sent,
+} from '../../client/message.ts';
 import { admit } from '../../delivery/admission.ts';
 import type { PartitionId, PartitionIndex } from '../../model/ids.ts';
 import type { NewMessage, PublishOutcome } from '../../model/message.ts';
@@ -35,8 +42,9 @@ const copyOf = (payload: OutgoingMessage['value']): Buffer | null =>
 
 /** Copies the key and the value, because the plugin may reuse its buffers before they are sent. */
 export function draftOf(message: OutgoingMessage, now: number): Draft {
-  const invalid = checkMessage(message);
+  const invalid = checkMessage(message) ?? checkMembers(message);
   if (invalid !== null) throw invalid;
+  refuseDeduplication(message, "a plugin's message");
   const { topic, key, value, headers, partition, timestamp = now } = message;
   expect(checkName('topic', topic).ok, 'topic', topic, 'a topic name');
   expect(partition === undefined || Number.isInteger(partition), 'partition', partition, 'a whole number');
