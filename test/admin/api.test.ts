@@ -45,6 +45,28 @@ test('topics are created, paged, changed and deleted', async (t) => {
   t.like(await api.attempt('GET /topics/page-a'), { status: 404, body: { error: { code: 'UNKNOWN_TOPIC' } } });
 });
 
+test('a list is sorted by a field before it is paged', async (t) => {
+  for (const [name, messages] of Object.entries({ 'rank-10': 1, 'rank-9': 3, 'rank-8': 2 })) {
+    await api('POST /topics', { name, partitions: 1 });
+    await api.send(name, Array(messages).fill('x'));
+  }
+  const names = async (query: string) =>
+    (await api(`GET /topics?search=rank&${query}`)).items.map(({ name }: { name: string }) => name);
+  t.deepEqual(await names('sort=-messages&limit=2'), ['rank-9', 'rank-8']);
+  t.deepEqual(await names('sort=messages&offset=2'), ['rank-9']);
+  t.deepEqual(await names('sort=name'), ['rank-8', 'rank-9', 'rank-10']);
+  t.like(await api.attempt('GET /topics?sort=nothing'), { status: 400 });
+  for (const name of await names('')) await api(`DELETE /topics/${name}`);
+});
+
+test('messages are filtered by their headers', async (t) => {
+  const messages = ['eu', 'us'].map((region) => ({ value: region, headers: [{ key: 'region', value: region }] }));
+  await api('POST /topics/regions/messages', { messages });
+  t.deepEqual(await readAll('regions', `filter=${encodeURIComponent("region = 'us'")}`), ['us']);
+  t.like(await api.attempt('GET /topics/regions/messages?filter=region%20%3D'), { status: 400 });
+  await api('DELETE /topics/regions');
+});
+
 test('invalid input gets a 400 that names the field', async (t) => {
   await api.send('input', ['x']);
   const cases: [field: string, route: string, body?: unknown][] = [
@@ -177,7 +199,9 @@ test('a queue is managed, and its dead letters are searched, redriven and discar
   await queue.close();
   await until('dead letters', async () => (await api('GET /dead-letters/work')).total === 2, { retryErrors: true });
   t.regex(await api.metrics(), /^callboard_queue_dead_lettered_messages_total\{queue="work",node="1"\} 2$/m);
-  t.like(await api('GET /dead-letters'), { items: [{ name: 'work' }] });
+  t.like(await api('GET /dead-letters'), { items: [{ name: 'work', unresolved: 2 }] });
+  t.regex(await api.metrics(), /^callboard_dead_letter_messages\{topic="work.dlq",node="1"\} 2$/m);
+  t.like(await api('GET /topics/jobs/queues'), { total: 1, items: [{ name: 'work' }] });
   const { items } = await api('GET /dead-letters/work?search=second');
   t.like(items, [{ value: 'second', error: 'broken' }]);
   t.deepEqual(await api('POST /dead-letters/work/redrive', { ids: [items[0].id] }), { count: 1 });

@@ -218,8 +218,8 @@ test('topic list shows each retention in a fitting unit', async (t) => {
     node.topics.set(topic.name, { ...topic, settings: { ...topic.settings, retentionMs } });
   }
   const { out } = await run(server, ['topic', 'list']);
-  const told = out.split('\n').map((line) => line.split(/ {2,}/).at(-1));
-  t.deepEqual(told, ['RETENTION', '1min', '7d', '1500ms', 'forever', '']);
+  const told = out.split('\n').map((line) => line.split(/ {2,}/)[4]);
+  t.deepEqual(told, ['RETENTION', '1min', '7d', '1500ms', 'forever', undefined]);
 });
 
 test('sub prints from a position, and ends at its count', async (t) => {

@@ -237,6 +237,57 @@ inBrowser('the forms for schemas, queues, delays, alerts and rights take effect'
   t.deepEqual(problems, []);
 });
 
+inBrowser('a sorted search survives a reload', async (t) => {
+  const { page, visit } = portal;
+  for (const [index, name] of ['rank-a', 'rank-b', 'rank-c'].entries())
+    await api.send(name, Array(index + 1).fill('x'));
+  await visit('topics');
+  await page.getByLabel('Search topics').fill('rank');
+  await page.getByText('3 found').waitFor();
+  await button('Messages').click();
+  await page.waitForURL(/search=rank&sort=-messages/);
+  await page.reload();
+  await page.getByText('3 found').waitFor();
+  t.deepEqual(await page.locator('tbody a').allTextContents(), ['rank-c', 'rank-b', 'rank-a']);
+});
+
+inBrowser('an operator changes a live setting, and compares two versions of a schema', async (t) => {
+  const { page, visit } = portal;
+  await visit('settings');
+  await page.getByLabel('Search settings').fill('--topics-partitions');
+  await page.getByText('1 found').waitFor();
+  await act('Edit', { Value: '5' });
+  t.like(await api('POST /topics', { name: 'five' }), { partitions: 5 });
+  await act('Unset', {});
+
+  const fields = [
+    { name: 'id', type: 'long' },
+    { name: 'note', type: 'string', default: '' },
+  ];
+  for (const count of [1, 2]) {
+    const schema = JSON.stringify({ type: 'record', name: 'Order', fields: fields.slice(0, count) });
+    await api('POST /../../registry/subjects/grown/versions', { schema });
+  }
+  await visit('schemas/grown');
+  await page.locator('.diff').waitFor();
+  t.regex((await page.locator('.diff ins').allTextContents()).join(''), /"note"/);
+});
+
+inBrowser('every page fits a phone, and is reached through the menu', async (t) => {
+  const { page, problems } = portal;
+  await api.send('a-topic-with-a-name-that-is-much-too-long-for-a-narrow-screen', ['x']);
+  await page.setViewportSize({ width: 390, height: 800 });
+  t.teardown(() => page.setViewportSize({ width: 1360, height: 900 }));
+  for (const link of await page.locator('aside nav a').all()) {
+    await page.getByRole('button', { name: /Menu/ }).click();
+    await link.click();
+    await page.getByText('Loading…').first().waitFor({ state: 'detached' });
+    const overflow = await page.evaluate('document.documentElement.scrollWidth - innerWidth');
+    t.is(overflow, 0, page.url());
+  }
+  t.deepEqual(problems, []);
+});
+
 needs('chromium', 'ci').serial('an operator throttles the moves of a cluster, and removes the throttle', async (t) => {
   const cluster = await startCluster({ nodes: 1 });
   t.teardown(() => cluster.stop());
