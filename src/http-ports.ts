@@ -1,10 +1,12 @@
 /** Opens a node's admin port, and that of RabbitMQ's management API. */
 import type { AdminHost } from './admin/broker.ts';
+import { InSyncCheck } from './admin/in-sync.ts';
 import { type Admin, type NodeView, startAdmin } from './admin/server.ts';
 import { AdminServices } from './admin/services.ts';
 import { type ListenerStatus, openListeners } from './model/listeners.ts';
 import { proxyOf } from './security/transports.ts';
 import { tlsOf } from './settings/auth.ts';
+import { isClustered } from './settings/cluster.ts';
 import type { Settings } from './settings.ts';
 
 export interface HttpPorts extends Admin {
@@ -18,6 +20,14 @@ function managementPortOf(settings: Settings, listeners: readonly ListenerStatus
   if (port !== 'auto') return port;
   const isUsual = openListeners(listeners).some(({ name, port }) => name === 'amqp' && port === RABBITMQ_PORTS.amqp);
   return isUsual && settings['admin.api'] ? RABBITMQ_PORTS.management : 0;
+}
+
+function inSyncCheckOf(host: AdminHost): (once: boolean) => Promise<string | null> {
+  const check = new InSyncCheck(async () => {
+    const { Broker } = await import('./admin/broker.ts');
+    return new Broker(host).call({ call: 'describeCluster' });
+  });
+  return (once) => check.whyNot(once).catch((error: Error) => `the state of the replicas is unknown: ${error.message}`);
 }
 
 export async function openHttpPorts(
@@ -35,7 +45,7 @@ export async function openHttpPorts(
     behindProxy: proxy && ((server) => proxies?.readProxyHeaders(server, proxy, warn)),
     secure: tls && (await import('../runtime/net/https.ts')).httpsServers(tls),
     host: settings['admin.host'],
-    view,
+    view: isClustered(settings) ? { ...view, outOfSync: inSyncCheckOf(host) } : view,
   };
   const admin = await startAdmin({ ...shared, port: settings['admin.port'], services });
   const port = managementPortOf(settings, listeners);

@@ -86,6 +86,11 @@ export const rules = {
   host: setting('Address that all listeners use, unless their own host setting names another.', text, '127.0.0.1'),
   'native.host': setting('Address that the native protocol listens on.', text, '127.0.0.1'),
   'native.port': setting('Port of the native protocol; 0 picks a free one.', integer(0, 65_535), 7625),
+  'native.advertised': setting(
+    "Address at which the other nodes of a cluster tell native clients to reach this one. If empty, the node's name.",
+    address,
+    '',
+  ),
   ...transportRules('native', 'the native protocol'),
   'kafka.enabled': setting('Serve Kafka clients.', boolean, true),
   'kafka.host': setting('Address that the Kafka protocol listens on.', text, '127.0.0.1'),

@@ -1,5 +1,6 @@
 /** The parts of the admin server that work without the HTTP framework. */
 import type { IncomingMessage } from 'node:http';
+import { CallboardError } from '../client/errors.ts';
 import { CLUSTER } from '../model/access.ts';
 import { Alerts } from './alerts/alerts.ts';
 import { type AdminHost, Broker, nullIfRefused } from './broker.ts';
@@ -15,13 +16,21 @@ export function createCore(host: AdminHost) {
   const logins = new Logins(host.security);
   let scraping: Promise<string | null> | null = null;
 
-  /** The labels name topics and groups, so a secured node omits these metrics from an anonymous scrape. */
-  async function scrape(request: IncomingMessage): Promise<string | null> {
-    if (host.security.enabled) {
-      const principal = await logins.identify(request).catch(nullIfRefused);
-      if (principal === null || host.security.authorize(principal, 'describe', CLUSTER) !== null)
-        return request.headers.authorization === undefined ? '' : null;
+  async function refusalOf(request: IncomingMessage): Promise<string | null> {
+    try {
+      const principal = await logins.identify(request);
+      if (host.security.authorize(principal, 'describe', CLUSTER) === null) return null;
+      return 'the credentials do not allow describing the cluster';
+    } catch (error) {
+      if (error instanceof CallboardError) return error.message;
+      throw error;
     }
+  }
+
+  /** The labels name topics and groups, so a secured node omits these metrics from an anonymous scrape. */
+  async function scrape(request: IncomingMessage): Promise<string | { readonly refusal: string }> {
+    const refusal = host.security.enabled ? await refusalOf(request) : null;
+    if (refusal !== null) return request.headers.authorization === undefined ? '' : { refusal };
     scraping ??= labelledMetrics(broker)
       .catch(nullIfRefused)
       .finally(() => {

@@ -16,6 +16,8 @@ export type { Metric } from './metrics.ts';
 export interface NodeView {
   /** Returns the reason why the node is not accepting requests, or null if it is ready. */
   unready(): string | null;
+  /** Returns the reason why the node's replicas are not in sync, or null. Absent on a standalone node. */
+  outOfSync?(once: boolean): Promise<string | null>;
   metrics(): readonly Metric[];
 }
 
@@ -57,7 +59,7 @@ interface HttpResponse {
 }
 interface Route {
   readonly help: string;
-  answer(view: NodeView, scrape: () => Promise<HttpResponse>): HttpResponse | Promise<HttpResponse>;
+  answer(view: NodeView, scrape: () => Promise<HttpResponse>, query: string): HttpResponse | Promise<HttpResponse>;
 }
 
 const json = (status: number, value: unknown): HttpResponse => ({
@@ -75,6 +77,16 @@ const routes: ReadonlyMap<string, Route> = new Map<string, Route>([
       answer: (view) => {
         const reason = view.unready();
         return reason === null ? json(200, { status: 'ready' }) : json(503, { status: 'not ready', reason });
+      },
+    },
+  ],
+  [
+    '/health/in-sync',
+    {
+      help: '200 while the node is ready and its replicas are in sync; with ?once, from the first time that they are',
+      answer: async (view, _scrape, query) => {
+        const reason = view.unready() ?? (await view.outOfSync?.(new URLSearchParams(query).has('once'))) ?? null;
+        return reason === null ? json(200, { status: 'in sync' }) : json(503, { status: 'not in sync', reason });
       },
     },
   ],
@@ -104,7 +116,7 @@ export async function startAdmin(options: AdminOptions): Promise<Admin> {
   const scrape = async (request: IncomingMessage): Promise<HttpResponse> => {
     const registry = await metrics.get();
     const [fixed, labelled = ''] = await Promise.all([registry.text(), services?.labelledMetrics(request)]);
-    if (labelled === null) return text(403, 'the credentials do not allow describing the cluster');
+    if (typeof labelled !== 'string') return text(403, labelled.refusal);
     return { status: 200, type: registry.contentType, body: fixed + labelled };
   };
   const server = (secure ?? createServer)({
@@ -181,7 +193,8 @@ async function respond(
   scrape: () => Promise<HttpResponse>,
 ): Promise<void> {
   const { method = '', url = '' } = request;
-  const route = routes.get(url.split('?', 1)[0] ?? '');
+  const [path = ''] = url.split('?', 1);
+  const route = routes.get(path);
   const hasBody =
     request.headers['transfer-encoding'] !== undefined || Number(request.headers['content-length'] ?? 0) > 0;
   if (!route) return send(request, response, text(404, 'no such path'));
@@ -190,7 +203,7 @@ async function respond(
     return send(request, response, text(405, 'only GET and HEAD are allowed'));
   }
   if (hasBody) return send(request, response, text(413, 'requests must not have a body'));
-  send(request, response, await route.answer(view, scrape));
+  send(request, response, await route.answer(view, scrape, url.slice(path.length)));
 }
 
 function send(request: IncomingMessage, response: ServerResponse, { status, type, body }: HttpResponse): void {

@@ -55,8 +55,8 @@ export class AdminServices {
     (await this.#app.get()).routing(request, response);
   }
 
-  /** Returns null if the request has credentials that do not allow reading them. */
-  labelledMetrics(request: IncomingMessage): Promise<string | null> {
+  /** Returns the reason instead if the request has credentials that do not allow reading them. */
+  labelledMetrics(request: IncomingMessage): Promise<string | { readonly refusal: string }> {
     return this.#core.get().then(
       (core) => core.scrape(request),
       () => '',

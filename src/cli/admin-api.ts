@@ -32,7 +32,7 @@ export class AdminRefusal extends CommandError {
 
 const discovered = new WeakMap<Command, Promise<string>>();
 
-function baseUrl(self: Command, context: CommandContext): Promise<string> | string {
+export function baseUrl(self: Command, context: CommandContext): Promise<string> | string {
   const { environment } = context.console;
   const { admin, server = environment.CALLBOARD_SERVER, ca = environment.CALLBOARD_CA } = optionsOf(self, environment);
   if (admin === undefined && !server && !ca) return `http://127.0.0.1:${DEFAULT_PORT}`;

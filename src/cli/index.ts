@@ -152,6 +152,7 @@ const commands: Readonly<Record<string, Load>> = {
   bench: async () => (await import('./commands/bench.ts')).benchCommand,
   chaos: async () => (await import('./commands/chaos.ts')).chaosCommand,
   status: async () => (await import('./commands/status.ts')).statusCommand,
+  health: async () => (await import('./commands/health.ts')).healthCommand,
   config: async () => (await import('./commands/config.ts')).configCommand,
   profile: async () => (await import('./commands/profile.ts')).profileCommand,
   completion: async () => (await import('./commands/completion.ts')).completionCommand,

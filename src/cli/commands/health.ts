@@ -1,0 +1,106 @@
+/** `callboard health`: asks a node's health endpoint, for container probes and rolling restarts. It needs no login. */
+import { get as plainGet } from 'node:http';
+import { get as secureGet } from 'node:https';
+import { json } from 'node:stream/consumers';
+import { setTimeout as sleep } from 'node:timers/promises';
+import { type Command, Option } from 'commander';
+import { CallboardError } from '../../client/errors.ts';
+import { formatHostPort } from '../../model/host-port.ts';
+import { baseUrl } from '../admin-api.ts';
+import { withTimeout } from '../client.ts';
+import { type CommandContext, command, globalsOf, print } from '../command.ts';
+import { credentialsOf } from '../credentials.ts';
+import { EXIT, type ExitCode } from '../exit.ts';
+import { parseDuration } from '../parse.ts';
+
+const RETRY_MS = 500;
+const LOOPBACK_OF: Readonly<Record<string, string>> = { '0.0.0.0': '127.0.0.1', '::': '::1' };
+
+interface Options {
+  readonly live?: boolean;
+  readonly inSync?: boolean;
+  readonly admin?: string;
+  readonly config?: string;
+  readonly wait?: string;
+  readonly timeout: string;
+}
+interface Target {
+  /** Tried in order, until one answers. */
+  readonly urls: readonly string[];
+  readonly tls: object;
+}
+interface Outcome {
+  readonly exitCode: ExitCode;
+  readonly status: string;
+  readonly reason?: string | undefined;
+}
+
+export function healthCommand(context: CommandContext): Command {
+  const self = command('health', 'Check that the node on this machine is ready. Exits with 0 if it is.', [
+    'callboard health',
+    'callboard health --in-sync --wait 10min',
+    'callboard health --admin https://broker.example.com:7680 --ca ca.crt',
+  ])
+    .addOption(new Option('--live', 'check only that the process answers').conflicts('inSync'))
+    .option('--in-sync', "also check that the node's replicas have caught up")
+    .option('--wait <duration>', 'repeat the check until it passes, for at most this long')
+    .option('--admin <url>', "another node's admin port")
+    .addOption(new Option('--config <file>', "the node's settings file, as for start").conflicts('admin'));
+  return withTimeout(self, '4s').action(async (options: Options) => {
+    const deadline = performance.now() + (options.wait === undefined ? 0 : parseDuration(options.wait));
+    let outcome = await check(self, context, options);
+    while (outcome.exitCode !== EXIT.ok && performance.now() < deadline) {
+      await sleep(RETRY_MS, undefined, { signal: context.signal });
+      outcome = await check(self, context, options);
+    }
+    const { exitCode, status, reason } = outcome;
+    print(context, globalsOf(self, context).json, { status, reason }, () => (reason ? `${status}: ${reason}` : status));
+    context.setExitCode(exitCode);
+  });
+}
+
+async function targetOf(self: Command, context: CommandContext, { admin, config }: Options): Promise<Target> {
+  const { server, profile } = self.optsWithGlobals();
+  if ((admin ?? server ?? profile) !== undefined)
+    return { urls: [await baseUrl(self, context)], tls: { ...(credentialsOf(self, context.console).tls as object) } };
+  const settings = await context.dependencies.settingsInForce({ settings: {}, ...(config && { config }) });
+  const setting = (name: string): string => String(settings.find(({ key }) => key === name)?.value);
+  const host = setting('admin.host');
+  const address = formatHostPort(LOOPBACK_OF[host] ?? host, Number(setting('admin.port')));
+  // The flags of the running node are not known here, so both schemes are tried.
+  const schemes = setting('tls.cert') === '' ? ['http', 'https'] : ['https', 'http'];
+  // A certificate rarely names the loopback address, and the request carries no secret.
+  return { urls: schemes.map((scheme) => `${scheme}://${address}`), tls: { rejectUnauthorized: false } };
+}
+
+async function check(self: Command, context: CommandContext, options: Options): Promise<Outcome> {
+  const unreachable = (reason: string): Outcome => ({ exitCode: EXIT.unreachable, status: 'no answer', reason });
+  const target = await targetOf(self, context, options).catch((error: unknown) => {
+    if (error instanceof CallboardError && error.retryable) return error;
+    throw error;
+  });
+  if (target instanceof Error) return unreachable(target.message);
+  const path = `/health/${options.live ? 'live' : options.inSync ? 'in-sync' : 'ready'}`;
+  const timeout = AbortSignal.timeout(parseDuration(options.timeout));
+  const failures: string[] = [];
+  for (const url of target.urls) {
+    try {
+      return await ask(url + path, { ...target.tls, signal: AbortSignal.any([context.signal, timeout]) });
+    } catch (error) {
+      context.signal.throwIfAborted();
+      failures.push(`${url} (${timeout.aborted ? 'timed out' : (error as Error).message.trim()})`);
+    }
+  }
+  return unreachable(failures[0] as string);
+}
+
+function ask(url: string, options: object): Promise<Outcome> {
+  return new Promise((resolve, reject) => {
+    (url.startsWith('https') ? secureGet : plainGet)(url, { ...options, agent: false }, async (response) => {
+      const body = (await json(response).catch(() => null)) as Partial<Outcome> | null;
+      if (typeof body?.status !== 'string') return reject(new Error(`unexpected response ${response.statusCode}`));
+      const exitCode = response.statusCode === 200 ? EXIT.ok : EXIT.failed;
+      resolve({ exitCode, status: body.status, reason: body.reason });
+    }).on('error', reject);
+  });
+}
