@@ -1,4 +1,7 @@
-/** Declares the routes under /api/v1. One definition gives a route its rights check, validation, types and OpenAPI entry. */
+/**
+ * Declares the routes under /api/v1. One definition gives a route its rights check, validation, types and OpenAPI
+ * entry. After adding a route or changing what one returns, run `npm run docs:api`.
+ */
 import { type Static, type TObject, type TProperties, Type } from '@sinclair/typebox';
 import { Ajv } from 'ajv';
 import type { FastifyInstance, FastifyReply, FastifyRequest } from 'fastify';
@@ -42,6 +45,9 @@ type AddRoute = <Path extends string, Query extends TProperties, Body extends TP
     readonly reply: FastifyReply;
   }) => Promise<unknown>,
 ) => void;
+
+/** A response that is already serialized. The OpenAPI document describes it as any value, not as a string. */
+export type JsonText = string & { readonly brand: 'JsonText' };
 
 const PUBLIC_BODY_BYTES_MAX = 32 * 1024;
 
@@ -103,7 +109,7 @@ export class Api {
     return (path, { summary, access = 'admin', status, exactNumbers, bodyBytesMax, ...fields }, handler) => {
       const query = exactly(fields.query ?? {});
       const body = exactly(fields.body ?? {});
-      this.operations.push({ method, path, summary, access, query, body: fields.body && body });
+      this.operations.push({ method, path, summary, access, query, body: fields.body && body, status });
       this.fastify.route({
         method: method.toUpperCase(),
         url: `/api/v1${path}`,

@@ -1,4 +1,5 @@
 /** Describes the admin API as an OpenAPI 3.1 document. */
+import { readFile } from 'node:fs/promises';
 import type { TObject } from '@sinclair/typebox';
 
 const RIGHTS = {
@@ -17,22 +18,34 @@ export interface Operation {
   readonly access: Access;
   readonly query: TObject;
   readonly body: TObject | undefined;
+  readonly status: number | undefined;
 }
+
+/** What `npm run docs:api` derives from the return types of the handlers. */
+export interface Responses {
+  /** By route, such as `GET /topics/:name`. Null if the response has no body. */
+  readonly routes: Readonly<Record<string, object | null>>;
+  readonly schemas: Readonly<Record<string, object>>;
+}
+
+export const readResponses = async (): Promise<Responses> =>
+  JSON.parse(await readFile(new URL('responses.json', import.meta.url), 'utf8'));
 
 const json = (schema: object) => ({ content: { 'application/json': { schema } } });
 const STRING = { type: 'string' };
+const OBJECTS = { type: 'array', items: { type: 'object', additionalProperties: {} } };
 const ERROR = {
   type: 'object',
   required: ['code', 'message'],
-  properties: { code: STRING, message: STRING, field: STRING, hint: STRING },
+  properties: { code: STRING, message: STRING, field: STRING, hint: STRING, problems: OBJECTS, changes: OBJECTS },
 };
-const PAGE = { type: 'object', properties: { items: { type: 'array', items: {} }, total: { type: 'integer' } } };
 
 /** A field with a default is required after validation, but not in the request. */
 const requiredOf = ({ required = [], properties }: TObject): string[] =>
   required.filter((name) => properties[name]?.default === undefined);
 
-function describe({ method, path, summary, access, query, body }: Operation): object {
+function describe({ method, path, summary, access, query, body, status }: Operation, { routes }: Responses): object {
+  const { [`${method.toUpperCase()} ${path}`]: response = {} } = routes;
   return {
     operationId: method + path.replaceAll(':', 'by-').replace(/\W+(\w)/g, (_, letter) => letter.toUpperCase()),
     summary,
@@ -50,17 +63,18 @@ function describe({ method, path, summary, access, query, body }: Operation): ob
     ],
     requestBody: body && json({ ...body, required: requiredOf(body) }),
     responses: {
-      '2XX': { description: 'Success', ...json(query.properties.offset?.default === 0 ? PAGE : { type: 'object' }) },
+      [status ?? (response ? 200 : 204)]: { description: 'Success', ...(response && json(response)) },
       default: { $ref: '#/components/responses/Error' },
     },
   };
 }
 
-export function openApiDocument(operations: readonly Operation[], version: string): object {
+export async function openApiDocument(operations: readonly Operation[], version: string): Promise<object> {
+  const responses = await readResponses();
   const paths: Record<string, object> = {};
   for (const operation of operations) {
     const path = operation.path.replace(/:(\w+)/g, '{$1}');
-    paths[path] = { ...paths[path], [operation.method]: describe(operation) };
+    paths[path] = { ...paths[path], [operation.method]: describe(operation, responses) };
   }
   return {
     openapi: '3.1.0',
@@ -69,8 +83,14 @@ export function openApiDocument(operations: readonly Operation[], version: strin
     security: [{ basic: [] }, { bearer: [] }, {}],
     paths,
     components: {
+      schemas: responses.schemas,
       securitySchemes: { basic: { type: 'http', scheme: 'basic' }, bearer: { type: 'http', scheme: 'bearer' } },
-      responses: { Error: { description: 'Failure', ...json({ type: 'object', properties: { error: ERROR } }) } },
+      responses: {
+        Error: {
+          description: 'Failure',
+          ...json({ type: 'object', required: ['error'], properties: { error: ERROR } }),
+        },
+      },
     },
   };
 }

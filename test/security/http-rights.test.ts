@@ -1,9 +1,15 @@
-/** Every admin API and registry route needs a login, is denied without each of its rights, and is allowed with them. */
+/**
+ * Every admin API and registry route needs a login, is denied without each of its rights, and is allowed with them.
+ * Every response of the admin API also matches the OpenAPI document.
+ */
+import { deepStrictEqual } from 'node:assert';
 import { subscribe } from 'node:diagnostics_channel';
 import test from 'ava';
 import type { FastifyInstance } from 'fastify';
+import { readResponses } from '../../src/admin/openapi.ts';
 import { Management } from '../../src/rabbitmq/management.ts';
 import { basic } from '../support/http.ts';
+import { responseCheck } from '../support/openapi.ts';
 import { PASSWORD, rule, secureNode, weaker } from '../support/secure-node.ts';
 import { HTTP_ROWS, type HttpCase, PARAMETERS, STATIC_ROUTES } from './http-rights-table.ts';
 
@@ -26,22 +32,34 @@ await new Management(secure.admin).changeAll('/', [
   { change: 'queue', name: 'a', ...declared },
   { change: 'exchange', name: 'x', type: 'fanout', internal: false, ...declared },
 ]);
+const url = `http://127.0.0.1:${secure.node.admin.port}`;
+const differences = await responseCheck(url);
 test.after.always(() => secure.stop());
 
 async function send(route: string, { body, query = '' }: HttpCase, headers = {}) {
   const [method = '', template = ''] = route.split(' ');
   const path = template.replace(/([\w-]+)\/:\w+\??/g, (_, parent) => `${parent}/${PARAMETERS[parent] ?? 'other'}`);
-  const response = await fetch(`http://127.0.0.1:${secure.node.admin.port}${path}?${query}`, {
+  const response = await fetch(`${url}${path}?${query}`, {
     method,
     headers,
     body: JSON.stringify(body),
   });
-  return { status: response.status, text: await response.text() };
+  const { status } = response;
+  const text = await response.text();
+  if (template.startsWith('/api/v1/'))
+    deepStrictEqual(differences(route.replace('/api/v1', ''), status, JSON.parse(text || 'null')), []);
+  return { status, text };
 }
 
 test('every route has a row in http-rights-table.ts', async (t) => {
   await send('GET /api/v1/login', {});
   t.deepEqual([...served].sort(), [...HTTP_ROWS.keys(), ...STATIC_ROUTES].sort());
+});
+
+test('every route of the admin API has a response schema', async (t) => {
+  const described = Object.keys((await readResponses()).routes).map((route) => route.replace(' ', ' /api/v1'));
+  const routes = [...HTTP_ROWS.keys()].filter((route) => route.includes(' /api/v1/'));
+  t.deepEqual(described, routes.sort(), 'run "npm run docs:api"');
 });
 
 for (const [route, [needed, options = {}]] of HTTP_ROWS)

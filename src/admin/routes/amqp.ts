@@ -1,9 +1,11 @@
 /** Lists the queues, exchanges and bindings of AMQP virtual hosts. */
-import { Type } from '@sinclair/typebox';
+import { type Static, type TObject, Type } from '@sinclair/typebox';
 import { VHOST_TOPIC_MARK, vhostOf } from '../../model/amqp/mapping.ts';
-import type { AmqpQuery } from '../../model/amqp/reports.ts';
+import type { AmqpQuery, AmqpRows } from '../../model/amqp/reports.ts';
 import type { Api } from '../api.ts';
 import { checkSort, PAGE, type Page } from '../lists.ts';
+
+const QUERY = { vhost: Type.String({ default: '/' }), ...PAGE };
 
 export function amqpRoutes(api: Api): void {
   const { broker } = api;
@@ -17,20 +19,20 @@ export function amqpRoutes(api: Api): void {
     items: await vhostsInUse(),
   }));
 
-  for (const kind of ['queues', 'exchanges', 'bindings'] as const)
-    api.get(
-      `/amqp/${kind}`,
-      {
-        summary: `List the ${kind} of an AMQP virtual host`,
-        access: 'describe',
-        query: { vhost: Type.String({ default: '/' }), ...PAGE },
-      },
-      async ({ query: { vhost, search, sort, offset, limit } }) => {
-        if (!(await vhostsInUse()).includes(vhost)) return { items: [], total: 0 };
-        const command: AmqpQuery = { op: 'list', kind, vhost, search, sort, offset, limit };
-        const { result } = await broker.call({ call: 'queueCommand', extension: 'amqp', scope: vhost, command });
-        checkSort((result as Page<object>).items, sort);
-        return result;
-      },
-    );
+  const options = (kind: keyof AmqpRows) =>
+    ({ summary: `List the ${kind} of an AMQP virtual host`, access: 'describe', query: QUERY }) as const;
+  async function list<Kind extends keyof AmqpRows>(
+    kind: Kind,
+    query: Static<TObject<typeof QUERY>>,
+  ): Promise<Page<AmqpRows[Kind]>> {
+    if (!(await vhostsInUse()).includes(query.vhost)) return { items: [], total: 0 };
+    const command: AmqpQuery = { op: 'list', kind, ...query };
+    const { result } = await broker.call({ call: 'queueCommand', extension: 'amqp', scope: query.vhost, command });
+    const rows = result as Page<AmqpRows[Kind]>;
+    checkSort(rows.items, query.sort);
+    return rows;
+  }
+  api.get('/amqp/queues', options('queues'), ({ query }) => list('queues', query));
+  api.get('/amqp/exchanges', options('exchanges'), ({ query }) => list('exchanges', query));
+  api.get('/amqp/bindings', options('bindings'), ({ query }) => list('bindings', query));
 }

@@ -1,7 +1,7 @@
 /** Lists and disconnects the clients of all nodes and protocols. */
 import { Type } from '@sinclair/typebox';
 import { sortItems } from '../../model/sort.ts';
-import { SLOW_CLIENT_BYTES } from '../../requests/monitoring.ts';
+import { type ClientReport, SLOW_CLIENT_BYTES } from '../../requests/monitoring.ts';
 import { type Api, oneOf } from '../api.ts';
 import { nullIfRefused, type ShardRef } from '../broker.ts';
 import { invalid, notFound } from '../errors.ts';
@@ -10,6 +10,12 @@ import { shardsOf } from '../monitoring/collect.ts';
 
 const SORTED_BY = ['client', 'protocol', 'user', 'remote', 'node', 'openedAt', 'unsentBytes'];
 const SORTED_OFFSET_MAX = 1_000;
+
+/** Unlike `Omit` and a spread, this keeps both the known fields and the details that protocols add. */
+type ClientJson = { [Field in keyof ClientReport as Exclude<Field, 'actor'>]: ClientReport[Field] } & ShardRef & {
+    id: string;
+    slow: boolean;
+  };
 
 /** A client's id is this prefix and the name of its actor. */
 const prefixOf = ({ node, shard }: ShardRef): string => `${node}:${shard}:`;
@@ -33,7 +39,7 @@ export function clientRoutes(api: Api): void {
       const { sort, offset, limit } = query;
       if (sort !== '' && offset > SORTED_OFFSET_MAX)
         throw invalid('offset', `must be at most ${SORTED_OFFSET_MAX} in a sorted list`);
-      const items = [];
+      const items: ClientJson[] = [];
       let total = 0;
       for (const at of await shardsOf(broker)) {
         // Any shard may have the whole beginning of a sorted list.

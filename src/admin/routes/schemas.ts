@@ -5,7 +5,7 @@ import { bind, type Workspace } from '../../schemas/changes.ts';
 import { JobFailure } from '../../schemas/jobs.ts';
 import { documentWrite, type Registry } from '../../schemas/registry.ts';
 import { FRAME_BYTES, schemaIdOf } from '../../schemas/validator.ts';
-import { type Api, oneOf } from '../api.ts';
+import { type Api, type JsonText, oneOf } from '../api.ts';
 import { invalid, notFound } from '../errors.ts';
 import { PAGE, page } from '../lists.ts';
 import { confluentApi, resourceOf, SUBJECT } from '../schemas/confluent-api.ts';
@@ -69,7 +69,7 @@ export function schemaRoutes(api: Api): void {
     async ({ session, body, reply }) => {
       const json = await decode(await store.workspaceOf(session.principal), Buffer.from(body.value, 'base64'));
       reply.type('application/json');
-      return json;
+      return json as JsonText;
     },
   );
 

@@ -35,10 +35,14 @@ const RULE = { user: 'api', action: 'read', type: 'topic', name: 'api' };
  * Calls every route once. `{…}` in a path marks the value of a parameter. The routes change only objects whose names
  * start with `api`.
  */
-export async function apiKeys(nodes: Nodes): Promise<Names> {
+export async function apiKeys(
+  nodes: Nodes,
+  onResponse?: (route: string, status: number, body: unknown) => void,
+): Promise<Names> {
   const names: Names = {};
   const call = async (route: string, body?: unknown, api = nodes.api) => {
     const response = await api.attempt(route.replace(/[{}]/g, ''), body);
+    onResponse?.(route, response.status, response.body);
     names[route.replace(/\{[^}]*\}/g, '{}').replace(/\?.*/, '')] = [
       `status ${response.status}`,
       ...stable(keyPaths(response.body)),

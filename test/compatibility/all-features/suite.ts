@@ -6,6 +6,7 @@ import { rmSync } from 'node:fs';
 import type { ConfirmChannel, GetMessage } from 'amqplib';
 import test from 'ava';
 import { callboard } from '../../support/node.ts';
+import { responseCheck } from '../../support/openapi.ts';
 import { read, readTexts } from '../../support/plugins.ts';
 import { bodiesOf } from '../../support/rocketmq-wire.ts';
 import { root } from '../../support/source.ts';
@@ -163,7 +164,11 @@ function checkInterfaces(nodes: Nodes, recorded: Recorded): void {
   });
 
   test.serial('every route of the admin API keeps its status and keys, and metrics their names', async (t) => {
-    t.deepEqual(missingNames(recorded.api, await apiKeys(nodes)), []);
+    const differences = await responseCheck(nodes.api.url);
+    const undocumented: string[] = [];
+    const keys = await apiKeys(nodes, (...response) => undocumented.push(...differences(...response)));
+    t.deepEqual(missingNames(recorded.api, keys), []);
+    t.deepEqual(undocumented, []);
     // A metric appears with its first sample. The validator's count of this rejection is the only plugin counter.
     await t.throwsAsync(nodes.api('POST /topics/JSON/messages', { messages: [{ value: 'invalid' }] }));
     await until('all metrics', async () => missingNames(recorded.metrics, await metricTypes(nodes)), {
