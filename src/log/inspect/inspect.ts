@@ -117,7 +117,8 @@ export function inspectBatches(entries: readonly Entry[], bytes: Uint8Array, fro
   for (const entry of entries) {
     const at = entry.position - from.position;
     // Skip the gap if an entry is missing, because the gap then contains that entry's batch.
-    if (entry.base === reached.offset || (reached.offset !== null && isCompacted(entry)))
+    // Before the first entry, it may contain deleted batches that a recovery did not index.
+    if (entry.base === reached.offset || (reached.offset !== null && reached.position > 0 && isCompacted(entry)))
       inspectZeros(bytes.subarray(reached.position - from.position, at), reached.position, segment, entry.base);
     const wrong = mismatch(entry, bytes, at, segment.crc32c);
     const flagged = (entry.flags & DAMAGED_FLAG) !== 0;
