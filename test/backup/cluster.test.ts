@@ -19,7 +19,7 @@ const loginAt = (server: string) => ({
   CALLBOARD_PASSWORD: PASSWORD,
 });
 
-needs('ci')(
+needs('long')(
   'everything that was acknowledged before the backup is there, and no consumer skips a message',
   async (t) => {
     const source = await startSecureCluster({ 'cluster.failureTimeoutMs': 20_000 });

@@ -64,7 +64,7 @@ function flipBit(file: string): () => void {
   return () => writeFileSync(file, bytes);
 }
 
-test.serial('a backup is incremental, refuses damage, and survives interruptions', async (t) => {
+needs('ci').serial('a backup is incremental, refuses damage, and survives interruptions', async (t) => {
   const [source, folder] = [await start(t), join(temporaryFolder(t), 'new', 'target')];
   await source.admin.createTopic('volatile', { settings: { engine: 'memory' } });
   await source.producer.sendBatch([...messages('orders', 300, 20_000), ...messages('volatile', 5)]);

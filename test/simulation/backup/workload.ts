@@ -31,7 +31,8 @@ const [CHAIN, ...COPIES] = [90, 91, 92].map((log) => id<PartitionId>(log)) as [P
 const GROUPS = ['first', 'second', 'third'];
 /** How long the restore goes on once the faults have begun. */
 const RESTORE_MS = 9_000;
-const CUTS_AFTER_FAULTS = 3;
+const CUTS_AFTER_FAULTS = 2;
+const CHAIN_MS = 200;
 const NO_BYTES = new Uint8Array(0);
 
 export const backup: ClusterWorkload = {
@@ -52,6 +53,8 @@ class Backups {
   /** How many rounds of the chain were acknowledged to the end. */
   #rounds = 0;
   #isCutting = true;
+  /** The chain runs only around the start of a cut, which keeps a seed cheap. */
+  #busyUntil = 0;
 
   constructor(run: Run) {
     this.#run = run;
@@ -111,7 +114,7 @@ class Backups {
       ({ next } = yield* this.#call({ call: 'appendAt', topic: TOPIC, log, ...range }, client));
       if (isLast && next >= end) return;
       run.check(isLast || next <= end, `log ${log} ends at ${next}, beyond the ${end} that were sent`);
-      yield* run.cluster.sleep(0, 80);
+      yield* run.cluster.sleep(0, 160);
     }
   }
 
@@ -137,7 +140,7 @@ class Backups {
         return parts.some((part) => 'fault' in part) ? null : true;
       });
     for (let round = 1; this.#isCutting; this.#rounds = round++) {
-      yield* run.cluster.sleep(0, 20);
+      while (this.#isCutting && run.now > this.#busyUntil) yield* run.cluster.sleep(10);
       const batch = batchOf([`${round} ~0`], round);
       yield* write({ call: 'produce', acks: 'all', timeoutMs: 2_500, parts: [{ ...place, batch }] });
       for (const group of GROUPS)
@@ -148,7 +151,9 @@ class Backups {
   *#takeCuts(): Task {
     const run = this.#run;
     for (let calm = 0; calm < CUTS_AFTER_FAULTS; calm += Number(run.stopping)) {
-      yield* run.cluster.sleep(50, 600);
+      yield* run.cluster.sleep(300, 1_500);
+      this.#busyUntil = run.now + CHAIN_MS;
+      yield* run.cluster.sleep(10, 40);
       const acknowledged = this.#rounds;
       const cut = yield* this.#cut();
       const records = (yield* this.#read(cut, { topic: TOPIC, log: CHAIN })).filter((batch) => !isControl(batch));
