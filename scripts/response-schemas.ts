@@ -23,6 +23,8 @@ type Schema = Record<string, unknown>;
 const ROOT = join(import.meta.dirname, '..');
 const ROUTE_FILES = /\/src\/admin\/(app\.ts|routes\/.*)$/;
 const METHODS = ['get', 'post', 'put', 'patch', 'delete'];
+/** Spelled out, `Json` is a recursive union, for which openapi-typescript writes a type that does not compile. */
+const ANY_VALUE = ['Json', 'JsonText'];
 const ABSENT = TypeFlags.Undefined | TypeFlags.Void;
 const PRIMITIVES = [
   [TypeFlags.StringLike, 'string'],
@@ -53,7 +55,7 @@ class Converter {
 
   /** @param where names the route and the field in errors. */
   schemaOf(type: Type, where: string): Schema {
-    if (type.getAliasSymbol()?.name === 'JsonText') return {};
+    if (ANY_VALUE.includes(type.getAliasSymbol()?.name ?? '')) return {};
     let name = this.#names.get(type.id);
     if (name === undefined) {
       name = this.#newName(type);

@@ -108,6 +108,7 @@ export function amqpObjectRoutes(api: Api): void {
         payload: Type.String({ default: '' }),
         properties: Type.Unsafe<Arguments>({
           type: 'object',
+          additionalProperties: true,
           default: {},
           description: 'Such as content_type and headers.',
         }),
