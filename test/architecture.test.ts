@@ -399,7 +399,7 @@ test('the import check detects violations in every import syntax', (t) => {
     ['src/client/a.ts', "import { x } from '../cli/index.ts';", false],
     ['src/client/a.ts', "const x = await import('../../runtime/system.ts');", false],
     ['src/cli/a.ts', "import { connect } from '../client/index.ts';", true],
-    ['src/admin/a.ts', "import { Registry } from 'prom-client';", true],
+    ['src/admin/a.ts', "import { fastify } from 'fastify';", true],
     ['actors/a.ts', "import type { Context } from '../runtime/actor.ts';", true],
     ['actors/a.ts', "import { x } from '../src/config.ts';", false],
     ['actors/a.ts', "import { Shard } from '../runtime/kernel/shard.ts';", false],

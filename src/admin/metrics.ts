@@ -3,7 +3,7 @@
  * are read at scrape time, so an idle node runs no timers for them.
  */
 import { readdirSync } from 'node:fs';
-import { Counter, Gauge, Registry } from 'prom-client';
+import { type Family, PrometheusText } from './prometheus-text.ts';
 
 export interface Metric {
   /** Lower-case words joined by `_`, `.` or `-`, without the `callboard_` prefix or the `_total` suffix. */
@@ -17,73 +17,25 @@ export interface Metric {
   readonly values: readonly number[];
 }
 
-/** A Prometheus registry that is refreshed on every scrape. */
-export class Metrics {
-  readonly #registry = new Registry();
-  readonly #read: () => readonly Metric[];
-  readonly #known = new Map<string, Counter | Gauge>();
+/** Reading a process metric can fail if the process is out of file descriptors. It then keeps its previous value. */
+const lastValues = new Map<string, number>();
 
-  constructor(read: () => readonly Metric[]) {
-    this.#read = read;
-    for (const metric of processMetrics) this.#addProcessMetric(metric);
+export function shardMetrics(metrics: readonly Metric[]): string {
+  const text = new PrometheusText();
+  for (const family of processMetrics) {
+    const value = attempt(family.read) ?? lastValues.get(family.name) ?? 0;
+    lastValues.set(family.name, value);
+    text.add(family, {}, value);
   }
-
-  get contentType(): string {
-    return this.#registry.contentType;
+  for (const { name: own, metric = own, labels, kind, help, values } of metrics) {
+    const plain = `callboard_${metric.replaceAll(/[.-]/g, '_')}`;
+    const name = kind === 'counter' && !plain.endsWith('_total') ? `${plain}_total` : plain;
+    for (const [shard, value] of values.entries()) text.add({ name, kind, help }, { ...labels, shard }, value);
   }
-
-  text(): Promise<string> {
-    // Prometheus counters can only be incremented, so reset each metric and add its current value.
-    for (const known of this.#known.values()) known.reset();
-    for (const metric of this.#read()) this.#record(metric);
-    return this.#registry.metrics();
-  }
-
-  #record(metric: Metric): void {
-    const known = this.#known.get(metric.metric ?? metric.name) ?? this.#add(metric);
-    metric.values.forEach((value, shard) => {
-      known.inc({ ...metric.labels, shard: String(shard) }, value);
-    });
-  }
-
-  #add({ name: own, metric, labels, kind, help }: Metric): Counter | Gauge {
-    const name = metric ?? own;
-    const plain = `callboard_${name.replaceAll(/[.-]/g, '_')}`;
-    const options = { help, labelNames: [...Object.keys(labels ?? {}), 'shard'], registers: [this.#registry] };
-    const added =
-      kind === 'counter'
-        ? new Counter({ ...options, name: plain.endsWith('_total') ? plain : `${plain}_total` })
-        : new Gauge({ ...options, name: plain });
-    this.#known.set(name, added);
-    return added;
-  }
-
-  #addProcessMetric({ name, kind, help, read }: ProcessMetric): void {
-    const options = { name, help, registers: [this.#registry] };
-    if (kind === 'gauge') {
-      new Gauge({
-        ...options,
-        collect() {
-          const value = attempt(read);
-          if (value !== undefined) this.set(value);
-        },
-      });
-      return;
-    }
-    new Counter({
-      ...options,
-      collect() {
-        this.reset();
-        this.inc(read());
-      },
-    });
-  }
+  return text.toString();
 }
 
-interface ProcessMetric {
-  readonly name: string;
-  readonly kind: 'counter' | 'gauge';
-  readonly help: string;
+interface ProcessMetric extends Family {
   /** Returns undefined if the platform does not provide the value. */
   read(): number | undefined;
 }
@@ -122,7 +74,6 @@ const processMetrics: readonly ProcessMetric[] = [
   },
 ];
 
-/** Reading a gauge can fail if the process is out of file descriptors. The scrape then reports its previous value. */
 function attempt(read: () => number | undefined): number | undefined {
   try {
     return read();

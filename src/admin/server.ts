@@ -4,8 +4,9 @@ import type { IncomingMessage, Server, ServerOptions, ServerResponse } from 'nod
 import { createRequire } from 'node:module';
 import type { AddressInfo, Socket } from 'node:net';
 import { Connections, REQUESTS_MAX, type RequestKind } from './connections.ts';
-import type { Metric, Metrics } from './metrics.ts';
-import { Lazy, type Services } from './services.ts';
+import { type Metric, shardMetrics } from './metrics.ts';
+import { PROMETHEUS_TYPE } from './prometheus-text.ts';
+import type { Services } from './services.ts';
 
 // An ES import would also load Node's fetch and WebSocket clients, which costs 20 ms and 3 MiB at startup.
 const { createServer }: typeof import('node:http') = createRequire(import.meta.url)('node:http');
@@ -112,12 +113,10 @@ const text = (status: number, message: string): HttpResponse => ({
  */
 export async function startAdmin(options: AdminOptions): Promise<Admin> {
   const { view, services, secure, behindProxy } = options;
-  const metrics = new Lazy(() => loadMetrics(view));
   const scrape = async (request: IncomingMessage): Promise<HttpResponse> => {
-    const registry = await metrics.get();
-    const [fixed, labelled = ''] = await Promise.all([registry.text(), services?.labelledMetrics(request)]);
+    const labelled = (await services?.labelledMetrics(request)) ?? '';
     if (typeof labelled !== 'string') return text(403, labelled.refusal);
-    return { status: 200, type: registry.contentType, body: fixed + labelled };
+    return { status: 200, type: PROMETHEUS_TYPE, body: shardMetrics(view.metrics()) + labelled };
   };
   const server = (secure ?? createServer)({
     maxHeaderSize: HEADER_BYTES_MAX,
@@ -149,12 +148,6 @@ export async function startAdmin(options: AdminOptions): Promise<Admin> {
   const address = await listening(server, options);
   services?.start();
   return { host: address.address, port: address.port, close: () => close(server).then(() => services?.close()) };
-}
-
-/** Loads prom-client on the first scrape, to keep it out of startup time. */
-async function loadMetrics(view: NodeView): Promise<Metrics> {
-  const { Metrics } = await import('./metrics.ts');
-  return new Metrics(() => view.metrics());
 }
 
 /**

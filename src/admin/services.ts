@@ -3,7 +3,7 @@ import type { IncomingMessage, ServerResponse } from 'node:http';
 import type { AdminHost } from './broker.ts';
 
 /** Caches a successful load. An import can fail temporarily, for lack of file descriptors. */
-export class Lazy<T> {
+class Lazy<T> {
   readonly #load: () => Promise<T>;
   #loading: Promise<T> | null = null;
 

@@ -151,11 +151,11 @@ test.serial('the process start time is unaffected by clock adjustments', async (
 
 const WITHOUT_DESCRIPTORS = `
 import { takeDescriptors } from '${new URL('../runtime/descriptors.ts', import.meta.url).href}';
-import { Metrics } from '${new URL('../../src/admin/metrics.ts', import.meta.url).href}';
-const metrics = new Metrics(() => [{ name: 'requests', kind: 'counter', help: 'x', values: [7] }]);
-await metrics.text();
+import { shardMetrics } from '${new URL('../../src/admin/metrics.ts', import.meta.url).href}';
+const metrics = [{ name: 'requests', kind: 'counter', help: 'x', values: [7] }];
+shardMetrics(metrics);
 takeDescriptors();
-console.log(await metrics.text().catch(String));
+console.log(shardMetrics(metrics));
 `;
 
 needs('linux')('metrics are served when the process is out of file descriptors', (t) => {

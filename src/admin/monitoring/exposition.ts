@@ -1,6 +1,7 @@
-/** Renders a node's labelled metrics as Prometheus text. prom-client cannot export buckets that were counted elsewhere. */
+/** Renders a node's labelled metrics as Prometheus text. */
 import { LATENCY_BOUNDS_MS, METRICS, type Sample, SampleSet } from '../../model/metrics.ts';
 import { type Broker, nullIfRefused } from '../broker.ts';
+import { PrometheusText } from '../prometheus-text.ts';
 import { readGroups, readNode, readQueues, replicationOf } from './collect.ts';
 
 export async function labelledMetrics(broker: Broker): Promise<string> {
@@ -30,28 +31,24 @@ export async function labelledMetrics(broker: Broker): Promise<string> {
   return render(set.samples, node);
 }
 
-const quote = (value = ''): string => `"${value.replace(/["\\]/g, '\\$&').replaceAll('\n', '\\n')}"`;
-
 /** Expects each histogram's buckets in ascending order, followed by its sum. */
 export function render(samples: readonly Sample[], node: number): string {
-  let text = '';
-  let previous = '';
+  const text = new PrometheusText();
   let count = 0;
   for (const [metric, values, value] of samples) {
     const { kind, help, labels: names } = METRICS[metric];
-    const name = `callboard_${metric}${kind === 'counter' ? '_total' : ''}`;
-    if (name !== previous) text += `\n# HELP ${name} ${help}\n# TYPE ${name} ${kind}\n`;
-    previous = name;
-    const labels = [...names.map((label, index) => `${label}=${quote(values[index])}`), `node="${node}"`].join();
-    if (kind !== 'histogram') text += `${name}{${labels}} ${value}\n`;
+    const family = { name: `callboard_${metric}${kind === 'counter' ? '_total' : ''}`, kind, help };
+    const labels = { ...Object.fromEntries(names.map((label, index) => [label, values[index] ?? ''])), node };
+    if (kind !== 'histogram') text.add(family, labels, value);
     else if (values.at(-1) === 'sum') {
-      text += `${name}_sum{${labels}} ${value}\n${name}_count{${labels}} ${count}\n`;
+      text.add(family, labels, value, '_sum');
+      text.add(family, labels, count, '_count');
       count = 0;
     } else {
       const boundMs = LATENCY_BOUNDS_MS[Number(values.at(-1))];
       count += value;
-      text += `${name}_bucket{${labels},le="${boundMs === undefined ? '+Inf' : boundMs / 1_000}"} ${count}\n`;
+      text.add(family, { ...labels, le: boundMs === undefined ? '+Inf' : boundMs / 1_000 }, count, '_bucket');
     }
   }
-  return text;
+  return text.toString();
 }
