@@ -2,6 +2,7 @@
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import test from 'ava';
+import { manifest, semver, tooNewIn } from './support/engines.ts';
 import { root } from './support/source.ts';
 
 test('the lock file lists the optional packages of every platform', (t) => {
@@ -20,11 +21,17 @@ test('the lock file lists the optional packages of every platform', (t) => {
 });
 
 test('every package of an installation supports the oldest Node that this one does', (t) => {
-  const { packages } = JSON.parse(readFileSync(join(root, 'package-lock.json'), 'utf8'));
-  const oldestMajor = (range = '0'): number =>
-    Math.min(...range.split('||').map((part) => Number(/\d+/.exec(part) ?? 0)));
-  const tooNew = Object.entries<{ dev?: boolean; engines?: { node?: string } }>(packages).filter(
-    ([, { dev, engines }]) => !dev && oldestMajor(engines?.node) > oldestMajor(packages[''].engines.node),
+  t.deepEqual(
+    tooNewIn(root),
+    [],
+    "light-my-request is pinned for this reason: fastify's newest needs Node 22 through cookie",
   );
-  t.deepEqual(tooNew, [], "light-my-request is pinned for this reason: fastify's newest needs Node 22 through cookie");
+});
+
+test('every runtime dependency has an upper bound, because a major version may need a newer Node', (t) => {
+  const ranges = Object.entries<string>({ ...manifest.dependencies, ...manifest.optionalDependencies });
+  t.deepEqual(
+    ranges.filter(([, range]) => semver.satisfies('9999.0.0', range)),
+    [],
+  );
 });

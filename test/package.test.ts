@@ -12,6 +12,7 @@ import { promisify } from 'node:util';
 import anyTest, { type TestFn } from 'ava';
 import { runClientExamples } from './client/examples.ts';
 import { runPluginExamples } from './plugins/examples.ts';
+import { tooNewIn } from './support/engines.ts';
 import { LONG } from './support/long.ts';
 import { freePort } from './support/node.ts';
 import { needs } from './support/optional.ts';
@@ -107,6 +108,10 @@ const tsc = (cwd: string, args: string): Promise<unknown> =>
     cwd,
   });
 
+inCi('an install without our lock file pulls no package that needs a newer Node', (t) => {
+  t.deepEqual(tooNewIn(t.context.folder), [], 'narrow a range in package.json, or add the package there to pin it');
+});
+
 inCi('the broker, the CLI, the portal, zstd and the README example work on every Node', async (t) => {
   const { folder, nodes } = t.context;
   const bin = join(folder, 'node_modules', 'callboard', 'bin', 'callboard.js');
@@ -123,6 +128,7 @@ inCi('the broker, the CLI, the portal, zstd and the README example work on every
     }
     t.regex(await (await fetch(broker.adminUrl)).text(), /<title>Callboard/, version);
     t.regex(await (await fetch(`${broker.adminUrl}/api/v1/topics/invoices/messages`)).text(), /"hello"/, version);
+    t.regex(await (await fetch(`${broker.adminUrl}/api/v1/openapi.json`)).text(), /"NodeStatus"/, version);
     // A compacted topic makes the broker decompress each batch, in its job pool.
     await cli('topic create keyed --set cleanup=compact');
     const values = nodes.map((node) => node.version.repeat(100));

@@ -15,9 +15,16 @@ export class PrometheusText {
   readonly #families = new Map<string, string>();
 
   /** @param suffix is `_bucket`, `_sum` or `_count` in a histogram. */
-  add({ name, kind, help }: Family, labels: Readonly<Record<string, string | number>>, value: number, suffix = ''): void {
+  add(
+    { name, kind, help }: Family,
+    labels: Readonly<Record<string, string | number>>,
+    value: number,
+    suffix = '',
+  ): void {
     const before = this.#families.get(name) ?? `# HELP ${name} ${escaped(help)}\n# TYPE ${name} ${kind}\n`;
-    const pairs = Object.entries(labels).map(([label, text]) => `${label}="${escaped(`${text}`).replaceAll('"', '\\"')}"`);
+    const pairs = Object.entries(labels).map(
+      ([label, text]) => `${label}="${escaped(`${text}`).replaceAll('"', '\\"')}"`,
+    );
     this.#families.set(name, `${before}${name}${suffix}${pairs.length > 0 ? `{${pairs}}` : ''} ${value}\n`);
   }
 
