@@ -1,6 +1,17 @@
-# Three nodes that connect through the embedded NATS endpoint. Push the image to your registry, name it below, then:
+# Generated from chart/ by "npm run deploy:manifest".
+# Three nodes with authentication but WITHOUT TLS, for a trusted pod network. For TLS and for clients outside Kubernetes,
+# use the chart; see docs/deployment.md. Push the image to your registry, name it below, then:
 #   kubectl create secret generic callboard --from-literal=CALLBOARD_CLUSTER_TOKEN=... --from-literal=CALLBOARD_ADMIN_PASSWORD=...
 #   kubectl apply -f kubernetes.yaml
+apiVersion: policy/v1
+kind: PodDisruptionBudget
+metadata:
+  name: callboard
+spec:
+  maxUnavailable: 1
+  selector:
+    matchLabels: { app: callboard }
+---
 apiVersion: v1
 kind: Service
 metadata:
@@ -22,16 +33,11 @@ spec:
   ports:
     - { name: native, port: 7625 }
     - { name: kafka, port: 9092 }
+    - { name: mqtt, port: 1883 }
+    - { name: amqp, port: 5672 }
+    - { name: rocketmq, port: 9876 }
+    - { name: rocketmq-grpc, port: 8081 }
     - { name: admin, port: 7680 }
----
-apiVersion: policy/v1
-kind: PodDisruptionBudget
-metadata:
-  name: callboard
-spec:
-  maxUnavailable: 1
-  selector:
-    matchLabels: { app: callboard }
 ---
 apiVersion: apps/v1
 kind: StatefulSet
@@ -40,9 +46,9 @@ metadata:
 spec:
   serviceName: callboard-nodes
   replicas: 3
+  # No node is ready without a majority, so the pods must start together. Updates still replace one pod at a time.
   podManagementPolicy: Parallel
-  # Gives a restarted node time to catch up before the next one stops.
-  minReadySeconds: 30
+  minReadySeconds: 10
   selector:
     matchLabels: { app: callboard }
   template:
@@ -50,8 +56,16 @@ spec:
       labels: { app: callboard }
     spec:
       enableServiceLinks: false
+      automountServiceAccountToken: false
       terminationGracePeriodSeconds: 30
-      securityContext: { runAsNonRoot: true, runAsUser: 1000, fsGroup: 1000 }
+      securityContext:
+        runAsNonRoot: true
+        runAsUser: 1000
+        runAsGroup: 1000
+        fsGroup: 1000
+        # Otherwise every start changes the owner of every segment file.
+        fsGroupChangePolicy: OnRootMismatch
+        seccompProfile: { type: RuntimeDefault }
       topologySpreadConstraints:
         - maxSkew: 1
           topologyKey: kubernetes.io/hostname
@@ -61,8 +75,14 @@ spec:
       containers:
         - name: callboard
           image: callboard:0.1.0
+          imagePullPolicy: IfNotPresent
           # The node id follows the pod's ordinal, so that the set can be scaled up.
-          command: ["sh", "-c", "exec callboard start --node `expr ${POD##*-} + 1`"]
+          command:
+            - sh
+            - -c
+            - |
+              node=`expr ${POD##*-} + 1`
+              exec callboard start --node $node
           envFrom:
             - secretRef: { name: callboard }
           env:
@@ -70,20 +90,42 @@ spec:
             - { name: NAMESPACE, valueFrom: { fieldRef: { fieldPath: metadata.namespace } } }
             - { name: DOMAIN, value: "callboard-nodes.$(NAMESPACE).svc" }
             - { name: CALLBOARD_CLUSTER_ADVERTISED, value: "$(POD).$(DOMAIN)" }
+            # Further pods join through these three, so scaling restarts no pod.
             - { name: CALLBOARD_CLUSTER_JOIN, value: "callboard-0.$(DOMAIN),callboard-1.$(DOMAIN),callboard-2.$(DOMAIN)" }
             - { name: CALLBOARD_AUTH_ENABLED, value: "true" }
+            - { name: CALLBOARD_ROCKETMQ_GRPC_PORT, value: "8081" }
+            # Without TLS, the portal, Prometheus, MQTT and AMQP can log in only by sending passwords as plain text.
+            - { name: CALLBOARD_AUTH_ALLOW_CLEARTEXT, value: "true" }
+            - { name: CALLBOARD_MEMORY, value: "1GiB" }
             - { name: CALLBOARD_SHARDS, value: "2" }
-            - { name: CALLBOARD_MEMORY, value: 1GiB }
           ports:
             - { name: native, containerPort: 7625 }
             - { name: kafka, containerPort: 9092 }
+            - { name: mqtt, containerPort: 1883 }
+            - { name: amqp, containerPort: 5672 }
+            - { name: rocketmq, containerPort: 9876 }
+            - { name: rocketmq-grpc, containerPort: 8081 }
             - { name: admin, containerPort: 7680 }
-          startupProbe: { httpGet: { path: /health/live, port: admin }, periodSeconds: 2, failureThreshold: 60 }
-          livenessProbe: { httpGet: { path: /health/live, port: admin }, periodSeconds: 10, timeoutSeconds: 5 }
-          readinessProbe: { httpGet: { path: /health/ready, port: admin }, periodSeconds: 2, timeoutSeconds: 2 }
+          startupProbe:
+            httpGet: { path: /health/live, port: admin, scheme: HTTP }
+            periodSeconds: 2
+            timeoutSeconds: 5
+            failureThreshold: 300
+          livenessProbe:
+            httpGet: { path: /health/live, port: admin, scheme: HTTP }
+            periodSeconds: 10
+            timeoutSeconds: 5
+          # A rollout or an eviction waits until the restarted node's replicas have caught up.
+          readinessProbe:
+            httpGet: { path: "/health/in-sync?once", port: admin, scheme: HTTP }
+            periodSeconds: 2
+            timeoutSeconds: 5
           resources:
-            requests: { cpu: "2", memory: 2Gi }
-            limits: { memory: 2Gi }
+            limits:
+              memory: 2Gi
+            requests:
+              cpu: "2"
+              memory: 2Gi
           securityContext:
             allowPrivilegeEscalation: false
             capabilities: { drop: [ALL] }

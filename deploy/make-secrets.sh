@@ -1,16 +1,66 @@
 #!/bin/sh
-# Creates the NATS certificate and the passwords that compose.yaml needs, in the current folder.
+# Creates the certificates and passwords that compose.yaml needs, in the current folder.
+#
+#   make-secrets.sh [HOST]
+#
+# HOST is the name or IPv4 address under which other machines reach this one. Without it, only this machine can connect.
+# Another run keeps the passwords, the authority and the last HOST, and renews the certificate that clients see.
 set -eu
-if [ -e .env ] || [ -e certs ]; then
-  echo ".env or certs exists already; remove them to create new secrets" >&2
-  exit 1
-fi
 umask 077
-mkdir certs
-openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:prime256v1 -nodes -days 825 -subj /CN=callboard-nats \
-  -addext subjectAltName=DNS:nats-1,DNS:nats-2,DNS:nats-3,DNS:localhost,IP:127.0.0.1 \
-  -keyout certs/key.pem -out certs/cert.pem
-chmod 644 certs/cert.pem
+
+value() { sed -n "s/^$1=//p" .env 2>/dev/null || true; }
+assign() {
+  { grep -v "^$1=" .env 2>/dev/null || true; echo "$1=$2"; } >.env.new
+  mv .env.new .env
+}
+# OpenSSL reports progress on standard error, so that is shown only after a failure.
+quietly() { output=$("$@" 2>&1) || { echo "$output" >&2; exit 1; }; }
+new_key="-newkey ec -pkeyopt ec_paramgen_curve:prime256v1 -nodes"
+
+host=${1:-$(value PUBLIC_HOST)}
+host=${host:-127.0.0.1}
+case $host in
+  -* | *[!A-Za-z0-9.-]*) echo "usage: make-secrets.sh [HOST], where HOST is a host name or an IPv4 address" >&2; exit 2 ;;
+  *[!0-9.]*) public=DNS:$host ;;
+  *) public=IP:$host ;;
+esac
+
+mkdir -p certs
+if [ ! -e certs/cert.pem ]; then
+  quietly openssl req -x509 $new_key -days 825 -subj /CN=callboard-nats \
+    -addext subjectAltName=DNS:nats-1,DNS:nats-2,DNS:nats-3,DNS:localhost,IP:127.0.0.1 \
+    -keyout certs/key.pem -out certs/cert.pem
+fi
+if [ ! -e certs/ca.crt ]; then
+  quietly openssl req -x509 $new_key -days 3650 -subj /CN=callboard-ca \
+    -addext keyUsage=critical,keyCertSign -keyout certs/ca.key -out certs/ca.crt
+fi
+
+# Docker creates a missing folder as root.
+[ -w certs/tls ] || { [ ! -d certs/tls ] || rmdir certs/tls; mkdir certs/tls; }
+printf '%s\n' "subjectAltName=$public,DNS:node-1,DNS:node-2,DNS:node-3,DNS:localhost,IP:127.0.0.1" \
+  extendedKeyUsage=serverAuth authorityKeyIdentifier=keyid >certs/tls.ext
+quietly openssl req -new $new_key -subj /CN=callboard -keyout certs/tls/tls.key -out certs/tls.csr
+quietly openssl x509 -req -in certs/tls.csr -CA certs/ca.crt -CAkey certs/ca.key -set_serial "0x$(openssl rand -hex 16)" \
+  -days 825 -extfile certs/tls.ext -out certs/tls/tls.crt
+rm certs/tls.csr certs/tls.ext
+cp certs/ca.crt certs/tls/ca.crt
+# The nodes run as user 1000 and mount certs/tls. On this host, the mode of certs/ keeps other users out.
+chmod 700 certs
+chmod 755 certs/tls
+chmod 644 certs/cert.pem certs/ca.crt certs/tls/*
+
 for name in NATS_PASSWORD CALLBOARD_CLUSTER_TOKEN CALLBOARD_ADMIN_PASSWORD; do
-  echo "$name=p$(openssl rand -hex 20)" >>.env
+  [ -n "$(value $name)" ] || assign $name "p$(openssl rand -hex 20)"
 done
+assign CALLBOARD_TLS_CERT /etc/callboard/tls/tls.crt
+assign CALLBOARD_TLS_KEY /etc/callboard/tls/tls.key
+assign CALLBOARD_CA /etc/callboard/tls/ca.crt
+if [ $# -gt 0 ] || [ -z "$(value PUBLIC_HOST)" ]; then
+  assign PUBLIC_HOST "$host"
+  case $host in
+    127.0.0.1 | localhost) assign BIND_ADDRESS 127.0.0.1 ;;
+    *) assign BIND_ADDRESS 0.0.0.0 ;;
+  esac
+fi
+echo "After \"docker compose up\", the portal is at https://$host:7680. Clients trust certs/ca.crt. The password of admin is in .env."

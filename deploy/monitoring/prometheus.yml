@@ -7,5 +7,8 @@ scrape_configs:
   - job_name: callboard
     # With auth.enabled, use an account that may describe the cluster:
     # basic_auth: { username: prometheus, password_file: /etc/prometheus/callboard-password }
+    # With tls.cert, as in compose.yaml and the Helm chart:
+    # scheme: https
+    # tls_config: { ca_file: /etc/prometheus/callboard-ca.crt }
     static_configs:
       - targets: ["127.0.0.1:7680"] # the admin port of every node

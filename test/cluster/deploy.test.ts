@@ -1,12 +1,13 @@
 /** Checks the files in deploy/ as far as possible without a container engine, and TLS between nodes. */
 import { execFileSync } from 'node:child_process';
+import { X509Certificate } from 'node:crypto';
 import { mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import test from 'ava';
 import { parse, parseAllDocuments } from 'yaml';
 import { connect } from '../../src/client/index.ts';
-import { resolveSettings, thisMachine } from '../../src/config.ts';
+import { loadSettings, resolveSettings, thisMachine } from '../../src/config.ts';
 import { startCluster } from '../../src/testing/cluster.ts';
 import { startNatsServers } from '../support/nats-servers.ts';
 import { needs } from '../support/optional.ts';
@@ -18,7 +19,12 @@ const settingsOf = (environment: object) =>
   resolveSettings({ environment: { ...image, ...environment }, machine: thisMachine() }).settings;
 
 test('the Compose nodes have valid settings and different ids', (t) => {
-  const { services } = parse(read('compose.yaml').replace(/\$\{[^}]+\}/g, 'long-enough-secret'), { merge: true });
+  // Only the required variables are set, as in an .env without TLS.
+  const text = read('compose.yaml')
+    .replace(/\$\{\w+:\+.*\}$/gm, '""')
+    .replace(/\$\{\w+:-([^}]*)\}/g, (_, fallback) => fallback || '""')
+    .replace(/\$\{[^}]+\}/g, 'long-enough-secret');
+  const { services } = parse(text, { merge: true });
   for (const node of [1, 2, 3])
     t.like(settingsOf(services[`node-${node}`].environment), { node, 'auth.enabled': true });
 });
@@ -35,6 +41,24 @@ test('each Kubernetes pod has valid settings and finds itself in cluster.join', 
       environment[name] ??= value.replace(/\$\((\w+)\)/g, (_: string, key: string) => environment[key]);
     t.like(settingsOf(environment), { node, 'auth.enabled': true });
   }
+});
+
+test('the production settings file is valid, and the manual shows all of it', async (t) => {
+  const { settings } = await loadSettings({}, { CALLBOARD_CLUSTER_TOKEN: 'secret' }, pathOf('production.yaml'));
+  t.like(settings, { node: 1, 'auth.enabled': true, 'kafka.host': '0.0.0.0', 'topics.replicas': 3 });
+  t.true(read('../docs/deployment.md').includes(read('production.yaml')));
+});
+
+needs('posix', 'openssl')('make-secrets.sh keeps the passwords, the authority and the host when it runs again', (t) => {
+  const cwd = mkdtempSync(join(tmpdir(), 'callboard-deploy-'));
+  t.teardown(() => rmSync(cwd, { recursive: true }));
+  const make = (...host: string[]) => {
+    execFileSync(pathOf('make-secrets.sh'), host, { cwd, stdio: 'ignore' });
+    return ['.env', 'certs/ca.crt'].map((name) => readFileSync(join(cwd, name), 'utf8').split('\n').sort());
+  };
+  t.deepEqual(make('broker.test'), make());
+  t.truthy(new X509Certificate(readFileSync(join(cwd, 'certs/tls/tls.crt'))).checkHost('broker.test'));
+  t.throws(() => make('not a host'));
 });
 
 for (const [transport, need] of [['embedded'], ['nats.conf', 'nats']] as const) {

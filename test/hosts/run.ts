@@ -1,12 +1,9 @@
 /** `npm run test:hosts`: a cluster on separate hosts under random faults. Needs Linux and root. */
-import { spawnSync } from 'node:child_process';
 import { randomInt } from 'node:crypto';
-import { mkdtempSync, readdirSync, rmSync } from 'node:fs';
-import { tmpdir } from 'node:os';
-import { join, resolve } from 'node:path';
+import { resolve } from 'node:path';
 import { Command, InvalidArgumentError, Option } from 'commander';
 import { FAULTS } from './faults.ts';
-import { createHosts } from './host.ts';
+import { createHosts, runInNamespaces } from './host.ts';
 import { Trial, type TrialOptions } from './trial.ts';
 
 function number(text: string): number {
@@ -27,22 +24,8 @@ const options = new Command('npm run test:hosts --')
   .parse()
   .opts<TrialOptions & { nodes: string }>();
 
-/** Runs this script again as process 1 of new namespaces, with which all its processes, links and mounts end. */
-function enterNamespaces(): never {
-  const folder = mkdtempSync(join(tmpdir(), 'callboard-hosts-'));
-  const flags = ['--net', '--mount', '--pid', '--fork', '--kill-child', '--mount-proc'];
-  process.on('SIGINT', () => {});
-  const { status, error } = spawnSync('unshare', [...flags, ...process.argv], {
-    stdio: 'inherit',
-    env: { ...process.env, HOSTS_FOLDER: folder },
-  });
-  for (const name of readdirSync(folder)) if (!name.endsWith('.log')) rmSync(join(folder, name), { recursive: true });
-  if (status === 0) rmSync(folder, { recursive: true });
-  else console.log(error?.message ?? `The logs are in ${folder}.`);
-  process.exit(status ?? 1);
-}
-
-const hosts = createHosts(Number(options.nodes), process.env.HOSTS_FOLDER ?? enterNamespaces());
+const folder = process.env.HOSTS_FOLDER ?? process.exit(runInNamespaces(process.argv.slice(2)));
+const hosts = createHosts(Number(options.nodes), folder);
 
 function exit(error?: Error): never {
   // A process that writes to a frozen disk cannot be killed.
