@@ -22,9 +22,11 @@ const NAMES = Object.keys(SECTIONS) as (keyof typeof SECTIONS)[];
 /** No step starts after this time, so that the response precedes the server's timeout. */
 const STEPS_MS_MAX = 30_000;
 
+type Exported = Partial<Record<keyof typeof SECTIONS, unknown>>;
+
 /** Empty sections are included, so that pruning by the document restores them. */
-export async function exportConfiguration(cluster: Cluster, withPasswords: boolean): Promise<Record<string, unknown>> {
-  const document: Record<string, unknown> = {};
+export async function exportConfiguration(cluster: Cluster, withPasswords: boolean): Promise<Exported> {
+  const document: Exported = {};
   for (const name of NAMES) document[name] = await SECTIONS[name].read(cluster, withPasswords);
   return document;
 }
