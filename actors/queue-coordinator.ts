@@ -240,7 +240,7 @@ class QueueCoordinator implements Actor, StateMachine<CoordinatorRecord> {
     else if (waiting >= WAITING_MAX) respond(fault('OVERLOADED', 'too many queue requests are pending'));
     else if (this.#phase !== 'serving') this.#queued.push({ message, from });
     else if (message.type === 'queueRequest')
-      calls.handle(message.ask, { principal: message.principal, from, respond, commit });
+      calls.handle(message.ask, { principal: message.principal, origin: message.origin, from, respond, commit });
     else
       retention.answer(message, (lowest, counted) =>
         this.#log.whenConfirmed((failure) => {

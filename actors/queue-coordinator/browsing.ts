@@ -1,6 +1,7 @@
 /** Reads and moves a queue's messages by position, outside of delivery. */
 
 import { denyIndirect, onTopic } from '../../src/access/indirect.ts';
+import { LANE_POSITIONS, laneOf } from '../../src/delivery/backlog.ts';
 import { deliveryOf } from '../../src/delivery/dispatch.ts';
 import type { Queue } from '../../src/delivery/queue.ts';
 import type { Principal } from '../../src/model/access.ts';
@@ -9,9 +10,11 @@ import type { TopicId } from '../../src/model/ids.ts';
 import { MIB } from '../../src/model/limits.ts';
 import { contentBytes, type StoredMessage } from '../../src/model/message.ts';
 import type { Delivery } from '../../src/model/queue.ts';
+import { gather } from '../requests/request-context.ts';
 import type { Engine } from './engine.ts';
 
 const PEEK_BYTES = MIB;
+const OLDEST_MS_MAX = 1_000;
 const MOVE_RETRY_MS = 20;
 const MOVE_TIMEOUT_MS = 20_000;
 
@@ -45,6 +48,26 @@ export function peek(
     then(messages);
     return true;
   });
+}
+
+/** Reads the first message of each priority. Reports undefined if there is none, or if reading takes too long. */
+export function oldestTimestamp(engine: Engine, queue: Queue, then: (timestamp: number | undefined) => void): void {
+  const { backlog } = queue.window;
+  const starts = backlog.indexed ? backlog.lanes.map(({ end }) => laneOf(end) * LANE_POSITIONS) : [0];
+  const timestamps: number[] = [];
+  let isOpen = true;
+  const finish = (): void => {
+    if (isOpen) then(timestamps.length === 0 ? undefined : Math.max(0, Math.min(...timestamps)));
+    isOpen = false;
+    timer.cancel();
+  };
+  const timer = engine.client.after(OLDEST_MS_MAX, finish);
+  const settle = gather(starts.length, finish);
+  for (const [index, start] of starts.entries())
+    peek(engine, queue, start, 1, (messages) => {
+      timestamps.push(...messages.map(({ timestamp }) => timestamp));
+      settle(index, null);
+    });
 }
 
 export interface Removal {

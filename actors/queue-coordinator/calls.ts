@@ -8,9 +8,11 @@ import type { Principal } from '../../src/model/access.ts';
 import type { ReviewQuery } from '../../src/model/delegations.ts';
 import { type Fault, failed, fault, ok, type Result } from '../../src/model/faults.ts';
 import type { PartitionId } from '../../src/model/ids.ts';
+import type { RecordOrigin } from '../../src/model/plugins.ts';
 import type { PartitionQueueRef, QueueRef, QueueReport } from '../../src/model/queue.ts';
 import { isIntegerIn } from '../../src/model/queue-settings.ts';
 import { quoteShort } from '../../src/model/text.ts';
+import { TRACE_COMMAND, type TracedMessage } from '../../src/model/trace.ts';
 import type {
   QueueDeclaration,
   QueueReply,
@@ -20,19 +22,21 @@ import type {
 } from '../../src/requests/queues.ts';
 import { gather } from '../requests/request-context.ts';
 import { partitionAt } from '../requests/topics.ts';
-import { peek, removeMessages } from './browsing.ts';
+import { oldestTimestamp, peek, removeMessages } from './browsing.ts';
 import { boundOwner, Consumers, type Respond } from './consumers.ts';
 import { REVIEW_COMMAND } from './contract.ts';
 import type { Engine } from './engine.ts';
 import { checkBoundTopics, declaringUser, reviewUsers } from './rights.ts';
 import type { RoutedPublisher } from './routed-publisher.ts';
 import type { Router } from './router.ts';
+import { traceMessage } from './tracing.ts';
 import { checkQueueRequest } from './validation.ts';
 
 export interface Caller {
   readonly from: Address;
   /** Absent if the sender has checked all rights itself. */
   readonly principal?: Principal | undefined;
+  readonly origin?: RecordOrigin | undefined;
   readonly respond: Respond;
   /** Responds once all changes so far are committed. */
   readonly commit: Respond;
@@ -76,6 +80,8 @@ export class QueueCalls {
     const extension = this.#engine.extensions.get(name);
     if (name === REVIEW_COMMAND)
       commit({ call: 'queueCommand', result: reviewUsers(this.#engine, command as ReviewQuery) });
+    else if (name === TRACE_COMMAND)
+      commit({ call: 'queueCommand', result: traceMessage(this.#engine, command as TracedMessage) });
     else if (extension === undefined)
       respond(fault('UNKNOWN_CALL', `the queue coordinator has no extension ${quoteShort(name)}`));
     else
@@ -85,7 +91,7 @@ export class QueueCalls {
   }
 
   /** An unavailable partition leaves its queues' counts incomplete instead of failing the list. */
-  #list({ name, extension }: RequestOf<'listQueues'>, { commit }: Caller): void {
+  #list({ name, extension, brief }: RequestOf<'listQueues'>, { commit }: Caller): void {
     const { state } = this.#engine;
     const candidates = name !== undefined && extension === undefined ? state.named(name) : state.queues.values();
     const queues = [...candidates].filter(
@@ -93,7 +99,17 @@ export class QueueCalls {
     );
     const settle = gather<QueueReport>(queues.length, (reports) => commit({ call: 'listQueues', queues: reports }));
     for (const [index, queue] of queues.entries()) {
-      const report = (end: number): void => settle(index, this.#report(queue, end));
+      const report = (end: number): void => {
+        const workers = this.consumers.workers.of(queue, this.#engine.now);
+        const counts = { ...this.#report(queue, end), workerCount: workers.length };
+        if (name === undefined || brief) settle(index, counts);
+        else if (counts.ready + counts.leased + counts.delayed + counts.parked === 0)
+          settle(index, { ...counts, workers });
+        else
+          oldestTimestamp(this.#engine, queue, (oldest) =>
+            settle(index, { ...counts, workers, ...(oldest !== undefined && { oldestTimestamp: oldest }) }),
+          );
+      };
       this.#catchUp(queue, () => report(0), report);
     }
   }
@@ -171,8 +187,8 @@ export class QueueCalls {
     switch (call) {
       case 'acquire':
         if (request.waitMs > 0 || queue.ready > 0 || !queue.window.backlog.indexed)
-          consumers.acquire(queue, request, from, respond);
-        else this.#catchUp(queue, respond, () => consumers.acquire(queue, request, from, respond));
+          consumers.acquire(queue, request, from, respond, caller.origin);
+        else this.#catchUp(queue, respond, () => consumers.acquire(queue, request, from, respond, caller.origin));
         break;
       case 'settle':
         this.#settle(queue, request, caller);

@@ -1,18 +1,21 @@
 /** The consumers that other actors register, by `acquire` or `consume`. They end with their sender. */
+
 import type { Address } from '../../runtime/actor.ts';
 import type { Consumer } from '../../src/delivery/consumer.ts';
 import type { Queue } from '../../src/delivery/queue.ts';
 import { readNextOffset } from '../../src/model/batch.ts';
 import { type Fault, fault } from '../../src/model/faults.ts';
 import type { StoredMessage } from '../../src/model/message.ts';
+import type { RecordOrigin } from '../../src/model/plugins.ts';
 import type { Delivery, MessageLease } from '../../src/model/queue.ts';
 import type { AcquireReply, AcquireRequest, ConsumeRequest, QueueReply } from '../../src/requests/queues.ts';
 import type { QueuePush } from './contract.ts';
 import type { Engine } from './engine.ts';
+import { type WorkerConnection, Workers } from './workers.ts';
 
 export type Respond = (reply: QueueReply | Fault) => void;
 
-interface Sender {
+interface Sender extends WorkerConnection {
   readonly address: Address;
   readonly consumers: Map<Consumer, Queue>;
   /** The queues in which it may hold connection-bound leases, by id. */
@@ -49,6 +52,7 @@ function batchesOf(messages: readonly StoredMessage[]): Uint8Array[] {
 }
 
 export class Consumers {
+  readonly workers = new Workers();
   readonly #engine: Engine;
   readonly #senders = new Map<string, Sender>();
   /** Completes a waiting acquire without messages. */
@@ -58,7 +62,7 @@ export class Consumers {
     this.#engine = engine;
   }
 
-  acquire(queue: Queue, request: AcquireRequest, from: Address, respond: Respond): void {
+  acquire(queue: Queue, request: AcquireRequest, from: Address, respond: Respond, origin?: RecordOrigin): void {
     const engine = this.#engine;
     const { messagesMax, bytesMax, waitMs, raw = false, owner = '', leaseMs = queue.settings.leaseMs } = request;
     const empty: AcquireReply = { call: 'acquire', messages: [], batches: [], leases: [], leaseMs };
@@ -66,6 +70,9 @@ export class Consumers {
       this.cancelAcquires(queue, owner);
       queue.undeliver(owner);
     }
+    const sender = this.#senderOf(from);
+    sender.origin ??= origin;
+    this.workers.asked(queue, sender, engine.now + waitMs);
     let open = true;
     let waited = waitMs === 0;
     const close = (reply: QueueReply | Fault, commitFirst = false): void => {
@@ -88,6 +95,7 @@ export class Consumers {
     let timer = engine.client.after(waited ? READ_GRACE_MS : waitMs, timeOut);
     const consumer: Consumer = {
       owner: leaseMs > 0 ? owner : boundOwner(from, owner),
+      holder: sender.origin,
       credit: { messages: messagesMax, bytes: bytesMax },
       leaseMs,
       once: true,
@@ -152,6 +160,7 @@ export class Consumers {
     const sender = this.#senders.get(name);
     if (sender === undefined || (incarnation !== 0 && incarnation !== sender.address.incarnation)) return;
     this.#senders.delete(name);
+    sender.isClosed = true;
     for (const [consumer, queue] of sender.consumers) queue.unsubscribe(consumer);
     const prefix = boundOwner(sender.address);
     for (const id of sender.bound)
@@ -166,17 +175,22 @@ export class Consumers {
   #add(from: Address, consumer: Consumer, queue: Queue): Fault | null {
     if (queue.consumerCount >= CONSUMERS_PER_QUEUE_MAX)
       return fault('GROUP_FULL', `queue ${queue.ref.name} has ${CONSUMERS_PER_QUEUE_MAX} consumers`);
-    let sender = this.#senders.get(from.name);
-    if (sender?.address.incarnation !== from.incarnation) {
-      if (sender !== undefined) this.down(sender.address);
-      sender = { address: from, consumers: new Map(), bound: new Set() };
-      this.#senders.set(from.name, sender);
-      this.#engine.client.context.watch(from);
-    }
+    const sender = this.#senderOf(from);
     sender.consumers.set(consumer, queue);
     if (!consumer.leaseMs) sender.bound.add(queue.id);
     queue.subscribe(consumer);
     return null;
+  }
+
+  #senderOf(from: Address): Sender {
+    const known = this.#senders.get(from.name);
+    if (known?.address.incarnation === from.incarnation) return known;
+    if (known !== undefined) this.down(known.address);
+    const connection = { id: `${from.node}/${from.name}`, origin: undefined, isClosed: false };
+    const sender: Sender = { ...connection, address: from, consumers: new Map(), bound: new Set() };
+    this.#senders.set(from.name, sender);
+    this.#engine.client.context.watch(from);
+    return sender;
   }
 
   #remove(from: Address, consumer: Consumer, queue: Queue): void {

@@ -7,6 +7,7 @@ import type { Address } from '../../runtime/actor.ts';
 import type { Principal } from '../../src/model/access.ts';
 import type { Fault } from '../../src/model/faults.ts';
 import type { PartitionId } from '../../src/model/ids.ts';
+import type { RecordOrigin } from '../../src/model/plugins.ts';
 import type { Delivery } from '../../src/model/queue.ts';
 import type { QueueReply, QueueRequest } from '../../src/requests/queues.ts';
 import type { PartitionIdentity } from '../partition/contract.ts';
@@ -22,6 +23,8 @@ export interface QueueCoordinatorRequest {
   readonly type: 'queueRequest';
   readonly request: number;
   readonly principal?: Principal;
+  /** The client behind an `acquire`. */
+  readonly origin?: RecordOrigin;
   readonly ask: QueueRequest;
 }
 

@@ -205,6 +205,7 @@ export class Engine implements QueueEnvironment, DispatchSource {
       ref,
       settings: overriddenSettings(settings),
       start: options.start,
+      ...(options.start && { began: options.start[1] }),
       ...(runAs && { runAs }),
     } as const;
     if (existing?.transient ?? options.transient) this.state.apply(record, true);

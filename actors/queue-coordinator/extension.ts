@@ -28,6 +28,7 @@ import type {
   Settlement,
 } from '../../src/model/queue.ts';
 import type { Topic, TopicSettings } from '../../src/model/topic.ts';
+import type { Recipient, Whereabouts } from '../../src/model/trace.ts';
 import type { Continuation } from '../messaging/continuation.ts';
 import type { RequestTracker } from '../messaging/request-tracker.ts';
 
@@ -85,6 +86,20 @@ export interface DeadLetter {
   readonly reason: DeadLetterReason;
   readonly error: string;
   readonly deliveryCount: number;
+}
+
+/** A recipient whose state a trace should show. */
+export interface Addressee {
+  readonly recipient: Recipient;
+  readonly queue: QueueHandle | null;
+  /** Every message with a later timestamp was routed to the queue as it would be now. Null if this one would not be. */
+  readonly since: number | null;
+  /** The queue is deleted when it is empty, so its totals may lack acknowledgements. */
+  readonly isRecreated?: boolean;
+  /** Where its dead letters go, if not to the topic in its settings. */
+  readonly deadLetterTopic?: string | undefined;
+  /** The state if the queue does not have the message, in place of what its totals suggest. */
+  readonly otherwise?: Whereabouts;
 }
 
 /** `queues` is false if no queue matched, and `rejected` is true if a length limit refused the message. */
@@ -201,6 +216,8 @@ export interface QueueExtension<Entry = unknown, Command = unknown> {
     add: (queue: QueueHandle, options?: EnqueueOptions) => boolean,
     // biome-ignore lint/suspicious/noConfusingVoidType: most matchers return nothing.
   ): 'accepted' | 'rejected' | void;
+  /** For a trace: where `route` would add the message, which has no value. */
+  addressees?(message: StoredMessage): Iterable<Addressee>;
   /** No client waits for the records now, so routing may lag by 20 ms. It must turn false only through a barrier. */
   readonly mayLag?: boolean;
   /** No deposed coordinator may cause a second delivery without `redelivered`. See routing-lease.ts. */

@@ -1,7 +1,9 @@
 /** Sends queue requests to the leaders of their coordinators. */
+
 import { ok, type Result } from '../../src/model/faults.ts';
 import type { PartitionId } from '../../src/model/ids.ts';
 import { coordinatorOfPartition, coordinatorOfScope } from '../../src/model/queue.ts';
+import { type CoordinatorTraces, TRACE_COMMAND } from '../../src/model/trace.ts';
 import type { QueueReply, QueueRequest } from '../../src/requests/queues.ts';
 import type { Request } from '../../src/requests/request.ts';
 import { queueLogsInUse } from '../delivery/in-use.ts';
@@ -11,7 +13,17 @@ import {
   type QueueCoordinatorResponse,
   queueCoordinatorAddress,
 } from '../queue-coordinator/contract.ts';
-import { type Done, gatherWhole, NO_HOLDS, RESPONSE_MS_MAX, type RequestContext, refuse } from './request-context.ts';
+import {
+  type Done,
+  gather,
+  gatherWhole,
+  NO_HOLDS,
+  RESPONSE_MS_MAX,
+  type RequestContext,
+  refuse,
+} from './request-context.ts';
+
+const BRIEF_MS_MAX = 2_000;
 
 const QUEUE_CALLS: Record<QueueRequest['call'], true> = {
   acquire: true,
@@ -42,6 +54,7 @@ export function queueCall(context: RequestContext, request: QueueRequest, done: 
   const respond = (reply: Result<QueueReply>): void =>
     reply.ok ? done(reply.value, NO_HOLDS) : refuse(done, reply.fault);
   if (request.call === 'listQueues') list(context, request, done);
+  else if (request.call === 'queueCommand' && request.extension === TRACE_COMMAND) trace(context, request, done);
   else if (request.call === 'queueCommand')
     askCoordinator(context, coordinatorOfScope(request.scope), request, respond);
   else if ('topic' in request.queue)
@@ -74,6 +87,33 @@ function list(context: RequestContext, request: QueueRequest, done: Done): void 
   for (const [index, log] of logs.entries()) askCoordinator(context, log, request, (reply) => settle(index, reply));
 }
 
+function trace(context: RequestContext, request: QueueRequest, done: Done): void {
+  const logs = queueLogsInUse(context.metadata);
+  const settle = gather<CoordinatorTraces>(logs.length, (parts) => {
+    const result = { traces: parts.flatMap(({ traces }) => traces), complete: parts.every(({ complete }) => complete) };
+    done({ call: 'queueCommand', result }, NO_HOLDS);
+  });
+  for (const [index, log] of logs.entries())
+    askBriefly(context, log, request, (reply) =>
+      settle(index, reply.ok ? (reply.value as { result: CoordinatorTraces }).result : { traces: [], complete: false }),
+    );
+}
+
+/** For administration, which one slow coordinator must not hold up. */
+export function askBriefly(
+  context: RequestContext,
+  log: PartitionId,
+  ask: QueueRequest,
+  then: (reply: Result<QueueReply>) => void,
+): void {
+  context.tracker.ask<QueueCoordinatorRequest, QueueCoordinatorResponse>(
+    leaderAddress(context.metadata, log, queueCoordinatorAddress),
+    (request) => ({ type: 'queueRequest', request, ask }),
+    (response) => then(response.type === 'queueReply' ? ok(response.reply) : { ok: false, fault: response.fault }),
+    context.monotonic() + BRIEF_MS_MAX,
+  );
+}
+
 export function askCoordinator(
   context: RequestContext,
   log: PartitionId,
@@ -82,9 +122,11 @@ export function askCoordinator(
 ): void {
   const waitMs = call.call === 'acquire' ? call.waitMs : 0;
   const principal = (call.call === 'acquire' && call.declare?.principal) || context.principal?.();
+  const origin = call.call === 'acquire' ? context.origin?.() : undefined;
+  const worker = origin && { origin: principal ? { ...origin, user: principal.user } : origin };
   const number = context.tracker.ask<QueueCoordinatorRequest, QueueCoordinatorResponse>(
     leaderAddress(context.metadata, log, queueCoordinatorAddress),
-    (request) => ({ type: 'queueRequest', request, ask: call, ...(principal && { principal }) }),
+    (request) => ({ type: 'queueRequest', request, ask: call, ...(principal && { principal }), ...worker }),
     (response) => {
       context.longPolls.delete(number);
       then(response.type === 'queueReply' ? ok(response.reply) : { ok: false, fault: response.fault });

@@ -1,37 +1,17 @@
 /** Asks the queue coordinators for the members of RocketMQ groups, and for the queues that they pop. */
+
 import { ok, type Result } from '../../src/model/faults.ts';
 import type { PartitionId } from '../../src/model/ids.ts';
 import { coordinatorOfScope, type PartitionQueueRef, type QueueReport } from '../../src/model/queue.ts';
-import type { QueueReply, QueueRequest } from '../../src/requests/queues.ts';
+import type { QueueReply } from '../../src/requests/queues.ts';
 import { queueLogsInUse } from '../delivery/in-use.ts';
-import { leaderAddress } from '../messaging/leaders.ts';
-import {
-  type QueueCoordinatorRequest,
-  type QueueCoordinatorResponse,
-  queueCoordinatorAddress,
-} from '../queue-coordinator/contract.ts';
 import type { Member, RegistryCommand } from '../rocketmq/contract.ts';
+import { askBriefly } from './queues.ts';
 import { gather, type RequestContext } from './request-context.ts';
 
 export type PopQueue = QueueReport & { readonly queue: PartitionQueueRef };
 
-/** A slow queue coordinator must not hold up the administration of other groups. */
-const LIST_MS_MAX = 2_000;
 export const PROTOCOL = 'rocketmq';
-
-function askBriefly(
-  context: RequestContext,
-  log: PartitionId,
-  ask: QueueRequest,
-  then: (reply: Result<QueueReply>) => void,
-): void {
-  context.tracker.ask<QueueCoordinatorRequest, QueueCoordinatorResponse>(
-    leaderAddress(context.metadata, log, queueCoordinatorAddress),
-    (request) => ({ type: 'queueRequest', request, ask }),
-    (response) => then(response.type === 'queueReply' ? ok(response.reply) : { ok: false, fault: response.fault }),
-    context.monotonic() + LIST_MS_MAX,
-  );
-}
 
 function list(
   context: RequestContext,
@@ -87,7 +67,7 @@ export function listPopQueues(
     then(results.find((result) => !result.ok) ?? ok(queues.filter(isPopQueue)));
   });
   for (const [index, log] of logs.entries())
-    askBriefly(context, log, { call: 'listQueues', ...(name !== undefined && { name }) }, (result) =>
+    askBriefly(context, log, { call: 'listQueues', brief: true, ...(name !== undefined && { name }) }, (result) =>
       settle(index, result),
     );
 }

@@ -127,6 +127,7 @@ const commands: Readonly<Record<string, Load>> = {
   pub: async () => (await import('./commands/pub.ts')).pubCommand,
   sub: async () => (await import('./commands/sub.ts')).subCommand,
   find: async () => (await import('./commands/find.ts')).findCommand,
+  trace: async () => (await import('./commands/trace.ts')).traceCommand,
   topic: async () => (await import('./commands/topic.ts')).topicCommand,
   group: async () => (await import('./commands/group.ts')).groupCommand,
   queue: async () => (await import('./commands/queue.ts')).queueCommand,

@@ -1,6 +1,8 @@
 /** What a queue needs to know about its consumers and about a newly routed message. */
+
 import type { Fault } from '../model/faults.ts';
 import type { StoredMessage } from '../model/message.ts';
+import type { RecordOrigin } from '../model/plugins.ts';
 import type { Delivery } from '../model/queue.ts';
 
 /** The queue subtracts each delivery, and delivers while both numbers are positive. */
@@ -12,6 +14,8 @@ export interface Credit {
 export interface Consumer {
   /** Identifies the consumer's leases. */
   readonly owner: string;
+  /** The client, for operators. */
+  readonly holder?: RecordOrigin | undefined;
   readonly credit: Credit;
   /** A second limit that several consumers share, such as that of a channel. */
   readonly sharedCredit?: Credit;

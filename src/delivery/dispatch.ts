@@ -262,6 +262,7 @@ export class Dispatch {
     this.#throttle(bytes);
     slot.deliveries++;
     slot.owner = consumer.owner;
+    slot.holder = consumer.holder;
     this.#queue.window.transition(slot, 'leased', leaseMs ? this.#source.now + leaseMs : 0);
     const share = this.#shareOf(consumer);
     const batchBytes = consumer.wholeBatches ? message.batch.length : 0;

@@ -39,6 +39,7 @@ interface Block {
 }
 
 const BLOCK_ENTRIES = 256;
+const BLOCKS_SEARCHED_MAX = 8;
 const PACKED_ENTRY_BYTES_MAX = 48;
 /** Memory estimates for an entry object and for a full block. */
 const ENTRY_BYTES = 100;
@@ -158,6 +159,17 @@ export class QueueIndex {
       (block) => overlaps(block, range),
       (entry) => isInRange(entry, range),
     );
+  }
+
+  /** A log's entries ascend, except for a few such as retained MQTT messages, so only the likeliest blocks are unpacked. */
+  find(log: PartitionId, logOffset: number): IndexEntry | undefined {
+    const blocks = this.#blocks.filter((block) => overlaps(block, { log, before: logOffset + 1 }));
+    const likeliest = new Set(blocks.slice(-BLOCKS_SEARCHED_MAX));
+    const [entry] = this.#select(
+      (block) => likeliest.has(block),
+      (one) => one.log === log && one.logOffset === logOffset,
+    );
+    return entry;
   }
 
   measure(range: LogRange, total: LogUsage): void {

@@ -22,6 +22,8 @@ export type QueueRecord =
       readonly ref: QueueRef;
       readonly settings: Partial<QueueSettings>;
       readonly start?: readonly [PartitionId, number] | undefined;
+      /** Where the partition queue started. In a snapshot, `start` is where it has got to. */
+      readonly began?: number | undefined;
       readonly runAs?: Principal;
     }
   | { readonly type: 'deleted'; readonly id: number }
@@ -163,12 +165,13 @@ export class QueueState {
         for (const [index, name] of TOTALS.entries()) queue.totals[name] = record.values[0][index] ?? 0;
         break;
       }
-      case 'followed':
-        this.followers.set(
-          record.topic,
-          (this.followers.get(record.topic) ?? new Set<Follower>()).add(record.follower),
-        );
+      case 'followed': {
+        const { topic, follower } = record;
+        this.followers.set(topic, (this.followers.get(topic) ?? new Set<Follower>()).add(follower));
+        const queue = typeof follower === 'number' ? this.queues.get(follower) : undefined;
+        if (queue !== undefined) queue.boundAt = this.#environment.now;
         break;
+      }
       case 'unfollowed':
         this.followers.get(record.topic)?.delete(record.follower);
         if (this.followers.get(record.topic)?.size === 0) this.followers.delete(record.topic);
@@ -212,9 +215,10 @@ export class QueueState {
     yield { type: 'deleted', id: this.lastId };
     for (const queue of this.queues.values()) {
       if (queue.transient) continue;
-      const { id, ref, settings, window, runAs } = queue;
+      const { id, ref, settings, window, runAs, began } = queue;
       const start = window.backlog.indexed ? undefined : ([window.backlog.log, window.backlog.next] as const);
-      yield { type: 'declared', id, ref, settings: overriddenSettings(settings), start, ...(runAs && { runAs }) };
+      const declared = { type: 'declared', id, ref, settings: overriddenSettings(settings), start } as const;
+      yield { ...declared, ...(began !== undefined && { began }), ...(runAs && { runAs }) };
       for (const change of window.snapshot()) yield { type: 'window', id, ...change };
       yield summaryOf(queue);
     }
@@ -225,7 +229,7 @@ export class QueueState {
   }
 
   #declare(
-    { id, ref, start, settings: overrides, runAs }: QueueRecord & { type: 'declared' },
+    { id, ref, start, began, settings: overrides, runAs }: QueueRecord & { type: 'declared' },
     transient: boolean,
   ): void {
     const settings = { ...QUEUE_DEFAULTS, ...overrides };
@@ -240,6 +244,7 @@ export class QueueState {
     if (settings.ordered !== queue.settings.ordered) queue.window.reorder(settings.ordered !== 'none');
     queue.settings = settings;
     queue.runAs = runAs;
+    queue.began ??= began;
     this.attribute(runAs?.user, queue.charged);
     queue.throttledUntil = 0;
     this.queues.set(id, queue);

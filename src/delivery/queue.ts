@@ -72,6 +72,10 @@ export class Queue {
   /** The user who declared the queue or last chose its dead-letter topic. Its memory counts against this user. */
   runAs: Principal | undefined;
   totals = emptyTotals();
+  /** The offset at which a partition queue started. Earlier releases did not log it. */
+  began: number | undefined;
+  /** When a native indexed queue was last bound to a topic, or loaded. Unix ms. */
+  boundAt = 0;
   /** The consumer whose turn is next comes first. */
   consumers: readonly Consumer[] = [];
   lastLeaseId = 0;

@@ -5,7 +5,9 @@
  * Changes take effect at once and are collected for the next checkpoint. A snapshot may be taken in between, so
  * applying a {@link WindowChange} is idempotent.
  */
+
 import { assert } from '../model/assert.ts';
+import type { RecordOrigin } from '../model/plugins.ts';
 import type { DeadLetterReason } from '../model/queue.ts';
 import { type Backlog, type EntrySink, laneOf } from './backlog.ts';
 import { popPosition, pushPosition } from './position-heap.ts';
@@ -31,6 +33,8 @@ export interface Slot {
   /** The end of a timed lease or retry delay, in Unix ms; otherwise 0. */
   until: number;
   owner: string;
+  /** The client behind the owner. Not logged. */
+  holder: RecordOrigin | undefined;
   reason: DeadLetterReason | '';
   error: string;
   /** The ordering key, once it is known. */
@@ -336,6 +340,7 @@ export class DeliveryWindow implements EntrySink {
       leaseId: 0,
       until: 0,
       owner: '',
+      holder: undefined,
       reason: '',
       error: '',
       key: null,

@@ -1,6 +1,8 @@
 /** Queues: their identity, placement and settings, and the leases that consumers hold on their messages. */
+
 import { id, type PartitionId, type PartitionIndex, type TopicId } from './ids.ts';
 import type { PublishedMessage } from './message.ts';
+import type { RecordOrigin } from './plugins.ts';
 import { fnv1a } from './text.ts';
 
 /** Partitions 33..48 hold queue state. These numbers and both placement functions are part of the storage format. */
@@ -144,6 +146,15 @@ export interface QueueTotals {
   dropped: number;
 }
 
+export const QUEUE_WORKERS_LISTED_MAX = 1_000;
+
+/** A connection that holds messages of a queue, or has recently asked for some. */
+export interface QueueWorker extends RecordOrigin {
+  /** Identifies the connection. */
+  readonly id: string;
+  readonly leased: number;
+}
+
 export interface QueueReport {
   readonly queue: QueueRef;
   readonly id: number;
@@ -156,6 +167,11 @@ export interface QueueReport {
   /** Why the broker cannot move dead letters, while some are parked for that. */
   readonly parkedReason?: string;
   readonly consumers: number;
+  /** Absent from a node of an earlier release, like the next two, which are only reported for a queue that is named. */
+  readonly workerCount?: number;
+  readonly workers?: readonly QueueWorker[];
+  /** The timestamp of the oldest unfinished message. */
+  readonly oldestTimestamp?: number;
   /** The lowest unfinished position. */
   readonly start: number;
   /** The topics to which a native indexed queue is bound. */

@@ -107,8 +107,8 @@ export type SingleQueueRequest =
 
 export type QueueRequest =
   | SingleQueueRequest
-  /** Lists the native queues, or those of an extension. */
-  | { readonly call: 'listQueues'; readonly name?: string; readonly extension?: string }
+  /** Lists the native queues, or those of an extension. `brief` leaves out the details that a `name` asks for. */
+  | { readonly call: 'listQueues'; readonly name?: string; readonly extension?: string; readonly brief?: true }
   | { readonly call: 'queueCommand'; readonly extension: string; readonly scope: string; readonly command: unknown };
 
 type Replies<Name extends string, Fields = unknown> = Name extends string ? { readonly call: Name } & Fields : never;

@@ -3,6 +3,7 @@
 import { text } from 'node:stream/consumers';
 import anyTest from 'ava';
 import fc from 'fast-check';
+import { connect } from '../../src/client/index.ts';
 import { startNode } from '../../src/node.ts';
 import { indentJson } from '../../src/portal/messages/decode.ts';
 import { startCluster } from '../../src/testing/index.ts';
@@ -234,6 +235,27 @@ inBrowser('the forms for schemas, queues, delays, alerts and rights take effect'
   await visit('topics/jobs');
   await button('Details').click();
   await page.locator('.message').getByText('42', { exact: true }).waitFor();
+  t.deepEqual(problems, []);
+});
+
+inBrowser('an operator traces a message that a group has read and a queue has dead-lettered', async (t) => {
+  const { page, visit, problems } = portal;
+  await api('POST /topics', { name: 'traced', partitions: 1 });
+  await api('POST /topics/traced/messages', { messages: [{ key: 'A-17', value: 'order' }] });
+  await api('POST /groups/reporting/commit', { topic: 'traced', cursor: '0:1' });
+  await using client = await connect({ server: node.native, user: 'admin', password });
+  const [message] = await client.queue({ queue: 'mailer', topics: 'traced' }).receive();
+  await message?.reject('<b>no mailbox</b>');
+  await visit('topics/traced/trace');
+  await page.getByLabel('Key', { exact: true }).fill('A-17');
+  await button('Trace').click();
+  await page.getByRole('link', { name: 'copy in mailer.dlq' }).waitFor();
+  const rows = await page.locator('tbody tr').allTextContents();
+  t.regex(String(rows[0]), /^reportingacknowledgedgroup/);
+  t.regex(String(rows[1]), /^mailerdead-letteredqueue.*<b>no mailbox<\/b>/);
+  await page.getByRole('link', { name: 'copy in mailer.dlq' }).click();
+  await page.getByRole('heading', { name: 'mailer.dlq' }).waitFor();
+  await page.getByText('Partition 0, offset 0').waitFor();
   t.deepEqual(problems, []);
 });
 

@@ -1,4 +1,4 @@
-/** Saves a picture of each portal page, from a local cluster with generated traffic. Arguments: a folder, then optional pages. */
+/** Saves a picture of each portal page, wide and narrow, from a local cluster with generated traffic. Arguments: a folder, then optional pages. */
 import { join } from 'node:path';
 import { setTimeout } from 'node:timers/promises';
 import { type Client, connect } from '../../src/client/index.ts';
@@ -8,11 +8,14 @@ import { root } from '../support/source.ts';
 import { until } from '../support/until.ts';
 import { buildPortal, openPortal } from './browser.ts';
 
-const PAGES = `topics topics/orders topics/orders/partitions topics/orders/consumers topics/orders/settings
+const PAGES =
+  `topics topics/orders topics/emails/trace?key=order-0 topics/orders/partitions topics/orders/consumers topics/orders/settings
   topics/orders/schema topics/orders/access groups groups/analytics groups/billing/members queues queues/mailer
   amqp dead-letters dead-letters/mailer scheduled archive schemas schemas/orders-value clients clients/mqtt-sessions cluster actors
   alerts alerts/history access access/rules access/bans access/audit-log plugins settings overview`.split(/\s+/);
 const PASSWORD = 'screenshots-only';
+const WIDE = { width: 1360, height: 900 };
+const NARROW = { width: 390, height: 900 };
 const RATES = { clickstream: 150, orders: 60, payments: 25 };
 const [folder = 'data/screenshots', ...chosen] = process.argv.slice(2);
 
@@ -33,8 +36,12 @@ async function populate(api: ApiClient, client: Client): Promise<void> {
   await api('POST /../../registry/subjects/orders-value/versions', { schema });
   await api('POST /topics/emails/messages', { messages: Array.from({ length: 200 }, (_, id) => order(id)) });
   const queue = client.queue({ queue: 'mailer', topics: ['emails'] });
-  for (const message of await queue.receive({ messagesMax: 4 })) await message.reject('mailbox unavailable');
+  for await (const message of queue) {
+    await message.reject('mailbox unavailable');
+    if (String(message.key) === 'order-0') break;
+  }
   await queue.close();
+  await api('POST /groups/archiver/commit', { topic: 'emails', cursor: '0:9,1:9,2:9' });
 }
 
 async function produce(client: Client, signal: AbortSignal): Promise<void> {
@@ -82,7 +89,7 @@ const chartsFilled = setTimeout(65_000, null, { ref: false });
 const { page, problems, logIn, visit, close } = await openPortal(api.url);
 cleanup.defer(close);
 const save = (name: string) =>
-  page.screenshot({ path: join(folder, `${name.replaceAll('/', '-')}.png`), caret: 'initial' });
+  page.screenshot({ path: join(folder, `${name.replace(/\W/g, '-')}.png`), caret: 'initial' });
 await logIn('admin', PASSWORD);
 for (const path of chosen.length > 0 ? chosen : PAGES) {
   if (path === 'overview') await chartsFilled;
@@ -90,6 +97,9 @@ for (const path of chosen.length > 0 ? chosen : PAGES) {
   if (path === 'topics/orders') await page.getByLabel('Details').nth(2).click();
   await setTimeout(300);
   await save(path);
+  await page.setViewportSize(NARROW);
+  await save(`narrow/${path}`);
+  await page.setViewportSize(WIDE);
 }
 await page.getByTitle('Switch between light and dark').click();
 await save('dark');
@@ -100,8 +110,9 @@ await page.getByRole('button', { name: 'Preview' }).click();
 await page.getByText('Effect').waitFor();
 await save('dialog');
 await page.keyboard.press('Escape');
-await page.setViewportSize({ width: 420, height: 900 });
-await save('narrow');
+await page.setViewportSize(NARROW);
+await page.getByRole('button', { name: /Menu/ }).click();
+await save('narrow/menu');
 await page.getByTitle('Log out').click();
 await page.getByLabel('Password').waitFor();
 await save('login');

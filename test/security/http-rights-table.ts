@@ -86,6 +86,7 @@ const API: Record<string, HttpRow> = {
   'GET /topics/:name/queues': ['describe topic t'],
   'POST /topics/:topic/messages': ['write topic t', { body: { messages: [{ value: 'x' }] } }],
   'GET /topics/:topic/lookup': ['read topic t'],
+  'GET /topics/:topic/trace': ['read topic t', { query: 'since=0' }],
   'GET /topics/:topic/messages': ['read topic t'],
   // groups
   'POST /groups/:group/commit': ['read group g, read topic t', { body: { topic: 't', cursor: '0:1' } }],

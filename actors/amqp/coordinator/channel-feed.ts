@@ -97,6 +97,7 @@ export class ChannelFeed {
       exclusive,
       cursor: null,
       owner: this.#owner,
+      holder: this.#client.origin,
       priority: args['x-priority'] ?? 0,
       credit: { messages: noAck ? UNLIMITED : command.prefetch || UNLIMITED, bytes: UNLIMITED },
       sharedCredit: claim,
@@ -176,6 +177,7 @@ export class ChannelFeed {
     };
     const consumer: Consumer = {
       owner: this.#owner,
+      holder: this.#client.origin,
       credit: { messages: 1, bytes: UNLIMITED },
       once: true,
       deliver: (deliveries) => {

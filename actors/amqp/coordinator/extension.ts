@@ -1,4 +1,5 @@
 /** The AMQP extension of a queue coordinator: its roles in virtual hosts, and the sessions of connections. */
+
 import type { Address } from '../../../runtime/actor.ts';
 import type { Review } from '../../../src/access/review.ts';
 import { NO_SECURITY, type Security } from '../../../src/model/access.ts';
@@ -10,8 +11,15 @@ import type { NewMessage, StoredMessage } from '../../../src/model/message.ts';
 import { coordinatorOfScope } from '../../../src/model/queue.ts';
 import type { Topic } from '../../../src/model/topic.ts';
 import { metadataOf, type WithMetadata } from '../../messaging/leaders.ts';
-import type { DeadLetter, ExtensionHost, QueueExtension, QueueHandle } from '../../queue-coordinator/extension.ts';
+import type {
+  Addressee,
+  DeadLetter,
+  ExtensionHost,
+  QueueExtension,
+  QueueHandle,
+} from '../../queue-coordinator/extension.ts';
 import type { AttachCommand, SessionCommand } from '../contract.ts';
+import { addresseesOf } from './addressees.ts';
 import { Client } from './client.ts';
 import { refusesUnconsumed } from './congestion.ts';
 import { deadLetterOf, denyDeadLetter } from './dead-letters.ts';
@@ -160,6 +168,12 @@ export class AmqpExtension implements QueueExtension<AmqpRecord, Command> {
       return undefined;
     }
     return (this.#routings.get(source.vhost) as Routing).route(message, tag, source, add);
+  }
+
+  addressees(message: StoredMessage): Iterable<Addressee> {
+    const { sources } = this.#environment;
+    const tag = sources.tagOf(message.topic);
+    return tag === undefined ? [] : addresseesOf(this.#role(sources.get(tag).vhost), sources.get(tag), message);
   }
 
   routed(): void {

@@ -28,7 +28,7 @@ const SCHEDULER_PRODUCERS: readonly number[] = SCHEDULERS.map(brokerProducerId);
  * The queues that a transaction has fixed for the message. They count only in the topic of a virtual host, whose
  * writers can reach every queue anyway.
  */
-function fixedQueuesOf({ exchange }: Source, { headers }: StoredMessage): string[] | undefined {
+export function fixedQueuesOf({ exchange }: Source, { headers }: StoredMessage): string[] | undefined {
   const json = exchange === null ? headerText(headers, HEADER.queues) : undefined;
   if (json === undefined) return undefined;
   try {

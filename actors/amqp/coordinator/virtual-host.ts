@@ -127,6 +127,8 @@ export interface AmqpQueue {
   /** Null if another coordinator holds the queue. */
   readonly handle: QueueHandle | null;
   readonly isStream: boolean;
+  /** When it was created, loaded or last bound. Unix ms. */
+  boundAt: number;
   /** The user whose share the definition counts against. */
   readonly chargedTo: string | undefined;
   readonly incoming: Set<Binding>;
@@ -190,6 +192,8 @@ export class VirtualHost {
   /** The local queues whose length limit is enforced where messages are published. See {@link VirtualHost.rejecting}. */
   readonly #limitedEarly = new Set<LocalQueue>();
   readonly #host: ExtensionHost;
+  /** When a path between exchanges last changed. Unix ms. */
+  reroutedAt = 0;
   readonly #owner: TopologyOwner;
   readonly #bindingChecks: RepeatedChecks<Binding>;
   readonly #alternateChecks: RepeatedChecks<ExchangeDefinition>;
@@ -518,6 +522,7 @@ export class VirtualHost {
     if (before !== undefined) this.#host.charge(-POLICY_BYTES, before.runAs?.user);
     if (policy !== null) this.#host.charge(POLICY_BYTES, policy.runAs?.user);
     this.policies = this.policies.with(name, operator, policy);
+    this.reroutedAt = this.#host.context.now();
     // Only the names that either version matches can change their policy.
     const patterns = [before, policy].flatMap((one) => (one ? compilePattern(one.pattern) : []));
     const mayChange = (name: string): boolean => patterns.some((pattern) => pattern.test(name));
@@ -597,6 +602,7 @@ export class VirtualHost {
       handle,
       isStream: args['x-queue-type'] === 'stream',
       chargedTo: (handle ?? remote)?.runAs?.user,
+      boundAt: this.#host.context.now(),
       incoming: new Set(),
       consumers: new Set(),
       expiry: null,
@@ -631,6 +637,9 @@ export class VirtualHost {
   #addBinding(binding: Binding): void {
     const id = bindingId(binding);
     this.bindings.set(id, binding);
+    const queue = binding.destinationType === 'queue' ? this.queues.get(binding.destination) : undefined;
+    if (queue === undefined) this.reroutedAt = this.#host.context.now();
+    else queue.boundAt = this.#host.context.now();
     for (const index of this.#indexesOf(binding)) index?.add(binding);
     this.#host.charge(bindingBytes(id, binding), binding.runAs?.user);
   }

@@ -6,7 +6,7 @@ import { failed, ok } from '../../../src/model/faults.ts';
 import type { StoredMessage } from '../../../src/model/message.ts';
 import type { MqttQuery } from '../../../src/model/mqtt/reports.ts';
 import { REASON } from '../../../src/protocols/mqtt/reasons.ts';
-import type { ExtensionHost, QueueExtension, QueueHandle } from '../../queue-coordinator/extension.ts';
+import type { Addressee, ExtensionHost, QueueExtension, QueueHandle } from '../../queue-coordinator/extension.ts';
 import {
   type ClaimCommand,
   type ConnectCommand,
@@ -19,6 +19,7 @@ import {
   type SaveCommand,
   type TallyCommand,
 } from '../contract.ts';
+import { addresseesOf } from './addressees.ts';
 import { Environment, RETAINED_COORDINATOR, type Respond, refusal } from './environment.ts';
 import { receiveExactlyOnce } from './exactly-once.ts';
 import { type GroupCommand, type GroupRecord, Groups } from './groups.ts';
@@ -163,6 +164,10 @@ export class MqttExtension implements QueueExtension<MqttRecord, Command> {
 
   route(message: StoredMessage, add: (queue: QueueHandle, options?: EnqueueOptions) => void): void {
     this.#routing.route(message, add);
+  }
+
+  addressees(message: StoredMessage): Iterable<Addressee> {
+    return addresseesOf(this.#store, this.#sources, message);
   }
 
   /** Without subscriptions, only the retained store reads records, and its queries wait for a barrier. */

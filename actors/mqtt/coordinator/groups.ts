@@ -8,6 +8,7 @@ import type { Address } from '../../../runtime/actor.ts';
 import type { Consumer } from '../../../src/delivery/consumer.ts';
 import { failed, ok } from '../../../src/model/faults.ts';
 import { OPTION, parseFilter } from '../../../src/model/mqtt/topics.ts';
+import type { RecordOrigin } from '../../../src/model/plugins.ts';
 import { coordinatorOfScope, type Delivery } from '../../../src/model/queue.ts';
 import { accountOf } from '../../../src/model/usage.ts';
 import { tagPrefix, tagQos, tagRetain } from '../../../src/protocols/mqtt/delivery-tag.ts';
@@ -32,7 +33,13 @@ export type GroupCommand = {
   /** The queue of a new shared subscription counts against the share of `user`. */
   | { readonly op: 'join'; readonly client: string; readonly user?: string | undefined }
   /** → `Outgoing[]`, as soon as there are any. `owner` identifies the leases. */
-  | { readonly op: 'poll'; readonly owner: string; readonly messages: number; readonly bytes: number }
+  | {
+      readonly op: 'poll';
+      readonly owner: string;
+      readonly holder?: RecordOrigin | undefined;
+      readonly messages: number;
+      readonly bytes: number;
+    }
   | { readonly op: 'ack'; readonly owner: string; readonly positions: readonly number[] }
   /** Ends the poll, and returns the owner's messages to the queue. */
   | { readonly op: 'release'; readonly owner: string }
@@ -83,6 +90,7 @@ export class Groups {
       const group: Group = {
         queue,
         link: null,
+        accountedSince: this.#environment.now,
         members: new Map(),
         pollers: new Map(),
         volatile: new VolatileQueue(this.#environment, queue?.runAs),
@@ -231,12 +239,13 @@ export class Groups {
   /** A poller stays subscribed between polls, so that it keeps its turn and QoS 0 messages wait for it. */
   #poll(
     group: Group,
-    { owner, messages, bytes }: GroupCommand & { readonly op: 'poll' },
+    { owner, holder, messages, bytes }: GroupCommand & { readonly op: 'poll' },
     from: Address,
     respond: Respond<Outgoing[]>,
   ): void {
     const poller: Poller = group.pollers.get(owner) ?? {
       owner,
+      holder,
       coordinator: from.name,
       credit: { messages, bytes },
       respond,

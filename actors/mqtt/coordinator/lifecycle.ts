@@ -263,6 +263,9 @@ export class Lifecycle {
     const feed = new SessionFeed(this.#environment, this.#sources, outbox, {
       idsOf: ({ levels }) => matcher.match(levels).find(({ subscriber }) => subscriber === session)?.ids ?? NO_IDS,
       delivered: (count) => this.#store.delivered(session, count),
+      skipped: () => {
+        session.accountedSince = this.#environment.now;
+      },
     });
     outbox.feeds = [feed];
     session.link = { outbox, feed };

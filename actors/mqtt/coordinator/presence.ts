@@ -56,6 +56,7 @@ export class Presence {
   }
 
   dropped(session: Session, reason: DropReason, topic?: string, count = 1): void {
+    if (reason !== 'publish_denied') session.accountedSince = this.#environment.now;
     const { reasons } = this.#dropsOf(session);
     const drops = reasons.get(reason) ?? { count: 0, topic };
     drops.count += count;

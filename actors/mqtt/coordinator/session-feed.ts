@@ -25,6 +25,8 @@ export interface FeedOwner {
   idsOf(name: TopicName): readonly number[];
   /** This many messages have left the queue for the first time. Also called with 0 when it is empty. */
   delivered(count: number): void;
+  /** The client may not read a message that was routed to it. */
+  skipped(): void;
 }
 
 export class SessionFeed implements Feed, Consumer {
@@ -181,6 +183,7 @@ export class SessionFeed implements Feed, Consumer {
   ): void {
     if (name === null || !this.mayRead(name.text, topic, headers)) {
       this.#environment.host.context.count('mqtt_messages_skipped', 1);
+      this.#session.skipped();
       this.finished(position);
       return;
     }

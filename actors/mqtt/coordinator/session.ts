@@ -36,6 +36,8 @@ export interface Peer {
 export interface Recipient extends Subscriber {
   queue: QueueHandle | null;
   link: Link | null;
+  /** Every matching message with a later timestamp is in the queue, in its totals, or acknowledged. Unix ms. */
+  accountedSince: number;
 }
 
 /** Collections are null while they are empty, which they are for most sessions. */
@@ -125,6 +127,7 @@ export class SessionStore {
       offlineAt: 0,
       queue: null,
       link: null,
+      accountedSince: 0,
       promised: 0,
       inflight: null,
       received: null,
@@ -204,6 +207,8 @@ export class SessionStore {
   }
 
   deleteQueue(session: Session): void {
+    const { dropped = 0, expired = 0 } = session.queue?.totals ?? {};
+    if (dropped + expired > 0) session.accountedSince = this.#environment.now;
     if (session.queue !== null) this.#host.delete(session.queue);
     session.queue = null;
     session.promised = 0;
@@ -256,6 +261,7 @@ export class SessionStore {
         break;
       case 'subscribed':
         for (const [filter, options, id] of record.subscriptions) table.set(session, { filter, options, id });
+        session.accountedSince = this.#environment.now;
         break;
       case 'unsubscribed':
         table.delete(session, record.filter);

@@ -1,9 +1,11 @@
 /** Polls the queue of a shared subscription on behalf of one connected member. */
+
 import { OPTION } from '../../../src/model/mqtt/topics.ts';
 import { coordinatorOfScope } from '../../../src/model/queue.ts';
 import type { Qos } from '../../../src/protocols/mqtt/packets.ts';
 import { NO_IDS } from '../../../src/routing/matcher.ts';
 import type { Subscription } from '../../../src/routing/subscription-table.ts';
+import { mqttOrigin } from '../../plugins/origin.ts';
 import { freshUuid } from '../../uuid.ts';
 import { type Environment, RETRY_MS, type Respond } from './environment.ts';
 import type { GroupCommand } from './groups.ts';
@@ -53,7 +55,9 @@ export class SharedFeed implements Feed {
     if (this.#subscription === undefined && this.#unfinished === 0) this.close();
     if (this.#subscription === undefined || this.#isPolling || isResending || quota <= 0 || room === 0) return;
     this.#isPolling = true;
-    this.#ask<Outgoing[]>({ op: 'poll', group, owner: this.#owner, messages: quota, bytes: room }, (result) => {
+    const { user, address } = this.#link.outbox.principal;
+    const holder = mqttOrigin(this.#session.client, user, address);
+    this.#ask<Outgoing[]>({ op: 'poll', group, owner: this.#owner, holder, messages: quota, bytes: room }, (result) => {
       if (result.ok) this.#polled(result.value);
       else if (!this.#isClosed) this.#restart(RETRY_MS);
     });

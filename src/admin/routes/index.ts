@@ -21,6 +21,7 @@ import { scheduledRoutes } from './scheduled.ts';
 import { schemaRoutes } from './schemas.ts';
 import { settingRoutes } from './settings.ts';
 import { topicRoutes } from './topics.ts';
+import { traceRoutes } from './trace.ts';
 
 export const ROUTES: readonly ((api: Api) => void)[] = [
   overviewRoutes,
@@ -29,6 +30,7 @@ export const ROUTES: readonly ((api: Api) => void)[] = [
   topicRoutes,
   messageRoutes,
   lookupRoutes,
+  traceRoutes,
   groupRoutes,
   queueRoutes,
   deadLetterRoutes,

@@ -19,7 +19,7 @@ const RESULT_BYTES_MAX = 2 * MIB;
 
 const term = (description: string) => Type.Optional(Type.String({ maxLength: QUERY_CHARS_MAX, description }));
 
-const LOOKUP = {
+export const LOOKUP = {
   key: term('The record key, or a word of the keys header.'),
   messageId: term('The message-id header.'),
   since: Type.Optional(natural('Earliest timestamp, in Unix ms.')),
@@ -33,11 +33,14 @@ export function lookupRoutes(api: Api): void {
   api.get(
     '/topics/:topic/lookup',
     { summary: 'Find messages by key, message id or time', access: 'delegated', query: LOOKUP },
-    ({ session, params, query }) => lookUp(session, params.topic, query),
+    async ({ session, params, query }) => {
+      const { messages, ...rest } = await lookUp(session, params.topic, query);
+      return { items: messages.map(messageJson), ...rest };
+    },
   );
 }
 
-async function lookUp(session: Session, name: string, query: Static<TObject<typeof LOOKUP>>) {
+export async function lookUp(session: Session, name: string, query: Static<TObject<typeof LOOKUP>>) {
   session.require('read', { type: 'topic', name });
   const topic = await session.topic(name);
   const count = topic.partitions.length;
@@ -68,5 +71,5 @@ async function lookUp(session: Session, name: string, query: Static<TObject<type
     offset = reply.next ?? 0;
   }
   const more = partition <= last;
-  return { items: messages.map(messageJson), cursor: more ? formatCursor([[partition, offset]]) : '', more };
+  return { messages, cursor: more ? formatCursor([[partition, offset]]) : '', more };
 }

@@ -6,7 +6,7 @@ import { type CommandContext, collect, command, globalsOf } from '../command.ts'
 import { usage } from '../exit.ts';
 import { Lines } from '../output.ts';
 import { parseCount } from '../parse.ts';
-import { parsePosition } from '../position.ts';
+import { parseInstant } from '../position.ts';
 import { messageJson, messageLine, TIME_FORMATS } from '../record.ts';
 
 interface FindFlags {
@@ -34,13 +34,6 @@ export function findCommand(context: CommandContext): Command {
     .option('-p, --partition <number>', 'search only this partition (repeatable)', collect, [])
     .option('-n, --count <number>', 'exit after this many messages')
     .action((topic: string, flags: FindFlags, invoked: Command) => find(context, invoked, topic, flags));
-}
-
-function parseInstant(text: string | undefined, now: number): number | undefined {
-  if (text === undefined) return undefined;
-  const position = parsePosition(text, now);
-  if (typeof position === 'object' && 'timestamp' in position) return position.timestamp;
-  throw usage(`"${text}" is not a time`, 'Give a time such as 2026-11-21T08:00Z, or an age such as 15min.');
 }
 
 async function find(context: CommandContext, invoked: Command, topic: string, flags: FindFlags): Promise<void> {

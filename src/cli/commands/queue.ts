@@ -3,7 +3,7 @@ import { Command } from 'commander';
 import type { QueueDescription, QueueSettings } from '../../client/index.ts';
 import { showBackoff } from '../../model/backoff.ts';
 import { QUEUE_DEFAULTS } from '../../model/queue.ts';
-import { showQuantity } from '../../model/units.ts';
+import { showQuantity, TIME_UNITS } from '../../model/units.ts';
 import { type CommandContext, collect, command } from '../command.ts';
 import { usage } from '../exit.ts';
 import { table } from '../output.ts';
@@ -67,7 +67,7 @@ export function queueCommand(context: CommandContext): Command {
 
 const list: AdminWork = async (admin, limits) => {
   const queues = await admin.queues.list(limits);
-  const rows = queues.map(({ name, ready, leased, delayed, parked, settings, topics }) => ({
+  const rows = queues.map(({ name, ready, leased, delayed, parked, settings, topics, workerCount }) => ({
     queue: name,
     ready,
     leased,
@@ -75,6 +75,7 @@ const list: AdminWork = async (admin, limits) => {
     parked,
     paused: settings.paused,
     topics: topics.join(),
+    workers: workerCount ?? '-',
   }));
   return [queues, table(rows) || 'There are no queues yet.'];
 };
@@ -99,6 +100,11 @@ const describe =
     return [queue, describeText(queue)];
   };
 
+function showAge(ms: number): string {
+  const unit = ['d', 'h', 'min'].find((name) => ms >= 2 * (TIME_UNITS[name] as number)) ?? 's';
+  return `${Math.max(0, Math.floor(ms / (TIME_UNITS[unit] as number)))}${unit}`;
+}
+
 function describeText({
   name,
   topics,
@@ -106,6 +112,9 @@ function describeText({
   settings,
   partitions,
   parkedReason,
+  workerCount: _,
+  workers,
+  oldestTimestamp,
   ...counts
 }: QueueDescription): string {
   const line = (values: object): string =>
@@ -118,7 +127,18 @@ function describeText({
   }));
   const head = `${name} on ${topics.join(', ')}: ${line(counts)}\ntotal: ${line(totals)}`;
   const parked = parkedReason && `Dead letters are parked: ${parkedReason}`;
-  return [head, parked, table(partitions.map((row) => ({ ...row }))), table(shown)].filter(Boolean).join('\n\n');
+  const age = oldestTimestamp === undefined ? '' : `\noldest message: ${showAge(Date.now() - oldestTimestamp)} old`;
+  const workerRows = workers?.map(({ clientId, protocol, user, address, leased }) => ({
+    worker: clientId || '-',
+    protocol,
+    user,
+    address,
+    leased,
+  }));
+  const workerText = workerRows && (table(workerRows) || 'No worker is connected.');
+  return [head + age, parked, workerText, table(partitions.map((row) => ({ ...row }))), table(shown)]
+    .filter(Boolean)
+    .join('\n\n');
 }
 
 const alter =

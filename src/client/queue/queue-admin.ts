@@ -8,6 +8,7 @@ import {
   type QueueReport,
   type QueueSettings,
   type QueueTotals,
+  type QueueWorker,
 } from '../../model/queue.ts';
 import { CallboardError } from '../errors.ts';
 import { filterExpression, type MessageFilter } from '../fetch/filter.ts';
@@ -38,6 +39,12 @@ export interface QueueDescription extends QueueCounts {
   readonly topics: readonly string[];
   /** Why the broker cannot move dead letters, while some are parked for that. */
   readonly parkedReason?: string;
+  /** In a list, the workers of the partition that has the most. Absent from a node of an earlier release. */
+  readonly workerCount?: number;
+  /** The connections that hold messages or have asked for some in the last 10 s. Only `describe` gives this and the next. */
+  readonly workers?: readonly QueueWorker[];
+  /** The timestamp of the oldest unfinished message, in Unix ms. */
+  readonly oldestTimestamp?: number;
   readonly settings: QueueSettings;
   readonly totals: Readonly<QueueTotals>;
   /** `start` is the lowest unfinished offset. Empty for a queue with priorities or a length limit. */
@@ -198,6 +205,7 @@ function describe(
     topics: [...topics].map(nameOf).sort(),
     ...sums(COUNTS, parts),
     ...(parkedReason && { parkedReason }),
+    ...activityOf(parts),
     totals: sums(
       TOTALS,
       parts.map(({ totals }) => totals),
@@ -205,6 +213,19 @@ function describe(
     settings: { ...QUEUE_DEFAULTS, ...settings },
     partitions,
   };
+}
+
+function activityOf(
+  parts: readonly QueueReport[],
+): Pick<QueueDescription, 'workerCount' | 'workers' | 'oldestTimestamp'> {
+  if (parts.some(({ workerCount }) => workerCount === undefined)) return {};
+  if (parts.some(({ workers }) => workers === undefined))
+    return { workerCount: parts.reduce((most, { workerCount = 0 }) => Math.max(most, workerCount), 0) };
+  const byId = new Map<string, QueueWorker>();
+  for (const worker of parts.flatMap(({ workers = [] }) => workers))
+    byId.set(worker.id, { ...worker, leased: worker.leased + (byId.get(worker.id)?.leased ?? 0) });
+  const oldest = parts.reduce((least, { oldestTimestamp = least }) => Math.min(least, oldestTimestamp), Infinity);
+  return { workerCount: byId.size, workers: [...byId.values()], ...(oldest < Infinity && { oldestTimestamp: oldest }) };
 }
 
 function sums<Key extends string>(

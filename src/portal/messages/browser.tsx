@@ -93,7 +93,7 @@ export function MessageBrowser({ topic, partitions, version }: { topic: string; 
           rows={items}
           columns={COLUMNS}
           rowKey={({ partition, offset }) => `${partition}:${offset}`}
-          detail={(message) => <MessageDetail message={message} />}
+          detail={(message) => <MessageDetail message={message} traceable={message} />}
           empty={!busy && !error && empty}
         />
         <footer>

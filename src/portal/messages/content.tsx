@@ -9,6 +9,7 @@ import { Badge, Facts } from '../components/layout.tsx';
 import type { Column } from '../components/table.tsx';
 import { bytes } from '../format.ts';
 import { base64, bytesOf, DECODERS, isJson } from './decode.ts';
+import { traceLink } from './trace.tsx';
 
 export type MessageContent = Pick<MessageJson, 'key' | 'keyEncoding' | 'value' | 'valueEncoding' | 'headers'>;
 
@@ -53,7 +54,7 @@ function useSchemaView(content: Uint8Array): string | undefined {
   return text;
 }
 
-export function MessageDetail({ message }: { message: MessageContent }) {
+export function MessageDetail({ message, traceable }: { message: MessageContent; traceable?: MessageJson }) {
   const { key, keyEncoding, value, valueEncoding, headers } = message;
   const [chosen, setView] = useState<string>();
   const content = bytesOf(value ?? '', valueEncoding);
@@ -75,6 +76,7 @@ export function MessageDetail({ message }: { message: MessageContent }) {
             {bytes(content.length)}
             {content.length > SHOWN_CHARS_MAX && ', shown in part'}
           </span>
+          {traceable && <a href={traceLink(traceable)}>Trace</a>}
           <button type="button" onClick={() => download('message', [message])}>
             Download message
           </button>

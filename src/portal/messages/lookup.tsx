@@ -19,7 +19,7 @@ function Results({ topic, url, version }: { topic: string; url: string; version:
         rows={items}
         columns={COLUMNS}
         rowKey={({ partition, offset }) => `${partition}:${offset}`}
-        detail={(message) => <MessageDetail message={message} />}
+        detail={(message) => <MessageDetail message={message} traceable={message} />}
         empty={!busy && !error && <Empty title="No matching messages" />}
       />
       <footer>

@@ -1,7 +1,7 @@
 /** Work queues and Kafka share groups. */
 import type { TimeSeries } from '../../admin/monitoring/history.ts';
 import type { QueueDescription } from '../../client/queue/queue-admin.ts';
-import { QUEUE_DEFAULTS, type QueueSettings } from '../../model/queue.ts';
+import { QUEUE_DEFAULTS, type QueueSettings, type QueueWorker } from '../../model/queue.ts';
 import { QUEUE_SETTING_ABOUT } from '../../model/setting-descriptions.ts';
 import { path, request, useApi } from '../api.ts';
 import { Action, type Field, type Values } from '../components/action.tsx';
@@ -10,7 +10,7 @@ import { Badge, Card, Empty, Links, Page, Pending, Stat, Stats, Tabs } from '../
 import { ResetOffsets } from '../components/reset-offsets.tsx';
 import { SettingsTable } from '../components/settings-table.tsx';
 import { type Column, PagedTable, Table } from '../components/table.tsx';
-import { compact, count } from '../format.ts';
+import { age, compact, count } from '../format.ts';
 import { DeadLetters } from './dead-letters.tsx';
 
 const FIELDS: readonly Field[] = [
@@ -27,15 +27,21 @@ const COUNTS: readonly Column<Pick<QueueDescription, 'ready' | 'leased' | 'delay
   ['Awaiting retry', ({ delayed }) => count(delayed), 'number', 'delayed'],
 ];
 
-function state({ settings, parked }: QueueDescription) {
+function state({ settings, parked, workerCount, ready }: QueueDescription) {
   if (parked > 0) return <Badge tone="bad">{count(parked)} parked</Badge>;
-  return settings.paused ? <Badge tone="warn">paused</Badge> : <Badge tone="good">active</Badge>;
+  if (settings.paused) return <Badge tone="warn">paused</Badge>;
+  return workerCount === 0 ? (
+    <Badge tone={ready > 0 ? 'warn' : undefined}>no workers</Badge>
+  ) : (
+    <Badge tone="good">active</Badge>
+  );
 }
 
 const COLUMNS: readonly Column<QueueDescription>[] = [
   ['Queue', ({ name }) => <Links to="queues" names={[name]} />, '', 'name'],
   ...COUNTS,
   ['State', state],
+  ['Workers', ({ workerCount }) => count(workerCount), 'number', 'workerCount'],
   ['Topics', ({ topics }) => <Links to="topics" names={topics} />],
   ['Acknowledged', ({ totals }) => count(totals.acked), 'number', 'totals.acked'],
   ['Dead-lettered', ({ totals }) => count(totals.deadLettered), 'number', 'totals.deadLettered'],
@@ -108,6 +114,23 @@ const Actions = ({
   </>
 );
 
+const Workers = ({ workers }: { workers: readonly QueueWorker[] }) => (
+  <Card title="Workers">
+    <Table
+      rows={workers}
+      rowKey={({ id }) => id}
+      empty={<Empty title="No worker is connected" />}
+      columns={[
+        ['Client', ({ clientId }) => clientId || '–', '', 'clientId'],
+        ['In progress', ({ leased }) => count(leased), 'number', 'leased'],
+        ['Protocol', ({ protocol }) => protocol, '', 'protocol'],
+        ['User', ({ user }) => user, '', 'user'],
+        ['Address', ({ address }) => address, 'code', 'address'],
+      ]}
+    />
+  </Card>
+);
+
 export function QueuePage({ name, tab }: { name: string; tab: string }) {
   const url = path`/queues/${name}`;
   const { data: queue, error } = useApi<QueueDescription & { pendingHistory: TimeSeries }>(url);
@@ -134,7 +157,11 @@ export function QueuePage({ name, tab }: { name: string; tab: string }) {
   return (
     <Page title={name} parent={['Queues', '#/queues']} actions={<Actions url={url} queue={queue} />} error={error}>
       <Stats>
-        <Stat label="Ready" value={count(queue.ready)} />
+        <Stat
+          label="Ready"
+          value={count(queue.ready)}
+          note={queue.oldestTimestamp && `oldest: ${age(queue.oldestTimestamp)}`}
+        />
         <Stat label="In progress" value={count(queue.leased)} />
         <Stat label="Acknowledged" value={count(totals.acked)} />
         <Stat label="Retried" value={count(totals.retried)} />
@@ -146,7 +173,12 @@ export function QueuePage({ name, tab }: { name: string; tab: string }) {
         base={`#${url}`}
         current={tab}
         panels={{
-          Partitions: <Card>{partitions}</Card>,
+          Partitions: (
+            <>
+              <Workers workers={queue.workers ?? []} />
+              <Card title="Partitions">{partitions}</Card>
+            </>
+          ),
           'Dead letters': <DeadLetters name={name} />,
           Settings: <SettingsTable url={url} settings={settings} overridden={overridden} about={QUEUE_SETTING_ABOUT} />,
         }}

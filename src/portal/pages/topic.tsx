@@ -16,6 +16,7 @@ import { bytes, count } from '../format.ts';
 import { MessageBrowser } from '../messages/browser.tsx';
 import { MessageLookup } from '../messages/lookup.tsx';
 import { SendMessage } from '../messages/send.tsx';
+import { MessageTracer } from '../messages/trace.tsx';
 import { Replicas } from './cluster.tsx';
 import { GroupTable } from './groups.tsx';
 import { TopicQueues } from './queues.tsx';
@@ -152,6 +153,7 @@ export function TopicPage({ name, tab }: { name: string; tab: string }) {
         panels={{
           Messages: <MessageBrowser topic={name} partitions={topic.partitions} version={sent} />,
           Find: <MessageLookup topic={name} indexed={topic.settings.keyIndex === true} />,
+          Trace: <MessageTracer topic={name} />,
           Partitions: <Partitions url={url} total={topic.partitions} />,
           Consumers: (
             <>

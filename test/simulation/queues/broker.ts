@@ -8,7 +8,13 @@ import type { MessageContent, NewMessage } from '../../../src/model/message.ts';
 import type { ShardMetadata } from '../../../src/model/metadata/shared-metadata.ts';
 import { coordinatorOfPartition, coordinatorOfScope, type Delivery, type QueueRef } from '../../../src/model/queue.ts';
 import type { Topic, TopicSettings } from '../../../src/model/topic.ts';
-import type { QueueReply, SingleQueueRequest } from '../../../src/requests/queues.ts';
+import {
+  type CoordinatorTraces,
+  type QueueTrace,
+  TRACE_COMMAND,
+  type TracedMessage,
+} from '../../../src/model/trace.ts';
+import type { QueueReply, QueueRequest, SingleQueueRequest } from '../../../src/requests/queues.ts';
 import type { SimulatedCluster, Task } from '../../../src/testing/simulation/cluster.ts';
 import type { Run } from '../cluster/run.ts';
 
@@ -61,14 +67,7 @@ export class Broker {
   /** Null if the request was refused or its outcome is unknown. */
   *attempt<R extends SingleQueueRequest>(ask: R): Task<ReplyTo<R> | null> {
     const { queue } = ask;
-    const log =
-      'topic' in queue
-        ? coordinatorOfPartition(this.#logs.get(queue.topic)?.[queue.partition] as PartitionId)
-        : coordinatorOfScope(queue.scope ?? queue.name);
-    const response = yield* this.#ask<QueueCoordinatorResponse>(
-      (metadata) => leaderAddress(metadata, log, queueCoordinatorAddress),
-      { type: 'queueRequest', ask },
-    );
+    const response = yield* this.#askCoordinator(queue, ask);
     if (response?.type === 'queueReply') return response.reply as ReplyTo<R>;
     this.cluster.trace(`${ask.call} on ${queue.name} failed: ${response?.fault.message}`);
     yield* this.cluster.sleep(20, 300);
@@ -94,6 +93,25 @@ export class Broker {
     const contents = new Map(messages.map((message) => [textOf(message), message]));
     if (contents.size < messages.length) this.cluster.violate(`${source.name} holds a message twice`);
     return contents;
+  }
+
+  /** Undefined if the coordinator did not answer. */
+  *trace(queue: QueueRef, command: TracedMessage): Task<QueueTrace | undefined> {
+    const ask = { call: 'queueCommand', extension: TRACE_COMMAND, scope: '', command } as const;
+    const response = yield* this.#askCoordinator(queue, ask);
+    if (response?.type !== 'queueReply') return undefined;
+    return (response.reply as { result: CoordinatorTraces }).result.traces.find(({ name }) => name === queue.name);
+  }
+
+  #askCoordinator(queue: QueueRef, ask: QueueRequest): Task<QueueCoordinatorResponse | null> {
+    const log =
+      'topic' in queue
+        ? coordinatorOfPartition(this.#logs.get(queue.topic)?.[queue.partition] as PartitionId)
+        : coordinatorOfScope(queue.scope ?? queue.name);
+    return this.#ask((metadata) => leaderAddress(metadata, log, queueCoordinatorAddress), {
+      type: 'queueRequest',
+      ask,
+    });
   }
 
   *#ask<Response>(

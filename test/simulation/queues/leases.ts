@@ -1,11 +1,13 @@
 /**
  * Workers that ack, nack, reject and abandon messages. Checks that timed leases on one message or ordered key never
- * overlap, that a committed ack is final, that no confirmed message is lost, and that dead letters arrive exactly once.
+ * overlap, that a committed ack is final, that no confirmed message is lost, that dead letters arrive exactly once,
+ * and that a trace never rules out what has happened to a message.
  */
 import { id } from '../../../src/model/ids.ts';
 import { MIB } from '../../../src/model/limits.ts';
 import type { Delivery, QueueRef } from '../../../src/model/queue.ts';
 import type { Topic } from '../../../src/model/topic.ts';
+import type { TraceState } from '../../../src/model/trace.ts';
 import type { Task } from '../../../src/testing/simulation/cluster.ts';
 import { type Broker, textOf } from './broker.ts';
 
@@ -73,7 +75,18 @@ function* work(broker: Broker, queue: QueueRef, history: Lease[], isDone: () => 
     const settled = yield* broker.attempt({ call: 'settle', queue, settlements });
     for (const [index, outcome] of settled?.outcomes.entries() ?? [])
       (leases[index] as Lease).accepted = !('fault' in outcome);
+    if (cluster.world.random.chance(0.2)) yield* checkTrace(broker, queue, cluster.pick(leases));
   }
+}
+
+function* checkTrace(broker: Broker, queue: QueueRef, lease: Lease): Task {
+  const trace = yield* broker.trace(queue, lease);
+  if (trace === undefined) return;
+  const states = trace.possible ?? [trace.state];
+  const expected =
+    lease.accepted && { ack: 'acknowledged', reject: 'dead-lettered', nack: undefined }[lease.action ?? 'nack'];
+  if (expected ? !states.includes(expected as TraceState) : trace.state === 'skipped')
+    broker.cluster.violate(`${queue.name}: ${textOf(lease)} is traced as ${states} after its ${lease.action}`);
 }
 
 function checkLeases(leases: readonly Lease[], ordered: boolean, violate: (text: string) => void): void {

@@ -25,7 +25,7 @@ const partsIn = (parts: readonly Part[], topic: Result<Topic>): Part[] =>
   parts.filter(({ queue }) => topic.ok && queue.topic === topic.value.id);
 
 function* partsOf(name: string): HandlerSteps<Result<Part[]>> {
-  const listed = yield* ask<'listQueues'>({ call: 'listQueues', name });
+  const listed = yield* ask<'listQueues'>({ call: 'listQueues', name, brief: true });
   return listed.ok ? ok(listed.value.queues.filter((report): report is Part => 'topic' in report.queue)) : listed;
 }
 

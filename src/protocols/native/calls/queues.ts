@@ -12,6 +12,7 @@ import type {
   QueueReport,
   QueueSettings,
   QueueTotals,
+  QueueWorker,
   Settlement,
 } from '../../../model/queue.ts';
 import { mergeQueueSettings } from '../../../model/queue-settings.ts';
@@ -98,6 +99,20 @@ const report = struct<QueueReport>({
   parked: count,
   parkedReason: optional(anyString),
   consumers: count,
+  workerCount: optional(count),
+  workers: optional(
+    all(
+      struct<QueueWorker>({
+        id: anyString,
+        protocol: oneOf('native', 'kafka', 'mqtt', 'amqp', 'rocketmq', 'broker'),
+        user: anyString,
+        clientId: anyString,
+        address: anyString,
+        leased: count,
+      }),
+    ),
+  ),
+  oldestTimestamp: optional(natural()),
   start: natural(),
   bindings: all(natural<TopicId>()),
   totals: struct<QueueTotals>({

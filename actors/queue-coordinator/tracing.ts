@@ -1,0 +1,62 @@
+/** Finds a message in the queues of this coordinator that should get it. It reads no record and changes nothing. */
+import type { Queue } from '../../src/delivery/queue.ts';
+import { finishedState, type Inquiry, unfinishedState } from '../../src/delivery/whereabouts.ts';
+import type { StoredMessage } from '../../src/model/message.ts';
+import type { CoordinatorTraces, QueueTrace, TracedMessage, Whereabouts } from '../../src/model/trace.ts';
+import type { Engine } from './engine.ts';
+import type { Addressee } from './extension.ts';
+
+const TRACES_MAX = 500;
+const NO_BATCH = new Uint8Array(0);
+
+export function traceMessage(engine: Engine, traced: TracedMessage): CoordinatorTraces {
+  const log = engine.client.topics.get(traced.topic)?.partitions[traced.partition];
+  if (log === undefined) return { traces: [], complete: false };
+  const message = { ...traced, value: null, log, logOffset: traced.offset, batch: NO_BATCH, ticket: null };
+  const traces: QueueTrace[] = [];
+  for (const addressee of addresseesOf(engine, message)) {
+    const found = whereabouts(engine, addressee, message);
+    if (found === null) continue;
+    if (traces.length === TRACES_MAX) return { traces, complete: false };
+    traces.push({ ...addressee.recipient, ...found });
+  }
+  return { traces, complete: true };
+}
+
+function* addresseesOf({ state, extensions }: Engine, message: StoredMessage): Generator<Addressee> {
+  const followers = state.followers.get(message.topic);
+  for (const queue of state.queues.values()) {
+    const { ref, extension } = queue;
+    const recipient = { kind: 'queue', name: ref.name } as const;
+    if ('topic' in ref) {
+      if (ref.topic === message.topic && ref.partition === message.partition) yield { recipient, queue, since: 0 };
+    } else if (extension === undefined)
+      yield { recipient, queue, since: followers?.has(queue.id) ? queue.boundAt : null };
+  }
+  for (const follower of followers ?? [])
+    if (typeof follower === 'string') yield* extensions.get(follower)?.addressees?.(message) ?? [];
+}
+
+/** Null for a queue that neither has the message nor should get it. */
+function whereabouts(
+  engine: Engine,
+  { queue: handle, since, isRecreated = false, otherwise, deadLetterTopic: target }: Addressee,
+  message: StoredMessage,
+): (Whereabouts & Pick<QueueTrace, 'deadLetterTopic'>) | null {
+  const queue = handle as Queue | null;
+  const inquiry: Inquiry = {
+    message,
+    now: engine.now,
+    passesFilter: queue === null || engine.filterOf(queue)?.(message) !== false,
+    routedSince: since ?? 0,
+    isRecreated,
+  };
+  const unfinished = queue && unfinishedState(queue, inquiry);
+  if (unfinished !== null || since === null) return unfinished;
+  const isRouted = queue?.window.backlog.indexed !== false;
+  if (isRouted && (engine.state.routed.get(message.log) ?? Number.POSITIVE_INFINITY) <= message.offset)
+    return { state: 'waiting', reason: 'it is not routed yet' };
+  if (otherwise !== undefined || queue === null) return otherwise ?? null;
+  const deadLetterTopic = target ?? queue.settings.deadLetterTopic;
+  return { ...finishedState(queue, inquiry), ...(deadLetterTopic && { deadLetterTopic }) };
+}
