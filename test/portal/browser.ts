@@ -1,7 +1,7 @@
 /** Opens the portal in headless Chromium. */
 import { execFileSync } from 'node:child_process';
 import { join } from 'node:path';
-import { findProgram } from '../support/optional.ts';
+import { findProgram } from '../support/find-program.ts';
 import { root } from '../support/source.ts';
 
 export const buildPortal = (): void => void execFileSync(process.execPath, [join(root, 'src', 'portal', 'build.js')]);

@@ -1,17 +1,11 @@
 /** Declares tests that cannot run everywhere. A test that cannot run is reported as skipped, with the reason. */
 import { spawnSync } from 'node:child_process';
-import { existsSync } from 'node:fs';
-import { delimiter, join } from 'node:path';
 import test, { type ExecutionContext } from 'ava';
+import { findProgram } from './find-program.ts';
 import { CI, LONG } from './long.ts';
 
 /** Returns why a need is not met, or null if it is. */
 type Probe = () => string | null;
-
-export const findProgram = (name: string): string | undefined =>
-  process.env.PATH?.split(delimiter)
-    .map((folder) => join(folder, name))
-    .find(existsSync);
 
 const given =
   (isMet: boolean, reason: string): Probe =>
