@@ -84,7 +84,11 @@ export class Container {
   #enter(command: readonly string[]): string[] {
     const { hostname, user, environment, mounts, workingFolder = '/app' } = this.#spec;
     const system = ['/usr', '/bin', '/lib', '/lib64', '/proc', '/dev', '/sys'].map((path) => [path, path]);
-    const image = { '/app': join(DEPLOY, '..'), '/opt/node': process.execPath, '/etc/hosts': INSIDE_NAMES };
+    const image = {
+      '/app': process.env.DEPLOY_APP as string,
+      '/opt/node': process.execPath,
+      '/etc/hosts': INSIDE_NAMES,
+    };
     const variables = { PATH: '/opt:/usr/local/bin:/usr/sbin:/usr/bin:/bin', ...environment };
     return [
       ...['unshare', '--uts', 'sh', '-c', ENTER, 'sh', this.#root, hostname],

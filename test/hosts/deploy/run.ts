@@ -2,12 +2,16 @@
 import assert from 'node:assert/strict';
 import { spawnSync } from 'node:child_process';
 import { once } from 'node:events';
+import { mkdtempSync, rmSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
 import { connect as connectTls } from 'node:tls';
 import type { Client } from '../../../src/client/index.ts';
 import { createHosts, runInNamespaces } from '../host.ts';
 import { startCompose } from './compose.ts';
 import { IMAGE } from './container.ts';
 import { type Address, type Deployment, http, say, waitFor } from './deployment.ts';
+import { buildImage } from './image.ts';
 import { startChart, startChartWithNodePorts, startManifest } from './kubernetes.ts';
 import { ACCOUNT, connectNative, Load } from './load.ts';
 
@@ -81,6 +85,12 @@ for (const name of names) {
   assert.ok(Object.hasOwn(KINDS, name), `${name} is not one of ${Object.keys(KINDS).join(', ')}`);
   for (const program of KINDS[name].programs)
     assert.equal(spawnSync('sh', ['-c', `command -v ${program}`]).status, 0, `${program} is not installed`);
+}
+if (process.env.DEPLOY_APP === undefined) {
+  const image = mkdtempSync(join(tmpdir(), 'callboard-image-'));
+  process.on('exit', () => rmSync(image, { recursive: true }));
+  process.env.DEPLOY_APP = buildImage(image);
+  say("the Dockerfile's steps have run");
 }
 for (const name of names) {
   const status = runInNamespaces([name]);
