@@ -94,11 +94,13 @@ export class Tracer {
     const described = await broker
       .ask<Described>(`partition/${topic.partitions[partition]}`, { type: 'describe' }, leader, PARTITION_MS_MAX)
       .catch(nullIfRefused);
-    return (described?.replicas ?? []).map(({ node, stored }) => ({
-      node,
-      leader: node === leader,
-      stored: stored > offset,
-    }));
+    return (described?.replicas ?? [])
+      .toSorted((a, b) => a.node - b.node)
+      .map(({ node, stored }) => ({
+        node,
+        leader: node === leader,
+        stored: stored > offset,
+      }));
   }
 
   /** The recipients that the caller may see. */

@@ -32,7 +32,7 @@ function disk({ storage }: Node) {
   const used = 1 - storage.freeBytes / storage.totalBytes;
   return (
     <Bar value={used} tone={used > 0.9 ? 'bad' : 'accent'}>
-      {bytes(storage.freeBytes)} free
+      {bytes(storage.freeBytes)}
     </Bar>
   );
 }
@@ -46,7 +46,7 @@ const Lists = ({ nodes, busiestTopics, listeners }: Overview) => (
         columns={[
           ['Node', ({ node }) => node, '', 'node'],
           ['Uptime', ({ startedAt }) => age(startedAt), '', 'startedAt'],
-          ['Disk', disk],
+          ['Free disk', disk],
         ]}
       />
     </Card>

@@ -115,7 +115,7 @@ const Actions = ({
 );
 
 const Workers = ({ workers }: { workers: readonly QueueWorker[] }) => (
-  <Card title="Workers">
+  <Card>
     <Table
       rows={workers}
       rowKey={({ id }) => id}
@@ -173,12 +173,8 @@ export function QueuePage({ name, tab }: { name: string; tab: string }) {
         base={`#${url}`}
         current={tab}
         panels={{
-          Partitions: (
-            <>
-              <Workers workers={queue.workers ?? []} />
-              <Card title="Partitions">{partitions}</Card>
-            </>
-          ),
+          Workers: <Workers workers={queue.workers ?? []} />,
+          Partitions: <Card>{partitions}</Card>,
           'Dead letters': <DeadLetters name={name} />,
           Settings: <SettingsTable url={url} settings={settings} overridden={overridden} about={QUEUE_SETTING_ABOUT} />,
         }}
