@@ -66,3 +66,7 @@ export const needsIndex = ({ priorityMax = 0, lengthMax = -1, lengthBytesMax = -
 /** @param name a queue or a consumer group. */
 export const retryTopicOf = (name: string): string => `${name}.retry`;
 export const deadLetterTopicOf = (name: string): string => `${name}.dlq`;
+
+/** RocketMQ's `%RETRY%` and `%DLQ%`, as they are stored before a group's name. */
+export const ROCKETMQ_RETRY_PREFIX = '.RETRY.';
+export const ROCKETMQ_DEAD_LETTER_PREFIX = '.DLQ.';

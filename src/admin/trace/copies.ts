@@ -5,8 +5,6 @@ import type { Message } from '../../client/message.ts';
 import { FOUND_PER_REQUEST_MAX, type MessageQuery, QUERY_CHARS_MAX } from '../../model/filter/query.ts';
 import { id, type Offset, type PartitionIndex } from '../../model/ids.ts';
 import { DEAD_LETTER, headerText, PROPERTY } from '../../model/properties.ts';
-import { tableOf } from '../../protocols/amqp/properties.ts';
-import { asName } from '../../protocols/amqp/table.ts';
 import { nullIfRefused } from '../broker.ts';
 import type { Session } from '../session.ts';
 
@@ -42,10 +40,10 @@ export const isTwin = (one: Content, other: Content): boolean =>
   messageIdOf(one) === messageIdOf(other) && (one.value ?? Buffer.of()).equals(other.value ?? Buffer.of());
 
 /** The queue that last dead-lettered an AMQP message, and why. */
-export function lastDeathOf({ headers }: Content) {
-  const table = tableOf(headers);
-  return { queue: asName(table.get('x-last-death-queue')), reason: asName(table.get('x-last-death-reason')) };
-}
+export const lastDeathOf = ({ headers }: Content) => ({
+  queue: headerText(headers, 'x-last-death-queue'),
+  reason: headerText(headers, 'x-last-death-reason'),
+});
 
 function queryFor(message: Message, keepsKey: boolean): MessageQuery {
   const { key, timestamp } = message;

@@ -4,7 +4,12 @@ import type { ScheduledMessage } from '../../client/queue/scheduled-admin.ts';
 import { CLUSTER } from '../../model/access.ts';
 import { qualifiedName } from '../../model/amqp/mapping.ts';
 import { id } from '../../model/ids.ts';
-import { deadLetterTopicOf, retryTopicOf } from '../../model/named-queue.ts';
+import {
+  deadLetterTopicOf,
+  ROCKETMQ_DEAD_LETTER_PREFIX,
+  ROCKETMQ_RETRY_PREFIX,
+  retryTopicOf,
+} from '../../model/named-queue.ts';
 import { DEAD_LETTER, headerNumber, headerText } from '../../model/properties.ts';
 import {
   type CoordinatorTraces,
@@ -15,7 +20,6 @@ import {
   type TracedMessage,
   type Whereabouts,
 } from '../../model/trace.ts';
-import * as rocketmq from '../../protocols/rocketmq/names.ts';
 import type { DescribeGroupReply } from '../../requests/groups.ts';
 import type { Api } from '../api.ts';
 import { mapConcurrently, nullIfRefused } from '../broker.ts';
@@ -152,7 +156,7 @@ export class Tracer {
     const mayBeDead = [trace.state, ...(trace.possible ?? [])].includes('dead-lettered');
     if (trace.kind === 'group' && trace.state === 'acknowledged') {
       const { name } = trace;
-      return this.#followCopies(message, trace, [deadLetterTopicOf(name), rocketmq.deadLetterTopic(name)]);
+      return this.#followCopies(message, trace, [deadLetterTopicOf(name), ROCKETMQ_DEAD_LETTER_PREFIX + name]);
     }
     if (deadLetterTopic === undefined || !mayBeDead) return trace;
     if (trace.kind === 'amqp-queue') return this.#followAmqp(message, trace, deadLetterTopic);
@@ -162,7 +166,7 @@ export class Tracer {
   async #followCopies(message: Message, trace: RecipientTrace, deadTopics: string[]): Promise<RecipientTrace> {
     const { kind, name } = trace;
     const exists = (topic: string): boolean => this.#topicNames.has(topic);
-    const retryTopics = [retryTopicOf(name), rocketmq.retryTopic(name)].filter(exists);
+    const retryTopics = [retryTopicOf(name), ROCKETMQ_RETRY_PREFIX + name].filter(exists);
     const searches: Search[] = [];
     for (const topic of [...deadTopics.filter(exists), ...retryTopics])
       searches.push(await searchCopies(this.#session, topic, message, (copy) => isCopy(message, name, copy)));

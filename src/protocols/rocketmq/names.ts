@@ -1,5 +1,9 @@
 /** Maps RocketMQ's names and message ids to topics, groups and offsets. */
 import { id, type PartitionId } from '../../model/ids.ts';
+import {
+  ROCKETMQ_DEAD_LETTER_PREFIX as DEAD_LETTER_PREFIX,
+  ROCKETMQ_RETRY_PREFIX as RETRY_PREFIX,
+} from '../../model/named-queue.ts';
 import { formatHandle, parseHandle, type ScheduleHandle } from '../../model/schedule.ts';
 import { checkName } from '../../model/topic.ts';
 import { invalid, RocketmqError } from './errors.ts';
@@ -8,8 +12,6 @@ import { invalid, RocketmqError } from './errors.ts';
 export const BROKER_NAME = 'callboard';
 /** Producers use the route of this topic for one that does not exist yet. */
 export const TEMPLATE_TOPIC = 'TBW102';
-const RETRY_PREFIX = '.RETRY.';
-const DEAD_LETTER_PREFIX = '.DLQ.';
 
 const STORED_BAR = '.-7C-.';
 /** Fields of every send response. Clients trace a send only if they get both. */
