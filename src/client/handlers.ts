@@ -66,6 +66,10 @@ export function wasInterrupted(messages: readonly Message[], thrown: unknown): b
   });
 }
 
+/** Whether the messages of a failed batch can be tried one by one. After a timeout their signals have aborted. */
+export const maySplit = (messages: readonly Message[], thrown: unknown): boolean =>
+  messages.length > 1 && controllers.get(messages[0] as Message)?.signal.reason !== (thrown ?? null);
+
 interface Running {
   readonly messages: readonly Message[];
   giveUp(error: unknown): void;

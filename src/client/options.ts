@@ -2,14 +2,17 @@
 import { parseQuantity, TIME_UNITS } from '../model/units.ts';
 import { CallboardError } from './errors.ts';
 
+const shown = (value: unknown): string =>
+  typeof value === 'string' ? `the text ${JSON.stringify(value)}` : String(value);
+
 export function positive(name: string, value: number): number {
   if (Number.isFinite(value) && value > 0) return value;
-  throw new CallboardError('INVALID_OPTION', `${name} must be a number above 0, not ${value}`);
+  throw new CallboardError('INVALID_OPTION', `${name} must be a number above 0, not ${shown(value)}`);
 }
 
 export function notNegative(name: string, value: number): number {
   if (Number.isFinite(value) && value >= 0) return value;
-  throw new CallboardError('INVALID_OPTION', `${name} must be a number of at least 0, not ${value}`);
+  throw new CallboardError('INVALID_OPTION', `${name} must be a number of at least 0, not ${shown(value)}`);
 }
 
 /** Checks a string union at run time, for JavaScript callers. */

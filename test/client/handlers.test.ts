@@ -127,6 +127,44 @@ for (const kind of ['queue', 'group'] as const) {
   });
 }
 
+test('closing a worker uses up no attempt of its prefetched and interrupted messages', async (t) => {
+  await fill('deployed', 5);
+  const options = { queue: 'deployed', topics: 'deployed', prefetch: 5, settings: { deliveriesMax: 1 } };
+  const worker = client.queue(options);
+  let started = false;
+  const running = worker.run(async ({ signal }) => {
+    started = true;
+    await once(signal, 'abort');
+    signal.throwIfAborted();
+  });
+  await until(() => started);
+  await Promise.all([worker.close(), running]);
+  t.like(await admin.queues.describe('deployed'), { ready: 5, totals: { deadLettered: 0, retried: 0 } });
+});
+
+for (const kind of ['queue', 'group'] as const)
+  test(`one bad message in a batch of a ${kind} is the only dead letter`, async (t) => {
+    const name = `poisoned-${kind}`;
+    await fill(name, 10);
+    const policy = { deliveriesMax: 1 };
+    const worker =
+      kind === 'queue'
+        ? client.queue({ queue: name, topics: name, settings: policy })
+        : client.consumer({ group: name, topics: name, from: 'begin', retry: policy });
+    const processed: unknown[] = [];
+    void worker.runBatch((messages: HandledMessage[]) => {
+      const texts = messages.map((message) => message.text());
+      if (texts.includes('3')) throw new Error('bad');
+      processed.push(...texts);
+    });
+    await until(() => processed.length === 9);
+    const letters = await until(() => admin.deadLetters.list(name), { accept: ({ length }) => length > 0 });
+    t.deepEqual(
+      letters.map(({ message }) => message.text()),
+      ['3'],
+    );
+  });
+
 test('a handler can still send while its client closes', async (t) => {
   await fill('last-words', 1);
   const own = await connect(server);

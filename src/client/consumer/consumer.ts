@@ -9,11 +9,13 @@ import { CallboardError, toError } from '../errors.ts';
 import { Feed } from '../fetch/feed.ts';
 import type { PartitionStream } from '../fetch/partition-stream.ts';
 import {
+  abortMessage,
   BATCH_MESSAGES_DEFAULT,
   BATCH_OPTIONS,
   type BatchOptions,
   checkHandler,
   handlerTimeout,
+  maySplit,
   RUN_OPTIONS,
   RunningHandlers,
   signalOf,
@@ -433,6 +435,9 @@ export class Consumer<Extra = unknown> {
   }
 
   #handle(handler: BatchHandler, messages: ReceivedMessage[], timeoutMs: number | undefined): Promise<void> {
+    // A message that has failed before goes alone, so that it cannot use up the attempts of others.
+    if (messages.length > 1 && this.#retry?.isRetry(messages[0] as Message))
+      return this.#handleEach(handler, messages, timeoutMs);
     for (const message of messages) Object.defineProperty(message, 'signal', SIGNAL);
     const handled = this.#handlers.run(messages, timeoutMs, () =>
       runCallback(this, handler, messages as HandledMessage[]),
@@ -440,9 +445,20 @@ export class Consumer<Extra = unknown> {
     if (this.#retry === null) return handled;
     return handled.catch(async (error) => {
       if (wasInterrupted(messages, error)) throw error;
+      if (maySplit(messages, error)) return this.#handleEach(handler, messages, timeoutMs);
       this.#errors.failed(toError(error));
       await Promise.all(messages.map((message) => this.retry(message, { error })));
     });
+  }
+
+  async #handleEach(handler: BatchHandler, messages: ReceivedMessage[], timeoutMs: number | undefined): Promise<void> {
+    for (const message of messages) {
+      if (this.#closing !== null) {
+        abortMessage(message, new CallboardError('CLOSED', 'the consumer is closing'));
+        signalOf(message).throwIfAborted();
+      }
+      await this.#handle(handler, [message], timeoutMs);
+    }
   }
 
   /** Tells the handlers that are still running that another member will receive their messages. */

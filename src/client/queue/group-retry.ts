@@ -64,6 +64,10 @@ export class GroupRetry {
     );
   }
 
+  isRetry({ topic }: Message): boolean {
+    return topic === retryTopicOf(this.#group);
+  }
+
   reject(message: Message, error: unknown): Promise<void> {
     return this.#copy(message, error, 'rejected', 0);
   }

@@ -12,6 +12,7 @@ import {
   checkHandler,
   type HandlerOptions,
   handlerTimeout,
+  maySplit,
   RUN_OPTIONS,
   RunningHandlers,
   wasInterrupted,
@@ -74,6 +75,8 @@ const RETRY_MS = 200;
 const BUFFERED_MS_MAX = 500;
 /** After this time, closing leaves the remaining messages to their lease timeouts. */
 const CLOSE_MS_MAX = 10_000;
+/** A poll that has taken longer is waiting for messages, and not bringing any. */
+const RESPONSE_MS = 100;
 const FORCED_CLOSE_MS = 200;
 
 /** `Extra` holds the `data` of a typed topic. */
@@ -95,6 +98,7 @@ export class QueueConsumer<Extra = unknown> {
   readonly #workers = new Set<Promise<unknown>>();
   readonly #polled = new Gate();
   #polling: Promise<void> | null = null;
+  #polledAtMs = 0;
   #cancelRenewal: (() => void) | null = null;
   #cancelReturn = ignore;
   #closing: Promise<void> | null = null;
@@ -155,7 +159,7 @@ export class QueueConsumer<Extra = unknown> {
     await this.#run((messages) => wrapped(messages[0] as QueueMessage), 1, options);
   }
 
-  /** Like {@link run}, for several messages at a time. Those that the handler has not settled share its outcome. */
+  /** Like {@link run}, for several messages at a time. If the handler throws, it gets the unsettled ones again, one by one. */
   async runBatch(handler: QueueBatchHandler<Extra>, options: BatchOptions = {}): Promise<void> {
     checkHandler('runBatch()', handler);
     checkOptions(this.#connection.reporter, 'runBatch()', options, BATCH_OPTIONS);
@@ -200,12 +204,20 @@ export class QueueConsumer<Extra = unknown> {
     this.#onClose(this);
   }
 
+  /** Messages that no handler has seen go back without counting as a delivery, unlike those that the source releases. */
   async #release(): Promise<void> {
+    const polledMs = this.#clock.monotonicMs() - this.#polledAtMs;
+    if (this.#polling !== null && polledMs < RESPONSE_MS) await this.#within(RESPONSE_MS - polledMs, this.#polling);
+    this.#returnBuffered();
     await this.#source.settler.flush();
-    const buffered = this.#buffer.size;
     await this.#source.release();
     await this.#polling;
-    if (this.#buffer.size > buffered) await this.#source.release();
+    this.#returnBuffered();
+    await this.#source.settler.flush();
+  }
+
+  #returnBuffered(): void {
+    while (this.#buffer.size > 0) void this.#take().release();
   }
 
   #within(ms: number, work: Promise<void>): Promise<void> {
@@ -236,12 +248,20 @@ export class QueueConsumer<Extra = unknown> {
       if (eventLoop.due) await eventLoop.nextTurn();
       else if (this.#buffer.size === 0) await this.#lease(run);
       else {
-        const messages: QueueMessage[] = [];
-        while (messages.length < run.messagesMax && this.#buffer.size > 0)
-          messages.push(this.#buffer.shift() as QueueMessage);
-        await this.#handle(run, messages);
+        run.busy++;
+        await this.#handle(run, this.#nextBatch(run.messagesMax));
+        run.busy--;
       }
     }
+  }
+
+  /** A message that has failed before goes alone, so that it cannot use up the attempts of others. */
+  #nextBatch(messagesMax: number): QueueMessage[] {
+    const messages = [this.#buffer.shift() as QueueMessage];
+    if ((messages[0] as QueueMessage).deliveryCount === 1)
+      while (messages.length < messagesMax && this.#buffer.peek()?.deliveryCount === 1)
+        messages.push(this.#buffer.shift() as QueueMessage);
+    return messages;
   }
 
   #lease({ concurrency, busy, messagesMax, leaseSize, signal }: Run): Promise<void> {
@@ -254,17 +274,23 @@ export class QueueConsumer<Extra = unknown> {
 
   async #handle(run: Run, messages: QueueMessage[]): Promise<void> {
     const startedMs = this.#clock.monotonicMs();
-    run.busy++;
     try {
       await this.#handlers.run(messages, run.timeoutMs, () => runCallback(this, run.handler, messages));
       for (const message of messages) if (!message.settled) void message.ack();
     } catch (error) {
-      // A message that was interrupted by `close` is released instead.
-      if (this.#closing !== null && wasInterrupted(messages, error)) return;
-      for (const message of messages) if (!message.settled && this.#held.has(message)) void message.nack({ error });
-      this.#errors.failed(toError(error));
+      const open = (): QueueMessage[] => messages.filter((message) => !message.settled && this.#held.has(message));
+      if (this.#closing !== null && wasInterrupted(messages, error)) {
+        // A handler that `close` has given up on may hang again, so its delivery counts.
+        if (!this.#force.signal.aborted) for (const message of open()) void message.release();
+      } else if (maySplit(messages, error)) {
+        for (const message of open())
+          if (this.#closing === null) await this.#handle(run, [message]);
+          else void message.release();
+      } else {
+        for (const message of open()) void message.nack({ error });
+        this.#errors.failed(toError(error));
+      }
     } finally {
-      run.busy--;
       run.leaseSize.handled(this.#clock.monotonicMs() - startedMs);
       for (const message of messages) this.#held.delete(message);
     }
@@ -290,6 +316,7 @@ export class QueueConsumer<Extra = unknown> {
 
   async #poll(messagesMax: number, waitMs: number, leaseSize: LeaseSize | undefined): Promise<void> {
     try {
+      this.#polledAtMs = this.#clock.monotonicMs();
       await this.#source.prepare();
       const received = this.#closing === null ? await this.#source.receive(messagesMax, waitMs) : [];
       leaseSize?.received(received.length, messagesMax);
@@ -319,9 +346,7 @@ export class QueueConsumer<Extra = unknown> {
   #returnLater(): void {
     this.#cancelReturn();
     if (this.#buffer.size <= 1) return;
-    this.#cancelReturn = this.#clock.after(BUFFERED_MS_MAX, () => {
-      while (this.#buffer.size > 0) void this.#take().release();
-    });
+    this.#cancelReturn = this.#clock.after(BUFFERED_MS_MAX, () => this.#returnBuffered());
   }
 
   #renewLater(): void {
