@@ -144,7 +144,7 @@ export interface RetryPolicy {
   /** Attempts for a message on its own before it becomes a dead letter. Default: 5; -1 for no limit. */
   readonly deliveriesMax?: number;
   /** The message's partition waits this long before each retry. Default: exponential from 100 ms to 30 s. */
-  readonly backoff?: Backoff;
+  readonly backoff?: Backoff | string;
 }
 
 /** An actor's handlers run one at a time: the next starts when the previous one's promise has settled. */

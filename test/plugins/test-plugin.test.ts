@@ -148,7 +148,15 @@ test('a singleton has one store, which cannot be used once the handler has retur
         handle(messages, { store }) {
           kept = store;
           store.update<number>('count', (count = 0) => count + messages.length);
-          for (const value of [Number.NaN, String, 'x'.repeat(2 ** 18)]) t.throws(() => store.set('other', value));
+          for (const value of [
+            Number.NaN,
+            { ids: new Set([1]) },
+            [new Map()],
+            { mean: 0 / 0 },
+            String,
+            'x'.repeat(2 ** 18),
+          ])
+            t.throws(() => store.set('other', value));
           t.throws(() => store.get('\ud800'));
         },
       },

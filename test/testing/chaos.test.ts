@@ -85,6 +85,17 @@ needs('long')('an AMQP consumer gets its address and the messages of the topic',
   t.is(code, 0, stdout + stderr);
 });
 
+needs('long')('a run fails if its plugin keeps failing', async (t) => {
+  const handle = "handle() { throw new Error('broken'); }";
+  writeFileSync(
+    join(folder, 'broken.mjs'),
+    `export default { name: 'broken', consume: { topics: 'chaos', ${handle} } };`,
+  );
+  const { code, stdout, stderr } = await chaos('--scenario=slow-disk', '--plugins=broken.mjs');
+  t.is(code, 1, stdout + stderr);
+  t.regex(JSON.parse(stdout).failures.join(), /^plugin broken keeps failing on node \d: .*broken/);
+});
+
 needs('ci')('a run whose nodes do not start has no verdict, and still writes its report', async (t) => {
   const { code, stdout } = await chaos('--plugins=absent.ts', '--html=none.html');
   t.is(code, 7);

@@ -3,7 +3,7 @@ import { deadLetterTopicOf, retryTopicOf } from '../../model/named-queue.ts';
 import { matchesTopic } from '../../model/plugins.ts';
 import type { Backoff } from '../../model/queue.ts';
 import type { AnyPlugin } from './definition.ts';
-import { listOf } from './definition.ts';
+import { backoffOf, listOf } from './definition.ts';
 
 type Consume = NonNullable<AnyPlugin['consume']>;
 
@@ -37,7 +37,8 @@ export function planOf(name: string, consume: Consume): ConsumePlan {
   const patterns = [...listOf(consume.topics), retryTopic];
   return {
     handle: (messages, context) => consume.handle(messages, context),
-    ...{ from, batchMax, deadLetterTopic, group, patterns, retryTopic, backoff },
+    ...{ from, batchMax, deadLetterTopic, group, patterns, retryTopic },
+    backoff: backoffOf(backoff) as Backoff,
     isSingleton: consume.singleton === true,
     hasStore: consume.store === true,
     isTransactional: consume.store === true || consume.exactlyOnce === true,

@@ -1,8 +1,10 @@
 /** Imports a plugin module and checks what it declares. */
+
 import { existsSync } from 'node:fs';
 import module from 'node:module';
 import { pathToFileURL } from 'node:url';
 import { inspect } from 'node:util';
+import { parseBackoff } from '../../model/backoff.ts';
 import { mergeQueueSettings } from '../../model/queue-settings.ts';
 import { checkName, isInternal } from '../../model/topic.ts';
 import type { Plugin, Topics } from '../index.ts';
@@ -61,13 +63,16 @@ const object =
     for (const [key, check] of Object.entries(members)) check(given[key], `${path}.${key}`);
   };
 
+/** Text that is no backoff is left for the check to refuse. */
+export const backoffOf = <T>(given: T) => (typeof given === 'string' ? (parseBackoff(given) ?? given) : given);
+
 const flag = optional(oneOf(true, false));
 const retryPolicy = object({
   deliveriesMax: optional(
     rule('a whole number from 1, or -1', (value) => value === -1 || (Number.isInteger(value) && Number(value) >= 1)),
   ),
   backoff: optional((backoff, path) => {
-    const merged = mergeQueueSettings(undefined, { backoff } as object, false);
+    const merged = mergeQueueSettings(undefined, { backoff: backoffOf(backoff) } as object, false);
     if (!merged.ok) throw new TypeError(`${path}: ${merged.fault.message}`);
   }),
 });

@@ -11,6 +11,11 @@ export type StoredValues = Map<string, string>;
 /** Null deletes the key. */
 export type StoreChanges = Map<string, string | null>;
 
+const survivesJson = (value: unknown): boolean =>
+  typeof value === 'number'
+    ? Number.isFinite(value)
+    : ![Map, Set, WeakMap, WeakSet, Promise, RegExp, ArrayBuffer].some((kind) => value instanceof kind);
+
 export function applyChanges(values: StoredValues, changes: StoreChanges): void {
   for (const [key, json] of changes)
     if (json === null) values.delete(key);
@@ -49,8 +54,13 @@ export class StoreView implements KeyedStore {
   set(key: string, value: unknown): void {
     this.#checkKey(key);
     const json: string | undefined = JSON.stringify(value);
-    const isJson = json !== undefined && !(value instanceof Promise) && (value === null || json !== 'null');
-    expect(isJson || value === undefined, `the value of ${key}`, value, 'a JSON value');
+    expect(json !== undefined || value === undefined, `the value of ${key}`, value, 'a JSON value');
+    // What JSON cannot hold becomes an empty object or null.
+    if (json?.includes('{}') || json?.includes('null'))
+      JSON.stringify(value, (_, part: unknown) => {
+        expect(survivesJson(part), `the value of ${key}`, part, 'a JSON value, without Map, Set, Promise or NaN');
+        return part;
+      });
     if (json !== undefined && 3 * json.length > VALUE_BYTES_MAX) {
       const bytes = Buffer.byteLength(json);
       expect(bytes <= VALUE_BYTES_MAX, `the size of ${key}`, bytes, `at most ${VALUE_BYTES_MAX} bytes`);

@@ -180,6 +180,7 @@ class ChaosRun {
       await this.#program?.kill();
       await this.#readLog();
       history.complete.log = true;
+      await this.#checkPlugins();
     } finally {
       this.#hasEnded = true;
       clearInterval(load);
@@ -291,6 +292,25 @@ class ChaosRun {
     }
     this.#waitingFor = '';
     return true;
+  }
+
+  /** Every plugin must have recovered from the faults, and stay so for a moment. */
+  async #checkPlugins(): Promise<void> {
+    const deadline = performance.now() + Math.min(STALL_MS_MAX, this.#options.waitMsMax);
+    this.#waitingFor = 'for the plugins to recover';
+    for (let healthySince = performance.now(); ; await this.#sleep(250)) {
+      const plugins = await this.#client.admin().listPlugins();
+      const failing = plugins.filter(
+        ({ state, stalled }) => (state !== 'running' && state !== 'disabled') || stalled?.length,
+      );
+      const now = performance.now();
+      if (failing.length > 0) healthySince = now;
+      if (plugins.length === 0 || now - healthySince >= STRAGGLER_MS) return;
+      if (failing.length === 0 || now < deadline) continue;
+      for (const { name, node, stalled, lastError } of failing)
+        this.#history.errors.add(`plugin ${name} keeps failing on node ${node}: ${stalled?.[0] ?? lastError}`);
+      return;
+    }
   }
 
   #readBacklog(values: readonly string[]): ReturnType<typeof readBacklog> {
