@@ -26,6 +26,7 @@ export function* expire(groups: Groups, topics: Topics, group: Group, at: number
       if (
         at - committed.at >= retentionMs &&
         !group.pending.has(key) &&
+        !hasStore(topics, group, key) &&
         (vacant || isUnread(groups, topics, group, key))
       )
         old.push(key);
@@ -33,6 +34,13 @@ export function* expire(groups: Groups, topics: Topics, group: Group, at: number
     yield { group: group.name, type: 'dropped', places: packPartitions(old.slice(from, from + PLACES_MAX)) };
   if (wasEmpty && groups.forgettable(group.name)) yield { group: group.name, type: 'deleted' };
   return null;
+}
+
+/** A plugin's store holds the result of the records before its offset, and would count them again without it. */
+function hasStore(topics: Topics, { name }: Group, key: PartitionKey): boolean {
+  if (!name.startsWith('plugin.')) return false;
+  const stores = [`${name}.state`, `${name}.state.${topics.byId(topicOf(key))?.name}`];
+  return stores.some((store) => topics.byName(store) !== undefined);
 }
 
 /** True if no member subscribes to the topic. False during a classic rebalance, when subscriptions are unknown. */

@@ -1,7 +1,9 @@
 /** Offset expiry for empty groups and for unsubscribed topics. */
 import test from 'ava';
+import type { Group } from '../../../src/group/group.ts';
 import { expire } from '../../../src/group/offsets/expiry.ts';
 import { commit as decide } from '../../../src/group/offsets/offsets.ts';
+import { topicOf } from '../../../src/group/partition-sets.ts';
 import type { CommittedEntry } from '../../../src/group/record.ts';
 import { id } from '../../../src/model/ids.ts';
 import { ClassicWorld, INITIAL_MS } from '../classic-world.ts';
@@ -32,6 +34,25 @@ test('offsets of an empty group expire by commit time, and the group is deleted 
   t.deepEqual(left(world, 1_100), [2]);
   t.deepEqual(left(world, 1_799), [2]);
   t.is(left(world, 1_800), null);
+});
+
+test("a plugin's offsets do not expire while their store exists", (t) => {
+  const world = made();
+  const name = 'plugin.tally';
+  world.topic(3, `${name}.state.orders`, 2);
+  world.carryOut([
+    {
+      group: name,
+      type: 'offsets',
+      offsets: [
+        [1, 0, 5, '', -1, 100],
+        [2, 0, 5, '', -1, 100],
+      ],
+    },
+  ]);
+  const group = world.groups.get(name) as Group;
+  for (const at of [100, 9_000]) world.carryOut(expire(world.groups, world.topics, group, at, RETENTION_MS));
+  t.deepEqual([...group.offsets.keys()].map(topicOf), [1]);
 });
 
 test('retention counts from when the group was found empty, across a restart', (t) => {
