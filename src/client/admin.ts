@@ -265,6 +265,7 @@ export class Admin {
     pluginOptions: object = {},
     options: CallOptions = {},
   ): Promise<readonly PluginStatus[]> {
+    checkOptions(this.#connection.reporter, 'admin.addPlugin()', options, CALL_OPTIONS);
     const request = { call: 'plugins', action: 'add', name: '', file, options: JSON.stringify(pluginOptions) } as const;
     return (await this.#connection.call(request, options)).plugins;
   }
