@@ -136,8 +136,15 @@ export function scopeOf(resourceName: string, { node }: Broker): Result<Defaults
     : failed('INVALID_REQUEST', `broker resource name must be empty or ${node}, got ${shown(resourceName)}`);
 }
 
-/** Parses the topic defaults among a change of broker configs. As in Kafka, every error is INVALID_REQUEST. */
-export function defaultsChangeOf(given: readonly ConfigEntry[], scope: DefaultsScope): Result<DefaultsChange> {
+/**
+ * Parses the topic defaults among a change of broker configs. As in Kafka, every error is INVALID_REQUEST.
+ * @param isClusterWide whether the request names all brokers. Otherwise it may only delete, since a topic has one set of settings.
+ */
+export function defaultsChangeOf(
+  given: readonly ConfigEntry[],
+  scope: DefaultsScope,
+  isClusterWide: boolean,
+): Result<DefaultsChange> {
   let settings: DefaultsChange['settings'] = {};
   for (const { name, value } of given) {
     if (throttleConfigNames.includes(name) || settingConfigNames.includes(name)) continue;
@@ -147,6 +154,8 @@ export function defaultsChangeOf(given: readonly ConfigEntry[], scope: DefaultsS
         'INVALID_REQUEST',
         `${shown(name)} cannot be altered at runtime; dynamic configs: ${[...nodeConfigNames, ...settingConfigNames, ...throttleConfigNames].join(', ')}`,
       );
+    if (value !== null && !isClusterWide)
+      return failed('INVALID_REQUEST', `${name} is the same on all brokers; alter the default (--entity-default)`);
     const text = value === null ? null : config.normalize(value.trim());
     if (text === undefined)
       return failed('INVALID_REQUEST', `${name} must be ${config.allowed}, got ${shown(value ?? '')}`);

@@ -211,9 +211,10 @@ function plan(change: Change, { broker }: Peer): ValidChange | ResponseEntry {
   }
   if (resourceType === resourceTypes.node) {
     const scope = scopeOf(resourceName, broker);
-    const altered = scope.ok ? defaultsChangeOf(given.value, scope.value) : scope;
+    const isClusterWide = resourceName === '' || broker.topology === undefined;
+    const altered = scope.ok ? defaultsChangeOf(given.value, scope.value, isClusterWide) : scope;
     if (!altered.ok) return refused(altered.fault);
-    const settings = settingChangesOf(given.value, resourceName === '' || broker.topology === undefined);
+    const settings = settingChangesOf(given.value, isClusterWide);
     if (!settings.ok) return refused(settings.fault);
     const throttle = throttleChangeOf(given.value, resourceName === '' ? undefined : broker.node);
     return throttle.ok
