@@ -38,6 +38,7 @@ const SYNTAX_ERRORS: Partial<Record<YAMLError['code'], string>> = {
   BAD_DIRECTIVE: 'a line starts with an invalid directive',
   BAD_DQ_ESCAPE: `a backslash starts an invalid escape sequence; ${QUOTE_IT}`,
   BAD_SCALAR_START: `a value starts with a reserved character; ${QUOTE_IT}`,
+  MULTIPLE_DOCS: 'a second document starts here; remove the line of dashes and merge the sections',
   TAG_RESOLVE_FAILED: `a value starts with ! and is not a known tag; ${QUOTE_IT}`,
   UNEXPECTED_TOKEN: `unexpected text; check the indentation, or ${QUOTE_IT} if it starts with a symbol`,
 };

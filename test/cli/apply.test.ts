@@ -32,8 +32,14 @@ const commandsOf =
     return { code, out: console.out(), err: console.err() };
   };
 
-async function start(name: string) {
-  const node = await startNode({ engine: 'memory', 'topics.engine': 'local', data: join(folder, name), ...SECURED });
+async function start(name: string, settings = {}) {
+  const node = await startNode({
+    engine: 'memory',
+    'topics.engine': 'local',
+    data: join(folder, name),
+    ...SECURED,
+    ...settings,
+  });
   const server = `127.0.0.1:${node.native.port}`;
   return { node, server, run: commandsOf(server) };
 }
@@ -154,6 +160,26 @@ test('an invalid file changes nothing, and each error has its line', async (t) =
   }
   t.regex((await run('apply -', '')).err, /must be a map of sections/);
   t.is((await run('export')).out, before);
+});
+
+test('a rule name with a star is a prefix unless it is declared literal, and an empty password is refused', async (t) => {
+  const rule = (name: string) => `  - { user: starred, effect: deny, action: read, name: ${name} }\n`;
+  await target.run('apply -', `rules:\n${rule('"sec*"')}${rule('"lit*", prefix: false')}`);
+  const { out } = await target.run('export');
+  t.regex(out, /name: sec\n +prefix: true/);
+  t.regex(out, /name: lit\*\n +prefix: false/);
+  t.like(await target.run('apply -', `rules:\n${rule('"a*b"')}`), { code: 2 });
+  t.regex((await target.run('apply -', 'users:\n  - name: admin\n    password:\n')).err, /:3: .*is empty/);
+});
+
+test("an export has the settings that topics got from the node's file, and pruning spares implicit topics", async (t) => {
+  const own = await start('own-defaults', { 'topics.retentionMs': 90 * 86_400_000 });
+  t.teardown(() => own.node.stop());
+  await own.run('topic create kept .DLQ.group .RETRY.group plugin.tally.state.kept');
+  const { out } = await own.run('export');
+  t.regex(out, /name: kept\n.*\n +settings:\n +retentionMs: 90d/);
+  for (const file of [out, 'topics: [{ name: kept }]'])
+    t.is((await own.run('apply - --prune', file)).out, 'Nothing to change.\n');
 });
 
 test('a file from Windows applies', async (t) => {

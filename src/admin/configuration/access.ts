@@ -53,6 +53,7 @@ async function secretOf(
   { password, passwordHash }: Record<'password' | 'passwordHash', Entry>,
   before: Account | undefined,
 ) {
+  for (const secret of [password, passwordHash]) if (secret.value === null) secret.refuse('is empty');
   if (password.given && passwordHash.given) password.refuse('cannot be combined with passwordHash');
   if (password.given) {
     const text = password.text();
@@ -136,16 +137,23 @@ async function deleteUser({ session, sections }: Plan, name: string): Promise<vo
 
 const RULE_DEFAULTS = { effect: 'allow', address: '*', prefix: false } as const;
 
+const hasLiteralStar = (name: string): boolean => name.length > 1 && name.includes('*');
+
 function ruleOf(item: Entry): AclRule {
   const fields = item.fields('user', 'effect', 'action', 'type', 'name', 'prefix', 'address');
   const type = fields.type.choice(RESOURCE_TYPES, 'topic');
+  const pattern = type === 'cluster' ? CLUSTER.name : fields.name.text();
+  // Without the field prefix, a name is read as on the command line.
+  if (!fields.prefix.given && /\*./.test(pattern))
+    fields.name.refuse('a * may only be the last character; add "prefix: false" if it is part of the name');
+  const endsInWildcard = !fields.prefix.given && pattern.length > 1 && pattern.endsWith('*');
   const rule: AclRule = {
     user: fields.user.text(),
     effect: fields.effect.choice(['allow', 'deny'], RULE_DEFAULTS.effect),
     action: fields.action.choice([...ACTIONS, 'all']),
     type,
-    name: type === 'cluster' ? CLUSTER.name : fields.name.text(),
-    prefix: type !== 'cluster' && fields.prefix.flag(RULE_DEFAULTS.prefix),
+    name: endsInWildcard ? pattern.slice(0, -1) : pattern,
+    prefix: type !== 'cluster' && fields.prefix.flag(endsInWildcard),
     address: fields.address.text(RULE_DEFAULTS.address),
   };
   const wrong = checkRule(rule);
@@ -153,7 +161,7 @@ function ruleOf(item: Entry): AclRule {
 }
 
 const describeRule = ({ effect, user, action, type, name, prefix, address }: AclRule): string =>
-  `${effect} ${user} ${action} ${type}${type === 'cluster' ? '' : ` ${name}${prefix ? '*' : ''}`}${address === '*' ? '' : ` from ${address}`}`;
+  `${effect} ${user} ${action} ${type}${type === 'cluster' ? '' : ` ${name}${prefix ? '*' : hasLiteralStar(name) ? ' (literal)' : ''}`}${address === '*' ? '' : ` from ${address}`}`;
 
 function planRules(plan: Plan, action: 'create' | 'delete', all: readonly AclRule[]): void {
   // No step may grant more than the rules before or after.
@@ -176,7 +184,7 @@ export const rules: Section = {
     return all.map(({ user, effect, action, type, name, prefix, address }) =>
       compact(
         { user, effect, action, type, name: type === 'cluster' ? undefined : name, prefix, address },
-        RULE_DEFAULTS,
+        { ...RULE_DEFAULTS, ...(hasLiteralStar(name) && { prefix: undefined }) },
       ),
     );
   },

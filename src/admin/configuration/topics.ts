@@ -6,9 +6,14 @@ import { PARTITIONS_PER_TOPIC_MAX } from '../../model/limits.ts';
 import { topicDefaultOf } from '../../model/live-settings.ts';
 import type { SchemaBinding } from '../../model/metadata/schemas.ts';
 import { prefixesOverlap, RETAINED_TOPIC_MARK } from '../../model/mqtt/mapping.ts';
-import { deadLetterTopicOf, retryTopicOf } from '../../model/named-queue.ts';
+import {
+  deadLetterTopicOf,
+  ROCKETMQ_DEAD_LETTER_PREFIX,
+  ROCKETMQ_RETRY_PREFIX,
+  retryTopicOf,
+} from '../../model/named-queue.ts';
 import { isOrdered } from '../../model/ordered-topics.ts';
-import { isInternal, type OwnSettings, type Topic, type TopicSettings } from '../../model/topic.ts';
+import { isInternal, type OwnSettings, TOPIC_DEFAULTS, type Topic, type TopicSettings } from '../../model/topic.ts';
 import { namesOf, picked } from '../../model/topic-defaults.ts';
 import { readTopicSetting } from '../../model/topic-setting-text.ts';
 import { showQuantity } from '../../model/units.ts';
@@ -20,6 +25,7 @@ import { record } from './schemas.ts';
 
 type Settings = Partial<TopicSettings>;
 
+const PLUGIN_STATE = /^plugin\.[\w-]+\.state(\.|$)/;
 const BINDING_DEFAULTS = { match: 'any', encoding: 'auto', onFailure: 'reject' } as const;
 
 /** The broker creates these for MQTT and AMQP, and chooses their partitions and settings. */
@@ -28,7 +34,10 @@ const isBrokers = (settings: TopicSettings): boolean =>
 
 /** Topics that appear without being declared, so a file that lacks them does not mean to delete them. */
 const isImplicit = ({ name, settings }: Topic): boolean =>
-  isBrokers(settings) || name.endsWith(deadLetterTopicOf('')) || name.endsWith(retryTopicOf(''));
+  isBrokers(settings) ||
+  [deadLetterTopicOf(''), retryTopicOf('')].some((suffix) => name.endsWith(suffix)) ||
+  [ROCKETMQ_DEAD_LETTER_PREFIX, ROCKETMQ_RETRY_PREFIX].some((prefix) => name.startsWith(prefix)) ||
+  PLUGIN_STATE.test(name);
 
 /** Sizes and times get their units. */
 export function written(settings: object): Record<string, unknown> {
@@ -43,6 +52,8 @@ interface Present {
   readonly topic: Topic;
   /** The settings that it would not get from the defaults. */
   readonly own: Settings;
+  /** Also those that it has from this node's settings file, which another cluster may lack. */
+  readonly exported: Settings;
   readonly mode: TopicMode;
 }
 
@@ -54,6 +65,7 @@ async function present({ api: { broker }, session }: Cluster): Promise<Map<strin
   ]);
   const defaults = new Map(settings.map(({ key, json }) => [topicDefaultOf(key), JSON.parse(json)]));
   defaults.set('engine', 'local');
+  const fromFile = new Set(settings.flatMap(({ key, from }) => (from === 'node' ? topicDefaultOf(key) : [])));
   const modes = new Map(documents.map(({ key, json }) => [key, json]));
   const all = topics
     .filter(({ name }) => !isInternal(name))
@@ -61,8 +73,12 @@ async function present({ api: { broker }, session }: Cluster): Promise<Map<strin
       const names = namesOf(topic.settings).filter(
         (name) => topic.own?.includes(name) || topic.settings[name] !== defaults.get(name),
       );
+      const unusual = namesOf(topic.settings).filter(
+        (name) => fromFile.has(name) && topic.settings[name] !== TOPIC_DEFAULTS[name],
+      );
+      const exported = picked(topic.settings, [...names, ...unusual]);
       const mode = JSON.parse(modes.get(documentKeys.topic(topic.name)) ?? '"read-write"');
-      return [topic.name, { topic, own: picked(topic.settings, names), mode }];
+      return [topic.name, { topic, own: picked(topic.settings, names), exported, mode }];
     });
   return new Map(sortedBy(all, ([name]) => name));
 }
@@ -101,7 +117,7 @@ async function planCreation(item: Entry, plan: Plan, name: string, partitions: n
 async function planChange(
   item: Entry,
   plan: Plan,
-  { topic, own }: Present,
+  { topic, own, exported }: Present,
   count: number | undefined,
   wanted: Settings,
 ) {
@@ -114,7 +130,7 @@ async function planChange(
   const kept: OwnSettings = ['engine', ...(isMapped ? (['keepUnconsumed'] as const) : [])];
   const isReset = (setting: keyof Settings): boolean => !(setting in wanted) && !kept.includes(setting);
   const byDefault = plan.prunes && !isManaged ? namesOf(own).filter(isReset) : [];
-  const before = { ...own, engine: topic.settings.engine };
+  const before = { ...exported, engine: topic.settings.engine };
   const details = differences(
     { partitions: had, ...written(before) },
     { partitions, ...written({ ...picked({}, byDefault), ...wanted }) },
@@ -167,10 +183,10 @@ function planUnbinding(plan: Plan, name: string): void {
 export const topics: Section = {
   async read(cluster) {
     const registry = await cluster.api.schemas.read();
-    return [...(await present(cluster))].map(([name, { topic, own, mode }]) => {
+    return [...(await present(cluster))].map(([name, { topic, exported, mode }]) => {
       const binding = registry.get('topic', name);
       const schema = binding && sortedFields(compact(binding, BINDING_DEFAULTS));
-      const fields = { name, partitions: topic.partitions.length, settings: written(own), mode, schema };
+      const fields = { name, partitions: topic.partitions.length, settings: written(exported), mode, schema };
       return compact(fields, { mode: 'read-write' });
     });
   },
