@@ -61,6 +61,12 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "Queue {{ $labels.queue }} has new dead letters."
+      - alert: CallboardUnresolvedDeadLetters
+        expr: max by (job, topic) (callboard_dead_letter_messages) > 0
+        for: 1m
+        labels: { severity: warning }
+        annotations:
+          summary: "Topic {{ $labels.topic }} has dead letters of a queue or group that are neither redriven nor discarded."
       - alert: CallboardServerErrors
         expr: sum by (job, code) (rate(callboard_request_errors_total{code=~"INTERNAL|STORAGE_FAILED|DATA_DAMAGED|DISK_FULL|OVERLOADED|TIMED_OUT|NOT_ENOUGH_REPLICAS"}[5m])) * 60 > 10
         for: 1m

@@ -1,6 +1,10 @@
 {{- $name := .Release.Name }}
 {{- $tls := .Values.tls }}
 {{- $external := .Values.external }}
+{{- $limit := include "callboard.mib" (dig "limits" "memory" "" .Values.resources) | int }}
+{{- if and $limit (gt (include "callboard.mib" .Values.settings.memory | int) $limit) }}
+{{- fail "settings.memory exceeds resources.limits.memory" }}
+{{- end }}
 {{- $scheme := $tls.enabled | ternary "HTTPS" "HTTP" -}}
 apiVersion: apps/v1
 kind: StatefulSet
