@@ -101,7 +101,17 @@ export async function callAdmin<T>(
       options,
       resolve,
     );
-    request.on('timeout', () => request.destroy(new Error('timed out')));
+    request.on('timeout', () => {
+      if (request.socket?.connecting === false)
+        reject(
+          new CommandError(
+            EXIT.unreachable,
+            `${base} did not answer in time`,
+            'Check "callboard cluster status", or raise --timeout.',
+          ),
+        );
+      request.destroy(new Error('timed out'));
+    });
     request.on('error', ({ message }) =>
       reject(
         new CommandError(

@@ -146,7 +146,10 @@ const kinds = {
     retryable: true,
     hint: 'A broker component is restarting; retry shortly.',
   },
-  OVERLOADED: { retryable: true, hint: 'The broker has no memory for more in-flight data; retry shortly.' },
+  OVERLOADED: {
+    retryable: true,
+    hint: 'The broker is at a limit, such as its memory for in-flight data or its connections; retry shortly.',
+  },
   TIMED_OUT: {
     retryable: true,
     hint: 'The request may still have taken effect; an idempotent producer can retry safely.',

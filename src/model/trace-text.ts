@@ -1,5 +1,6 @@
 /** The words in which the CLI and the portal show a trace. */
 import type { RecordOrigin } from './plugins.ts';
+import { HELD } from './schedule.ts';
 import type { Recipient, Whereabouts } from './trace.ts';
 
 export const RECIPIENT_KINDS: Readonly<Record<Recipient['kind'], string>> = {
@@ -34,3 +35,19 @@ export function detailsOf(
     .filter(Boolean)
     .join('; ');
 }
+
+export function replicaText({
+  node,
+  leader,
+  stored,
+}: {
+  node: number;
+  leader: boolean;
+  stored: boolean | null;
+}): string {
+  const note = stored === null ? 'unknown: down or behind' : !stored ? 'not yet' : leader && 'leader';
+  return note ? `node ${node} (${note})` : `node ${node}`;
+}
+
+export const delayText = (deliverAt: number, showTime: (at: number) => string): string =>
+  deliverAt === HELD ? 'held until its transaction is decided' : `delayed until ${showTime(deliverAt)}`;

@@ -90,6 +90,11 @@ test("a group's messages are traced through its offsets, retries and dead letter
   t.like((await trace('events', 'read')).billing, { kind: 'group', state: 'acknowledged' });
   t.like((await trace('events', 'retried')).billing, { state: 'retrying', error: 'later' });
   t.like((await trace('events', 'unread')).billing, { state: 'waiting' });
+
+  await admin.queues.declare('billing', { topics: 'events' });
+  const { items } = await api('GET /topics/events/trace?key=read');
+  t.like(items[0].recipients, [{ kind: 'group' }, { kind: 'queue' }]);
+  await admin.queues.delete('billing');
 });
 
 test('an AMQP message is traced in each queue that it reaches', async (t) => {

@@ -36,8 +36,8 @@ export interface RecipientTrace extends Recipient, Whereabouts {
 export interface ReplicaTrace {
   readonly node: number;
   readonly leader: boolean;
-  /** Whether the replica's log has the record, as far as the leader knows. */
-  readonly stored: boolean;
+  /** Whether the replica's log has the record. Null if the replica is out of sync, and has not reported it. */
+  readonly stored: boolean | null;
 }
 
 /** With more groups than this, only those that the latest sample has seen on the topic are described. */
@@ -94,34 +94,40 @@ export class Tracer {
     const { topic, placement } = await this.#topic(name);
     const leader = placement?.[partition]?.leader;
     if (leader === undefined) return [{ node: broker.settings.node, leader: true, stored: true }];
-    type Described = { readonly replicas?: readonly { readonly node: number; readonly stored: number }[] };
+    type Described = {
+      readonly replicas?: readonly { readonly node: number; readonly stored: number; readonly inSync: boolean }[];
+    };
     const described = await broker
       .ask<Described>(`partition/${topic.partitions[partition]}`, { type: 'describe' }, leader, PARTITION_MS_MAX)
       .catch(nullIfRefused);
     return (described?.replicas ?? [])
       .toSorted((a, b) => a.node - b.node)
-      .map(({ node, stored }) => ({
+      .map(({ node, stored, inSync }) => ({
         node,
         leader: node === leader,
-        stored: stored > offset,
+        stored: stored > offset || (inSync ? false : null),
       }));
   }
 
   /** The recipients that the caller may see. */
   async recipients(message: Message): Promise<{ recipients: RecipientTrace[]; complete: boolean }> {
     const [{ traces, complete }, names] = await Promise.all([this.#queues(message), this.#groupsOf(message.topic)]);
-    // A group of RocketMQ's POP consumers is a queue too, which knows more.
-    const queueNames = new Set(traces.flatMap(({ kind, name }) => (kind === 'queue' ? name : [])));
-    const groups = await mapConcurrently(
-      (names ?? []).filter((name) => !queueNames.has(name)),
-      this.#group,
-    );
+    const groups = await mapConcurrently(await this.#withoutPopGroups(names ?? [], traces), this.#group);
     const found = [...groups.flatMap((group) => (group && inGroup(group, message)) ?? []), ...traces];
     const recipients = await mapConcurrently(found, (trace) => this.#follow(message, trace));
     return {
       recipients: recipients.sort((a, b) => a.kind.localeCompare(b.kind) || a.name.localeCompare(b.name)),
       complete: complete && names !== null && !groups.includes(null),
     };
+  }
+
+  /** A group of RocketMQ's POP consumers is also a queue, which knows more. Unlike other queues it has no definition. */
+  async #withoutPopGroups(groups: string[], traces: readonly QueueTrace[]): Promise<string[]> {
+    const queues = new Set(traces.flatMap(({ kind, name }) => (kind === 'queue' ? name : [])));
+    if (!groups.some((name) => queues.has(name))) return groups;
+    const { definitions } = await this.#session.call({ call: 'queueDefinitions' });
+    for (const { name, kind } of definitions) if (kind !== 'unused') queues.delete(name);
+    return groups.filter((name) => !queues.has(name));
   }
 
   async #groupNames(topic: string): Promise<string[]> {
@@ -229,7 +235,12 @@ function inGroup({ group: name, partitions }: DescribeGroupReply, message: Messa
   if (part === undefined) return undefined;
   const { committed, member } = part;
   if (committed > offset)
-    return { kind: 'group', name, state: 'acknowledged', reason: `the group has committed offset ${committed}` };
+    return {
+      kind: 'group',
+      name,
+      state: 'acknowledged',
+      reason: `processed or passed over: the group has committed offset ${committed}`,
+    };
   const position = committed < 0 ? 'has committed no offset' : `has committed offset ${committed}`;
   const reader = member === '' ? 'no member reads the partition' : `member ${member} reads the partition`;
   return { kind: 'group', name, state: 'waiting', reason: `the group ${position}, and ${reader}` };

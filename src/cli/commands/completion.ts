@@ -103,6 +103,8 @@ const LISTS: Readonly<Record<string, (client: Client, signal: AbortSignal) => Pr
   group: async (client, signal) => (await client.admin().listGroups({ signal })).map(({ group }) => group),
   queue: async (client, signal) =>
     (await client.call({ call: 'queueDefinitions' }, { signal })).definitions.map(({ name }) => name),
+  dlq: async (client, signal) =>
+    (await client.admin().listTopics({ signal })).flatMap(({ name }) => /^(.+)\.dlq$/.exec(name)?.[1] ?? []),
   user: async (client, signal) => (await client.access().users({ signal })).map(({ name }) => name),
 };
 

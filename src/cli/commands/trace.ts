@@ -2,7 +2,7 @@
 import type { Command } from 'commander';
 import { printable } from '../../model/printable.ts';
 import type { Recipient, Whereabouts } from '../../model/trace.ts';
-import { detailsOf, RECIPIENT_KINDS, recipientName } from '../../model/trace-text.ts';
+import { delayText, detailsOf, RECIPIENT_KINDS, recipientName, replicaText } from '../../model/trace-text.ts';
 import { callAdmin, withAdminUrl } from '../admin-api.ts';
 import { type CommandContext, command, globalsOf, print } from '../command.ts';
 import { CommandError, EXIT, usage } from '../exit.ts';
@@ -19,7 +19,7 @@ interface Place {
 interface Traced extends Place {
   readonly timestamp: number;
   readonly key: string | null;
-  readonly replicas: readonly { readonly node: number; readonly leader: boolean; readonly stored: boolean }[];
+  readonly replicas: readonly { readonly node: number; readonly leader: boolean; readonly stored: boolean | null }[];
   readonly recipients: readonly (Recipient & Whereabouts & { readonly copy?: Place })[];
   readonly complete: boolean;
 }
@@ -56,7 +56,7 @@ export function traceCommand(context: CommandContext): Command {
         throw new CommandError(
           EXIT.failed,
           `no message in ${topic} matches`,
-          'It was never acknowledged to its producer, is in an open transaction, or was removed by retention or compaction.',
+          'It may have another key or id, be in an open transaction, have been removed by retention or compaction, or never have been stored.',
         );
       print(context, json, traces, () => textOf(traces));
     });
@@ -96,16 +96,13 @@ function textOf({ items, delayed, more }: Traces): string {
     ...items.map(messageText),
     ...delayed.map(
       ({ topic, partition, key, handle, deliverAt }) =>
-        `${topic}, partition ${partition}, ${showKey(key)}\ndelayed until ${showTime(deliverAt)} (handle ${handle})`,
+        `${topic}, partition ${partition}, ${showKey(key)}\n${delayText(deliverAt, showTime)} (handle ${handle})`,
     ),
     ...(more ? ['More messages may match. Give --since or a higher --count.'] : []),
   ].join('\n\n');
 }
 
 function messageText({ timestamp, key, replicas, recipients, complete, ...place }: Traced): string {
-  const copies = replicas.map(
-    ({ node, leader, stored }) => `node ${node}${stored ? (leader ? ' (leader)' : '') : ' (not yet)'}`,
-  );
   const rows = recipients.map((recipient) => ({
     recipient: RECIPIENT_KINDS[recipient.kind],
     name: recipientName(recipient),
@@ -116,7 +113,7 @@ function messageText({ timestamp, key, replicas, recipients, complete, ...place 
   }));
   return [
     `${showPlace(place)}, ${showKey(key)}`,
-    `timestamp ${showTime(timestamp)}, stored on ${copies.join(', ') || 'unknown nodes'}`,
+    `timestamp ${showTime(timestamp)}, stored on ${replicas.map(replicaText).join(', ') || 'unknown nodes'}`,
     table(rows) || 'No group, queue or session that you may see reads it.',
     ...(complete ? [] : ['Some recipients are missing: a coordinator did not answer, or there are too many.']),
   ].join('\n');

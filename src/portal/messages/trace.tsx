@@ -1,7 +1,7 @@
 /** Shows where a message is stored, and what each of its recipients has done with it. */
 import type { TracePage } from '../../admin/routes/trace.ts';
 import type { TraceState } from '../../model/trace.ts';
-import { detailsOf, RECIPIENT_KINDS, recipientName } from '../../model/trace-text.ts';
+import { delayText, detailsOf, RECIPIENT_KINDS, recipientName, replicaText } from '../../model/trace-text.ts';
 import { path, useApi, withQuery } from '../api.ts';
 import { Badge, Card, Empty, Facts, Pending, type Tone } from '../components/layout.tsx';
 import { Table } from '../components/table.tsx';
@@ -39,12 +39,9 @@ const details = (recipient: Recipient) => (
 
 function MessageTrace({ message }: { message: Traced }) {
   const { partition, offset, key, value, timestamp, replicas, recipients, complete } = message;
-  const nodes = replicas.map(({ node, leader, stored }) => (
-    <span key={node}>
-      <Badge tone={stored ? 'good' : 'warn'}>
-        node {node}
-        {stored ? leader && ', leader' : ', not yet'}
-      </Badge>{' '}
+  const nodes = replicas.map((replica) => (
+    <span key={replica.node}>
+      <Badge tone={replica.stored ? 'good' : 'warn'}>{replicaText(replica)}</Badge>{' '}
     </span>
   ));
   return (
@@ -84,7 +81,7 @@ function Traces({ url }: { url: string }) {
         <MessageTrace key={`${message.partition}:${message.offset}`} message={message} />
       ))}
       {delayed.map(({ handle, partition, deliverAt, value }) => (
-        <Card key={handle} title={`Partition ${partition}, delayed until ${time(deliverAt)}`}>
+        <Card key={handle} title={`Partition ${partition}, ${delayText(deliverAt, time)}`}>
           <pre>{value?.slice(0, 200) ?? 'null'}</pre>
         </Card>
       ))}

@@ -1,5 +1,6 @@
 /** Delayed messages that are not due yet. */
 import type { ScheduledJson } from '../../admin/routes/scheduled.ts';
+import { HELD } from '../../model/schedule.ts';
 import { path, request } from '../api.ts';
 import { Action, type Field, type Values } from '../components/action.tsx';
 import { Empty, Links, Page } from '../components/layout.tsx';
@@ -22,10 +23,10 @@ const schedule = (values: Values) =>
     delayMs: parseDuration(values.delay),
   });
 
-const actions = ({ handle }: ScheduledJson) => (
+const actions = ({ handle, deliverAt }: ScheduledJson) => (
   <>
     <Action
-      label="Reschedule"
+      label={deliverAt === HELD ? 'Commit' : 'Reschedule'}
       fields={[DELAY]}
       run={({ delay }) => request('PATCH', path`/scheduled/${handle}`, { delayMs: parseDuration(delay) })}
     />
@@ -60,8 +61,8 @@ export const ScheduledPage = () => (
       detail={(message) => <MessageDetail message={message} />}
       empty={<Empty title="Nothing is scheduled">Messages that are sent with a delay wait here.</Empty>}
       columns={[
-        ['Due', ({ deliverAt }) => time(deliverAt)],
-        ['In', ({ deliverAt }) => duration(deliverAt - Date.now()), 'number'],
+        ['Due', ({ deliverAt }) => (deliverAt === HELD ? 'Held for a transaction' : time(deliverAt))],
+        ['In', ({ deliverAt }) => duration(deliverAt === HELD ? null : deliverAt - Date.now()), 'number'],
         ['Topic', ({ topic }) => <Links to="topics" names={[topic]} />],
         ...CONTENT_COLUMNS,
         ['', actions, 'actions'],
