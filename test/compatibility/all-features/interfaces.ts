@@ -175,7 +175,10 @@ export async function staticNames(checkout: string): Promise<Names> {
     names[path] = await exportedNames(join(checkout, path));
   const commands: string[][] = [[]];
   for (const command of commands) {
-    const { output } = await runCommand(checkout, [...command, '--help']);
+    const short = await runCommand(checkout, [...command, '--help']);
+    const { output } = /^ {2}--help-all/m.test(short.output)
+      ? await runCommand(checkout, [...command, '--help-all'])
+      : short;
     names[['callboard', ...command].join(' ')] = unique(output.match(/(?<=^ {2}(-\w, )?)--[a-z-]+/gm) ?? []);
     const listed = /^Commands:\n(.*?)(\n\n|$(?!\n.))/ms.exec(output)?.[1] ?? '';
     for (const name of listed.match(/(?<=^ {2})[a-z-]+/gm) ?? [])
