@@ -79,6 +79,7 @@ needs('ci', 'prometheus').serial(
         ({ value }: { value: string[] }) => value[1] !== 'NaN',
       );
     await api('POST /queues', { name: 'work', topics: ['orders'] });
+    await api('POST /topics', { name: 'work.dlq', partitions: 1 });
     await api('GET /topics/orders/messages');
     await until('three scraped nodes', () => hasData('count(callboard_disk_used_ratio) == 3'), { retryErrors: true });
     await api.send('orders', ['d']);

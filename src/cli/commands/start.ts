@@ -47,7 +47,7 @@ export function withSettings(target: Command, { settings }: Dependencies): Comma
     .option('--help-all', `list all ${settings.length} settings`)
     .on('option:help-all', () => {
       for (const option of target.options) option.hideHelp(false);
-      target.help();
+      target.configureHelp({ ...target.configureHelp(), showGlobalOptions: true }).help();
     })
     .addHelpText(
       'after',

@@ -176,9 +176,10 @@ export async function staticNames(checkout: string): Promise<Names> {
   const commands: string[][] = [[]];
   for (const command of commands) {
     const short = await runCommand(checkout, [...command, '--help']);
-    const { output } = /^ {2}--help-all/m.test(short.output)
-      ? await runCommand(checkout, [...command, '--help-all'])
-      : short;
+    const { output } =
+      command.length === 1 && /^ {2}--help-all/m.test(short.output)
+        ? await runCommand(checkout, [...command, '--help-all'])
+        : short;
     names[['callboard', ...command].join(' ')] = unique(output.match(/(?<=^ {2}(-\w, )?)--[a-z-]+/gm) ?? []);
     const listed = /^Commands:\n(.*?)(\n\n|$(?!\n.))/ms.exec(output)?.[1] ?? '';
     for (const name of listed.match(/(?<=^ {2})[a-z-]+/gm) ?? [])
