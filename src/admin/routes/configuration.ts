@@ -10,7 +10,7 @@ const DOCUMENT_BYTES_MAX = 32 * MIB;
 const load = () => import('../configuration/configuration.ts');
 
 export function configurationRoutes(api: Api): void {
-  /** Anybody else might see a part of the configuration, and prune the rest. */
+  /** A user with fewer rights would see only a part of the configuration, and prune the rest. */
   function requireAdministrator({ principal }: Session): void {
     if ((api.broker.host.security.allowance(principal)?.share ?? 1) < 1)
       throw new ApiError(403, 'ACCESS_DENIED', `user ${principal.user} is not an administrator`);

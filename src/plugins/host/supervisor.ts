@@ -45,7 +45,7 @@ interface Lane {
 
 export interface PluginSource {
   readonly worker: WorkerOptions;
-  /** Only for an added plugin: finds its file, anew for each load. */
+  /** Only for an added plugin: resolves its file again at each load. */
   locate?(): Promise<string>;
 }
 
