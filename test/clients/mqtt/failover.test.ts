@@ -165,13 +165,14 @@ needs('long').serial('unsaved retained values survive the shutdown and the drain
     await wire.publish(name, 'new', { qos: 0, retain: true });
     await wire.expectNothing();
     await handOver();
-    await until(`${name} has its new value`, async () => {
+    const hasNewValue = until(`${name} has its new value`, async () => {
       const reader = await open(id);
       await reader.subscribe(name);
       const [value] = await reader.take();
       await reader.disconnect();
       return value === `${name}=new`;
     });
+    await t.notThrowsAsync(hasNewValue);
   };
   const client = await connectNative({ server: cluster.servers.join() });
   t.teardown(() => client.close());
@@ -188,5 +189,4 @@ needs('long').serial('unsaved retained values survive the shutdown and the drain
     await survives(id, 'stop', () => cluster.node(id).stop());
     await cluster.heal();
   }
-  t.pass();
 });
