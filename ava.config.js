@@ -1,4 +1,4 @@
-/** Test runner settings; see docs/testing.md. */
+/** Test runner settings; see docs/contributing/testing.md. */
 import { availableParallelism } from 'node:os';
 import { enablePrivateCompileCache } from './bin/compile-cache.js';
 

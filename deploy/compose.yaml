@@ -1,5 +1,5 @@
 # Three Callboard nodes and three NATS servers. In this folder: ./make-secrets.sh && docker compose up --build
-# For clients on other machines: ./make-secrets.sh NAME-OF-THIS-HOST. See docs/deployment.md.
+# For clients on other machines: ./make-secrets.sh NAME-OF-THIS-HOST. See docs/guides/deployment.md.
 name: callboard
 
 x-nats: &nats

@@ -1,5 +1,5 @@
 # Settings for one of three machines: callboard start --config /etc/callboard/callboard.yaml
-# Give CALLBOARD_CLUSTER_TOKEN and CALLBOARD_ADMIN_PASSWORD in the environment. See docs/deployment.md.
+# Give CALLBOARD_CLUSTER_TOKEN and CALLBOARD_ADMIN_PASSWORD in the environment. See docs/guides/deployment.md.
 data: /var/lib/callboard
 host: 0.0.0.0
 shards: 3 # cores minus one

@@ -114,7 +114,7 @@ try {
     [...new Set([...node.packages, ...browser.packages])].sort().map(licenseOf).join('\n\n'),
   );
   cpSync(join(root, 'LICENSE'), join(folder, 'LICENSE'));
-  cpSync(join(root, 'docs', 'client-package.md'), join(folder, 'README.md'));
+  cpSync(join(root, 'docs', 'guides', 'client-package.md'), join(folder, 'README.md'));
   const ranges = { ...manifest.devDependencies, ...manifest.dependencies, ...manifest.optionalDependencies };
   const types = './types/client/index.d.ts';
   const packed = {

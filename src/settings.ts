@@ -1,6 +1,6 @@
 /**
  * The table of node settings, with parsers, defaults and descriptions. Environment variables, flags, help text,
- * docs/configuration.md and the `Settings` type are derived from it.
+ * docs/reference/configuration.md and the `Settings` type are derived from it.
  */
 
 import { defaultMemory, minimumMemory, shardsIn } from './memory.ts';

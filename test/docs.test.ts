@@ -35,8 +35,8 @@ function mapProblems(mapped: readonly string[], paths: readonly string[]): strin
   ];
 }
 
-test('the folder map in docs/architecture.md matches the top two folder levels', (t) => {
-  t.deepEqual(mapProblems(mappedFolders(read('docs/architecture.md')), files), []);
+test('the folder map in docs/contributing/architecture.md matches the top two folder levels', (t) => {
+  t.deepEqual(mapProblems(mappedFolders(read('docs/contributing/architecture.md')), files), []);
 });
 
 test('the folder map check reports stale, missing and empty entries', (t) => {
@@ -48,8 +48,8 @@ test('the folder map check reports stale, missing and empty entries', (t) => {
   ]);
 });
 
-test('docs/configuration.md is up to date', (t) => {
-  t.is(read('docs/configuration.md'), configurationPage(), 'run "npm run docs:settings"');
+test('docs/reference/configuration.md is up to date', (t) => {
+  t.is(read('docs/reference/configuration.md'), configurationPage(), 'run "npm run docs:settings"');
 });
 
 test('every source path in the documentation exists', (t) => {
@@ -84,11 +84,14 @@ test('every npm script in the documentation exists', (t) => {
   );
 });
 
-test('the README has at most 130 lines and links to every page', (t) => {
-  const readme = read('README.md');
-  t.true(readme.trimEnd().split('\n').length <= 130);
+test('the README has at most 130 lines', (t) => {
+  t.true(read('README.md').trimEnd().split('\n').length <= 130);
+});
+
+test('the index of the manual links to every page', (t) => {
+  const index = read('docs/README.md');
   t.deepEqual(
-    pages.filter((page) => dirname(page) === 'docs' && !readme.includes(`(${page})`)),
+    pages.filter((page) => !page.endsWith('README.md') && !index.includes(`(${page.slice('docs/'.length)})`)),
     [],
   );
 });

@@ -150,7 +150,7 @@ inCi('the broker, the CLI, the portal, zstd and the README example work on every
 
 inCi('the embedding example works with import and with require on every Node', async (t) => {
   const { folder, nodes } = t.context;
-  const example = exampleIn('docs/getting-started.md');
+  const example = exampleIn('docs/start/getting-started.md');
   const required = example.replace(/^import (.*) from (.*);/gm, 'const $1 = require($2);');
   writeFileSync(join(folder, 'embedded.js'), example);
   writeFileSync(join(folder, 'embedded.cjs'), `(async () => {${required}})();`);

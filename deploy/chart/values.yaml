@@ -1,4 +1,4 @@
-# See docs/deployment.md. All objects are named after the release, written NAME below.
+# See docs/guides/deployment.md. All objects are named after the release, written NAME below.
 
 # At least 3. Before you lower it, run "callboard node remove" for the nodes with the highest ids.
 replicas: 3
@@ -10,7 +10,7 @@ image:
   pullPolicy: IfNotPresent
   pullSecrets: [] # names of Secrets
 
-# Any keys of docs/configuration.md, nested or dotted, except those that the chart sets. They are visible in the pod's
+# Any keys of docs/reference/configuration.md, nested or dotted, except those that the chart sets. They are visible in the pod's
 # specification, so put secret ones into the Secret of auth.secretName.
 settings:
   shards: 2

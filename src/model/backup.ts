@@ -1,4 +1,4 @@
-/** The metadata documents that tell every node of a running backup or an unfinished restore. See docs/backup.md. */
+/** The metadata documents that tell every node of a running backup or an unfinished restore. See docs/guides/backup.md. */
 import { type Fault, fault } from './faults.ts';
 import { FIRST_USER_PARTITION, holdsPayloads, id, type PartitionId } from './ids.ts';
 import type { Documents } from './metadata/documents.ts';

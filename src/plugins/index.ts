@@ -1,4 +1,4 @@
-/** The public exports of `callboard/plugin`. See docs/plugins.md. */
+/** The public exports of `callboard/plugin`. See docs/guides/plugins.md. */
 /// <reference types="node" preserve="true" />
 
 import type { OutgoingMessage, Payload, Sent } from '../client/message.ts';

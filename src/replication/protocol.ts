@@ -1,6 +1,6 @@
 /**
  * The messages between the replicas of a partition, and the ports through which the state machines reach their log and
- * their peers. R1 to R10 are the rules in docs/replication.md. Any message may be lost, repeated or delayed.
+ * their peers. R1 to R10 are the rules in docs/contributing/replication.md. Any message may be lost, repeated or delayed.
  */
 import type { EpochSpan } from '../model/epoch-history.ts';
 import type { Epoch, NodeId, Offset } from '../model/ids.ts';

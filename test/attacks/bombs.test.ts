@@ -24,7 +24,7 @@ import { needs } from '../support/optional.ts';
 import { attacks, type Target, targetOf } from './target.ts';
 
 const target = targetOf(test);
-/** Allows for one decompression, which the memory setting does not cover (docs/storage.md), and for loading each codec. */
+/** Allows for one decompression, which the memory setting does not cover (docs/contributing/storage.md), and for loading each codec. */
 const BOUNDS = { peakMib: 192, leftMib: 128, unbudgetedBytes: DECOMPRESSED_BYTES_MAX };
 
 interface Bomb {

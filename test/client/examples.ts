@@ -1,4 +1,4 @@
-/** Runs the examples of docs/exactly-once.md and docs/business-ids.md in a project that has installed the package. */
+/** Runs the examples of docs/guides/exactly-once.md and docs/guides/business-ids.md in a project that has installed the package. */
 import { spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { cpSync, mkdtempSync } from 'node:fs';

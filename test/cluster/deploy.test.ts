@@ -46,7 +46,7 @@ test('each Kubernetes pod has valid settings and finds itself in cluster.join', 
 test('the production settings file is valid, and the manual shows all of it', async (t) => {
   const { settings } = await loadSettings({}, { CALLBOARD_CLUSTER_TOKEN: 'secret' }, pathOf('production.yaml'));
   t.like(settings, { node: 1, 'auth.enabled': true, 'kafka.host': '0.0.0.0', 'topics.replicas': 3 });
-  t.true(read('../docs/deployment.md').includes(read('production.yaml')));
+  t.true(read('../docs/guides/deployment.md').includes(read('production.yaml')));
 });
 
 needs('posix', 'openssl')('make-secrets.sh keeps the passwords, the authority and the host when it runs again', (t) => {

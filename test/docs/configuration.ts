@@ -1,4 +1,4 @@
-/** Generates docs/configuration.md from the settings table. Run it with `npm run docs:settings`. */
+/** Generates docs/reference/configuration.md from the settings table. Run it with `npm run docs:settings`. */
 import { writeFileSync } from 'node:fs';
 import { TOPIC_SETTING_ABOUT } from '../../src/model/setting-descriptions.ts';
 import { TOPIC_DEFAULTS, TOPIC_SETTING_RULES } from '../../src/model/topic.ts';
@@ -60,7 +60,7 @@ function topicSection(): string {
   });
   return `## Settings of a topic
 
-Give them with \`callboard topic create NAME --set retentionMs=30d\`, \`topic alter\`, or in a [file](export-apply.md). The
+Give them with \`callboard topic create NAME --set retentionMs=30d\`, \`topic alter\`, or in a [file](../guides/export-apply.md). The
 [\`topics.*\` settings](#topics) are their defaults. The others are off until they are set.
 
 | Setting | Kafka's name | Description |
@@ -76,4 +76,5 @@ export function configurationPage(): string {
   return [INTRODUCTION, ...sections, topicSection()].join('\n');
 }
 
-if (import.meta.main) writeFileSync(new URL('../../docs/configuration.md', import.meta.url), configurationPage());
+if (import.meta.main)
+  writeFileSync(new URL('../../docs/reference/configuration.md', import.meta.url), configurationPage());

@@ -81,7 +81,7 @@ export class Host {
     return spawn('ip', ['netns', 'exec', this.name, ...command], { stdio: ['ignore', log, log], env });
   }
 
-  /** Runs the command of docs/cluster.md, unless the node is running. */
+  /** Runs the command of docs/guides/cluster.md, unless the node is running. */
   start(hosts: readonly Host[]): void {
     if (this.#node !== null) return;
     const node = this.spawn(

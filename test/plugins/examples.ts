@@ -24,7 +24,7 @@ export async function runPluginExamples(t: ExecutionContext, project: string, no
   const cwd = mkdtempSync(join(project, 'plugins-'));
   cpSync(join(installed, 'docs/examples/plugins'), cwd, { recursive: true });
 
-  const [, unitTest = ''] = /```js\n(.*?)```/s.exec(readFileSync(join(root, 'docs/plugins.md'), 'utf8')) ?? [];
+  const [, unitTest = ''] = /```js\n(.*?)```/s.exec(readFileSync(join(root, 'docs/guides/plugins.md'), 'utf8')) ?? [];
   writeFileSync(join(cwd, 'stats.test.mjs'), unitTest);
   // It imports TypeScript, which needs a recent Node.
   await promisify(execFile)(process.execPath, ['stats.test.mjs'], { cwd, timeout: 60_000 });

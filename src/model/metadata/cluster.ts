@@ -1,6 +1,6 @@
 /**
  * The cluster's nodes and the placement of its partitions. These types are stored in the metadata log, so their keys
- * are part of the data format. R1 to R10 are the rules in docs/replication.md.
+ * are part of the data format. R1 to R10 are the rules in docs/contributing/replication.md.
  */
 import type { Epoch, NodeId, PartitionId } from '../ids.ts';
 import type { TopicSettings } from '../topic.ts';

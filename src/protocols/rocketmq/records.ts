@@ -1,4 +1,4 @@
-/** Converts between RocketMQ messages and records. docs/rocketmq.md has the table. */
+/** Converts between RocketMQ messages and records. docs/reference/rocketmq.md has the table. */
 import type { MessageContent } from '../../model/message.ts';
 import { DEAD_LETTER, PROPERTY, userHeaderName, userPropertyName } from '../../model/properties.ts';
 import type { RecordHeader } from '../../model/record.ts';

@@ -1,4 +1,4 @@
-/** The tables in docs/kafka-compatibility.md match the code. */
+/** The tables in docs/reference/kafka-compatibility.md match the code. */
 import { readFileSync } from 'node:fs';
 import test, { type ExecutionContext } from 'ava';
 import { PartitionStream } from '../../../src/client/fetch/partition-stream.ts';
@@ -16,7 +16,7 @@ import { nodeConfigNames, showConfigs } from '../../../src/protocols/kafka/confi
 import { coordinatorErrorOf, type ErrorCode, errorOf, errors } from '../../../src/protocols/kafka/faults.ts';
 import { batchOf, type PlainRecord } from '../../support/batches.ts';
 
-const page = readFileSync(new URL('../../../docs/kafka-compatibility.md', import.meta.url), 'utf8');
+const page = readFileSync(new URL('../../../docs/reference/kafka-compatibility.md', import.meta.url), 'utf8');
 
 /** Returns the body cells of the table between two HTML comment markers. */
 function tableOf(mark: string): string[][] {

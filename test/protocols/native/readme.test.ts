@@ -1,4 +1,4 @@
-/** The call kinds, faults and fields in docs/native-protocol.md match the code. */
+/** The call kinds, faults and fields in docs/reference/native-protocol.md match the code. */
 import { readFileSync } from 'node:fs';
 import test from 'ava';
 import fc from 'fast-check';
@@ -7,7 +7,7 @@ import { calls } from '../../../src/protocols/native/calls.ts';
 import type { NativeCallName, Request } from '../../../src/requests/request.ts';
 import { anyRequest } from './values.ts';
 
-const page = readFileSync(new URL('../../../docs/native-protocol.md', import.meta.url), 'utf8');
+const page = readFileSync(new URL('../../../docs/reference/native-protocol.md', import.meta.url), 'utf8');
 
 test('every call is documented with its kind', (t) => {
   for (const [name, { kind }] of Object.entries(calls)) t.true(page.includes(`${name} (${kind})`), `${name} (${kind})`);

@@ -1,4 +1,4 @@
-/** At least one bug for each rule in docs/replication.md, and bugs in the storage and client guarantees of replicas. */
+/** At least one bug for each rule in docs/contributing/replication.md, and bugs in the storage and client guarantees of replicas. */
 import type { PlantedBug } from './bugs.ts';
 
 const MODEL = 'test/replication/model.test.ts';
