@@ -7,7 +7,7 @@ import type { Actor, Address, Context, Message } from '../runtime/actor.ts';
 import { decodeScheduleRecord, type ScheduleRecord } from '../src/delivery/schedule/schedule.ts';
 import { NO_SECURITY } from '../src/model/access.ts';
 import { type Fault, fault, type Result } from '../src/model/faults.ts';
-import { FORMATS_DOCUMENTS, format4Document } from '../src/model/folder-format.ts';
+import { FORMATS_DOCUMENTS, formatDocument } from '../src/model/folder-format.ts';
 import { id, type PartitionId } from '../src/model/ids.ts';
 import { KIB, MIB } from '../src/model/limits.ts';
 import type { ShardMetadata } from '../src/model/metadata/shared-metadata.ts';
@@ -147,7 +147,7 @@ class Scheduler implements Actor, StateMachine<ScheduleRecord> {
     }
     if (this.#format === 'unmarked' && this.#queued.some(({ ask }) => needsFormat4(ask))) {
       this.#format = 'marking';
-      ensureDocument(this.#client, FORMATS_DOCUMENTS, format4Document(HOME_FEATURE), () => {
+      ensureDocument(this.#client, FORMATS_DOCUMENTS, formatDocument(4, HOME_FEATURE), () => {
         this.#format = 'marked';
       });
     }

@@ -5,7 +5,7 @@ import { BATCH_HEADER_BYTES } from '../../src/model/batch.ts';
 import { BatchBuilder } from '../../src/model/batch-builder.ts';
 import { shortCrc32c } from '../../src/model/crc.ts';
 import { fault, ok, type Result } from '../../src/model/faults.ts';
-import { FORMATS_DOCUMENTS, format4Document } from '../../src/model/folder-format.ts';
+import { FORMATS_DOCUMENTS, formatDocument } from '../../src/model/folder-format.ts';
 import type { PartitionId } from '../../src/model/ids.ts';
 import { Records } from '../../src/model/record.ts';
 import type { ClaimChecksRequest } from '../../src/requests/half-messages.ts';
@@ -106,7 +106,7 @@ function countScheduled(context: RequestContext, request: SchedulingRequest, don
 const mayHaveGuests = ({ metadata }: RequestContext, request: ListScheduledRequest): boolean =>
   request.id === undefined &&
   schedulerOf(request) !== homeSchedulerOf(request.topic) &&
-  metadata.documents.get(FORMATS_DOCUMENTS, format4Document(HOME_FEATURE).key) !== undefined;
+  metadata.documents.get(FORMATS_DOCUMENTS, formatDocument(4, HOME_FEATURE).key) !== undefined;
 
 /** The merged page ends with the first of the two pages that ends, because that scheduler may have more. */
 function listBoth(context: RequestContext, request: ListScheduledRequest, done: Done): void {

@@ -7,11 +7,15 @@ import { packsRetained } from './mqtt/level.ts';
 /** Its documents record which features have stored data that earlier releases would misread. */
 export const FORMATS_DOCUMENTS = 'formats';
 
-/** Write this to {@link FORMATS_DOCUMENTS} before a feature's first record in format 4. */
-export const format4Document = (feature: string): DocumentWrite => ({ key: `4/${feature}`, json: 'true' });
+/** Write this to {@link FORMATS_DOCUMENTS} before a feature's first record in that format. */
+export const formatDocument = (format: 4 | 5, feature: string): DocumentWrite => ({
+  key: `${format}/${feature}`,
+  json: 'true',
+});
 
 export function formatNeeded(metadata: SharedMetadata): number {
   const { documents } = metadata;
-  if (documents.list(FORMATS_DOCUMENTS).some(({ key }) => key.startsWith('4/'))) return 4;
+  const features = documents.list(FORMATS_DOCUMENTS);
+  for (const format of [5, 4]) if (features.some(({ key }) => key.startsWith(`${format}/`))) return format;
   return packsRetained(metadata) || documents.version(AMQP_DOCUMENTS) > 0 ? 3 : 2;
 }
