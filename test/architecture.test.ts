@@ -123,6 +123,23 @@ const importRules: readonly ImportRule[] = [
     why: 'the plugin host reaches actors only by message',
   },
   {
+    from: /^src\/connectors\/host\//,
+    ours: ['src/', 'runtime/', 'actors/[^/]+/contract\\.ts$'],
+    others: ['node:'],
+    why: 'the connector host is part of the plugin host',
+  },
+  {
+    from: /^src\/connectors\//,
+    ours: [
+      'src/connectors/(?!host/)',
+      'src/plugins/index\\.ts$',
+      'src/(model/|settings|schemas/|compression/|remote/stores/|protocols/(mqtt|amqp)/|client/received-message)',
+      'runtime/processes/',
+    ],
+    others: ['node:', '*'],
+    why: 'connectors reach the broker only through the public plugin API',
+  },
+  {
     from: /^docs\/examples\//,
     ours: [],
     others: ['node:', 'callboard', 'libsql'],

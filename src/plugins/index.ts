@@ -80,6 +80,15 @@ export interface KeyedStore {
   entries<T>(): Iterable<[key: string, value: T]>;
 }
 
+/** A schema of the registry. */
+export interface ValueSchema {
+  readonly id: number;
+  readonly type: 'AVRO' | 'JSON' | 'PROTOBUF';
+  readonly text: string;
+  /** All direct and indirect references, dependencies first. */
+  readonly references: readonly { readonly name: string; readonly text: string }[];
+}
+
 /** The part of https://standardschema.dev that is needed here. Zod, Valibot and ArkType implement it. */
 export interface StandardSchema<Output> {
   readonly '~standard': {

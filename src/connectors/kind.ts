@@ -1,0 +1,163 @@
+/** What a kind of connector, such as `postgres` or `mqtt`, declares and implements. `kinds.ts` lists the kinds. */
+import type { ActorContext, OutgoingMessage, ReceivedMessage, ValueSchema } from '../plugins/index.ts';
+import type { Parser } from '../settings/parsers.ts';
+import type { Settings } from '../settings.ts';
+
+type Awaitable<T> = T | Promise<T>;
+
+/** A parser also gets text where it expects a number or a boolean, because `${NAME}` yields text. */
+export interface Option<T> extends Parser<T> {
+  readonly isRequired: boolean;
+  readonly byDefault?: T;
+  /** The value, or each value of a map, is never shown. Of a URL in any option, only the scheme and host are shown. */
+  readonly isSecret?: boolean;
+}
+
+export const required = <T>(parser: Parser<T>): Option<T> => ({ ...parser, isRequired: true });
+export const secret = <T>(option: Option<T>): Option<T> => ({ ...option, isSecret: true });
+export function optional<T>(parser: Parser<T>): Option<T | undefined>;
+export function optional<T>(parser: Parser<T>, byDefault: T): Option<T>;
+export function optional<T>(parser: Parser<T>, byDefault?: T): Option<T | undefined> {
+  return { ...parser, isRequired: false, byDefault };
+}
+
+export type OptionTable = Readonly<Record<string, Option<unknown>>>;
+export type OptionsOf<Table> = { readonly [Name in keyof Table]: Table[Name] extends Option<infer T> ? T : never };
+
+/** The node loads a kind's module to check definitions, so the module imports its library only in `start` or `run`. */
+interface Kind<Options> {
+  readonly options: OptionTable;
+  /** The option that a plain value stands for, as in `topic: alarms`. */
+  readonly shorthand?: string;
+  /** Checks the options together. `refuse` reports the line of the option, and must not be given a secret. */
+  check?(options: Options, refuse: (option: string, message: string) => void, settings: Settings): Awaitable<void>;
+}
+
+export interface ConnectorContext extends Pick<ActorContext, 'log' | 'now' | 'state' | 'count' | 'gauge'> {
+  /** The connector's name. */
+  readonly name: string;
+  /** The node's settings, without secrets other than those of `remote.*`. */
+  readonly settings: Settings;
+}
+
+/** Thrown for a record that can never be written. Any other error means that the other side is unavailable. */
+export class Refusal extends Error {}
+
+/** A message that passed `where`, or one of the results that `map` made of it. */
+export interface ConnectorRecord {
+  readonly message: ReceivedMessage;
+  /** The message's topic. For a dead letter that was sent back, the topic that it first came from. */
+  readonly topic: string;
+  /** Counts the results of one message from 0. */
+  readonly index: number;
+  /** Without `map`, the message's bytes. With it, the result as JSON, or as plain text if it is a string. */
+  readonly value: Buffer | null;
+  /** The registered schema of `value`. Undefined after `map`. */
+  readonly schema: ValueSchema | undefined;
+  /** The value as JSON data, decoded by its schema if it has one. Null for a tombstone. @throws Refusal */
+  data(): unknown;
+  /** Like `data`, as JSON text, in which numbers keep all their digits. @throws Refusal */
+  json(): string;
+}
+
+export interface SinkPartition {
+  readonly topic: string;
+  readonly partition: number;
+  /** Differs from that of any other topic, also a deleted one of the same name. Digits and `-`. */
+  readonly topicId: string;
+  /** The committed offset, at which reading continues. */
+  readonly offset: number;
+  /** The partition's end when it was opened. */
+  readonly end: number;
+  /** What the last `checkpoint` saved for this partition of this topic. */
+  readonly state: unknown;
+}
+
+export interface WriteContext {
+  /** The offset after the messages that have been read, including those that the rule dropped. */
+  readonly next: number;
+  /** Makes a message of this call a dead letter. Secrets are removed from the reason. */
+  refuse(message: ReceivedMessage, reason: unknown): void;
+  /**
+   * For `commits: 'checkpoints'`. Commits the offset and up to 250 KiB of JSON state together. It fails if another node
+   * has opened the partition since, so a plan that is saved before a side effect is the plan that every successor sees.
+   */
+  checkpoint(offset: number, state?: unknown): Promise<void>;
+  /** For `commits: 'transactions'`. If the topic refuses the output, `source` becomes a dead letter. */
+  publish(output: OutgoingMessage, source: ReceivedMessage): void;
+}
+
+/**
+ * Writes one partition. Its calls do not overlap, but those of different partitions do. A call may take 5 minutes.
+ * If one throws, the writer is closed, the alert starts, and after a backoff a new writer continues at the committed
+ * offset. The error's `retryAfterMs`, if it has one, lengthens the backoff.
+ */
+export interface PartitionWriter {
+  /** Where to continue instead of the committed offset, for a target that stores offsets itself. */
+  readonly offset?: number | undefined;
+  /** Gets the records in order. There are none if the rule dropped all messages. All records of a message come together. */
+  write(records: readonly ConnectorRecord[], context: WriteContext): Awaitable<void>;
+  /** Called about every second while no messages arrive. */
+  idle?(context: WriteContext): Awaitable<void>;
+  /** Frees memory. It cannot commit: the partition may already belong to another node. */
+  close?(): Awaitable<void>;
+}
+
+export interface Sink {
+  /** Called on the node that leads the partition. */
+  open(partition: SinkPartition): Awaitable<PartitionWriter>;
+  close?(): Awaitable<void>;
+}
+
+/** The `to` of a connector that reads local topics. */
+export interface SinkKind<Options = never> extends Kind<Options> {
+  /**
+   * `writes`: the offset is committed after each `write`. `checkpoints`: only by `checkpoint`, so the writer may buffer.
+   * `transactions`: together with what the writer publishes.
+   */
+  readonly commits: 'writes' | 'checkpoints' | 'transactions';
+  /** Messages per `write`, which also has at most about 4 MiB. Default: 5,000. */
+  readonly batchMax?: number;
+  /** The topics to read if the definition has no `from`. */
+  reads?(options: Options, settings: Settings): readonly string[];
+  /** The local topics that it writes, as names or prefixes followed by `*`, for the check for cycles. */
+  writes?(options: Options, settings: Settings): readonly string[];
+  /** Called once on every node, also one that leads no partition, so it connects only in `open` or `write`. */
+  start(options: Options, context: ConnectorContext): Awaitable<Sink>;
+}
+
+/** `topic` defaults to the definition's `to.topic`. */
+export type InboundMessage = Omit<OutgoingMessage, 'topic'> & { readonly topic?: string };
+
+export interface SourceContext extends ConnectorContext {
+  /** Aborted when the connector stops or moves to another node. `run` must then disconnect and return. */
+  readonly signal: AbortSignal;
+  /** The definition's `to.topic`. */
+  readonly topic: string | undefined;
+  /**
+   * Applies the rule, and resolves once every message is committed, dropped or a dead letter, so that it may be
+   * acknowledged. Calls may overlap and keep their order; the source bounds how many do. If one fails, so do all later ones.
+   */
+  deliver(messages: readonly InboundMessage[]): Promise<void>;
+  /** Reports that the other side has been reached, which ends the alert and resets the backoff. */
+  connected(): void;
+}
+
+/** The `from` of a connector that writes local topics. */
+export interface SourceKind<Options = never> extends Kind<Options> {
+  /** The topics that it writes if the definition has no `to`. Without this, `to: { topic }` is required. */
+  writes?(options: Options, settings: Settings): readonly string[];
+  /**
+   * Runs on one node of the cluster, until `signal` is aborted. If it throws or returns before that, the alert starts
+   * and it runs again after a backoff. During a failover, the old node may still run it for a moment.
+   */
+  run(options: Options, context: SourceContext): Promise<void>;
+}
+
+export const defineSink = <const Table extends OptionTable>(
+  kind: SinkKind<OptionsOf<Table>> & { readonly options: Table },
+): SinkKind<OptionsOf<Table>> => kind;
+
+export const defineSource = <const Table extends OptionTable>(
+  kind: SourceKind<OptionsOf<Table>> & { readonly options: Table },
+): SourceKind<OptionsOf<Table>> => kind;

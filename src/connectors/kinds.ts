@@ -1,0 +1,10 @@
+/** The kinds of connector, by their key under `from` and `to`. Each module loads when a definition names it. */
+import type { SinkKind, SourceKind } from './kind.ts';
+
+export const SINKS: Readonly<Record<string, () => Promise<SinkKind>>> = {
+  // One line for each kind.
+};
+
+export const SOURCES: Readonly<Record<string, () => Promise<SourceKind>>> = {
+  // One line for each kind.
+};
