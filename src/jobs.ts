@@ -31,6 +31,7 @@ import { applyBatchPolicy, type BatchPolicy, type PreparedBatch } from './model/
 import type { Result } from './model/faults.ts';
 import { MIB } from './model/limits.ts';
 import { type AuditResult, auditBatches } from './model/timestamp-audit.ts';
+import type { TypedSource } from './schemas/registry.ts';
 
 // Lets the next job thread skip compilation, which takes tens of MiB when the sources are TypeScript.
 if (!isMainThread) module.flushCompileCache?.();
@@ -119,8 +120,18 @@ export function decompressBatches(bytes: Uint8Array): BatchBodies {
 }
 
 /** Applies a consumer's filter to the batches of a read. */
-export function filterFetched(job: FilterJob): Result<FilteredBatches> {
+export function filterFetched(job: FilterJob): Result<FilteredBatches | number[]> {
   return afterCollecting(filterBatches(job, tools, crc32c));
+}
+
+/** Returns a registered schema's layout as JSON, which is `null` if the schema cannot be parsed. */
+export async function layOutSchema(source: TypedSource): Promise<string> {
+  const format = await (await import('./schemas/registry.ts')).formatOf(source);
+  try {
+    return JSON.stringify(format.layout(source));
+  } catch {
+    return 'null';
+  }
 }
 
 export function findRecords(job: SearchJob): Matches {

@@ -69,6 +69,7 @@ const JOBS = [
   'indexKeys',
   'buildKeyRun',
   'filterFetched',
+  'layOutSchema',
 ];
 
 /** Shutdown timeout. Work that is unfinished by then is left to recovery at the next start. */

@@ -7,6 +7,8 @@ import { keyOf } from '../../src/delivery/queue-state.ts';
 import type { Principal } from '../../src/model/access.ts';
 import type { ReviewQuery } from '../../src/model/delegations.ts';
 import { type Fault, failed, fault, ok, type Result } from '../../src/model/faults.ts';
+import { FILTER_NOT_UPGRADED, readsValue, VALUE_FILTER_LEVEL } from '../../src/model/filter/filter.ts';
+import { FORMATS_DOCUMENTS, VALUE_FILTER_FORMAT } from '../../src/model/folder-format.ts';
 import type { PartitionId } from '../../src/model/ids.ts';
 import type { RecordOrigin } from '../../src/model/plugins.ts';
 import type { PartitionQueueRef, QueueRef, QueueReport } from '../../src/model/queue.ts';
@@ -20,6 +22,7 @@ import type {
   SettleRequest,
   SingleQueueRequest,
 } from '../../src/requests/queues.ts';
+import { ensureDocument } from '../delivery/in-use.ts';
 import { gather } from '../requests/request-context.ts';
 import { partitionAt } from '../requests/topics.ts';
 import { oldestTimestamp, peek, removeMessages } from './browsing.ts';
@@ -128,6 +131,7 @@ export class QueueCalls {
     else if (creating !== undefined) creating.push(() => this.#locate(request, caller));
     else if (declaration === undefined)
       serve(queue === undefined ? { ok: false, fault: unknownQueue(ref) } : ok(queue));
+    else if (this.#needsFormat(declaration.settings?.filter, queue)) this.#raiseFormat(request, caller);
     else if (queue !== undefined || !('topic' in ref))
       serve(this.#engine.declare(ref, declaration.settings ?? {}, { runAs, reorders: declaration.reorders }));
     else {
@@ -139,6 +143,19 @@ export class QueueCalls {
         for (const retry of waiting) retry();
       });
     }
+  }
+
+  /** An earlier release would misread a filter with fields, so it must refuse the data directory from then on. */
+  #needsFormat(filter: string | undefined, queue: Queue | undefined): boolean {
+    if (filter === undefined || filter === queue?.settings.filter) return false;
+    const { documents } = this.#engine.client.metadata;
+    return readsValue(filter) && documents.get(FORMATS_DOCUMENTS, VALUE_FILTER_FORMAT.key) === undefined;
+  }
+
+  #raiseFormat(request: SingleQueueRequest, caller: Caller): void {
+    const { client } = this.#engine;
+    if (client.metadata.cluster.featureLevel < VALUE_FILTER_LEVEL) caller.respond(FILTER_NOT_UPGRADED);
+    else ensureDocument(client, FORMATS_DOCUMENTS, VALUE_FILTER_FORMAT, () => this.#locate(request, caller));
   }
 
   #findStart(

@@ -3,7 +3,7 @@
  * as records. Routing, leases and acks take effect at once and are logged by checkpoints. Every write ends with a
  * checkpoint, so the log always describes one moment.
  */
-import type { DispatchSource } from '../../src/delivery/dispatch.ts';
+import type { DispatchSource, QueueFilter } from '../../src/delivery/dispatch.ts';
 import { isMoveRecord, type MoveRecord } from '../../src/delivery/move.ts';
 import type { Queue, QueueEnvironment } from '../../src/delivery/queue.ts';
 import { type QueueRecord, QueueState } from '../../src/delivery/queue-state.ts';
@@ -21,6 +21,7 @@ import type { BrokerClient } from '../delivery/broker-client.ts';
 import { Mover } from '../delivery/mover.ts';
 import { RecordReader } from '../delivery/record-reader.ts';
 import { FirstDeadline } from '../messaging/first-deadline.ts';
+import { layoutPorts, SchemaLayouts } from '../messaging/schema-layouts.ts';
 import { securityOf } from '../requests/security.ts';
 import type { StateLog } from '../state/log.ts';
 import type { StateCodec } from '../state/record.ts';
@@ -80,7 +81,8 @@ export class Engine implements QueueEnvironment, DispatchSource {
   awaitingCommit = 0;
   readonly #stateLog: StateLog<CoordinatorRecord>;
   readonly #checkpointTimer: FirstDeadline;
-  readonly #filters = new WeakMap<QueueSettings, Filter>();
+  readonly #filters = new WeakMap<QueueSettings, QueueFilter>();
+  #layouts: SchemaLayouts | undefined;
   readonly #waiting: (() => void)[] = [];
   readonly #committed: (() => void)[][] = [];
   #mustCheckpoint = false;
@@ -158,13 +160,26 @@ export class Engine implements QueueEnvironment, DispatchSource {
     return this.full || this.exceedsShare(queue);
   }
 
-  filterOf({ settings }: Queue): Filter | undefined {
+  filterOf({ settings }: Queue): QueueFilter | undefined {
     if (settings.filter === '') return undefined;
     if (!this.#filters.has(settings)) {
       const compiled = compileFilter(settings.filter);
-      if (compiled.ok) this.#filters.set(settings, compiled.value);
+      if (compiled.ok) this.#filters.set(settings, this.#withLayouts(compiled.value));
     }
     return this.#filters.get(settings);
+  }
+
+  #withLayouts(filter: Filter): QueueFilter {
+    if (!filter.readsValue) return (message) => filter(message);
+    this.#layouts ??= new SchemaLayouts(this.client.metadata, layoutPorts(this.client.context));
+    const layouts = this.#layouts;
+    const evaluate: QueueFilter = (message, queue) => {
+      const missing = layouts.missingFor(message.value);
+      if (missing === null) return filter(message, layouts.of);
+      layouts.load(missing, () => this.state.has(queue) && queue.wake(), queue);
+      return 'loading';
+    };
+    return Object.assign(evaluate, { readsValue: true } as const);
   }
 
   lookup(log: PartitionId, offset: number, queue: Queue, uncommitted = false): Lookup {

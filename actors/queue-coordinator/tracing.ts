@@ -12,10 +12,17 @@ const NO_BATCH = new Uint8Array(0);
 export function traceMessage(engine: Engine, traced: TracedMessage): CoordinatorTraces {
   const log = engine.client.topics.get(traced.topic)?.partitions[traced.partition];
   if (log === undefined) return { traces: [], complete: false };
-  const message = { ...traced, value: null, log, logOffset: traced.offset, batch: NO_BATCH, ticket: null };
+  const message = {
+    ...traced,
+    value: traced.value ?? null,
+    log,
+    logOffset: traced.offset,
+    batch: NO_BATCH,
+    ticket: null,
+  };
   const traces: QueueTrace[] = [];
   for (const addressee of addresseesOf(engine, message)) {
-    const found = whereabouts(engine, addressee, message);
+    const found = whereabouts(engine, addressee, message, traced.value !== undefined);
     if (found === null) continue;
     if (traces.length === TRACES_MAX) return { traces, complete: false };
     traces.push({ ...addressee.recipient, ...found });
@@ -42,12 +49,15 @@ function whereabouts(
   engine: Engine,
   { queue: handle, since, isRecreated = false, otherwise, deadLetterTopic: target }: Addressee,
   message: StoredMessage,
+  hasValue: boolean,
 ): (Whereabouts & Pick<QueueTrace, 'deadLetterTopic'>) | null {
   const queue = handle as Queue | null;
+  const filter = queue === null ? undefined : engine.filterOf(queue);
+  const passes = filter?.readsValue && !hasValue ? 'loading' : filter?.(message, queue as Queue);
   const inquiry: Inquiry = {
     message,
     now: engine.now,
-    passesFilter: queue === null || engine.filterOf(queue)?.(message) !== false,
+    passesFilter: passes !== false,
     routedSince: since ?? 0,
     isRecreated,
   };
@@ -57,6 +67,7 @@ function whereabouts(
   if (isRouted && (engine.state.routed.get(message.log) ?? Number.POSITIVE_INFINITY) <= message.offset)
     return { state: 'waiting', reason: 'it is not routed yet' };
   if (otherwise !== undefined || queue === null) return otherwise ?? null;
+  if (passes === 'loading') return { state: 'unknown', reason: "it is finished, or did not match the queue's filter" };
   const deadLetterTopic = target ?? queue.settings.deadLetterTopic;
   return { ...finishedState(queue, inquiry), ...(deadLetterTopic && { deadLetterTopic }) };
 }

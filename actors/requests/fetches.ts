@@ -15,7 +15,7 @@ import type { FetchRequest } from '../../src/requests/request.ts';
 import { FETCH_PARTITION_BYTES } from '../heap-budget.ts';
 import type { PartitionRequest, PartitionResponse } from '../partition/contract.ts';
 import { partitionAddress } from '../partition/contract.ts';
-import { filtering } from './fetch-filter.ts';
+import { FetchFilter, filtering } from './fetch-filter.ts';
 import { leaderOfReadable, locateReadable } from './readable.ts';
 import { type Done, NO_HOLDS, RESPONSE_MS_MAX, type RequestContext, refuse } from './request-context.ts';
 
@@ -27,7 +27,7 @@ const HINTS_MAX = 1_024;
 /** A read-ahead hint; it has no reply. */
 const TAKEN: PartitionRequest = { type: 'taken', request: 0 };
 
-const filterBytes = (filter: string): number => 2 * filter.length;
+const filterBytes = (filter = ''): number => 2 * filter.length;
 
 interface Waiting {
   readonly done: Done;
@@ -43,7 +43,7 @@ class OpenSession {
   busy = false;
   /** Heap budget reserved for the session's partitions, including those being added. */
   reservedBytes = 0;
-  filter = '';
+  filter: FetchFilter | null = null;
 
   constructor(number: number) {
     this.number = number;
@@ -126,7 +126,7 @@ export class Fetches {
     }
     if (!this.#reserveBudget(request, done)) return undefined;
     const opened = new OpenSession(++this.#lastSession);
-    opened.filter = filter;
+    if (filter !== '') opened.filter = new FetchFilter(this.#context, filter, compiled.value.readsValue === true);
     opened.reservedBytes = filterBytes(filter);
     this.#sessions.set(opened.number, opened);
     return opened;
@@ -141,7 +141,7 @@ export class Fetches {
 
   /** Releases the budget reserved for duplicate, dropped or failed partitions. */
   #releaseBudget(session: OpenSession): void {
-    const bytes = session.machine.wanted * FETCH_PARTITION_BYTES + filterBytes(session.filter);
+    const bytes = session.machine.wanted * FETCH_PARTITION_BYTES + filterBytes(session.filter?.expression);
     if (bytes >= session.reservedBytes) return;
     this.#context.heapBudget.release(session.reservedBytes - bytes);
     session.reservedBytes = bytes;
@@ -155,7 +155,7 @@ export class Fetches {
 
   #close(session: OpenSession): void {
     this.#sessions.delete(session.number);
-    session.filter = '';
+    session.filter = null;
     this.#step(session, () => session.machine.close());
   }
 
@@ -261,7 +261,7 @@ export class Fetches {
         } as const;
         return principal === undefined ? read : { ...read, principal };
       },
-      filtering(this.#context.jobs, session.filter, (response) => {
+      filtering(session.filter, (response) => {
         this.#bytesHeld -= bytesMax;
         this.#step(session, () => {
           const denied = this.#context.denyRead?.(of.topic);

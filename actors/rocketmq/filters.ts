@@ -1,6 +1,5 @@
 /** Compiles the tag and SQL92 expressions of one connection, which clients repeat in every request. */
-import { compileFilter, FILTER_CHARS_MAX, tagFilter } from '../../src/model/filter/filter.ts';
-import type { MessageContent } from '../../src/model/message.ts';
+import { type Filter as Compiled, compileFilter, FILTER_CHARS_MAX, tagFilter } from '../../src/model/filter/filter.ts';
 import { quoteShort } from '../../src/model/text.ts';
 import { RocketmqError } from '../../src/protocols/rocketmq/errors.ts';
 
@@ -10,7 +9,7 @@ const CHARS_KEPT = 2 * FILTER_CHARS_MAX;
 export interface Filter {
   /** The value for a queue's `filter` setting. */
   readonly setting: string;
-  readonly matches: (message: MessageContent) => boolean;
+  readonly matches: Compiled;
 }
 
 export class Filters {

@@ -10,11 +10,17 @@ import type { IndexEntry } from './queue-index.ts';
 import type { Gap, Lookup } from './record-cache.ts';
 import type { Slot } from './window.ts';
 
+export interface QueueFilter {
+  (message: StoredMessage, queue: Queue): boolean | 'loading';
+  readonly readsValue?: true;
+}
+
 export interface DispatchSource {
   readonly now: number;
   /** Queue memory is used up for this queue, so its window must stay small. */
   isFullFor(queue: Queue): boolean;
-  filterOf(queue: Queue): ((message: StoredMessage) => boolean) | undefined;
+  /** The filter returns `loading` while it lacks the schema of the value, and wakes the queue later. */
+  filterOf(queue: Queue): QueueFilter | undefined;
   /** After `loading` or `end`, it wakes the queue. */
   lookup(log: PartitionId, offset: number, queue: Queue, uncommitted?: boolean): Lookup;
 }
@@ -35,6 +41,8 @@ interface Share {
 const STEPS_MAX = 10_000;
 /** Evaluating a filter counts as one step for each 128 of its characters. */
 const FILTER_STEP_SHIFT = 7;
+/** Reading a value counts as one step for each 32 of its bytes. */
+const VALUE_STEP_SHIFT = 5;
 /** The window of a fully ordered queue whose consumer takes runs. */
 const RUN_MAX = 1_024;
 const BYTES_MAX = 2 * MIB;
@@ -174,7 +182,10 @@ export class Dispatch {
       if (ordered && !this.#assignKeys()) return 'loading';
       const expiresAt = window.backlog.indexed ? entry.expiresAt : queue.expiryOf(message);
       this.#steps += queue.settings.filter.length >> FILTER_STEP_SHIFT;
-      if (this.#filter?.(message) === false) window.finish(slot);
+      if (this.#filter?.readsValue) this.#steps += (message.value?.length ?? 0) >> VALUE_STEP_SHIFT;
+      const passes = this.#filter?.(message, queue);
+      if (passes === 'loading') return passes;
+      if (passes === false) window.finish(slot);
       else if (slot.state !== 'ready' && !this.#continuesRun(slot)) continue;
       else if (expiresAt > 0 && expiresAt < now) queue.discard(slot, 'expired');
       else {

@@ -13,6 +13,8 @@ export const formatDocument = (format: 4 | 5, feature: string): DocumentWrite =>
   json: 'true',
 });
 
+export const VALUE_FILTER_FORMAT = formatDocument(5, 'value-filters');
+
 export function formatNeeded(metadata: SharedMetadata): number {
   const { documents } = metadata;
   const features = documents.list(FORMATS_DOCUMENTS);

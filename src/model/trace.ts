@@ -5,8 +5,9 @@ import type { RecordOrigin } from './plugins.ts';
 /** In place of an extension's name: the command is a {@link TracedMessage}, and goes to every queue coordinator. */
 export const TRACE_COMMAND = 'trace';
 
-/** No routing rule or filter reads the value. */
-export type TracedMessage = Omit<PublishedMessage, 'value'>;
+/** Only a filter reads the value. It goes to every coordinator, so it is left out if it is larger than this. */
+export const TRACED_VALUE_BYTES_MAX = 65_536;
+export type TracedMessage = Omit<PublishedMessage, 'value'> & Partial<Pick<PublishedMessage, 'value'>>;
 
 export type TraceState =
   | 'waiting'

@@ -2,6 +2,7 @@
 import { createHash } from 'node:crypto';
 import { JSON_DEPTH_MAX, nestsTooDeep, stringifyExact } from '../model/json.ts';
 import { MIB } from '../model/limits.ts';
+import type { Layout } from '../model/values/layout.ts';
 import { formatOf, type TypedSource } from './registry.ts';
 
 const DECODED_CHARS_MAX = 4 * MIB;
@@ -45,6 +46,8 @@ export const JOBS = {
       throw new Error(`as JSON it would have more than ${DECODED_CHARS_MAX} characters`);
     return text;
   },
+
+  layout: async (source: TypedSource): Promise<Layout> => (await formatOf(source)).layout(source),
 
   /** Turns `.proto` text into a base64 descriptor, or the reverse. */
   async convertProtobuf(source: TypedSource, to: 'serialized' | 'text'): Promise<string> {

@@ -7,6 +7,7 @@ import {
   type SchemaDocuments,
   type SubjectVersion,
   schemaDocumentKey,
+  sourceOf,
 } from '../model/metadata/schemas.ts';
 import type { SchemaFormat, SchemaSource } from './formats/format.ts';
 
@@ -197,18 +198,7 @@ export class Registry {
   }
 
   source(schema: Schema): TypedSource {
-    const texts = new Map<string, string>();
-    const visit = ({ references }: Schema): void => {
-      for (const { name, subject, version } of references) {
-        if (texts.has(name)) continue;
-        const referenced = this.schema(this.find(subject, version, true).id);
-        visit(referenced);
-        texts.set(name, referenced.schema);
-      }
-    };
-    visit(schema);
-    const references = [...texts].map(([name, text]) => ({ name, text }));
-    return { schemaType: schema.schemaType, text: schema.schema, references };
+    return sourceOf(schema, ({ subject, version }) => this.schema(this.find(subject, version, true).id));
   }
 }
 

@@ -1,13 +1,8 @@
 /** Checks keys and values against the subjects that their topic is bound to. */
 import type { SchemaBinding } from '../model/metadata/schemas.ts';
+import { FRAME_BYTES, schemaIdOf } from '../model/values/layout.ts';
 import type { Validate } from './formats/format.ts';
 import { formatOf, type Registry } from './registry.ts';
-
-/** Confluent's wire format: a zero byte and the schema id as a big-endian int32. */
-export const FRAME_BYTES = 5;
-
-export const schemaIdOf = (payload: Buffer): number | null =>
-  payload.length >= FRAME_BYTES && payload[0] === 0 ? payload.readInt32BE(1) : null;
 
 /** Returns the reason for rejecting the payload, or null. */
 type CheckPayload = (payload: Buffer) => string | null;

@@ -11,6 +11,7 @@ import { testConsole, testDependencies } from '../support/console.ts';
 import { apiClient } from '../support/http.ts';
 import { TestNode } from '../support/node.ts';
 import { until } from '../support/until.ts';
+import { framed } from './framed.ts';
 import { indexFiles, range, START, sendOrders, valuesFound } from './orders.ts';
 
 const node = await TestNode.start({
@@ -230,4 +231,41 @@ test('lookups follow appends and retention, and turning the index off deletes it
   );
   await run(`topic alter ${topic} --set keyIndex=false`);
   await until('the deletion', async () => (await filesOf(topic)).length === 0, { retryErrors: true });
+});
+
+test('readers, queues and the search filter on fields of JSON and of registered schemas', async (t) => {
+  const register = async (subject: string, schemaType: string, schema: string): Promise<number> => {
+    const url = `http://127.0.0.1:${node.adminPort}/registry/subjects/${subject}/versions`;
+    const response = await fetch(url, { method: 'POST', body: JSON.stringify({ schemaType, schema }) });
+    return ((await response.json()) as { id: number }).id;
+  };
+  const avro = await register('a', 'AVRO', '{"type":"record","name":"R","fields":[{"name":"temp","type":"int"}]}');
+  const proto = await register('p', 'PROTOBUF', 'syntax = "proto3"; message R { int32 temp = 1; }');
+  const values = [20, 40].flatMap((temp) => [
+    Buffer.from('not JSON'),
+    framed(1_000, Buffer.of(temp)),
+    Buffer.from(JSON.stringify({ temp })),
+    framed(avro, Buffer.of(2 * temp)),
+    framed(proto, Buffer.of(0, 8, temp)),
+  ]);
+  const [topic, filter] = ['readings', '$.temp > 30'];
+  await admin.createTopic(topic, { partitions: 1 });
+  const producer = client.producer({ compression: 'gzip' });
+  await Promise.all(values.map((value) => producer.send({ topic, value })));
+
+  const offsets: number[] = [];
+  const worker = client.queue({ queue: 'hot', topics: topic, filter });
+  for await (const message of worker) {
+    await message.ack();
+    if (offsets.push(message.offset) === 3) break;
+  }
+  t.deepEqual(offsets, [7, 8, 9]);
+  t.is((await admin.queues.describe('hot')).settings.filter, filter);
+  t.is(await run(`sub ${topic} -o beginning -n 3 -f %o,`, '--filter', filter), '7,8,9,');
+  const url = `http://127.0.0.1:${node.adminPort}/api/v1/topics/${topic}/messages?${new URLSearchParams({ filter })}`;
+  const { items } = (await (await fetch(url)).json()) as { items: { offset: number }[] };
+  t.deepEqual(
+    items.map(({ offset }) => offset),
+    [7, 8, 9],
+  );
 });

@@ -5,6 +5,7 @@ import { redefine } from '../../../src/delivery/definition.ts';
 import { NO_SECURITY } from '../../../src/model/access.ts';
 import { unreachable } from '../../../src/model/assert.ts';
 import { failed, fault, ok, type Result } from '../../../src/model/faults.ts';
+import { FILTER_NOT_UPGRADED, needsUpgrade, unmarkFilter } from '../../../src/model/filter/filter.ts';
 import {
   GROUP_LIMIT_DOCUMENTS,
   type GroupLimits,
@@ -42,8 +43,10 @@ export function namedQueueCall(context: RequestContext, request: NamedQueueReque
       break;
     case 'defineQueue': {
       const topics = [...new Set(request.topics)];
+      const { filter } = request.settings ?? {};
+      const change = filter ? { ...request, settings: { ...request.settings, filter: unmarkFilter(filter) } } : request;
       const settle = gatherWhole<Topic>(topics.length, done, (found) =>
-        withSources(context, request, done, (sources) => define(context, request, found, sources, done)),
+        withSources(context, change, done, (sources) => define(context, change, found, sources, done)),
       );
       for (const [index, topic] of topics.entries()) context.topics.lookUp(topic, (found) => settle(index, found));
       break;
@@ -108,6 +111,8 @@ function define(
     const { kind, settings, share } = next.value;
     if (kind === 'unused' && request.share === undefined)
       return failed('UNKNOWN_QUEUE', `queue ${name} does not exist`);
+    if (needsUpgrade(request.settings?.filter, context.metadata.cluster.featureLevel))
+      return { ok: false, fault: FILTER_NOT_UPGRADED };
     if (topics.some((topic) => topic.name === settings.deadLetterTopic))
       return failed('INVALID_SETTING', `queue ${name} cannot consume its own dead-letter topic`);
     if (kind === 'unused' && Object.keys({ ...settings, ...share }).length === 0) return ok(null);

@@ -7,6 +7,7 @@ import type { Topic } from '../../../src/model/topic.ts';
 import { errorOf, RocketmqError, unwrap } from '../../../src/protocols/rocketmq/errors.ts';
 import { splitPhysicalOffset } from '../../../src/protocols/rocketmq/names.ts';
 import { resume } from '../../messaging/continuation.ts';
+import { layoutPorts, SchemaLayouts } from '../../messaging/schema-layouts.ts';
 import { type Task, wait } from '../../messaging/task.ts';
 import type { PartitionRequest, PartitionResponse } from '../../partition/contract.ts';
 import { RESPONSE_MS_MAX } from '../../requests/request-context.ts';
@@ -36,6 +37,7 @@ export class LogReader {
   readonly #topicOfLog = new Map<PartitionId, TopicId>();
   #keptBytes = 0;
   #expiring = false;
+  #layouts: SchemaLayouts | undefined;
 
   constructor(session: Session) {
     this.#session = session;
@@ -72,6 +74,20 @@ export class LogReader {
         `offsets ${offset} to ${span.next - 1} of ${topic.name} queue ${queueId} are unreadable`,
       );
     return { ...span, begin, end };
+  }
+
+  get layouts(): SchemaLayouts {
+    const { requestContext, context } = this.#session.connection;
+    this.#layouts ??= new SchemaLayouts(requestContext.metadata, layoutPorts(context));
+    return this.#layouts;
+  }
+
+  /** Loads the schemas that a filter needs to read the page's values. The first comes last, so it is not evicted. */
+  *loadLayouts({ messages }: Page): Task {
+    for (const { value } of messages.toReversed()) {
+      const missing = this.layouts.missingFor(value);
+      if (missing !== null) yield* wait<string>((then) => this.layouts.load(missing, then));
+    }
   }
 
   /** Keeps the messages from index `from` on, if there are any and memory allows. */

@@ -81,6 +81,7 @@ export function* pull(exchange: Exchange): Task<Outgoing> {
     }
     requireConsumable(caller, group, topic);
     if (!mayRead) return response(STATUS.noMatch, offset, page);
+    if (filter.matches.readsValue) yield* peer.reader.loadLayouts(page);
     const { messages, bytes, next, scanned } = select(exchange, topic, page, filter);
     caller.session.delivered(topic.id, group, messages.length, bytes);
     if (messages.length > 0)
@@ -104,8 +105,10 @@ function select({ fields, peer }: Exchange, topic: Topic, page: Page, { matches 
   let bytes = 0;
   let used = 0;
   for (const record of page.messages) {
+    const layouts = matches.readsValue && peer.reader.layouts;
+    if (layouts && (layouts.missingFor(record.value) !== null || (used > 0 && context.monotonic() > deadline))) break;
     used++;
-    if (matches(record)) {
+    if (matches(record, layouts?.of)) {
       const encoded = peer.encode(topic, record);
       bytes += encoded.length;
       if (messages.push(encoded) >= messagesMax || bytes >= bytesMax) break;

@@ -6,7 +6,9 @@ import type { Filter } from '../../model/filter/filter.ts';
 import { id, type Offset, type PartitionIndex } from '../../model/ids.ts';
 import { KIB, MIB } from '../../model/limits.ts';
 import type { Topic } from '../../model/topic.ts';
+import { schemaIdOf } from '../../model/values/layout.ts';
 import type { FetchReply } from '../../requests/request.ts';
+import type { Layouts } from '../../schemas/layouts.ts';
 import type { Session } from '../session.ts';
 
 /** The offsets that remain to be read: from `low` up to, but not including, `high`. */
@@ -21,6 +23,7 @@ export interface ScanOptions {
   readonly limit: number;
   readonly search: string;
   readonly filter: Filter;
+  readonly layouts: Layouts;
 }
 
 /** A request that reaches one of these limits returns what it has, with a cursor. */
@@ -162,7 +165,7 @@ export async function scan(
   session: Session,
   topic: Topic,
   ranges: readonly Range[],
-  { backwards, limit, search, filter }: ScanOptions,
+  { backwards, limit, search, filter, layouts }: ScanOptions,
 ): Promise<{ messages: Message[]; scanned: number }> {
   const windowBytes = Math.min(MIB, Math.floor(WINDOWS_BYTES_MAX / ranges.length));
   const scans = ranges.map((range) => new PartitionScan(session, topic, range, backwards, windowBytes));
@@ -186,7 +189,8 @@ export async function scan(
     if (next.head === undefined) break;
     const message = next.take();
     scanned++;
-    if (!filter(message) || (text !== '' && !contains(message, text))) continue;
+    if (filter.readsValue && schemaIdOf(message.value) !== null) await layouts.load([message.value]);
+    if (!filter(message, layouts.of) || (text !== '' && !contains(message, text))) continue;
     messages.push(message);
     bytes += sizeOf(message);
   }

@@ -3,6 +3,7 @@ import { type Static, type TObject, Type } from '@sinclair/typebox';
 import type { TimedPosition } from '../../client/position.ts';
 import { compileFilter } from '../../model/filter/filter.ts';
 import type { Topic } from '../../model/topic.ts';
+import type { Layouts } from '../../schemas/layouts.ts';
 import { type Api, natural, oneOf } from '../api.ts';
 import { invalid, toApiError } from '../errors.ts';
 import { CURSOR, CURSOR_PARTITIONS_MAX, formatCursor, parseCursor } from '../messages/cursor.ts';
@@ -22,7 +23,11 @@ const READ = {
     maxLength: 1_000,
     description: 'Text in the key, value or headers, in any case.',
   }),
-  filter: Type.String({ default: '', maxLength: 4_000, description: "A condition on headers, such as region = 'eu'." }),
+  filter: Type.String({
+    default: '',
+    maxLength: 4_000,
+    description: "A condition on headers and fields, such as region = 'eu' AND $.temp > 30.",
+  }),
   limit: Type.Integer({ default: 50, minimum: 1, maximum: 1_000 }),
   waitMs: Type.Integer({
     default: 0,
@@ -38,7 +43,8 @@ export function messageRoutes(api: Api): void {
   api.get(
     '/topics/:topic/messages',
     { summary: 'Read or search committed messages', access: 'delegated', query: READ },
-    ({ session, params, query }) => readMessages(session, params.topic, query),
+    ({ session, params, query }) =>
+      readMessages(session, params.topic, query, api.schemas.layoutsFor(session.principal)),
   );
 
   api.post(
@@ -65,7 +71,7 @@ export function messageRoutes(api: Api): void {
   );
 }
 
-async function readMessages(session: Session, name: string, query: ReadQuery) {
+async function readMessages(session: Session, name: string, query: ReadQuery, layouts: Layouts) {
   const [first, second] = (['offset', 'timestamp', 'group'] as const).filter((field) => query[field] !== undefined);
   if (second !== undefined) throw invalid(second, `cannot be combined with ${first}`);
   session.require('read', { type: 'topic', name });
@@ -81,7 +87,12 @@ async function readMessages(session: Session, name: string, query: ReadQuery) {
     await session.waiting(() => fetchOnce(session, topic, ranges, 1, query.waitMs));
     ranges = await rangesOf(session, topic, { ...query, cursor: cursorOf(ranges) });
   }
-  const { messages, scanned } = await scan(session, topic, ranges, { ...query, backwards, filter: filter.value });
+  const { messages, scanned } = await scan(session, topic, ranges, {
+    ...query,
+    backwards,
+    filter: filter.value,
+    layouts,
+  });
   return { items: messages.map(messageJson), scanned, cursor: cursorOf(ranges), more: hasMore(ranges) };
 }
 

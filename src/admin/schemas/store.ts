@@ -6,6 +6,7 @@ import { MIB } from '../../model/limits.ts';
 import { SCHEMAS_NAMESPACE } from '../../model/metadata/schemas.ts';
 import type { Change, Workspace } from '../../schemas/changes.ts';
 import { Fingerprints } from '../../schemas/fingerprints.ts';
+import { Layouts } from '../../schemas/layouts.ts';
 import { documentWrite, Registry, RegistryError, type RegistryUpdate } from '../../schemas/registry.ts';
 import type { Broker } from '../broker.ts';
 import { JobQueue } from './job-queue.ts';
@@ -37,6 +38,14 @@ export class RegistryStore {
 
   async workspaceOf({ user }: Principal): Promise<Workspace> {
     return { registry: await this.read(), fingerprints: this.#fingerprints, run: this.#jobs.runnerFor(user) };
+  }
+
+  /** For one request. The schema process parses the schemas. */
+  layoutsFor({ user }: Principal): Layouts {
+    return new Layouts(
+      () => this.read(),
+      (source) => this.#jobs.runnerFor(user)('layout', source),
+    );
   }
 
   /** `decide` runs again if the registry changes before the result is stored. */

@@ -17,6 +17,7 @@ import {
   type QueueTrace,
   type Recipient,
   TRACE_COMMAND,
+  TRACED_VALUE_BYTES_MAX,
   type TracedMessage,
   type Whereabouts,
 } from '../../model/trace.ts';
@@ -140,10 +141,24 @@ export class Tracer {
     return names.filter((name) => !elsewhere.has(name));
   }
 
-  async #queues({ topic: name, partition, offset, timestamp, key, headers }: Message): Promise<CoordinatorTraces> {
+  async #queues({
+    topic: name,
+    partition,
+    offset,
+    timestamp,
+    key,
+    headers,
+    value,
+  }: Message): Promise<CoordinatorTraces> {
     const { topic } = await this.#topic(name);
     const place = { topic: topic.id, partition: id<never>(partition), offset: id<never>(offset) };
-    const command: TracedMessage = { ...place, timestamp, key, headers };
+    const command: TracedMessage = {
+      ...place,
+      timestamp,
+      key,
+      headers,
+      ...((value?.length ?? 0) <= TRACED_VALUE_BYTES_MAX && { value }),
+    };
     const reply = await this.#api.broker.call({ call: 'queueCommand', extension: TRACE_COMMAND, scope: '', command });
     const { traces, complete } = reply.result as CoordinatorTraces;
     return { traces: traces.filter((trace) => this.#maySee(trace)), complete };

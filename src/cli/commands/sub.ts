@@ -46,7 +46,10 @@ export function subCommand(context: CommandContext): Command {
     .option('-g, --group <name>', 'join this consumer group and commit the printed messages')
     .option('-q, --queue <name>', 'work on this queue and ack the printed messages; --from defaults to beginning')
     .option('-p, --partition <number>', 'read only this partition (repeatable)', collect, [])
-    .option('--filter <condition>', 'let the node send only messages whose headers meet this SQL92 condition')
+    .option(
+      '--filter <condition>',
+      'let the node send only messages that meet this SQL92 condition on headers and $.fields',
+    )
     .option('--tag <tag>', 'let the node send only messages with this tag header (repeatable)', collect, [])
     .option('-r, --regex', 'treat the topics as regular expressions that match whole names')
     .option('-w, --wait', 'wait for topics that do not exist yet (the default on a terminal or with --group)')

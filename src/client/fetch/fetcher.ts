@@ -4,6 +4,7 @@
  * resumes at each stream's fetch offset.
  */
 
+import { markFilter } from '../../model/filter/filter.ts';
 import { KIB, MIB } from '../../model/limits.ts';
 import type { FetchReply, FetchRequest, Reply } from '../../requests/request.ts';
 import type { TopicIdPartition } from '../../requests/topic-id-partition.ts';
@@ -187,7 +188,7 @@ export class Fetcher {
     return {
       call: 'fetch',
       session: session.number,
-      ...(filter && session.number === 0 && { filter }),
+      ...(filter && session.number === 0 && { filter: markFilter(filter) }),
       ...session.change(wanted, PART_BYTES_MAX),
       bytesMin: 1,
       bytesMax: Math.min(

@@ -1,11 +1,12 @@
 /** The `filter` option of readers, consumers and queues. */
 
-import { compileFilter, headerSetFilter } from '../../model/filter/filter.ts';
+import { compileFilter, headerSetFilter, markFilter } from '../../model/filter/filter.ts';
 import { CallboardError } from '../errors.ts';
 
 /**
- * An SQL92 condition on the headers, or sets of accepted values. With several sets, a message must match each.
+ * An SQL92 condition on the headers and on fields of the value, or sets of accepted values. With several sets, a message must match each.
  * @example "region = 'eu' AND total > 100"
+ * @example '$.temp > 30'
  * @example { tags: ['paid', 'shipped'], headers: { region: ['eu', 'us'] } }
  */
 export type MessageFilter =
@@ -23,6 +24,9 @@ export function filterExpression(filter: MessageFilter = ''): string {
   if (!compiled.ok) throw new CallboardError('INVALID_OPTION', compiled.fault.message);
   return expression;
 }
+
+export const withMarkedFilter = <Settings extends { readonly filter?: string }>(settings: Settings): Settings =>
+  typeof settings.filter === 'string' ? { ...settings, filter: markFilter(settings.filter) } : settings;
 
 function setsExpression(filter: Exclude<MessageFilter, string>): string {
   const { tags, headers, ...unknown } = filter ?? {};

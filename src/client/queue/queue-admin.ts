@@ -11,7 +11,7 @@ import {
   type QueueWorker,
 } from '../../model/queue.ts';
 import { CallboardError } from '../errors.ts';
-import { filterExpression, type MessageFilter } from '../fetch/filter.ts';
+import { filterExpression, type MessageFilter, withMarkedFilter } from '../fetch/filter.ts';
 import type { TopicPartition } from '../message.ts';
 import type { CallOptions } from '../network/call.ts';
 import type { ReconnectingConnection } from '../network/reconnecting-connection.ts';
@@ -92,14 +92,17 @@ export class QueueAdmin {
     );
     const topics = found.map(({ id }) => id);
     return (
-      await this.#connection.call({ call: 'defineQueue', name, create: 'native', topics, settings, from }, options)
+      await this.#connection.call(
+        { call: 'defineQueue', name, create: 'native', topics, settings: withMarkedFilter(settings), from },
+        options,
+      )
     ).definition;
   }
 
   /** @example await queues.alter('work', { paused: true }); */
   async alter(name: string, change: WithUnits<QueueSettings>, options: CallOptions = {}): Promise<QueueSettings> {
     checkOptions(this.#connection.reporter, 'queues.alter()', options, CALL_OPTIONS);
-    const settings = withoutUnits(change);
+    const settings = withMarkedFilter(withoutUnits(change));
     const { definition } = await this.#connection.call({ call: 'defineQueue', name, settings }, options);
     return { ...QUEUE_DEFAULTS, ...definition.settings };
   }

@@ -1,8 +1,17 @@
 /** The operators of the filter language, in SQL's three-valued logic. Null is both a missing value and UNKNOWN. */
 
-export type Value = string | number | bigint | boolean | null;
-/** Returns the text of a message's property. */
-export type Properties = (name: string) => string | null;
+import type { Step } from '../values/cursor.ts';
+
+/** An object, an array or bytes. It is not NULL, and no comparison applies to it. */
+export const OPAQUE = Symbol('opaque');
+
+export type Value = string | number | bigint | boolean | typeof OPAQUE | null;
+export interface Properties {
+  /** Returns the text of a message's header. */
+  (name: string): string | null;
+  /** Present if the filter names fields of the value. */
+  field?: (path: readonly Step[]) => Value;
+}
 export type Operand = (properties: Properties) => Value;
 export type Condition = (properties: Properties) => boolean | null;
 
@@ -11,7 +20,7 @@ const DECIMAL = /^[+-]?(?:\d+(?:\.\d*)?|\.\d+)(?:e[+-]?\d+)?$/i;
 
 /** Large integers become bigints, so that 64-bit ids compare exactly. */
 export function toNumber(value: Value): number | bigint | null {
-  if (typeof value !== 'string') return typeof value === 'boolean' ? null : value;
+  if (typeof value !== 'string') return typeof value === 'boolean' || value === OPAQUE ? null : value;
   if (value.length > NUMBER_CHARS_MAX || !DECIMAL.test(value)) return null;
   const number = Number(value);
   return Number.isSafeInteger(number) || /[.e]/i.test(value) ? number : BigInt(value);

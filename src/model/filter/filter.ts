@@ -1,13 +1,22 @@
 /** Message filters. Tags and header sets are translated to SQL92, so the broker stores and evaluates only one form. */
 
-import { failed, ok, type Result } from '../faults.ts';
+import { failed, fault, ok, type Result } from '../faults.ts';
 import type { MessageContent } from '../message.ts';
 import { headerText, PROPERTY } from '../properties.ts';
+import type { LayoutOf } from '../values/layout.ts';
 import type { Properties } from './conditions.ts';
+import { fieldsOf, selectionOf } from './fields.ts';
 import { parseCondition } from './parser.ts';
 import { FilterSyntaxError } from './tokens.ts';
 
-export type Filter = (message: Pick<MessageContent, 'headers'>) => boolean;
+export interface Filter {
+  (message: Pick<MessageContent, 'headers'> & { readonly value?: Uint8Array | null }, layoutOf?: LayoutOf): boolean;
+  /** It names fields, so it needs the value, and the layout of the value's schema. */
+  readonly readsValue?: true;
+}
+
+/** Nodes below this feature level take a field for the name of a header. */
+export const VALUE_FILTER_LEVEL = 5;
 
 /** Room for a set of 500 values of 256 characters. */
 export const FILTER_CHARS_MAX = 131_072;
@@ -28,13 +37,43 @@ export function compileFilter(expression: string): Result<Filter> {
       `the filter has ${expression.length} characters; the limit is ${FILTER_CHARS_MAX}`,
     );
   try {
-    const condition = parseCondition(expression);
-    return ok(({ headers }) => condition(propertiesOf(headers)) === true);
+    const { condition, paths } = parseCondition(expression);
+    if (paths.length === 0) return ok(({ headers }) => condition(propertiesOf(headers)) === true);
+    const selection = selectionOf(paths);
+    const filter: Filter = ({ headers, value }, layoutOf) => {
+      const properties = propertiesOf(headers);
+      properties.field = fieldsOf(value, selection, layoutOf);
+      return condition(properties) === true;
+    };
+    return ok(Object.assign(filter, { readsValue: true } as const));
   } catch (error) {
     if (error instanceof FilterSyntaxError) return failed('INVALID_REQUEST', error.message);
     throw error;
   }
 }
+
+export function readsValue(expression: string | undefined): expression is string {
+  const compiled = expression?.includes('$') ? compileFilter(expression) : undefined;
+  return compiled?.ok === true && compiled.value.readsValue === true;
+}
+
+export const FILTER_NOT_UPGRADED = fault(
+  'UNSUPPORTED_VERSION',
+  "a queue's filter can name fields of the value once every node is upgraded",
+);
+
+/** Whether some node of the cluster would misread the filter. */
+export const needsUpgrade = (expression: string | undefined, featureLevel: number): boolean =>
+  featureLevel < VALUE_FILTER_LEVEL && readsValue(expression);
+
+/** A client ends a filter with fields in this, which makes a node of an earlier release refuse it. */
+const FIELDS_MARK = '\n;';
+
+export const markFilter = (expression: string): string =>
+  readsValue(expression) && compileFilter(expression + FIELDS_MARK).ok ? expression + FIELDS_MARK : expression;
+
+export const unmarkFilter = (expression: string): string =>
+  expression.endsWith(FIELDS_MARK) ? expression.slice(0, -FIELDS_MARK.length) : expression;
 
 /** Remembers the last property, because long filters mostly test the same one many times. */
 function propertiesOf(headers: MessageContent['headers']): Properties {

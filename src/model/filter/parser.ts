@@ -6,11 +6,12 @@
  * and       = unary {AND unary}
  * unary     = NOT unary | predicate
  * predicate = operand [comparison operand | IS [NOT] NULL | [NOT] test]
- * operand   = ("+" | "-") operand | "(" or ")" | literal | name
+ * operand   = ("+" | "-") operand | "(" or ")" | literal | name | field
  * test      = BETWEEN operand AND operand | IN "(" literal {"," literal} ")" | (CONTAINS | STARTSWITH | ENDSWITH) string
  * ```
  */
 
+import type { Step } from '../values/cursor.ts';
 import {
   all,
   type Condition,
@@ -33,6 +34,9 @@ import { FilterSyntaxError, readToken, type Token } from './tokens.ts';
 const DEPTH_MAX = 32;
 const PREDICATES_MAX = 2_048;
 const MEMBERS_MAX = 20_000;
+const FIELDS_MAX = 256;
+/** For filters with fields, because each of these tests may search megabytes. */
+const CONTAINS_MAX = 16;
 
 const CONSTANTS = { TRUE: true, FALSE: false, NULL: null };
 const RESERVED = new Set(['AND', 'OR', 'NOT', 'IS', 'IN', 'BETWEEN', ...Object.keys(TEXT_TESTS)]);
@@ -52,22 +56,34 @@ const negative =
   };
 
 /** @throws FilterSyntaxError */
-export const parseCondition = (source: string): Condition => new Parser(source).parse();
+export const parseCondition = (source: string): Parsed => new Parser(source).parse();
+
+interface Parsed {
+  readonly condition: Condition;
+  /** The fields of the value that the condition reads. */
+  readonly paths: readonly (readonly Step[])[];
+}
 
 class Parser {
   readonly #source: string;
   #token: Token;
   #predicates = 0;
   #members = 0;
+  #searches = 0;
+  readonly #paths: (readonly Step[])[] = [];
 
   constructor(source: string) {
     this.#source = source;
     this.#token = readToken(source, 0);
   }
 
-  parse(): Condition {
+  parse(): Parsed {
     const condition = asCondition(this.#or(0));
-    return this.#token.type === 'end' ? condition : this.#expected('AND, OR or the end');
+    const paths = this.#paths;
+    if (paths.length > 0 && this.#searches > CONTAINS_MAX)
+      this.#fail(`more than ${CONTAINS_MAX} CONTAINS tests in a filter with fields`);
+    if (paths.length > 0) this.#accept(';');
+    return this.#token.type === 'end' ? { condition, paths } : this.#expected('AND, OR or the end');
   }
 
   #or(depth: number): Operand {
@@ -103,7 +119,7 @@ class Parser {
       this.#require('NULL');
       return (properties) => (left(properties) === null) !== negated;
     }
-    const endsHere = this.#token.type === 'end' || symbol === 'AND' || symbol === 'OR';
+    const endsHere = this.#token.type === 'end' || symbol === 'AND' || symbol === 'OR' || symbol === ';';
     if (symbol === ')' || (endsHere && type !== 'string' && type !== 'number')) return left;
     return this.#accept('NOT') ? not(this.#test(left, depth)) : this.#test(left, depth);
   }
@@ -116,6 +132,7 @@ class Parser {
       return all([low, this.#ordering(left, '<=', depth)]);
     }
     const test = this.#acceptFrom(TEXT_TESTS) ?? this.#expected('an operator such as =, IN or IS NULL');
+    if (test === TEXT_TESTS.CONTAINS) this.#searches++;
     const part = this.#literal('string');
     return compare(left, test, () => part);
   }
@@ -149,12 +166,20 @@ class Parser {
       this.#require(')');
       return inner;
     }
-    const { type, text } = this.#token;
+    const { type, text, path } = this.#token;
+    if (path !== undefined) return this.#field(path, text);
     const value = type === 'string' || type === 'number' ? this.#literal(type) : this.#acceptFrom(CONSTANTS);
     if (value !== undefined) return () => value;
     if (type === 'symbol' || type === 'end' || RESERVED.has(this.#keyword)) this.#expected('a name or a value');
     this.#advance();
     return (properties) => properties(text);
+  }
+
+  /** Earlier releases read `$.a` as a header's name, so that header stands in for a missing field. */
+  #field(path: readonly Step[], text: string): Operand {
+    if (this.#paths.push(path) > FIELDS_MAX) this.#fail(`more than ${FIELDS_MAX} fields`);
+    this.#advance();
+    return (properties) => properties.field?.(path) ?? properties(text);
   }
 
   #literal(type: 'string' | 'number'): Value {

@@ -19,6 +19,22 @@ export interface Schema {
   readonly references: readonly { readonly name: string; readonly subject: string; readonly version: number }[];
 }
 
+/** A schema's text with all direct and indirect references, dependencies first. */
+export function sourceOf(schema: Schema, resolve: (reference: Schema['references'][number]) => Schema) {
+  const texts = new Map<string, string>();
+  const visit = ({ references }: Schema): void => {
+    for (const reference of references) {
+      if (texts.has(reference.name)) continue;
+      const referenced = resolve(reference);
+      visit(referenced);
+      texts.set(reference.name, referenced.schema);
+    }
+  };
+  visit(schema);
+  const references = [...texts].map(([name, text]) => ({ name, text }));
+  return { schemaType: schema.schemaType, text: schema.schema, references };
+}
+
 /** A Protobuf schema is either `.proto` text or a FileDescriptorProto in base64. */
 export const isSerialized = (text: string): boolean => /^[A-Za-z0-9+/]+=*$/.test(text);
 

@@ -68,7 +68,7 @@ export function MessageBrowser({ topic, partitions, version }: { topic: string; 
       <Card>
         <div class="toolbar">
           <Search label="Search keys, values and headers" />
-          <Search label="Filter on headers: region = 'eu'" name="filter" />
+          <Search label="Filter: region = 'eu' AND $.temp > 30" name="filter" />
           <Select aria-label="Partitions" options={choices} value={partition} onChange={setPartition} />
           <Select
             aria-label="Start"

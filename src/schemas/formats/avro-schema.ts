@@ -1,5 +1,6 @@
 /** Parses an Avro schema (specification 1.12) into linked types, and into a form that is the same for all its spellings. */
 import { decimalOf, ExactNumber, parseExact } from '../../model/json.ts';
+import type { LogicalType } from '../../model/values/layout.ts';
 import type { SchemaSource } from './format.ts';
 
 const PRIMITIVES = ['null', 'boolean', 'int', 'long', 'float', 'double', 'bytes', 'string'] as const;
@@ -20,12 +21,12 @@ export interface AvroField {
 }
 export type AvroRecord = Named & { readonly kind: 'record'; readonly fields: AvroField[] };
 export type AvroType =
-  | { readonly kind: (typeof PRIMITIVES)[number] }
+  | { readonly kind: (typeof PRIMITIVES)[number]; readonly logical?: LogicalType }
   | { readonly kind: 'array' | 'map'; readonly items: AvroType }
   | { readonly kind: 'union'; readonly branches: readonly AvroType[] }
   | AvroRecord
   | (Named & { readonly kind: 'enum'; readonly symbols: readonly string[]; readonly default: unknown })
-  | (Named & { readonly kind: 'fixed'; readonly size: number });
+  | (Named & { readonly kind: 'fixed'; readonly size: number; readonly logical?: LogicalType });
 
 type Attributes = Readonly<Record<string, unknown>>;
 type Parsed = readonly [type: AvroType, canonical: unknown];
@@ -63,6 +64,15 @@ const canonicalOf = (json: Attributes, name: string, aliases: readonly string[])
   doc: json.doc ?? undefined,
 });
 
+/** The specification has an invalid logical type ignored. */
+function logicalOf({ logicalType: name, precision, scale = 0 }: Attributes): { logical?: LogicalType } {
+  if (name !== 'decimal') return typeof name === 'string' ? { logical: { name } } : {};
+  const [digits, fraction] = [Number(precision), Number(scale)];
+  const isValid =
+    Number.isInteger(digits) && Number.isInteger(fraction) && fraction >= 0 && digits >= Math.max(1, fraction);
+  return isValid ? { logical: { name, precision: digits, scale: fraction } } : {};
+}
+
 class Parser {
   readonly types = new Map<string, AvroType>(PRIMITIVES.map((kind) => [kind, { kind }]));
 
@@ -86,7 +96,9 @@ class Parser {
       ];
     }
     const [type, canonical] = this.parse(kind, namespace);
-    return [type, Object.keys(others).length === 0 ? canonical : { ...others, type: canonical }];
+    const annotated =
+      'logicalType' in json && this.types.get(type.kind) === type ? { ...type, ...logicalOf(json) } : type;
+    return [annotated, Object.keys(others).length === 0 ? canonical : { ...others, type: canonical }];
   }
 
   #union(json: readonly unknown[], namespace: string): Parsed {
@@ -116,7 +128,7 @@ class Parser {
     if (json.type === 'fixed') {
       const size = json.size as number;
       if (size !== (size | 0) || size < 0) throw new Error(`the size of ${name} is ${quote(size)}; expected 0 or more`);
-      return [this.#define({ kind: 'fixed', ...named, size }), canonical];
+      return [this.#define({ kind: 'fixed', ...named, size, ...logicalOf(json) }), canonical];
     }
     const record = this.#define<AvroRecord>({ kind: 'record', ...named, fields: [] });
     const fields = listOf(json.fields, `fields of ${name}`).map((field) =>

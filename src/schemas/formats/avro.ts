@@ -1,6 +1,7 @@
 /** Avro schemas: checks and decodes payloads in the binary encoding. */
 import { isUtf8 } from 'node:buffer';
 import { stringifyExact } from '../../model/json.ts';
+import { type LayoutType, numberTypes } from '../../model/values/layout.ts';
 import { compareAvro } from './avro-compatibility.ts';
 import { type AvroType, nameOf, parseAvro } from './avro-schema.ts';
 import { DEPTH_MAX, describeProblem, locateProblem, type SchemaFormat } from './format.ts';
@@ -186,6 +187,26 @@ function checkPayload(type: AvroType, payload: Buffer, valuesMax = Number.POSITI
   });
 }
 
+function layoutType(type: AvroType, indexOf: (type: AvroType) => number): LayoutType {
+  switch (type.kind) {
+    case 'record':
+      return {
+        kind: 'record',
+        name: type.name,
+        fields: type.fields.map((field) => ({ name: field.name, type: indexOf(field.type) })),
+      };
+    case 'array':
+    case 'map':
+      return { kind: type.kind, items: indexOf(type.items) };
+    case 'union':
+      return { kind: 'union', branches: type.branches.map(indexOf) };
+    case 'enum':
+      return { kind: 'enum', symbols: type.symbols };
+    default:
+      return type;
+  }
+}
+
 export const format: SchemaFormat = {
   check: (source) => void parseAvro(source),
   canonical: (source) => stringifyExact(parseAvro(source).canonical, true),
@@ -201,6 +222,7 @@ export const format: SchemaFormat = {
     if (problem !== null) throw new Error(problem);
     return decodeValue(new Reader(payload), type);
   },
+  layout: (source) => numberTypes(layoutType)('AVRO', [parseAvro(source).type]),
   incompatibilities: (reader, writer) =>
     compareAvro(parseAvro(reader).type, parseAvro(writer).type).map(({ path, text }) => describeProblem(path, text)),
 };

@@ -1,4 +1,5 @@
 /** What the registry and the validator need from a schema language. */
+import type { Layout } from '../../model/values/layout.ts';
 
 export interface SchemaSource {
   readonly text: string;
@@ -21,6 +22,8 @@ export interface SchemaFormat {
   compile(source: SchemaSource): Validate;
   /** Converts a payload that followed a schema id to JSON data. @throws if it is invalid. */
   decode(source: SchemaSource, payload: Buffer): unknown;
+  /** @throws if the schema is invalid. */
+  layout(source: SchemaSource): Layout;
   /** Lists the reasons why `reader` may fail on data written with `writer`. */
   incompatibilities(reader: SchemaSource, writer: SchemaSource): string[];
 }

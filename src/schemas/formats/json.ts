@@ -48,6 +48,7 @@ export const format: SchemaFormat = {
     if (nestsTooDeep(text)) throw new Error(`it nests more than ${JSON_DEPTH_MAX} levels deep`);
     return parseExact(text);
   },
+  layout: () => ({ format: 'JSON', types: [], roots: [] }),
   incompatibilities: (reader, writer) =>
     compareJsonSchemas(linkJsonSchema(reader), linkJsonSchema(writer)).map(({ path, text }) =>
       describeProblem(path, text),

@@ -5,6 +5,7 @@ import { DEPTH_MAX, locateProblem, type SchemaFormat } from './format.ts';
 import { compareProtobuf } from './protobuf-compatibility.ts';
 import { FIELD_NUMBER_MAX, type MessageDescriptor } from './protobuf-descriptor.ts';
 import { linkProtobuf, messagesIn } from './protobuf-file.ts';
+import { protobufLayout } from './protobuf-layout.ts';
 import { entryFields, type Field } from './protobuf-options.ts';
 import { printProtobuf } from './protobuf-printer.ts';
 
@@ -97,5 +98,6 @@ export const format: SchemaFormat = {
     const type = readMessageType(linkProtobuf(source).messages, reader);
     return type.toObject(type.decode(reader), { longs: String, enums: String, bytes: String, json: true });
   },
+  layout: (source) => protobufLayout(linkProtobuf(source).messages),
   incompatibilities: (reader, writer) => compareProtobuf(linkProtobuf(reader).messages, linkProtobuf(writer).messages),
 };

@@ -1,0 +1,26 @@
+/** The fields of the value that a filter names. One pass over the value finds them all. */
+import { Decimal, type Decoded, type Step, Unreadable } from '../values/cursor.ts';
+import type { LayoutOf } from '../values/layout.ts';
+import { readValue } from '../values/read-value.ts';
+import { OPAQUE, type Value } from './conditions.ts';
+
+type Tree = Map<Step, Tree>;
+
+export function selectionOf(paths: readonly (readonly Step[])[]): Tree {
+  const root: Tree = new Map();
+  for (const path of paths)
+    path.reduce((tree, step) => tree.get(step) ?? (tree.set(step, new Map()).get(step) as Tree), root);
+  return root;
+}
+
+/** Reads the value when the first field is needed, so a condition on a header can spare that. */
+export function fieldsOf(value: Uint8Array | null | undefined, selection: Tree, layoutOf: LayoutOf | undefined) {
+  let root: Decoded | Unreadable | undefined;
+  return (path: readonly Step[]): Value => {
+    if (root === undefined) root = value ? readValue(value, selection, layoutOf) : null;
+    let found = root instanceof Unreadable ? null : root;
+    for (const step of path) found = found instanceof Map ? (found.get(step) ?? null) : null;
+    if (found instanceof Decimal) return found.toNumber();
+    return typeof found === 'object' && found !== null ? OPAQUE : found;
+  };
+}
