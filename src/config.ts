@@ -73,7 +73,7 @@ export interface SettingInForce extends Origin {
   readonly text: string;
 }
 export interface Sources {
-  readonly file?: SettingsFile;
+  readonly file?: Omit<SettingsFile, 'locate'>;
   readonly environment?: Readonly<Record<string, string | undefined>>;
   /** Keyed by setting name, such as `native.port`. */
   readonly flags?: Readonly<Record<string, unknown>>;
@@ -84,6 +84,8 @@ export interface Sources {
 export interface Resolved {
   readonly settings: Settings;
   readonly origins: Readonly<Record<SettingKey, Origin>>;
+  /** The settings file, if there is one and no flag or variable overrides its `connectors`. */
+  readonly connectorFile?: string;
 }
 
 /**
@@ -290,7 +292,10 @@ export async function loadSettings(
   if (bytes === undefined) return resolveSettings(sources);
   // Imported lazily: the YAML parser is slow to load, and most nodes have no settings file.
   const { readSettingsFile } = await import('./settings-file.ts');
-  return resolveSettings({ ...sources, file: readSettingsFile(name, decodeTextFile(bytes)) });
+  const resolved = resolveSettings({ ...sources, file: readSettingsFile(name, decodeTextFile(bytes)) });
+  return ['file', 'default'].includes(resolved.origins.connectors.from)
+    ? { ...resolved, connectorFile: name }
+    : resolved;
 }
 
 /** Returns undefined if the default file does not exist. A missing file that the user named is an error. */

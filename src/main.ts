@@ -1,23 +1,33 @@
 /** Entry point of the `callboard` command. Injects the broker functions that the CLI is not allowed to import. */
 
+import type { StartFlags } from './cli/dependencies.ts';
 import { cli, type Dependencies } from './cli/index.ts';
-import { effectiveSettings, loadSettings } from './config.ts';
+import { ConfigError, effectiveSettings, loadSettings, type Resolved } from './config.ts';
 import { settingDescriptions } from './settings.ts';
 import { VERSION } from './version.ts';
+
+async function checkedSettings({ settings, config }: StartFlags): Promise<Resolved> {
+  const resolved = await loadSettings(settings, process.env, config);
+  if (resolved.settings.connectors === '') return resolved;
+  const { readConnectors } = await import('./connectors/host/definitions.ts');
+  const { problems } = await readConnectors(resolved.settings, resolved.connectorFile);
+  if (problems.length > 0) throw new ConfigError(problems);
+  return resolved;
+}
 
 const dependencies: Dependencies = {
   version: VERSION,
   settings: settingDescriptions,
-  settingsInForce: async ({ settings, config }) => effectiveSettings(await loadSettings(settings, process.env, config)),
+  settingsInForce: async (flags) => effectiveSettings(await checkedSettings(flags)),
   // Broker modules are imported lazily, so that client commands start quickly.
   holderOf: async (folder) => (await import('../runtime/disk/lock.ts')).lockHolder(folder),
   runChaos: async (options) => (await import('./testing/chaos/run.ts')).runChaos(options),
   recoverQuorum: async (folder, apply) => (await import('./cluster/recover-quorum.ts')).recoverQuorum(folder, apply),
   readFolderMetadata: async (folder) => (await import('./cluster/folder-metadata.ts')).readFolderMetadata(folder),
-  startNode: async ({ settings, config }) => {
-    const checked = (await loadSettings(settings, process.env, config)).settings;
+  startNode: async (flags) => {
+    const { settings, connectorFile } = await checkedSettings(flags);
     const { runNode } = await import('./node.ts');
-    const node = await runNode(checked);
+    const node = await runNode(settings, { connectorFile });
     const { keepCompiled, tuneEngine } = await import('../runtime/threads/v8-tuning.ts');
     tuneEngine();
     keepCompiled();

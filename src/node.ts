@@ -139,6 +139,8 @@ export interface RunOptions {
   readonly shardUrl?: string;
   /** Runs the single shard in the calling thread instead of a worker. Used by embedded nodes. */
   readonly here?: boolean;
+  /** The settings file whose `connectors` the node follows. */
+  readonly connectorFile?: string | undefined;
 }
 
 /** Starts a node with already validated settings. */
@@ -157,7 +159,7 @@ export async function runNode(settings: Settings, options: RunOptions = {}): Pro
     logger,
     failed,
   });
-  const plugins = new PluginService(settings, system, logger);
+  const plugins = new PluginService(settings, system, logger, options.connectorFile);
   const security = new NodeSecurity(settings, system, logger);
   try {
     await plugins.load();

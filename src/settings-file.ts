@@ -19,6 +19,8 @@ export interface SettingsFile {
   readonly given: readonly Given[];
   /** YAML syntax errors and values that are not scalars. */
   readonly problems: readonly Problem[];
+  /** The position of a nested key, or else of its nearest ancestor. */
+  locate(path: readonly string[]): string;
 }
 
 function hasAlias(node: Node): boolean {
@@ -37,7 +39,18 @@ export function readSettingsFile(name: string, source: string): SettingsFile {
   const problems: Problem[] = errors.map((error) => ({ ...error, key: '' }));
   const given: Given[] = [];
   const walk = (node: unknown, path: string, at: number | undefined): void => {
-    if (isMap(node)) {
+    if (path === 'connectors' && isMap(node)) {
+      try {
+        given.push({ key: path, value: node.toJS(document), where: where(at) });
+      } catch {
+        // The parser's message would quote the alias, which may be a password that starts with *.
+        problems.push({
+          where: where(at),
+          key: path,
+          message: 'has an alias without an anchor; quote a value that starts with *',
+        });
+      }
+    } else if (isMap(node)) {
       for (const { key, value } of node.items) {
         const keyAt = isScalar(key) ? key.range?.[0] : at;
         walk(value, path === '' ? String(key) : `${path}.${key}`, keyAt);
@@ -57,5 +70,15 @@ export function readSettingsFile(name: string, source: string): SettingsFile {
     }
   };
   if (errors.length === 0) walk(document.contents, '', undefined);
-  return { given, problems };
+  const locate = (path: readonly string[]): string => {
+    let node: unknown = document.contents;
+    let at: number | undefined;
+    for (const name of path) {
+      const item = isMap(node) ? node.items.find(({ key }) => String(key) === name) : undefined;
+      if (isScalar(item?.key)) at = item.key.range?.[0];
+      node = item?.value;
+    }
+    return where(at);
+  };
+  return { given, problems, locate };
 }

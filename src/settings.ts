@@ -15,6 +15,7 @@ import { adminRules } from './settings/admin.ts';
 import { amqpRules } from './settings/amqp.ts';
 import { authRules } from './settings/auth.ts';
 import { clusterRules } from './settings/cluster.ts';
+import { connectorRules } from './settings/connectors.ts';
 import { listenerRules } from './settings/listeners.ts';
 import { mqttRules } from './settings/mqtt.ts';
 import {
@@ -123,6 +124,7 @@ export const rules = {
   ...schedulerRules,
   ...remoteRules,
   ...pluginRules,
+  ...connectorRules,
   'topics.autoCreate': setting('Create a topic when it is first used.', boolean, true),
   'topics.partitions': setting('Default partition count of new topics.', integer(1, 10_000), 4),
   'topics.engine': topicDefault('engine'),

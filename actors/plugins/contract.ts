@@ -1,6 +1,7 @@
 /** The messages of the plugin gateway, which connects the actors with the plugin host on the main thread. */
 
 import type { Address, Lease } from '../../runtime/actor.ts';
+import type { ConnectorAction, ConnectorTest } from '../../src/model/connectors.ts';
 import type { Result } from '../../src/model/faults.ts';
 import type { NodeId, Offset, PartitionId, PartitionIndex } from '../../src/model/ids.ts';
 import type { Sample } from '../../src/model/metrics.ts';
@@ -39,6 +40,16 @@ export interface ManageCall {
   readonly version?: number;
 }
 
+/** → a reply of the request API. The host repeats the call on the nodes with `local` set → each node's part. */
+export interface ConnectorCall {
+  readonly kind: 'connectors';
+  /** `compare` is `list` without the lag. */
+  readonly action: ConnectorAction | 'compare';
+  readonly name: string;
+  readonly test?: ConnectorTest | undefined;
+  readonly local?: true;
+}
+
 export interface PluginReport {
   readonly samples: readonly Sample[];
   readonly actors: readonly ActorStatus[];
@@ -56,6 +67,7 @@ export type PluginCall =
   /** → the rejections, and a new batch with the same record count if any record changed. */
   | InterceptCall
   | ManageCall
+  | ConnectorCall
   /** Comes with a serialized message from a plugin actor. */
   | { readonly kind: 'deliver'; readonly plugin: string; readonly actor: string }
   | { readonly kind: 'events'; readonly events: readonly BrokerEvent[] }
@@ -111,10 +123,14 @@ export type PluginGatewayRequest =
       | { readonly type: 'report'; readonly report: PluginReport }
       /** → the `ActorStatus[]` of the last report. From feature level 4 on. */
       | { readonly type: 'describePlugins' }
+      /** → the cluster's feature level. */
+      | { readonly type: 'featureLevel' }
       /** → `NodeId[]` */
       | { readonly type: 'liveNodes' }
       /** → `NodeId`; this node if there is no leader. */
       | { readonly type: 'findLeader'; readonly partition: PartitionId }
+      /** → whether this node leads the partition. */
+      | { readonly type: 'leads'; readonly partition: PartitionId }
       /** → `LedPartition[]` */
       | ({ readonly type: 'ledPartitions' } & PartitionSelection)
       /** → whether the offset became readable within `waitMs`. */

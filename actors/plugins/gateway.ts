@@ -5,6 +5,7 @@
 
 import type { Actor, Address, Context, Down, Drain, Kind } from '../../runtime/actor.ts';
 import { unreachable } from '../../src/model/assert.ts';
+import { CONNECTORS_LEVEL } from '../../src/model/connectors.ts';
 import { failed, ok, type Result } from '../../src/model/faults.ts';
 import { MIB } from '../../src/model/limits.ts';
 import type { ShardMetadata } from '../../src/model/metadata/shared-metadata.ts';
@@ -22,6 +23,11 @@ type Inbox = PluginGatewayRequest | TopicEventsMessage | RequestTrackerMessage |
 
 const QUEUE_BYTES_MAX = 64 * MIB;
 const CALL_OVERHEAD_BYTES = 1_024;
+const METRIC_LEVELS: Partial<Record<Sample[0], number>> = {
+  plugin_failing: ADDED_PLUGINS_LEVEL,
+  connector_failing: CONNECTORS_LEVEL,
+  connector_messages: CONNECTORS_LEVEL,
+};
 const NO_BYTES = new Uint8Array(0);
 
 class PluginGateway implements Actor<Inbox> {
@@ -83,8 +89,8 @@ class PluginGateway implements Actor<Inbox> {
 
   metrics(emit: (...sample: Sample) => void): void {
     // A node of an earlier release cannot sample a metric that it does not know.
-    const isUpgraded = this.#metadata.cluster.featureLevel >= ADDED_PLUGINS_LEVEL;
-    for (const sample of this.#report.samples) if (isUpgraded || sample[0] !== 'plugin_failing') emit(...sample);
+    const { featureLevel } = this.#metadata.cluster;
+    for (const sample of this.#report.samples) if (featureLevel >= (METRIC_LEVELS[sample[0]] ?? 0)) emit(...sample);
   }
 
   inspect(): unknown {
@@ -126,6 +132,12 @@ class PluginGateway implements Actor<Inbox> {
       }
       case 'findLeader':
         this.#respond(caller, ok(metadata.leaderOf(message.partition) ?? metadata.node));
+        break;
+      case 'featureLevel':
+        this.#respond(caller, ok(metadata.cluster.featureLevel));
+        break;
+      case 'leads':
+        this.#respond(caller, ok(metadata.leads(message.partition)));
         break;
       case 'ledPartitions':
         this.#respond(caller, ok(this.#topics?.ledPartitions(message) ?? []));

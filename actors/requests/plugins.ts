@@ -1,7 +1,9 @@
-/** Passes delayed messages through interceptors and schema validation, and forwards plugin administration. */
+/** Passes delayed messages through interceptors and schema validation, and forwards requests about plugins and connectors. */
 
+import { CONNECTORS_LEVEL } from '../../src/model/connectors.ts';
 import { fault } from '../../src/model/faults.ts';
 import { ADDED_PLUGINS_LEVEL, BROKER_ORIGIN, type PluginStatus } from '../../src/model/plugins.ts';
+import type { ConnectorsReply, ConnectorsRequest } from '../../src/requests/connectors.ts';
 import type { PluginsRequest } from '../../src/requests/plugins.ts';
 import type { RequestOf } from '../../src/requests/request.ts';
 import { type Done, NO_HOLDS, RESPONSE_MS_MAX, type RequestContext, refuse } from './request-context.ts';
@@ -52,4 +54,19 @@ export function pluginsCall(
       else refuse(done, result.fault);
     },
   );
+}
+
+export function connectorsCall(context: RequestContext, { action, name, test }: ConnectorsRequest, done: Done): void {
+  const { plugins, tracker, metadata } = context;
+  if (plugins === undefined) refuse(done, fault('UNAVAILABLE', 'this node has no plugin host'));
+  else if (metadata.cluster.featureLevel < CONNECTORS_LEVEL)
+    refuse(done, fault('UNSUPPORTED_VERSION', 'cannot manage connectors until every node is upgraded'));
+  else
+    plugins.call<Omit<ConnectorsReply, 'call'>>(
+      tracker,
+      { call: { kind: 'connectors', action, name, test } },
+      context.monotonic() + RESPONSE_MS_MAX,
+      ({ result }) =>
+        result.ok ? done({ call: 'connectors', ...result.value }, NO_HOLDS) : refuse(done, result.fault),
+    );
 }

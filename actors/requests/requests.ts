@@ -34,7 +34,7 @@ import { isMqttRequest, mqttCall } from './mqtt.ts';
 import { namedQueueCall } from './named-queues/calls.ts';
 import { node } from './node.ts';
 import { partitionCall } from './partitions.ts';
-import { pluginsCall, scheduleIntercepted } from './plugins.ts';
+import { connectorsCall, pluginsCall, scheduleIntercepted } from './plugins.ts';
 import { isQueueRequest, queueCall } from './queues.ts';
 import { ClientQuotas, quotaCall } from './quotas.ts';
 import {
@@ -347,6 +347,9 @@ export class Requests {
       case 'clusterTree':
       case 'routes':
         clusterCall(context, request, done);
+        break;
+      case 'connectors':
+        connectorsCall(context, request, done);
         break;
       case 'plugins':
         pluginsCall(context, request, done);

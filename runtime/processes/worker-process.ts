@@ -14,17 +14,23 @@ export interface WorkerProcess<Out> {
   readonly ended: Promise<string>;
 }
 
-/** The module must call `enforceLimits`. Its output goes to this process's standard error. */
+/**
+ * The module must call `enforceLimits`. Its output goes to this process's standard error.
+ * @param isSealed gives it no environment, and discards its output.
+ */
 export function startWorkerProcess<In, Out extends object>(
   module: URL,
   memoryBytes: number,
   receive: (message: In) => void,
+  isSealed = false,
 ): WorkerProcess<Out> {
+  const output = isSealed ? 'ignore' : 2;
   const child = fork(fileURLToPath(module), [String(memoryBytes)], {
     // V8 must collect garbage well before the process reaches its limit.
     execArgv: [`--max-old-space-size=${Math.floor(memoryBytes / MIB / 2)}`, '--max-semi-space-size=8'],
     serialization: 'advanced',
-    stdio: ['ignore', 2, 2, 'ipc', 'pipe'],
+    stdio: ['ignore', output, output, 'ipc', 'pipe'],
+    ...(isSealed && { env: {} }),
   });
   let reason: string | undefined;
   const kill = (why: string): void => {

@@ -3,6 +3,7 @@
  * are not retried after a disconnect, because they may already have been applied.
  */
 
+import type { ConnectorStatus, ConnectorTest, SampleResult } from '../model/connectors.ts';
 import type { GroupLimits } from '../model/group-limits.ts';
 import type { NodeId, PartitionId } from '../model/ids.ts';
 import { id, type PartitionIndex } from '../model/ids.ts';
@@ -278,6 +279,56 @@ export class Admin {
   ): Promise<readonly PluginStatus[]> {
     checkOptions(this.#connection.reporter, 'admin.changePlugin()', options, CALL_OPTIONS);
     return (await this.#connection.call({ call: 'plugins', action, name }, options)).plugins;
+  }
+
+  /** Lists the connectors that any live node defines. */
+  async listConnectors(options: CallOptions = {}): Promise<readonly ConnectorStatus[]> {
+    checkOptions(this.#connection.reporter, 'admin.listConnectors()', options, CALL_OPTIONS);
+    return (await this.#connection.call({ call: 'connectors', action: 'list', name: '' }, options)).connectors;
+  }
+
+  /** @throws CallboardError UNKNOWN_CONNECTOR */
+  async describeConnector(name: string, options: CallOptions = {}): Promise<ConnectorStatus> {
+    checkOptions(this.#connection.reporter, 'admin.describeConnector()', options, CALL_OPTIONS);
+    return this.#onConnector('list', name, options);
+  }
+
+  /** Stops a connector on every node until it is resumed, also across restarts. */
+  async pauseConnector(name: string, options: CallOptions = {}): Promise<ConnectorStatus> {
+    checkOptions(this.#connection.reporter, 'admin.pauseConnector()', options, CALL_OPTIONS);
+    return this.#onConnector('pause', name, options);
+  }
+
+  async resumeConnector(name: string, options: CallOptions = {}): Promise<ConnectorStatus> {
+    checkOptions(this.#connection.reporter, 'admin.resumeConnector()', options, CALL_OPTIONS);
+    return this.#onConnector('resume', name, options);
+  }
+
+  /**
+   * Makes every node read the connectors of its settings file now, instead of within 2 s.
+   * @throws CallboardError INVALID_CONNECTOR with the line of each refused definition. The others are applied.
+   */
+  async reloadConnectors(options: CallOptions = {}): Promise<readonly ConnectorStatus[]> {
+    checkOptions(this.#connection.reporter, 'admin.reloadConnectors()', options, CALL_OPTIONS);
+    return (await this.#connection.call({ call: 'connectors', action: 'reload', name: '' }, options)).connectors;
+  }
+
+  /** Runs a connector's rule on up to 100 samples, and returns what would become of each. Nothing is written. */
+  async testConnector(name: string, test: ConnectorTest, options: CallOptions = {}): Promise<readonly SampleResult[]> {
+    checkOptions(this.#connection.reporter, 'admin.testConnector()', options, CALL_OPTIONS);
+    return (await this.#connection.call({ call: 'connectors', action: 'test', name, test }, options)).results ?? [];
+  }
+
+  async #onConnector(
+    action: 'list' | 'pause' | 'resume',
+    name: string,
+    options: CallOptions,
+  ): Promise<ConnectorStatus> {
+    const { connectors } = await this.#connection.call({ call: 'connectors', action, name }, options);
+    const found = connectors.find((connector) => connector.name === name);
+    if (found === undefined)
+      throw new CallboardError('UNKNOWN_CONNECTOR', `no connector is named ${JSON.stringify(name)}`);
+    return found;
   }
 
   /** Returns the node's identity, shard states and storage status. */

@@ -2,6 +2,7 @@
 /// <reference types="node" preserve="true" />
 
 export type { AclRule, Ban, TopicMode } from '../model/access.ts';
+export type { ConnectorSample, ConnectorStatus, ConnectorTest, SampleResult } from '../model/connectors.ts';
 export type { DelegationReport } from '../model/delegations.ts';
 export type { GroupLimits } from '../model/group-limits.ts';
 export type { ReplicaReport } from '../model/metadata/replicas.ts';

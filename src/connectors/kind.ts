@@ -1,4 +1,5 @@
 /** What a kind of connector, such as `postgres` or `mqtt`, declares and implements. `kinds.ts` lists the kinds. */
+import { checkName, isInternal } from '../model/topic.ts';
 import type { ActorContext, OutgoingMessage, ReceivedMessage, ValueSchema } from '../plugins/index.ts';
 import type { Parser } from '../settings/parsers.ts';
 import type { Settings } from '../settings.ts';
@@ -21,6 +22,14 @@ export function optional<T>(parser: Parser<T>, byDefault?: T): Option<T | undefi
   return { ...parser, isRequired: false, byDefault };
 }
 
+export const topicName = (takesPrefix = false): Parser<string> => ({
+  allowed: `a topic name${takesPrefix ? ', or a prefix followed by *' : ''}`,
+  parse: (given) => {
+    const name = typeof given === 'string' && takesPrefix ? given.replace(/\*$/, '') : given;
+    return checkName('topic', name).ok && !isInternal(String(name)) ? (given as string) : undefined;
+  },
+});
+
 export type OptionTable = Readonly<Record<string, Option<unknown>>>;
 export type OptionsOf<Table> = { readonly [Name in keyof Table]: Table[Name] extends Option<infer T> ? T : never };
 
@@ -33,7 +42,13 @@ interface Kind<Options> {
   check?(options: Options, refuse: (option: string, message: string) => void, settings: Settings): Awaitable<void>;
 }
 
+/** Returns, for at least the first record, the JSON of each result or why there is none. */
+export type Evaluate = (records: readonly ConnectorRecord[]) => Promise<(string[] | string)[]>;
+
 export interface ConnectorContext extends Pick<ActorContext, 'log' | 'now' | 'state' | 'count' | 'gauge'> {
+  readonly findTopic: ActorContext['topic'];
+  /** Compiles JSONata that sees a record's message as `map` does, and the record as `$result`. */
+  compile(expression: string): Promise<Evaluate>;
   /** The connector's name. */
   readonly name: string;
   /** The node's settings, without secrets other than those of `remote.*`. */
@@ -76,7 +91,9 @@ export interface SinkPartition {
 export interface WriteContext {
   /** The offset after the messages that have been read, including those that the rule dropped. */
   readonly next: number;
-  /** Makes a message of this call a dead letter. Secrets are removed from the reason. */
+  /** Leaves the messages from this offset on for the next call, and lowers `next` to it. */
+  stopAt(offset: number): void;
+  /** Makes a message a dead letter, with the commit that passes it. Secrets are removed from the reason. */
   refuse(message: ReceivedMessage, reason: unknown): void;
   /**
    * For `commits: 'checkpoints'`. Commits the offset and up to 250 KiB of JSON state together. It fails if another node
@@ -122,7 +139,9 @@ export interface SinkKind<Options = never> extends Kind<Options> {
   reads?(options: Options, settings: Settings): readonly string[];
   /** The local topics that it writes, as names or prefixes followed by `*`, for the check for cycles. */
   writes?(options: Options, settings: Settings): readonly string[];
-  /** Called once on every node, also one that leads no partition, so it connects only in `open` or `write`. */
+  /** What `connector test` shows of a record, if not its value. @throws Refusal if the record could never be written. */
+  preview?(options: Options, record: ConnectorRecord): string | undefined;
+  /** Called when the node opens its first partition, and again if it throws. */
   start(options: Options, context: ConnectorContext): Awaitable<Sink>;
 }
 

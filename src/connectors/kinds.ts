@@ -2,7 +2,7 @@
 import type { SinkKind, SourceKind } from './kind.ts';
 
 export const SINKS: Readonly<Record<string, () => Promise<SinkKind>>> = {
-  // One line for each kind.
+  topic: async () => (await import('./kinds/topic.ts')).topicSink,
 };
 
 export const SOURCES: Readonly<Record<string, () => Promise<SourceKind>>> = {

@@ -63,6 +63,8 @@ const kinds = {
   // plugins and schemas
   UNKNOWN_PLUGIN: { retryable: false, hint: 'List the plugins to check the name.' },
   INVALID_PLUGIN: { retryable: false, hint: 'Correct the plugin and reload it; the log of the node has the details.' },
+  UNKNOWN_CONNECTOR: { retryable: false, hint: 'List the connectors to check the name.' },
+  INVALID_CONNECTOR: { retryable: false, hint: "Correct the connector's definition or rule." },
   REJECTED_RECORD: {
     retryable: false,
     hint: 'A plugin or schema of the topic refused the record; correct it and send its batch again.',

@@ -42,6 +42,14 @@ export const METRICS = {
   group_members: gauge(['group'], 'Members of the consumer group.'),
   group_lag_messages: gauge(['group', 'topic'], 'Messages after the committed offsets.'),
   group_lag_seconds: gauge(['group', 'topic'], 'Age of the oldest message after the committed offsets.'),
+  connector_failing: gauge(
+    ['connector'],
+    '1 while a connector is retrying, invalid or mismatched. Absent while it is paused.',
+  ),
+  connector_messages: counter(
+    ['connector', 'outcome'],
+    'Messages by outcome: written, filtered, dead_letters or missed.',
+  ),
   plugin_up: gauge(['plugin'], '1 while the plugin is running.'),
   plugin_failing: gauge(['plugin'], '1 while an enabled plugin is down, has just crashed, or has a stalled partition.'),
   plugin_restarts: counter(['plugin'], 'Failures of the plugin.'),

@@ -89,6 +89,19 @@ export interface ValueSchema {
   readonly references: readonly { readonly name: string; readonly text: string }[];
 }
 
+/** Reads the values that it was created for. A value is JSON, starts with a schema id, or has its topic's schema. */
+export interface ValueDecoder {
+  /** For a value without a schema id: the latest version of the topic's bound subject, or else of `TOPIC-value`. */
+  schemaOf(value: Uint8Array): ValueSchema | undefined;
+  /**
+   * Converts Avro and Protobuf to JSON, with bytes as base64 and all digits of numbers. Other text is returned unchecked.
+   * @throws if the value is not valid for its schema, or not UTF-8.
+   */
+  json(value: Uint8Array): string;
+  /** Evaluates a filter expression, such as `$.temp > 30`. @throws SyntaxError */
+  matches(filter: string, message: Pick<ReceivedMessage, 'headers' | 'value'>): boolean;
+}
+
 /** The part of https://standardschema.dev that is needed here. Zod, Valibot and ArkType implement it. */
 export interface StandardSchema<Output> {
   readonly '~standard': {
@@ -132,6 +145,10 @@ export interface ActorContext<Inbox = never, Options = UntypedOptions> {
   stop(child: ActorAddress<never>): Promise<void>;
   /** Resolves once the message is committed. Schemas apply to it, but interceptors do not. */
   publish(message: OutgoingMessage): Promise<Sent>;
+  /** Looks a topic up, and creates it if the node allows auto-creation. @throws CallboardError UNKNOWN_TOPIC otherwise. */
+  topic(name: string): Promise<{ readonly name: string; readonly partitions: number }>;
+  /** Loads the schemas that these values of a topic need. */
+  decoder(topic: string, values: readonly (Uint8Array | null)[]): Promise<ValueDecoder>;
   /** Adds to a counter on /metrics. A plugin can have 100 metrics. */
   count(name: string, by?: number): void;
   gauge(name: string, value: number): void;
@@ -147,6 +164,59 @@ export interface ConsumeContext<Inbox = never, Options = UntypedOptions> extends
    * -1. A message that its topic refuses then fails the whole call.
    */
   publish(message: OutgoingMessage): Promise<Sent>;
+}
+
+export interface OpenedPartition {
+  readonly topic: string;
+  readonly partition: number;
+  /** Differs from that of any other topic, also a deleted one of the same name. */
+  readonly topicId: string;
+  /** The committed offset. */
+  readonly offset: number;
+  /** The offset after the partition's last committed message. */
+  readonly end: number;
+  /** The partition's store, for as long as the writer lives. It needs `commit: 'transaction'` or `'manual'`. */
+  readonly store: KeyedStore;
+}
+
+export interface SinkContext<Inbox = never, Options = UntypedOptions> extends ActorContext<Inbox, Options> {
+  /** The offset after the messages that the writer has been given. */
+  readonly next: number;
+  /** Makes a message a dead letter, with the commit that passes it. */
+  reject(message: ReceivedMessage, error?: unknown): void;
+  /**
+   * Adds a message to the next commit. If its topic refuses it, `source` is rejected, and nothing that was staged for
+   * `source` is stored. Without `source`, the commit fails. It needs `commit: 'transaction'` or `'manual'`.
+   */
+  stage(message: OutgoingMessage, source?: ReceivedMessage): void;
+  /**
+   * With `commit: 'manual'`, commits an offset up to `next`, the store and the staged messages in one transaction.
+   * It fails if another node has opened the partition since. Resolves with the messages that became dead letters.
+   */
+  commit(offset: number): Promise<readonly ReceivedMessage[]>;
+  /** Leaves the messages from this offset on for the next call, and undoes their rejections. */
+  stopAt(offset: number): void;
+}
+
+/** The calls of one writer do not overlap. They run beside those of other partitions and the plugin's other handlers. */
+export interface SinkWriter<Inbox = never, Options = UntypedOptions> {
+  /** Where to start instead of the committed offset, for a target that stores offsets itself. */
+  readonly offset?: number | undefined;
+  /** `messages` is empty if only transaction markers or aborted messages were read. */
+  write(messages: readonly ReceivedMessage[], context: SinkContext<Inbox, Options>): unknown;
+  /** Called about every second while no messages arrive. */
+  idle?(context: SinkContext<Inbox, Options>): unknown;
+  /** Called after a failure, and when the partition moves or the plugin stops. It cannot commit. */
+  close?(): unknown;
+}
+
+export interface SingletonContext<Inbox = never, Options = UntypedOptions> extends ActorContext<Inbox, Options> {
+  /** Aborted when the plugin stops, or another node takes over. */
+  readonly signal: AbortSignal;
+  /** Ends the stall that an earlier failure began, and resets the backoff. */
+  healthy(): void;
+  /** Stores a message that was meant for `message.topic` in the dead-letter topic. */
+  deadLetter(message: OutgoingMessage, error?: unknown): Promise<void>;
 }
 
 export interface RetryPolicy {
@@ -208,6 +278,34 @@ export interface Plugin<Inbox = never, Options = UntypedOptions> extends Behavio
       messages: readonly [ReceivedMessage, ...ReceivedMessage[]],
       context: ConsumeContext<Inbox, Options>,
     ): unknown;
+  };
+  /** Replaces `consume` for a target that may be down, keeps its own offsets, or is written only now and then. */
+  readonly sink?: {
+    readonly topics: Topics;
+    /** Where to start in a partition without a committed offset. Default: `begin`. */
+    readonly from?: 'begin' | 'end';
+    /** Messages per call. Default: 500. */
+    readonly batchMax?: number;
+    /** Default: exponential from 100 ms to 30 s. An error's `retryAfterMs` lengthens the wait, up to an hour. */
+    readonly backoff?: Backoff | string;
+    /** Default: `plugin.NAME.dlq`. */
+    readonly deadLetterTopic?: string;
+    /**
+     * `offset`, the default, commits the offset after each `write`. `transaction` commits the store and the staged
+     * messages with it. `manual` leaves that transaction to `context.commit`.
+     */
+    readonly commit?: 'offset' | 'transaction' | 'manual';
+    /** Called for each partition that this node leads, and again after the backoff if the writer has thrown. */
+    open(partition: OpenedPartition, context: ActorContext<Inbox, Options>): Awaitable<SinkWriter<Inbox, Options>>;
+  };
+  /** Work that one node of the cluster does, such as reading from another system. */
+  readonly singleton?: {
+    /** Default: exponential from 100 ms to 30 s. */
+    readonly backoff?: Backoff | string;
+    /** Default: `plugin.NAME.dlq`. */
+    readonly deadLetterTopic?: string;
+    /** Runs without a deadline until `context.signal` is aborted. If it ends before, it runs again after the backoff. */
+    run(context: SingletonContext<Inbox, Options>): unknown;
   };
   onEvent?(event: BrokerEvent, context: ActorContext<Inbox, Options>): unknown;
   /** Returns the client's identity, or undefined if this plugin does not accept the credentials. */

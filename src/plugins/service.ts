@@ -1,5 +1,6 @@
 /** Connects the plugin gateway to the plugin host. Without plugins, the host is loaded when it is first needed. */
 
+import { readFile } from 'node:fs/promises';
 import { setTimeout } from 'node:timers/promises';
 import { metadataCacheAddress } from '../../actors/metadata-cache/contract.ts';
 import {
@@ -22,11 +23,13 @@ import type { PluginHost } from './host/host.ts';
 const POLL_MS = 2 ** 31 - 1;
 const METRICS_MS = 1_000;
 const RETRY_MS = 50;
+const FILE_POLL_MS = 1_000;
 
 export class PluginService {
   readonly #settings: Settings;
   readonly #system: System;
   readonly #logger: Logger;
+  readonly #connectorFile: string | undefined;
   #host: PluginHost | undefined;
   #metricsTimer: NodeJS.Timeout | undefined;
   #stopped = false;
@@ -36,15 +39,18 @@ export class PluginService {
   /** The memory of the hook table, for the shards. */
   readonly hooks = this.#hookTable.memory;
 
-  constructor(settings: Settings, system: System, logger: Logger) {
+  /** @param connectorFile the settings file, if it decides the connectors. */
+  constructor(settings: Settings, system: System, logger: Logger, connectorFile?: string) {
+    this.#connectorFile = connectorFile;
     this.#settings = settings;
     this.#system = system;
     this.#logger = logger;
   }
 
-  /** @throws if a configured module cannot be loaded. */
+  /** @throws if a configured module cannot be loaded, or a connector is invalid. */
   async load(): Promise<void> {
     if (this.#settings.plugins !== '') await (await this.#loadHost()).load();
+    if (this.#settings.connectors !== '') await (await (await this.#loadHost()).connectors()).load();
   }
 
   /** Call once the shards are running. */
@@ -53,6 +59,7 @@ export class PluginService {
     this.#host?.start();
     void this.#poll();
     void this.#awaitAddedPlugins();
+    if (this.#connectorFile !== undefined) void this.#followFile(this.#connectorFile);
   }
 
   readonly authenticate: Authenticator = async (credentials, origin) =>
@@ -72,6 +79,7 @@ export class PluginService {
       this.#hookTable,
       (to, message) => this.#system.ask(to, message),
       this.#logger,
+      this.#connectorFile,
     );
     this.#metricsTimer ??= setInterval(() => this.#reportMetrics(), METRICS_MS).unref();
     if (this.#started) this.#host.start();
@@ -91,6 +99,23 @@ export class PluginService {
       const { version = 0 } = (await this.#system.ask(cache, read, POLL_MS)) as { version?: number };
       if (version === 0) await setTimeout(RETRY_MS, undefined, { ref: false });
       else await this.#loadHost().catch((error) => this.#logger.error({ error: String(error) }, 'cannot load plugins'));
+    }
+  }
+
+  /** Compares the content, which also follows a replaced link. A change counts once two reads agree, so that a file is not read half-written. */
+  async #followFile(file: string): Promise<void> {
+    let [seen, applied]: (string | undefined)[] = [];
+    while (!this.#stopped) {
+      const content = await readFile(file, 'latin1').catch((error: NodeJS.ErrnoException) => String(error.code));
+      if (content === seen && content !== applied) {
+        applied = content;
+        if (this.#host !== undefined || content.replaceAll('\0', '').includes('connector'))
+          await this.#loadHost()
+            .then(async (host) => (await host.connectors()).reload())
+            .catch((error) => this.#logger.error({ error: String(error) }, 'cannot reload the connectors'));
+      }
+      seen = content;
+      await setTimeout(FILE_POLL_MS, undefined, { ref: false });
     }
   }
 

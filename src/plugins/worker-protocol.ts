@@ -9,6 +9,8 @@ import type { NodeId, PartitionId } from '../model/ids.ts';
 export interface WorkerOptions {
   /** Absolute path of the module, or null for the built-in schema validator. */
   readonly file: string | null;
+  /** The module is part of Callboard, and loads without the hooks that compile TypeScript. */
+  readonly isBuiltIn?: true;
   /** As the operator gave them. */
   readonly options: object;
   readonly node: NodeId;
@@ -59,6 +61,8 @@ export interface WorkerReport {
   readonly memoryBytes: number;
   readonly metrics: readonly PluginMetric[];
   readonly partitions: number;
+  /** Its singleton runs in this process. */
+  readonly runsSingleton?: boolean;
   /** The partitions that cannot be read or committed, each with the reason. */
   readonly blocked: readonly string[];
 }
@@ -66,7 +70,7 @@ export interface WorkerReport {
 /** `rejected` lists the records that earlier interceptors refused. */
 export type ChainedIntercept = InterceptCall & { readonly rejected: readonly Rejection[] };
 export type WorkerCall =
-  | Exclude<PluginCall, { kind: 'intercept' | 'manage' }>
+  | Exclude<PluginCall, { kind: 'intercept' | 'manage' | 'connectors' }>
   | ChainedIntercept
   | { readonly kind: 'authenticate'; readonly login: Credentials & Origin };
 

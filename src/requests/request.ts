@@ -25,6 +25,7 @@ import type { AmqpReply, AmqpRequest } from './amqp.ts';
 import type { BackupsReply, BackupsRequest } from './backups.ts';
 import type { ClassicReply, ClassicRequest } from './classic.ts';
 import type { ClusterReply, ClusterRequest } from './cluster.ts';
+import type { ConnectorsReply, ConnectorsRequest } from './connectors.ts';
 import type { DelegationsReply, DelegationsRequest } from './delegations.ts';
 import type {
   AlteredGroupsReply,
@@ -369,6 +370,7 @@ export type ControlRequest = Exclude<Request, ProduceRequest>;
 
 export type Request =
   | QueueRequest
+  | ConnectorsRequest
   | PluginsRequest
   | SettingsRequest
   | AlterSettingsRequest
@@ -401,6 +403,7 @@ export type Request =
 
 export type Reply =
   | QueueReply
+  | ConnectorsReply
   | PluginsReply
   | SettingsReply
   | AlterSettingsReply

@@ -263,6 +263,10 @@ export const RIGHTS: { readonly [C in CallName]: Rights<OfCall<Request, C>, OfCa
   deleteMqttRetained: { needs: onCluster('alter'), audit: true },
   // the node
   node: { needs: onCluster('describe') },
+  connectors: {
+    needs: (r) => onCluster(r.action === 'list' ? 'describe' : 'alter')(),
+    audit: (r) => r.action !== 'list' && r.action !== 'test',
+  },
   plugins: { needs: (r) => onCluster(r.action === 'list' ? 'describe' : 'alter')(), audit: (r) => r.action !== 'list' },
   describeCluster: { needs: onCluster('describe') },
   clusterTree: { needs: onCluster('describe') },

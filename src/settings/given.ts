@@ -25,5 +25,7 @@ type Item<Key> = Key extends 'plugins' ? string | { readonly file: string; reado
 export type GivenSettings = {
   readonly [Key in keyof Settings]?: Key extends (typeof LIST_SETTINGS)[number]
     ? string | readonly Item<Key>[]
-    : Settings[Key];
+    : Key extends 'connectors'
+      ? string | Readonly<Record<string, object>>
+      : Settings[Key];
 };

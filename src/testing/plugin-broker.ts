@@ -3,8 +3,9 @@ import { deserialize } from 'node:v8';
 import type { BatcherRequest } from '../../actors/batcher/contract.ts';
 import type { CatalogRequest } from '../../actors/catalog/contract.ts';
 import type { MetadataRequest } from '../../actors/metadata-cache/contract.ts';
+import type { PartitionRequest } from '../../actors/partition/contract.ts';
 import type { PluginGatewayRequest } from '../../actors/plugins/contract.ts';
-import type { Message } from '../../runtime/actor.ts';
+import type { Address, Message } from '../../runtime/actor.ts';
 import { ReceivedMessage } from '../client/received-message.ts';
 import { admit } from '../delivery/admission.ts';
 import { type Fault, fault, ok } from '../model/faults.ts';
@@ -16,7 +17,7 @@ import type { Ask } from '../plugins/broker.ts';
 import type { ActorAddress } from '../plugins/index.ts';
 import { toBuffer } from '../plugins/worker/records.ts';
 
-type Request = BatcherRequest | CatalogRequest | MetadataRequest | PluginGatewayRequest;
+type Request = BatcherRequest | CatalogRequest | MetadataRequest | PartitionRequest | PluginGatewayRequest;
 
 export class MemoryBroker {
   readonly sent: { readonly to: ActorAddress; readonly message: unknown }[] = [];
@@ -80,9 +81,9 @@ export class MemoryBroker {
     return { partition: id(stored.partition), offset: id(stored.offset) };
   }
 
-  readonly ask: Ask = async (to, request) => this.#answer(to.node, request as Request) as Message;
+  readonly ask: Ask = async (to, request) => this.#answer(to, request as Request) as Message;
 
-  #answer(node: number, request: Request): object {
+  #answer({ node, name: actor }: Address, request: Request): object {
     switch (request.type) {
       case 'resolve': {
         const name = String(request.topic);
@@ -99,6 +100,12 @@ export class MemoryBroker {
       }
       case 'writeDocuments':
         return this.#write(request);
+      case 'find':
+        return { type: 'found', offset: request.at === 'begin' ? 0 : this.log(id(Number(actor.split('/')[1]))).length };
+      case 'findLeader':
+        return { type: 'pluginResult', result: ok(node) };
+      case 'leads':
+        return { type: 'pluginResult', result: ok(true) };
       case 'liveNodes':
         return { type: 'pluginResult', result: ok([node]) };
       case 'pluginCall': {

@@ -94,9 +94,8 @@ export class TestedPlugin<Inbox = never> {
 
   /** Use {@link testPlugin} instead. */
   constructor(configured: Configured, now: number, partitions: number) {
-    const { name, consume } = configured.definition;
     this.#configured = configured;
-    this.#plan = consume && planOf(name, consume);
+    this.#plan = planOf(configured.definition);
     this.#clock = new ManualClock(now);
     this.#broker = new MemoryBroker(partitions, () => this.now);
   }
@@ -210,12 +209,13 @@ export class TestedPlugin<Inbox = never> {
     return outcome?.result.ok ? (outcome.result.value as Identity | null) : null;
   }
 
-  /** Moves the clock, and runs the timers and retries that become due, in order. */
+  /** Moves the clock, and runs the timers and retries that become due, in order, and then a sink's `idle`. */
   async advance(ms: number): Promise<void> {
     expect(Number.isSafeInteger(ms) && ms >= 0, 'ms', ms, 'a whole number from 0');
     const end = this.now + ms;
     const crashes = this.crashes.length;
     while (this.#clock.step(end)) await this.#work();
+    for (const { cursor } of this.#cursors.values()) if (cursor.idleMs) await cursor.advance([], cursor.offset);
     if (this.crashes.length > crashes) throw this.crashes[crashes];
   }
 
@@ -227,6 +227,7 @@ export class TestedPlugin<Inbox = never> {
 
   /** Runs the `stop` handlers. */
   async stop(): Promise<void> {
+    for (const { cursor } of this.#cursors.values()) await cursor.close?.();
     await Promise.race([this.#running?.stop(), this.#crashed]);
     this.#running = undefined;
     if (this.#isDown) throw this.crashes.at(-1);
@@ -244,6 +245,7 @@ export class TestedPlugin<Inbox = never> {
   /** @throws if the `start` handler fails. */
   async #start(): Promise<void> {
     this.#running?.actor.kill();
+    void this.#running?.singleton?.stop();
     for (const { retry } of this.#cursors.values()) retry?.cancel();
     this.#cursors.clear();
     this.#isDown = false;

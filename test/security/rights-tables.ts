@@ -268,6 +268,11 @@ export function nativeRows(topic: number): Readonly<Record<string, readonly Row[
     deleteMqttRetained: [['alter cluster', { filter: 'none' }]],
     settings: [['describeConfigs cluster', {}]],
     alterSettings: [['alterConfigs cluster', { changes: [], validateOnly: true }]],
+    connectors: [
+      ['describe cluster', { action: 'list', name: '' }],
+      ['alter cluster', { action: 'pause', name: 'none' }],
+      ['alter cluster', { action: 'test', name: 'none' }],
+    ],
     plugins: [
       ['describe cluster', { action: 'list', name: '' }],
       ['alter cluster', { action: 'reload', name: 'none' }],

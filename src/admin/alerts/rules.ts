@@ -89,7 +89,18 @@ export const MEASURES = {
   },
   pluginsFailing: {
     unit: 'instances down or stalled',
-    read: ({ samples, complete }) => ({ values: totalsBy(samples, 'plugin_failing'), complete }),
+    read: ({ samples, complete }) => {
+      const up = totalsBy(samples, 'plugin_up');
+      // A disabled plugin is neither up nor failing. Without a value, its alert clears at once.
+      const values = [...totalsBy(samples, 'plugin_failing')].filter(
+        ([name, count]) => count > 0 || up.get(name) !== 0,
+      );
+      return { values: new Map(values), complete };
+    },
+  },
+  connectorsFailing: {
+    unit: 'instances retrying, invalid or mismatched',
+    read: ({ samples, complete }) => ({ values: totalsBy(samples, 'connector_failing'), complete }),
   },
 } satisfies Record<string, { unit: string; read(snapshot: Snapshot): Measurement }>;
 
@@ -98,7 +109,7 @@ export type Measure = keyof typeof MEASURES;
 export interface AlertRule {
   readonly name: string;
   readonly measure: Measure;
-  /** A group, queue, node or plugin. A trailing `*` matches any ending. */
+  /** A group, queue, node, plugin or connector. A trailing `*` matches any ending. */
   readonly subject: string;
   readonly above: number;
   /** How long the value must stay above the threshold to fire, and at or below it to clear. */
@@ -127,6 +138,7 @@ export const DEFAULT_RULES: readonly AlertRule[] = [
   rule('node-impaired', 'nodeImpairments', 0, 15_000, 'critical'),
   rule('records-set-aside', 'setAsideFiles', 0, 0, 'critical'),
   rule('plugin-down', 'pluginsFailing', 0, 60_000, 'critical'),
+  rule('connector-failing', 'connectorsFailing', 0, 15_000, 'critical'),
 ];
 
 export const covers = ({ subject: pattern }: AlertRule, subject: string): boolean =>

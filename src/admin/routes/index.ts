@@ -9,6 +9,7 @@ import { archiveRoutes } from './archive.ts';
 import { clientRoutes } from './clients.ts';
 import { clusterRoutes } from './cluster.ts';
 import { configurationRoutes } from './configuration.ts';
+import { connectorRoutes } from './connectors.ts';
 import { deadLetterRoutes } from './dead-letters.ts';
 import { groupRoutes } from './groups.ts';
 import { lookupRoutes } from './lookup.ts';
@@ -42,6 +43,7 @@ export const ROUTES: readonly ((api: Api) => void)[] = [
   amqpObjectRoutes,
   clusterRoutes,
   alertRoutes,
+  connectorRoutes,
   pluginRoutes,
   schemaRoutes,
   loginRoutes,

@@ -8,6 +8,7 @@ import type {
   Rejection,
 } from '../../../actors/plugins/contract.ts';
 import type { Logger } from '../../../runtime/ports.ts';
+import type { ConnectorHost } from '../../connectors/host/connector-host.ts';
 import { failed, ok } from '../../model/faults.ts';
 import type { Sample } from '../../model/metrics.ts';
 import { matchesTopic } from '../../model/plugins.ts';
@@ -31,16 +32,29 @@ export class PluginHost {
   #validator: PluginSupervisor | undefined;
   #loadingValidator: Promise<PluginSupervisor> | undefined;
   #stopping = false;
+  readonly #createConnectors: () => Promise<ConnectorHost>;
+  #loadingConnectors: Promise<ConnectorHost> | undefined;
+  #connectors: ConnectorHost | undefined;
 
-  constructor(settings: Settings, hooks: HookTable, ask: Ask, logger: Logger) {
+  constructor(settings: Settings, hooks: HookTable, ask: Ask, logger: Logger, connectorFile?: string) {
     this.#services = { ask, logger };
     this.#hooks = hooks;
     this.#roster = new Roster(settings, this.#services, () => this.#publishHooks());
     this.#administration = new PluginAdministration(this.#roster, this.#services);
+    this.#createConnectors = async () => {
+      const { ConnectorHost } = await import('../../connectors/host/connector-host.ts');
+      this.#connectors = new ConnectorHost(settings, connectorFile, this.#roster, this.#services);
+      return this.#connectors;
+    };
+  }
+
+  connectors(): Promise<ConnectorHost> {
+    this.#loadingConnectors ??= this.#createConnectors();
+    return this.#loadingConnectors;
   }
 
   get hasPlugins(): boolean {
-    return this.#roster.all.length > 0;
+    return this.#roster.all.length + this.#roster.attached.size > 0;
   }
 
   /** Loads the plugins of the settings. The caller must call {@link stop} even if this throws. */
@@ -55,6 +69,7 @@ export class PluginHost {
   }
 
   async stop(): Promise<void> {
+    this.#connectors?.stop();
     await this.#roster.stop();
     // The validator stops last, because a plugin's `stop` handler may publish.
     this.#stopping = true;
@@ -69,12 +84,15 @@ export class PluginHost {
         return this.#intercept(call, bytes);
       case 'manage':
         return { result: await this.#administration.manage(call) };
-      case 'deliver':
-        return (await this.#roster.named(call.plugin)?.call(call, bytes)) ?? { result: ok('unreachable') };
-
+      case 'connectors':
+        return { result: await (await this.connectors()).manage(call) };
+      case 'deliver': {
+        const plugin = this.#running.find(({ manifest }) => manifest.name === call.plugin);
+        return (await plugin?.call(call, bytes)) ?? { result: ok('unreachable') };
+      }
       case 'events':
       case 'partitionsChanged':
-        for (const plugin of this.#roster.all)
+        for (const plugin of this.#running)
           if (call.kind !== 'events' || plugin.manifest.events) void plugin.call(call, bytes);
         return { result: ok(null) };
     }
@@ -104,7 +122,12 @@ export class PluginHost {
       ['plugin_bypassed_batches', [status.name], bypassed],
       ...metrics.map(({ name, kind, value }): Sample => [`plugin_${kind}`, [status.name, name], value]),
     ]);
-    return { samples, actors: plugins.map(({ actor }) => actor) };
+    const actors = [...plugins, ...this.#roster.attached].map(({ actor }) => actor);
+    return { samples: [...samples, ...(this.#connectors?.samples() ?? [])], actors };
+  }
+
+  get #running(): PluginSupervisor[] {
+    return [...this.#roster.all, ...this.#roster.attached];
   }
 
   get #enabled(): PluginSupervisor[] {

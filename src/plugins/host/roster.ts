@@ -20,6 +20,8 @@ const TRANSACTION_MS = 60_000;
 export class Roster {
   readonly broker: Broker;
   readonly configured: PluginSupervisor[] = [];
+  /** The plugins of connectors. They have no hooks, and are not listed as plugins. */
+  readonly attached = new Set<PluginSupervisor>();
   readonly #settings: Settings;
   readonly #services: HostServices;
   readonly #changed: () => void;
@@ -68,6 +70,18 @@ export class Roster {
     };
   }
 
+  async attach(plugin: PluginSupervisor): Promise<void> {
+    this.attached.add(plugin);
+    // If the gateway is restarting, the next poll for work tells it the same.
+    if (this.#isFollowing) await Promise.allSettled([this.broker.gateway({ type: 'followTopics' })]);
+    this.#applyEnabled(plugin);
+  }
+
+  async detach(plugin: PluginSupervisor): Promise<void> {
+    await plugin.stop();
+    this.attached.delete(plugin);
+  }
+
   /** The caller must call {@link stop} even if this throws. */
   async loadConfigured(): Promise<void> {
     const entries = configuredPlugins(this.#settings.plugins);
@@ -88,7 +102,7 @@ export class Roster {
     void this.#follow(ADDED_PLUGINS, (documents, version) => this.#applyAdded(documents, version));
     void this.#follow(DISABLED_PLUGINS, async (documents) => {
       this.#disabled = new Set(documents.map(({ key }) => key));
-      for (const plugin of this.all) this.#applyEnabled(plugin);
+      for (const plugin of [...this.all, ...this.attached]) this.#applyEnabled(plugin);
     });
   }
 
@@ -100,7 +114,7 @@ export class Roster {
   async stop(): Promise<void> {
     this.#stopped = true;
     this.#applied.emit('applied');
-    await Promise.all([...this.#leaving, ...this.all.map((plugin) => plugin.stop())]);
+    await Promise.all([...this.#leaving, ...[...this.all, ...this.attached].map((plugin) => plugin.stop())]);
   }
 
   async #follow(

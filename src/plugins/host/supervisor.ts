@@ -79,6 +79,8 @@ export class PluginSupervisor {
   manifest: Manifest;
   /** Batches that were stored unchanged because the plugin failed open. */
   bypassed = 0;
+  /** The process that was started last, also if it has ended. */
+  lastInstance: PluginInstance | null = null;
 
   /**
    * Loads the module. The plugin starts with the first call of {@link setEnabled}.
@@ -246,6 +248,7 @@ export class PluginSupervisor {
   async #run(instance: PluginInstance): Promise<boolean> {
     const startedAt = performance.now();
     this.#instance = instance;
+    this.lastInstance = instance;
     void instance.ended.then((reason) => {
       if (performance.now() - startedAt > STABLE_MS) this.#backoffMs = BACKOFF_MS_MIN;
       if (this.#instance === instance) this.#failed(reason, instance.attempt);

@@ -30,7 +30,10 @@ export const SYSTEM_CLOCK: PluginClock = {
 export interface ActorServices {
   readonly deadlineMs: number;
   readonly clock: PluginClock;
-  readonly api: Pick<Context, 'options' | 'now' | 'state' | 'log' | 'nodes' | 'publish' | 'count' | 'gauge'>;
+  readonly api: Pick<
+    Context,
+    'options' | 'now' | 'state' | 'log' | 'nodes' | 'publish' | 'topic' | 'decoder' | 'count' | 'gauge'
+  >;
   send(from: ActorAddress, to: ActorAddress<never>, message: unknown): Promise<Delivery>;
   /** Ends the plugin's process. */
   crash(reason: unknown): void;
@@ -70,6 +73,10 @@ export class PluginActor {
     };
   }
 
+  get context(): Context {
+    return this.#context;
+  }
+
   get isFull(): boolean {
     return this.#queued >= MAILBOX_MAX;
   }
@@ -102,6 +109,18 @@ export class PluginActor {
     });
     this.#tail = result;
     return result;
+  }
+
+  /** Runs a handler under the deadline, but outside the mailbox. Its error is the caller's to handle. */
+  async beside<T>(handler: (context: Context) => T | Promise<T>): Promise<T> {
+    const { deadlineMs, crash } = this.#services;
+    // A running handler cannot be cancelled, so even a child's late handler ends the process.
+    const deadline = setTimeout(crash, deadlineMs, `a handler did not finish within its deadline of ${deadlineMs} ms`);
+    try {
+      return await handler(this.#context);
+    } finally {
+      clearTimeout(deadline);
+    }
   }
 
   start(): Promise<boolean> {
@@ -137,17 +156,12 @@ export class PluginActor {
 
   async #attempt(handler: (context: Context) => unknown): Promise<boolean> {
     if (this.#ended) return false;
-    const { deadlineMs, crash } = this.#services;
-    // A running handler cannot be cancelled, so even a child's late handler ends the process.
-    const deadline = setTimeout(crash, deadlineMs, `a handler did not finish within its deadline of ${deadlineMs} ms`);
     try {
-      await handler(this.#context);
+      await this.beside(handler);
       return true;
     } catch (error) {
       this.#crashed(error);
       return false;
-    } finally {
-      clearTimeout(deadline);
     }
   }
 

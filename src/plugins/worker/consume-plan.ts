@@ -9,7 +9,7 @@ type Consume = NonNullable<AnyPlugin['consume']>;
 
 const BATCH_MESSAGES_DEFAULT = 500;
 const DELIVERIES_DEFAULT = 5;
-const BACKOFF_DEFAULT: Backoff = { type: 'exponential', initialMs: 100, maxMs: 30_000 };
+export const BACKOFF_DEFAULT: Backoff = { type: 'exponential', initialMs: 100, maxMs: 30_000 };
 const PLUGIN_TOPIC = /^plugin\.[\w-]+\.(dlq|retry|state(\..+)?)$/;
 
 export interface ConsumePlan extends Required<Pick<Consume, 'handle' | 'from' | 'batchMax' | 'deadLetterTopic'>> {
@@ -18,6 +18,8 @@ export interface ConsumePlan extends Required<Pick<Consume, 'handle' | 'from' | 
   readonly patterns: readonly string[];
   readonly retryTopic: string;
   readonly isSingleton: boolean;
+  /** Set if the plugin has a sink, in which case `handle` is not called. */
+  readonly sink?: AnyPlugin['sink'];
   readonly hasStore: boolean;
   readonly isTransactional: boolean;
   /** A plugin without a retry policy may rely on a restart to repair itself, such as to connect again. */
@@ -28,12 +30,24 @@ export interface ConsumePlan extends Required<Pick<Consume, 'handle' | 'from' | 
   reads(topic: string): boolean;
 }
 
-export function planOf(name: string, consume: Consume): ConsumePlan {
+export function namesOf(name: string, deadLetterTopic?: string) {
   const group = `plugin.${name}`;
-  const { from = 'begin', batchMax = BATCH_MESSAGES_DEFAULT, deadLetterTopic = deadLetterTopicOf(group) } = consume;
+  return { group, retryTopic: retryTopicOf(group), deadLetterTopic: deadLetterTopic ?? deadLetterTopicOf(group) };
+}
+
+/** Undefined if the plugin has neither `consume` nor `sink`. */
+export function planOf({ name, consume, sink }: AnyPlugin): ConsumePlan | undefined {
+  if (sink === undefined) return consume && consumePlanOf(name, consume);
+  const { backoff = BACKOFF_DEFAULT, commit = 'offset' } = sink;
+  const retry = { deliveriesMax: -1, backoff };
+  return { ...consumePlanOf(name, { ...sink, retry, store: commit !== 'offset', handle: () => undefined }), sink };
+}
+
+function consumePlanOf(name: string, consume: Consume): ConsumePlan {
+  const { group, retryTopic, deadLetterTopic } = namesOf(name, consume.deadLetterTopic);
+  const { from = 'begin', batchMax = BATCH_MESSAGES_DEFAULT } = consume;
   const retry = consume.retry ?? consume.deadLetterTopic !== undefined;
   const { deliveriesMax = DELIVERIES_DEFAULT, backoff = BACKOFF_DEFAULT } = typeof retry === 'object' ? retry : {};
-  const retryTopic = retryTopicOf(group);
   const patterns = [...listOf(consume.topics), retryTopic];
   return {
     handle: (messages, context) => consume.handle(messages, context),
@@ -50,9 +64,12 @@ export function planOf(name: string, consume: Consume): ConsumePlan {
   };
 }
 
-/** The state topic of the store that a topic's messages use. The retry topic has a store only in a singleton. */
-export function stateTopicOf({ group, hasStore, isSingleton, retryTopic }: ConsumePlan, topic: string): string | null {
+/** The state topic of the store that a topic's messages use. The retry topic has a store only in a singleton or a sink. */
+export function stateTopicOf(
+  { group, hasStore, isSingleton, retryTopic, sink }: ConsumePlan,
+  topic: string,
+): string | null {
   if (!hasStore) return null;
   if (isSingleton) return `${group}.state`;
-  return topic === retryTopic ? null : `${group}.state.${topic}`;
+  return topic === retryTopic && sink === undefined ? null : `${group}.state.${topic}`;
 }

@@ -10,15 +10,14 @@ import type { ReceivedMessage } from '../../client/received-message.ts';
 import type { Offset, PartitionId } from '../../model/ids.ts';
 import { MIB } from '../../model/limits.ts';
 import { contentBytes } from '../../model/message.ts';
-import { DEAD_LETTER } from '../../model/properties.ts';
 import type { DeadLetterReason } from '../../model/queue.ts';
 import { retryDelayMs } from '../../model/queue-settings.ts';
-import { SCHEDULED_BATCH_BYTES_MAX } from '../../model/schedule.ts';
 import type { Broker } from '../broker.ts';
 import type { ActorContext, ConsumeContext } from '../index.ts';
 import type { Stall } from '../worker-protocol.ts';
 import type { PluginActor, PluginClock } from './actor.ts';
 import type { ConsumePlan } from './consume-plan.ts';
+import { deadLettersOf } from './dead-letters.ts';
 import { expect } from './definition.ts';
 import type { Ledger } from './ledger.ts';
 import { type Draft, draftOf, type Output, type Publisher } from './publisher.ts';
@@ -27,11 +26,10 @@ import { type StoreChanges, StoreView } from './store.ts';
 import type { Cursor } from './tailer.ts';
 
 /** An unchanged offset is committed again this often, so that it does not expire. */
-const RECOMMIT_MS = 600_000;
+export const RECOMMIT_MS = 600_000;
 /** The calls for one read share a transaction, up to this age and size. */
 const TRANSACTION_MS = 100;
 const TRANSACTION_BYTES = 4 * MIB;
-const HISTORY: ReadonlySet<string> = new Set(Object.values(DEAD_LETTER));
 
 /** The host keeps the stalls, so that attempts also count if the handler ends the process. */
 export interface StallKeeper {
@@ -275,22 +273,7 @@ export class ConsumerCursor implements Cursor {
   async #deadLetter(errors: Map<ReceivedMessage, string>, reason: DeadLetterReason, deliveries: number): Promise<void> {
     if (errors.size === 0) return;
     const { plan, broker, publisher, clock, api } = this.#tools;
-    const topic = plan.deadLetterTopic;
-    await broker.ensureTopic(topic, 1, { cleanup: 'delete', batchBytesMax: SCHEDULED_BATCH_BYTES_MAX });
-    const letters = [...errors].map(([message, error]): OutgoingMessage => {
-      const isRedriven = message.topic === plan.retryTopic;
-      const origin = (field: 'topic' | 'partition' | 'offset'): string | number =>
-        (isRedriven && message.header(DEAD_LETTER[field])) || message[field];
-      const history = {
-        ...{ queue: plan.group, topic: origin('topic'), partition: origin('partition'), offset: origin('offset') },
-        ...{ reason, error, deliveries },
-      };
-      const headers = [
-        ...message.headers.filter(({ key }) => !HISTORY.has(key)).map(({ key, value }) => [key, value] as const),
-        ...Object.entries(history).map(([field, value]) => [DEAD_LETTER[field as 'queue'], String(value)] as const),
-      ];
-      return { topic, key: message.key, value: message.value, headers };
-    });
+    const letters = await deadLettersOf(broker, plan, errors, reason, deliveries);
     if (this.#ledger.isTransactional)
       this.#stage(await publisher.prepare(letters.map((letter) => draftOf(letter, clock.now()))));
     else await Promise.all(letters.map((letter) => publisher.publish(letter)));

@@ -4,6 +4,7 @@ import { coordinatorOf } from '../../group/hash.ts';
 import type { Offset, PartitionId } from '../../model/ids.ts';
 import { ConsumerCursor, type ConsumerTools, Stalls } from './consumer.ts';
 import { type Ledger, openGroupLedger } from './ledger.ts';
+import { SinkCursor } from './sink.ts';
 import type { Cursor, TailedSource } from './tailer.ts';
 import { Task } from './transaction-ledger.ts';
 
@@ -35,11 +36,19 @@ export class Consumption implements TailedSource {
     for (const { partition } of this.stalls.all) if (!partitions.has(partition)) this.stalls.end(partition);
   }
 
+  missed({ topic, index }: LedPartition, from: Offset, to: Offset): void {
+    const { api } = this.#tools;
+    api.count('missed_messages', to - from);
+    api.log.error(`offsets ${from} to ${to - 1} of ${topic.name}/${index} were deleted before they were read`);
+  }
+
   async open(partition: LedPartition, restartAt: Offset | null): Promise<Cursor> {
     return this.cursorOn(partition, await this.#openLedger(partition, restartAt));
   }
 
   cursorOn(partition: LedPartition, ledger: Ledger): Cursor {
+    const { sink } = this.#tools.plan;
+    if (sink !== undefined) return new SinkCursor(this.#tools, sink, this.stalls, partition, ledger);
     return new ConsumerCursor(this.#tools, this.stalls, partition, ledger);
   }
 

@@ -67,39 +67,52 @@ const object =
 export const backoffOf = <T>(given: T) => (typeof given === 'string' ? (parseBackoff(given) ?? given) : given);
 
 const flag = optional(oneOf(true, false));
+const backoff = optional((given, path) => {
+  const merged = mergeQueueSettings(undefined, { backoff: backoffOf(given) } as object, false);
+  if (!merged.ok) throw new TypeError(`${path}: ${merged.fault.message}`);
+});
+const deadLetterTopic = optional(
+  rule('a topic name', (value) => checkName('topic', value).ok && !isInternal(String(value))),
+);
 const retryPolicy = object({
   deliveriesMax: optional(
     rule('a whole number from 1, or -1', (value) => value === -1 || (Number.isInteger(value) && Number(value) >= 1)),
   ),
-  backoff: optional((backoff, path) => {
-    const merged = mergeQueueSettings(undefined, { backoff: backoffOf(backoff) } as object, false);
-    if (!merged.ok) throw new TypeError(`${path}: ${merged.fault.message}`);
-  }),
+  backoff,
 });
-const consumeMembers = object({
+const reading = {
   topics,
   from: optional(oneOf('begin', 'end')),
   batchMax: optional(integer(1, 100_000)),
+  deadLetterTopic,
+};
+const consumeMembers = object({
+  ...reading,
   singleton: flag,
   retry: optional((value, path) => typeof value === 'boolean' || retryPolicy(value, path)),
-  deadLetterTopic: optional(
-    rule('a topic name', (value) => checkName('topic', value).ok && !isInternal(String(value))),
-  ),
   exactlyOnce: flag,
   store: flag,
   handle: handler,
 });
-const consume: Check = (value, path) => {
-  consumeMembers(value, path);
-  const { topics, store, exactlyOnce, deadLetterTopic = '' } = value as NonNullable<AnyPlugin['consume']>;
-  expect(!store || exactlyOnce !== false, `${path}.exactlyOnce`, exactlyOnce, 'true, because of store');
-  expect(
-    !listOf(topics).includes(deadLetterTopic),
-    `${path}.deadLetterTopic`,
-    deadLetterTopic,
-    'a topic that it does not consume',
-  );
-};
+const sinkMembers = object({
+  ...reading,
+  backoff,
+  commit: optional(oneOf('offset', 'transaction', 'manual')),
+  open: handler,
+});
+const consumer =
+  (members: Check): Check =>
+  (value, path) => {
+    members(value, path);
+    const { topics, store, exactlyOnce, deadLetterTopic = '' } = value as NonNullable<AnyPlugin['consume']>;
+    expect(!store || exactlyOnce !== false, `${path}.exactlyOnce`, exactlyOnce, 'true, because of store');
+    expect(
+      !listOf(topics).includes(deadLetterTopic),
+      `${path}.deadLetterTopic`,
+      deadLetterTopic,
+      'a topic that it does not consume',
+    );
+  };
 
 const plugin = object({
   name: rule(NAME_HELP, (value) => typeof value === 'string' && NAME.test(value)),
@@ -110,7 +123,9 @@ const plugin = object({
   intercept: optional(
     object({ topics, routesTo: optional(topics), onFailure: optional(oneOf('open', 'closed')), handle: handler }),
   ),
-  consume: optional(consume),
+  consume: optional(consumer(consumeMembers)),
+  sink: optional(consumer(sinkMembers)),
+  singleton: optional(object({ backoff, deadLetterTopic, run: handler })),
   start: optional(handler),
   receive: optional(handler),
   stop: optional(handler),
@@ -122,6 +137,8 @@ const plugin = object({
 export function checkDefinition(exported: unknown): AnyPlugin {
   expect(exported !== undefined, 'the default export', exported, 'definePlugin({ name, … })');
   plugin(exported, 'plugin');
+  const { consume, sink } = exported as AnyPlugin;
+  expect(!consume || !sink, 'plugin.sink', sink, 'none, because the plugin has consume');
   return exported as AnyPlugin;
 }
 
@@ -132,10 +149,18 @@ export async function configure(exported: unknown, given: object): Promise<Confi
   return { definition: checkDefinition({ ...declared, ...(await declared.configure(options)) }), options };
 }
 
-export async function importPlugin(file: string, options: object): Promise<Configured> {
-  if (!existsSync(file)) throw new Error('the file does not exist');
+function registerHooks(): void {
   if (module.registerHooks) module.registerHooks({ load, resolve });
   else module.register(`./module-hooks${import.meta.url.slice(-3)}`, import.meta.url);
+}
+
+export async function importPlugin({
+  file,
+  options,
+  isBuiltIn,
+}: WorkerOptions & { file: string }): Promise<Configured> {
+  if (!existsSync(file)) throw new Error('the file does not exist');
+  if (!isBuiltIn) registerHooks();
   return configure((await import(pathToFileURL(file).href)).default, options);
 }
 
@@ -147,7 +172,7 @@ export const manifestOf = (definition: AnyPlugin, defaults: WorkerOptions): Mani
   onFailure: definition.intercept?.onFailure ?? defaults.onFailure,
   intercepts: listOf(definition.intercept?.topics),
   routesTo: listOf(definition.intercept?.routesTo),
-  consumes: listOf(definition.consume?.topics),
+  consumes: listOf((definition.consume ?? definition.sink)?.topics),
   events: definition.onEvent !== undefined,
   authenticates: definition.authenticate !== undefined,
   identifies: definition.identify !== undefined,

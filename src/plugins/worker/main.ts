@@ -32,7 +32,8 @@ async function load(options: WorkerOptions): Promise<RunningPlugin> {
   const log = { debug: logAt('debug'), info: logAt('info'), warn: logAt('warn'), error: logAt('error') };
   const broker = new Broker(options.node, ask);
   const environment = { options, broker, log, keeper, clock: SYSTEM_CLOCK, crash: exitWithReason };
-  if (options.file !== null) return new RunningPlugin(await importPlugin(options.file, options.options), environment);
+  const { file } = options;
+  if (file !== null) return new RunningPlugin(await importPlugin({ ...options, file }), environment);
   const { SchemaValidator } = await import('./schema-validator.ts');
   const validator = new SchemaValidator(broker);
   return new RunningPlugin({ definition: validator.definition, options: {} }, { ...environment, validator });

@@ -10,11 +10,12 @@ import {
   type Sent,
 } from '../../client/message.ts';
 import { admit } from '../../delivery/admission.ts';
+import type { Fault } from '../../model/faults.ts';
 import type { PartitionId, PartitionIndex } from '../../model/ids.ts';
 import type { NewMessage, PublishOutcome } from '../../model/message.ts';
 import { SCHEMAS_NAMESPACE } from '../../model/metadata/schemas.ts';
 import { checkName, type Topic } from '../../model/topic.ts';
-import type { Broker } from '../broker.ts';
+import { type Broker, faultOf } from '../broker.ts';
 import { expect } from './definition.ts';
 import type { TimedContent } from './records.ts';
 
@@ -52,6 +53,19 @@ export function draftOf(message: OutgoingMessage, now: number): Draft {
   return partition === undefined ? content : { ...content, partition: partition as PartitionIndex };
 }
 
+const newMessageOf = (
+  { key, value, headers, timestamp, partition }: Omit<Draft, 'topic'>,
+  { id }: Topic,
+): NewMessage =>
+  partition === undefined
+    ? { topic: id, key, value, headers, timestamp }
+    : { topic: id, key, value, headers, timestamp, partition };
+
+function permanentFault(error: unknown): Fault {
+  if (error instanceof CallboardError && !error.retryable) return faultOf(error);
+  throw error;
+}
+
 export class Publisher {
   readonly #broker: Broker;
   readonly #now: () => number;
@@ -77,35 +91,51 @@ export class Publisher {
 
   /** Chooses the partitions. @throws CallboardError if a topic or its schema refuses a message. */
   async prepare(drafts: readonly Draft[]): Promise<Output[]> {
-    if (drafts.length === 0) return [];
-    const topics = new Map<string, Topic>();
-    for (const { topic } of drafts) if (!topics.has(topic)) topics.set(topic, await this.#broker.topic(topic));
-    const [now, spread] = [this.#now(), this.#turns++];
-    const messages: NewMessage[] = [];
-    const outputs = drafts.map((draft): Output => {
-      const target = topics.get(draft.topic) as Topic;
-      const message = { ...draft, topic: target.id };
-      const admitted = admit(message, target, now, spread);
-      if ('code' in admitted) throw CallboardError.from(admitted);
-      messages.push(message);
-      return { ...draft, target, partition: admitted.partition, log: admitted.log };
-    });
-    await this.#validate(messages);
-    return outputs;
+    const results = await this.prepareEach(drafts, this.#turns++);
+    for (const result of results) if ('code' in result) throw CallboardError.from(result);
+    return results as Output[];
   }
 
-  async #validate(messages: readonly NewMessage[]): Promise<void> {
+  /**
+   * Returns a fault in place of each message that is refused for good.
+   * @param spread chooses the partition of the messages without a key.
+   */
+  async prepareEach(drafts: readonly Draft[], spread: number): Promise<(Output | Fault)[]> {
+    if (drafts.length === 0) return [];
+    const topics = new Map<string, Topic | Fault>();
+    for (const { topic } of drafts)
+      if (!topics.has(topic)) topics.set(topic, await this.#broker.topic(topic).catch(permanentFault));
+    const now = this.#now();
+    const results = drafts.map((draft): Output | Fault => {
+      const target = topics.get(draft.topic) as Topic | Fault;
+      if ('code' in target) return target;
+      const admitted = admit(newMessageOf(draft, target), target, now, spread);
+      if ('code' in admitted) return admitted;
+      const { key, value, headers, timestamp } = draft;
+      return { key, value, headers, timestamp, target, partition: admitted.partition, log: admitted.log };
+    });
+    await this.#validate(results);
+    return results;
+  }
+
+  /** Replaces the outputs that their schemas refuse. */
+  async #validate(outputs: (Output | Fault)[]): Promise<void> {
     const broker = this.#broker;
     this.#schemasVersion = (await broker.readDocuments(SCHEMAS_NAMESPACE, this.#schemasVersion, 0, true)).version;
     if (this.#schemasVersion === 0) return;
-    for (let from = 0; from < messages.length; from += VALIDATED_MESSAGES_MAX) {
+    const admitted = outputs.flatMap((output, index) => ('code' in output ? [] : { output, index }));
+    for (let from = 0; from < admitted.length; from += VALIDATED_MESSAGES_MAX) {
+      const part = admitted.slice(from, from + VALIDATED_MESSAGES_MAX);
       const { results }: Intercepted = await broker.ask(batcherAddress(broker.node, 0), {
         type: 'publish',
-        messages: messages.slice(from, from + VALIDATED_MESSAGES_MAX),
+        messages: part.map(({ output }) => newMessageOf(output, output.target)),
         fromPlugin: true,
         interceptOnly: true,
       });
-      for (const result of results) if (!result.ok) throw CallboardError.from(result.fault);
+      part.forEach(({ index }, at) => {
+        const result = results[at];
+        if (result?.ok === false) outputs[index] = permanentFault(CallboardError.from(result.fault));
+      });
     }
   }
 

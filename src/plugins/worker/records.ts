@@ -57,7 +57,7 @@ export function* committedMessages(
 export function* inBatches(
   messages: Iterable<ReceivedMessage>,
   countMax: (first: ReceivedMessage) => number,
-): Generator<Batch> {
+): Generator<Batch, undefined> {
   const batch: ReceivedMessage[] = [];
   let bytes = 0;
   for (const message of messages) {
@@ -69,7 +69,8 @@ export function* inBatches(
   if (batch.length > 0) yield batch as Batch;
 }
 
-export const offsetAfter = (batch: Batch): Offset => ((batch.at(-1) as ReceivedMessage).offset + 1) as Offset;
+export const offsetAfter = (batch: readonly ReceivedMessage[]): Offset =>
+  ((batch.at(-1) as ReceivedMessage).offset + 1) as Offset;
 
 /** Splits records into runs that fit a batch. */
 export function* runsOf(records: readonly TimedContent[], bytesMax: number): Generator<TimedContent[]> {

@@ -20,18 +20,21 @@ import { type ActorServices, PluginActor } from './actor.ts';
 import { planOf } from './consume-plan.ts';
 import type { StallKeeper } from './consumer.ts';
 import { Consumption } from './consumption.ts';
+import type { Decoders } from './decoders.ts';
 import { type AnyPlugin, type Configured, expect, manifestOf, NAME, NAME_HELP } from './definition.ts';
 import { forwardedSource } from './forwarder.ts';
 import { BatchInterception } from './interceptor.ts';
 import { Publisher } from './publisher.ts';
 import type { SchemaValidator } from './schema-validator.ts';
+import { Singleton } from './singleton.ts';
 import { DurableState } from './state.ts';
 import { Tailer } from './tailer.ts';
 
 const REJECTION_LOG_MS = 1_000;
 const METRICS_MAX = 100;
-/** These do not count against the limit. */
 const CONSUME_METRICS = ['consume_failures', 'dead_letters'];
+/** These do not count against the limit. */
+const HOST_METRICS = [...CONSUME_METRICS, 'missed_messages'];
 const MESSAGE_BYTES_MAX = MIB;
 /** A batch is copied several times, so it may take only this share of the memory limit. */
 const BATCH_MEMORY_SHARE = 1 / 16;
@@ -53,6 +56,7 @@ export class RunningPlugin {
   readonly metrics = new Map<string, PluginMetric>();
   readonly actor: PluginActor;
   readonly consumption: Consumption | undefined;
+  readonly singleton: Singleton | undefined;
   readonly #definition: AnyPlugin;
   readonly #environment: WorkerEnvironment;
   readonly #tailers: Tailer[] = [];
@@ -66,6 +70,7 @@ export class RunningPlugin {
     const { name, deadlineMs, routesTo } = this.manifest;
     const now = (): number => clock.now();
     const publisher = new Publisher(broker, now);
+    let decoders: Promise<Decoders> | undefined;
     const api: ActorServices['api'] = {
       options: own,
       now,
@@ -73,14 +78,21 @@ export class RunningPlugin {
       state: new DurableState(broker, `plugin-state/${name}`),
       nodes: () => broker.gateway({ type: 'liveNodes' }),
       publish: (message) => publisher.publish(message),
+      topic: async (topic) => ({ name: topic, partitions: (await broker.topic(topic)).partitions.length }),
+      decoder: async (topic, values) => {
+        decoders ??= import('./decoders.ts').then(({ Decoders }) => new Decoders(broker));
+        return (await decoders).of(topic, values);
+      },
       count: (metric, by = 1) => this.#measure('counter', metric, by),
       gauge: (metric, value) => this.#measure('gauge', metric, value),
     };
     const services = { api, deadlineMs, crash, clock, send: this.#send.bind(this) };
     this.actor = new PluginActor(services, { plugin: name, node: broker.node }, () => definition);
-    if (definition.consume) {
-      const plan = planOf(name, definition.consume);
-      const tools = { plan, broker, actor: this.actor, publisher, clock, keeper, api };
+    const plan = planOf(definition);
+    const shared = { broker, actor: this.actor, publisher, clock, api };
+    this.singleton = definition.singleton && new Singleton(name, definition.singleton, shared);
+    if (plan !== undefined) {
+      const tools = { ...shared, plan, keeper };
       this.consumption = new Consumption(tools, options.transactionMs);
       this.#tailers.push(new Tailer(broker, this.consumption, log.warn));
       for (const metric of CONSUME_METRICS) api.count(metric, 0);
@@ -93,14 +105,15 @@ export class RunningPlugin {
     return {
       metrics: [...this.metrics.values()],
       partitions: this.consumption ? (this.#tailers[0] as Tailer).partitions : 0,
-      blocked: this.#tailers.flatMap(({ blocked }) => blocked),
+      runsSingleton: this.singleton?.isRunning === true,
+      blocked: this.#tailers.flatMap(({ blocked }) => blocked).concat(this.singleton?.error ?? []),
     };
   }
 
   /** @param stalls those that the plugin's previous process left. */
   async start(stalls: readonly Stall[]): Promise<void> {
     this.consumption?.stalls.restore(stalls);
-    await this.actor.start();
+    if (await this.actor.start()) await this.singleton?.follow();
   }
 
   refreshPartitions(): void {
@@ -108,7 +121,7 @@ export class RunningPlugin {
   }
 
   async stop(): Promise<void> {
-    await Promise.all(this.#tailers.map((tailer) => tailer.stop()));
+    await Promise.all([...this.#tailers.map((tailer) => tailer.stop()), this.singleton?.stop()]);
     await this.#environment.validator?.finishBatches();
     await this.actor.stop();
   }
@@ -221,7 +234,8 @@ export class RunningPlugin {
     let metric = this.metrics.get(name);
     if (metric === undefined) {
       expect(typeof name === 'string' && NAME.test(name), "the metric's name", name, NAME_HELP);
-      if (this.metrics.size >= METRICS_MAX + (this.consumption ? CONSUME_METRICS.length : 0))
+      const own = [...this.metrics.keys()].filter((one) => !HOST_METRICS.includes(one));
+      if (own.length >= METRICS_MAX && !HOST_METRICS.includes(name))
         throw new RangeError(`cannot add ${name}: a plugin can have ${METRICS_MAX} metrics`);
       metric = { name, kind, value: 0 };
       this.metrics.set(name, metric);

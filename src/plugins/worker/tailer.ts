@@ -20,6 +20,10 @@ const RETRY_MS_MAX = 10_000;
 export interface Cursor {
   /** The next offset to read. */
   readonly offset: Offset;
+  /** The size of a read, and the longest wait for messages, if they differ from the defaults. */
+  readonly bytesMax?: number;
+  readonly idleMs?: number | undefined;
+  close?(): Promise<void>;
   /**
    * Handles the messages and advances to `next`, or less far. Also called without messages while the partition is idle.
    * @returns how long to wait before the next read, in ms.
@@ -32,6 +36,8 @@ export interface TailedSource {
   /** Narrows the selection. */
   reads?(topic: string): boolean;
   assigned?(partitions: ReadonlySet<PartitionId>): void;
+  /** Retention has overtaken the cursor. */
+  missed?(partition: LedPartition, from: Offset, to: Offset): void;
   /** @param restartAt overrides the saved position, which is no longer in the log. */
   open(partition: LedPartition, restartAt: Offset | null): Promise<Cursor>;
 }
@@ -42,6 +48,7 @@ export class Tailer {
   readonly #warn: (text: string) => void;
   readonly #tailed = new Map<PartitionId, LedPartition>();
   readonly #errors = new Map<LedPartition, string>();
+  readonly #cursors = new Set<Cursor>();
   readonly #slots: Promise<unknown>[] = [];
   #stopped = false;
 
@@ -76,6 +83,7 @@ export class Tailer {
   async stop(): Promise<void> {
     this.#stopped = true;
     await Promise.all(this.#slots);
+    await Promise.all([...this.#cursors].map((cursor) => this.#close(cursor)));
   }
 
   #assign(partitions: readonly LedPartition[]): void {
@@ -96,48 +104,62 @@ export class Tailer {
     const { id, topic, index } = partition;
     let retryMs = RETRY_MS_MIN;
     let isOutOfRange = false;
+    let cursor: Cursor | undefined;
     while (this.#isTailed(partition)) {
       try {
         const restartAt = isOutOfRange
           ? (await this.#broker.partition<'found'>(id, { type: 'find', at: 'begin' })).offset
           : null;
-        const cursor = await this.#source.open(partition, restartAt);
+        if (cursor && restartAt !== null && restartAt > cursor.offset)
+          this.#source.missed?.(partition, cursor.offset, restartAt);
+        const opened = await this.#source.open(partition, restartAt);
+        cursor = opened;
+        this.#cursors.add(opened);
         while (this.#isTailed(partition)) {
-          const waitMs = await this.#inSlot(id, () => this.#read(partition, cursor));
+          const { waitMs, hasMore } = await this.#inSlot(id, () => this.#read(partition, opened));
           retryMs = RETRY_MS_MIN;
           this.#errors.delete(partition);
           if (waitMs > 0) await setTimeout(Math.min(waitMs, LONG_POLL_MS));
+          const { offset, idleMs = LONG_POLL_MS } = opened;
+          if (hasMore || idleMs === 0) continue;
           await this.#broker.gateway({
             type: 'awaitOffset',
             partition: id,
-            offset: cursor.offset,
+            offset,
             uncommitted: false,
-            waitMs: LONG_POLL_MS,
+            waitMs: idleMs,
           });
         }
       } catch (error) {
+        await this.#close(cursor);
         const { code, message } = faultOf(error);
         isOutOfRange = code === 'OFFSET_OUT_OF_RANGE';
         this.#errors.set(partition, `${topic.name}/${index}: ${message}`);
         await setTimeout(retryMs);
         retryMs = Math.min(2 * retryMs, RETRY_MS_MAX);
-        if (this.#isTailed(partition)) this.#warn(`retrying ${topic.name}/${index}: ${message}`);
+        if (this.#isTailed(partition) && !isOutOfRange) this.#warn(`retrying ${topic.name}/${index}: ${message}`);
       }
     }
     this.#errors.delete(partition);
+    await this.#close(cursor);
   }
 
-  #inSlot(id: PartitionId, work: () => Promise<number>): Promise<number> {
+  async #close(cursor: Cursor | undefined): Promise<void> {
+    if (cursor && this.#cursors.delete(cursor)) await cursor.close?.();
+  }
+
+  #inSlot<T>(id: PartitionId, work: () => Promise<T>): Promise<T> {
     const result = Promise.resolve(this.#slots[id % READ_SLOTS]).then(work);
     this.#slots[id % READ_SLOTS] = Promise.allSettled([result]);
     return result;
   }
 
-  async #read(partition: LedPartition, cursor: Cursor): Promise<number> {
-    if (!this.#isTailed(partition)) return 0;
+  async #read(partition: LedPartition, cursor: Cursor): Promise<{ waitMs: number; hasMore: boolean }> {
+    if (!this.#isTailed(partition)) return { waitMs: 0, hasMore: false };
     const { id, topic, index } = partition;
-    const { offset } = cursor;
-    const read = await this.#broker.partition<'records'>(id, { type: 'read', offset, bytesMax: READ_BYTES_MAX });
-    return cursor.advance(committedMessages(read, topic.name, index, offset), read.next);
+    const { offset, bytesMax = READ_BYTES_MAX } = cursor;
+    const read = await this.#broker.partition<'records'>(id, { type: 'read', offset, bytesMax });
+    const waitMs = await cursor.advance(committedMessages(read, topic.name, index, offset), read.next);
+    return { waitMs, hasMore: cursor.offset > offset && cursor.offset < read.stable };
   }
 }

@@ -21,6 +21,7 @@ const MEASURES: Readonly<Record<Measure, string>> = {
   unavailablePartitions: 'Unavailable partitions',
   nodesDown: 'Nodes down',
   setAsideFiles: 'Files of set-aside records',
+  connectorsFailing: 'Nodes on which a connector is failing',
   pluginsFailing: 'Nodes on which a plugin is down or stalled',
   nodeImpairments: 'Impaired nodes',
 };

@@ -9,6 +9,7 @@ import { backupCalls } from './calls/backups.ts';
 import { clusterCalls } from './calls/cluster.ts';
 import { commit } from './calls/commit.ts';
 import { committed } from './calls/committed.ts';
+import { connectors } from './calls/connectors.ts';
 import { createTopic } from './calls/create-topic.ts';
 import { deleteGroup } from './calls/delete-group.ts';
 import { deleteTopic } from './calls/delete-topic.ts';
@@ -63,6 +64,7 @@ export const calls: { readonly [C in NativeCallName]: Call<C> } = {
   ...halfMessageCalls,
   findMessages,
   node,
+  connectors,
   plugins,
   ...settingsCalls,
   ...clusterCalls,

@@ -7,6 +7,7 @@ import type { NativeCallName, ReplyOf, RequestOf } from '../../../src/requests/r
 import { accessReplies, accessRequests } from './access-values.ts';
 import { backupReplies, backupRequests } from './backup-values.ts';
 import { clusterReplies, clusterRequests } from './cluster-values.ts';
+import { connectorsReply, connectorsRequest } from './connector-values.ts';
 import { pluginsReply, pluginsRequest } from './plugin-values.ts';
 import { anyQueueReply, anyQueueRequest } from './queue-values.ts';
 import { transactionReplies, transactionRequests } from './transaction-values.ts';
@@ -77,6 +78,7 @@ export const anyRequest: { readonly [C in NativeCallName]: Arb<RequestOf<C>> } =
   ...accessRequests,
   ...backupRequests,
   ...clusterRequests,
+  connectors: connectorsRequest,
   plugins: pluginsRequest,
   ...transactionRequests,
   produce: call('produce', {
@@ -158,6 +160,7 @@ export const anyReply: { readonly [C in NativeCallName]: Arb<ReplyOf<C>> } = {
   ...accessReplies,
   ...backupReplies,
   ...clusterReplies,
+  connectors: connectorsReply,
   plugins: pluginsReply,
   ...transactionReplies,
   produce: call('produce', { parts: orFault({ baseOffset: safe, beginOffset: safe }) }),

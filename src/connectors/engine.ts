@@ -1,0 +1,58 @@
+/** What both directions of a running connector share: its rule, its sandbox and the context of its kind. */
+import { namesOfConnector } from '../model/connectors.ts';
+import type { ActorContext } from '../plugins/index.ts';
+import type { Settings } from '../settings.ts';
+import type { Definition } from './definition.ts';
+import type { ConnectorContext } from './kind.ts';
+import { Expression } from './map/expression.ts';
+import { Sandbox } from './map/sandbox.ts';
+import { inputOf, Rule } from './rule.ts';
+
+export class Engine {
+  readonly definition: Definition;
+  readonly rule: Rule;
+  readonly #settings: Settings;
+  readonly #sandbox: Sandbox;
+
+  static async create(definition: Definition, settings: Settings): Promise<Engine> {
+    const sandbox = new Sandbox(definition.mapDeadlineMs);
+    const rule = await Rule.compile(definition, sandbox, namesOfConnector(definition.name).retryTopic);
+    return new Engine(definition, settings, sandbox, rule);
+  }
+
+  constructor(definition: Definition, settings: Settings, sandbox: Sandbox, rule: Rule) {
+    this.definition = definition;
+    this.rule = rule;
+    this.#settings = settings;
+    this.#sandbox = sandbox;
+  }
+
+  contextOf({ log, now, state, count, gauge, topic }: ActorContext<never, unknown>): ConnectorContext {
+    return {
+      ...{ name: this.definition.name, settings: this.#settings, log, now, state, count, gauge, findTopic: topic },
+      compile: async (text) => {
+        const expression = await Expression.compile(text, true);
+        return (records) => expression.evaluate(records.map(inputOf), this.#sandbox);
+      },
+    };
+  }
+
+  /** The text of an error or a reason, without secrets. */
+  describe(error: unknown): string {
+    return this.definition.secrets.describe(error);
+  }
+
+  /** Removes secrets from the error before it is shortened, which could leave part of one unrecognized. */
+  async guard<T>(work: () => T | Promise<T>): Promise<T> {
+    try {
+      return await work();
+    } catch (error) {
+      const { retryAfterMs } = (error ?? {}) as { retryAfterMs?: number };
+      throw Object.assign(new Error(this.describe(error)), { retryAfterMs });
+    }
+  }
+
+  close(): void {
+    this.#sandbox.close();
+  }
+}

@@ -1,0 +1,53 @@
+/**
+ * JSONata computes with doubles, which would round an id such as 9007199254740993. A number like that is replaced by a
+ * nearby double that occurs nowhere else in the value, and gets its digits back wherever that double is in the result.
+ */
+import { Refusal } from '../kind.ts';
+
+/** The replaced numbers as the value spelled them, by the text of their doubles. */
+export type Originals = ReadonlyMap<string, string>;
+
+const MAY_BE_INEXACT = /\d(?:\.?\d){15}|\d[eE][+-]?\d{3}/;
+const NUMBER = /-?\d+(?:\.\d+)?(?:[eE][+-]?\d+)?/g;
+const STRING_OR_NUMBER = new RegExp(String.raw`"[^"\\]*(?:\\.[^"\\]*)*"|${NUMBER.source}`, 'g');
+const NEIGHBOURS_MAX = 256;
+
+const double = new Float64Array(1);
+const bits = new BigInt64Array(double.buffer);
+
+/** @param json valid JSON. Returns undefined if doubles hold all its numbers. */
+export function replaceInexact(json: string): { json: string; originals: Originals } | undefined {
+  if (!MAY_BE_INEXACT.test(json)) return undefined;
+  const originals = new Map<string, string>();
+  const replacements = new Map<string, string>();
+  let taken: Set<string> | undefined;
+  const replaced = json.replace(STRING_OR_NUMBER, (token) => {
+    if (token[0] === '"' || !MAY_BE_INEXACT.test(token) || String(Number(token)) === token) return token;
+    const known = replacements.get(token);
+    if (known !== undefined) return known;
+    taken ??= new Set(json.match(NUMBER));
+    double[0] = Math.max(-Number.MAX_VALUE, Math.min(Number.MAX_VALUE, Number(token)));
+    // A fraction that only has trailing digits, such as 0.10000000000000001, is the double that it was printed from.
+    if (/[.eE]/.test(token) && Math.abs(double[0]) < 2 ** 53 && taken.has(String(double[0]))) return token;
+    for (let step = 0; taken.has(String(double[0])); step++) {
+      if (step === NEIGHBOURS_MAX) throw new Refusal(`map cannot tell apart so many numbers close to ${token}`);
+      bits[0] = (bits[0] as bigint) + (Math.abs(double[0]) > 1e308 ? -1n : 1n);
+    }
+    const text = String(double[0]);
+    taken.add(text);
+    originals.set(text, token);
+    replacements.set(token, text);
+    return text;
+  });
+  return originals.size === 0 ? undefined : { json: replaced, originals };
+}
+
+/** Also restores a huge integer that the expression has made part of a string. */
+export const restoreInexact = (json: string, originals: Originals): string =>
+  json.replace(STRING_OR_NUMBER, (token) =>
+    token[0] === '"'
+      ? token.replace(/\d{16,}|\d(?:\.\d+)?e\+\d+/g, (part) => originals.get(part) ?? unsigned(originals, part))
+      : (originals.get(token) ?? token),
+  );
+
+const unsigned = (originals: Originals, digits: string): string => originals.get(`-${digits}`)?.slice(1) ?? digits;

@@ -1,0 +1,101 @@
+/** Connector types and names that the nodes and the clients share. */
+import { deadLetterTopicOf, retryTopicOf } from './named-queue.ts';
+
+export const CONNECTOR_NAME = /^[A-Za-z0-9][\w-]{0,53}$/;
+export const CONNECTOR_NAME_HELP = '1 to 54 letters, digits, _ or -, starting with a letter or digit';
+export const CONNECTORS_MAX = 32;
+export const SAMPLES_MAX = 100;
+/** From this feature level on, nodes answer requests about connectors, and report their metrics to each other. */
+export const CONNECTORS_LEVEL = 5;
+
+export const CONNECTOR_ACTIONS = ['list', 'pause', 'resume', 'reload', 'test'] as const;
+export type ConnectorAction = (typeof CONNECTOR_ACTIONS)[number];
+
+/**
+ * A connector's state is the first of these that it has on any node. `invalid`: its definition in the settings file was
+ * refused. `mismatched`: the nodes do not all have the same definition.
+ */
+export const CONNECTOR_STATES = ['paused', 'retrying', 'invalid', 'mismatched', 'starting', 'running'] as const;
+export type ConnectorState = (typeof CONNECTOR_STATES)[number];
+
+export function namesOfConnector(name: string) {
+  const plugin = `connector-${name}`;
+  const group = `plugin.${plugin}`;
+  return { plugin, group, deadLetterTopic: deadLetterTopicOf(group), retryTopic: retryTopicOf(group) };
+}
+
+/** The counts are of messages, since the nodes started. */
+export interface ConnectorProgress {
+  readonly state: ConnectorState;
+  /** Offsets that are not committed yet. Null if that is not known, as for a connector that reads another system. */
+  readonly lag: number | null;
+  /** Messages written per second, over the last 10 s. */
+  readonly rate: number;
+  readonly written: number;
+  /** Dropped by `where`, or mapped to nothing. */
+  readonly filtered: number;
+  readonly deadLetters: number;
+  /** Deleted from their topic before they were read. */
+  readonly missed: number;
+  /** Empty if there has been none. */
+  readonly lastError: string;
+  /** Unix ms, or 0. */
+  readonly lastErrorAt: number;
+  /** What is wrong now. */
+  readonly problems: readonly string[];
+}
+
+export interface ConnectorNodeStatus extends ConnectorProgress {
+  readonly node: number;
+  /** The partitions that it reads here. A connector that reads another system has 1 on the node that does so. */
+  readonly partitions: number;
+  readonly restarts: number;
+  readonly memoryBytes: number;
+  /** The definition in force as JSON, without secrets. Empty if there is none. */
+  readonly definition: string;
+}
+
+export interface ConnectorStatus extends ConnectorProgress {
+  readonly name: string;
+  /** Such as `topic readings` and `postgres`. */
+  readonly from: string;
+  readonly to: string;
+  readonly group: string;
+  readonly deadLetterTopic: string;
+  /** The live nodes whose settings name the connector. */
+  readonly nodes: readonly ConnectorNodeStatus[];
+}
+
+export interface ConnectorSample {
+  /** Null for a tombstone. */
+  readonly value: string | null;
+  readonly key?: string;
+  /** Default: the connector's first topic. */
+  readonly topic?: string;
+  readonly headers?: readonly { readonly key: string; readonly value: string }[];
+  /** `value` is base64. */
+  readonly base64?: boolean;
+}
+
+export interface SampleOutput {
+  readonly value: string | null;
+  /** `value` is base64, because it is not UTF-8 text. */
+  readonly base64?: boolean;
+  /** Only for a connector that writes topics. */
+  readonly topic?: string;
+  readonly key?: string;
+}
+
+export interface SampleResult {
+  readonly outcome: 'passed' | 'filtered' | 'refused';
+  readonly outputs: readonly SampleOutput[];
+  /** Why the message would become a dead letter. */
+  readonly error?: string;
+}
+
+/** `where` and `map` replace those of the connector. An empty text removes them. */
+export interface ConnectorTest {
+  readonly samples: readonly ConnectorSample[];
+  readonly where?: string;
+  readonly map?: string;
+}

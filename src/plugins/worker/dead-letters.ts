@@ -1,0 +1,39 @@
+/** Builds a plugin's dead letters, which have the headers of a queue's. */
+import type { OutgoingMessage } from '../../client/message.ts';
+import type { ReceivedMessage } from '../../client/received-message.ts';
+import { DEAD_LETTER } from '../../model/properties.ts';
+import type { DeadLetterReason } from '../../model/queue.ts';
+import { SCHEDULED_BATCH_BYTES_MAX } from '../../model/schedule.ts';
+import type { Broker } from '../broker.ts';
+import type { ConsumePlan } from './consume-plan.ts';
+
+const HISTORY: ReadonlySet<string> = new Set(Object.values(DEAD_LETTER));
+
+export type DeadLetterPlan = Pick<ConsumePlan, 'group' | 'retryTopic' | 'deadLetterTopic'>;
+type Dead = Pick<ReceivedMessage, 'topic' | 'partition' | 'offset' | 'key' | 'value' | 'headers' | 'header'>;
+
+/** Also creates the topic. */
+export async function deadLettersOf(
+  broker: Broker,
+  plan: DeadLetterPlan,
+  errors: Iterable<readonly [Dead, string]>,
+  reason: DeadLetterReason = 'rejected',
+  deliveries = 1,
+): Promise<OutgoingMessage[]> {
+  const topic = plan.deadLetterTopic;
+  await broker.ensureTopic(topic, 1, { cleanup: 'delete', batchBytesMax: SCHEDULED_BATCH_BYTES_MAX });
+  return Array.from(errors, ([message, error]): OutgoingMessage => {
+    const isRedriven = message.topic === plan.retryTopic;
+    const origin = (field: 'topic' | 'partition' | 'offset'): string | number =>
+      (isRedriven && message.header(DEAD_LETTER[field])) || message[field];
+    const history = {
+      ...{ queue: plan.group, topic: origin('topic'), partition: origin('partition'), offset: origin('offset') },
+      ...{ reason, error, deliveries },
+    };
+    const headers = [
+      ...message.headers.filter(({ key }) => !HISTORY.has(key)).map(({ key, value }) => [key, value] as const),
+      ...Object.entries(history).map(([field, value]) => [DEAD_LETTER[field as 'queue'], String(value)] as const),
+    ];
+    return { topic, key: message.key, value: message.value, headers };
+  });
+}

@@ -1,0 +1,112 @@
+/** Runs a plugin's `singleton` while this node leads the log of the plugin's group, and again after each failure. */
+import { errorText } from '../../client/queue/content.ts';
+import { ReceivedMessage } from '../../client/received-message.ts';
+import { coordinatorOf } from '../../group/hash.ts';
+import type { PartitionId } from '../../model/ids.ts';
+import type { Backoff } from '../../model/queue.ts';
+import { retryDelayMs } from '../../model/queue-settings.ts';
+import type { SingletonContext, Timer } from '../index.ts';
+import { BACKOFF_DEFAULT, namesOf } from './consume-plan.ts';
+import type { ConsumerTools } from './consumer.ts';
+import { type DeadLetterPlan, deadLettersOf } from './dead-letters.ts';
+import { type AnyPlugin, backoffOf } from './definition.ts';
+import { draftOf } from './publisher.ts';
+import { toBuffer } from './records.ts';
+
+type Declaration = NonNullable<AnyPlugin['singleton']>;
+type Tools = Omit<ConsumerTools, 'plan' | 'keeper'>;
+
+const CHECK_MS = 250;
+
+export class Singleton {
+  readonly #declaration: Declaration;
+  readonly #plan: DeadLetterPlan;
+  readonly #tools: Tools;
+  #run: { readonly stopping: AbortController; readonly ended: Promise<void> } | undefined;
+  #timer: Timer | undefined;
+  #failures = 0;
+  #retryAt = 0;
+  #stopped = false;
+  /** Why the last run failed, until a later one reports that it is healthy. */
+  error: string | undefined;
+
+  constructor(name: string, declaration: Declaration, tools: Tools) {
+    this.#declaration = declaration;
+    this.#plan = namesOf(name, declaration.deadLetterTopic);
+    this.#tools = tools;
+  }
+
+  get isRunning(): boolean {
+    return this.#run !== undefined;
+  }
+
+  /** Keeps checking until {@link stop}. */
+  async follow(): Promise<void> {
+    const { broker, clock } = this.#tools;
+    const partition = coordinatorOf(this.#plan.group) as PartitionId;
+    // The gateway does not answer while its shard restarts.
+    const leads = await broker.gateway<boolean>({ type: 'leads', partition }).catch(() => false);
+    if (this.#stopped) return;
+    if (!leads) {
+      this.#run?.stopping.abort();
+      this.#recover();
+    } else if (this.#run === undefined && clock.now() >= this.#retryAt) {
+      const stopping = new AbortController();
+      this.#run = { stopping, ended: this.#runOnce(stopping).finally(() => (this.#run = undefined)) };
+    }
+    this.#timer = clock.after(CHECK_MS, () => void this.follow());
+  }
+
+  async stop(): Promise<void> {
+    this.#stopped = true;
+    this.#timer?.cancel();
+    this.#run?.stopping.abort();
+    await this.#run?.ended;
+  }
+
+  #recover(): void {
+    this.error = undefined;
+    this.#failures = 0;
+    this.#retryAt = 0;
+  }
+
+  async #runOnce(stopping: AbortController): Promise<void> {
+    const { clock, api } = this.#tools;
+    const { signal } = stopping;
+    let reason = 'it returned before it was stopped';
+    try {
+      await this.#declaration.run(this.#contextOf(signal));
+    } catch (error) {
+      reason = errorText(error);
+    }
+    if (signal.aborted) return;
+    stopping.abort();
+    const waitMs = retryDelayMs(
+      backoffOf(this.#declaration.backoff ?? BACKOFF_DEFAULT) as Backoff,
+      ++this.#failures,
+      0,
+    );
+    this.#retryAt = clock.now() + waitMs;
+    this.error = reason;
+    api.log.warn(`retrying in ${waitMs} ms: ${reason}`);
+  }
+
+  #contextOf(signal: AbortSignal): SingletonContext<unknown, unknown> {
+    const { actor, broker, publisher, clock, api } = this.#tools;
+    return {
+      ...actor.context,
+      signal,
+      healthy: () => void (signal.aborted || this.#recover()),
+      deadLetter: async (message, error = '') => {
+        const { topic, key, value, headers, timestamp } = draftOf(message, clock.now());
+        const dead = new ReceivedMessage({
+          ...{ topic, partition: -1, offset: -1, timestamp, key: toBuffer(key), value: toBuffer(value) },
+          headers: headers.map((header) => ({ key: header.key, value: toBuffer(header.value) })),
+        });
+        for (const letter of await deadLettersOf(broker, this.#plan, [[dead, errorText(error)]]))
+          await publisher.publish(letter);
+        api.count('dead_letters');
+      },
+    };
+  }
+}

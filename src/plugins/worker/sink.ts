@@ -1,0 +1,240 @@
+/**
+ * Delivers one partition to the writer that a plugin's `sink` opens for it. A failure is never blamed on a message: the
+ * writer is closed, and after a backoff a new one continues at the committed offset.
+ */
+import type { LedPartition } from '../../../actors/plugins/contract.ts';
+import type { OutgoingMessage } from '../../client/message.ts';
+import { errorText } from '../../client/queue/content.ts';
+import type { ReceivedMessage } from '../../client/received-message.ts';
+import type { Offset } from '../../model/ids.ts';
+import { MIB } from '../../model/limits.ts';
+import { contentBytes } from '../../model/message.ts';
+import { retryDelayMs } from '../../model/queue-settings.ts';
+import type { SinkContext, SinkWriter } from '../index.ts';
+import { type ConsumerTools, RECOMMIT_MS, type Stalls } from './consumer.ts';
+import { deadLettersOf } from './dead-letters.ts';
+import { type AnyPlugin, expect } from './definition.ts';
+import type { Ledger } from './ledger.ts';
+import { type Draft, draftOf, type Output } from './publisher.ts';
+import { inBatches, offsetAfter } from './records.ts';
+import { StoreView } from './store.ts';
+import type { Cursor } from './tailer.ts';
+
+export type Sink = NonNullable<AnyPlugin['sink']>;
+
+const IDLE_MS = 1_000;
+const RETRY_AFTER_MS_MAX = 3_600_000;
+/** Beyond this, dead letters do not wait for the commit that passes their messages, and so may be repeated. */
+const REJECTED_BYTES_MAX = 4 * MIB;
+const REJECTED_OVERHEAD_BYTES = 512;
+
+/** What one writer has done since its last commit. */
+interface Session {
+  readonly writer: SinkWriter<unknown, unknown>;
+  readonly store: StoreView | undefined;
+  readonly drafts: Draft[];
+  /** The message that each draft was published for. */
+  readonly sources: (ReceivedMessage | undefined)[];
+  readonly rejected: Map<ReceivedMessage, string>;
+}
+
+export class SinkCursor implements Cursor {
+  readonly bytesMax = MIB;
+  readonly #tools: ConsumerTools;
+  readonly #sink: Sink;
+  readonly #stalls: Stalls;
+  readonly #partition: LedPartition;
+  readonly #ledger: Ledger;
+  #session: Session | undefined;
+  #retryAt = 0;
+  #committedAt: number;
+  #failedToOpen = false;
+  /** The ledger cannot be used after a failed commit, whatever the writer makes of the error. */
+  #ledgerFailure: { readonly error: unknown } | undefined;
+  offset: Offset;
+
+  constructor(tools: ConsumerTools, sink: Sink, stalls: Stalls, partition: LedPartition, ledger: Ledger) {
+    this.#tools = tools;
+    this.#sink = sink;
+    this.#stalls = stalls;
+    this.#partition = partition;
+    this.#ledger = ledger;
+    this.offset = ledger.offset;
+    this.#committedAt = tools.clock.now();
+  }
+
+  get idleMs(): number | undefined {
+    if (this.#session === undefined) return 0;
+    return this.#session.writer.idle && IDLE_MS;
+  }
+
+  async advance(messages: Iterable<ReceivedMessage>, next: Offset): Promise<number> {
+    const { clock } = this.#tools;
+    if (clock.now() >= this.#retryAt)
+      await this.#ledger.exclusively(async () => {
+        const session = this.#session;
+        try {
+          // A new writer may choose another offset, so the messages are read again.
+          await (session === undefined ? this.#open() : this.#deliver(session, messages, next));
+        } catch (error) {
+          if (this.#ledgerFailure === undefined) await this.#holdBack(error, session === undefined);
+        }
+        if (this.#ledgerFailure !== undefined) throw this.#ledgerFailure.error;
+      });
+    return Math.max(0, this.#retryAt - clock.now());
+  }
+
+  async close(): Promise<void> {
+    const { actor, api } = this.#tools;
+    const writer = this.#session?.writer;
+    this.#session = undefined;
+    await actor.beside(() => writer?.close?.()).catch((error) => api.log.warn(`close failed: ${errorText(error)}`));
+  }
+
+  async #open(): Promise<void> {
+    const { broker, actor } = this.#tools;
+    const { id, topic, index } = this.#partition;
+    const { offset, store: committed } = this.#ledger;
+    const find = async (at: 'begin' | 'end'): Promise<Offset> =>
+      (await broker.partition<'found'>(id, { type: 'find', at })).offset;
+    const [begin, end] = await Promise.all([find('begin'), find('end')]);
+    const store = committed && new StoreView(committed, new Map(), () => undefined);
+    const opened = {
+      ...{ topic: topic.name, partition: index, topicId: `${topic.id}-${topic.createdAt}`, offset, end },
+      get store() {
+        if (store === undefined) throw new TypeError('the store needs sink.commit: transaction or manual');
+        return store;
+      },
+    };
+    const writer = await actor.beside((context) => this.#sink.open(opened, context));
+    expect(typeof writer?.write === 'function', 'the result of sink.open', writer, 'an object with write');
+    this.#session = { writer, store, drafts: [], sources: [], rejected: new Map() };
+    const start = writer.offset ?? offset;
+    const isValid = writer.offset === undefined || (Number.isSafeInteger(start) && start <= Math.max(end, offset));
+    expect(isValid, "the writer's offset", start, `a whole number up to the partition's end, ${end}`);
+    this.offset = (start === offset ? offset : Math.max(begin, start)) as Offset;
+    if (this.#failedToOpen || this.offset >= end) this.#stalls.end(id);
+  }
+
+  async #deliver(session: Session, messages: Iterable<ReceivedMessage>, next: Offset): Promise<void> {
+    const { plan, actor } = this.#tools;
+    const isManual = this.#sink.commit === 'manual';
+    const { writer } = session;
+    const from = this.offset;
+    // Looks one batch ahead, so that the last one also covers the transaction markers after it.
+    const batches = inBatches(messages, () => plan.batchMax);
+    let batch: readonly ReceivedMessage[] = batches.next().value ?? [];
+    do {
+      const following = batches.next().value;
+      this.offset = following ? offsetAfter(batch) : (Math.max(from, next) as Offset);
+      const [given, end] = [batch, this.offset];
+      await actor.beside((context) => {
+        const extended = this.#contextOf(context, session, from);
+        return this.offset > from ? writer.write(given, extended) : writer.idle?.(extended);
+      });
+      await this.#commit(session, isManual ? this.#ledger.offset : this.offset, !isManual);
+      batch = (this.offset === end && following) || [];
+    } while (batch.length > 0);
+  }
+
+  #contextOf(context: Parameters<Sink['open']>[1], session: Session, from: Offset): SinkContext<unknown, unknown> {
+    const { isTransactional } = this.#ledger;
+    const next = this.offset;
+    const now = context.now();
+    const checkOpen = (): void => {
+      if (this.#session !== session) throw new Error('the writer has been closed');
+    };
+    return {
+      ...context,
+      next,
+      reject(message, error = '') {
+        checkOpen();
+        if (!session.rejected.has(message)) session.rejected.set(message, errorText(error));
+      },
+      stage(message: OutgoingMessage, source?: ReceivedMessage) {
+        checkOpen();
+        if (!isTransactional) throw new TypeError('context.stage needs sink.commit: transaction or manual');
+        session.drafts.push(draftOf(message, now));
+        session.sources.push(source);
+      },
+      stopAt: (offset) => {
+        checkOpen();
+        expect(Number.isSafeInteger(offset) && offset >= from, 'the offset', offset, `a whole number from ${from}`);
+        this.offset = Math.min(this.offset, offset) as Offset;
+        for (const message of session.rejected.keys()) if (message.offset >= offset) session.rejected.delete(message);
+      },
+      commit: async (offset) => {
+        checkOpen();
+        if (this.#sink.commit !== 'manual') throw new TypeError('context.commit needs sink.commit: manual');
+        expect(
+          Number.isSafeInteger(offset) && offset >= 0 && offset <= this.offset,
+          'the offset',
+          offset,
+          `0 to ${this.offset}`,
+        );
+        return this.#commit(session, offset as Offset, true);
+      },
+    };
+  }
+
+  /** @param takesChanges false if the writer has not asked for this commit, which then only does what cannot wait. */
+  async #commit(session: Session, offset: Offset, takesChanges: boolean): Promise<ReceivedMessage[]> {
+    const { broker, plan, publisher, clock, api } = this.#tools;
+    const { rejected, store } = session;
+    const ledger = this.#ledger;
+    const outputs = takesChanges ? await this.#takeOutputs(session) : [];
+    const changes = new Map(takesChanges ? store?.changes : []);
+    let heldBytes = 0;
+    for (const message of rejected.keys()) heldBytes += REJECTED_OVERHEAD_BYTES + contentBytes(message);
+    const dead = [...rejected]
+      .filter(([message]) => heldBytes > REJECTED_BYTES_MAX || (takesChanges && message.offset < offset))
+      .sort(([one], [other]) => one.offset - other.offset);
+    const isUnchanged = offset === ledger.offset && outputs.length + changes.size + dead.length === 0;
+    if (isUnchanged && clock.now() - this.#committedAt <= RECOMMIT_MS) return [];
+    const letters = dead.length === 0 ? [] : await deadLettersOf(broker, plan, dead);
+    if (ledger.isTransactional)
+      for (const output of await publisher.prepare(letters.map((letter) => draftOf(letter, clock.now()))))
+        outputs.push(output);
+    else await Promise.all(letters.map((letter) => publisher.publish(letter)));
+    await ledger.commit(offset, changes, outputs).catch((error) => {
+      this.#ledgerFailure = { error };
+      throw error;
+    });
+    this.#committedAt = clock.now();
+    if (takesChanges) store?.changes.clear();
+    for (const [message] of dead) rejected.delete(message);
+    api.count('dead_letters', letters.length);
+    if ((this.#stalls.get(this.#partition.id)?.offset ?? offset) < offset) this.#stalls.end(this.#partition.id);
+    return dead.map(([message]) => message);
+  }
+
+  /** A source is rejected if a topic refuses one of its messages, and then none of them is stored. */
+  async #takeOutputs({ drafts, sources: staged, rejected }: Session): Promise<Output[]> {
+    const sources = staged.splice(0);
+    const results = await this.#tools.publisher.prepareEach(drafts.splice(0), this.#partition.index);
+    results.forEach((result, index) => {
+      if (!('code' in result)) return;
+      const source = sources[index];
+      if (source === undefined) throw new Error(`cannot publish: ${result.message}`);
+      if (!rejected.has(source)) rejected.set(source, errorText(result.message));
+    });
+    if (rejected.size === 0) return results as Output[];
+    return results.filter((_, index) => !rejected.has(sources[index] as ReceivedMessage)) as Output[];
+  }
+
+  async #holdBack(error: unknown, isOpening: boolean): Promise<void> {
+    const { plan, clock, api } = this.#tools;
+    const { id, topic, index } = this.#partition;
+    await this.close();
+    this.offset = this.#ledger.offset;
+    this.#failedToOpen = isOpening;
+    const attempts = (this.#stalls.get(id)?.attempts ?? 0) + 1;
+    const stall = { partition: id, place: `${topic.name}/${index}`, offset: this.offset, aloneUntil: 0, attempts };
+    const askedMs = Math.min(Number((error as { retryAfterMs?: number })?.retryAfterMs) || 0, RETRY_AFTER_MS_MAX);
+    const waitMs = Math.max(retryDelayMs(plan.backoff, attempts, 0), askedMs);
+    this.#retryAt = clock.now() + waitMs;
+    this.#stalls.set({ ...stall, error: errorText(error) });
+    api.count('consume_failures');
+    api.log.warn(`retrying ${stall.place} offset ${stall.offset} in ${waitMs} ms: ${errorText(error)}`);
+  }
+}

@@ -1,0 +1,109 @@
+/** connectors: lists or reloads the connectors, or pauses, resumes or tests one. */
+import {
+  CONNECTOR_ACTIONS,
+  CONNECTOR_STATES,
+  type ConnectorNodeStatus,
+  type ConnectorProgress,
+  type ConnectorSample,
+  type ConnectorStatus,
+  type ConnectorTest,
+  SAMPLES_MAX,
+  type SampleOutput,
+  type SampleResult,
+} from '../../../model/connectors.ts';
+import type { ConnectorsReply, ConnectorsRequest } from '../../../requests/connectors.ts';
+import { type Call, plain } from '../call.ts';
+import {
+  amount,
+  anyString,
+  flag,
+  list,
+  name,
+  natural,
+  nullable,
+  oneOf,
+  optional,
+  type ShapesOf,
+  struct,
+  text,
+} from '../shape.ts';
+
+const ITEMS_MAX = 100_000;
+
+const progress: ShapesOf<ConnectorProgress> = {
+  state: oneOf(...CONNECTOR_STATES),
+  lag: nullable(natural()),
+  rate: amount,
+  written: natural(),
+  filtered: natural(),
+  deadLetters: natural(),
+  missed: natural(),
+  lastError: anyString,
+  lastErrorAt: natural(),
+  problems: list(anyString, ITEMS_MAX),
+};
+
+const nodeStatus = struct<ConnectorNodeStatus>({
+  ...progress,
+  node: natural(),
+  partitions: natural(),
+  restarts: natural(),
+  memoryBytes: natural(),
+  definition: anyString,
+});
+
+const status = struct<ConnectorStatus>({
+  name: anyString,
+  from: anyString,
+  to: anyString,
+  ...progress,
+  group: anyString,
+  deadLetterTopic: anyString,
+  nodes: list(nodeStatus, ITEMS_MAX),
+});
+
+const sample = struct<ConnectorSample>({
+  value: nullable(anyString),
+  key: optional(anyString),
+  topic: optional(name('topic')),
+  headers: optional(list(struct({ key: anyString, value: anyString }), 1_000)),
+  base64: optional(flag),
+});
+
+const output = struct<SampleOutput>({
+  value: nullable(anyString),
+  base64: optional(flag),
+  topic: optional(anyString),
+  key: optional(anyString),
+});
+
+const result = struct<SampleResult>({
+  outcome: oneOf('passed', 'filtered', 'refused'),
+  outputs: list(output, ITEMS_MAX),
+  error: optional(anyString),
+});
+
+export const connectors: Call<'connectors'> = {
+  kind: 111,
+  request: plain<'connectors', ConnectorsRequest>(
+    'connectors',
+    struct<Omit<ConnectorsRequest, 'call'>>({
+      action: oneOf(...CONNECTOR_ACTIONS),
+      name: text(0, 255),
+      test: optional(
+        struct<ConnectorTest>({
+          samples: list(sample, SAMPLES_MAX),
+          where: optional(anyString),
+          map: optional(anyString),
+        }),
+      ),
+    }),
+  ),
+  reply: plain<'connectors', ConnectorsReply>(
+    'connectors',
+    struct<Omit<ConnectorsReply, 'call'>>({
+      connectors: list(status, ITEMS_MAX),
+      results: optional(list(result, SAMPLES_MAX)),
+    }),
+  ),
+};

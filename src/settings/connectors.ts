@@ -1,0 +1,27 @@
+/** The `connectors` setting. It holds the definitions as JSON; src/connectors checks them. */
+import { isOptions } from '../model/plugins.ts';
+import { type Parser, setting } from './parsers.ts';
+
+function fromJson(text: string): unknown {
+  try {
+    return JSON.parse(text || '{}');
+  } catch {
+    return undefined;
+  }
+}
+
+const definitions: Parser<string> = {
+  allowed: 'a YAML or JSON map of names and definitions',
+  parse: (given) => {
+    const map = typeof given === 'string' ? fromJson(given) : (given ?? {});
+    if (!isOptions(map)) return undefined;
+    return Object.keys(map).length === 0 ? '' : JSON.stringify(map);
+  },
+};
+
+export const connectorRules = {
+  connectors: {
+    ...setting('Connectors and rules by name. Changes in the settings file apply without a restart.', definitions, ''),
+    secret: true,
+  },
+};

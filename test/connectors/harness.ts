@@ -1,0 +1,77 @@
+/** Runs connectors on a node in the test's process, or on a cluster of three. */
+import type { ExecutionContext } from 'ava';
+import { type Client, connect, type ReceivedMessage } from '../../src/client/index.ts';
+import type { ConnectorStatus } from '../../src/model/connectors.ts';
+import { type NodeOptions, startNode } from '../../src/node.ts';
+import type { Settings } from '../../src/settings.ts';
+import { startCluster } from '../../src/testing/index.ts';
+import { read } from '../support/plugins.ts';
+import { until } from '../support/until.ts';
+
+type Definitions = Readonly<Record<string, object>>;
+
+export function helpersOf(client: Client) {
+  const [admin, producer] = [client.admin(), client.producer()];
+  /** Waits until the connector's status is accepted. */
+  const status = (name: string, accept: (status: ConnectorStatus) => unknown = () => true): Promise<ConnectorStatus> =>
+    until(`the status of ${name}`, () => admin.describeConnector(name), {
+      accept,
+      retryErrors: true,
+      timeoutMs: 90_000,
+    });
+  return {
+    client,
+    admin,
+    producer,
+    status,
+    /** Waits until the connector runs and has committed all messages. */
+    caughtUp: (name: string) => status(name, ({ state, lag }) => state === 'running' && lag === 0),
+    /** Waits for this many dead letters. */
+    deadLetters: (name: string, count: number): Promise<ReceivedMessage[]> =>
+      read(client, `plugin.connector-${name}.dlq`, count),
+    /** Sends objects as JSON, and anything else as it is. */
+    send: (topic: string, values: readonly unknown[]) =>
+      producer.sendBatch(
+        values.map((value) => {
+          const isPayload = value === null || typeof value === 'string' || value instanceof Uint8Array;
+          return { topic, value: isPayload ? value : JSON.stringify(value) };
+        }),
+      ),
+  };
+}
+
+export async function startConnectors(t: ExecutionContext, connectors: Definitions, settings: NodeOptions = {}) {
+  const node = await startNode({
+    engine: 'memory',
+    'topics.partitions': 1,
+    'log.level': 'error',
+    connectors,
+    ...settings,
+  });
+  const client = await connect({ servers: [`${node.native.host}:${node.native.port}`] });
+  t.teardown(async () => {
+    await client.close();
+    await node.stop();
+  });
+  return { node, ...helpersOf(client) };
+}
+
+export async function startConnectorCluster(
+  t: ExecutionContext,
+  connectors: Definitions | ((node: number) => Definitions),
+  settings: Partial<Settings> = {},
+) {
+  const cluster = await startCluster({
+    settings: (node) => ({
+      connectors: JSON.stringify(typeof connectors === 'function' ? connectors(node) : connectors),
+      ...settings,
+    }),
+  });
+  const client = await connect({ servers: cluster.servers });
+  t.teardown(async () => {
+    if (!t.passed) for (const { log } of cluster.nodes) t.log(log.slice(-3_000));
+    await client.close();
+    await cluster.stop();
+  });
+  return { cluster, ...helpersOf(client) };
+}
