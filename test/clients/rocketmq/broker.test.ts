@@ -187,6 +187,24 @@ test('a pull reports the next offset after a limit, a filter and an illegal offs
   t.regex((await wire.pull('pulls', 0, { expressionType: 'SQL92', subscription: 'a >' })).remark, /position/);
 });
 
+test('pulls and pops filter on the fields of JSON and Avro bodies', async (t) => {
+  const schema = '{"type":"record","name":"R","fields":[{"name":"temp","type":"int"}]}';
+  const url = `http://127.0.0.1:${node.admin.port}/registry/subjects/fields/versions`;
+  const { id } = (await (await fetch(url, { method: 'POST', body: JSON.stringify({ schema }) })).json()) as {
+    id: number;
+  };
+  const bodies = [20, 40].flatMap((temp) => [`{"temp":${temp}}`, String.fromCharCode(0, 0, 0, 0, id, 2 * temp)]);
+  for (const body of bodies) await wire.send('fields', body);
+  t.deepEqual(
+    bodiesOf(await wire.pull('fields', 0, { expressionType: 'SQL92', subscription: '$.temp > 30' })),
+    bodies.slice(2),
+  );
+  const popped: string[] = [];
+  while (popped.length < 2)
+    popped.push(...bodiesOf(await wire.pop('fields', { expType: 'SQL92', exp: '$.temp > 30' })));
+  t.deepEqual(popped, bodies.slice(2));
+});
+
 test('a message that is sent back is retried and then dead-lettered', async (t) => {
   await wire.send('retried', 'poison');
   for (const topic of ['retried', '%RETRY%retried']) {
