@@ -125,6 +125,8 @@ export type PluginGatewayRequest =
       | { readonly type: 'describePlugins' }
       /** → the cluster's feature level. */
       | { readonly type: 'featureLevel' }
+      /** → the cluster's id, or that of a standalone node. */
+      | { readonly type: 'clusterId' }
       /** → `NodeId[]` */
       | { readonly type: 'liveNodes' }
       /** → `NodeId`; this node if there is no leader. */

@@ -30,9 +30,12 @@ const METRIC_LEVELS: Partial<Record<Sample[0], number>> = {
 };
 const NO_BYTES = new Uint8Array(0);
 
+type GatewayInit = WithMetadata & { readonly requests?: { readonly facts?: { readonly cluster: string } } };
+
 class PluginGateway implements Actor<Inbox> {
   readonly #context: Context<Inbox>;
   readonly #metadata: ShardMetadata;
+  readonly #facts: { readonly cluster: string } | undefined;
   readonly #tracker: RequestTracker;
   readonly #queue: PluginWork[] = [];
   #queuedBytes = 0;
@@ -40,8 +43,9 @@ class PluginGateway implements Actor<Inbox> {
   #poll: Caller | null = null;
   #topics: TopicEvents | null = null;
 
-  constructor(context: Context<Inbox>, init: WithMetadata) {
+  constructor(context: Context<Inbox>, init: GatewayInit) {
     this.#context = context;
+    this.#facts = init.requests?.facts;
     this.#metadata = metadataOf(context, init);
     this.#tracker = new RequestTracker(context);
   }
@@ -124,6 +128,9 @@ class PluginGateway implements Actor<Inbox> {
         break;
       case 'describePlugins':
         this.#respond(caller, ok(this.#report.actors));
+        break;
+      case 'clusterId':
+        this.#respond(caller, ok(this.#facts?.cluster ?? ''));
         break;
       case 'liveNodes': {
         const live = metadata.cluster.members.filter(({ alive }) => alive).map(({ id }) => id);

@@ -22,7 +22,7 @@ async function openPublisher(
 ): Promise<PartitionWriter | undefined> {
   const { sink } = engine.definition;
   if (sink?.kind.commits !== 'transactions') return undefined;
-  const findTopic = async (name: string) => ({ name, partitions: 1 });
+  const findTopic = async (name: string) => ({ name, partitions: 1, mqttPrefix: '', amqpExchange: '' });
   const started = await sink.kind.start(sink.options, { ...engine.contextOf(context), findTopic });
   return started.open({ topic: '', partition: 0, topicId: '0', offset: 0, end: 0, state: undefined });
 }

@@ -1,4 +1,5 @@
 /** What both directions of a running connector share: its rule, its sandbox and the context of its kind. */
+import { setTimeout } from 'node:timers/promises';
 import { namesOfConnector } from '../model/connectors.ts';
 import type { ActorContext } from '../plugins/index.ts';
 import type { Settings } from '../settings.ts';
@@ -7,6 +8,9 @@ import type { ConnectorContext } from './kind.ts';
 import { Expression } from './map/expression.ts';
 import { Sandbox } from './map/sandbox.ts';
 import { inputOf, Rule } from './rule.ts';
+
+/** A node that does not answer must not hold up the sender. */
+const TELL_MS_MAX = 1_000;
 
 export class Engine {
   readonly definition: Definition;
@@ -27,8 +31,15 @@ export class Engine {
     this.#sandbox = sandbox;
   }
 
-  contextOf({ log, now, state, count, gauge, topic }: ActorContext<never, unknown>): ConnectorContext {
+  contextOf(context: ActorContext<never, unknown>): ConnectorContext {
+    const { log, now, state, count, gauge, topic, clusterId } = context;
     return {
+      clusterId,
+      async tellSources(message) {
+        const { plugin } = namesOfConnector('*');
+        const sent = (await context.nodes()).map((node) => context.send<unknown>({ plugin, node }, message));
+        await Promise.race([Promise.all(sent), setTimeout(TELL_MS_MAX, null, { ref: false })]);
+      },
       ...{ name: this.definition.name, settings: this.#settings, log, now, state, count, gauge, findTopic: topic },
       compile: async (text) => {
         const expression = await Expression.compile(text, true);

@@ -45,8 +45,11 @@ interface Kind<Options> {
 /** Returns, for at least the first record, the JSON of each result or why there is none. */
 export type Evaluate = (records: readonly ConnectorRecord[]) => Promise<(string[] | string)[]>;
 
-export interface ConnectorContext extends Pick<ActorContext, 'log' | 'now' | 'state' | 'count' | 'gauge'> {
+export interface ConnectorContext
+  extends Pick<ActorContext, 'log' | 'now' | 'state' | 'count' | 'gauge' | 'clusterId'> {
   readonly findTopic: ActorContext['topic'];
+  /** Passes a message to the `receive` of every connector's source, on all nodes. It may be lost. */
+  tellSources(message: unknown): Promise<void>;
   /** Compiles JSONata that sees a record's message as `map` does, and the record as `$result`. */
   compile(expression: string): Promise<Evaluate>;
   /** The connector's name. */
@@ -171,6 +174,8 @@ export interface SourceKind<Options = never> extends Kind<Options> {
    * and it runs again after a backoff. During a failover, the old node may still run it for a moment.
    */
   run(options: Options, context: SourceContext): Promise<void>;
+  /** Gets what any connector or plugin tells the sources, also on the nodes where `run` is not running. */
+  receive?(message: unknown, now: number): void;
 }
 
 export const defineSink = <const Table extends OptionTable>(

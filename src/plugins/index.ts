@@ -33,6 +33,7 @@ declare const inbox: unique symbol;
 
 /** Plain data, so it can be part of a message. */
 export interface ActorAddress<Inbox = unknown> {
+  /** A name, or a prefix followed by `*` for all such plugins that have `receive`. */
   readonly plugin: string;
   /** Default: the sender's node. */
   readonly node?: number;
@@ -48,6 +49,14 @@ export type Delivery = 'sent' | 'full' | 'unreachable';
 export type Login = Credentials & Origin;
 
 export type { Identity };
+
+export interface TopicInfo {
+  readonly name: string;
+  readonly partitions: number;
+  /** The topic's settings of these names, or empty. */
+  readonly mqttPrefix: string;
+  readonly amqpExchange: string;
+}
 
 export interface Timer {
   cancel(): void;
@@ -135,6 +144,8 @@ export interface ActorContext<Inbox = never, Options = UntypedOptions> {
   send<Message>(to: ActorAddress<Message>, message: NoInfer<Message>): Promise<Delivery>;
   /** Ids of the live nodes, including this one. */
   nodes(): Promise<number[]>;
+  /** The unique id of the cluster, or of a standalone node. */
+  clusterId(): Promise<string>;
   /** Timers end with their actor. */
   after(ms: number, message: Inbox): Timer;
   /** The next interval starts when the message has been handled. */
@@ -146,7 +157,7 @@ export interface ActorContext<Inbox = never, Options = UntypedOptions> {
   /** Resolves once the message is committed. Schemas apply to it, but interceptors do not. */
   publish(message: OutgoingMessage): Promise<Sent>;
   /** Looks a topic up, and creates it if the node allows auto-creation. @throws CallboardError UNKNOWN_TOPIC otherwise. */
-  topic(name: string): Promise<{ readonly name: string; readonly partitions: number }>;
+  topic(name: string): Promise<TopicInfo>;
   /** Loads the schemas that these values of a topic need. */
   decoder(topic: string, values: readonly (Uint8Array | null)[]): Promise<ValueDecoder>;
   /** Adds to a counter on /metrics. A plugin can have 100 metrics. */

@@ -28,6 +28,7 @@ export interface Manifest extends Pick<WorkerOptions, 'deadlineMs' | 'onFailure'
   readonly routesTo: readonly string[];
   readonly consumes: readonly string[];
   readonly events: boolean;
+  readonly receives?: boolean;
   readonly authenticates: boolean;
   readonly identifies: boolean;
 }

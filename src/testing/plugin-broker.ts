@@ -106,6 +106,8 @@ export class MemoryBroker {
         return { type: 'pluginResult', result: ok(node) };
       case 'leads':
         return { type: 'pluginResult', result: ok(true) };
+      case 'clusterId':
+        return { type: 'pluginResult', result: ok('test') };
       case 'liveNodes':
         return { type: 'pluginResult', result: ok([node]) };
       case 'pluginCall': {

@@ -87,8 +87,11 @@ export class PluginHost {
       case 'connectors':
         return { result: await (await this.connectors()).manage(call) };
       case 'deliver': {
-        const plugin = this.#running.find(({ manifest }) => manifest.name === call.plugin);
-        return (await plugin?.call(call, bytes)) ?? { result: ok('unreachable') };
+        const plugins = this.#running.filter(
+          ({ manifest: { name, receives } }) => name === call.plugin || (receives && matchesTopic([call.plugin], name)),
+        );
+        const outcomes = await Promise.all(plugins.map((plugin) => plugin.call(call, bytes)));
+        return outcomes.find((outcome) => outcome !== null) ?? { result: ok('unreachable') };
       }
       case 'events':
       case 'partitionsChanged':

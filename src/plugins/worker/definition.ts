@@ -174,6 +174,7 @@ export const manifestOf = (definition: AnyPlugin, defaults: WorkerOptions): Mani
   routesTo: listOf(definition.intercept?.routesTo),
   consumes: listOf((definition.consume ?? definition.sink)?.topics),
   events: definition.onEvent !== undefined,
+  receives: definition.receive !== undefined,
   authenticates: definition.authenticate !== undefined,
   identifies: definition.identify !== undefined,
 });

@@ -78,7 +78,12 @@ export class RunningPlugin {
       state: new DurableState(broker, `plugin-state/${name}`),
       nodes: () => broker.gateway({ type: 'liveNodes' }),
       publish: (message) => publisher.publish(message),
-      topic: async (topic) => ({ name: topic, partitions: (await broker.topic(topic)).partitions.length }),
+      clusterId: () => broker.gateway({ type: 'clusterId' }),
+      topic: async (topic) => {
+        const { partitions, settings } = await broker.topic(topic);
+        const { mqttPrefix = '', amqpExchange = '' } = settings;
+        return { name: topic, partitions: partitions.length, mqttPrefix, amqpExchange };
+      },
       decoder: async (topic, values) => {
         decoders ??= import('./decoders.ts').then(({ Decoders }) => new Decoders(broker));
         return (await decoders).of(topic, values);
