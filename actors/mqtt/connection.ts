@@ -2,10 +2,12 @@
  * The MQTT side of a push connection. It decodes and checks the client's packets, publishes its messages, and passes
  * everything else to the queue coordinator that owns the session, which also encodes the deliveries.
  */
+
 import type { Address, Down, Message } from '../../runtime/actor.ts';
 import { LOGIN_FRAME_BYTES_MAX, NO_SECURITY, originOf, type Principal, type Security } from '../../src/model/access.ts';
 import { type Fault, ok, type Result } from '../../src/model/faults.ts';
 import type { NewMessage } from '../../src/model/message.ts';
+import { CLUSTER_PROPERTY } from '../../src/model/mqtt/bridge.ts';
 import type { DisconnectReason } from '../../src/model/mqtt/events.ts';
 import type { MqttOptions } from '../../src/model/mqtt/options.ts';
 import { isSystemName, OPTION, parseFilter } from '../../src/model/mqtt/topics.ts';
@@ -373,7 +375,7 @@ export class MqttConnection implements PushHandler, PipelineOwner, LinkOwner {
   }
 
   #connected(
-    { command, idleMs, connack, isBridge }: Terms,
+    { command, idleMs, connack, isBridge, asksForCluster }: Terms,
     policy: ClientPolicy,
     link: SessionLink,
     session: Connected,
@@ -400,6 +402,7 @@ export class MqttConnection implements PushHandler, PipelineOwner, LinkOwner {
       takesChanges: session.takesChanges === true,
     };
     if (command.will !== null) this.#will = 'publish';
+    if (asksForCluster) connack.userProperties = [[CLUSTER_PROPERTY, this.#link.requestContext.facts.cluster]];
     this.#encoder.connack(REASON.success, session.sessionPresent, connack);
     this.#link.established(idleMs);
     const filters = policy.automaticSubscriptions();

@@ -1,5 +1,7 @@
 /** Validates a CONNECT against the broker's settings, and derives the terms of the connection. */
+
 import type { Credentials } from '../../src/model/access.ts';
+import { CLUSTER_PROPERTY } from '../../src/model/mqtt/bridge.ts';
 import type { MqttOptions } from '../../src/model/mqtt/options.ts';
 import { PACKET_BYTES_MAX } from '../../src/protocols/mqtt/encoder.ts';
 import {
@@ -18,6 +20,8 @@ export interface Terms {
   readonly command: Omit<ConnectCommand, 'principal'>;
   readonly username: string;
   readonly isBridge: boolean;
+  /** The client is a bridge of another Callboard, which needs this cluster's id to prevent loops. */
+  readonly asksForCluster: boolean;
   /** The client is dropped after this long without a packet. */
   readonly idleMs: number;
   readonly connack: Properties;
@@ -73,6 +77,7 @@ export function negotiate(connect: Connect, version: Version, options: MqttOptio
     },
     username: connect.username ?? '',
     isBridge: connect.isBridge,
+    asksForCluster: properties.userProperties?.some(([name]) => name === CLUSTER_PROPERTY) === true,
     idleMs: keepAlive * 1_500, // [MQTT-3.1.2-22]
     connack,
   };

@@ -3,8 +3,12 @@ import type { SinkKind, SourceKind } from './kind.ts';
 
 export const SINKS: Readonly<Record<string, () => Promise<SinkKind>>> = {
   topic: async () => (await import('./kinds/topic.ts')).topicSink,
+  mqtt: async () => (await import('./kinds/mqtt/sink.ts')).mqttSink,
+  amqp: async () => (await import('./kinds/amqp/sink.ts')).amqpSink,
+  files: async () => (await import('./kinds/files/sink.ts')).filesSink,
 };
 
 export const SOURCES: Readonly<Record<string, () => Promise<SourceKind>>> = {
-  // One line for each kind.
+  mqtt: async () => (await import('./kinds/mqtt/source.ts')).mqttSource,
+  amqp: async () => (await import('./kinds/amqp/source.ts')).amqpSource,
 };

@@ -68,7 +68,7 @@ function sortOut(directives: readonly Directive[], report: Report) {
     else if (Object.hasOwn(LIMITS, name)) Object.assign(limits, limitOf(directive, report));
     else if (name === 'connection') {
       hasBridge = true;
-      report(at, `skipped the bridge ${value}: let the other broker connect to this one instead`);
+      report(at, `skipped the bridge ${value}: define it under connectors`);
     } else if (hasBridge && (OF_BRIDGE.has(name) || /^(bridge|remote|local)_/.test(name))) continue;
     else if (name === 'enable_proxy_protocol') report(at, `skipped ${name}: set proxy.listeners and proxy.addresses`);
     // A value may be a secret, and so may a stray line.

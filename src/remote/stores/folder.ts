@@ -1,6 +1,6 @@
 /** An object store in a local or mounted folder. */
-import { type FileHandle, mkdir, open, readdir, rmdir, stat, unlink } from 'node:fs/promises';
-import { dirname, join } from 'node:path';
+import { type FileHandle, mkdir, open, readdir, rename, rmdir, stat, unlink } from 'node:fs/promises';
+import { basename, dirname, join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { type Attempt, nullIfMissing, type ObjectStore, StoreError } from './store.ts';
 
@@ -34,26 +34,28 @@ async function readFully(file: FileHandle, position: number, into: Buffer): Prom
   return into.subarray(0, filled);
 }
 
-async function writeDurably(path: string, bytes: Uint8Array, readers: Readers): Promise<void> {
+async function writeDurably(path: string, bytes: Uint8Array, readers: Readers, isAtomic: boolean): Promise<void> {
   const modes = MODES[readers];
   const firstCreated = (await mkdir(dirname(path), { recursive: true, mode: modes.folder })) ?? path;
   const write = async (file: FileHandle): Promise<void> => {
     await file.writeFile(bytes);
     await file.sync();
   };
-  await withFile(path, 'w', write, modes.file);
+  const written = isAtomic ? join(dirname(path), `.${basename(path)}.tmp`) : path;
+  await withFile(written, 'w', write, modes.file);
+  if (isAtomic) await rename(written, path);
   // Windows cannot fsync a directory.
   if (process.platform === 'win32') return;
   for (let entry = path; entry.length >= firstCreated.length; entry = dirname(entry))
     await withFile(dirname(entry), 'r', (folder) => folder.sync());
 }
 
-export function folderStore(url: URL, attempt: Attempt, readers: Readers = 'group'): ObjectStore {
+export function folderStore(url: URL, attempt: Attempt, readers: Readers = 'group', isAtomic = false): ObjectStore {
   const root = fileURLToPath(url);
   const at = <T>(key: string, run: (path: string) => Promise<T>): Promise<T> =>
     attempt(() => run(join(root, key)).catch(translate));
   return {
-    put: (key, bytes) => at(key, (path) => writeDurably(path, bytes, readers)),
+    put: (key, bytes) => at(key, (path) => writeDurably(path, bytes, readers, isAtomic)),
     get: (key, range, into) =>
       at(key, (path) =>
         withFile(path, 'r', async (file) => {

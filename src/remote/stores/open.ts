@@ -38,15 +38,17 @@ function retrying(timeoutMs: number, closed: AbortSignal): Attempt {
 /**
  * @param closed cancels all requests and closes the connections.
  * @param readers decides the file modes in a folder.
+ * @param isAtomic a file in a folder gets its name only once it is complete.
  */
 export async function openStore(
   settings: RemoteSettings,
   closed: AbortSignal,
   readers?: Readers,
+  isAtomic = false,
 ): Promise<ObjectStore> {
   const url = new URL(settings['remote.url']);
   const attempt = retrying(settings['remote.timeoutMs'], closed);
-  if (url.protocol === 'file:') return (await import('./folder.ts')).folderStore(url, attempt, readers);
+  if (url.protocol === 'file:') return (await import('./folder.ts')).folderStore(url, attempt, readers, isAtomic);
   if (url.protocol === 's3:') return (await import('./s3.ts')).s3Store(url, settings, attempt, closed);
   return (await import('./webhdfs.ts')).webHdfsStore(url, settings, attempt);
 }

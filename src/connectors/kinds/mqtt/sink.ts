@@ -1,0 +1,194 @@
+/** The outgoing half of an MQTT bridge. The local topic is its buffer while the other broker is away. */
+import type { IClientPublishOptions } from 'mqtt';
+import { DEFAULT_TOPIC_MARK, isPrefix, RETAINED_TOPIC_MARK } from '../../../model/mqtt/mapping.ts';
+import { isTopicName } from '../../../model/mqtt/topics.ts';
+import { headerText } from '../../../model/properties.ts';
+import { utf8Bytes } from '../../../model/text.ts';
+import { type Properties, type Qos, STRING_BYTES_MAX } from '../../../protocols/mqtt/packets.ts';
+import { expiryOf, HEADER, isRetained, nameOf, propertiesOf, qosOf } from '../../../protocols/mqtt/records.ts';
+import { integer } from '../../../settings/parsers.ts';
+import {
+  type ConnectorContext,
+  type ConnectorRecord,
+  defineSink,
+  type OptionsOf,
+  optional,
+  Refusal,
+} from '../../kind.ts';
+import { Forwarder, type Link } from '../brokers/forwarder.ts';
+import type { Lifetime } from '../brokers/lifetime.ts';
+import { checkConnection } from '../brokers/options.ts';
+import { type Connection, connectBridge, shortId } from './connection.ts';
+import { type Announcement, brokersPassed, digestOf, withBroker } from './loops.ts';
+import { BRIDGE_OPTIONS, mapName, topicName } from './options.ts';
+
+const OPTIONS = { ...BRIDGE_OPTIONS, name: optional(topicName), qos: optional(integer(0, 2)) };
+type Options = OptionsOf<typeof OPTIONS>;
+
+const WINDOW_MAX = 256;
+/** MQTT 3 has no Receive Maximum. This is Mosquitto's default limit. */
+const MQTT_3_WINDOW = 20;
+/** Not authorized, invalid name and invalid payload. After other reasons, such as a full quota, a retry can succeed. */
+const FINAL_REASONS = new Set([0x87, 0x90, 0x99]);
+const EMPTY = Buffer.alloc(0);
+
+export const mqttSink = defineSink({
+  options: OPTIONS,
+  shorthand: 'url',
+  commits: 'writes',
+  batchMax: 1_000,
+  check: (options, refuse) => checkConnection(options, refuse),
+  reads: (_options, settings) => [settings['mqtt.topic']],
+  async start(options, context) {
+    const own = shortId(await context.clusterId());
+    const { clientId = `callboard-${own}-${context.name}` } = options;
+    const { node } = context.settings;
+    const session = { clientId: node > 1 ? `${clientId}-${node}` : clientId, expiry: 0 };
+    return new Forwarder(
+      async () => new MqttLink(await connectBridge(options, session, context), options, context, own),
+    );
+  },
+});
+
+function publishProperties(properties: Properties): NonNullable<IClientPublishOptions['properties']> {
+  const { payloadFormat, messageExpiry, contentType, responseTopic, correlationData, userProperties = [] } = properties;
+  const byName: Record<string, string[]> = Object.create(null);
+  for (const [name, value] of userProperties) byName[name] = [...(byName[name] ?? []), value];
+  return {
+    ...(payloadFormat !== undefined && { payloadFormatIndicator: payloadFormat === 1 }),
+    ...(messageExpiry !== undefined && { messageExpiryInterval: messageExpiry }),
+    ...(contentType !== undefined && { contentType }),
+    ...(responseTopic !== undefined && { responseTopic }),
+    ...(correlationData !== undefined && { correlationData: Buffer.from(correlationData) }),
+    userProperties: byName,
+  };
+}
+
+class MqttLink implements Link {
+  readonly lifetime: Lifetime;
+  readonly window: number;
+  readonly #connection: Connection;
+  readonly #options: Options;
+  readonly #context: ConnectorContext;
+  readonly #own: string;
+  readonly #prefixes = new Map<string, Promise<string>>();
+  /** Each message is published after the one before it. */
+  #lastTurn: Promise<unknown> = Promise.resolve();
+  #announcing: { readonly entries: Announcement[number][]; readonly done: Promise<unknown> } | undefined;
+  #nextPing: Promise<void> | undefined;
+  readonly #pings: (() => void)[] = [];
+
+  constructor(connection: Connection, options: Options, context: ConnectorContext, own: string) {
+    this.lifetime = connection.lifetime;
+    this.#connection = connection;
+    this.#options = options;
+    this.#context = context;
+    this.#own = own;
+    const { receiveMaximum = WINDOW_MAX } = connection.connack?.properties ?? {};
+    this.window = connection.version === 5 ? Math.min(WINDOW_MAX, receiveMaximum) : MQTT_3_WINDOW;
+    connection.client.on('packetreceive', ({ cmd }) => cmd === 'pingresp' && this.#pings.shift()?.());
+  }
+
+  close(): void {
+    void this.#connection.close();
+  }
+
+  async send(record: ConnectorRecord): Promise<void> {
+    const prepared = this.#prepare(record);
+    const turn = Promise.allSettled([prepared, this.#lastTurn]);
+    this.#lastTurn = turn.then(() => null);
+    await turn;
+    await (await prepared)?.();
+  }
+
+  /** Returns the function that publishes the record, or null if the bridge does not cover it. */
+  async #prepare(record: ConnectorRecord): Promise<(() => Promise<void>) | null> {
+    const { localPrefix, remotePrefix, topics } = this.#options;
+    const { remote, version, connack } = this.#connection;
+    const { key, headers, offset, partition, topic } = record.message;
+    const prefix = await this.#prefixOf(record.topic);
+    const isStore = prefix === RETAINED_TOPIC_MARK;
+    const local = nameOf(isStore ? '' : prefix, key);
+    const mapped = local === null ? null : mapName(local, localPrefix, remotePrefix, topics);
+    const now = this.#context.now();
+    const properties = propertiesOf(headers, now, () => this.#context.count('headers_omitted'));
+    const passed = brokersPassed(properties.userProperties);
+    if (mapped === null || passed.includes(remote) || passed.includes(this.#own) || expiryOf(headers) < now)
+      return null;
+    const name = this.#options.name ?? mapped;
+    if (!isTopicName(name) || utf8Bytes(name) > STRING_BYTES_MAX)
+      throw new Refusal('with its prefix replaced, the name is not a valid MQTT topic name');
+    const payload = record.value ?? EMPTY;
+    const { maximumQoS = 2, retainAvailable = true } = connack?.properties ?? {};
+    const published = headerText(headers, HEADER.qos) === undefined ? 1 : qosOf(headers);
+    const qos = Math.min(maximumQoS, this.#options.qos ?? published) as Qos;
+    const retain = retainAvailable && (isStore || isRetained(headers));
+    properties.userProperties = withBroker(this.#own, properties.userProperties);
+    if (version === 4)
+      await this.#announce(
+        `${this.#context.name} ${topic} ${partition} ${offset} ${record.index}`,
+        digestOf(remote, name, payload),
+      );
+    return () =>
+      this.#publish(name, payload, {
+        qos,
+        retain,
+        ...(version === 5 && { properties: publishProperties(properties) }),
+      });
+  }
+
+  /** A topic that MQTT does not know is its own prefix. */
+  #prefixOf(topic: string): Promise<string> {
+    const lookUp = async (): Promise<string> => {
+      const { mqttPrefix } = await this.#context.findTopic(topic).finally(() => this.#prefixes.delete(topic));
+      this.#prefixes.set(topic, found);
+      if (mqttPrefix === DEFAULT_TOPIC_MARK) return '';
+      return isPrefix(mqttPrefix) || mqttPrefix === RETAINED_TOPIC_MARK ? mqttPrefix : topic;
+    };
+    const found: Promise<string> = this.#prefixes.get(topic) ?? lookUp();
+    this.#prefixes.set(topic, found);
+    return found;
+  }
+
+  #announce(id: string, digest: string): Promise<unknown> {
+    if (this.#announcing === undefined) {
+      const entries: Announcement[number][] = [];
+      const done = new Promise(setImmediate).then(() => {
+        this.#announcing = undefined;
+        return this.#context.tellSources({ mqttEchoes: entries });
+      });
+      this.#announcing = { entries, done };
+    }
+    this.#announcing.entries.push([id, digest]);
+    return this.#announcing.done;
+  }
+
+  #publish(name: string, payload: Buffer, options: IClientPublishOptions): Promise<void> {
+    const { client } = this.#connection;
+    if (this.lifetime.failure !== undefined) return Promise.reject(this.lifetime.failure);
+    const confirmed = new Promise<void>((resolve, reject) =>
+      client.publish(name, payload, options, (error) => {
+        if (!error) return resolve(options.qos === 0 ? this.#afterPing() : undefined);
+        const { code } = error as { code?: number };
+        // The library refuses a message that exceeds the limits in the CONNACK.
+        if (FINAL_REASONS.has(code ?? 0) || error.message.startsWith('Publish refused'))
+          reject(new Refusal(error.message));
+        else if (code !== undefined) reject(error);
+        else client.stream.destroy();
+      }),
+    );
+    return this.lifetime.within(confirmed);
+  }
+
+  /** QoS 0 has no acknowledgement, but a response to a later PINGREQ shows that the message has arrived. */
+  #afterPing(): Promise<void> {
+    this.#nextPing ??= new Promise((resolve) =>
+      setImmediate(() => {
+        this.#nextPing = undefined;
+        this.#pings.push(resolve);
+        if (this.lifetime.failure === undefined) this.#connection.client.sendPing();
+      }),
+    );
+    return this.#nextPing;
+  }
+}

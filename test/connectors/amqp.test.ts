@@ -1,0 +1,152 @@
+/** The AMQP shovel against RabbitMQ, and against another node's AMQP port. */
+import { mkdtempSync, rmSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { type ConfirmChannel, connect as connectAmqp, type GetMessage } from 'amqplib';
+import test, { type ExecutionContext } from 'ava';
+import { startNode } from '../../src/node.ts';
+import { freePorts } from '../../src/testing/free-ports.ts';
+import { missing, needs } from '../support/optional.ts';
+import { until } from '../support/until.ts';
+import { startConnectors } from './harness.ts';
+import { readUntil, startRabbitmq } from './peers.ts';
+
+const folder = mkdtempSync(join(tmpdir(), 'callboard-rabbitmq-'));
+const rabbitmq = missing('long') === null ? await startRabbitmq(folder) : undefined;
+const port = await freePorts();
+const other =
+  missing('ci') === null ? await startNode({ engine: 'memory', 'amqp.port': port, 'log.level': 'error' }) : undefined;
+
+test.after.always(async () => {
+  await Promise.all([rabbitmq?.stop(), other?.stop()]);
+  rmSync(folder, { recursive: true, force: true });
+});
+
+async function startShovels(t: ExecutionContext, url: string, connectors: Record<string, object>) {
+  const { client, producer, status } = await startConnectors(t, connectors);
+  const connection = await connectAmqp(url);
+  t.teardown(() => connection.close());
+  const send = (topic: string, ...messages: object[]) =>
+    Promise.all(messages.map((one) => producer.send({ topic, ...one })));
+  return { client, send, status, channel: await connection.createConfirmChannel() };
+}
+
+async function take(channel: ConfirmChannel, queue: string, count: number): Promise<GetMessage[]> {
+  const messages: GetMessage[] = [];
+  while (messages.length < count)
+    messages.push((await until(`a message in ${queue}`, () => channel.get(queue, { noAck: true }))) as GetMessage);
+  return messages;
+}
+
+const texts = (messages: readonly GetMessage[]): string[] => messages.map(({ content }) => String(content));
+const numbers = (count: number): string[] => Array.from({ length: count }, (_, index) => String(index));
+
+for (const [peer, need, url] of [
+  ['a node', 'ci', `amqp://guest:guest@127.0.0.1:${port}`],
+  ['RabbitMQ', 'long', rabbitmq?.url ?? ''],
+] as const) {
+  needs(need).serial(
+    `a backlog moves from ${peer} to a topic and back, in order and with its properties`,
+    async (t) => {
+      const { client, channel } = await startShovels(t, url, {
+        in: { from: { amqp: { url, queue: 'backlog' } }, to: { topic: 'moved' }, backoff: '100ms' },
+        out: { from: { topic: 'moved' }, to: { amqp: { url, queue: 'returned' } }, backoff: '100ms' },
+      });
+      const properties = {
+        ...{ contentType: 'a/b', contentEncoding: 'c', deliveryMode: 1, priority: 3, correlationId: 'd', replyTo: 'e' },
+        ...{ expiration: '600000', messageId: 'f', timestamp: 1_700_000_000, type: 'g', userId: 'guest', appId: 'h' },
+      };
+      const headers = {
+        text: 'é',
+        real: 1.5,
+        flag: true,
+        none: null,
+        bytes: Buffer.of(255),
+        list: [1, 'a'],
+        table: { a: 1 },
+        priority: 'own',
+      };
+      await channel.assertQueue('backlog');
+      channel.sendToQueue('backlog', Buffer.alloc(0), {
+        ...properties,
+        headers: { ...headers, id: { '!': 'long', value: 2n ** 53n + 1n } },
+      });
+      for (const text of numbers(1_500))
+        channel.sendToQueue('backlog', Buffer.from(text.padEnd(text < '2' ? 30_000 : 0)));
+      await channel.waitForConfirms();
+      const [first] = await readUntil(client, 'moved', ({ length }) => length === 1_501);
+      t.is(first?.header('id'), '9007199254740993');
+      t.is(JSON.parse(`${first?.header('amqp.types')}`).id, 'l');
+
+      await channel.assertQueue('returned');
+      const [head, ...rest] = await take(channel, 'returned', 1_501);
+      t.like(head?.properties, properties);
+      t.deepEqual(head?.properties.headers, { ...headers, id: 2 ** 53 });
+      t.deepEqual(
+        texts(rest).map((text) => text.trim()),
+        numbers(1_500),
+      );
+      t.is(rest[0]?.properties.deliveryMode, 2);
+      t.false(await channel.get('returned'));
+
+      await channel.deleteQueue('backlog');
+      await channel.assertQueue('backlog');
+      channel.sendToQueue('backlog', Buffer.from('after the deletion'));
+      t.deepEqual(texts(await take(channel, 'returned', 1)), ['after the deletion']);
+    },
+  );
+
+  needs(need).serial(
+    `what ${peer} cannot route or refuses becomes a dead letter, and what it nacks is sent again`,
+    async (t) => {
+      const { client, channel, send } = await startShovels(t, url, {
+        out: {
+          from: { topic: 'events' },
+          to: { amqp: { url, exchange: 'events' } },
+          deadLetterTopic: 'dead',
+          backoff: '100ms',
+        },
+      });
+      await channel.assertQueue('small', { maxLength: 3, overflow: 'reject-publish' } as object);
+      await channel.assertQueue('copies');
+      await channel.assertExchange('events', 'direct');
+      await channel.bindQueue('small', 'events', 'known');
+      await send(
+        'events',
+        { key: 'unknown', value: 'unroutable' },
+        { key: 'x'.repeat(300), value: 'long key' },
+        { key: 'known', value: 'invalid', headers: { 'amqp.expiration': 'soon' } },
+        ...numbers(10).map((value) => ({ key: 'known', value, headers: { 'user-id': 'someone' } })),
+      );
+      const received = await take(channel, 'small', 10);
+      t.deepEqual(texts(received).sort(), numbers(10));
+      t.is(received[0]?.properties.headers?.['x-original-user-id'], 'someone');
+      const dead = await readUntil(client, 'dead', ({ length }) => length === 3);
+      t.deepEqual(
+        dead.map((message) => message.text()),
+        ['unroutable', 'long key', 'invalid'],
+      );
+      t.regex(`${dead[0]?.header('dlq.error')}`, /no route/);
+      t.false(await channel.get('small'));
+    },
+  );
+}
+
+needs('long').serial(
+  'messages wait while RabbitMQ blocks publishers, and one that is too large holds back no other',
+  async (t) => {
+    const { url, control } = rabbitmq as NonNullable<typeof rabbitmq>;
+    const { client, channel, send, status } = await startShovels(t, url, {
+      out: { from: { topic: 'held' }, to: { amqp: { url, queue: 'held' } }, deadLetterTopic: 'dead', backoff: '100ms' },
+    });
+    await channel.assertQueue('held');
+    await control('set_vm_memory_high_watermark', '0');
+    await send('held', ...numbers(50).map((value) => ({ value })));
+    await status('out', ({ lastError }) => /blocks publishers/.test(lastError));
+    await control('set_vm_memory_high_watermark', '0.6');
+    t.deepEqual(texts(await take(channel, 'held', 50)), numbers(50));
+    await send('held', { value: 'x'.repeat(300_000) }, { value: 'next' });
+    t.deepEqual(texts(await take(channel, 'held', 1)), ['next']);
+    t.regex(`${(await readUntil(client, 'dead', () => true))[0]?.header('dlq.error')}`, /larger than/);
+  },
+);

@@ -1,0 +1,213 @@
+/** The MQTT bridge against Mosquitto, and between two nodes. */
+import { execFileSync } from 'node:child_process';
+import { writeFileSync } from 'node:fs';
+import { join } from 'node:path';
+import test, { type ExecutionContext } from 'ava';
+import { Echoes } from '../../src/connectors/kinds/mqtt/loops.ts';
+import { mapName } from '../../src/connectors/kinds/mqtt/options.ts';
+import { freePorts } from '../../src/testing/free-ports.ts';
+import { needs } from '../support/optional.ts';
+import { until } from '../support/until.ts';
+import { startConnectors } from './harness.ts';
+import { folderFor, readUntil, startMosquitto, watch } from './peers.ts';
+
+type Watcher = Awaited<ReturnType<typeof watch>>;
+
+async function startBridged(t: ExecutionContext, connectors: Record<string, object>, given?: number) {
+  const port = given ?? (await freePorts());
+  const { client } = await startConnectors(t, connectors, { 'mqtt.port': port });
+  return { port, client };
+}
+
+const bothWays = (port: number, options: object = {}) => {
+  const mqtt = { url: `mqtt://127.0.0.1:${port}`, ...options };
+  return { up: { to: { mqtt }, deadLetterTopic: 'dead' }, down: { from: { mqtt } } };
+};
+
+/** Each side gets each message once. An echo would arrive before the marker that follows it on the same path. */
+async function exchangeWithoutLoops(t: ExecutionContext, here: Watcher, there: Watcher): Promise<void> {
+  const lines: string[] = [];
+  for (const [index, from] of [here, there, here, here, there, there, here, there].entries()) {
+    // The last pairs repeat the payload, which is no echo.
+    const payload = String(Math.min(index, 5));
+    await from.client.publishAsync('shared', payload, { qos: 1 });
+    lines.push(`shared ${payload}`);
+    for (const side of [here, there])
+      await until(() => side.lines().filter((line) => line.startsWith('shared')).length >= lines.length);
+  }
+  for (const [index, from] of [here, there, here].entries()) {
+    await from.client.publishAsync('end', String(index), { qos: 1 });
+    await Promise.all([here, there].map((side) => side.seen(`end ${index}`)));
+  }
+  for (const side of [here, there])
+    t.deepEqual(
+      side.lines().filter((line) => line.startsWith('shared')),
+      lines,
+    );
+}
+
+test('a prefix is replaced as whole levels, and a wildcard leaves out names with a dollar sign', (t) => {
+  t.is(mapName('site/a/b', 'site', 'edge/1/', ['a/+']), 'edge/1/a/b');
+  for (const name of ['sites/a/b', 'site/b/b', 'site']) t.is(mapName(name, 'site', 'edge', ['a/+']), null);
+  t.is(mapName('$SYS/x', '', 'edge', ['#']), null);
+});
+
+test('an announced message accounts for one echo, also if it is sent again, and only for a minute', (t) => {
+  const echoes = new Echoes();
+  for (const id of ['a', 'a', 'b']) echoes.expect([[id, 'digest']], 0);
+  t.deepEqual(
+    [1, 2, 3].map(() => echoes.take('digest', 1)),
+    [true, true, false],
+  );
+  echoes.expect([['c', 'digest']], 0);
+  t.false(echoes.take('digest', 61_000));
+});
+
+for (const version of ['5', '3.1.1']) {
+  needs('ci', 'mosquitto').serial(
+    `MQTT ${version} bridges the same names both ways without loops, and buffers`,
+    async (t) => {
+      const mosquitto = await startMosquitto(t);
+      const there = await watch(t, mosquitto.port, '#', {
+        clean: false,
+        clientId: 'watcher',
+        properties: { sessionExpiryInterval: 600 },
+      });
+      await there.client.publishAsync('state/old', 'before', { qos: 1, retain: true });
+      const { port } = await startBridged(t, bothWays(mosquitto.port, { version }));
+      const here = await watch(t, port);
+      await here.seen('state/old before');
+      await exchangeWithoutLoops(t, here, there);
+
+      for (const [from, to, name] of [
+        [here, there, 'up'],
+        [there, here, 'down'],
+      ] as const) {
+        for (const qos of [0, 1, 2] as const) await from.client.publishAsync(`qos/${name}`, `${qos}`, { qos });
+        await from.client.publishAsync(`state/${name}`, 'kept', { qos: 1, retain: true });
+        await from.client.publishAsync(`state/gone-${name}`, 'x', { qos: 1, retain: true });
+        await from.client.publishAsync(`state/gone-${name}`, '', { qos: 1, retain: true });
+        for (const line of [`state/gone-${name} `, `qos/${name} 0`, `qos/${name} 2`]) await to.seen(line);
+        const received = to.packets.filter(({ topic }) => topic === `qos/${name}`);
+        t.deepEqual(received.map(({ qos, payload }) => `${payload} ${qos}`).sort(), ['0 0', '1 1', '2 2']);
+      }
+      for (const side of [port, mosquitto.port]) {
+        const late = await watch(t, side, 'state/#');
+        await late.client.publishAsync('state/~', `${side}`, { qos: 2 });
+        await late.seen(`state/~ ${side}`);
+        const retained = late.packets.filter(({ retain }) => retain).map(({ topic }) => topic);
+        t.deepEqual(retained.sort(), ['state/down', 'state/old', 'state/up']);
+      }
+
+      await mosquitto.stop('SIGTERM');
+      const buffered = Array.from({ length: 300 }, (_, index) => `buffered ${index}`);
+      await Promise.all(buffered.map((_, index) => here.client.publishAsync('buffered', `${index}`, { qos: 1 })));
+      await mosquitto.start();
+      await there.seen('buffered 299');
+      t.deepEqual(
+        there.lines().filter((line) => line.startsWith('buffered')),
+        buffered,
+      );
+      await there.client.publishAsync('back', 'again', { qos: 1 });
+      await here.seen('back again');
+      t.is(here.lines().filter((line) => line === 'state/old before').length, 1);
+    },
+  );
+}
+
+needs('ci', 'mosquitto', 'openssl').serial(
+  'names are mapped and properties kept over TLS, and refusals become dead letters',
+  async (t) => {
+    const folder = folderFor(t);
+    const [cert, key, passwords, acl] = ['cert', 'key', 'passwords', 'acl'].map((name) => join(folder, name)) as [
+      string,
+      string,
+      string,
+      string,
+    ];
+    const request = 'req -x509 -newkey rsa:2048 -nodes -subj /CN=test -addext subjectAltName=IP:127.0.0.1'.split(' ');
+    execFileSync('openssl', [...request, '-out', cert, '-keyout', key], { stdio: 'ignore' });
+    execFileSync('mosquitto_passwd', ['-b', '-c', passwords, 'edge', 'p@ss:word']);
+    writeFileSync(acl, 'topic #\nuser edge\ntopic deny plant/7/secret\ntopic plant/7/#\n');
+    const secure = await freePorts();
+    const mosquitto = await startMosquitto(
+      t,
+      `password_file ${passwords}`,
+      `acl_file ${acl}`,
+      'max_packet_size 10000',
+      `listener ${secure} 127.0.0.1`,
+      `certfile ${cert}`,
+      `keyfile ${key}`,
+    );
+    const options = { url: `mqtts://127.0.0.1:${secure}`, username: 'edge', password: 'p@ss:word', caFile: cert };
+    const there = await watch(t, mosquitto.port);
+    await there.client.publishAsync('plant/7/ready', 'yes', { qos: 1, retain: true });
+    const { port, client } = await startBridged(
+      t,
+      bothWays(0, { ...options, localPrefix: 'site/', remotePrefix: 'plant/7' }),
+    );
+    const here = await watch(t, port);
+    await here.seen('site/ready yes');
+    const properties = {
+      ...{ contentType: 'text/plain', responseTopic: 'replies', correlationData: Buffer.of(0, 255) },
+      ...{ payloadFormatIndicator: true, userProperties: { a: ['1', '2'], 'content-type': 'mine' } },
+    };
+    for (const [name, payload] of [
+      ['other', 'stays'],
+      ['site/secret', 'denied'],
+      ['site/large', 'x'.repeat(20_000)],
+    ] as const)
+      await here.client.publishAsync(name, payload, { qos: 1 });
+    await here.client.publishAsync('site/up', 'a', {
+      qos: 1,
+      properties: { ...properties, messageExpiryInterval: 600 },
+    });
+    await there.client.publishAsync('plant/7/down', 'b', {
+      qos: 1,
+      properties: { ...properties, messageExpiryInterval: 600 },
+    });
+    for (const [side, line] of [
+      [there, 'plant/7/up a'],
+      [here, 'site/down b'],
+    ] as const) {
+      const index = (await side.seen(line)).indexOf(line);
+      const { messageExpiryInterval, userProperties, ...others } = side.packets[index]?.properties ?? {};
+      const { 'callboard-via': _, ...own } = userProperties ?? {};
+      t.deepEqual({ ...others, userProperties: own }, properties);
+      t.true(Number(messageExpiryInterval) <= 600);
+    }
+    t.deepEqual(there.lines().sort(), ['plant/7/down b', 'plant/7/ready yes', 'plant/7/up a']);
+    const dead = await readUntil(client, 'dead', ({ length }) => length === 2);
+    t.deepEqual(
+      dead.map(({ key }) => String(key)),
+      ['site/secret', 'site/large'],
+    );
+    t.regex(`${dead[0]?.header('dlq.error')}`, /Not authorized/);
+  },
+);
+
+for (const [direction, version] of [
+  ['up', '3.1.1'],
+  ['down', '5'],
+] as const)
+  needs('ci').serial(
+    `two nodes that each have a bridge ${direction} to the other exchange each message once`,
+    async (t) => {
+      const first = await freePorts(2);
+      const ports = [first, first + 1];
+      await Promise.all(
+        ports.map((port, index) =>
+          startBridged(t, { [direction]: bothWays(ports[1 - index] as number, { version })[direction] }, port),
+        ),
+      );
+      const [here, there] = (await Promise.all(ports.map((port) => watch(t, port)))) as [Watcher, Watcher];
+      for (const [from, to, name] of [
+        [here, there, 'a'],
+        [there, here, 'b'],
+      ] as const) {
+        await from.client.publishAsync(name, 'ready', { qos: 1, retain: true });
+        await to.seen(`${name} ready`);
+      }
+      await exchangeWithoutLoops(t, here, there);
+    },
+  );
