@@ -24,7 +24,15 @@ async function openPublisher(
   if (sink?.kind.commits !== 'transactions') return undefined;
   const findTopic = async (name: string) => ({ name, partitions: 1, mqttPrefix: '', amqpExchange: '' });
   const started = await sink.kind.start(sink.options, { ...engine.contextOf(context), findTopic });
-  return started.open({ topic: '', partition: 0, topicId: '0', offset: 0, end: 0, state: undefined });
+  return started.open({
+    topic: '',
+    partition: 0,
+    topicId: '0',
+    offset: 0,
+    end: 0,
+    confirmEnd: async () => 0,
+    state: undefined,
+  });
 }
 
 async function outputsOf(

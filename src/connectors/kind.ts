@@ -87,6 +87,8 @@ export interface SinkPartition {
   readonly offset: number;
   /** The partition's end when it was opened. */
   readonly end: number;
+  /** Asks a quorum for the offset after the last replicated message. `end` may lag after a failover. */
+  confirmEnd(): Promise<number>;
   /** What the last `checkpoint` saved for this partition of this topic. */
   readonly state: unknown;
 }

@@ -3,6 +3,8 @@ import type { SinkKind, SourceKind } from './kind.ts';
 
 export const SINKS: Readonly<Record<string, () => Promise<SinkKind>>> = {
   topic: async () => (await import('./kinds/topic.ts')).topicSink,
+  http: async () => (await import('./kinds/http/sink.ts')).httpSink,
+  postgres: async () => (await import('./kinds/postgres/sink.ts')).postgresSink,
   mqtt: async () => (await import('./kinds/mqtt/sink.ts')).mqttSink,
   amqp: async () => (await import('./kinds/amqp/sink.ts')).amqpSink,
   files: async () => (await import('./kinds/files/sink.ts')).filesSink,

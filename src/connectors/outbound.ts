@@ -40,10 +40,10 @@ export async function openWriter(
   sink: Sink,
   opened: OpenedPartition,
 ): Promise<SinkWriter<never, unknown>> {
-  const { topic, partition, topicId, offset, end } = opened;
+  const { topic, partition, topicId, offset, end, confirmEnd } = opened;
   const saved = commits === 'checkpoints' ? opened.store.get<Checkpoint>(STATE_KEY) : undefined;
   const state = saved?.topicId === topicId ? saved.state : undefined;
-  const writer = await sink.open({ topic, partition, topicId, offset, end, state });
+  const writer = await sink.open({ topic, partition, topicId, offset, end, confirmEnd, state });
 
   const run = async (
     messages: readonly ReceivedMessage[] | null,

@@ -186,6 +186,8 @@ export interface OpenedPartition {
   readonly offset: number;
   /** The offset after the partition's last committed message. */
   readonly end: number;
+  /** Asks a quorum for the offset after the last replicated message. `end` may lag after a failover. */
+  confirmEnd(): Promise<number>;
   /** The partition's store, for as long as the writer lives. It needs `commit: 'transaction'` or `'manual'`. */
   readonly store: KeyedStore;
 }

@@ -9,6 +9,7 @@ import { AmqpDetailPage, AmqpPage } from './pages/amqp.tsx';
 import { ArchivePage, ArchivesPage } from './pages/archive.tsx';
 import { ClientsPage } from './pages/clients.tsx';
 import { ClusterPage } from './pages/cluster.tsx';
+import { ConnectorsPage } from './pages/connectors.tsx';
 import { DeadLettersOfPage, DeadLettersPage } from './pages/dead-letters.tsx';
 import { GroupPage, GroupsPage } from './pages/groups.tsx';
 import { OverviewPage } from './pages/overview.tsx';
@@ -41,6 +42,7 @@ export const SECTIONS: Readonly<Record<string, readonly Route[]>> = {
     { path: 'scheduled', title: 'Scheduled', icon: 'clock', page: ScheduledPage },
     { path: 'archive', title: 'Archive', icon: 'tray', page: ArchivesPage, detail: ArchivePage },
     { path: 'schemas', title: 'Schemas', icon: 'braces', page: SchemasPage, detail: SubjectPage },
+    { path: 'connectors', title: 'Connectors', icon: 'plug', page: ConnectorsPage },
   ],
   Operations: [
     { path: 'clients', title: 'Clients', icon: 'screen', page: ClientsPage },

@@ -100,8 +100,12 @@ export class MemoryBroker {
       }
       case 'writeDocuments':
         return this.#write(request);
+      case 'confirm':
       case 'find':
-        return { type: 'found', offset: request.at === 'begin' ? 0 : this.log(id(Number(actor.split('/')[1]))).length };
+        return {
+          type: 'found',
+          offset: 'at' in request && request.at === 'begin' ? 0 : this.log(id(Number(actor.split('/')[1]))).length,
+        };
       case 'findLeader':
         return { type: 'pluginResult', result: ok(node) };
       case 'leads':

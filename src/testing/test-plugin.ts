@@ -13,7 +13,7 @@ import type { BrokerEvent, RecordOrigin } from '../model/plugins.ts';
 import { Records } from '../model/record.ts';
 import { Broker } from '../plugins/broker.ts';
 import type { ActorAddress, Identity, Login, Plugin, Timer } from '../plugins/index.ts';
-import { type ConsumePlan, planOf, stateTopicOf } from '../plugins/worker/consume-plan.ts';
+import { type ConsumePlan, namesOf, planOf, stateTopicOf } from '../plugins/worker/consume-plan.ts';
 import { type Configured, configure, expect } from '../plugins/worker/definition.ts';
 import type { Ledger } from '../plugins/worker/ledger.ts';
 import { draftOf } from '../plugins/worker/publisher.ts';
@@ -106,11 +106,16 @@ export class TestedPlugin<Inbox = never> {
 
   /** The committed messages of `context.publish`, in order. */
   get published(): ReceivedMessage[] {
-    return this.#broker.published.filter(({ topic }) => topic !== this.#plan?.deadLetterTopic);
+    return this.#broker.published.filter(({ topic }) => topic !== this.#deadLetterTopic);
   }
 
   get deadLetters(): ReceivedMessage[] {
-    return this.#broker.published.filter(({ topic }) => topic === this.#plan?.deadLetterTopic);
+    return this.#broker.published.filter(({ topic }) => topic === this.#deadLetterTopic);
+  }
+
+  get #deadLetterTopic(): string | undefined {
+    const { name, singleton } = this.#configured.definition;
+    return this.#plan?.deadLetterTopic ?? (singleton && namesOf(name, singleton.deadLetterTopic).deadLetterTopic);
   }
 
   /** The messages of `context.send` to other plugins and nodes. */

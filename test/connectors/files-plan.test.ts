@@ -53,6 +53,7 @@ class World {
       partition: 0,
       topicId: '1',
       end: records.length,
+      confirmEnd: async () => records.length,
       state: undefined,
       ...this.committed,
     };

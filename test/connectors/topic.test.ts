@@ -112,6 +112,7 @@ needs('ci')(
     await admin.pauseConnector('copy');
     await send('in', ['lost', 'lost', 'kept']);
     const kafka = new Kafka({ brokers: [`127.0.0.1:${node.kafka?.port}`], logLevel: 0 }).admin();
+    await kafka.fetchTopicOffsets('in');
     await kafka.deleteTopicRecords({ topic: 'in', partitions: [{ partition: 0, offset: '3' }] });
     await kafka.disconnect();
     await admin.resumeConnector('copy');

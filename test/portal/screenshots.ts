@@ -4,6 +4,7 @@ import { setTimeout } from 'node:timers/promises';
 import { type Client, connect } from '../../src/client/index.ts';
 import { startCluster } from '../../src/testing/index.ts';
 import { type ApiClient, apiClient, basic } from '../support/http.ts';
+import { freePort } from '../support/node.ts';
 import { root } from '../support/source.ts';
 import { until } from '../support/until.ts';
 import { buildPortal, openPortal } from './browser.ts';
@@ -11,7 +12,7 @@ import { buildPortal, openPortal } from './browser.ts';
 const PAGES =
   `topics topics/orders topics/emails/trace?key=order-0 topics/orders/partitions topics/orders/consumers topics/orders/settings
   topics/orders/schema topics/orders/access groups groups/analytics groups/billing/members queues queues/mailer
-  amqp dead-letters dead-letters/mailer scheduled archive schemas schemas/orders-value clients clients/mqtt-sessions cluster actors
+  amqp dead-letters dead-letters/mailer scheduled archive schemas schemas/orders-value connectors clients clients/mqtt-sessions cluster actors
   alerts alerts/history access access/rules access/bans access/audit-log plugins settings overview`.split(/\s+/);
 const PASSWORD = 'screenshots-only';
 const WIDE = { width: 1360, height: 900 };
@@ -65,6 +66,10 @@ const cluster = await startCluster({
     'cluster.failureTimeoutMs': 20_000,
     'mqtt.port': 0,
     plugins: join(root, 'docs/examples/plugins/redact.ts'),
+    connectors: JSON.stringify({
+      'large-orders': { from: { topic: 'orders' }, where: '$.total > 100', to: { topic: 'large-orders' } },
+      'payments-hook': { from: { topic: 'payments' }, to: { http: `http://127.0.0.1:${await freePort()}/` } },
+    }),
   },
 });
 cleanup.defer(() => cluster.stop());
@@ -95,6 +100,7 @@ for (const path of chosen.length > 0 ? chosen : PAGES) {
   if (path === 'overview') await chartsFilled;
   await visit(path);
   if (path === 'topics/orders') await page.getByLabel('Details').nth(2).click();
+  if (path === 'connectors') await page.getByLabel('Details').nth(1).click();
   await setTimeout(300);
   await save(path);
   await page.setViewportSize(NARROW);

@@ -1,7 +1,7 @@
 /** Declares tests that cannot run everywhere. A test that cannot run is reported as skipped, with the reason. */
 import { spawnSync } from 'node:child_process';
 import test, { type ExecutionContext } from 'ava';
-import { findProgram } from './find-program.ts';
+import { findPostgres, findProgram } from './find-program.ts';
 import { CI, LONG } from './long.ts';
 
 /** Returns why a need is not met, or null if it is. */
@@ -47,6 +47,7 @@ const PROBES = {
   mosquitto: program('mosquitto', 'REQUIRE_MOSQUITTO'),
   nats: program('nats-server', 'REQUIRE_NATS'),
   openssl: program('openssl', 'REQUIRE_OPENSSL'),
+  postgres: installed('PostgreSQL', 'REQUIRE_POSTGRES', findPostgres),
   prometheus: program('prometheus', 'REQUIRE_PROMETHEUS'),
   quic: installed('@matrixai/quic', 'REQUIRE_AIOQUIC', () => canLoad('@matrixai/quic')),
   serializers: python('confluent_kafka, fastavro, google.protobuf', 'REQUIRE_LIBRDKAFKA'),

@@ -101,6 +101,7 @@ export class SinkCursor implements Cursor {
     const store = committed && new StoreView(committed, new Map(), () => undefined);
     const opened = {
       ...{ topic: topic.name, partition: index, topicId: `${topic.id}-${topic.createdAt}`, offset, end },
+      confirmEnd: async () => (await broker.partition<'found'>(id, { type: 'confirm', barrier: true })).offset,
       get store() {
         if (store === undefined) throw new TypeError('the store needs sink.commit: transaction or manual');
         return store;

@@ -1,0 +1,171 @@
+/** `callboard connector`: lists, describes, pauses, resumes, reloads and tests the connectors of all nodes. */
+import { readFile } from 'node:fs/promises';
+import type { Command } from 'commander';
+import { type ConnectorSample, type ConnectorStatus, SAMPLES_MAX, type SampleResult } from '../../model/connectors.ts';
+import { MIB } from '../../model/limits.ts';
+import { printable, printableLines } from '../../model/printable.ts';
+import { withTimedClient, withTimeout } from '../client.ts';
+import { type CommandContext, collect, command, globalsOf, print } from '../command.ts';
+import { usage } from '../exit.ts';
+import { table } from '../output.ts';
+import { parsePair } from '../parse.ts';
+
+const SAMPLE_BYTES_MAX = MIB / 2;
+const ERROR_CHARS_SHOWN = 80;
+const ABOUT_ONE = {
+  describe: ["Show a connector's definition, progress on each node and problems.", 'describeConnector'],
+  pause: ['Stop a connector on every node until it is resumed.', 'pauseConnector'],
+  resume: ['Continue a paused connector where it stopped.', 'resumeConnector'],
+} as const;
+
+export function connectorCommand(context: CommandContext): Command {
+  const parent = command('connector', 'List, describe, pause, resume, reload and test connectors.', [
+    'callboard connector list',
+    `callboard connector test hot-sensors '{"device":"a","temp":35}'`,
+  ]);
+  const ofAll = (name: string, summary: string, method: 'listConnectors' | 'reloadConnectors'): Command => {
+    const self = withTimeout(command(name, summary, [`callboard connector ${name}`]));
+    return self.action(async () => {
+      const all = await withTimedClient(self, context, (client, limits) => client.admin()[method](limits));
+      print(context, globalsOf(self, context).json, all, () => listText(all));
+    });
+  };
+  parent.addCommand(ofAll('list', "Show each connector's state, lag, rate and last error.", 'listConnectors'));
+  for (const [action, [summary, method]] of Object.entries(ABOUT_ONE)) {
+    const self = withTimeout(command(action, summary, [`callboard connector ${action} hot-sensors`]));
+    self.argument('<name>', "the connector's name").action(async (name: string) => {
+      const status = await withTimedClient(self, context, (client, limits) => client.admin()[method](name, limits));
+      print(context, globalsOf(self, context).json, status, () =>
+        action === 'describe' ? describeText(status) : `${action === 'pause' ? 'Paused' : 'Resumed'} ${name}.`,
+      );
+    });
+    parent.addCommand(self);
+  }
+  return parent
+    .addCommand(ofAll('reload', "Apply each node's settings file now, and report what it refuses.", 'reloadConnectors'))
+    .addCommand(testCommand(context));
+}
+
+interface TestFlags {
+  readonly file?: string;
+  readonly key?: string;
+  readonly topic?: string;
+  readonly header: readonly string[];
+  readonly base64?: true;
+  readonly where?: string;
+  readonly map?: string;
+}
+
+function testCommand(context: CommandContext): Command {
+  const self = withTimeout(
+    command('test', "Run a connector's rule on sample messages. Nothing is written.", [
+      `callboard connector test hot-sensors '{"device":"a","temp":35}'`,
+      `callboard connector test hot-sensors --file samples.jsonl --where '$.temp > 40'`,
+    ]),
+  )
+    .argument('<name>', "the connector's name")
+    .argument('[values...]', 'the samples; without any, each line of --file or of the standard input')
+    .option('-f, --file <path>', 'read the samples from this file, one on each line')
+    .option('-k, --key <key>', 'the key of every sample')
+    .option('-H, --header <name=value>', 'a header of every sample (repeatable)', collect, [])
+    .option('--topic <name>', "the samples' topic, if not the connector's first")
+    .option('--base64', 'the samples are base64, such as of Avro values')
+    .option('--where <filter>', "try this instead of the connector's")
+    .option('--map <expression>', "try this instead of the connector's");
+  return self.action(async (name: string, given: string[], flags: TestFlags) => {
+    const { file, header, key, topic, base64, where, map } = flags;
+    if (given.length > 0 && file !== undefined) throw usage('give samples as arguments or with --file, not both');
+    const values = given.length > 0 ? given : await readLines(file, context);
+    if (values.length === 0 || values.length > SAMPLES_MAX)
+      throw usage(`there are ${values.length} samples; expected 1 to ${SAMPLES_MAX}`);
+    const headers = header.map((pair) => parsePair(pair, 'header')).map(([key, value]) => ({ key, value }));
+    const shared = { headers, ...(key !== undefined && { key }), ...(topic && { topic }), ...(base64 && { base64 }) };
+    const samples = values.map((value): ConnectorSample => ({ value, ...shared }));
+    const test = { samples, ...(where !== undefined && { where }), ...(map !== undefined && { map }) };
+    const results = await withTimedClient(self, context, (client, limits) =>
+      client.admin().testConnector(name, test, limits),
+    );
+    print(context, globalsOf(self, context).json, results, () => results.flatMap(resultLines).join('\n'));
+  });
+}
+
+async function readLines(file: string | undefined, { console: { input } }: CommandContext): Promise<string[]> {
+  if (file === undefined && input.isTTY)
+    throw usage('no samples', 'Give them as arguments, with --file, or through a pipe.');
+  const chunks: Buffer[] = [];
+  let bytes = 0;
+  try {
+    for await (const chunk of file === undefined ? input : [await readFile(file)]) {
+      bytes += chunk.length;
+      if (bytes > SAMPLE_BYTES_MAX) throw new Error(`they have more than ${SAMPLE_BYTES_MAX} bytes`);
+      chunks.push(Buffer.from(chunk));
+    }
+  } catch (error) {
+    throw usage(`cannot read the samples: ${(error as Error).message}`);
+  }
+  return Buffer.concat(chunks)
+    .toString()
+    .split(/\r?\n/)
+    .filter((line) => line !== '');
+}
+
+function resultLines({ outcome, outputs, error }: SampleResult, index: number): string[] {
+  const texts = outputs.map(({ value, base64, topic, key }) => {
+    const place = topic === undefined ? '' : ` to ${topic}${key === undefined ? '' : ` with key ${key}`}`;
+    return `passed${place}: ${base64 ? '(base64) ' : ''}${value ?? '(tombstone)'}`;
+  });
+  const lines = outcome === 'passed' ? texts : [outcome === 'refused' ? `dead letter: ${error}` : 'filtered out'];
+  return lines.map((line) => `${index + 1}  ${printable(line)}`);
+}
+
+const shortened = (text: string): string =>
+  text.length > ERROR_CHARS_SHOWN ? `${text.slice(0, ERROR_CHARS_SHOWN)}…` : text;
+
+function listText(all: readonly ConnectorStatus[]): string {
+  if (all.length === 0) return 'No connectors. Define them under "connectors:" in the settings file of each node.';
+  const rows = all.map(({ name, state, from, to, lag, rate, deadLetters, lastError }) => ({
+    ...{
+      name,
+      state,
+      from: from || '-',
+      to: to || '-',
+      lag: lag ?? '-',
+      rate: `${rate}/s`,
+      'dead letters': deadLetters,
+    },
+    'last error': shortened(lastError) || '-',
+  }));
+  const problems = all.flatMap(({ name, problems }) =>
+    problems.slice(0, 3).map((text) => `${name}: ${printable(text)}`),
+  );
+  return [table(rows), ...problems].join('\n');
+}
+
+function describeText(status: ConnectorStatus): string {
+  const { name, state, from, to, lag, rate, written, filtered, deadLetters, missed, lastError, lastErrorAt, nodes } =
+    status;
+  const facts = {
+    ...{ connector: name, state, from: from || '-', to: to || '-', lag: lag ?? '-', rate: `${rate}/s` },
+    messages: `${written} written, ${filtered} filtered out${missed > 0 ? `, ${missed} deleted before they were read` : ''}`,
+    'dead letters': `${deadLetters}, in ${status.deadLetterTopic}`,
+    group: status.group,
+    'last error': lastError === '' ? '-' : `${new Date(lastErrorAt).toISOString()} ${lastError}`,
+  };
+  const rows = nodes.map(({ node, state, partitions, lag, rate, restarts, memoryBytes }) => ({
+    ...{ node, state, partitions, lag: lag ?? '-', rate: `${rate}/s`, restarts },
+    memory: `${Math.round(memoryBytes / MIB)} MiB`,
+  }));
+  const definitions = [...new Set(nodes.map(({ definition }) => definition))].filter((json) => json !== '');
+  const shown = definitions.map((json) => {
+    const ids = nodes.filter(({ definition }) => definition === json).map(({ node }) => node);
+    const members = Object.entries(JSON.parse(json)).map(
+      ([key, value]) => `  ${key}: ${typeof value === 'string' ? value.trim() : JSON.stringify(value)}`,
+    );
+    return printableLines(
+      [`definition${definitions.length > 1 ? ` on node ${ids.join(', ')}` : ''}`, ...members].join('\n'),
+    );
+  });
+  const lines = Object.entries(facts).map(([fact, value]) => `${fact.padEnd(14)}${printable(String(value))}`);
+  const problems = status.problems.map((text) => `${'problem'.padEnd(14)}${printable(text)}`);
+  return [[...lines, ...problems].join('\n'), table(rows), ...shown].join('\n\n');
+}

@@ -1,0 +1,109 @@
+/** Sends signed requests to one URL, and decides what a response means. */
+import { createHmac } from 'node:crypto';
+import http, { type IncomingMessage } from 'node:http';
+import https from 'node:https';
+
+const RESPONSE_BYTES_MAX = 4_096;
+/** The status decides, so the body of a response is not awaited for long. */
+const RESPONSE_BODY_MS = 1_000;
+const SECRET_PREFIX = 'whsec_';
+
+export interface EndpointOptions {
+  readonly url: string;
+  readonly method: string;
+  readonly headers: Readonly<Record<string, string>>;
+  readonly secret: string | undefined;
+  readonly timeoutMs: number;
+  readonly refusedStatuses: readonly number[];
+}
+
+export interface Request {
+  readonly id: string;
+  readonly contentType: string;
+  readonly body: Buffer;
+}
+
+/** https://www.standardwebhooks.com */
+export function signatureOf(secret: string, id: string, seconds: number, body: Buffer): string {
+  const key = secret.startsWith(SECRET_PREFIX) ? Buffer.from(secret.slice(SECRET_PREFIX.length), 'base64') : secret;
+  return `v1,${createHmac('sha256', key).update(`${id}.${seconds}.`).update(body).digest('base64')}`;
+}
+
+/** Seconds or a date (RFC 9110, 10.2.3). */
+export function retryAfterMs(header: string | undefined, now: number): number {
+  if (header === undefined) return 0;
+  return Math.max(0, /^\s*\d+(\.\d+)?\s*$/.test(header) ? 1_000 * Number(header) : Date.parse(header) - now) || 0;
+}
+
+/** Reads the start of the body, and closes the connection if there is much more. */
+function excerptOf(response: IncomingMessage): Promise<string> {
+  const chunks: Buffer[] = [];
+  let bytes = 0;
+  const timer = setTimeout(() => response.destroy(), RESPONSE_BODY_MS);
+  return new Promise((resolve) => {
+    const finish = (): void => {
+      clearTimeout(timer);
+      resolve(Buffer.concat(chunks).toString('utf8', 0, RESPONSE_BYTES_MAX).trim());
+    };
+    response.on('error', finish).on('close', finish);
+    response.on('data', (chunk: Buffer) => {
+      chunks.push(chunk);
+      bytes += chunk.length;
+      if (bytes > RESPONSE_BYTES_MAX) response.destroy();
+    });
+  });
+}
+
+export class Endpoint {
+  readonly #options: EndpointOptions;
+  readonly #library: typeof http | typeof https;
+  readonly #agent: http.Agent;
+  /** `Retry-After` holds back all partitions of this node. */
+  #pause = { until: 0, reason: '' };
+
+  constructor(options: EndpointOptions) {
+    this.#options = options;
+    this.#library = /^https:/i.test(options.url) ? https : http;
+    this.#agent = new this.#library.Agent({ keepAlive: true, timeout: 4_000 });
+  }
+
+  /** Resolves with null if the request was accepted, or with why its content was refused. @throws to retry it later. */
+  async send(request: Request): Promise<string | null> {
+    const pauseMs = this.#pause.until - performance.now();
+    if (pauseMs > 0) throw Object.assign(new Error(this.#pause.reason), { retryAfterMs: Math.ceil(pauseMs) });
+    const response = await this.#exchange(request);
+    const { statusCode: status = 0, headers } = response;
+    const excerpt = await excerptOf(response);
+    if (status >= 200 && status < 300) return null;
+    const isRedirect = status >= 300 && status < 400;
+    const reason = `HTTP ${status}${isRedirect ? ': redirects are not followed' : excerpt && `: ${excerpt}`}`;
+    const waitMs = Math.min(retryAfterMs(headers['retry-after'], Date.now()), 3_600_000);
+    if (waitMs === 0 && this.#options.refusedStatuses.includes(status)) return reason;
+    if (performance.now() + waitMs > this.#pause.until) this.#pause = { until: performance.now() + waitMs, reason };
+    throw Object.assign(new Error(reason), { retryAfterMs: waitMs });
+  }
+
+  close(): void {
+    this.#agent.destroy();
+  }
+
+  #exchange({ id, contentType, body }: Request): Promise<IncomingMessage> {
+    const { url, method, secret, timeoutMs } = this.#options;
+    const seconds = Math.floor(Date.now() / 1_000);
+    const headers = {
+      ...{ 'content-type': contentType, 'user-agent': 'callboard', ...this.#options.headers },
+      ...{ 'content-length': body.length, 'idempotency-key': id, 'webhook-id': id, 'webhook-timestamp': seconds },
+      ...(secret !== undefined && { 'webhook-signature': signatureOf(secret, id, seconds, body) }),
+    };
+    return new Promise((resolve, reject) => {
+      const request = this.#library.request(url, { method, headers, agent: this.#agent });
+      const timer = setTimeout(() => request.destroy(new Error(`no response within ${timeoutMs} ms`)), timeoutMs);
+      request.on('response', resolve).on('error', reject);
+      request.on('close', () => {
+        clearTimeout(timer);
+        reject(new Error('the connection was closed without a response'));
+      });
+      request.end(body);
+    });
+  }
+}

@@ -1,0 +1,83 @@
+/**
+ * Measures how fast connectors work off a backlog of 200-byte JSON records, and PostgreSQL's COPY of the same rows.
+ * Usage: npm run bench:connectors -- [records] [names...]
+ */
+import { mkdtemp, readFile, rm, writeFile } from 'node:fs/promises';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { setTimeout } from 'node:timers/promises';
+import { connect } from '../../src/client/index.ts';
+import { TestNode } from '../support/node.ts';
+import { Postgres } from '../support/postgres.ts';
+
+const [given = '600000', ...chosen] = process.argv.slice(2);
+const RECORDS = Number(given);
+const PARTITIONS = 4;
+const COLUMNS = '(id bigint, device text, temp double precision, at bigint, note text)';
+
+function rowOf(id: number) {
+  const row = { id, device: `device-${id % 1_000}`, temp: 31 + (id % 100) / 10, at: 1_700_000_000_000 + id, note: '' };
+  return { ...row, note: 'x'.repeat(200 - JSON.stringify(row).length) };
+}
+
+/** The processor time of the whole machine in µs, which has that of the node, its plugins and the database. Linux only. */
+async function machineMicros(): Promise<number> {
+  const [user = 0, nice = 0, system = 0] = (await readFile('/proc/stat', 'utf8').catch(() => ''))
+    .split(/\s+/)
+    .slice(1)
+    .map(Number);
+  return 10_000 * (user + nice + system);
+}
+
+async function measure(name: string, work: () => Promise<unknown>): Promise<void> {
+  const [startedAt, before] = [performance.now(), await machineMicros()];
+  await work();
+  const rate = Math.round((1_000 * RECORDS) / (performance.now() - startedAt)).toLocaleString('en');
+  const micros = ((await machineMicros()) - before) / RECORDS;
+  console.log(`${name.padEnd(16)}${rate.padStart(9)} records/s  ${micros.toFixed(1)} µs of CPU each`);
+}
+
+await using cleanup = new AsyncDisposableStack();
+const folder = await mkdtemp(join(tmpdir(), 'callboard-bench-'));
+cleanup.defer(() => rm(folder, { recursive: true }));
+const database = cleanup.use(await Postgres.start());
+await database.query(`CREATE TABLE copied ${COLUMNS}; CREATE TABLE inserted ${COLUMNS};
+  CREATE TABLE upserted ${COLUMNS}; ALTER TABLE upserted ADD PRIMARY KEY (id)`);
+const { url } = database;
+const where = '$.temp > 30';
+const CONNECTORS: Record<string, object> = {
+  postgres: { to: { postgres: { url, table: 'inserted' } } },
+  'postgres-upsert': { to: { postgres: { url, table: 'upserted', upsert: 'id' } } },
+  topic: { to: { topic: 'copies' } },
+  'topic-rule': { where, map: '{ "device": device, "celsius": temp }', to: { topic: 'alarms' } },
+  'topic-sandbox': { where, map: '{ "device": device, "celsius": $round(temp) }', to: { topic: 'rounded' } },
+};
+const file = join(folder, 'callboard.yaml');
+await writeFile(file, '{}');
+const node = await TestNode.start({ shards: 1, flags: ['--config', file, '--topics-partitions', String(PARTITIONS)] });
+cleanup.defer(() => node.dispose());
+const client = cleanup.use(await connect({ server: node.server }));
+const [admin, producer] = [client.admin(), client.producer()];
+
+const lines: string[] = [];
+for (let from = 0; from < RECORDS; from += 10_000) {
+  const rows = Array.from({ length: Math.min(10_000, RECORDS - from) }, (_, index) => rowOf(from + index));
+  lines.push(rows.map((row) => `${Object.values(row).join('\t')}\n`).join(''));
+  await producer.sendBatch(rows.map((row) => ({ topic: 'readings', key: row.device, value: JSON.stringify(row) })));
+}
+await writeFile(join(folder, 'rows.tsv'), lines.splice(0));
+await measure('COPY', () => database.psql(`\\copy copied FROM '${join(folder, 'rows.tsv')}'`));
+
+for (const [name, definition] of Object.entries(CONNECTORS)) {
+  if (chosen.length > 0 && !chosen.includes(name)) continue;
+  await writeFile(file, JSON.stringify({ connectors: { [name]: { from: { topic: 'readings' }, ...definition } } }));
+  await admin.reloadConnectors();
+  while ((await admin.describeConnector(name)).state === 'starting') await setTimeout(10);
+  await measure(name, async () => {
+    for (let lag: number | null = null; lag !== 0; await setTimeout(50)) {
+      const status = await admin.describeConnector(name);
+      if (status.lastError !== '' || status.deadLetters > 0) throw new Error(`${name} failed: ${status.lastError}`);
+      lag = status.lag;
+    }
+  });
+}

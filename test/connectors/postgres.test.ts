@@ -1,0 +1,204 @@
+/** The PostgreSQL connector against a real server. */
+import test, { type ExecutionContext } from 'ava';
+import avro from 'avsc';
+import { apiClient } from '../support/http.ts';
+import { missing, needs } from '../support/optional.ts';
+import { PG_PASSWORD, Postgres } from '../support/postgres.ts';
+import { until } from '../support/until.ts';
+import { startConnectors } from './harness.ts';
+
+const withServer = needs('ci', 'postgres').serial;
+const server = (missing('ci', 'postgres') === null ? await Postgres.start() : undefined) as Postgres;
+test.after.always(() => server?.[Symbol.asyncDispose]());
+
+/** The connector and its topic are both named `name`. */
+const start = (t: ExecutionContext, name: string, options: object, rule: object = {}) =>
+  startConnectors(t, {
+    [name]: {
+      from: { topic: name },
+      backoff: '50ms',
+      ...rule,
+      to: { postgres: { url: server.url, table: name, ...options } },
+    },
+  });
+
+withServer('rows are stored in order, and each refused one becomes one dead letter with the reason', async (t) => {
+  await server.query(`CREATE SCHEMA "Plant 1"; CREATE TABLE "Plant 1"."Log; --" (n serial, id bigint UNIQUE DEFERRABLE INITIALLY DEFERRED,
+    "a""b" varchar(40), level int DEFAULT 7 CHECK (level > 0), tags text[], doc jsonb, raw bytea)`);
+  const { send, caughtUp, deadLetters, status } = await start(t, 'log', { table: '"Plant 1"."Log; --"' });
+  const injection = `'); DROP TABLE x; --`;
+  const refused = [
+    [{ id: 1 }, /duplicate key/],
+    [{ id: 3, level: 0 }, /check constraint/],
+    [{ id: 'x' }, /invalid input syntax for type bigint/],
+    [{ id: 4, 'a"b': 'x'.repeat(41) }, /too long/],
+    [{ id: 5, 'a"b': 'a\0b' }, /\\u0000/],
+    [{ id: 6, [injection]: 1 }, /has no column/],
+    ['{"id":1e400}', /bigint/],
+    ['{"id":7},{"id":8}', /not JSON/],
+    [[{ id: 9 }], /is an array/],
+    ['', /not JSON/],
+    [{}, /no field/],
+    [null, /tombstones/],
+    [Buffer.of(255), /UTF-8/],
+  ] as const;
+  await send('log', [
+    { id: 1, 'a"b': injection, tags: ['x', 'y'], doc: { a: [1] }, raw: 'AP8=' },
+    ...refused.map(([value]) => value),
+    '{"id":9007199254740993,"level":2}',
+    { id: 2, level: null },
+  ]);
+  const letters = await deadLetters('log', refused.length);
+  for (const [index, [, reason]] of refused.entries()) t.regex(letters[index]?.header('dlq.error') ?? '', reason);
+  await caughtUp('log');
+  t.deepEqual(await server.query('SELECT id, "a""b", level, tags, doc, raw FROM "Plant 1"."Log; --" ORDER BY n'), [
+    ['1', injection, 7, ['x', 'y'], { a: [1] }, Buffer.of(0, 255)],
+    ['9007199254740993', null, 2, null, null, null],
+    ['2', null, null, null, null, null],
+  ]);
+  t.like(await status('log', ({ written }) => written > 0), { deadLetters: refused.length, written: 3 });
+});
+
+withServer(
+  'an upsert keeps the last row of a key and the columns that it lacks, and a tombstone deletes',
+  async (t) => {
+    await server.query('CREATE TABLE stock (id int PRIMARY KEY, count int, name text)');
+    const { send, producer, caughtUp, deadLetters } = await start(t, 'stock', {
+      upsert: 'id',
+      tombstones: 'delete',
+      unknownFields: 'ignore',
+    });
+    const rows = [
+      { id: 1, count: 1, name: 'a' },
+      { id: '1', count: 2, name: 'b' },
+      { id: 2, count: 1, name: 'c' },
+    ];
+    await send('stock', [...rows, { id: 1, count: 3, other: true }, { id: null }, { id: 3 }]);
+    await producer.sendBatch([
+      { topic: 'stock', key: '2', value: null },
+      { topic: 'stock', key: '{"id":3}', value: null },
+    ]);
+    await caughtUp('stock');
+    t.deepEqual(await server.query('SELECT * FROM stock'), [[1, 3, 'b']]);
+    t.is((await deadLetters('stock', 1))[0]?.header('dlq.error'), 'the key column id has no value');
+  },
+);
+
+withServer("a message's rows are stored together, also among hundreds of refusals, and can be sent back", async (t) => {
+  await server.query('CREATE TABLE items (id int CONSTRAINT small CHECK (id < 1000))');
+  const { node, send, caughtUp, deadLetters } = await start(t, 'items', {}, { map: 'ids.{ "id": $ }' });
+  await send(
+    'items',
+    Array.from({ length: 500 }, (_, id) => ({ ids: id % 2 ? [id, 1_000] : [id, -id] })),
+  );
+  const letters = await deadLetters('items', 250);
+  t.deepEqual(
+    letters.map((letter) => Number(letter.header('dlq.offset'))),
+    Array.from({ length: 250 }, (_, n) => 2 * n + 1),
+  );
+  await caughtUp('items');
+  t.deepEqual(await server.query('SELECT count(*), sum(id) FROM items'), [['500', '0']]);
+  await server.query('ALTER TABLE items DROP CONSTRAINT small');
+  await apiClient(`http://127.0.0.1:${node.admin.port}`)('POST /dead-letters/plugin.connector-items/redrive', {
+    limit: 1_000,
+  });
+  await until(async () => (await server.query('SELECT count(*) FROM items'))[0]?.[0] === '1000');
+});
+
+withServer('a database that lacks the table, is read-only or is down holds the connector back', async (t) => {
+  const { send, status, caughtUp } = await start(t, 'late', {});
+  const retrying = (reason: RegExp) =>
+    status('late', ({ state, problems }) => state === 'retrying' && reason.test(problems.join()));
+  const setReadOnly = async (value: string) => {
+    await server.query(`ALTER SYSTEM SET default_transaction_read_only = ${value}`);
+    await server.query('SELECT pg_reload_conf()');
+    await until(async () => (await server.query('SHOW default_transaction_read_only'))[0]?.[0] === value);
+  };
+  await send('late', [{ id: 1 }]);
+  await retrying(/table late does not exist/);
+  await server.query('CREATE TABLE late (id int)');
+  await caughtUp('late');
+  await setReadOnly('on');
+  await send('late', [{ id: 2 }]);
+  await retrying(/read-only/);
+  await setReadOnly('off');
+  await caughtUp('late');
+  await server.crash();
+  await send('late', [{ id: 3 }]);
+  const shown = JSON.stringify(await retrying(/ECONNREFUSED/));
+  t.false(shown.includes(PG_PASSWORD.slice(0, 8)), shown);
+  await server.resume();
+  t.is((await caughtUp('late')).deadLetters, 0);
+  t.deepEqual((await server.query('SELECT id FROM late')).flat(), [1, 2, 3]);
+});
+
+withServer('the stored offset decides what is written, and a predecessor that holds its row is ended', async (t) => {
+  await server.query('CREATE TABLE exact (id int)');
+  const { send, admin, caughtUp, deadLetters } = await start(t, 'exact', { timeoutMs: 120_000 });
+  const ids = async () => (await server.query('SELECT id FROM exact ORDER BY id')).flat();
+  await send('exact', [{ id: 0 }, { id: 1 }, { id: 'x' }, { id: 3 }]);
+  await caughtUp('exact');
+
+  // As after a crash between the database's commit and the broker's.
+  await admin.pauseConnector('exact');
+  await admin.resetGroup('plugin.connector-exact', 'exact', 'begin');
+  const [[topicId] = []] = await server.query("SELECT topic_id FROM callboard_offsets WHERE connector = 'exact'");
+  const zombie = await server.connect();
+  await zombie.query(`BEGIN; SET LOCAL application_name = 'callboard ${topicId}/0 exact';
+    UPDATE callboard_offsets SET next_offset = 5 WHERE connector = 'exact'; INSERT INTO exact VALUES (4)`);
+  await send('exact', [{ id: 4 }]);
+  await admin.resumeConnector('exact');
+  await caughtUp('exact');
+  await t.throwsAsync(zombie.query('COMMIT'));
+  t.deepEqual(await ids(), [0, 1, 3, 4]);
+  t.deepEqual(
+    (await deadLetters('exact', 2)).map((letter) => letter.header('dlq.offset')),
+    ['2', '2'],
+  );
+
+  // As after a failover to a replica that lacks the last transactions.
+  await server.query(
+    "DELETE FROM exact WHERE id >= 3; UPDATE callboard_offsets SET next_offset = 3 WHERE connector = 'exact'",
+  );
+  await send('exact', [{ id: 5 }]);
+  await caughtUp('exact');
+  t.deepEqual(await ids(), [0, 1, 3, 4, 5]);
+
+  // As after a restore of the broker from a backup.
+  await server.query("UPDATE callboard_offsets SET next_offset = 99 WHERE connector = 'exact'");
+  await send('exact', [{ id: 6 }]);
+  await caughtUp('exact');
+  t.deepEqual(await ids(), [0, 1, 3, 4, 5, 6]);
+});
+
+withServer('Avro values are filtered and stored with all their digits, with a schema id or without', async (t) => {
+  await server.query('CREATE TABLE paid (id bigint, total numeric, note text)');
+  const { node, send, caughtUp } = await start(t, 'paid', {}, { where: '$.id > 1' });
+  const total = { type: 'bytes', logicalType: 'decimal', precision: 30, scale: 2 };
+  const fields = [
+    { name: 'id', type: 'long' },
+    { name: 'total', type: total },
+    { name: 'note', type: ['null', 'string'] },
+  ];
+  const schema = { type: 'record', name: 'Paid', fields };
+  const api = apiClient(`http://127.0.0.1:${node.admin.port}`);
+  const { id } = await api('POST /../../registry/subjects/paid-value/versions', { schema: JSON.stringify(schema) });
+  const encode = (id: number) =>
+    avro.Type.forSchema(schema as avro.Schema).toBuffer({
+      id,
+      total: Buffer.from('7fffffffffffffff', 'hex'),
+      note: 'ä',
+    });
+  await send(
+    'paid',
+    [1, 2].map((one) => Buffer.concat([Buffer.of(0, 0, 0, 0, id), encode(one)])),
+  );
+  await caughtUp('paid');
+  await api('PUT /topics/paid/schema', { value: ['paid-value'] });
+  await send('paid', [encode(0), encode(3)]);
+  await caughtUp('paid');
+  t.deepEqual(
+    await server.query('SELECT * FROM paid'),
+    ['2', '3'].map((one) => [one, '92233720368547758.07', 'ä']),
+  );
+});
