@@ -64,7 +64,14 @@ const transactionKeys = Array.from({ length: TRANSACTION_PARTITIONS }, (_, index
 /** The factories that are injected, so that their modules can load on first use. */
 export type LazyKinds = Readonly<
   Record<
-    'batcher' | 'coordinator' | 'monitor' | 'mqttRelay' | 'queueCoordinator' | 'scheduler',
+    | 'batcher'
+    | 'coordinator'
+    | 'mirrors'
+    | 'mirrorFetcher'
+    | 'monitor'
+    | 'mqttRelay'
+    | 'queueCoordinator'
+    | 'scheduler',
     Pick<Kind, 'make' | 'load'>
   >
 >;
@@ -112,6 +119,15 @@ const queueKinds = (lazy: LazyKinds): Tree => ({
   },
   starter: { make: makeStarter, supervision: fromLog, place: () => 0, begins: 'start', mailboxMax: 16, stops: 0 },
 });
+
+/** Their mailboxes take the responses of their sockets, of which they have asked for a bounded number. */
+function mirrorKinds(lazy: LazyKinds): Tree {
+  const kind = { supervision: fromLog, begins: 'demand', mailboxMax: Number.POSITIVE_INFINITY, stops: 1 } as const;
+  return {
+    mirrors: { ...lazy.mirrors, ...kind, place: () => 0 },
+    'mirror-fetcher': { ...lazy.mirrorFetcher, ...kind, place: onShardOfKey },
+  };
+}
 
 /** Its mailbox needs no limit of its own, because every sender limits the requests that it has in flight. */
 export const produceStage: Kind = {
@@ -203,6 +219,7 @@ export function nodeTree(
       stops: 3,
     },
     ...queueKinds(lazy),
+    ...mirrorKinds(lazy),
     'shard-status': {
       make: makeShardStatus,
       supervision: fromLog,

@@ -286,6 +286,7 @@ class PartitionActor implements Actor<Inbox> {
       writer,
       reads,
       producers,
+      mirror: appends.mirror,
       init: this.#init,
     });
     this.#parts = { log, producers, flushing, appends, writer, reads, maintenance, claim: this.#claim };
@@ -392,7 +393,7 @@ class PartitionActor implements Actor<Inbox> {
   }
 
   #serve({ producers, appends, reads, maintenance }: Parts, message: PartitionRequest, from: Address): void {
-    const refusal = this.#restoreRefusal(message) ?? this.#remote?.refusal(message);
+    const refusal = this.#restoreRefusal(message) ?? appends.mirror.refusal(message) ?? this.#remote?.refusal(message);
     if (refusal) this.#refuse(message, from, refusal);
     if (refusal || this.#remote?.serve(message, from)) return;
     switch (message.type) {

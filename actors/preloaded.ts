@@ -17,9 +17,13 @@ const FACTORIES: Readonly<Record<string, Kind['make']>> = {
   scheduler: makeScheduler,
 };
 
+/** Most clusters have no mirror, and one that has starts these actors on every node before any failover. */
+const STAY_LAZY = ['mirrors', 'mirror-fetcher'];
+
 export function preloaded(tree: Tree): Tree {
   return Object.fromEntries(
     Object.entries(tree).map(([name, { load, ...kind }]) => {
+      if (load !== undefined && STAY_LAZY.includes(name)) return [name, { ...kind, load }];
       const make = load === undefined ? kind.make : FACTORIES[name];
       if (make === undefined) throw new Error(`the lazy actor kind ${name} has no factory to preload`);
       return [name, { ...kind, make }];

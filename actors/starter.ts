@@ -1,12 +1,14 @@
 /**
- * Keeps the queue coordinators and schedulers that are in use running on the leaders of their state logs. Kind
- * `starter`, started with the node.
+ * Keeps the queue coordinators and schedulers that are in use running on the leaders of their state logs, and the
+ * actors of mirrors on every node. Kind `starter`, started with the node.
  * Lives on: shard 0. View: the actors that it watches.
  */
 import type { Actor, Context, Down, Drain } from '../runtime/actor.ts';
+import { MIRROR_DOCUMENTS } from '../src/model/mirror/link.ts';
 import { actorsInUse } from './delivery/in-use.ts';
 import { metadataOf, type WithMetadata } from './messaging/leaders.ts';
 import { type MetadataChanged, metadataCacheAddress } from './metadata-cache/contract.ts';
+import { mirrorActors } from './mirror/contract.ts';
 
 type Inbox = MetadataChanged | Down | Drain | { readonly type: 'retry'; readonly name: string };
 
@@ -23,8 +25,10 @@ export function makeStarter(context: Context<Inbox>, _key: string, init: unknown
       if (context.send(cache, { type: 'watchMetadata' }) === 'full')
         context.after(RETRY_MS, { type: 'retry', name: cache.name });
     }
-    for (const { name, log } of actorsInUse(metadata)) {
-      if (watched.has(name) || !metadata.leads(log)) continue;
+    const owners = actorsInUse(metadata).flatMap(({ name, log }) => (metadata.leads(log) ? name : []));
+    const mirrors = metadata.documents.list(MIRROR_DOCUMENTS).length > 0 ? mirrorActors(context.shards) : [];
+    for (const name of [...owners, ...mirrors]) {
+      if (watched.has(name)) continue;
       watched.add(name);
       // Watching starts an on-demand actor.
       context.watch({ node: context.node, name, incarnation: 0 });

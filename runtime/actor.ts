@@ -6,6 +6,7 @@
 import type { NodeId, ShardId } from '../src/model/ids.ts';
 import type { EmitMetric } from '../src/model/metrics.ts';
 import type {
+  ClientTls,
   DiskEntry,
   DiskError,
   DiskFile,
@@ -202,6 +203,11 @@ export interface ActorNetwork<In extends Message> {
     options: ListenOptions,
     accept: (socket: Socket) => In,
     toMessage: (error: string | null, listening: Listening | undefined) => In,
+  ): void;
+  /** Opens a connection, which stays paused until this actor attaches to it. */
+  connect(
+    to: { readonly host: string; readonly port: number; readonly tls?: ClientTls | undefined },
+    toMessage: (error: string | null, socket: Socket | undefined) => In,
   ): void;
   /** Stops accepting connections. Completes when the port is free. */
   close(listening: Listening, toMessage: (error: null) => In): void;

@@ -140,6 +140,13 @@ export interface TlsFiles {
   readonly ca: string;
 }
 
+/** PEM text. Without `ca`, the system's authorities are trusted. The server's certificate must name the host. */
+export interface ClientTls {
+  readonly ca?: string;
+  readonly cert?: string;
+  readonly key?: string;
+}
+
 export interface ProxyOptions {
   /** The addresses and CIDR ranges from which a PROXY header is accepted. */
   readonly addresses: readonly string[];
@@ -194,6 +201,7 @@ export interface Network {
     port: number,
     handlers: SocketHandlers,
     done: (error: string | null, socket?: Socket) => void,
+    tls?: ClientTls,
   ): void;
 }
 

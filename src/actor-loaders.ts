@@ -5,6 +5,8 @@ import { lazyKind } from '../runtime/lazy-kind.ts';
 export const LAZY_KINDS: LazyKinds = {
   batcher: lazyKind(async () => (await import('../actors/batcher.ts')).makeBatcher),
   coordinator: lazyKind(async () => (await import('../actors/coordinator.ts')).makeCoordinator),
+  mirrors: lazyKind(async () => (await import('./mirror-actors.ts')).makeMirrors),
+  mirrorFetcher: lazyKind(async () => (await import('./mirror-actors.ts')).makeMirrorFetcher),
   monitor: lazyKind(async () => (await import('../actors/monitor.ts')).makeMonitor),
   mqttRelay: lazyKind(async () => (await import('../actors/mqtt/relay.ts')).makeRelay),
   queueCoordinator: lazyKind(async () => {

@@ -27,6 +27,7 @@ import { type FilteredBatches, type FilterJob, filterBatches } from './log/searc
 import { type KeyEntries, keyEntries } from './log/search/key-entries.ts';
 import { encodeRun, type RunSources } from './log/search/key-run.ts';
 import { type Matches, type SearchJob, searchBatches } from './log/search/search-batches.ts';
+import { digestsOf, type RecordDigests } from './mirror/digests.ts';
 import { applyBatchPolicy, type BatchPolicy, type PreparedBatch } from './model/batch-policy.ts';
 import type { Result } from './model/faults.ts';
 import { MIB } from './model/limits.ts';
@@ -132,6 +133,11 @@ export async function layOutSchema(source: TypedSource): Promise<string> {
   } catch {
     return 'null';
   }
+}
+
+/** Lists the records of a compacted topic for a mirror's comparison. */
+export function digestRecords(bytes: Uint8Array): RecordDigests {
+  return afterCollecting(digestsOf(bytes, tools.decompress, crc32c));
 }
 
 export function findRecords(job: SearchJob): Matches {

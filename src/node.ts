@@ -70,6 +70,7 @@ const JOBS = [
   'buildKeyRun',
   'filterFetched',
   'layOutSchema',
+  'digestRecords',
 ];
 
 /** Shutdown timeout. Work that is unfinished by then is left to recovery at the next start. */

@@ -24,7 +24,7 @@ const COMMON = 'src/(requests/|protocols/[^/]+$)';
 const importRules: readonly ImportRule[] = [
   { from: /^src\/model\//, ours: ['src/model/'], others: [], why: 'the model has no dependencies' },
   {
-    from: /^src\/(access|raft|replication|log|group|delivery|transaction|routing|catalog)\//,
+    from: /^src\/(access|raft|replication|log|group|delivery|transaction|routing|catalog|mirror)\//,
     ours: ['src/$1/', 'src/model/'],
     others: [],
     why: 'state machines depend only on the model',
@@ -299,7 +299,7 @@ const IMPURE_GLOBALS = new Set([
   ...['setTimeout', 'setInterval', 'setImmediate', 'queueMicrotask'],
 ]);
 const PURE =
-  /^src\/(model|access|raft|replication|log|group|delivery|transaction|routing|catalog|protocols|requests)\//;
+  /^src\/(model|access|raft|replication|log|group|delivery|transaction|routing|catalog|mirror|protocols|requests)\//;
 
 function checkPurity(file: Source): string[] {
   if (!PURE.test(file.path) && !file.path.startsWith('actors/')) return [];
@@ -375,8 +375,9 @@ test('each runtime package has exactly one wrapper', (t) => {
   }
 });
 
-test('only the Kafka listener imports the Kafka protocol', (t) => {
-  t.deepEqual(protocolImporters(all, 'kafka'), ['actors/listener/kafka.ts']);
+test("only the Kafka listener and the mirrors' client import the Kafka protocol", (t) => {
+  const importers = protocolImporters(all, 'kafka').filter((path) => !path.startsWith('actors/mirror/kafka/'));
+  t.deepEqual(importers, ['actors/listener/kafka.ts']);
   const text = "import type { ErrorCode } from '../src/protocols/kafka/faults.ts';";
   t.deepEqual(protocolImporters([{ path: 'actors/metadata-cache.ts', text }], 'kafka'), ['actors/metadata-cache.ts']);
 });

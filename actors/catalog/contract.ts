@@ -1,6 +1,7 @@
 /** The catalog actor's requests and responses, and the updates that it pushes to metadata caches. */
 
 import type { Address } from '../../runtime/actor.ts';
+import type { MirrorStep } from '../../src/catalog/mirrors.ts';
 import type { RestoreStep } from '../../src/catalog/restore.ts';
 import type { PortableRecord } from '../../src/catalog/restore-checks.ts';
 import type { Allowance, Principal } from '../../src/model/access.ts';
@@ -56,6 +57,8 @@ export type CatalogRequest =
     }
   /** → `snapshot`, from this node's copy, with the version of the document namespace. */
   | { readonly type: 'snapshot'; readonly request: number; readonly namespace: string }
+  /** → `changed` */
+  | { readonly type: 'mirror'; readonly request: number; readonly step: MirrorStep }
   /** → `restored` */
   | { readonly type: 'restore'; readonly request: number; readonly step: RestoreStep; readonly validateOnly: boolean }
   /** → `clusterChanged`. A standalone node refuses it. */

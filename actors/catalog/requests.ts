@@ -9,6 +9,7 @@ import {
   PRODUCER_BLOCK,
   type TopicDefaults,
 } from '../../src/catalog/decide.ts';
+import { checkClientChange, decideMirrorStep } from '../../src/catalog/mirrors.ts';
 import type { CatalogRecord } from '../../src/catalog/record.ts';
 import { decideRestore, portableRecords } from '../../src/catalog/restore.ts';
 import { unreachable } from '../../src/model/assert.ts';
@@ -107,8 +108,13 @@ export function decideMutation(
     default: {
       const restoring = restoreRefusal(catalog.shared.documents);
       if (restoring !== null) return { ok: false, fault: restoring };
-      const change = decideChange(catalog, message, defaults, now);
+      const change =
+        message.type === 'mirror'
+          ? decideMirrorStep(catalog, message.step, defaults, now)
+          : decideChange(catalog, message, defaults, now);
       if (!change.ok) return change;
+      const mirrored = message.type === 'mirror' ? null : checkClientChange(catalog, message, change.value.topic);
+      if (mirrored !== null) return { ok: false, fault: mirrored };
       return ok({
         records: change.value.records,
         response: () => ({ type: 'changed', request, topic: change.value.topic }),

@@ -7,7 +7,6 @@
  */
 import type { Actor, Address, Context, Down, Drain, PeersChanged } from '../../runtime/actor.ts';
 import { onNode } from '../../runtime/address.ts';
-import { AUTH_NAMESPACE } from '../../src/access/policy.ts';
 import { Catalog } from '../../src/catalog/catalog.ts';
 import { applyCommand } from '../../src/catalog/cluster/commands.ts';
 import { Draft } from '../../src/catalog/cluster/draft.ts';
@@ -62,7 +61,7 @@ const HANDOVER_WAIT_MS = 100;
 const SNAPSHOT_AFTER_BYTES = 4 * MIB;
 
 const replacesSecrets = (record: CatalogRecord): boolean =>
-  record.type === 'documents' && record.namespace === AUTH_NAMESPACE && record.deleted.includes(ERASE_HISTORY.key);
+  record.type === 'documents' && record.deleted.includes(ERASE_HISTORY.key);
 
 const moveProgressOf = ({ message }: Pending): (NodeCommand & { readonly kind: 'moveProgress' }) | null =>
   message.type === 'cluster' && message.command.kind === 'moveProgress' ? message.command : null;

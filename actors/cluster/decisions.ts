@@ -6,6 +6,7 @@ import { placeTopic, planRebalance } from '../../src/catalog/cluster/placement.t
 import type { TopicDefaults } from '../../src/catalog/decide.ts';
 import type { CatalogRecord } from '../../src/catalog/record.ts';
 import { ok, type Result } from '../../src/model/faults.ts';
+import { MIRROR_DOCUMENTS, MIRROR_LEVEL } from '../../src/model/mirror/link.ts';
 import { MQTT_LEVEL, packsRetained } from '../../src/model/mqtt/level.ts';
 import { MERGING_LEVEL, needsMerging } from '../../src/model/ordered-topics.ts';
 import type { Topic } from '../../src/model/topic.ts';
@@ -14,6 +15,7 @@ import { type Decision, decideMutation, type Mutation } from '../catalog/request
 
 /** The feature level that a node needs to read what the cluster has stored. */
 function levelInUse(catalog: Catalog): number {
+  if (catalog.shared.documents.version(MIRROR_DOCUMENTS) > 0) return MIRROR_LEVEL;
   if (packsRetained(catalog.shared)) return MQTT_LEVEL;
   return [...catalog.topics()].some(needsMerging) ? MERGING_LEVEL : 1;
 }
@@ -42,17 +44,15 @@ export function decideInCluster(
   const decision = decideMutation(catalog, message, defaults, now);
   if (!decision.ok) return decision;
   const { records, response } = decision.value;
-  if (message.type === 'remove') {
-    draft.removedPartitions.push(...(catalog.topic(message.name)?.partitions ?? []));
-    return ok({ records: [...records, ...draft.finish()], response });
-  }
+  const gone = records.filter((record) => record.type === 'topicGone');
+  for (const { id } of gone) draft.removedPartitions.push(...(catalog.topicById(id)?.partitions ?? []));
   const explicit = 'assignments' in message ? message.assignments : undefined;
   for (const topic of records.flatMap((record) => changedTopics(catalog, record))) {
     const fault = placeTopic(draft, catalog.topicById(topic.id), topic, explicit);
     if (fault !== null) return { ok: false, fault };
   }
   // The placement is published first, so that every visible topic has leaders.
-  return ok({ records: [...draft.finish(), ...records], response });
+  return ok({ records: [...gone, ...draft.finish(), ...records.filter(({ type }) => type !== 'topicGone')], response });
 }
 
 function changedTopics(catalog: Catalog, record: CatalogRecord): Topic[] {

@@ -19,17 +19,19 @@ import type { Group, Member } from '../../src/group/group.ts';
 import { Groups, type Migration } from '../../src/group/groups.ts';
 import { evictUnused, expire } from '../../src/group/offsets/expiry.ts';
 import { commitKafkaOffsets, dropOffsets, type Moment } from '../../src/group/offsets/kafka-commits.ts';
-import { commit, forgetTopics, resetMemoryTopicOffsets } from '../../src/group/offsets/offsets.ts';
+import { commitMirroredOffsets } from '../../src/group/offsets/mirrored.ts';
+import { type CommitDecision, commit, forgetTopics, resetMemoryTopicOffsets } from '../../src/group/offsets/offsets.ts';
 import type { GroupRecord } from '../../src/group/record.ts';
 import type { Allowance } from '../../src/model/access.ts';
 import { unreachable } from '../../src/model/assert.ts';
 import type { CoordinatorStateBudget } from '../../src/model/coordinator-state-budget.ts';
-import { type Fault, fault } from '../../src/model/faults.ts';
+import { type Fault, fault, type Result } from '../../src/model/faults.ts';
 import type { GroupBounds } from '../../src/model/group-settings.ts';
 import type { TopicId } from '../../src/model/ids.ts';
 import type { ShardMetadata } from '../../src/model/metadata/shared-metadata.ts';
 import type { Topic } from '../../src/model/topic.ts';
 import type {
+  CommitOffsetsRequest,
   JoinGroupRequest,
   KeepAliveRequest,
   LeaveGroupRequest,
@@ -200,14 +202,7 @@ export class GroupCalls {
         break;
       }
       case 'commitOffsets':
-        this.#log.decided(
-          { request, from },
-          'commitOffsets',
-          this.#committed.withEpochs(
-            commitKafkaOffsets(this.#groups, this.topics, ask, this.#moment),
-            this.#rules.memoryEpoch,
-          ),
-        );
+        this.#log.decided({ request, from }, 'commitOffsets', this.#commitOffsets(ask));
         break;
       case 'dropOffsets':
         this.#log.decided({ request, from }, 'dropOffsets', dropOffsets(this.#groups, this.topics, ask));
@@ -237,6 +232,21 @@ export class GroupCalls {
       default:
         unreachable(ask);
     }
+  }
+
+  #commitOffsets(ask: CommitOffsetsRequest): Result<CommitDecision> {
+    if (ask.mirror === undefined)
+      return this.#committed.withEpochs(
+        commitKafkaOffsets(this.#groups, this.topics, ask, this.#moment),
+        this.#rules.memoryEpoch,
+      );
+    return commitMirroredOffsets(this.#groups, this.topics, ask, this.#moment, {
+      retentionMs: this.#rules.offsetRetentionMs,
+      isCopying: (topic) => {
+        const link = this.metadata.topic(topic)?.mirror;
+        return link?.state === 'copying' && link.id === ask.mirror;
+      },
+    });
   }
 
   /** Unused groups make room, as they do at the coordinator's own limit. */

@@ -23,6 +23,11 @@ interface Isolation {
   readonly follower?: boolean;
 }
 
+interface FromMirror {
+  /** The id of the mirror that sends the request. */
+  readonly mirror?: string;
+}
+
 /** `leader` acknowledges once the leader has stored the batch, so a failover may lose it. */
 export type Acks = 'none' | 'leader' | 'all';
 
@@ -67,9 +72,9 @@ type PartitionCall =
    * Appends another log's batches, which the sender has checked, at their own offsets and fills the gaps between them
    * → `appended`, whose `baseOffset` is the log end offset. What the log already has is skipped, and it may take less than
    * the range. The reply waits for the commit of what it took. Until the log reaches the end of the range that `isLast`,
-   * a new leader appends no epoch marker. Only during a restore, when nothing else is appended.
+   * a new leader appends no epoch marker. Only during a restore, or from the topic's mirror, when nothing else is appended.
    */
-  | ({ readonly type: 'appendAt'; readonly request: number; readonly isLast: boolean } & BatchRange)
+  | ({ readonly type: 'appendAt'; readonly request: number; readonly isLast: boolean } & BatchRange & FromMirror)
   /** Acknowledges no append beyond the high watermark, for up to `ms` → `found`, with that offset. */
   | { readonly type: 'hold'; readonly request: number; readonly holder: string; readonly ms: number }
   /** Ends a hold → `found` if it has lasted until now, and no other replica has led meanwhile. */
@@ -137,7 +142,7 @@ type PartitionCall =
   /** Verifies all sealed segments at a throttled rate; sent by the janitor → `scrubbed`. */
   | { readonly type: 'scrub'; readonly request: number }
   /** Advances the log start offset, at most to the high watermark → `trimmed`, once durable. */
-  | { readonly type: 'trim'; readonly request: number; readonly offset: Offset };
+  | ({ readonly type: 'trim'; readonly request: number; readonly offset: Offset } & FromMirror);
 
 export type PartitionResponse =
   | { readonly type: 'scrubbed'; readonly request: number }

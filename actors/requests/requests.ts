@@ -30,6 +30,7 @@ import { Fetches } from './fetches.ts';
 import { type JobDone, Jobs } from './jobs.ts';
 import { hasLargeResponse, LargeResponses } from './large-responses.ts';
 import { findMessages } from './lookup.ts';
+import { mirrorCall } from './mirrors.ts';
 import { isMqttRequest, mqttCall } from './mqtt.ts';
 import { namedQueueCall } from './named-queues/calls.ts';
 import { node } from './node.ts';
@@ -353,6 +354,9 @@ export class Requests {
         break;
       case 'plugins':
         pluginsCall(context, request, done);
+        break;
+      case 'mirror':
+        mirrorCall(context, request, done);
         break;
       case 'node':
         node(context, done);

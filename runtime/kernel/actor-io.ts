@@ -195,6 +195,29 @@ export class TrackedNetwork implements ActorNetwork<Message> {
     );
   }
 
+  /** Not tracked as an operation, because a restart must not wait for a host that does not answer. */
+  connect(
+    { host, port, tls }: Parameters<ActorNetwork<Message>['connect']>[0],
+    toMessage: (error: string | null, socket: Socket | undefined) => Message,
+  ): void {
+    const owner = this.#owner;
+    let known: AcceptedSocket | undefined;
+    const connected = (error: string | null, socket?: Socket): void => {
+      if (owner.resources.ended) {
+        socket?.destroy();
+        return;
+      }
+      if (socket !== undefined) {
+        socket.pause();
+        known = new AcceptedSocket(socket, owner);
+        accepted.set(socket, known);
+      }
+      owner.complete(() => toMessage(error, socket));
+    };
+    const handlers: SocketHandlers = { data: (chunk) => known?.data(chunk), closed: (reason) => known?.closed(reason) };
+    owner.ports.network.connect(host, port, handlers, connected, tls);
+  }
+
   close(listening: Listening, toMessage: (error: null) => Message): void {
     const owner = this.#owner;
     owner.resources.removeListening(listening);

@@ -1,7 +1,7 @@
 /** Implements the network port with node:net. */
 
 import { type AddressInfo, connect, createServer, type Server } from 'node:net';
-import type { Listening, ListenOptions, Network, Socket, SocketHandlers } from '../ports.ts';
+import type { ClientTls, Listening, ListenOptions, Network, Socket, SocketHandlers } from '../ports.ts';
 import { owning, PlainSocket, readAs, readingInto, TcpSocket } from './socket.ts';
 
 /** True where SO_REUSEPORT balances connections across listeners. Elsewhere, one shard accepts them all. */
@@ -15,6 +15,7 @@ function hasReusePort(): boolean {
 
 /** Idle time before TCP keep-alive probes start. They detect peers that vanished without closing. */
 const KEEP_ALIVE_AFTER_MS = 60_000;
+const CONNECT_MS_MAX = 10_000;
 /** Connections that wait to be accepted. The OS lowers it to its own limit, such as `net.core.somaxconn`. */
 const BACKLOG = 65_535;
 /** Read buffer size, small enough to stay in the CPU cache until the data is copied. */
@@ -80,7 +81,14 @@ export class NodeNetwork implements Network {
     port: number,
     handlers: SocketHandlers,
     done: (error: string | null, socket?: Socket) => void,
+    tls?: ClientTls,
   ): void {
+    // The error of a name with several addresses has only a code.
+    const refused = (error: NodeJS.ErrnoException): void => done(error.message || String(error.code));
+    if (tls !== undefined) {
+      import('./tls-client.ts').then(({ connectTls }) => connectTls(host, port, tls, handlers, done)).catch(refused);
+      return;
+    }
     const raw = connect({
       host,
       port,
@@ -89,9 +97,10 @@ export class NodeNetwork implements Network {
       keepAliveInitialDelay: KEEP_ALIVE_AFTER_MS,
       onread: this.#onread,
     });
-    const refused = (error: Error): void => done(error.message);
+    const late = setTimeout(() => raw.destroy(new Error('the connection timed out')), CONNECT_MS_MAX).unref();
     raw.once('error', refused);
     raw.once('connect', () => {
+      clearTimeout(late);
       raw.off('error', refused);
       const socket = new TcpSocket(owning(raw));
       done(null, socket);

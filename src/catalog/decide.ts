@@ -56,6 +56,8 @@ export type CatalogChange =
       readonly allowance?: Allowance | undefined;
       readonly mappedBy?: Principal | undefined;
       readonly onDemand: boolean;
+      /** The same decision deletes the topic that has the name. */
+      readonly replaces?: boolean;
     }
   | {
       readonly type: 'alter';
@@ -155,7 +157,7 @@ function create(catalog: Catalog, change: Create, defaults: TopicDefaults, now: 
   if (isInternal(change.name))
     return failed('TOPIC_INTERNAL', `topic name ${change.name} is reserved for internal use`);
   const existing = catalog.topic(change.name);
-  if (existing !== undefined)
+  if (existing !== undefined && !change.replaces)
     return change.onDemand ? ok({ records: [], topic: existing }) : failed('TOPIC_EXISTS', `${change.name} exists`);
   const preset = defaults.presets?.get(change.name);
   const settings = checkTopicSettings({ ...preset, ...withImplied(change.settings) });

@@ -11,7 +11,7 @@ export const EXIT = {
   unreachable: 3,
   /** The node rejected the request. */
   refused: 4,
-  /** `log verify` or `backup` found damage. */
+  /** `log verify` or `backup` found damage, or `mirror verify` a difference. */
   damaged: 5,
   /** `log verify` cannot tell whether it found damage or an unacknowledged write torn by a crash. */
   unclear: 6,
@@ -28,7 +28,7 @@ export const EXIT_HELP = `Exit codes:
   2  invalid arguments, settings or input
   3  no node answered in time
   4  the node refused; its reason is printed
-  5  damage found (log verify, backup)
+  5  damage found (log verify, backup, mirror verify)
   6  either damage or a torn write (log verify)
   7  the run ended without a verdict (chaos)
   130  interrupted`;

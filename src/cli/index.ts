@@ -142,6 +142,7 @@ const commands: Readonly<Record<string, Load>> = {
   archive: async () => (await import('./commands/archive.ts')).archiveCommand,
   backup: async () => (await import('./commands/backup.ts')).backupCommand,
   connector: async () => (await import('./commands/connector.ts')).connectorCommand,
+  mirror: async () => (await import('./commands/mirror.ts')).mirrorCommand,
   plugin: async () => (await import('./commands/plugin.ts')).pluginCommand,
   user: async () => (await import('./commands/user.ts')).userCommand,
   acl: async () => (await import('./commands/acl.ts')).aclCommand,

@@ -22,6 +22,7 @@ import type {
 import type { TopicIdPartition } from '../requests/topic-id-partition.ts';
 import { CallboardError, toError } from './errors.ts';
 import type { TopicPartition } from './message.ts';
+import { MirrorAdmin } from './mirrors.ts';
 import type { CallOptions } from './network/call.ts';
 import type { ReconnectingConnection } from './network/reconnecting-connection.ts';
 import { advice, CALL_OPTIONS, callOptions, checkOptions } from './option-check.ts';
@@ -94,6 +95,7 @@ export class Admin {
   readonly deadLetters: DeadLetters;
   readonly scheduled: ScheduledAdmin;
   readonly repeats: RepeatAdmin;
+  readonly mirrors: MirrorAdmin;
   readonly #connection: ReconnectingConnection;
   readonly #topics: Topics;
 
@@ -104,6 +106,7 @@ export class Admin {
     this.queues = new QueueAdmin(connection, topics);
     this.deadLetters = new DeadLetters(connection, topics);
     this.scheduled = new ScheduledAdmin(connection);
+    this.mirrors = new MirrorAdmin(connection);
     this.repeats = new RepeatAdmin(connection, topics);
   }
 

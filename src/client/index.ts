@@ -7,6 +7,15 @@ export type { DelegationReport } from '../model/delegations.ts';
 export type { GroupLimits } from '../model/group-limits.ts';
 export type { ReplicaReport } from '../model/metadata/replicas.ts';
 export type { MoveThrottle } from '../model/metadata/throttles.ts';
+export type {
+  MirroredTopic,
+  MirrorProblem,
+  MirrorPromotion,
+  MirrorStatus,
+  MirrorSummary,
+  MirrorVerification,
+} from '../model/mirror/reports.ts';
+export type { MirrorSpec } from '../model/mirror/spec.ts';
 export type { Backoff, QueueSettings, QueueTotals } from '../model/queue.ts';
 export type { Topic, TopicSettings } from '../model/topic.ts';
 export type { AuditEntry, TopicAccess, UserDescription } from '../requests/access.ts';
@@ -43,6 +52,7 @@ export type { FindOptions } from './fetch/find.ts';
 export type { BatchOptions } from './handlers.ts';
 export type { Interceptor, SendOutcome } from './interceptors.ts';
 export type { Deduplication, Message, OutgoingMessage, Payload, Sent, TopicPartition } from './message.ts';
+export type { MirrorAdmin, MirrorCallOptions } from './mirrors.ts';
 export { parseServer } from './network/address.ts';
 export type { Duration } from './options.ts';
 export type { Clock, Random, ServerAddress, Socket, SocketHandlers, TlsOptions, Transport } from './ports.ts';

@@ -69,6 +69,8 @@ const kinds = {
     retryable: false,
     hint: 'A plugin or schema of the topic refused the record; correct it and send its batch again.',
   },
+  // mirrors
+  UNKNOWN_MIRROR: { retryable: false, hint: 'List the mirrors to check the name.' },
   // producers
   UNKNOWN_PRODUCER: { retryable: false, hint: 'Request a new producer id.' },
   PRODUCER_FENCED: { retryable: false, hint: 'A newer instance of this producer is running; stop this one.' },

@@ -5,6 +5,7 @@ import { CODECS, type Codec } from './batch.ts';
 import { type Fault, failed, fault, ok, type Result } from './faults.ts';
 import type { PartitionId, Timestamp, TopicId } from './ids.ts';
 import { BATCH_BYTES_DEFAULT, BATCH_BYTES_MAX, GIB, MIB, NAME_CHARS_MAX } from './limits.ts';
+import type { MirrorLink } from './mirror/link.ts';
 import { MQTT_PREFIX_RULE } from './mqtt/mapping.ts';
 import type { Principal } from './principal.ts';
 import { quoteShort } from './text.ts';
@@ -111,6 +112,8 @@ export interface Topic {
   readonly claimed?: true;
   /** The recorded user of `mqttPrefix` and `amqpExchange`. */
   readonly mappedBy?: Principal;
+  /** Set if a mirror writes the topic, or once did. */
+  readonly mirror?: MirrorLink;
   /** Incremented whenever settings or partitions change. */
   readonly version: number;
 }

@@ -111,7 +111,7 @@ export class Leader {
   /** Returns the offset at which the log so far is committed in this epoch, and schedules a marker if that needs one. */
   barrier(): number {
     const { logEndOffset } = this.store.log;
-    if (logEndOffset === 0 || logEndOffset !== this.#recoveredEnd) return logEndOffset;
+    if (logEndOffset === 0 || logEndOffset !== this.#recoveredEnd || this.store.isCopy) return logEndOffset;
     this.#needsMarker = true;
     return logEndOffset + 1;
   }
@@ -147,11 +147,15 @@ export class Leader {
     if (this.#recoveredEnd === null) this.#recover();
     if (this.#recoveredEnd === null) return;
     const { store } = this;
-    if (this.#needsMarker && store.log.logEndOffset === this.#recoveredEnd) store.appendEpochMarker(this.epoch);
+    const { isCopy } = store;
+    if (isCopy) this.#needsMarker = store.log.highWatermark < this.#recoveredEnd;
+    else if (this.#needsMarker && store.log.logEndOffset === this.#recoveredEnd) store.appendEpochMarker(this.epoch);
     if (store.log.highWatermark < store.log.stored) {
       const end = Math.min(store.log.stored, reachedByQuorum(this.#placement, this.storedBy));
       // R4: batches of earlier epochs commit only together with one of this epoch.
       if (end > this.#recoveredEnd) store.commit(end);
+      // R11: no replica of a copy has a later epoch, so none can replace what a quorum has stored.
+      else if (isCopy) store.commit(end);
     }
     store.trim(this.#recoveredLogStart);
     for (const follower of this.followers.values()) follower.replicate();

@@ -105,6 +105,8 @@ export interface ReplicaStore {
   readonly busy: boolean;
   /** Whether only fsynced batches count as stored. */
   readonly needsFsync: boolean;
+  /** The log is a mirror's copy, all of whose batches have the same epoch; see `COPY_EPOCH`. */
+  readonly isCopy?: boolean;
   /** The log start offset that would survive a crash. */
   readonly storedLogStart: number;
   /** Names the replica that this log copies from now on. Must precede any position that is sent to it. */

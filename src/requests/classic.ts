@@ -67,6 +67,8 @@ export interface CommitOffsetsRequest extends KafkaCommit {
   readonly call: 'commitOffsets';
   /** Other commits without a member are refused while the group has RocketMQ consumers. */
   readonly isRocketmq?: true;
+  /** Set by a mirror, to its id. */
+  readonly mirror?: string;
 }
 export interface CommitOffsetsReply {
   readonly call: 'commitOffsets';

@@ -52,6 +52,7 @@ import type {
   ResetGroupRequest,
 } from './groups.ts';
 import type { FindMessagesReply, FindMessagesRequest } from './lookup.ts';
+import type { MirrorReply, MirrorRequest } from './mirrors.ts';
 import type { MqttReply, MqttRequest } from './mqtt.ts';
 import type { NamedQueueReply, NamedQueueRequest, ShareGroupReply, ShareGroupRequest } from './named-queues.ts';
 import type { PluginsReply, PluginsRequest } from './plugins.ts';
@@ -377,6 +378,7 @@ export type Request =
   | AuthenticateRequest
   | AccessRequest
   | DelegationsRequest
+  | MirrorRequest
   | MqttRequest
   | AmqpRequest
   | BackupsRequest
@@ -410,6 +412,7 @@ export type Reply =
   | AuthenticateReply
   | AccessReply
   | DelegationsReply
+  | MirrorReply
   | MqttReply
   | AmqpReply
   | BackupsReply

@@ -3,6 +3,7 @@
 import { type Action, CLUSTER, type ResourceType } from '../model/access.ts';
 import type { TopicId } from '../model/ids.ts';
 import { livenessOf } from '../model/live-settings.ts';
+import { optionsWithoutSecrets } from '../model/mirror/spec.ts';
 import { HIDDEN } from '../model/printable.ts';
 import type { QueueRef } from '../model/queue.ts';
 import type { DefineQueueRequest } from './named-queues.ts';
@@ -250,6 +251,12 @@ export const RIGHTS: { readonly [C in CallName]: Rights<OfCall<Request, C>, OfCa
   readLog: { needs: onCluster('alter') },
   restore: { needs: onCluster('alter'), audit: (r) => r.action === 'begin' || r.action === 'finish' },
   appendAt: { needs: onCluster('alter') },
+  // mirrors; the options may hold the source's credentials
+  mirror: {
+    needs: (r) => onCluster(r.action === 'list' || r.action === 'status' ? 'describe' : 'alter')(),
+    audit: (r) => !['list', 'status', 'verify', 'wait'].includes(r.action),
+    audited: (r) => ({ ...r, options: optionsWithoutSecrets(r.action, r.options) }),
+  },
   // AMQP; the coordinator checks and audits the other actions for each queue and exchange
   amqp: {
     needs: (r) => (r.action === 'write' || r.action === 'clear' ? onCluster('alter')() : []),

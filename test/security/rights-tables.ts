@@ -273,6 +273,11 @@ export function nativeRows(topic: number): Readonly<Record<string, readonly Row[
       ['alter cluster', { action: 'pause', name: 'none' }],
       ['alter cluster', { action: 'test', name: 'none' }],
     ],
+    mirror: [
+      ['describe cluster', { action: 'list', name: '', options: '{}' }],
+      ['alter cluster', { action: 'pause', name: 'none', options: '{}' }],
+      ['alter cluster', { action: 'verify', name: 'none', options: '{}' }],
+    ],
     plugins: [
       ['describe cluster', { action: 'list', name: '' }],
       ['alter cluster', { action: 'reload', name: 'none' }],

@@ -18,6 +18,7 @@ import { type Continuation, resume } from '../../messaging/continuation.ts';
 import { metadataOf } from '../../messaging/leaders.ts';
 import type { PartitionIdentity, PartitionRequest, PartitionResponse } from '../contract.ts';
 import type { ReadHandler } from '../read/read-handler.ts';
+import type { MirrorGuard } from '../write/mirror-guard.ts';
 import type { PartitionWriter } from '../write/writer.ts';
 import { PartitionCompaction } from './compaction.ts';
 import { KeyIndexNotifier } from './key-index-notifier.ts';
@@ -30,6 +31,7 @@ export interface MaintenanceParts {
   readonly writer: PartitionWriter;
   readonly reads: ReadHandler;
   readonly producers: Producers;
+  readonly mirror: MirrorGuard;
   readonly init: StorageInit;
   readonly identity: PartitionIdentity | null;
 }
@@ -182,8 +184,9 @@ export class PartitionMaintenance {
   }
 
   retain(): void {
-    const { log } = this.#parts;
-    this.#forget(retain(log, this.#context.now(), this.expires && !log.settings.keepUnconsumed));
+    const { log, mirror } = this.#parts;
+    // A mirrored log starts where its source does.
+    this.#forget(retain(log, this.#context.now(), this.expires && !log.settings.keepUnconsumed && !mirror.isReadOnly));
     this.unconsumed?.request();
     this.#segmentsSeen = log.segments.length;
   }
@@ -195,7 +198,7 @@ export class PartitionMaintenance {
       identity,
       metadata: metadataOf(this.#context, init),
       deleteBefore: (offset) => {
-        if (this.expires && mayExpire(log.settings) && !this.#keepsRecords)
+        if (this.expires && mayExpire(log.settings) && !this.#keepsRecords && !this.#parts.mirror.isReadOnly)
           this.#forget(removeBefore(log, Math.min(offset, uploadedTo(log))));
         this.#segmentsSeen = log.segments.length;
       },

@@ -70,6 +70,10 @@ export class PartitionStore implements ReplicaStore {
     return this.log.settings.durability === 'fsync';
   }
 
+  get isCopy(): boolean {
+    return this.#parts.appends.mirror.isCopy;
+  }
+
   get storedLogStart(): number {
     return this.log.inMemory ? this.log.logStartOffset : this.#parts.flushing.beginOnDisk;
   }

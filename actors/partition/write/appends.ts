@@ -10,12 +10,13 @@ import type { Chunk } from '../../../src/log/partition/chunk.ts';
 import { type PartitionLog, TAIL_BLOCK_NEEDED } from '../../../src/log/partition/partition-log.ts';
 import type { Producers } from '../../../src/log/producers/producers.ts';
 import { isRestoring } from '../../../src/model/backup.ts';
-import { readProducerEpoch, readProducerId } from '../../../src/model/batch.ts';
+import { readProducerEpoch, readProducerId, readRecordCount } from '../../../src/model/batch.ts';
 import { checkContinuation, withoutCoordinatorEpoch } from '../../../src/model/batch-range.ts';
 import { isBrokerProducer } from '../../../src/model/broker-producer.ts';
 import { isControl, markerBatch } from '../../../src/model/control.ts';
 import { type Fault, fault } from '../../../src/model/faults.ts';
 import type { Offset } from '../../../src/model/ids.ts';
+import { COPY_EPOCH } from '../../../src/model/mirror/link.ts';
 import { batchesOfRange } from '../../../src/replication/range.ts';
 import { type JournalRequest, type JournalResponse, journalAddress, type StorageInit } from '../../journal/contract.ts';
 import { type Continuation, resume } from '../../messaging/continuation.ts';
@@ -24,6 +25,7 @@ import type { TransactionsResponse } from '../../transactions/contract.ts';
 import { isSilent, type PartitionIdentity, type PartitionRequest, type PartitionResponse } from '../contract.ts';
 import { type Held, HeldRequests, type PendingAppendBudget } from '../held-requests.ts';
 import { Holds } from './holds.ts';
+import { MirrorGuard } from './mirror-guard.ts';
 import { VERIFY_MS_MAX, Verifications } from './verifications.ts';
 import { type AppendQuorum, type Waiter, Waiters } from './waiters.ts';
 
@@ -46,6 +48,7 @@ const RETRY_MS_MAX = 1_000;
 
 export class PartitionAppends {
   readonly enqueued = new Volume();
+  readonly mirror: MirrorGuard;
   readonly #context: Context<Continuation>;
   readonly #log: PartitionLog;
   readonly #producers: Producers;
@@ -82,6 +85,7 @@ export class PartitionAppends {
     this.#context = context;
     this.#identity = identity;
     this.#metadata = metadata;
+    this.mirror = new MirrorGuard(metadata, identity);
     this.#verifications = new Verifications(
       context as unknown as Context<never>,
       () => ++this.#lastRequest,
@@ -167,7 +171,8 @@ export class PartitionAppends {
 
   /** @param granted the coordinator has confirmed that the partition is part of the transaction. */
   #append(message: Append, from: Address, granted = false): void {
-    const refusal = this.#refusalNow();
+    // Markers end the transactions that were open when a reverse froze the topic.
+    const refusal = this.#refusalNow() ?? (isControl(message.bytes) ? null : this.mirror.writeRefusal);
     if (refusal !== null) {
       this.#refuse(message, from, refusal);
       return;
@@ -196,9 +201,11 @@ export class PartitionAppends {
     const { request, start, end, isLast } = message;
     const log = this.#log;
     const before = log.logEndOffset;
-    const refusal = isRestoring(this.#metadata?.documents)
-      ? (this.#refusalNow() ?? checkContinuation(message, before))
-      : fault('UNAVAILABLE', 'no restore is running');
+    const isMirror = message.mirror !== undefined;
+    const refusal =
+      isRestoring(this.#metadata?.documents) === isMirror
+        ? fault('UNAVAILABLE', isMirror ? 'a restore is running' : 'no restore is running')
+        : (this.#refusalNow() ?? checkContinuation(message, before));
     if (refusal !== null) {
       this.#context.reply(from, { type: 'refused', request, fault: refusal } satisfies PartitionResponse);
       return;
@@ -215,9 +222,10 @@ export class PartitionAppends {
     this.store();
   }
 
-  #copy({ bytes, end }: AppendAt): void {
+  #copy({ bytes, end, mirror }: AppendAt): void {
     const log = this.#log;
-    const { epoch, tools } = log;
+    const { tools } = log;
+    const epoch = this.mirror.isCopy && !(log.inMemory && !log.replicated) ? COPY_EPOCH : log.epoch;
     const now = this.#context.now();
     for (const batch of batchesOfRange(
       { bytes, end: end as Offset, batchEpoch: epoch },
@@ -235,6 +243,7 @@ export class PartitionAppends {
         return;
       }
       this.#producers.append(placed.value.chunk.batchAt(placed.value.index));
+      if (mirror !== undefined) this.enqueued.add(readRecordCount(batch), batch.length);
     }
   }
 
@@ -255,6 +264,12 @@ export class PartitionAppends {
   /** Appends a commit or abort marker. */
   mark({ request, producer, epoch, commit, coordinatorEpoch, anew }: Mark, from: Address): void {
     this.#verifications.ended(producer);
+    // A transaction may have added the partition, but cannot have written to it.
+    if (this.mirror.isCopy) {
+      const { highWatermark: baseOffset, firstOffset: begin } = this.#log;
+      this.#context.reply(from, { type: 'appended', request, baseOffset, begin } satisfies PartitionResponse);
+      return;
+    }
     const at = this.#context.now();
     const bytes = markerBatch({ producer, epoch, commit, coordinatorEpoch, at }, this.#log.tools.crc32c);
     this.append({ type: 'append', request, acks: 'all', bytes, ...(anew === true ? { follows: anew } : {}) }, from);

@@ -1,4 +1,5 @@
 /** Alert rules, and the values that they can watch. */
+import type { MetricName } from '../../model/metrics.ts';
 import { diskUsed, replicationOf, sum, totalLag, totalsBy } from '../monitoring/collect.ts';
 import type { Snapshot } from '../monitoring/sampler.ts';
 
@@ -27,6 +28,19 @@ const groupLag =
     values: new Map(groups?.map(({ group, topics }) => [group, topics && totalLag(topics)[unit]])),
     complete: groups !== null,
   });
+
+/** The subjects are `mirror/topic`, and for problems `mirror/topic/cause` or `mirror/cause`. */
+const ofMirrors = ({ samples, complete }: Snapshot, metric: MetricName): Measurement => ({
+  values: totalsBy(
+    samples.map(([name, labels, value]) => [
+      name,
+      name === metric ? [labels.filter(Boolean).join('/')] : labels,
+      value,
+    ]),
+    metric,
+  ),
+  complete,
+});
 
 export const MEASURES = {
   lagMessages: { unit: 'messages of lag', read: groupLag('messages') },
@@ -87,6 +101,12 @@ export const MEASURES = {
       complete: true,
     }),
   },
+  mirrorProblems: {
+    unit: 'problems; see "callboard mirror status"',
+    // The subject names the cause, so that the notification does.
+    read: (snapshot) => ofMirrors(snapshot, 'mirror_problems'),
+  },
+  mirrorLagSeconds: { unit: 'seconds of lag', read: (snapshot) => ofMirrors(snapshot, 'mirror_lag_seconds') },
   pluginsFailing: {
     unit: 'instances down or stalled',
     read: ({ samples, complete }) => {
@@ -137,6 +157,8 @@ export const DEFAULT_RULES: readonly AlertRule[] = [
   rule('node-down', 'nodesDown', 0, 60_000, 'critical'),
   rule('node-impaired', 'nodeImpairments', 0, 15_000, 'critical'),
   rule('records-set-aside', 'setAsideFiles', 0, 0, 'critical'),
+  rule('mirror-failing', 'mirrorProblems', 0, 15_000, 'critical'),
+  rule('mirror-lag', 'mirrorLagSeconds', 300, 60_000, 'warning'),
   rule('plugin-down', 'pluginsFailing', 0, 60_000, 'critical'),
   rule('connector-failing', 'connectorsFailing', 0, 15_000, 'critical'),
 ];

@@ -14,6 +14,7 @@ import { deadLetterRoutes } from './dead-letters.ts';
 import { groupRoutes } from './groups.ts';
 import { lookupRoutes } from './lookup.ts';
 import { messageRoutes } from './messages.ts';
+import { mirrorRoutes } from './mirrors.ts';
 import { mqttRoutes } from './mqtt.ts';
 import { overviewRoutes } from './overview.ts';
 import { pluginRoutes } from './plugins.ts';
@@ -42,6 +43,7 @@ export const ROUTES: readonly ((api: Api) => void)[] = [
   amqpRoutes,
   amqpObjectRoutes,
   clusterRoutes,
+  mirrorRoutes,
   alertRoutes,
   connectorRoutes,
   pluginRoutes,

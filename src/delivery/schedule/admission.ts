@@ -4,6 +4,7 @@ import { recordBytesMax } from '../../model/batch-builder.ts';
 import { checkBatch } from '../../model/batch-check.ts';
 import type { Crc32c } from '../../model/crc.ts';
 import { type Fault, failed, fault, ok, type Result } from '../../model/faults.ts';
+import { writeRefusal } from '../../model/mirror/link.ts';
 import { Records } from '../../model/record.ts';
 import { HELD, SCHEDULED_PER_REQUEST_MAX } from '../../model/schedule.ts';
 import { isCompacted, isInternal, type Topic } from '../../model/topic.ts';
@@ -18,12 +19,10 @@ export function checkDueTime(deliverAt: number, now: number, delayMsMax: number)
 }
 
 /** Returns an upper bound on the size of each of the batch's `count` records, if the topic will accept them all. */
-export function measureRecords(
-  batch: Uint8Array,
-  count: number,
-  { name, settings }: Topic,
-  crc32c: Crc32c,
-): Result<number[]> {
+export function measureRecords(batch: Uint8Array, count: number, topic: Topic, crc32c: Crc32c): Result<number[]> {
+  const { name, settings } = topic;
+  const mirrored = writeRefusal(topic);
+  if (mirrored !== null) return { ok: false, fault: mirrored };
   if (isInternal(name)) return failed('TOPIC_INTERNAL', `topic ${name} is internal`);
   if (count > SCHEDULED_PER_REQUEST_MAX)
     return failed('INVALID_REQUEST', `the request has ${count} messages; the limit is ${SCHEDULED_PER_REQUEST_MAX}`);

@@ -21,6 +21,7 @@ const POOLS = {
   'node state': MIB,
   'plugin state': 8 * MIB,
   schemas: 8 * MIB,
+  mirrors: 8 * MIB,
   'queues and groups': DOCUMENTS_CHARS_MAX,
 } as const;
 type Pool = keyof typeof POOLS;
@@ -83,7 +84,7 @@ function poolOf(namespace: string, key: string): Pool {
     if (key.startsWith('ban/')) return 'bans';
     return key.startsWith('topic/') ? 'topic modes' : 'accounts';
   }
-  if (namespace === 'schemas') return 'schemas';
+  if (namespace === 'schemas' || namespace === 'mirrors') return namespace;
   if (namespace.startsWith('remote-')) return 'remote logs';
   if (namespace.startsWith('plugin-')) return 'plugin state';
   return ['actors-in-use', 'disabled-plugins', 'alerts', 'backups'].includes(namespace)

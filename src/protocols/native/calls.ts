@@ -20,6 +20,7 @@ import { findMessages } from './calls/find-messages.ts';
 import { groups } from './calls/groups.ts';
 import { halfMessageCalls } from './calls/half-messages.ts';
 import { heartbeat } from './calls/heartbeat.ts';
+import { mirror } from './calls/mirror.ts';
 import { mqttCalls } from './calls/mqtt.ts';
 import { node } from './calls/node.ts';
 import { offsets } from './calls/offsets.ts';
@@ -63,6 +64,7 @@ export const calls: { readonly [C in NativeCallName]: Call<C> } = {
   ...repeatCalls,
   ...halfMessageCalls,
   findMessages,
+  mirror,
   node,
   connectors,
   plugins,

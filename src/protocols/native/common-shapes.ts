@@ -4,6 +4,7 @@ import { CODECS } from '../../model/batch.ts';
 import type { Fault } from '../../model/faults.ts';
 import type { PartitionIndex } from '../../model/ids.ts';
 import { CLIENT_ID_CHARS_MAX, PARTITIONS_PER_REQUEST_MAX, PARTITIONS_PER_TOPIC_MAX } from '../../model/limits.ts';
+import { LINK_STATES, type MirrorLink } from '../../model/mirror/link.ts';
 import type { Topic, TopicSettings } from '../../model/topic.ts';
 import type { GroupPartitions } from '../../requests/request.ts';
 import type { OffsetAt, TopicIdPartition } from '../../requests/topic-id-partition.ts';
@@ -104,6 +105,9 @@ export const topic: Shape<Topic> = struct<Omit<Topic, 'own' | 'configText' | 'cr
   partitions: list(natural(), PARTITIONS_PER_TOPIC_MAX),
   settings,
   remoteEngine: optional(flag),
+  mirror: optional(
+    struct<MirrorLink>({ name: anyString, id: anyString, state: oneOf(...LINK_STATES), sourceTopic: anyString }),
+  ),
   version: natural(),
 });
 /** The response to createTopic, alterTopic and deleteTopic. */

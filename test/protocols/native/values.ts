@@ -2,6 +2,7 @@
 
 import fc from 'fast-check';
 import { fault, faultCodes } from '../../../src/model/faults.ts';
+import { MIRROR_ACTIONS } from '../../../src/model/mirror/spec.ts';
 import type { Hello, HelloAnswer } from '../../../src/protocols/native/calls/hello.ts';
 import type { NativeCallName, ReplyOf, RequestOf } from '../../../src/requests/request.ts';
 import { accessReplies, accessRequests } from './access-values.ts';
@@ -79,6 +80,15 @@ export const anyRequest: { readonly [C in NativeCallName]: Arb<RequestOf<C>> } =
   ...backupRequests,
   ...clusterRequests,
   connectors: connectorsRequest,
+  mirror: fc.record(
+    {
+      call: fc.constant('mirror' as const),
+      action: fc.constantFrom(...MIRROR_ACTIONS),
+      name: fc.string({ maxLength: 20 }),
+      options: fc.constant('{}'),
+    },
+    { noNullPrototype: true },
+  ),
   plugins: pluginsRequest,
   ...transactionRequests,
   produce: call('produce', {
@@ -161,6 +171,7 @@ export const anyReply: { readonly [C in NativeCallName]: Arb<ReplyOf<C>> } = {
   ...backupReplies,
   ...clusterReplies,
   connectors: connectorsReply,
+  mirror: fc.string().map((result) => ({ call: 'mirror' as const, result })),
   plugins: pluginsReply,
   ...transactionReplies,
   produce: call('produce', { parts: orFault({ baseOffset: safe, beginOffset: safe }) }),

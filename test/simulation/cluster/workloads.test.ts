@@ -5,7 +5,7 @@ import { needs } from '../../support/optional.ts';
 import { simulateWorkload } from './workload.ts';
 import { WORKLOADS } from './workloads.ts';
 
-const COSTLY = ['backup', 'queues', 'mqtt', 'amqp'];
+const COSTLY = ['backup', 'mirror', 'queues', 'mqtt', 'amqp'];
 
 for (const workload of WORKLOADS) {
   const serial = COSTLY.includes(workload.name) ? needs('ci').serial : test.serial;

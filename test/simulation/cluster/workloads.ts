@@ -1,6 +1,7 @@
 /** The workloads of the cluster simulation, besides the partition workload that `callboard/testing` exports. */
 import { amqp } from '../amqp/workload.ts';
 import { backup } from '../backup/workload.ts';
+import { mirror } from '../mirror/workload.ts';
 import { mqtt } from '../mqtt/workload.ts';
 import { queues } from '../queues/workload.ts';
 import { rocketmq } from '../rocketmq/workload.ts';
@@ -8,4 +9,13 @@ import { settings } from '../settings.ts';
 import { transactions } from '../transactions/workload.ts';
 import type { ClusterWorkload } from './workload.ts';
 
-export const WORKLOADS: readonly ClusterWorkload[] = [queues, mqtt, amqp, rocketmq, transactions, settings, backup];
+export const WORKLOADS: readonly ClusterWorkload[] = [
+  queues,
+  mqtt,
+  amqp,
+  rocketmq,
+  transactions,
+  settings,
+  backup,
+  mirror,
+];

@@ -40,9 +40,10 @@ export class Reader {
   end: number;
   /** The input was malformed, and values read since then are meaningless. */
   failed = false;
-  #elements = 0;
+  #elementsLeft: number;
 
-  constructor(bytes: Uint8Array, from = 0) {
+  constructor(bytes: Uint8Array, from = 0, elementsMax = ELEMENTS_MAX) {
+    this.#elementsLeft = elementsMax;
     this.bytes = bytes;
     this.position = from;
     this.end = bytes.length;
@@ -136,8 +137,8 @@ export class Reader {
   count(compact: boolean, least: number): number {
     const count = this.length(compact);
     if (count <= 0) return count;
-    if (count * least > this.left || this.#elements + count > ELEMENTS_MAX) return this.fail();
-    this.#elements += count;
+    if (count * least > this.left || count > this.#elementsLeft) return this.fail();
+    this.#elementsLeft -= count;
     return count;
   }
 

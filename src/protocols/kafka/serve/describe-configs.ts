@@ -1,6 +1,8 @@
 /** DescribeConfigs, for topics, groups and the broker. */
 
 import type { Result } from '../../../model/faults.ts';
+import { LINK_CONFIG, linkText } from '../../../model/mirror/link.ts';
+import type { Topic } from '../../../model/topic.ts';
 import type { SettingsReply } from '../../../requests/settings.ts';
 import { resourceTypes } from '../broker-constants.ts';
 import {
@@ -9,7 +11,8 @@ import {
   describeConfigs,
 } from '../calls/describe-configs.ts';
 import { staticBrokerConfigs } from '../config/broker-configs.ts';
-import type { DescribedConfig } from '../config/configs.ts';
+import { configTypes } from '../config/config-values.ts';
+import { configSources, type DescribedConfig } from '../config/configs.ts';
 import {
   askDefaults,
   type Defaults,
@@ -80,7 +83,7 @@ function* describeTopics(
     if (topic?.ok === true) {
       described.set(
         one,
-        known(defaults, (inForce) => showConfigs(topic.value, inForce)),
+        known(defaults, (inForce) => [...showConfigs(topic.value, inForce), ...showLink(topic.value)]),
       );
     } else if (topic !== undefined) {
       const { fault } = topic;
@@ -88,6 +91,14 @@ function* describeTopics(
     }
   });
   return described;
+}
+
+/** Not a topic's own config, so that tools which copy those leave it out. */
+function showLink({ mirror }: Topic): DescribedConfig[] {
+  if (mirror === undefined) return [];
+  const about = "The state of a mirrored topic, and the id of the source's topic.";
+  const type = configTypes.string;
+  return [{ name: LINK_CONFIG, value: linkText(mirror), source: configSources.byDefault, type, about, readOnly: true }];
 }
 
 function known(defaults: Result<Defaults>, show: (defaults: Defaults) => readonly DescribedConfig[]): Described {

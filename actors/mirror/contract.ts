@@ -1,0 +1,30 @@
+/** The messages of the `mirrors` actor, and the addresses of the actors that run mirrors. */
+import type { Address } from '../../runtime/actor.ts';
+import type { Fault } from '../../src/model/faults.ts';
+import { id, type PartitionId } from '../../src/model/ids.ts';
+import type { MirrorProblem } from '../../src/model/mirror/reports.ts';
+import type { MirrorReply, MirrorRequest } from '../../src/requests/mirrors.ts';
+
+/** The `mirrors` actor is active on the node that leads this internal partition. */
+export const MIRRORS_HOME = id<PartitionId>(1);
+
+export type MirrorsRequest =
+  /** → `mirrored` or `refused` */
+  | { readonly type: 'mirror'; readonly request: number; readonly ask: MirrorRequest }
+  /** From a fetcher, repeated for as long as they last. No reply. */
+  | { readonly type: 'fetchProblems'; readonly mirror: string; readonly problems: readonly MirrorProblem[] };
+
+export type MirrorsResponse =
+  | { readonly type: 'mirrored'; readonly request: number; readonly reply: MirrorReply }
+  | { readonly type: 'refused'; readonly request: number; readonly fault: Fault };
+
+export const mirrorsAddress = (node: Address['node']): Address<MirrorsRequest> => ({
+  node,
+  name: 'mirrors',
+  incarnation: 0,
+});
+
+export const mirrorActors = (shards: number): string[] => [
+  'mirrors',
+  ...Array.from({ length: shards }, (_, shard) => `mirror-fetcher/${shard}`),
+];

@@ -1,0 +1,190 @@
+/** The copy of one partition at its leader. Its progress is the local log end, so it keeps nothing that a crash could lose. */
+import { type Anchor, hasDiverged, lastAnchorIn, toCopyable } from '../../../src/mirror/batches.ts';
+import { readBaseOffset } from '../../../src/model/batch.ts';
+import { type BatchRange, checkContinuation, RANGE_OFFSETS_MAX } from '../../../src/model/batch-range.ts';
+import type { PartitionId } from '../../../src/model/ids.ts';
+import { mirrorKeys, readMirrorDocument, type Stop } from '../../../src/model/mirror/documents.ts';
+import type { MirrorCause, MirrorProblem } from '../../../src/model/mirror/reports.ts';
+import { isCompacted, type Topic } from '../../../src/model/topic.ts';
+import type { Task } from '../../messaging/task.ts';
+import { attempt, MirrorError, type MirrorHost } from '../host.ts';
+import { type Fetched, isOutOfRange, type Source, type SourcePartition } from '../kafka/source.ts';
+import { appendRange, measure, readLocal, trimTo } from '../local-log.ts';
+
+const RETRY_MS = [100, 2_000] as const;
+/** A failure is reported once it has lasted this long, which a failover does not. */
+const REPORT_AFTER_MS = 5_000;
+/** How many empty batches the search for the last one with records passes. */
+const ANCHOR_STEPS_MAX = 64;
+
+export class PartitionCopy {
+  topic: Topic;
+  readonly index: number;
+  readonly log: PartitionId;
+  /** Null until the source's metadata is known, and again after an error. */
+  place: SourcePartition | null = null;
+  /** When the append that is in flight began, on the monotonic clock; null if there is none. */
+  busySince: number | null = null;
+  readonly #host: MirrorHost;
+  readonly #mirror: string;
+  /** The local log's bounds, counting the append in flight. Null until they are read, and again after an error. */
+  #local: { begin: number; end: number; anchor: Anchor | null } | null = null;
+  /** The source has shown the anchor since its last error, which every change of its leader causes. */
+  #isChecked = false;
+  /** The source's start offset, if the copy is to continue there. */
+  #skipTo = 0;
+  #failure: { readonly since: number; readonly cause: MirrorCause; readonly message: string } | null = null;
+  #retryMs: number = RETRY_MS[0];
+  #notBefore = 0;
+
+  constructor(host: MirrorHost, mirror: string, topic: Topic, index: number) {
+    this.#host = host;
+    this.#mirror = mirror;
+    this.topic = topic;
+    this.index = index;
+    this.log = topic.partitions[index] as PartitionId;
+  }
+
+  get isDue(): boolean {
+    return this.#host.context.monotonic() >= this.#notBefore;
+  }
+
+  /** -1 while the local log end is unknown. */
+  get fetchOffset(): number {
+    if (this.#local === null) return -1;
+    const { anchor, end } = this.#local;
+    return anchor === null || this.#isChecked ? Math.max(end, this.#skipTo) : anchor.base;
+  }
+
+  get problem(): MirrorProblem | null {
+    if (this.#failure === null || this.#host.context.monotonic() - this.#failure.since < REPORT_AFTER_MS) return null;
+    return {
+      cause: this.#failure.cause,
+      topic: this.topic.name,
+      partition: this.index,
+      message: this.#failure.message,
+    };
+  }
+
+  get #stopKey(): string {
+    return mirrorKeys.stop(this.#mirror, this.topic.id, this.index);
+  }
+
+  fail(cause: 'source' | 'storage', message: string): void {
+    const now = this.#host.context.monotonic();
+    this.#failure = { since: this.#failure?.since ?? now, cause, message };
+    this.#notBefore = now + this.#retryMs;
+    this.#retryMs = Math.min(2 * this.#retryMs, RETRY_MS[1]);
+    this.#isChecked = false;
+    if (cause === 'source') this.place = null;
+    else this.#local = null;
+  }
+
+  #succeed(): void {
+    this.#failure = null;
+    this.#retryMs = RETRY_MS[0];
+  }
+
+  /** Returns false if the task has failed, and may still be using its bytes. */
+  *#exclusively(task: Task): Task<boolean> {
+    this.busySince = this.#host.context.monotonic();
+    const failure = yield* attempt(task);
+    this.busySince = null;
+    if (failure instanceof MirrorError) this.fail('storage', failure.message);
+    return !(failure instanceof MirrorError);
+  }
+
+  /** Finds where the local log ends, and its last batch with records. */
+  locate(): Task<boolean> {
+    return this.#exclusively(this.#locate());
+  }
+
+  *#locate(): Task {
+    const { begin, end } = yield* measure(this.#host, this.log);
+    let anchor: Anchor | null = null;
+    for (let offset = end - 1, step = 0; anchor === null && offset >= begin && step < ANCHOR_STEPS_MAX; step++) {
+      const { bytes } = yield* readLocal(this.#host, this.log, offset, 1);
+      if (bytes.length === 0) break;
+      anchor = lastAnchorIn(bytes);
+      offset = readBaseOffset(bytes) - 1;
+    }
+    this.#local = { begin, end, anchor };
+    this.#skipTo = 0;
+  }
+
+  /** Takes the response to a fetch at {@link fetchOffset}. Returns false if its bytes may still be in use. */
+  take(source: Source, fetched: Fetched): Task<boolean> {
+    return this.#exclusively(isOutOfRange(fetched) ? this.#outOfRange(source) : this.#take(fetched));
+  }
+
+  *#take({ error, begin, aborted, bytes: raw }: Fetched): Task {
+    const local = this.#local;
+    if (error !== null) return this.fail('source', `the source refuses the fetch: ${error}`);
+    if (local === null) return;
+    const { batchBytesMax, crc32c } = this.#host;
+    const { bytes, next, obstacle } = toCopyable(raw, aborted, { from: this.fetchOffset, batchBytesMax }, crc32c);
+    if (obstacle !== null && bytes.length === 0)
+      return obstacle.isCorrupt
+        ? this.fail('source', obstacle.message)
+        : yield* this.#stop('unsupported', obstacle.message);
+    const range = { start: local.end, end: next, bytes };
+    if (this.#contradicts(local.anchor, range))
+      return yield* this.#stop('diverged', `the source has other records than the copy before offset ${local.end}`);
+    this.#isChecked ||= bytes.length > 0;
+    if (next > local.end) {
+      local.end = next;
+      local.anchor = lastAnchorIn(bytes) ?? local.anchor;
+      yield* appendRange(this.#host, this.log, this.#mirror, range);
+      if (this.#maySkip) yield* this.#host.write([{ key: this.#stopKey, json: null }]);
+    }
+    const start = Math.min(Math.max(begin, this.#skipTo), local.end);
+    if (start > local.begin && (this.#isChecked || local.anchor === null)) {
+      yield* trimTo(this.#host, this.log, this.#mirror, start);
+      local.begin = start;
+    }
+    this.#succeed();
+  }
+
+  #contradicts(anchor: Anchor | null, range: BatchRange): boolean {
+    if (range.bytes.length === 0) return false;
+    if (anchor === null || this.#isChecked) return checkContinuation(range, range.start) !== null;
+    return hasDiverged(anchor, range.start, range.bytes, isCompacted(this.topic.settings));
+  }
+
+  get #maySkip(): boolean {
+    return readMirrorDocument<Stop>(this.#host.metadata.documents, this.#stopKey)?.cause === 'skip';
+  }
+
+  *#outOfRange(source: Source): Task {
+    const [local, place, asked] = [this.#local, this.place, this.fetchOffset];
+    if (local === null || place === null) return;
+    const [begin = ''] = yield* source.offsets([place], 'begin');
+    const [end = ''] = yield* source.offsets([place], 'end');
+    if (typeof begin === 'string' || typeof end === 'string')
+      return this.fail('source', `cannot read the source's offsets: ${typeof begin === 'string' ? begin : end}`);
+    if (end < local.end)
+      return yield* this.#stop('diverged', `the source was truncated: it ends at ${end}, and the copy at ${local.end}`);
+    if (begin <= asked) return this.fail('source', `the source reports offset ${asked} as out of range`);
+    if (begin - local.end > RANGE_OFFSETS_MAX)
+      return yield* this.#stop('unsupported', `the source starts at ${begin}; the limit is ${RANGE_OFFSETS_MAX}`);
+    if (begin > local.end && local.end > 0 && !this.#maySkip)
+      return yield* this.#stop(
+        'overtaken',
+        `the source deleted offsets ${local.end} to ${begin - 1} before they were copied`,
+      );
+    local.anchor = null;
+    this.#skipTo = begin;
+  }
+
+  /** The fetcher drops the partition when it sees the document. */
+  *#stop(cause: MirrorCause, message: string): Task {
+    const { context } = this.#host;
+    context.log.error(
+      { topic: this.topic.name, partition: this.index, reason: message },
+      'a mirrored partition has stopped',
+    );
+    this.#local = null;
+    this.#notBefore = context.monotonic() + RETRY_MS[1];
+    yield* this.#host.write([{ key: this.#stopKey, json: JSON.stringify({ cause, message } satisfies Stop) }]);
+  }
+}

@@ -1,0 +1,143 @@
+/** Reads the source's topic configs, committed offsets and ACL rules, and translates them. */
+import type { AclRule } from '../../../src/model/access.ts';
+import type { TopicId } from '../../../src/model/ids.ts';
+import { LINK_CONFIG, MIRRORED_SETTINGS } from '../../../src/model/mirror/link.ts';
+import type { ConfigTextChange, TopicSettings } from '../../../src/model/topic.ts';
+import { ruleOf } from '../../../src/protocols/kafka/acls.ts';
+import { resourceTypes } from '../../../src/protocols/kafka/broker-constants.ts';
+import { describeAcls } from '../../../src/protocols/kafka/calls/describe-acls.ts';
+import { describeConfigs } from '../../../src/protocols/kafka/calls/describe-configs.ts';
+import { findCoordinator } from '../../../src/protocols/kafka/calls/find-coordinator.ts';
+import { listGroups } from '../../../src/protocols/kafka/calls/list-groups.ts';
+import { offsetFetch } from '../../../src/protocols/kafka/calls/offset-fetch.ts';
+import { configSources, settingsOf, shown, topicConfigs } from '../../../src/protocols/kafka/config/configs.ts';
+import { errors } from '../../../src/protocols/kafka/faults.ts';
+import { checkGroup } from '../../../src/protocols/kafka/group-names.ts';
+import { TopicIds } from '../../../src/protocols/kafka/topic-ids.ts';
+import type { Task } from '../../messaging/task.ts';
+import { sourceError } from '../host.ts';
+import { errorName, type Received } from './connection.ts';
+import type { Source } from './source.ts';
+
+export interface SourceSettings {
+  readonly settings: Partial<TopicSettings>;
+  readonly configText: ConfigTextChange;
+  /** The topic's own configs that do not take effect here as they do at the source. */
+  readonly notes: readonly string[];
+  /** The value of `callboard.mirror`, if the source's topic is or was a mirror's copy. */
+  readonly link: string | null;
+}
+
+export interface SourceOffset {
+  readonly topic: string;
+  readonly partition: number;
+  readonly offset: number;
+  readonly metadata: string;
+}
+
+const CONFIGS_PER_REQUEST = 200;
+const ANY = 1;
+
+/** The id under which Kafka clients, and so the mirrors of other clusters, know a local topic. */
+export const kafkaIdOf = (cluster: string, topic: TopicId): string => new TopicIds(cluster).uuidOf(topic);
+
+/** A topic that cannot be described gets the name of the error. */
+export function* sourceSettings(source: Source, names: readonly string[]): Task<Map<string, SourceSettings | string>> {
+  const found = new Map<string, SourceSettings | string>();
+  for (let at = 0; at < names.length; at += CONFIGS_PER_REQUEST) {
+    const resources = names
+      .slice(at, at + CONFIGS_PER_REQUEST)
+      .map((resourceName) => ({ resourceType: resourceTypes.topic, resourceName, configurationKeys: null }));
+    const { results } = yield* (yield* source.connection()).call(describeConfigs, {
+      resources,
+      includeSynonyms: false,
+    });
+    for (const { resourceName, errorCode, configs } of results)
+      found.set(resourceName, errorCode === 0 ? translateConfigs(configs) : errorName(errorCode));
+  }
+  return found;
+}
+
+/** Values that the topic inherits at the source are taken too, because the defaults may differ here. */
+export function translateConfigs(
+  configs: readonly Pick<
+    Received<typeof describeConfigs>['results'][0]['configs'][0],
+    'name' | 'value' | 'configSource'
+  >[],
+): SourceSettings {
+  const settings: Partial<TopicSettings> = {};
+  const configText = {};
+  const notes: string[] = [];
+  for (const { name, value, configSource } of configs) {
+    if (value === null) continue;
+    const config = topicConfigs.get(name);
+    const isMirrored = MIRRORED_SETTINGS.some((setting) => setting === config?.setting);
+    const parsed = isMirrored ? settingsOf([{ name, value }]) : undefined;
+    if (parsed?.ok) {
+      Object.assign(settings, parsed.value.settings);
+      Object.assign(configText, parsed.value.configText);
+      const inForce = config?.show(settings as TopicSettings);
+      if (inForce !== config?.normalize(value) && configSource === configSources.topic)
+        notes.push(`${name}=${shown(value)} takes effect as ${inForce}`);
+    } else if (isMirrored || configSource === configSources.topic)
+      notes.push(`${name.slice(0, 100)}=${shown(value)} is not copied`);
+  }
+  return { settings, configText, notes, link: configs.find(({ name }) => name === LINK_CONFIG)?.value ?? null };
+}
+
+/** The groups that a broker coordinates. `hasOffsets` is false for those whose progress OffsetFetch does not show. */
+export function* groupsAt(source: Source, broker: number): Task<{ name: string; hasOffsets: boolean }[]> {
+  const connection = yield* source.connection(broker);
+  const { errorCode, groups } = yield* connection.call(listGroups, { statesFilter: [], typesFilter: [] });
+  if (errorCode !== 0) throw sourceError(`${connection.name} cannot list its groups: ${errorName(errorCode)}`);
+  return groups.map(({ groupId: name, protocolType }) => ({
+    name,
+    hasOffsets: protocolType !== 'share' && checkGroup(name) === null,
+  }));
+}
+
+/** @param requireStable fails while a transaction has pending offsets. */
+export function* offsetsOf(
+  source: Source,
+  broker: number,
+  group: string,
+  requireStable: boolean,
+): Task<SourceOffset[]> {
+  function* ask(coordinator: number): Task<Received<typeof offsetFetch>> {
+    const connection = yield* source.connection(coordinator);
+    return yield* connection.call(offsetFetch, { groupId: group, topics: null, requireStable }, 2, 7);
+  }
+  let response = yield* ask(broker);
+  if (response.errorCode === errors.NOT_COORDINATOR) {
+    const found = yield* (yield* source.connection()).call(findCoordinator, { key: group }, 0, 3);
+    if (found.errorCode === 0) response = yield* ask(found.nodeId);
+  }
+  if (response.errorCode === errors.GROUP_ID_NOT_FOUND) return [];
+  const parts = response.topics.flatMap(({ name, partitions }) => partitions.map((part) => ({ ...part, name })));
+  const errorCode =
+    response.errorCode || parts.find((part) => part.errorCode === errors.UNSTABLE_OFFSET_COMMIT)?.errorCode;
+  if (errorCode) throw sourceError(`cannot read the offsets of group ${shown(group)}: ${errorName(errorCode)}`);
+  return parts.flatMap(({ name: topic, partitionIndex: partition, committedOffset, metadata, errorCode: error }) =>
+    error === 0 && committedOffset >= 0
+      ? { topic, partition, offset: Number(committedOffset), metadata: metadata ?? '' }
+      : [],
+  );
+}
+
+/** A binding that has no equivalent here is given as the reason. */
+export function* sourceRules(source: Source): Task<(AclRule | string)[]> {
+  const connection = yield* source.connection();
+  const { errorCode, resources } = yield* connection.call(describeAcls, {
+    ...{ resourceTypeFilter: ANY, patternTypeFilter: ANY, operation: ANY, permissionType: ANY },
+    ...{ resourceNameFilter: null, principalFilter: null, hostFilter: null },
+  });
+  if (errorCode !== 0) throw sourceError(`${connection.name} cannot list its ACLs: ${errorName(errorCode)}`);
+  return resources.flatMap(({ resourceType, resourceName, patternType: resourcePatternType, acls }) =>
+    acls.map((acl) => {
+      const rule = ruleOf({ resourceType, resourceName, resourcePatternType, ...acl });
+      return rule.ok
+        ? rule.value
+        : `the ACL of ${shown(acl.principal)} on ${shown(resourceName)}: ${rule.fault.message}`;
+    }),
+  );
+}

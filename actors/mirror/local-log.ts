@@ -1,0 +1,63 @@
+/** Reads and appends to a local partition on behalf of a mirror. */
+import { toCopyable } from '../../src/mirror/batches.ts';
+import type { BatchRange } from '../../src/model/batch-range.ts';
+import { fault } from '../../src/model/faults.ts';
+import type { Offset, PartitionId } from '../../src/model/ids.ts';
+import type { Task } from '../messaging/task.ts';
+import { attempt, MirrorError, type MirrorHost } from './host.ts';
+
+/** Committed batches as a mirror stores them. There are none if the offset is below `begin` or at `end`. */
+export interface LogRead {
+  readonly bytes: Uint8Array;
+  readonly next: number;
+  readonly begin: number;
+  readonly end: number;
+}
+
+export const NO_BYTES = new Uint8Array(0);
+const STALL_MS = 10;
+const STALLS_MAX = 500;
+
+/** `end` is the last stable offset, and `timestamp` that of the batch at `offset`, or -1. */
+export const measure = (host: MirrorHost, log: PartitionId, offset = Number.MAX_SAFE_INTEGER) =>
+  host.partition<'measured'>(log, (request) => ({ type: 'measure', request, offset: offset as Offset }));
+
+export function* readLocal(host: MirrorHost, log: PartitionId, from: number, bytesMax: number): Task<LogRead> {
+  const offset = from as Offset;
+  const read = yield* attempt(
+    host.partition<'records'>(log, (request) => ({ type: 'read', request, offset, bytesMax })),
+  );
+  if (read instanceof MirrorError) {
+    if (read.fault.code !== 'OFFSET_OUT_OF_RANGE') throw read;
+    const { begin, end } = yield* measure(host, log);
+    return { bytes: NO_BYTES, next: from, begin, end };
+  }
+  const fetched = new Uint8Array(read.bytes);
+  read.lease?.release();
+  const limits = { from, batchBytesMax: Number.POSITIVE_INFINITY };
+  const { bytes, next, obstacle } = toCopyable(fetched, read.aborted ?? [], limits, host.crc32c);
+  if (obstacle !== null) throw new MirrorError(fault('DATA_DAMAGED', obstacle.message));
+  return { bytes, next: Math.max(next, read.next), begin: read.begin, end: read.stable };
+}
+
+/** A partition may take part of a range at a time. What it already has is skipped. */
+export function* appendRange(host: MirrorHost, log: PartitionId, mirror: string, range: BatchRange): Task {
+  for (let reached = -1, stalls = 0; reached < range.end; ) {
+    const { baseOffset: end } = yield* host.partition<'appended'>(log, (request) => ({
+      type: 'appendAt',
+      request,
+      ...range,
+      isLast: false,
+      mirror,
+    }));
+    if (end < range.start) throw new MirrorError(fault('UNAVAILABLE', `the copy has gone back to offset ${end}`));
+    if (end === reached) {
+      if (++stalls > STALLS_MAX) throw new MirrorError(fault('OVERLOADED', 'the partition takes no more batches'));
+      yield* host.sleep(STALL_MS);
+    }
+    reached = end;
+  }
+}
+
+export const trimTo = (host: MirrorHost, log: PartitionId, mirror: string, offset: number) =>
+  host.partition<'trimmed'>(log, (request) => ({ type: 'trim', request, offset: offset as Offset, mirror }));

@@ -1,0 +1,121 @@
+/**
+ * Compares the committed records of two logs where both have offsets. The sides of a compacted topic remove records at
+ * different times, so there a record that one side lacks is a difference only if no later record has its key.
+ */
+import { batchDigests, type Digest, type RecordDigests } from '../../../src/mirror/digests.ts';
+import type { Task } from '../../messaging/task.ts';
+import type { LogRead } from '../local-log.ts';
+
+export interface ComparedLog {
+  /** How messages name the side. */
+  readonly name: string;
+  read(offset: number): Task<LogRead>;
+}
+
+export interface ComparisonRules {
+  /** Set for a compacted topic. */
+  readonly digestRecords: ((bytes: Uint8Array) => Task<RecordDigests>) | null;
+  /** Offsets from here on are not compared. */
+  readonly limit: number;
+  /** The local log may have records of its own after the last one that the source has. */
+  readonly isPromoted: boolean;
+}
+
+export interface Comparison {
+  /** The number of equal records, and the offset after the last of them; null if there is none. */
+  readonly records: number;
+  readonly matchedTo: number | null;
+  readonly difference: { readonly offset: number; readonly message: string } | null;
+}
+
+/** Keys beyond this many are taken to be superseded. */
+const UNMATCHED_KEYS_MAX = 200_000;
+
+class Cursor {
+  readonly name: string;
+  begin = 0;
+  limit: number;
+  /** The log's end at the last read. */
+  end = 0;
+  readonly #log: ComparedLog;
+  readonly #rules: ComparisonRules;
+  #digests: readonly Digest[] = [];
+  #at = 0;
+  #next = 0;
+
+  constructor(log: ComparedLog, rules: ComparisonRules) {
+    this.name = log.name;
+    this.#log = log;
+    this.#rules = rules;
+    this.limit = rules.limit;
+  }
+
+  /** Skips the offsets below `from`. Returns null at the limit or the end of the log. */
+  *peek(from = 0): Task<Digest | null> {
+    while (this.#at >= this.#digests.length) {
+      this.#next = Math.max(this.#next, from, this.begin);
+      if (this.#next >= this.limit) return null;
+      const { bytes, next, begin, end } = yield* this.#log.read(this.#next);
+      this.begin = Math.max(this.begin, begin);
+      this.end = end;
+      if (next <= this.#next && begin <= this.#next) return null;
+      const { digestRecords } = this.#rules;
+      const read =
+        digestRecords && bytes.length > 0 ? yield* digestRecords(bytes) : { digests: batchDigests(bytes), next };
+      this.#digests = read.digests.filter((digest) => digest.next > this.#next);
+      [this.#at, this.#next] = [0, read.next];
+    }
+    const digest = this.#digests[this.#at] as Digest;
+    return digest.offset < this.limit ? digest : null;
+  }
+
+  take(): void {
+    this.#at++;
+  }
+}
+
+export function* compareLogs(localLog: ComparedLog, sourceLog: ComparedLog, rules: ComparisonRules): Task<Comparison> {
+  const [local, source] = [new Cursor(localLog, rules), new Cursor(sourceLog, rules)];
+  const unmatched = new Map<number, { readonly offset: number; readonly message: string }>();
+  let records = 0;
+  let matchedTo: number | null = null;
+  for (;;) {
+    const ours = yield* local.peek(source.begin);
+    const theirs = yield* source.peek(local.begin);
+    if (theirs === null && (ours === null || rules.isPromoted)) break;
+    if (ours !== null && ours.offset === theirs?.offset) {
+      if (ours.checksum !== theirs.checksum || ours.next !== theirs.next)
+        return { records, matchedTo, difference: { offset: ours.offset, message: 'the records differ' } };
+      unmatched.delete(ours.key ?? -1);
+      records += ours.count;
+      matchedTo = ours.next;
+      local.take();
+      source.take();
+      continue;
+    }
+    const isOurs = theirs === null || (ours !== null && ours.offset < theirs.offset);
+    const [side, other, { offset, key, isTombstone }] = isOurs
+      ? [local, source, ours as Digest]
+      : [source, local, theirs];
+    side.take();
+    unmatched.delete(key ?? -1);
+    if (offset < other.begin) continue;
+    const difference = { offset, message: `only ${side.name} has the record` };
+    if (rules.digestRecords === null) return { records, matchedTo, difference };
+    if (key !== undefined && !isTombstone && unmatched.size < UNMATCHED_KEYS_MAX) unmatched.set(key, difference);
+  }
+  for (const side of [local, source]) if (unmatched.size > 0) yield* dropSuperseded(side, unmatched);
+  const [difference = null] = unmatched.values();
+  return { records, matchedTo, difference };
+}
+
+/** Compaction may have used records beyond the compared offsets, up to the present end of the log. */
+function* dropSuperseded(side: Cursor, unmatched: Map<number, unknown>): Task {
+  side.limit = Number.POSITIVE_INFINITY;
+  const endBefore = side.end;
+  for (let digest = yield* side.peek(); digest !== null && unmatched.size > 0; digest = yield* side.peek()) {
+    if (side.end !== endBefore) side.limit = Math.min(side.limit, side.end);
+    unmatched.delete(digest.key ?? -1);
+    side.take();
+  }
+}

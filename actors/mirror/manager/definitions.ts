@@ -1,0 +1,225 @@
+/** Creates, changes and deletes mirrors. A definition is stored only after the source has accepted it. */
+import { fault } from '../../../src/model/faults.ts';
+import { FORMATS_DOCUMENTS, formatDocument } from '../../../src/model/folder-format.ts';
+import { type DocumentWrite, ERASE_HISTORY } from '../../../src/model/metadata/documents.ts';
+import {
+  type Mirror,
+  type MirrorSecrets,
+  mirrorDocumentsUnder,
+  mirrorKeys,
+  mirrorNamed,
+  mirrorsOf,
+} from '../../../src/model/mirror/documents.ts';
+import { isReadOnly, MIRROR_DOCUMENTS } from '../../../src/model/mirror/link.ts';
+import { MIRROR_MECHANISMS, MIRRORS_MAX, type MirrorOptions, type MirrorSpec } from '../../../src/model/mirror/spec.ts';
+import type { Task } from '../../messaging/task.ts';
+import { freshUuid } from '../../uuid.ts';
+import { attempt, MirrorError, type MirrorHost, refusal, sourceError } from '../host.ts';
+import { sourceRules } from '../kafka/administration.ts';
+import { LoginRefused } from '../kafka/login.ts';
+import { Source, type SourceTopic } from '../kafka/source.ts';
+import type { Job } from './jobs.ts';
+import { SchemaSync } from './schemas.ts';
+import { planTopics, promotedFromHere } from './topics.ts';
+
+const LOOPBACK = /^(localhost|127\.[\d.]+|\[::1\]):/;
+const NAMES_SHOWN = 5;
+
+interface Contact {
+  readonly source: Source;
+  readonly described: ReadonlyMap<string, SourceTopic>;
+  /** With the mechanism that the source has accepted. */
+  readonly secrets: MirrorSecrets;
+}
+
+export const some = (names: readonly string[]): string =>
+  names.slice(0, NAMES_SHOWN).join(', ') +
+  (names.length > NAMES_SHOWN ? ` and ${names.length - NAMES_SHOWN} more` : '');
+
+function* contact(
+  host: MirrorHost,
+  from: readonly string[],
+  given: MirrorSecrets,
+  cluster: string | null,
+): Task<Contact> {
+  const { sasl, tls } = given;
+  const isPrivate = tls !== undefined || from.every((address) => LOOPBACK.test(address));
+  let candidates = sasl?.mechanism ? [sasl.mechanism] : MIRROR_MECHANISMS.filter((one) => one !== 'PLAIN' || isPrivate);
+  let refused: LoginRefused | undefined;
+  for (let mechanism = candidates.shift(); mechanism !== undefined; mechanism = candidates.shift()) {
+    const secrets = { ...given, ...(sasl && { sasl: { ...sasl, mechanism } }) };
+    const source = new Source(host, from, () => secrets, cluster);
+    const described = yield* attempt(source.topics(null));
+    if (!(described instanceof MirrorError)) return { source, described, secrets };
+    source.close();
+    if (!(described instanceof LoginRefused)) throw described;
+    const { offered } = described;
+    if (refused === undefined || offered === null) refused = described;
+    if (offered !== null) candidates = candidates.filter((one) => offered.includes(one));
+  }
+  throw refused;
+}
+
+/** Checks everything that would keep the mirror from working, and returns it as it is to be stored. */
+function* validated(host: MirrorHost, draft: Mirror, given: MirrorSecrets, isNew: boolean): Task<Mirror> {
+  const { source, described, secrets } = yield* contact(host, draft.from, given, isNew ? null : draft.cluster);
+  try {
+    if (source.cluster === host.cluster)
+      throw refusal(
+        `${some(draft.from)} is this cluster`,
+        'A mirror copies another cluster; check --from and --server.',
+      );
+    const mirror: Mirror = {
+      ...draft,
+      ...(isNew &&
+        draft.reverses &&
+        !draft.topics && { topics: yield* promotedFromHere(host, source, described.keys()) }),
+      cluster: source.cluster ?? '',
+      hasTls: secrets.tls !== undefined,
+      mechanism: secrets.sasl?.mechanism ?? null,
+      schemasUrl: secrets.schemas?.url ?? null,
+      secrets: host.tools.keyring.seal(JSON.stringify(secrets), draft.id),
+    };
+    if (mirror.topics?.length === 0)
+      throw refusal(
+        'the source has no topic that was promoted from this cluster',
+        'Run "mirror reverse" on the old source, with --from naming the side that was promoted.',
+      );
+    // The brokers' advertised addresses may be unreachable from here, although the bootstrap address is not.
+    const reached = yield* host.map([...source.brokers.keys()], (broker) => attempt(source.connection(broker)));
+    if (reached.every((one) => one instanceof MirrorError))
+      throw sourceError(`the source advertises brokers that cannot be reached: ${reached[0]?.message}`);
+    if (isNew) yield* checkTopics(host, source, mirror, described);
+    if (mirror.acls) yield* sourceRules(source);
+    if (secrets.schemas) yield* new SchemaSync(host, secrets.schemas).subjects();
+    return mirror;
+  } finally {
+    source.close();
+  }
+}
+
+function* checkTopics(host: MirrorHost, source: Source, mirror: Mirror, described: Contact['described']): Task {
+  const { problems, follows, reversals } = yield* planTopics(host, source, mirror, described);
+  const [first] = problems;
+  if (first !== undefined) {
+    const names = problems.flatMap(({ topic, message }) => (message === first.message && topic) || []);
+    const message = names.length > 0 ? `topic ${some(names)}: ${first.message}` : first.message;
+    if (first.cause !== 'conflict') throw sourceError(message);
+    const hint = 'Nothing was changed. Leave such topics out with --exclude, or delete them here.';
+    throw new MirrorError({ ...fault('TOPIC_EXISTS', message), hint });
+  }
+  // Listing a topic takes a lesser right than reading it.
+  const names = [...follows, ...reversals.map(({ step }) => step)].map(({ name }) => name);
+  yield* host.map(names, function* (name) {
+    const place = described.get(name)?.partitions[0];
+    if (place === undefined) return;
+    const limits = { waitMs: 0, bytesMax: 1, partitionBytesMax: 1 };
+    const parts = yield* attempt(source.fetch(place.leader, [{ ...place, offset: Number.MAX_SAFE_INTEGER }], limits));
+    const error = parts instanceof MirrorError ? null : parts[0]?.error;
+    if (error?.includes('AUTHORIZATION'))
+      throw sourceError(`the login may not read topic ${name} at the source (${error})`);
+  });
+}
+
+/** The write fails if the mirror has changed since this call. */
+export function storing(host: MirrorHost, name: string): (mirror: Mirror) => DocumentWrite {
+  const key = mirrorKeys.mirror(name);
+  const ifVersion = host.metadata.documents.get(MIRROR_DOCUMENTS, key)?.version ?? 0;
+  return (mirror) => ({ key, json: JSON.stringify(mirror), ifVersion });
+}
+
+export function* createMirror(host: MirrorHost, job: Job, name: string, spec: MirrorSpec, reverses: boolean): Task {
+  const { documents } = host.metadata;
+  if (mirrorNamed(documents, name) !== undefined)
+    throw refusal(`the mirror ${name} exists`, 'Choose another name, or change it with "callboard mirror alter".');
+  if (mirrorsOf(documents).length >= MIRRORS_MAX)
+    throw refusal(`the limit of ${MIRRORS_MAX} mirrors is reached`, 'Delete a mirror that has been promoted.');
+  const { tls, sasl, schemas, ...plain } = spec;
+  const write = storing(host, name);
+  const draft: Mirror = {
+    ...{ name, id: freshUuid(host.context.random), createdAt: Math.floor(host.context.now()), state: 'copying' },
+    ...{ ...plain, reverses, cluster: '', hasTls: false, mechanism: null, schemasUrl: null, secrets: '' },
+  };
+  job.proceed('connecting to the source');
+  const mirror = yield* validated(
+    host,
+    draft,
+    { ...(tls && { tls }), ...(sasl && { sasl }), ...(schemas && { schemas }) },
+    true,
+  );
+  job.proceed('creating the topics');
+  yield* host.write([formatDocument(5, 'mirrors')], FORMATS_DOCUMENTS);
+  yield* host.write([write(mirror)]);
+}
+
+export function* alterMirror(host: MirrorHost, job: Job, before: Mirror, change: Partial<MirrorSpec>): Task {
+  const { tls, sasl, schemas, ...plain } = change;
+  const write = storing(host, before.name);
+  const draft = { ...before, ...plain };
+  if (!(tls ?? sasl ?? schemas ?? plain.from ?? plain.acls)) return yield* host.write([write(draft)]);
+  if (plain.from !== undefined && before.mechanism !== null && sasl === undefined)
+    throw refusal('new addresses need the login again', 'The stored password is never sent to other addresses.');
+  const secrets = {
+    ...host.secretsOf(before),
+    ...(tls && { tls }),
+    ...(sasl && { sasl }),
+    ...(schemas && { schemas }),
+  };
+  job.proceed('connecting to the source');
+  const mirror = yield* validated(host, draft, secrets, false);
+  job.proceed('storing the change');
+  yield* host.write([write(mirror), ERASE_HISTORY]);
+}
+
+export function* setState(host: MirrorHost, mirror: Mirror, state: Mirror['state']): Task {
+  if (mirror.state === 'promoted' && state !== 'promoted')
+    throw refusal(
+      `the mirror ${mirror.name} has been promoted`,
+      'Its topics are writable, and it copies nothing any more.',
+    );
+  if (mirror.state !== state) yield* host.write([storing(host, mirror.name)({ ...mirror, state })]);
+}
+
+/** A stopped partition is tried again, and stops again if its cause remains. */
+export function* resumeMirror(host: MirrorHost, mirror: Mirror, { skipMissing }: MirrorOptions['resume']): Task {
+  yield* setState(host, mirror, 'copying');
+  yield* host.write(
+    mirrorDocumentsUnder(host.metadata.documents, `${mirror.id}/stop/`).map(({ key, json }) => ({
+      key,
+      json:
+        skipMissing && ['overtaken', 'skip'].includes(JSON.parse(json).cause)
+          ? JSON.stringify({ cause: 'skip' })
+          : null,
+    })),
+  );
+}
+
+/** A topic that a reverse has frozen holds this cluster's own records, so it is never deleted. */
+export function* deleteMirror(
+  host: MirrorHost,
+  mirror: Mirror,
+  options: MirrorOptions['delete'],
+): Task<{ topics: string[] }> {
+  const unpromoted = () => host.topicsOf(mirror).filter((topic) => isReadOnly(topic.mirror));
+  const names = unpromoted().map(({ name }) => name);
+  if (names.length > 0 && options.topics === undefined)
+    throw refusal(
+      `the mirror ${mirror.name} has topics that are not promoted: ${some(names)}`,
+      'Promote them first, or add --keep-topics to make them writable as they are, or --delete-topics.',
+    );
+  if (mirror.state === 'copying') yield* setState(host, mirror, 'paused');
+  const topics = unpromoted();
+  yield* host.map(topics, ({ id: topic, mirror: link }) => {
+    const isCopy = link?.state === 'copying';
+    if (isCopy && options.topics === 'delete') return host.changeTopic({ action: 'remove', topic, mirror: mirror.id });
+    return host.changeTopic({
+      action: 'link',
+      topic,
+      mirror: mirror.id,
+      link: isCopy ? { ...link, state: 'promoted' } : null,
+    });
+  });
+  const keys = mirrorDocumentsUnder(host.metadata.documents, `${mirror.id}/`).map(({ key }) => key);
+  yield* host.write([...[...keys, mirrorKeys.mirror(mirror.name)].map((key) => ({ key, json: null })), ERASE_HISTORY]);
+  return { topics: topics.map(({ name }) => name) };
+}

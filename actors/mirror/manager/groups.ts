@@ -1,0 +1,97 @@
+/** Copies the committed offsets of the source's groups. */
+import { coordinatorOf } from '../../../src/group/hash.ts';
+import type { KafkaCommit } from '../../../src/model/group.ts';
+import { id, type PartitionId } from '../../../src/model/ids.ts';
+import type { Mirror } from '../../../src/model/mirror/documents.ts';
+import { matchesAny } from '../../../src/model/mirror/spec.ts';
+import { quoteShort } from '../../../src/model/text.ts';
+import type { Topic } from '../../../src/model/topic.ts';
+import { type CoordinatorRequest, type CoordinatorResponse, coordinatorAddress } from '../../coordinator/contract.ts';
+import { leaderAddress } from '../../messaging/leaders.ts';
+import type { Task } from '../../messaging/task.ts';
+import { attempt, MirrorError, type MirrorHost } from '../host.ts';
+import { groupsAt, offsetsOf } from '../kafka/administration.ts';
+import type { Source } from '../kafka/source.ts';
+
+export interface GroupSync {
+  readonly host: MirrorHost;
+  readonly source: Source;
+  readonly mirror: Mirror;
+  /** The topics whose offsets are copied, by name. */
+  readonly topics: ReadonlyMap<string, Topic>;
+  /** Where the copy is known to have reached. */
+  endOf(log: PartitionId): number | null;
+  /** Fails if a transaction has pending offsets. */
+  readonly isFinal: boolean;
+}
+
+const OFFSETS_PER_COMMIT = 500;
+
+/** Returns notes on the groups that are left alone. If one group fails, the others are still copied. */
+export function* syncGroups(sync: GroupSync): Task<string[]> {
+  const { host, source, mirror } = sync;
+  const { groups: patterns = ['*'] } = mirror;
+  const notes: string[] = [];
+  let failure: MirrorError | undefined;
+  function* orNote<T>(task: Task<T>): Task<T | undefined> {
+    const outcome = yield* attempt(task);
+    if (!(outcome instanceof MirrorError)) return outcome;
+    failure ??= outcome;
+    return undefined;
+  }
+  if (patterns.length === 0 || sync.topics.size === 0) return notes;
+  yield* host.map([...source.brokers.keys()], function* (broker) {
+    const groups = ((yield* orNote(groupsAt(source, broker))) ?? []).filter(({ name }) => matchesAny(patterns, name));
+    yield* host.map(groups, function* ({ name, hasOffsets }) {
+      const reason = hasOffsets
+        ? yield* orNote(syncGroup(sync, broker, name))
+        : 'it is a share group or has an invalid name';
+      if (reason) notes.push(`group ${quoteShort(name)}: its offsets are not copied, because ${reason}`);
+    });
+  });
+  if (failure !== undefined) throw failure;
+  return notes.sort();
+}
+
+/** Returns the reason if some offsets are deliberately not stored. */
+function* syncGroup(sync: GroupSync, broker: number, group: string): Task<string | null> {
+  const committed = yield* offsetsOf(sync.source, broker, group, sync.isFinal);
+  const offsets = committed.flatMap(({ topic: name, partition, offset, metadata }): KafkaCommit['offsets'] => {
+    const topic = sync.topics.get(name);
+    const log = topic?.partitions[partition];
+    const end = log === undefined ? null : sync.endOf(log);
+    if (topic === undefined || end === null) return [];
+    // A consumer beyond the end would skip the records that are written there after a promotion.
+    const reached = Math.min(offset, end);
+    return [
+      {
+        topic: topic.id,
+        partition: id(partition),
+        offset: id(reached),
+        metadata: reached < offset ? '' : metadata,
+        leaderEpoch: -1,
+      },
+    ];
+  });
+  let reason: string | null = null;
+  for (let at = 0; at < offsets.length; at += OFFSETS_PER_COMMIT) {
+    const faults = yield* commit(sync, group, offsets.slice(at, at + OFFSETS_PER_COMMIT));
+    const failure = faults.find(({ code }) => code !== 'GROUP_NOT_EMPTY');
+    if (failure !== undefined)
+      throw new MirrorError({ ...failure, message: `group ${quoteShort(group)}: ${failure.message}` });
+    if (faults.length > 0) reason = 'it has members or commits of its own here';
+  }
+  return reason;
+}
+
+function* commit({ host, mirror }: GroupSync, group: string, offsets: KafkaCommit['offsets']) {
+  const ask = { call: 'commitOffsets', group, member: '', generation: -1, offsets, mirror: mirror.id } as const;
+  const response = yield* attempt(
+    host.ask<CoordinatorRequest, CoordinatorResponse & { type: 'answered' }>(
+      leaderAddress(host.metadata, coordinatorOf(group), coordinatorAddress),
+      (request) => ({ type: 'ask', request, client: 'mirror', host: '', openedAt: host.context.now(), ask }),
+    ),
+  );
+  if (response instanceof MirrorError) return [response.fault];
+  return response.reply.call === 'commitOffsets' ? response.reply.parts.flatMap((part) => part.fault ?? []) : [];
+}

@@ -1,0 +1,62 @@
+/** Runs actions that may outlast a request. The client asks again for as long as it wants the outcome. */
+import { fault } from '../../../src/model/faults.ts';
+import type { MirrorReply } from '../../../src/requests/mirrors.ts';
+import type { Task } from '../../messaging/task.ts';
+import { freshUuid } from '../../uuid.ts';
+import { MirrorError, type MirrorHost } from '../host.ts';
+
+export interface Job {
+  /** Reports progress. Throws if the client has stopped waiting, so it precedes every step that has an effect. */
+  proceed(doing: string): void;
+}
+
+interface Running {
+  progress: string;
+  /** On the monotonic clock. */
+  wantedUntil: number;
+  outcome: ReturnType<MirrorHost['spawn']> | null;
+}
+
+/** A request waits this long for its action. */
+const POLL_MS = 500;
+/** The time that a client has for its next request. */
+const GRACE_MS = 2_000;
+const KEPT_MS = 60_000;
+const JOBS_MAX = 256;
+
+export class Jobs {
+  readonly #host: MirrorHost;
+  readonly #jobs = new Map<string, Running>();
+
+  constructor(host: MirrorHost) {
+    this.#host = host;
+  }
+
+  *start(make: (job: Job) => Task<unknown>): Task<MirrorReply> {
+    const { context } = this.#host;
+    for (const [id, { wantedUntil }] of this.#jobs)
+      if (wantedUntil + KEPT_MS < context.monotonic()) this.#jobs.delete(id);
+    if (this.#jobs.size >= JOBS_MAX) throw new MirrorError(fault('OVERLOADED', 'too many mirror commands are running'));
+    const id = freshUuid(context.random);
+    const running: Running = { progress: 'starting', wantedUntil: context.monotonic() + POLL_MS, outcome: null };
+    const proceed = (doing: string): void => {
+      if (context.monotonic() > running.wantedUntil + GRACE_MS)
+        throw new MirrorError(fault('UNAVAILABLE', 'the command was abandoned, because its client stopped waiting'));
+      running.progress = doing;
+    };
+    this.#jobs.set(id, running);
+    running.outcome = this.#host.spawn(make({ proceed }));
+    return yield* this.wait(id);
+  }
+
+  *wait(id: string): Task<MirrorReply> {
+    const running = this.#jobs.get(id);
+    if (!running?.outcome) throw new MirrorError(fault('UNAVAILABLE', 'a failover has interrupted the command'));
+    running.wantedUntil = this.#host.context.monotonic() + POLL_MS;
+    const finished = yield* running.outcome(POLL_MS);
+    if (finished === undefined) return { call: 'mirror', progress: running.progress, job: id };
+    this.#jobs.delete(id);
+    if (finished.outcome instanceof MirrorError) throw finished.outcome;
+    return { call: 'mirror', result: JSON.stringify(finished.outcome) };
+  }
+}

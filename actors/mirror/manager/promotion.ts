@@ -1,0 +1,171 @@
+/** Makes mirrored topics writable. */
+import type { MirrorLink } from '../../../src/model/mirror/link.ts';
+import type { MirrorPromotion, PromotedTopic } from '../../../src/model/mirror/reports.ts';
+import { type MirrorOptions, matchesAny, matchesGlob } from '../../../src/model/mirror/spec.ts';
+import type { Topic } from '../../../src/model/topic.ts';
+import type { Task } from '../../messaging/task.ts';
+import { attempt, MirrorError, type MirrorHost, refusal } from '../host.ts';
+import { isSameTopic, Source } from '../kafka/source.ts';
+import { setState, some } from './definitions.ts';
+import type { Job } from './jobs.ts';
+import { isPermanent, problemsOf } from './status.ts';
+import type { MirrorSync } from './sync.ts';
+import { isRetryable, retrying } from './verification.ts';
+
+/** The source must have taken no record for this long, or its producers are still running. */
+const QUIET_MS = 1_000;
+const CHECK_MS = 250;
+const UNREACHABLE_MS_MAX = 5_000;
+/** How long a forced promotion waits for a source that may be gone. */
+const FORCED_WAIT_MS = 3_000;
+const FORCE = 'To promote what has been copied, and give up the rest, add --force.';
+
+/** The mirror's topics that match. Every pattern must match one. */
+export function selectTopics(
+  host: MirrorHost,
+  { mirror }: MirrorSync,
+  patterns: readonly string[] | undefined,
+): Topic[] {
+  const topics = host.topicsOf(mirror).filter((topic) => topic.mirror?.state !== 'aside');
+  const unmatched = patterns?.filter((pattern) => !topics.some(({ name }) => matchesGlob(pattern, name))) ?? [];
+  if (unmatched.length > 0)
+    throw refusal(`the mirror ${mirror.name} has no topic ${some(unmatched)}`, 'See "callboard mirror status".');
+  const selected = topics.filter(({ name }) => patterns === undefined || matchesAny(patterns, name));
+  const reversing = selected.filter((topic) => topic.mirror?.state === 'reversing').map(({ name }) => name);
+  if (reversing.length > 0)
+    throw refusal(`the reverse of ${some(reversing)} has not finished`, 'See "callboard mirror status".');
+  return selected.sort((one, other) => (one.name < other.name ? -1 : 1));
+}
+
+export function* promote(
+  host: MirrorHost,
+  job: Job,
+  sync: MirrorSync,
+  options: MirrorOptions['promote'],
+): Task<MirrorPromotion> {
+  const selected = (): Topic[] => selectTopics(host, sync, options.topics);
+  const copying = (): Topic[] => selected().filter(({ mirror }) => mirror?.state === 'copying');
+  const hasWork = sync.mirror.state !== 'promoted' && (options.topics === undefined || copying().length > 0);
+  const notes: string[] = [];
+  if (hasWork && options.force) {
+    job.proceed('asking the source for its last offsets');
+    const failure = (yield* host.spawn(finalRound(sync))(FORCED_WAIT_MS)) ?? {
+      outcome: new Error('it did not answer in time'),
+    };
+    if (failure.outcome !== null || sync.mirror.state === 'paused')
+      notes.push(`group offsets are as last copied: ${failure.outcome?.message ?? 'the mirror was paused'}`);
+  } else if (hasWork) yield* catchUp(host, job, sync, options, copying);
+  selected();
+  job.proceed('making the topics writable');
+  notes.push(...(sync.findings.get('groups')?.notes ?? []));
+  // From here on the mirror creates no topic, so none is left behind.
+  if (options.topics === undefined) yield* retrying(host, () => setState(host, sync.mirror, 'promoted'), isRetryable);
+  const topics = copying();
+  yield* host.map(topics, ({ id: topic, mirror }) => {
+    const link = { ...(mirror as MirrorLink), state: 'promoted' } as const;
+    return retrying(host, () => host.changeTopic({ action: 'link', topic, mirror: link.id, link }), isRetryable);
+  });
+  return { ...(yield* report(host, sync, topics)), sourceSeenAt: sync.seenAt, notes };
+}
+
+function* finalRound(sync: MirrorSync): Task<MirrorError | null> {
+  return (yield* sync.round(true)) ?? (yield* sync.copySchemas());
+}
+
+/** Returns once the copies have reached a source that stood still while the last group offsets were copied. */
+function* catchUp(
+  host: MirrorHost,
+  job: Job,
+  sync: MirrorSync,
+  options: MirrorOptions['promote'],
+  copying: () => Topic[],
+): Task {
+  const { context } = host;
+  let quiet = { ends: '', since: 0 };
+  let hasFinalRound = false;
+  let seenAt = context.monotonic();
+  yield* sync.round();
+  for (;;) {
+    if (sync.mirror.state === 'paused')
+      throw refusal(`the mirror ${sync.mirror.name} is paused`, `Resume it first. ${FORCE}`);
+    const described = yield* sync.measure();
+    if (!(described instanceof MirrorError)) seenAt = context.monotonic();
+    else if (context.monotonic() - seenAt > UNREACHABLE_MS_MAX)
+      throw refusal(`the source cannot be reached: ${described.message}`, FORCE);
+    const topics = copying();
+    const isSelected = (name?: string): boolean => !options.topics || topics.some((topic) => topic.name === name);
+    const stop = problemsOf(host, sync).find((problem) => isPermanent(problem) && isSelected(problem.topic));
+    if (stop !== undefined) throw refusal(`topic ${stop.topic} cannot catch up: ${stop.message}`, FORCE);
+    const lags = topics.flatMap(({ partitions }) => partitions.map((log) => sync.lags.of(log)));
+    const ends = lags.map(({ sourceEnd }) => sourceEnd).join();
+    const isGrowing = ends !== quiet.ends;
+    if (isGrowing) [quiet, hasFinalRound] = [{ ends, since: context.monotonic() }, false];
+    const isCurrent =
+      !(described instanceof MirrorError) && lags.every((lag) => lag.isFresh && lag.end === lag.sourceEnd);
+    if (isCurrent && hasFinalRound) return;
+    hasFinalRound = false;
+    if (isCurrent && context.monotonic() - quiet.since >= QUIET_MS) {
+      job.proceed('copying the last group offsets');
+      const failure = yield* finalRound(sync);
+      hasFinalRound = failure === null;
+      if (failure === null) continue;
+      job.proceed(`waiting for a last complete copy of offsets, rules and schemas: ${failure.message}`);
+    } else job.proceed(obstacle(described, lags, context.monotonic() - quiet.since < QUIET_MS));
+    yield* host.sleep(CHECK_MS);
+  }
+}
+
+function obstacle(
+  described: unknown,
+  lags: readonly ReturnType<MirrorSync['lags']['of']>[],
+  isGrowing: boolean,
+): string {
+  if (described instanceof MirrorError) return `waiting for the source: ${described.message}`;
+  if (lags.some(({ isFresh }) => !isFresh)) return 'waiting for partitions that have no leader';
+  const behind = lags.reduce((sum, { end, sourceEnd }) => sum + Math.max(0, (sourceEnd ?? 0) - (end ?? 0)), 0);
+  return isGrowing
+    ? `waiting until the source's producers have stopped; ${behind} offsets are not copied`
+    : `waiting for ${behind} offsets; those of an open transaction are copied when it ends`;
+}
+
+/** Asks the source once more, because a producer may have written after the last check. */
+function* report(
+  host: MirrorHost,
+  sync: MirrorSync,
+  topics: readonly Topic[],
+): Task<{ topics: PromotedTopic[]; complete: boolean }> {
+  const source = Source.of(host, sync.mirror);
+  const asked = host.spawn(sourceEnds(source, topics));
+  const ends = yield* host.map(topics, ({ partitions }) =>
+    host.map(partitions, (log) =>
+      attempt(host.partition<'found'>(log, (request) => ({ type: 'find', request, at: 'end' }))),
+    ),
+  );
+  const { outcome } = (yield* asked(FORCED_WAIT_MS)) ?? {};
+  source.close();
+  const latest = outcome instanceof MirrorError ? undefined : outcome;
+  let complete = true;
+  const promoted = topics.map(({ name, partitions: logs }, at): PromotedTopic => {
+    const partitions = logs.map((log, partition) => {
+      const [lag, found, now] = [sync.lags.of(log), ends[at]?.[partition], latest?.get(name)?.[partition]];
+      complete &&= typeof now === 'number';
+      const end = found === undefined || found instanceof MirrorError ? (lag.end ?? 0) : found.offset;
+      return { partition, end, sourceEnd: typeof now === 'number' ? now : lag.sourceEnd };
+    });
+    const missing = partitions.reduce((sum, { end, sourceEnd }) => sum + Math.max(0, (sourceEnd ?? 0) - end), 0);
+    return { topic: name, partitions, missing };
+  });
+  return { topics: promoted, complete };
+}
+
+function* sourceEnds(source: Source, topics: readonly Topic[]): Task<Map<string, (number | string | undefined)[]>> {
+  const described = yield* source.topics(topics.map(({ name }) => name));
+  const places = topics.flatMap(({ name, mirror }) => {
+    const found = described.get(name);
+    return found && isSameTopic(found.id, mirror?.sourceTopic ?? '') ? found.partitions : [];
+  });
+  const offsets = yield* source.offsets(places, 'end');
+  const ends = new Map(topics.map(({ name }) => [name, [] as (number | string | undefined)[]]));
+  for (const [index, { topic }] of places.entries()) ends.get(topic)?.push(offsets[index]);
+  return ends;
+}

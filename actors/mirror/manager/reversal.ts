@@ -1,0 +1,90 @@
+/**
+ * Prepares a frozen topic of the old source for its replacement by a copy: the records that the promoted side lacks go
+ * to a topic of their own, at the same offsets. Every step can be repeated after a crash.
+ */
+import { batchDigests } from '../../../src/mirror/digests.ts';
+import { fault } from '../../../src/model/faults.ts';
+import type { PartitionId } from '../../../src/model/ids.ts';
+import { type Mirror, mirrorKeys, readMirrorDocument } from '../../../src/model/mirror/documents.ts';
+import type { SetAsideReport } from '../../../src/model/mirror/reports.ts';
+import type { Topic } from '../../../src/model/topic.ts';
+import type { Task } from '../../messaging/task.ts';
+import { MirrorError, type MirrorHost } from '../host.ts';
+import type { SourceTopic } from '../kafka/source.ts';
+import { appendRange, readLocal, trimTo } from '../local-log.ts';
+import { comparePartition, type Inspection, LOCAL_READ_BYTES } from './verification.ts';
+
+type Tail = SetAsideReport['partitions'][number];
+
+const setAsideNameOf = ({ name, id }: Topic): string => `${name.slice(0, 200)}.set-aside-${id}`;
+
+export function* setAsideTails(inspection: Inspection, mirror: Mirror, topic: Topic, promoted: SourceTopic): Task {
+  const { host } = inspection;
+  const into = setAsideNameOf(topic);
+  const key = mirrorKeys.setAside(mirror.id, into);
+  if (readMirrorDocument(host.metadata.documents, key) !== undefined) return;
+  const found = yield* host.map([...topic.partitions.keys()], (index) => tailOf(inspection, topic, promoted, index), 4);
+  const tails = found.filter(({ records }) => records > 0);
+  if (tails.length === 0) return;
+  const aside = yield* host.changeTopic({
+    action: 'follow',
+    link: { name: mirror.name, id: mirror.id, state: 'aside', sourceTopic: promoted.id },
+    name: into,
+    partitions: topic.partitions.length,
+    settings: { cleanup: 'delete', retentionMs: -1, retentionBytes: -1, batchBytesMax: topic.settings.batchBytesMax },
+    configText: {},
+  });
+  for (const { partition, from, to } of tails) {
+    const target = aside.partitions[partition] as PartitionId;
+    let start = 0;
+    yield* readRange(host, topic.partitions[partition] as PartitionId, from, to, function* (bytes, end) {
+      yield* appendRange(host, target, mirror.id, { start, end, bytes });
+      start = end;
+    });
+    yield* trimTo(host, target, mirror.id, from);
+  }
+  const records = tails.reduce((sum, tail) => sum + tail.records, 0);
+  const report: SetAsideReport = { topic: topic.name, into, records, partitions: tails };
+  yield* host.write([{ key, json: JSON.stringify(report) }]);
+  host.context.log.warn({ topic: topic.name, into, records }, 'set aside the records that the promoted side lacks');
+}
+
+/** If no record is known to be shared, the tail is the whole log. */
+function* tailOf(inspection: Inspection, topic: Topic, promoted: SourceTopic, partition: number): Task<Tail> {
+  const { host } = inspection;
+  const log = topic.partitions[partition] as PartitionId;
+  // The confirmation shows that no other node has taken over and appended more.
+  yield* host.partition(log, (request) => ({ type: 'confirm', request }));
+  const { begin, end, appended } = yield* host.partition<'described'>(log, (request) => ({
+    type: 'describe',
+    request,
+  }));
+  if (end < appended)
+    throw new MirrorError(
+      fault('UNAVAILABLE', `partition ${partition} has an open transaction or write, which must end`),
+    );
+  const place = promoted.partitions[partition];
+  const shared = place && (yield* comparePartition(inspection, topic, place)).matchedTo;
+  const from = Math.max(begin, shared ?? 0);
+  let records = 0;
+  // biome-ignore lint/correctness/useYield: the visitor has nothing to wait for.
+  yield* readRange(host, log, from, end, function* (bytes) {
+    for (const { count } of batchDigests(bytes)) records += count;
+  });
+  return { partition, from, to: end, records };
+}
+
+function* readRange(
+  host: MirrorHost,
+  log: PartitionId,
+  from: number,
+  to: number,
+  visit: (bytes: Uint8Array, next: number) => Task,
+): Task {
+  for (let offset = from; offset < to; ) {
+    const { bytes, next } = yield* readLocal(host, log, offset, LOCAL_READ_BYTES);
+    if (next <= offset) throw new MirrorError(fault('UNAVAILABLE', `offset ${offset} cannot be read`));
+    yield* visit(bytes, next);
+    offset = next;
+  }
+}

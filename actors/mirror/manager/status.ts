@@ -1,0 +1,103 @@
+/** Builds a mirror's status and metrics from what its sync knows. */
+import type { EmitMetric } from '../../../src/model/metrics.ts';
+import {
+  mirrorDocumentsUnder,
+  mirrorKeys,
+  readMirrorDocument,
+  type Stop,
+} from '../../../src/model/mirror/documents.ts';
+import type { MirroredTopic, MirrorProblem, MirrorStatus, MirrorSummary } from '../../../src/model/mirror/reports.ts';
+import type { Topic } from '../../../src/model/topic.ts';
+import type { MirrorHost } from '../host.ts';
+import type { MirrorSync } from './sync.ts';
+
+const LISTED_MAX = 200;
+
+/** Waiting does not make the two sides equal. */
+export const isPermanent = ({ cause }: MirrorProblem): boolean =>
+  ['overtaken', 'diverged', 'unsupported', 'recreated', 'deleted', 'conflict'].includes(cause);
+
+/** A problem of the whole source or of a topic hides those of the partitions that it explains. */
+export function problemsOf(host: MirrorHost, sync: MirrorSync): MirrorProblem[] {
+  const { mirror } = sync;
+  if (mirror.state === 'promoted') return [];
+  const stops = sync.copying.flatMap(({ id, name, partitions }) =>
+    partitions.flatMap((_, partition) => {
+      const stop = readMirrorDocument<Stop>(host.metadata.documents, mirrorKeys.stop(mirror.id, id, partition));
+      return stop === undefined || stop.cause === 'skip' ? [] : { ...stop, topic: name, partition };
+    }),
+  );
+  const isUnreachable = Boolean(sync.findings.get('source')?.problems.length);
+  const found = [...sync.findings.values()].flatMap(({ problems }) => problems);
+  const explained = new Set(found.map(({ topic }) => topic));
+  const ofPartitions = [...stops, ...sync.fetchProblems, ...sync.lags.problems].filter(
+    ({ topic, partition, cause }) => {
+      const isNew = !explained.has(`${topic} ${partition}`);
+      explained.add(`${topic} ${partition}`);
+      return isNew && !(cause === 'source' && (isUnreachable || explained.has(topic)));
+    },
+  );
+  const isPromoted = (topic = ''): boolean => {
+    const link = host.metadata.topic(topic)?.mirror;
+    return link?.id === mirror.id && link.state === 'promoted';
+  };
+  return [...found, ...ofPartitions].filter(({ topic }) => !isPromoted(topic));
+}
+
+function describeTopic(sync: MirrorSync, topic: Topic, stopped: ReadonlySet<string | undefined>): MirroredTopic {
+  const base = { topic: topic.name, partitions: topic.partitions.length };
+  const link = topic.mirror?.state;
+  if (link === 'promoted') return { ...base, state: link, lagRecords: 0, lagSeconds: 0 };
+  if (link === 'reversing') return { ...base, state: link, lagRecords: null, lagSeconds: 0 };
+  const state = stopped.has(topic.name) ? 'stopped' : sync.mirror.state === 'copying' ? 'copying' : 'paused';
+  return { ...base, state, ...sync.lags.total(topic) };
+}
+
+export function statusOf(host: MirrorHost, sync: MirrorSync, problems = problemsOf(host, sync)): MirrorStatus {
+  const { mirror } = sync;
+  const stopped = new Set(problems.filter(isPermanent).map(({ topic }) => topic));
+  const topics = host
+    .topicsOf(mirror)
+    .filter((topic) => topic.mirror?.state !== 'aside')
+    .map((topic) => describeTopic(sync, topic, stopped))
+    .sort((one, other) => (one.topic < other.topic ? -1 : 1));
+  const lags = topics.map(({ lagRecords }) => lagRecords);
+  return {
+    name: mirror.name,
+    from: mirror.from,
+    state: mirror.state === 'copying' && problems.length > 0 ? 'failing' : mirror.state,
+    topicCount: topics.length,
+    lagRecords: lags.includes(null) ? null : lags.reduce((sum: number, lag) => sum + (lag ?? 0), 0),
+    lagSeconds: Math.max(0, ...topics.map(({ lagSeconds }) => lagSeconds)),
+    problemCount: problems.length,
+    selection: { topics: mirror.topics ?? ['*'], exclude: mirror.exclude ?? [], groups: mirror.groups ?? ['*'] },
+    tls: mirror.hasTls,
+    mechanism: mirror.mechanism,
+    acls: mirror.acls ?? false,
+    schemasUrl: mirror.schemasUrl,
+    bytesPerSecond: mirror.bytesPerSecond ?? 0,
+    sourceSeenAt: sync.seenAt,
+    topics,
+    problems: problems.slice(0, LISTED_MAX),
+    notes: [...sync.findings.values()].flatMap(({ notes }) => notes).slice(0, LISTED_MAX),
+    setAside: mirrorDocumentsUnder(host.metadata.documents, mirrorKeys.setAside(mirror.id)).map(({ json }) =>
+      JSON.parse(json),
+    ),
+  };
+}
+
+export function summaryOf(host: MirrorHost, sync: MirrorSync): MirrorSummary {
+  const { name, from, state, topicCount, lagRecords, lagSeconds, problemCount } = statusOf(host, sync);
+  return { name, from, state, topicCount, lagRecords, lagSeconds, problemCount };
+}
+
+export function emitMetrics(host: MirrorHost, sync: MirrorSync, emit: EmitMetric): void {
+  const problems = problemsOf(host, sync);
+  const { name, topics } = statusOf(host, sync, problems);
+  for (const { topic, state, lagRecords, lagSeconds } of topics) {
+    if (state === 'promoted') continue;
+    if (lagRecords !== null) emit('mirror_lag_messages', [name, topic], lagRecords);
+    emit('mirror_lag_seconds', [name, topic], lagSeconds);
+  }
+  for (const { topic = '', cause } of problems) emit('mirror_problems', [name, topic, cause], 1);
+}

@@ -1,0 +1,273 @@
+/** Keeps everything of one mirror but its records in step with the source, and knows what goes wrong. */
+import type { TopicId } from '../../../src/model/ids.ts';
+import { ERASE_HISTORY } from '../../../src/model/metadata/documents.ts';
+import { type Mirror, mirrorKeys, readMirrorDocument } from '../../../src/model/mirror/documents.ts';
+import { MIRROR_DOCUMENTS } from '../../../src/model/mirror/link.ts';
+import type { MirrorCause, MirrorProblem } from '../../../src/model/mirror/reports.ts';
+import type { Topic } from '../../../src/model/topic.ts';
+import { type Task, wait } from '../../messaging/task.ts';
+import { attempt, MirrorError, type MirrorHost, sourceError } from '../host.ts';
+import { Source, type SourceTopic } from '../kafka/source.ts';
+import { syncAcls } from './acls.ts';
+import { syncGroups } from './groups.ts';
+import { Lags } from './lag.ts';
+import { setAsideTails } from './reversal.ts';
+import { SchemaSync } from './schemas.ts';
+import { planTopics, type TopicPlan } from './topics.ts';
+
+const ROUND_MS = 2_000;
+/** A large source gets longer pauses, of this many times the duration of a round. */
+const REST_FACTOR = 4;
+const REST_MS_MAX = 30_000;
+const SCHEMAS_MS = 10_000;
+/** A fetcher repeats its problems every second. */
+const FETCH_PROBLEMS_MS = 2_500;
+const REVERSALS_AT_ONCE = 4;
+
+interface Findings {
+  readonly problems: readonly MirrorProblem[];
+  readonly notes: readonly string[];
+}
+
+export class MirrorSync {
+  mirror: Mirror;
+  readonly lags: Lags;
+  /** When the source last answered, in Unix ms. */
+  seenAt: number | null = null;
+  /** What the last run of each step has found. */
+  readonly findings = new Map<string, Findings>();
+  readonly #host: MirrorHost;
+  readonly #fetchProblems = new Map<string, { readonly problems: readonly MirrorProblem[]; readonly at: number }>();
+  readonly #reversing = new Set<TopicId>();
+  /** The tasks that wait for their turn; the first one has it. */
+  readonly #turns: (() => void)[] = [];
+  #source: Source;
+  #schemas: SchemaSync | null = null;
+  #isClosed = false;
+
+  constructor(host: MirrorHost, mirror: Mirror) {
+    this.mirror = mirror;
+    this.#host = host;
+    this.#source = Source.of(host, mirror);
+    this.lags = new Lags(host);
+    host.spawn(this.#repeat(ROUND_MS, () => this.round()));
+    host.spawn(this.#repeat(SCHEMAS_MS, () => this.copySchemas()));
+  }
+
+  get copying(): Topic[] {
+    return this.#host.topicsOf(this.mirror).filter(({ mirror }) => mirror?.state === 'copying');
+  }
+
+  get fetchProblems(): MirrorProblem[] {
+    const since = this.#host.context.monotonic() - FETCH_PROBLEMS_MS;
+    return [...this.#fetchProblems.values()].flatMap(({ problems, at }) => (at > since ? problems : []));
+  }
+
+  noteFetchProblems(fetcher: string, problems: readonly MirrorProblem[]): void {
+    this.#fetchProblems.set(fetcher, { problems, at: this.#host.context.monotonic() });
+  }
+
+  update(mirror: Mirror): void {
+    if (JSON.stringify(mirror) === JSON.stringify(this.mirror)) return;
+    this.mirror = mirror;
+    this.#source.close();
+    this.#source = Source.of(this.#host, mirror);
+    this.#schemas = null;
+    this.findings.clear();
+  }
+
+  close(): void {
+    this.#isClosed = true;
+    this.#source.close();
+  }
+
+  *#repeat(everyMs: number, make: () => Task<unknown>): Task {
+    const { context } = this.#host;
+    for (yield* this.#host.sleep(1); !this.#isClosed; ) {
+      const startedAt = context.monotonic();
+      yield* attempt(make());
+      const isReachable = !this.findings.get('source')?.problems.length;
+      const restMs = isReachable ? Math.min(REST_MS_MAX, REST_FACTOR * (context.monotonic() - startedAt)) : 0;
+      yield* this.#host.sleep(Math.max(everyMs, restMs));
+    }
+  }
+
+  /** Rounds do not overlap, so that a group offset never replaces one that was read later. */
+  *#inTurn<T>(task: Task<T>): Task<T> {
+    yield* wait((proceed) => this.#turns.push(() => proceed()) === 1 && proceed());
+    try {
+      return yield* task;
+    } finally {
+      this.#turns.shift();
+      this.#turns[0]?.();
+    }
+  }
+
+  /** Runs a step and keeps what it finds. Returns its failure, if any. */
+  *#step(name: string, cause: MirrorCause, task: Task<Partial<Findings>>, topic?: string): Task<MirrorError | null> {
+    const source = this.#source;
+    const outcome = yield* attempt(task);
+    const isFailure = outcome instanceof MirrorError;
+    const found = isFailure ? { problems: [{ cause, message: outcome.message, ...(topic && { topic }) }] } : outcome;
+    if (source === this.#source) this.findings.set(name, { problems: [], notes: [], ...found });
+    return isFailure ? outcome : null;
+  }
+
+  /** Measures the lag. Returns the source's topics, or the reason why it has not answered. */
+  *measure(): Task<Map<string, SourceTopic> | MirrorError> {
+    const source = this.#source;
+    const described = yield* attempt(source.topics(null));
+    const isFailure = described instanceof MirrorError;
+    if (!isFailure) this.seenAt = this.#host.context.now();
+    const problems = isFailure ? [{ cause: 'source', message: described.message } as const] : [];
+    if (source === this.#source) this.findings.set('source', { problems, notes: [] });
+    yield* this.lags.measure(source, this.copying, isFailure ? null : described);
+    return described;
+  }
+
+  /** Copies topics, ACL rules and group offsets once. Returns the first failure. */
+  round(isFinal = false): Task<MirrorError | null> {
+    return this.#inTurn(this.#round(isFinal));
+  }
+
+  *#round(isFinal: boolean): Task<MirrorError | null> {
+    yield* attempt(this.#reseal());
+    if (this.mirror.state === 'promoted') return null;
+    const described = yield* this.measure();
+    if (described instanceof MirrorError) return described;
+    if (this.mirror.state === 'paused') return null;
+    const failures = [
+      yield* this.#step('topics', 'source', this.#copyTopics(described)),
+      this.mirror.acls ? yield* this.#step('acls', 'acls', this.#copyAcls()) : null,
+      yield* this.#step('groups', 'groups', this.#copyGroups(isFinal)),
+    ];
+    return failures.find((failure) => failure !== null) ?? null;
+  }
+
+  /** Brings the secrets under the first of the encryption keys. */
+  *#reseal(): Task {
+    const { mirror } = this;
+    const { tools, metadata } = this.#host;
+    const key = mirrorKeys.mirror(mirror.name);
+    const stored = metadata.documents.get(MIRROR_DOCUMENTS, key);
+    if (tools.keyring.isCurrent(mirror.secrets) || stored?.json !== JSON.stringify(mirror)) return;
+    const secrets = tools.keyring.seal(JSON.stringify(this.#host.secretsOf(mirror)), mirror.id);
+    yield* this.#host.write([
+      { key, json: JSON.stringify({ ...mirror, secrets }), ifVersion: stored.version },
+      ERASE_HISTORY,
+    ]);
+  }
+
+  *#copyTopics(described: ReadonlyMap<string, SourceTopic>): Task<Findings> {
+    const host = this.#host;
+    const { mirror } = this;
+    const { follows, reversals, problems, notes } = yield* planTopics(host, this.#source, mirror, described);
+    yield* host.map(follows, function* (step) {
+      const changed = yield* attempt(host.changeTopic(step));
+      if (changed instanceof MirrorError)
+        problems.push({
+          cause: changed.fault.retryable ? 'storage' : 'conflict',
+          topic: step.name,
+          message: changed.message,
+        });
+    });
+    for (const { topic, step } of reversals)
+      if (topic.mirror?.state !== 'reversing')
+        yield* host.changeTopic({
+          action: 'link',
+          topic: topic.id,
+          mirror: mirror.id,
+          link: { ...step.link, state: 'reversing' },
+        });
+    const waiting = reversals.filter(({ topic }) => !this.#reversing.has(topic.id));
+    const hasFailed = ({ topic }: (typeof waiting)[0]): number => Number(this.findings.has(`reverse ${topic.id}`));
+    host.spawn(this.#reverseAll(waiting.sort((one, other) => hasFailed(one) - hasFailed(other))));
+    yield* this.#releaseSetAside();
+    if (follows.length > 0) yield* this.lags.measure(this.#source, this.copying, described);
+    return { problems, notes };
+  }
+
+  *#reverseAll(reversals: TopicPlan['reversals']): Task {
+    const sync = this;
+    for (const { topic } of reversals) this.#reversing.add(topic.id);
+    yield* this.#host.map(
+      reversals,
+      function* (reversal) {
+        const { id, name } = reversal.topic;
+        if ((yield* sync.#step(`reverse ${id}`, 'storage', sync.#reverse(reversal), name)) === null)
+          sync.findings.delete(`reverse ${id}`);
+        sync.#reversing.delete(id);
+      },
+      REVERSALS_AT_ONCE,
+    );
+  }
+
+  *#reverse({ topic: { id }, promoted, step }: TopicPlan['reversals'][0]): Task<Partial<Findings>> {
+    const [host, source, { mirror }] = [this.#host, this.#source, this];
+    const topic = host.metadata.topic(id);
+    if (topic?.mirror?.state !== 'reversing') return {};
+    const proceed = (): void => {
+      if (this.#isClosed || source !== this.#source) throw sourceError('the mirror has changed');
+    };
+    yield* setAsideTails({ host, source, proceed }, mirror, topic, promoted);
+    // The settings that this cluster has chosen for the topic stay.
+    const own = Object.fromEntries((topic.own ?? []).map((name) => [name, topic.settings[name]]));
+    yield* host.changeTopic({ ...step, settings: { ...own, ...step.settings } });
+    yield* this.#releaseSetAside();
+    return {};
+  }
+
+  /** A topic of set-aside records becomes an ordinary one once its report shows that it is complete. */
+  *#releaseSetAside(): Task {
+    const host = this.#host;
+    const { id: mirror } = this.mirror;
+    for (const { id, name, mirror: link } of host.topicsOf(this.mirror))
+      if (link?.state === 'aside' && readMirrorDocument(host.metadata.documents, mirrorKeys.setAside(mirror, name)))
+        yield* attempt(host.changeTopic({ action: 'link', topic: id, mirror, link: null }));
+  }
+
+  *#copyAcls(): Task<Partial<Findings>> {
+    return { notes: yield* syncAcls(this.#host, this.#source, this.mirror) };
+  }
+
+  /** The offsets of a partition whose source is another log by now would be meaningless here. */
+  *#copyGroups(isFinal: boolean): Task<Partial<Findings>> {
+    const { mirror, lags } = this;
+    const { documents } = this.#host.metadata;
+    const topics = this.copying;
+    const diverged = new Set(
+      topics.flatMap(({ id, partitions }) =>
+        partitions.filter(
+          (_, index) =>
+            readMirrorDocument<MirrorProblem>(documents, mirrorKeys.stop(mirror.id, id, index))?.cause === 'diverged',
+        ),
+      ),
+    );
+    const notes = yield* syncGroups({
+      ...{ host: this.#host, source: this.#source, mirror, isFinal },
+      topics: new Map(topics.map((topic) => [topic.name, topic])),
+      endOf: (log) => (lags.of(log).isFresh && !diverged.has(log) ? lags.of(log).end : null),
+    });
+    return { notes };
+  }
+
+  /** Returns its failure, if any. */
+  *copySchemas(): Task<MirrorError | null> {
+    const { schemasUrl, state } = this.mirror;
+    return schemasUrl === null || state !== 'copying'
+      ? null
+      : yield* this.#step('schemas', 'schemas', this.#copySchemas());
+  }
+
+  *#copySchemas(): Task<Partial<Findings>> {
+    const { schemas } = this.#host.secretsOf(this.mirror);
+    if (schemas !== undefined) this.#schemas ??= new SchemaSync(this.#host, schemas);
+    const sync = this.#schemas;
+    for (let attempts = 1; sync !== null; attempts++) {
+      const failure = yield* attempt(sync.sync());
+      if (!(failure instanceof MirrorError)) break;
+      if (failure.fault.code !== 'VERSION_CONFLICT' || attempts === 5) throw failure;
+    }
+    return {};
+  }
+}

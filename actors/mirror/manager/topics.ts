@@ -1,0 +1,113 @@
+/** Decides what each of the source's topics needs here: a new copy, a change, a reversal, or nothing. */
+import type { MirrorStep } from '../../../src/catalog/mirrors.ts';
+import type { Mirror } from '../../../src/model/mirror/documents.ts';
+import { isReadOnly, linkText, type MirrorLink } from '../../../src/model/mirror/link.ts';
+import type { MirrorProblem } from '../../../src/model/mirror/reports.ts';
+import { MIRROR_TOPICS_MAX, selectsTopic } from '../../../src/model/mirror/spec.ts';
+import type { Topic, TopicSettings } from '../../../src/model/topic.ts';
+import type { Task } from '../../messaging/task.ts';
+import type { MirrorHost } from '../host.ts';
+import { kafkaIdOf, type SourceSettings, sourceSettings } from '../kafka/administration.ts';
+import { isSameTopic, type Source, type SourceTopic } from '../kafka/source.ts';
+
+export type Follow = MirrorStep & { readonly action: 'follow' };
+
+export interface TopicPlan {
+  readonly follows: Follow[];
+  /** Local topics that the source has promoted, each with the step that replaces it. */
+  readonly reversals: { readonly topic: Topic; readonly promoted: SourceTopic; readonly step: Follow }[];
+  readonly problems: MirrorProblem[];
+  readonly notes: string[];
+}
+
+export function* planTopics(
+  host: MirrorHost,
+  source: Source,
+  mirror: Mirror,
+  described: ReadonlyMap<string, SourceTopic>,
+): Task<TopicPlan> {
+  const plan: TopicPlan = { follows: [], reversals: [], problems: [], notes: [] };
+  const linkOf = (name: string): MirrorLink | undefined => {
+    const link = host.metadata.topic(name)?.mirror;
+    return link?.id === mirror.id ? link : undefined;
+  };
+  const selected = [...described.values()]
+    .filter(({ name }) => (linkOf(name) ? isReadOnly(linkOf(name)) : selectsTopic(mirror, name)))
+    .filter(({ partitions }) => partitions.length > 0)
+    .sort((one, other) => Number(!linkOf(one.name)) - Number(!linkOf(other.name)));
+  if (selected.splice(MIRROR_TOPICS_MAX).length > 0)
+    plan.problems.push({
+      cause: 'conflict',
+      message: `more than ${MIRROR_TOPICS_MAX} topics match; use several mirrors`,
+    });
+  const configs = yield* sourceSettings(
+    source,
+    selected.map(({ name }) => name),
+  );
+  for (const found of selected) {
+    const settings = configs.get(found.name) ?? 'no response';
+    if (typeof settings !== 'string') planTopic(plan, host, mirror, found, settings);
+    else plan.problems.push({ cause: 'source', topic: found.name, message: `cannot read its settings: ${settings}` });
+  }
+  const own = host.topicsOf(mirror);
+  for (const { name, mirror: link } of own)
+    if (isReadOnly(link) && link.state !== 'aside' && !described.has(name))
+      plan.problems.push({
+        cause: 'deleted',
+        topic: name,
+        message: 'the source no longer shows the topic; the copy is kept',
+      });
+  if (selected.length + own.length === 0) plan.notes.push('no topic of the source matches yet');
+  return plan;
+}
+
+function planTopic(plan: TopicPlan, host: MirrorHost, mirror: Mirror, found: SourceTopic, given: SourceSettings): void {
+  const { name } = found;
+  const { settings, configText } = given;
+  const link = { name: mirror.name, id: mirror.id, state: 'copying', sourceTopic: found.id } as const;
+  const step: Follow = { action: 'follow', link, name, partitions: found.partitions.length, settings, configText };
+  const topic = host.metadata.topic(name);
+  const state = topic?.mirror?.id === mirror.id ? topic.mirror.state : null;
+  const problem = (cause: MirrorProblem['cause'], message: string): void =>
+    void plan.problems.push({ cause, topic: name, message });
+  plan.notes.push(...given.notes.map((note) => `topic ${name}: ${note}`));
+  if (topic === undefined) plan.follows.push(step);
+  else if (state === 'copying') {
+    if (!isSameTopic(found.id, topic.mirror?.sourceTopic ?? ''))
+      problem('recreated', 'the source has deleted the topic and created another of the same name');
+    else if (isOutdated(topic, step))
+      plan.follows.push({ ...step, partitions: Math.max(step.partitions, topic.partitions.length) });
+  } else if (state === null || state === 'reversing') {
+    const sourceTopic = kafkaIdOf(host.cluster, topic.id);
+    const isPromoted = given.link === linkText({ state: 'promoted', sourceTopic });
+    if (isPromoted && mirror.reverses && (state !== null || !isReadOnly(topic.mirror)))
+      plan.reversals.push({ topic, promoted: found, step: { ...step, replaces: topic.id } });
+    else if (given.link?.endsWith(sourceTopic))
+      problem(
+        'conflict',
+        `the source's topic is a copy of this one${isPromoted ? '; use "mirror reverse"' : ' that is not promoted'}`,
+      );
+    else
+      problem(
+        'conflict',
+        `a topic of the same name exists here${mirror.reverses ? ', and the source was not promoted from it' : ''}`,
+      );
+  }
+}
+
+const isOutdated = (topic: Topic, { partitions, settings }: Follow): boolean =>
+  partitions > topic.partitions.length ||
+  Object.entries(settings).some(([name, value]) => topic.settings[name as keyof TopicSettings] !== value);
+
+/** The local topics from which the source's topics of the same name were promoted. */
+export function* promotedFromHere(host: MirrorHost, source: Source, described: Iterable<string>): Task<string[]> {
+  const configs = yield* sourceSettings(
+    source,
+    [...described].filter((name) => host.metadata.topic(name) !== undefined),
+  );
+  return [...configs].flatMap(([name, given]) => {
+    const topic = host.metadata.topic(name);
+    const link = topic && linkText({ state: 'promoted', sourceTopic: kafkaIdOf(host.cluster, topic.id) });
+    return typeof given !== 'string' && given.link === link ? name : [];
+  });
+}

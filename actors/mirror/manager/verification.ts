@@ -1,0 +1,156 @@
+/** Compares mirrored topics with their source. */
+import { toCopyable } from '../../../src/mirror/batches.ts';
+import type { RecordDigests } from '../../../src/mirror/digests.ts';
+import type { PartitionId } from '../../../src/model/ids.ts';
+import { KIB, MIB } from '../../../src/model/limits.ts';
+import type { VerifiedTopic } from '../../../src/model/mirror/reports.ts';
+import { isCompacted, type Topic } from '../../../src/model/topic.ts';
+import type { Task } from '../../messaging/task.ts';
+import { attempt, MirrorError, type MirrorHost, sourceError } from '../host.ts';
+import { isOutOfRange, isSameTopic, type Source, type SourcePartition } from '../kafka/source.ts';
+import { type LogRead, measure, NO_BYTES, readLocal } from '../local-log.ts';
+import { type Comparison, compareLogs } from './comparison.ts';
+
+export interface Inspection {
+  readonly host: MirrorHost;
+  readonly source: Source;
+  /** Called before each read. Throws if the work is no longer wanted. */
+  proceed(doing: string): void;
+}
+
+/** A read from another node must fit one frame of its link. */
+export const LOCAL_READ_BYTES = 512 * KIB;
+const FETCH = { waitMs: 100, bytesMax: MIB, partitionBytesMax: MIB };
+const PARTITIONS_AT_ONCE = 4;
+/** Enough to outlast a failover on either side. */
+const ATTEMPTS_MAX = 20;
+const RETRY_MS = 500;
+
+export function* retrying<T>(host: MirrorHost, make: () => Task<T>, mayRetry = (_: MirrorError) => true): Task<T> {
+  for (let attempts = 1; ; attempts++) {
+    const outcome = yield* attempt(make());
+    if (!(outcome instanceof MirrorError)) return outcome;
+    if (attempts === ATTEMPTS_MAX || !mayRetry(outcome)) throw outcome;
+    yield* host.sleep(RETRY_MS);
+  }
+}
+
+export const isRetryable = ({ fault }: MirrorError): boolean => fault.retryable;
+
+class SourceLog {
+  readonly name = 'the source';
+  readonly #inspection: Inspection;
+  #place: SourcePartition;
+
+  constructor(inspection: Inspection, place: SourcePartition) {
+    this.#inspection = inspection;
+    this.#place = place;
+  }
+
+  offset(at: 'begin' | 'end'): Task<number> {
+    return this.#retrying(() => this.#offset(at));
+  }
+
+  read(offset: number): Task<LogRead> {
+    this.#inspection.proceed(`comparing ${this.#place.topic}/${this.#place.partition} at offset ${offset}`);
+    return this.#retrying(() => this.#read(offset));
+  }
+
+  #retrying<T>(make: () => Task<T>): Task<T> {
+    let isRetry = false;
+    const log = this;
+    return retrying(this.#inspection.host, function* () {
+      if (isRetry) yield* log.#findLeader();
+      isRetry = true;
+      return yield* make();
+    });
+  }
+
+  *#findLeader(): Task {
+    const { topic, topicId, partition } = this.#place;
+    const found = (yield* this.#inspection.source.topics([topic])).get(topic);
+    if (found?.id === topicId) this.#place = found.partitions[partition] ?? this.#place;
+  }
+
+  *#offset(at: 'begin' | 'end'): Task<number> {
+    const [offset] = yield* this.#inspection.source.offsets([this.#place], at);
+    if (typeof offset === 'number') return offset;
+    throw sourceError(`cannot read the offsets of ${this.#place.topic} at the source: ${offset}`);
+  }
+
+  *#read(from: number): Task<LogRead> {
+    const { host, source } = this.#inspection;
+    const place = { ...this.#place, offset: from };
+    const [part] = yield* source.fetch(place.leader, [place], FETCH);
+    const where = `${place.topic}/${place.partition} at the source`;
+    if (part !== undefined && isOutOfRange(part))
+      return { bytes: NO_BYTES, next: from, begin: yield* this.#offset('begin'), end: yield* this.#offset('end') };
+    if (part === undefined || part.error !== null) throw sourceError(`cannot read ${where}: ${part?.error}`);
+    const limits = { from, batchBytesMax: Number.POSITIVE_INFINITY };
+    const { bytes, next, obstacle } = toCopyable(part.bytes, part.aborted, limits, host.crc32c);
+    // An empty response below the last stable offset is a throttled one, and no end of the log.
+    if (bytes.length === 0 && (obstacle !== null || part.end < 0 || from < part.end))
+      throw sourceError(`cannot read ${where}: ${obstacle?.message ?? `no records came for offset ${from}`}`);
+    return { bytes, next, begin: part.begin, end: part.end };
+  }
+}
+
+export function* comparePartition(
+  inspection: Inspection,
+  topic: Topic,
+  place: SourcePartition,
+): Task<Comparison & { readonly end: number; readonly sourceEnd: number }> {
+  const { host } = inspection;
+  const log = topic.partitions[place.partition] as PartitionId;
+  const source = new SourceLog(inspection, place);
+  const local = {
+    name: 'this cluster',
+    read: (offset: number) => retrying(host, () => readLocal(host, log, offset, LOCAL_READ_BYTES), isRetryable),
+  };
+  const { end } = yield* retrying(host, () => measure(host, log), isRetryable);
+  const sourceEnd = yield* source.offset('end');
+  const comparison = yield* compareLogs(local, source, {
+    digestRecords: isCompacted(topic.settings)
+      ? (bytes) => retrying(host, () => host.job<RecordDigests>('digestRecords', new Uint8Array(bytes)))
+      : null,
+    limit: Math.min(end, sourceEnd),
+    isPromoted: topic.mirror?.state === 'promoted',
+  });
+  return { ...comparison, end, sourceEnd };
+}
+
+export function* verifyTopic(inspection: Inspection, topic: Topic): Task<VerifiedTopic> {
+  const { name, mirror } = topic;
+  const found = (yield* inspection.source.topics([name])).get(name);
+  const isSame = found !== undefined && found.partitions.length > 0 && isSameTopic(found.id, mirror?.sourceTopic ?? '');
+  if (!isSame) {
+    const message = found?.error
+      ? `the source does not have the topic (${found.error})`
+      : 'the source has recreated the topic';
+    return { topic: name, records: 0, behind: 0, differences: [{ partition: 0, offset: 0, message }] };
+  }
+  const verified = { topic: name, records: 0, behind: 0, differences: [] as VerifiedTopic['differences'][number][] };
+  yield* inspection.host.map(
+    found.partitions,
+    function* (place) {
+      const { partition } = place;
+      if (partition >= topic.partitions.length) {
+        verified.differences.push({ partition, offset: 0, message: 'only the source has the partition' });
+        return;
+      }
+      const { records, difference, end, sourceEnd } = yield* comparePartition(inspection, topic, place);
+      verified.records += records;
+      verified.behind += Math.max(0, sourceEnd - end);
+      if (difference !== null) verified.differences.push({ partition, ...difference });
+      else if (end > sourceEnd && mirror?.state !== 'promoted')
+        verified.differences.push({
+          partition,
+          offset: sourceEnd,
+          message: `the source ends here, and the copy at ${end}`,
+        });
+    },
+    PARTITIONS_AT_ONCE,
+  );
+  verified.differences.sort((one, other) => one.partition - other.partition);
+  return verified;
+}

@@ -1,0 +1,45 @@
+/** Keeps everything but its mirror from changing a mirrored partition. */
+import { type Fault, fault } from '../../../src/model/faults.ts';
+import type { ShardMetadata } from '../../../src/model/metadata/shared-metadata.ts';
+import { isCopy, isReadOnly, writeRefusal } from '../../../src/model/mirror/link.ts';
+import type { Topic } from '../../../src/model/topic.ts';
+import type { PartitionIdentity, PartitionRequest } from '../contract.ts';
+
+export class MirrorGuard {
+  readonly #metadata: ShardMetadata | undefined;
+  readonly #identity: PartitionIdentity | null;
+  #lastSeen: Topic | undefined;
+
+  constructor(metadata: ShardMetadata | undefined, identity: PartitionIdentity | null) {
+    this.#metadata = metadata;
+    this.#identity = identity;
+    this.#lastSeen = this.#topic;
+  }
+
+  /** A metadata cache knows no topics while it restarts. */
+  get #topic(): Topic | undefined {
+    if (this.#identity !== null) this.#lastSeen = this.#metadata?.topic(this.#identity.topic) ?? this.#lastSeen;
+    return this.#lastSeen;
+  }
+
+  get isCopy(): boolean {
+    return isCopy(this.#topic?.mirror);
+  }
+
+  get isReadOnly(): boolean {
+    return isReadOnly(this.#topic?.mirror);
+  }
+
+  /** Null if clients may write. */
+  get writeRefusal(): Fault | null {
+    const topic = this.#topic;
+    return topic?.mirror === undefined ? null : writeRefusal(topic);
+  }
+
+  refusal(message: PartitionRequest): Fault | null {
+    if (message.type !== 'appendAt' && message.type !== 'trim') return null;
+    if (message.mirror === undefined) return message.type === 'trim' ? this.writeRefusal : null;
+    const isOwn = this.isCopy && this.#topic?.mirror?.id === message.mirror;
+    return isOwn ? null : fault('UNAVAILABLE', 'the topic does not follow this mirror');
+  }
+}

@@ -1,0 +1,26 @@
+/** Forwards the administration of mirrors to the node that manages them. */
+import { fault } from '../../src/model/faults.ts';
+import { MIRROR_DOCUMENTS, MIRROR_LEVEL } from '../../src/model/mirror/link.ts';
+import type { MirrorRequest } from '../../src/requests/mirrors.ts';
+import { leaderAddress } from '../messaging/leaders.ts';
+import { MIRRORS_HOME, type MirrorsRequest, type MirrorsResponse, mirrorsAddress } from '../mirror/contract.ts';
+import { type Done, NO_HOLDS, type RequestContext, refuse } from './request-context.ts';
+
+/** The actor answers within 3 s, if only with its progress. */
+const RESPONSE_MS_MAX = 10_000;
+
+export function mirrorCall(context: RequestContext, ask: MirrorRequest, done: Done): void {
+  const { metadata, tracker } = context;
+  if (!metadata.loaded) refuse(done, fault('UNAVAILABLE', 'the node is starting'));
+  else if (ask.action === 'list' && metadata.documents.list(MIRROR_DOCUMENTS).length === 0)
+    done({ call: 'mirror', result: '[]' }, NO_HOLDS);
+  else if (metadata.cluster.featureLevel < MIRROR_LEVEL)
+    refuse(done, fault('INVALID_REQUEST', 'mirrors need this release on every node; upgrade all nodes first'));
+  else
+    tracker.ask<MirrorsRequest, MirrorsResponse>(
+      leaderAddress(metadata, MIRRORS_HOME, mirrorsAddress),
+      (request) => ({ type: 'mirror', request, ask }),
+      (response) => (response.type === 'refused' ? refuse(done, response.fault) : done(response.reply, NO_HOLDS)),
+      context.monotonic() + RESPONSE_MS_MAX,
+    );
+}

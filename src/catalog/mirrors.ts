@@ -1,0 +1,88 @@
+/** The catalog's decisions about mirrored topics: the changes that a mirror makes, and those that it keeps clients from. */
+import { type Fault, failed, fault, ok, type Result } from '../model/faults.ts';
+import type { TopicId } from '../model/ids.ts';
+import { mirrorNamed } from '../model/mirror/documents.ts';
+import { isReadOnly, MIRRORED_SETTINGS, type MirrorLink } from '../model/mirror/link.ts';
+import type { ConfigTextChange, Topic, TopicSettings } from '../model/topic.ts';
+import type { Catalog } from './catalog.ts';
+import { type CatalogChange, type CatalogDecision, decideChange, type TopicDefaults } from './decide.ts';
+
+export type MirrorStep =
+  /** Creates the copy, or updates it. With `replaces`, it takes the name of that frozen topic, which is deleted. */
+  | {
+      readonly action: 'follow';
+      readonly link: MirrorLink;
+      readonly name: string;
+      readonly partitions: number;
+      readonly settings: Partial<TopicSettings>;
+      readonly configText: ConfigTextChange;
+      readonly replaces?: TopicId;
+    }
+  /** Changes the state of a topic's link. Null removes the link. */
+  | { readonly action: 'link'; readonly topic: TopicId; readonly mirror: string; readonly link: MirrorLink | null }
+  | { readonly action: 'remove'; readonly topic: TopicId; readonly mirror: string };
+
+export function decideMirrorStep(
+  catalog: Catalog,
+  step: MirrorStep,
+  defaults: TopicDefaults,
+  now: number,
+): Result<CatalogDecision> {
+  if (step.action === 'follow') return follow(catalog, step, defaults, now);
+  const before = catalog.topicById(step.topic);
+  if (before === undefined) return failed('UNKNOWN_TOPIC', `there is no topic with id ${step.topic}`);
+  const { mirror: link, ...plain } = before;
+  const freezes = step.action === 'link' && step.link?.state === 'reversing' && !isReadOnly(link);
+  if (freezes ? !isRunning(catalog, step.link) : link?.id !== step.mirror)
+    return failed('INVALID_REQUEST', `topic ${before.name} does not belong to the mirror`);
+  if (step.action === 'remove') return ok({ records: [{ type: 'topicGone', id: before.id }], topic: before });
+  return stored({ ...plain, ...(step.link && { mirror: step.link }), version: before.version + 1 });
+}
+
+const stored = (topic: Topic): Result<CatalogDecision> => ok({ records: [{ type: 'topic', topic }], topic });
+
+function isRunning({ shared }: Catalog, { name, id }: MirrorLink): boolean {
+  const mirror = mirrorNamed(shared.documents, name);
+  return mirror?.id === id && mirror.state === 'copying';
+}
+
+function follow(
+  catalog: Catalog,
+  { link, replaces, action: _, ...change }: MirrorStep & { action: 'follow' },
+  defaults: TopicDefaults,
+  now: number,
+): Result<CatalogDecision> {
+  if (!isRunning(catalog, link)) return failed('INVALID_REQUEST', `the mirror ${link.name} is not copying`);
+  const before = catalog.topic(change.name);
+  const state = before?.mirror?.id === link.id ? before.mirror.state : undefined;
+  if (state === link.state) return decideChange(catalog, { type: 'alter', ...change }, defaults, now);
+  const isReplaced = state === 'reversing' && before?.id === replaces;
+  if (before !== undefined && !isReplaced)
+    return failed('TOPIC_EXISTS', `a topic ${change.name} that is not this mirror's copy exists here`);
+  const create = { type: 'create', onDemand: false, replaces: isReplaced, ...change } as const;
+  const created = decideChange(catalog, create, defaults, now);
+  if (!created.ok) return created;
+  const topic = { ...created.value.topic, mirror: link };
+  const gone = before === undefined ? [] : [{ type: 'topicGone', id: before.id } as const];
+  return ok({ records: [...gone, { type: 'topic', topic }], topic });
+}
+
+/** Returns the reason if a client must not make this change to a mirrored topic. */
+export function checkClientChange(catalog: Catalog, change: CatalogChange, after: Topic): Fault | null {
+  const before = catalog.topic(change.name);
+  const link = before?.mirror;
+  if (before === undefined || !isReadOnly(link)) return null;
+  const refusal = (what: string, remedy: string): Fault => ({
+    ...fault('INVALID_REQUEST', `topic ${before.name} follows the mirror ${link.name}, so ${what}`),
+    hint: remedy,
+  });
+  if (change.type === 'remove')
+    return mirrorNamed(catalog.shared.documents, link.name)?.state === 'copying'
+      ? refusal('it cannot be deleted', `Pause the mirror first: "callboard mirror pause ${link.name}".`)
+      : null;
+  const changed =
+    after.partitions.length > before.partitions.length
+      ? 'partitions'
+      : MIRRORED_SETTINGS.find((name) => after.settings[name] !== before.settings[name]);
+  return changed ? refusal(`${changed} cannot be changed`, 'Change it at the source, or promote the topic.') : null;
+}

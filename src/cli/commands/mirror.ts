@@ -1,0 +1,221 @@
+/** `callboard mirror`: creates, watches, verifies, promotes and reverses mirrors. */
+import { readFileSync } from 'node:fs';
+import { type Command, Option } from 'commander';
+import { CallboardError } from '../../client/errors.ts';
+import type { MirrorAdmin, MirrorCallOptions } from '../../client/mirrors.ts';
+import { MIRROR_MECHANISMS, type MirrorSpec, parseMirrorOptions } from '../../model/mirror/spec.ts';
+import { printable } from '../../model/printable.ts';
+import { BYTE_UNITS, parseQuantity } from '../../model/units.ts';
+import { CONNECT_MS_MAX, withClient, withTimeout } from '../client.ts';
+import { type CommandContext, command, globalsOf, print } from '../command.ts';
+import { confirm } from '../confirm.ts';
+import { trimSecret } from '../credentials.ts';
+import { CommandError, EXIT, usage } from '../exit.ts';
+import { listText, promotionText, statusText, verificationText } from '../mirror-text.ts';
+import { Progress } from '../output.ts';
+import { parseDuration } from '../parse.ts';
+
+type Work<T> = (mirrors: MirrorAdmin, name: string, limits: MirrorCallOptions) => Promise<T>;
+
+const list = (value: string, before: readonly string[] = []): string[] => [
+  ...before,
+  ...value.split(',').flatMap((item) => item.trim() || []),
+];
+
+const named = (name: string, summary: string, examples: readonly string[], timeout?: string): Command =>
+  withTimeout(
+    command(
+      name,
+      summary,
+      examples.map((example) => `callboard mirror ${name} ${example}`),
+    ),
+    timeout,
+  ).argument('<name>', "the mirror's name");
+
+const withTopics = (self: Command): Command =>
+  self.option('--topics <patterns>', "only these of the mirror's topics, separated by commas", list);
+
+async function run<T>(self: Command, context: CommandContext, work: Work<T>, text: (result: T) => string): Promise<T> {
+  const timeoutMs = parseDuration(self.opts().timeout);
+  let doing = '';
+  const progress = new Progress(context.console.errors, () => printable(doing));
+  const onProgress = (reported: string): void => {
+    doing = reported;
+  };
+  const result = await withClient(self, context, Math.min(timeoutMs, CONNECT_MS_MAX), (client) =>
+    work(client.admin().mirrors, self.args[0] ?? '', { signal: context.signal, timeoutMs, onProgress }),
+  )
+    .catch((error: unknown) => {
+      if (!(error instanceof CallboardError && error.code === 'TIMED_OUT' && doing !== '')) throw error;
+      throw new CommandError(EXIT.failed, error.message, 'See "callboard mirror status", or raise --timeout.');
+    })
+    .finally(() => progress.end());
+  print(context, globalsOf(self, context).json, result, () => text(result));
+  return result;
+}
+
+export function mirrorCommand(context: CommandContext): Command {
+  const parent = command('mirror', 'Copy the topics of another Kafka or Callboard cluster, with the same offsets.', [
+    "callboard mirror create old --from kafka-1:9092 --topics 'orders*'",
+    'callboard mirror status old',
+    'callboard mirror promote old',
+  ]);
+  const all = withTimeout(command('list', 'List the mirrors.', ['callboard mirror list']));
+  all.action(async () => void (await run(all, context, (mirrors, _, limits) => mirrors.list(limits), listText)));
+  const status = named('status', 'Show the lag of each topic, and what has stopped.', ['old']);
+  const pause = named('pause', 'Stop copying. The topics stay read-only.', ['old']);
+  const resume = named('resume', 'Continue copying, and try stopped partitions again.', ['old']).option(
+    '--skip-missing',
+    "continue at the source's start where its retention has overtaken the mirror",
+  );
+  status.action(
+    async () => void (await run(status, context, (mirrors, ...rest) => mirrors.status(...rest), statusText)),
+  );
+  pause.action(async () => void (await run(pause, context, (mirrors, ...rest) => mirrors.pause(...rest), statusText)));
+  resume.action(async (_, { skipMissing }) => {
+    await run(resume, context, (mirrors, name, limits) => mirrors.resume(name, { ...limits, skipMissing }), statusText);
+  });
+  const [create, reverse, alter] = definitionCommands(context) as [Command, Command, Command];
+  const later = [
+    verifyCommand(context),
+    promoteCommand(context),
+    reverse,
+    pause,
+    resume,
+    alter,
+    deleteCommand(context),
+  ];
+  for (const child of [create, all, status, ...later]) parent.addCommand(child);
+  return parent;
+}
+
+function verifyCommand(context: CommandContext): Command {
+  const self = withTopics(named('verify', 'Compare the offsets and checksums of both sides.', ['old'], '24h'));
+  return self.action(async (_, { topics }) => {
+    const work: Work<Parameters<typeof verificationText>[0]> = (mirrors, name, limits) =>
+      mirrors.verify(name, { ...limits, topics });
+    if (!(await run(self, context, work, verificationText)).equal) context.setExitCode(EXIT.damaged);
+  });
+}
+
+function promoteCommand(context: CommandContext): Command {
+  const summary = "Wait until the source's producers have stopped and all is copied, then make the topics writable.";
+  const self = withTopics(named('promote', summary, ['old', 'old --topics orders', 'old --force'], '2m'));
+  self.option('--force', 'do not wait, because the source is gone; states what is missing');
+  return self.action(async (_, { topics, force }) => {
+    await run(
+      self,
+      context,
+      (mirrors, name, limits) => mirrors.promote(name, { ...limits, topics, force }),
+      promotionText,
+    );
+  });
+}
+
+function deleteCommand(context: CommandContext): Command {
+  const self = named('delete', 'Delete a mirror and its credentials. Promoted topics stay.', [
+    'old',
+    'old --delete-topics',
+  ])
+    .option('--keep-topics', 'make the topics that are not promoted writable as they are')
+    .addOption(new Option('--delete-topics', 'delete the topics that are not promoted').conflicts('keepTopics'));
+  return self.action(async (name, { keepTopics, deleteTopics }) => {
+    if (deleteTopics) await confirm(context, `Delete the mirror ${name} and the topics that it has not promoted?`);
+    const choice = deleteTopics || keepTopics ? ({ topics: deleteTopics ? 'delete' : 'keep' } as const) : {};
+    await run(
+      self,
+      context,
+      (mirrors, _, limits) => mirrors.delete(name, { ...limits, ...choice }),
+      ({ topics }) =>
+        `Deleted the mirror ${name}.${topics.length > 0 ? ` ${deleteTopics ? 'Deleted' : 'Now writable'}: ${topics.join(', ')}.` : ''}`,
+    );
+  });
+}
+
+function definitionCommands(context: CommandContext): Command[] {
+  const commands = {
+    create: named('create', 'Start copying topics, their settings and group offsets.', [
+      "old --from kafka-1:9092 --topics 'orders*'",
+      'old --from kafka-1:9093 --source-ca ca.pem --source-user mirror --source-password-file secret',
+    ]),
+    reverse: named(
+      'reverse',
+      'On the old source: follow the side that was promoted. Records that only this side has are set aside.',
+      ['back --from standby-1:9092'],
+      '24h',
+    ),
+    alter: named('alter', "Change a mirror's addresses, login, selection or rate limit.", ['old --rate 50MB']),
+  };
+  return (['create', 'reverse', 'alter'] as const).map((action) => {
+    const self = withSpecOptions(commands[action], action);
+    return self.action(async () => {
+      const spec = specOf(self, context) as MirrorSpec;
+      const checked = parseMirrorOptions(action, JSON.stringify(spec));
+      if (!checked.ok) throw usage(checked.fault.message);
+      await run(self, context, (mirrors, name, limits) => mirrors[action](name, { ...spec, ...limits }), statusText);
+    });
+  });
+}
+
+function withSpecOptions(self: Command, action: 'create' | 'reverse' | 'alter'): Command {
+  const from = new Option('--from <host:port>', "the source's Kafka addresses, separated by commas").argParser(list);
+  const byDefault = { create: ' (default: all)', reverse: ' (default: those promoted from here)', alter: '' }[action];
+  self
+    .addOption(from.makeOptionMandatory(action !== 'alter'))
+    .option('--topics <patterns>', `topic names with * and ?, separated by commas${byDefault}`, list)
+    .option('--exclude <patterns>', 'topics to leave out', list)
+    .option('--groups <patterns>', "groups whose offsets are copied; '' for none (default: all)", list)
+    .option('--rate <bytes>', 'limit on the bytes per second, such as 50MB; 0 is unlimited')
+    .option('--acls', 'also copy the ACL rules of topics, groups and transactional ids')
+    .option('--schemas <url>', 'also copy this schema registry, with the same ids')
+    .option('--schemas-user <name>', 'log in to the registry as this user')
+    .option('--schemas-password-file <file>', 'its password (default: the value of CALLBOARD_SCHEMAS_PASSWORD)')
+    .option('--source-tls', "connect with TLS and trust the system's authorities")
+    .option('--source-ca <file>', 'connect with TLS and trust this authority')
+    .option('--source-cert <file>', 'PEM certificate to present to the source')
+    .option('--source-key <file>', 'PEM private key of --source-cert')
+    .option('--source-user <name>', 'log in to the source as this user')
+    .option('--source-password-file <file>', 'its password (default: the value of CALLBOARD_SOURCE_PASSWORD)')
+    .addOption(
+      new Option('--source-mechanism <name>', 'SASL mechanism (default: the first that works)').choices(
+        MIRROR_MECHANISMS,
+      ),
+    );
+  return action === 'alter' ? self.option('--no-acls', 'stop copying ACL rules') : self;
+}
+
+function read(file: string | undefined): string | undefined {
+  try {
+    return file && trimSecret(readFileSync(file, 'utf8'));
+  } catch (error) {
+    throw usage(`cannot read ${file} (${(error as NodeJS.ErrnoException).code})`);
+  }
+}
+
+function specOf(self: Command, { console: { environment } }: CommandContext): unknown {
+  const { from, topics, exclude, groups, acls, rate, ...given } = self.opts();
+  const loginOf = (prefix: 'source' | 'schemas') => {
+    const [user, file] = [given[`${prefix}User`], given[`${prefix}PasswordFile`]];
+    const variable = `CALLBOARD_${prefix.toUpperCase()}_PASSWORD`;
+    const password = read(file) ?? environment[variable];
+    if (user ? !password : file || (prefix === 'source' && given.sourceMechanism))
+      throw usage(`a login needs --${prefix}-user, and --${prefix}-password-file or ${variable}`);
+    return user && { user, password };
+  };
+  const bytesPerSecond = rate && parseQuantity(rate.replace(/\/s$/, ''), BYTE_UNITS);
+  if (rate !== undefined && typeof bytesPerSecond !== 'number')
+    throw usage(`--rate is "${rate}"; expected bytes per second, such as 50MB`);
+  if (given.schemasUser && !given.schemas) throw usage('--schemas-user needs --schemas');
+  const files = {
+    ca: read(given.sourceCa),
+    cert: read(given.sourceCert),
+    key: read(given.sourceKey ?? given.sourceCert),
+  };
+  const sasl = loginOf('source');
+  return {
+    ...{ from, topics, exclude, groups, acls, bytesPerSecond },
+    tls: given.sourceTls || Object.values(files).some((text) => text !== undefined) ? files : undefined,
+    sasl: sasl && { ...sasl, mechanism: given.sourceMechanism },
+    schemas: given.schemas && { url: given.schemas, ...loginOf('schemas') },
+  };
+}

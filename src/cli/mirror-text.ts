@@ -1,0 +1,98 @@
+/** The output of `callboard mirror`. */
+import type {
+  MirrorProblem,
+  MirrorPromotion,
+  MirrorStatus,
+  MirrorSummary,
+  MirrorVerification,
+} from '../model/mirror/reports.ts';
+import { printable } from '../model/printable.ts';
+import { showBytes } from '../model/units.ts';
+import { table } from './output.ts';
+
+const sections = (...all: readonly (readonly string[])[]): string =>
+  all
+    .map((lines) => lines.filter(Boolean).join('\n'))
+    .filter(Boolean)
+    .join('\n\n');
+
+const lagOf = ({ lagRecords, lagSeconds }: Pick<MirrorSummary, 'lagRecords' | 'lagSeconds'>) => ({
+  'lag records': lagRecords ?? 'unknown',
+  'lag seconds': Math.round(10 * lagSeconds) / 10,
+});
+
+const timeOf = (at: number): string => new Date(at).toISOString();
+
+function problemText({ topic, partition, cause, message }: MirrorProblem): string {
+  const where = topic === undefined ? '' : ` in ${topic}${partition === undefined ? '' : `/${partition}`}`;
+  return printable(`Problem${where} (${cause}): ${message}`);
+}
+
+export function listText(mirrors: readonly MirrorSummary[]): string {
+  if (mirrors.length === 0) return 'No mirrors. Start one with "callboard mirror create NAME --from HOST:PORT".';
+  return table(
+    mirrors.map((mirror) => {
+      const { name, from, state, topicCount: topics, problemCount: problems } = mirror;
+      return { name, from: from.join(), state, topics, ...lagOf(mirror), problems };
+    }),
+  );
+}
+
+export function statusText(status: MirrorStatus): string {
+  const { name, from, state, bytesPerSecond, topics, problems, problemCount, notes, setAside } = status;
+  const limit = bytesPerSecond > 0 ? `, at most ${showBytes(bytesPerSecond)}/s` : '';
+  return sections(
+    [`Mirror ${name} of ${from.join()}: ${state}${limit}`],
+    [table(topics.map((one) => ({ topic: one.topic, state: one.state, partitions: one.partitions, ...lagOf(one) })))],
+    [
+      ...problems.map(problemText),
+      problemCount > problems.length ? `${problemCount - problems.length} more problems.` : '',
+    ],
+    setAside.flatMap(({ topic, into, records, partitions }) => [
+      `Set aside ${records} records that only this cluster had in ${topic}. They are in the topic ${into}:`,
+      ...partitions.map(
+        (one) => `  partition ${one.partition}: ${one.records} records at offsets ${one.from} to ${one.to - 1}`,
+      ),
+    ]),
+    notes.map((note) => printable(`Note: ${note}`)),
+  );
+}
+
+export function verificationText({ equal, topics }: MirrorVerification): string {
+  const rows = topics.map(({ topic, records, behind, differences }) => ({
+    topic,
+    result: differences.length > 0 ? 'differs' : 'equal',
+    'equal records': records,
+    'not copied': behind,
+  }));
+  const isBehind = topics.some(({ behind }) => behind > 0);
+  return sections(
+    [table(rows)],
+    topics.flatMap(({ topic, differences }) =>
+      differences.map(({ partition, offset, message }) =>
+        printable(`${topic}/${partition} at offset ${offset}: ${message}`),
+      ),
+    ),
+    [equal ? `Both sides are equal${isBehind ? ' as far as the copy has come' : ''}.` : 'The two sides differ.'],
+  );
+}
+
+export function promotionText({ topics, complete, sourceSeenAt, notes }: MirrorPromotion): string {
+  if (topics.length === 0) return 'No topic was left to promote.';
+  const missing = topics.flatMap(({ topic, partitions }) =>
+    partitions.flatMap(({ partition, end, sourceEnd }) => {
+      if (sourceEnd === null) return `Missing in ${topic}/${partition}: any offsets from ${end} on`;
+      return sourceEnd > end ? `Missing in ${topic}/${partition}: offsets ${end} to ${sourceEnd - 1}` : [];
+    }),
+  );
+  const seen =
+    sourceSeenAt === null ? 'It has not been seen since a restart' : `It was last seen at ${timeOf(sourceSeenAt)}`;
+  const verdict = complete
+    ? missing.length === 0 && 'Nothing is missing.'
+    : `The source did not answer for every partition. ${seen}; whatever it took after that is missing too.`;
+  return sections(
+    [`Promoted, and now writable: ${topics.map(({ topic }) => topic).join(', ')}`],
+    [...missing, verdict || ''],
+    notes.map((note) => printable(`Note: ${note}`)),
+  );
+}

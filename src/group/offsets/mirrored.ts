@@ -1,0 +1,39 @@
+/** Stores the offsets that a group has committed at a mirror's source, unless the group is in use here. */
+import { failed, ok, type Result } from '../../model/faults.ts';
+import type { KafkaCommit } from '../../model/group.ts';
+import type { TopicId } from '../../model/ids.ts';
+import { MIRRORED_COMMIT } from '../../model/mirror/link.ts';
+import type { Groups, Topics } from '../groups.ts';
+import { partitionKey } from '../partition-sets.ts';
+import { commitKafkaOffsets, type Moment } from './kafka-commits.ts';
+import type { CommitDecision } from './offsets.ts';
+
+/** An unchanged offset is stored again after this share of its retention, so that it does not expire. */
+const REFRESH_SHARE = 0.25;
+
+/** A partition that has a local client's offset gets GROUP_NOT_EMPTY. Those of promoted topics are skipped. */
+export function commitMirroredOffsets(
+  groups: Groups,
+  topics: Topics,
+  request: KafkaCommit,
+  moment: Moment,
+  { isCopying, retentionMs }: { isCopying(topic: TopicId): boolean; readonly retentionMs: number },
+): Result<CommitDecision> {
+  const inUse = failed('GROUP_NOT_EMPTY', `group ${request.group} is in use here`);
+  if (!groups.vacant(request.group)) return inUse;
+  const group = groups.get(request.group);
+  const kept: CommitDecision['parts'][number][] = [];
+  const offsets = request.offsets.flatMap((part) => {
+    const { topic, partition, offset, metadata } = part;
+    if (!isCopying(topic)) return [];
+    const before = group?.offsets.get(partitionKey(topic, partition));
+    const isLocal = before !== undefined && before.leaderEpoch !== MIRRORED_COMMIT;
+    if (isLocal) kept.push({ topic, partition, fault: inUse.fault });
+    const isCurrent =
+      before?.offset === offset && before.metadata === metadata && moment.at - before.at < retentionMs * REFRESH_SHARE;
+    // The source's leader epochs mean nothing here, and Java would take them for a truncation.
+    return isLocal || isCurrent ? [] : { ...part, leaderEpoch: MIRRORED_COMMIT };
+  });
+  const decision = commitKafkaOffsets(groups, topics, { ...request, offsets }, moment);
+  return decision.ok ? ok({ ...decision.value, parts: [...decision.value.parts, ...kept] }) : decision;
+}

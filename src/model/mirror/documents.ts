@@ -1,0 +1,54 @@
+/** The metadata documents of mirrors. Their keys and members are part of the data format. */
+import type { TopicId } from '../ids.ts';
+import type { Documents } from '../metadata/documents.ts';
+import { MIRROR_DOCUMENTS } from './link.ts';
+import type { MirrorCause } from './reports.ts';
+import type { MirrorSpec } from './spec.ts';
+
+export interface Mirror extends Pick<MirrorSpec, 'from' | 'topics' | 'exclude' | 'groups' | 'acls' | 'bytesPerSecond'> {
+  readonly name: string;
+  readonly id: string;
+  /** Unix ms. */
+  readonly createdAt: number;
+  /** A `promoted` mirror has ended, and no longer connects to its source. */
+  readonly state: 'copying' | 'paused' | 'promoted';
+  /** The source's cluster id. */
+  readonly cluster: string;
+  /** It replaces the local topics from which the source's were promoted. */
+  readonly reverses: boolean;
+  readonly hasTls: boolean;
+  readonly mechanism: string | null;
+  readonly schemasUrl: string | null;
+  /** {@link MirrorSecrets} as JSON, encrypted if the nodes have a key. */
+  readonly secrets: string | { readonly keyId: string; readonly encrypted: string };
+}
+
+export type MirrorSecrets = Pick<MirrorSpec, 'tls' | 'sasl' | 'schemas'>;
+
+/** Why a partition is no longer copied. `skip` permits it to continue once at the source's start offset. */
+export type Stop = { readonly cause: MirrorCause; readonly message: string } | { readonly cause: 'skip' };
+
+const MIRROR = 'mirror/';
+
+/** All documents of a mirror but its own start with its id. */
+export const mirrorKeys = {
+  mirror: (name: string): string => MIRROR + name,
+  stop: (mirror: string, topic: TopicId, partition: number): string => `${mirror}/stop/${topic}/${partition}`,
+  setAside: (mirror: string, topic = ''): string => `${mirror}/aside/${topic}`,
+  /** Marks an ACL rule as the mirror's, which it may remove again. */
+  rule: (mirror: string, ruleKey = ''): string => `${mirror}/acl/${ruleKey}`,
+};
+
+export function readMirrorDocument<T>(documents: Documents, key: string): T | undefined {
+  const document = documents.get(MIRROR_DOCUMENTS, key);
+  return document && JSON.parse(document.json);
+}
+
+export const mirrorNamed = (documents: Documents, name: string): Mirror | undefined =>
+  readMirrorDocument(documents, mirrorKeys.mirror(name));
+
+export const mirrorDocumentsUnder = (documents: Documents, prefix: string) =>
+  documents.list(MIRROR_DOCUMENTS).filter(({ key }) => key.startsWith(prefix));
+
+export const mirrorsOf = (documents: Documents): Mirror[] =>
+  mirrorDocumentsUnder(documents, MIRROR).map(({ json }) => JSON.parse(json));

@@ -1,0 +1,70 @@
+/** How a topic is tied to its mirror, and what that forbids. Part of the catalog's format. */
+import { type Fault, fault } from '../faults.ts';
+import type { Epoch } from '../ids.ts';
+
+export const MIRROR_DOCUMENTS = 'mirrors';
+/** A node below this feature level would let clients write to a mirrored topic. */
+export const MIRROR_LEVEL = 5;
+
+/**
+ * `copying`: follows the source. `reversing`: the old source's own topic, frozen until a copy replaces it. `aside`: is
+ * being filled with the records that only such a topic has. `promoted`: an ordinary topic that remembers its source.
+ */
+export const LINK_STATES = ['copying', 'reversing', 'aside', 'promoted'] as const;
+
+export interface MirrorLink {
+  /** The mirror's name, and its id, which a later mirror of the same name does not share. */
+  readonly name: string;
+  readonly id: string;
+  readonly state: (typeof LINK_STATES)[number];
+  /** The Kafka topic id at the source, in hex. All zeros if the source has no topic ids. */
+  readonly sourceTopic: string;
+}
+
+/**
+ * The leader epoch of every copied batch. The replicas of a copy can differ only in length, so the longest log wins a
+ * recovery, and a new leader commits it without an epoch marker, which would take a source record's offset.
+ */
+export const COPY_EPOCH = 0 as Epoch;
+
+/** Only the mirror appends to the topic. */
+export const isCopy = (link: MirrorLink | undefined): boolean => link?.state === 'copying' || link?.state === 'aside';
+
+export const isReadOnly = (link: MirrorLink | undefined): link is MirrorLink =>
+  link !== undefined && link.state !== 'promoted';
+
+/** The fault for a client's write to the topic, or null if it is writable. */
+export function writeRefusal({ name, mirror }: { readonly name: string; readonly mirror?: MirrorLink }): Fault | null {
+  if (!isReadOnly(mirror)) return null;
+  return {
+    ...fault('TOPIC_DENIED', `topic ${name} is read-only, because the mirror ${mirror.name} writes it`),
+    hint: `Write to the source, or make the topic writable with "callboard mirror promote ${mirror.name}".`,
+  };
+}
+
+/** The read-only Kafka config with which a topic tells a mirror in another cluster its link: `STATE SOURCE_TOPIC`. */
+export const LINK_CONFIG = 'callboard.mirror';
+
+export const linkText = ({ state, sourceTopic }: Pick<MirrorLink, 'state' | 'sourceTopic'>): string =>
+  `${state} ${sourceTopic}`;
+
+/** Stands in a committed offset's leader epoch while the offset is the source's, and no local client has replaced it. */
+export const MIRRORED_COMMIT = -2;
+
+/** The settings that follow the source. The others say how this cluster stores and serves the topic. */
+export const MIRRORED_SETTINGS = [
+  'retentionMs',
+  'retentionBytes',
+  'segmentBytes',
+  'segmentMs',
+  'batchBytesMax',
+  'cleanup',
+  'tombstoneRetentionMs',
+  'compactionLagMsMin',
+  'compactionLagMsMax',
+  'dirtyRatioMin',
+  'timestamps',
+  'timestampBeforeMsMax',
+  'timestampAfterMsMax',
+  'compression',
+] as const;

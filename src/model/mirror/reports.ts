@@ -1,0 +1,129 @@
+/** What the requests about mirrors return. Nothing here holds a secret. */
+
+/** The first three stop a partition until an operator acts. The others pass once their cause does. */
+export type MirrorCause =
+  | 'overtaken'
+  | 'diverged'
+  | 'unsupported'
+  | 'recreated'
+  | 'deleted'
+  | 'conflict'
+  | 'source'
+  | 'storage'
+  | 'groups'
+  | 'acls'
+  | 'schemas';
+
+export interface MirrorProblem {
+  readonly cause: MirrorCause;
+  readonly topic?: string;
+  readonly partition?: number;
+  readonly message: string;
+}
+
+export interface MirroredTopic {
+  readonly topic: string;
+  readonly state: 'copying' | 'paused' | 'stopped' | 'reversing' | 'promoted';
+  readonly partitions: number;
+  /** Source offsets that are not copied, as last seen. Null if the source has not been seen since a restart. */
+  readonly lagRecords: number | null;
+  /** How long ago the source's log ended where the copy ends. */
+  readonly lagSeconds: number;
+}
+
+/** Records of the old source that the promoted side lacks. */
+export interface SetAsideReport {
+  readonly topic: string;
+  /** The topic that has them now, at their old offsets. */
+  readonly into: string;
+  readonly records: number;
+  readonly partitions: readonly {
+    readonly partition: number;
+    readonly from: number;
+    /** Exclusive. */
+    readonly to: number;
+    readonly records: number;
+  }[];
+}
+
+export interface MirrorSummary {
+  readonly name: string;
+  readonly from: readonly string[];
+  readonly state: 'copying' | 'paused' | 'failing' | 'promoted';
+  readonly topicCount: number;
+  readonly lagRecords: number | null;
+  readonly lagSeconds: number;
+  readonly problemCount: number;
+}
+
+export interface MirrorStatus extends MirrorSummary {
+  readonly selection: {
+    readonly topics: readonly string[];
+    readonly exclude: readonly string[];
+    readonly groups: readonly string[];
+  };
+  readonly tls: boolean;
+  /** The SASL mechanism; null without a login. */
+  readonly mechanism: string | null;
+  readonly acls: boolean;
+  readonly schemasUrl: string | null;
+  readonly bytesPerSecond: number;
+  /** Unix ms. Null if the source has not been seen since a restart. */
+  readonly sourceSeenAt: number | null;
+  readonly topics: readonly MirroredTopic[];
+  /** At most 200 problems and notes are listed. */
+  readonly problems: readonly MirrorProblem[];
+  /** What is deliberately not copied, such as a setting that has no equivalent. */
+  readonly notes: readonly string[];
+  readonly setAside: readonly SetAsideReport[];
+}
+
+export interface VerifiedTopic {
+  readonly topic: string;
+  /** The records that are equal on both sides. */
+  readonly records: number;
+  /** Source offsets beyond the end of the copy. */
+  readonly behind: number;
+  /** The first difference of each partition that has one. */
+  readonly differences: readonly { readonly partition: number; readonly offset: number; readonly message: string }[];
+}
+
+export interface MirrorVerification {
+  readonly equal: boolean;
+  readonly topics: readonly VerifiedTopic[];
+}
+
+export interface PromotedTopic {
+  readonly topic: string;
+  /** `end` is where the copy ends. `sourceEnd` is as last seen, or null if it is unknown. */
+  readonly partitions: readonly {
+    readonly partition: number;
+    readonly end: number;
+    readonly sourceEnd: number | null;
+  }[];
+  /** Source offsets that are known not to be copied. */
+  readonly missing: number;
+}
+
+export interface MirrorPromotion {
+  readonly topics: readonly PromotedTopic[];
+  /** False if the source could not be asked at the end, so that more may be missing. */
+  readonly complete: boolean;
+  readonly sourceSeenAt: number | null;
+  readonly notes: readonly string[];
+}
+
+export interface MirrorResults {
+  readonly list: readonly MirrorSummary[];
+  readonly status: MirrorStatus;
+  readonly create: MirrorStatus;
+  readonly reverse: MirrorStatus;
+  readonly alter: MirrorStatus;
+  readonly pause: MirrorStatus;
+  readonly resume: MirrorStatus;
+  readonly verify: MirrorVerification;
+  readonly promote: MirrorPromotion;
+  /** The topics that were not promoted. */
+  readonly delete: { readonly topics: readonly string[] };
+  readonly wait: unknown;
+}

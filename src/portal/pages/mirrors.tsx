@@ -1,0 +1,145 @@
+/** The mirrors, and the topics and problems of one. */
+import type {
+  MirroredTopic,
+  MirrorProblem,
+  MirrorPromotion,
+  MirrorStatus,
+  MirrorSummary,
+  MirrorVerification,
+} from '../../model/mirror/reports.ts';
+import { path, request, useApi } from '../api.ts';
+import { Action } from '../components/action.tsx';
+import { Badge, Card, Empty, Facts, Links, Page, Pending } from '../components/layout.tsx';
+import { type Column, PagedTable, Table } from '../components/table.tsx';
+import { bytes, count, duration, plural, time } from '../format.ts';
+
+type Lagging = MirrorSummary | MirroredTopic;
+
+const TONES = { copying: 'good', paused: 'warn', reversing: 'warn', failing: 'bad', stopped: 'bad', promoted: 'accent' } as const;
+const PROMOTIONS = { wait: 'Wait until everything is copied', force: 'Force: the source is gone' };
+
+const State = ({ state }: Pick<Lagging, 'state'>) => <Badge tone={TONES[state]}>{state}</Badge>;
+
+const LAG_COLUMNS: readonly Column<Lagging>[] = [
+  ['State', ({ state }) => <State state={state} />, '', 'state'],
+  ['Lag in records', ({ lagRecords }) => count(lagRecords), 'number', 'lagRecords'],
+  ['Lag in time', ({ lagSeconds }) => duration(1_000 * lagSeconds), 'number', 'lagSeconds'],
+];
+
+export const MirrorsPage = () => (
+  <Page title="Mirrors" about="Continuous copies of another cluster's topics, with the same offsets.">
+    <PagedTable<MirrorSummary>
+      url="/mirrors"
+      noun="mirrors"
+      rowKey={({ name }) => name}
+      empty={<Empty title="No mirrors" command="callboard mirror create old --from kafka-1:9092 --topics 'orders*'" />}
+      columns={[
+        ['Name', ({ name }) => <Links to="mirrors" names={[name]} />, '', 'name'],
+        ['Source', ({ from }) => from.join(', '), 'code'],
+        ...LAG_COLUMNS,
+        ['Topics', ({ topicCount }) => topicCount, 'number', 'topicCount'],
+        ['Problems', ({ problemCount }) => problemCount, 'number', 'problemCount'],
+      ]}
+    />
+  </Page>
+);
+
+const Promote = ({ name, topic }: { name: string; topic?: string }) => (
+  <Action
+    label="Promote"
+    title={`Promote ${topic ?? `all topics of ${name}`}`}
+    kind="danger"
+    confirm={topic ?? name}
+    fields={[{ name: 'how', label: 'How', options: PROMOTIONS }]}
+    run={async ({ how }) => {
+      const body = { force: how === 'force', ...(topic && { topics: [topic] }) };
+      const { topics, complete } = await request<MirrorPromotion>('POST', path`/mirrors/${name}/promote`, body);
+      const missing = topics.reduce((sum, promoted) => sum + promoted.missing, 0);
+      return `Promoted ${plural(topics.length, 'topic')}. Missing: ${complete ? '' : 'at least '}${plural(missing, 'offset')}.`;
+    }}
+  >
+    Promoted topics are writable and no longer follow the source. Stop the source's producers and consumers first.
+  </Action>
+);
+
+async function verify(name: string): Promise<string> {
+  const { topics } = await request<MirrorVerification>('POST', path`/mirrors/${name}/verify`);
+  for (const { topic, differences: [first] } of topics)
+    if (first) throw new Error(`${topic}/${first.partition} at offset ${first.offset}: ${first.message}`);
+  return 'Both sides are equal, as far as the copy has come.';
+}
+
+function Actions({ name, state }: MirrorStatus) {
+  const change = (label: string) => (
+    <Action label={label} title={`${label} ${name}`} run={() => request('POST', path`/mirrors/${name}/${label.toLowerCase()}`)}>
+      The topics stay read-only.
+    </Action>
+  );
+  return (
+    <>
+      <Action label="Verify" title={`Verify ${name}`} run={() => verify(name)}>
+        This reads all records on both sides.
+      </Action>
+      {(state === 'copying' || state === 'failing') && change('Pause')}
+      {(state === 'paused' || state === 'failing') && change('Resume')}
+      {state !== 'promoted' && <Promote name={name} />}
+    </>
+  );
+}
+
+const Problems = ({ problems }: MirrorStatus) => (
+  <Table<MirrorProblem>
+    rows={problems}
+    rowKey={(problem) => JSON.stringify(problem)}
+    columns={[
+      ['Cause', ({ cause }) => <Badge tone="bad">{cause}</Badge>],
+      ['Where', ({ topic, partition }) => [topic ?? 'All topics', partition ?? []].flat().join('/')],
+      ['Problem', ({ message }) => message],
+    ]}
+  />
+);
+
+const Details = (mirror: MirrorStatus) => (
+  <Facts
+    of={[
+      ['State', <State state={mirror.state} />],
+      ['Source', `${mirror.from.join(', ')}${mirror.tls ? ' with TLS' : ''}`],
+      ['Last seen', time(mirror.sourceSeenAt)],
+      ['Rate limit', mirror.bytesPerSecond > 0 ? `${bytes(mirror.bytesPerSecond)}/s` : 'None'],
+      ...mirror.setAside.map(
+        ({ into, records }) => [`${plural(records, 'record')} set aside`, <Links to="topics" names={[into]} />] as const,
+      ),
+      ['Notes', mirror.notes.join('; ') || 'None'],
+    ]}
+  />
+);
+
+export function MirrorPage({ name }: { name: string }) {
+  const { data: mirror, error } = useApi<MirrorStatus>(path`/mirrors/${name}`);
+  if (mirror === undefined) return <Pending error={error} />;
+  return (
+    <Page title={name} parent={['mirrors', 'Mirrors']} error={error} actions={<Actions {...mirror} />}>
+      <Card>
+        <Details {...mirror} />
+      </Card>
+      {mirror.problems.length > 0 && (
+        <Card title="Problems">
+          <Problems {...mirror} />
+        </Card>
+      )}
+      <Card title="Topics">
+        <Table<MirroredTopic>
+          rows={mirror.topics}
+          rowKey={({ topic }) => topic}
+          empty={<Empty title="No topic of the source matches yet" />}
+          columns={[
+            ['Topic', ({ topic }) => <Links to="topics" names={[topic]} />, '', 'topic'],
+            ...LAG_COLUMNS,
+            ['Partitions', ({ partitions }) => partitions, 'number', 'partitions'],
+            ['', ({ topic, state }) => state !== 'promoted' && <Promote name={name} topic={topic} />, 'actions'],
+          ]}
+        />
+      </Card>
+    </Page>
+  );
+}

@@ -1,0 +1,55 @@
+/** Standalone nodes in this process, and `callboard mirror` against them. */
+import { mkdtempSync, rmSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { cli } from '../../src/cli/index.ts';
+import { type Client, connect } from '../../src/client/index.ts';
+import { type NodeOptions, startNode } from '../../src/node.ts';
+import { testConsole, testDependencies } from '../support/console.ts';
+import { until } from '../support/until.ts';
+
+export async function site(options: NodeOptions = {}) {
+  const data = mkdtempSync(join(tmpdir(), 'callboard-mirror-'));
+  const ports = { 'native.port': 0, 'kafka.port': 0, 'admin.port': 0 };
+  const quiet = { 'log.level': 'error', 'groups.initialRebalanceMs': 0, 'topics.partitions': 1 } as const;
+  const node = await startNode({ data, shards: 1, ...ports, ...quiet, ...options });
+  const server = `127.0.0.1:${node.native.port}`;
+  const client = await connect({ server });
+  const producer = client.producer({ lingerMs: 0 });
+  return {
+    client,
+    data,
+    admin: client.admin(),
+    mirrors: client.admin().mirrors,
+    kafkaPort: node.kafka?.port ?? 0,
+    from: [`127.0.0.1:${node.kafka?.port}`],
+    url: `http://127.0.0.1:${node.admin.port}`,
+    send: (topic: string, ...values: string[]) =>
+      producer.sendBatch(values.map((value) => ({ topic, value, partition: 0 }))),
+    run: (...args: string[]) => mirrorCli(['--server', server, ...args]),
+    async stop() {
+      await client.close();
+      await node.stop();
+      rmSync(data, { recursive: true, force: true });
+    },
+  };
+}
+
+export async function mirrorCli(args: readonly string[], environment: Record<string, string> = {}) {
+  const console = testConsole('', environment);
+  const code = await cli(['mirror', ...args], testDependencies(), console);
+  return { code, text: console.out() + console.err() };
+}
+
+/** The committed records as `offset:value`. */
+export async function recordsIn(client: Client, topic: string): Promise<string[]> {
+  const found: string[] = [];
+  for await (const { offset, value } of client.find({ topic, since: 0 })) found.push(`${offset}:${value}`);
+  return found;
+}
+
+export const caughtUp = (client: Client, name: string) =>
+  until(`the mirror ${name} to catch up`, async () => (await client.admin().mirrors.status(name)).lagRecords === 0);
+
+export const problemOf = (client: Client, name: string) =>
+  until(`a problem of the mirror ${name}`, async () => (await client.admin().mirrors.status(name)).problems[0]);
