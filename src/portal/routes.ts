@@ -12,6 +12,7 @@ import { ClusterPage } from './pages/cluster.tsx';
 import { ConnectorsPage } from './pages/connectors.tsx';
 import { DeadLettersOfPage, DeadLettersPage } from './pages/dead-letters.tsx';
 import { GroupPage, GroupsPage } from './pages/groups.tsx';
+import { MirrorPage, MirrorsPage } from './pages/mirrors.tsx';
 import { OverviewPage } from './pages/overview.tsx';
 import { PluginsPage } from './pages/plugins.tsx';
 import { QueuePage, QueuesPage } from './pages/queues.tsx';
@@ -47,6 +48,7 @@ export const SECTIONS: Readonly<Record<string, readonly Route[]>> = {
   Operations: [
     { path: 'clients', title: 'Clients', icon: 'screen', page: ClientsPage },
     { path: 'cluster', title: 'Cluster', icon: 'servers', page: ClusterPage },
+    { path: 'mirrors', title: 'Mirrors', icon: 'copy', page: MirrorsPage, detail: MirrorPage },
     { path: 'actors', title: 'Supervision tree', icon: 'tree', page: ActorsPage },
     { path: 'alerts', title: 'Alerts', icon: 'bell', page: AlertsPage },
   ],

@@ -13,7 +13,9 @@ const PAGES =
   `topics topics/orders topics/emails/trace?key=order-0 topics/orders/partitions topics/orders/consumers topics/orders/settings
   topics/orders/schema topics/orders/access groups groups/analytics groups/billing/members queues queues/mailer
   amqp dead-letters dead-letters/mailer scheduled archive schemas schemas/orders-value connectors clients clients/mqtt-sessions cluster actors
-  alerts alerts/history access access/rules access/bans access/audit-log plugins settings overview`.split(/\s+/);
+  mirrors alerts alerts/history access access/rules access/bans access/audit-log plugins settings overview`.split(
+    /\s+/,
+  );
 const PASSWORD = 'screenshots-only';
 const WIDE = { width: 1360, height: 900 };
 const NARROW = { width: 390, height: 900 };

@@ -14,6 +14,7 @@ const PATHS = {
   plug: 'M7 2v4M13 2v4M5 6h10v3a5 5 0 01-10 0zM10 14v4',
   shield: 'M10 2l7 3c0 6-2 10-7 13-5-3-7-7-7-13zM7 9.5l2 2 4-4',
   sliders: 'M3 5h14M3 10h14M3 15h14M7 3v4M13 8v4M8 13v4',
+  copy: 'M7 7h10v10H7zM13 7V3H3v10h4',
   moon: 'M8 3a7 7 0 109 9 7 7 0 01-9-9',
   exit: 'M8 3H3v14h5M8 10h10M14 6l4 4-4 4',
   chevron: 'M8 5l5 5-5 5',

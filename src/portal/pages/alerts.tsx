@@ -23,6 +23,8 @@ const MEASURES: Readonly<Record<Measure, string>> = {
   setAsideFiles: 'Files of set-aside records',
   connectorsFailing: 'Nodes on which a connector is failing',
   pluginsFailing: 'Nodes on which a plugin is down or stalled',
+  mirrorProblems: 'Problems of a mirror',
+  mirrorLagSeconds: 'Mirror lag in seconds',
   nodeImpairments: 'Impaired nodes',
 };
 

@@ -15,7 +15,14 @@ import { bytes, count, duration, plural, time } from '../format.ts';
 
 type Lagging = MirrorSummary | MirroredTopic;
 
-const TONES = { copying: 'good', paused: 'warn', reversing: 'warn', failing: 'bad', stopped: 'bad', promoted: 'accent' } as const;
+const TONES = {
+  copying: 'good',
+  paused: 'warn',
+  reversing: 'warn',
+  failing: 'bad',
+  stopped: 'bad',
+  promoted: 'accent',
+} as const;
 const PROMOTIONS = { wait: 'Wait until everything is copied', force: 'Force: the source is gone' };
 
 const State = ({ state }: Pick<Lagging, 'state'>) => <Badge tone={TONES[state]}>{state}</Badge>;
@@ -64,14 +71,21 @@ const Promote = ({ name, topic }: { name: string; topic?: string }) => (
 
 async function verify(name: string): Promise<string> {
   const { topics } = await request<MirrorVerification>('POST', path`/mirrors/${name}/verify`);
-  for (const { topic, differences: [first] } of topics)
+  for (const {
+    topic,
+    differences: [first],
+  } of topics)
     if (first) throw new Error(`${topic}/${first.partition} at offset ${first.offset}: ${first.message}`);
   return 'Both sides are equal, as far as the copy has come.';
 }
 
 function Actions({ name, state }: MirrorStatus) {
   const change = (label: string) => (
-    <Action label={label} title={`${label} ${name}`} run={() => request('POST', path`/mirrors/${name}/${label.toLowerCase()}`)}>
+    <Action
+      label={label}
+      title={`${label} ${name}`}
+      run={() => request('POST', path`/mirrors/${name}/${label.toLowerCase()}`)}
+    >
       The topics stay read-only.
     </Action>
   );
@@ -107,7 +121,8 @@ const Details = (mirror: MirrorStatus) => (
       ['Last seen', time(mirror.sourceSeenAt)],
       ['Rate limit', mirror.bytesPerSecond > 0 ? `${bytes(mirror.bytesPerSecond)}/s` : 'None'],
       ...mirror.setAside.map(
-        ({ into, records }) => [`${plural(records, 'record')} set aside`, <Links to="topics" names={[into]} />] as const,
+        ({ into, records }) =>
+          [`${plural(records, 'record')} set aside`, <Links to="topics" names={[into]} />] as const,
       ),
       ['Notes', mirror.notes.join('; ') || 'None'],
     ]}
@@ -118,7 +133,7 @@ export function MirrorPage({ name }: { name: string }) {
   const { data: mirror, error } = useApi<MirrorStatus>(path`/mirrors/${name}`);
   if (mirror === undefined) return <Pending error={error} />;
   return (
-    <Page title={name} parent={['mirrors', 'Mirrors']} error={error} actions={<Actions {...mirror} />}>
+    <Page title={name} parent={['Mirrors', '#/mirrors']} error={error} actions={<Actions {...mirror} />}>
       <Card>
         <Details {...mirror} />
       </Card>

@@ -95,6 +95,7 @@ class Sites {
       const [reply] = yield* cluster.pipeline(client, [job ? { ...first, action: 'wait', job } : first]);
       if (reply?.result !== undefined) return JSON.parse(reply.result);
       job = reply?.job;
+      if (reply) cluster.trace(`mirror ${action}: ${reply.progress}`);
       if (!reply) yield* cluster.reconnect(client);
     }
   }
@@ -252,14 +253,14 @@ class Sites {
     });
   }
 
-  /** Reads with read_uncommitted, which would show aborted records. */
+  /** Ignores the list of aborted transactions, as a read_uncommitted consumer does. */
   *#read(name: string): Task<Map<number, string>> {
     const { cluster } = this.#run;
     const [{ id: topic }, end] = [yield* this.#local(name), yield* this.#end(name)];
     const values = new Map<number, string>();
     for (let offset = id<Offset>(0); offset < end; yield* cluster.sleep(10)) {
       const add = [{ topic, partition, offset, bytesMax: 1_000_000 }];
-      const limits = { bytesMin: 0, bytesMax: 1_000_000, waitMs: 0, uncommitted: true };
+      const limits = { bytesMin: 1, bytesMax: 1_000_000, waitMs: 1_000 };
       const client = cluster.client(`reader-${name}`);
       const { parts } = yield* cluster.call(client, { call: 'fetch', session: 0, add, drop: [], ...limits });
       client.leave(false);

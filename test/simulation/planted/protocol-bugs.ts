@@ -1,4 +1,4 @@
-/** Bugs that the MQTT, AMQP, RocketMQ, Kafka transaction and backup workloads of the cluster simulation must catch. */
+/** Bugs that the MQTT, AMQP, RocketMQ, Kafka transaction, backup and mirror workloads of the cluster simulation must catch. */
 import type { PlantedBug } from './bugs.ts';
 
 const caughtBy = (workload: string, bugs: readonly PlantedBug[]): PlantedBug[] =>
@@ -216,4 +216,49 @@ const backup = caughtBy('backup', [
   },
 ]);
 
-export const protocolBugs: readonly PlantedBug[] = [...mqtt, ...amqp, ...rocketmq, ...transactions, ...backup];
+const mirror = caughtBy('mirror', [
+  {
+    name: 'a new leader appends an epoch marker',
+    file: 'actors/partition/replication/store.ts',
+    old: 'return this.#parts.appends.mirror.isCopy;',
+    planted: 'return false;',
+    why: 'the marker takes the offset of a source record',
+  },
+  {
+    name: 'a new leader waits for a batch of its own',
+    file: 'src/replication/leader.ts',
+    old: 'else if (isCopy) store.commit(end);',
+    planted: '',
+    why: 'the tail of an idle topic stays unreadable',
+  },
+  {
+    name: 'aborted batches are copied',
+    file: 'src/mirror/batches.ts',
+    old: 'aborting.has(producer)',
+    planted: 'false',
+    why: 'aborted records become visible',
+  },
+  {
+    name: 'clients may write',
+    file: 'actors/partition/write/appends.ts',
+    old: 'this.mirror.writeRefusal',
+    planted: 'null',
+    why: "a client's record takes the offset of a source record",
+  },
+  {
+    name: 'group offsets pass the copy',
+    file: 'actors/mirror/manager/groups.ts',
+    old: 'Math.min(offset, end)',
+    planted: 'offset',
+    why: 'after a forced promotion, the group skips new records',
+  },
+]);
+
+export const protocolBugs: readonly PlantedBug[] = [
+  ...mqtt,
+  ...amqp,
+  ...rocketmq,
+  ...transactions,
+  ...backup,
+  ...mirror,
+];
