@@ -14,20 +14,25 @@ export interface WorkerProcess<Out> {
   readonly ended: Promise<string>;
 }
 
-/**
- * The module must call `enforceLimits`. Its output goes to this process's standard error.
- * @param isSealed gives it no environment, and discards its output.
- */
+export interface ProcessOptions {
+  /** Gives it no environment, and discards its output. */
+  readonly isSealed?: boolean;
+  /** It holds thousands of small objects at a time, which a larger young generation frees without copying them. */
+  readonly worksInBulk?: boolean;
+}
+
+/** The module must call `enforceLimits`. Its output goes to this process's standard error. */
 export function startWorkerProcess<In, Out extends object>(
   module: URL,
   memoryBytes: number,
   receive: (message: In) => void,
-  isSealed = false,
+  { isSealed = false, worksInBulk = false }: ProcessOptions = {},
 ): WorkerProcess<Out> {
+  const semiSpaceMib = worksInBulk && memoryBytes >= 512 * MIB ? 32 : 8;
   const output = isSealed ? 'ignore' : 2;
   const child = fork(fileURLToPath(module), [String(memoryBytes)], {
     // V8 must collect garbage well before the process reaches its limit.
-    execArgv: [`--max-old-space-size=${Math.floor(memoryBytes / MIB / 2)}`, '--max-semi-space-size=8'],
+    execArgv: [`--max-old-space-size=${Math.floor(memoryBytes / MIB / 2)}`, `--max-semi-space-size=${semiSpaceMib}`],
     serialization: 'advanced',
     stdio: ['ignore', output, output, 'ipc', 'pipe'],
     ...(isSealed && { env: {} }),

@@ -69,7 +69,7 @@ const NO_HEADERS: readonly RecordHeader[] = [];
 
 /** Converts any form of `headers` to record headers. */
 export function recordHeaders(headers: OutgoingMessage['headers']): readonly RecordHeader[] {
-  if (headers === undefined || headers === null) return NO_HEADERS;
+  if (headers === undefined || headers === null || (Array.isArray(headers) && headers.length === 0)) return NO_HEADERS;
   const entries = Array.isArray(headers) || headers instanceof Map ? [...headers] : Object.entries(headers);
   return entries.map((entry) => {
     const [key, value] = Array.isArray(entry) ? entry : [entry?.key, entry?.value];

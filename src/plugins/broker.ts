@@ -1,4 +1,5 @@
 /** Requests from the plugin host and its workers to the broker's actors. A refusal is thrown as a CallboardError. */
+import { setTimeout } from 'node:timers/promises';
 import { type CatalogResponse, catalogAddress } from '../../actors/catalog/contract.ts';
 import { coordinatorAddress, type GroupRequest } from '../../actors/coordinator/contract.ts';
 import type { Refused } from '../../actors/messaging/request-tracker.ts';
@@ -30,6 +31,9 @@ type OfType<Union, Type> = Extract<Union, { readonly type: Type }>;
 
 /** Long polls end before a request's 30 s timeout. */
 export const LONG_POLL_MS = 20_000;
+
+const EXISTS_RETRY_MS = 50;
+const EXISTS_ATTEMPTS_MAX = 40;
 
 export const faultOf = (error: unknown): Fault =>
   error instanceof CallboardError && isFaultCode(error.code)
@@ -112,10 +116,14 @@ export class Broker {
         : this.ask(catalog, { type: 'alter', name, partitions, settings: {} }));
       return topic;
     } catch (error) {
-      // Another partition's consumer may have been first.
-      const topic = await find();
-      if (topic === null || topic.partitions.length < partitions) throw error;
-      return topic;
+      // Another partition's consumer may have been first, and this node may not know its topic yet.
+      const attemptsMax = faultOf(error).code === 'TOPIC_EXISTS' ? EXISTS_ATTEMPTS_MAX : 1;
+      for (let attempt = 1; ; attempt++) {
+        const topic = await find();
+        if (topic !== null && topic.partitions.length >= partitions) return topic;
+        if (attempt === attemptsMax) throw error;
+        await setTimeout(EXISTS_RETRY_MS);
+      }
     }
   }
 

@@ -20,21 +20,20 @@ function rowOf(id: number) {
   return { ...row, note: 'x'.repeat(200 - JSON.stringify(row).length) };
 }
 
-/** The processor time of the whole machine in µs, which has that of the node, its plugins and the database. Linux only. */
-async function machineMicros(): Promise<number> {
-  const [user = 0, nice = 0, system = 0] = (await readFile('/proc/stat', 'utf8').catch(() => ''))
-    .split(/\s+/)
-    .slice(1)
-    .map(Number);
-  return 10_000 * (user + nice + system);
+/** The processor time of a process and its descendants in µs. Only Linux tells. */
+async function processorMicros(pid: number | string): Promise<number> {
+  const read = (file: string) => readFile(`/proc/${pid}/${file}`, 'utf8').catch(() => '');
+  const [user = 0, system = 0] = (await read('stat')).split(') ')[1]?.split(' ').slice(11).map(Number) ?? [];
+  const children = await Promise.all(((await read(`task/${pid}/children`)).match(/\d+/g) ?? []).map(processorMicros));
+  return children.reduce((sum, micros) => sum + micros, 10_000 * (user + system));
 }
 
 async function measure(name: string, work: () => Promise<unknown>): Promise<void> {
-  const [startedAt, before] = [performance.now(), await machineMicros()];
+  const [startedAt, before] = [performance.now(), await processorMicros(node.pid)];
   await work();
   const rate = Math.round((1_000 * RECORDS) / (performance.now() - startedAt)).toLocaleString('en');
-  const micros = ((await machineMicros()) - before) / RECORDS;
-  console.log(`${name.padEnd(16)}${rate.padStart(9)} records/s  ${micros.toFixed(1)} µs of CPU each`);
+  const micros = ((await processorMicros(node.pid)) - before) / RECORDS;
+  console.log(`${name.padEnd(16)}${rate.padStart(9)} records/s, ${micros.toFixed(1)} µs of the node's CPU each`);
 }
 
 await using cleanup = new AsyncDisposableStack();

@@ -99,7 +99,11 @@ needs('long', 'postgres').serial(
     );
     const [end] = await admin.offsets('plugin.connector-db.dlq', 'end');
     const letters = await deadLetters('db', end?.offset ?? 0);
-    t.deepEqual(new Set(letters.map(({ key }) => Number(key))), new Set(all.filter((id) => id % 100 === 99)));
+    const refused = [...new Set(letters.map(({ key }) => Number(key)))].sort((one, other) => one - other);
+    t.deepEqual(
+      refused,
+      all.filter((id) => id % 100 === 99),
+    );
     const firstOfEachKey = [...new Map(receiver.requests.map(({ key, body }) => [key, body])).values()];
     t.deepEqual(idsOf(firstOfEachKey.flatMap((body) => JSON.parse(String(body)))), all);
     t.log(

@@ -10,6 +10,7 @@ const HISTORY: ReadonlySet<string> = new Set(Object.values(DEAD_LETTER));
 const PLACE = /^callboard(-route$|\.ticket)/;
 
 function headersOf({ message, topic }: ConnectorRecord): ReceivedMessage['headers'] {
+  if (message.headers.length === 0) return message.headers;
   const isRedriven = topic !== message.topic;
   return message.headers.filter(({ key }) => !PLACE.test(key) && !(isRedriven && HISTORY.has(key)));
 }
@@ -58,9 +59,12 @@ export const topicSink = defineSink({
           if (routeOf === undefined && all.length > 0) await context.findTopic(name);
           const routes = routeOf && (await textsOf(routeOf, all, stopAt));
           const keys = keyOf && (await textsOf(keyOf, all.slice(0, routes?.length), stopAt));
-          for (const [index, record] of all.slice(0, (keys ?? routes)?.length).entries()) {
+          const count = (keys ?? routes ?? all).length;
+          for (let index = 0; index < count; index++) {
+            const record = all[index] as ConnectorRecord;
             const { message, value } = record;
-            const [suffix = '', newKey = message.key] = [routes?.[index], keys?.[index]];
+            const suffix = routes?.[index] ?? '';
+            const newKey = keys?.[index] ?? message.key;
             const topic = routes ? name.slice(0, -1) + suffix : name;
             const timestamp = message.timestamp < 0 ? context.now() : message.timestamp;
             if (suffix instanceof Error) refuse(message, `route: ${suffix.message}`);

@@ -65,7 +65,9 @@ export class Sandbox {
 
   async #start(): Promise<WorkerProcess<SandboxRequest>> {
     const receive = (outcomes: Outcome[]): void => this.#settle(outcomes);
-    const started = startWorkerProcess<Outcome[], SandboxRequest>(PROCESS_URL, MEMORY_BYTES, receive, true);
+    const started = startWorkerProcess<Outcome[], SandboxRequest>(PROCESS_URL, MEMORY_BYTES, receive, {
+      isSealed: true,
+    });
     void started.ended.then((reason) => {
       this.#process = undefined;
       this.#settle(reason);

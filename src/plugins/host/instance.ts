@@ -44,9 +44,10 @@ export class PluginInstance {
 
   constructor(options: WorkerOptions, services: HostServices) {
     this.#services = services;
-    this.#process = startWorkerProcess<FromWorker, ToWorker>(WORKER_URL, options.memoryBytes, (message) =>
-      this.#receive(message),
-    );
+    const receive = (message: FromWorker): void => this.#receive(message);
+    this.#process = startWorkerProcess(WORKER_URL, options.memoryBytes, receive, {
+      worksInBulk: options.isBuiltIn === true,
+    });
     this.ended = this.#process.ended;
     const timer = setInterval(() => this.#checkResponsive(), PING_MS);
     this.loaded = new Promise((resolve) => {
