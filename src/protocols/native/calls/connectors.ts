@@ -84,7 +84,7 @@ const result = struct<SampleResult>({
 });
 
 export const connectors: Call<'connectors'> = {
-  kind: 111,
+  kind: 114,
   request: plain<'connectors', ConnectorsRequest>(
     'connectors',
     struct<Omit<ConnectorsRequest, 'call'>>({
