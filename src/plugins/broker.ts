@@ -101,6 +101,13 @@ export class Broker {
     return topic;
   }
 
+  async topics(): Promise<readonly Topic[]> {
+    const response: OfType<MetadataResponse, 'topics'> = await this.ask(metadataCacheAddress(this.node, 0), {
+      type: 'list',
+    });
+    return response.topics;
+  }
+
   /** Creates or widens a topic that a plugin needs for itself, also if the node allows no auto-creation. */
   async ensureTopic(name: string, partitions: number, settings: Partial<TopicSettings>): Promise<Topic> {
     const catalog = catalogAddress(this.node);

@@ -198,7 +198,8 @@ export interface SinkContext<Inbox = never, Options = UntypedOptions> extends Ac
   /** Makes a message a dead letter, with the commit that passes it. */
   reject(message: ReceivedMessage, error?: unknown): void;
   /**
-   * Adds a message to the next commit. If its topic refuses it, `source` is rejected, and nothing that was staged for
+   * Adds a message to the next commit, until which its bytes must not change.
+   * If its topic refuses it, `source` is rejected, and nothing that was staged for
    * `source` is stored. Without `source`, the commit fails. It needs `commit: 'transaction'` or `'manual'`.
    */
   stage(message: OutgoingMessage, source?: ReceivedMessage): void;
@@ -295,7 +296,7 @@ export interface Plugin<Inbox = never, Options = UntypedOptions> extends Behavio
   /** Replaces `consume` for a target that may be down, keeps its own offsets, or is written only now and then. */
   readonly sink?: {
     readonly topics: Topics;
-    /** Where to start in a partition without a committed offset. Default: `begin`. */
+    /** Where to start in the partitions that exist when it first runs. Later ones are read whole. Default: `begin`. */
     readonly from?: 'begin' | 'end';
     /** Messages per call. Default: 500. */
     readonly batchMax?: number;

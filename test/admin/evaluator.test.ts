@@ -58,3 +58,16 @@ test('a plugin that fails on one node for a minute fires the default alert', (t)
   t.like(state.events, [{ state: 'firing', subject: 'a', at: 60_000 }]);
   t.is(state.events.length, 1);
 });
+
+test('a disabled plugin has no value, so that its alert clears at once', (t) => {
+  const samples = [
+    ['plugin_up', ['off'], 0],
+    ['plugin_failing', ['off'], 0],
+    ['plugin_up', ['down'], 0],
+    ['plugin_failing', ['down'], 1],
+  ];
+  t.deepEqual(
+    [...MEASURES.pluginsFailing.read({ samples, complete: true } as unknown as Snapshot).values],
+    [['down', 1]],
+  );
+});

@@ -1,4 +1,7 @@
 /** Rules between topics on one node. */
+import { mkdtemp, rm } from 'node:fs/promises';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
 import test from 'ava';
 import { Kafka } from 'kafkajs';
 import { needs } from '../support/optional.ts';
@@ -120,3 +123,21 @@ needs('ci')(
     t.regex((await status('copy', ({ missed }) => missed === 2)).lastError, /offsets 1 to 2 of in\/0 were deleted/);
   },
 );
+
+needs('ci')('start: end skips what exists, but nothing of a topic or partition that is created later', async (t) => {
+  const data = await mkdtemp(join(tmpdir(), 'callboard-connectors-'));
+  t.teardown(() => rm(data, { recursive: true }));
+  const settings = { data, 'topics.engine': 'local' } as const;
+  const before = await startConnectors(t, {}, settings);
+  await before.send('in.old', ['skipped']);
+  await before.node.stop();
+  const tail = { from: { topic: 'in.*', start: 'end' }, to: { topic: 'out' } };
+  const { client, send, admin, caughtUp } = await startConnectors(t, { tail }, settings);
+  await caughtUp('tail');
+  await admin.pauseConnector('tail');
+  await send('in.new', ['new topic']);
+  await admin.alterTopic('in.old', { partitions: 2 });
+  await client.producer().send({ topic: 'in.old', partition: 1, value: 'new partition' });
+  await admin.resumeConnector('tail');
+  t.deepEqual((await readTexts(client, 'out', 2)).sort(), ['new partition', 'new topic']);
+});

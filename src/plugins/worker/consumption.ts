@@ -5,8 +5,14 @@ import type { Offset, PartitionId } from '../../model/ids.ts';
 import { ConsumerCursor, type ConsumerTools, Stalls } from './consumer.ts';
 import { type Ledger, openGroupLedger } from './ledger.ts';
 import { SinkCursor } from './sink.ts';
+import { DurableState } from './state.ts';
 import type { Cursor, TailedSource } from './tailer.ts';
 import { Task } from './transaction-ledger.ts';
+
+interface Start {
+  readonly topics: string;
+  readonly partition: number;
+}
 
 export class Consumption implements TailedSource {
   readonly stalls: Stalls;
@@ -52,8 +58,29 @@ export class Consumption implements TailedSource {
     return new ConsumerCursor(this.#tools, this.stalls, partition, ledger);
   }
 
-  #openLedger(partition: LedPartition, restartAt: Offset | null): Promise<Ledger> {
+  /**
+   * For a sink that starts at the end: the newest partition when it first ran on these topics. Later ones have higher
+   * ids, and are read from their beginning, because messages can arrive before the sink has opened them.
+   */
+  async lastSkippedPartition(): Promise<number> {
     const { broker, plan } = this.#tools;
+    if (plan.sink === undefined || plan.from === 'begin') return Number.POSITIVE_INFINITY;
+    const state = new DurableState(broker, `plugin-start/${plan.group}`);
+    const topics = plan.patterns.join();
+    const known = await state.get<Start>('start');
+    if (known?.topics === topics) return known.partition;
+    const partition = (await broker.topics()).reduce(
+      (last, { partitions }) => Math.max(last, partitions.at(-1) ?? -1),
+      -1,
+    );
+    return (await state.update<Start>('start', (other) => (other?.topics === topics ? other : { topics, partition })))
+      .partition;
+  }
+
+  async #openLedger(partition: LedPartition, restartAt: Offset | null): Promise<Ledger> {
+    const { broker, plan: declared } = this.#tools;
+    const plan =
+      partition.id > (await this.lastSkippedPartition()) ? { ...declared, from: 'begin' as const } : declared;
     if (!plan.isTransactional) return openGroupLedger(broker, plan, partition, restartAt);
     const key = plan.isSingleton ? null : partition.id;
     const task = this.#tasks.get(key) ?? new Task({ broker, plan, timeoutMs: this.#transactionMs }, partition);

@@ -41,15 +41,15 @@ interface Pending {
 const copyOf = (payload: OutgoingMessage['value']): Buffer | null =>
   payload === undefined || payload === null ? null : Buffer.from(payload);
 
-/** Copies the key and the value, because the plugin may reuse its buffers before they are sent. */
-export function draftOf(message: OutgoingMessage, now: number): Draft {
+/** @param bytesOf by default copies the key and the value, because the plugin may reuse its buffers before they are sent. */
+export function draftOf(message: OutgoingMessage, now: number, bytesOf = copyOf): Draft {
   const invalid = checkMessage(message) ?? checkMembers(message);
   if (invalid !== null) throw invalid;
   refuseDeduplication(message, "a plugin's message");
   const { topic, key, value, headers, partition, timestamp = now } = message;
   expect(checkName('topic', topic).ok, 'topic', topic, 'a topic name');
   expect(partition === undefined || Number.isInteger(partition), 'partition', partition, 'a whole number');
-  const content = { topic, key: copyOf(key), value: copyOf(value), headers: recordHeaders(headers), timestamp };
+  const content = { topic, key: bytesOf(key), value: bytesOf(value), headers: recordHeaders(headers), timestamp };
   return partition === undefined ? content : { ...content, partition: partition as PartitionIndex };
 }
 

@@ -21,6 +21,7 @@ export type TimedContent = MessageContent & { readonly timestamp: number };
 
 export function toBuffer(payload: Payload): Buffer | null {
   if (typeof payload === 'string') return Buffer.from(payload);
+  if (Buffer.isBuffer(payload)) return payload;
   return payload ? Buffer.from(payload.buffer, payload.byteOffset, payload.length) : null;
 }
 

@@ -118,6 +118,8 @@ export class RunningPlugin {
   /** @param stalls those that the plugin's previous process left. */
   async start(stalls: readonly Stall[]): Promise<void> {
     this.consumption?.stalls.restore(stalls);
+    // If this fails, opening a partition tries again.
+    await Promise.allSettled([this.consumption?.lastSkippedPartition()]);
     if (await this.actor.start()) await this.singleton?.follow();
   }
 

@@ -88,7 +88,7 @@ export class Singleton {
     );
     this.#retryAt = clock.now() + waitMs;
     this.error = reason;
-    api.log.warn(`retrying in ${waitMs} ms: ${reason}`);
+    api.log.warn(`${reason} (retrying in ${waitMs} ms)`);
   }
 
   #contextOf(signal: AbortSignal): SingletonContext<unknown, unknown> {

@@ -16,7 +16,7 @@ import { deadLettersOf } from './dead-letters.ts';
 import { type AnyPlugin, expect } from './definition.ts';
 import type { Ledger } from './ledger.ts';
 import { type Draft, draftOf, type Output } from './publisher.ts';
-import { inBatches, offsetAfter } from './records.ts';
+import { inBatches, offsetAfter, toBuffer } from './records.ts';
 import { StoreView } from './store.ts';
 import type { Cursor } from './tailer.ts';
 
@@ -155,7 +155,7 @@ export class SinkCursor implements Cursor {
       stage(message: OutgoingMessage, source?: ReceivedMessage) {
         checkOpen();
         if (!isTransactional) throw new TypeError('context.stage needs sink.commit: transaction or manual');
-        session.drafts.push(draftOf(message, now));
+        session.drafts.push(draftOf(message, now, toBuffer));
         session.sources.push(source);
       },
       stopAt: (offset) => {
@@ -236,6 +236,6 @@ export class SinkCursor implements Cursor {
     this.#retryAt = clock.now() + waitMs;
     this.#stalls.set({ ...stall, error: errorText(error) });
     api.count('consume_failures');
-    api.log.warn(`retrying ${stall.place} offset ${stall.offset} in ${waitMs} ms: ${errorText(error)}`);
+    api.log.warn(`${errorText(error)} (retrying ${stall.place} offset ${stall.offset} in ${waitMs} ms)`);
   }
 }

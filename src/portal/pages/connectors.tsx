@@ -14,7 +14,7 @@ const TONES = {
   retrying: 'bad',
   paused: undefined,
 } as const;
-const ERROR_CHARS_SHOWN = 60;
+const ERROR_CHARS_SHOWN = 80;
 
 function action({ name, state }: ConnectorStatus) {
   const label = state === 'paused' ? 'Resume' : 'Pause';
@@ -38,7 +38,7 @@ function detail({ nodes, problems, lastError, lastErrorAt, deadLetterTopic, dead
         ['Last error', lastError === '' ? 'None' : `${time(lastErrorAt)}: ${lastError}`],
         [
           'Messages',
-          `${count(status.written)} written, ${count(status.filtered)} filtered out, ${count(status.missed)} missed`,
+          `${count(status.written)} written, ${count(status.filtered)} filtered out, ${count(deadLetters)} dead letters, ${count(status.missed)} missed`,
         ],
         [
           'Dead-letter topic',
@@ -70,7 +70,6 @@ export const ConnectorsPage = () => (
         ['To', ({ to }) => to || '–', 'code'],
         ['Lag', ({ lag }) => count(lag), 'number', 'lag'],
         ['Rate', ({ rate }) => `${compact(rate)}/s`, 'number', 'rate'],
-        ['Dead letters', ({ deadLetters }) => count(deadLetters), 'number', 'deadLetters'],
         [
           'Last error',
           ({ lastError: text }) =>
