@@ -63,6 +63,15 @@ export function installClients(folder: string, say: (text: string) => void, vers
   return join(folder, name, '*');
 }
 
+/** @returns the class path of MirrorMaker 2. */
+export function installMirrorMaker(folder: string, say: (text: string) => void): string {
+  const parts = ['connect-mirror', 'connect-runtime', 'connect-json'].map((name) =>
+    dependency(APACHE, name, KAFKA_TOOLS),
+  );
+  once(folder, 'mirror-maker', say, (target) => maven(target, pom(parts.join(''), '')));
+  return join(folder, 'mirror-maker', '*');
+}
+
 /** Builds a folder atomically, unless it exists. */
 export function once(folder: string, name: string, say: (text: string) => void, make: (target: string) => void): void {
   const target = join(folder, name);
