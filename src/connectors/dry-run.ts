@@ -15,13 +15,13 @@ function outputOf(value: Uint8Array | null): SampleOutput {
   return isUtf8(bytes) ? { value: bytes.toString() } : { value: bytes.toString('base64'), base64: true };
 }
 
-/** A sink that only publishes is run for real, to show the topics and keys that it chooses. */
+/** A sink that writes local topics is run for real, to show the topics and keys that it chooses. */
 async function openPublisher(
   engine: Engine,
   context: ActorContext<never, unknown>,
 ): Promise<PartitionWriter | undefined> {
   const { sink } = engine.definition;
-  if (sink?.kind.commits !== 'transactions') return undefined;
+  if (sink?.kind.commits !== 'transactions' || sink.kind.writes === undefined) return undefined;
   const findTopic = async (name: string) => ({ name, partitions: 1, mqttPrefix: '', amqpExchange: '' });
   const started = await sink.kind.start(sink.options, { ...engine.contextOf(context), findTopic });
   return started.open({

@@ -135,7 +135,7 @@ export interface Sink {
 export interface SinkKind<Options = never> extends Kind<Options> {
   /**
    * `writes`: the offset is committed after each `write`. `checkpoints`: only by `checkpoint`, so the writer may buffer.
-   * `transactions`: together with what the writer publishes.
+   * `transactions`: after each `write`, together with the dead letters and what the writer publishes.
    */
   readonly commits: 'writes' | 'checkpoints' | 'transactions';
   /** Messages per `write`, which also has at most about 4 MiB. Default: 5,000. */

@@ -49,6 +49,11 @@ class UnchangedRecord implements ConnectorRecord, MapInput {
     this.data();
     return this.#json;
   }
+
+  release(): void {
+    this.#json = 'null';
+    this.#data = UNREAD;
+  }
 }
 
 class MappedRecord implements ConnectorRecord {

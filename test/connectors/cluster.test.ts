@@ -97,17 +97,14 @@ needs('long', 'postgres').serial(
       idsOf(rows.map(([id, place]) => ({ id, place }) as never)),
       all.filter((id) => id % 100 !== 99),
     );
-    const [end] = await admin.offsets('plugin.connector-db.dlq', 'end');
-    const letters = await deadLetters('db', end?.offset ?? 0);
-    const refused = [...new Set(letters.map(({ key }) => Number(key)))].sort((one, other) => one - other);
+    const refused = all.filter((id) => id % 100 === 99);
+    const letters = await deadLetters('db', refused.length);
     t.deepEqual(
+      letters.map(({ key }) => Number(key)).sort((one, other) => one - other),
       refused,
-      all.filter((id) => id % 100 === 99),
     );
     const firstOfEachKey = [...new Map(receiver.requests.map(({ key, body }) => [key, body])).values()];
     t.deepEqual(idsOf(firstOfEachKey.flatMap((body) => JSON.parse(String(body)))), all);
-    t.log(
-      `${count} messages, ${receiver.requests.length - firstOfEachKey.length} repeated requests, ${letters.length} dead letters`,
-    );
+    t.log(`${count} messages, ${receiver.requests.length - firstOfEachKey.length} repeated requests`);
   },
 );

@@ -106,7 +106,7 @@ withServer("a message's rows are stored together, also among hundreds of refusal
 });
 
 withServer('a database that lacks the table, is read-only or is down holds the connector back', async (t) => {
-  const { send, status, caughtUp } = await start(t, 'late', {});
+  const { send, status, caughtUp, admin } = await start(t, 'late', {});
   const retrying = (reason: RegExp) =>
     status('late', ({ state, problems }) => state === 'retrying' && reason.test(problems.join()));
   const setReadOnly = async (value: string) => {
@@ -124,6 +124,10 @@ withServer('a database that lacks the table, is read-only or is down holds the c
   await setReadOnly('off');
   await caughtUp('late');
   await server.crash();
+  t.like(await admin.testConnector('late', { samples: [{ value: '{"id":3}' }, { value: '3' }] }), [
+    { outcome: 'passed' },
+    { outcome: 'refused' },
+  ]);
   await send('late', [{ id: 3 }]);
   const shown = JSON.stringify(await retrying(/ECONNREFUSED/));
   t.false(shown.includes(PG_PASSWORD.slice(0, 8)), shown);

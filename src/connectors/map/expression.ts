@@ -18,6 +18,8 @@ export interface MapInput {
   /** @throws Refusal if the value is not JSON. */
   json(): string;
   data(): unknown;
+  /** Drops the parsed value, so that it does not survive a garbage collection for the rest of the batch. */
+  release?(): void;
   /** For `$result`. */
   readonly result?: Pick<MapInput, 'json'>;
 }
@@ -78,7 +80,9 @@ export class Expression {
     const waiting: (Prepared & { readonly index: number })[] = [];
     let [chars, waitingChars] = [0, 0];
     for (let index = 0; index < inputs.length && chars <= CALL_CHARS_MAX; index++) {
-      const outcome = this.#tryDirectly(inputs[index] as MapInput);
+      const input = inputs[index] as MapInput;
+      const outcome = this.#tryDirectly(input);
+      input.release?.();
       if (typeof outcome === 'string' || Array.isArray(outcome)) {
         outcomes.push(outcome);
         chars += charsOf(outcome);

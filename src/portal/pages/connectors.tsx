@@ -74,6 +74,7 @@ export const ConnectorsPage = () => (
           'Last error',
           ({ lastError: text }) =>
             text.length > ERROR_CHARS_SHOWN ? `${text.slice(0, ERROR_CHARS_SHOWN)}…` : text || '–',
+          'text',
         ],
         ['', action, 'actions'],
       ]}

@@ -38,7 +38,8 @@ export const postgresSink = defineSink({
     unknownFields: optional(oneOf('refuse', 'ignore'), 'refuse'),
     timeoutMs: optional(time(100, 120_000), 30_000),
   },
-  commits: 'writes',
+  // For the dead letters, which are then stored once too.
+  commits: 'transactions',
 
   check({ upsert, tombstones }, refuse) {
     if (tombstones === 'delete' && upsert.length === 0)
