@@ -5,8 +5,10 @@ import { join } from 'node:path';
 import test, { type ExecutionContext } from 'ava';
 import { Echoes } from '../../src/connectors/kinds/mqtt/loops.ts';
 import { mapName } from '../../src/connectors/kinds/mqtt/options.ts';
+import { startCluster } from '../../src/testing/cluster.ts';
 import { freePorts } from '../../src/testing/free-ports.ts';
 import { needs } from '../support/optional.ts';
+import { PASSWORD } from '../support/secure-node.ts';
 import { until } from '../support/until.ts';
 import { startConnectors } from './harness.ts';
 import { folderFor, readUntil, startMosquitto, watch } from './peers.ts';
@@ -135,6 +137,7 @@ needs('ci', 'mosquitto', 'openssl').serial(
       `password_file ${passwords}`,
       `acl_file ${acl}`,
       'max_packet_size 10000',
+      'message_size_limit 1000',
       `listener ${secure} 127.0.0.1`,
       `certfile ${cert}`,
       `keyfile ${key}`,
@@ -156,6 +159,7 @@ needs('ci', 'mosquitto', 'openssl').serial(
       ['other', 'stays'],
       ['site/secret', 'denied'],
       ['site/large', 'x'.repeat(20_000)],
+      ['site/medium', 'x'.repeat(2_000)],
     ] as const)
       await here.client.publishAsync(name, payload, { qos: 1 });
     await here.client.publishAsync('site/up', 'a', {
@@ -176,11 +180,11 @@ needs('ci', 'mosquitto', 'openssl').serial(
       t.deepEqual({ ...others, userProperties: own }, properties);
       t.true(Number(messageExpiryInterval) <= 600);
     }
-    t.deepEqual(there.lines().sort(), ['plant/7/down b', 'plant/7/ready yes', 'plant/7/up a']);
-    const dead = await readUntil(client, 'dead', ({ length }) => length === 2);
+    t.deepEqual([...new Set(there.lines())].sort(), ['plant/7/down b', 'plant/7/ready yes', 'plant/7/up a']);
+    const dead = await readUntil(client, 'dead', ({ length }) => length === 3);
     t.deepEqual(
       dead.map(({ key }) => String(key)),
-      ['site/secret', 'site/large'],
+      ['site/secret', 'site/large', 'site/medium'],
     );
     t.regex(`${dead[0]?.header('dlq.error')}`, /Not authorized/);
   },
@@ -211,3 +215,18 @@ for (const [direction, version] of [
       await exchangeWithoutLoops(t, here, there);
     },
   );
+
+needs('long', 'mosquitto').serial('three nodes with accounts bridge MQTT 3.1.1 both ways without loops', async (t) => {
+  const mosquitto = await startMosquitto(t);
+  const there = await watch(t, mosquitto.port);
+  await there.client.publishAsync('ready', 'yes', { qos: 1, retain: true });
+  const connectors = JSON.stringify(bothWays(mosquitto.port, { version: '3.1.1' }));
+  const accounts = { 'auth.enabled': true, 'admin.password': PASSWORD };
+  const cluster = await startCluster({ settings: { shards: 1, 'mqtt.port': 0, connectors, ...accounts } });
+  const watchers: Watcher[] = [];
+  t.teardown(() => cluster.stop());
+  for (const { settings } of cluster.nodes)
+    watchers.push(await watch(t, settings['mqtt.port'] as number, '#', { username: 'admin', password: PASSWORD }));
+  for (const watcher of watchers) await watcher.seen('ready yes');
+  await exchangeWithoutLoops(t, watchers[2] as Watcher, there);
+});

@@ -125,7 +125,14 @@ export async function duckdb(query: string): Promise<Record<string, unknown>[]> 
 
 /** An MQTT client that collects what `filter` matches, with the flags that it was published with. */
 export async function watch(t: ExecutionContext, port: number, filter = '#', options: IClientOptions = {}) {
-  const client = mqtt.connect({ host: '127.0.0.1', port, protocolVersion: 5, reconnectPeriod: 200, ...options });
+  const client = mqtt.connect({
+    host: '127.0.0.1',
+    port,
+    protocolVersion: 5,
+    reconnectPeriod: 200,
+    reconnectOnConnackError: true,
+    ...options,
+  });
   const packets: IPublishPacket[] = [];
   client.on('message', (_name, _payload, packet) => packets.push(packet)).on('error', () => {});
   t.teardown(() => client.endAsync(true));

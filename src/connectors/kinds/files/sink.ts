@@ -22,8 +22,8 @@ const OPTIONS = {
 };
 
 /** The shares of `plugin.memory` for encoded files and for the rows that wait for their row group. */
-const FILES_SHARE = 1 / 8;
-const ROWS_SHARE = 1 / 16;
+const FILES_SHARE = 1 / 16;
+const ROWS_SHARE = 1 / 32;
 
 /** The node's own credentials are not sent to another endpoint. */
 function storeSettings(options: OptionsOf<typeof OPTIONS>, node: RemoteSettings): RemoteSettings {

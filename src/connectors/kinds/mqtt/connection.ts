@@ -1,5 +1,6 @@
 /** Connects to the other MQTT broker, and finds out who it is. A connection is never resumed; the connector makes a new one. */
 import { createHash, randomBytes } from 'node:crypto';
+import type { Socket } from 'node:net';
 import type { IClientOptions, IConnackPacket, MqttClient } from 'mqtt';
 import { CLUSTER_PROPERTY } from '../../../model/mqtt/bridge.ts';
 import type { ConnectorContext } from '../../kind.ts';
@@ -14,6 +15,8 @@ const CLOSE_MS_MAX = 1_000;
 const DEFAULT_PORTS: Readonly<Record<string, string>> = { 'mqtt:': '1883', 'mqtts:': '8883' };
 /** Malformed packet, not authorized, invalid name, too large, invalid payload, no retained messages, no such QoS. */
 const MESSAGE_REASONS = new Set([0x81, 0x87, 0x90, 0x95, 0x99, 0x9a, 0x9b]);
+/** Mosquitto acknowledges a message over its `message_size_limit` with a reason that MQTT does not allow there. */
+const UNKNOWN_REASON = /Invalid pub(ack|rec) reason code/;
 /** MQTT 3 can refuse a message only by closing the connection, which may also have other causes. */
 const SILENT_CLOSES_MAX = 5;
 
@@ -46,6 +49,8 @@ export class Connection {
     client.on('error', (error: NodeJS.ErrnoException | Error) => {
       const { code = '' } = error as NodeJS.ErrnoException;
       if (this.connack !== undefined && ['ECONNRESET', 'EPIPE'].includes(code)) closed();
+      else if (UNKNOWN_REASON.test(error.message))
+        this.#end(new Disconnection('the broker refused the message, probably for its size', 1));
       else this.#end(error.message ? error : new Error(`failed to connect: ${code}`));
     });
     client.on('disconnect', ({ reasonCode = 0, properties }) => {
@@ -63,6 +68,7 @@ export class Connection {
   async open(): Promise<this> {
     const connected = new Promise<IConnackPacket>((resolve) => this.client.once('connect', resolve));
     this.client.connect();
+    (this.client.stream as Partial<Socket>).setNoDelay?.(true);
     this.connack = await this.lifetime.within(connected);
     return this;
   }
