@@ -1,12 +1,14 @@
 /** The AMQP shovel against RabbitMQ, and against another node's AMQP port. */
-import { mkdtempSync, rmSync } from 'node:fs';
+import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { type ConfirmChannel, connect as connectAmqp, type GetMessage } from 'amqplib';
 import test, { type ExecutionContext } from 'ava';
+import { issue } from '../../runtime/net/certificates.ts';
 import { startNode } from '../../src/node.ts';
 import { freePorts } from '../../src/testing/free-ports.ts';
 import { missing, needs } from '../support/optional.ts';
+import { PASSWORD } from '../support/secure-node.ts';
 import { until } from '../support/until.ts';
 import { startConnectors } from './harness.ts';
 import { readUntil, startRabbitmq } from './peers.ts';
@@ -150,3 +152,24 @@ needs('long').serial(
     t.regex(`${(await readUntil(client, 'dead', () => true))[0]?.header('dlq.error')}`, /larger than/);
   },
 );
+
+needs('ci').serial('a shovel logs in over TLS, and reports a certificate that it does not trust', async (t) => {
+  const authority = issue('test authority');
+  const own = issue('node', authority);
+  const [caFile, cert, key] = [authority.cert, own.cert, own.key].map((text, index) => {
+    writeFileSync(join(folder, `${index}.pem`), text);
+    return join(folder, `${index}.pem`);
+  }) as [string, string, string];
+  const secure = await freePorts();
+  const settings = { 'amqp.port': secure, 'tls.cert': cert, 'tls.key': key, 'auth.enabled': true };
+  const node = await startNode({ engine: 'memory', 'log.level': 'error', 'admin.password': PASSWORD, ...settings });
+  t.teardown(node.stop);
+  const amqp = { url: `amqps://localhost:${secure}`, username: 'admin', password: PASSWORD, exchange: 'amq.topic' };
+  const { send, status } = await startConnectors(t, {
+    trusting: { from: { topic: 'events' }, to: { amqp: { ...amqp, caFile } } },
+    wary: { from: { topic: 'events' }, to: { amqp } },
+  });
+  await send('events', ['unroutable']);
+  t.like(await status('trusting', ({ deadLetters, lastError }) => deadLetters > 0 || lastError), { lastError: '' });
+  t.regex((await status('wary', ({ lastError }) => lastError)).lastError, /certificate/);
+});

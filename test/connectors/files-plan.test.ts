@@ -116,6 +116,10 @@ test("neither a record's time nor a dead letter's topic leads outside the prefix
   await world.run(records, Number.POSITIVE_INFINITY, 3, 0);
   t.deepEqual(
     [...world.objects.keys()].map((key) => key.slice(0, key.lastIndexOf('/'))),
-    ['%2e./date=1970-01-01/hour=00', '%2e.%2f..%2fetc/date=9999-12-31/hour=23', '%/date=1970-01-01/hour=00'],
+    [
+      '%2e./record_date=1970-01-01/record_hour=00',
+      '%2e.%2f..%2fetc/record_date=9999-12-31/record_hour=23',
+      '%/record_date=1970-01-01/record_hour=00',
+    ],
   );
 });

@@ -1,7 +1,11 @@
 /** Parquet and JSON lines in a folder, as DuckDB reads them. */
+import { writeFileSync } from 'node:fs';
 import { pathToFileURL } from 'node:url';
 import avsc from 'avsc';
+import fc from 'fast-check';
 import protobuf from 'protobufjs';
+import type { ConnectorRecord } from '../../src/connectors/kind.ts';
+import { parquetEncoder } from '../../src/connectors/kinds/files/parquet.ts';
 import { framed } from '../filters/framed.ts';
 import { needs } from '../support/optional.ts';
 import { startConnectors } from './harness.ts';
@@ -121,7 +125,12 @@ needs('ci', 'duckdb')('DuckDB reads typed, evolving and untyped records from fil
       day: 'DATE',
       time: 'TIME',
     },
-    ...{ uuid: 'UUID', lines: 'STRUCT(sku VARCHAR, tags INTEGER[])[]', labels: 'MAP(VARCHAR, FLOAT)', date: 'DATE' },
+    ...{
+      uuid: 'UUID',
+      lines: 'STRUCT(sku VARCHAR, tags INTEGER[])[]',
+      labels: 'MAP(VARCHAR, FLOAT)',
+      record_date: 'DATE',
+    },
   });
   const [first, second, tombstone] = await query('*', 'orders');
   t.like(first, {
@@ -142,10 +151,10 @@ needs('ci', 'duckdb')('DuckDB reads typed, evolving and untyped records from fil
       next: null,
       note: null,
     },
-    ...{ __offset: true, _offset: 0, _key: 'k', _headers: '{"h":"v"}', date: '2031-05-06', hour: '07' },
+    ...{ __offset: true, _offset: 0, _key: 'k', _headers: '{"h":"v"}', record_date: '2031-05-06', record_hour: '07' },
   });
   t.like(second, { id: 1, note: 'new' });
-  t.like(tombstone, { id: null, _key_base64: '/w==', hour: '08' });
+  t.like(tombstone, { id: null, _key_base64: '/w==', record_hour: '08' });
   t.deepEqual(await query('id::TEXT AS id, kind, "at", n', 'events'), [
     { id: '18446744073709551615', kind: 'A', at: '2031-05-06 07:08:09.000005+00', n: null },
     { id: null, kind: null, at: null, n: [-1, 2] },
@@ -179,3 +188,44 @@ needs('ci', 'duckdb')('DuckDB reads typed, evolving and untyped records from fil
   });
   t.like(lines[5]?.json, { topic: 'raw', value: 'text' });
 });
+
+needs('ci', 'duckdb')(
+  'random values with nulls at every level of lists, maps and structs come back unchanged',
+  async (t) => {
+    type Typed = readonly [schema: object, values: fc.Arbitrary<unknown>];
+    const nullable = ([schema, values]: Typed): Typed => [schema, fc.option(values, { freq: 4 })];
+    const list = ([items, values]: Typed) => nullable([{ type: 'array', items }, fc.array(values, { maxLength: 3 })]);
+    const map = ([additionalProperties, values]: Typed) =>
+      nullable([{ type: 'object', additionalProperties }, fc.dictionary(fc.constantFrom('', 'key', 'é'), values)]);
+    const struct = (fields: Record<string, Typed>): Typed => {
+      const part = (index: 0 | 1) =>
+        Object.fromEntries(Object.entries(fields).map(([name, one]) => [name, one[index]]));
+      return [{ type: 'object', properties: part(0) }, fc.record(part(1) as Record<string, fc.Arbitrary<unknown>>)];
+    };
+    const text = nullable([{ type: 'string' }, fc.string({ unit: 'grapheme', maxLength: 30 })]);
+    const flag = nullable([{ type: 'boolean' }, fc.boolean()]);
+    const count = nullable([{ type: 'integer' }, fc.maxSafeInteger()]);
+    const inner = nullable(struct({ key: text, value: list(flag), list: map(count) }));
+    const [schema, values] = struct({
+      a: list(list(count)),
+      b: map(map(text)),
+      c: list(inner),
+      d: map(list(inner)),
+      'e.f': inner,
+    });
+    const rows = JSON.parse(JSON.stringify(fc.sample(values, { seed: 1, numRuns: 1_000 })));
+    const records = (rows as unknown[]).map((row, offset) => ({
+      message: { partition: 0, offset, timestamp: -1, key: null, headers: [] },
+      value: Buffer.from(JSON.stringify(row)),
+      schema: { id: 1, type: 'JSON', text: JSON.stringify(schema), references: [] },
+    })) as unknown as ConnectorRecord[];
+    const encoder = await parquetEncoder(records[0] as ConnectorRecord);
+    for (const [index, record] of records.entries()) {
+      encoder.prepare(record)();
+      if (index % 400 === 0) encoder.seal();
+    }
+    const file = `${folderFor(t)}/rows.parquet`;
+    writeFileSync(file, encoder.finish());
+    t.deepEqual(await duckdb(`SELECT a, b, c, d, "e.f" FROM '${file}' ORDER BY _offset`), rows);
+  },
+);

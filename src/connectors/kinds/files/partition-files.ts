@@ -145,7 +145,7 @@ export class PartitionFiles implements PartitionWriter {
     const hour = Math.min(LAST_HOUR, Math.max(0, Math.floor(message.timestamp / HOUR_MS)));
     if (hour !== this.#hour.number) {
       const time = new Date(hour * HOUR_MS).toISOString();
-      this.#hour = { number: hour, path: `date=${time.slice(0, 10)}/hour=${time.slice(11, 13)}` };
+      this.#hour = { number: hour, path: `record_date=${time.slice(0, 10)}/record_hour=${time.slice(11, 13)}` };
     }
     const { topicId, partition } = this.#partition;
     const name = `${this.#host.name}-${topicId}-${partition}-${String(this.#first).padStart(16, '0')}`;

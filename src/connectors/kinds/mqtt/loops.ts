@@ -31,6 +31,10 @@ export class Echoes {
   readonly #expected = new Map<string, { readonly digest: string; readonly until: number }>();
   readonly #idsByDigest = new Map<string, Set<string>>();
 
+  get isEmpty(): boolean {
+    return this.#expected.size === 0;
+  }
+
   expect(announcement: Announcement, now: number): void {
     for (const [id, digest] of announcement) {
       this.#forget(id);

@@ -122,7 +122,7 @@ function propertiesOf({ properties = {} }: IPublishPacket): Properties {
 /** Returns null for a message that came from here, or that the bridge no longer covers. */
 function inbound(
   packet: IPublishPacket,
-  { remote, version }: Connection,
+  { remote }: Connection,
   { remotePrefix, localPrefix, topics }: Options,
   context: SourceContext,
   { name: topic, mqttPrefix, own }: TopicInfo & { readonly own: string },
@@ -132,7 +132,7 @@ function inbound(
   const name = mapName(packet.topic, remotePrefix, localPrefix, topics);
   const properties = propertiesOf(packet);
   if (name === null || brokersPassed(properties.userProperties).includes(own)) return null;
-  if (version === 4 && echoes.take(digestOf(remote, packet.topic, payload), context.now())) return null;
+  if (!echoes.isEmpty && echoes.take(digestOf(remote, packet.topic, payload), context.now())) return null;
   properties.userProperties = withBroker(remote, properties.userProperties);
   const isUnderPrefix = isPrefix(mqttPrefix) && `${name}/`.startsWith(`${mqttPrefix}/`);
   return {
