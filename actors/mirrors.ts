@@ -137,6 +137,7 @@ class Mirrors implements Actor {
   /** Waits until the topics exist, and those of a reverse have been replaced. Both go on without a client. */
   *#begin(job: Job, sync: MirrorSync): Task<MirrorStatus> {
     const host = this.#host;
+    job.proceed('the mirror exists, and is creating its topics');
     yield* sync.round();
     yield* sync.copySchemas();
     for (;;) {

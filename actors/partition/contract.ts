@@ -128,6 +128,8 @@ type PartitionCall =
       readonly type: 'confirm';
       readonly request: number;
       readonly barrier?: boolean;
+      /** Refused unless this replica knows that the mirror with this id has made the topic read-only. */
+      readonly mirror?: string;
       /** For partition 0 of an ordered topic: the ends of batches that its other partitions have committed. */
       readonly committed?: readonly (readonly [partition: PartitionIndex, end: number])[];
     }

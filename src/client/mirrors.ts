@@ -1,6 +1,7 @@
 /** Manages mirrors: continuous copies of another cluster's topics with the same offsets. */
 import type { MirrorResults } from '../model/mirror/reports.ts';
 import { type MirrorAction, type MirrorOptions, type MirrorSpec, SPEC_NAMES } from '../model/mirror/spec.ts';
+import { COMMITTING } from '../requests/mirrors.ts';
 import { CallboardError, toError } from './errors.ts';
 import type { CallOptions } from './network/call.ts';
 import type { ReconnectingConnection } from './network/reconnecting-connection.ts';
@@ -97,7 +98,7 @@ export class MirrorAdmin {
         if (reply.result !== undefined) return JSON.parse(reply.result);
         job = reply.job;
         onProgress?.(reply.progress ?? '');
-        if (performance.now() > deadline)
+        if (performance.now() > deadline && reply.progress !== COMMITTING)
           throw new CallboardError(
             'TIMED_OUT',
             `mirror ${action} has not finished after ${timeoutMs} ms: ${reply.progress}`,

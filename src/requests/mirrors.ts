@@ -12,6 +12,9 @@ export interface MirrorRequest {
   readonly job?: string;
 }
 
+/** The progress of an action that is taking effect, and can no longer be abandoned. */
+export const COMMITTING = 'storing the change';
+
 export interface MirrorReply {
   readonly call: 'mirror';
   /** The action's `MirrorResults` as JSON, once it has finished. */

@@ -1,6 +1,5 @@
 /** Mirrors between two standalone nodes. The tests run side by side, each with a mirror and topics of its own. */
 import test from 'ava';
-import { deleteRecords } from '../../src/protocols/kafka/calls/delete-records.ts';
 import { offsetCommit } from '../../src/protocols/kafka/calls/offset-commit.ts';
 import { offsetFetch } from '../../src/protocols/kafka/calls/offset-fetch.ts';
 import { errors } from '../../src/protocols/kafka/faults.ts';
@@ -50,12 +49,6 @@ const committed = (groupId: string) =>
     async (wire) => (await wire.request(offsetFetch, 7, { groupId, topics: null }))?.topics[0]?.partitions[0],
   );
 
-const trim = (port: number, name: string, offset: number) =>
-  withWire(port, async (wire) => {
-    const topics = [{ name, partitions: [{ partitionIndex: 0, offset }] }];
-    return (await wire.request(deleteRecords, 1, { topics, timeoutMs: 5_000 }))?.topics[0]?.partitions[0]?.errorCode;
-  });
-
 test('a mirror copies records, partitions and settings, and is read-only until it is promoted', async (t) => {
   await old.admin.createTopic('plain', { partitions: 2, settings: { retentionMs: 123_456_789 } });
   const zipped = old.client.producer({ compression: 'gzip' });
@@ -75,7 +68,7 @@ test('a mirror copies records, partitions and settings, and is read-only until i
   const transactional = own.client.transactionalProducer({ transactionalId: 'plain' });
   await t.throwsAsync(transactional.transaction((tx) => tx.send({ topic: 'plain', value: 'x' })));
   t.is((await append(ownWire, 'plain', batch()))?.errorCode, errors.TOPIC_AUTHORIZATION_FAILED);
-  t.is(await trim(own.kafkaPort, 'plain', 1), errors.TOPIC_AUTHORIZATION_FAILED);
+  t.is(await own.trim('plain', 1), errors.TOPIC_AUTHORIZATION_FAILED);
   await t.throwsAsync(own.admin.alterTopic('plain', { partitions: 3 }), { message: /partitions cannot be changed/ });
   await t.throwsAsync(own.admin.alterTopic('plain', { settings: { retentionMs: 1 } }), { message: /retentionMs/ });
   await t.throwsAsync(own.admin.deleteTopic('plain'), { message: /cannot be deleted/ });
@@ -151,12 +144,12 @@ test('a creation that cannot work changes nothing', async (t) => {
 
 test("the copy starts where the source does, and stops when the source's retention overtakes it", async (t) => {
   for (const value of 'abc') await old.send('late', value);
-  await trim(old.kafkaPort, 'late', 2);
+  await old.trim('late', 2);
   await mirror('late');
   t.deepEqual(await recordsIn(own.client, 'late'), ['2:c']);
   await own.mirrors.pause('late');
   for (const value of 'def') await old.send('late', value);
-  await trim(old.kafkaPort, 'late', 5);
+  await old.trim('late', 5);
   await own.mirrors.resume('late');
   t.like(await problemOf(own.client, 'late'), { cause: 'overtaken', topic: 'late', partition: 0 });
   t.regex(await (await fetch(`${own.url}/metrics`)).text(), /mirror_problems\{.*late.*overtaken.*\} 1/);

@@ -5,7 +5,9 @@ import { join } from 'node:path';
 import { cli } from '../../src/cli/index.ts';
 import { type Client, connect } from '../../src/client/index.ts';
 import { type NodeOptions, startNode } from '../../src/node.ts';
+import { deleteRecords } from '../../src/protocols/kafka/calls/delete-records.ts';
 import { testConsole, testDependencies } from '../support/console.ts';
+import { Wire } from '../support/kafka/wire.ts';
 import { until } from '../support/until.ts';
 
 export async function site(options: NodeOptions = {}) {
@@ -18,7 +20,7 @@ export async function site(options: NodeOptions = {}) {
   const producer = client.producer({ lingerMs: 0 });
   return {
     client,
-    data,
+    server,
     admin: client.admin(),
     mirrors: client.admin().mirrors,
     kafkaPort: node.kafka?.port ?? 0,
@@ -27,6 +29,13 @@ export async function site(options: NodeOptions = {}) {
     send: (topic: string, ...values: string[]) =>
       producer.sendBatch(values.map((value) => ({ topic, value, partition: 0 }))),
     run: (...args: string[]) => mirrorCli(['--server', server, ...args]),
+    /** Deletes the records of partition 0 before `offset`, and returns Kafka's error code. */
+    async trim(name: string, offset: number) {
+      const wire = await Wire.connect(node.kafka?.port ?? 0);
+      const topics = [{ name, partitions: [{ partitionIndex: 0, offset }] }];
+      const response = await wire.request(deleteRecords, 1, { topics, timeoutMs: 5_000 }).finally(() => wire.end());
+      return response?.topics[0]?.partitions[0]?.errorCode;
+    },
     async stop() {
       await client.close();
       await node.stop();

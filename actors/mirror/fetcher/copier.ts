@@ -19,6 +19,7 @@ const FETCH_WAIT_MS = 500;
 const FETCH_BYTES_MAX = 4 * MIB;
 const PARTITION_BYTES_MIN = MIB;
 const PARTITIONS_PER_FETCH_MAX = 2_000;
+const PARTITIONS_PER_MS = 20;
 /** The other partitions go on without one whose append takes longer. */
 const APPEND_WAIT_MS = 500;
 
@@ -159,6 +160,9 @@ export class Copier {
     const startedAt = this.#host.context.monotonic();
     const parts = yield* this.#source.fetch(leader, places, { waitMs, bytesMax, partitionBytesMax });
     const bytes = parts.reduce((sum, part) => sum + part.bytes.length, 0);
+    // A request lists every partition, so with many of them, records gather a little before the next one.
+    if (places.length >= PARTITIONS_PER_MS && bytes < bytesMax / 2)
+      yield* this.#host.sleep(places.length / PARTITIONS_PER_MS);
     if (rate > 0) this.#paidAt = Math.max(this.#paidAt, startedAt) + (1_000 * bytes) / rate;
     return parts;
   }

@@ -77,7 +77,8 @@ export function translateConfigs(
       Object.assign(settings, parsed.value.settings);
       Object.assign(configText, parsed.value.configText);
       const inForce = config?.show(settings as TopicSettings);
-      if (inForce !== config?.normalize(value) && configSource === configSources.topic)
+      const isExact = name === 'cleanup.policy' || inForce === config?.normalize(value);
+      if (!isExact && configSource === configSources.topic)
         notes.push(`${name}=${shown(value)} takes effect as ${inForce}`);
     } else if (isMirrored || configSource === configSources.topic)
       notes.push(`${name.slice(0, 100)}=${shown(value)} is not copied`);

@@ -84,6 +84,10 @@ export class KafkaConnection {
     });
   }
 
+  get isIdle(): boolean {
+    return this.#waiting.length === 0;
+  }
+
   /** The highest version that both sides have, within the given range. */
   versionOf(call: AnyCall, least = call.versions[0], most = call.versions[1]): number {
     const { minVersion = 0, maxVersion = -1 } = this.#versions.get(call.key) ?? {};

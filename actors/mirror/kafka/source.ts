@@ -186,7 +186,8 @@ export class Source {
       };
     });
     // A broker that is cut off from its cluster keeps answering, so the next request may try another.
-    if (described.some(({ partitions }) => partitions.some(({ leader }) => leader < 0))) connection.close();
+    if (connection.isIdle && described.some(({ partitions }) => partitions.some(({ leader }) => leader < 0)))
+      connection.close();
     return new Map(described.map((topic) => [topic.name, topic]));
   }
 

@@ -147,7 +147,7 @@ export function* createMirror(host: MirrorHost, job: Job, name: string, spec: Mi
     { ...(tls && { tls }), ...(sasl && { sasl }), ...(schemas && { schemas }) },
     true,
   );
-  job.proceed('creating the topics');
+  yield* job.commit();
   yield* host.write([formatDocument(5, 'mirrors')], FORMATS_DOCUMENTS);
   yield* host.write([write(mirror)]);
 }
@@ -167,7 +167,7 @@ export function* alterMirror(host: MirrorHost, job: Job, before: Mirror, change:
   };
   job.proceed('connecting to the source');
   const mirror = yield* validated(host, draft, secrets, false);
-  job.proceed('storing the change');
+  yield* job.commit();
   yield* host.write([write(mirror), ERASE_HISTORY]);
 }
 

@@ -1,19 +1,22 @@
 /** Runs actions that may outlast a request. The client asks again for as long as it wants the outcome. */
 import { fault } from '../../../src/model/faults.ts';
-import type { MirrorReply } from '../../../src/requests/mirrors.ts';
+import { COMMITTING, type MirrorReply } from '../../../src/requests/mirrors.ts';
 import type { Task } from '../../messaging/task.ts';
 import { freshUuid } from '../../uuid.ts';
 import { MirrorError, type MirrorHost } from '../host.ts';
 
 export interface Job {
-  /** Reports progress. Throws if the client has stopped waiting, so it precedes every step that has an effect. */
+  /** Reports progress. Throws if the client has stopped waiting. */
   proceed(doing: string): void;
+  /** Precedes the step that has an effect. Returns while a request is waiting, whose client then stays for the outcome. */
+  commit(): Task;
 }
 
 interface Running {
   progress: string;
   /** On the monotonic clock. */
   wantedUntil: number;
+  isAwaited: boolean;
   outcome: ReturnType<MirrorHost['spawn']> | null;
 }
 
@@ -21,6 +24,7 @@ interface Running {
 const POLL_MS = 500;
 /** The time that a client has for its next request. */
 const GRACE_MS = 2_000;
+const AWAITED_CHECK_MS = 10;
 const KEPT_MS = 60_000;
 const JOBS_MAX = 256;
 
@@ -38,14 +42,24 @@ export class Jobs {
       if (wantedUntil + KEPT_MS < context.monotonic()) this.#jobs.delete(id);
     if (this.#jobs.size >= JOBS_MAX) throw new MirrorError(fault('OVERLOADED', 'too many mirror commands are running'));
     const id = freshUuid(context.random);
-    const running: Running = { progress: 'starting', wantedUntil: context.monotonic() + POLL_MS, outcome: null };
+    const running: Running = {
+      progress: 'starting',
+      wantedUntil: context.monotonic() + POLL_MS,
+      isAwaited: true,
+      outcome: null,
+    };
     const proceed = (doing: string): void => {
       if (context.monotonic() > running.wantedUntil + GRACE_MS)
         throw new MirrorError(fault('UNAVAILABLE', 'the command was abandoned, because its client stopped waiting'));
       running.progress = doing;
     };
+    const host = this.#host;
+    function* commit(): Task {
+      for (; !running.isAwaited; yield* host.sleep(AWAITED_CHECK_MS)) proceed(running.progress);
+      running.progress = COMMITTING;
+    }
     this.#jobs.set(id, running);
-    running.outcome = this.#host.spawn(make({ proceed }));
+    running.outcome = this.#host.spawn(make({ proceed, commit }));
     return yield* this.wait(id);
   }
 
@@ -53,7 +67,9 @@ export class Jobs {
     const running = this.#jobs.get(id);
     if (!running?.outcome) throw new MirrorError(fault('UNAVAILABLE', 'a failover has interrupted the command'));
     running.wantedUntil = this.#host.context.monotonic() + POLL_MS;
+    running.isAwaited = true;
     const finished = yield* running.outcome(POLL_MS);
+    running.isAwaited = false;
     if (finished === undefined) return { call: 'mirror', progress: running.progress, job: id };
     this.#jobs.delete(id);
     if (finished.outcome instanceof MirrorError) throw finished.outcome;

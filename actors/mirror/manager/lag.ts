@@ -86,7 +86,11 @@ export class Lags {
   *#read(log: PartitionId, sourceEnd: number | string | undefined): Task<Reading> {
     const { end } = yield* measure(this.#host, log);
     const isCurrent = typeof sourceEnd === 'number' && end >= sourceEnd;
-    return { end, timestamp: isCurrent || end === 0 ? -1 : (yield* measure(this.#host, log, end - 1)).timestamp };
+    let timestamp = -1;
+    // The gap of a transaction marker has no timestamp.
+    for (let offset = end - 1; !isCurrent && timestamp < 0 && offset >= Math.max(0, end - 3); offset--)
+      ({ timestamp } = yield* measure(this.#host, log, offset));
+    return { end, timestamp };
   }
 
   #note(log: PartitionId, reading: Reading | MirrorError, sourceEnd: number | string | undefined, at: number) {

@@ -55,8 +55,8 @@ export function* promote(
     if (failure.outcome !== null || sync.mirror.state === 'paused')
       notes.push(`group offsets are as last copied: ${failure.outcome?.message ?? 'the mirror was paused'}`);
   } else if (hasWork) yield* catchUp(host, job, sync, options, copying);
+  yield* job.commit();
   selected();
-  job.proceed('making the topics writable');
   notes.push(...(sync.findings.get('groups')?.notes ?? []));
   // From here on the mirror creates no topic, so none is left behind.
   if (options.topics === undefined) yield* retrying(host, () => setState(host, sync.mirror, 'promoted'), isRetryable);
@@ -106,7 +106,10 @@ function* catchUp(
     hasFinalRound = false;
     if (isCurrent && context.monotonic() - quiet.since >= QUIET_MS) {
       job.proceed('copying the last group offsets');
-      const failure = yield* finalRound(sync);
+      const failure =
+        (yield* finalRound(sync)) ??
+        sync.findings.get('topics')?.problems.find(({ topic }) => isSelected(topic)) ??
+        (lags.every(({ isFresh }) => isFresh) ? null : { message: 'a partition has no leader' });
       hasFinalRound = failure === null;
       if (failure === null) continue;
       job.proceed(`waiting for a last complete copy of offsets, rules and schemas: ${failure.message}`);

@@ -53,8 +53,8 @@ export function* setAsideTails(inspection: Inspection, mirror: Mirror, topic: To
 function* tailOf(inspection: Inspection, topic: Topic, promoted: SourceTopic, partition: number): Task<Tail> {
   const { host } = inspection;
   const log = topic.partitions[partition] as PartitionId;
-  // The confirmation shows that no other node has taken over and appended more.
-  yield* host.partition(log, (request) => ({ type: 'confirm', request }));
+  // The confirmation shows that the leader takes no more writes, and that no other node has taken over.
+  yield* host.partition(log, (request) => ({ type: 'confirm', request, mirror: topic.mirror?.id ?? '' }));
   const { begin, end, appended } = yield* host.partition<'described'>(log, (request) => ({
     type: 'describe',
     request,

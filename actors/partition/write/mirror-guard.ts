@@ -1,4 +1,5 @@
 /** Keeps everything but its mirror from changing a mirrored partition. */
+import { isRestoring } from '../../../src/model/backup.ts';
 import { type Fault, fault } from '../../../src/model/faults.ts';
 import type { ShardMetadata } from '../../../src/model/metadata/shared-metadata.ts';
 import { isCopy, isReadOnly, writeRefusal } from '../../../src/model/mirror/link.ts';
@@ -37,9 +38,11 @@ export class MirrorGuard {
   }
 
   refusal(message: PartitionRequest): Fault | null {
-    if (message.type !== 'appendAt' && message.type !== 'trim') return null;
-    if (message.mirror === undefined) return message.type === 'trim' ? this.writeRefusal : null;
-    const isOwn = this.isCopy && this.#topic?.mirror?.id === message.mirror;
+    if (message.type !== 'appendAt' && message.type !== 'trim' && message.type !== 'confirm') return null;
+    if (message.mirror === undefined)
+      return message.type === 'trim' && !isRestoring(this.#metadata?.documents) ? this.writeRefusal : null;
+    const isOwn =
+      (message.type === 'confirm' ? this.isReadOnly : this.isCopy) && this.#topic?.mirror?.id === message.mirror;
     return isOwn ? null : fault('UNAVAILABLE', 'the topic does not follow this mirror');
   }
 }

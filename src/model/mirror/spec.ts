@@ -66,7 +66,7 @@ const listOf =
       return `${field} must be a list of ${least} to ${most} entries`;
     const wrong = value.findIndex((item) => typeof item !== 'string' || !accepts(item));
     // An address may have been written with a password in it.
-    const shown = String(value[wrong]).replace(/.*@/s, '…@');
+    const shown = (typeof value[wrong] === 'string' ? value[wrong] : typeof value[wrong]).replace(/.*@/s, '…@');
     return wrong < 0 ? null : `${field} has ${quoteShort(shown)}; expected ${expected}`;
   };
 

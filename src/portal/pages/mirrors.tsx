@@ -134,7 +134,7 @@ export function MirrorPage({ name }: { name: string }) {
   if (mirror === undefined) return <Pending error={error} />;
   return (
     <Page title={name} parent={['Mirrors', '#/mirrors']} error={error} actions={<Actions {...mirror} />}>
-      <Card>
+      <Card title="Details">
         <Details {...mirror} />
       </Card>
       {mirror.problems.length > 0 && (

@@ -1,0 +1,103 @@
+/** The queue protocols, backups and the portal on a mirrored topic. */
+import { once } from 'node:events';
+import amqplib from 'amqplib';
+import { connectAsync } from 'mqtt';
+import { freePorts } from '../../src/testing/free-ports.ts';
+import { backup, temporaryFolder } from '../backup/support.ts';
+import { buildPortal, openPortal } from '../portal/browser.ts';
+import { needs } from '../support/optional.ts';
+import { until } from '../support/until.ts';
+import { caughtUp, recordsIn, site } from './support.ts';
+
+async function sites(t: { teardown(run: () => Promise<void>): void }, options = {}) {
+  const [old, own] = [await site(), await site(options)];
+  t.teardown(() => own.stop().then(old.stop));
+  return { old, own };
+}
+
+needs('ci').serial('MQTT, AMQP and queues read a mirrored topic across its gaps, and cannot write to it', async (t) => {
+  const [mqttPort, amqpPort] = [await freePorts(), await freePorts()];
+  const listeners = { 'mqtt.enabled': true, 'mqtt.port': mqttPort, 'amqp.enabled': true, 'amqp.port': amqpPort };
+  const { old, own } = await sites(t, listeners);
+  for (const name of ['sensors', 'jobs']) await old.admin.createTopic(name, { partitions: 3 });
+  await own.mirrors.create('old', { from: old.from });
+  await own.admin.alterTopic('sensors', { settings: { mqttPrefix: 'sensors' } });
+  await own.admin.alterTopic('jobs', { settings: { amqpExchange: 'jobs' } });
+  const device = await connectAsync(`mqtt://127.0.0.1:${mqttPort}`, { protocolVersion: 5, reconnectPeriod: 0 });
+  const connection = await amqplib.connect(`amqp://127.0.0.1:${amqpPort}`);
+  const channel = await connection.createConfirmChannel();
+  await channel.assertExchange('jobs', 'fanout');
+  await channel.bindQueue((await channel.assertQueue('work')).queue, 'jobs', '');
+  await device.subscribeAsync('sensors/#', { qos: 1 });
+  const delivered = once(device as never, 'message');
+
+  const producer = old.client.transactionalProducer({ transactionalId: 'tx' });
+  const both = (value: string) => ['sensors', 'jobs'].map((topic) => ({ topic, partition: 1, key: 'a', value }));
+  await t.throwsAsync(
+    producer.transaction(async (tx) => {
+      await tx.sendBatch(both('aborted'));
+      throw new Error('declined');
+    }),
+  );
+  await producer.transaction((tx) => tx.sendBatch(both('kept')));
+  t.is((await delivered).slice(0, 2).join(), 'sensors/a,kept');
+  t.is(String((await until(async () => (await channel.get('work')) || null)).content), 'kept');
+  for await (const { value } of own.client.queue({ queue: 'native', topics: 'jobs', from: 'begin' })) {
+    t.is(String(value), 'kept');
+    break;
+  }
+
+  await t.throwsAsync(device.publishAsync('sensors/a', 'x', { qos: 1 }));
+  channel.on('error', (error) => t.log(error.message));
+  channel.publish('jobs', '', Buffer.from('x'));
+  await t.throwsAsync(channel.waitForConfirms());
+  await Promise.all([device.endAsync(true), connection.close()]);
+  for (const topic of ['sensors', 'jobs']) t.deepEqual(await recordsIn(own.client, topic), ['2:kept']);
+});
+
+needs('ci').serial('a restored backup continues its mirror', async (t) => {
+  const { old, own } = await sites(t);
+  const restored = await site();
+  t.teardown(restored.stop);
+  for (const value of 'abc') await old.send('orders', value);
+  await old.trim('orders', 1);
+  await own.mirrors.create('old', { from: old.from });
+  await until(async () => (await recordsIn(own.client, 'orders')).join() === '1:b,2:c');
+  const folder = temporaryFolder(t);
+  t.like(await backup(['create', '--to', folder, '--server', own.server]), { code: 0 });
+  await old.send('orders', 'd');
+  t.like(await backup(['restore', '--from', folder, '--server', restored.server]), { code: 0 });
+  await caughtUp(restored.client, 'old');
+  t.deepEqual(await recordsIn(restored.client, 'orders'), ['1:b', '2:c', '3:d']);
+});
+
+needs('ci').serial('a rate limit spreads the copy over time', async (t) => {
+  const { old, own } = await sites(t);
+  for (let count = 0; count < 20; count++) await old.send('orders', 'x'.repeat(10_000));
+  const { lagRecords } = await own.mirrors.create('old', { from: old.from, bytesPerSecond: 1_024 });
+  await until(async () => (await recordsIn(own.client, 'orders')).length > 0);
+  t.true((await own.mirrors.status('old')).lagRecords !== 0 && lagRecords !== 0);
+  await own.mirrors.alter('old', { bytesPerSecond: 0 });
+  await caughtUp(own.client, 'old');
+});
+
+needs('long', 'chromium').serial("the portal shows a mirror's lag and problems, and promotes a topic", async (t) => {
+  buildPortal();
+  const { old, own } = await sites(t);
+  for (const topic of ['orders', 'gone']) await old.send(topic, 'a');
+  await own.mirrors.create('old', { from: old.from });
+  await old.admin.deleteTopic('gone');
+  const { page, problems, close } = await openPortal(own.url);
+  t.teardown(close);
+  await page.goto('/#/mirrors');
+  await page.getByRole('link', { name: 'old' }).click();
+  await page.getByText('the source no longer shows the topic').waitFor();
+  await page
+    .getByRole('row', { name: /^orders/ })
+    .getByRole('button', { name: 'Promote' })
+    .click();
+  await page.getByRole('dialog').getByRole('textbox').fill('orders');
+  await page.getByRole('dialog').getByRole('button', { name: 'Promote' }).click();
+  await page.getByText('Promoted 1 topic').waitFor();
+  t.deepEqual(problems, []);
+});
