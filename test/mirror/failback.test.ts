@@ -11,7 +11,7 @@ async function siteOf(t: ExecutionContext, nodes: number) {
   t.teardown(() => cluster.stop());
   const open = async (): Promise<Client> => {
     const client = await connect({ servers: cluster.servers });
-    t.teardown(() => Promise.allSettled([client.close({ signal: AbortSignal.abort() })]).then(() => {}));
+    t.teardown(() => client.close({ signal: AbortSignal.abort() }).catch(t.log));
     return client;
   };
   const mirror = async (...args: string[]): Promise<string> => {

@@ -9,7 +9,7 @@ const SECRET = 'the-password-at-the-source';
 needs('ci')('a mirror logs in over TLS, copies ACL rules, and shows its credentials nowhere', async (t) => {
   const source = await secureNode();
   const target = await secureNode({ 'auth.encryptionKeys': 'a-key-of-at-least-thirty-two-characters' });
-  t.teardown(() => Promise.all([target.stop(), source.stop()]).then(() => {}));
+  t.teardown(() => target.stop().then(source.stop));
   const { mirrors } = target.admin.admin();
   await source.admin.producer().send({ topic: 'orders', value: 'a' });
   await source.access.addUser('copier', { password: SECRET });
