@@ -14,6 +14,7 @@ import {
   type MirrorOptions,
   parseMirrorOptions,
 } from '../src/model/mirror/spec.ts';
+import type { Principal } from '../src/model/principal.ts';
 import type { MirrorReply, MirrorRequest } from '../src/requests/mirrors.ts';
 import { runTask, type Task } from './messaging/task.ts';
 import { MIRRORS_HOME, type MirrorsRequest, type MirrorsResponse } from './mirror/contract.ts';
@@ -51,7 +52,7 @@ class Mirrors implements Actor {
       this.#syncs.get(message.mirror)?.noteFetchProblems(`${from.node} ${from.name}`, message.problems);
     else if (message.type !== 'mirror') this.#host.receive(received);
     else
-      runTask(attempt(this.#serve(message.ask)), (reply) => {
+      runTask(attempt(this.#serve(message.ask, message.runAs)), (reply) => {
         const { request } = message;
         const response: MirrorsResponse =
           reply instanceof MirrorError
@@ -95,7 +96,7 @@ class Mirrors implements Actor {
     return sync;
   }
 
-  *#serve({ action, name, options: json, job = '' }: MirrorRequest): Task<MirrorReply> {
+  *#serve({ action, name, options: json, job = '' }: MirrorRequest, runAs: Principal | undefined): Task<MirrorReply> {
     const host = this.#host;
     if (action === 'wait') return yield* this.#jobs.wait(job);
     const options = parseMirrorOptions(action, json);
@@ -107,7 +108,7 @@ class Mirrors implements Actor {
     const command = { action, options: options.ok && options.value } as Command;
     const reply = (result: unknown): MirrorReply => ({ call: 'mirror', result: JSON.stringify(result) });
     if (action === 'status') return reply(yield* this.#status(name));
-    if (action !== 'list') return yield* this.#jobs.start((started) => this.#run(started, name, command));
+    if (action !== 'list') return yield* this.#jobs.start((started) => this.#run(started, name, command, runAs));
     this.#reconcile();
     return reply([...this.#syncs.values()].map((sync) => summaryOf(host, sync)));
   }
@@ -118,17 +119,18 @@ class Mirrors implements Actor {
     return statusOf(this.#host, sync);
   }
 
-  *#run(job: Job, name: string, { action, options }: Command): Task<unknown> {
+  *#run(job: Job, name: string, { action, options }: Command, runAs: Principal | undefined): Task<unknown> {
     const host = this.#host;
     if (action === 'create' || action === 'reverse') {
-      yield* createMirror(host, job, name, options, action === 'reverse');
+      yield* createMirror(host, job, name, options, { reverses: action === 'reverse', runAs });
       return yield* this.#begin(job, this.#syncOf(name));
     }
     const sync = this.#syncOf(name);
     if (action === 'verify') return yield* this.#verify(job, sync, options);
     if (action === 'promote') return yield* promote(host, job, sync, options);
     if (action === 'delete') return yield* deleteMirror(host, sync.mirror, options);
-    if (action === 'alter') yield* alterMirror(host, job, sync.mirror, options);
+    if (action === 'alter')
+      yield* alterMirror(host, job, { ...sync.mirror, runAs: runAs ?? sync.mirror.runAs }, options);
     else if (action === 'resume') yield* resumeMirror(host, sync.mirror, options);
     else yield* setState(host, sync.mirror, 'paused');
     return yield* this.#status(name);

@@ -3,6 +3,7 @@ import type { Address } from '../../runtime/actor.ts';
 import type { Fault } from '../../src/model/faults.ts';
 import { id, type PartitionId } from '../../src/model/ids.ts';
 import type { MirrorProblem } from '../../src/model/mirror/reports.ts';
+import type { Principal } from '../../src/model/principal.ts';
 import type { MirrorReply, MirrorRequest } from '../../src/requests/mirrors.ts';
 
 /** The `mirrors` actor is active on the node that leads this internal partition. */
@@ -10,7 +11,12 @@ export const MIRRORS_HOME = id<PartitionId>(1);
 
 export type MirrorsRequest =
   /** → `mirrored` or `refused` */
-  | { readonly type: 'mirror'; readonly request: number; readonly ask: MirrorRequest }
+  | {
+      readonly type: 'mirror';
+      readonly request: number;
+      readonly ask: MirrorRequest;
+      readonly runAs?: Principal | undefined;
+    }
   /** From a fetcher, repeated for as long as they last. No reply. */
   | { readonly type: 'fetchProblems'; readonly mirror: string; readonly problems: readonly MirrorProblem[] };
 

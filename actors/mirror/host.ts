@@ -1,5 +1,6 @@
 /** What the tasks of a mirror run on: time, concurrency, and requests to this cluster. A failed request throws. */
 import type { Address, Context, Down, Message } from '../../runtime/actor.ts';
+import { denyIndirect, MIRROR_RIGHTS } from '../../src/access/indirect.ts';
 import type { MirrorStep } from '../../src/catalog/mirrors.ts';
 import type { ScramMechanism } from '../../src/model/access.ts';
 import type { Crc32c } from '../../src/model/crc.ts';
@@ -126,6 +127,17 @@ export class MirrorHost {
   /** The local topics that the mirror writes or once wrote. */
   topicsOf({ id }: Mirror): Topic[] {
     return [...this.client.topics.all()].filter(({ mirror }) => mirror?.id === id);
+  }
+
+  /** Returns the reason if the mirror's user may not run it now. A ban ends without any message, so callers keep asking. */
+  denial({ name, runAs }: Mirror): MirrorError | null {
+    const { security } = this.#services;
+    const denied = security && denyIndirect(security, runAs, MIRROR_RIGHTS);
+    if (!denied) return null;
+    return refusal(
+      `the mirror has stopped, because ${denied.message}`,
+      `Restore the user's right, or take the mirror over with "callboard mirror alter ${name}".`,
+    );
   }
 
   secretsOf({ secrets, id }: Mirror): MirrorSecrets {

@@ -1,10 +1,12 @@
-/** Reviews the recorded users of mappings, named queues, and the objects of the queue coordinators and schedulers. */
-import { mappingRights, moveRights } from '../../src/access/indirect.ts';
+/** Reviews the recorded users of mappings, mirrors, named queues, and the objects of the queue coordinators and schedulers. */
+import { MIRROR_RIGHTS, mappingRights, moveRights } from '../../src/access/indirect.ts';
 import { Review } from '../../src/access/review.ts';
 import { isUserName, USER_NAME_RULE } from '../../src/access/rules.ts';
 import type { Principal, Security } from '../../src/model/access.ts';
 import type { Findings, ReviewQuery } from '../../src/model/delegations.ts';
 import { failed, fault, ok, type Result } from '../../src/model/faults.ts';
+import { mirrorKeys, mirrorNamed, mirrorsOf } from '../../src/model/mirror/documents.ts';
+import { MIRROR_DOCUMENTS } from '../../src/model/mirror/link.ts';
 import { definitionOf, QUEUE_DOCUMENTS } from '../../src/model/named-queue.ts';
 import type { QueueReport } from '../../src/model/queue.ts';
 import type { Topic } from '../../src/model/topic.ts';
@@ -45,6 +47,7 @@ export function delegations(
         const steps = [
           ...actorSteps(context, review.query),
           ...mappingSteps(context, review, topics.value),
+          ...mirrorSteps(context, review),
           ...definitionSteps(
             context,
             security,
@@ -123,12 +126,31 @@ function* definitionSteps(
         ? ok({ ...current, runAs })
         : failed('VERSION_CONFLICT', `queue ${key} has changed meanwhile; repeat the assignment`);
     };
-    yield (next) => {
-      const refused: Done = (reply) => next(reply?.call === 'refused' ? { ok: false, fault: reply.fault } : ok(null));
-      // The change may already be in place, and thousands of synchronous steps would overflow the stack.
-      updateDocument(context, { namespace: QUEUE_DOCUMENTS, key }, decide, refused, () =>
-        context.tracker.alarm(context.monotonic(), () => next(ok(null))),
-      );
-    };
+    yield documentStep(context, QUEUE_DOCUMENTS, key, decide);
   }
+}
+
+/** A promoted mirror does nothing any more, so it needs no user. */
+function* mirrorSteps(context: RequestContext, review: Review): Generator<Step> {
+  const { documents } = context.metadata;
+  for (const { name, id, state, runAs: before } of mirrorsOf(documents)) {
+    const runAs = state !== 'promoted' && review.visit('mirror', name, before, MIRROR_RIGHTS);
+    if (!runAs) continue;
+    yield documentStep(context, MIRROR_DOCUMENTS, mirrorKeys.mirror(name), () => {
+      const current = mirrorNamed(documents, name);
+      return current?.id === id
+        ? ok({ ...current, runAs })
+        : failed('VERSION_CONFLICT', `mirror ${name} has changed meanwhile; repeat the assignment`);
+    });
+  }
+}
+
+function documentStep(context: RequestContext, namespace: string, key: string, decide: () => Result<object>): Step {
+  return (next) => {
+    const refused: Done = (reply) => next(reply?.call === 'refused' ? { ok: false, fault: reply.fault } : ok(null));
+    // The change may already be in place, and thousands of synchronous steps would overflow the stack.
+    updateDocument(context, { namespace, key }, decide, refused, () =>
+      context.tracker.alarm(context.monotonic(), () => next(ok(null))),
+    );
+  };
 }

@@ -1,4 +1,5 @@
 /** Forwards the administration of mirrors to the node that manages them. */
+import { runAsOf } from '../../src/access/indirect.ts';
 import { fault } from '../../src/model/faults.ts';
 import { MIRROR_DOCUMENTS, MIRROR_LEVEL } from '../../src/model/mirror/link.ts';
 import type { MirrorRequest } from '../../src/requests/mirrors.ts';
@@ -10,7 +11,8 @@ import { type Done, NO_HOLDS, type RequestContext, refuse } from './request-cont
 const RESPONSE_MS_MAX = 10_000;
 
 export function mirrorCall(context: RequestContext, ask: MirrorRequest, done: Done): void {
-  const { metadata, tracker } = context;
+  const { metadata, tracker, security } = context;
+  const runAs = security && runAsOf(security, context.principal?.());
   if (!metadata.loaded) refuse(done, fault('UNAVAILABLE', 'the node is starting'));
   else if (ask.action === 'list' && metadata.documents.list(MIRROR_DOCUMENTS).length === 0)
     done({ call: 'mirror', result: '[]' }, NO_HOLDS);
@@ -19,7 +21,7 @@ export function mirrorCall(context: RequestContext, ask: MirrorRequest, done: Do
   else
     tracker.ask<MirrorsRequest, MirrorsResponse>(
       leaderAddress(metadata, MIRRORS_HOME, mirrorsAddress),
-      (request) => ({ type: 'mirror', request, ask }),
+      (request) => ({ type: 'mirror', request, ask, runAs }),
       (response) => (response.type === 'refused' ? refuse(done, response.fault) : done(response.reply, NO_HOLDS)),
       context.monotonic() + RESPONSE_MS_MAX,
     );

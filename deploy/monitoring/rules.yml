@@ -85,3 +85,21 @@ groups:
         labels: { severity: critical }
         annotations:
           summary: "Plugin {{ $labels.plugin }} is down or stalled on {{ $labels.instance }}; see callboard plugin list."
+      - alert: CallboardConnectorFailing
+        expr: max by (job, instance, connector) (callboard_connector_failing) > 0
+        for: 1m
+        labels: { severity: critical }
+        annotations:
+          summary: "Connector {{ $labels.connector }} is retrying, invalid or mismatched on {{ $labels.instance }}; see callboard connector list."
+      - alert: CallboardMirrorFailing
+        expr: max by (job, mirror, cause) (callboard_mirror_problems) > 0
+        for: 1m
+        labels: { severity: critical }
+        annotations:
+          summary: "Mirror {{ $labels.mirror }} has the problem {{ $labels.cause }}; see callboard mirror status."
+      - alert: CallboardMirrorLag
+        expr: max by (job, mirror) (callboard_mirror_lag_seconds) > 300
+        for: 1m
+        labels: { severity: warning }
+        annotations:
+          summary: "Mirror {{ $labels.mirror }} is {{ $value | humanizeDuration }} behind its source."

@@ -3,7 +3,15 @@
  * the user's rights on its source and target, both when it is configured and when it happens. Every such feature
  * decides with {@link denyIndirect}.
  */
-import type { Authorizer, Delegation, Principal, Resource, Right, Security } from '../model/access.ts';
+import {
+  type Authorizer,
+  CLUSTER,
+  type Delegation,
+  type Principal,
+  type Resource,
+  type Right,
+  type Security,
+} from '../model/access.ts';
 import { mapsExchange, qualifiedName, vhostOf } from '../model/amqp/mapping.ts';
 import type { Fault } from '../model/faults.ts';
 import { isPrefix } from '../model/mqtt/mapping.ts';
@@ -115,6 +123,9 @@ export const onTopic = (action: Right['action'], name: string | undefined, impli
   name: name ?? '',
   ...(implied && { implied }),
 });
+
+/** A mirror creates and writes any topic, and may write group offsets, schemas and ACL rules. */
+export const MIRROR_RIGHTS: readonly Right[] = [{ ...CLUSTER, action: 'alter' }];
 
 /** A mapping stores what others publish to its names, and publishes the topic's records under them. */
 export function mappingRights(settings: Partial<TopicSettings>): Right[] {

@@ -42,7 +42,9 @@ export function statusText(status: MirrorStatus): string {
   const { name, from, state, bytesPerSecond, topics, problems, problemCount, notes, setAside } = status;
   const limit = bytesPerSecond > 0 ? `, at most ${showBytes(bytesPerSecond)}/s` : '';
   return sections(
-    [`Mirror ${name} of ${from.join()}: ${state}${limit}`],
+    [
+      `Mirror ${name} of ${from.join()}: ${state}${limit}${status.user === null ? '' : printable(`, for user ${status.user}`)}`,
+    ],
     [table(topics.map((one) => ({ topic: one.topic, state: one.state, partitions: one.partitions, ...lagOf(one) })))],
     [
       ...problems.map(problemText),

@@ -2,7 +2,7 @@
 import type { Principal } from './principal.ts';
 
 /** `group`: a native queue or POP group. `queue`, `exchange`: AMQP's, with the bindings that lead to them. */
-export const DELEGATION_TYPES = ['group', 'queue', 'exchange', 'mapping', 'delayed'] as const;
+export const DELEGATION_TYPES = ['group', 'queue', 'exchange', 'mapping', 'delayed', 'mirror'] as const;
 
 export interface DelegationReport {
   readonly type: (typeof DELEGATION_TYPES)[number];

@@ -11,6 +11,7 @@ import { parse, stringify } from 'yaml';
 import type { AlertEvent } from '../../src/admin/alerts/evaluator.ts';
 import { freePorts } from '../../src/testing/free-ports.ts';
 import { startCluster } from '../../src/testing/index.ts';
+import { site } from '../mirror/support.ts';
 import { apiClient } from '../support/http.ts';
 import { missing, needs } from '../support/optional.ts';
 import { example } from '../support/plugins.ts';
@@ -32,8 +33,12 @@ const webhook = createServer(async (request, response) => {
 }).listen(webhookPort, '127.0.0.1');
 const cluster = await startCluster({
   settings: (node) => ({
-    // A shipped rule needs a plugin's metrics.
-    ...(node === 1 && missing('ci', 'prometheus') === null && { plugins: example('redact') }),
+    // Shipped rules need the metrics of a plugin and a connector.
+    ...(node === 1 &&
+      missing('ci', 'prometheus') === null && {
+        plugins: example('redact'),
+        connectors: JSON.stringify({ copy: { from: { topic: 'in' }, to: { topic: 'out' } } }),
+      }),
     'alerts.intervalMs': 500,
     'alerts.topic': 'alerts',
     'alerts.webhook': `http://127.0.0.1:${webhookPort}/`,
@@ -81,6 +86,11 @@ needs('ci', 'prometheus').serial(
     await api('POST /queues', { name: 'work', topics: ['orders'] });
     await api('POST /topics', { name: 'work.dlq', partitions: 1 });
     await api('GET /topics/orders/messages');
+    const source = await site();
+    t.teardown(() => api('DELETE /mirrors/old?topics=delete').finally(source.stop));
+    await source.send('mirrored', 'a');
+    await api('POST /mirrors', { name: 'old', from: source.from });
+    await source.admin.deleteTopic('mirrored');
     await until('three scraped nodes', () => hasData('count(callboard_disk_used_ratio) == 3'), { retryErrors: true });
     await api.send('orders', ['d']);
     await until(
@@ -103,7 +113,7 @@ needs('ci', 'prometheus').serial(
     for (const { name, health, query } of rules) {
       t.is(health, 'ok', name);
       for (const metric of query.match(/callboard_\w+/g) ?? [])
-        t.true(await hasData(`last_over_time(${metric}[5m])`), metric);
+        await until(metric, () => hasData(`last_over_time(${metric}[5m])`));
     }
   },
 );

@@ -6,8 +6,11 @@ import { freePorts } from '../../src/testing/free-ports.ts';
 import { backup, temporaryFolder } from '../backup/support.ts';
 import { buildPortal, openPortal } from '../portal/browser.ts';
 import { needs } from '../support/optional.ts';
+import { bodiesOf, portOf, Remoting } from '../support/rocketmq-wire.ts';
 import { until } from '../support/until.ts';
 import { caughtUp, recordsIn, site } from './support.ts';
+
+const NO_PERMISSION = 16;
 
 async function sites(t: { teardown(run: () => Promise<void>): void }, options = {}) {
   const [old, own] = [await site(), await site(options)];
@@ -15,45 +18,65 @@ async function sites(t: { teardown(run: () => Promise<void>): void }, options = 
   return { old, own };
 }
 
-needs('ci').serial('MQTT, AMQP and queues read a mirrored topic across its gaps, and cannot write to it', async (t) => {
-  const [mqttPort, amqpPort] = [await freePorts(), await freePorts()];
-  const listeners = { 'mqtt.enabled': true, 'mqtt.port': mqttPort, 'amqp.enabled': true, 'amqp.port': amqpPort };
-  const { old, own } = await sites(t, listeners);
-  for (const name of ['sensors', 'jobs']) await old.admin.createTopic(name, { partitions: 3 });
-  await own.mirrors.create('old', { from: old.from });
-  await own.admin.alterTopic('sensors', { settings: { mqttPrefix: 'sensors' } });
-  await own.admin.alterTopic('jobs', { settings: { amqpExchange: 'jobs' } });
-  const device = await connectAsync(`mqtt://127.0.0.1:${mqttPort}`, { protocolVersion: 5, reconnectPeriod: 0 });
-  const connection = await amqplib.connect(`amqp://127.0.0.1:${amqpPort}`);
-  const channel = await connection.createConfirmChannel();
-  await channel.assertExchange('jobs', 'fanout');
-  await channel.bindQueue((await channel.assertQueue('work')).queue, 'jobs', '');
-  await device.subscribeAsync('sensors/#', { qos: 1 });
-  const delivered = once(device as never, 'message');
+needs('ci').serial(
+  'MQTT, AMQP, RocketMQ and queues read a mirrored topic across its gaps, and cannot write to it',
+  async (t) => {
+    const [mqttPort, amqpPort] = [await freePorts(), await freePorts()];
+    const listeners = { 'mqtt.enabled': true, 'mqtt.port': mqttPort, 'amqp.enabled': true, 'amqp.port': amqpPort };
+    const { old, own } = await sites(t, {
+      ...listeners,
+      'rocketmq.enabled': true,
+      'rocketmq.port': await freePorts(),
+      'rocketmq.grpcPort': await freePorts(),
+    });
+    for (const name of ['sensors', 'jobs']) await old.admin.createTopic(name, { partitions: 3 });
+    await own.mirrors.create('old', { from: old.from });
+    await own.admin.alterTopic('sensors', { settings: { mqttPrefix: 'sensors' } });
+    await own.admin.alterTopic('jobs', { settings: { amqpExchange: 'jobs' } });
+    const device = await connectAsync(`mqtt://127.0.0.1:${mqttPort}`, { protocolVersion: 5, reconnectPeriod: 0 });
+    const connection = await amqplib.connect(`amqp://127.0.0.1:${amqpPort}`);
+    const channel = await connection.createConfirmChannel();
+    await channel.assertExchange('jobs', 'fanout');
+    await channel.bindQueue((await channel.assertQueue('work')).queue, 'jobs', '');
+    await device.subscribeAsync('sensors/#', { qos: 1 });
+    const delivered = once(device as never, 'message');
 
-  const producer = old.client.transactionalProducer({ transactionalId: 'tx' });
-  const both = (value: string) => ['sensors', 'jobs'].map((topic) => ({ topic, partition: 1, key: 'a', value }));
-  await t.throwsAsync(
-    producer.transaction(async (tx) => {
-      await tx.sendBatch(both('aborted'));
-      throw new Error('declined');
-    }),
-  );
-  await producer.transaction((tx) => tx.sendBatch(both('kept')));
-  t.is((await delivered).slice(0, 2).join(), 'sensors/a,kept');
-  t.is(String((await until(async () => (await channel.get('work')) || null)).content), 'kept');
-  for await (const { value } of own.client.queue({ queue: 'native', topics: 'jobs', from: 'begin' })) {
-    t.is(String(value), 'kept');
-    break;
-  }
+    const producer = old.client.transactionalProducer({ transactionalId: 'tx' });
+    const both = (value: string) => ['sensors', 'jobs'].map((topic) => ({ topic, partition: 1, key: 'a', value }));
+    await t.throwsAsync(
+      producer.transaction(async (tx) => {
+        await tx.sendBatch(both('aborted'));
+        throw new Error('declined');
+      }),
+    );
+    await producer.transaction((tx) => tx.sendBatch(both('kept')));
+    t.is((await delivered).slice(0, 2).join(), 'sensors/a,kept');
+    t.is(String((await until(async () => (await channel.get('work')) || null)).content), 'kept');
+    for await (const { value } of own.client.queue({ queue: 'native', topics: 'jobs', from: 'begin' })) {
+      t.is(String(value), 'kept');
+      break;
+    }
 
-  await t.throwsAsync(device.publishAsync('sensors/a', 'x', { qos: 1 }));
-  channel.on('error', (error) => t.log(error.message));
-  channel.publish('jobs', '', Buffer.from('x'));
-  await t.throwsAsync(channel.waitForConfirms());
-  await Promise.all([device.endAsync(true), connection.close()]);
-  for (const topic of ['sensors', 'jobs']) t.deepEqual(await recordsIn(own.client, topic), ['2:kept']);
-});
+    const rocket = await Remoting.open(portOf(own.node));
+    t.deepEqual(bodiesOf(await rocket.pull('jobs', 0, { queueId: 1 })), ['kept']);
+
+    // The second plain send takes the path for a topic that the connection knows.
+    for (const properties of [{}, {}, { DELAY: '1' }, { TRAN_MSG: 'true', PGROUP: 'p', UNIQ_KEY: 'k' }]) {
+      const { code, remark } = await rocket.send('jobs', 'x', properties as Record<string, string>, {
+        f: 'TRAN_MSG' in properties ? 4 : 0,
+      });
+      t.is(code, NO_PERMISSION, JSON.stringify(properties));
+      t.regex(remark, /read-only/);
+    }
+    rocket.socket.destroy();
+    await t.throwsAsync(device.publishAsync('sensors/a', 'x', { qos: 1 }));
+    channel.on('error', (error) => t.log(error.message));
+    channel.publish('jobs', '', Buffer.from('x'));
+    await t.throwsAsync(channel.waitForConfirms());
+    await Promise.all([device.endAsync(true), connection.close()]);
+    for (const topic of ['sensors', 'jobs']) t.deepEqual(await recordsIn(own.client, topic), ['2:kept']);
+  },
+);
 
 needs('ci').serial('a restored backup continues its mirror', async (t) => {
   const { old, own } = await sites(t);
@@ -89,6 +112,8 @@ needs('long', 'chromium').serial("the portal shows a mirror's lag and problems, 
   await old.admin.deleteTopic('gone');
   const { page, problems, close } = await openPortal(own.url);
   t.teardown(close);
+  await page.goto('/#/topics/orders');
+  await page.getByText('This topic is read-only').waitFor();
   await page.goto('/#/mirrors');
   await page.getByRole('link', { name: 'old' }).click();
   await page.getByText('the source no longer shows the topic').waitFor();

@@ -1,8 +1,8 @@
-/** A mirror of a source with TLS, logins and ACL rules. */
+/** Mirrors with TLS, logins and ACL rules at the source, and with users here. */
 import { needs } from '../support/optional.ts';
 import { rule, secureNode } from '../support/secure-node.ts';
 import { until } from '../support/until.ts';
-import { caughtUp, recordsIn } from './support.ts';
+import { caughtUp, recordsIn, site } from './support.ts';
 
 const SECRET = 'the-password-at-the-source';
 
@@ -40,4 +40,53 @@ needs('ci')('a mirror logs in over TLS, copies ACL rules, and shows its credenti
   const audit = JSON.stringify(await target.access.auditLog());
   t.regex(audit, /"operation":"mirror"/);
   t.false((audit + JSON.stringify(status)).includes(SECRET));
+});
+
+needs('ci')("a mirror stops without its user's right, until that returns or another user takes it over", async (t) => {
+  const [source, target] = [await site(), await secureNode()];
+  t.teardown(() => target.stop().then(source.stop));
+  const { access } = target;
+  const { mirrors } = target.admin.admin();
+  const mirrorsAs = async (user: string) =>
+    (await target.open(await target.addUser(user, 'alter cluster'))).admin().mirrors;
+  const [ann, bob] = [await mirrorsAs('ann'), await mirrorsAs('bob')];
+  let sent = 0;
+  const send = () => source.send('orders', String(sent++));
+  const copied = async () => (await recordsIn(target.admin, 'orders')).length;
+  async function copiesFor(user: string): Promise<void> {
+    await until(`the copy for ${user}`, async () => (await copied()) === sent);
+    t.like(await mirrors.status('old'), { user, state: 'copying' });
+  }
+  async function hasStopped(reason: RegExp): Promise<void> {
+    await send();
+    const { problems, ...status } = await mirrors.status('old');
+    t.like(status, { state: 'failing', lagRecords: 1, topics: [{ state: 'stopped' }] });
+    t.like(problems, [{ cause: 'rights' }]);
+    t.regex(problems[0]?.message ?? '', reason);
+    // A promotion starts with a round of copying.
+    await t.throwsAsync(mirrors.promote('old'), { message: reason });
+    t.is(await copied(), sent - 1);
+  }
+  await send();
+  await ann.create('old', { from: source.from });
+  await copiesFor('ann');
+
+  await access.removeRules([rule('ann', 'alter cluster')]);
+  await source.admin.createTopic('later');
+  await hasStopped(/ann has no alter right on the cluster/);
+  await t.throwsAsync(target.admin.admin().describeTopic('later'), { code: 'UNKNOWN_TOPIC' });
+  t.like((await access.delegations()).items, [{ type: 'mirror', name: 'old', user: 'ann' }]);
+  await access.addRules([rule('ann', 'alter cluster')]);
+  await copiesFor('ann');
+
+  await access.deleteUser('ann');
+  await hasStopped(/ann was deleted/);
+  await bob.alter('old', {});
+  await copiesFor('bob');
+
+  await access.removeRules([rule('bob', 'alter cluster')]);
+  await hasStopped(/bob has no alter right/);
+  t.regex((await access.assign('bob', { type: 'mirror', name: 'old' })).items[0]?.refusal ?? '', /no alter right/);
+  await access.assign('admin', { type: 'mirror', name: 'old' });
+  await copiesFor('admin');
 });

@@ -1,17 +1,20 @@
 /** Mirrors between two standalone nodes. The tests run side by side, each with a mirror and topics of its own. */
 import test from 'ava';
+import type { AlertEvent } from '../../src/admin/alerts/evaluator.ts';
 import { offsetCommit } from '../../src/protocols/kafka/calls/offset-commit.ts';
 import { offsetFetch } from '../../src/protocols/kafka/calls/offset-fetch.ts';
 import { errors } from '../../src/protocols/kafka/faults.ts';
 import { freePorts } from '../../src/testing/free-ports.ts';
 import { contentsOf } from '../backup/support.ts';
+import { apiClient } from '../support/http.ts';
 import { append, batch } from '../support/kafka/requests.ts';
 import { Wire } from '../support/kafka/wire.ts';
 import { needs } from '../support/optional.ts';
 import { until } from '../support/until.ts';
-import { caughtUp, problemOf, recordsIn, site } from './support.ts';
+import { caughtUp, problemOf, recordsIn, runCli, site } from './support.ts';
 
-const [old, own] = [await site(), await site()];
+const [old, own] = [await site(), await site({ 'alerts.intervalMs': 500 })];
+const api = apiClient(own.url);
 const [oldWire, ownWire] = [await Wire.connect(old.kafkaPort), await Wire.connect(own.kafkaPort)];
 test.after.always(async () => {
   for (const wire of [oldWire, ownWire]) wire.end();
@@ -83,6 +86,71 @@ test('a mirror copies records, partitions and settings, and is read-only until i
   t.deepEqual(await recordsIn(own.client, 'plain-new'), ['0:a', '1:b']);
   t.true((await own.mirrors.verify('plain')).equal);
   t.deepEqual(await own.mirrors.delete('plain'), { topics: [] });
+});
+
+test('descriptions of a topic name its mirror until it is promoted, and HTTP cannot write to it', async (t) => {
+  await old.send('shown', 'a');
+  await mirror('shown');
+  const topic = async (...args: string[]) => (await runCli(['topic', ...args, '--server', own.server])).text;
+  t.regex(await topic('describe', 'shown'), /^Read-only, because the mirror shown writes it.*mirror promote shown/m);
+  t.regex(await topic('list'), /^shown .* mirror shown$/m);
+  t.like(await api('GET /topics/shown'), { mirror: 'shown' });
+  await t.throwsAsync(api.send('shown', ['x']), { message: /403.*read-only/ });
+  await own.mirrors.promote('shown', { force: true });
+  t.notRegex(await topic('describe', 'shown'), /mirror/);
+  t.like(await api('GET /topics/shown'), { mirror: null });
+  await api.send('shown', ['b']);
+  t.deepEqual(await recordsIn(own.client, 'shown'), ['0:a', '1:b']);
+});
+
+needs('ci')('dead letters for a mirrored topic are parked until it is promoted', async (t) => {
+  await old.send('letters', 'theirs');
+  await mirror('letters');
+  await own.send('tasks', 'ours');
+  const queueCli = ['queue', 'create', 'tasks', '--topic', 'tasks', '--server', own.server];
+  t.like(await runCli([...queueCli, '--set', 'deliveriesMax=1', '--set', 'deadLetterTopic=letters']), { code: 0 });
+  const worker = own.client.queue({ queue: 'tasks', topics: 'tasks' });
+  const running = worker.run(() => Promise.reject(new Error('failed')));
+  t.regex(
+    await until('a parked message', async () => (await own.admin.queues.describe('tasks')).parkedReason),
+    /mirror letters/,
+  );
+  await Promise.all([worker.close(), running]);
+  t.deepEqual(await recordsIn(own.client, 'letters'), ['0:theirs']);
+  await own.mirrors.promote('letters', { force: true });
+  await until('the dead letter', async () => (await recordsIn(own.client, 'letters')).join() === '0:theirs,1:ours');
+});
+
+needs('ci')('the alerts for lag and problems fire, and clear with the promotion', async (t) => {
+  for (const [name, measure] of [
+    ['mirror-lag', 'mirrorLagSeconds'],
+    ['mirror-failing', 'mirrorProblems'],
+  ])
+    await api(`PUT /alerts/rules/${name}`, { measure, subject: 'alerting/*', above: 0, forMs: 0 });
+  const firing = (...expected: string[]) =>
+    until(`the alerts [${expected}]`, async () => {
+      const { items } = await api('GET /alerts');
+      const found = items.map(({ rule, subject }: AlertEvent) => `${rule} ${subject}`);
+      return (
+        found
+          .filter((alert: string) => alert.startsWith('mirror-'))
+          .sort()
+          .join() === expected.join()
+      );
+    });
+  for (const topic of ['alerting', 'alerting-gone']) await old.send(topic, 'a');
+  await mirror('alerting');
+  await own.mirrors.pause('alerting');
+  await old.send('alerting', 'b');
+  await firing('mirror-lag alerting/alerting');
+  await old.admin.deleteTopic('alerting-gone');
+  await own.mirrors.resume('alerting');
+  const problem = 'alerting/alerting-gone/deleted';
+  await until(problem, async () =>
+    (await api('GET /alerts')).items.some(({ subject }: AlertEvent) => subject === problem),
+  );
+  await own.mirrors.promote('alerting', { force: true });
+  await t.notThrowsAsync(firing());
 });
 
 test('aborted and open transactions are not copied, and a marker at the end keeps its offset', async (t) => {

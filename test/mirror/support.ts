@@ -19,6 +19,7 @@ export async function site(options: NodeOptions = {}) {
   const client = await connect({ server });
   const producer = client.producer({ lingerMs: 0 });
   return {
+    node,
     client,
     server,
     admin: client.admin(),
@@ -44,9 +45,12 @@ export async function site(options: NodeOptions = {}) {
   };
 }
 
-export async function mirrorCli(args: readonly string[], environment: Record<string, string> = {}) {
+export const mirrorCli = (args: readonly string[], environment: Record<string, string> = {}) =>
+  runCli(['mirror', ...args], environment);
+
+export async function runCli(args: string[], environment: Record<string, string> = {}) {
   const console = testConsole('', environment);
-  const code = await cli(['mirror', ...args], testDependencies(), console);
+  const code = await cli(args, testDependencies(), console);
   return { code, text: console.out() + console.err() };
 }
 

@@ -76,10 +76,15 @@ export class Copier {
     this.#rate = ((this.mirror.bytesPerSecond ?? 0) * wanted.size) / Math.max(1, total);
   }
 
+  /** No partition is copied while the mirror's user lacks its right. */
+  #permitted(): PartitionCopy[] {
+    return this.#host.denial(this.mirror) === null ? [...this.#copies.values()] : [];
+  }
+
   *#run(): Task {
     const host = this.#host;
     for (let tick = 1; !this.#isClosed; tick++) {
-      const due = [...this.#copies.values()].filter(({ isDue, busySince }) => isDue && busySince === null);
+      const due = this.#permitted().filter(({ isDue, busySince }) => isDue && busySince === null);
       for (const copy of due) if (copy.fetchOffset < 0) host.spawn(copy.locate());
       const unplaced = due.filter(({ place }) => place === null);
       if (unplaced.length > 0 && !this.#isFindingLeaders) host.spawn(this.#findLeaders(unplaced));
@@ -118,7 +123,7 @@ export class Copier {
 
   #readyAt(leader: number): PartitionCopy[] {
     const slowBefore = this.#host.context.monotonic() - APPEND_WAIT_MS;
-    return [...this.#copies.values()].filter(
+    return this.#permitted().filter(
       ({ place, fetchOffset, isDue, busySince }) =>
         place?.leader === leader && fetchOffset >= 0 && isDue && (busySince === null || busySince > slowBefore),
     );
@@ -142,6 +147,7 @@ export class Copier {
         break;
       }
       if (appended !== undefined) yield* appended(APPEND_WAIT_MS);
+      if (host.denial(this.mirror) !== null) break;
       const current = copies.flatMap((copy, at) => {
         const part = parts[at] as Fetched;
         if (this.#copies.get(copy.log) !== copy) return [];

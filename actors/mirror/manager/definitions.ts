@@ -128,7 +128,13 @@ export function storing(host: MirrorHost, name: string): (mirror: Mirror) => Doc
   return (mirror) => ({ key, json: JSON.stringify(mirror), ifVersion });
 }
 
-export function* createMirror(host: MirrorHost, job: Job, name: string, spec: MirrorSpec, reverses: boolean): Task {
+export function* createMirror(
+  host: MirrorHost,
+  job: Job,
+  name: string,
+  spec: MirrorSpec,
+  origin: Pick<Mirror, 'reverses' | 'runAs'>,
+): Task {
   const { documents } = host.metadata;
   if (mirrorNamed(documents, name) !== undefined)
     throw refusal(`the mirror ${name} exists`, 'Choose another name, or change it with "callboard mirror alter".');
@@ -138,7 +144,7 @@ export function* createMirror(host: MirrorHost, job: Job, name: string, spec: Mi
   const write = storing(host, name);
   const draft: Mirror = {
     ...{ name, id: freshUuid(host.context.random), createdAt: Math.floor(host.context.now()), state: 'copying' },
-    ...{ ...plain, reverses, cluster: '', hasTls: false, mechanism: null, schemasUrl: null, secrets: '' },
+    ...{ ...plain, ...origin, cluster: '', hasTls: false, mechanism: null, schemasUrl: null, secrets: '' },
   };
   job.proceed('connecting to the source');
   const mirror = yield* validated(

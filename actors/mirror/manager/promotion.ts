@@ -88,6 +88,8 @@ function* catchUp(
   for (;;) {
     if (sync.mirror.state === 'paused')
       throw refusal(`the mirror ${sync.mirror.name} is paused`, `Resume it first. ${FORCE}`);
+    const denial = host.denial(sync.mirror);
+    if (denial !== null) throw refusal(denial.message, `${denial.fault.hint} ${FORCE}`);
     const described = yield* sync.measure();
     if (!(described instanceof MirrorError)) seenAt = context.monotonic();
     else if (context.monotonic() - seenAt > UNREACHABLE_MS_MAX)

@@ -41,25 +41,30 @@ export function problemsOf(host: MirrorHost, sync: MirrorSync): MirrorProblem[] 
     const link = host.metadata.topic(topic)?.mirror;
     return link?.id === mirror.id && link.state === 'promoted';
   };
-  return [...found, ...ofPartitions].filter(({ topic }) => !isPromoted(topic));
+  const denial = host.denial(mirror);
+  const ofRights: MirrorProblem[] = denial
+    ? [{ cause: 'rights', message: `${denial.message}. ${denial.fault.hint}` }]
+    : [];
+  return [...ofRights, ...found, ...ofPartitions].filter(({ topic }) => !isPromoted(topic));
 }
 
-function describeTopic(sync: MirrorSync, topic: Topic, stopped: ReadonlySet<string | undefined>): MirroredTopic {
+function describeTopic(sync: MirrorSync, topic: Topic, isStopped: boolean): MirroredTopic {
   const base = { topic: topic.name, partitions: topic.partitions.length };
   const link = topic.mirror?.state;
   if (link === 'promoted') return { ...base, state: link, lagRecords: 0, lagSeconds: 0 };
   if (link === 'reversing') return { ...base, state: link, lagRecords: null, lagSeconds: 0 };
-  const state = stopped.has(topic.name) ? 'stopped' : sync.mirror.state === 'copying' ? 'copying' : 'paused';
+  const state = isStopped ? 'stopped' : sync.mirror.state === 'copying' ? 'copying' : 'paused';
   return { ...base, state, ...sync.lags.total(topic) };
 }
 
 export function statusOf(host: MirrorHost, sync: MirrorSync, problems = problemsOf(host, sync)): MirrorStatus {
   const { mirror } = sync;
   const stopped = new Set(problems.filter(isPermanent).map(({ topic }) => topic));
+  const isDenied = problems.some(({ cause }) => cause === 'rights');
   const topics = host
     .topicsOf(mirror)
     .filter((topic) => topic.mirror?.state !== 'aside')
-    .map((topic) => describeTopic(sync, topic, stopped))
+    .map((topic) => describeTopic(sync, topic, isDenied || stopped.has(topic.name)))
     .sort((one, other) => (one.topic < other.topic ? -1 : 1));
   const lags = topics.map(({ lagRecords }) => lagRecords);
   return {
@@ -71,6 +76,7 @@ export function statusOf(host: MirrorHost, sync: MirrorSync, problems = problems
     lagSeconds: Math.max(0, ...topics.map(({ lagSeconds }) => lagSeconds)),
     problemCount: problems.length,
     selection: { topics: mirror.topics ?? ['*'], exclude: mirror.exclude ?? [], groups: mirror.groups ?? ['*'] },
+    user: mirror.runAs?.user ?? null,
     tls: mirror.hasTls,
     mechanism: mirror.mechanism,
     acls: mirror.acls ?? false,

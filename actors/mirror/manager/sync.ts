@@ -43,6 +43,7 @@ export class MirrorSync {
   readonly #turns: (() => void)[] = [];
   #source: Source;
   #schemas: SchemaSync | null = null;
+  #isDenied = false;
   #isClosed = false;
 
   constructor(host: MirrorHost, mirror: Mirror) {
@@ -136,6 +137,10 @@ export class MirrorSync {
     const described = yield* this.measure();
     if (described instanceof MirrorError) return described;
     if (this.mirror.state === 'paused') return null;
+    const denial = this.#host.denial(this.mirror);
+    if (denial !== null && !this.#isDenied) this.#host.context.log.warn({ mirror: this.mirror.name }, denial.message);
+    this.#isDenied = denial !== null;
+    if (denial !== null) return denial;
     const failures = [
       yield* this.#step('topics', 'source', this.#copyTopics(described)),
       this.mirror.acls ? yield* this.#step('acls', 'acls', this.#copyAcls()) : null,
@@ -208,6 +213,8 @@ export class MirrorSync {
     if (topic?.mirror?.state !== 'reversing') return {};
     const proceed = (): void => {
       if (this.#isClosed || source !== this.#source) throw sourceError('the mirror has changed');
+      const denial = host.denial(mirror);
+      if (denial !== null) throw denial;
     };
     yield* setAsideTails({ host, source, proceed }, mirror, topic, promoted);
     // The settings that this cluster has chosen for the topic stay.
@@ -254,7 +261,7 @@ export class MirrorSync {
   /** Returns its failure, if any. */
   *copySchemas(): Task<MirrorError | null> {
     const { schemasUrl, state } = this.mirror;
-    return schemasUrl === null || state !== 'copying'
+    return schemasUrl === null || state !== 'copying' || this.#host.denial(this.mirror) !== null
       ? null
       : yield* this.#step('schemas', 'schemas', this.#copySchemas());
   }

@@ -1,6 +1,7 @@
 /** Lists, creates, changes and deletes topics. */
 import { Type } from '@sinclair/typebox';
 import { NO_NODE } from '../../model/metadata/replicas.ts';
+import { isReadOnly } from '../../model/mirror/link.ts';
 import { checkName, checkTopicSettings, TOPIC_SETTING_RULES, type TopicSettings } from '../../model/topic.ts';
 import type { DescribeTopicReply } from '../../requests/request.ts';
 import type { Api } from '../api.ts';
@@ -32,6 +33,8 @@ function summarize({ topic, partitions, placement = [] }: DescribeTopicReply) {
     ).length,
     settings: topic.settings,
     overridden: topic.own ?? [],
+    /** The mirror that writes the topic, which makes it read-only. */
+    mirror: isReadOnly(topic.mirror) ? topic.mirror.name : null,
   };
 }
 

@@ -144,7 +144,9 @@ function definitionCommands(context: CommandContext): Command[] {
       ['back --from standby-1:9092'],
       '24h',
     ),
-    alter: named('alter', "Change a mirror's addresses, login, selection or rate limit.", ['old --rate 50MB']),
+    alter: named('alter', "Change a mirror's addresses, login, selection or rate limit, and take it over.", [
+      'old --rate 50MB',
+    ]),
   };
   return (['create', 'reverse', 'alter'] as const).map((action) => {
     const self = withSpecOptions(commands[action], action);

@@ -5,6 +5,7 @@
 import { Command } from 'commander';
 import type { Admin } from '../../client/admin.ts';
 import { NO_NODE, type ReplicaReport } from '../../model/metadata/replicas.ts';
+import { isReadOnly, writeRefusal } from '../../model/mirror/link.ts';
 import { mayExpire, type Topic } from '../../model/topic.ts';
 import { showQuantity, showTime } from '../../model/units.ts';
 import type { DescribeTopicReply } from '../../requests/request.ts';
@@ -61,8 +62,13 @@ function list(context: CommandContext): Command {
   return withTimeout(self).action(async (_options: unknown, invoked: Command) => {
     const topics = await withTimedClient(invoked, context, (client, bounds) => client.admin().listTopics(bounds));
     const sorted = [...topics].sort((a, b) => (a.name < b.name ? -1 : 1));
+    const hasMirrored = sorted.some(({ mirror }) => isReadOnly(mirror));
+    const rowOf = (topic: Topic): Row => ({
+      ...summaryRow(topic),
+      ...(hasMirrored && { 'read-only': isReadOnly(topic.mirror) ? `mirror ${topic.mirror.name}` : '' }),
+    });
     print(context, globalsOf(invoked, context).json, sorted, () =>
-      sorted.length === 0 ? 'There are no topics yet.' : table(sorted.map(summaryRow)),
+      sorted.length === 0 ? 'There are no topics yet.' : table(sorted.map(rowOf)),
     );
   });
 }
@@ -148,10 +154,16 @@ function describeText({ topic, partitions, placement }: Omit<DescribeTopicReply,
     ...(placement?.[partition]?.leader === NO_NODE &&
       row.state === 'ok' && { ...EMPTY_ROW, partition, state: 'no leader' }),
   }));
-  return [`${topic.name}, created ${new Date(topic.createdAt).toISOString()}`, ...settings, '', table(placed)].join(
-    '\n',
-  );
+  const refusal = writeRefusal(topic);
+  return [
+    `${topic.name}, created ${new Date(topic.createdAt).toISOString()}`,
+    ...(refusal === null ? [] : [`Read-only, because the mirror ${topic.mirror?.name} writes it. ${refusal.hint}`]),
+    ...settings,
+    '',
+    table(placed),
+  ].join('\n');
 }
+
 function replicaColumns(report: ReplicaReport | undefined): Row {
   if (report === undefined) return {};
   const { group, leader, replicas, inSync, moving } = report;

@@ -1,6 +1,7 @@
 /** The metadata documents of mirrors. Their keys and members are part of the data format. */
 import type { TopicId } from '../ids.ts';
 import type { Documents } from '../metadata/documents.ts';
+import type { Principal } from '../principal.ts';
 import { MIRROR_DOCUMENTS } from './link.ts';
 import type { MirrorCause } from './reports.ts';
 import type { MirrorSpec } from './spec.ts';
@@ -16,6 +17,8 @@ export interface Mirror extends Pick<MirrorSpec, 'from' | 'topics' | 'exclude' |
   readonly cluster: string;
   /** It replaces the local topics from which the source's were promoted. */
   readonly reverses: boolean;
+  /** The last user to create or alter it. Absent without authentication. */
+  readonly runAs?: Principal | undefined;
   readonly hasTls: boolean;
   readonly mechanism: string | null;
   readonly schemasUrl: string | null;

@@ -8,6 +8,7 @@ export type MirrorCause =
   | 'recreated'
   | 'deleted'
   | 'conflict'
+  | 'rights'
   | 'source'
   | 'storage'
   | 'groups'
@@ -62,6 +63,8 @@ export interface MirrorStatus extends MirrorSummary {
     readonly exclude: readonly string[];
     readonly groups: readonly string[];
   };
+  /** The user whose right to alter this cluster the mirror needs. Null if none is recorded. */
+  readonly user: string | null;
   readonly tls: boolean;
   /** The SASL mechanism; null without a login. */
   readonly mechanism: string | null;

@@ -118,6 +118,7 @@ const Details = (mirror: MirrorStatus) => (
     of={[
       ['State', <State state={mirror.state} />],
       ['Source', `${mirror.from.join(', ')}${mirror.tls ? ' with TLS' : ''}`],
+      ['User', mirror.user ?? 'None'],
       ['Last seen', time(mirror.sourceSeenAt)],
       ['Rate limit', mirror.bytesPerSecond > 0 ? `${bytes(mirror.bytesPerSecond)}/s` : 'None'],
       ...mirror.setAside.map(

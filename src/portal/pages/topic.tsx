@@ -9,7 +9,7 @@ import type { TopicAccess } from '../../requests/access.ts';
 import type { PartitionReport } from '../../requests/request.ts';
 import { path, request, useApi } from '../api.ts';
 import { Action, type Values } from '../components/action.tsx';
-import { Badge, Card, Facts, Page, Pending, Stat, Stats, Tabs } from '../components/layout.tsx';
+import { Badge, Card, Facts, Links, Page, Pending, Stat, Stats, Tabs } from '../components/layout.tsx';
 import { SettingsTable } from '../components/settings-table.tsx';
 import { PagedTable } from '../components/table.tsx';
 import { bytes, count } from '../format.ts';
@@ -135,7 +135,7 @@ export function TopicPage({ name, tab }: { name: string; tab: string }) {
       >
         All its messages are deleted permanently.
       </Action>
-      <SendMessage topic={name} onSent={() => setSent(sent + 1)} />
+      {topic.mirror === null && <SendMessage topic={name} onSent={() => setSent(sent + 1)} />}
     </>
   );
   return (
@@ -147,6 +147,11 @@ export function TopicPage({ name, tab }: { name: string; tab: string }) {
         <Stat label="Retention" value={retentionOf(topic.settings)} />
         <Stat label="Durability" value={engine === 'memory' ? engine : durability} />
       </Stats>
+      {topic.mirror !== null && (
+        <p>
+          This topic is read-only, because the mirror <Links to="mirrors" names={[topic.mirror]} /> writes it.
+        </p>
+      )}
       <Tabs
         base={`#${url}`}
         current={tab}
