@@ -9,6 +9,7 @@ import { type Fault, fault } from '../../src/model/faults.ts';
 import type { TopicId } from '../../src/model/ids.ts';
 import { MIB } from '../../src/model/limits.ts';
 import { contentBytes, type StoredMessage } from '../../src/model/message.ts';
+import { writeRefusal } from '../../src/model/mirror/link.ts';
 import type { Delivery } from '../../src/model/queue.ts';
 import { gather } from '../requests/request-context.ts';
 import type { Engine } from './engine.ts';
@@ -102,6 +103,7 @@ export function removeMessages(
       removal.principal,
       target === undefined && !client.topics.get(name) ? [...rights, onTopic('create', name, true)] : rights,
     );
+    failure ??= writeRefusal(client.topics.get(name) ?? { name });
     if (failure !== null) {
       client.after(0, retry);
       return false;

@@ -6,6 +6,7 @@ import type { Principal, Security } from '../../src/model/access.ts';
 import type { Fault, Result } from '../../src/model/faults.ts';
 import { BATCH_BYTES_DEFAULT, BATCH_BYTES_MAX, KIB } from '../../src/model/limits.ts';
 import type { MessageContent, StoredMessage } from '../../src/model/message.ts';
+import { writeRefusal } from '../../src/model/mirror/link.ts';
 import { definitionOf, type QueueDefinition } from '../../src/model/named-queue.ts';
 import { DEAD_LETTER, headerText, PROPERTY, textHeader } from '../../src/model/properties.ts';
 import type { Topic } from '../../src/model/topic.ts';
@@ -62,7 +63,11 @@ export class DeadLetterWriter {
     const content = extension?.deadLetter ? extension.deadLetter(queue, letter) : this.#withHistory(queue, letter);
     if (content === null) return 'discarded';
     const reference = content.value === letter.message.value ? { valueFrom: letter.message } : {};
-    const refusal = this.#mover.move({ topic: topic.id, ...content, ...reference });
+    const message = { topic: topic.id, ...content, ...reference };
+    // An extension may have chosen another topic.
+    const mirrored = writeRefusal(this.#client.topics.get(message.topic) ?? topic);
+    if (mirrored !== null) return this.#refuse(queue, mirrored);
+    const refusal = this.#mover.move(message);
     if (refusal === null) return 'moved';
     if (refusal.retryable) return 'later';
     this.#client.context.log.warn(

@@ -23,9 +23,21 @@ const lagOf = ({ lagRecords, lagSeconds }: Pick<MirrorSummary, 'lagRecords' | 'l
 
 const timeOf = (at: number): string => new Date(at).toISOString();
 
-function problemText({ topic, partition, cause, message }: MirrorProblem): string {
-  const where = topic === undefined ? '' : ` in ${topic}${partition === undefined ? '' : `/${partition}`}`;
-  return printable(`Problem${where} (${cause}): ${message}`);
+const PLACES_SHOWN = 5;
+
+/** One line for all the places that have the same problem. */
+function problemLines(problems: readonly MirrorProblem[]): string[] {
+  const placesOf = new Map<string, string[]>();
+  for (const { topic, partition, cause, message } of problems) {
+    const text = `(${cause}): ${message}`;
+    const place = topic === undefined ? [] : [partition === undefined ? topic : `${topic}/${partition}`];
+    placesOf.set(text, [...(placesOf.get(text) ?? []), ...place]);
+  }
+  return [...placesOf].map(([text, places]) => {
+    const more = places.length > PLACES_SHOWN ? ` and ${places.length - PLACES_SHOWN} more` : '';
+    const where = places.length > 0 ? ` in ${places.sort().slice(0, PLACES_SHOWN).join(', ')}${more}` : '';
+    return printable(`Problem${where} ${text}`);
+  });
 }
 
 export function listText(mirrors: readonly MirrorSummary[]): string {
@@ -47,7 +59,7 @@ export function statusText(status: MirrorStatus): string {
     ],
     [table(topics.map((one) => ({ topic: one.topic, state: one.state, partitions: one.partitions, ...lagOf(one) })))],
     [
-      ...problems.map(problemText),
+      ...problemLines(problems),
       problemCount > problems.length ? `${problemCount - problems.length} more problems.` : '',
     ],
     setAside.flatMap(({ topic, into, records, partitions }) => [

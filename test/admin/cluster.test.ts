@@ -9,9 +9,10 @@ import { json } from 'node:stream/consumers';
 import anyTest, { type ExecutionContext } from 'ava';
 import { parse, stringify } from 'yaml';
 import type { AlertEvent } from '../../src/admin/alerts/evaluator.ts';
+import { errors } from '../../src/protocols/kafka/faults.ts';
 import { freePorts } from '../../src/testing/free-ports.ts';
 import { startCluster } from '../../src/testing/index.ts';
-import { site } from '../mirror/support.ts';
+import { site, trim } from '../mirror/support.ts';
 import { apiClient } from '../support/http.ts';
 import { missing, needs } from '../support/optional.ts';
 import { example } from '../support/plugins.ts';
@@ -53,6 +54,24 @@ anyTest.before(async () => {
   await api('POST /groups/billing/commit', { topic: 'orders', cursor: '0:0,1:0,2:0,3:0' });
 });
 
+/** Mirrors a topic of two records, until the test ends. */
+async function mirrorOf(t: ExecutionContext, topic: string) {
+  const source = await site();
+  t.teardown(() => api(`DELETE /mirrors/${topic}?topics=delete`).finally(source.stop));
+  await source.send(topic, 'a', 'b');
+  await api('POST /mirrors', { name: topic, from: source.from });
+  await until('the copy', async () => (await api(`GET /topics/${topic}`)).messages === 2, { retryErrors: true });
+  return source;
+}
+
+needs('ci').serial('a refused deletion of records leaves a replicated copy whole', async (t) => {
+  await mirrorOf(t, 'copied');
+  const { leader } = (await api('GET /topics/copied/partitions')).items[0];
+  const port = cluster.node(leader).settings['kafka.port'] as number;
+  t.is(await trim(port, 'copied', 1), errors.TOPIC_AUTHORIZATION_FAILED);
+  t.like((await api('GET /topics/copied/partitions')).items, [{ begin: 0, end: 2 }]);
+});
+
 async function startPrometheus(t: ExecutionContext) {
   const folder = await mkdtemp(join(tmpdir(), 'callboard-prometheus-'));
   const config = parse(await readFile(shipped('prometheus.yml'), 'utf8'));
@@ -86,10 +105,7 @@ needs('ci', 'prometheus').serial(
     await api('POST /queues', { name: 'work', topics: ['orders'] });
     await api('POST /topics', { name: 'work.dlq', partitions: 1 });
     await api('GET /topics/orders/messages');
-    const source = await site();
-    t.teardown(() => api('DELETE /mirrors/old?topics=delete').finally(source.stop));
-    await source.send('mirrored', 'a');
-    await api('POST /mirrors', { name: 'old', from: source.from });
+    const source = await mirrorOf(t, 'mirrored');
     await source.admin.deleteTopic('mirrored');
     await until('three scraped nodes', () => hasData('count(callboard_disk_used_ratio) == 3'), { retryErrors: true });
     await api.send('orders', ['d']);

@@ -4,7 +4,8 @@ import { type Client, connect } from '../../src/client/index.ts';
 import { startCluster, type TestCluster } from '../../src/testing/cluster.ts';
 import { contentsOf } from '../backup/support.ts';
 import { needs } from '../support/optional.ts';
-import { caughtUp, mirrorCli, problemOf } from './support.ts';
+import { until } from '../support/until.ts';
+import { caughtUp, mirrorCli, problemOf, trim } from './support.ts';
 
 async function siteOf(t: ExecutionContext, nodes: number) {
   const cluster = await startCluster({ nodes, settings: { 'log.level': 'error' } });
@@ -90,4 +91,22 @@ needs('long').serial('a source that was rolled back and has grown again stops th
   t.like(await problemOf(standby, 'standby'), { cause: 'diverged', topic: 'orders' });
   t.like(await standby.admin().mirrors.verify('standby'), { equal: false });
   t.is((await contentsOf(standby, 'orders')).length, 6);
+});
+
+needs('long').serial('a copy that starts later than its source differs from it', async (t) => {
+  const [east, west] = await Promise.all([siteOf(t, 1), siteOf(t, 1)]);
+  const [primary, standby] = [await east.open(), await west.open()];
+  await primary.admin().createTopic('orders', { partitions: 3 });
+  await write(primary, 'first', 9);
+  await east.cluster.backUp(1);
+  await west.mirror('create', 'standby', '--from', east.from);
+  t.is(await trim(east.cluster.node(1).settings['kafka.port'] as number, 'orders', 2), 0);
+  await until(async () => (await contentsOf(standby, 'orders')).length === 7);
+  await west.mirror('verify', 'standby');
+  await east.cluster.restoreBackup(1);
+  await east.cluster.heal();
+  const { topics } = await standby.admin().mirrors.verify('standby');
+  t.deepEqual(topics[0]?.differences, [
+    { partition: 0, offset: 0, message: 'the source starts here, and the copy at 2' },
+  ]);
 });

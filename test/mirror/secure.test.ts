@@ -26,7 +26,9 @@ needs('ci')('a mirror logs in over TLS, copies ACL rules, and shows its credenti
   await t.throwsAsync(mirrors.create('old', { from: spec.from, tls: source.tls }), { message: /login/ });
   await t.throwsAsync(mirrors.create('old', spec), { message: /may not read topic orders/ });
   await source.access.addRules([rule('copier', 'read topic')]);
+  await source.access.addRules([rule('CN=app,OU=x', 'read topic orders')]);
   const status = await mirrors.create('old', spec);
+  t.regex(status.notes.join(), /CN=app,OU=x.*common name/);
   await caughtUp(target.admin, 'old');
   t.deepEqual(await recordsIn(target.admin, 'orders'), ['0:a']);
 

@@ -1,6 +1,7 @@
 /** Mirrors between two standalone nodes. The tests run side by side, each with a mirror and topics of its own. */
 import test from 'ava';
 import type { AlertEvent } from '../../src/admin/alerts/evaluator.ts';
+import { statusText } from '../../src/cli/mirror-text.ts';
 import { offsetCommit } from '../../src/protocols/kafka/calls/offset-commit.ts';
 import { offsetFetch } from '../../src/protocols/kafka/calls/offset-fetch.ts';
 import { errors } from '../../src/protocols/kafka/faults.ts';
@@ -109,7 +110,7 @@ needs('ci')('dead letters for a mirrored topic are parked until it is promoted',
   await own.send('tasks', 'ours');
   const queueCli = ['queue', 'create', 'tasks', '--topic', 'tasks', '--server', own.server];
   t.like(await runCli([...queueCli, '--set', 'deliveriesMax=1', '--set', 'deadLetterTopic=letters']), { code: 0 });
-  const worker = own.client.queue({ queue: 'tasks', topics: 'tasks' });
+  const worker = own.client.queue({ queue: 'tasks', topics: 'tasks', onError: () => {} });
   const running = worker.run(() => Promise.reject(new Error('failed')));
   t.regex(
     await until('a parked message', async () => (await own.admin.queues.describe('tasks')).parkedReason),
@@ -198,6 +199,37 @@ test('group offsets follow the source up to the end of the copy, until a local c
   t.regex(notes.join(), /"local".*commits of its own/);
 });
 
+needs('ci')("a promotion waits while members here keep their group's offsets from being copied", async (t) => {
+  await old.send('held', 'a', 'b');
+  await mirror('held');
+  await own.send('elsewhere', 'a');
+  const member = own.client.consumer({ group: 'held', topics: 'elsewhere', from: 'begin' });
+  const running = member.run(() => {});
+  await until('the member', async () => (await committed('held')) !== undefined);
+  await commit(old.kafkaPort, 'held', 'held', 2);
+  const progress: string[] = [];
+  const promoted = own.mirrors.promote('held', { timeoutMs: 60_000, onProgress: (doing) => progress.push(doing) });
+  await until('the wait', () => progress.some((doing) => /"held": it has members here/.test(doing)));
+  await Promise.all([member.close(), running]);
+  t.deepEqual((await promoted).notes, []);
+  const offsets = await withWire(own.kafkaPort, (wire) =>
+    wire.request(offsetFetch, 7, { groupId: 'held', topics: null }),
+  );
+  t.is(offsets?.topics.find(({ name }) => name === 'held')?.partitions[0]?.committedOffset, 2);
+});
+
+test('the status has one line for all places with the same problem', async (t) => {
+  const status = await own.mirrors.create('lines', { from: old.from, topics: ['none'] });
+  const problems = [6, 5, 4, 3, 2, 1, 0].map(
+    (partition) => ({ cause: 'source', topic: 'a', partition, message: 'down' }) as const,
+  );
+  const text = statusText({ ...status, problems: [...problems, { cause: 'groups', message: 'denied' }] });
+  t.deepEqual(text.match(/^Problem.*/gm), [
+    'Problem in a/0, a/1, a/2, a/3, a/4 and 2 more (source): down',
+    'Problem (groups): denied',
+  ]);
+});
+
 test('a creation that cannot work changes nothing', async (t) => {
   await Promise.all([old.send('both', 'theirs'), own.send('both', 'ours'), old.send('both-too', 'x')]);
   const create = (from: string[]) => own.mirrors.create('bad', { from, topics: ['both*'] });
@@ -215,6 +247,7 @@ test("the copy starts where the source does, and stops when the source's retenti
   await old.trim('late', 2);
   await mirror('late');
   t.deepEqual(await recordsIn(own.client, 'late'), ['2:c']);
+  t.true((await own.mirrors.verify('late')).equal);
   await own.mirrors.pause('late');
   for (const value of 'def') await old.send('late', value);
   await old.trim('late', 5);

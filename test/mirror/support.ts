@@ -30,19 +30,21 @@ export async function site(options: NodeOptions = {}) {
     send: (topic: string, ...values: string[]) =>
       producer.sendBatch(values.map((value) => ({ topic, value, partition: 0 }))),
     run: (...args: string[]) => mirrorCli(['--server', server, ...args]),
-    /** Deletes the records of partition 0 before `offset`, and returns Kafka's error code. */
-    async trim(name: string, offset: number) {
-      const wire = await Wire.connect(node.kafka?.port ?? 0);
-      const topics = [{ name, partitions: [{ partitionIndex: 0, offset }] }];
-      const response = await wire.request(deleteRecords, 1, { topics, timeoutMs: 5_000 }).finally(() => wire.end());
-      return response?.topics[0]?.partitions[0]?.errorCode;
-    },
+    trim: (name: string, offset: number) => trim(node.kafka?.port ?? 0, name, offset),
     async stop() {
       await client.close();
       await node.stop();
       rmSync(data, { recursive: true, force: true });
     },
   };
+}
+
+/** Deletes the records of partition 0 before `offset`, and returns Kafka's error code. */
+export async function trim(kafkaPort: number, name: string, offset: number) {
+  const wire = await Wire.connect(kafkaPort);
+  const topics = [{ name, partitions: [{ partitionIndex: 0, offset }] }];
+  const response = await wire.request(deleteRecords, 1, { topics, timeoutMs: 5_000 }).finally(() => wire.end());
+  return response?.topics[0]?.partitions[0]?.errorCode;
 }
 
 export const mirrorCli = (args: readonly string[], environment: Record<string, string> = {}) =>

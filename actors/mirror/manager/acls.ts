@@ -29,6 +29,10 @@ export function* syncAcls(host: MirrorHost, source: Source, mirror: Mirror): Tas
     else if (checkRule(rule) === null) wanted.set(documentKeys.rule(rule), rule);
     else notes.push(`not copied: the ACL of ${quoteShort(rule.user)}: ${checkRule(rule)}`);
   }
+  for (const user of new Set([...wanted.values()].map(({ user }) => user).filter((user) => /(^|, ?)CN=/.test(user))))
+    notes.push(
+      `the ACL rules of ${quoteShort(user)} do not apply to its certificate, whose user here is the common name; add them for that name`,
+    );
   const { documents } = host.metadata;
   const prefix = mirrorKeys.rule(mirror.id);
   const added = [...wanted].filter(([key]) => documents.get(AUTH_NAMESPACE, key) === undefined);

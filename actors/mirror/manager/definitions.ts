@@ -100,13 +100,16 @@ function* validated(host: MirrorHost, draft: Mirror, given: MirrorSecrets, isNew
 
 function* checkTopics(host: MirrorHost, source: Source, mirror: Mirror, described: Contact['described']): Task {
   const { problems, follows, reversals } = yield* planTopics(host, source, mirror, described);
-  const [first] = problems;
-  if (first !== undefined) {
-    const names = problems.flatMap(({ topic, message }) => (message === first.message && topic) || []);
-    const message = names.length > 0 ? `topic ${some(names)}: ${first.message}` : first.message;
-    if (first.cause !== 'conflict') throw sourceError(message);
-    const hint = 'Nothing was changed. Leave such topics out with --exclude, or delete them here.';
-    throw new MirrorError({ ...fault('TOPIC_EXISTS', message), hint });
+  if (problems.length > 0) {
+    const reasons = [...new Set(problems.map(({ message }) => message))].map((reason) => {
+      const names = problems.flatMap(({ topic, message }) => (message === reason && topic) || []);
+      return names.length > 0 ? `topic ${some(names)}: ${reason}` : reason;
+    });
+    const message = reasons.slice(0, NAMES_SHOWN).join('; ');
+    const isConflict = problems.every(({ cause }) => cause === 'conflict');
+    const remedy = isConflict ? 'delete them here' : "check the login's rights at the source";
+    const hint = `Nothing was changed. Leave such topics out with --exclude, or ${remedy}.`;
+    throw new MirrorError({ ...fault(isConflict ? 'TOPIC_EXISTS' : 'INVALID_REQUEST', message), hint });
   }
   // Listing a topic takes a lesser right than reading it.
   const names = [...follows, ...reversals.map(({ step }) => step)].map(({ name }) => name);

@@ -21,7 +21,7 @@ export interface GroupSync {
   readonly topics: ReadonlyMap<string, Topic>;
   /** Where the copy is known to have reached. */
   endOf(log: PartitionId): number | null;
-  /** Fails if a transaction has pending offsets. */
+  /** Fails if a transaction has pending offsets, or local members keep an offset from being stored. */
   readonly isFinal: boolean;
 }
 
@@ -76,10 +76,13 @@ function* syncGroup(sync: GroupSync, broker: number, group: string): Task<string
   let reason: string | null = null;
   for (let at = 0; at < offsets.length; at += OFFSETS_PER_COMMIT) {
     const faults = yield* commit(sync, group, offsets.slice(at, at + OFFSETS_PER_COMMIT));
-    const failure = faults.find(({ code }) => code !== 'GROUP_NOT_EMPTY');
+    const failure = faults.find(
+      ({ code }) => code !== 'VERSION_CONFLICT' && (sync.isFinal || code !== 'GROUP_NOT_EMPTY'),
+    );
     if (failure !== undefined)
       throw new MirrorError({ ...failure, message: `group ${quoteShort(group)}: ${failure.message}` });
-    if (faults.length > 0) reason = 'it has members or commits of its own here';
+    if (faults.length > 0)
+      reason = faults[0]?.code === 'GROUP_NOT_EMPTY' ? 'it has members here' : 'it has commits of its own here';
   }
   return reason;
 }

@@ -189,6 +189,10 @@ export class MirrorSync {
     host.spawn(this.#reverseAll(waiting.sort((one, other) => hasFailed(one) - hasFailed(other))));
     yield* this.#releaseSetAside();
     if (follows.length > 0) yield* this.lags.measure(this.#source, this.copying, described);
+    const known = new Set(this.findings.get('topics')?.problems.map(({ topic, cause }) => `${topic} ${cause}`));
+    for (const { topic, cause, message: reason } of problems)
+      if (!known.has(`${topic} ${cause}`))
+        host.context.log.warn({ mirror: mirror.name, topic, cause, reason }, 'a topic cannot be mirrored');
     return { problems, notes };
   }
 

@@ -99,7 +99,7 @@ export function* comparePartition(
   inspection: Inspection,
   topic: Topic,
   place: SourcePartition,
-): Task<Comparison & { readonly end: number; readonly sourceEnd: number }> {
+): Task<Comparison & { readonly begin: number; readonly end: number; readonly sourceEnd: number }> {
   const { host } = inspection;
   const log = topic.partitions[place.partition] as PartitionId;
   const source = new SourceLog(inspection, place);
@@ -107,7 +107,7 @@ export function* comparePartition(
     name: 'this cluster',
     read: (offset: number) => retrying(host, () => readLocal(host, log, offset, LOCAL_READ_BYTES), isRetryable),
   };
-  const { end } = yield* retrying(host, () => measure(host, log), isRetryable);
+  const { begin, end } = yield* retrying(host, () => measure(host, log), isRetryable);
   const sourceEnd = yield* source.offset('end');
   const comparison = yield* compareLogs(local, source, {
     digestRecords: isCompacted(topic.settings)
@@ -116,7 +116,7 @@ export function* comparePartition(
     limit: Math.min(end, sourceEnd),
     isPromoted: topic.mirror?.state === 'promoted',
   });
-  return { ...comparison, end, sourceEnd };
+  return { ...comparison, begin, end, sourceEnd };
 }
 
 export function* verifyTopic(inspection: Inspection, topic: Topic): Task<VerifiedTopic> {
@@ -138,10 +138,19 @@ export function* verifyTopic(inspection: Inspection, topic: Topic): Task<Verifie
         verified.differences.push({ partition, offset: 0, message: 'only the source has the partition' });
         return;
       }
-      const { records, difference, end, sourceEnd } = yield* comparePartition(inspection, topic, place);
+      const { records, difference, begin, end, sourceEnd } = yield* comparePartition(inspection, topic, place);
       verified.records += records;
       verified.behind += Math.max(0, sourceEnd - end);
-      if (difference !== null) verified.differences.push({ partition, ...difference });
+      // Until its promotion, a copy loses its first records only after the source has, or by compaction.
+      const followsStart = begin > 0 && mirror?.state !== 'promoted' && !isCompacted(topic.settings);
+      const sourceBegin = followsStart ? yield* new SourceLog(inspection, place).offset('begin') : begin;
+      if (sourceBegin < begin)
+        verified.differences.push({
+          partition,
+          offset: sourceBegin,
+          message: `the source starts here, and the copy at ${begin}`,
+        });
+      else if (difference !== null) verified.differences.push({ partition, ...difference });
       else if (end > sourceEnd && mirror?.state !== 'promoted')
         verified.differences.push({
           partition,

@@ -147,7 +147,10 @@ export class LeaderRequests implements AppendQuorum {
       else if (shortage === null) this.#handler.serve(message, from);
       else this.#giveUp({ message, from }, shortage);
     } else if (message.type === 'trim' && message.offset <= log.highWatermark) {
-      if (this.#defer({ message, from }, () => leader.logStartOnQuorum >= message.offset))
+      // The log start moves before the handler sees the request.
+      const refusal = this.#parts.appends.mirror.refusal(message);
+      if (refusal !== null) this.#handler.refuse(message, from, refusal);
+      else if (this.#defer({ message, from }, () => leader.logStartOnQuorum >= message.offset))
         maintenance.advanceLogStart(message.offset);
     } else if (this.#dependsOnLogEnd(message)) {
       const round = ++leader.round;

@@ -1,5 +1,5 @@
 /** Stores the offsets that a group has committed at a mirror's source, unless the group is in use here. */
-import { failed, ok, type Result } from '../../model/faults.ts';
+import { failed, fault, ok, type Result } from '../../model/faults.ts';
 import type { KafkaCommit } from '../../model/group.ts';
 import type { TopicId } from '../../model/ids.ts';
 import { MIRRORED_COMMIT } from '../../model/mirror/link.ts';
@@ -11,7 +11,10 @@ import type { CommitDecision } from './offsets.ts';
 /** An unchanged offset is stored again after this share of its retention, so that it does not expire. */
 const REFRESH_SHARE = 0.25;
 
-/** A partition that has a local client's offset gets GROUP_NOT_EMPTY. Those of promoted topics are skipped. */
+/**
+ * A partition that has a local client's offset gets VERSION_CONFLICT, and those of promoted topics are skipped. Fails with
+ * GROUP_NOT_EMPTY if members keep an offset from advancing.
+ */
 export function commitMirroredOffsets(
   groups: Groups,
   topics: Topics,
@@ -19,8 +22,7 @@ export function commitMirroredOffsets(
   moment: Moment,
   { isCopying, retentionMs }: { isCopying(topic: TopicId): boolean; readonly retentionMs: number },
 ): Result<CommitDecision> {
-  const inUse = failed('GROUP_NOT_EMPTY', `group ${request.group} is in use here`);
-  if (!groups.vacant(request.group)) return inUse;
+  const isVacant = groups.vacant(request.group);
   const group = groups.get(request.group);
   const kept: CommitDecision['parts'][number][] = [];
   const offsets = request.offsets.flatMap((part) => {
@@ -28,12 +30,18 @@ export function commitMirroredOffsets(
     if (!isCopying(topic)) return [];
     const before = group?.offsets.get(partitionKey(topic, partition));
     const isLocal = before !== undefined && before.leaderEpoch !== MIRRORED_COMMIT;
-    if (isLocal) kept.push({ topic, partition, fault: inUse.fault });
+    if (isLocal)
+      kept.push({ topic, partition, fault: fault('VERSION_CONFLICT', 'a local client has committed an offset') });
     const isCurrent =
-      before?.offset === offset && before.metadata === metadata && moment.at - before.at < retentionMs * REFRESH_SHARE;
+      before?.offset === offset &&
+      (!isVacant || (before.metadata === metadata && moment.at - before.at < retentionMs * REFRESH_SHARE));
     // The source's leader epochs mean nothing here, and Java would take them for a truncation.
     return isLocal || isCurrent ? [] : { ...part, leaderEpoch: MIRRORED_COMMIT };
   });
+  if (!isVacant)
+    return offsets.length > 0
+      ? failed('GROUP_NOT_EMPTY', 'it has members here, so its offsets cannot be copied')
+      : ok({ record: null, parts: kept });
   const decision = commitKafkaOffsets(groups, topics, { ...request, offsets }, moment);
   return decision.ok ? ok({ ...decision.value, parts: [...decision.value.parts, ...kept] }) : decision;
 }
