@@ -31,6 +31,8 @@ async function openPublisher(
     offset: 0,
     end: 0,
     confirmEnd: async () => 0,
+    isCompacted: false,
+    firstMessage: async () => undefined,
     state: undefined,
   });
 }
@@ -48,6 +50,7 @@ async function outputsOf(
   const outputs: SampleOutput[] = [];
   await publisher.write(records, {
     next: 1,
+    messages: [],
     stopAt: () => undefined,
     checkpoint: async () => undefined,
     refuse: (_, reason) => {

@@ -1,6 +1,6 @@
 /** What a kind of connector, such as `postgres` or `mqtt`, declares and implements. `kinds.ts` lists the kinds. */
 import { checkName, isInternal } from '../model/topic.ts';
-import type { ActorContext, OutgoingMessage, ReceivedMessage, ValueSchema } from '../plugins/index.ts';
+import type { ActorContext, OpenedPartition, OutgoingMessage, ReceivedMessage, ValueSchema } from '../plugins/index.ts';
 import type { Parser } from '../settings/parsers.ts';
 import type { Settings } from '../settings.ts';
 
@@ -78,17 +78,8 @@ export interface ConnectorRecord {
   json(): string;
 }
 
-export interface SinkPartition {
-  readonly topic: string;
-  readonly partition: number;
-  /** Differs from that of any other topic, also a deleted one of the same name. Digits and `-`. */
-  readonly topicId: string;
-  /** The committed offset, at which reading continues. */
-  readonly offset: number;
-  /** The partition's end when it was opened. */
-  readonly end: number;
-  /** Asks a quorum for the offset after the last replicated message. `end` may lag after a failover. */
-  confirmEnd(): Promise<number>;
+/** `topicId` has only digits and `-`. */
+export interface SinkPartition extends Omit<OpenedPartition, 'store'> {
   /** What the last `checkpoint` saved for this partition of this topic. */
   readonly state: unknown;
 }
@@ -96,6 +87,8 @@ export interface SinkPartition {
 export interface WriteContext {
   /** The offset after the messages that have been read, including those that the rule dropped. */
   readonly next: number;
+  /** The messages of this call, including those that the rule dropped. */
+  readonly messages: readonly ReceivedMessage[];
   /** Leaves the messages from this offset on for the next call, and lowers `next` to it. */
   stopAt(offset: number): void;
   /** Makes a message a dead letter, with the commit that passes it. Secrets are removed from the reason. */

@@ -40,10 +40,20 @@ export async function openWriter(
   sink: Sink,
   opened: OpenedPartition,
 ): Promise<SinkWriter<never, unknown>> {
-  const { topic, partition, topicId, offset, end, confirmEnd } = opened;
+  const { topic, partition, topicId, offset, end, confirmEnd, isCompacted, firstMessage } = opened;
   const saved = commits === 'checkpoints' ? opened.store.get<Checkpoint>(STATE_KEY) : undefined;
   const state = saved?.topicId === topicId ? saved.state : undefined;
-  const writer = await sink.open({ topic, partition, topicId, offset, end, confirmEnd, state });
+  const writer = await sink.open({
+    topic,
+    partition,
+    topicId,
+    offset,
+    end,
+    confirmEnd,
+    isCompacted,
+    firstMessage,
+    state,
+  });
 
   const run = async (
     messages: readonly ReceivedMessage[] | null,
@@ -59,6 +69,7 @@ export async function openWriter(
       get next() {
         return next;
       },
+      messages: messages ?? [],
       stopAt(offset) {
         next = Math.min(next, offset);
         context.stopAt(next);

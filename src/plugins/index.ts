@@ -188,6 +188,10 @@ export interface OpenedPartition {
   readonly end: number;
   /** Asks a quorum for the offset after the last replicated message. `end` may lag after a failover. */
   confirmEnd(): Promise<number>;
+  /** Whether compaction may remove messages from the middle of the log. */
+  readonly isCompacted: boolean;
+  /** Reads the first committed message from `from` up to, but without, `until`. Fails if `until` is not readable yet. */
+  firstMessage(from: number, until: number): Promise<ReceivedMessage | undefined>;
   /** The partition's store, for as long as the writer lives. It needs `commit: 'transaction'` or `'manual'`. */
   readonly store: KeyedStore;
 }

@@ -54,6 +54,8 @@ class World {
       topicId: '1',
       end: records.length,
       confirmEnd: async () => records.length,
+      isCompacted: false,
+      firstMessage: async () => undefined,
       state: undefined,
       ...this.committed,
     };
@@ -122,4 +124,14 @@ test("neither a record's time nor a dead letter's topic leads outside the prefix
       '%/record_date=1970-01-01/record_hour=00',
     ],
   );
+});
+
+test('files are not replaced when a restored log reuses their offsets', async (t) => {
+  const world = new World();
+  await world.run([recordOf(0, 0), recordOf(1, 0)], Number.POSITIVE_INFINITY, 2, 0);
+  const before = [...world.objects];
+  world.committed = { offset: 0 };
+  await world.run([recordOf(0, 0)], Number.POSITIVE_INFINITY, 2, 0);
+  t.is(world.objects.size, 2);
+  t.deepEqual([...world.objects].slice(0, 1), before);
 });

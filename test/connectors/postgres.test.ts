@@ -167,12 +167,39 @@ withServer('the stored offset decides what is written, and a predecessor that ho
   await send('exact', [{ id: 5 }]);
   await caughtUp('exact');
   t.deepEqual(await ids(), [0, 1, 3, 4, 5]);
+});
 
-  // As after a restore of the broker from a backup.
-  await server.query("UPDATE callboard_offsets SET next_offset = 99 WHERE connector = 'exact'");
-  await send('exact', [{ id: 6 }]);
-  await caughtUp('exact');
-  t.deepEqual(await ids(), [0, 1, 3, 4, 5, 6]);
+withServer('a log that has reused offsets stops the connector, unless no message is in doubt', async (t) => {
+  await server.query('CREATE TABLE restored (id int)');
+  const { send, admin, caughtUp, status } = await start(t, 'restored', {});
+  const ids = async () => (await server.query('SELECT id FROM restored ORDER BY id')).flat();
+  /** Gives the row what the log's lost future would have left in it, while new messages arrive. */
+  const restore = async (change: string, values: readonly object[]) => {
+    await admin.pauseConnector('restored');
+    await server.query(`UPDATE callboard_offsets SET ${change} WHERE connector = 'restored'`);
+    await send('restored', values);
+    await admin.resumeConnector('restored');
+  };
+  const followAdvice = async () => {
+    const { problems } = await status('restored', ({ problems }) => /restore from a backup/.test(problems.join()));
+    const before = await ids();
+    await server.query(/DELETE FROM .* partition = 0/.exec(problems.join())?.[0] as string);
+    await caughtUp('restored');
+    return [before, await ids()];
+  };
+  await send('restored', [{ id: 0 }]);
+  await caughtUp('restored');
+
+  const mark = `json_build_object('offset', 2, 'from', 1, 'fingerprint', last_message->>'fingerprint')`;
+  await restore(`next_offset = 3, last_message = ${mark}`, [{ id: 1 }, { id: 2 }, { id: 3 }]);
+  t.deepEqual(await followAdvice(), [[0], [0, 1, 2, 3]]);
+  await restore('next_offset = 99', [{ id: 4 }]);
+  t.deepEqual((await followAdvice())[1], [0, 1, 2, 3, 4]);
+  await restore('next_offset = 99', []);
+  await until(async () => (await server.query('SELECT FROM callboard_offsets WHERE next_offset = 99')).length === 0);
+  await send('restored', [{ id: 5 }]);
+  await caughtUp('restored');
+  t.deepEqual(await ids(), [0, 1, 2, 3, 4, 5]);
 });
 
 withServer('Avro values are filtered and stored with all their digits, with a schema id or without', async (t) => {

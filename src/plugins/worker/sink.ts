@@ -7,7 +7,7 @@ import type { OutgoingMessage } from '../../client/message.ts';
 import { errorText } from '../../client/queue/content.ts';
 import type { ReceivedMessage } from '../../client/received-message.ts';
 import type { Offset } from '../../model/ids.ts';
-import { MIB } from '../../model/limits.ts';
+import { KIB, MIB } from '../../model/limits.ts';
 import { contentBytes } from '../../model/message.ts';
 import { retryDelayMs } from '../../model/queue-settings.ts';
 import type { SinkContext, SinkWriter } from '../index.ts';
@@ -16,13 +16,14 @@ import { deadLettersOf } from './dead-letters.ts';
 import { type AnyPlugin, expect } from './definition.ts';
 import type { Ledger } from './ledger.ts';
 import { type Draft, draftOf, type Output } from './publisher.ts';
-import { inBatches, offsetAfter, toBuffer } from './records.ts';
+import { committedMessages, inBatches, offsetAfter, toBuffer } from './records.ts';
 import { StoreView } from './store.ts';
 import type { Cursor } from './tailer.ts';
 
 export type Sink = NonNullable<AnyPlugin['sink']>;
 
 const IDLE_MS = 1_000;
+const LOOK_BYTES_MAX = 64 * KIB;
 const RETRY_AFTER_MS_MAX = 3_600_000;
 /** Beyond this, dead letters do not wait for the commit that passes their messages, and so may be repeated. */
 const REJECTED_BYTES_MAX = 4 * MIB;
@@ -102,6 +103,8 @@ export class SinkCursor implements Cursor {
     const opened = {
       ...{ topic: topic.name, partition: index, topicId: `${topic.id}-${topic.createdAt}`, offset, end },
       confirmEnd: async () => (await broker.partition<'found'>(id, { type: 'confirm', barrier: true })).offset,
+      isCompacted: topic.settings.cleanup.includes('compact'),
+      firstMessage: (from: number, until: number) => this.#firstMessage(from as Offset, until),
       get store() {
         if (store === undefined) throw new TypeError('the store needs sink.commit: transaction or manual');
         return store;
@@ -115,6 +118,20 @@ export class SinkCursor implements Cursor {
     expect(isValid, "the writer's offset", start, `a whole number up to the partition's end, ${end}`);
     this.offset = (start === offset ? offset : Math.max(begin, start)) as Offset;
     if (this.#failedToOpen || this.offset >= end) this.#stalls.end(id);
+  }
+
+  async #firstMessage(from: Offset, until: number): Promise<ReceivedMessage | undefined> {
+    const { broker } = this.#tools;
+    const { id, topic, index } = this.#partition;
+    const begin = await broker.partition<'found'>(id, { type: 'find', at: 'begin' });
+    for (let offset = Math.max(from, begin.offset) as Offset; offset < until; ) {
+      const read = await broker.partition<'records'>(id, { type: 'read', offset, bytesMax: LOOK_BYTES_MAX });
+      const [message] = committedMessages(read, topic.name, index, offset);
+      if (message !== undefined) return message.offset < until ? message : undefined;
+      if (read.next <= offset) throw new Error(`offset ${offset} of ${topic.name}/${index} is not committed yet`);
+      offset = read.next;
+    }
+    return undefined;
   }
 
   async #deliver(session: Session, messages: Iterable<ReceivedMessage>, next: Offset): Promise<void> {

@@ -4,6 +4,7 @@
  * A successor reads the same window again and writes only the planned files that are missing. A node that has lost the
  * partition cannot store a plan, so at worst it writes one of those files a second time.
  */
+import { randomBytes } from 'node:crypto';
 import { FRAME_BYTES, schemaIdOf } from '../../../model/values/layout.ts';
 import { type ObjectStore, StoreError } from '../../../remote/stores/store.ts';
 import {
@@ -24,6 +25,7 @@ interface Plan {
   readonly first: number;
   readonly end: number;
   readonly format: Format;
+  readonly tag: string;
   /** The key and size of each file. */
   readonly files: readonly (readonly [string, number])[];
 }
@@ -67,6 +69,8 @@ export class PartitionFiles implements PartitionWriter {
   /** The planned files that the store has. */
   #stored = new Set<string>();
   #first: number;
+  /** In the names of new files, which must not replace older ones if a restored log has reused their offsets. */
+  readonly #tag = randomBytes(4).toString('hex');
   #startedAt = 0;
   /** The schema of the window's values that name none. */
   #plainSchema: number | undefined;
@@ -148,7 +152,7 @@ export class PartitionFiles implements PartitionWriter {
       this.#hour = { number: hour, path: `record_date=${time.slice(0, 10)}/record_hour=${time.slice(11, 13)}` };
     }
     const { topicId, partition } = this.#partition;
-    const name = `${this.#host.name}-${topicId}-${partition}-${String(this.#first).padStart(16, '0')}`;
+    const name = `${this.#host.name}-${topicId}-${partition}-${String(this.#first).padStart(16, '0')}-${this.#plan?.tag ?? this.#tag}`;
     const keyWith = (suffix: string): string => `${pathSegment(topic)}/${this.#hour.path}/${name}${suffix}.${format}`;
     const original = message.value;
     if (format !== 'parquet') return keyWith('');
@@ -190,7 +194,7 @@ export class PartitionFiles implements PartitionWriter {
     if (files.length > 0) {
       const { format, files: earlier = [] } = this.#plan ?? { format: this.#host.format };
       const sizes = new Map([...earlier, ...files.map(({ key, bytes }) => [key, bytes.length] as const)]);
-      const plan: Plan = { first: this.#first, end, format, files: [...sizes] };
+      const plan: Plan = { first: this.#first, end, format, tag: this.#plan?.tag ?? this.#tag, files: [...sizes] };
       await context.checkpoint(this.#plan === undefined ? this.#first : this.#partition.offset, plan);
       for (const { key, bytes } of files) await this.#host.store.put(key, bytes);
     }

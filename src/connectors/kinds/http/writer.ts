@@ -11,6 +11,7 @@ import {
   type SinkPartition,
   type WriteContext,
 } from '../../kind.ts';
+import { fingerprintOf } from '../../log-mark.ts';
 import type { Endpoint } from './endpoint.ts';
 
 /** After a crash, the requests of about this long are repeated. */
@@ -163,7 +164,8 @@ export class HttpWriter implements PartitionWriter {
     const [first, last] = [items[0] as Item, items.at(-1) as Item];
     const placeOf = ({ record }: Item): string =>
       `${record.message.offset}${record.index === 0 ? '' : `+${record.index}`}`;
-    const id = `${this.#prefix}_${placeOf(first)}-${placeOf(last)}`;
+    // A log that has been restored from a backup gives the same offsets to other messages.
+    const id = `${this.#prefix}_${fingerprintOf(last.record.message)}_${placeOf(first)}-${placeOf(last)}`;
     const refusal = await this.#endpoint.send({ id, ...this.#bodyOf(items) });
     if (refusal === null) return;
     if (items.length === 1) return context.refuse(first.record.message, refusal);

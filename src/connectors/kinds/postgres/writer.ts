@@ -3,10 +3,12 @@
  * the offset that the writer knows to the next, so a repeated batch or a writer that has been replaced changes nothing.
  *
  * The row also has the refusals whose dead letters may not be stored yet. A successor skips the messages that are
- * written, and refuses those again.
+ * written, and refuses those again. It skips them only if the row's mark shows that the log is still the same.
  */
 import type { ClientBase, Pool } from 'pg';
+import type { ReceivedMessage } from '../../../plugins/index.ts';
 import type { ConnectorRecord, PartitionWriter, SinkPartition, WriteContext } from '../../kind.ts';
+import { fingerprintOf, isSameLog, type LogMark } from '../../log-mark.ts';
 import { type RowOptions, RowReader, statementsOf, type Unit } from './rows.ts';
 import { Table } from './table.ts';
 
@@ -29,6 +31,12 @@ export interface Database extends RowOptions {
   readonly timeoutMs: number;
 }
 
+interface Stored {
+  readonly next: number;
+  readonly refused: Map<number, string>;
+  readonly mark: LogMark | null;
+}
+
 class RowError extends Error {}
 
 /** A connection that has failed is in an unknown state, and is closed. */
@@ -49,7 +57,7 @@ async function ensureOffsets(client: ClientBase, name: string): Promise<void> {
   const { rows } = await client.query('SELECT to_regclass($1) AS found', [name]);
   if (rows[0].found !== null) return;
   const columns = `connector text, topic text, topic_id text, partition integer, next_offset bigint NOT NULL,
-    refused json NOT NULL DEFAULT '{}', PRIMARY KEY (connector, topic, topic_id, partition)`;
+    refused json NOT NULL DEFAULT '{}', last_message json, PRIMARY KEY (connector, topic, topic_id, partition)`;
   await client.query(`CREATE TABLE ${name} (${columns})`).catch((error) => {
     if (!CREATED_MEANWHILE.includes(error.code)) throw new Error(`cannot create ${name}: ${error.message}`);
   });
@@ -68,6 +76,8 @@ export class PostgresWriter implements PartitionWriter {
   #refused = new Map<number, string>();
   /** The offset at which the present call began. The dead letters before it are stored. */
   #settled = 0;
+  /** Those of the present call. */
+  #messages: readonly ReceivedMessage[] = [];
   offset: number | undefined;
 
   static open(database: Database, partition: SinkPartition): Promise<PostgresWriter> {
@@ -91,6 +101,7 @@ export class PostgresWriter implements PartitionWriter {
   }
 
   async write(records: readonly ConnectorRecord[], context: WriteContext): Promise<void> {
+    this.#messages = context.messages;
     await withClient(this.#database.pool, async (client) => {
       if (performance.now() - this.#describedAt > DESCRIBE_MS) {
         this.#table = await Table.describe(client, this.#database.table, this.#database.upsert);
@@ -108,6 +119,7 @@ export class PostgresWriter implements PartitionWriter {
       const reason = this.#refused.get(message.offset);
       if (reason !== undefined && message.offset < context.next) context.refuse(message, reason);
     }
+    this.#messages = [];
     this.#settled = context.next;
     this.#verifiedAt = performance.now();
   }
@@ -123,7 +135,8 @@ export class PostgresWriter implements PartitionWriter {
     return 'WHERE connector = $1 AND topic = $2 AND topic_id = $3 AND partition = $4';
   }
 
-  async #takeOver(client: ClientBase, { topic, partition, offset, end, confirmEnd }: SinkPartition): Promise<void> {
+  async #takeOver(client: ClientBase, partition: SinkPartition): Promise<void> {
+    const { offset } = partition;
     // The transaction of a frozen predecessor would keep its locks.
     await client.query(
       `SELECT pg_terminate_backend(pid) FROM pg_stat_activity
@@ -137,31 +150,48 @@ export class PostgresWriter implements PartitionWriter {
     ]);
     const stored = await this.#read(client);
     if (stored === undefined) throw this.#movedError();
-    // The log has been lost or restored from a backup. The end is confirmed after the row was read, because a writer
-    // that has been replaced would find its successor's offset beyond the end that it knows.
-    if (stored.next > end && stored.next > (await confirmEnd())) {
-      await client.query(`DELETE FROM ${this.#offsets} ${this.#where} AND next_offset = $5`, [
-        ...this.#place,
-        stored.next,
-      ]);
-      throw new Error(
-        `the stored offset of ${topic}/${partition}, ${stored.next}, is past its end; continuing at ${offset}`,
-      );
-    }
     this.#next = stored.next;
     this.#refused = stored.refused;
+    if (stored.next > offset) await this.#checkLog(client, partition, stored);
     this.offset = Math.min(offset, stored.next);
+    this.#settled = this.offset;
   }
 
-  async #read(client: ClientBase): Promise<{ next: number; refused: Map<number, string> } | undefined> {
-    const { rows } = await client.query(`SELECT next_offset, refused FROM ${this.#offsets} ${this.#where}`, [
-      ...this.#place,
-    ]);
+  /** The messages up to the stored offset will be skipped, which is wrong if the log has been lost or restored. */
+  async #checkLog(client: ClientBase, opened: SinkPartition, { next, mark }: Stored): Promise<void> {
+    const { topic, partition, offset, end } = opened;
+    // The end is confirmed after the row was read, because a writer that has been replaced would find its successor's
+    // offset beyond the end that it knows.
+    const isPastEnd = next > end && next > (await opened.confirmEnd());
+    if (!isPastEnd && (await isSameLog(opened, next, mark))) return;
+    // Without a message in doubt, continuing neither skips nor repeats one.
+    if (isPastEnd && (await opened.firstMessage(offset, end)) === undefined) {
+      const { rowCount } = await client.query(
+        `UPDATE ${this.#offsets} SET next_offset = $6, refused = '{}', last_message = NULL ${this.#where} AND next_offset = $5`,
+        [...this.#place, next, offset],
+      );
+      if (rowCount !== 1) throw this.#movedError();
+      this.#next = offset;
+      this.#refused = new Map();
+      return;
+    }
+    throw new Error(
+      `${topic}/${partition} no longer has the messages that were written before offset ${next}, as after a restore from a backup. ` +
+        `To continue at offset ${offset}, which may repeat rows, run: DELETE FROM ${this.#offsets} ` +
+        `WHERE connector = '${this.#database.connector}' AND topic = '${topic}' AND partition = ${partition}`,
+    );
+  }
+
+  async #read(client: ClientBase): Promise<Stored | undefined> {
+    const { rows } = await client.query(
+      `SELECT next_offset, refused, last_message FROM ${this.#offsets} ${this.#where}`,
+      [...this.#place],
+    );
     if (rows[0] === undefined) return undefined;
     const refused = Object.entries<string>(rows[0].refused).map(
       ([offset, reason]) => [Number(offset), reason] as const,
     );
-    return { next: Number(rows[0].next_offset), refused: new Map(refused) };
+    return { next: Number(rows[0].next_offset), refused: new Map(refused), mark: rows[0].last_message };
   }
 
   /** Halves a failing batch until the message at fault is alone. Returns false if it has stopped before `next`. */
@@ -181,13 +211,20 @@ export class PostgresWriter implements PartitionWriter {
     const refused = new Map(this.#refused);
     for (const { message, refusal } of units)
       if (refusal !== undefined) refused.set(message.offset, refusal.slice(0, REASON_CHARS_MAX).toWellFormed());
+    const last = this.#messages.findLast(({ offset }) => offset < next);
+    const mark: LogMark | undefined = last && {
+      offset: last.offset,
+      fingerprint: fingerprintOf(last),
+      from: this.#settled,
+    };
     await client.query(
       `BEGIN; SET LOCAL application_name = ${client.escapeLiteral(this.#application)};
         SET LOCAL statement_timeout = ${timeoutMs}; SET LOCAL idle_in_transaction_session_timeout = ${timeoutMs}`,
     );
     const { rowCount } = await client.query(
-      `UPDATE ${this.#offsets} SET next_offset = $6, refused = $7 ${this.#where} AND next_offset = $5`,
-      [...this.#place, this.#next, next, JSON.stringify(Object.fromEntries(refused))],
+      `UPDATE ${this.#offsets} SET next_offset = $6, refused = $7, last_message = coalesce($8, last_message)
+        ${this.#where} AND next_offset = $5`,
+      [...this.#place, this.#next, next, JSON.stringify(Object.fromEntries(refused)), mark ?? null],
     );
     if (rowCount !== 1) throw this.#movedError();
     try {
