@@ -1,6 +1,5 @@
 /** Connects the plugin gateway to the plugin host. Without plugins, the host is loaded when it is first needed. */
 
-import { readFile } from 'node:fs/promises';
 import { setTimeout } from 'node:timers/promises';
 import { metadataCacheAddress } from '../../actors/metadata-cache/contract.ts';
 import {
@@ -16,6 +15,7 @@ import { failed } from '../model/faults.ts';
 import type { NodeId } from '../model/ids.ts';
 import { ADDED_PLUGINS } from '../model/plugins.ts';
 import type { Settings } from '../settings.ts';
+import { followFile } from './follow-file.ts';
 import { HookTable } from './hook-table.ts';
 import type { PluginHost } from './host/host.ts';
 
@@ -32,6 +32,7 @@ export class PluginService {
   readonly #connectorFile: string | undefined;
   #host: PluginHost | undefined;
   #metricsTimer: NodeJS.Timeout | undefined;
+  #unfollowFile: (() => void) | undefined;
   #stopped = false;
   #started = false;
   #reportedSamples = 0;
@@ -59,13 +60,15 @@ export class PluginService {
     this.#host?.start();
     void this.#poll();
     void this.#awaitAddedPlugins();
-    if (this.#connectorFile !== undefined) void this.#followFile(this.#connectorFile);
+    if (this.#connectorFile !== undefined)
+      this.#unfollowFile = followFile(this.#connectorFile, FILE_POLL_MS, (content) => this.#reloadConnectors(content));
   }
 
   readonly authenticate: Authenticator = async (credentials, origin) =>
     this.#host?.authenticate({ ...credentials, ...origin }) ?? null;
 
   async stop(): Promise<void> {
+    this.#unfollowFile?.();
     await this.#host?.stop();
     this.#stopped = true;
     clearInterval(this.#metricsTimer);
@@ -102,21 +105,13 @@ export class PluginService {
     }
   }
 
-  /** Compares the content, which also follows a replaced link. A change counts once two reads agree, so that a file is not read half-written. */
-  async #followFile(file: string): Promise<void> {
-    let [seen, applied]: (string | undefined)[] = [];
-    while (!this.#stopped) {
-      const content = await readFile(file, 'latin1').catch((error: NodeJS.ErrnoException) => String(error.code));
-      if (content === seen && content !== applied) {
-        applied = content;
-        if (this.#host !== undefined || content.replaceAll('\0', '').includes('connector'))
-          await this.#loadHost()
-            .then(async (host) => (await host.connectors()).reload())
-            .catch((error) => this.#logger.error({ error: String(error) }, 'cannot reload the connectors'));
-      }
-      seen = content;
-      await setTimeout(FILE_POLL_MS, undefined, { ref: false });
-    }
+  /** Loads no module for a file that does not mention connectors outside its comments. The file may be UTF-16. */
+  async #reloadConnectors(content: string): Promise<void> {
+    const lines = content.replaceAll('\0', '').split('\n');
+    if (!this.#host?.hasConnectors && !lines.some((line) => line.includes('connector') && !/^\s*#/.test(line))) return;
+    await this.#loadHost()
+      .then(async (host) => (await host.connectors()).reload())
+      .catch((error) => this.#logger.error({ error: String(error) }, 'cannot reload the connectors'));
   }
 
   #reportMetrics(): void {

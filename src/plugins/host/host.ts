@@ -53,6 +53,10 @@ export class PluginHost {
     return this.#loadingConnectors;
   }
 
+  get hasConnectors(): boolean {
+    return this.#loadingConnectors !== undefined;
+  }
+
   get hasPlugins(): boolean {
     return this.#roster.all.length + this.#roster.attached.size > 0;
   }
