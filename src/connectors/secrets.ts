@@ -3,8 +3,15 @@ import { HIDDEN } from '../model/printable.ts';
 
 /** Replacing a shorter text would garble messages, and so reveal it. */
 const SECRET_CHARS_MIN = 3;
+/** A shorter part of a path or query is hidden only where it appears with the rest, or if its name suggests a secret. */
+const PART_CHARS_MIN = 6;
+const WORD_CHARS_MAX = 11;
 const URL_PARTS = /^([a-z][\w+.-]*:\/\/)(?:(.*)@)?([^/?#]*)([^?#]*)(?:[?#](.*))?$/is;
 const SECRET_PARAMETER = /pass|secret|token|key|sig|auth|code/i;
+
+/** A word such as `events` is left in place, because it may also be part of an error. */
+const isLikelyKey = (segment: string): boolean =>
+  segment.length > WORD_CHARS_MAX || (segment.length >= PART_CHARS_MIN && /[^a-z-]/.test(segment));
 
 function decoded(text: string): string {
   try {
@@ -45,10 +52,18 @@ export class Secrets {
     if (scheme === undefined) return;
     this.add(login.slice(login.indexOf(':') + 1));
     if (login !== '') this.add(Buffer.from(decoded(login.includes(':') ? login : `${login}:`)).toString('base64'));
-    if (/^http/i.test(scheme))
-      for (const part of [path, ...path.split('/').filter(({ length }) => length >= 12)]) this.add(part);
-    for (const [name = '', ...rest] of query.split(/[&#]/).map((parameter) => parameter.split('=')))
-      if (SECRET_PARAMETER.test(name) || rest.join('=').length >= 12) this.add(rest.join('='));
+    const isWeb = /^http/i.test(scheme);
+    if (isWeb) for (const part of [path, ...path.split('/').filter(isLikelyKey)]) this.add(part);
+    this.add(query);
+    for (const parameter of query.split(/[&#]/)) {
+      const value = parameter.slice(parameter.indexOf('=') + 1);
+      const isSecret = SECRET_PARAMETER.test(parameter.split('=')[0] as string);
+      if (isWeb) this.add(parameter);
+      if (isSecret || value.length >= (isWeb ? PART_CHARS_MIN : WORD_CHARS_MAX + 1))
+        for (const spelling of [value, value.replaceAll('+', ' ')]) this.add(spelling);
+    }
+    // The request has the URL in its normal form.
+    if (isWeb && URL.canParse(url) && new URL(url).href !== url) this.addPartsOf(new URL(url).href);
   }
 
   include(other: Secrets): void {
