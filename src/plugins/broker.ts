@@ -124,7 +124,7 @@ export class Broker {
       return topic;
     } catch (error) {
       // Another partition's consumer may have been first, and this node may not know its topic yet.
-      const attemptsMax = faultOf(error).code === 'TOPIC_EXISTS' ? EXISTS_ATTEMPTS_MAX : 1;
+      const attemptsMax = found !== null || faultOf(error).code === 'TOPIC_EXISTS' ? EXISTS_ATTEMPTS_MAX : 1;
       for (let attempt = 1; ; attempt++) {
         const topic = await find();
         if (topic !== null && topic.partitions.length >= partitions) return topic;

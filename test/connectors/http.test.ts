@@ -42,7 +42,7 @@ needs('ci')('batches are signed, and a refused record becomes a dead letter with
   const status = await caughtUp('hook');
   t.deepEqual(accepted, [...range(0, 5), null, ...range(5, 10)]);
   const reasons = (await deadLetters('hook', 2)).map((letter) => letter.header('dlq.error'));
-  t.is(reasons[0], 'HTTP 422: no: (hidden) (hidden)?token=(hidden)');
+  t.is(reasons[0], 'HTTP 422: no: (hidden) (hidden)?(hidden)');
   t.regex(reasons[1] ?? '', /not JSON/);
   t.notRegex(JSON.stringify(status), /k3y|t0ken|sign-me|b3arer/);
   t.is(new Set(receiver.requests.map(({ key }) => key)).size, receiver.requests.length);
@@ -104,4 +104,38 @@ needs('ci')('single values are sent as they are, and not before Retry-After', as
     ],
   );
   t.true(Number(requests[2]?.at) - Number(requests[1]?.at) >= 990);
+});
+
+needs('ci')('a divided request and a message of many requests advance under a rate limit', async (t) => {
+  const receiver = await startReceiver(t);
+  const accepted: unknown[] = [];
+  receiver.respond = (response, { body }) => {
+    if (receiver.requests.length % 3 === 0) return response.writeHead(429).end();
+    if (body.includes('bad')) return response.writeHead(422).end('no');
+    accepted.push(...JSON.parse(String(body)));
+    return response.end();
+  };
+  const { send, caughtUp, deadLetters } = await startConnectors(t, {
+    hook: { ...hook({ url: receiver.url, batchMax: 8 }).hook, map: 'items' },
+  });
+  await send('in', [...[0, 'bad', ...range(1, 7)].map((one) => ({ items: [one] })), { items: range(7, 40) }]);
+  await caughtUp('hook');
+  t.deepEqual(accepted, range(0, 40));
+  t.is((await deadLetters('hook', 1))[0]?.header('dlq.error'), 'HTTP 422: no');
+});
+
+needs('ci')('partitions that open at once share the creation and the growth of their state topic', async (t) => {
+  const receiver = await startReceiver(t);
+  const { admin, producer, caughtUp } = await startConnectors(t, hook({ url: receiver.url }));
+  for (const partitions of [8, 16]) {
+    await (partitions === 8 ? admin.createTopic('in', { partitions }) : admin.alterTopic('in', { partitions }));
+    await producer.send({ topic: 'in', partition: 7, value: '1' });
+    await until(async () => {
+      const { partitions: all } = await admin
+        .describeTopic('plugin.connector-hook.state.in')
+        .catch(() => ({ partitions: [] }));
+      return all.length === partitions;
+    });
+    t.is((await caughtUp('hook')).lastError, '');
+  }
 });

@@ -4,7 +4,7 @@ import { isOptions } from '../../../model/plugins.ts';
 import { bytes, integer, oneOf, type Parser, splitList, text, time } from '../../../settings/parsers.ts';
 import { defineSink, optional, required, secret } from '../../kind.ts';
 import { Endpoint } from './endpoint.ts';
-import { HttpWriter } from './writer.ts';
+import { HttpWriter, type Responses } from './writer.ts';
 
 const BATCH_DEFAULT = 100;
 const OWN_HEADER = /^(content-length|transfer-encoding|connection|idempotency-key|webhook-(id|timestamp|signature))$/;
@@ -60,8 +60,14 @@ export const httpSink = defineSink({
 
   start({ format, batchMax = BATCH_DEFAULT, batchBytesMax = MIB, method, ...options }, { name }) {
     const endpoint = new Endpoint({ ...options, method: method.toUpperCase() });
+    const byPartition = new Map<string, Responses>();
     return {
-      open: (partition) => HttpWriter.open(endpoint, { format, batchMax, batchBytesMax }, name, partition),
+      open(partition) {
+        const place = `${partition.topicId}/${partition.partition}`;
+        const responses = byPartition.get(place) ?? new Map();
+        byPartition.set(place, responses);
+        return HttpWriter.open(endpoint, { format, batchMax, batchBytesMax }, name, partition, responses);
+      },
       close: () => endpoint.close(),
     };
   },

@@ -31,6 +31,12 @@ interface Run {
   readonly until: number;
 }
 
+/**
+ * The responses since the partition's last progress, by idempotency key: null, or the reason of a refusal. They outlive
+ * a writer, because a rate limit might otherwise interrupt the same divided request or long message every time.
+ */
+export type Responses = Map<string, string | null>;
+
 interface Item {
   readonly record: ConnectorRecord;
   readonly bytes: Buffer;
@@ -57,6 +63,7 @@ export class HttpWriter implements PartitionWriter {
   readonly #endpoint: Endpoint;
   readonly #options: BodyOptions;
   readonly #prefix: string;
+  readonly #responses: Responses;
   /** The records that are not sent yet, from `#from` on. */
   #items: Item[] = [];
   #from: number;
@@ -67,16 +74,18 @@ export class HttpWriter implements PartitionWriter {
     options: BodyOptions,
     name: string,
     opened: SinkPartition,
+    responses: Responses,
   ): Promise<HttpWriter> {
     const run = opened.state as Run | undefined;
-    const writer = new HttpWriter(endpoint, options, name, opened);
+    const writer = new HttpWriter(endpoint, options, name, opened, responses);
     // A log that has been restored from a backup may end before the run.
     if (run?.from === opened.offset && (run.until <= opened.end || run.until <= (await opened.confirmEnd())))
       writer.#until = run.until;
     return writer;
   }
 
-  constructor(endpoint: Endpoint, options: BodyOptions, name: string, opened: SinkPartition) {
+  constructor(endpoint: Endpoint, options: BodyOptions, name: string, opened: SinkPartition, responses: Responses) {
+    this.#responses = responses;
     this.#endpoint = endpoint;
     this.#options = options;
     this.#prefix = `${name}_${opened.topicId}_${opened.partition}`;
@@ -133,6 +142,7 @@ export class HttpWriter implements PartitionWriter {
       const following = run[sent]?.record;
       if (following?.index !== 0) continue;
       this.#from = following.message.offset;
+      this.#responses.clear();
       if (performance.now() - savedAt < CHECKPOINT_MS) continue;
       await this.#save(context);
       savedAt = performance.now();
@@ -142,6 +152,7 @@ export class HttpWriter implements PartitionWriter {
     }
     this.#items = this.#items.slice(run.length);
     this.#from = until;
+    this.#responses.clear();
     this.#until = undefined;
     await this.#save(context);
   }
@@ -166,7 +177,9 @@ export class HttpWriter implements PartitionWriter {
       `${record.message.offset}${record.index === 0 ? '' : `+${record.index}`}`;
     // A log that has been restored from a backup gives the same offsets to other messages.
     const id = `${this.#prefix}_${fingerprintOf(last.record.message)}_${placeOf(first)}-${placeOf(last)}`;
-    const refusal = await this.#endpoint.send({ id, ...this.#bodyOf(items) });
+    const known = this.#responses.get(id);
+    const refusal = known === undefined ? await this.#endpoint.send({ id, ...this.#bodyOf(items) }) : known;
+    this.#responses.set(id, refusal !== null && items.length > 1 ? '' : refusal);
     if (refusal === null) return;
     if (items.length === 1) return context.refuse(first.record.message, refusal);
     await this.#send(items.slice(0, items.length >> 1), context);
