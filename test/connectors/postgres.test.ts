@@ -30,8 +30,9 @@ withServer('rows are stored in order, and each refused one becomes one dead lett
   const refused = [
     [{ id: 1 }, /duplicate key/],
     [{ id: 3, level: 0 }, /check constraint/],
-    [{ id: 'x' }, /invalid input syntax for type bigint/],
-    [{ id: 4, 'a"b': 'x'.repeat(41) }, /too long/],
+    [{ id: 'x' }, /^column id: invalid input syntax for type bigint/],
+    ['{"id":4,"level":1.5}', /^column level: invalid input/],
+    [{ id: 4, 'a"b': 'x'.repeat(41) }, /^column a"b: value too long/],
     [{ id: 5, 'a"b': 'a\0b' }, /\\u0000/],
     [{ id: 6, [injection]: 1 }, /has no column/],
     ['{"id":1e400}', /bigint/],
@@ -45,7 +46,7 @@ withServer('rows are stored in order, and each refused one becomes one dead lett
   await send('log', [
     { id: 1, 'a"b': injection, tags: ['x', 'y'], doc: { a: [1] }, raw: 'AP8=' },
     ...refused.map(([value]) => value),
-    '{"id":9007199254740993,"level":2}',
+    '{"id":9007199254740993,"level":2.0}',
     { id: 2, level: null },
   ]);
   const letters = await deadLetters('log', refused.length);
@@ -231,5 +232,37 @@ withServer('Avro values are filtered and stored with all their digits, with a sc
   t.deepEqual(
     await server.query('SELECT * FROM paid'),
     ['2', '3'].map((one) => [one, '92233720368547758.07', 'ä']),
+  );
+});
+
+withServer('the times of Avro and Protobuf values fill date and time columns', async (t) => {
+  await server.query('CREATE TABLE times (at timestamptz, local timestamp(6), days date[], clock time, raw bigint)');
+  const { node, send, caughtUp } = await start(t, 'times', {});
+  const typed = (type: string, logicalType: string) => ({ type, logicalType });
+  const fields = [
+    { name: 'at', type: ['null', typed('long', 'timestamp-millis')] },
+    { name: 'local', type: typed('long', 'local-timestamp-micros') },
+    { name: 'days', type: { type: 'array', items: typed('int', 'date') } },
+    { name: 'clock', type: typed('int', 'time-millis') },
+    { name: 'raw', type: typed('long', 'timestamp-millis') },
+  ];
+  const schema = { type: 'record', name: 'Times', fields };
+  const proto =
+    'syntax = "proto3"; import "google/protobuf/timestamp.proto"; message T { google.protobuf.Timestamp at = 1; }';
+  const api = apiClient(`http://127.0.0.1:${node.admin.port}`);
+  const first = await api('POST /../../registry/subjects/a/versions', { schema: JSON.stringify(schema) });
+  const second = await api('POST /../../registry/subjects/b/versions', { schema: proto, schemaType: 'PROTOBUF' });
+  const value = { at: 1_767_225_600_123, local: -1, days: [-1, 20_454], clock: 3_600_001, raw: 5 };
+  await send('times', [
+    Buffer.concat([Buffer.of(0, 0, 0, 0, first.id), avro.Type.forSchema(schema as avro.Schema).toBuffer(value)]),
+    Buffer.of(0, 0, 0, 0, second.id, 0, 10, 2, 8, 61),
+  ]);
+  await caughtUp('times');
+  t.deepEqual(
+    await server.query("SELECT (at AT TIME ZONE 'UTC')::text, local::text, days::text, clock, raw FROM times"),
+    [
+      ['2026-01-01 00:00:00.123', '1969-12-31 23:59:59.999999', '{1969-12-31,2026-01-01}', '01:00:00.001', '5'],
+      ['1970-01-01 00:01:01', null, null, null, null],
+    ],
   );
 });

@@ -40,10 +40,12 @@ export function objectOf(record: ConnectorRecord): Readonly<Record<string, unkno
 export class RowReader {
   readonly #table: Table;
   readonly #options: RowOptions;
+  readonly #jsonOf: (record: ConnectorRecord) => string;
   /** Most records have the fields of the one before. */
   #last: { readonly fields: readonly string[]; readonly shape: Shape } | undefined;
 
-  constructor(table: Table, options: RowOptions) {
+  constructor(table: Table, options: RowOptions, jsonOf: (record: ConnectorRecord) => string) {
+    this.#jsonOf = jsonOf;
     this.#table = table;
     this.#options = options;
   }
@@ -72,7 +74,7 @@ export class RowReader {
     const last = this.#last?.fields;
     if (last?.length !== fields.length || fields.some((field, index) => field !== last[index]))
       this.#last = { fields, shape: this.#shapeOf(fields) };
-    return { shape: this.#last?.shape as Shape, json: record.json() };
+    return { shape: this.#last?.shape as Shape, json: this.#jsonOf(record) };
   }
 
   #checkKey(data: Readonly<Record<string, unknown>>): void {

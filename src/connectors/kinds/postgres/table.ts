@@ -58,6 +58,11 @@ export class Table {
       ${changes.length === 0 ? 'DO NOTHING' : `DO UPDATE SET ${changes.join()}`}`;
   }
 
+  /** Converts the fields to the columns' types, and writes nothing. */
+  convert(columns: readonly Column[]): string {
+    return `SELECT ${columns.map((column) => fieldOf(column, columns)).join()} FROM ${rowsOf(columns)}`;
+  }
+
   delete(): string {
     const matches = this.key.map((column) => `t.${quoted(column.name)} = ${fieldOf(column, this.key)}`);
     return `DELETE FROM ${this.name} t USING ${rowsOf(this.key)} WHERE ${matches.join(' AND ')}`;

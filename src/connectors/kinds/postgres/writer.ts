@@ -5,12 +5,13 @@
  * The row also has the refusals whose dead letters may not be stored yet. A successor skips the messages that are
  * written, and refuses those again. It skips them only if the row's mark shows that the log is still the same.
  */
-import type { ClientBase, Pool } from 'pg';
+import type { ClientBase, DatabaseError, Pool } from 'pg';
 import type { ReceivedMessage } from '../../../plugins/index.ts';
 import type { ConnectorRecord, PartitionWriter, SinkPartition, WriteContext } from '../../kind.ts';
 import { fingerprintOf, isSameLog, type LogMark } from '../../log-mark.ts';
+import { conversionOf } from './conversions.ts';
 import { type RowOptions, RowReader, statementsOf, type Unit } from './rows.ts';
-import { Table } from './table.ts';
+import { type Column, Table } from './table.ts';
 
 /** A change of the table takes effect within this time. */
 const DESCRIBE_MS = 1_000;
@@ -63,6 +64,23 @@ async function ensureOffsets(client: ClientBase, name: string): Promise<void> {
   });
 }
 
+/** PostgreSQL does not say which field it could not convert, so this tries halves of the columns. */
+async function findColumnAtFault(client: ClientBase, table: Table, { rows }: Unit): Promise<Column | undefined> {
+  const json = `[${rows.map((row) => row.json).join()}]`;
+  const fails = (columns: readonly Column[]): Promise<boolean> =>
+    client.query(table.convert(columns), [json]).then(
+      () => false,
+      (error) => ROW_ERROR.test(error.code) || Promise.reject(error),
+    );
+  let columns = [...new Set(rows.flatMap(({ shape }) => shape.columns ?? table.key))];
+  if (columns.length === 0 || !(await fails(columns))) return undefined;
+  while (columns.length > 1) {
+    const half = columns.splice(0, columns.length >> 1);
+    if (await fails(half)) columns = half;
+  }
+  return columns[0];
+}
+
 export class PostgresWriter implements PartitionWriter {
   readonly #database: Database;
   readonly #place: readonly unknown[];
@@ -109,7 +127,7 @@ export class PostgresWriter implements PartitionWriter {
       }
       for (const offset of this.#refused.keys()) if (offset < this.#settled) this.#refused.delete(offset);
       const fresh = records.filter(({ message }) => message.offset >= this.#next);
-      const units = new RowReader(this.#table, this.#database).unitsOf(fresh);
+      const units = new RowReader(this.#table, this.#database, await conversionOf(this.#table, fresh)).unitsOf(fresh);
       const excess = units.filter(({ refusal }) => refusal !== undefined)[REFUSALS_MAX];
       if (excess !== undefined) context.stopAt(excess.message.offset);
       const wanted = excess === undefined ? units : units.slice(0, units.indexOf(excess));
@@ -232,10 +250,15 @@ export class PostgresWriter implements PartitionWriter {
       // A deferred constraint fails here.
       await client.query('COMMIT');
     } catch (error) {
-      const { code = '', message, detail } = error as Error & { code?: string; detail?: string };
+      const { code = '', message, detail, where } = error as DatabaseError;
       if (!ROW_ERROR.test(code)) throw error;
       await client.query('ROLLBACK');
-      throw new RowError(`${message}${detail === undefined ? '' : `: ${detail}`} (SQLSTATE ${code})`);
+      // An error with a context comes from the JSON as a whole or from a trigger.
+      const isOfField = units.length === 1 && code.startsWith('22') && where === undefined;
+      const column = isOfField ? await findColumnAtFault(client, this.#table, units[0] as Unit) : undefined;
+      throw new RowError(
+        `${column ? `column ${column.name}: ` : ''}${message}${detail === undefined ? '' : `: ${detail}`} (SQLSTATE ${code})`,
+      );
     }
     this.#next = next;
     this.#refused = refused;
