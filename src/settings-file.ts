@@ -33,6 +33,9 @@ function hasAlias(node: Node): boolean {
   return found;
 }
 
+/** No setting is named `from` or `to`. */
+const isConnector = (node: unknown): boolean => isMap(node) && (node.has('from') || node.has('to'));
+
 /** Flattens the file to dotted keys, so `a: {b: 1}` and `a.b: 1` are equivalent. */
 export function readSettingsFile(name: string, source: string): SettingsFile {
   const { document, errors, where } = parseYaml(name, source);
@@ -50,6 +53,8 @@ export function readSettingsFile(name: string, source: string): SettingsFile {
           message: 'has an alias without an anchor; quote a value that starts with *',
         });
       }
+    } else if (path !== '' && isMap(node) && node.items.some(({ value }) => isConnector(value))) {
+      problems.push({ where: where(at), key: '', message: `${path} is not a setting; did you mean connectors?` });
     } else if (isMap(node)) {
       for (const { key, value } of node.items) {
         const keyAt = isScalar(key) ? key.range?.[0] : at;

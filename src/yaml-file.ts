@@ -43,6 +43,9 @@ const SYNTAX_ERRORS: Partial<Record<YAMLError['code'], string>> = {
   UNEXPECTED_TOKEN: `unexpected text; check the indentation, or ${QUOTE_IT} if it starts with a symbol`,
 };
 
+const UNQUOTED_VARIABLE = /[:,[] *\$\{\w/;
+const QUOTE_VARIABLE = 'inside { } or [ ], put a value with a variable in quotes';
+
 const describeSyntaxError = ({ code, message }: YAMLError): string => SYNTAX_ERRORS[code] ?? message;
 
 export function parseYaml(name: string, source: string): YamlFile {
@@ -51,11 +54,13 @@ export function parseYaml(name: string, source: string): YamlFile {
   const where = (at: number | undefined): string => `${name}:${at === undefined ? 1 : lines.linePos(at).line}`;
   // An unknown tag is only a warning to the parser, but it would turn the password !abc into an empty one.
   const all = [...document.errors, ...document.warnings.filter(({ code }) => code === 'TAG_RESOLVE_FAILED')];
-  const errors = all.map((error) => ({
-    where: where(error.pos[0]),
-    message: `not YAML: ${describeSyntaxError(error)}`,
-  }));
-  return { document, errors, where };
+  const textLines = all.length === 0 ? [] : normalize(source).split('\n');
+  const errors = all.map((error) => {
+    const isVariable = error.code === 'UNEXPECTED_TOKEN' || error.code === 'MISSING_CHAR';
+    const hint = isVariable && UNQUOTED_VARIABLE.test(textLines[lines.linePos(error.pos[0]).line - 1] ?? '');
+    return { where: where(error.pos[0]), message: `not YAML: ${hint ? QUOTE_VARIABLE : describeSyntaxError(error)}` };
+  });
+  return { document, errors: [...new Map(errors.map((one) => [one.where + one.message, one])).values()], where };
 }
 
 /** What {@link parseYaml} would repair or refuse, and what a terminal would act on. */

@@ -42,6 +42,8 @@ export interface Definition extends RuleText {
 }
 
 const VARIABLE = /\$(\$?)\{([A-Za-z_]\w*)\}/g;
+/** As in a shell's `${NAME:-default}`. */
+const VARIABLE_WITH_DEFAULT = /(?<!\$)\$\{([A-Z_][A-Z\d_]*):?[-=?]/;
 const PATTERNS_MAX = 99;
 
 const anything: Parser<unknown> = { allowed: 'a map', parse: (given) => (isOptions(given) ? given : undefined) };
@@ -77,10 +79,8 @@ export async function checkRule({ where, map }: RuleText): Promise<DefinitionPro
   const problems: DefinitionProblem[] = [];
   const filter = compileFilter(where ?? '');
   if (!filter.ok) problems.push({ path: ['where'], message: filter.fault.message });
-  if (map !== undefined)
-    await Expression.compile(map).catch(({ message }: Error) =>
-      problems.push({ path: ['map'], message: `not JSONata: ${message}` }),
-    );
+  const message = map === undefined ? undefined : await Expression.problemOf(map);
+  if (message !== undefined) problems.push({ path: ['map'], message });
   return problems;
 }
 
@@ -122,7 +122,8 @@ class Reader {
       values[name] = option.parse(value);
       // Text that was meant to be a URL may have a password anywhere.
       const quoted = isNested || /ur[il]/i.test(name) ? '' : `; it is ${JSON.stringify(shown[name]).slice(0, 200)}`;
-      if (values[name] === undefined) this.refuse([...path, name], `must be ${option.allowed}${quoted}`);
+      if (values[name] === undefined)
+        this.refuse([...path, name], `must be ${option.allowed}${quoted}${hintOf(option, value)}`);
     }
     return { values, shown };
   }
@@ -164,6 +165,8 @@ class Reader {
       if (isSecret && typeof value === 'number') this.secrets.add(String(value));
       return value;
     }
+    const [, withDefault] = VARIABLE_WITH_DEFAULT.exec(value) ?? [];
+    if (withDefault) this.refuse(path, `a variable cannot have a default; write \${${withDefault}}`);
     const variables: [string, string][] = [];
     const result = value.replace(VARIABLE, (whole: string, escaped: string, name: string) => {
       const found = Object.hasOwn(this.#environment, name) ? this.#environment[name] : undefined;
@@ -178,6 +181,15 @@ class Reader {
     for (const [found, whole] of variables) this.secrets.add(found, whole);
     return result;
   }
+}
+
+/** Says what to change in a value that was refused, which may be hidden. */
+function hintOf({ parse }: Parser<unknown>, value: unknown): string {
+  if (typeof value === 'number' || typeof value === 'boolean')
+    return parse(String(value)) === undefined ? '' : '; put it in quotes';
+  if (!isOptions(value) || parse({}) === undefined) return '';
+  const [name] = Object.entries(value).find((member) => parse(Object.fromEntries([member])) === undefined) ?? [];
+  return name === undefined ? '' : `; check ${quoteShort(name)}`;
 }
 
 function shownOf(value: unknown, isSecret: boolean): unknown {
@@ -269,6 +281,15 @@ export function cycleOf(start: Definition, all: readonly Definition[]): string[]
   };
   return visit(start, [start.name]);
 }
+
+/** Returns what may be wrong with pairs of valid definitions. */
+export const warningsOf = (all: readonly Definition[]): string[] =>
+  all.flatMap(({ name, source }) =>
+    all.flatMap((other) => {
+      const warning = other.sink && source?.kind.warnOf?.(source.options, other.sink);
+      return warning === undefined ? [] : `connectors ${other.name} and ${name}: ${warning}`;
+    }),
+  );
 
 /**
  * @param running the definitions that stay in force if their successors are refused.

@@ -68,7 +68,8 @@ export async function dryRun(
   samples: readonly ConnectorSample[],
   context: ActorContext<never, unknown>,
 ): Promise<SampleResult[] | string> {
-  const { reads, writes, secrets } = engine.definition;
+  const { reads, writes, secrets, sink, source } = engine.definition;
+  const { settings } = engine.contextOf(context);
   const [pattern = ''] = [...reads, ...writes];
   const publisher = await openPublisher(engine, context);
   const results: SampleResult[] = [];
@@ -81,12 +82,17 @@ export async function dryRun(
       context.now(),
       offset,
     );
-    const { records, refused } = await engine.rule.apply([message], context);
+    const side = sink ?? source;
+    const target = side?.kind.previewName?.(side.options, message, settings);
+    const { records, refused } = await engine.rule.apply(target === null ? [] : [message], context);
     try {
       for (const reason of refused.values()) throw new Refusal(reason);
       const outputs = (await outputsOf(engine, records, publisher)).map((output) =>
         Object.fromEntries(
-          Object.entries(output).map(([name, part]) => [name, typeof part === 'string' ? secrets.scrub(part) : part]),
+          Object.entries({ ...output, ...(target && { topic: target }) }).map(([name, part]) => [
+            name,
+            typeof part === 'string' ? secrets.scrub(part) : part,
+          ]),
         ),
       ) as unknown as SampleOutput[];
       results.push({ outcome: outputs.length > 0 ? 'passed' : 'filtered', outputs });

@@ -40,6 +40,8 @@ interface Kind<Options> {
   readonly shorthand?: string;
   /** Checks the options together. `refuse` reports the line of the option, and must not be given a secret. */
   check?(options: Options, refuse: (option: string, message: string) => void, settings: Settings): Awaitable<void>;
+  /** For `connector test`: the name that a message gets at its target, if known, or null if it is not passed on. */
+  previewName?(options: Options, message: ReceivedMessage, settings: Settings): string | null | undefined;
 }
 
 /** Returns, for at least the first record, the JSON of each result or why there is none. */
@@ -169,6 +171,8 @@ export interface SourceKind<Options = never> extends Kind<Options> {
    * and it runs again after a backoff. During a failover, the old node may still run it for a moment.
    */
   run(options: Options, context: SourceContext): Promise<void>;
+  /** Returns a warning if the messages of this sink may come back through the source without being recognized. */
+  warnOf?(options: Options, sink: { readonly kind: SinkKind; readonly options: never }): string | undefined;
   /** Gets what any connector or plugin tells the sources, also on the nodes where `run` is not running. */
   receive?(message: unknown, now: number): void;
 }

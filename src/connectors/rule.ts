@@ -1,11 +1,16 @@
 /** Applies a connector's `where` and `map` to messages. */
 import { DEAD_LETTER } from '../model/properties.ts';
 import type { ActorContext, ReceivedMessage, ValueDecoder, ValueSchema } from '../plugins/index.ts';
+import { isRetained } from '../protocols/mqtt/records.ts';
 import { type ConnectorRecord, Refusal } from './kind.ts';
 import { Expression, type MapInput } from './map/expression.ts';
 import type { Sandbox } from './map/sandbox.ts';
 
 const UNREAD = Symbol('unread');
+
+/** A tombstone, or the empty message that deletes a retained MQTT message. */
+const isDeletion = ({ value, headers }: ReceivedMessage): boolean =>
+  value === null || (value.length === 0 && isRetained(headers));
 
 class UnchangedRecord implements ConnectorRecord, MapInput {
   readonly message: ReceivedMessage;
@@ -143,12 +148,12 @@ export class Rule {
     const passed = messages.map((message) =>
       where === undefined || decoder.matches(where, message) ? new UnchangedRecord(message, topic, decoder) : null,
     );
-    const inputs = passed.filter((record): record is UnchangedRecord => record !== null && record.value !== null);
+    const inputs = passed.filter((record): record is UnchangedRecord => record !== null && !isDeletion(record.message));
     const outcomes = await this.#map?.evaluate(inputs, this.#sandbox);
     let mapped = 0;
     for (const record of passed) {
       if (record === null) applied.filtered.push(messages[applied.count] as ReceivedMessage);
-      else if (outcomes === undefined || record.value === null) applied.records.push(record);
+      else if (outcomes === undefined || isDeletion(record.message)) applied.records.push(record);
       else {
         const outcome = outcomes[mapped++];
         if (outcome === undefined) break;

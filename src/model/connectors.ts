@@ -81,7 +81,7 @@ export interface SampleOutput {
   readonly value: string | null;
   /** `value` is base64, because it is not UTF-8 text. */
   readonly base64?: boolean;
-  /** Only for a connector that writes topics. */
+  /** Only for a connector that writes topics. For an MQTT bridge, the mapped name. */
   readonly topic?: string;
   readonly key?: string;
 }

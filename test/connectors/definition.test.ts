@@ -3,8 +3,9 @@
 import test from 'ava';
 import fc from 'fast-check';
 import { resolveSettings, thisMachine } from '../../src/config.ts';
-import { type Definition, readDefinition, readDefinitions } from '../../src/connectors/definition.ts';
-import { withoutUrlSecrets } from '../../src/connectors/secrets.ts';
+import { type Definition, readDefinition, readDefinitions, warningsOf } from '../../src/connectors/definition.ts';
+import { Secrets, withoutUrlSecrets } from '../../src/connectors/secrets.ts';
+import { parseYaml } from '../../src/yaml-file.ts';
 
 const { settings } = resolveSettings({ machine: thisMachine() });
 const ENVIRONMENT = { PG: 'postgres://u:pa%2Fss@db/app', TOKEN: 'tok3n', SIZE: '7', NESTED: '${TOKEN}' };
@@ -33,7 +34,14 @@ const INVALID: readonly (readonly [unknown, RegExp])[] = [
   [postgres({ url: 'host=db password=hunter2' }), /^c\.to\.postgres\.url: must be a URL[^;]*$/],
   [postgres({ table: 't; DROP TABLE t' }), /^c\.to\.postgres\.table: /],
   [postgres({ tombstones: 'delete' }), /needs upsert/],
-  [http({ headers: { a: 'hunter2\n' } }), /^c\.to\.http\.headers: .*\{"a":"\(hidden\)"\}$/],
+  [http({ headers: { a: 'hunter2\n' } }), /^c\.to\.http\.headers: .*\{"a":"\(hidden\)"\}; check .a.$/],
+  [http({ secret: 1234567890 }), /it is "\(hidden\)"; put it in quotes$/],
+  [http({ url: '${NOPE:-http://localhost}' }), /cannot have a default; write \$\{NOPE\}$/],
+  [{ ...rule('in', 'out'), map: '{ "a": b ~> $nosuch() }' }, /^c\.map: JSONata has no function \$nosuch$/],
+  [{ ...rule('in', 'out'), map: '($f := function($g) { $g($now()) }; $f($string))' }, /^valid$/],
+  [{ from, to: { topic: { name: 'a', key: '$lower(a)' } } }, /^c\.to\.topic\.key: .*no function \$lower$/],
+  [{ from, to: { mqtt: { url: 'mqtts://localhost', caFile: 'nope.pem' } } }, /caFile: cannot read nope\.pem/],
+  [{ from, to: { amqp: { url: 'amqps://localhost', queue: 'q', caFile: 'nope.pem' } } }, /caFile: cannot read/],
   [http({ headers: { 'Content-Length': 1 } }), /cannot set content-length/],
   [http({ format: 'single', batchMax: 2 }), /does not apply/],
   [http({ batchMax: '${TOKEN}' }), /it is "\$\{TOKEN\}"$/],
@@ -137,4 +145,31 @@ test('a connector that would feed itself is refused, and the others are not', as
 test('connectors beyond the limit are refused', async (t) => {
   const many = Object.fromEntries(Array.from({ length: 33 }, (_, index) => [`c${index}`, rule('in', 'out')]));
   t.is((await refusedOf(many)).length, 1);
+});
+
+test('the path and the query of a web address are hidden in each form that a server may quote', (t) => {
+  const secrets = new Secrets();
+  secrets.addPartsOf('http://host/events/Ab3dEf?k=Zy9x+Wv&v=1&n=a"b');
+  const quotes = ['/events/Ab3dEf?k=Zy9x+Wv&v=1&n=a%22b', 'no hook Ab3dEf in events', '{"k":"Zy9x Wv"}', 'v=1, HTTP 1'];
+  t.deepEqual(
+    quotes.map((quote) => secrets.scrub(quote)),
+    ['(hidden)?(hidden)', 'no hook (hidden) in events', '{"k":"(hidden)"}', '(hidden), HTTP 1'],
+  );
+});
+
+test('a variable without quotes in a flow map gives one error that asks for them', (t) => {
+  t.deepEqual(parseYaml('a.yaml', 'to: { postgres: { url: ${PG}, table: t } }\n').errors, [
+    { where: 'a.yaml:1', message: 'not YAML: inside { } or [ ], put a value with a variable in quotes' },
+  ]);
+});
+
+test('bridges to one host that could not recognize their own messages get a warning', async (t) => {
+  const mqtt = { url: 'mqtt://localhost:1884', topics: 's/#', version: '3.1.1' };
+  const countFor = async (change: object) => {
+    const pair = [read({ to: { mqtt: { ...mqtt, ...change } } }, 'up'), read({ from: { mqtt } }, 'down')];
+    return warningsOf((await Promise.all(pair)) as Definition[]).length;
+  };
+  for (const change of [{ version: '5' }, { url: 'mqtts://localhost' }]) t.is(await countFor(change), 1);
+  for (const change of [{}, { url: 'mqtt://127.0.0.2' }, { version: '5', topics: 't/#' }])
+    t.is(await countFor(change), 0);
 });

@@ -64,6 +64,8 @@ needs('ci')('connectors are added, changed, refused and removed while the node r
   for (const [invalid, expected] of [
     [EXAMPLE.replace('> 30', '>'), /yaml:4: connectors\.hot-sensors\.where/],
     ['connectors: {', /yaml:1: not YAML/],
+    [EXAMPLE.replace('connectors', 'conectors'), /yaml:1: conectors is not a setting; did you mean connectors\?$/],
+    ['', /connectors: is missing/],
   ] as const) {
     await writeFile(file, invalid);
     await t.throwsAsync(admin.reloadConnectors(), { code: 'INVALID_CONNECTOR', message: expected });

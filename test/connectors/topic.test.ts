@@ -4,6 +4,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import test from 'ava';
 import { Kafka } from 'kafkajs';
+import { apiClient } from '../support/http.ts';
 import { needs } from '../support/optional.ts';
 import { read, readTexts } from '../support/plugins.ts';
 import { startConnectors } from './harness.ts';
@@ -37,6 +38,11 @@ test('a rule filters and reshapes, and a value that map cannot read becomes a de
   t.like(await status('hot', ({ written, lag }) => written === 2 && lag === 0), {
     ...{ state: 'running', from: 'topic readings', to: 'topic alarms', filtered: 3, deadLetters: 1, problems: [] },
   });
+  const deletion = { value: '', headers: [{ key: 'mqtt.retain', value: '1' }] };
+  t.like(await admin.testConnector('hot', { where: '', map: '$text & "!"', samples: [deletion, { value: '' }] }), [
+    { outputs: [{ value: '' }] },
+    { outputs: [{ value: '!' }] },
+  ]);
 
   t.is((await admin.pauseConnector('hot')).state, 'paused');
   await send('readings', [{ device: 'c', temp: 50 }]);
@@ -46,7 +52,7 @@ test('a rule filters and reshapes, and a value that map cannot read becomes a de
 });
 
 needs('ci')('a rule splits, routes and rekeys, and a message with one refused result stores none', async (t) => {
-  const { client, send, deadLetters, admin } = await startConnectors(t, {
+  const { node, client, send, deadLetters, admin } = await startConnectors(t, {
     split: {
       from: { topic: 'orders' },
       map: 'items.{ "sku": sku, "to": to }',
@@ -61,15 +67,24 @@ needs('ci')('a rule splits, routes and rekeys, and a message with one refused re
     { id: 3, items: [item('e', 'eu'), item('f'.repeat(2_000), 'small')] },
     { id: 4, items: [item('g')] },
     { id: 5, items: [] },
-    { id: 6, items: [item('h', 'eu')] },
+    { id: null, items: [item('h', 'eu')] },
   ]);
   const stored = await read(client, 'items.eu', 2);
   t.deepEqual(
     stored.map((message) => `${message.key} ${message.json<{ sku: string }>()?.sku}`),
-    ['1 a', '6 h'],
+    ['1 a', 'null h'],
   );
+  t.is(stored[1]?.key, null);
   const reasons = (await deadLetters('split', 3)).map((letter) => letter.header('dlq.error'));
-  t.regex(reasons.join('\n'), /^route: its result is "\.\.\/x".*\n.*batchBytesMax.*\nroute: its result is ""/);
+  t.regex(reasons.join('\n'), /^route: its result is "\.\.\/x".*\n.*batchBytesMax.*\nroute: it has no result$/);
+
+  // The markers of the transactions are not counted.
+  const api = apiClient(`http://127.0.0.1:${node.admin.port}`);
+  t.like(await api('GET /dead-letters'), { items: [{ unresolved: 3 }] });
+  await admin.deadLetters.delete('plugin.connector-split', { limit: 1 });
+  t.like(await api('GET /dead-letters'), { items: [{ unresolved: 2 }] });
+  await admin.deadLetters.delete('plugin.connector-split');
+  t.like(await api('GET /dead-letters'), { items: [{ unresolved: 0 }] });
 
   const samples = [
     { value: '{"id":7,"items":[{"sku":"z","to":"new"}]}' },

@@ -123,7 +123,7 @@ const shortened = (text: string): string =>
 
 function listText(all: readonly ConnectorStatus[]): string {
   if (all.length === 0) return 'No connectors. Define them under "connectors:" in the settings file of each node.';
-  const rows = all.map(({ name, state, from, to, lag, rate, deadLetters, lastError }) => ({
+  const rows = all.map(({ name, state, from, to, lag, rate, deadLetters, lastError, lastErrorAt }) => ({
     ...{
       name,
       state,
@@ -133,7 +133,7 @@ function listText(all: readonly ConnectorStatus[]): string {
       rate: `${rate}/s`,
       'dead letters': deadLetters,
     },
-    'last error': shortened(lastError) || '-',
+    'last error': lastError === '' ? '-' : `${new Date(lastErrorAt).toISOString()} ${shortened(lastError)}`,
   }));
   const problems = all.flatMap(({ name, problems }) =>
     problems.slice(0, 3).map((text) => `${name}: ${printable(text)}`),

@@ -15,7 +15,7 @@ import { DISABLED_PLUGINS, type Roster } from '../../plugins/host/roster.ts';
 import { loadInstance } from '../../plugins/host/supervisor.ts';
 import type { ConnectorsReply } from '../../requests/connectors.ts';
 import type { Settings } from '../../settings.ts';
-import { checkRule } from '../definition.ts';
+import { checkRule, warningsOf } from '../definition.ts';
 import { Connector, pluginSourceOf } from './connector.ts';
 import { readConnectors } from './definitions.ts';
 import { type NodeReport, statusesOf } from './status.ts';
@@ -90,6 +90,8 @@ export class ConnectorHost {
       for (const connector of this.#connectors.values()) connector.refuse(problems);
       return problems;
     }
+    for (const warning of warningsOf([...entries.values()].flatMap(({ definition }) => definition ?? [])))
+      this.#services.logger.warn({ warning }, 'two connectors may form a loop');
     const changes: Promise<unknown>[] = [];
     for (const [name, connector] of this.#connectors)
       if (!entries.has(name) && this.#connectors.delete(name)) changes.push(connector.remove());

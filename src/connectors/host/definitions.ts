@@ -14,22 +14,32 @@ export interface Entry {
   readonly problems: readonly Problem[];
 }
 
+/** Part of a definition outside `connectors`, as after a wrong indentation. No setting has such a name. */
+const STRAY = /^connectors?\.|(^|\.)(from|to)\./;
+
 interface Source {
   readonly json: string;
   locate(path: readonly string[]): string;
 }
 
 /** Only the problems that keep the connectors from being read count. Other settings are checked at the next start. */
-async function readSource(file: string): Promise<Source | Problem[]> {
+async function readSource(file: string, hasRunning: boolean): Promise<Source | Problem[]> {
   const { readSettingsFile } = await import('../../settings-file.ts');
   const bytes = await readFile(file).catch((error: NodeJS.ErrnoException) => error);
   if (bytes instanceof Error)
     return [{ where: file, key: '', message: `the settings file cannot be read (${bytes.code})` }];
   const { given, problems, locate } = readSettingsFile(file, decodeTextFile(bytes));
   const own = problems.filter(({ key }) => key === '' || key.startsWith('connectors'));
-  const dotted = given.find(({ key }) => /^connectors?\./.test(key));
-  if (dotted)
-    own.push({ where: dotted.where, key: dotted.key, message: 'unknown setting; nest connectors under "connectors:"' });
+  const stray = given.find(({ key }) => STRAY.test(key));
+  if (stray)
+    own.push({ where: stray.where, key: stray.key, message: 'unknown setting; nest connectors under "connectors:"' });
+  // A tool may have truncated the file.
+  else if (hasRunning && own.length === 0 && !given.some(({ key }) => key === 'connectors'))
+    own.push({
+      where: file,
+      key: 'connectors',
+      message: 'is missing; to remove all connectors, write "connectors: {}"',
+    });
   const { value = null, where = file } = given.find(({ key }) => key === 'connectors') ?? {};
   const json = connectorRules.connectors.parse(value);
   if (json === undefined)
@@ -43,7 +53,10 @@ export async function readConnectors(
   file: string | undefined,
   running: readonly Definition[] = [],
 ): Promise<{ entries?: Map<string, Entry>; problems: Problem[] }> {
-  const source = file === undefined ? { json: settings.connectors, locate: () => 'settings' } : await readSource(file);
+  const source =
+    file === undefined
+      ? { json: settings.connectors, locate: () => 'settings' }
+      : await readSource(file, running.length > 0);
   if (Array.isArray(source)) return { problems: source };
   const given = JSON.parse(source.json || '{}');
   const entries = new Map<string, Entry>();

@@ -15,13 +15,14 @@ function headersOf({ message, topic }: ConnectorRecord): ReceivedMessage['header
   return message.headers.filter(({ key }) => !PLACE.test(key) && !(isRedriven && HISTORY.has(key)));
 }
 
-/** Returns each record's result as text, undefined if it has none, or an error. */
+/** Returns each record's result as text, undefined if it has none or null, or an error. */
 async function textsOf(evaluate: Evaluate, records: readonly ConnectorRecord[], stopAt: (offset: number) => void) {
   const texts: (string | undefined | Error)[] = [];
   while (texts.length < records.length) {
     for (const outcome of await evaluate(records.slice(texts.length))) {
       if (typeof outcome === 'string') texts.push(new Error(outcome));
       else if (outcome.length > 1) texts.push(new Error(`it has ${outcome.length} results; expected one`));
+      else if (outcome[0] === 'null') texts.push(undefined);
       else texts.push(outcome[0]?.startsWith('"') ? JSON.parse(outcome[0]) : outcome[0]);
     }
     const unread = records[texts.length];
@@ -43,9 +44,10 @@ export const topicSink = defineSink({
     if (name.endsWith('*') && route === undefined) refuse('name', 'ends in *, so it needs route');
     if (!name.endsWith('*') && route !== undefined)
       refuse('route', 'needs a name that is a prefix followed by *, such as alarms.*');
-    for (const [option, expression] of Object.entries({ route, key }))
-      if (expression !== undefined)
-        await Expression.compile(expression).catch(({ message }: Error) => refuse(option, `not JSONata: ${message}`));
+    for (const [option, expression] of Object.entries({ route, key })) {
+      const problem = expression === undefined ? undefined : await Expression.problemOf(expression);
+      if (problem !== undefined) refuse(option, problem);
+    }
   },
 
   async start({ name, route, key }, context) {
@@ -69,6 +71,8 @@ export const topicSink = defineSink({
             const timestamp = message.timestamp < 0 ? context.now() : message.timestamp;
             if (suffix instanceof Error) refuse(message, `route: ${suffix.message}`);
             else if (newKey instanceof Error) refuse(message, `key: ${newKey.message}`);
+            else if (routes && routes[index] === undefined)
+              refuse(message, `route: it has no result${message.value === null ? ' for a tombstone; use $key' : ''}`);
             else if (routes && (suffix === '' || topicName().parse(topic) === undefined))
               refuse(
                 message,

@@ -2,6 +2,7 @@
 import type { ReceivedMessage } from '../../plugins/index.ts';
 import { Refusal } from '../kind.ts';
 import { compileDirect, type Direct, UNUSUAL } from './direct.ts';
+import { findUnknownFunction } from './functions.ts';
 import { type Originals, replaceInexact, restoreInexact } from './numbers.ts';
 import { type Outcome, RESULT_CHARS_MAX, type Sandbox, type SandboxInput } from './sandbox.ts';
 
@@ -61,6 +62,14 @@ export class Expression {
       const { message, position } = error as { message: string; position?: number };
       throw new SyntaxError(`${message}${position === undefined ? '' : ` at position ${position}`}`);
     }
+  }
+
+  /** Returns why a definition may not have this expression. */
+  static async problemOf(text: string): Promise<string | undefined> {
+    const compiled = await Expression.compile(text).catch((error: Error) => error);
+    if (compiled instanceof Error) return `not JSONata: ${compiled.message}`;
+    const unknown = await findUnknownFunction((await import('jsonata')).default, text);
+    return unknown && `JSONata has no function $${unknown}`;
   }
 
   constructor(text: string, direct: Direct | undefined, takesAnyValue: boolean) {

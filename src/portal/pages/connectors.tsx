@@ -72,8 +72,10 @@ export const ConnectorsPage = () => (
         ['Rate', ({ rate }) => `${compact(rate)}/s`, 'number', 'rate'],
         [
           'Last error',
-          ({ lastError: text }) =>
-            text.length > ERROR_CHARS_SHOWN ? `${text.slice(0, ERROR_CHARS_SHOWN)}…` : text || '–',
+          ({ lastError: text, lastErrorAt }) =>
+            text === ''
+              ? '–'
+              : `${time(lastErrorAt)}: ${text.slice(0, ERROR_CHARS_SHOWN)}${text.length > ERROR_CHARS_SHOWN ? '…' : ''}`,
           'text',
         ],
         ['', action, 'actions'],

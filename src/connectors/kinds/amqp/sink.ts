@@ -35,8 +35,8 @@ export const amqpSink = defineSink({
   options: OPTIONS,
   commits: 'writes',
   batchMax: 1_000,
-  check(options, refuse) {
-    checkConnection(options, refuse);
+  async check(options, refuse) {
+    await checkConnection(options, refuse);
     if ((options.queue === undefined) === (options.exchange === undefined))
       refuse(options.queue === undefined ? 'url' : 'exchange', 'needs either queue or exchange');
     else if (options.queue !== undefined && options.routingKey !== undefined) refuse('routingKey', 'needs exchange');

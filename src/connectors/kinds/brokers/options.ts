@@ -1,5 +1,5 @@
 /** The options of a connection to another broker. */
-import { readFile } from 'node:fs/promises';
+import { access, constants, readFile } from 'node:fs/promises';
 import { type Parser, text } from '../../../settings/parsers.ts';
 import { type OptionsOf, optional, required, secret } from '../../kind.ts';
 
@@ -29,10 +29,14 @@ export const connectionOptions = (...schemes: string[]) => ({
 export type ConnectionOptions = OptionsOf<ReturnType<typeof connectionOptions>>;
 export type Refuse = (option: string, message: string) => void;
 
-export function checkConnection(options: ConnectionOptions, refuse: Refuse): void {
+export async function checkConnection(options: ConnectionOptions, refuse: Refuse): Promise<void> {
   const isSecure = /^(mqtts|wss|amqps):/i.test(options.url);
-  for (const name of ['caFile', 'certFile', 'keyFile'] as const)
-    if (options[name] !== undefined && !isSecure) refuse(name, 'needs a URL with TLS');
+  for (const name of ['caFile', 'certFile', 'keyFile'] as const) {
+    const file = options[name];
+    if (file === undefined) continue;
+    if (!isSecure) refuse(name, 'needs a URL with TLS');
+    else await access(file, constants.R_OK).catch(({ code }) => refuse(name, `cannot read ${file} (${code})`));
+  }
   if ((options.certFile === undefined) !== (options.keyFile === undefined))
     refuse(options.certFile === undefined ? 'keyFile' : 'certFile', 'needs both certFile and keyFile');
 }

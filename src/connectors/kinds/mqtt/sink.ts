@@ -39,6 +39,11 @@ export const mqttSink = defineSink({
   batchMax: 1_000,
   check: (options, refuse) => checkConnection(options, refuse),
   reads: (_options, settings) => [settings['mqtt.topic']],
+  previewName({ name, localPrefix, remotePrefix, topics }, { topic, key }, settings) {
+    const local = topic === settings['mqtt.topic'] ? nameOf('', key) : null;
+    const mapped = local === null ? undefined : mapName(local, localPrefix, remotePrefix, topics);
+    return mapped === null ? null : (name ?? mapped);
+  },
   async start(options, context) {
     const own = shortId(await context.clusterId());
     const { clientId = `callboard-${own}-${context.name}` } = options;

@@ -12,6 +12,8 @@ import { checkConnection } from '../brokers/options.ts';
 import { type Connection, connectBridge, shortId } from './connection.ts';
 import { type Announcement, brokersPassed, digestOf, Echoes, withBroker } from './loops.ts';
 import { BRIDGE_OPTIONS, levelsOf, mapName } from './options.ts';
+import { loopWarning } from './pairs.ts';
+import { mqttSink } from './sink.ts';
 
 const DAY_MS = 86_400_000;
 const OPTIONS = {
@@ -30,6 +32,9 @@ export const mqttSource = defineSource({
   shorthand: 'url',
   check: (options, refuse) => checkConnection(options, refuse),
   writes: (_options, settings) => [settings['mqtt.topic']],
+  previewName: ({ remotePrefix, localPrefix, topics }, { key }) =>
+    key === null ? undefined : mapName(key.toString(), remotePrefix, localPrefix, topics),
+  warnOf: (options, sink) => (sink.kind === mqttSink ? loopWarning(sink.options, options) : undefined),
   receive: (message, now) => echoes.expect((message as { mqttEchoes?: Announcement }).mqttEchoes ?? [], now),
   async run(options, context) {
     const topic = context.topic ?? context.settings['mqtt.topic'];
