@@ -87,3 +87,17 @@ test('unknown ids, invalid targets and handler errors are reported', async (t) =
   await id.retire({ force: true });
   t.is((await id.locations()).length, 1);
 });
+
+test('a send that waits for a lost cluster fails when that is retired', async (t) => {
+  const lost = await embedded();
+  await using id = new BusinessId(east.client, 'lost', { producer: { deliveryTimeoutMs: 600_000 } });
+  await id.move({ server: lost.server });
+  await id.send({ value: 'stored' });
+  await lost.stop();
+  const failed = t.throwsAsync(id.send({ value: 'waiting' }), { code: 'CLOSED' });
+  await id.move({ server: east.server });
+  await id.retire({ force: true });
+  await failed;
+  await id.send({ value: 'moved' });
+  t.deepEqual(await valuesIn(east.client, 'lost'), ['moved']);
+});

@@ -42,6 +42,8 @@ export class BusinessId {
   #locations: readonly BusinessLocation[] = [];
   #following: Promise<Reader> | undefined;
   #sender: { readonly server: string; readonly ready: Promise<{ client: Client; producer: Producer }> } | undefined;
+  /** By server. Aborted once it has no location left, because no consumer would read what is still sent there. */
+  readonly #retirements = new Map<string, AbortController>();
   /** Settles when the producers of earlier locations have flushed. */
   #flushed: Promise<unknown> = Promise.resolve();
   #failure: CallboardError | undefined;
@@ -92,7 +94,7 @@ export class BusinessId {
     }
   }
 
-  /** Sends to the current location. */
+  /** Sends to the current location. Fails if that cluster is retired before it has acknowledged the message. */
   async send(message: Omit<OutgoingMessage, 'topic'>): Promise<Sent> {
     await this.#follow();
     const { server, topic } = this.#locations[0] as BusinessLocation;
@@ -164,12 +166,22 @@ export class BusinessId {
     try {
       for await (const change of changes) {
         this.#locations = applyChange(this.#locations, change);
+        this.#abandonRetired();
         this.#changed.open();
       }
     } catch (error) {
       this.#failure = toError(error);
     }
     await this.close();
+  }
+
+  #abandonRetired(): void {
+    for (const [server, retirement] of this.#retirements) {
+      if (this.#locations.some((location) => location.server === server)) continue;
+      if (this.#sender?.server === server) this.#closeSender();
+      this.#retirements.delete(server);
+      retirement.abort();
+    }
   }
 
   async #consumeAt(
@@ -200,7 +212,9 @@ export class BusinessId {
   #senderFor(server: string): Promise<{ producer: Producer }> {
     if (this.#sender?.server === server) return this.#sender.ready;
     this.#closeSender();
-    const connecting = this.#connect(server);
+    const retirement = this.#retirements.get(server) ?? new AbortController();
+    this.#retirements.set(server, retirement);
+    const connecting = this.#connect(server, retirement.signal);
     const ready = connecting.then((client) => ({ client, producer: client.producer(this.#options.producer) }));
     this.#sender = { server, ready };
     ready.catch(() => {
@@ -211,9 +225,9 @@ export class BusinessId {
   }
 
   #closeSender(): void {
-    this.#flushed = Promise.allSettled([this.#flushed, this.#sender?.ready.then(({ client }) => client.close())]).then(
-      ignore,
-    );
+    const signal = this.#sender && this.#retirements.get(this.#sender.server)?.signal;
+    const closed = this.#sender?.ready.then(({ client }) => client.close(signal && { signal }));
+    this.#flushed = Promise.allSettled([this.#flushed, closed]).then(ignore);
     this.#sender = undefined;
   }
 
