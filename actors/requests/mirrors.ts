@@ -9,8 +9,21 @@ import { type Done, NO_HOLDS, type RequestContext, refuse } from './request-cont
 
 /** The actor answers within 3 s, if only with its progress. */
 const RESPONSE_MS_MAX = 10_000;
+/** A node accepts connections a moment before it has loaded its metadata. */
+const LOAD_WAIT_MS_MAX = 5_000;
+const LOAD_CHECK_MS = 20;
 
 export function mirrorCall(context: RequestContext, ask: MirrorRequest, done: Done): void {
+  const deadline = context.monotonic() + LOAD_WAIT_MS_MAX;
+  const attempt = (): void => {
+    const now = context.monotonic();
+    if (context.metadata.loaded || now >= deadline) forward(context, ask, done);
+    else context.tracker.alarm(now + LOAD_CHECK_MS, attempt);
+  };
+  attempt();
+}
+
+function forward(context: RequestContext, ask: MirrorRequest, done: Done): void {
   const { metadata, tracker, security } = context;
   const runAs = security && runAsOf(security, context.principal?.());
   if (!metadata.loaded) refuse(done, fault('UNAVAILABLE', 'the node is starting'));
