@@ -195,10 +195,14 @@ test('pulls and pops filter on the fields of JSON and Avro bodies', async (t) =>
   };
   const bodies = [20, 40].flatMap((temp) => [`{"temp":${temp}}`, String.fromCharCode(0, 0, 0, 0, id, 2 * temp)]);
   for (const body of bodies) await wire.send('fields', body);
-  t.deepEqual(
-    bodiesOf(await wire.pull('fields', 0, { expressionType: 'SQL92', subscription: '$.temp > 30' })),
-    bodies.slice(2),
-  );
+  // A pull ends early if filtering takes long.
+  const pulled: string[] = [];
+  for (let offset = 0; offset < bodies.length; ) {
+    const response = await wire.pull('fields', offset, { expressionType: 'SQL92', subscription: '$.temp > 30' });
+    pulled.push(...bodiesOf(response));
+    offset = response.fields.count('nextBeginOffset');
+  }
+  t.deepEqual(pulled, bodies.slice(2));
   const popped: string[] = [];
   while (popped.length < 2)
     popped.push(...bodiesOf(await wire.pop('fields', { expType: 'SQL92', exp: '$.temp > 30' })));
