@@ -259,7 +259,7 @@ test("the copy starts where the source does, and stops when the source's retenti
   await until(async () => (await recordsIn(own.client, 'late')).join() === '5:f');
 });
 
-needs('ci')('a recreated topic is not copied into the old one, and can be copied anew', async (t) => {
+needs('ci')('a recreated topic is not copied into the old one, and can be copied again', async (t) => {
   await old.send('again', 'first');
   await mirror('again');
   await old.admin.deleteTopic('again');

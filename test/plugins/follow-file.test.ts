@@ -27,6 +27,6 @@ needs('posix')('a file is followed through a change, a replaced link, its remova
   ] as const) {
     await change();
     await until(expected, () => content === expected);
+    t.is(content, expected);
   }
-  t.pass();
 });
