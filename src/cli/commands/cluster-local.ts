@@ -8,6 +8,7 @@ import type { Command } from 'commander';
 import { type CommandContext, command, globalsOf, print } from '../command.ts';
 import { CommandError, EXIT, usage } from '../exit.ts';
 import { parseCount } from '../parse.ts';
+import { askHealth } from './health.ts';
 
 const NODES_MAX = 7;
 /** Long enough to see the cluster work without the node. */
@@ -17,6 +18,8 @@ interface LocalNode {
   readonly node: number;
   readonly ports: Readonly<Record<'native' | 'cluster' | 'kafka' | 'admin', number>>;
   pid?: number | undefined;
+  /** The URL of its admin port, once the node is ready. */
+  portal?: string | undefined;
 }
 
 export function localClusterCommand(context: CommandContext): Command {
@@ -87,21 +90,33 @@ async function runNodes(
   };
   process.once('SIGHUP', () => failed.abort(new CommandError(EXIT.interrupted, 'the terminal was closed')));
   const ended = Promise.all(nodes.map(supervise));
-  const isReady = ({ ports }: LocalNode): Promise<boolean> =>
-    fetch(`http://127.0.0.1:${ports.admin}/health/ready`, { signal }).then(
-      ({ ok }) => ok,
-      () => false,
-    );
-  for (const node of nodes) while (!signal.aborted && !(await isReady(node))) await sleep(100);
+  for (const node of nodes)
+    while (!signal.aborted) {
+      node.portal = await readyAt(node.ports.admin, signal);
+      if (node.portal !== undefined) break;
+      await sleep(100);
+    }
   if (!signal.aborted) print(context, json, { nodes }, () => banner(nodes));
   await ended;
   failed.signal.throwIfAborted();
 }
 
+/** Returns the URL of the admin port if its node is ready. The node's own flags decide whether that port has TLS. */
+async function readyAt(port: number, signal: AbortSignal): Promise<string | undefined> {
+  for (const url of [`http://127.0.0.1:${port}`, `https://127.0.0.1:${port}`]) {
+    // The certificate need not name the loopback address, and the request carries no secret.
+    const [answer] = await Promise.allSettled([
+      askHealth(`${url}/health/ready`, { rejectUnauthorized: false, signal }),
+    ]);
+    if (answer.status === 'fulfilled') return answer.value.exitCode === EXIT.ok ? url : undefined;
+  }
+  return undefined;
+}
+
 function banner(nodes: readonly LocalNode[]): string {
   const rows = nodes.map(
-    ({ node, pid, ports }) =>
-      `  node ${node}  process ${pid}  native 127.0.0.1:${ports.native}  Kafka 127.0.0.1:${ports.kafka}  http://127.0.0.1:${ports.admin}`,
+    ({ node, pid, ports, portal }) =>
+      `  node ${node}  process ${pid}  native 127.0.0.1:${ports.native}  Kafka 127.0.0.1:${ports.kafka}  ${portal}`,
   );
   return `The cluster is ready.
 ${rows.join('\n')}

@@ -85,7 +85,7 @@ async function check(self: Command, context: CommandContext, options: Options): 
   const failures: string[] = [];
   for (const url of target.urls) {
     try {
-      return await ask(url + path, { ...target.tls, signal: AbortSignal.any([context.signal, timeout]) });
+      return await askHealth(url + path, { ...target.tls, signal: AbortSignal.any([context.signal, timeout]) });
     } catch (error) {
       context.signal.throwIfAborted();
       failures.push(`${url} (${timeout.aborted ? 'timed out' : (error as Error).message.trim()})`);
@@ -94,7 +94,7 @@ async function check(self: Command, context: CommandContext, options: Options): 
   return unreachable(failures[0] as string);
 }
 
-function ask(url: string, options: object): Promise<Outcome> {
+export function askHealth(url: string, options: object): Promise<Outcome> {
   return new Promise((resolve, reject) => {
     (url.startsWith('https') ? secureGet : plainGet)(url, { ...options, agent: false }, async (response) => {
       const body = (await json(response).catch(() => null)) as Partial<Outcome> | null;
