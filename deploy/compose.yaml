@@ -13,7 +13,9 @@ x-nats: &nats
     - ./certs/key.pem:/etc/nats/certs/key.pem:ro
 
 x-node: &node
-  build: { context: "..", dockerfile: deploy/Dockerfile }
+  build:
+    context: ".."
+    dockerfile: deploy/${DOCKERFILE:-Dockerfile} # without the sources, Dockerfile.package
   restart: unless-stopped
   stop_grace_period: 30s
   depends_on: [nats-1, nats-2, nats-3]

@@ -1,13 +1,13 @@
-# Settings for one of three machines: callboard start --config /etc/callboard/callboard.yaml
-# Give CALLBOARD_CLUSTER_TOKEN and CALLBOARD_ADMIN_PASSWORD in the environment. See docs/guides/deployment.md.
+# Settings for each of three hosts. docs/guides/production.md explains them, and creates the files that they name.
+# The environment adds CALLBOARD_CLUSTER_ADVERTISED (this host), CALLBOARD_CLUSTER_TOKEN and CALLBOARD_ADMIN_PASSWORD.
 data: /var/lib/callboard
-host: 0.0.0.0
-shards: 3 # cores minus one
+host: 0.0.0.0 # listen on every interface
+shards: 3 # the host's cores minus one
 memory: 4GiB # leave the rest to the page cache
 
 auth:
   enabled: true
-  encryptionKeysFile: /etc/callboard/keys # openssl rand -hex 32; the same on every node
+  encryptionKeysFile: /etc/callboard/keys # encrypts the secrets that the nodes store
 
 tls: # for clients and the portal
   cert: /etc/callboard/tls.crt
@@ -15,10 +15,8 @@ tls: # for clients and the portal
   ca: /etc/callboard/ca.crt # a client certificate from this authority logs in as its common name
 
 cluster:
-  join: [a.example.com, b.example.com, c.example.com] # the same order on every node
-  advertised: a.example.com # this machine
-  rack: zone-a # this machine's zone
-  tlsCert: /etc/callboard/tls.crt
+  join: [a.example.com, b.example.com, c.example.com] # the same order on every host
+  tlsCert: /etc/callboard/tls.crt # for the traffic between nodes
   tlsKey: /etc/callboard/tls.key
   tlsCa: /etc/callboard/ca.crt
 
@@ -28,12 +26,12 @@ mqtt.enabled: true
 amqp.enabled: true
 rocketmq.enabled: false
 
-topics:
-  autoCreate: false
+topics: # defaults of new topics
+  autoCreate: false # a mistyped name is an error, not a new topic
   replicas: 3
   minInsyncReplicas: 2
   retentionMs: 7d
 
-disk.freeRatioMin: 0.05
-alerts.webhook: https://alerts.example.com/callboard
+disk.freeRatioMin: 0.05 # refuse writes when less than 5% of the disk is free
 log.format: json
+# alerts.webhook: https://alerts.example.com/callboard

@@ -24,7 +24,7 @@ groups:
         expr: sum by (job, instance) (callboard_replication_set_aside_files) > 0
         labels: { severity: critical }
         annotations:
-          summary: "{{ $labels.instance }} keeps committed records that the cluster has lost; see docs/guides/cluster.md."
+          summary: "{{ $labels.instance }} keeps committed records that the cluster has lost; see docs/guides/recovery.md."
       - alert: CallboardPartitionsUnavailable
         expr: max by (job) (callboard_partitions_unavailable) > 0
         for: 30s

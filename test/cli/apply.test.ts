@@ -17,7 +17,7 @@ import { root } from '../support/source.ts';
 const test = anyTest.serial;
 const PASSWORD = 'the-first-password';
 const SECURED = { 'auth.enabled': true, 'admin.password': PASSWORD, 'amqp.port': 0, 'log.level': 'error' } as const;
-const EXAMPLE = /```yaml\n(.*?)```/s.exec(
+const EXAMPLE = /file: cluster\.yaml -->\n```yaml\n(.*?)```/s.exec(
   readFileSync(join(root, 'docs/guides/export-apply.md'), 'utf8'),
 )?.[1] as string;
 const folder = mkdtempSync(join(tmpdir(), 'callboard-apply-'));

@@ -44,9 +44,16 @@ test('each Kubernetes pod has valid settings and finds itself in cluster.join', 
 });
 
 test('the production settings file is valid, and the manual shows all of it', async (t) => {
-  const { settings } = await loadSettings({}, { CALLBOARD_CLUSTER_TOKEN: 'secret' }, pathOf('production.yaml'));
-  t.like(settings, { node: 1, 'auth.enabled': true, 'kafka.host': '0.0.0.0', 'topics.replicas': 3 });
-  t.true(read('../docs/guides/deployment.md').includes(read('production.yaml')));
+  const environment = { CALLBOARD_CLUSTER_TOKEN: 'secret', CALLBOARD_CLUSTER_ADVERTISED: 'b.example.com' };
+  const { settings } = await loadSettings({}, environment, pathOf('production.yaml'));
+  t.like(settings, { node: 2, 'auth.enabled': true, 'kafka.host': '0.0.0.0', 'topics.replicas': 3 });
+  t.true(read('../docs/guides/production.md').includes(read('production.yaml')));
+});
+
+test('the images from the sources and from the package run a node in the same way', (t) => {
+  const runtimeOf = (name: string) => /^USER .*/ms.exec(read(name))?.[0];
+  t.truthy(runtimeOf('Dockerfile'));
+  t.is(runtimeOf('Dockerfile.package'), runtimeOf('Dockerfile'));
 });
 
 needs('posix', 'openssl')('make-secrets.sh keeps the passwords, the authority and the host when it runs again', (t) => {

@@ -1,4 +1,4 @@
-/** An operator gets back what a real cluster has lost to a snapshot, with the commands of docs/guides/cluster.md. */
+/** An operator gets back what a real cluster has lost to a snapshot, with the commands of docs/guides/recovery.md. */
 import { cp, lstat, readdir, rename, rm } from 'node:fs/promises';
 import { connect } from '../../src/client/index.ts';
 import { freePorts } from '../../src/testing/free-ports.ts';

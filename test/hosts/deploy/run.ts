@@ -1,4 +1,4 @@
-/** `npm run test:deploy [NAME...]`: runs the files in deploy/ on separate hosts. See docs/guides/deployment.md for what it needs. */
+/** `npm run test:deploy [NAME...]`: runs the files in deploy/ on separate hosts. See docs/contributing/testing.md for what it needs. */
 import assert from 'node:assert/strict';
 import { spawnSync } from 'node:child_process';
 import { once } from 'node:events';
