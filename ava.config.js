@@ -44,6 +44,9 @@ const CI_ONLY = [
 ];
 const runsAll = process.env.TEST_CI === '1' || process.env.TEST_LONG === '1' || process.argv.length > 2;
 
+// Test files cannot see the command line. test/docs/pages.test.ts runs a page of the CI tier if it is selected.
+if (process.argv.some((word) => /^(-m|--match)/.test(word))) process.env.AVA_SELECTS_TESTS = '1';
+
 export default {
   extensions: ['ts'],
   files: ['test/**/*.test.ts', ...(runsAll ? [] : CI_ONLY.map((name) => `!test/${name}.test.ts`))],

@@ -62,7 +62,7 @@ export async function cli(
   });
   let root: Command | undefined;
   try {
-    root = await program(context, argv);
+    root = await commandTree(context, argv);
     await root.parseAsync(argv, { from: 'user' });
     // When output is redirected to a file, a failure of the last write is only emitted on the next turn.
     await turn();
@@ -75,7 +75,8 @@ export async function cli(
   }
 }
 
-async function program(context: CommandContext, argv: readonly string[]): Promise<Command> {
+/** Builds the commands that `argv` needs, which are all if it is empty. */
+export async function commandTree(context: CommandContext, argv: readonly string[]): Promise<Command> {
   const { console, dependencies } = context;
   const root = new Command('callboard')
     .description('An actor-model message broker: start a node, publish, subscribe and administer.')
