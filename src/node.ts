@@ -91,9 +91,14 @@ export interface NodeOptions extends GivenSettings {
 }
 
 /**
- * Starts a node in this process and resolves once it accepts requests.
+ * Starts a node in this process and resolves once it accepts requests. It reads no settings file or `CALLBOARD_` variable.
  * @throws ConfigError if a setting is invalid.
  * @throws FolderError if the data directory is in use or belongs to another node.
+ * @example
+ * const node = await startNode({ engine: 'memory' });
+ * const client = await connect({ server: node.native });
+ * await client.close();
+ * await node.stop();
  */
 export async function startNode({ engine, ...given }: NodeOptions = {}): Promise<RunningNode> {
   if (engine !== undefined && engine !== 'memory')

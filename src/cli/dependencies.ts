@@ -44,12 +44,15 @@ interface HostPort {
   readonly port: number;
 }
 
+/** A node that runs in this process. */
 export interface RunningNode {
+  /** The address of the native protocol, which `connect` takes as `server`. */
   readonly native: HostPort;
   /** Null if the Kafka listener is disabled. */
   readonly kafka: HostPort | null;
   /** The listeners of all protocols. */
   readonly listeners?: readonly ListenerStatus[];
+  /** The address of the portal, the admin API, health checks and metrics. */
   readonly admin: HostPort;
   /** RabbitMQ's management API, on the host of `admin`. */
   readonly managementPort?: number;

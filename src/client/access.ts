@@ -23,6 +23,7 @@ const withDefaults = (rule: RuleOptions): AclRule => ({
   ...rule,
 });
 
+/** Manages accounts, ACL rules, bans and topic modes. Changes apply to all nodes and to open connections. */
 export class Access {
   readonly #connection: ReconnectingConnection;
 
@@ -31,12 +32,16 @@ export class Access {
     this.#connection = connection;
   }
 
+  /** Lists the accounts. */
   async users(options?: CallOptions): Promise<readonly UserDescription[]> {
     checkOptions(this.#connection.reporter, 'access.users()', options, CALL_OPTIONS);
     return (await this.#connection.call({ call: 'users' }, options)).users;
   }
 
-  /** @throws USER_EXISTS */
+  /**
+   * Creates an account.
+   * @throws USER_EXISTS
+   */
   async addUser(name: string, user: UserOptions, options?: CallOptions): Promise<void> {
     checkOptions(this.#connection.reporter, 'access.addUser()', options, CALL_OPTIONS);
     await this.#connection.call({ ...user, call: 'alterUser', name, create: true }, options);
@@ -54,6 +59,7 @@ export class Access {
     await this.#connection.call({ call: 'deleteUser', name }, options);
   }
 
+  /** Lists the ACL rules. */
   async rules(options?: CallOptions): Promise<readonly AclRule[]> {
     checkOptions(this.#connection.reporter, 'access.rules()', options, CALL_OPTIONS);
     return (await this.#connection.call({ call: 'acls' }, options)).rules;
@@ -72,16 +78,19 @@ export class Access {
       .removed;
   }
 
+  /** Lists the bans. */
   async bans(options?: CallOptions): Promise<readonly Ban[]> {
     checkOptions(this.#connection.reporter, 'access.bans()', options, CALL_OPTIONS);
     return (await this.#connection.call({ call: 'bans' }, options)).bans;
   }
 
+  /** Adds a ban, or changes when it ends. */
   async ban(ban: Ban, options?: CallOptions): Promise<void> {
     checkOptions(this.#connection.reporter, 'access.ban()', options, CALL_OPTIONS);
     await this.#connection.call({ call: 'alterBan', ban }, options);
   }
 
+  /** Ends a ban. */
   async unban(ban: Omit<Ban, 'until'>, options?: CallOptions): Promise<void> {
     checkOptions(this.#connection.reporter, 'access.unban()', options, CALL_OPTIONS);
     return this.ban({ ...ban, until: 0 }, options);

@@ -45,32 +45,43 @@ export interface PartitionOffset extends TopicPartition {
 export interface GroupPartition extends TopicPartition {
   /** Offset of the next message to process, or -1 if none is committed. */
   readonly committed: number;
+  /** Offset of the oldest message in the partition. */
   readonly begin: number;
+  /** Offset after the newest message in the partition. */
   readonly end: number;
   /** Id of the owning member; empty if the partition is unassigned. */
   readonly member: string;
   readonly lag: Lag;
 }
 
+/** A consumer group's members and progress. */
 export interface GroupDescription extends Omit<DescribeGroupReply, 'call' | 'partitions' | 'members'> {
   readonly members: readonly GroupMember[];
   readonly partitions: readonly GroupPartition[];
 }
 
 export interface GroupMember extends Omit<DescribeGroupReply['members'][number], 'owned' | 'target'> {
+  /** The partitions that the member has. */
   readonly owned: readonly TopicPartition[];
+  /** The partitions that it will have once the rebalance has finished. */
   readonly target: readonly TopicPartition[];
 }
 
+/** The result of resetting a group's offset in one partition. */
 export interface ResetPartition extends TopicPartition {
   /** The previous committed offset, or -1 if there was none. */
   readonly from: number;
+  /** The new committed offset. */
   readonly to: number;
+  /** Why the offset was not reset. */
   readonly error?: CallboardError;
 }
 
+/** The options of creating or altering a topic. */
 export interface TopicChange extends CallOptions {
+  /** The total number of partitions. A new topic defaults to the node's `topics.partitions`. */
   readonly partitions?: number;
+  /** Times and sizes are numbers, or text with a unit such as `'3d'` or `'1GiB'`. */
   readonly settings?: WithUnits<TopicSettings>;
 }
 
@@ -90,6 +101,7 @@ const TOPIC_RULES = {
 const CREATE_TOPIC_OPTIONS = callOptions('partitions settings ifNotExists', TOPIC_RULES);
 const ALTER_TOPIC_OPTIONS = callOptions('partitions settings', TOPIC_RULES);
 
+/** Manages topics, groups, queues and the cluster. `client.admin()` returns it. */
 export class Admin {
   readonly queues: QueueAdmin;
   readonly deadLetters: DeadLetters;
@@ -110,7 +122,10 @@ export class Admin {
     this.repeats = new RepeatAdmin(connection, topics);
   }
 
-  /** With `ifNotExists`, an existing topic is returned as it is, whatever its partitions and settings. */
+  /**
+   * Creates a topic. With `ifNotExists`, an existing one is returned as it is, whatever its partitions and settings.
+   * @throws TOPIC_EXISTS, or INVALID_SETTING
+   */
   async createTopic(name: string, options: TopicChange & { readonly ifNotExists?: boolean } = {}): Promise<Topic> {
     checkOptions(this.#connection.reporter, 'admin.createTopic()', options, CREATE_TOPIC_OPTIONS);
     const { partitions, settings, ifNotExists = false, ...call } = options;
@@ -141,6 +156,7 @@ export class Admin {
     this.#topics.forget(name);
   }
 
+  /** Lists the topics with their settings. */
   async listTopics(options: CallOptions = {}): Promise<readonly Topic[]> {
     checkOptions(this.#connection.reporter, 'admin.listTopics()', options, CALL_OPTIONS);
     return (await this.#connection.call({ call: 'topics' }, options)).topics;
@@ -175,6 +191,7 @@ export class Admin {
     });
   }
 
+  /** Lists the consumer groups. */
   async listGroups(options: CallOptions = {}): Promise<readonly GroupSummary[]> {
     checkOptions(this.#connection.reporter, 'admin.listGroups()', options, CALL_OPTIONS);
     return (await this.#connection.call({ call: 'groups' }, options)).groups;
@@ -302,6 +319,7 @@ export class Admin {
     return this.#onConnector('pause', name, options);
   }
 
+  /** Lets a paused connector run again. */
   async resumeConnector(name: string, options: CallOptions = {}): Promise<ConnectorStatus> {
     checkOptions(this.#connection.reporter, 'admin.resumeConnector()', options, CALL_OPTIONS);
     return this.#onConnector('resume', name, options);

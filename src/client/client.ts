@@ -71,10 +71,15 @@ interface Closable {
 }
 
 /**
- * Connects to a node, or rejects if none responds in time. Once connected, the client reconnects automatically.
- * @example await connect('broker-1:7625,broker-2:7625', { user, password });
+ * Connects to one of the given nodes. Once connected, the client reconnects automatically.
+ * @throws CallboardError DISCONNECTED if no node responds within `connectTimeoutMs`, or INVALID_OPTION.
+ * @example
+ * const client = await connect('broker-1:7625,broker-2:7625', { user: 'shop', password });
+ * await client.producer().send({ topic: 'orders', key: 'customer-7', value: 'hello' });
+ * await client.close();
  */
 export function connect(servers: string | URL | readonly string[], options?: ConnectOptions): Promise<Client>;
+/** Takes the nodes from the options. Without any, it uses CALLBOARD_SERVER, or else 127.0.0.1:7625. */
 export function connect(options?: ConnectOptions): Promise<Client>;
 export async function connect(
   first?: ConnectOptions | string | URL | readonly string[],
@@ -125,7 +130,7 @@ export async function connect(
   }
 }
 
-/** A connected client. `await using` closes it. */
+/** A connection to a broker, which creates producers, consumers and workers. `await using` closes it. */
 export class Client {
   readonly #connection: ReconnectingConnection;
   readonly #topics: Topics;
@@ -153,6 +158,10 @@ export class Client {
     return this.#connection.greeting !== null;
   }
 
+  /**
+   * Creates a producer. Keep it for the life of the program, so that it can batch messages.
+   * @example const { partition, offset } = await client.producer().send({ topic: 'orders', value: 'hello' });
+   */
   producer(options: ProducerOptions = {}): Producer {
     this.#check('producer()', options, PRODUCER_OPTIONS);
     return this.#keep(new Producer(this.#connection, this.#topics, this.#intercepted(options), this.#forget));
@@ -166,8 +175,12 @@ export class Client {
     );
   }
 
-  /** Creates a reader, which reads partitions from a given position without joining a group. */
+  /** Creates a reader of a typed topic, whose messages have the decoded value as `data`. */
   reader<Value>(options: Omit<ReaderOptions, 'topic'> & { readonly topic: TypedSource<Value> }): Reader<Typed<Value>>;
+  /**
+   * Creates a reader, which reads partitions from a given position without joining a group.
+   * @example for await (const message of client.reader({ topic: 'orders' })) console.log(message.text());
+   */
   reader(options: ReaderOptions): Reader;
   reader(options: Omit<ReaderOptions, 'topic'> & { readonly topic: unknown }): Reader {
     this.#check('reader()', options, READER_OPTIONS);
@@ -184,8 +197,14 @@ export class Client {
     );
   }
 
-  /** Creates a group consumer. It joins the group when the first message is requested. */
+  /** Creates a group consumer of typed topics, whose messages have the decoded value as `data`. */
   consumer<Value>(options: WithTypedTopics<ConsumerOptions, Value>): Consumer<Typed<Value>>;
+  /**
+   * Creates a group consumer. It joins the group when the first message is requested.
+   * @example
+   * const consumer = client.consumer({ group: 'billing', topics: 'orders', from: 'begin' });
+   * await consumer.run(async (message) => charge(message.json()));
+   */
   consumer(options: ConsumerOptions): Consumer;
   consumer(options: ConsumerOptions | WithTypedTopics<ConsumerOptions, unknown>): Consumer {
     this.#check('consumer()', options, CONSUMER_OPTIONS);
@@ -220,11 +239,12 @@ export class Client {
     return new Access(this.#connection);
   }
 
+  /** Creates a worker of a queue of typed topics, whose messages have the decoded value as `data`. */
+  queue<Value>(options: WithTypedTopics<QueueOptions, Value>): QueueConsumer<Typed<Value>>;
   /**
-   * Creates a worker of a queue.
+   * Creates a worker of a queue. A message is acknowledged when the handler returns, and retried if it throws.
    * @example await client.queue({ queue: 'work', topics: 'orders' }).run(async (message) => ship(message.json()));
    */
-  queue<Value>(options: WithTypedTopics<QueueOptions, Value>): QueueConsumer<Typed<Value>>;
   queue(options: QueueOptions): QueueConsumer;
   queue(options: QueueOptions | WithTypedTopics<QueueOptions, unknown>): QueueConsumer {
     this.#check('queue()', options, QUEUE_OPTIONS);
@@ -296,7 +316,10 @@ export class Client {
       .finally(() => worker.close());
   }
 
-  /** Returns the API for managing topics, groups and offsets. */
+  /**
+   * Returns the API for managing topics, groups and offsets.
+   * @example await client.admin().createTopic('orders', { partitions: 6, settings: { retentionMs: '3d' } });
+   */
   admin(): Admin {
     this.#checkOpen();
     return new Admin(this.#connection, this.#topics);

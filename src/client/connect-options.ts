@@ -8,12 +8,13 @@ import { advice, checkOptions, rulesOf } from './option-check.ts';
 import type { Clock, Random, TlsOptions, Transport } from './ports.ts';
 import { type Logger, Reporter } from './reporter.ts';
 
-/** `server` is the node's `host:port`. */
+/** What `onStatus` receives. `server` is the node's `host:port`. */
 export type ClientStatus =
   | { readonly state: 'connected'; readonly server: string }
   | { readonly state: 'disconnected'; readonly server: string; readonly error: CallboardError }
   | { readonly state: 'closed' };
 
+/** The options of {@link connect}. */
 export interface ConnectOptions extends LoginOptions, BootstrapOptions, InterceptorOptions {
   /** Connects with TLS. A server can also select its transport: `tls://`, `ws://`, `wss://` or `quic://`. */
   readonly tls?: boolean | TlsOptions;
@@ -29,8 +30,11 @@ export interface ConnectOptions extends LoginOptions, BootstrapOptions, Intercep
   readonly backoff?: BackoffOptions;
   /** Cancels the initial connection attempt. */
   readonly signal?: AbortSignal;
+  /** Replaces the network, for tests and simulations. */
   readonly transport?: Transport;
+  /** Replaces the system clock and timers, for tests and simulations. */
   readonly clock?: Clock;
+  /** Replaces the source of random numbers, for tests and simulations. */
   readonly random?: Random;
   /** Called when the client connects, loses its node, connects again, and closes. */
   readonly onStatus?: (status: ClientStatus) => void;

@@ -11,6 +11,7 @@ export interface SendOutcome {
   readonly error?: CallboardError;
 }
 
+/** Hooks that observe or change the messages that a client sends and receives. */
 export interface Interceptor {
   /** Synchronously returns the message to send instead, or undefined to keep it. Throwing fails the send. */
   beforeSend?(message: OutgoingMessage): OutgoingMessage | undefined;

@@ -14,6 +14,7 @@ export interface OutgoingMessage {
   readonly topic: string;
   /** Messages with the same key go to the same partition and stay in order. */
   readonly key?: Payload;
+  /** On a compacted topic, null is a tombstone, which deletes the key. */
   readonly value?: Payload;
   /** Use an array to preserve order or to repeat a name. The headers of a received message fit too. */
   readonly headers?:
@@ -28,6 +29,7 @@ export interface OutgoingMessage {
   readonly deduplication?: Deduplication | undefined;
 }
 
+/** Identifies a message, so that the broker can drop its repeats. */
 export interface Deduplication {
   /** Up to 256 characters. Defaults to the `message-id` header, and becomes that header if there is none. */
   readonly id?: string | undefined;
@@ -51,6 +53,7 @@ export interface Sent {
 export interface Message {
   readonly topic: string;
   readonly partition: number;
+  /** The message's position in its partition. */
   readonly offset: number;
   /** Milliseconds since the Unix epoch, or -1 if the producer set no timestamp. */
   readonly timestamp: number;
@@ -60,6 +63,7 @@ export interface Message {
   readonly headers: readonly { readonly key: string; readonly value: Buffer | null }[];
 }
 
+/** One partition of a topic. Partitions are numbered from 0. */
 export interface TopicPartition {
   readonly topic: string;
   readonly partition: number;

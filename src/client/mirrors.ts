@@ -28,10 +28,12 @@ export class MirrorAdmin {
     this.#connection = connection;
   }
 
+  /** Lists the mirrors. */
   list(options: CallOptions = {}) {
     return this.#run('list', '', options, []);
   }
 
+  /** Returns a mirror's state and the progress of its topics. */
   status(name: string, options: CallOptions = {}) {
     return this.#run('status', name, options, []);
   }
@@ -51,6 +53,7 @@ export class MirrorAdmin {
     return this.#run('alter', name, options, SPEC_NAMES);
   }
 
+  /** Stops copying until {@link resume}. */
   pause(name: string, options: CallOptions = {}) {
     return this.#run('pause', name, options, []);
   }
@@ -70,6 +73,7 @@ export class MirrorAdmin {
     return this.#run('promote', name, options, ['topics', 'force']);
   }
 
+  /** Deletes the mirror. */
   delete(name: string, options: MirrorOptions['delete'] & CallOptions = {}) {
     return this.#run('delete', name, options, ['topics']);
   }

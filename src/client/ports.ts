@@ -17,6 +17,7 @@ export interface TlsOptions {
   readonly ca?: string | Buffer | (string | Buffer)[];
   /** A client certificate, whose common name is the user. Not used over QUIC. */
   readonly cert?: string | Buffer;
+  /** The private key of `cert`. */
   readonly key?: string | Buffer;
   /** The name that the node's certificate must have; default: the host. */
   readonly servername?: string;

@@ -2,6 +2,7 @@
 import { CallboardError, toError } from './errors.ts';
 import type { Message } from './message.ts';
 
+/** A {@link Message} with methods that decode its value and headers. */
 export class ReceivedMessage implements Message {
   readonly topic: string;
   readonly partition: number;

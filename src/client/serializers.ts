@@ -16,6 +16,7 @@ export interface Serializer<T> {
 type Validate<T> = (value: unknown) => T;
 const unchecked = <T>(value: unknown): T => value as T;
 
+/** Serializers for {@link typedTopic}. `json` and `msgpack` take a function that returns a valid value or throws. */
 export const serializers = {
   text: (): Serializer<string> => ({ serialize: (value) => value, deserialize: (bytes) => bytes.toString() }),
   bytes: (): Serializer<Uint8Array> => ({ serialize: (value) => value, deserialize: (bytes) => bytes }),
@@ -29,6 +30,7 @@ export const serializers = {
   }),
 };
 
+/** A topic with the serializers of its keys and values. {@link typedTopic} creates one. */
 export interface TypedTopic<Value, Key = string> {
   readonly name: string;
   /** @throws CallboardError LOCAL_FAILURE if a serializer throws. */

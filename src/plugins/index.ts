@@ -132,6 +132,7 @@ export type OptionsSchema<Options = unknown> = StandardSchema<Options> | Readonl
 /** The type of `context.options` unless {@link definePlugin} is given one. */
 export type UntypedOptions = Readonly<Record<string, unknown>>;
 
+/** What every handler of a plugin receives as `context`. */
 export interface ActorContext<Inbox = never, Options = UntypedOptions> {
   /** The plugin's options, checked and with the schema's defaults. */
   readonly options: Options;
@@ -162,9 +163,11 @@ export interface ActorContext<Inbox = never, Options = UntypedOptions> {
   decoder(topic: string, values: readonly (Uint8Array | null)[]): Promise<ValueDecoder>;
   /** Adds to a counter on /metrics. A plugin can have 100 metrics. */
   count(name: string, by?: number): void;
+  /** Sets a gauge on /metrics. */
   gauge(name: string, value: number): void;
 }
 
+/** The `context` of `consume.handle`. */
 export interface ConsumeContext<Inbox = never, Options = UntypedOptions> extends ActorContext<Inbox, Options> {
   /** The store of the messages' partition, or the one store of a singleton. It needs `consume.store`. */
   readonly store: KeyedStore;
@@ -177,6 +180,7 @@ export interface ConsumeContext<Inbox = never, Options = UntypedOptions> extends
   publish(message: OutgoingMessage): Promise<Sent>;
 }
 
+/** The partition for which `sink.open` is called. */
 export interface OpenedPartition {
   readonly topic: string;
   readonly partition: number;
@@ -196,6 +200,7 @@ export interface OpenedPartition {
   readonly store: KeyedStore;
 }
 
+/** The `context` of a sink's writer. */
 export interface SinkContext<Inbox = never, Options = UntypedOptions> extends ActorContext<Inbox, Options> {
   /** The offset after the messages that the writer has been given. */
   readonly next: number;
@@ -228,6 +233,7 @@ export interface SinkWriter<Inbox = never, Options = UntypedOptions> {
   close?(): unknown;
 }
 
+/** The `context` of `singleton.run`. */
 export interface SingletonContext<Inbox = never, Options = UntypedOptions> extends ActorContext<Inbox, Options> {
   /** Aborted when the plugin stops, or another node takes over. */
   readonly signal: AbortSignal;
@@ -246,12 +252,15 @@ export interface RetryPolicy {
 
 /** An actor's handlers run one at a time: the next starts when the previous one's promise has settled. */
 export interface Behavior<Inbox = never, Options = UntypedOptions> {
+  /** Runs before any other handler, and again after each restart. */
   start?(context: ActorContext<Inbox, Options>): unknown;
+  /** Handles the messages of `send`, `after` and `every`. */
   receive?(message: Inbox, context: ActorContext<Inbox, Options>, from: ActorAddress): unknown;
   /** Called on reload, disable, removal and shutdown, but not after a crash. */
   stop?(context: ActorContext<Inbox, Options>): unknown;
 }
 
+/** A plugin module's default export. It needs a `name`, and has the handlers that it uses. */
 export interface Plugin<Inbox = never, Options = UntypedOptions> extends Behavior<Inbox, Options> {
   /** The schema of the plugin's options, which are checked when it loads. Without one, it takes none. */
   readonly options?: OptionsSchema<Options>;
@@ -261,6 +270,7 @@ export interface Plugin<Inbox = never, Options = UntypedOptions> extends Behavio
   readonly name: string;
   /** Time limit for one message or batch. Default: the `plugin.deadlineMs` setting. */
   readonly deadlineMs?: number;
+  /** Checks, changes or routes records before they are stored. */
   readonly intercept?: {
     readonly topics: Topics;
     readonly routesTo?: Topics;
@@ -272,6 +282,7 @@ export interface Plugin<Inbox = never, Options = UntypedOptions> extends Behavio
       context: ActorContext<Inbox, Options>,
     ): Awaitable<Verdict | undefined> | Awaitable<void>;
   };
+  /** Processes stored messages. */
   readonly consume?: {
     readonly topics: Topics;
     /** Where to start in a partition without a committed offset. Default: `begin`. */
@@ -325,6 +336,7 @@ export interface Plugin<Inbox = never, Options = UntypedOptions> extends Behavio
     /** Runs without a deadline until `context.signal` is aborted. If it ends before, it runs again after the backoff. */
     run(context: SingletonContext<Inbox, Options>): unknown;
   };
+  /** Receives the events of the broker. */
   onEvent?(event: BrokerEvent, context: ActorContext<Inbox, Options>): unknown;
   /** Returns the client's identity, or undefined if this plugin does not accept the credentials. */
   authenticate?(login: Login, context: ActorContext<Inbox, Options>): Awaitable<Identity | undefined>;

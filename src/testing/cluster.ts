@@ -35,7 +35,7 @@ export async function startCluster({ nodes = 3, settings = {} }: ClusterOptions 
   }
 }
 
-/** Nodes are numbered from 1. */
+/** A cluster of local processes, into which a test can inject faults. Nodes are numbered from 1. */
 export class TestCluster {
   readonly nodes: TestNode[] = [];
   readonly #folder: string;
@@ -64,6 +64,7 @@ export class TestCluster {
     return node;
   }
 
+  /** Starts more nodes, which join the cluster. */
   async addNodes(count: number): Promise<void> {
     for (let added = 0; added < count; added++) this.nodes.push(await this.#createNode(this.nodes.length + 1));
     const added = this.nodes.slice(this.nodes.length - count);
@@ -72,6 +73,7 @@ export class TestCluster {
     await Promise.all(added.map((node) => node.ready()));
   }
 
+  /** Ends the node as `kill -9` does. It stays down until {@link heal} or {@link restart}. */
   kill(id: number): Promise<void> {
     return this.node(id).kill();
   }
@@ -96,6 +98,7 @@ export class TestCluster {
       });
   }
 
+  /** Delays the disk writes of the node by `delayMs` until {@link heal}. */
   slowDisk(id: number, delayMs: number): void {
     this.node(id).inject({ diskDelayMs: delayMs });
   }

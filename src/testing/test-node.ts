@@ -13,6 +13,7 @@ const COMPILE_CACHE = `${import.meta.url.endsWith('.ts') ? '' : '../'}../../bin/
 const LOG_CHARS_MAX = 1_000_000;
 const READY_MS_MAX = 90_000;
 
+/** One process of a {@link TestCluster}. */
 export class TestNode {
   readonly id: number;
   /** May be replaced while the node is down. */
@@ -104,6 +105,7 @@ export class TestNode {
     await rm(this.settings.data as string, { recursive: true, force: true });
   }
 
+  /** Freezes the process until {@link resume}. */
   pause(): void {
     this.#child?.kill('SIGSTOP');
   }

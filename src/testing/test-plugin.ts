@@ -100,6 +100,7 @@ export class TestedPlugin<Inbox = never> {
     this.#broker = new MemoryBroker(partitions, () => this.now);
   }
 
+  /** The manual clock, in Unix ms. */
   get now(): number {
     return this.#clock.now();
   }
@@ -202,6 +203,7 @@ export class TestedPlugin<Inbox = never> {
     await this.#settle();
   }
 
+  /** Calls `onEvent`. */
   async emit(event: BrokerEvent): Promise<void> {
     await this.#call({ kind: 'events', events: [event] });
     await this.#settle();

@@ -33,6 +33,7 @@ const OPTIONS = rulesOf<BusinessIdOptions>({ connectOptions: 1, producer: 1 });
 const MOVE_OPTIONS = rulesOf<BusinessLocation>({ server: 1, topic: 1 }, { guarded: ['topic'] });
 const RETIRE_OPTIONS = rulesOf<{ force: boolean }>({ force: 1 });
 
+/** A stream that is addressed by a name, and can move between topics and clusters while its clients run. */
 export class BusinessId {
   readonly id: string;
   readonly #directory: Directory;

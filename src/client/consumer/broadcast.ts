@@ -14,6 +14,7 @@ import { ignore } from '../wait.ts';
 import { readOffsets, writeOffsets } from './offset-file.ts';
 import { Reader, type ReadOptions } from './reader.ts';
 
+/** The options of `client.broadcast()`. */
 export interface BroadcastOptions extends ReadOptions {
   readonly topic: string;
   /** Path of the offset file. Each reader needs its own. */
@@ -24,6 +25,7 @@ export interface BroadcastOptions extends ReadOptions {
   readonly saveMs?: number;
 }
 
+/** Reads a whole topic and keeps its offsets in a local file. `client.broadcast()` creates one. */
 export class Broadcast {
   readonly #connection: ReconnectingConnection;
   readonly #topics: Topics;

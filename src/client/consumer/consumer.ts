@@ -43,7 +43,9 @@ import { feedOptions, type ReadOptions } from './reader.ts';
 import { Throttle } from './throttle.ts';
 import { type BatchHandler, type HandledMessage, type Handler, type RunOptions, runHandler } from './workers.ts';
 
+/** The options of `client.consumer()`. */
 export interface ConsumerOptions extends ReadOptions {
+  /** Consumers with the same group share the partitions and the committed offsets. */
   readonly group: string;
   /** Topic names. A topic that does not exist yet is consumed once it is created. */
   readonly topics: readonly string[] | string;
@@ -106,7 +108,10 @@ const SIGNAL: PropertyDescriptor = {
   },
 };
 
-/** `Extra` holds the `data` of a typed topic. */
+/**
+ * A member of a consumer group, which receives each message at least once, through `for await` or a handler. Only
+ * processed messages are committed. `client.consumer()` creates one. `Extra` holds the `data` of a typed topic.
+ */
 export class Consumer<Extra = unknown> {
   readonly #fetchConnection: ReconnectingConnection;
   readonly #groupConnection: ReconnectingConnection;
@@ -370,6 +375,7 @@ export class Consumer<Extra = unknown> {
     for (const { stream } of this.#select(partitions)) stream.paused = true;
   }
 
+  /** Ends a {@link pause}. */
   resume(partitions?: readonly TopicPartition[]): void {
     for (const { stream } of this.#select(partitions)) stream.paused = false;
     this.#feed.fetcher.fetchNow();

@@ -21,6 +21,7 @@ import type { ErrorSink } from '../reporter.ts';
 import type { Topics } from '../topics.ts';
 import { ignore, pause } from '../wait.ts';
 
+/** The options that readers and group consumers share. */
 export interface ReadOptions extends InterceptorOptions {
   /** The broker sends only matching messages. The others count as consumed, so a group's members need the same filter. */
   readonly filter?: MessageFilter | undefined;
@@ -37,6 +38,7 @@ export interface ReadOptions extends InterceptorOptions {
   readonly onError?: (error: CallboardError) => void;
 }
 
+/** The options of `client.reader()`. */
 export interface ReaderOptions extends ReadOptions {
   readonly topic: string;
   /** Defaults to all partitions, including those added later. */
@@ -188,6 +190,7 @@ export class Reader<Extra = unknown> {
     for (const stream of this.#select(partitions)) stream.paused = true;
   }
 
+  /** Ends a {@link pause}. */
   resume(partitions?: readonly number[]): void {
     for (const stream of this.#select(partitions)) stream.paused = false;
     this.#feed.fetcher.fetchNow();
@@ -209,6 +212,7 @@ export class Reader<Extra = unknown> {
     return new Map(streams.map(({ partition }, index) => [partition, offsets[index] ?? 0]));
   }
 
+  /** Stops reading and closes the connection. */
   async close(): Promise<void> {
     if (this.#closed) return;
     this.#closed = true;

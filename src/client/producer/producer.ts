@@ -35,6 +35,7 @@ import type { Partitioner } from './partitioner.ts';
 import { PartitionSelector, type Selector } from './selector.ts';
 import { Sender, type TransactionBinding } from './sender.ts';
 
+/** The options of `client.producer()`. */
 export interface ProducerOptions extends InterceptorOptions {
   /** The acknowledgement required; default `all`. With `none` the node does not respond and nothing is retried. */
   readonly acks?: Acks;
@@ -95,6 +96,7 @@ const CHANGED: ReadonlySet<CallboardError['code']> = new Set<FaultCode>([
   'BATCH_TOO_LARGE',
 ]);
 
+/** Sends messages in batches, and retries them without creating duplicates. `client.producer()` creates one. */
 export class Producer {
   readonly #connection: ReconnectingConnection;
   readonly #topics: Topics;

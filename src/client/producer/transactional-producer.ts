@@ -15,6 +15,7 @@ import { Producer, type ProducerOptions, type SendOptions } from './producer.ts'
 import type { TransactionBinding } from './sender.ts';
 import { OpenTransaction, type Transaction } from './transaction.ts';
 
+/** The options of `client.transactionalProducer()`. */
 export interface TransactionalProducerOptions extends Omit<ProducerOptions, 'acks' | 'idempotent'> {
   /** Keep it across restarts: a new producer with the same id fences the old one and aborts its open transaction. */
   readonly transactionalId: string;
@@ -22,6 +23,7 @@ export interface TransactionalProducerOptions extends Omit<ProducerOptions, 'ack
   readonly transactionTimeoutMs?: number;
 }
 
+/** Writes messages and commits consumed offsets atomically. `client.transactionalProducer()` creates one. */
 export class TransactionalProducer {
   readonly #connection: ReconnectingConnection;
   readonly #binding: TransactionBinding;

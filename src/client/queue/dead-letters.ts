@@ -20,6 +20,7 @@ import { pause } from '../wait.ts';
 import { messageOf } from './content.ts';
 import { ensureTopic } from './ensure-topic.ts';
 
+/** A message that a queue or group has given up on. */
 export interface DeadLetter {
   /** `partition:offset` in the dead-letter topic. */
   readonly id: string;
@@ -29,12 +30,14 @@ export interface DeadLetter {
   readonly reason: string;
   /** The error text of the last attempt; empty if there is none. */
   readonly error: string;
+  /** How often it was delivered. */
   readonly deliveries: number;
   readonly message: ReceivedMessage;
 }
 
 /** All conditions must hold. Without any, every dead letter is selected. */
 export interface DeadLetterSelection extends CallOptions {
+  /** Values of {@link DeadLetter.id}. */
   readonly ids?: readonly string[] | undefined;
   /** Text that occurs in the key, the value or the error. */
   readonly search?: string | undefined;
@@ -53,6 +56,7 @@ const LIST_OPTIONS = callOptions('ids search limit');
 const DELETE_OPTIONS = { ...LIST_OPTIONS, strict: true };
 const REDRIVE_OPTIONS = callOptions('ids search limit to messagesPerSecond', { strict: true });
 
+/** Lists, redrives and deletes the dead letters of a queue or group. It is `admin.deadLetters`. */
 export class DeadLetters {
   readonly #connection: ReconnectingConnection;
   readonly #topics: Topics;

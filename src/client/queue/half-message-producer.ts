@@ -27,6 +27,7 @@ import { buffersOf, contentOf } from './content.ts';
 /** `unknown` leaves the message undecided until the next check-back. */
 export type Verdict = 'commit' | 'rollback' | 'unknown';
 
+/** An undecided message that the broker asks about in a check-back. */
 export interface CheckedMessage extends Omit<Message, 'offset' | 'timestamp'> {
   /** The {@link HalfMessage.id}. */
   readonly id: string;
@@ -34,6 +35,7 @@ export interface CheckedMessage extends Omit<Message, 'offset' | 'timestamp'> {
   readonly attempt: number;
 }
 
+/** The options of `client.halfMessages()`. */
 export interface HalfMessageProducerOptions extends InterceptorOptions {
   /** Any producer of the group may be asked about any of the group's messages. */
   readonly group: string;
@@ -54,7 +56,9 @@ export interface PrepareOptions extends CallOptions {
 export interface HalfMessage extends TopicPartition {
   /** Unique in the cluster. */
   readonly id: string;
+  /** Makes the message visible to consumers. */
   commit(options?: CallOptions): Promise<void>;
+  /** Discards the message. */
   rollback(options?: CallOptions): Promise<void>;
 }
 
@@ -65,6 +69,7 @@ const PREPARE_OPTIONS = callOptions('checkAfterMs', { refused: SEND_MISTAKES });
 
 const idOf = ({ topic, partition, id }: HalfMessageId): string => `${topic}-${partition}-${id}`;
 
+/** Stores messages that stay hidden until they are committed. `client.halfMessages()` creates one. */
 export class HalfMessageProducer {
   readonly #connection: ReconnectingConnection;
   readonly #topics: Topics;

@@ -125,6 +125,7 @@ export class QueueAdmin {
       .sort((one, other) => (one.name < other.name ? -1 : 1));
   }
 
+  /** Returns a queue's settings, backlog and workers. */
   async describe(name: string, options: CallOptions = {}): Promise<QueueDescription> {
     checkOptions(this.#connection.reporter, 'queues.describe()', options, CALL_OPTIONS);
     const { definition, parts } = await this.#find(name, options);

@@ -29,6 +29,7 @@ import { type DeclareQueueOptions, topicNames } from './queue-admin.ts';
 import type { QueueMessage } from './queue-message.ts';
 import { QueueSource } from './source.ts';
 
+/** The options of `client.queue()`. */
 export interface QueueOptions extends DeclareQueueOptions, InterceptorOptions {
   /** The queue's name. It is created on first use. */
   readonly queue: string;
@@ -51,6 +52,7 @@ export interface ReceiveOptions {
 
 export type QueueRunOptions = HandlerOptions;
 
+/** Returning acknowledges the message, and throwing retries it. */
 export type QueueHandler<Extra = unknown> = (message: QueueMessage & Extra) => void | Promise<void>;
 export type QueueBatchHandler<Extra = unknown> = (messages: (QueueMessage & Extra)[]) => void | Promise<void>;
 

@@ -114,6 +114,7 @@ function defaultName(parts: readonly (Uint8Array | null)[]): string {
   return `repeat-${hash.toString(36)}`;
 }
 
+/** Manages repeating messages. It is `admin.repeats`. */
 export class RepeatAdmin {
   readonly #connection: ReconnectingConnection;
   readonly #topics: Topics;

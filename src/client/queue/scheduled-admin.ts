@@ -38,6 +38,7 @@ type NamedCount = ScheduledCount & { readonly name: string };
 
 const byDueTime = (one: { deliverAt: number }, other: { deliverAt: number }): number => one.deliverAt - other.deliverAt;
 
+/** Manages delayed messages that are not due yet. It is `admin.scheduled`. */
 export class ScheduledAdmin {
   readonly #connection: ReconnectingConnection;
 
