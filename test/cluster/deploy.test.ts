@@ -9,6 +9,7 @@ import { parse, parseAllDocuments } from 'yaml';
 import { connect } from '../../src/client/index.ts';
 import { loadSettings, resolveSettings, thisMachine } from '../../src/config.ts';
 import { startCluster } from '../../src/testing/cluster.ts';
+import { VERSION } from '../../src/version.ts';
 import { startNatsServers } from '../support/nats-servers.ts';
 import { needs } from '../support/optional.ts';
 
@@ -17,6 +18,11 @@ const read = (name: string) => readFileSync(pathOf(name), 'utf8');
 const image = Object.fromEntries([...read('Dockerfile').matchAll(/^ENV (\w+)=(.*)$/gm)].map((match) => match.slice(1)));
 const settingsOf = (environment: object) =>
   resolveSettings({ environment: { ...image, ...environment }, machine: thisMachine() }).settings;
+
+test('the chart and the manifest name the version of the package', (t) => {
+  t.like(parse(read('chart/Chart.yaml')), { version: VERSION, appVersion: VERSION });
+  t.true(read('kubernetes.yaml').includes(`image: callboard:${VERSION}\n`));
+});
 
 test('the Compose nodes have valid settings and different ids', (t) => {
   // Only the required variables are set, as in an .env without TLS.

@@ -8,8 +8,10 @@ import type { ExecutionContext } from 'ava';
 import { connect } from '../../src/client/index.ts';
 import type { startCluster } from '../../src/testing/cluster.ts';
 import { TestNode } from '../../src/testing/test-node.ts';
+import { VERSION } from '../../src/version.ts';
 import { drain, open, send } from '../clients/amqp/harness.ts';
 import { Wire } from '../support/mqtt-wire.ts';
+import { callboard } from '../support/node.ts';
 import { needs } from '../support/optional.ts';
 import { root } from '../support/source.ts';
 import { until } from '../support/until.ts';
@@ -90,6 +92,15 @@ needs(
     await node.ready();
     await cluster.heal();
     await useAll(`upgraded-${old.id}`);
+    // Until the last step, a node of the old release answers.
+    const { stdout } = await callboard(['cluster', 'status'], { server: (nodes.at(-1) as TestNode).server });
+    const versions = [...stdout.matchAll(/ active +\w+ +(\S+)/g)].map(([, version]) => version);
+    t.deepEqual(
+      versions,
+      nodes.map((_, at) => (at <= index ? VERSION : '0.1.0')),
+      stdout,
+    );
+    t.is(stdout.includes('different releases'), index < nodes.length - 1);
   }
   for (const topic of ['mqtt', 'amqp']) await client.admin().alterTopic(topic, { partitions: nodes.length });
   await useAll('widened');

@@ -22,13 +22,18 @@ export function clusterCommand(context: CommandContext): Command {
 function status(context: CommandContext): Command {
   const self = command('status', 'Show the nodes, partition groups and moves.', ['callboard cluster status']);
   return withTimeout(self).action(async (_options: unknown, invoked: Command) => {
-    const cluster = await withTimedClient(invoked, context, (client, limits) => client.admin().describeCluster(limits));
-    print(context, globalsOf(invoked, context).json, cluster, () => statusText(cluster));
+    const { json } = globalsOf(invoked, context);
+    await withTimedClient(invoked, context, async (client, limits) => {
+      const cluster = await client.admin().describeCluster(limits);
+      if (cluster.nodes.length > 0) return print(context, json, cluster, () => statusText(cluster));
+      const { version } = await client.admin().node(limits);
+      const text = `Node ${cluster.node} is not part of a cluster; see --cluster-join.\nIt runs Callboard ${version}.`;
+      print(context, json, { ...cluster, version }, () => text);
+    });
   });
 }
 
 function statusText({ cluster, node: self, outage, nodes, groups, moves, throttles, quorum }: ClusterStatus): string {
-  if (nodes.length === 0) return `Node ${self} is not part of a cluster; see --cluster-join.`;
   const roleOf = (id: number): string => {
     if (quorum === undefined) return '?';
     if (quorum.controller === id) return 'controller';
@@ -59,6 +64,9 @@ function statusText({ cluster, node: self, outage, nodes, groups, moves, throttl
   const single = groups.reduce((sum, { replicas, partitions }) => sum + (replicas.length === 1 ? partitions : 0), 0);
   if (single > 0 && nodes.length > 1)
     problems.push(`Partitions with a single copy: ${single}. Add replicas with "callboard topic alter --replicas".`);
+  const releases = new Set(nodes.filter(({ state }) => state !== 'removed').map(({ version }) => version));
+  if (releases.size > 1)
+    problems.push(`The nodes run different releases: ${[...releases].join(', ')}. New features need all upgraded.`);
   if (outage)
     problems.push(`Node ${self}, which answered, is out of service: ${describeOutage(outage)}. Ask another node.`);
   return [
