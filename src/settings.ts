@@ -16,6 +16,7 @@ import { amqpRules } from './settings/amqp.ts';
 import { authRules } from './settings/auth.ts';
 import { clusterRules } from './settings/cluster.ts';
 import { connectorRules } from './settings/connectors.ts';
+import { type Importance, importanceOf } from './settings/importance.ts';
 import { listenerRules } from './settings/listeners.ts';
 import { mqttRules } from './settings/mqtt.ts';
 import {
@@ -63,7 +64,7 @@ const HEARTBEAT_MS = time(100, 1_800_000);
 
 /** All settings. The key `native.port` gives the variable CALLBOARD_NATIVE_PORT and the flag --native-port. */
 export const rules = {
-  data: setting('Data directory.', text, './data'),
+  data: setting('Directory in which the node stores its messages and metadata.', text, './data'),
   node: setting(
     "Node id. In a cluster, the default is the node's position in cluster.join. A data directory belongs to one node id.",
     integer(1, 65_535),
@@ -84,7 +85,11 @@ export const rules = {
     defaultText:
       '512MiB per shard and at least 1GiB, within a quarter of the available memory; or the minimum for the shards if larger',
   } satisfies Rule<number>,
-  host: setting('Address that all listeners use, unless their own host setting names another.', text, '127.0.0.1'),
+  host: setting(
+    'Address of all listeners without a host setting of their own. 0.0.0.0 opens them to other machines.',
+    text,
+    '127.0.0.1',
+  ),
   'native.host': setting('Address that the native protocol listens on.', text, '127.0.0.1'),
   'native.port': setting('Port of the native protocol; 0 picks a free one.', integer(0, 65_535), 7625),
   'native.advertised': setting(
@@ -256,6 +261,7 @@ export interface SettingDescription {
   readonly isSwitch: boolean;
   /** When `callboard config set` takes effect; `restart` if it cannot change the setting. */
   readonly applies: Liveness;
+  readonly importance: Importance;
 }
 export const settingDescriptions: readonly SettingDescription[] = settingKeys.map((key) => {
   const rule: Rule<unknown> = rules[key];
@@ -272,12 +278,13 @@ export const settingDescriptions: readonly SettingDescription[] = settingKeys.ma
     defaultText,
     isSwitch: key === 'insecure',
     applies: livenessOf(key),
+    importance: importanceOf(key),
   };
 });
 
 /** Formats a value with its unit, such as `7d` or `64MiB`. */
 export function showValue(key: SettingKey, value: unknown): string {
-  return key === 'memory' && typeof value === 'number' ? showBytes(value) : showQuantity(key, value);
+  return key.endsWith('memory') && typeof value === 'number' ? showBytes(value) : showQuantity(key, value);
 }
 
 /** A setting's value as it may be shown: without a secret, also one inside a URL. */

@@ -18,6 +18,8 @@ export interface SettingText {
   readonly defaultText: string;
   /** True if the flag takes no value. */
   readonly isSwitch: boolean;
+  /** `--help` shows only the settings of high importance. */
+  readonly importance: 'high' | 'medium' | 'low';
 }
 
 /** A setting's effective value and its source. */

@@ -71,6 +71,8 @@ const RULES: Record<keyof QueueSettings, Rule> = {
   overflow: choice('drop-head', 'drop-unsent', 'reject-publish', 'reject-publish-dlx'),
 };
 
+export const allowedQueueValues = (name: keyof QueueSettings): string => RULES[name][0];
+
 /**
  * Applies a change to a queue's settings. Returns `current` itself if nothing changes.
  * @param current undefined for a new queue.

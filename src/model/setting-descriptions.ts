@@ -59,8 +59,9 @@ export const QUEUE_SETTING_ABOUT: Readonly<Record<keyof QueueSettings, string>> 
   paused: 'A paused queue collects messages and delivers none.',
   messagesPerSecondMax: 'Limit on deliveries per second; -1 means no limit.',
   bytesPerSecondMax: 'Limit on delivered bytes per second; -1 means no limit.',
-  singleActiveConsumer: 'Only the first consumer receives messages, and the next takes over when it leaves.',
-  filter: 'A condition on headers. The queue skips other messages.',
+  singleActiveConsumer:
+    'Only the worker that has been connected the longest receives messages. The next takes over when it leaves.',
+  filter: 'A condition on headers or on fields of the value. The queue skips other messages.',
   priorityMax: 'The highest priority of a message; 0 turns priorities off.',
   lengthMax: 'Limit on waiting messages; -1 means no limit.',
   lengthBytesMax: 'Limit on the bytes of waiting messages; -1 means no limit.',

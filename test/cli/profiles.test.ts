@@ -90,7 +90,10 @@ test('a damaged profile file is named', async (t) => {
 });
 
 test('the help of start is short, and --help-all lists every setting', async (t) => {
-  t.true((await run('start --help')).out.split('\n').length < 60);
+  const short = (await run('start --help')).out;
+  t.true(short.split('\n').length < 60);
+  for (const { flag, importance } of settingDescriptions)
+    t.is(short.includes(`\n  ${flag} `), importance === 'high', flag);
   const { out, code } = await run('start --help-all');
   t.is(code, 0);
   for (const { flag } of settingDescriptions) t.true(out.includes(flag), flag);

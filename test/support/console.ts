@@ -95,6 +95,7 @@ export function testDependencies(node: RunningNode = fakeNode(), started: unknow
         allowed: 'a number',
         defaultText: '7625',
         isSwitch: false,
+        importance: 'high',
       },
       {
         key: 'insecure',
@@ -104,6 +105,7 @@ export function testDependencies(node: RunningNode = fakeNode(), started: unknow
         allowed: 'true or false',
         defaultText: 'false',
         isSwitch: true,
+        importance: 'low',
       },
     ],
     settingsInForce: (flags) => {

@@ -3,7 +3,7 @@ import { type Command, Option } from 'commander';
 import { formatHostPort } from '../../model/host-port.ts';
 import { formatListener, openListeners } from '../../model/listeners.ts';
 import { type CommandContext, command, print } from '../command.ts';
-import type { Dependencies, RunningNode, SettingText, StartFlags } from '../dependencies.ts';
+import type { Dependencies, RunningNode, StartFlags } from '../dependencies.ts';
 import { CommandError, EXIT } from '../exit.ts';
 
 export function startCommand(context: CommandContext): Command {
@@ -17,31 +17,16 @@ export function startCommand(context: CommandContext): Command {
   });
 }
 
-/** The settings that `--help` shows, in this order. */
-const ESSENTIAL = [
-  'data',
-  'host',
-  'auth.enabled',
-  'admin.password',
-  'tls.cert',
-  'tls.key',
-  'cluster.join',
-  'cluster.token',
-  'memory',
-  'shards',
-  'plugins',
-  'log.level',
-];
+const RANKS = { high: 0, medium: 1, low: 2 };
 
 /** Adds a flag for every setting. */
 export function withSettings(target: Command, { settings }: Dependencies): Command {
   target.option('--config <file>', 'YAML settings file (default: callboard.yaml, if it exists)');
-  const rank = ({ key }: SettingText): number => (ESSENTIAL.includes(key) ? ESSENTIAL.indexOf(key) : ESSENTIAL.length);
-  for (const setting of settings.toSorted((a, b) => rank(a) - rank(b))) {
-    const { key, flag, description, defaultText, isSwitch, allowed } = setting;
+  for (const setting of settings.toSorted((a, b) => RANKS[a.importance] - RANKS[b.importance])) {
+    const { flag, description, defaultText, isSwitch, allowed, importance } = setting;
     const value = allowed === 'true or false' && defaultText === 'false' ? '[value]' : '<value>';
     const help = defaultText === '' ? description : `${description} (default: ${defaultText})`;
-    target.addOption(new Option(isSwitch ? flag : `${flag} ${value}`, help).hideHelp(!ESSENTIAL.includes(key)));
+    target.addOption(new Option(isSwitch ? flag : `${flag} ${value}`, help).hideHelp(importance !== 'high'));
   }
   return target
     .option('--help-all', `list all ${settings.length} settings`)

@@ -1,0 +1,50 @@
+/** Ranks the node settings. `start --help` shows those of high importance, and the manual lists all in this order. */
+import type { SettingKey } from '../settings.ts';
+
+/** Every installation decides the `high` settings, and many tune the `medium` ones. */
+export type Importance = 'high' | 'medium' | 'low';
+
+const HIGH: readonly SettingKey[] = [
+  'data',
+  'shards',
+  'memory',
+  'host',
+  'admin.password',
+  'auth.enabled',
+  'tls.cert',
+  'tls.key',
+  'cluster.join',
+  'cluster.token',
+  'topics.retentionMs',
+];
+
+const MEDIUM: readonly SettingKey[] = [
+  'native.advertised',
+  'kafka.advertised',
+  'alerts.webhook',
+  'mqtt.enabled',
+  'amqp.enabled',
+  'rocketmq.enabled',
+  'tls.ca',
+  'cluster.advertised',
+  'cluster.tlsCert',
+  'cluster.tlsKey',
+  'cluster.tlsCa',
+  'cluster.rack',
+  'remote.url',
+  'plugins',
+  'connectors',
+  'topics.autoCreate',
+  'topics.partitions',
+  'topics.durability',
+  'topics.retentionBytes',
+  'topics.batchBytesMax',
+  'topics.replicas',
+  'limits.connections',
+  'log.level',
+];
+
+export function importanceOf(key: SettingKey): Importance {
+  if (HIGH.includes(key)) return 'high';
+  return MEDIUM.includes(key) ? 'medium' : 'low';
+}
