@@ -2,7 +2,7 @@
 import { existsSync, readFileSync } from 'node:fs';
 import { dirname, join } from 'node:path';
 import test from 'ava';
-import { configurationPage } from './docs/configuration.ts';
+import { GENERATED_PAGES } from './docs/configuration.ts';
 import { root, tree } from './support/source.ts';
 
 const read = (path: string): string => readFileSync(join(root, path), 'utf8');
@@ -48,9 +48,10 @@ test('the folder map check reports stale, missing and empty entries', (t) => {
   ]);
 });
 
-test('docs/reference/configuration.md is up to date', (t) => {
-  t.is(read('docs/reference/configuration.md'), configurationPage(), 'run "npm run docs:settings"');
-});
+for (const [page, generate] of Object.entries(GENERATED_PAGES))
+  test(`${page} is up to date`, async (t) => {
+    t.is(read(page), await generate(), 'run "npm run docs:settings"');
+  });
 
 test('every source path in the documentation exists', (t) => {
   const paths = findAll(/`((?:src|actors|runtime|test|deploy)\/[\w./-]+)`/g);

@@ -1,0 +1,44 @@
+/** The page of topic and queue settings. */
+import { showBackoff } from '../../../src/model/backoff.ts';
+import { deadLetterTopicOf, NATIVE_BACKOFF } from '../../../src/model/named-queue.ts';
+import { QUEUE_DEFAULTS, type QueueSettings } from '../../../src/model/queue.ts';
+import { allowedQueueValues } from '../../../src/model/queue-settings.ts';
+import { QUEUE_SETTING_ABOUT, TOPIC_SETTING_ABOUT } from '../../../src/model/setting-descriptions.ts';
+import { TOPIC_DEFAULTS, TOPIC_SETTING_RULES, type TopicSettings } from '../../../src/model/topic.ts';
+import { KAFKA_NAMES } from '../../../src/model/topic-setting-text.ts';
+import { showQuantity, unitsHelp, unitsOf } from '../../../src/model/units.ts';
+import { code, fillTemplate, shortValues, table } from './markdown.ts';
+
+function topicRow(name: keyof TopicSettings): string[] {
+  const value = TOPIC_DEFAULTS[name];
+  return [
+    code(name),
+    value === undefined ? 'unset' : showQuantity(name, value),
+    TOPIC_SETTING_ABOUT[name],
+    shortValues(TOPIC_SETTING_RULES[name].allowed + unitsHelp(unitsOf(name))),
+    code([...KAFKA_NAMES].find(([, own]) => own === name)?.[0] ?? ''),
+  ];
+}
+
+/** The defaults of a queue that a native client or the CLI creates. */
+const NATIVE_DEFAULTS = {
+  ...QUEUE_DEFAULTS,
+  backoff: showBackoff(NATIVE_BACKOFF),
+  deadLetterTopic: deadLetterTopicOf('NAME'),
+};
+
+function queueRow(name: keyof QueueSettings): string[] {
+  const allowed = allowedQueueValues(name) + unitsHelp(unitsOf(name));
+  const values = name === 'backoff' ? 'one delay, a range or a list' : shortValues(allowed);
+  return [code(name), showQuantity(name, NATIVE_DEFAULTS[name]), QUEUE_SETTING_ABOUT[name], values];
+}
+
+/** A placeholder is `topic` or `queue`, followed by the names of the settings in one table. */
+export const topicSettingsPage = (): string =>
+  fillTemplate('topic-settings.md', (placeholder) => {
+    const [kind, ...names] = placeholder.split(' ');
+    const titles = ['Setting', 'Default', 'Description', 'Values'];
+    return kind === 'topic'
+      ? table([...titles, "Kafka's name"], (names as (keyof TopicSettings)[]).map(topicRow))
+      : table(titles, (names as (keyof QueueSettings)[]).map(queueRow));
+  });
