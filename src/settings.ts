@@ -16,7 +16,7 @@ import { amqpRules } from './settings/amqp.ts';
 import { authRules } from './settings/auth.ts';
 import { clusterRules } from './settings/cluster.ts';
 import { connectorRules } from './settings/connectors.ts';
-import { type Importance, importanceOf } from './settings/importance.ts';
+import { HIGH_IMPORTANCE, type Importance, MEDIUM_IMPORTANCE } from './settings/importance.ts';
 import { listenerRules } from './settings/listeners.ts';
 import { mqttRules } from './settings/mqtt.ts';
 import {
@@ -248,6 +248,12 @@ export const settingKeys = Object.keys(rules) as readonly SettingKey[];
 const snake = (key: string): string => key.replace(/[A-Z]/g, '_$&').replaceAll('.', '_').toUpperCase();
 export const environmentName = (key: string): string => `CALLBOARD_${snake(key)}`;
 export const flagName = (key: string): string => `--${snake(key).toLowerCase().replaceAll('_', '-')}`;
+
+function importanceOf(key: SettingKey): Importance {
+  const isIn = (keys: readonly SettingKey[]): boolean => keys.includes(key);
+  if (isIn(HIGH_IMPORTANCE)) return 'high';
+  return isIn(MEDIUM_IMPORTANCE) ? 'medium' : 'low';
+}
 
 /** A setting as shown in help text and documentation. */
 export interface SettingDescription {

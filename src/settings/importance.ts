@@ -1,10 +1,9 @@
 /** Ranks the node settings. `start --help` shows those of high importance, and the manual lists all in this order. */
-import type { SettingKey } from '../settings.ts';
 
 /** Every installation decides the `high` settings, and many tune the `medium` ones. */
 export type Importance = 'high' | 'medium' | 'low';
 
-const HIGH: readonly SettingKey[] = [
+export const HIGH_IMPORTANCE = [
   'data',
   'shards',
   'memory',
@@ -16,9 +15,9 @@ const HIGH: readonly SettingKey[] = [
   'cluster.join',
   'cluster.token',
   'topics.retentionMs',
-];
+] as const;
 
-const MEDIUM: readonly SettingKey[] = [
+export const MEDIUM_IMPORTANCE = [
   'native.advertised',
   'kafka.advertised',
   'alerts.webhook',
@@ -42,9 +41,4 @@ const MEDIUM: readonly SettingKey[] = [
   'topics.replicas',
   'limits.connections',
   'log.level',
-];
-
-export function importanceOf(key: SettingKey): Importance {
-  if (HIGH.includes(key)) return 'high';
-  return MEDIUM.includes(key) ? 'medium' : 'low';
-}
+] as const;
