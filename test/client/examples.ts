@@ -1,16 +1,21 @@
 /** Runs the examples of docs/guides/exactly-once.md and docs/guides/business-ids.md in a project that has installed the package. */
 import { spawn } from 'node:child_process';
 import { once } from 'node:events';
-import { cpSync, mkdtempSync } from 'node:fs';
+import { mkdtempSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { createInterface } from 'node:readline';
 import type { ExecutionContext } from 'ava';
 import { BusinessId } from '../../src/client/index.ts';
+import { root } from '../support/source.ts';
 import { embedded, numbers, valuesIn } from './embedded.ts';
 
 export async function runClientExamples(t: ExecutionContext, project: string, nodePath: string): Promise<void> {
   const cwd = mkdtempSync(join(project, 'client-'));
-  cpSync(join(project, 'node_modules/callboard/docs/examples/client'), cwd, { recursive: true });
+  for (const guide of ['exactly-once', 'business-ids']) {
+    const page = readFileSync(join(root, 'docs/guides', `${guide}.md`), 'utf8');
+    for (const [, name = '', program = ''] of page.matchAll(/<!-- file: (\S+) -->\n```js\n(.*?)^```/gms))
+      writeFileSync(join(cwd, name), program);
+  }
   const { client, server, stop } = await embedded();
   t.teardown(stop);
 
