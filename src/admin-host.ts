@@ -2,13 +2,12 @@
 import type { Logger } from '../runtime/ports.ts';
 import type { System } from '../runtime/threads/system.ts';
 import type { AdminHost } from './admin/broker.ts';
+import { connectableHost } from './model/host-port.ts';
 import { id } from './model/ids.ts';
 import type { ListenerStatus } from './model/listeners.ts';
 import type { NodeSecurity } from './security/node-security.ts';
 import { isClustered } from './settings/cluster.ts';
 import type { ShardPlan } from './shard.ts';
-
-const LOOPBACK_OF: Readonly<Record<string, string>> = { '0.0.0.0': '127.0.0.1', '::': '::1' };
 
 export function adminHostOf(
   { settings, version, listeners }: ShardPlan,
@@ -17,7 +16,7 @@ export function adminHostOf(
   logger: Logger,
 ): AdminHost {
   const { host, port } = listeners.find(({ name }) => name === 'native') as ListenerStatus;
-  const server = { host: LOOPBACK_OF[host] ?? host, port };
+  const server = { host: connectableHost(host), port };
   return {
     settings,
     version,

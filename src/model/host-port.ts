@@ -13,6 +13,10 @@ const HOST_PORT = /^(?:\[([0-9a-fA-F:.%]+)\]|([a-zA-Z0-9._-]{1,253}))(?::(\d{1,5
 export const formatHostPort = (host: string, port: number): string =>
   host.includes(':') ? `[${host}]:${port}` : `${host}:${port}`;
 
+/** The address at which a listener on `host` is reached from its own machine: loopback, if `host` is a wildcard. */
+export const connectableHost = (host: string): string =>
+  host === '0.0.0.0' ? '127.0.0.1' : host === '::' ? '::1' : host;
+
 /** Returns undefined unless `text` is a valid `host` or `host:port`. */
 export function parseHostPort(text: string): HostPort | undefined {
   const match = HOST_PORT.exec(text);

@@ -126,6 +126,16 @@ test('the banner formats IPv6 addresses so that --server accepts them', async (t
   t.is(await running, 0);
 });
 
+test('the banner suggests loopback for a node that listens on all addresses', async (t) => {
+  const node = { ...fakeNode(), native: { host: '0.0.0.0', port: 7625 }, tls: ['native'] };
+  const console = testConsole();
+  const running = cli(['start'], testDependencies(node), console);
+  await until(() => console.out().includes('Try in another terminal'));
+  t.regex(console.out(), /pub orders "hello" --server tls:\/\/127\.0\.0\.1:7625\n/);
+  console.interrupt();
+  t.is(await running, 0);
+});
+
 test('a second interrupt exits immediately', async (t) => {
   const node = { ...fakeNode(), stop: () => new Promise<void>(() => undefined) };
   const console = testConsole();

@@ -5,7 +5,7 @@ import { json } from 'node:stream/consumers';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { type Command, Option } from 'commander';
 import { CallboardError } from '../../client/errors.ts';
-import { formatHostPort } from '../../model/host-port.ts';
+import { connectableHost, formatHostPort } from '../../model/host-port.ts';
 import { baseUrl } from '../admin-api.ts';
 import { withTimeout } from '../client.ts';
 import { type CommandContext, command, globalsOf, print } from '../command.ts';
@@ -14,7 +14,6 @@ import { EXIT, type ExitCode } from '../exit.ts';
 import { parseDuration } from '../parse.ts';
 
 const RETRY_MS = 500;
-const LOOPBACK_OF: Readonly<Record<string, string>> = { '0.0.0.0': '127.0.0.1', '::': '::1' };
 
 interface Options {
   readonly live?: boolean;
@@ -66,7 +65,7 @@ async function targetOf(self: Command, context: CommandContext, { admin, config 
   const settings = await context.dependencies.settingsInForce({ settings: {}, ...(config && { config }) });
   const setting = (name: string): string => String(settings.find(({ key }) => key === name)?.value);
   const host = setting('admin.host');
-  const address = formatHostPort(LOOPBACK_OF[host] ?? host, Number(setting('admin.port')));
+  const address = formatHostPort(connectableHost(host), Number(setting('admin.port')));
   // The flags of the running node are not known here, so both schemes are tried.
   const schemes = setting('tls.cert') === '' ? ['http', 'https'] : ['https', 'http'];
   // A certificate rarely names the loopback address, and the request carries no secret.

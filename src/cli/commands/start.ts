@@ -1,6 +1,6 @@
 /** `callboard start`: starts a node, prints its addresses and durability guarantee, and shuts it down on a signal. */
 import { type Command, Option } from 'commander';
-import { formatHostPort } from '../../model/host-port.ts';
+import { connectableHost, formatHostPort } from '../../model/host-port.ts';
 import { formatListener, openListeners } from '../../model/listeners.ts';
 import { type CommandContext, command, print } from '../command.ts';
 import type { Dependencies, RunningNode, StartFlags } from '../dependencies.ts';
@@ -78,7 +78,9 @@ function banner(version: string, node: RunningNode): string {
     .filter(({ name }) => name !== 'native' && name !== 'kafka')
     .map((listener) => `, ${formatListener(listener)}`);
   const management = node.managementPort ? `, port ${node.managementPort} (RabbitMQ's management API)` : '';
-  const server = node.tls?.includes('native') ? `tls://${native}` : native;
+  // No certificate names a wildcard address.
+  const local = formatHostPort(connectableHost(node.native.host), node.native.port);
+  const server = node.tls?.includes('native') ? `tls://${local}` : local;
   const elsewhere = server === '127.0.0.1:7625' ? '' : ` --server ${server}`;
   return `Callboard ${version}: ${node.clusterNode ? `cluster node ${node.clusterNode}` : 'one node'}, ${shards}, Node ${process.versions.node}
   clients  ${native} (native protocol)${kafka}${others.join('')}
