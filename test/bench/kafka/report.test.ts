@@ -43,6 +43,7 @@ test('merged reports keep the latest result of each series and count misses', (t
     ['a', 'b'],
   );
   t.regex(summaryText(all), /1 reached, 1 missed/);
+  t.notRegex(summaryText(all, false), /Goal|reached|missed/);
 });
 
 test('the ceiling column appears only if it was measured', (t) => {

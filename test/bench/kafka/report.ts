@@ -86,7 +86,8 @@ export function evaluate({ sides }: Pick<Outcome, 'sides'>, target: Target): Ver
 export const sidesNote = ({ of, against }: Target): string =>
   of === FSYNC.label && against === KAFKA.label ? '' : ` (${of.replace('Callboard ', '')} / ${against})`;
 
-export function summaryText({ outcomes }: Report): string {
+/** @param hasGoals false for the manual, which gives only the figures. */
+export function summaryText({ outcomes }: Report, hasGoals = true): string {
   const rows: string[][] = [];
   const hasCeiling = outcomes.some(({ sides }) => sides.some(({ label }) => label === CEILING.label));
   let missed = 0;
@@ -114,5 +115,7 @@ export function summaryText({ outcomes }: Report): string {
     }
   const beside = hasCeiling ? ['the ceiling'] : [];
   const head = ['Workload', 'Measure', 'Callboard', 'Baseline', 'Ratio [range of pairs]', 'Goal', ...beside, ''];
+  const figures = (row: readonly string[]): string[] => row.slice(0, head.indexOf('Goal'));
+  if (!hasGoals) return table(figures(head), rows.map(figures));
   return `${table(head, rows)}\n\n${rows.length - missed} reached, ${missed} missed.`;
 }

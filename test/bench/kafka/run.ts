@@ -145,8 +145,8 @@ class Comparison {
 }
 
 function printReport(report: Report): void {
-  const parts = { 'kafka-summary': summaryText(report), 'kafka-figures': figuresText(report) };
-  console.log(`${parts['kafka-figures']}\n\n${parts['kafka-summary']}`);
+  const parts = { 'kafka-summary': summaryText(report, false), 'kafka-figures': figuresText(report) };
+  console.log(`${parts['kafka-figures']}\n\n${summaryText(report)}`);
   if (values.markdown !== undefined) pasteInto(values.markdown, parts);
   if (values.chart !== undefined) writeFileSync(values.chart, chartSvg(report));
 }
