@@ -2,6 +2,7 @@
 FROM node:24-bookworm-slim AS build
 WORKDIR /app
 COPY package.json package-lock.json ./
+COPY scripts/api-reference/package.json scripts/api-reference/
 COPY bin bin
 RUN npm ci
 COPY . .

@@ -81,7 +81,7 @@ const READY_POLL_MS = 1;
 /** Connect timeout when probing an advertised address. */
 const REACH_MS_MAX = 3_000;
 
-/** Options of an embedded node. The keys are those of the settings file. */
+/** Options of an embedded node. Besides `engine`, it takes every key of the settings file, such as `'kafka.port'`. */
 export interface NodeOptions extends GivenSettings {
   /**
    * Selects defaults for tests: in-memory topics, one shard in the calling thread, free ports, and a temporary data

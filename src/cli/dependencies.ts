@@ -69,7 +69,7 @@ export interface RunningNode {
   readonly folder: string;
   /** `direct` bypasses the page cache; `buffered` is the fallback for file systems without direct I/O. */
   readonly storage: 'direct' | 'buffered';
-  /** This and the next two fields are the defaults for new topics, which determine what an ack guarantees. */
+  /** The default for new topics, like `durability` and `flushIntervalMs`. Together they determine what an ack guarantees. */
   readonly engine: 'local' | 'memory' | 'remote';
   readonly durability: 'fsync' | 'interval';
   readonly flushIntervalMs: number;

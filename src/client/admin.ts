@@ -433,7 +433,7 @@ export class Admin {
    * Limits how fast each node sends, and how fast it receives, the backlog of partitions that move. It takes effect at
    * once and stays until it is changed. {@link describeCluster} lists the throttles.
    * @param bytesPerSecond 0 pauses the copies, and null removes the limit.
-   * @param node sets this node's own rate. Without it, the call sets the default for nodes that have none.
+   * @param options `node` sets that node's own rate. Without it, the call sets the default for nodes that have none.
    */
   async throttleMoves(
     bytesPerSecond: number | null,

@@ -227,7 +227,7 @@ export class Client {
     return find(this.#connection, this.#topics, options);
   }
 
-  /** Sends one request of the native protocol. For tools; applications use the methods above. */
+  /** Sends one request of the native protocol. For tools; applications use the other methods. */
   async call<R extends Request>(request: R, options: CallOptions = {}): Promise<ReplyOf<R['call']>> {
     checkOptions(this.#connection.reporter, 'call()', options, CALL_OPTIONS);
     return this.#connection.call(request, options);

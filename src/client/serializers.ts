@@ -78,7 +78,7 @@ export function splitTyped(topics: unknown): { names: string[]; interceptor: Int
 }
 
 /**
- * Keys are text unless `key` is given.
+ * Pairs a topic with the serializers of its messages. Keys are text unless `key` is given.
  * @example
  * const orders = typedTopic('orders', { value: serializers.json<Order>() });
  * await producer.send(orders.encode({ key: 'customer-7', value: { total: 12 } }));

@@ -43,7 +43,8 @@ const locationOf = ({ partition, offset }: Sent): Attributes => ({
  * import * as otel from '@opentelemetry/api';
  * const client = await connect({ interceptors: [tracing(otel)] });
  */
-export function tracing({ context, propagation, trace, SpanKind, SpanStatusCode }: OpenTelemetryApi): Interceptor {
+export function tracing(api: OpenTelemetryApi): Interceptor {
+  const { context, propagation, trace, SpanKind, SpanStatusCode } = api;
   const tracer = trace.getTracer('callboard');
   const sending = new WeakMap<OutgoingMessage, Span>();
   const extract = (headers: readonly RecordHeader[]): unknown =>

@@ -42,7 +42,7 @@ export type Backoff =
   | { readonly type: 'exponential'; readonly initialMs: number; readonly maxMs: number }
   | { readonly type: 'list'; readonly delaysMs: readonly number[] };
 
-/** -1 disables a limit. */
+/** The settings of a queue. -1 disables a limit. The page on topic and queue settings gives the defaults. */
 export interface QueueSettings {
   /** Default duration of a timed lease. */
   readonly leaseMs: number;
@@ -58,7 +58,7 @@ export interface QueueSettings {
   readonly messageTtlMs: number;
   /** `key`: one unacked message per key; messages without a key are unordered. `all`: one per queue. */
   readonly ordered: 'none' | 'key' | 'all';
-  /** `park` keeps a poison message, and so holds back its key. `block` also stops the queue. See `unparkQueue`. */
+  /** `park` keeps a poison message, and so holds back its key. `block` also stops the queue. See `queues.unpark`. */
   readonly poison: 'dead-letter' | 'park' | 'block';
   readonly paused: boolean;
   readonly messagesPerSecondMax: number;

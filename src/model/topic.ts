@@ -23,6 +23,7 @@ export type Timestamps = 'create' | 'append';
 /** Kafka's `cleanup.policy`: delete segments by age and size, keep the latest record per key, both, or neither. */
 export type Cleanup = 'delete' | 'compact' | 'compact,delete' | 'none';
 
+/** The settings of a topic. The page on topic and queue settings gives the defaults and ranges. */
 export interface TopicSettings {
   readonly engine: Engine;
   readonly durability: Durability;

@@ -11,7 +11,7 @@ export interface NodeStatus extends Pick<ClusterNode, 'name' | 'rack' | 'version
   readonly node: number;
   /** As seen by the responding node. `alive` is the controller's opinion, which is stale without a quorum. */
   readonly reachable: boolean;
-  /** Why a running node cannot do its job; see docs/guides/cluster.md. It is then not `alive` if the others can replace it. */
+  /** Why a running node cannot do its job. It is then not `alive` if the others can replace it. */
   readonly impaired?: string;
   /** The number of files in which the node keeps committed records that the cluster has lost. */
   readonly setAside?: number;

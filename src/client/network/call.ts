@@ -15,6 +15,7 @@ import type { ResponseHandler } from './connection.ts';
 export interface CallOptions {
   /** Timeout for the whole call including retries, in ms; default 30,000. */
   readonly timeoutMs?: number | undefined;
+  /** Cancels the call with ABORTED. A request that was already sent may still take effect. */
   readonly signal?: AbortSignal | undefined;
 }
 

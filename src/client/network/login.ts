@@ -7,6 +7,7 @@ import { CallboardError } from '../errors.ts';
 import { ITERATIONS_MAX, ITERATIONS_MIN, SCRAM_HASHES, scramHmac, scramKeys, xor } from './scram-keys.ts';
 
 export interface LoginOptions {
+  /** The account to log in as, with `password`. */
   readonly user?: string | undefined;
   readonly password?: string | undefined;
   /** A bearer token such as a JWT. A function is called for each connection, and again before its token expires. */

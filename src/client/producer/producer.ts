@@ -192,7 +192,11 @@ export class Producer {
     });
   }
 
-  /** Sends a message and resolves when it is acknowledged. Waits first if the producer is full. */
+  /**
+   * Sends a message and resolves when it is acknowledged. Waits first if the producer is full.
+   * @throws CallboardError if the message is invalid, the node refuses it, or `deliveryTimeoutMs` passes.
+   * @example const { offset } = await producer.send({ topic: 'orders', key: 'customer-7', value: JSON.stringify(order) });
+   */
   send(message: OutgoingMessage, options?: SendOptions): Promise<Sent> {
     const delivery = new SingleDelivery();
     const refusal = options === undefined ? null : this.#checkSendOptions('send()', options);

@@ -8,7 +8,7 @@ export const NO_NODE = -1;
 
 export interface ReplicaReport {
   readonly group: number;
-  /** {@link NO_NODE} unless the leader is alive. */
+  /** -1 unless the leader is alive. */
   readonly leader: number;
   readonly epoch: Epoch;
   /** The preferred leader comes first. As in Kafka, this includes `adding` and `removing` during a move. */

@@ -1,0 +1,11 @@
+/** The generated pages of docs/reference/api/ match the types. */
+import { execFile } from 'node:child_process';
+import { join } from 'node:path';
+import { promisify } from 'node:util';
+import { needs } from '../support/optional.ts';
+import { root } from '../support/source.ts';
+
+needs('ci')('the API reference is up to date, and TypeDoc has no warnings', async (t) => {
+  const generator = join(root, 'scripts/api-reference/generate.ts');
+  t.deepEqual(await promisify(execFile)(process.execPath, [generator, '--check']), { stdout: '', stderr: '' });
+});
