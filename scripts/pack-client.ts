@@ -114,7 +114,11 @@ try {
     [...new Set([...node.packages, ...browser.packages])].sort().map(licenseOf).join('\n\n'),
   );
   cpSync(join(root, 'LICENSE'), join(folder, 'LICENSE'));
-  cpSync(join(root, 'docs', 'guides', 'client-package.md'), join(folder, 'README.md'));
+  // This package has no manual, so links into it become plain text.
+  write(
+    'README.md',
+    read(root, 'docs', 'guides', 'client-package.md').replace(/\[([^\]]+)\]\((?!https?:|#)[^)]+\)/g, '$1'),
+  );
   const ranges = { ...manifest.devDependencies, ...manifest.dependencies, ...manifest.optionalDependencies };
   const types = './types/client/index.d.ts';
   const packed = {

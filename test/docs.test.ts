@@ -1,13 +1,17 @@
 /** Checks the documentation against the code: the folder map, settings, file paths, links and npm scripts. */
 import { existsSync, readFileSync } from 'node:fs';
-import { dirname, join } from 'node:path';
+import { join, posix } from 'node:path';
 import test from 'ava';
 import { GENERATED_PAGES } from './docs/configuration.ts';
+import { brokenLinks } from './docs/links.ts';
 import { root, tree } from './support/source.ts';
+
+/** The generated API reference has an index of its own. */
+const API = 'docs/reference/api/';
 
 const read = (path: string): string => readFileSync(join(root, path), 'utf8');
 const files = tree().filter((path) => !path.endsWith('/'));
-const pages = files.filter((path) => /^(README|docs\/.*)\.md$/.test(path));
+const pages = files.filter((path) => /^(README|CHANGELOG|docs\/.*)\.md$/.test(path));
 
 /** Returns the first capture group of every match in every page. */
 const findAll = (pattern: RegExp): { page: string; found: string }[] =>
@@ -63,18 +67,7 @@ test('every source path in the documentation exists', (t) => {
 });
 
 test('every relative link points to an existing file and heading', (t) => {
-  const broken = findAll(/\]\((?!https?:)([^)\s]+)\)/g).filter(({ page, found }) => {
-    const [file, anchor] = found.split('#');
-    const target = file ? join(dirname(page), file) : page;
-    if (!existsSync(join(root, target))) return true;
-    if (anchor === undefined) return false;
-    const headings =
-      read(target)
-        .toLowerCase()
-        .match(/(?<=^#+ ).*/gm) ?? [];
-    return !headings.some((heading) => heading.replace(/[^\w -]/g, '').replaceAll(' ', '-') === anchor);
-  });
-  t.deepEqual(broken, []);
+  t.deepEqual(brokenLinks(root, pages), []);
 });
 
 test('every npm script in the documentation exists', (t) => {
@@ -85,14 +78,21 @@ test('every npm script in the documentation exists', (t) => {
   );
 });
 
+test('the changelog begins with the version of the package', (t) => {
+  t.is(/^## (.*)/m.exec(read('CHANGELOG.md'))?.[1], JSON.parse(read('package.json')).version);
+});
+
 test('the README has at most 130 lines', (t) => {
   t.true(read('README.md').trimEnd().split('\n').length <= 130);
 });
 
 test('the index of the manual links to every page', (t) => {
-  const index = read('docs/README.md');
+  const isListed = (page: string): boolean => {
+    const index = page.startsWith(API) && page !== `${API}README.md` ? API : 'docs/';
+    return read(`${index}README.md`).includes(`(${posix.relative(index, page)})`);
+  };
   t.deepEqual(
-    pages.filter((page) => !page.endsWith('README.md') && !index.includes(`(${page.slice('docs/'.length)})`)),
+    pages.filter((page) => !['README.md', 'docs/README.md'].includes(page) && !isListed(page)),
     [],
   );
 });

@@ -11,12 +11,13 @@ import { delimiter, join } from 'node:path';
 import { promisify } from 'node:util';
 import anyTest, { type TestFn } from 'ava';
 import { runClientExamples } from './client/examples.ts';
+import { brokenLinks } from './docs/links.ts';
 import { runPluginExamples } from './plugins/examples.ts';
 import { tooNewIn } from './support/engines.ts';
 import { LONG } from './support/long.ts';
 import { freePort } from './support/node.ts';
 import { needs } from './support/optional.ts';
-import { root } from './support/source.ts';
+import { root, tree } from './support/source.ts';
 
 interface Installed {
   /** The folder that the package was installed into. */
@@ -110,6 +111,25 @@ const tsc = (cwd: string, args: string): Promise<unknown> =>
 
 inCi('an install without our lock file pulls no package that needs a newer Node', (t) => {
   t.deepEqual(tooNewIn(t.context.folder), [], 'narrow a range in package.json, or add the package there to pin it');
+});
+
+inCi('the package contains the manual and the deployment files, and no link leaves it', (t) => {
+  const installed = join(t.context.folder, 'node_modules', 'callboard');
+  const secrets = /^deploy\/certs\//;
+  const shipped = ['README.md', 'CHANGELOG.md', ...tree('docs/'), ...tree('deploy/')].filter(
+    (one) => !secrets.test(one),
+  );
+  t.deepEqual(
+    shipped.filter((path) => !existsSync(join(installed, path))),
+    [],
+  );
+  t.deepEqual(
+    brokenLinks(
+      installed,
+      shipped.filter((path) => path.endsWith('.md')),
+    ),
+    [],
+  );
 });
 
 inCi('the broker, the CLI, the portal, zstd and the README example work on every Node', async (t) => {

@@ -10,6 +10,7 @@ import { promisify } from 'node:util';
 import test from 'ava';
 import * as source from '../../src/client/index.ts';
 import { MIB } from '../../src/model/limits.ts';
+import { brokenLinks } from '../docs/links.ts';
 import { launchChromium } from '../portal/browser.ts';
 import { freePort } from '../support/node.ts';
 import { needs } from '../support/optional.ts';
@@ -51,6 +52,10 @@ test.before(async () => {
 test.after.always(async () => {
   await broker?.stop();
   if (folder !== undefined) rmSync(folder, { recursive: true, force: true });
+});
+
+inCi('the README has no dead links', (t) => {
+  t.deepEqual(brokenLinks(installed(), ['README.md']), []);
 });
 
 /** Runs in Node and in the page, so it must not refer to anything outside itself. */

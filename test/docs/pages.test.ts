@@ -14,10 +14,7 @@ const isSelected = process.env.AVA_SELECTS_TESTS === '1';
 
 const pages = ['README.md', ...tree('docs/start/'), ...tree('docs/guides/')]
   .filter((path) => path.endsWith('.md'))
-  .map((path) => parsePage(path, readFileSync(join(root, path), 'utf8')))
-  .filter(({ text }) =>
-    /<!-- (node|file|background|output|fails|fragment|continue|settings|not run|run by|needs)\b/.test(text),
-  );
+  .map((path) => parsePage(path, readFileSync(join(root, path), 'utf8')));
 
 for (const page of pages)
   test(`the blocks of ${page.path} are well formed`, (t) => {
@@ -32,7 +29,3 @@ for (const page of pages.filter(({ steps }) => steps.some(({ kind }) => kind ===
       t.pass();
     },
   );
-
-test('the manual has pages', (t) => {
-  t.true(pages.length >= 0);
-});
