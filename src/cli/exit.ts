@@ -69,6 +69,15 @@ export function toFailure(thrown: unknown, server: string): Failure {
   return { exitCode: EXIT.failed, code: 'FAILED', message: thrown instanceof Error ? thrown.message : String(thrown) };
 }
 
+function connectionHint(message: string): string {
+  // OpenSSL's words for a response in plain text.
+  if (/wrong version number|packet length too long/.test(message))
+    return 'This port does not use TLS. Connect without tls://, --ca and CALLBOARD_CA, or give the node tls.cert.';
+  return /certificate|need TLS/.test(message)
+    ? 'For TLS, give --server tls://host:port with a host that the certificate names, and a private authority with --ca.'
+    : 'Start one with "callboard start", or name another with --server or CALLBOARD_SERVER.';
+}
+
 function fromClientError(error: CallboardError, server: string): Failure {
   const { code, message, hint } = error;
   switch (code) {
@@ -78,9 +87,7 @@ function fromClientError(error: CallboardError, server: string): Failure {
         code,
         // The client's message names only the last address it tried, so replace that with the full list.
         message: `no node answers at ${server}: ${message.replace(`${server}: `, '')}`,
-        hint: /certificate|need TLS/.test(message)
-          ? 'For TLS, give --server tls://host:port with a host that the certificate names, and a private authority with --ca.'
-          : 'Start one with "callboard start", or name another with --server or CALLBOARD_SERVER.',
+        hint: connectionHint(message),
       };
     case 'AUTHENTICATION_REQUIRED':
       return {

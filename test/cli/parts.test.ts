@@ -238,6 +238,13 @@ test('client errors map to exit codes', (t) => {
   t.is(toFailure('thrown', 'a:1').exitCode, 1);
 });
 
+test('a failed connection gets the hint for its cause', (t) => {
+  const hintFor = (message: string) => toFailure(new CallboardError('DISCONNECTED', message), 'a:1').hint ?? '';
+  t.regex(hintFor('a:1: SSL routines:tls_validate_record_header:wrong version number'), /does not use TLS/);
+  t.regex(hintFor('a:1: self-signed certificate'), /a private authority with --ca/);
+  t.regex(hintFor('a:1: connect ECONNREFUSED'), /callboard start/);
+});
+
 test('status shows restarting shards, refused writes and buffered I/O', (t) => {
   const node = {
     version: '1.2.3',
