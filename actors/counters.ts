@@ -24,6 +24,10 @@ const storageCounters = [
   { name: 'journal_writes', kind: 'counter', help: 'Write groups written to the journal.' },
   { name: 'journal_bytes', kind: 'counter', help: 'Bytes written to the journal.' },
   { name: 'journal_syncs', kind: 'counter', help: 'Fsyncs of the journal.' },
+  { name: 'pack_bytes', kind: 'counter', help: 'Bytes written to packs.' },
+  { name: 'pack_merges', kind: 'counter', help: "Completed merges of a shard's packs into segments." },
+  { name: 'packs', kind: 'gauge', help: 'Packs that have yet to be merged.' },
+  { name: 'packs_size_bytes', kind: 'gauge', help: 'Size of the packs that have yet to be merged.' },
   { name: 'segment_bytes', kind: 'counter', help: 'Bytes written to segments.' },
   {
     name: 'disk_free_bytes',

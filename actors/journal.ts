@@ -14,14 +14,24 @@ import { unreachable } from '../src/model/assert.ts';
 import { type Fault, fault } from '../src/model/faults.ts';
 import type { Offset, PartitionId } from '../src/model/ids.ts';
 import { KIB, MIB } from '../src/model/limits.ts';
-import { type JournalRequest, type JournalResponse, journalAddress, type StorageInit } from './journal/contract.ts';
+import {
+  type JournalRequest,
+  type JournalResponse,
+  journalAddress,
+  journalClient,
+  type PackRequest,
+  type StorageInit,
+} from './journal/contract.ts';
 import { JournalFile } from './journal/file.ts';
+import { Packs } from './journal/packs/packs.ts';
+import type { PacksStart } from './journal/packs/start.ts';
 import { JournalRecovery } from './journal/recovery.ts';
 import { type JournalStart, readJournals } from './journal/start.ts';
 import { type Continuation, IGNORE_RESULT, resume } from './messaging/continuation.ts';
 import { FirstDeadline } from './messaging/first-deadline.ts';
+import type { FormatRequired } from './metadata-cache/contract.ts';
 
-type Inbox = JournalRequest | Down | Drain | Continuation;
+type Inbox = JournalRequest | FormatRequired | Down | Drain | Continuation;
 
 /** Interval for resending flush requests, which are lost when a partition crashes. */
 const REMIND_MS = 2_000;
@@ -33,6 +43,9 @@ class JournalActor implements Actor<Inbox> {
   /** Null until the existing journal files have been scanned. */
   #journal: Journal<Address> | null = null;
   #start: JournalStart | null = null;
+  #packs: Packs | null = null;
+  /** Requests that arrived before the packs were read. */
+  readonly #early: (readonly [PackRequest, Address])[] = [];
   readonly #file: JournalFile;
   #writeFault: Fault | null = null;
   #draining = false;
@@ -49,7 +62,7 @@ class JournalActor implements Actor<Inbox> {
     this.#file = new JournalFile(context);
     this.#sync = new FirstDeadline(context, () => this.#journal?.syncDue());
     this.#recovery = new JournalRecovery(context, init.crc32c);
-    readJournals(context, init.crc32c, (start) => this.#begin(start));
+    readJournals(context, init.crc32c, (start, packs) => this.#begin(start, packs));
   }
 
   receive(message: Inbox, from: Address): void {
@@ -78,6 +91,17 @@ class JournalActor implements Actor<Inbox> {
         break;
       case 'flushed':
         this.#journal?.flushed(message.partition, message.upTo);
+        this.#packs?.flushed(message.partition);
+        break;
+      case 'extent':
+      case 'notPacked':
+      case 'unpack':
+      case 'merged':
+        if (this.#packs === null) this.#early.push([message, from]);
+        else this.#packs.receive(message, from);
+        break;
+      case 'formatRequired':
+        this.#packs?.formatRequired(message.isRaised);
         break;
       case 'hurry':
         this.#init.pace.disablePause();
@@ -109,7 +133,11 @@ class JournalActor implements Actor<Inbox> {
   }
 
   inspect(): unknown {
-    return { files: this.#journal?.files.names ?? [], idle: this.#journal?.idle ?? false };
+    return {
+      files: this.#journal?.files.names ?? [],
+      packs: this.#packs?.names ?? [],
+      idle: this.#journal?.idle ?? false,
+    };
   }
 
   /** Skips the file scan if the journal holds no data for the partition. */
@@ -131,10 +159,10 @@ class JournalActor implements Actor<Inbox> {
     if (this.#context.send(self, drain) === 'full') this.#context.whenWritable(self, drain);
   }
 
-  #begin(start: JournalStart): void {
+  #begin(start: JournalStart, packs: PacksStart): void {
     const memory = this.#context.lease(GROUPS_IN_FLIGHT * GROUP_BYTES_MAX);
     if (memory === null) {
-      this.#context.whenLeasable(resume(() => this.#begin(start)));
+      this.#context.whenLeasable(resume(() => this.#begin(start, packs)));
       return;
     }
     this.#start = start;
@@ -154,6 +182,12 @@ class JournalActor implements Actor<Inbox> {
       durable: start.durable,
     });
     this.#journal.refuse(this.#writeFault);
+    this.#journal.files.packPartitionsMin = this.#init.packs.limits.partitionsMin;
+    this.#packs = new Packs(this.#context, this.#init, packs, {
+      keepBytes: () => this.#journal?.keepBytes ?? 0,
+      remove: ({ name, isShared }) => this.#remove(name, isShared),
+    });
+    for (const [message, from] of this.#early.splice(0)) this.#packs.receive(message, from);
     for (const { name, needs, behind, recycle } of start.files)
       this.#journal.files.adopt(name, needs, behind, recycle ? 'recycle' : 'remove');
     this.#journal.collect();
@@ -170,6 +204,7 @@ class JournalActor implements Actor<Inbox> {
       REMIND_MS,
       resume(() => {
         this.#journal?.remind();
+        if (!this.#draining) this.#packs?.remind();
         this.#remindLater();
       }),
     );
@@ -228,8 +263,11 @@ class JournalActor implements Actor<Inbox> {
       case 'flush':
         this.#requestFlush(effect.partition, effect.upTo, effect.keepBytes);
         break;
+      case 'pack':
+        this.#packs?.pack(effect.partitions, () => journal.packEnded());
+        break;
       case 'remove':
-        this.#remove(effect.name);
+        this.#remove(effect.name, this.#start?.shared.has(effect.name) === true);
         break;
       case 'stored': {
         const { era, upTo, durable } = effect;
@@ -253,8 +291,7 @@ class JournalActor implements Actor<Inbox> {
 
   /** Best effort: the next reminder repeats an undelivered request. */
   #requestFlush(partition: PartitionId, upTo: Offset, keepBytes: number): void {
-    const to: Address<JournalResponse> = { node: this.#context.node, name: `partition/${partition}`, incarnation: 0 };
-    this.#context.send(to, { type: 'flush', upTo, keepBytes });
+    this.#context.send(journalClient(this.#context.node, partition), { type: 'flush', upTo, keepBytes });
   }
 
   #write(journal: Journal<Address>, effect: JournalEffect<Address> & { kind: 'write' }): void {
@@ -278,10 +315,10 @@ class JournalActor implements Actor<Inbox> {
 
   // ---- obsolete files
 
-  #remove(name: string): void {
+  #remove(name: string, isShared: boolean): void {
     const { disk } = this.#context;
     const path = `${JOURNAL_FOLDER}/${name}`;
-    if (this.#start?.shared.has(name) === true) {
+    if (isShared) {
       if (this.#context.shard === 0) this.#release(name, 0);
       else this.#notifyReleased(name);
     } else if (this.#damaged.has(name)) {

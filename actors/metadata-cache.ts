@@ -102,6 +102,7 @@ class MetadataCache implements Actor<Inbox> {
       case 'resolve':
       case 'list':
       case 'follow':
+      case 'requireFormat':
       case 'subscribePartition':
         this.#admit(message, from);
         break;
@@ -148,7 +149,8 @@ class MetadataCache implements Actor<Inbox> {
     if (this.#copy.loaded || message.type === 'watchMetadata' || message.type === 'outage') this.#serve(message, from);
     else if (message.type === 'subscribePartition') this.#partitions.set(message.partition, from);
     else if (this.#queued.length < QUEUED_MAX) this.#queued.push({ message, from });
-    else this.#refuse(message, from, 'OVERLOADED', 'too many lookups are waiting for the catalog');
+    else if (message.type !== 'requireFormat')
+      this.#refuse(message, from, 'OVERLOADED', 'too many lookups are waiting for the catalog');
   }
 
   #serve(message: MetadataRequest, from: Address): void {
@@ -174,6 +176,9 @@ class MetadataCache implements Actor<Inbox> {
         break;
       case 'list':
         this.#list(message.request, from);
+        break;
+      case 'requireFormat':
+        this.#format.require(message.format, this.#metadata, from);
         break;
       case 'subscribePartition':
         this.#registerPartition(message.partition, from);

@@ -32,12 +32,14 @@ import {
 import { HeldRequests } from './partition/held-requests.ts';
 import { PartitionMaintenance } from './partition/maintenance/maintenance.ts';
 import type { Parts, Replication, RunningReplica } from './partition/parts.ts';
+import { PackedRecords } from './partition/read/packed-records.ts';
 import { ReadHandler } from './partition/read/read-handler.ts';
 import { readTailBlock } from './partition/read/reader.ts';
 import { PartitionRecovery } from './partition/recovery/recovery.ts';
 import { needsRemote, PartitionRemote } from './partition/remote/remote.ts';
 import { PartitionAppends } from './partition/write/appends.ts';
 import { JournalClaim } from './partition/write/journal-claim.ts';
+import { PartitionPacking } from './partition/write/packing.ts';
 import { PartitionWriter } from './partition/write/writer.ts';
 import type { RetentionAnswer } from './queue-coordinator/contract.ts';
 import type { TransactionsResponse } from './transactions/contract.ts';
@@ -83,6 +85,9 @@ class PartitionActor implements Actor<Inbox> {
   #parts: Parts | null = null;
   readonly #startupQueue: HeldRequests;
   readonly #claim: JournalClaim;
+  /** Null until the partition has to do with packs. */
+  #packing: PartitionPacking | null = null;
+  #packed: PackedRecords | null = null;
   /** Null on a standalone node. */
   readonly #replication: Replication | null;
   #replica: RunningReplica | null = null;
@@ -143,6 +148,15 @@ class PartitionActor implements Actor<Inbox> {
         if (this.#log !== null) this.#log.cacheBytesMax = message.keepBytes;
         if (this.#state === 'gone') this.#claim.release(Number.POSITIVE_INFINITY);
         break;
+      case 'offerPack':
+      case 'packed':
+      case 'merge':
+        this.#aboutPacks(message);
+        break;
+      case 'unpacked':
+      case 'notUnpacked':
+        this.#packed?.receive(message);
+        break;
       case 'down':
         this.#down(message.address);
         break;
@@ -153,6 +167,20 @@ class PartitionActor implements Actor<Inbox> {
       default:
         this.#request(message, from);
     }
+  }
+
+  #aboutPacks(message: JournalResponse): void {
+    const packing = this.#packingPart();
+    if (message.type === 'merge') packing.merge = message;
+    else if (message.type === 'packed' && this.#parts !== null && this.#state !== 'gone')
+      packing.packed(this.#parts, message);
+    else packing.isOffered = true;
+    if (this.#state === 'gone') packing.abandon();
+  }
+
+  #packingPart(): PartitionPacking {
+    this.#packing ??= new PartitionPacking(this.#context, this.#partition);
+    return this.#packing;
   }
 
   /** Batches that have only gone to the journal need nothing more until it replies. */
@@ -234,14 +262,16 @@ class PartitionActor implements Actor<Inbox> {
     }
     this.#log = new PartitionLog(this.#partition, settings, logTools(this.#context, settings.engine, this.#init));
     this.#log.replicated = this.#replication !== null;
+    const packed = new PackedRecords(this.#context, this.#log);
+    this.#packed = packed;
     if (this.#log.inMemory) {
       this.#openInMemory(this.#log);
       return;
     }
     this.#context.watch(journalAddress(this.#context.node, this.#context.shard));
-    const recovery = new PartitionRecovery(this.#context, this.#log, (manifest) => {
+    const recovery = new PartitionRecovery(this.#context, this.#log, packed, (manifest) => {
       if (this.#log === null || this.#state !== 'starting') return;
-      this.#ready(this.#log, manifest, recovery.producers.producers);
+      this.#ready(this.#log, manifest, recovery.producers.producers, recovery.suspectTo);
       if (recovery.rebuilt || recovery.producers.rebuilt) this.#parts?.flushing.manifestDue();
       if (recovery.producers.rebuilt) this.#parts?.writer.snapshot(() => {});
     });
@@ -264,12 +294,13 @@ class PartitionActor implements Actor<Inbox> {
     this.#ready(log, null, producers);
   }
 
-  #ready(log: PartitionLog, manifest: Manifest | null, producers: Producers): void {
+  #ready(log: PartitionLog, manifest: Manifest | null, producers: Producers, flushTo = 0): void {
     this.#recovery = null;
     this.#state = 'listing';
     this.#claim.limit(log);
     const flushing = new Flushing(log, manifest, this.#init.unindexed);
-    flushing.want(log.mustIndexTo);
+    flushing.want(Math.max(log.mustIndexTo, flushTo));
+    if (log.packState !== 'none') this.#packingPart();
     const appends = new PartitionAppends(this.#context, log, this.#identity, producers, this.#init, {
       backlogRefusal: () => this.#parts?.maintenance.unconsumed?.refusal ?? this.#remote?.backlogRefusal ?? null,
       tailBlockNeeded: () => readTailBlock(this.#context, log, reads.reader, () => appends.retryPending()),
@@ -278,7 +309,8 @@ class PartitionActor implements Actor<Inbox> {
       progressed: this.#progressed,
       failed: (error) => appends.abandon(error),
     });
-    const reads = new ReadHandler(this.#context, log, producers.transactions, this.#identity, this.#init);
+    const packed = this.#packed as PackedRecords;
+    const reads = new ReadHandler(this.#context, log, packed, producers.transactions, this.#identity, this.#init);
     const maintenance = new PartitionMaintenance(this.#context, {
       identity: this.#identity,
       log,
@@ -336,6 +368,7 @@ class PartitionActor implements Actor<Inbox> {
     this.#parts?.maintenance.refuseAll(unknown(this.#partition));
     this.#parts?.maintenance.compaction.stop();
     this.#claim.release(Number.POSITIVE_INFINITY);
+    this.#packing?.abandon();
     this.#removeFolder();
   }
 
@@ -477,6 +510,7 @@ class PartitionActor implements Actor<Inbox> {
       if (this.#drainRequested && this.#state === 'starting' && !this.#mustRecover) this.#context.stop();
       return;
     }
+    this.#claim.releasePacked(parts.log);
     parts.flushing.want(this.#claim.wanted);
     if (this.#state === 'listing') this.#serveOnceIndexed(parts);
     this.#replica?.advance();
@@ -486,15 +520,21 @@ class PartitionActor implements Actor<Inbox> {
     this.#remote?.advance();
     parts.maintenance.enforceLimits();
     if (parts.log.logStartOffset > logStartOffset) this.#replica?.advance();
-    parts.writer.pump();
+    this.#pump(parts);
     parts.maintenance.completeTrims();
     this.#claim.settle(parts.log, parts.flushing, parts.writer, this.#progressed);
     if (this.#drainRequested && this.#state !== 'listing') this.#drain(parts);
   }
 
+  #pump(parts: Parts): void {
+    const mayPack = this.#state === 'ready' && this.#replica?.idle !== false;
+    this.#packing?.advance(parts, mayPack, this.#progressed);
+    parts.writer.pump();
+  }
+
   readonly #progressed = (): void => this.#advance();
 
-  /** Clean shutdown: flushes all data to segments, then marks the manifest clean. */
+  /** Clean shutdown: flushes all data to segments, then marks the manifest clean. Packed data stays where it is. */
   #drain(parts: Parts): void {
     this.#state = 'draining';
     const { log, flushing, appends, writer, maintenance } = parts;
@@ -509,14 +549,15 @@ class PartitionActor implements Actor<Inbox> {
     }
     maintenance.compaction.stop();
     if (this.#replica?.saveTail() === false) {
-      writer.pump();
+      this.#pump(parts);
       return;
     }
     if (log.replicated && log.highWatermark < log.logEndOffset) this.#context.stop();
     if (!appends.idle || !writer.idle || !maintenance.compaction.idle || this.#claim.busy) return;
-    if (!flushing.reached(log.logEndOffset)) {
+    if (log.packState === 'packed' && flushing.settled && log.durable === log.logEndOffset) this.#context.stop();
+    else if (!flushing.reached(log.logEndOffset)) {
       flushing.want(log.logEndOffset);
-      writer.pump();
+      this.#pump(parts);
     } else if (log.segments.length > 0 && !flushing.clean) {
       flushing.wantClean();
       writer.pump();
@@ -544,11 +585,11 @@ interface LogTools {
 
 /** Gives a log its checksum function and an allocator backed by the shard's arena. */
 function logTools(
-  context: Pick<Context<never>, 'lease'>,
+  context: Pick<Context<never>, 'lease' | 'shard'>,
   engine: Engine,
-  { crc32c, journalFileBytes, batchBytesLimit = Number.POSITIVE_INFINITY }: StorageInit,
+  { crc32c, journalFileBytes, packs, batchBytesLimit = Number.POSITIVE_INFINITY }: StorageInit,
 ): LogTools {
-  if (engine !== 'memory') return { crc32c, batchBytesLimit, lease: (length) => context.lease(length) };
+  if (engine !== 'memory') return { crc32c, batchBytesLimit, lease: (length) => packs.leaseBeside(context, length) };
   // An in-memory log frees memory only through retention, so it must leave one journal file's worth of the arena free.
   const lease = (length: number): Lease | null => {
     const spare = context.lease(journalFileBytes);

@@ -226,6 +226,11 @@ export const rules = {
     256 * MIB,
   ),
   'disk.freeRatioMin': setting('Writes are rejected when free disk space falls below this fraction.', ratio, 0.01),
+  'disk.packPartitionsMin': setting(
+    'A shard on which this many partitions receive records flushes those with little data into shared packs. 0 turns packs off.',
+    integer(0, 1_000_000),
+    500,
+  ),
   'log.level': setting(
     'Minimum log level: debug, info, warn or error.',
     oneOf('debug', 'info', 'warn', 'error'),

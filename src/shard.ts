@@ -5,6 +5,7 @@
 
 import { crc32c as plainCrc32c } from '@node-rs/crc32';
 import { HeapBudget } from '../actors/heap-budget.ts';
+import { ShardPacks } from '../actors/journal/packs/shard-packs.ts';
 import { journalSize } from '../actors/journal.ts';
 import { type NodeInit, nodeTree } from '../actors/node.ts';
 import { PendingAppendBudget } from '../actors/partition/held-requests.ts';
@@ -22,6 +23,7 @@ import type { ClusterPlan } from './cluster/plan.ts';
 import { compileCron } from './cron.ts';
 import { RECORD_CACHE_BYTES_MAX, RecordCache } from './delivery/record-cache.ts';
 import { ProducerBudget, UnindexedBudget } from './log/budgets.ts';
+import { PACK_LIMITS } from './log/journal/pack-set.ts';
 import { FlushPace } from './log/partition/flush-pace.ts';
 import { batchLimitOf, frameBudgetOf } from './memory.ts';
 import { CoordinatorStateBudget } from './model/coordinator-state-budget.ts';
@@ -139,6 +141,7 @@ export const compose: Compose = (init, { node, shard, shards, arenas, borrow }):
     crc32c,
     ...journalSize(plan.arenaBytes),
     remote: plan.remoteChannel ? remotePort(`${plan.remoteChannel}.${shard}`, settings) : undefined,
+    packs: new ShardPacks({ ...PACK_LIMITS, partitionsMin: settings['disk.packPartitionsMin'] }),
     memoryEnds: new Map(),
     compactions: new CompactionLock(),
     unindexed: new UnindexedBudget(plan.arenaBytes),

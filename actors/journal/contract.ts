@@ -2,6 +2,8 @@
 
 import type { Address, Lease } from '../../runtime/actor.ts';
 import type { ProducerBudget, UnindexedBudget } from '../../src/log/budgets.ts';
+import type { Extent } from '../../src/log/format/pack.ts';
+import type { ExtentEnds, ExtentQuery } from '../../src/log/journal/pack-set.ts';
 import type { FlushPace } from '../../src/log/partition/flush-pace.ts';
 import type { TailBatch } from '../../src/log/partition/replay.ts';
 import type { Crc32c } from '../../src/model/crc.ts';
@@ -13,9 +15,27 @@ import type { PendingAppendBudget } from '../partition/held-requests.ts';
 import type { CompactionLock } from '../partition/maintenance/compaction-lock.ts';
 import type { PageCachePolicy } from '../partition/read/page-cache-policy.ts';
 import type { ReadAheadBudget } from '../partition/read/read-ahead.ts';
+import type { ShardPacks } from './packs/shard-packs.ts';
+
+export type PackRequest =
+  /** Responds to `offerPack` with committed batches → `packed`, once they and the partition's earlier ones are durable. */
+  | {
+      readonly type: 'extent';
+      readonly extent: Extent;
+      readonly entries: Uint8Array;
+      readonly bytes: Uint8Array;
+      readonly lease: Lease;
+      readonly isLast: boolean;
+    }
+  /** Responds to `offerPack` or `packed`: the partition needs an ordinary `flush`. */
+  | { readonly type: 'notPacked'; readonly partition: PartitionId }
+  /** Reads extents → `unpacked` or `notUnpacked`. */
+  | { readonly type: 'unpack'; readonly request: number; readonly query: ExtentQuery; readonly isStarting: boolean }
+  | { readonly type: 'merged'; readonly partition: PartitionId; readonly merge: number };
 
 /** Sent by the shard's partitions, except `refuse` (by the janitor) and `released` (by other shards' journals). */
 export type JournalRequest =
+  | PackRequest
   /**
    * Journals a batch; `bytes` is absent if the batch is written directly to its segment. `era` is the partition's write
    * epoch. → `stored`, or `storeFailed` for the whole epoch.
@@ -64,7 +84,24 @@ export type JournalResponse =
   /** `era` is the partition's new write epoch. Replayed batches from `lostFrom` onward must be journaled again. */
   | { readonly type: 'recovered'; readonly era: number; readonly lostFrom?: Offset | undefined }
   /** Asks a partition to flush to its segments → `flushed`. Up to `keepBytes` of flushed data may stay cached. */
-  | { readonly type: 'flush'; readonly upTo: Offset; readonly keepBytes: number };
+  | { readonly type: 'flush'; readonly upTo: Offset; readonly keepBytes: number }
+  /** → `extent`, `notPacked`, or `flushed` if the partition has nothing new. */
+  | { readonly type: 'offerPack' }
+  /** → `flushed` or `notPacked` */
+  | { readonly type: 'packed'; readonly upTo: Offset; readonly keepBytes: number }
+  /** The extents lie back to back in `bytes`, unverified. See `ExtentsFound` for the other fields. */
+  | {
+      readonly type: 'unpacked';
+      readonly request: number;
+      readonly extents: readonly Extent[];
+      readonly isComplete: boolean;
+      readonly contiguousTo: number;
+      readonly bytes: Uint8Array;
+      readonly lease?: Lease;
+    }
+  | { readonly type: 'notUnpacked'; readonly request: number; readonly fault: Fault }
+  /** Asks a partition to index its extents up to `ends`, so that their packs can be deleted → `merged`. */
+  | { readonly type: 'merge'; readonly merge: number; readonly ends: ExtentEnds };
 
 /** Settings and budgets shared by a shard's journal, partitions and janitor. */
 export interface StorageInit {
@@ -85,6 +122,7 @@ export interface StorageInit {
   /** Writes are rejected when free disk space falls below these limits: in bytes, and as a fraction of the disk. */
   readonly freeBytesMin: number;
   readonly freeRatioMin: number;
+  readonly packs: ShardPacks;
   readonly compactions: CompactionLock;
   readonly unindexed: UnindexedBudget;
   /** Throttles background flushes from the journal to segments. */
@@ -98,5 +136,11 @@ export interface StorageInit {
 export const journalAddress = (node: Address['node'], shard: number): Address<JournalRequest> => ({
   node,
   name: `journal/${shard}`,
+  incarnation: 0,
+});
+
+export const journalClient = (node: Address['node'], partition: PartitionId): Address<JournalResponse> => ({
+  node,
+  name: `partition/${partition}`,
   incarnation: 0,
 });

@@ -25,6 +25,11 @@ interface Requester {
   lostFrom: Offset | undefined;
 }
 
+interface Found {
+  readonly group: number;
+  readonly batch: TailBatch;
+}
+
 const NOTHING: Holding = { behind: 0, upTo: 0 as Offset };
 
 export class JournalRecovery {
@@ -104,16 +109,15 @@ export class JournalRecovery {
   /** @param lostAt number of the first lost write group. */
   #window(name: string, journal: Journal<Address>, lostAt: number) {
     return (groups: readonly FoundGroup[], lease: Lease, next: () => void): void => {
-      for (const [partition, requester] of this.#serving) {
+      for (const [partition, found] of byPartition(groups, this.#serving)) {
+        const requester = this.#serving.get(partition) as Requester;
         const { behind, upTo } = requester.files.get(name) ?? NOTHING;
-        const lost = batchesOf(groups, partition, lostAt, behind).filter(
+        const lost = batchesOf(found, lostAt, behind).filter(
           // Batches beyond the acknowledged offset were rejected and must not be replayed.
           ({ entry, damaged }) => entry.next <= requester.owed && !damaged,
         );
         requester.lostFrom ??= lost[0]?.entry.base;
-        const kept = batchesOf(groups, partition, 0, Math.min(behind, lostAt)).filter(
-          ({ entry }) => entry.next <= upTo,
-        );
+        const kept = batchesOf(found, 0, Math.min(behind, lostAt)).filter(({ entry }) => entry.next <= upTo);
         const batches = [...kept, ...lost];
         if (batches.length === 0) continue;
         const durable = journal.durable.get(partition) ?? (0 as Offset);
@@ -157,17 +161,21 @@ export class JournalRecovery {
  * Includes batches that are already in segments: they reveal which earlier batches were truncated and had their offsets
  * reused.
  */
-function batchesOf(
+function byPartition(
   groups: readonly FoundGroup[],
-  partition: PartitionId,
-  from: number,
-  behind: number,
-): readonly TailBatch[] {
-  const batches: TailBatch[] = [];
-  for (const group of groups) {
-    if (group.header.number >= behind) break;
-    if (group.header.number < from) continue;
-    for (const batch of group.batches) if (batch.entry.partition === partition) batches.push(batch);
-  }
-  return batches;
+  wanted: ReadonlyMap<PartitionId, unknown>,
+): Map<PartitionId, Found[]> {
+  const found = new Map<PartitionId, Found[]>();
+  for (const { header, batches } of groups)
+    for (const batch of batches) {
+      const { partition } = batch.entry;
+      if (!wanted.has(partition)) continue;
+      if (!found.has(partition)) found.set(partition, []);
+      found.get(partition)?.push({ group: header.number, batch });
+    }
+  return found;
 }
+
+/** The batches of the write groups numbered [from, behind). */
+const batchesOf = (found: readonly Found[], from: number, behind: number): readonly TailBatch[] =>
+  found.filter(({ group }) => from <= group && group < behind).map(({ batch }) => batch);

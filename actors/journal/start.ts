@@ -10,6 +10,7 @@ import type { Crc32c } from '../../src/model/crc.ts';
 import type { Offset, PartitionId } from '../../src/model/ids.ts';
 import { type Continuation, resume } from '../messaging/continuation.ts';
 import { rewrite } from '../rewrite.ts';
+import { type PacksStart, readPacks } from './packs/start.ts';
 import { JournalScanner } from './scanner.ts';
 
 export interface StartFile {
@@ -42,7 +43,7 @@ const SEQUENCE_STEP_MAX = 2 ** 28;
 export function readJournals(
   context: Context<Continuation>,
   crc32c: Crc32c,
-  done: (start: JournalStart) => void,
+  done: (start: JournalStart, packs: PacksStart) => void,
 ): void {
   new Start(context, crc32c, done).begin();
 }
@@ -51,13 +52,14 @@ class Start {
   readonly #context: Context<Continuation>;
   readonly #scanner: JournalScanner;
   readonly #done: (start: JournalStart) => void;
+  #files: readonly string[] = [];
   readonly #reports: FileReport[] = [];
   #names: { readonly name: string; readonly shard: number; readonly sequence: number }[] = [];
 
-  constructor(context: Context<Continuation>, crc32c: Crc32c, done: (start: JournalStart) => void) {
+  constructor(context: Context<Continuation>, crc32c: Crc32c, done: (start: JournalStart, packs: PacksStart) => void) {
     this.#context = context;
     this.#scanner = new JournalScanner(context, crc32c);
-    this.#done = done;
+    this.#done = (start) => readPacks(context, this.#files, crc32c, (packs) => done(start, packs));
   }
 
   /** Creates the journal and partitions directories and makes them durable before anything is written to them. */
@@ -77,7 +79,8 @@ class Start {
 
   #listed(error: DiskError | null, entries: readonly DiskEntry[]): void {
     throwOnError(error);
-    for (const { name } of entries) {
+    this.#files = entries.map(({ name }) => name);
+    for (const name of this.#files) {
       const parsed = parseJournalName(name);
       if (parsed !== null) this.#names.push({ name, ...parsed });
     }

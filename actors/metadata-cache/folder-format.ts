@@ -1,10 +1,11 @@
 /** Raises the data directory's format once its data needs that, so that earlier releases refuse the directory. */
-import type { Context } from '../../runtime/actor.ts';
+import type { Address, Context } from '../../runtime/actor.ts';
 import { formatNeeded } from '../../src/model/folder-format.ts';
-import type { SharedMetadata } from '../../src/model/metadata/shared-metadata.ts';
+import type { ShardMetadata, SharedMetadata } from '../../src/model/metadata/shared-metadata.ts';
 import { needsMerging } from '../../src/model/ordered-topics.ts';
 import type { Topic } from '../../src/model/topic.ts';
 import { type Continuation, resume } from '../messaging/continuation.ts';
+import type { FormatRequired } from './contract.ts';
 
 export interface IdentityFile {
   readonly format: number;
@@ -20,6 +21,9 @@ export class FolderFormat {
   #needed: IdentityFile | undefined;
   /** One write at a time, so that a lower format never replaces a higher one. */
   #writing = false;
+  #written = 0;
+  /** By actor name. */
+  readonly #waiting = new Map<string, { readonly format: number; readonly from: Address }>();
 
   /** @param higher the identity file in each format above the one that the directory had at the start. */
   constructor(context: Context<Continuation>, higher: readonly IdentityFile[]) {
@@ -33,6 +37,28 @@ export class FolderFormat {
 
   noteDocuments(metadata: SharedMetadata): void {
     if (this.#higher.length > 0) this.#raise(formatNeeded(metadata));
+  }
+
+  /** For data that only this node reads. It still waits for the other nodes, so that an upgrade can be rolled back. */
+  require(format: number, metadata: ShardMetadata, from: Address): void {
+    if (format <= this.#written || !this.#higher.some((file) => file.format === format)) this.#reply(from, true);
+    else if (!metadata.registered || metadata.cluster.featureLevel < format) this.#reply(from, false);
+    else {
+      this.#waiting.set(from.name, { format, from });
+      this.#raise(format);
+    }
+  }
+
+  #reply(to: Address, isRaised: boolean): void {
+    this.#context.reply(to, { type: 'formatRequired', isRaised } satisfies FormatRequired);
+  }
+
+  #onWritten(file: IdentityFile): void {
+    this.#written = file.format;
+    for (const [name, { format, from }] of this.#waiting)
+      if (format <= file.format && this.#waiting.delete(name)) this.#reply(from, true);
+    if (file === this.#needed) this.#writing = false;
+    else this.#write();
   }
 
   #raise(format: number): void {
@@ -53,8 +79,7 @@ export class FolderFormat {
             RETRY_MS,
             resume(() => this.#write()),
           );
-        } else if (file === this.#needed) this.#writing = false;
-        else this.#write();
+        } else this.#onWritten(file);
       }),
     );
   }

@@ -16,7 +16,7 @@ import type { WriteFence } from './write-fence.ts';
 const crc32: typeof zlib.crc32 = zlib.crc32 ?? createRequire(import.meta.url)('@node-rs/crc32').crc32;
 
 /** Incremented when older versions can no longer read the directory. */
-export const FOLDER_FORMAT = 5;
+export const FOLDER_FORMAT = 6;
 /** Every start raises a folder to this format. It gets a higher one only once its data needs that. */
 const STARTED_FORMAT = 2;
 /** A folder keeps this format until {@link raiseFormat} is called, which a node does before its shards start. */

@@ -52,8 +52,18 @@ type Lane = Fifo<Message | Address>;
 
 export class Mailbox {
   readonly #requestsMax: number;
-  readonly #requests: Lane = new Fifo();
-  readonly #replies: Lane = new Fifo();
+  /**
+   * A message that finds the mailbox empty waits here. Most do, and with thousands of actors, each lane that they pass
+   * costs three cache misses.
+   */
+  #first: Message | undefined;
+  #firstSender: Address | undefined;
+  #isFirstReply = false;
+  #requests: Lane | null = null;
+  #replies: Lane | null = null;
+  /** These include `#first`. */
+  #requestCount = 0;
+  #replyCount = 0;
   /** Set by {@link take}. */
   message: Message | undefined;
   sender: Address | undefined;
@@ -64,34 +74,59 @@ export class Mailbox {
   }
 
   get length(): number {
-    return (this.#requests.length + this.#replies.length) / 2;
+    return this.#requestCount + this.#replyCount;
   }
 
   get full(): boolean {
-    return this.#requests.length >= 2 * this.#requestsMax;
+    return this.#requestCount >= this.#requestsMax;
   }
 
   /** True if the request lane is at most half full, so blocked senders may retry. */
   get halfEmpty(): boolean {
-    return this.#requests.length <= this.#requestsMax;
+    return 2 * this.#requestCount <= this.#requestsMax;
   }
 
   pushRequest(message: Message, sender: Address): void {
     assert(!this.full, 'the mailbox is full');
-    this.#requests.push(message);
-    this.#requests.push(sender);
+    if (this.length === 0) this.#setFirst(message, sender, false);
+    else this.#requests = added(this.#requests, message, sender);
+    this.#requestCount++;
   }
 
   pushReply(message: Message, sender: Address): void {
-    this.#replies.push(message);
-    this.#replies.push(sender);
+    if (this.length === 0) this.#setFirst(message, sender, true);
+    else this.#replies = added(this.#replies, message, sender);
+    this.#replyCount++;
+  }
+
+  #setFirst(message: Message | undefined, sender: Address | undefined, isReply: boolean): void {
+    this.#first = message;
+    this.#firstSender = sender;
+    this.#isFirstReply = isReply;
   }
 
   /** Moves the next message into `message` and `sender`. @returns false when there is none. */
   take(): boolean {
-    const lane = this.#replies.length > 0 ? this.#replies : this.#requests;
-    this.message = lane.shift() as Message | undefined;
-    this.sender = lane.shift() as Address | undefined;
-    return this.message !== undefined;
+    const isReply = this.#replyCount > 0;
+    if (this.length === 0 || (this.#first !== undefined && this.#isFirstReply === isReply)) {
+      this.message = this.#first;
+      this.sender = this.#firstSender;
+      this.#setFirst(undefined, undefined, false);
+    } else {
+      const lane = (isReply ? this.#replies : this.#requests) as Lane;
+      this.message = lane.shift() as Message;
+      this.sender = lane.shift() as Address;
+    }
+    if (this.message === undefined) return false;
+    if (isReply) this.#replyCount--;
+    else this.#requestCount--;
+    return true;
   }
+}
+
+function added(known: Lane | null, message: Message, sender: Address): Lane {
+  const lane = known ?? new Fifo();
+  lane.push(message);
+  lane.push(sender);
+  return lane;
 }

@@ -73,7 +73,7 @@ export class Router implements KernelRouter {
       return;
     }
     const cell = this.cells.get(to.name);
-    const placement = this.#options.places.find(to.name);
+    const placement = cell === undefined ? this.#options.places.find(to.name) : null;
     const link = placement === null ? null : this.#options.links[placement.shard];
     if (!link) {
       this.#replyLocal(cell, to, message, from);

@@ -15,6 +15,9 @@ export const formatDocument = (format: 4 | 5, feature: string): DocumentWrite =>
 
 export const VALUE_FILTER_FORMAT = formatDocument(5, 'value-filters');
 
+/** A node raises its own directory to this format before its first pack. Feature levels have the same numbers. */
+export const PACKS_FORMAT = 6;
+
 export function formatNeeded(metadata: SharedMetadata): number {
   const { documents } = metadata;
   const features = documents.list(FORMATS_DOCUMENTS);

@@ -3,6 +3,7 @@ import { crc32c } from '@node-rs/crc32';
 import { makeCatalog } from '../../actors/catalog.ts';
 import { type CoordinatorResponse, coordinatorAddress, type GroupRequest } from '../../actors/coordinator/contract.ts';
 import { makeCoordinator } from '../../actors/coordinator.ts';
+import { ShardPacks } from '../../actors/journal/packs/shard-packs.ts';
 import { makeJournal } from '../../actors/journal.ts';
 import { makeMetadataCache } from '../../actors/metadata-cache.ts';
 import { PendingAppendBudget } from '../../actors/partition/held-requests.ts';
@@ -15,6 +16,7 @@ import { World } from '../../runtime/simulated/world.ts';
 import { InProcessShards } from '../../runtime/threads/in-process.ts';
 import { coordinatorOf } from '../../src/group/hash.ts';
 import { ProducerBudget, UnindexedBudget } from '../../src/log/budgets.ts';
+import { PACK_LIMITS } from '../../src/log/journal/pack-set.ts';
 import { FlushPace } from '../../src/log/partition/flush-pace.ts';
 import { CoordinatorStateBudget } from '../../src/model/coordinator-state-budget.ts';
 import { GROUP_BOUNDS } from '../../src/model/group-settings.ts';
@@ -65,6 +67,7 @@ export class StorageNode {
         journalBesideBytesMin: 1,
         freeBytesMin: 0,
         freeRatioMin: 0,
+        packs: new ShardPacks({ ...PACK_LIMITS, partitionsMin: 0 }),
         memoryEnds: new Map(),
         compactions: new CompactionLock(),
         unindexed: new UnindexedBudget(64 * MIB),

@@ -1,6 +1,6 @@
 /**
  * Kills a real node at random moments under load, with thread and actor crashes in between. Acknowledged records must
- * be stored once, and acknowledged commits must survive. Restarts alternate between one and two shards.
+ * be stored once, and acknowledged commits must survive. Every other restart changes the number of shards.
  */
 import { type ChildProcess, fork } from 'node:child_process';
 import { once } from 'node:events';
@@ -14,6 +14,7 @@ import test from 'ava';
 import { connect } from '../../src/client/index.ts';
 import { parseServer } from '../../src/client/network/address.ts';
 import type { ReconnectingConnection } from '../../src/client/network/reconnecting-connection.ts';
+import { PACKS_FORMAT } from '../../src/model/folder-format.ts';
 import { id, type Offset, type PartitionIndex, type TopicId } from '../../src/model/ids.ts';
 import { MIB } from '../../src/model/limits.ts';
 import { checkAll, flow, untilGrown } from '../support/flow.ts';
@@ -26,6 +27,8 @@ const KILLS = sized(3, 50);
 /** RSS must stay below this setting, even across thread and actor crashes. */
 const MEMORY_MIB = 384;
 const PARTITIONS = 6;
+/** A second topic gives each partition so little that it is packed. */
+const PACKED_PARTITIONS = 40;
 const ORDERS: readonly Order[] = ['exit', 'throwUncaught', 'crashPartition', 'crashCoordinator'];
 const sizeOf = (number: number): number => (number % 30 === 29 ? 90_000 : (number * 53) % 2_000);
 
@@ -106,7 +109,13 @@ function commits(link: ReconnectingConnection, topic: TopicId): { readonly last:
 test(`nothing that was acknowledged is lost over ${KILLS} kills`, async (t) => {
   const data = await mkdtemp(join(tmpdir(), 'callboard-kills-'));
   const port = await freePort();
-  const node = new NodeProcess({ data, 'native.port': port, 'kafka.port': 0, 'admin.port': 0, 'log.level': 'error' });
+  const ports = { 'native.port': port, 'kafka.port': 0, 'admin.port': 0 };
+  const node = new NodeProcess({
+    data,
+    ...ports,
+    'log.level': 'error',
+    'disk.packPartitionsMin': PACKED_PARTITIONS / 4,
+  });
   t.teardown(async () => {
     await node.kill();
     await rm(data, { recursive: true, force: true });
@@ -117,10 +126,12 @@ test(`nothing that was acknowledged is lost over ${KILLS} kills`, async (t) => {
   const link = bareLink(parseServer(server));
   const topic = await client.admin().createTopic('flow', { partitions: PARTITIONS, settings: { segmentBytes: MIB } });
   const flowing = flow(client, 'flow', PARTITIONS, sizeOf);
+  await client.admin().createTopic('wide', { partitions: PACKED_PARTITIONS });
+  const trickling = flow(client, 'wide', PACKED_PARTITIONS, (number) => number % 200);
   const committing = commits(link, topic.id);
   t.teardown(async () => {
     // Stop the load, which would otherwise keep the process alive after a failure.
-    const ended = Promise.allSettled([flowing.stop(), committing.stop()]);
+    const ended = Promise.allSettled([flowing.stop(), trickling.stop(), committing.stop()]);
     link.close();
     await client.close();
     await ended;
@@ -135,13 +146,16 @@ test(`nothing that was acknowledged is lost over ${KILLS} kills`, async (t) => {
       await pause(Math.random() * 300);
     }
     await node.kill();
-    await node.start(1 + (kill % 2));
+    await node.start(1 + ((kill >> 1) % 2));
   }
   await untilGrown(flowing, 20);
   await flowing.stop();
+  await trickling.stop();
   await committing.stop();
-  t.deepEqual(flowing.failures, [], 'the producer outlived all kills');
+  t.deepEqual([...flowing.failures, ...trickling.failures], [], 'the producers outlived all kills');
   await checkAll(t, client, 'flow', flowing.acked);
+  await checkAll(t, client, 'wide', trickling.acked);
+  t.is(JSON.parse(readFileSync(join(data, 'node.json'), 'utf8')).format, PACKS_FORMAT);
   const { parts } = await link.call({ call: 'committed', group: 'readers' });
   t.true(committing.last() > 0 && (parts[0]?.offset ?? -1) >= committing.last(), 'the offset of the group');
   link.close();

@@ -8,10 +8,12 @@ const SEGMENT_BYTES = [20 * KIB, 60 * KIB, 300 * KIB, 2_000 * KIB];
 const FLUSH_INTERVAL_MS = [100, 2_000];
 const TOMBSTONE_RETENTION_MS = [0, 2_000, 30_000];
 const JOURNAL_FILE_BYTES = [4 * MIB, MIB + 64 * KIB];
+/** These retire before a partition has too much new data for a pack. */
+const PACKED_JOURNAL_FILE_BYTES = 272 * KIB;
 
 export const oneOf = <T>(random: SeededRandom, values: readonly T[]): T => values[random.below(values.length)] as T;
 
-export function drawConditions(random: SeededRandom): Required<Pick<StorageOptions, 'settings' | 'init'>> {
+export function drawConditions(random: SeededRandom): Required<Pick<StorageOptions, 'settings' | 'init' | 'packs'>> {
   const settings: Partial<TopicSettings> = {
     durability: random.chance(0.6) ? 'fsync' : 'interval',
     cleanup: random.chance(0.6) ? 'compact' : 'delete',
@@ -20,7 +22,9 @@ export function drawConditions(random: SeededRandom): Required<Pick<StorageOptio
     tombstoneRetentionMs: oneOf(random, TOMBSTONE_RETENTION_MS),
     dirtyRatioMin: 0,
   };
-  return { settings, init: { journalFileBytes: oneOf(random, JOURNAL_FILE_BYTES) } };
+  if (random.chance(0.5)) return { settings, init: { journalFileBytes: oneOf(random, JOURNAL_FILE_BYTES) }, packs: {} };
+  const packs = { partitionsMin: 1, countMax: oneOf(random, [2, 8]), ageMsMax: oneOf(random, [10_000, 600_000]) };
+  return { settings, init: { journalFileBytes: PACKED_JOURNAL_FILE_BYTES }, packs };
 }
 
 /**

@@ -3,7 +3,7 @@
  * in that trace, the test builds a folder with all synced data and a random subset of the other 512-byte sectors. A
  * node started on it must have everything acknowledged. With syncs disabled, the check must fail.
  */
-import { copyFileSync, mkdtempSync } from 'node:fs';
+import { copyFileSync, mkdtempSync, readFileSync } from 'node:fs';
 import { mkdtemp, rm } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
@@ -11,6 +11,7 @@ import { setFlagsFromString } from 'node:v8';
 import { runInNewContext } from 'node:vm';
 import test from 'ava';
 import { SeededRandom } from '../../runtime/simulated/random.ts';
+import { PACKS_FORMAT } from '../../src/model/folder-format.ts';
 import { startOn } from '../support/in-process-node.ts';
 import { sized } from '../support/long.ts';
 import { Resident } from '../support/resident.ts';
@@ -117,6 +118,7 @@ test.serial(`nothing acknowledged is lost in ${CUTS} power cuts`, async (t) => {
     t.deepEqual(verdict.wrong, [], `cut ${moment} of ${recording.trace.now}, seed ${SEED}`);
   });
   t.true(acked > 0, 'some records were acknowledged');
+  t.is(JSON.parse(readFileSync(join(recording.folder, 'recorded', 'node.json'), 'utf8')).format, PACKS_FORMAT);
   t.log(`${CUTS} cuts in ${recording.trace.now} disk events; ${acked} acknowledged records checked`);
 });
 
@@ -128,6 +130,7 @@ const SKIPPED_SYNCS: readonly (readonly [what: string, forgets: Forgets])[] = [
   ['files', (kind) => kind === 'file'],
   ['the journal', (kind, path) => kind === 'file' && path.startsWith('journal/')],
   ['folders', (kind) => kind === 'folder'],
+  ['packs', (kind, path) => kind === 'file' && path.endsWith('.pack.new')],
   ['segments', (kind, path) => kind === 'file' && path.endsWith('.log')],
   ['segment indexes', (kind, path) => kind === 'file' && path.endsWith('.entries')],
   ['manifests', (kind, path) => kind === 'file' && path.endsWith('manifest.new')],

@@ -6,7 +6,8 @@ import { crc32c } from '@node-rs/crc32';
 import type { SimulatedDisk } from '../../runtime/simulated/disk.ts';
 import type { SeededRandom } from '../../runtime/simulated/random.ts';
 import { ENTRY_BYTES, readEntry } from '../../src/log/format/entry.ts';
-import { JOURNAL_FOLDER, PARTITIONS_FOLDER, parseJournalName } from '../../src/log/format/paths.ts';
+import { directoryBytes, extentBytes, PackDirectory } from '../../src/log/format/pack.ts';
+import { JOURNAL_FOLDER, PARTITIONS_FOLDER, parseJournalName, parsePackName } from '../../src/log/format/paths.ts';
 import { groupBytes } from '../../src/log/format/write-group.ts';
 import { FileScan, type FoundGroup } from '../../src/log/journal/scan.ts';
 import { FIRST_USER_PARTITION } from '../../src/model/ids.ts';
@@ -74,6 +75,26 @@ export class Damage {
       const { count, bodyBytes } = group.header;
       disk.flip(path, group.position + this.#random.below(groupBytes(count, bodyBytes)), this.#random.below(8));
       this.#events.flipped('journal');
+    });
+  }
+
+  /** Flips a bit in an extent or a directory of a pack. */
+  flipInPack(): void {
+    const disk = this.#disk();
+    disk.list(JOURNAL_FOLDER, (_error, entries = []) => {
+      const file = this.#pick(entries.filter(({ name }) => parsePackName(name) !== null));
+      if (file === undefined) return;
+      const path = `${JOURNAL_FOLDER}/${file.name}`;
+      const [bytes, rows] = [disk.peek(path), parsePackName(file.name)?.rows ?? 0];
+      const copyAt = bytes.length - directoryBytes(rows);
+      const directory = PackDirectory.decode(bytes.subarray(copyAt), rows, crc32c);
+      if (directory === null) return;
+      const { extent, at } = directory.row(this.#random.below(rows));
+      const isInExtent = this.#random.chance(0.8);
+      if (isInExtent) this.#checker.flipped(extent.partition, true);
+      const position = isInExtent ? at + this.#random.below(extentBytes(extent)) : copyAt + this.#random.below(64);
+      disk.flip(path, position, this.#random.below(8));
+      this.#events.flipped(isInExtent ? 'extent of a pack' : 'directory of a pack');
     });
   }
 

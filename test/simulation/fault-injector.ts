@@ -48,6 +48,7 @@ export const FAULTS = [
   'connections reset',
   'client vanishes',
   'hostile bytes',
+  'bit flip in a pack',
 ] as const;
 type Fault = (typeof FAULTS)[number];
 
@@ -86,6 +87,7 @@ export class FaultInjector {
     'slow disk': () => this.#slowDisk(),
     'bit flip': () => this.#damage.flipInPartition(),
     'bit flip in the journal': () => this.#damage.flipInJournal(),
+    'bit flip in a pack': () => this.#damage.flipInPack(),
     'misdirected write': () => this.#setMisdirect(),
     'clock jump': () => this.#jump(),
     'network cut': () => this.#cut(true),
@@ -104,7 +106,9 @@ export class FaultInjector {
     this.#random = random;
     this.#damage = new Damage(() => scene.world.disk(HOST), scene.checker, random.fork(), {
       flipped: (where) => {
-        scene.meet(where === 'journal' ? 'bit flip in the journal' : 'bit flip');
+        scene.meet(
+          where === 'journal' ? 'bit flip in the journal' : where.endsWith('pack') ? 'bit flip in a pack' : 'bit flip',
+        );
         scene.mark(`bit flip in ${where}`);
       },
     });

@@ -63,9 +63,11 @@ export class SimulatedNode {
   readonly #reserve: boolean;
   /** Overlap journal writes however little data is pending. */
   readonly #eager: boolean;
+  readonly #adjustInit: (init: NodeInit) => NodeInit;
 
-  constructor(world: World, tap: Tap, events: NodeEvents) {
+  constructor(world: World, tap: Tap, events: NodeEvents, adjustInit: (init: NodeInit) => NodeInit) {
     this.#world = world;
+    this.#adjustInit = adjustInit;
     this.#reserve = world.random.chance(0.5);
     this.#eager = world.random.chance(0.5);
     this.#tap = tap;
@@ -95,7 +97,7 @@ export class SimulatedNode {
     this.#ports = [];
     const plan = planOf(shards, this.#world.clock.now(), this.#incarnation, this.#reserve);
     const { tree, init } = compose(plan, { node: NODE, shard: id<ShardId>(0), shards, arenas: [], borrow: () => [] });
-    const nodeInit: NodeInit = { ...(init as NodeInit), protocols };
+    const nodeInit = this.#adjustInit({ ...(init as NodeInit), protocols });
     const life = this.#incarnation;
     this.#system = new InProcessShards({
       node: NODE,

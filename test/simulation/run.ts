@@ -34,6 +34,7 @@ Simulates one node or three under random faults. A seed takes a few seconds of o
   --seeds N        number of seeds (default 200)
   --hours H        run H simulated hours of one node
   --from S         the first seed (default 1)
+  --packs          flush into packs in every seed, not only in the even ones
   --until-failure  stop at the first failing seed
   --trace          run only the seed given by --from and print every event
   --digests        print the digest of each run, to check determinism`;
@@ -46,6 +47,7 @@ const { values } = orRefuse(() =>
       seeds: { type: 'string', default: '200' },
       from: { type: 'string', default: '1' },
       hours: { type: 'string' },
+      packs: { type: 'boolean' },
       trace: { type: 'boolean', default: false },
       digests: { type: 'boolean', default: false },
       'until-failure': { type: 'boolean', default: false },
@@ -64,6 +66,7 @@ const simulations =
     ? [NODE_SIMULATION]
     : CLUSTER_SIMULATIONS.filter(({ name }) => [name, 'all'].includes(workload));
 const [first] = simulations;
+const packsFlag = values.packs ? ['--packs'] : [];
 
 if (values.help) console.log(HELP);
 else if (first === undefined)
@@ -72,7 +75,7 @@ else if (values.trace && simulations.length > 1) refuse('--trace needs a single 
 else if (values.hours !== undefined && workload !== undefined) refuse('--hours is for one node; use --seeds');
 else if (values.child) serve(first);
 else if (values.trace) {
-  const result = first.simulate({ seed: Number(values.from), trace: (line) => console.log(line) });
+  const result = first.simulate({ seed: Number(values.from), packs: values.packs, trace: (line) => console.log(line) });
   console.log(JSON.stringify(result, null, 2));
   process.exitCode = result.violations.length > 0 ? 1 : 0;
 } else {
@@ -91,7 +94,7 @@ function serve(simulation: Simulation): void {
 /** Reports an exception in the harness as a failed seed. */
 function attempt({ simulate }: Simulation, seed: number): SimulationResult {
   try {
-    return simulate({ seed });
+    return simulate({ seed, packs: values.packs });
   } catch (error) {
     return nothing(seed, `the simulation threw: ${error instanceof Error ? error.stack : String(error)}`);
   }
@@ -134,7 +137,7 @@ async function work(
   take: (result: SimulationResult) => void,
 ): Promise<void> {
   for (let seed = give(); seed !== null; ) {
-    const child = fork(import.meta.filename, ['--child', ...flags], { execArgv: NODE_OPTIONS });
+    const child = fork(import.meta.filename, ['--child', ...flags, ...packsFlag], { execArgv: NODE_OPTIONS });
     const ended = new Promise((resolve) => child.once('exit', resolve));
     while (seed !== null) {
       const result = await runIn(child, seed);
@@ -173,7 +176,7 @@ function tell({ flags }: Simulation, { seed, digest, violations, chosen }: Simul
   if (violations.length === 0) return;
   console.log(`seed ${seed} failed, with ${chosen.join(', ') || 'no faults'}:`);
   for (const violation of violations.slice(0, 3)) console.log(`  ${violation}`);
-  console.log(`  again: node test/simulation/run.ts ${[...flags, '--from', seed].join(' ')} --trace`);
+  console.log(`  again: node test/simulation/run.ts ${[...flags, ...packsFlag, '--from', seed].join(' ')} --trace`);
 }
 
 /** Formats the summed counts by name, most frequent first. */

@@ -16,6 +16,7 @@ import {
 import { id, type PartitionIndex } from '../../src/model/ids.ts';
 import type { Topic, TopicSettings } from '../../src/model/topic.ts';
 import { SimulatedClient } from '../../src/testing/simulation/client.ts';
+import { usesPacks, withPacks } from '../../src/testing/simulation/packs.ts';
 import { Admin } from './admin.ts';
 import { Checker, PartitionHistory } from './checker.ts';
 import { CommittedReader } from './committed-reader.ts';
@@ -38,6 +39,8 @@ import { TransactionalProducer } from './transactional.ts';
 import type { Workload, WorkloadContext } from './workload.ts';
 
 export interface SimulationOptions {
+  /** Whether the node flushes into packs. Default: for even seeds. */
+  readonly packs?: boolean | undefined;
   readonly seed: number;
   /** Simulated duration of the load and fault phase. */
   readonly loadMs?: number;
@@ -118,12 +121,17 @@ export class Simulation {
       misdirection: (path) => this.faultInjector.misdirection(path),
       broken: (what) => this.checker.violate(what),
     });
-    this.node = new SimulatedNode(this.world, tap, {
-      shardDied: (shard, error) => options.trace?.(`shard ${shard} died: ${error.message}`),
-      logged: (level, message, fields) => this.#logged(level, message, fields),
-      ended: () => this.faultInjector.nodeEnded(),
-      forgot: (shard) => this.checker.memoryLost((id) => shard === null || id % this.node.shards === shard),
-    });
+    this.node = new SimulatedNode(
+      this.world,
+      tap,
+      {
+        shardDied: (shard, error) => options.trace?.(`shard ${shard} died: ${error.message}`),
+        logged: (level, message, fields) => this.#logged(level, message, fields),
+        ended: () => this.faultInjector.nodeEnded(),
+        forgot: (shard) => this.checker.memoryLost((id) => shard === null || id % this.node.shards === shard),
+      },
+      (init) => (usesPacks(options.seed, options.packs) ? withPacks(init, options.seed) : init),
+    );
     this.faultInjector = new FaultInjector(this, this.world.random.fork());
   }
 
@@ -137,6 +145,8 @@ export class Simulation {
 
   /** Watches the trace for disk errors. A failed write or sync may lose unsynced `interval` records. */
   #notice(line: string): void {
+    if (/ rename journal\/\d+\.pack\.new/.test(line)) this.mark('a pack was written');
+    if (/ remove journal\/\S+\.pack\b(?!\.)/.test(line)) this.mark('a pack was merged');
     const [, operation, code] = / (\w+) \S+ (EIO|ENOSPC)$/.exec(line) ?? [];
     if (operation === undefined) return;
     this.mark(`${code} on ${operation}`);

@@ -12,7 +12,11 @@ export interface Simulation {
   readonly flags: readonly string[];
   /** The faults and cases that a long run should reach. */
   readonly coverage: readonly string[];
-  simulate(options: { readonly seed: number; readonly trace?: (line: string) => void }): SimulationResult;
+  simulate(options: {
+    readonly seed: number;
+    readonly packs?: boolean | undefined;
+    readonly trace?: (line: string) => void;
+  }): SimulationResult;
 }
 
 export const NODE_SIMULATION: Simulation = { name: 'node', flags: [], coverage: [...FAULTS, ...MARKS], simulate };

@@ -5,6 +5,7 @@
 import { crc32c } from '@node-rs/crc32';
 import { makeJanitor } from '../../actors/janitor.ts';
 import type { StorageInit } from '../../actors/journal/contract.ts';
+import { ShardPacks } from '../../actors/journal/packs/shard-packs.ts';
 import { makeJournal } from '../../actors/journal.ts';
 import { type PartitionRequest, type PartitionResponse, partitionAddress } from '../../actors/partition/contract.ts';
 import { PendingAppendBudget } from '../../actors/partition/held-requests.ts';
@@ -22,6 +23,7 @@ import { InProcessShards } from '../../runtime/threads/in-process.ts';
 import { filterSegment, findTime, noteSegmentKeys, scanSegment } from '../../src/jobs.ts';
 import { ProducerBudget, UnindexedBudget } from '../../src/log/budgets.ts';
 import { parseJournalName, RESERVE_PATH } from '../../src/log/format/paths.ts';
+import { PACK_LIMITS, type PackLimits } from '../../src/log/journal/pack-set.ts';
 import { FlushPace } from '../../src/log/partition/flush-pace.ts';
 import { batchesIn, readBaseOffset, readNextOffset } from '../../src/model/batch.ts';
 import { BatchBuilder, type BatchOptions } from '../../src/model/batch-builder.ts';
@@ -40,6 +42,7 @@ export interface StorageOptions {
   readonly settings?: Partial<TopicSettings>;
   readonly arenaBytes?: number;
   readonly init?: Partial<StorageInit>;
+  readonly packs?: Partial<PackLimits>;
   readonly makeJournal?: typeof makeJournal;
 }
 
@@ -175,6 +178,7 @@ export class StorageWorld {
       journalBesideBytesMin: 1,
       freeBytesMin: 0,
       freeRatioMin: 0,
+      packs: new ShardPacks({ ...PACK_LIMITS, partitionsMin: 0, ...this.#options.packs }),
       memoryEnds: new Map(),
       compactions: new CompactionLock(),
       unindexed: new UnindexedBudget(64 * MIB),
@@ -218,6 +222,7 @@ export class StorageWorld {
   #metadataCache(context: Context): Actor {
     const receive = (message: Message, from: Address): void => {
       const known = message as { type: string; partition?: PartitionId };
+      if (known.type === 'requireFormat') context.reply(from, { type: 'formatRequired', isRaised: true });
       if (known.type !== 'subscribePartition') return;
       const settings = this.ownSettings.get(known.partition ?? -1) ?? this.settings;
       const configure = { type: 'configure', topic: id(1), topicName: 't', partition: id(0), settings };

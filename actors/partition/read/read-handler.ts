@@ -1,10 +1,14 @@
 /** Serves a partition's read-only requests: fetches from memory or disk, timestamp lookups and long-poll watches. */
 
 import type { Address, Context, Lease } from '../../../runtime/actor.ts';
+import type { Chunk } from '../../../src/log/partition/chunk.ts';
+import { packedOnly } from '../../../src/log/partition/packing.ts';
 import type { PartitionLog } from '../../../src/log/partition/partition-log.ts';
 import {
   bytesFrom,
+  type Located,
   locate,
+  locateIn,
   newestTime,
   segmentOf,
   segmentOfTime,
@@ -21,16 +25,20 @@ import type { Aborted, PartitionTransactions } from '../../../src/log/producers/
 import { readBatchBytes, readMaxTimestamp } from '../../../src/model/batch.ts';
 import type { Codecs } from '../../../src/model/batch-policy.ts';
 import { endOfEpoch, epochAt } from '../../../src/model/epoch-history.ts';
-import { type Fault, failed, fault, ok } from '../../../src/model/faults.ts';
+import { type Fault, failed, fault, ok, type Result } from '../../../src/model/faults.ts';
 import { type Epoch, id, type Offset } from '../../../src/model/ids.ts';
 import type { Ticket } from '../../../src/model/message.ts';
 import type { StorageInit } from '../../journal/contract.ts';
 import { type Continuation, resume } from '../../messaging/continuation.ts';
 import type { PartitionIdentity, PartitionRequest, PartitionResponse, ReplicaProgress } from '../contract.ts';
+import type { PackedRecords } from './packed-records.ts';
 import { PartitionReader } from './reader.ts';
 import { Sequencer } from './sequencer.ts';
 
 type Request<Type extends PartitionRequest['type']> = PartitionRequest & { readonly type: Type };
+
+/** A location whose batches need no packs. */
+export type Readable = Exclude<Located, { readonly kind: 'packed' }>;
 
 interface Watcher {
   readonly from: Address;
@@ -50,6 +58,7 @@ const NO_BYTES = new Uint8Array(0);
 
 export class ReadHandler {
   readonly reader: PartitionReader;
+  readonly packed: PackedRecords;
   /** Returns true if the remote store serves the read. */
   readRemote: ((message: Request<'read'>, from: Address) => boolean) | null = null;
   /** Set on a replica: whether damaged batches may still be repaired from its peers. */
@@ -67,12 +76,14 @@ export class ReadHandler {
   constructor(
     context: Context<Continuation>,
     log: PartitionLog,
+    packed: PackedRecords,
     transactions: PartitionTransactions,
     identity: PartitionIdentity | null,
     init: StorageInit,
   ) {
     this.#context = context;
     this.#log = log;
+    this.packed = packed;
     this.#transactions = transactions;
     this.reader = new PartitionReader(context, log, init);
     this.#sequencer = identity?.index === 0 ? new Sequencer(context, log, identity.topic, init) : null;
@@ -104,12 +115,28 @@ export class ReadHandler {
 
   // ---- read
 
+  /** Locates an offset, and reads its batches first if they are only in packs. A chunk is valid during `done`. */
+  locate(offset: Offset, bytesMax: number, upTo: Offset, done: (located: Result<Readable>) => void): void {
+    const located = locate(this.#log, offset, bytesMax, upTo);
+    if (!located.ok || located.value.kind !== 'packed') done(located as Result<Readable>);
+    else
+      this.packed.read(offset, bytesMax, (chunk) => {
+        if (!chunk.ok) done(chunk);
+        else if (chunk.value === null) this.locate(offset, bytesMax, upTo, done);
+        else done(locateIn(this.#log, chunk.value, offset, bytesMax, upTo) as Result<Readable>);
+      });
+  }
+
   read(message: Request<'read'>, from: Address): void {
     if (this.readRemote?.(message, from)) return;
-    const { request, offset, bytesMax } = message;
-    const located = locate(this.#log, offset, bytesMax, this.#readLimit(message));
+    this.locate(message.offset, message.bytesMax, this.#readLimit(message), (located) =>
+      this.#read(located, message, from),
+    );
+  }
+
+  #read(located: Result<Readable>, message: Request<'read'>, from: Address): void {
     if (!located.ok) {
-      this.#refuse(from, request, located.fault);
+      this.#refuse(from, message.request, located.fault);
       return;
     }
     const location = located.value;
@@ -269,9 +296,14 @@ export class ReadHandler {
     const { logStartOffset: begin } = this.#log;
     const first = segmentOf(this.#log, begin);
     const findFrom = (least: number): void => {
-      const newest = Math.max(least, newestTime(this.#log));
-      if (newest < 0) search.found(this.#log.highWatermark, -1);
-      else this.#findTime(newest, search);
+      const packed = packedOnly(this.#log);
+      const find = (chunks: readonly Chunk[]): void => {
+        const newest = Math.max(least, newestTime(this.#log, [...chunks, ...this.#log.chunks]));
+        if (newest < 0) search.found(this.#log.highWatermark, -1);
+        else this.#findTime(newest, search);
+      };
+      if (packed === null || packed.to <= begin) find([]);
+      else this.#withPacked(Math.max(packed.from, begin) as Offset, search, (chunk) => find([chunk]));
     };
     if (first === null || first.base === begin || first.indexedTo <= begin) findFrom(-1);
     else
@@ -282,6 +314,14 @@ export class ReadHandler {
       });
   }
 
+  #withPacked(offset: Offset, { refuse, again }: Search, use: (chunk: Chunk) => void): void {
+    this.packed.read(offset, Number.POSITIVE_INFINITY, (chunk) => {
+      if (!chunk.ok) refuse(chunk.fault);
+      else if (chunk.value === null) again();
+      else use(chunk.value);
+    });
+  }
+
   #findTime(time: number, search: Search, from = this.#log.logStartOffset): void {
     const { found, refuse, again } = search;
     const segment = segmentOfTime(this.#log, time, from);
@@ -289,38 +329,45 @@ export class ReadHandler {
       found(this.#log.highWatermark, -1);
       return;
     }
-    const first = Math.max(segment.base, this.#log.logStartOffset) as Offset;
-    const inBatch = (base: Offset | null): void => {
-      // In the first segment, the matching record may be below the log start offset; try the next segment.
-      if (base === null) this.#findTime(time, search, segment.end);
+    const first = Math.max(segment.base, this.#log.logStartOffset, from) as Offset;
+    // The matching record may be below the log start offset, or further on in the segment.
+    const inBatch = (base: Offset | null, searchedTo: Offset): void => {
+      if (base === null) this.#findTime(time, search, searchedTo);
       else if (base >= this.#log.highWatermark) found(this.#log.highWatermark, -1);
       else this.#findInBatch(base, time, search);
     };
-    const inMemory = this.#log.chunks[0];
-    if (segment.indexedTo <= first || (inMemory !== undefined && inMemory.first <= first)) {
-      inBatch(timeInChunks(this.#log, segment, time));
-      return;
-    }
-    const { logStartOffset: begin } = this.#log;
-    this.reader.segmentIndex(segment, first, (problem, segmentIndex) => {
-      if (this.#isGone(segment) || begin < this.#log.logStartOffset) again();
-      else if (segmentIndex !== null) {
-        const index = segmentIndex.indexOfTime(time, segmentIndex.indexOf(first));
-        inBatch(index < segmentIndex.count ? segmentIndex.entry(index).base : timeInChunks(this.#log, segment, time));
-      } else if (problem !== null) refuse(problem);
-    });
+    const { chunks, logStartOffset: begin } = this.#log;
+    const { indexedTo } = segment;
+    if (indexedTo <= first && first < (packedOnly(this.#log)?.to ?? 0))
+      this.#withPacked(first, search, (chunk) => inBatch(timeInChunks(this.#log, [chunk], segment, time), chunk.next));
+    else if (indexedTo <= first || (chunks[0] !== undefined && chunks[0].first <= first))
+      inBatch(timeInChunks(this.#log, chunks, segment, time), segment.end);
+    else
+      this.reader.segmentIndex(segment, first, (problem, segmentIndex) => {
+        if (this.#isGone(segment) || begin < this.#log.logStartOffset) again();
+        else if (segmentIndex !== null) {
+          const { count } = segmentIndex;
+          const index = segmentIndex.indexOfTime(time, segmentIndex.indexOf(first));
+          const end = count === 0 ? first : segmentIndex.entry(count - 1).next;
+          inBatch(index < count ? segmentIndex.entry(index).base : null, end > first ? end : indexedTo);
+        } else if (problem !== null) refuse(problem);
+      });
   }
 
   #findInBatch(base: Offset, time: number, search: Search): void {
+    const { logStartOffset, highWatermark } = this.#log;
+    this.locate(Math.max(base, logStartOffset) as Offset, 1, highWatermark, (located) => {
+      if (!located.ok) search.refuse(located.fault);
+      else this.#findAt(located.value, base, time, search);
+    });
+  }
+
+  #findAt(location: Readable, base: Offset, time: number, search: Search): void {
     const { found, refuse, again } = search;
     const look = (batch: Uint8Array, lease: Lease): void => this.#searchBatch(batch, lease, time, search);
-    const located = locate(this.#log, Math.max(base, this.#log.logStartOffset) as Offset, 1);
-    if (!located.ok) refuse(located.fault);
-    else if (located.value.kind === 'chunk') {
-      const { chunk, from } = located.value;
-      look(chunk.batchAt(from), chunk.memory.retain());
-    } else if (located.value.kind === 'segment') {
-      const { segment } = located.value;
+    if (location.kind === 'chunk') look(location.chunk.batchAt(location.from), location.chunk.memory.retain());
+    else if (location.kind === 'segment') {
+      const { segment } = location;
       const { logStartOffset: begin } = this.#log;
       this.reader.read(segment, base, 1, this.#log.highWatermark, (problem, read) => {
         if (this.#isGone(segment) || begin < this.#log.logStartOffset) {
@@ -364,14 +411,18 @@ export class ReadHandler {
     const done = (timestamp: number): void =>
       this.#reply(from, { type: 'measured', request, begin: this.#log.firstOffset, end, sizeBytes, timestamp });
     const at = Math.max(offset, begin) as Offset;
-    const located = at < end ? locate(this.#log, at, 1) : null;
-    if (located?.ok !== true || located.value.kind === 'end') done(-1);
+    if (at >= end) done(-1);
+    else this.locate(at, 1, end, (located) => this.#timestampAt(located, at, done, () => this.measure(message, from)));
+  }
+
+  #timestampAt(located: Result<Readable>, at: Offset, done: (timestamp: number) => void, again: () => void): void {
+    if (!located.ok || located.value.kind === 'end') done(-1);
     else if (located.value.kind === 'chunk') done(readMaxTimestamp(located.value.chunk.batchAt(located.value.from)));
     else {
       const { segment } = located.value;
       this.reader.segmentIndex(segment, at, (_problem, segmentIndex) => {
         const index = segmentIndex?.indexOf(at) ?? 0;
-        if (this.#isGone(segment)) this.measure(message, from);
+        if (this.#isGone(segment)) again();
         else done(segmentIndex !== null && index < segmentIndex.count ? segmentIndex.entry(index).maxTimestamp : -1);
       });
     }

@@ -1,11 +1,12 @@
 /**
  * Recovers a partition: loads the manifest, the active segment's index and the producer snapshot, then replays the
- * journal. The steps are the same after an actor, thread or node crash.
+ * packs and the journal. The steps are the same after an actor, thread or node crash.
  */
 import type { Context } from '../../../runtime/actor.ts';
 import type { DiskError } from '../../../runtime/ports.ts';
 import { DIRECT_FLAG, ENTRY_BYTES, type Entry, mismatch } from '../../../src/log/format/entry.ts';
 import { decodeManifest, type Manifest } from '../../../src/log/format/manifest.ts';
+import { clip } from '../../../src/log/format/pack.ts';
 import {
   manifestPath,
   partitionFolder,
@@ -15,6 +16,7 @@ import {
 } from '../../../src/log/format/paths.ts';
 import { SegmentIndex } from '../../../src/log/format/segment-index.ts';
 import { ceilBlock, floorBlock, NO_MEMORY } from '../../../src/log/partition/chunk.ts';
+import { notePacked, PACKED_BYTES_MAX } from '../../../src/log/partition/packing.ts';
 import { type PartitionLog, TAIL_BLOCK_NEEDED } from '../../../src/log/partition/partition-log.ts';
 import {
   finishRecovery,
@@ -30,10 +32,12 @@ import type { Offset } from '../../../src/model/ids.ts';
 import { type JournalResponse, journalAddress } from '../../journal/contract.ts';
 import { type Continuation, IGNORE_RESULT, resume } from '../../messaging/continuation.ts';
 import { rewrite } from '../../rewrite.ts';
+import type { Fetched, PackedRecords } from '../read/packed-records.ts';
 import { rebuildManifest } from './manifest-rebuild.ts';
 import { ProducersRecovery } from './producers-rebuild.ts';
 
-type Tail = JournalResponse & { type: 'tail' };
+/** `taken` replaces the acknowledgement to the journal. */
+type Tail = JournalResponse & { type: 'tail'; readonly taken?: () => void };
 type Recovered = JournalResponse & { type: 'recovered' };
 type SegmentId = Pick<Segment, 'base' | 'generation'>;
 
@@ -46,17 +50,25 @@ interface LostEntries {
 
 type CheckFlushed = (log: PartitionLog, hasLostEpochs: boolean) => boolean;
 
-/** Stands for the journal file's name when the batches come from a checkpoint. */
+/** These stand for the journal file's name when the batches come from elsewhere. */
 const CHECKPOINT = 'checkpoint';
+const PACKS = 'packs';
 
 export class PartitionRecovery {
   readonly #context: Context<Continuation>;
   readonly #log: PartitionLog;
+  readonly #packed: PackedRecords;
   readonly #done: (manifest: Manifest | null) => void;
   readonly producers: ProducersRecovery;
   /** The manifest was corrupt and must be rewritten. */
   rebuilt = false;
+  /** The end of the valid index entries that follow invalid ones. Nothing is packed until they are overwritten. */
+  suspectTo = 0;
   #hasLostEpochs = false;
+  /** Corrupt index entries are repaired like any other damage, if the manifest still knows their epochs. */
+  #isRepairable = false;
+  /** A replica has lost flushed batches, so it replays nothing further. */
+  #isCutOff = false;
   #manifest: Manifest | null = null;
   /** The last indexed batch. */
   #last: Entry | null = null;
@@ -71,6 +83,7 @@ export class PartitionRecovery {
   #committed = 0;
   /** The next batch, if it was written directly and is not committed. It must be in memory, where it can be truncated. */
   #loaded: { readonly body: Uint8Array; readonly syncedTo: number } | null = null;
+  #hasLoadedPacks = false;
   #busy = false;
   #ended = false;
   #suspectIndex: (LostEntries & { readonly end: Offset }) | null = null;
@@ -78,8 +91,14 @@ export class PartitionRecovery {
   /** Directly written batches that were found in their segments but may not be fsynced. */
   readonly #unsynced: { readonly segment: Segment; readonly from: number; readonly to: number }[] = [];
 
-  constructor(context: Context<Continuation>, log: PartitionLog, done: (manifest: Manifest | null) => void) {
+  constructor(
+    context: Context<Continuation>,
+    log: PartitionLog,
+    packed: PackedRecords,
+    done: (manifest: Manifest | null) => void,
+  ) {
     this.#context = context;
+    this.#packed = packed;
     this.#log = log;
     this.#done = done;
     this.producers = new ProducersRecovery(context, log);
@@ -172,8 +191,13 @@ export class PartitionRecovery {
     const before = new SegmentIndex(bytes.slice(0, segmentIndex.validCount * ENTRY_BYTES), place, tools.crc32c);
     this.#last = restoreSegmentIndex(this.#log, open, before);
     const { end } = open;
-    if (segmentIndex.validCount < segmentIndex.count || segmentIndex.lostAtEnd > 0 || end < recorded)
+    if (segmentIndex.validCount < segmentIndex.count || segmentIndex.lostAtEnd > 0 || end < recorded) {
       this.#suspectIndex = { segment: open, segmentIndex, recorded, end };
+      this.suspectTo = Math.max(
+        recorded,
+        segmentIndex.count === 0 ? 0 : segmentIndex.entry(segmentIndex.count - 1).next,
+      );
+    }
   }
 
   /**
@@ -191,12 +215,9 @@ export class PartitionRecovery {
     if (suspect.segmentIndex.lostAtEnd > 0 || suspect.segment.end < suspect.recorded) this.#lost = suspect;
   }
 
-  #logDamage(first: Offset, behind: Offset): void {
+  #logDamage(first: Offset, behind: Offset, why = 'the segment index is corrupt'): void {
     const { partition } = this.#log;
-    this.#context.log.error(
-      { partition, from: first, to: behind - 1 },
-      'records are damaged: the segment index is corrupt',
-    );
+    this.#context.log.error({ partition, from: first, to: behind - 1 }, `records are damaged: ${why}`);
   }
 
   #readProducers(): void {
@@ -205,15 +226,76 @@ export class PartitionRecovery {
       resume(() => {
         if (bytes === undefined && error?.code !== 'ENOENT') this.#fail(path, error);
         this.#replay = new Replay(this.#log, this.#last);
-        // Corrupt index entries are repaired like any other damage, if the manifest still knows their epochs.
-        const isRepairable = this.#suspectIndex !== null && !this.rebuilt;
-        if (!isRepairable && this.#checkFlushed?.(this.#log, this.#hasLostEpochs) === false) this.#checkpointed = [];
-        const batches = this.#checkpointed.filter(({ entry }) => entry.next > this.#log.indexedTo());
-        if (batches.length > 0)
-          this.#tails.push({ type: 'tail', file: CHECKPOINT, batches, durable: 0 as Offset, lease: NO_MEMORY });
-        this.producers.restore(bytes, () => this.#requestReplay());
+        this.#isRepairable = this.#suspectIndex !== null && !this.rebuilt;
+        this.producers.restore(bytes, () => this.#replayPacks(this.#log.indexedTo()));
       }),
     );
+  }
+
+  // ---- packs
+
+  #replayPacks(from: number): void {
+    const { checkpoint } = this.#log;
+    this.#packed.fetch(
+      { checkpoint, from, to: Number.POSITIVE_INFINITY, bytesMax: PACKED_BYTES_MAX },
+      true,
+      (fetched) => {
+        if (!fetched.ok) throw new Error(fetched.fault.message);
+        this.#takePacks(from, fetched.value);
+      },
+    );
+  }
+
+  /** Packs may still have batches that were merged. They replace a suspect part of the index only if they have all of it. */
+  #takePacks(from: number, { batches: all, lease = NO_MEMORY, isComplete, contiguousTo }: Fetched): void {
+    if (contiguousTo < this.suspectTo && from < this.suspectTo) {
+      lease.release();
+      this.#replayPacks(this.suspectTo);
+      return;
+    }
+    const last = all.at(-1)?.entry;
+    const taken = (): void => {
+      if (last !== undefined && this.#log.packedTo === last.next) this.#replay = new Replay(this.#log, last);
+      if (isComplete || last === undefined || this.#isCutOff) this.#replayCheckpoint();
+      else this.#replayPacks(last.next);
+    };
+    const { logEndOffset, active } = this.#log;
+    const batches = all.map((batch) => clip(batch, logEndOffset, active?.bytes ?? 0));
+    this.#tails.push({ type: 'tail', file: PACKS, batches, durable: 0 as Offset, lease, taken });
+    this.#advance();
+  }
+
+  /** Unless the batch returns to the very place that its extent records, it stays in memory and is merged at once. */
+  #takePacked(replay: Replay, batch: TailBatch): boolean {
+    const log = this.#log;
+    const { entry, body, damaged } = batch;
+    if (this.#isCutOff || !replay.wants(entry, PACKS)) return true;
+    const isGap = entry.base > log.logEndOffset;
+    this.#isCutOff = (isGap || this.#hasLostEpochs) && !this.#isRepairable && this.#checkFlushed?.(log, true) === false;
+    if (this.#isCutOff) return true;
+    const { active } = log;
+    const isInActive = active !== undefined && !active.rolled && entry.segment === active.base;
+    const isInPlace = isInActive ? entry.position === active.bytes : entry.position === 0 && log.packState === 'none';
+    notePacked(log, log.logEndOffset, isInActive ? active.bytes : 0, log.packedTo);
+    if (isGap || damaged || !isInPlace || this.suspectTo > 0) log.packState = 'loading';
+    if (!this.#place(replay, batch)) return false;
+    if (log.active?.base !== entry.segment) log.packState = 'loading';
+    log.packedTo = entry.next;
+    log.advanceHighWatermark();
+    log.evict(0);
+    if (damaged) this.#logDamage(entry.base, entry.next, 'a pack does not match its checksums');
+    else if (body !== null) this.producers.feed(entry, body);
+    return true;
+  }
+
+  #replayCheckpoint(): void {
+    const log = this.#log;
+    if (!this.#isRepairable) this.#isCutOff ||= this.#checkFlushed?.(log, this.#hasLostEpochs) === false;
+    const batches = this.#isCutOff ? [] : this.#checkpointed.filter(({ entry }) => entry.next > log.flushedTo());
+    if (batches.length > 0)
+      this.#tails.push({ type: 'tail', file: CHECKPOINT, batches, durable: 0 as Offset, lease: NO_MEMORY });
+    if (log.packState === 'packed') log.releaseIdleMemory();
+    this.#requestReplay();
   }
 
   // ---- journal replay
@@ -249,13 +331,17 @@ export class PartitionRecovery {
       while (this.#index < tail.batches.length) {
         const batch = tail.batches[this.#index] as TailBatch;
         this.#resolveSuspectIndex(batch.entry);
-        if (!this.#closeGap(batch.entry.base) || !this.#take(this.#replay, batch, tail)) return;
+        // The packs have supplied the producer state of their batches, and that of the segments before them.
+        const isPacked = this.#log.packState !== 'none' && batch.entry.base < this.#log.packedTo;
+        if (isPacked) this.#replay.wants(batch.entry, tail.file);
+        else if (!this.#closeGap(batch.entry.base) || !this.#take(this.#replay, batch, tail)) return;
         this.#index++;
       }
       this.#index = 0;
       this.#tails.shift();
       tail.lease.release();
-      if (tail.file !== CHECKPOINT) this.#acknowledgeTail();
+      if (tail.taken !== undefined) tail.taken();
+      else if (tail.file !== CHECKPOINT) this.#acknowledgeTail();
     }
     if (this.#ended) this.#resolveLostEntries();
   }
@@ -279,12 +365,15 @@ export class PartitionRecovery {
 
   /** @returns false if replay must wait for I/O or memory; {@link #advance} is called again afterwards. */
   #take(replay: Replay, batch: TailBatch, { file, durable }: Tail): boolean {
+    if (file === PACKS) return this.#takePacked(replay, batch);
     const { entry, damaged } = batch;
     const body = this.#loaded?.body ?? batch.body;
     const wanted = replay.wants(entry, file);
     if ((entry.flags & DIRECT_FLAG) !== 0 && this.#loaded === null && file !== CHECKPOINT) {
       if (!wanted && !this.producers.wants(entry)) return true;
-      this.#readDirect(replay, entry, durable, wanted);
+      // The write of this batch included the packed ones, which may have to be written again.
+      if (wanted && this.#log.packState !== 'none' && !this.#hasLoadedPacks) this.#loadPacks();
+      else this.#readDirect(replay, entry, durable, wanted);
       return false;
     }
     if (wanted && !this.#place(replay, { entry, body, damaged })) return false;
@@ -304,6 +393,18 @@ export class PartitionRecovery {
       this.#loaded = null;
     }
     return true;
+  }
+
+  #loadPacks(): void {
+    this.#hasLoadedPacks = true;
+    this.#await(() =>
+      this.#packed.load(() =>
+        this.#context.after(
+          0,
+          resume(() => this.#resume()),
+        ),
+      ),
+    );
   }
 
   #await(wait: () => void): void {

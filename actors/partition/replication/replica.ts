@@ -305,7 +305,7 @@ export class PartitionReplica implements RunningReplica {
   #updateMark(): void {
     const { log, flushing } = this.#parts;
     const mark = this.#mark;
-    const flushed = flushing.settled ? log.indexedTo() : mark.flushed;
+    const flushed = flushing.settled ? log.flushedTo() : mark.flushed;
     const { durable, highWatermark, checkpoint } = log;
     const committed = Math.min(highWatermark, durable);
     if (

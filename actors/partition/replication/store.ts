@@ -10,11 +10,11 @@ import {
 import { checkpointPath } from '../../../src/log/format/paths.ts';
 import type { SetAsideHeader } from '../../../src/log/format/set-aside.ts';
 import { type PartitionLog, TAIL_BLOCK_NEEDED } from '../../../src/log/partition/partition-log.ts';
-import { locate } from '../../../src/log/partition/reading.ts';
 import type { ProducersSnapshot } from '../../../src/log/producers/producers.ts';
 import { readBaseOffset } from '../../../src/model/batch.ts';
 import { epochMarkerBatch, isControl } from '../../../src/model/control.ts';
 import { epochsBefore } from '../../../src/model/epoch-history.ts';
+import type { Result } from '../../../src/model/faults.ts';
 import type { Epoch, NodeId, Offset } from '../../../src/model/ids.ts';
 import { MIB } from '../../../src/model/limits.ts';
 import {
@@ -28,6 +28,7 @@ import { batchesOfRange } from '../../../src/replication/range.ts';
 import { journalAddress } from '../../journal/contract.ts';
 import { type Continuation, resume } from '../../messaging/continuation.ts';
 import type { Parts } from '../parts.ts';
+import type { Readable } from '../read/read-handler.ts';
 import { readTailBlock } from '../read/reader.ts';
 import type { ShardReplicas } from './contract.ts';
 import { SetAside } from './set-aside.ts';
@@ -150,7 +151,10 @@ export class PartitionStore implements ReplicaStore {
   }
 
   read(offset: Offset, limit: Offset, done: (batches: Batches | null) => void): void {
-    const located = locate(this.log, offset, RANGE_BYTES_MAX, limit);
+    this.#parts.reads.locate(offset, RANGE_BYTES_MAX, limit, (located) => this.#read(located, offset, limit, done));
+  }
+
+  #read(located: Result<Readable>, offset: Offset, limit: Offset, done: (batches: Batches | null) => void): void {
     if (!located.ok || located.value.kind === 'end') done(null);
     else if (located.value.kind === 'chunk') {
       const { chunk, from, to } = located.value;

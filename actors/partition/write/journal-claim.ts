@@ -39,6 +39,13 @@ export class JournalClaim {
     if (!inMemory) this.#send({ type: 'ends', partition: this.#partition, at: end });
   }
 
+  /** Batches in packs need no flush. */
+  releasePacked({ packState, packedTo }: PartitionLog): void {
+    if (this.wanted === 0 || packState !== 'packed' || this.wanted > packedTo) return;
+    this.wanted = 0;
+    this.release(packedTo);
+  }
+
   /** Once the requested flush is complete, snapshots producer state if that is due, notifies the journal and calls `then`. */
   settle(log: PartitionLog, flushing: Flushing, writer: PartitionWriter, then: () => void): void {
     const upTo = this.wanted;

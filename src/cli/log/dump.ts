@@ -22,6 +22,7 @@ import { type Decompress, openRecords } from '../../model/record.ts';
 import { usage } from '../exit.ts';
 import { type Shown, show } from '../record.ts';
 import { FolderReader, type LogFile, type LogFolder } from './files.ts';
+import { packsIn } from './packs.ts';
 
 /** Limit on the decompressed size of a batch whose records are printed. */
 const RECORDS_BYTES_MAX = 128 * MIB;
@@ -133,7 +134,8 @@ class Dump {
   #refuseMissing(found: readonly number[]): void {
     const missing = this.#options.partitions.find((partition) => !found.includes(partition));
     if (missing === undefined || this.#options.journal) return;
-    const hint = 'The topic may use the memory engine, or its records may still be only in the journal: try --journal.';
+    const hint =
+      'The topic may use the memory engine, or its records may still be only in the journal or its packs: try --journal.';
     throw usage(`partition ${missing} has no files in this folder`, hint);
   }
 
@@ -216,7 +218,17 @@ class Dump {
       await this.#options.emit({ row: 'batch', file, at, fault: 'the records do not match the batch header' });
   }
 
+  async #packs(): Promise<void> {
+    for await (const { file, batches: packed } of packsIn(this.#reader, this.#files.keys(), this.#options.crc32c))
+      for (const { entry, body, at } of packed) {
+        if (!this.#wanted(entry.partition) || entry.next <= this.#options.from || body === null) continue;
+        if (this.#options.entries) await this.#options.emit({ row: 'entry', file, at, ...entry });
+        await this.#batch(file, at, entry, body);
+      }
+  }
+
   async #journal(): Promise<void> {
+    await this.#packs();
     for (const path of this.#files.keys()) {
       if (!path.startsWith(`${paths.JOURNAL_FOLDER}/`)) continue;
       const name = paths.parseJournalName(path.slice(paths.JOURNAL_FOLDER.length + 1));

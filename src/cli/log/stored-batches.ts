@@ -1,4 +1,4 @@
-/** Reads the logs in a stopped node's data folder as its recovery would: segments, then checkpoint, then journal. */
+/** Reads the logs in a stopped node's data folder as its recovery would: segments, then packs, checkpoint and journal. */
 import { crc32c } from '../../client/checksum.ts';
 import { decodeCheckpoint } from '../../log/format/checkpoint.ts';
 import { type Entry, mismatch, readEntry } from '../../log/format/entry.ts';
@@ -8,6 +8,7 @@ import { SegmentIndex } from '../../log/format/segment-index.ts';
 import { regionsOf } from '../../log/inspect/inspect-journal.ts';
 import type { PartitionId } from '../../model/ids.ts';
 import { FolderReader, type LogFolder } from './files.ts';
+import { packsIn } from './packs.ts';
 
 export interface StoredBatch {
   readonly entry: Entry;
@@ -19,9 +20,11 @@ export class StoredBatches {
   readonly #reader: FolderReader;
   readonly #paths: ReadonlySet<string>;
   readonly #journaled = new Map<PartitionId, StoredBatch[]>();
+  readonly #packed = new Map<PartitionId, (StoredBatch & { readonly checkpoint: number })[]>();
 
   static async open(folder: LogFolder): Promise<StoredBatches> {
     const stored = new StoredBatches(folder, new Set((await folder.list()).map(({ path }) => path)));
+    await stored.#readPacks();
     await stored.#readJournal();
     return stored;
   }
@@ -43,8 +46,17 @@ export class StoredBatches {
       for (let at = 0; at < index.count; at++)
         batches.push({ entry: index.entry(at), source: { path, at: index.entry(at).position } });
     }
+    const checkpoint = decodeCheckpoint(await this.#whole(paths.checkpointPath(partition)), crc32c);
+    const { number = 0, batches: checkpointed = [] } = typeof checkpoint === 'string' ? {} : checkpoint;
+    // A checkpoint replaces the extents and journal entries that carry another number than its own.
+    for (const batch of (this.#packed.get(partition) ?? []).toSorted((one, other) => one.entry.base - other.entry.base))
+      if (batch.checkpoint === number && batch.entry.base >= (batches.at(-1)?.entry.next ?? 0)) batches.push(batch);
     const indexedTo = batches.at(-1)?.entry.next ?? 0;
-    for (const batch of await this.#tail(partition)) {
+    const tail = [
+      ...checkpointed.map(({ entry, body }) => ({ entry, source: body ?? new Uint8Array(0) })),
+      ...(this.#journaled.get(partition) ?? []).filter(({ entry }) => (entry.checkpoint ?? 0) === number),
+    ];
+    for (const batch of tail) {
       if (batch.entry.base < indexedTo) continue;
       // After a failed write, the journal has other batches at the same offsets.
       while ((batches.at(-1)?.entry.next ?? 0) > batch.entry.base) batches.pop();
@@ -63,14 +75,12 @@ export class StoredBatches {
     return mismatch(entry, bytes, 0, crc32c) === null ? bytes : null;
   }
 
-  /** A checkpoint replaces the journal entries that carry another number than its own. */
-  async #tail(partition: PartitionId): Promise<StoredBatch[]> {
-    const checkpoint = decodeCheckpoint(await this.#whole(paths.checkpointPath(partition)), crc32c);
-    const { number = 0, batches = [] } = typeof checkpoint === 'string' ? {} : checkpoint;
-    return [
-      ...batches.map(({ entry, body }) => ({ entry, source: body ?? new Uint8Array(0) })),
-      ...(this.#journaled.get(partition) ?? []).filter(({ entry }) => (entry.checkpoint ?? 0) === number),
-    ];
+  async #readPacks(): Promise<void> {
+    for await (const { file: path, batches } of packsIn(this.#reader, this.#paths, crc32c))
+      for (const { entry, extent, at } of batches) {
+        if (!this.#packed.has(entry.partition)) this.#packed.set(entry.partition, []);
+        this.#packed.get(entry.partition)?.push({ entry, source: { path, at }, checkpoint: extent.checkpoint });
+      }
   }
 
   async #readJournal(): Promise<void> {

@@ -10,6 +10,8 @@ import {
   type JournalName,
   journalPath,
   parseJournalName,
+  parsePackName,
+  parseUnfinishedPack,
   RESERVE_PATH,
 } from '../../log/format/paths.ts';
 import { readHeader } from '../../log/format/write-group.ts';
@@ -59,6 +61,7 @@ function journalNames({ files, report }: Verification): JournalName[] {
   for (const { path } of files) {
     if (!path.startsWith(`${JOURNAL_FOLDER}/`) || path === RESERVE_PATH) continue;
     const base = path.slice(JOURNAL_FOLDER.length + 1);
+    if (parsePackName(base) !== null || parseUnfinishedPack(base) !== null) continue;
     const name = parseJournalName(base);
     if (name !== null) names.push(name);
     else if (base.endsWith('.damaged'))
@@ -66,7 +69,7 @@ function journalNames({ files, report }: Verification): JournalName[] {
         kind: 'damage',
         file: path,
         position: 0,
-        what: 'was quarantined by the node: it has damaged write groups',
+        what: `was quarantined by the node: it has ${base.includes('.pack') ? 'no intact directory' : 'damaged write groups'}`,
       });
     else report({ kind: 'note', file: path, position: 0, what: 'is not a journal file' });
   }

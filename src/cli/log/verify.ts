@@ -3,7 +3,7 @@
  * node; a running node's writes can cause false findings. The formats are defined in src/log.
  *
  * Verified by a checksum, a copy or a check for zeros: segments up to their last batch, segment indexes, manifests,
- * producer snapshots, node.json, and journal write groups with their padding.
+ * producer snapshots, node.json, packs, and journal write groups with their padding.
  *
  * Not verified, because they hold no live data: old contents of recycled journal files, and segment bytes that neither
  * the index nor the journal points to. If non-zero they count as `bytesUncovered`, with a note after a clean shutdown.
@@ -17,6 +17,7 @@ import { readChecked } from '../../model/checked-text.ts';
 import type { Crc32c } from '../../model/crc.ts';
 import type { PartitionId } from '../../model/ids.ts';
 import { FolderReader, type FoundFile, type LogFolder } from './files.ts';
+import { verifyPacks } from './packs.ts';
 import type { Verification } from './verification.ts';
 import { verifyJournal } from './verify-journal.ts';
 import { verifyPartition } from './verify-partition.ts';
@@ -85,8 +86,9 @@ export async function verifyFolder(options: VerifyOptions): Promise<VerifySummar
   };
   await verifyIdentity(verification);
   const journaled = await verifyJournal(verification);
-  for (const partition of partitionsOf(files, journaled.partitions))
-    await verifyPartition(verification, partition, journaled);
+  await verifyPacks(verification, journaled);
+  for (const [partition, own] of partitionsOf(files, journaled.partitions))
+    await verifyPartition({ ...verification, files: own }, partition, journaled);
   reportUnknownFiles(verification);
   return summary;
 }
@@ -98,15 +100,17 @@ async function verifyIdentity({ reader, files, report }: Verification): Promise<
   if (wrong !== null) report({ kind: 'damage', file: IDENTITY_FILE, position: 0, what: wrong });
 }
 
-/** Returns the partitions that have a folder or appear in the journal, sorted by id. */
-function partitionsOf(files: readonly FoundFile[], journaled: readonly PartitionId[]): PartitionId[] {
-  const partitions = new Set<PartitionId>(journaled);
-  for (const { path } of files) {
-    const [folder, name] = path.split('/');
+/** Returns the partitions that have a folder or appear in the journal, sorted by id, each with its files. */
+function partitionsOf(files: readonly FoundFile[], journaled: readonly PartitionId[]): [PartitionId, FoundFile[]][] {
+  const partitions = new Map(journaled.map((partition): [PartitionId, FoundFile[]] => [partition, []]));
+  for (const file of files) {
+    const [folder, name] = file.path.split('/');
     const partition = folder === PARTITIONS_FOLDER ? parsePartitionName(name ?? '') : null;
-    if (partition !== null) partitions.add(partition);
+    if (partition === null) continue;
+    if (!partitions.has(partition)) partitions.set(partition, []);
+    partitions.get(partition)?.push(file);
   }
-  return [...partitions].sort((one, other) => one - other);
+  return [...partitions].sort(([one], [other]) => one - other);
 }
 
 /** Reports files that belong to neither the journal nor a partition. */

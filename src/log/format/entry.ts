@@ -100,6 +100,7 @@ export const readEntryDurable = (bytes: Uint8Array, at: number): Offset => readI
 export const readEntryPosition = (bytes: Uint8Array, at: number): number => readUint32(bytes, at + 40);
 export const readEntryLength = (bytes: Uint8Array, at: number): number =>
   (((bytes[at + 44] ?? 0) >>> 4) << 24) | (readInt32(bytes, at + 44) & 0xff_ffff);
+export const readEntryEpoch = (bytes: Uint8Array, at: number): Epoch => readUint32(bytes, at + 52) as Epoch;
 export const readEntryFlags = (bytes: Uint8Array, at: number): number => (bytes[at + 44] ?? 0) & 0x0f;
 
 /** Decodes an entry whose checksum was already verified. */
@@ -114,7 +115,7 @@ export function readEntry(bytes: Uint8Array, at: number): Entry {
     position: readEntryPosition(bytes, at),
     length: readEntryLength(bytes, at),
     flags: readEntryFlags(bytes, at),
-    epoch: readUint32(bytes, at + 52) as Epoch,
+    epoch: readEntryEpoch(bytes, at),
     crc: readUint32(bytes, at + 56),
   };
   const checkpoint = readInt32(bytes, at) >>> 16;

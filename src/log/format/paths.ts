@@ -46,6 +46,34 @@ export function parseJournalName(name: string): JournalName | null {
   return shard === undefined || sequence === undefined ? null : { shard: Number(shard), sequence: Number(sequence) };
 }
 
+export interface PackName {
+  /** The shard that wrote the pack, and the node's number of shards at the time. */
+  readonly shard: number;
+  readonly shards: number;
+  readonly sequence: number;
+  /** Number of rows in its directory. */
+  readonly rows: number;
+}
+
+/** Packs are in the journal's folder. */
+export const packFileName = ({ shard, shards, sequence, rows }: PackName): string =>
+  `${shard}of${shards}-${sequence}-${rows}.pack`;
+export const unfinishedPackPath = (shard: number): string => `${JOURNAL_FOLDER}/${shard}.pack.new`;
+
+/** Returns null if `name` is not a pack. */
+export function parsePackName(name: string): PackName | null {
+  const match = /^(0|[1-9]\d{0,4})of([1-9]\d{0,4})-([1-9]\d{0,14})-([1-9]\d{0,6})\.pack$/.exec(name);
+  if (match === null) return null;
+  const [shard = 0, shards = 0, sequence = 0, rows = 0] = match.slice(1).map(Number);
+  return { shard, shards, sequence, rows };
+}
+
+/** Returns the shard that was writing the pack, or null if `name` is not an unfinished one. */
+export function parseUnfinishedPack(name: string): number | null {
+  const [, shard] = /^(0|[1-9]\d{0,4})\.pack\.new$/.exec(name) ?? [];
+  return shard === undefined ? null : Number(shard);
+}
+
 /** Returns null if `name` is not a partition directory. */
 export function parsePartitionName(name: string): PartitionId | null {
   return /^(0|[1-9]\d{0,14})$/.test(name) ? id(Number(name)) : null;

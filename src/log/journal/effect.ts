@@ -50,6 +50,8 @@ export type JournalEffect<Client> =
   | { readonly kind: 'replaced' }
   /** Ask the partition to flush to its segments up to `upTo` and cache at most `keepBytes`, then call `flushed`. */
   | { readonly kind: 'flush'; readonly partition: PartitionId; readonly upTo: Offset; readonly keepBytes: number }
+  /** Offer these partitions a pack instead of a flush, then call `packEnded`. */
+  | { readonly kind: 'pack'; readonly partitions: readonly PartitionId[] }
   /** All writes are durable, and the journal is paused until `release`. */
   | { readonly kind: 'held' }
   /** Delete a file that is neither needed nor reusable. */

@@ -35,6 +35,8 @@ interface JournalFile {
   writtenTo?: number;
   /** Size of `needs` when the file was retired. */
   partitions?: number;
+  /** While a file is being packed, its partitions are not asked to flush. Afterwards, those that remain are. */
+  packing?: 'running' | 'over';
 }
 
 /** A partition's valid data in a file: batches up to offset `upTo`, in groups numbered below `behind`. */
@@ -92,6 +94,9 @@ export class JournalFiles {
   #preparing: Preparation | null = null;
   #ready: Preparation | null = null;
   readonly #flushRequests = new Map<PartitionId, Offset>();
+  /** A retired file with at least this many partitions is packed. 0 turns that off. */
+  packPartitionsMin = 0;
+  #isPacking = false;
 
   constructor(shard: number, bytesMax: number, filesMax: number, nextSequence: number) {
     this.#shard = shard;
@@ -300,6 +305,7 @@ export class JournalFiles {
     const requests: [PartitionId, Offset][] = [];
     const most = (urgent ? undefined : FLUSHES_MAX[this.#retired.length]) ?? URGENT_FLUSHES_MAX;
     for (const file of this.#retired) {
+      if (file.packing === 'running' || this.#awaitsPack(file)) continue;
       for (const partition of file.needs.keys()) {
         if (this.#flushRequests.size >= most) return requests;
         if (this.#flushRequests.has(partition)) continue;
@@ -309,6 +315,32 @@ export class JournalFiles {
       }
     }
     return requests;
+  }
+
+  #awaitsPack({ packing, partitions = 0 }: JournalFile): boolean {
+    return packing === undefined && this.packPartitionsMin > 0 && partitions >= this.packPartitionsMin;
+  }
+
+  /**
+   * Starts a pack if a retired file has enough partitions. Unless it is urgent, it waits for a second file, which halves
+   * the number of extents. Returns the partitions to offer it to, in ascending order, or null.
+   */
+  toPack(urgent: boolean): readonly PartitionId[] | null {
+    const first = this.#isPacking ? undefined : this.#retired.find((file) => this.#awaitsPack(file));
+    const mayWait = !urgent && first?.keep === 'recycle' && this.#retired.length < Math.min(2, this.#filesMax - 2);
+    if (first === undefined || mayWait) return null;
+    this.#isPacking = true;
+    const partitions = new Set<PartitionId>();
+    for (const file of this.#retired) {
+      file.packing = file.packing === 'over' ? 'over' : 'running';
+      for (const partition of file.needs.keys()) if (!this.#flushRequests.has(partition)) partitions.add(partition);
+    }
+    return [...partitions].sort((a, b) => a - b);
+  }
+
+  packEnded(): void {
+    this.#isPacking = false;
+    for (const file of this.#retired) if (file.packing === 'running') file.packing = 'over';
   }
 
   /** The partition's end offset across all retired files. Flushing them together saves several fsyncs per file. */

@@ -382,6 +382,18 @@ export class Journal<Client> {
     this.advance();
   }
 
+  /** The partitions that were not packed are now asked to flush. */
+  packEnded(): void {
+    this.files.packEnded();
+    this.#reuse.advance();
+    this.advance();
+  }
+
+  /** The tail cache that a partition may keep after a flush. */
+  get keepBytes(): number {
+    return this.#reuse.keepBytes;
+  }
+
   /** Forces partitions to flush because memory is short. */
   forceFlush(): void {
     this.#flushForced = this.files.old === 0;
@@ -460,6 +472,12 @@ class JournalReuse<Client> {
 
   forceFlush(): void {
     this.#lowMemory = true;
+    this.#askToPack();
+  }
+
+  #askToPack(): void {
+    const partitions = this.#files.toPack(this.#lowMemory);
+    if (partitions !== null) this.#outbox.push({ kind: 'pack', partitions });
   }
 
   /** Repeats all outstanding flush requests. */
@@ -468,9 +486,14 @@ class JournalReuse<Client> {
     this.#askToFlush();
   }
 
+  get keepBytes(): number {
+    return this.#lowMemory ? 0 : this.#files.keepBytes;
+  }
+
   #askToFlush(): void {
     if (this.#files.old === 0) this.#lowMemory = false;
-    const keepBytes = this.#lowMemory ? 0 : this.#files.keepBytes;
+    const { keepBytes } = this;
+    this.#askToPack();
     for (const [partition, upTo] of this.#files.toFlush(this.#lowMemory))
       this.#outbox.push({ kind: 'flush', partition, upTo, keepBytes });
   }

@@ -58,13 +58,14 @@ export class Chunk {
   /**
    * @param memory whole blocks, including a spare one for {@link copyOfLastBlock}.
    * @param prefix the segment's partial tail block; empty for a chunk without memory.
+   * @param from file position of its first batch.
    */
-  constructor(segment: Segment, memory: Memory, first: Offset, prefix: Uint8Array) {
+  constructor(segment: Segment, memory: Memory, first: Offset, prefix: Uint8Array, from = segment.bytes) {
     this.segment = segment;
     this.memory = memory;
-    this.start = floorBlock(segment.bytes);
-    this.#from = segment.bytes;
-    this.used = segment.bytes;
+    this.start = floorBlock(from);
+    this.#from = from;
+    this.used = from;
     this.first = first;
     this.next = first;
     memory.bytes.set(prefix);
@@ -80,6 +81,15 @@ export class Chunk {
     return this.#isClosed ? 0 : this.start + this.memory.bytes.length - BLOCK_BYTES - this.used;
   }
 
+  /** The bytes of the first block that precede the chunk's batches. */
+  get prefix(): Uint8Array {
+    return this.memory.bytes.subarray(0, this.#from - this.start);
+  }
+
+  get spareBlock(): Uint8Array {
+    return this.memory.bytes.subarray(this.memory.bytes.length - BLOCK_BYTES);
+  }
+
   /** The partial tail block, which the next chunk starts with. */
   get lastBlock(): Uint8Array {
     return this.memory.bytes.subarray(floorBlock(this.used) - this.start, this.used - this.start);
@@ -90,8 +100,7 @@ export class Chunk {
    * Only one such write may be in flight.
    */
   copyOfLastBlock(): Uint8Array {
-    const spare = this.memory.bytes.subarray(this.memory.bytes.length - BLOCK_BYTES);
-    const { lastBlock } = this;
+    const { lastBlock, spareBlock: spare } = this;
     spare.set(lastBlock);
     return spare.fill(0, lastBlock.length);
   }

@@ -165,6 +165,12 @@ export class Flushing {
     return segments.length === 1 || isSealed(segments[segments.length - 2] as Segment);
   }
 
+  /** Whether batches are due to be written to a segment, for which any packed ones must be loaded first. */
+  get wantsSegments(): boolean {
+    const segment = this.isIdle ? undefined : this.#firstUnindexed();
+    return segment !== undefined && (this.#log.direct.next !== null || this.#isWanted(segment));
+  }
+
   /** Returns the next segment write, or null. */
   nextWrite(): Work | null {
     // The manifest's clean flag must be cleared before the first write.
@@ -192,6 +198,7 @@ export class Flushing {
 
   /** Direct batches go first, because producers are waiting for them. */
   #segmentToWrite(): Segment | null {
+    if (this.#log.packState !== 'none') return null;
     const direct = this.#log.direct.next;
     const unsealed = this.#log.unsealed();
     const first = unsealed[0];
@@ -213,7 +220,7 @@ export class Flushing {
   /** The next index write or fsync for the oldest segment being flushed. */
   #nextOfFlush(): Work | null {
     const segment = this.#firstUnindexed();
-    if (segment === undefined || !this.#isWanted(segment)) return null;
+    if (segment === undefined || this.#log.packState !== 'none' || !this.#isWanted(segment)) return null;
     const indexWork = this.#indexWork(segment);
     if (indexWork !== null) return indexWork;
     if (segment.synced === segment.written || segment.written < this.#target(segment)) return null;
@@ -305,8 +312,13 @@ export class Flushing {
     return { kind: 'sync', segment, syncedTo: segment.written, era: this.#log.writeEpoch, attempt: this.#attempt };
   }
 
-  /** Builds an index write for the batches that are committed and fsynced. */
+  /**
+   * Builds an index write for the batches that are committed and fsynced. Packed batches get a write of their own, so
+   * that after a torn one either the packs or the journal have all of its batches.
+   */
   #indexWork(segment: Segment): Work | null {
+    const { packedTo, highWatermark } = this.#log;
+    const limit = segment.indexedTo < packedTo ? packedTo : highWatermark;
     const parts: Uint8Array[] = [];
     let count = 0;
     let indexedTo = segment.indexedTo;
@@ -314,7 +326,7 @@ export class Flushing {
       if (chunk.segment !== segment || chunk.next <= segment.indexedTo) continue;
       const from = chunk.indexOf(segment.indexedTo);
       let to = from;
-      while (to < chunk.count && chunk.nextAt(to) <= this.#log.highWatermark && chunk.endAt(to) <= segment.synced) to++;
+      while (to < chunk.count && chunk.nextAt(to) <= limit && chunk.endAt(to) <= segment.synced) to++;
       if (to === from) break;
       parts.push(chunk.entries.slice(from * ENTRY_BYTES, to * ENTRY_BYTES));
       count += to - from;

@@ -20,7 +20,7 @@ import { isSealed, openSegment, type Segment } from './segment.ts';
 import { isFarFuture, noteAppended } from './segment-age.ts';
 
 /** Chunks start small, so that quiet partitions use little memory, and then double. */
-const CHUNK_BYTES_FIRST = 16 * KIB;
+export const CHUNK_BYTES_FIRST = 16 * KIB;
 const CHUNK_BYTES_MAX = 2 * MIB;
 /** Tail cache size until the journal assigns one. */
 const CACHE_BYTES_FIRST = 4 * MIB;
@@ -85,6 +85,17 @@ export class PartitionLog {
    * appends.
    */
   movedTo = 0 as Offset;
+  /**
+   * `packed`: the batches from the indexed offset to `packedTo` are in packs, and their chunks can be evicted. A chunk
+   * may then lack the earlier bytes of its first block, so nothing is written to the segments. `loading`: all of that is
+   * being brought back for a merge. See packing.ts.
+   */
+  packState: 'none' | 'packed' | 'loading' = 'none';
+  packedTo = 0 as Offset;
+  /** The offset and segment position of the first packed batch, and the checkpoint number of the extents. */
+  packedBase = 0 as Offset;
+  packedFrom = 0;
+  packedIn = 0;
   /** Whether a producer state file exists. */
   keepsProducers = false;
   /**
@@ -238,7 +249,8 @@ export class PartitionLog {
     const fits = last?.segment === segment && !last.entriesOnly;
     // The saved tail block is stale if replay has since added direct batches.
     const known = this.#tailBlock?.end === segment.bytes ? this.#tailBlock.bytes : null;
-    const tailBlock = segment.bytes % BLOCK_BYTES === 0 ? NO_BYTES : fits ? last.lastBlock : known;
+    const isNeeded = segment.bytes % BLOCK_BYTES !== 0 && this.packState === 'none';
+    const tailBlock = !isNeeded ? NO_BYTES : fits ? last.lastBlock : known;
     if (tailBlock === null) return TAIL_BLOCK_NEEDED;
     const chunk = this.openChunk(segment, length, tailBlock);
     // Keep the tail block if allocation failed, so that the retry need not read it again.
@@ -247,7 +259,7 @@ export class PartitionLog {
   }
 
   openChunk(segment: Segment, length: number, tailBlock: Uint8Array): Chunk | null {
-    const least = ceilBlock(tailBlock.length + length) + BLOCK_BYTES;
+    const least = ceilBlock((segment.bytes % BLOCK_BYTES) + length) + BLOCK_BYTES;
     // The last chunk cannot be evicted, so it must not exceed the cache limit.
     const most = Math.max(CHUNK_BYTES_FIRST, floorBlock(Math.min(this.cacheBytesMax, CHUNK_BYTES_MAX)));
     this.#chunkBytes = Math.min(this.chunks.length > 0 ? 2 * this.#chunkBytes : this.#chunkBytes, most);
@@ -316,13 +328,13 @@ export class PartitionLog {
   /** Advances the durable offset, and the high watermark according to the topic's durability. Neither moves back. */
   advanceHighWatermark(): void {
     const { syncedTo, writtenTo } = this.direct;
-    const indexedTo = this.indexedTo();
-    const durable = Math.max(indexedTo, Math.min(this.journalDurable, syncedTo ?? this.logEndOffset)) as Offset;
+    const flushedTo = this.flushedTo();
+    const durable = Math.max(flushedTo, Math.min(this.journalDurable, syncedTo ?? this.logEndOffset)) as Offset;
     if (durable > this.durable) this.durable = durable;
     const written = Math.min(this.journalWritten, writtenTo ?? this.logEndOffset);
     const guaranteed = this.settings.durability === 'fsync' ? this.durable : written;
     this.stored = Math.max(this.stored, guaranteed, this.durable) as Offset;
-    this.#raiseHighWatermark(indexedTo);
+    this.#raiseHighWatermark(flushedTo);
   }
 
   /** Records that a quorum has committed the batches below `offset`. They become visible once they are stored here. */
@@ -332,9 +344,9 @@ export class PartitionLog {
     this.#raiseHighWatermark(0);
   }
 
-  /** Only committed batches are ever indexed. */
-  #raiseHighWatermark(indexedTo: number): void {
-    const committed = this.replicated ? Math.max(this.#committedByQuorum, indexedTo) : this.stored;
+  /** Only committed batches are ever indexed or packed. */
+  #raiseHighWatermark(flushedTo: number): void {
+    const committed = this.replicated ? Math.max(this.#committedByQuorum, flushedTo) : this.stored;
     this.highWatermark = Math.max(this.highWatermark, Math.min(this.stored, committed)) as Offset;
   }
 
@@ -355,7 +367,7 @@ export class PartitionLog {
     this.journalDurable = this.logEndOffset;
   }
 
-  /** Offset below which all batches are fsynced and indexed, and no longer need the journal. */
+  /** Offset below which all batches are fsynced and indexed in their segments. */
   indexedTo(): Offset {
     let to = this.logEndOffset;
     for (let index = this.segments.length - 1; index >= 0; index--) {
@@ -364,6 +376,11 @@ export class PartitionLog {
       to = Math.min(to, segment.indexedTo) as Offset;
     }
     return to;
+  }
+
+  /** Offset below which all batches are indexed or packed, and no longer need the journal. */
+  flushedTo(): Offset {
+    return Math.max(this.indexedTo(), this.packedTo) as Offset;
   }
 
   /** The trailing segments that are still open or not fully indexed. */
@@ -388,7 +405,7 @@ export class PartitionLog {
 
   /** Removes the batches from `offset` on. They must be unindexed, and therefore in memory. */
   truncate(offset: Offset): void {
-    assert(this.indexedTo() <= offset, 'cannot truncate indexed batches');
+    assert(this.flushedTo() <= offset, 'cannot truncate flushed batches');
     while (this.logEndOffset > offset) {
       const chunk = this.chunks.at(-1);
       const segment = this.active;
@@ -453,8 +470,9 @@ export class PartitionLog {
     this.evict(0);
     const last = this.chunks[0];
     if (!expectAppends) this.#tailBlock = null;
-    if (!this.inMemory && this.chunks.length === 1 && last !== undefined && last.next <= this.indexedTo()) {
-      if (expectAppends) this.#tailBlock = { end: last.used, bytes: last.lastBlock.slice() };
+    if (!this.inMemory && this.chunks.length === 1 && last !== undefined && this.#isOnDisk(last)) {
+      if (expectAppends && this.packState === 'none')
+        this.#tailBlock = { end: last.used, bytes: last.lastBlock.slice() };
       this.dropFirstChunk();
     }
     if (this.chunks.length === 0) this.#chunkBytes = CHUNK_BYTES_FIRST;
@@ -478,8 +496,12 @@ export class PartitionLog {
     this.chunks.shift()?.memory.release();
   }
 
-  /** A chunk can be evicted once it is fully indexed, unless it is the last. */
+  /** A chunk can be evicted once it is fully indexed or packed, unless it is the last. */
   #evictable(chunk: Chunk): boolean {
-    return chunk !== this.chunks.at(-1) && chunk.next <= chunk.segment.indexedTo;
+    return chunk !== this.chunks.at(-1) && this.#isOnDisk(chunk);
+  }
+
+  #isOnDisk({ next, segment }: Chunk): boolean {
+    return next <= segment.indexedTo || (this.packState === 'packed' && next <= this.packedTo);
   }
 }

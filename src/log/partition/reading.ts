@@ -12,7 +12,9 @@ export type Located =
   /** The batches `from` to `to` (exclusive) of the chunk. */
   | { readonly kind: 'chunk'; readonly chunk: Chunk; readonly from: number; readonly to: number }
   /** The offset must be read from disk through the segment index. */
-  | { readonly kind: 'segment'; readonly segment: Segment };
+  | { readonly kind: 'segment'; readonly segment: Segment }
+  /** The offset must be read from the journal's packs. */
+  | { readonly kind: 'packed' };
 
 /** Locates `offset` in memory or on disk, for a consumer that may see offsets below `upTo`. */
 export function locate(
@@ -35,7 +37,20 @@ export function locate(
     return ok(chunk === null ? { kind: 'end' } : choose(log, chunk, offset, bytesMax, upTo));
   }
   const segment = segmentOf(log, offset);
-  return segment === null ? damagedFault(offset, nextBase(log, offset)) : ok({ kind: 'segment', segment });
+  if (segment === null) return damagedFault(offset, nextBase(log, offset));
+  return ok(offset >= segment.indexedTo && offset < log.packedTo ? { kind: 'packed' } : { kind: 'segment', segment });
+}
+
+/** Locates `offset` in a chunk that was read from the packs. */
+export function locateIn(
+  log: PartitionLog,
+  chunk: Chunk,
+  offset: Offset,
+  bytesMax: number,
+  upTo: Offset,
+): Result<Located> {
+  const damage = damageAt(log, offset);
+  return damage === null ? ok(choose(log, chunk, offset, bytesMax, upTo)) : damagedFault(damage[0], damage[1]);
 }
 
 /** End of a gap between segments. Such a gap is reported as damage, or consumers would retry it forever. */
@@ -145,9 +160,14 @@ export function segmentOfTime(log: PartitionLog, timestamp: number, from: Offset
   return log.segments.find((segment) => segment.end > from && segment.maxTimestamp >= timestamp) ?? null;
 }
 
-/** Base offset of the first batch in memory, of `segment` and committed, with a record of `timestamp` or later. */
-export function timeInChunks(log: PartitionLog, segment: Segment, timestamp: number): Offset | null {
-  for (const chunk of log.chunks) {
+/** Base offset of the first batch in these chunks, of `segment` and committed, with a record of `timestamp` or later. */
+export function timeInChunks(
+  log: PartitionLog,
+  chunks: readonly Chunk[],
+  segment: Segment,
+  timestamp: number,
+): Offset | null {
+  for (const chunk of chunks) {
     if (chunk.segment !== segment) continue;
     const index = findTime(chunk.entries, chunk.count, timestamp, chunk.indexOf(log.logStartOffset));
     if (index < chunk.count) return chunk.nextAt(index) <= log.highWatermark ? chunk.baseAt(index) : null;
@@ -155,13 +175,13 @@ export function timeInChunks(log: PartitionLog, segment: Segment, timestamp: num
   return null;
 }
 
-/** The largest timestamp visible to consumers, or -1. For a partly visible segment, only its cached batches count. */
-export function newestTime(log: PartitionLog): number {
+/** The largest timestamp visible to consumers, or -1. For a partly visible segment, only the batches in `chunks` count. */
+export function newestTime(log: PartitionLog, chunks: readonly Chunk[] = log.chunks): number {
   let newest = -1;
   for (const segment of log.segments)
     if (segment.base >= log.logStartOffset && segment.end <= log.highWatermark)
       newest = Math.max(newest, segment.maxTimestamp);
-  for (const chunk of log.chunks)
+  for (const chunk of chunks)
     for (
       let index = chunk.indexOf(log.logStartOffset);
       index < chunk.count && chunk.nextAt(index) <= log.highWatermark;

@@ -1,5 +1,5 @@
 /**
- * Rebuilds a partition's log from its manifest, the last segment's index and the journal, distinguishing torn tails
+ * Rebuilds a partition's log from its manifest, the last segment's index, the packs and the journal, distinguishing torn tails
  * from damage. The same code runs after an actor, thread or process crash.
  */
 
@@ -88,7 +88,7 @@ export function sealLost(log: PartitionLog, segment: Segment, end: Offset, segme
 export function finishRecovery(log: PartitionLog, now: number, lostFrom = log.logEndOffset): void {
   const { active } = log;
   log.hasUnsavedAges = estimateAges(log.segments, now);
-  log.durable = Math.min(log.durable, Math.max(lostFrom, log.indexedTo())) as Offset;
+  log.durable = Math.min(log.durable, Math.max(lostFrom, log.flushedTo())) as Offset;
   log.journalDurable = Math.min(log.journalDurable, log.durable) as Offset;
   log.journalWritten = log.journalDurable;
   // Roll instead of appending to a damaged block.
@@ -134,16 +134,16 @@ export class Replay {
   }
 
   /**
-   * Whether to replay this entry from journal `file`. False if it is already indexed, was discarded, or follows a torn
+   * Whether to replay this entry from journal `file`. False if it is already flushed, was discarded, or follows a torn
    * batch.
    */
   wants(entry: Entry, file: string): boolean {
     assert(entry.partition === this.#log.partition, 'the journal entry belongs to another partition');
-    if (!this.#log.segments.some(({ created }) => created)) {
+    if (this.#log.packedTo === 0 && !this.#log.segments.some(({ created }) => created)) {
       if (entry.next <= this.#log.logStartOffset) return false;
       if (entry.base <= this.#log.logStartOffset) this.#beginAt(entry.base);
     }
-    const indexedTo = this.#log.indexedTo();
+    const indexedTo = this.#log.flushedTo();
     if (entry.base < this.#log.logEndOffset && this.#log.logEndOffset > indexedTo)
       this.#supersede(Math.max(entry.base, indexedTo) as Offset);
     // Indexed data ends on a batch boundary. A batch that straddles it was discarded, along with its successors.

@@ -7,7 +7,7 @@ import type { TopicSettings } from '../topic.ts';
 import type { Impairment } from './health.ts';
 
 /** The newest set of formats that this release understands. A format is written once every node reports its level. */
-export const FEATURE_LEVEL = 5;
+export const FEATURE_LEVEL = 6;
 /** From this level on, nodes keep share sessions and serve `__consumer_offsets` for the clients of other nodes. */
 export const KAFKA_ACTORS_LEVEL = 2;
 export const REPLICAS_MAX = 5;

@@ -5,6 +5,7 @@ import type { TopicSettings } from '../../model/topic.ts';
 import { SimulatedCluster, type Task } from './cluster.ts';
 import { chooseFaults, injectFaults, isPartial, type SimulatedFault } from './faults.ts';
 import { checkLiveness } from './liveness.ts';
+import { usesPacks, withPacks } from './packs.ts';
 import { PartitionWorkload } from './partition-workload.ts';
 
 export interface ClusterSimulationOptions {
@@ -13,6 +14,8 @@ export interface ClusterSimulationOptions {
   readonly durationMs?: number;
   /** Default: a random subset. */
   readonly faults?: readonly SimulatedFault[];
+  /** Whether the nodes flush into packs. Default: for even seeds. */
+  readonly packs?: boolean | undefined;
   readonly trace?: (line: string) => void;
 }
 
@@ -46,10 +49,13 @@ export function simulateCluster({
   seed,
   durationMs = 30_000,
   faults: given,
+  packs,
   trace,
 }: ClusterSimulationOptions): ClusterSimulationResult {
   const workloads: PartitionWorkload[] = [];
-  const cluster = new SimulatedCluster({ seed, trace, adjustInit: (init) => noteUncleanRecoveries(init, workloads) });
+  const adjustInit = (init: NodeInit): NodeInit =>
+    noteUncleanRecoveries(usesPacks(seed, packs) ? withPacks(init, seed) : init, workloads);
+  const cluster = new SimulatedCluster({ seed, trace, adjustInit });
   const { clock, random } = cluster.world;
   const chosen = given ?? chooseFaults(random);
   const faults: Record<string, number> = {};

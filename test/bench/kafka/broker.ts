@@ -4,6 +4,7 @@ import { join } from 'node:path';
 import { connect } from '../../../src/client/index.ts';
 import { createTopics } from '../../../src/protocols/kafka/calls/create-topics.ts';
 import { deleteTopics } from '../../../src/protocols/kafka/calls/delete-topics.ts';
+import { listOffsets } from '../../../src/protocols/kafka/calls/list-offsets.ts';
 import { metadata } from '../../../src/protocols/kafka/calls/metadata.ts';
 import { saslAuthenticate } from '../../../src/protocols/kafka/calls/sasl-authenticate.ts';
 import { saslHandshake } from '../../../src/protocols/kafka/calls/sasl-handshake.ts';
@@ -18,6 +19,7 @@ export type BrokerName = 'callboard' | 'kafka' | 'ceiling';
 const CEILING = join(import.meta.dirname, 'ceiling.ts');
 
 const POLL_MS = 5;
+const TOPICS_AT_ONCE = 25;
 /** Request timeout, so that a hung broker does not block the remaining series. */
 const RESPONSE_MS_MAX = 60_000;
 /** The defaults of kafka-run-class.sh and kafka-server-start.sh. */
@@ -153,6 +155,29 @@ export class Broker extends ServerProcess<BrokerName> {
       if (performance.now() > deadline) throw new Error(`${this.name}: ${name} got no leaders`);
       await new Promise((resolve) => setTimeout(resolve, POLL_MS));
     }
+  }
+
+  async createTopics(
+    names: readonly string[],
+    partitions: number,
+    settings: Readonly<Record<string, string>>,
+  ): Promise<void> {
+    for (let at = 0; at < names.length; at += TOPICS_AT_ONCE)
+      await Promise.all(
+        names.slice(at, at + TOPICS_AT_ONCE).map((name) => this.createTopic(name, partitions, settings)),
+      );
+  }
+
+  /** Whether every partition of these topics tells its end offset, for which it must have recovered. */
+  async serves(names: readonly string[], count: number): Promise<boolean> {
+    const partitions = Array.from({ length: count }, (_, partitionIndex) => {
+      return { partitionIndex, currentLeaderEpoch: -1, timestamp: -1 };
+    });
+    const topics = names.map((name) => ({ name, partitions }));
+    const wire = await this.#connect();
+    const asked = wire.request(listOffsets, 1, { replicaId: -1, isolationLevel: 0, topics, timeoutMs: 0 });
+    const response = await inTime(wire, asked);
+    return response?.topics.every((one) => one.partitions.every(({ errorCode }) => errorCode === 0)) === true;
   }
 
   async deleteTopic(name: string): Promise<void> {

@@ -114,11 +114,12 @@ export async function consume(language: Language, load: Load): Promise<Figures> 
   return await measured(load, [tools.performance, what], pattern, recordsPerSecond);
 }
 
-/** 400 connections each send one record at a time. */
-export async function sendSynchronously(load: Load): Promise<Figures> {
+/** 400 connections each send one record at a time. With `isConsumed`, a consumer group reads along. */
+export async function sendSynchronously(load: Load, isConsumed = false): Promise<Figures> {
   const { tools, broker, topic: topics, partitions, bytes: size, records } = load;
   const args = goFlags({ broker: broker.address, topics, partitions, size, records });
   if (broker.hasAccounts) args.push(...goFlags(ACCOUNT), '-idempotent');
+  if (isConsumed) args.push('-consume');
   const figures = await measured(load, [tools.senders, args], /^(\d+) messages\/s/m, (text) => ({
     achieved: Number(text),
   }));

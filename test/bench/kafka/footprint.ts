@@ -1,6 +1,6 @@
 /** Start-up time, crash recovery time and memory use, compared with Kafka. */
 import { Broker, type BrokerName, type BrokerOptions } from './broker.ts';
-import { type Figures, produce, produceForever } from './clients.ts';
+import { type Figures, produce, produceForever, sendSynchronously } from './clients.ts';
 import { atMost, FSYNC, KAFKA, type Side, type Target } from './series.ts';
 
 export interface Footprint {
@@ -37,6 +37,14 @@ export function allFootprints(share: number): Footprint[] {
       roundsMax: 3,
       seconds: 10 + 30 * share,
       take: (name, options) => withBroker(name, options, (broker) => startAfterCrash(broker, options, gigabytes)),
+    },
+    {
+      name: 'start after kill -9 with 10,000 busy partitions, until all serve',
+      sides,
+      targets: [atMost('startMs', 0.2)],
+      roundsMax: 3,
+      seconds: 150,
+      take: (name, options) => withBroker(name, options, (broker) => startManyAfterCrash(broker, options)),
     },
     {
       name: 'memory at rest, 10 s after the start',
@@ -95,4 +103,18 @@ async function startAfterCrash(broker: Broker, options: BrokerOptions, gigabytes
   end();
   const startMs = await broker.start('filled');
   return { startMs, ...(rssPeak === undefined ? {} : { rssPeak }) };
+}
+
+/** The records fill half of the packs that a shard may have, which is what a crash finds on average. */
+async function startManyAfterCrash(broker: Broker, { tools }: BrokerOptions): Promise<Figures> {
+  const names = Array.from({ length: 1_000 }, (_, index) => `busy-${index}`);
+  const partitions = 10;
+  await broker.start();
+  await broker.createTopics(names, partitions, {});
+  await sendSynchronously({ tools, broker, topic: names.join(), partitions, bytes: 1024, records: 500_000 });
+  await broker.stop('SIGKILL');
+  const begin = performance.now();
+  await broker.start();
+  while (!(await broker.serves(names, partitions))) await new Promise((resolve) => setTimeout(resolve, 100));
+  return { startMs: performance.now() - begin };
 }

@@ -123,12 +123,12 @@ async function withRetry(
   }
 }
 
-/** Creates the topics of a run, and fills them if the series reads. */
+/** Creates the topic of a run, and fills it if the series reads. */
 async function prepare(series: Series, side: Side, broker: Broker, { tools }: BrokerOptions): Promise<Load> {
-  const names = Array.from({ length: side.topics ?? 1 }, () => `bench-${process.pid}-${topics++}`);
-  for (const name of names) await broker.createTopic(name, series.partitions, side.settings);
+  const topic = `bench-${process.pid}-${topics++}`;
+  await broker.createTopic(topic, series.partitions, side.settings);
   const records = Math.round(series.records * (side.part ?? 1));
-  const load = { ...series, records, tools, broker, topic: names.join(',') };
+  const load = { ...series, records, tools, broker, topic };
   if (series.filled === 'once' || series.filled === 'each') await fillEvenly(load);
   return load;
 }

@@ -22,8 +22,6 @@ export interface Side {
   readonly flags?: readonly string[];
   /** For a side with `flags`: synchronous senders log in and are idempotent. */
   readonly hasAccounts?: boolean;
-  /** Number of topics, for a side with `flags`. Default 1. */
-  readonly topics?: number;
 }
 
 /** A bound on the ratio of medians, `of` divided by `against`. */
@@ -176,8 +174,6 @@ const manyPartitions: Series = {
   seconds: 6,
 };
 
-const FEW_TOPICS: Side = { ...FSYNC, label: '10 topics', flags: [], topics: 10 };
-const MANY_TOPICS: Side = { ...FSYNC, label: '1,000 topics', flags: [], topics: 1_000 };
 const WITH_ACCOUNTS: Side = { ...FSYNC, label: 'accounts and idempotence', flags: [], hasAccounts: true };
 const ONE_SHARD: Side = { ...FSYNC, label: 'one shard', flags: ['--shards=1'] };
 const TWO_SHARDS: Side = { ...FSYNC, label: 'two shards', flags: ['--shards=2'] };
@@ -193,10 +189,11 @@ const synchronous: readonly Series[] = [
   },
   {
     ...senders,
-    name: '400 synchronous senders, topics of 10 partitions',
-    partitions: 10,
-    sides: [MANY_TOPICS, FEW_TOPICS],
-    targets: [atLeast('achieved', 0.8, MANY_TOPICS, FEW_TOPICS)],
+    name: '400 synchronous senders and a consumer group, 200 partitions',
+    partitions: 200,
+    run: (load) => sendSynchronously(load, true),
+    sides: [FSYNC, KAFKA],
+    targets: [atLeast('achieved', 1.2)],
   },
   {
     ...senders,

@@ -1,10 +1,12 @@
 /** Runs one seed of a workload on three simulated nodes: set-up, a calm start, faults, recovery and the final checks. */
+
 import { hash } from 'node:crypto';
 import type { NodeInit } from '../../../actors/node.ts';
 import type { Settings } from '../../../src/settings.ts';
 import { SimulatedCluster, type Task } from '../../../src/testing/simulation/cluster.ts';
 import { chooseFaults, injectFaults } from '../../../src/testing/simulation/faults.ts';
 import type { SimulatedListener } from '../../../src/testing/simulation/node.ts';
+import { usesPacks, withPacks } from '../../../src/testing/simulation/packs.ts';
 import type { SimulationResult } from '../simulation.ts';
 import { CLIENT_HOST, RECOVERY_MS_MAX, Run } from './run.ts';
 
@@ -34,7 +36,11 @@ type Count = (fault: (typeof OWN_FAULTS)[number], where: string) => void;
 
 export function simulateWorkload(
   workload: ClusterWorkload,
-  { seed, trace }: { readonly seed: number; readonly trace?: (line: string) => void },
+  {
+    seed,
+    packs,
+    trace,
+  }: { readonly seed: number; readonly packs?: boolean | undefined; readonly trace?: (line: string) => void },
 ): SimulationResult {
   const { settings = {}, listeners = [] } = workload;
   const faults: Record<string, number> = {};
@@ -48,7 +54,8 @@ export function simulateWorkload(
     count('crash point', point);
     throw new Error(`injected crash before ${point}`);
   };
-  const adjustInit = (init: NodeInit): NodeInit => withCrashPoints(init, reachPoint);
+  const adjustInit = (init: NodeInit): NodeInit =>
+    withCrashPoints(usesPacks(seed, packs) ? withPacks(init, seed) : init, reachPoint);
   const cluster: SimulatedCluster = new SimulatedCluster({ seed, trace, settings, listeners, adjustInit });
   const run: Run = new Run(cluster);
   const chosen = [...new Set(['process crash', ...chooseFaults(run.random)] as const)];

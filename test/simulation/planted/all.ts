@@ -3,6 +3,7 @@ import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { bugs, type PlantedBug } from './bugs.ts';
 import { clusterBugs } from './cluster-bugs.ts';
+import { packBugs } from './pack-bugs.ts';
 import { protocolBugs } from './protocol-bugs.ts';
 import { queueBugs } from './queue-bugs.ts';
 import { raftBugs } from './raft-bugs.ts';
@@ -10,6 +11,7 @@ import { rightsBugs } from './rights-bugs.ts';
 
 export const PLANTED_BUGS: readonly PlantedBug[] = [
   ...bugs,
+  ...packBugs,
   ...queueBugs,
   ...rightsBugs,
   ...clusterBugs,

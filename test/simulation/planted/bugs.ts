@@ -55,8 +55,8 @@ export const bugs: readonly PlantedBug[] = [
   {
     name: 'entry not bound to its partition',
     file: 'actors/journal/recovery.ts',
-    old: 'if (batch.entry.partition === partition) batches.push(batch);',
-    planted: 'batches.push(batch);',
+    old: '      const { partition } = batch.entry;',
+    planted: '      const [partition = batch.entry.partition] = wanted.keys();',
     why: 'a partition recovers the batches of other partitions',
   },
   {

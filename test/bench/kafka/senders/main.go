@@ -128,6 +128,7 @@ func main() {
 	user := flag.String("user", "", "logs in with SASL/PLAIN")
 	password := flag.String("password", "", "the user's password")
 	idempotent := flag.Bool("idempotent", false, "gives each sender a producer id")
+	consume := flag.Bool("consume", false, "a consumer group reads along, and the run ends when it has every record")
 	flag.Parse()
 
 	batch := encodeBatch(*size)
@@ -162,8 +163,15 @@ func main() {
 			send(connection, next, &remaining)
 		}()
 	}
+	var consumed <-chan struct{}
+	if *consume {
+		consumed = readAlong(*broker, strings.Split(*topics, ","), *records)
+	}
 	begin := time.Now()
 	close(start)
 	running.Wait()
+	if consumed != nil {
+		<-consumed
+	}
 	fmt.Printf("%.0f messages/s\n", float64(*records)/time.Since(begin).Seconds())
 }

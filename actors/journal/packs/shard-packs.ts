@@ -1,0 +1,29 @@
+/** What the journal and the partitions of a shard share about its packs. */
+import type { Context, Lease } from '../../../runtime/actor.ts';
+import type { PackLimits } from '../../../src/log/journal/pack-set.ts';
+import { PACKED_BYTES_MAX } from '../../../src/log/partition/packing.ts';
+
+/** A merge needs a partition's packed batches in memory twice for a moment, with their index entries. */
+const MERGE_BYTES = 3 * PACKED_BYTES_MAX;
+
+export class ShardPacks {
+  readonly limits: PackLimits;
+  /** Whether the shard with that number has packs. */
+  readonly exist: boolean[] = [];
+
+  constructor(limits: PackLimits) {
+    this.limits = limits;
+  }
+
+  /**
+   * Leases memory only if room for so many merges remains. If new batches filled the arena, the merges that must free
+   * it could not start.
+   */
+  leaseBeside(context: Pick<Context<never>, 'lease' | 'shard'>, length: number, merges = 1): Lease | null {
+    if (this.exist[context.shard] !== true) return context.lease(length);
+    const spare = context.lease(merges * MERGE_BYTES);
+    const lease = spare === null ? null : context.lease(length);
+    spare?.release();
+    return lease;
+  }
+}
