@@ -119,7 +119,7 @@ export class Chunk {
   /** Adds the index entry of a batch whose bytes are already in place. */
   note(entry: Entry): void {
     if (this.entries.length === this.count * ENTRY_BYTES) {
-      const expected = Math.min(Math.ceil(this.memory.bytes.length / entry.length), ENTRIES_EXPECTED_MAX);
+      const expected = Math.min(Math.ceil(this.memory.bytes.length / Math.max(1, entry.length)), ENTRIES_EXPECTED_MAX);
       const larger = new Uint8Array(Math.max(2 * this.count, expected, 1) * ENTRY_BYTES);
       larger.set(this.entries);
       this.entries = larger;
