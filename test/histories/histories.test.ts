@@ -37,6 +37,14 @@ test(`the storage guarantees hold in ${SEEDS} histories from seed ${FIRST}`, (t)
   t.true(expected > 50 * SEEDS, `only ${expected} records were acknowledged`);
 });
 
+for (const [seed, what] of [
+  [43, 'a large batch that recovery cannot place is superseded in the journal'],
+  [198, 'a crash undoes the deletion of aborted records'],
+] as const)
+  test(`the guarantees hold if ${what}`, (t) => {
+    t.is(runHistory(seed).wrong, null);
+  });
+
 test('a seed determines its history', (t) => {
   const { steps } = runHistory(FIRST);
   t.deepEqual(runHistory(FIRST).steps, steps);

@@ -120,11 +120,18 @@ export class PartitionMaintenance {
   /** Runs after each turn: enforces retention after a segment roll, and the limit on producer states. */
   enforceLimits(): void {
     if (this.#parts.log.segments.length > this.#segmentsSeen) this.retain();
+    this.#forgetAborted();
     if (this.#parts.producers.size !== this.#producersSeen) this.#boundProducers();
     if (this.#parts.log.settings.keepUnconsumed && this.expires) this.#retainUnconsumed();
     if (this.#parts.log.settings.keyIndex) this.#keyIndex ??= new KeyIndexNotifier(this.#context, this.#parts.log);
     this.#keyIndex?.advance();
     if (!this.#warnedOfFuture) this.#warnOfFutureTimestamp();
+  }
+
+  /** Until the manifest has the new log start offset, a crash brings the deleted records back, also the aborted ones. */
+  #forgetAborted(): void {
+    const { log, flushing, producers } = this.#parts;
+    producers.transactions.trim(log.inMemory ? log.logStartOffset : Math.min(log.logStartOffset, flushing.beginOnDisk));
   }
 
   #warnOfFutureTimestamp(): void {

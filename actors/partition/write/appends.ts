@@ -508,7 +508,6 @@ export class PartitionAppends {
   /** Updates producer state and acknowledges appends up to the high watermark. */
   committed(): void {
     this.#producers.commit(this.#log.highWatermark);
-    this.#producers.transactions.trim(this.#log.logStartOffset);
     this.#waiters.committed();
   }
 }
