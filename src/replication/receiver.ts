@@ -51,7 +51,9 @@ export class Receiver {
   #reset(reset: Reset): 'blocked' | 'mismatch' {
     const cursor = cursorOf(this.#store.log, reset.source, reset.epoch);
     if (cursor.next >= reset.start && !mustStartOver(cursor, reset.source)) return 'mismatch';
-    this.#store.reset(reset, cursor.diverged ? cursor.next : null);
+    // The source's history does not reach back to records that its retention has deleted. Those are not lost.
+    const isLost = cursor.diverged && this.#store.log.highWatermark > (reset.source.epochs[0]?.[1] ?? 0);
+    this.#store.reset(reset, isLost ? cursor.next : null);
     return 'blocked';
   }
 }
