@@ -6,7 +6,7 @@
 
 import type { Actor, Address, Context, Down, Drain } from '../runtime/actor.ts';
 import type { DiskError } from '../runtime/ports.ts';
-import { JOURNAL_FOLDER } from '../src/log/format/paths.ts';
+import { JOURNAL_FOLDER, parsePackName } from '../src/log/format/paths.ts';
 import type { JournalEffect, JournalError } from '../src/log/journal/effect.ts';
 import { GROUPS_IN_FLIGHT } from '../src/log/journal/groups-in-flight.ts';
 import { GROUP_BYTES_MAX, Journal } from '../src/log/journal/journal.ts';
@@ -23,6 +23,7 @@ import {
   type StorageInit,
 } from './journal/contract.ts';
 import { JournalFile } from './journal/file.ts';
+import { deletePack } from './journal/packs/directory-copy.ts';
 import { Packs } from './journal/packs/packs.ts';
 import type { PacksStart } from './journal/packs/start.ts';
 import { JournalRecovery } from './journal/recovery.ts';
@@ -324,7 +325,12 @@ class JournalActor implements Actor<Inbox> {
     } else if (this.#damaged.has(name)) {
       this.#context.log.warn({ file: path }, 'renaming a damaged journal file for inspection');
       disk.rename(path, `${path}.damaged`, IGNORE_RESULT);
-    } else disk.remove(path, IGNORE_RESULT);
+    } else this.#delete(name);
+  }
+
+  #delete(name: string): void {
+    if (parsePackName(name) !== null) deletePack(this.#context, name);
+    else this.#context.disk.remove(`${JOURNAL_FOLDER}/${name}`, IGNORE_RESULT);
   }
 
   /** Retries if the mailbox is full: a lost notification would leave the file on disk until the next start. */
@@ -345,7 +351,7 @@ class JournalActor implements Actor<Inbox> {
     this.#released.delete(name);
     const path = `${JOURNAL_FOLDER}/${name}`;
     if (this.#damaged.has(name)) this.#context.disk.rename(path, `${path}.damaged`, IGNORE_RESULT);
-    else this.#context.disk.remove(path, IGNORE_RESULT);
+    else this.#delete(name);
   }
 
   /**

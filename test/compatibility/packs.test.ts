@@ -68,6 +68,8 @@ needs('ci')('log verify passes an intact pack, and locates a flipped bit in a ba
     { file, what: 'a copy of the directory does not match its checksum' },
     { file, partition: FIRST_USER_PARTITION + 7, offset: 13, next: 14 },
   ]);
+  rmSync(join(data, file));
+  t.like((await damageIn(data))[0], { file, what: 'the pack is missing' });
 });
 
 needs('ci')('log dump and salvage find the batches in the segment, the pack and the journal', async (t) => {

@@ -2,7 +2,13 @@
 import type { Context } from '../../../runtime/actor.ts';
 import type { DiskError, DiskFile } from '../../../runtime/ports.ts';
 import { directoryBytes, PackDirectory } from '../../../src/log/format/pack.ts';
-import { JOURNAL_FOLDER, parsePackName, parseUnfinishedPack } from '../../../src/log/format/paths.ts';
+import {
+  directoryCopyPath,
+  JOURNAL_FOLDER,
+  PACK_COPIES_FOLDER,
+  parsePackName,
+  parseUnfinishedPack,
+} from '../../../src/log/format/paths.ts';
 import type { Pack } from '../../../src/log/journal/pack-set.ts';
 import type { Crc32c } from '../../../src/model/crc.ts';
 import { type Continuation, IGNORE_RESULT, resume } from '../../messaging/continuation.ts';
@@ -14,6 +20,20 @@ export interface PacksStart {
 
 /** @param names the files in the journal's folder. */
 export function readPacks(
+  context: Context<Continuation>,
+  names: readonly string[],
+  crc32c: Crc32c,
+  done: (start: PacksStart) => void,
+): void {
+  context.disk.list(PACK_COPIES_FOLDER, (error, copies = []) =>
+    resume(() => {
+      if (error !== null && error.code !== 'ENOENT') fail(error);
+      readNamed(context, [...new Set([...names, ...copies.map(({ name }) => name)])], crc32c, done);
+    }),
+  );
+}
+
+function readNamed(
   context: Context<Continuation>,
   names: readonly string[],
   crc32c: Crc32c,
@@ -39,7 +59,7 @@ export function readPacks(
       return;
     }
     const { name, rows } = next;
-    readDirectory(context, `${JOURNAL_FOLDER}/${name}`, rows, crc32c, (found) => {
+    readDirectory(context, name, rows, crc32c, (found) => {
       if (found !== null) packs.push({ name, ...found, isShared: next.shards !== shards });
       readNext();
     });
@@ -51,16 +71,32 @@ export function readPacks(
 
 function readDirectory(
   { disk, log }: Context<Continuation>,
-  path: string,
+  name: string,
   rows: number,
   crc32c: Crc32c,
   done: (found: Pick<Pack, 'directory' | 'bytes'> | null) => void,
 ): void {
+  const path = `${JOURNAL_FOLDER}/${name}`;
   const length = directoryBytes(rows);
+  const readOutside = (bytes: number, problem: string, otherwise: () => void): void =>
+    disk.readAll(directoryCopyPath(name), (error, copy) =>
+      resume(() => {
+        if (error !== null && error.code !== 'ENOENT') fail(error);
+        const directory = copy === undefined ? null : PackDirectory.decode(copy.slice(), rows, crc32c);
+        if (directory === null) otherwise();
+        else {
+          log.error({ file: path }, `${problem}; the records that it lacks are damaged`);
+          done({ directory, bytes });
+        }
+      }),
+    );
+  const setAside = (): void => {
+    log.error({ file: path }, 'both directories of a pack are damaged; renaming it for inspection');
+    disk.rename(path, `${path}.damaged`, () => resume(() => done(null)));
+  };
   const readCopy = (file: DiskFile, bytes: number, [position, ...others]: readonly number[]): void => {
     if (position === undefined || position < 0) {
-      log.error({ file: path }, 'both directories of a pack are damaged; renaming it for inspection');
-      disk.close(file, () => resume(() => disk.rename(path, `${path}.damaged`, () => resume(() => done(null)))));
+      disk.close(file, () => resume(() => readOutside(bytes, 'the end of a pack is corrupt or cut off', setAside)));
       return;
     }
     const copy = new Uint8Array(length);
@@ -77,9 +113,11 @@ function readDirectory(
     disk.size(file, (error, bytes) =>
       resume(() => readCopy(file, bytes ?? fail(error), [(bytes ?? 0) - length, (bytes ?? 0) - 2 * length])),
     );
-  // A missing pack was merged and deleted, or renamed, by a shard that started earlier.
+  // A missing pack without a copy was merged and deleted, or renamed, by a shard that started earlier.
   disk.open(path, { mode: 'read' }, (error, file) =>
-    resume(() => (error?.code === 'ENOENT' ? done(null) : measure(file ?? fail(error)))),
+    resume(() =>
+      error?.code === 'ENOENT' ? readOutside(0, 'a pack is missing', () => done(null)) : measure(file ?? fail(error)),
+    ),
   );
 }
 

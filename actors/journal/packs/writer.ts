@@ -8,6 +8,7 @@ import { ceilBlock, type Memory } from '../../../src/log/partition/chunk.ts';
 import { copyBytes } from '../../../src/model/copy.ts';
 import type { Crc32c } from '../../../src/model/crc.ts';
 import { type Continuation, resume } from '../../messaging/continuation.ts';
+import { copyDirectory } from './directory-copy.ts';
 
 interface Part {
   bytes: Uint8Array;
@@ -67,7 +68,8 @@ export class PackWriter {
       (next) => disk.syncFolder(JOURNAL_FOLDER, next),
     ];
     const end = (): void => {
-      if (this.#error === null) done({ name, directory, bytes, isShared: false });
+      const pack: Pack = { name, directory, bytes, isShared: false };
+      if (this.#error === null) copyDirectory(this.#context, pack, () => done(pack));
       else this.#discard(path, () => done(null));
     };
     this.#whenWritten = () => this.#run(steps, () => this.#close(end));

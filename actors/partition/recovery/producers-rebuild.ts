@@ -10,6 +10,7 @@ import { readSlots } from '../../../src/log/format/slots.ts';
 import type { PartitionLog } from '../../../src/log/partition/partition-log.ts';
 import { damageAt } from '../../../src/log/partition/reading.ts';
 import { Producers, type ProducersSnapshot } from '../../../src/log/producers/producers.ts';
+import { salvage } from '../../../src/log/producers/salvage.ts';
 import { id, type Offset } from '../../../src/model/ids.ts';
 import { MIB } from '../../../src/model/limits.ts';
 import { type Continuation, resume } from '../../messaging/continuation.ts';
@@ -115,6 +116,13 @@ export class ProducersRecovery {
     this.#fedTo = entry.next;
   }
 
+  /** Applies what can be proved of a damaged batch. */
+  feedDamaged(entry: Entry, body: Uint8Array): void {
+    this.producers.truncate(entry.base);
+    for (const batch of salvage(entry, body, this.producers.transactions, this.#log.tools.crc32c))
+      this.producers.append(batch);
+  }
+
   /** If corrupt batches were skipped, returns the state from which to recover again after their repair. */
   lastComplete(): ProducersSnapshot | null {
     const from = this.#from ?? id<Offset>(0);
@@ -191,7 +199,10 @@ function readProducers(
       const entry = segmentIndex.entry(index);
       const batch = bytes.subarray(at, at + entry.length);
       if (mismatch(entry, batch, 0, log.tools.crc32c) === null) producers.append(batch);
-      else reader.noteDamage(segmentIndex.bytes, index, 'the segment does not match its index');
+      else {
+        reader.noteDamage(segmentIndex.bytes, index, 'the segment does not match its index');
+        for (const proved of salvage(entry, batch, producers.transactions, log.tools.crc32c)) producers.append(proved);
+      }
       at += entry.length;
     }
     lease.release();

@@ -284,6 +284,7 @@ export class PartitionRecovery {
     log.advanceHighWatermark();
     log.evict(0);
     if (damaged) this.#logDamage(entry.base, entry.next, 'a pack does not match its checksums');
+    if (damaged && body !== null) this.producers.feedDamaged(entry, body);
     else if (body !== null) this.producers.feed(entry, body);
     return true;
   }
@@ -377,6 +378,7 @@ export class PartitionRecovery {
       return false;
     }
     if (wanted && !this.#place(replay, { entry, body, damaged })) return false;
+    if (body !== null && damaged && wanted) this.producers.feedDamaged(entry, body);
     if (body !== null && !damaged && (wanted || this.producers.wants(entry))) this.producers.feed(entry, body);
     return true;
   }

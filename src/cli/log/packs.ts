@@ -2,7 +2,7 @@
 import { decodeCheckpoint } from '../../log/format/checkpoint.ts';
 import { ENTRY_BYTES } from '../../log/format/entry.ts';
 import { directoryBytes, type Extent, extentBytes, PackDirectory, readExtent } from '../../log/format/pack.ts';
-import { checkpointPath, JOURNAL_FOLDER, parsePackName } from '../../log/format/paths.ts';
+import { checkpointPath, JOURNAL_FOLDER, PACK_COPIES_FOLDER, parsePackName } from '../../log/format/paths.ts';
 import { firstNonZero } from '../../log/inspect/inspect.ts';
 import type { Journaled } from '../../log/inspect/inspect-journal.ts';
 import type { TailBatch } from '../../log/partition/replay.ts';
@@ -72,6 +72,12 @@ export async function verifyPacks(
   journaled: Journaled,
 ): Promise<void> {
   const paths = new Set(files.map(({ path }) => path));
+  for (const path of paths) {
+    const [folder, name = ''] = path.split('/');
+    const file = `${JOURNAL_FOLDER}/${name}`;
+    if (folder === PACK_COPIES_FOLDER && parsePackName(name) !== null && !paths.has(file))
+      report({ kind: 'damage', file, position: 0, what: 'the pack is missing' });
+  }
   const checkpoints = new Map<PartitionId, number>();
   const checkpointOf = async (partition: PartitionId): Promise<number> => {
     const path = checkpointPath(partition);

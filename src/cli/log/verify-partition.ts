@@ -114,7 +114,7 @@ class PartitionWalk {
   }
 
   #reportUnknownFile(file: string, name: string): void {
-    if (name === 'manifest' || name === 'producers' || name === paths.SPARE_NAME || isKeyIndexFile(name)) return;
+    if (['manifest', 'producers', 'checkpoint', paths.SPARE_NAME].includes(name) || isKeyIndexFile(name)) return;
     this.#verification.report({
       kind: 'note',
       file,

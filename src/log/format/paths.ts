@@ -58,6 +58,9 @@ export interface PackName {
 /** Packs are in the journal's folder. */
 export const packFileName = ({ shard, shards, sequence, rows }: PackName): string =>
   `${shard}of${shards}-${sequence}-${rows}.pack`;
+/** Copies of the packs' directories, under the packs' names; see actors/journal/packs/directory-copy.ts. */
+export const PACK_COPIES_FOLDER = 'pack-directories';
+export const directoryCopyPath = (pack: string): string => `${PACK_COPIES_FOLDER}/${pack}`;
 export const unfinishedPackPath = (shard: number): string => `${JOURNAL_FOLDER}/${shard}.pack.new`;
 
 /** Returns null if `name` is not a pack. */

@@ -43,6 +43,11 @@ export class PartitionTransactions {
     return this.#open.size + this.#ended.length + this.#aborted.length;
   }
 
+  /** The transactions that have no marker yet. */
+  get undecided(): Iterable<{ readonly producerId: number; readonly epoch: number }> {
+    return this.#byProducer.values();
+  }
+
   /** Epoch of the transaction that a producer has open here; -1: none. */
   epochOf(producerId: number): number {
     return this.#byProducer.get(producerId)?.epoch ?? -1;

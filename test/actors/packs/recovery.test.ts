@@ -3,7 +3,8 @@
 import { crc32c } from '@node-rs/crc32';
 import test from 'ava';
 import { ENTRY_BYTES } from '../../../src/log/format/entry.ts';
-import { stampProducer } from '../../../src/model/batch.ts';
+import { stampProducer, TRANSACTIONAL_FLAG } from '../../../src/model/batch.ts';
+import { writeInt16 } from '../../../src/model/bytes.ts';
 import { id } from '../../../src/model/ids.ts';
 import { batch } from '../../support/storage-world.ts';
 import { FIRST, PARTITIONS, PackWorld } from './world.ts';
@@ -108,6 +109,7 @@ test('a pack without an intact directory is set aside, and its offsets are repor
   const path = world.packs()[1] as string;
   const { extent, directories } = world.rowIn(path);
   for (const position of directories) world.disk.flip(path, position + 30, 0);
+  world.disk.flip(path.replace('journal/', 'pack-directories/'), 30, 0);
   world.restart('process');
   t.is(world.readAll(FIRST, extent.base), 'DATA_DAMAGED');
   const [[, last] = [0, 0]] = world.described(FIRST).damaged;
@@ -165,3 +167,54 @@ test('packed records return to a new segment after their own has failed and was 
   t.deepEqual(world.packs(), []);
   t.false(world.logged.some((line) => /AssertionError|damaged/.test(line)));
 });
+
+test('the offsets of a missing newest pack are damaged, and are not assigned again', (t) => {
+  const world = new PackWorld();
+  world.pack(2, PARTITIONS);
+  const [last, ...others] = PARTITIONS.toReversed() as [number, ...number[]];
+  // Only packs have the records of the last partition once the journal has moved on.
+  world.pack(3, others);
+  const path = world.packs().findLast((pack) => world.has(pack, last)) as string;
+  const { extent } = world.rowIn(path, last);
+  world.stop();
+  world.disk.remove(path, () => {});
+  world.run(5);
+  world.start();
+  t.is(world.readAll(last, extent.base), 'DATA_DAMAGED');
+  t.regex(world.logged.join(), /a pack is missing/);
+  t.is(world.appended(last, batch(['next'])), world.expected.get(last)?.length ?? -1);
+  world.run(610_000);
+  t.deepEqual(world.names('pack-directories'), []);
+});
+
+test('a pack whose end is corrupt is read with the copy of its directory', (t) => {
+  const world = new PackWorld();
+  world.pack(5);
+  const path = world.packs()[1] as string;
+  for (const position of world.rowIn(path).directories) world.disk.flip(path, position + 30, 0);
+  world.restart('process');
+  t.deepEqual(world.wrong(), []);
+});
+
+for (const part of ['entry', 'batch'] as const)
+  test(`a transaction stays aborted if the ${part} of its packed marker is corrupt`, (t) => {
+    const world = new PackWorld();
+    const transact = (baseSequence: number, commit: boolean): void => {
+      const bytes = batch(['x']);
+      writeInt16(bytes, 21, TRANSACTIONAL_FLAG);
+      stampProducer(bytes, { producerId: id(7), producerEpoch: id(0), baseSequence }, crc32c);
+      world.written(FIRST, bytes);
+      world.ask(FIRST, { type: 'mark', producer: 7, epoch: 0, commit, coordinatorEpoch: 0 });
+    };
+    transact(0, false);
+    transact(1, true);
+    world.pack(4, PARTITIONS.slice(1));
+    const path = world.packs()[0] as string;
+    const { extent, at } = world.rowIn(path);
+    const marker = at + extent.count * ENTRY_BYTES + batch(['x']).length;
+    world.disk.flip(path, part === 'entry' ? at + ENTRY_BYTES + 9 : marker + 50, 0);
+    world.restart('process');
+    t.like(world.ask(FIRST, { type: 'read', offset: id(0), bytesMax: 1 }), { next: 1, aborted: [[7, 0]] });
+    t.is(world.readAll(FIRST, 1), 'DATA_DAMAGED');
+    t.like(world.ask(FIRST, { type: 'read', offset: id(2), bytesMax: 1 }), { next: 3, stable: 4, aborted: undefined });
+  });

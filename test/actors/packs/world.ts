@@ -67,6 +67,12 @@ export class PackWorld extends StorageWorld {
     return this.names(`partitions/${partition}`).filter((name) => name.endsWith('.log'));
   }
 
+  has(path: string, partition: number): boolean {
+    const rows = parsePackName(path.slice('journal/'.length))?.rows ?? 0;
+    const directory = PackDirectory.decode(this.disk.peek(path).subarray(-directoryBytes(rows)), rows, crc32c);
+    return (directory?.rowsOf(partition as never).length ?? 0) > 0;
+  }
+
   /** The partition's first row in a pack, and the positions of the pack's two directories. */
   rowIn(path: string, partition = FIRST) {
     const [bytes, rows] = [this.disk.peek(path), parsePackName(path.slice('journal/'.length))?.rows ?? 0];

@@ -1,5 +1,8 @@
 /** Records the data folder that packs.test.ts reads: `node test/compatibility/recording/record-packs.ts`. */
+import { existsSync } from 'node:fs';
+import { basename, join } from 'node:path';
 import { connect } from '../../../src/client/index.ts';
+import { directoryCopyPath } from '../../../src/log/format/paths.ts';
 import { TestNode } from '../../support/node.ts';
 import { fillWide, PACK_ROUNDS, PACKING_FLAGS, packsOf, WIDE_PARTITIONS } from '../../support/packs.ts';
 import { until } from '../../support/until.ts';
@@ -13,7 +16,9 @@ try {
   await node.stop();
   await node.startAgain(PACKING_FLAGS);
   await fillWide(client, PACK_ROUNDS, 2 * PACK_ROUNDS);
-  await until('a pack', () => packsOf(node.data)[0]);
+  await until('a pack', () =>
+    packsOf(node.data).find((pack) => existsSync(join(node.data, directoryCopyPath(basename(pack))))),
+  );
   await client.close();
   await node.kill();
   forgetHost(node.data);

@@ -34,8 +34,8 @@ export const bugs: readonly PlantedBug[] = [
   {
     name: 'producer state not rebuilt',
     file: 'actors/partition/recovery/producers-rebuild.ts',
-    old: '    this.producers.append(batch);\n',
-    planted: '',
+    old: '    this.producers.append(batch);\n    this.#fedTo',
+    planted: '    this.#fedTo',
     why: 'a retry after a crash is stored a second time',
   },
   {

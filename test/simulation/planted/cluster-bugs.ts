@@ -130,7 +130,7 @@ export const clusterBugs: readonly PlantedBug[] = [
   {
     name: 'committed records are discarded without a copy',
     file: 'src/replication/receiver.ts',
-    old: 'cursor.diverged ? cursor.next : null',
+    old: 'isLost ? cursor.next : null',
     planted: 'null',
     why: 'the last copy of acknowledged records is erased',
     test: LOST_DATA,
