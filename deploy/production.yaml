@@ -34,4 +34,5 @@ topics: # defaults of new topics
 
 disk.freeRatioMin: 0.05 # refuse writes when less than 5% of the disk is free
 log.format: json
+plugin.folder: /etc/callboard/plugins # "plugin add" loads modules only from here
 # alerts.webhook: https://alerts.example.com/callboard

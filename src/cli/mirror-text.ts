@@ -52,7 +52,7 @@ export function listText(mirrors: readonly MirrorSummary[]): string {
 
 export function statusText(status: MirrorStatus): string {
   const { name, from, state, bytesPerSecond, topics, problems, problemCount, notes, setAside } = status;
-  const limit = bytesPerSecond > 0 ? `, at most ${showBytes(bytesPerSecond)}/s` : '';
+  const limit = bytesPerSecond > 0 ? `, at most ${showBytes(bytesPerSecond).replace(/\d$/, '$& bytes')}/s` : '';
   return sections(
     [
       `Mirror ${name} of ${from.join()}: ${state}${limit}${status.user === null ? '' : printable(`, for user ${status.user}`)}`,

@@ -62,7 +62,10 @@ const kinds = {
   },
   // plugins and schemas
   UNKNOWN_PLUGIN: { retryable: false, hint: 'List the plugins to check the name.' },
-  INVALID_PLUGIN: { retryable: false, hint: 'Correct the plugin and reload it; the log of the node has the details.' },
+  INVALID_PLUGIN: {
+    retryable: false,
+    hint: 'Correct the plugin or the setting, and try again; the log of the node has the details.',
+  },
   UNKNOWN_CONNECTOR: { retryable: false, hint: 'List the connectors to check the name.' },
   INVALID_CONNECTOR: { retryable: false, hint: "Correct the connector's definition or rule." },
   REJECTED_RECORD: {

@@ -64,7 +64,13 @@ export async function testPlugin<Inbox, Options>(
   expect(misplaced === undefined, 'an option of testPlugin', misplaced, 'options, now or partitions');
   expect(Number.isSafeInteger(now) && now >= 0, 'now', now, 'a time in Unix ms');
   expect(Number.isInteger(partitions) && partitions >= 1 && partitions <= 1_000, 'partitions', partitions, '1 to 1000');
-  const tested = new TestedPlugin<Inbox>(await configure(plugin, JSON.parse(JSON.stringify(options))), now, partitions);
+  // A test that imports a plugin which was compiled to CommonJS, as tsx does, gets the whole module.
+  const { default: defined = plugin } = (plugin ?? {}) as { readonly default?: typeof plugin };
+  const tested = new TestedPlugin<Inbox>(
+    await configure(defined, JSON.parse(JSON.stringify(options))),
+    now,
+    partitions,
+  );
   await tested.restart();
   return tested;
 }

@@ -220,3 +220,8 @@ test('a store behaves like a map across calls and commits', (t) => {
   });
   fc.assert(property, { seed: 1, numRuns: 50 });
 });
+
+test('the default import of a plugin that was compiled to CommonJS is accepted', async (t) => {
+  const plugin = definePlugin({ name: 'a', start: ({ log }) => log.info('started') });
+  t.is((await testPlugin({ default: plugin } as never)).logs[0]?.text, 'started');
+});
