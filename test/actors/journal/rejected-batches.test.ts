@@ -239,7 +239,9 @@ test('the first idempotent batch is not deduplicated after a segment failure rej
 test('a full journal does not wait for batches truncated during recovery', (t) => {
   const world = new StorageWorld({ init: { journalFilesMax: 1 } });
   t.is(world.appended(P, batch(['kept'])), 0);
-  keepFromSegments(world, P);
+  // A write that is in flight at the crash could still reach the disk.
+  const path = (name: string): boolean => name.startsWith(`partitions/${P}/`);
+  world.disk.faults.add({ operations: ['open'], path, effect: { kind: 'slow', ms: 60_000 } });
   for (const value of ['large'.repeat(20 * KIB), 'small', 'small']) world.append(P, batch([value]));
   world.run(100);
   world.crash('process');
