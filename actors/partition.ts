@@ -200,6 +200,7 @@ class PartitionActor implements Actor<Inbox> {
     this.#parts?.maintenance.ended();
     this.#parts?.reads.reader.ended();
     this.#parts?.flushing.ended();
+    this.#parts?.writer.leave();
   }
 
   metrics(emit: EmitMetric): void {

@@ -6,16 +6,9 @@ import type { Context } from '../../../runtime/actor.ts';
 import type { Flushing } from '../../../src/log/partition/flushing.ts';
 import type { PartitionLog } from '../../../src/log/partition/partition-log.ts';
 import type { PartitionId } from '../../../src/model/ids.ts';
-import { KIB } from '../../../src/model/limits.ts';
 import { type JournalRequest, journalAddress } from '../../journal/contract.ts';
 import type { Continuation } from '../../messaging/continuation.ts';
 import type { PartitionWriter } from './writer.ts';
-
-/**
- * A smaller share of the tail cache means that hundreds of partitions are active. They then close their files after each
- * flush, so that the process does not run out of descriptors.
- */
-const KEEP_OPEN_CACHE_BYTES_MIN = 32 * KIB;
 
 export class JournalClaim {
   readonly #context: Context<Continuation>;
@@ -59,7 +52,7 @@ export class JournalClaim {
       if (flushing.reached(upTo)) {
         if (this.wanted === upTo) this.wanted = 0;
         this.release(upTo);
-        if (log.cacheBytesMax < KEEP_OPEN_CACHE_BYTES_MIN) writer.closeFiles();
+        writer.flushed();
       }
       then();
     };

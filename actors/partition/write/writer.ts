@@ -13,11 +13,12 @@ import {
   segmentPath,
 } from '../../../src/log/format/paths.ts';
 import type { FlushPace } from '../../../src/log/partition/flush-pace.ts';
+import type { FlushSlots } from '../../../src/log/partition/flush-slots.ts';
 import type { Flushing, Work } from '../../../src/log/partition/flushing.ts';
 import type { PartitionLog } from '../../../src/log/partition/partition-log.ts';
 import { isSealed, type Segment } from '../../../src/log/partition/segment.ts';
 import type { Producers } from '../../../src/log/producers/producers.ts';
-import type { Offset, PartitionId } from '../../../src/model/ids.ts';
+import { FIRST_USER_PARTITION, type Offset, type PartitionId } from '../../../src/model/ids.ts';
 import { KIB, MIB } from '../../../src/model/limits.ts';
 import { type Continuation, IGNORE_RESULT, resume } from '../../messaging/continuation.ts';
 import { FirstDeadline } from '../../messaging/first-deadline.ts';
@@ -44,6 +45,8 @@ interface OpenFile {
 
 /** Backoff after a retriable disk error, such as a full disk. */
 const RETRY_MS = 1_000;
+/** A smaller share of the tail cache means that hundreds of partitions are active. */
+const KEEP_OPEN_CACHE_BYTES_MIN = 32 * KIB;
 /** A snapshot of up to this many producers follows every flush. Each further one lets it lag by more of the log. */
 const SNAPSHOT_PRODUCERS_FREE = 16;
 const SNAPSHOT_LAG_BYTES_EACH = 4 * KIB;
@@ -58,6 +61,8 @@ export class PartitionWriter {
   readonly #spare: SpareSegment;
   readonly #events: WriterEvents;
   readonly #pauses: FlushPauses;
+  readonly #slots: FlushSlots;
+  #slot: 'none' | 'awaited' | 'held' = 'none';
   #isWriting = false;
   #isSyncing = false;
   #backingOff = false;
@@ -87,6 +92,7 @@ export class PartitionWriter {
     this.#producersFile = new ProducersFile(context, log.partition, log.tools.crc32c);
     this.#spare = new SpareSegment(context, log);
     this.#pauses = new FlushPauses(context, pace, () => events.progressed());
+    this.#slots = pace.slots;
     this.#events = events;
     this.#syncDeadline = new FirstDeadline(context, () => {
       flushing.syncDue();
@@ -105,9 +111,49 @@ export class PartitionWriter {
 
   /** Starts the next operations, if any are ready. */
   pump(): void {
-    if (this.#flushing.isIdle) return;
-    if (!this.#backingOff && !this.#isSyncing) this.#startSync();
-    if (!this.#backingOff && !this.#isWriting) this.#startWrite();
+    if (!this.#flushing.isIdle && this.#mayStart()) {
+      if (!this.#backingOff && !this.#isSyncing) this.#startSync();
+      if (!this.#backingOff && !this.#isWriting) this.#startWrite();
+    }
+    if (this.#slot === 'held' && !this.#isWriting && !this.#isSyncing) this.#leaveSlot();
+  }
+
+  /** Internal logs and the batches that producers wait for need no slot. */
+  #mayStart(): boolean {
+    const { direct, partition, inMemory } = this.#log;
+    if (this.#slot === 'held' || direct.syncedTo !== null || inMemory || partition < FIRST_USER_PARTITION) return true;
+    if (this.#slot === 'awaited') return false;
+    this.#slot = this.#slots.enter(this) ? 'held' : 'awaited';
+    if (this.#slot === 'held') return true;
+    this.#context.when<void>(
+      (wake) => this.#slots.wait(this, wake),
+      () =>
+        resume(() => {
+          this.#slot = 'held';
+          this.#events.progressed();
+        }),
+    );
+    return false;
+  }
+
+  #leaveSlot(): void {
+    if (this.#slots.isContended || (this.#isOneOfMany && this.#flushing.isIdle)) this.closeFiles();
+    this.leave();
+  }
+
+  /** Passes the slot on. Call when the partition does no more work. */
+  leave(): void {
+    this.#slot = 'none';
+    this.#slots.leave(this);
+  }
+
+  /** Closes the files after a flush if many partitions are active, so that the process does not run out of descriptors. */
+  flushed(): void {
+    if (this.#isOneOfMany) this.closeFiles();
+  }
+
+  get #isOneOfMany(): boolean {
+    return this.#log.cacheBytesMax < KEEP_OPEN_CACHE_BYTES_MIN;
   }
 
   #startSync(): void {
@@ -435,7 +481,7 @@ export class PartitionWriter {
 
   /** Closes all files. Returns false if they are in use and the caller should retry. */
   closeFiles(): boolean {
-    if (!this.idle || this.#syncDeadline.isSet || !this.#producersFile.idle) return false;
+    if (this.#isWriting || this.#isSyncing || this.#syncDeadline.isSet || !this.#producersFile.idle) return false;
     this.#producersFile.close();
     for (const { file } of this.#files.values()) this.#context.disk.close(file, IGNORE_RESULT);
     this.#files.clear();

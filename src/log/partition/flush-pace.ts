@@ -3,6 +3,7 @@
  * queue and delay the writes that producers wait for.
  */
 import { MIB } from '../../model/limits.ts';
+import { FlushSlots } from './flush-slots.ts';
 
 /** Size of one background write, kept small so that it does not delay journal writes. */
 export const PIECE_BYTES_MAX = MIB / 2;
@@ -15,6 +16,7 @@ const PAUSE_MS_MAX = 25;
 const PAUSE_MS_MIN = 4;
 
 export class FlushPace {
+  readonly slots = new FlushSlots();
   #begunAt: number | null = null;
   #pauseMs = 0;
 
