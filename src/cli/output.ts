@@ -6,7 +6,7 @@ import type { Console } from './dependencies.ts';
 /** Lines are buffered up to this size, because one system call per line would dominate the cost of `sub`. */
 const BUFFER_CHARS = 64 * 1024;
 
-/** A buffered writer that flushes when its buffer is full or on the next event loop turn. */
+/** A buffered writer that flushes when its buffer is full, or before the event loop goes on. */
 export class Lines {
   readonly #stream: Writable;
   #buffer = '';
@@ -36,7 +36,8 @@ export class Lines {
     if (this.#buffer.length >= BUFFER_CHARS) return this.#write();
     if (!this.#scheduled) {
       this.#scheduled = true;
-      setImmediate(() => {
+      // Before any timer, or a consumer could commit lines whose write has yet to fail.
+      process.nextTick(() => {
         this.#scheduled = false;
         void this.#write();
       });
