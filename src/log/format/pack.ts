@@ -25,6 +25,8 @@ const MAGIC = 0x43425031;
 const CRC_BYTES = 4;
 const HEADER_BYTES = 16;
 const ROW_BYTES = 48;
+/** Batches that stand for the gaps of a restored or mirrored log can cover more offsets than a row holds. */
+export const EXTENT_OFFSETS_MAX = 2 ** 32 - 1;
 
 export interface Extent {
   readonly partition: PartitionId;

@@ -8,7 +8,7 @@ import type { Offset } from '../../model/ids.ts';
 import { BLOCK_BYTES, KIB, MIB } from '../../model/limits.ts';
 import { CHECKPOINT_NUMBER_MAX } from '../format/checkpoint.ts';
 import { DAMAGED_FLAG, ENTRY_BYTES, readEntryEpoch, readEntryFlags } from '../format/entry.ts';
-import { clip, type Extent } from '../format/pack.ts';
+import { clip, EXTENT_OFFSETS_MAX, type Extent } from '../format/pack.ts';
 import { Chunk, ceilBlock, type LeaseMemory, type Memory } from './chunk.ts';
 import type { PartitionLog } from './partition-log.ts';
 import { noteDamage } from './reading.ts';
@@ -82,6 +82,7 @@ function runEnd(chunk: Chunk, first: number, upTo: number): number {
   let end = first;
   for (; end < chunk.count && chunk.nextAt(end) <= upTo; end++) {
     if (readEntryFlags(entries, end * ENTRY_BYTES) !== 0 || readEntryEpoch(entries, end * ENTRY_BYTES) !== epoch) break;
+    if (chunk.nextAt(end) - chunk.baseAt(first) > EXTENT_OFFSETS_MAX) break;
     if (end > first && (chunk.baseAt(end) !== chunk.nextAt(end - 1) || chunk.positionAt(end) !== chunk.endAt(end - 1)))
       break;
   }
