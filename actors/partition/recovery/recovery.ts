@@ -28,6 +28,7 @@ import {
 } from '../../../src/log/partition/replay.ts';
 import type { Segment } from '../../../src/log/partition/segment.ts';
 import { BATCH_HEADER_BYTES, readBaseOffset, readBatchBytes, readNextOffset } from '../../../src/model/batch.ts';
+import { lastEpoch } from '../../../src/model/epoch-history.ts';
 import type { Offset } from '../../../src/model/ids.ts';
 import { type JournalResponse, journalAddress } from '../../journal/contract.ts';
 import { type Continuation, IGNORE_RESULT, resume } from '../../messaging/continuation.ts';
@@ -369,7 +370,9 @@ export class PartitionRecovery {
     if (file === PACKS) return this.#takePacked(replay, batch);
     const { entry, damaged } = batch;
     const body = this.#loaded?.body ?? batch.body;
+    if (this.#isCutOff) return true;
     const wanted = replay.wants(entry, file);
+    if (wanted && this.#cutOffAtGap(entry)) return true;
     if ((entry.flags & DIRECT_FLAG) !== 0 && this.#loaded === null && file !== CHECKPOINT) {
       if (!wanted && !this.producers.wants(entry)) return true;
       // The write of this batch included the packed ones, which may have to be written again.
@@ -381,6 +384,14 @@ export class PartitionRecovery {
     if (body !== null && damaged && wanted) this.producers.feedDamaged(entry, body);
     if (body !== null && !damaged && (wanted || this.producers.wants(entry))) this.producers.feed(entry, body);
     return true;
+  }
+
+  /** If the epoch has changed within a gap, the replica cannot know where, and so cannot ask for the missing batches. */
+  #cutOffAtGap({ base, epoch }: Entry): boolean {
+    const log = this.#log;
+    if (base <= log.logEndOffset || epoch <= lastEpoch(log.epochs) || this.#isRepairable) return false;
+    this.#isCutOff = this.#checkFlushed?.(log, true) === false;
+    return this.#isCutOff;
   }
 
   #place(replay: Replay, batch: TailBatch): boolean {
