@@ -61,6 +61,8 @@ const NO_MATCHES: RetainedMatches = { ends: [] };
 const DISCONNECTED = fault('UNAVAILABLE', 'the connection has lost its session');
 /** Other protocols can give the store a backlog at any rate. This is a little less than a connection waits. */
 const QUERY_MS_MAX = 25_000;
+/** Constant retained updates must not hold up a SUBSCRIBE. Its last value for each name is then still the newest. */
+const QUERIES_MAX = 8;
 
 const isOwn = ({ kind, reason }: Item): boolean => kind !== 'shared' && !isFailure(reason);
 const wantsRetained = (item: Item): boolean =>
@@ -76,6 +78,15 @@ function itemsMatching(attempt: Attempt, levels: readonly string[]): Item[] {
   }
   attempt.table.match(levels, (item) => items.push(item));
   return items;
+}
+
+/** A filter that is subscribed again is already active, and may have delivered a newer value than the store has given. */
+function isOvertaken({ updates }: Attempt, retained: RetainedMatches): boolean {
+  const ends = new Map(retained.ends);
+  for (const update of updates.values())
+    if ('log' in update && update.logOffset >= (ends.get(update.log) ?? 0) && update.items.some(({ isNew }) => !isNew))
+      return true;
+  return false;
 }
 
 export class Subscriptions {
@@ -221,7 +232,7 @@ export class Subscriptions {
       this.#store.change(session, { type: 'groupUnsubscribed', filter: group });
   }
 
-  #queryRetained(attempt: Attempt, failure: Fault | null): void {
+  #queryRetained(attempt: Attempt, failure: Fault | null, queriesLeft = QUERIES_MAX): void {
     attempt.retaining = attempt.items.filter(wantsRetained);
     const filters = attempt.retaining.map(({ filter }) => filter);
     if (failure !== null || filters.length === 0) this.#finish(attempt, failure, NO_MATCHES);
@@ -230,8 +241,12 @@ export class Subscriptions {
         RETAINED_COORDINATOR,
         { op: 'retained', filters, takesRuns: true } satisfies RetainedQuery,
         (result) => {
-          if (result.ok) this.#environment.host.barrier((unrouted) => this.#finish(attempt, unrouted, result.value));
-          else this.#finish(attempt, result.fault, NO_MATCHES);
+          if (!result.ok) return this.#finish(attempt, result.fault, NO_MATCHES);
+          this.#environment.host.barrier((unrouted) => {
+            if (queriesLeft > 1 && isOvertaken(attempt, result.value))
+              this.#queryRetained(attempt, unrouted, queriesLeft - 1);
+            else this.#finish(attempt, unrouted, result.value);
+          });
         },
         QUERY_MS_MAX,
       );
