@@ -146,6 +146,8 @@ export function* lengthOf(channel: Channel, queue: string): Task<number | null> 
 
 /** Reads a whole queue that has no other consumer, and leaves its messages there. Reports any that is there twice. */
 export function* contentsOf(run: Run, queue: string): Task<string[]> {
+  // A failover during the read delivers messages again. A message that is stored twice shows in every read.
+  let rereads = 2;
   const bodies = yield* run.retry(function* () {
     const channel = yield* Channel.open(run, `reader of ${queue}`);
     const length = yield* lengthOf(channel, queue);
@@ -155,7 +157,8 @@ export function* contentsOf(run: Run, queue: string): Task<string[]> {
       (yield* channel.call('basic.consume', { queue })) !== null &&
       (yield* channel.connection.expect(() => channel.deliveries.length >= length));
     yield* channel.call('connection.close');
-    return isComplete ? channel.deliveries.map(({ body }) => body) : null;
+    const read = channel.deliveries.map(({ body }) => body);
+    return isComplete && (new Set(read).size === read.length || rereads-- <= 0) ? read : null;
   });
   const twice = bodies.filter((body, index) => bodies.indexOf(body) < index);
   run.check(twice.length === 0, `queue ${queue} holds ${twice} twice`);
