@@ -27,7 +27,8 @@ test('a partition that restarts while its pack is being written keeps its record
   const world = new PackWorld({ packs: { countMax: 3 } });
   world.pack();
   world.disk.faults.add({ operations: ['sync'], path: isPack, effect: { kind: 'slow', ms: 500 }, times: 1 });
-  while (!world.names('journal').includes('0.pack.new')) {
+  for (let rounds = 0; !world.names('journal').includes('0.pack.new'); rounds++) {
+    if (rounds > 100) throw new Error('no pack was being fsynced');
     world.round();
     world.run(40);
   }
