@@ -25,7 +25,6 @@ for (const page of pages.filter(({ steps }) => steps.some(({ kind }) => kind ===
   needs('posix', isSelected || ALWAYS_RUN.includes(page.path) ? undefined : 'ci').serial(
     `the blocks of ${page.path} run`,
     async (t) => {
-      await runPage(page, { log: t.log }).catch((error: Error) => t.fail(error.message));
-      t.pass();
+      await t.notThrowsAsync(runPage(page, { log: t.log }));
     },
   );
