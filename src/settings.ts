@@ -229,7 +229,7 @@ export const rules = {
   'disk.packPartitionsMin': setting(
     'A shard on which this many partitions receive records flushes those with little data into shared packs. 0 turns packs off.',
     integer(0, 1_000_000),
-    0,
+    500,
   ),
   'log.level': setting(
     'Minimum log level: debug, info, warn or error.',

@@ -32,10 +32,7 @@ async function withNode<T>(
   settings: TopicChange['settings'],
   use: (node: TestNode, client: Client) => Promise<T>,
 ): Promise<T> {
-  const node = await TestNode.start({
-    shards: 1,
-    flags: ['--log-level=warn', '--disk-pack-partitions-min=500', ...flags],
-  });
+  const node = await TestNode.start({ shards: 1, flags: ['--log-level=warn', ...flags] });
   try {
     await using client = await connect({ server: node.server });
     const create = (index: number) =>

@@ -44,10 +44,7 @@ export function allFootprints(share: number): Footprint[] {
       targets: [atMost('startMs', 0.2)],
       roundsMax: 3,
       seconds: 150,
-      take: (name, options) =>
-        withBroker(name, { ...options, flags: ['--disk-pack-partitions-min=500'] }, (broker) =>
-          startManyAfterCrash(broker, options),
-        ),
+      take: (name, options) => withBroker(name, options, (broker) => startManyAfterCrash(broker, options)),
     },
     {
       name: 'memory at rest, 10 s after the start',

@@ -17,7 +17,7 @@ import { install, run } from './tools.ts';
 const RECORDS = 200_000;
 const PARTITIONS = 10;
 const SIDES = [
-  { label: 'packs', name: 'callboard', topics: 1_000, records: RECORDS, flags: ['--disk-pack-partitions-min=500'] },
+  { label: 'packs', name: 'callboard', topics: 1_000, records: RECORDS, flags: [] },
   { label: 'no packs', name: 'callboard', topics: 1_000, records: RECORDS, flags: ['--disk-pack-partitions-min=0'] },
   { label: '10 topics', name: 'callboard', topics: 10, records: RECORDS / 2, flags: [] },
   { label: 'Kafka', name: 'kafka', topics: 1_000, records: RECORDS / 2, flags: [] },
