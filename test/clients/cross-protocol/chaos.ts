@@ -15,6 +15,13 @@ import { JUDGED_MS_MIN, judgeMemory, PROBE_OPTIONS } from './memory.ts';
 /** A restart would hide a leak, so this node is paused, cut off and slowed down, but never stopped. */
 const SURVIVOR = 1;
 const MEMORY_BYTES = 384 * MIB;
+const STOPPING: readonly ChaosScenario[] = ['kill-leader', 'restart', 'corrupt-file', 'restore-backup'];
+/** The errors that a node may log once it has had this fault. */
+const EXPECTED_ERRORS: Partial<Record<ChaosScenario, RegExp>> = {
+  'full-disk': /no space left on device|the disk is nearly full/,
+  'corrupt-file': /records are damaged|has lost (data|stored records)/,
+  'restore-backup': /has lost (data|stored records)/,
+};
 
 const upTo =
   (max: number) =>
@@ -45,7 +52,7 @@ for (const signal of ['SIGINT', 'SIGTERM']) process.once(signal, () => void exit
 process.once('uncaughtException', (error) => void exit([String(error.stack)]));
 const load = new Load(cluster.nodes);
 const logs = new Map<number, string>();
-const faults: { kind: ChaosScenario; waits: (Peer['slowest'] & Pick<Peer, 'protocol'>)[] }[] = [];
+const faults: { kind: ChaosScenario; target: number; waits: (Peer['slowest'] & Pick<Peer, 'protocol'>)[] }[] = [];
 
 const seconds = (ms = 0): string => (ms / 1_000).toFixed(1);
 const linesOf = (node: number): string[] => (logs.get(node) ?? '').split('\n').slice(0, -1);
@@ -60,7 +67,7 @@ function collectLogs(): void {
 
 /** Injects one fault, and waits for every client to recover. Returns the failures. */
 async function inject(kind: ChaosScenario, random: SeededRandom): Promise<string[]> {
-  const stops = kind === 'kill-leader' || kind === 'restart';
+  const stops = STOPPING.includes(kind);
   const targets = cluster.nodes.map(({ id }) => id).filter((id) => !stops || id !== SURVIVOR);
   const target = targets[random.below(targets.length)] as number;
   const lengthMs = random.between(1_500, 3_500);
@@ -83,7 +90,7 @@ async function inject(kind: ChaosScenario, random: SeededRandom): Promise<string
     return `${seconds(peer[wait])} s (${peer.name})`;
   };
   console.log(`  slowest acknowledgement ${worst('ackMs')}, slowest delivery ${worst('deliveryMs')}`);
-  faults.push({ kind, waits: waits.filter(({ node }) => node.id !== target) });
+  faults.push({ kind, target, waits: waits.filter(({ node }) => node.id !== target) });
   collectLogs();
   return [...exited.map(({ id }) => `node ${id} exited by itself`), ...stalled];
 }
@@ -105,7 +112,9 @@ function printWaits(title: string, wait: keyof Peer['slowest']): void {
 /** Supervision would hide these from the clients. */
 function crashes(): string[] {
   return cluster.nodes.flatMap(({ id }) => {
-    const lines = linesOf(id).filter((line) => /"level":"(error|fatal)"/.test(line));
+    const isExpected = (line: string): boolean =>
+      faults.some(({ kind, target }) => target === id && EXPECTED_ERRORS[kind]?.test(line));
+    const lines = linesOf(id).filter((line) => /"level":"(error|fatal)"/.test(line) && !isExpected(line));
     return lines.length === 0 ? [] : [`node ${id} logged ${lines.length} errors, such as ${lines[0]}`];
   });
 }
