@@ -118,6 +118,13 @@ export class JournalFiles {
   get hasStaleTail(): boolean {
     return this.#discardedGroups > 1;
   }
+  /**
+   * True if the next group takes the place and the number of a discarded one. It must be durable before another is
+   * written, or recovery could find the discarded group followed by that other one.
+   */
+  get overwritesDiscarded(): boolean {
+    return this.#discardedGroups > 0;
+  }
   /** Number of retired files that are still needed. */
   get old(): number {
     return this.#retired.length;

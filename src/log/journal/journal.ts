@@ -161,6 +161,7 @@ export class Journal<Client> {
 
   #mayWriteConcurrently(): boolean {
     if (this.#queue.bytes < this.#options.concurrentBytesMin || !this.#inFlight.admits) return false;
+    if (this.files.overwritesDiscarded) return false;
     if (this.#syncWanted || this.#holding || this.#flushForced || this.#refused.length > 0) return false;
     return this.files.freeBytes - this.#inFlight.bytes >= this.#queue.nextGroupBytes;
   }
@@ -213,7 +214,7 @@ export class Journal<Client> {
   #syncModeOf(count: number): SyncMode {
     if (this.#queue.together > count) return 'next';
     if (this.#isContinued) return 'sync';
-    if (!this.#queue.isUrgent(count)) return 'later';
+    if (!this.#queue.isUrgent(count) && !this.files.overwritesDiscarded) return 'later';
     return this.#durableNumber === this.#number - 1 ? 'write' : 'sync';
   }
 
