@@ -168,6 +168,7 @@ class JournalActor implements Actor<Inbox> {
     }
     this.#start = start;
     this.#damaged = start.damaged;
+    this.#recovery.hasDamage = start.damaged.size > 0;
     this.#journal = new Journal<Address>({
       shard: this.#context.shard,
       shards: this.#context.shards,

@@ -79,6 +79,8 @@ export type JournalResponse =
       readonly file: string;
       readonly batches: readonly TailBatch[];
       readonly durable: Offset;
+      /** Acknowledged write groups were found corrupt or missing, so there may be gaps. */
+      readonly hasDamage?: boolean;
       readonly lease: Lease;
     }
   /** `era` is the partition's new write epoch. Replayed batches from `lostFrom` onward must be journaled again. */

@@ -43,6 +43,7 @@ export class JournalRecovery {
   readonly #holders = new Set<PartitionId>();
   #next: (() => void) | null = null;
   #running = false;
+  hasDamage = false;
 
   constructor(context: Context<Continuation>, crc32c: Crc32c) {
     this.#context = context;
@@ -122,7 +123,8 @@ export class JournalRecovery {
         if (batches.length === 0) continue;
         const durable = journal.durable.get(partition) ?? (0 as Offset);
         this.#holders.add(partition);
-        const tail: JournalResponse = { type: 'tail', file: name, batches, durable, lease: lease.retain() };
+        const { hasDamage } = this;
+        const tail: JournalResponse = { type: 'tail', file: name, batches, durable, hasDamage, lease: lease.retain() };
         this.#context.reply(requester.address, tail);
       }
       this.#next = next;

@@ -39,13 +39,18 @@ export class ProducersRecovery {
   readonly #context: Context<Continuation>;
   readonly #log: PartitionLog;
   producers = new Producers();
-  /** The snapshot was corrupt or missing and must be rewritten. */
+  /** The snapshot was corrupt, missing or ahead of the log, and must be rewritten. */
   rebuilt = false;
   #file: Uint8Array | undefined;
   /** The snapshot offset. Without a snapshot, the first journaled offset: earlier batches have no producer state. */
   #from: Offset | null = null;
   /** Batches below this offset have been applied. */
   #fedTo = id<Offset>(0);
+  /**
+   * The end of the batches that the loaded snapshot covers. The journal may supply some of them again: a crash can come
+   * between the snapshot and the manifest that lists their segment, and their index entries can be corrupt.
+   */
+  #snapshotTo = id<Offset>(0);
   /** Whether the segments have been replayed. */
   #isRead = false;
 
@@ -75,6 +80,7 @@ export class ProducersRecovery {
     this.producers = snapshot.producers;
     if (bytes !== undefined) this.#from = snapshot.upTo;
     this.#fedTo = snapshot.upTo;
+    this.#snapshotTo = snapshot.upTo;
     done();
   }
 
@@ -111,20 +117,37 @@ export class ProducersRecovery {
 
   /** Applies a batch, first rolling back the state of any truncated batches at or above its offset. */
   feed(entry: Entry, batch: Uint8Array): void {
-    this.producers.truncate(entry.base);
-    this.producers.append(batch);
-    this.#fedTo = entry.next;
+    if (this.#rollBackFor(entry)) this.producers.append(batch);
+    this.#fedTo = Math.max(entry.next, this.#snapshotTo) as Offset;
   }
 
   /** Applies what can be proved of a damaged batch. */
   feedDamaged(entry: Entry, body: Uint8Array): void {
-    this.producers.truncate(entry.base);
+    if (!this.#rollBackFor(entry)) return;
     for (const batch of salvage(entry, body, this.producers.transactions, this.#log.tools.crc32c))
       this.producers.append(batch);
   }
 
+  /**
+   * Returns false if the snapshot covers the batch. Its state must stay, since it does not show which transactions were
+   * open at an earlier offset.
+   */
+  #rollBackFor({ base }: Entry): boolean {
+    this.producers.truncate(Math.max(base, this.#snapshotTo) as Offset);
+    return base >= this.#snapshotTo;
+  }
+
+  /** Fits the state to the recovered log. */
+  finish(): void {
+    const { logEndOffset, highWatermark, replicated } = this.#log;
+    this.rebuilt ||= logEndOffset < this.#snapshotTo;
+    this.producers.truncate(logEndOffset);
+    this.producers.commit(replicated ? highWatermark : logEndOffset);
+    if (replicated) this.#log.lastCompleteProducers = this.#lastComplete();
+  }
+
   /** If corrupt batches were skipped, returns the state from which to recover again after their repair. */
-  lastComplete(): ProducersSnapshot | null {
+  #lastComplete(): ProducersSnapshot | null {
     const from = this.#from ?? id<Offset>(0);
     if (!this.#log.damaged.some(([, end]) => end > from)) return null;
     const snapshot = restoreProducers(this.#file, this.#log);
@@ -139,6 +162,7 @@ export class ProducersRecovery {
     // sequence and has no open transaction.
     const isKnown = typeof snapshot !== 'string' && snapshot.upTo >= begin;
     this.producers = isKnown ? snapshot.producers : new Producers();
+    this.#snapshotTo = isKnown ? snapshot.upTo : id(0);
     const from = Math.max(this.#from ?? 0, begin) as Offset;
     readProducers(this.#context, this.#log, this.producers, from, () => {
       this.#fedTo = this.#log.indexedTo();

@@ -366,13 +366,14 @@ export class PartitionRecovery {
   }
 
   /** @returns false if replay must wait for I/O or memory; {@link #advance} is called again afterwards. */
-  #take(replay: Replay, batch: TailBatch, { file, durable }: Tail): boolean {
+  #take(replay: Replay, batch: TailBatch, tail: Tail): boolean {
+    const { file, durable } = tail;
     if (file === PACKS) return this.#takePacked(replay, batch);
     const { entry, damaged } = batch;
     const body = this.#loaded?.body ?? batch.body;
     if (this.#isCutOff) return true;
     const wanted = replay.wants(entry, file);
-    if (wanted && this.#cutOffAtGap(entry)) return true;
+    if (wanted && (this.#cutOffAtGap(entry) || this.#skipsDiscarded(replay, entry, tail))) return true;
     if ((entry.flags & DIRECT_FLAG) !== 0 && this.#loaded === null && file !== CHECKPOINT) {
       if (!wanted && !this.producers.wants(entry)) return true;
       // The write of this batch included the packed ones, which may have to be written again.
@@ -383,6 +384,18 @@ export class PartitionRecovery {
     if (wanted && !this.#place(replay, { entry, body, damaged })) return false;
     if (body !== null && damaged && wanted) this.producers.feedDamaged(entry, body);
     if (body !== null && !damaged && (wanted || this.producers.wants(entry))) this.producers.feed(entry, body);
+    return true;
+  }
+
+  /**
+   * Discarded batches stay in the journal, and the file with the first of them may be freed before the next. Unless
+   * something is damaged, a gap that was never durable marks such a rest. A replica voids them with a checkpoint.
+   */
+  #skipsDiscarded(replay: Replay, { base }: Entry, { durable, hasDamage }: Tail): boolean {
+    const { logEndOffset, replicated } = this.#log;
+    if (base <= logEndOffset || durable > logEndOffset) return false;
+    if (replicated || hasDamage === true || this.rebuilt || this.suspectTo > 0) return false;
+    replay.tear();
     return true;
   }
 
@@ -574,9 +587,7 @@ export class PartitionRecovery {
     log.commit(Math.min(this.#committed, log.logEndOffset));
     finishRecovery(log, this.#context.now(), Math.max(lostFrom, log.checkpointEnd) as Offset);
     log.needsCheckpoint = log.replicated && (torn > 0 || log.movedTo > log.highWatermark);
-    this.producers.producers.truncate(this.#log.logEndOffset);
-    this.producers.producers.commit(log.replicated ? log.highWatermark : log.logEndOffset);
-    if (log.replicated) log.lastCompleteProducers = this.producers.lastComplete();
+    this.producers.finish();
     this.#log.writeEpoch = this.#recovered.era;
     this.#done(this.#manifest);
   }

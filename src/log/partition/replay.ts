@@ -243,8 +243,7 @@ export class Replay {
    */
   readDirect(entry: Entry, isValid: boolean, durable: Offset, now: number): void {
     if (!isValid && entry.next > durable) {
-      this.#torn = true;
-      this.tornBatches++;
+      this.tear();
       return;
     }
     const segment = this.#segmentFor(entry, now);
@@ -265,6 +264,12 @@ export class Replay {
       segment.synced = segment.bytes;
     }
     this.#settle();
+  }
+
+  /** Drops the current batch and those that follow it, until the journal continues at the log end offset. */
+  tear(): void {
+    this.#torn = true;
+    this.tornBatches++;
   }
 
   #segmentFor(entry: Entry, now: number): Segment {
