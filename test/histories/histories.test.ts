@@ -40,9 +40,6 @@ test(`the storage guarantees hold in ${SEEDS} histories from seed ${FIRST}`, (t)
 for (const [seed, what] of [
   [43, 'a large batch that recovery cannot place is superseded in the journal'],
   [198, 'a crash undoes the deletion of aborted records'],
-  [271, 'a crash comes while a refused write group is being overwritten'],
-  [576, 'the journal keeps only the end of a torn tail'],
-  [1570, 'the producer snapshot is ahead of the manifest'],
 ] as const)
   test(`the guarantees hold if ${what}`, (t) => {
     t.is(runHistory(seed).wrong, null);

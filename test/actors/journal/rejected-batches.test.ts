@@ -113,6 +113,27 @@ for (const kept of [['b', 'c', 'd'], ['b']])
     t.is(world.appended(P, from(8, kept.length, ['e'])), 1 + kept.length);
   });
 
+test('the end of a torn tail is not replayed once the file with its beginning is recycled', (t) => {
+  const slow = 66;
+  const world = new StorageWorld({ init: { journalFilesMax: 4 } });
+  t.is(world.appended(P, batch(['a'])), 0);
+  world.disk.faults.add({ operations: ['open'], path: inSegments, effect: { kind: 'slow', ms: 600_000 } });
+  world.append(P, batch(['large'.repeat(20 * KIB)]));
+  world.fillJournalFile(OTHER);
+  world.append(P, batch(['never acknowledged']));
+  t.is(world.appended(slow, batch(['has not got to its segment'])), 0);
+  const [first] = world.journals();
+  world.crash('process');
+  world.disk.faults.clear();
+  keepFromSegments(world, slow);
+  world.start();
+  world.run(5_000);
+  t.is(world.appended(OTHER + 2, batch(['opens a file'])), 0);
+  t.not(world.journals()[0], first);
+  world.restart('process');
+  t.like(world.described(P), { end: 1, damaged: [] });
+});
+
 test('a batch following the replacement of a rejected batch is recovered', (t) => {
   const world = forgotten(t, [], ['b']);
   t.is(world.appended(P, from(8, 1, ['c'])), 2);

@@ -345,6 +345,25 @@ test('producer state is recovered from the journal for batches deleted by retent
   t.deepEqual(world.logged, []);
 });
 
+test('a transaction stays open if a crash comes between the snapshot and the manifest', (t) => {
+  const world = new StorageWorld({ settings: { segmentBytes: 4 * KIB } });
+  const filling = batch(['x'.repeat(5 * KIB)]);
+  t.is(world.appended(P, filling), 0);
+  t.is(world.written(P, transactional(1, 0, 0, ['aborted'])), 1);
+  t.is(world.appended(P, filling), 2);
+  world.run(1_000);
+  const path = (name: string): boolean => name.includes('manifest');
+  world.disk.faults.add({ operations: ['rename'], path, effect: { kind: 'error', code: 'ENOSPC' } });
+  t.is(world.ask(P, marking(1, 0, false)).type, 'appended');
+  for (let count = 0; count < 2; count++) world.appended(P, filling);
+  world.send(P, { type: 'trim', offset: id<Offset>(1) });
+  world.run(5_000);
+  world.crash('process');
+  world.disk.faults.clear();
+  world.start();
+  t.deepEqual(seen(world, 1).aborted, [[1, 1]]);
+});
+
 test('a partition without idempotent producers needs no snapshot rebuild', (t) => {
   const world = new StorageWorld(SMALL_FILES);
   for (let count = 0; count < 200; count++) t.is(world.written(P, batch([`${'x'.repeat(8 * KIB)}`])), count);

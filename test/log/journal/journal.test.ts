@@ -113,6 +113,21 @@ test('a failed write also fails the concurrent write after it', (t) => {
   }
 });
 
+test('a group that overwrites a refused one is durable before the next is written', (t) => {
+  for (const flushIntervalMs of [0, 50]) {
+    const journal = begin(MIB);
+    give(journal, store(64, 0));
+    journal.prepared(null);
+    written(journal, { full: true, message: 'ENOSPC' }, 1);
+    take(journal);
+    give(journal, store(65, 0, { flushIntervalMs }));
+    give(journal, store(66, 0, { body: new Uint8Array(140 * KIB), flushIntervalMs }));
+    const writes = take(journal).filter(({ kind }) => kind === 'write');
+    t.is(writes.length, 1);
+    t.like(writes[0], { number: 1, position: 0, durable: true });
+  }
+});
+
 test('only groups with the same sync mode are written concurrently', (t) => {
   const journal = begin(MIB);
   t.deepEqual(kinds(besideEachOther(journal, 50)), ['write', 'write']);
