@@ -1,5 +1,5 @@
 /**
- * Runs a broker node in this process: locks the data directory, starts the shards and the admin server, and shuts them
+ * Runs a broker node in this process: locks the data folder, starts the shards and the admin server, and shuts them
  * down in order. Applications embed a node with {@link startNode}.
  */
 /// <reference types="node" preserve="true" />
@@ -93,7 +93,7 @@ export interface NodeOptions extends GivenSettings {
 /**
  * Starts a node in this process and resolves once it accepts requests. It reads no settings file or `CALLBOARD_` variable.
  * @throws ConfigError if a setting is invalid.
- * @throws FolderError if the data directory is in use or belongs to another node.
+ * @throws FolderError if the data folder is in use or belongs to another node.
  * @example
  * const node = await startNode({ engine: 'memory' });
  * const client = await connect({ server: node.native });
@@ -157,7 +157,7 @@ export async function runNode(settings: Settings, options: RunOptions = {}): Pro
   const logger = createLogger({ ...log, fields: {} });
   const { promise: failure, resolve: failed } = deferred<Error>();
   const fence = new WriteFence();
-  // Created first, so that the workers load their modules while this thread opens the data directory.
+  // Created first, so that the workers load their modules while this thread opens the data folder.
   const system = new System({
     ...systemOf(settings, fence, log),
     treeUrl: options.shardUrl ?? here(isClustered(settings) ? 'cluster/shard' : 'shard'),

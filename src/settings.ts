@@ -66,7 +66,7 @@ const HEARTBEAT_MS = time(100, 1_800_000);
 export const rules = {
   data: setting('Directory in which the node stores its messages and metadata.', text, './data'),
   node: setting(
-    "Node id. In a cluster, the default is the node's position in cluster.join. A data directory belongs to one node id.",
+    "Node id. In a cluster, the default is the node's position in cluster.join. A data folder belongs to one node id.",
     integer(1, 65_535),
     1,
   ),

@@ -59,7 +59,7 @@ export interface ShardPlan {
   readonly startedAt: Timestamp;
   /** Leader epoch of in-memory partitions. It increases on every start, because they restart empty. */
   readonly memoryEpoch: Epoch;
-  /** Absolute path of the data directory. */
+  /** Absolute path of the data folder. */
   readonly folder: string;
   readonly raisedIdentities?: NodeInit['raisedIdentities'];
   readonly direct: boolean;

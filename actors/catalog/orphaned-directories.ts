@@ -1,6 +1,6 @@
 /**
  * Finds partition directories with ids that the catalog never allocated. They appear if the tail of the catalog log was
- * lost, or if the data directory was restored from backups of different ages. They are renamed so that they are neither
+ * lost, or if the data folder was restored from backups of different ages. They are renamed so that they are neither
  * removed as leftovers of a deleted topic nor adopted by the next new topic.
  */
 import type { Context } from '../../runtime/actor.ts';

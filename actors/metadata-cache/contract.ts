@@ -42,7 +42,7 @@ export type MetadataRequest =
   | { readonly type: 'list'; readonly request: number }
   /** → `topics`. Subscribes the sender to changes of all topics, including new ones. */
   | { readonly type: 'follow'; readonly request: number }
-  /** To shard 0: raises the data directory to this format if all nodes can read it → {@link FormatRequired}. */
+  /** To shard 0: raises the data folder to this format if all nodes can read it → {@link FormatRequired}. */
   | { readonly type: 'requireFormat'; readonly format: number }
   /** Sent by a starting partition → `configure` or `gone`, repeated whenever its topic changes. */
   | { readonly type: 'subscribePartition'; readonly partition: PartitionId };

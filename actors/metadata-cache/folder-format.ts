@@ -1,4 +1,4 @@
-/** Raises the data directory's format once its data needs that, so that earlier releases refuse the directory. */
+/** Raises the data folder's format once its data needs that, so that earlier releases refuse the directory. */
 import type { Address, Context } from '../../runtime/actor.ts';
 import { formatNeeded } from '../../src/model/folder-format.ts';
 import type { ShardMetadata, SharedMetadata } from '../../src/model/metadata/shared-metadata.ts';

@@ -145,7 +145,7 @@ export class QueueCalls {
     }
   }
 
-  /** An earlier release would misread a filter with fields, so it must refuse the data directory from then on. */
+  /** An earlier release would misread a filter with fields, so it must refuse the data folder from then on. */
   #needsFormat(filter: string | undefined, queue: Queue | undefined): boolean {
     if (filter === undefined || filter === queue?.settings.filter) return false;
     const { documents } = this.#engine.client.metadata;

@@ -23,9 +23,9 @@ export interface NodeFacts {
   readonly version: string;
   readonly cluster: string;
   readonly startedAt: NodeReply['startedAt'];
-  /** Path of the data directory, for display. */
+  /** Path of the data folder, for display. */
   readonly folder: string;
-  /** Whether the data directory supports direct I/O. */
+  /** Whether the data folder supports direct I/O. */
   readonly direct: boolean;
   readonly listeners?: NodeReply['listeners'];
   readonly admin?: RoutesReply['admin'] | undefined;

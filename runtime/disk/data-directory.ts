@@ -1,5 +1,5 @@
 /**
- * Creates, locks and validates a node's data directory. `node.json` records its cluster, node id and format version. A
+ * Creates, locks and validates a node's data folder. `node.json` records its cluster, node id and format version. A
  * directory that belongs to another node or application is rejected without changing its data.
  */
 import * as fs from 'node:fs';
@@ -59,7 +59,7 @@ export type FolderRefusal =
   | 'UNREADABLE'
   | 'UNUSABLE'
   | 'UNLOCKABLE';
-/** The data directory cannot be opened. The message gives the cause and the remedy. */
+/** The data folder cannot be opened. The message gives the cause and the remedy. */
 export class FolderError extends Error {
   override readonly name = 'FolderError';
   readonly code: FolderRefusal;
@@ -78,7 +78,7 @@ const FOLDER_MODE = 0o750;
 const FILE_MODE = 0o640;
 
 /**
- * Opens and locks the data directory, creating it if necessary.
+ * Opens and locks the data folder, creating it if necessary.
  * @param fence permits writes for as long as this process holds the directory's lease.
  * @throws FolderError if the directory is in use, belongs to another node, or is not readable and writable.
  */

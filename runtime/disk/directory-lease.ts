@@ -1,5 +1,5 @@
 /**
- * The part of the data directory lock that works across mounts and hosts. The owner creates `lease.<token>` and keeps
+ * The part of the data folder lock that works across mounts and hosts. The owner creates `lease.<token>` and keeps
  * changing its modification time. A contender that sees the time change backs off. Otherwise it deletes the file, which
  * makes the owner's next renewal fail, and waits until the owner's last renewal has expired.
  *
@@ -12,7 +12,7 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { fromErrno } from './disk-error.ts';
 import { deadlineAfter, type WriteFence } from './write-fence.ts';
 
-/** Identifies the process that holds a data directory. */
+/** Identifies the process that holds a data folder. */
 export interface LockHolder {
   readonly pid: number;
   /** ISO 8601. */

@@ -1,5 +1,5 @@
 /**
- * Argument checks shared by the real and simulated disks: paths stay inside the data directory and direct I/O is
+ * Argument checks shared by the real and simulated disks: paths stay inside the data folder and direct I/O is
  * aligned. Symbolic links are not resolved, because only the operator can create them.
  */
 import { assert } from '../../src/model/assert.ts';
@@ -8,7 +8,7 @@ import { BLOCK_BYTES } from '../../src/model/limits.ts';
 /** Backslash and colon are special on Windows, and NUL would truncate the path in a system call. */
 const FORBIDDEN = /[\0\\:]/;
 
-/** Returns why `path` is invalid, or null if it is valid. `.` is the data directory. */
+/** Returns why `path` is invalid, or null if it is valid. `.` is the data folder. */
 export function refusePath(path: string): string | null {
   if (path === '.') return null;
   if (FORBIDDEN.test(path)) return `path has a forbidden character: ${JSON.stringify(path)}`;
@@ -19,7 +19,7 @@ export function refusePath(path: string): string | null {
   return null;
 }
 
-/** Like {@link refusePath}, but also rejects the data directory itself. */
+/** Like {@link refusePath}, but also rejects the data folder itself. */
 export function refuseEntry(path: string): string | null {
   return path === '.' ? 'the data folder itself cannot be opened, moved or removed' : refusePath(path);
 }

@@ -1,4 +1,4 @@
-/** Implements the disk port with node:fs callbacks on libuv's thread pool. All paths are inside the data directory. */
+/** Implements the disk port with node:fs callbacks on libuv's thread pool. All paths are inside the data folder. */
 import * as fs from 'node:fs';
 import { join } from 'node:path';
 import { assert } from '../../src/model/assert.ts';

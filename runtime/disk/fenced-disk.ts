@@ -1,5 +1,5 @@
 /**
- * A disk that only modifies the data directory while this process holds its lease. Changes wait while the lease is
+ * A disk that only modifies the data folder while this process holds its lease. Changes wait while the lease is
  * expired and fail with EIO once it is revoked. Writes and syncs are checked again on completion, so that data which a
  * new owner may not have seen is never reported as stored.
  */

@@ -1,5 +1,5 @@
 /**
- * The data directory lock. The holder listens on a Unix socket in the directory and identifies itself to any process
+ * The data folder lock. The holder listens on a Unix socket in the directory and identifies itself to any process
  * that connects. The OS closes the socket when the holder dies, so a restart is immediate. A socket cannot be reached
  * through another mount or host; the lease in directory-lease.ts covers those cases.
  *
@@ -149,7 +149,7 @@ function tryLink(from: string, to: string): boolean {
   }
 }
 
-/** True for the files that locking creates in the data directory. */
+/** True for the files that locking creates in the data folder. */
 export function isLockName(name: string): boolean {
   return LOCK_NAME.test(name) || STARTER_NAME.test(name) || isLeaseName(name);
 }

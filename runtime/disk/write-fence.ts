@@ -1,5 +1,5 @@
 /**
- * Tells all threads whether this process may write to its data directory. The main thread extends a deadline in shared
+ * Tells all threads whether this process may write to its data folder. The main thread extends a deadline in shared
  * memory at each lease renewal. Shards compare it with the time themselves, so they stop even if the main thread hangs.
  */
 

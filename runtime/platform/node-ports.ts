@@ -12,7 +12,7 @@ import { createLogger, type LoggerOptions } from './logger.ts';
 import { NodeRandom } from './random.ts';
 
 export interface PortSettings {
-  /** The data directory, which must exist. */
+  /** The data folder, which must exist. */
   readonly folder: string;
   /** The memory of the directory's `WriteFence`. Without it, writes do not depend on a lease. */
   readonly fence?: SharedArrayBuffer;

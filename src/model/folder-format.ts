@@ -1,4 +1,4 @@
-/** Which format of the data directory a cluster's data needs. docs/contributing/storage.md lists the formats. */
+/** Which format of the data folder a cluster's data needs. docs/contributing/storage.md lists the formats. */
 import { AMQP_DOCUMENTS } from './amqp/management.ts';
 import type { DocumentWrite } from './metadata/documents.ts';
 import type { SharedMetadata } from './metadata/shared-metadata.ts';

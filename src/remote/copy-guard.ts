@@ -1,5 +1,5 @@
 /**
- * Keeps a copy of a data directory away from the store, where it would delete objects that the original still needs. A file in
+ * Keeps a copy of a data folder away from the store, where it would delete objects that the original still needs. A file in
  * the directory holds its own inode number, which survives a rename or a remount, but not a file-by-file copy.
  */
 import { open } from 'node:fs/promises';
@@ -19,7 +19,7 @@ export async function refuseCopiedDirectory(directory: string): Promise<void> {
       await file.sync();
     } else if (recorded !== inode)
       throw new Error(
-        `${directory} is a copy of a data directory, and would delete the original's objects in the remote store. ` +
+        `${directory} is a copy of a data folder, and would delete the original's objects in the remote store. ` +
           `If the original will never run again, or remote.url names a separate copy of the store, delete ${path} and start again.`,
       );
   } finally {

@@ -78,7 +78,7 @@ export class RemoteService {
   readonly #channels: (() => void)[];
   readonly #obsolete: string[] = [];
 
-  /** @throws if the data directory is a copy, or the store rejects the credentials or the location. */
+  /** @throws if the data folder is a copy, or the store rejects the credentials or the location. */
   static async open(host: AdminHost, channel: string): Promise<RemoteService> {
     await refuseCopiedDirectory(host.settings.data);
     const stopping = new AbortController();

@@ -147,7 +147,7 @@ test.serial("the remote engine survives the loss of a partition's files", async 
   t.like(await describe(client, 'cache'), { begin: 0, end: 110 });
 });
 
-test.serial('a moved data directory starts, and a copy only once its owner file is deleted', async (t) => {
+test.serial('a moved data folder starts, and a copy only once its owner file is deleted', async (t) => {
   const { client, node, data } = broker;
   await offload('copied');
   await node.stop();
@@ -160,7 +160,7 @@ test.serial('a moved data directory starts, and a copy only once its owner file 
 
   cpSync(moved, data, { recursive: true, filter: (path) => !/lock\.\d+$/.test(path) });
   node.settings = { ...node.settings, data };
-  await t.throwsAsync(node.start(), { message: /is a copy of a data directory/ });
+  await t.throwsAsync(node.start(), { message: /is a copy of a data folder/ });
   rmSync(join(data, 'remote.owner'));
   await node.start();
   t.deepEqual(await readThrough(client, 'copied', 99), range(0, 100));

@@ -38,7 +38,7 @@ export class Packs {
   readonly #set: PackSet;
   readonly #reader: PackReader;
   #sequence: number;
-  /** The data directory has a format that earlier releases refuse. */
+  /** The data folder has a format that earlier releases refuse. */
   #hasFormat: boolean;
   #whenFormatKnown: (() => void) | null = null;
   /** Kept while there are packs, because the next one is needed most when memory is short. */

@@ -1,6 +1,6 @@
 /**
  * Decides whether the retained store's snapshots are packed. Earlier releases cannot read those, so a large store first
- * writes a metadata document, at which every node raises the format of its data directory.
+ * writes a metadata document, at which every node raises the format of its data folder.
  */
 import { allNodesUpgraded, PACKING_DOCUMENT, packsRetained } from '../../../src/model/mqtt/level.ts';
 import { type CatalogRequest, type CatalogResponse, catalogAddress } from '../../catalog/contract.ts';

@@ -1,4 +1,4 @@
-/** Builds and parses the names of log files in the data directory. The names are part of the storage format. */
+/** Builds and parses the names of log files in the data folder. The names are part of the storage format. */
 import { id, type Offset, type PartitionId } from '../../model/ids.ts';
 
 export const JOURNAL_FOLDER = 'journal';

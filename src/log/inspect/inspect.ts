@@ -22,7 +22,7 @@ export interface Finding {
    * recovery treats it as torn. `note`: informational.
    */
   readonly kind: 'damage' | 'torn' | 'unclear' | 'note';
-  /** Path relative to the data directory. */
+  /** Path relative to the data folder. */
   readonly file: string;
   /** File position of the affected structure. */
   readonly position: number;

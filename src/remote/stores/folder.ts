@@ -4,7 +4,7 @@ import { basename, dirname, join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { type Attempt, nullIfMissing, type ObjectStore, StoreError } from './store.ts';
 
-/** Who may read the objects. `group` is as in the data directory. */
+/** Who may read the objects. `group` is as in the data folder. */
 export type Readers = 'group' | 'owner';
 const MODES = { group: { folder: 0o750, file: 0o640 }, owner: { folder: 0o700, file: 0o600 } } as const;
 

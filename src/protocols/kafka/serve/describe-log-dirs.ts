@@ -1,4 +1,4 @@
-/** DescribeLogDirs: reports the data directory and the size of each partition. */
+/** DescribeLogDirs: reports the data folder and the size of each partition. */
 import { type Fault, ok, type Result } from '../../../model/faults.ts';
 import type { DescribeTopicReply } from '../../../requests/request.ts';
 import { type DescribeLogDirsRequest, describeLogDirs } from '../calls/describe-log-dirs.ts';
