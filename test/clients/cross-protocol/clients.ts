@@ -89,7 +89,7 @@ async function kafka({ node, timeoutMs, onMessage, onError }: ClientOptions): Pr
   consumer.on('consumer.crash', ({ payload: { error, restart } }) => {
     onError(error);
     // kafkajs takes a connection that breaks during SCRAM for a failed login, and leaves the restart to the application.
-    if (!restart && /authentication failed: .*connection/i.test(error.message))
+    if (!restart && /authentication failed: .*connect(ion|ed)/i.test(error.message))
       sleep(RETRY_MS).then(consume).catch(onError);
   });
   await Promise.all([producer.connect(), consumer.connect()]);
