@@ -227,8 +227,18 @@ const { schema: schemas } = fc.letrec<{ schema: unknown }>((tie) => {
 });
 const modern = (schema: unknown) => source({ ...MODERN, ...(schema as object) });
 
+test('contains and uniqueItems apply to an array that is shorter than prefixItems', (t) => {
+  const accepts = (schema: object, value: unknown) =>
+    format.compile(modern(schema))(Buffer.from(JSON.stringify(value)), false) === null;
+  const prefixItems = [true, true, { type: 'string' }];
+  t.false(accepts({ prefixItems, contains: true }, []));
+  t.false(accepts({ prefixItems, uniqueItems: true }, [1, 1]));
+  t.false(accepts({ prefixItems, items: false }, [1, 2, 3]));
+  t.true(accepts({ prefixItems, items: false, uniqueItems: true }, [1, 2, 'a']));
+});
+
 test('random schemas accept the same values as with plain ajv', (t) => {
-  const ajv = new Ajv2020({ strict: false, validateSchema: false });
+  const ajv = new Ajv2020({ strict: false, validateSchema: false, allErrors: true });
   ajv.opts.unevaluated = false;
   const property = fc.property(schemas, (schema) => {
     const [validate, expected] = [format.compile(modern(schema)), ajv.compile(schema as object)];

@@ -60,6 +60,11 @@ class Bundle {
       const parts = chunksOf(properties).map((chunk) => this.#refer({ properties: new Map(chunk) }));
       json.allOf = [...((json.allOf as unknown[]) ?? []), ...parts];
     }
+    // ajv skips the keywords that follow `prefixItems` if the array ends before the first item with a rule.
+    if (node.prefixItems !== undefined) {
+      json.allOf = [...((json.allOf as unknown[]) ?? []), { prefixItems: json.prefixItems }];
+      json.prefixItems = node.prefixItems.map(() => true);
+    }
     this.#moveNumberRules(node, json);
     this.usesUnevaluated ||= (node.unevaluatedItems ?? node.unevaluatedProperties) !== undefined;
     return json;
