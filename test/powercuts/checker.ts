@@ -39,6 +39,8 @@ export async function checkRecovery(folder: string, history: History, cut: numbe
     await client.close();
     wrong.push(...check.wrong);
     acked = check.acked;
+  } catch (error) {
+    wrong.push((error as Error).message);
   } finally {
     await end();
   }
