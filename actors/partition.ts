@@ -55,10 +55,11 @@ type Inbox =
   | Continuation;
 
 /**
+ * A `surplus` partition found its shard full: it refuses its requests and stops, unless the journal needs it.
  * Requests are queued during `starting` (recovery) and `listing` (indexing the batches that recovery found in
  * segments), and served when `ready`. `draining` is a clean shutdown; `gone` means that the topic was deleted.
  */
-type State = 'starting' | 'listing' | 'ready' | 'draining' | 'gone';
+type State = 'surplus' | 'starting' | 'listing' | 'ready' | 'draining' | 'gone';
 
 /** Maximum requests queued during startup. Further requests get UNAVAILABLE. */
 const STARTUP_QUEUE_MAX = 10_000;
@@ -66,6 +67,8 @@ const STARTUP_QUEUE_MAX = 10_000;
 const LOOKUP_RETRY_MS = 2_000;
 /** How often a partition with remote storage checks whether its restore has finished. */
 const RESTORE_CHECK_MS = 500;
+/** These open a surplus partition, because they free journal files, packs or a folder. */
+const NEEDED_FOR: readonly Inbox['type'][] = ['flush', 'offerPack', 'merge', 'gone'];
 const REFUSED_IN_RESTORE: readonly PartitionRequest['type'][] = ['append', 'mark', 'read', 'watch', 'find', 'hold'];
 /**
  * A partition that crashes during shutdown is restarted, because only its recovery can save acknowledged batches from a
@@ -77,7 +80,7 @@ class PartitionActor implements Actor<Inbox> {
   readonly #context: Context<Inbox>;
   readonly #partition: PartitionId;
   readonly #init: StorageInit;
-  #state: State = 'starting';
+  #state: State = 'surplus';
   /** Topic and partition index from the metadata cache; null for internal logs. */
   #identity: PartitionIdentity | null = null;
   #log: PartitionLog | null = null;
@@ -105,12 +108,27 @@ class PartitionActor implements Actor<Inbox> {
     this.#init = init;
     this.#startupQueue = new HeldRequests(init.pendingAppends);
     this.#claim = new JournalClaim(context, partition);
-    if (partition < FIRST_USER_PARTITION) this.#configure(internalSettingsOf(partition));
+    // A replica cannot decline the partitions that the controller has placed on its node.
+    if (partition < FIRST_USER_PARTITION || replication !== null || init.openPartitions.admits(partition)) this.#open();
+  }
+
+  #open(): void {
+    this.#state = 'starting';
+    if (this.#replication === null) this.#init.openPartitions.ids.add(this.#partition);
+    if (this.#partition < FIRST_USER_PARTITION) this.#configure(internalSettingsOf(this.#partition));
     else this.#lookUpMetadata();
+  }
+
+  #declineToOpen(): void {
+    const { openPartitions } = this.#init;
+    if (!openPartitions.hasWarned) this.#context.log.warn({}, openPartitions.refusal.message);
+    openPartitions.hasWarned = true;
+    this.#context.stop();
   }
 
   receive(message: Inbox, from: Address): void {
     if (message.type !== 'append') this.#hasOnlyAppended = false;
+    if (this.#state === 'surplus' && NEEDED_FOR.includes(message.type)) this.#open();
     if (this.#replication?.receive(message, from)) return;
     switch (message.type) {
       case 'resume':
@@ -187,7 +205,8 @@ class PartitionActor implements Actor<Inbox> {
   afterTurn(): void {
     const log = this.#log;
     const awaitsJournal = this.#replication === null && log?.inMemory === false && log.direct.next === null;
-    if (!(this.#hasOnlyAppended && awaitsJournal)) this.#advance();
+    if (this.#state === 'surplus') this.#declineToOpen();
+    else if (!(this.#hasOnlyAppended && awaitsJournal)) this.#advance();
     this.#hasOnlyAppended = true;
   }
 
@@ -363,6 +382,7 @@ class PartitionActor implements Actor<Inbox> {
     if (this.#state === 'gone') return;
     this.#state = 'gone';
     this.#init.memoryEnds.delete(this.#partition);
+    this.#init.openPartitions.ids.delete(this.#partition);
     for (const { message, from } of this.#startupQueue.take()) this.#refuse(message, from, unknown(this.#partition));
     this.#replica?.close(unknown(this.#partition));
     this.#parts?.appends.refuseAll(unknown(this.#partition));
@@ -397,6 +417,7 @@ class PartitionActor implements Actor<Inbox> {
   #request(message: PartitionRequest, from: Address): void {
     this.#parts?.maintenance.used();
     if (this.#state === 'gone') this.#refuse(message, from, unknown(this.#partition));
+    else if (this.#state === 'surplus') this.#refuse(message, from, this.#init.openPartitions.refusal);
     else if (message.type === 'trim' && this.#isPinned)
       this.#refuse(message, from, fault('UNAVAILABLE', 'a backup is reading this log'));
     else if (this.#replica !== null) this.#replica.admit(message, from);

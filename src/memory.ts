@@ -14,6 +14,8 @@ export interface MemoryPlan {
   readonly youngHeapMib: number;
   /** The part of the old generation that connections may use. The rest is for topics, partitions and groups. */
   readonly heapBudgetBytes: number;
+  /** The partitions that fit in the old generation. */
+  readonly openPartitionsMax: number;
   /** Size of each ring buffer between shards; a power of two. */
   readonly ringBytes: number;
 }
@@ -49,6 +51,10 @@ const ARENA_BYTES_MAX = 4 * GIB - MIB;
 const HEAP_SHARE = 0.4;
 /** Fraction of a shard's old generation reserved for connections and their fetch sessions. */
 const CONNECTION_HEAP_SHARE = 0.5;
+/** Old generation of an idle shard. */
+const IDLE_HEAP_BYTES = 20 * MIB;
+/** Heap of an open partition with one producer, measured at 13 KiB, and the room that V8 needs to collect. */
+const PARTITION_HEAP_BYTES = 15 * KIB;
 /** Fixed words per block in an arena's block table. Each shard adds one more (runtime/memory/arena-memory.ts). */
 const TABLE_WORDS = 2;
 const WORD_BYTES = 4;
@@ -107,6 +113,7 @@ export function planMemory(memory: number, shards: number): MemoryPlan {
     oldHeapMib: Math.floor((heap - YOUNG_HEAP_BYTES) / MIB),
     youngHeapMib: (YOUNG_HEAP_BYTES + extra) / MIB,
     heapBudgetBytes: Math.floor((heap - YOUNG_HEAP_BYTES) * CONNECTION_HEAP_SHARE),
+    openPartitionsMax: Math.floor((heap - YOUNG_HEAP_BYTES - IDLE_HEAP_BYTES) / PARTITION_HEAP_BYTES),
     ringBytes: ringBytesOf(shards),
   };
 }

@@ -331,7 +331,7 @@ async function planOf(
   settings: Settings,
   listeners: readonly ListenerStatus[],
 ): Promise<ShardPlan> {
-  const { arenaBytes, heapBudgetBytes } = planMemory(settings.memory, settings.shards);
+  const { arenaBytes, heapBudgetBytes, openPartitionsMax } = planMemory(settings.memory, settings.shards);
   const refusal = await new Promise<string | null>((resolve) => probeDirect(folder.path, resolve));
   return {
     settings,
@@ -346,6 +346,7 @@ async function planOf(
     adminPort: new Uint16Array(new SharedArrayBuffer(2)),
     arenaBytes,
     heapBudgetBytes,
+    openPartitionsMax,
     rereadBytes: Math.floor((thisMachine().memoryBytes * REREAD_SHARE) / settings.shards),
   };
 }

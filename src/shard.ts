@@ -22,7 +22,7 @@ import { LAZY_KINDS } from './actor-loaders.ts';
 import type { ClusterPlan } from './cluster/plan.ts';
 import { compileCron } from './cron.ts';
 import { RECORD_CACHE_BYTES_MAX, RecordCache } from './delivery/record-cache.ts';
-import { ProducerBudget, UnindexedBudget } from './log/budgets.ts';
+import { OpenPartitions, ProducerBudget, UnindexedBudget } from './log/budgets.ts';
 import { PACK_LIMITS } from './log/journal/pack-set.ts';
 import { FlushPace } from './log/partition/flush-pace.ts';
 import { batchLimitOf, frameBudgetOf } from './memory.ts';
@@ -69,6 +69,7 @@ export interface ShardPlan {
   readonly adminPort?: Uint16Array;
   readonly arenaBytes: number;
   readonly heapBudgetBytes: number;
+  readonly openPartitionsMax?: number;
   /** Page cache budget of one shard for segments that are read repeatedly. */
   readonly rereadBytes: number;
 }
@@ -143,6 +144,7 @@ export const compose: Compose = (init, { node, shard, shards, arenas, borrow }):
     remote: plan.remoteChannel ? remotePort(`${plan.remoteChannel}.${shard}`, settings) : undefined,
     packs: new ShardPacks({ ...PACK_LIMITS, partitionsMin: settings['disk.packPartitionsMin'] }),
     memoryEnds: new Map(),
+    openPartitions: new OpenPartitions(plan.openPartitionsMax),
     compactions: new CompactionLock(),
     unindexed: new UnindexedBudget(plan.arenaBytes),
     pace: new FlushPace(),

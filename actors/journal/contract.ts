@@ -1,7 +1,7 @@
 /** The messages that the journal actor accepts and sends. `→` names the reply. */
 
 import type { Address, Lease } from '../../runtime/actor.ts';
-import type { ProducerBudget, UnindexedBudget } from '../../src/log/budgets.ts';
+import type { OpenPartitions, ProducerBudget, UnindexedBudget } from '../../src/log/budgets.ts';
 import type { Extent } from '../../src/log/format/pack.ts';
 import type { ExtentEnds, ExtentQuery } from '../../src/log/journal/pack-set.ts';
 import type { FlushPace } from '../../src/log/partition/flush-pace.ts';
@@ -124,6 +124,7 @@ export interface StorageInit {
   /** Writes are rejected when free disk space falls below these limits: in bytes, and as a fraction of the disk. */
   readonly freeBytesMin: number;
   readonly freeRatioMin: number;
+  readonly openPartitions: OpenPartitions;
   readonly packs: ShardPacks;
   readonly compactions: CompactionLock;
   readonly unindexed: UnindexedBudget;

@@ -1,4 +1,6 @@
 /** Limits on memory that the partitions of a shard share. */
+import { type Fault, fault } from '../model/faults.ts';
+import type { PartitionId } from '../model/ids.ts';
 import { KIB, MIB, PRODUCERS_PER_PARTITION_MAX } from '../model/limits.ts';
 import type { TopicSettings } from '../model/topic.ts';
 
@@ -76,5 +78,26 @@ export class ProducerBudget extends SharedUsage {
     if (this.total <= this.#producersMax) return PRODUCERS_PER_PARTITION_MAX;
     const share = Math.floor(this.#producersMax / this.holders);
     return Math.min(PRODUCERS_PER_PARTITION_MAX, Math.max(PRODUCERS_MIN, share));
+  }
+}
+
+/** Limits the partitions that clients may open on a shard. An exhausted heap would end all of them, again and again. */
+export class OpenPartitions {
+  /** A partition keeps its place through a crash, because it may have to store acknowledged batches again. */
+  readonly ids = new Set<PartitionId>();
+  /** The operator has been told that the limit was reached. */
+  hasWarned = false;
+  readonly #max: number;
+
+  constructor(max = Number.POSITIVE_INFINITY) {
+    this.#max = max;
+  }
+
+  admits(partition: PartitionId): boolean {
+    return this.ids.size < this.#max || this.ids.has(partition);
+  }
+
+  get refusal(): Fault {
+    return fault('OVERLOADED', `a shard has memory for ${this.#max} partitions in use; raise the memory setting`);
   }
 }

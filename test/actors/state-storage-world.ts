@@ -15,7 +15,7 @@ import { deadLetters } from '../../runtime/dead-letters.ts';
 import { World } from '../../runtime/simulated/world.ts';
 import { InProcessShards } from '../../runtime/threads/in-process.ts';
 import { coordinatorOf } from '../../src/group/hash.ts';
-import { ProducerBudget, UnindexedBudget } from '../../src/log/budgets.ts';
+import { OpenPartitions, ProducerBudget, UnindexedBudget } from '../../src/log/budgets.ts';
 import { PACK_LIMITS } from '../../src/log/journal/pack-set.ts';
 import { FlushPace } from '../../src/log/partition/flush-pace.ts';
 import { CoordinatorStateBudget } from '../../src/model/coordinator-state-budget.ts';
@@ -69,6 +69,7 @@ export class StorageNode {
         freeRatioMin: 0,
         packs: new ShardPacks({ ...PACK_LIMITS, partitionsMin: 0 }),
         memoryEnds: new Map(),
+        openPartitions: new OpenPartitions(),
         compactions: new CompactionLock(),
         unindexed: new UnindexedBudget(64 * MIB),
         pace: new FlushPace(),

@@ -1,5 +1,5 @@
 /**
- * Measures a node with very many partitions. Usage: `npm run bench:partitions -- sparse|read|retention [--minutes N]`.
+ * Measures a node with very many partitions. Usage: `npm run bench:partitions -- sparse|read|retention [--minutes N] [--memory SIZE]`.
  * docs/contributing/benchmarks.md describes the three loads. `retention` exits with 1 if a figure keeps growing.
  */
 import { execFileSync } from 'node:child_process';
@@ -11,7 +11,10 @@ import { TestNode } from '../support/node.ts';
 import { packsOf } from '../support/packs.ts';
 import { memoryMib } from './usage.ts';
 
-const { values, positionals } = parseArgs({ options: { minutes: { type: 'string' } }, allowPositionals: true });
+const { values, positionals } = parseArgs({
+  options: { minutes: { type: 'string' }, memory: { type: 'string', default: '4.5GiB' } },
+  allowPositionals: true,
+});
 const VALUE = Buffer.alloc(1024, 'x');
 const SAMPLE_MS = 10_000;
 const IN_FLIGHT_MAX = 2_000;
@@ -89,7 +92,7 @@ function peaks(samples: readonly Sample[]): Sample {
 
 async function sparse(minutes: number): Promise<void> {
   const partitions = 100_000;
-  const samples = await withNode(['--memory=2GiB'], partitions / 10, undefined, (node, client) =>
+  const samples = await withNode([`--memory=${values.memory}`], partitions / 10, undefined, (node, client) =>
     sampled(node, write(client, partitions, minutes * partitions, partitions / 60)),
   );
   console.log('peaks:', JSON.stringify(peaks(samples)));

@@ -21,7 +21,7 @@ import type { CrashKind, SimulatedDisk } from '../../runtime/simulated/disk.ts';
 import { World } from '../../runtime/simulated/world.ts';
 import { InProcessShards } from '../../runtime/threads/in-process.ts';
 import { filterSegment, findTime, noteSegmentKeys, scanSegment } from '../../src/jobs.ts';
-import { ProducerBudget, UnindexedBudget } from '../../src/log/budgets.ts';
+import { OpenPartitions, ProducerBudget, UnindexedBudget } from '../../src/log/budgets.ts';
 import { parseJournalName, RESERVE_PATH } from '../../src/log/format/paths.ts';
 import { PACK_LIMITS, type PackLimits } from '../../src/log/journal/pack-set.ts';
 import { FlushPace } from '../../src/log/partition/flush-pace.ts';
@@ -180,6 +180,7 @@ export class StorageWorld {
       freeRatioMin: 0,
       packs: new ShardPacks({ ...PACK_LIMITS, partitionsMin: 0, ...this.#options.packs }),
       memoryEnds: new Map(),
+      openPartitions: new OpenPartitions(),
       compactions: new CompactionLock(),
       unindexed: new UnindexedBudget(64 * MIB),
       pace: new FlushPace(),

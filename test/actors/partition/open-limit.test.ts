@@ -1,0 +1,40 @@
+/** A shard opens only as many partitions as its heap can hold. */
+import test from 'ava';
+import { OpenPartitions } from '../../../src/log/budgets.ts';
+import { batch, StorageWorld } from '../../support/storage-world.ts';
+
+function fullShard() {
+  const init = { openPartitions: new OpenPartitions(2) };
+  const world = new StorageWorld({ init });
+  for (const partition of [64, 65]) world.appended(partition, batch(['a']));
+  return { world, init };
+}
+
+test('a partition beyond the limit is refused until another is deleted', (t) => {
+  const { world } = fullShard();
+  for (let count = 0; count < 3; count++) t.is(world.appended(66, batch(['a'])), 'OVERLOADED');
+  t.is(world.logged.filter((line) => line.includes('raise the memory setting')).length, 1);
+  t.is(world.appended(64, batch(['b'])), 1);
+  world.gone.add(65);
+  world.crashActor('partition/65');
+  world.run(1_000);
+  t.is(world.appended(66, batch(['a'])), 0);
+});
+
+test('a crashed partition keeps its place', (t) => {
+  const { world } = fullShard();
+  world.crashActor('journal/0');
+  const surplus = world.append(66, batch(['a']));
+  world.run(1_000);
+  t.not(world.outcome(surplus), 0);
+  for (const partition of [64, 65]) t.is(world.appended(partition, batch(['b'])), 1);
+});
+
+test('partitions with records in the journal open beyond a lowered limit', (t) => {
+  const { world, init } = fullShard();
+  init.openPartitions = new OpenPartitions(1);
+  world.restart('process');
+  world.run(1_000);
+  for (const partition of [64, 65]) t.deepEqual(world.readAll(partition), [[0, 'a']]);
+  t.is(world.appended(66, batch(['a'])), 'OVERLOADED');
+});
