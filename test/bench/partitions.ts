@@ -12,7 +12,7 @@ import { packsOf } from '../support/packs.ts';
 import { memoryMib } from './usage.ts';
 
 const { values, positionals } = parseArgs({
-  options: { minutes: { type: 'string' }, memory: { type: 'string', default: '4.5GiB' } },
+  options: { minutes: { type: 'string' }, memory: { type: 'string', default: '4GiB' } },
   allowPositionals: true,
 });
 const VALUE = Buffer.alloc(1024, 'x');
