@@ -34,7 +34,7 @@ export const bugs: readonly PlantedBug[] = [
   {
     name: 'producer state not rebuilt',
     file: 'actors/partition/recovery/producers-rebuild.ts',
-    old: '    this.producers.append(batch);\n    this.#fedTo',
+    old: '    if (this.#rollBackFor(entry)) this.producers.append(batch);\n    this.#fedTo',
     planted: '    this.#fedTo',
     why: 'a retry after a crash is stored a second time',
   },
