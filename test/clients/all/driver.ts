@@ -130,7 +130,8 @@ export class Driver {
   async ask<K extends keyof Jobs>(what: K, job: Jobs[K]['job']): Promise<Jobs[K]['done']> {
     const late = setTimeout(() => this.#child.kill('SIGKILL'), ANSWER_MS_MAX);
     const line = await new Promise<string | null>((resolve) => {
-      this.#waiting.push(resolve);
+      if (running.has(this.#child)) this.#waiting.push(resolve);
+      else resolve(null);
       this.#child.stdin.write(`${JSON.stringify({ do: what, ...job })}\n`);
     });
     clearTimeout(late);

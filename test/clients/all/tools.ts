@@ -67,6 +67,7 @@ function recordSteps(topic: string, replicas: number, servers: string, save: Sav
     works(`TopicCommand ${on} --alter --partitions 2`),
     works('TopicCommand @ --describe', new RegExp(`${topic}.*PartitionCount: 2`)),
     works('TopicCommand @ --describe --under-replicated-partitions'),
+    works('ConfigCommand @ --describe --broker-logger 1', /root=INFO/),
   ];
 }
 
@@ -144,7 +145,7 @@ function clusterSteps(topic: string, nodes: number, save: Save): Step[] {
 
 const UNSUPPORTED = [
   fails('AclCommand @ --list', /SecurityDisabled/),
-  fails('ConfigCommand @ --describe --broker-logger 1', /InvalidRequest/),
+  fails('ConfigCommand @ --alter --broker-logger 1 --add-config kafka.server=DEBUG', /Invalid/),
   fails('ConfigCommand @ --alter --ip-defaults --add-config connection_creation_rate=5', /InvalidRequest/),
   fails('ClientMetricsCommand @ --alter --name all --metrics *', /InvalidRequest|resource type/),
   fails('DelegationTokenCommand @ --describe --command-config /dev/null', /UnsupportedVersion/),

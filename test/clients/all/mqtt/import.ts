@@ -86,7 +86,10 @@ export async function checkImport(workshop: Workshop, { nodes }: Run): Promise<v
   ]);
   await workshop.serve(port, 'mosquitto', '-c', file);
   const planned = JSON.parse((await callboard(['import', 'mosquitto', file, '--dry-run', '--json'])).stdout);
-  deepStrictEqual(planned.notes, []);
+  deepStrictEqual(
+    planned.notes.map(({ at, message }: { at: string; message: string }) => `${at} ${message.split(',')[0]}`),
+    ['acl:12 stored for each imported user'],
+  );
   const env = { CALLBOARD_ADMIN_PASSWORD: 'a password for tests' };
   const settings = { ...planned.settings, 'mqtt.port': 0, 'admin.password': env.CALLBOARD_ADMIN_PASSWORD };
   const deployment = await deployIn(workshop, nodes, settings);
