@@ -74,7 +74,9 @@ needs('long')('a correct queue worker with the default lease passes ten runs', a
 });
 
 needs('long')('a queue worker that acknowledges too early fails', async (t) => {
-  const { code, stdout, stderr } = await chaos('--scenario=pause', '--', process.execPath, 'worker.mjs', '--ack-early');
+  // Each fault comes with one kill, which may find the worker without work on a busy machine.
+  const scenarios = '--scenario=slow-disk,pause,broken-link';
+  const { code, stdout, stderr } = await chaos(scenarios, '--', process.execPath, 'worker.mjs', '--ack-early');
   t.is(code, 1, stdout + stderr);
   t.regex(JSON.parse(stdout).failures.join(), /^the consumer never processed/);
 });
