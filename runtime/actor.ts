@@ -138,8 +138,8 @@ export interface Context<In extends Message = Message> {
   /** Stops this actor after the current message. */
   stop(): void;
 
-  /** Allocates shared memory from this shard's arena. Returns null if the arena is full. */
-  lease(length: number): Lease | null;
+  /** Allocates shared memory from this shard's arena. Returns null if the arena is full, or if `spareBytes` in one piece would not remain. */
+  lease(length: number, spareBytes?: number): Lease | null;
   /** After `lease` returned null, delivers `message` to this actor when a retry may succeed. */
   whenLeasable(message: In): void;
 

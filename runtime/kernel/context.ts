@@ -114,9 +114,9 @@ export class ActorContext implements KernelContext, IoOwner {
     this.#cell.stopSoon(this);
   }
 
-  lease(length: number): Lease | null {
+  lease(length: number, spareBytes = 0): Lease | null {
     this.#assertAlive();
-    const lease = this.#host.arena.lease(length);
+    const lease = this.#host.arena.lease(length, spareBytes);
     lease?.moveTo(this.resources);
     return lease;
   }

@@ -36,11 +36,12 @@ export class Arena implements LeaseSource {
     return this.#blocksLeased * BLOCK_BYTES;
   }
 
-  /** Returns null if no free run is large enough. */
-  lease(length: number): ArenaLease | null {
+  /** Returns null if no free run is large enough, or if none of `spareBytes` would remain. */
+  lease(length: number, spareBytes = 0): ArenaLease | null {
     assert(length >= 0 && Number.isSafeInteger(length), 'lease length must be a non-negative integer');
-    if (length < BLOCK_BYTES) return this.#leaseSmall(length);
-    const slot = this.#allocate(Math.ceil(length / BLOCK_BYTES));
+    const spareBlocks = Math.ceil(spareBytes / BLOCK_BYTES);
+    if (length < BLOCK_BYTES) return this.#leaseSmall(length, spareBlocks);
+    const slot = this.#allocate(Math.ceil(length / BLOCK_BYTES), spareBlocks);
     return slot < 0 ? null : new ArenaLease(this, slot, this.#view(slot * BLOCK_BYTES, length));
   }
 
@@ -91,11 +92,11 @@ export class Arena implements LeaseSource {
     if (to !== this.index) this.#table.countAt(to, slot, 1);
   }
 
-  #leaseSmall(length: number): ArenaLease | null {
+  #leaseSmall(length: number, spareBlocks: number): ArenaLease | null {
     const size = Math.max(8, (length + 7) & ~7);
     if (this.#slab !== null && this.#slab.used + size > SLAB_BYTES) this.#retireSlab();
     if (this.#slab === null) {
-      const slot = this.#allocate(SLAB_BYTES / BLOCK_BYTES);
+      const slot = this.#allocate(SLAB_BYTES / BLOCK_BYTES, spareBlocks);
       if (slot < 0) return null;
       this.#slab = { slot, used: 0 };
     }
@@ -118,11 +119,11 @@ export class Arena implements LeaseSource {
   }
 
   /** First fit. @returns the slot, or -1. */
-  #allocate(blocks: number): number {
-    let run = this.#findRun(blocks);
+  #allocate(blocks: number, spareBlocks: number): number {
+    let run = this.#findRun(blocks, spareBlocks);
     if (run < 0) {
       this.collect();
-      run = this.#findRun(blocks);
+      run = this.#findRun(blocks, spareBlocks);
       if (run < 0) return -1;
     }
     const slot = this.#freeAt[run] as number;
@@ -140,8 +141,13 @@ export class Arena implements LeaseSource {
     return slot;
   }
 
-  #findRun(blocks: number): number {
-    for (let i = 0; i < this.#freeBlocks.length; i++) if ((this.#freeBlocks[i] as number) >= blocks) return i;
+  /** The first run that has `spareBlocks` keeps them. */
+  #findRun(blocks: number, spareBlocks: number): number {
+    const sizes = this.#freeBlocks;
+    const spared = spareBlocks === 0 ? 0 : sizes.findIndex((size) => size >= spareBlocks);
+    if (spared < 0) return -1;
+    for (let i = 0; i < sizes.length; i++)
+      if ((sizes[i] as number) >= blocks + (i === spared ? spareBlocks : 0)) return i;
     return -1;
   }
 

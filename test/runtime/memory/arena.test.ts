@@ -17,6 +17,22 @@ test('leases of a block or more start on a page and are exactly as long as asked
   }
 });
 
+test('a lease that must leave spare memory is refused without waking those who wait', (t) => {
+  const arena = new Arena(0, createArena(MIB));
+  const held = [];
+  for (let lease = arena.lease(64 * KIB, 256 * KIB); lease !== null; lease = arena.lease(64 * KIB, 256 * KIB))
+    held.push(lease);
+  let wakes = 0;
+  arena.onSpace = () => wakes++;
+  arena.awaitSpace();
+  t.is(arena.lease(64 * KIB, 256 * KIB), null);
+  t.is(wakes, 0);
+  held[0]?.release();
+  t.not(arena.lease(64 * KIB, 256 * KIB), null, 'a gap beside the spare memory is used');
+  t.not(arena.lease(256 * KIB), null);
+  t.is(arena.lease(64 * KIB), null);
+});
+
 test('live leases never overlap, and releasing them frees their memory', (t) => {
   const step = fc.oneof(
     fc.record({ lease: fc.oneof(fc.integer({ min: 1, max: 3_000 }), fc.integer({ min: 4_096, max: 300_000 })) }),
