@@ -14,6 +14,7 @@ import { unreachable } from '../src/model/assert.ts';
 import { type Fault, fault } from '../src/model/faults.ts';
 import type { Offset, PartitionId } from '../src/model/ids.ts';
 import { KIB, MIB } from '../src/model/limits.ts';
+import { ColdAppends } from './journal/cold-appends.ts';
 import {
   type JournalRequest,
   type JournalResponse,
@@ -27,6 +28,7 @@ import { deletePack } from './journal/packs/directory-copy.ts';
 import { Packs } from './journal/packs/packs.ts';
 import type { PacksStart } from './journal/packs/start.ts';
 import { JournalRecovery } from './journal/recovery.ts';
+import { Relief } from './journal/relief.ts';
 import { type JournalStart, readJournals } from './journal/start.ts';
 import { type Continuation, IGNORE_RESULT, resume } from './messaging/continuation.ts';
 import { FirstDeadline } from './messaging/first-deadline.ts';
@@ -45,6 +47,8 @@ class JournalActor implements Actor<Inbox> {
   #journal: Journal<Address> | null = null;
   #start: JournalStart | null = null;
   #packs: Packs | null = null;
+  #relief: Relief | null = null;
+  readonly #cold: ColdAppends;
   /** Requests that arrived before the packs were read. */
   readonly #early: (readonly [PackRequest, Address])[] = [];
   readonly #file: JournalFile;
@@ -62,7 +66,9 @@ class JournalActor implements Actor<Inbox> {
     this.#init = init;
     this.#file = new JournalFile(context);
     this.#sync = new FirstDeadline(context, () => this.#journal?.syncDue());
-    this.#recovery = new JournalRecovery(context, init.crc32c);
+    this.#recovery = new JournalRecovery(context, init.crc32c, init.journalFileBytes * init.journalFilesMax);
+    this.#cold = new ColdAppends(context, init, (request) => this.#journal?.store(request));
+    init.packs.coldAppends[context.shard] = this.#cold;
     readJournals(context, init.crc32c, (start, packs) => this.#begin(start, packs));
   }
 
@@ -93,8 +99,10 @@ class JournalActor implements Actor<Inbox> {
       case 'flushed':
         this.#journal?.flushed(message.partition, message.upTo);
         this.#packs?.flushed(message.partition);
+        this.#relief?.flushed(message.partition);
         break;
       case 'extent':
+      case 'ringExtent':
       case 'notPacked':
       case 'unpack':
       case 'merged':
@@ -105,8 +113,10 @@ class JournalActor implements Actor<Inbox> {
         this.#packs?.formatRequired(message.isRaised);
         break;
       case 'hurry':
-        this.#init.pace.disablePause();
-        this.#journal?.forceFlush();
+        this.#hurry();
+        break;
+      case 'starved':
+        this.#starved();
         break;
       case 'refuse':
         this.#writeFault = message.fault;
@@ -133,12 +143,27 @@ class JournalActor implements Actor<Inbox> {
     this.#perform();
   }
 
+  stopped(): void {
+    this.#cold.ended();
+  }
+
   inspect(): unknown {
     return {
+      ...this.#cold.inspect(),
       files: this.#journal?.files.names ?? [],
       packs: this.#packs?.names ?? [],
       idle: this.#journal?.idle ?? false,
     };
+  }
+
+  #hurry(): void {
+    this.#init.pace.disablePause();
+    this.#journal?.forceFlush();
+  }
+
+  #starved(): void {
+    this.#hurry();
+    this.#relief?.starved();
   }
 
   /** Skips the file scan if the journal holds no data for the partition. */
@@ -186,9 +211,13 @@ class JournalActor implements Actor<Inbox> {
     this.#journal.refuse(this.#writeFault);
     this.#journal.files.packPartitionsMin = this.#init.packs.limits.partitionsMin;
     this.#packs = new Packs(this.#context, this.#init, packs, {
-      keepBytes: () => this.#journal?.keepBytes ?? 0,
+      keepBytes: () => this.#cacheBytes(this.#journal?.keepBytes ?? 0),
+      starved: () => this.#starved(),
       remove: ({ name, isShared }) => this.#remove(name, isShared),
     });
+    const isRunning = (partition: PartitionId): boolean =>
+      this.#journal?.hasMet(partition) === true && !this.#recovery.has(partition);
+    this.#relief = new Relief(this.#context, this.#journal.files, this.#packs, isRunning);
     for (const [message, from] of this.#early.splice(0)) this.#packs.receive(message, from);
     for (const { name, needs, behind, recycle } of start.files)
       this.#journal.files.adopt(name, needs, behind, recycle ? 'recycle' : 'remove');
@@ -206,6 +235,8 @@ class JournalActor implements Actor<Inbox> {
       REMIND_MS,
       resume(() => {
         this.#journal?.remind();
+        this.#cold.remind();
+        this.#relief?.remind();
         if (!this.#draining) this.#packs?.remind();
         this.#remindLater();
       }),
@@ -263,15 +294,16 @@ class JournalActor implements Actor<Inbox> {
         this.#file.truncateFailed();
         break;
       case 'flush':
-        this.#requestFlush(effect.partition, effect.upTo, effect.keepBytes);
+        this.#requestFlush(effect.partition, effect.upTo, this.#cacheBytes(effect.keepBytes));
         break;
       case 'pack':
-        this.#packs?.pack(effect.partitions, () => journal.packEnded());
+        this.#packs?.pack(effect.partitions, (isComplete) => journal.packEnded(isComplete));
         break;
       case 'remove':
         this.#remove(effect.name, this.#start?.shared.has(effect.name) === true);
         break;
       case 'stored': {
+        if (this.#cold.stored(effect)) break;
         const { era, upTo, durable } = effect;
         this.#context.reply(effect.client, { type: 'stored', era, upTo, durable } as JournalResponse);
         break;
@@ -289,6 +321,11 @@ class JournalActor implements Actor<Inbox> {
       default:
         unreachable(effect);
     }
+  }
+
+  /** While partitions wait to replay their batches, the others keep no cache. */
+  #cacheBytes(usual: number): number {
+    return this.#recovery.hasWaiting ? 0 : usual;
   }
 
   /** Best effort: the next reminder repeats an undelivered request. */

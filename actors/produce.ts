@@ -13,6 +13,7 @@ import { id } from '../src/model/ids.ts';
 import type { ShardMetadata } from '../src/model/metadata/shared-metadata.ts';
 import type { TopicKey } from '../src/requests/request.ts';
 import { PARTITION_REQUEST_BYTES } from './heap-budget.ts';
+import type { ShardPacks } from './journal/packs/shard-packs.ts';
 import type { Continuation } from './messaging/continuation.ts';
 import { FirstDeadline } from './messaging/first-deadline.ts';
 import { metadataOf } from './messaging/leaders.ts';
@@ -32,6 +33,7 @@ import type { RequestServices } from './requests/requests.ts';
 
 export interface ProduceInit {
   readonly requests: RequestServices;
+  readonly packs: ShardPacks;
 }
 
 type Inbox =
@@ -63,7 +65,7 @@ class ProduceStage implements Actor<Inbox> {
   /** Taken from the heap budget. */
   #reservedBytes = 0;
 
-  constructor(context: Context<Inbox>, { requests: services }: ProduceInit) {
+  constructor(context: Context<Inbox>, { requests: services, packs }: ProduceInit) {
     this.#context = context;
     this.#services = services;
     this.#metadata = metadataOf(context, services);
@@ -78,7 +80,7 @@ class ProduceStage implements Actor<Inbox> {
       jobs: this.#jobs,
       resume: ({ message }) => this.#resume(message.source),
     });
-    this.#dispatcher = new Dispatcher(context);
+    this.#dispatcher = new Dispatcher(context, packs);
     this.#relays = new Relays(context as Context<never>, this.#dispatcher);
   }
 

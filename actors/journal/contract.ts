@@ -3,6 +3,7 @@
 import type { Address, Lease } from '../../runtime/actor.ts';
 import type { OpenPartitions, ProducerBudget, UnindexedBudget } from '../../src/log/budgets.ts';
 import type { Extent } from '../../src/log/format/pack.ts';
+import type { RingBatch } from '../../src/log/journal/batch-ring.ts';
 import type { ExtentEnds, ExtentQuery } from '../../src/log/journal/pack-set.ts';
 import type { FlushPace } from '../../src/log/partition/flush-pace.ts';
 import type { TailBatch } from '../../src/log/partition/replay.ts';
@@ -21,11 +22,20 @@ export type PackRequest =
   /** Responds to `offerPack` with committed batches → `packed`, once they and the partition's earlier ones are durable. */
   | {
       readonly type: 'extent';
+      readonly pack: number;
       readonly extent: Extent;
       readonly entries: Uint8Array;
       readonly bytes: Uint8Array;
       readonly lease: Lease;
       readonly isLast: boolean;
+    }
+  /** The last extent of a partition whose end is lent. The journal releases the memory of each batch. */
+  | {
+      readonly type: 'ringExtent';
+      readonly pack: number;
+      readonly extent: Extent;
+      readonly entries: Uint8Array;
+      readonly batches: readonly RingBatch[];
     }
   /** Responds to `offerPack` or `packed`: the partition needs an ordinary `flush`. */
   | { readonly type: 'notPacked'; readonly partition: PartitionId }
@@ -64,6 +74,8 @@ export type JournalRequest =
   | { readonly type: 'flushed'; readonly partition: PartitionId; readonly upTo: number }
   /** Memory is low: forces all partitions to flush their journaled batches to segments. */
   | { readonly type: 'hurry' }
+  /** Like `hurry`, from a partition that needs memory to start. It is repeated until there is some. */
+  | { readonly type: 'starved' }
   /** Rejects writes to user partitions with this fault until the next `refuse`. Null accepts writes again. */
   | { readonly type: 'refuse'; readonly fault: Fault | null }
   /** `shard` no longer needs the file `name`, which was written with a different shard count. */
@@ -88,7 +100,7 @@ export type JournalResponse =
   /** Asks a partition to flush to its segments → `flushed`. Up to `keepBytes` of flushed data may stay cached. */
   | { readonly type: 'flush'; readonly upTo: Offset; readonly keepBytes: number }
   /** → `extent`, `notPacked`, or `flushed` if the partition has nothing new. */
-  | { readonly type: 'offerPack' }
+  | { readonly type: 'offerPack'; readonly pack: number }
   /** → `flushed` or `notPacked` */
   | { readonly type: 'packed'; readonly upTo: Offset; readonly keepBytes: number }
   /** The extents lie back to back in `bytes`, unverified. See `ExtentsFound` for the other fields. */

@@ -1,5 +1,5 @@
 /**
- * Replays the journal to starting partitions. One pass over the files serves all waiting partitions. Files are read in
+ * Replays the journal to starting partitions. One pass over the files serves many waiting partitions. Files are read in
  * windows, and the next window is read once every partition has consumed the current one.
  */
 import type { Address, Context, Lease } from '../../runtime/actor.ts';
@@ -7,6 +7,7 @@ import { parseJournalName } from '../../src/log/format/paths.ts';
 import type { Holding } from '../../src/log/journal/files.ts';
 import type { Journal } from '../../src/log/journal/journal.ts';
 import { FileScan, type FoundGroup } from '../../src/log/journal/scan.ts';
+import { CHUNK_BYTES_FIRST } from '../../src/log/partition/partition-log.ts';
 import type { TailBatch } from '../../src/log/partition/replay.ts';
 import type { Crc32c } from '../../src/model/crc.ts';
 import type { Offset, PartitionId } from '../../src/model/ids.ts';
@@ -36,6 +37,8 @@ export class JournalRecovery {
   readonly #context: Context<Continuation>;
   readonly #crc32c: Crc32c;
   readonly #scanner: JournalScanner;
+  /** The partitions of a pass cannot free their memory before it ends. */
+  readonly #passMax: number;
   /** Partitions waiting for the next pass, and those served by the current one. */
   #waiting = new Map<PartitionId, Requester>();
   #serving = new Map<PartitionId, Requester>();
@@ -45,7 +48,9 @@ export class JournalRecovery {
   #running = false;
   hasDamage = false;
 
-  constructor(context: Context<Continuation>, crc32c: Crc32c) {
+  /** @param journalBytes the size of all journal files. A pass takes as much again for the first chunks of its partitions. */
+  constructor(context: Context<Continuation>, crc32c: Crc32c, journalBytes: number) {
+    this.#passMax = Math.ceil(journalBytes / CHUNK_BYTES_FIRST);
     this.#context = context;
     this.#crc32c = crc32c;
     this.#scanner = new JournalScanner(context, crc32c);
@@ -53,6 +58,10 @@ export class JournalRecovery {
 
   get hasWaiting(): boolean {
     return this.#waiting.size > 0;
+  }
+
+  has(partition: PartitionId): boolean {
+    return this.#waiting.has(partition) || this.#serving.has(partition);
   }
 
   enqueue(partition: PartitionId, address: Address): void {
@@ -69,8 +78,9 @@ export class JournalRecovery {
 
   #begin(journal: Journal<Address>): void {
     this.#running = true;
-    this.#serving = this.#waiting;
-    this.#waiting = new Map();
+    const waiting = [...this.#waiting];
+    this.#serving = new Map(waiting.slice(0, this.#passMax));
+    this.#waiting = new Map(waiting.slice(this.#passMax));
     const names = new Map<string, number>();
     const { lost } = journal.files;
     for (const [partition, requester] of this.#serving) {

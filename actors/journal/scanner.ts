@@ -77,7 +77,8 @@ export class JournalScanner {
   }
 
   #windows(file: DiskFile, size: number, scan: FileScan, position: number, take: TakeWindow, done: () => void): void {
-    const lease = this.#context.lease(WINDOW_BYTES) ?? this.#context.lease(WINDOW_BYTES_MIN);
+    // The partitions need memory for what is in the window before it can be released.
+    const lease = this.#context.lease(WINDOW_BYTES, 2 * WINDOW_BYTES) ?? this.#context.lease(WINDOW_BYTES_MIN);
     if (lease === null) {
       this.#context.whenLeasable(resume(() => this.#windows(file, size, scan, position, take, done)));
       return;

@@ -27,6 +27,16 @@ export function drawConditions(random: SeededRandom): Required<Pick<StorageOptio
   return { settings, init: { journalFileBytes: PACKED_JOURNAL_FILE_BYTES }, packs };
 }
 
+/** Packs and fsync, so that the journal appends for the partitions. */
+export function drawColdConditions(random: SeededRandom): ReturnType<typeof drawConditions> {
+  const { settings } = drawConditions(random);
+  return {
+    settings: { ...settings, durability: 'fsync', segmentBytes: oneOf(random, SEGMENT_BYTES.slice(1)) },
+    init: { journalFileBytes: PACKED_JOURNAL_FILE_BYTES },
+    packs: { partitionsMin: 1, countMax: oneOf(random, [4, 12]), ageMsMax: oneOf(random, [60_000, 600_000]) },
+  };
+}
+
 /**
  * Changes settings without weakening the initial guarantees: fsync stays fsync, and a delete-only topic is never
  * compacted.

@@ -9,7 +9,8 @@ import { ExpectedLog, type KeyedRecord } from './expected-log.ts';
 import { runHistory, type Verdict } from './history.ts';
 
 const FIRST = Number(process.env.TEST_SEED ?? 1);
-const SEEDS = process.env.TEST_SEED !== undefined && !LONG ? 1 : sized(3, 2_000);
+const seeds = (long: number): number => (process.env.TEST_SEED !== undefined && !LONG ? 1 : sized(3, long));
+const SEEDS = { busy: seeds(2_000), cold: seeds(500) };
 /** Stop after enough failures to tell whether they share a cause. */
 const FAILURES_MAX = 5;
 const STACK_LINES = 6;
@@ -23,19 +24,23 @@ function failureReport(seed: number, { wrong, steps, logged }: Verdict): string 
   return [`seed ${seed}: ${why}`, 'steps:', ...steps, 'the log:', ...log, `again: ${again}`].join('\n  ');
 }
 
-test(`the storage guarantees hold in ${SEEDS} histories from seed ${FIRST}`, (t) => {
-  const failed: number[] = [];
-  let expected = 0;
-  for (let seed = FIRST; seed < FIRST + SEEDS && failed.length < FAILURES_MAX; seed++) {
-    const verdict = runHistory(seed);
-    expected += verdict.owed;
-    if (verdict.wrong === null) continue;
-    failed.push(seed);
-    t.log(failureReport(seed, verdict));
-  }
-  t.deepEqual(failed, [], 'seeds that failed');
-  t.true(expected > 50 * SEEDS, `only ${expected} records were acknowledged`);
-});
+for (const load of ['busy', 'cold'] as const)
+  test(`the storage guarantees hold in ${SEEDS[load]} ${load} histories from seed ${FIRST}`, (t) => {
+    const failed: number[] = [];
+    let [expected, journaledFirst] = [0, 0];
+    for (let seed = FIRST; seed < FIRST + SEEDS[load] && failed.length < FAILURES_MAX; seed++) {
+      const verdict = runHistory(seed, load);
+      expected += verdict.owed;
+      journaledFirst += verdict.journaledFirst;
+      if (verdict.wrong === null) continue;
+      failed.push(seed);
+      t.log(failureReport(seed, verdict));
+    }
+    t.deepEqual(failed, [], 'seeds that failed');
+    t.true(expected > 50 * SEEDS[load], `only ${expected} records were acknowledged`);
+    if (load === 'cold' && SEEDS.cold > 1)
+      t.true(journaledFirst > 50 * SEEDS.cold, `the journal appended only ${journaledFirst} batches`);
+  });
 
 for (const [seed, what] of [
   [43, 'a large batch that recovery cannot place is superseded in the journal'],

@@ -7,13 +7,19 @@ import { id, type Offset } from '../../src/model/ids.ts';
 import { KIB } from '../../src/model/limits.ts';
 import type { TopicSettings } from '../../src/model/topic.ts';
 import { StorageWorld } from '../support/storage-world.ts';
-import { changeSettings, drawConditions, oneOf } from './conditions.ts';
+import { changeSettings, drawColdConditions, drawConditions, oneOf } from './conditions.ts';
 import { ExpectedLog } from './expected-log.ts';
 import { injectDiskFault, randomRestart, restart } from './faults.ts';
 import { Producer } from './producer.ts';
 import { Reader } from './reader.ts';
 
-const PARTITIONS = [64, 65];
+/** `busy` has few partitions and some large batches. `cold` has more partitions, which are packed and often at rest. */
+export type Load = 'busy' | 'cold';
+const LOADS = {
+  busy: { partitions: 2, steps: 60, plain: 0.5, transactional: 0.5, largeness: 1, conditions: drawConditions },
+  cold: { partitions: 6, steps: 200, plain: 0.3, transactional: 0.03, largeness: 0.02, conditions: drawColdConditions },
+};
+const FIRST_PARTITION = 64;
 const RESTARTS = 6;
 /** Each partition has this many transactional and this many non-transactional producers. */
 const PRODUCERS = 2;
@@ -43,18 +49,21 @@ export interface Verdict {
   readonly logged: readonly string[];
   /** Number of expected records at the end. */
   readonly owed: number;
+  /** Number of batches that the journal appended itself. */
+  readonly journaledFirst: number;
 }
 
 /** Runs a seed's history up to the first violation. */
-export function runHistory(seed: number): Verdict {
-  const history = new History(seed);
+export function runHistory(seed: number, load: Load = 'busy'): Verdict {
+  const history = new History(seed, load);
   let wrong: string | null = null;
   try {
     history.run();
   } catch (error) {
     wrong = error instanceof Error ? `${error.stack}` : String(error);
   }
-  return { wrong, steps: history.steps, logged: history.world.logged, owed: history.owed };
+  const { logged, journaledFirst } = history.world;
+  return { wrong, steps: history.steps, logged, owed: history.owed, journaledFirst };
 }
 
 class History {
@@ -64,16 +73,17 @@ class History {
   readonly #first: TopicSettings;
   readonly #partitions: readonly PartitionState[];
   readonly #begun: number;
+  readonly #load: (typeof LOADS)[Load];
 
-  constructor(seed: number) {
+  constructor(seed: number, load: Load) {
+    this.#load = LOADS[load];
     this.#random = new SeededRandom(seed);
-    const conditions = drawConditions(this.#random);
+    const conditions = this.#load.conditions(this.#random);
     this.world = new StorageWorld({ seed, ...conditions });
     this.#first = this.world.settings;
     this.#begun = this.world.world.clock.now();
-    this.#partitions = PARTITIONS.slice(0, 1 + this.#random.below(PARTITIONS.length)).map((one) =>
-      this.#partition(one),
-    );
+    const length = 1 + this.#random.below(this.#load.partitions);
+    this.#partitions = Array.from({ length }, (_, index) => this.#partition(FIRST_PARTITION + index));
     this.#note(JSON.stringify(conditions));
   }
 
@@ -85,7 +95,13 @@ class History {
     });
     const producers = Array.from({ length: 2 * PRODUCERS }, (_, index) => {
       const who = { producerId: partition * 10 + index, transactional: index >= PRODUCERS };
-      return new Producer({ world: this.world, random: this.#random, expected, ...who });
+      return new Producer({
+        world: this.world,
+        random: this.#random,
+        expected,
+        largeness: this.#load.largeness,
+        ...who,
+      });
     });
     return { owed: expected, producers, reader: new Reader(this.world, partition), deletions: new Map() };
   }
@@ -100,7 +116,7 @@ class History {
 
   run(): void {
     for (let round = 0; round < RESTARTS; round++) {
-      for (let left = 10 + this.#random.below(60); left > 0; left--) this.#step();
+      for (let left = 10 + this.#random.below(this.#load.steps); left > 0; left--) this.#step();
       this.#restart();
       this.#finish();
       for (const place of this.#partitions) this.#check(place);
@@ -116,7 +132,9 @@ class History {
   #step(): void {
     const random = this.#random;
     this.#collect(false);
-    for (const producer of this.#producers) if (random.chance(0.5)) producer.step();
+    const { plain, transactional } = this.#load;
+    for (const producer of this.#producers)
+      if (random.chance(producer.isTransactional ? transactional : plain)) producer.step();
     if (random.chance(0.04))
       for (let count = random.chance(0.7) ? 1 : 3; count > 0; count--)
         this.#note(injectDiskFault(this.world, random, this.#first.durability));
@@ -161,7 +179,7 @@ class History {
     }
     this.#collect(false);
     this.#note(`restart: ${how}`);
-    restart(this.world, how, PARTITIONS[0] as number);
+    restart(this.world, how, FIRST_PARTITION);
     this.world.disk.faults.clear();
     this.world.run(100);
     this.#collect(true);

@@ -39,6 +39,8 @@ export interface ProducerOptions {
   readonly expected: ExpectedLog;
   readonly producerId: number;
   readonly transactional: boolean;
+  /** Scales the chance of a large batch. */
+  readonly largeness: number;
 }
 
 export class Producer {
@@ -53,6 +55,10 @@ export class Producer {
 
   constructor(options: ProducerOptions) {
     this.#options = options;
+  }
+
+  get isTransactional(): boolean {
+    return this.#options.transactional;
   }
 
   /** True if no batch or transaction is pending. */
@@ -146,8 +152,12 @@ export class Producer {
 
   /** Each value is made unique by the producer id and sequence number. */
   #newRecords(): KeyedRecord[] {
-    const { random, producerId } = this.#options;
-    const bytes = random.chance(0.08) ? 70 * KIB : random.chance(0.03) ? 300 * KIB : random.below(3_000);
+    const { random, producerId, largeness } = this.#options;
+    const bytes = random.chance(0.08 * largeness)
+      ? 70 * KIB
+      : random.chance(0.03 * largeness)
+        ? 300 * KIB
+        : random.below(3_000);
     return Array.from({ length: 1 + random.below(RECORDS_MAX) }, (_, index) => {
       const value = `${producerId}#${this.#sequence + index} ${'x'.repeat(bytes)}`;
       return [`k${random.below(KEYS)}`, random.chance(0.15) ? null : value];

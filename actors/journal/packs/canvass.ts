@@ -5,7 +5,8 @@ export interface CanvassPlan {
   readonly partitions: readonly PartitionId[];
   /** The current limit on requests without a response. */
   window(): number;
-  ask(partition: PartitionId): void;
+  /** Returns false if no response is to be awaited. */
+  ask(partition: PartitionId): unknown;
   done(): void;
 }
 
@@ -35,7 +36,7 @@ export class Canvass {
     for (const most = window(); this.#asked.size < most && this.#next < partitions.length; this.#next++) {
       const partition = partitions[this.#next] as PartitionId;
       this.#asked.add(partition);
-      ask(partition);
+      if (ask(partition) === false) this.#asked.delete(partition);
     }
     if (this.#asked.size > 0 || this.#isDone) return;
     this.#isDone = true;

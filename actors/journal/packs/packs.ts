@@ -12,7 +12,7 @@ import { metadataCacheAddress } from '../../metadata-cache/contract.ts';
 import { type JournalResponse, journalClient, type PackRequest, type StorageInit } from '../contract.ts';
 import { Canvass } from './canvass.ts';
 import { PackReader } from './reader.ts';
-import { PackRound } from './round.ts';
+import { PackRound, piecesOf } from './round.ts';
 import type { PacksStart } from './start.ts';
 
 /** A round waits this long, so that the last batches of the retired file are committed. */
@@ -25,6 +25,8 @@ const MEMORY_RETRY_MS = 20;
 
 export interface PacksOwner {
   keepBytes(): number;
+  /** A partition's start waits for memory. */
+  starved(): void;
   /** Deletes a pack, once all shards that need it have asked for that. */
   remove(pack: Pack): void;
 }
@@ -72,8 +74,7 @@ export class Packs {
     if (message.type === 'unpack') this.#enqueue([message, from]);
     else if (message.type === 'notPacked') this.#round?.responded(message.partition);
     else if (message.type === 'merged') this.#merged(message);
-    else if (this.#round === null) message.lease.release();
-    else this.#round.add(message, from);
+    else if (this.#round?.add(message, from) !== true) for (const { memory } of piecesOf(message)) memory.release();
   }
 
   flushed(partition: PartitionId): void {
@@ -91,11 +92,16 @@ export class Packs {
   // ---- writing
 
   /** Packs what these partitions have in the journal. Calls `done` also if that is not possible. */
-  pack(partitions: readonly PartitionId[], done: () => void): void {
+  pack(partitions: readonly PartitionId[], done: (isComplete: boolean) => void): void {
     const begin = (): void => this.#checkSpace(() => this.#begin(partitions, done));
     if (!this.#hasFormat) this.#requireFormat(begin);
     else if (this.#owner.keepBytes() === 0) begin();
     else this.#context.after(COMMIT_WAIT_MS, resume(begin));
+  }
+
+  /** See {@link PackRound.narrow}. */
+  narrow(partitions: readonly PartitionId[], then: (left: readonly PartitionId[]) => void): boolean {
+    return this.#round?.narrow(partitions, then) ?? false;
   }
 
   #requireFormat(then: () => void): void {
@@ -125,12 +131,12 @@ export class Packs {
     );
   }
 
-  #begin(partitions: readonly PartitionId[], done: () => void): void {
+  #begin(partitions: readonly PartitionId[], done: (isComplete: boolean) => void): void {
     const { journalFileBytes, crc32c } = this.#init;
     const isPossible = this.#hasFormat && this.#set.hasRoom;
     if (isPossible) this.#buffer ??= this.#context.lease(floorBlock(Math.min(BUFFER_BYTES_MAX, journalFileBytes / 8)));
     if (!isPossible || this.#buffer === null) {
-      done();
+      done(true);
       return;
     }
     this.#round = new PackRound(this.#context, {
@@ -144,11 +150,11 @@ export class Packs {
         this.#context.count('pack_bytes', pack.bytes);
         this.#changed();
       },
-      done: () => {
+      done: (isComplete) => {
         this.#round = null;
         this.#changed();
         this.#mergeIfDue();
-        done();
+        done(isComplete);
       },
     });
     this.#round.begin();
@@ -222,6 +228,7 @@ export class Packs {
       MEMORY_RETRY_MS,
       resume(() => {
         this.#awaitsMemory = false;
+        if (this.#starting.length > 0) this.#owner.starved();
         this.#serve();
       }),
     );

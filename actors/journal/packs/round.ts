@@ -10,10 +10,15 @@ import type { Offset, PartitionId } from '../../../src/model/ids.ts';
 import type { Continuation } from '../../messaging/continuation.ts';
 import { type JournalRequest, type JournalResponse, journalClient } from '../contract.ts';
 import { Canvass } from './canvass.ts';
-import { PackWriter } from './writer.ts';
+import { PackWriter, type Piece } from './writer.ts';
 
 /** Partitions that are asked at a time, so that appends are served in between. */
 const ASKED_MAX = 1_024;
+
+type ExtentMessage = JournalRequest & { readonly type: 'extent' | 'ringExtent' };
+
+export const piecesOf = (message: ExtentMessage): readonly Piece[] =>
+  message.type === 'extent' ? [{ body: message.bytes, memory: message.lease }] : message.batches;
 
 export interface RoundPlan {
   readonly partitions: readonly PartitionId[];
@@ -24,7 +29,8 @@ export interface RoundPlan {
   keepBytes(): number;
   /** Called when the pack is durable, before any partition learns of it. */
   written(pack: Pack): void;
-  done(): void;
+  /** @param isComplete all partitions were offered the pack. */
+  done(isComplete: boolean): void;
 }
 
 export class PackRound {
@@ -33,33 +39,55 @@ export class PackRound {
   /** Null once the pack takes no more extents. */
   #writer: PackWriter | null;
   #canvass: Canvass;
+  #narrowed: (() => void) | null = null;
   readonly #packed = new Map<PartitionId, { readonly from: Address; readonly upTo: Offset }>();
 
   constructor(context: Context<Continuation>, plan: RoundPlan) {
     this.#context = context;
     this.#plan = plan;
     this.#writer = new PackWriter(context, plan.buffer);
-    this.#canvass = new Canvass({
-      partitions: plan.partitions,
+    this.#canvass = this.#offer(plan.partitions);
+  }
+
+  #offer(partitions: readonly PartitionId[]): Canvass {
+    const context = this.#context;
+    const offer: JournalResponse = { type: 'offerPack', pack: this.#plan.sequence };
+    return new Canvass({
+      partitions,
       window: () => ASKED_MAX,
-      ask: (partition) => context.send(journalClient(context.node, partition), { type: 'offerPack' }),
+      ask: (partition) => context.send(journalClient(context.node, partition), offer),
       done: () => this.#finish(),
     });
+  }
+
+  /**
+   * Offers the pack only to these partitions from now on. Returns false if it is too late for that.
+   * @param then receives those of them that were not packed.
+   */
+  narrow(partitions: readonly PartitionId[], then: (left: readonly PartitionId[]) => void): boolean {
+    if (this.#writer === null) return false;
+    const notPacked = (): readonly PartitionId[] => partitions.filter((partition) => !this.#packed.has(partition));
+    this.#narrowed = () => then(notPacked());
+    this.#canvass = this.#offer(notPacked());
+    this.#canvass.advance();
+    return true;
   }
 
   begin(): void {
     this.#canvass.advance();
   }
 
-  add({ extent, entries, bytes, lease, isLast }: JournalRequest & { readonly type: 'extent' }, from: Address): void {
-    if (this.#writer === null || !this.#canvass.awaits(extent.partition)) {
-      lease.release();
-      return;
-    }
-    this.#writer.add(extent, entries, bytes, lease);
-    if (!isLast) return;
+  /** Returns false if the extent is not wanted. Otherwise it takes ownership of its memory. */
+  add(message: ExtentMessage, from: Address): boolean {
+    const { extent, entries } = message;
+    // A late response to an earlier offer might have lost its first extents.
+    if (this.#writer === null || message.pack !== this.#plan.sequence) return false;
+    if (!this.#canvass.awaits(extent.partition)) return false;
+    this.#writer.add(extent, entries, piecesOf(message));
+    if (message.type === 'extent' && !message.isLast) return true;
     this.#packed.set(extent.partition, { from, upTo: extent.next });
     this.#canvass.responded(extent.partition);
+    return true;
   }
 
   responded(partition: PartitionId): void {
@@ -72,11 +100,16 @@ export class PackRound {
   }
 
   #finish(): void {
-    const { sequence, crc32c, written, done } = this.#plan;
+    const { sequence, crc32c, written } = this.#plan;
+    const done = (): void => {
+      this.#narrowed?.();
+      this.#plan.done(this.#narrowed === null);
+    };
     const writer = this.#writer;
     this.#writer = null;
     writer?.finish(sequence, crc32c, (pack) => {
       if (pack === null) {
+        this.#packed.clear();
         done();
         return;
       }

@@ -89,6 +89,11 @@ export class PartitionMaintenance {
     this.#scheduleIdleCheck();
   }
 
+  /** There was a request in the last seconds. */
+  get isInUse(): boolean {
+    return this.#idleTimer;
+  }
+
   #checkIdle(): void {
     this.#idleTimer = false;
     const { log, writer, reads } = this.#parts;

@@ -189,6 +189,10 @@ export class ReadHandler {
 
   // ---- watch
 
+  get isWatched(): boolean {
+    return this.#watchers.length > 0;
+  }
+
   watch(message: Request<'watch'>, from: Address): void {
     const { request, offset } = message;
     if (offset < this.#readLimit(message)) {

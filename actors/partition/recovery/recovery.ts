@@ -55,6 +55,8 @@ type CheckFlushed = (log: PartitionLog, hasLostEpochs: boolean) => boolean;
 const CHECKPOINT = 'checkpoint';
 const PACKS = 'packs';
 
+const MEMORY_RETRY_MS = 200;
+
 export class PartitionRecovery {
   readonly #context: Context<Continuation>;
   readonly #log: PartitionLog;
@@ -410,7 +412,7 @@ export class PartitionRecovery {
   #place(replay: Replay, batch: TailBatch): boolean {
     const taken = replay.take(batch, this.#context.now());
     if (taken === TAIL_BLOCK_NEEDED) this.#readTailBlock();
-    if (taken === 'no memory') this.#await(() => this.#context.whenLeasable(resume(() => this.#resume())));
+    if (taken === 'no memory') this.#await(() => this.#awaitMemory(() => this.#resume()));
     if (taken !== 'taken') return false;
     if (this.#loaded !== null) {
       const segment = this.#log.active as Segment;
@@ -431,6 +433,12 @@ export class PartitionRecovery {
         ),
       ),
     );
+  }
+
+  #awaitMemory(retry: () => void): void {
+    const { node, shard } = this.#context;
+    this.#context.send(journalAddress(node, shard), { type: 'starved' });
+    this.#context.after(MEMORY_RETRY_MS, resume(retry));
   }
 
   #await(wait: () => void): void {
@@ -490,7 +498,7 @@ export class PartitionRecovery {
     const from = floorBlock(position);
     const lease = this.#context.lease(ceilBlock(position + length) - from);
     if (lease === null) {
-      this.#context.whenLeasable(resume(() => this.#readSegment(segment, position, length, done)));
+      this.#awaitMemory(() => this.#readSegment(segment, position, length, done));
       return;
     }
     const path = segmentPath(this.#log.partition, segment.base, segment.generation);

@@ -115,6 +115,12 @@ export class PartitionAppends {
     );
   }
 
+  /** Nothing is in progress, and nothing but a producer's state stands in the way of the next batch. */
+  get isAtRest(): boolean {
+    if (this.#blocked || this.holds !== null || !this.idle) return false;
+    return this.#waiters.isEmpty && this.#refusalNow() === null;
+  }
+
   /** Whether any request is waiting for its response. */
   get hasWaiting(): boolean {
     return this.#pending.length > 0 || !this.#waiters.isEmpty;
@@ -142,6 +148,18 @@ export class PartitionAppends {
   checkpointed(): void {
     this.#storedTo = this.#log.logEndOffset;
     this.#failure = null;
+  }
+
+  /** The log has caught up with so many records and bytes that the journal had appended. */
+  journaledFirst(records: number, bytes: number): void {
+    this.#storedTo = this.#log.logEndOffset;
+    this.enqueued.add(records, bytes);
+    this.#producers.commit(this.#log.highWatermark);
+  }
+
+  /** Takes over the appends that the journal has yet to acknowledge. */
+  inherit(waiters: readonly Waiter[]): void {
+    for (const waiter of waiters) this.#waiters.placed(waiter);
   }
 
   /** Rejects the appends that wait for other replicas. */

@@ -1,20 +1,23 @@
 /** Answers the journal's requests about packs, and merges the packed batches before the partition writes to its segment. */
 import type { Context } from '../../../runtime/actor.ts';
 import { partitionFolder } from '../../../src/log/format/paths.ts';
+import type { RingBatch } from '../../../src/log/journal/batch-ring.ts';
+import { extentOf } from '../../../src/log/partition/lending.ts';
 import { notePacked, packables } from '../../../src/log/partition/packing.ts';
 import { CHUNK_BYTES_FIRST } from '../../../src/log/partition/partition-log.ts';
 import { FIRST_USER_PARTITION, type Offset, type PartitionId } from '../../../src/model/ids.ts';
 import { type JournalRequest, type JournalResponse, journalAddress } from '../../journal/contract.ts';
 import { type Continuation, IGNORE_RESULT, resume } from '../../messaging/continuation.ts';
 import type { Parts } from '../parts.ts';
+import type { EndLoan } from './loan.ts';
 
 type Response<Type> = JournalResponse & { readonly type: Type };
 
 const SNAPSHOT_RETRY_MS = 1_000;
 
 export class PartitionPacking {
-  /** The journal waits for extents, or to learn that there are none. */
-  isOffered = false;
+  /** The number of the pack for which the journal awaits extents, or word that there are none. */
+  offer: number | null = null;
   merge: Response<'merge'> | null = null;
   readonly #context: Context<Continuation>;
   readonly #partition: PartitionId;
@@ -30,12 +33,19 @@ export class PartitionPacking {
     this.#partition = partition;
   }
 
+  /** No flush, merge or offer is under way. */
+  isAtRest(parts: Parts): boolean {
+    return (
+      this.merge === null && this.offer === null && !this.#isLoading && parts.claim.wanted === 0 && isAtRest(parts)
+    );
+  }
+
   /** @param mayPack false while a replica writes a checkpoint, which would void the extents, and at shutdown. */
   advance(parts: Parts, mayPack: boolean, progressed: () => void): void {
     const { log, flushing } = parts;
     if (this.#isMerging && log.indexedTo() >= log.packedTo) this.#freeMerged(parts);
     if (this.merge !== null) this.#answerMerge(parts, this.merge);
-    if (this.isOffered) this.#answerOffer(parts, mayPack);
+    if (this.offer !== null) this.answerOffer(parts, this.offer, mayPack);
     if (log.packState === 'none' || this.#isLoading) return;
     const hasDeletedStart = log.active?.created === false && log.logStartOffset > log.active.base;
     if (log.packState === 'loading' || hasDeletedStart || flushing.wantsSegments) this.#load(parts, progressed);
@@ -43,54 +53,62 @@ export class PartitionPacking {
 
   /** Answers for a partition whose topic was deleted. */
   abandon(): void {
-    if (this.isOffered) this.#decline();
+    if (this.offer !== null) this.decline();
     if (this.merge !== null) this.#send({ type: 'merged', partition: this.#partition, merge: this.merge.merge });
     this.merge = null;
   }
 
-  #answerOffer(parts: Parts, mayPack: boolean): void {
+  /** @param inRing the durable batches that follow the log, if its end is lent. */
+  answerOffer(parts: Parts, pack: number, mayPack: boolean, inRing: readonly RingBatch[] = []): void {
     const { log, claim } = parts;
     const isPossible = mayPack && this.#partition >= FIRST_USER_PARTITION && isAtRest(parts) && hasProducerState(parts);
     const found = isPossible ? packables(log) : null;
-    const [first, last] = [found?.[0]?.extent, found?.at(-1)?.extent];
-    this.isOffered = false;
+    const lent = inRing.length === 0 ? undefined : extentOf(inRing);
+    const [first, last] = [(found?.[0] ?? lent)?.extent, (lent ?? found?.at(-1))?.extent];
+    this.offer = null;
     if (found === null || first === undefined || last === undefined) {
       if (log.packState === 'packed') claim.release(log.packedTo);
-      else this.#decline();
+      else this.decline();
       return;
     }
     this.#sent = { base: first.base, position: first.position, next: last.next };
     for (const { extent, entries, bytes, memory } of found) {
       const lease = memory.retain();
-      if (this.#send({ type: 'extent', extent, entries, bytes, lease, isLast: extent === last })) continue;
+      if (this.#send({ type: 'extent', pack, extent, entries, bytes, lease, isLast: extent === last })) continue;
       lease.release();
       return;
     }
+    if (lent !== undefined && this.#send({ type: 'ringExtent', pack, ...lent, batches: inRing }))
+      for (const { memory } of inRing) memory.retain();
     // The folder keeps the partition's id from being issued again if the catalog loses it.
     if (!this.#hasFolder && log.segments[0]?.created === false)
       this.#context.disk.makeFolder(partitionFolder(this.#partition), IGNORE_RESULT);
     this.#hasFolder = true;
   }
 
-  /** A flush that has begun meanwhile needs the chunks, so the pack is then ignored. */
-  packed(parts: Parts, { upTo, keepBytes }: Response<'packed'>): void {
-    const { log, claim } = parts;
+  /**
+   * A flush that has begun meanwhile needs the chunks, so the pack is then ignored.
+   * @param loan set if the log's end is lent.
+   */
+  packed(parts: Parts, { upTo, keepBytes }: Response<'packed'>, loan?: EndLoan): void {
+    const { log, claim, maintenance } = parts;
     const sent = this.#sent;
     const isExpected = sent?.next === upTo && sent.base === log.flushedTo();
     if (!isExpected || log.packState === 'loading' || !isAtRest(parts)) {
-      this.#decline();
+      this.decline();
       return;
     }
     // The batches of this pack stay cached until the next one, so that a consumer that is seconds behind reads from memory.
     log.evict(keepBytes);
+    loan?.skipTo(upTo);
     notePacked(log, sent.base, sent.position, upTo);
     log.cacheBytesMax = keepBytes;
-    if (keepBytes === 0) log.releaseIdleMemory();
+    if (keepBytes === 0 || !maintenance.isInUse) log.releaseIdleMemory();
     claim.release(upTo);
   }
 
-  #decline(): void {
-    this.isOffered = false;
+  decline(): void {
+    this.offer = null;
     this.#send({ type: 'notPacked', partition: this.#partition });
   }
 

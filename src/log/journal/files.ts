@@ -36,7 +36,7 @@ interface JournalFile {
   /** Size of `needs` when the file was retired. */
   partitions?: number;
   /** While a file is being packed, its partitions are not asked to flush. Afterwards, those that remain are. */
-  packing?: 'running' | 'over';
+  packing?: 'running' | 'over' | undefined;
 }
 
 /** A partition's valid data in a file: batches up to offset `upTo`, in groups numbered below `behind`. */
@@ -142,6 +142,13 @@ export class JournalFiles {
     const current = this.#current === null ? [] : [this.#current.name];
     const ready = this.#ready === null ? [] : [this.#ready.name];
     return [...this.#retired.map((file) => file.name), ...this.#free, ...ready, ...current];
+  }
+  /** The partitions with unflushed data, in ascending order. */
+  get partitions(): readonly PartitionId[] {
+    return [...new Set(this.#written.flatMap(({ needs }) => [...needs.keys()]))].sort((a, b) => a - b);
+  }
+  get isPacking(): boolean {
+    return this.#isPacking;
   }
   get isOpen(): boolean {
     return this.#current !== null;
@@ -345,9 +352,10 @@ export class JournalFiles {
     return [...partitions].sort((a, b) => a - b);
   }
 
-  packEnded(): void {
+  /** @param isComplete false if some partitions were left for the next pack. */
+  packEnded(isComplete: boolean): void {
     this.#isPacking = false;
-    for (const file of this.#retired) if (file.packing === 'running') file.packing = 'over';
+    for (const file of this.#retired) if (file.packing === 'running') file.packing = isComplete ? 'over' : undefined;
   }
 
   /** The partition's end offset across all retired files. Flushing them together saves several fsyncs per file. */

@@ -330,6 +330,11 @@ export class Journal<Client> {
     return this.#writeEpochs.knows(partition) || this.files.holding(partition).size > 0;
   }
 
+  /** Whether the partition has stored a batch, or has begun to replay its own, since the journal started. */
+  hasMet(partition: PartitionId): boolean {
+    return this.#writeEpochs.knows(partition);
+  }
+
   /** Pauses writing, and emits `held` once all writes are durable. */
   hold(): void {
     this.#holding = true;
@@ -383,9 +388,9 @@ export class Journal<Client> {
     this.advance();
   }
 
-  /** The partitions that were not packed are now asked to flush. */
-  packEnded(): void {
-    this.files.packEnded();
+  /** The partitions that were not packed are now asked to flush, or get another pack if this one was cut short. */
+  packEnded(isComplete: boolean): void {
+    this.files.packEnded(isComplete);
     this.#reuse.advance();
     this.advance();
   }
@@ -440,6 +445,7 @@ class WriteEpochs {
   renew(partition: PartitionId): number {
     const writeEpoch = Math.max(this.#last.get(partition) ?? 0, this.#fenced.get(partition) ?? 0);
     this.fence(partition, writeEpoch);
+    this.note(partition, writeEpoch);
     return writeEpoch + 1;
   }
 

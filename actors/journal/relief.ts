@@ -1,0 +1,77 @@
+/**
+ * Frees memory for partitions that are starting. The journal can hold batches of more partitions than the arena has
+ * chunks for, and its ordinary packs and flushes would wait for the very partitions that lack memory. So this packs or
+ * flushes those that are running.
+ */
+import type { Context } from '../../runtime/actor.ts';
+import type { JournalFiles } from '../../src/log/journal/files.ts';
+import type { PartitionId } from '../../src/model/ids.ts';
+import type { Continuation } from '../messaging/continuation.ts';
+import { journalClient } from './contract.ts';
+import { Canvass } from './packs/canvass.ts';
+import type { Packs } from './packs/packs.ts';
+
+/** Each search visits all partitions in the journal. */
+const SEARCH_MS_MIN = 100;
+const FLUSHES_MAX = 32;
+
+export class Relief {
+  readonly #context: Context<Continuation>;
+  readonly #files: JournalFiles;
+  readonly #packs: Packs;
+  readonly #isRunning: (partition: PartitionId) => boolean;
+  #isPacking = false;
+  #flushes: Canvass | null = null;
+  #searchedAt = Number.NEGATIVE_INFINITY;
+
+  constructor(
+    context: Context<Continuation>,
+    files: JournalFiles,
+    packs: Packs,
+    isRunning: (partition: PartitionId) => boolean,
+  ) {
+    this.#context = context;
+    this.#files = files;
+    this.#packs = packs;
+    this.#isRunning = isRunning;
+  }
+
+  /** Called again and again while a start waits for memory. */
+  starved(): void {
+    const now = this.#context.monotonic();
+    if (this.#isPacking || this.#flushes !== null || now - this.#searchedAt < SEARCH_MS_MIN) return;
+    this.#searchedAt = now;
+    const running = this.#files.partitions.filter(this.#isRunning);
+    if (running.length === 0) return;
+    if (!this.#files.isPacking) this.#flush(running);
+    else this.#isPacking = this.#packs.narrow(running, (left) => this.#flush(left));
+  }
+
+  #flush(partitions: readonly PartitionId[]): void {
+    const context = this.#context;
+    this.#isPacking = false;
+    this.#flushes = new Canvass({
+      partitions,
+      window: () => FLUSHES_MAX,
+      ask: (partition) => {
+        const upTo = [...this.#files.holding(partition).values()].at(-1)?.upTo;
+        if (upTo !== undefined)
+          context.send(journalClient(context.node, partition), { type: 'flush', upTo, keepBytes: 0 });
+        return upTo !== undefined;
+      },
+      done: () => {
+        this.#flushes = null;
+      },
+    });
+    this.#flushes.advance();
+  }
+
+  flushed(partition: PartitionId): void {
+    this.#flushes?.responded(partition);
+  }
+
+  /** Called every few seconds. */
+  remind(): void {
+    this.#flushes?.skipIfStalled();
+  }
+}
