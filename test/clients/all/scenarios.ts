@@ -51,7 +51,14 @@ async function idempotence({ deployment, start, topic }: ScenarioContext): Promi
   const produced = driver.ask('produce', { ...PLAIN, topic, idempotent: true, messages, pauseMs: 10 });
   const [outcome] = await Promise.allSettled([produced, killTwice(deployment)]);
   if (outcome.status === 'rejected') throw outcome.reason;
-  isSame(await start().ask('read', all(topic, messages.length)), stored(messages));
+  const read = await start().ask('read', all(topic, messages.length));
+  // In a cluster, each of the two failovers may use up an offset.
+  const skipped = (read.at(-1)?.offset ?? 0) - (read.length - 1);
+  ok(skipped >= 0 && skipped <= (deployment.nodes.length > 1 ? 2 : 0), `${skipped} offsets were skipped`);
+  isSame(
+    read.map((one, offset) => ({ ...one, offset })),
+    stored(messages),
+  );
 }
 
 async function killTwice(deployment: Deployment): Promise<void> {
