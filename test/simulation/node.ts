@@ -74,6 +74,11 @@ export class SimulatedNode {
     this.#events = events;
   }
 
+  /** The sum over the shards. */
+  counter(name: string): number {
+    return this.#ports.reduce((sum, { counters }) => sum + (counters.values.get(name) ?? 0), 0);
+  }
+
   get up(): boolean {
     return this.#system !== null && !this.#stopping;
   }
