@@ -206,8 +206,7 @@ class PartitionActor implements Actor<Inbox> {
     const isUrgent = stall?.isUrgent === true || URGENT.includes(message.type);
     if (message.type === 'gone') loan.abandon();
     else if (message.type === 'offerPack' || skips || !loan.takeBack(isUrgent)) {
-      if (message.type === 'offerPack')
-        this.#packingPart().answerOffer(parts, message.pack, true, loan.durableBatches());
+      if (message.type === 'offerPack') this.#packingPart().answerOffer(parts, true, loan.durableBatches());
       else if (message.type === 'packed') this.#packingPart().packed(parts, message, loan);
       else this.#postpone(message, from, isUrgent);
       return false;
@@ -243,8 +242,7 @@ class PartitionActor implements Actor<Inbox> {
     if (message.type === 'merge') packing.merge = message;
     else if (message.type === 'packed' && this.#parts !== null && this.#state !== 'gone')
       packing.packed(this.#parts, message);
-    else if (message.type === 'offerPack') packing.offer = message.pack;
-    else packing.decline();
+    else packing.isOffered = true;
     if (this.#state === 'gone') packing.abandon();
   }
 

@@ -22,7 +22,7 @@ export type PackRequest =
   /** Responds to `offerPack` with committed batches → `packed`, once they and the partition's earlier ones are durable. */
   | {
       readonly type: 'extent';
-      readonly pack: number;
+      readonly isFirst: boolean;
       readonly extent: Extent;
       readonly entries: Uint8Array;
       readonly bytes: Uint8Array;
@@ -32,7 +32,7 @@ export type PackRequest =
   /** The last extent of a partition whose end is lent. The journal releases the memory of each batch. */
   | {
       readonly type: 'ringExtent';
-      readonly pack: number;
+      readonly isFirst: boolean;
       readonly extent: Extent;
       readonly entries: Uint8Array;
       readonly batches: readonly RingBatch[];
@@ -100,7 +100,7 @@ export type JournalResponse =
   /** Asks a partition to flush to its segments → `flushed`. Up to `keepBytes` of flushed data may stay cached. */
   | { readonly type: 'flush'; readonly upTo: Offset; readonly keepBytes: number }
   /** → `extent`, `notPacked`, or `flushed` if the partition has nothing new. */
-  | { readonly type: 'offerPack'; readonly pack: number }
+  | { readonly type: 'offerPack' }
   /** → `flushed` or `notPacked` */
   | { readonly type: 'packed'; readonly upTo: Offset; readonly keepBytes: number }
   /** The extents lie back to back in `bytes`, unverified. See `ExtentsFound` for the other fields. */

@@ -44,7 +44,12 @@ export class Relief {
     const running = this.#files.partitions.filter(this.#isRunning);
     if (running.length === 0) return;
     if (!this.#files.isPacking) this.#flush(running);
-    else this.#isPacking = this.#packs.narrow(running, (left) => this.#flush(left));
+    else this.#pack(running);
+  }
+
+  #pack(partitions: readonly PartitionId[]): void {
+    this.#isPacking = true;
+    if (!this.#packs.narrow(partitions, (left) => this.#flush(left))) this.#isPacking = false;
   }
 
   #flush(partitions: readonly PartitionId[]): void {

@@ -39,6 +39,8 @@ export class PackRound {
   /** Null once the pack takes no more extents. */
   #writer: PackWriter | null;
   #canvass: Canvass;
+  /** The partition of the last extent, if that was added. The extents of one response arrive in a row. */
+  #lastAdded: PartitionId | null = null;
   #narrowed: (() => void) | null = null;
   readonly #packed = new Map<PartitionId, { readonly from: Address; readonly upTo: Offset }>();
 
@@ -51,11 +53,10 @@ export class PackRound {
 
   #offer(partitions: readonly PartitionId[]): Canvass {
     const context = this.#context;
-    const offer: JournalResponse = { type: 'offerPack', pack: this.#plan.sequence };
     return new Canvass({
       partitions,
       window: () => ASKED_MAX,
-      ask: (partition) => context.send(journalClient(context.node, partition), offer),
+      ask: (partition) => context.send(journalClient(context.node, partition), { type: 'offerPack' }),
       done: () => this.#finish(),
     });
   }
@@ -80,10 +81,12 @@ export class PackRound {
   /** Returns false if the extent is not wanted. Otherwise it takes ownership of its memory. */
   add(message: ExtentMessage, from: Address): boolean {
     const { extent, entries } = message;
-    // A late response to an earlier offer might have lost its first extents.
-    if (this.#writer === null || message.pack !== this.#plan.sequence) return false;
-    if (!this.#canvass.awaits(extent.partition)) return false;
-    this.#writer.add(extent, entries, piecesOf(message));
+    // A late response may become wanted halfway through, and would then leave a gap.
+    const isWhole = message.isFirst || this.#lastAdded === extent.partition;
+    const isWanted = this.#writer !== null && isWhole && this.#canvass.awaits(extent.partition);
+    this.#lastAdded = isWanted ? extent.partition : null;
+    if (!isWanted) return false;
+    this.#writer?.add(extent, entries, piecesOf(message));
     if (message.type === 'extent' && !message.isLast) return true;
     this.#packed.set(extent.partition, { from, upTo: extent.next });
     this.#canvass.responded(extent.partition);

@@ -16,8 +16,8 @@ type Response<Type> = JournalResponse & { readonly type: Type };
 const SNAPSHOT_RETRY_MS = 1_000;
 
 export class PartitionPacking {
-  /** The number of the pack for which the journal awaits extents, or word that there are none. */
-  offer: number | null = null;
+  /** The journal waits for extents, or to learn that there are none. */
+  isOffered = false;
   merge: Response<'merge'> | null = null;
   readonly #context: Context<Continuation>;
   readonly #partition: PartitionId;
@@ -35,9 +35,7 @@ export class PartitionPacking {
 
   /** No flush, merge or offer is under way. */
   isAtRest(parts: Parts): boolean {
-    return (
-      this.merge === null && this.offer === null && !this.#isLoading && parts.claim.wanted === 0 && isAtRest(parts)
-    );
+    return this.merge === null && !this.isOffered && !this.#isLoading && parts.claim.wanted === 0 && isAtRest(parts);
   }
 
   /** @param mayPack false while a replica writes a checkpoint, which would void the extents, and at shutdown. */
@@ -45,7 +43,7 @@ export class PartitionPacking {
     const { log, flushing } = parts;
     if (this.#isMerging && log.indexedTo() >= log.packedTo) this.#freeMerged(parts);
     if (this.merge !== null) this.#answerMerge(parts, this.merge);
-    if (this.offer !== null) this.answerOffer(parts, this.offer, mayPack);
+    if (this.isOffered) this.answerOffer(parts, mayPack);
     if (log.packState === 'none' || this.#isLoading) return;
     const hasDeletedStart = log.active?.created === false && log.logStartOffset > log.active.base;
     if (log.packState === 'loading' || hasDeletedStart || flushing.wantsSegments) this.#load(parts, progressed);
@@ -53,32 +51,32 @@ export class PartitionPacking {
 
   /** Answers for a partition whose topic was deleted. */
   abandon(): void {
-    if (this.offer !== null) this.decline();
+    if (this.isOffered) this.#decline();
     if (this.merge !== null) this.#send({ type: 'merged', partition: this.#partition, merge: this.merge.merge });
     this.merge = null;
   }
 
   /** @param inRing the durable batches that follow the log, if its end is lent. */
-  answerOffer(parts: Parts, pack: number, mayPack: boolean, inRing: readonly RingBatch[] = []): void {
+  answerOffer(parts: Parts, mayPack: boolean, inRing: readonly RingBatch[] = []): void {
     const { log, claim } = parts;
     const isPossible = mayPack && this.#partition >= FIRST_USER_PARTITION && isAtRest(parts) && hasProducerState(parts);
     const found = isPossible ? packables(log) : null;
     const lent = inRing.length === 0 ? undefined : extentOf(inRing);
     const [first, last] = [(found?.[0] ?? lent)?.extent, (lent ?? found?.at(-1))?.extent];
-    this.offer = null;
+    this.isOffered = false;
     if (found === null || first === undefined || last === undefined) {
       if (log.packState === 'packed') claim.release(log.packedTo);
-      else this.decline();
+      else this.#decline();
       return;
     }
     this.#sent = { base: first.base, position: first.position, next: last.next };
     for (const { extent, entries, bytes, memory } of found) {
-      const lease = memory.retain();
-      if (this.#send({ type: 'extent', pack, extent, entries, bytes, lease, isLast: extent === last })) continue;
+      const [lease, isFirst, isLast] = [memory.retain(), extent === first, extent === last];
+      if (this.#send({ type: 'extent', extent, entries, bytes, lease, isFirst, isLast })) continue;
       lease.release();
       return;
     }
-    if (lent !== undefined && this.#send({ type: 'ringExtent', pack, ...lent, batches: inRing }))
+    if (lent !== undefined && this.#send({ type: 'ringExtent', ...lent, batches: inRing, isFirst: found.length === 0 }))
       for (const { memory } of inRing) memory.retain();
     // The folder keeps the partition's id from being issued again if the catalog loses it.
     if (!this.#hasFolder && log.segments[0]?.created === false)
@@ -95,7 +93,7 @@ export class PartitionPacking {
     const sent = this.#sent;
     const isExpected = sent?.next === upTo && sent.base === log.flushedTo();
     if (!isExpected || log.packState === 'loading' || !isAtRest(parts)) {
-      this.decline();
+      this.#decline();
       return;
     }
     // The batches of this pack stay cached until the next one, so that a consumer that is seconds behind reads from memory.
@@ -107,8 +105,8 @@ export class PartitionPacking {
     claim.release(upTo);
   }
 
-  decline(): void {
-    this.offer = null;
+  #decline(): void {
+    this.isOffered = false;
     this.#send({ type: 'notPacked', partition: this.#partition });
   }
 
