@@ -35,7 +35,7 @@ export const clusterBugs: readonly PlantedBug[] = [
     name: 'R4: old epochs commit by majority',
     file: 'src/replication/leader.ts',
     old: 'if (end > this.#recoveredEnd) store.commit(end);',
-    planted: 'store.commit(end);',
+    planted: 'if (end > 0) store.commit(end);',
     why: 'a log with a higher epoch can still replace them',
     test: MODEL,
   },
