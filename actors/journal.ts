@@ -68,7 +68,7 @@ class JournalActor implements Actor<Inbox> {
     this.#sync = new FirstDeadline(context, () => this.#journal?.syncDue());
     this.#recovery = new JournalRecovery(context, init.crc32c, init.journalFileBytes * init.journalFilesMax);
     this.#cold = new ColdAppends(context, init, (request) => this.#journal?.store(request));
-    init.packs.coldAppends[context.shard] = this.#cold;
+    init.packs.journalFirst[context.shard] = this.#cold;
     readJournals(context, init.crc32c, (start, packs) => this.#begin(start, packs));
   }
 

@@ -1,22 +1,18 @@
-/**
- * Journal-first appends: the journal appends to the logs whose partitions have lent it their ends, and acknowledges the
- * batches itself. The shard's produce stage and partitions call this directly, so that they agree at every moment on who
- * assigns a log's offsets. Its memory belongs to the journal.
- */
+/** The journal's side of journal-first appends. Its memory belongs to the journal. */
 import type { Address, Context } from '../../runtime/actor.ts';
 import { BatchRing, type RingBatch } from '../../src/log/journal/batch-ring.ts';
 import type { JournalEffect, Store } from '../../src/log/journal/effect.ts';
 import { type LogEnd, LogEnds } from '../../src/log/journal/log-ends.ts';
 import { isRestoring } from '../../src/model/backup.ts';
 import type { PartitionId } from '../../src/model/ids.ts';
+import type { Waiter } from '../messaging/append-waiter.ts';
 import { type Continuation, resume } from '../messaging/continuation.ts';
 import type { PartitionResponse } from '../partition/contract.ts';
-import type { Waiter } from '../partition/write/waiters.ts';
 import type { StorageInit } from './contract.ts';
+import type { JournalFirst } from './journal-first.ts';
 
-export class ColdAppends {
+export class ColdAppends implements JournalFirst {
   readonly ends: LogEnds;
-  /** The journal has ended, and the ring's memory with it. */
   isLost = false;
   readonly #context: Context<Continuation>;
   readonly #metadata: StorageInit['metadata'];
@@ -39,10 +35,6 @@ export class ColdAppends {
 
   // ---- for the produce stage
 
-  /**
-   * Returns false if the batch must be sent to its partition. Otherwise `from` gets `appended` or `refused` as usual. The
-   * caller must have no earlier batch in the partition's mailbox.
-   */
   append(partition: PartitionId, batch: Uint8Array, request: number, from: Address): boolean {
     const { ends } = this;
     const row = ends.rowOf(partition);
@@ -91,7 +83,6 @@ export class ColdAppends {
     return row;
   }
 
-  /** Frees the row and its `batches`. Returns the appends that are not acknowledged yet, in offset order. */
   giveBack(partition: PartitionId, row: number, batches: readonly RingBatch[]): readonly Waiter[] {
     const waiters = this.#waiters[row] ?? [];
     this.#waiters[row] = undefined;

@@ -191,7 +191,7 @@ export class Dispatcher {
   #journalFirst(route: Route, append: Append): boolean {
     if (route.unanswered !== 0 || append.follows) return false;
     const { shard, self } = this.#context;
-    if (this.#packs.coldAppends[shard]?.append(append.log, append.bytes, this.#number + 1, self as Address) !== true)
+    if (this.#packs.journalFirst[shard]?.append(append.log, append.bytes, this.#number + 1, self as Address) !== true)
       return false;
     append.lease?.release();
     this.#track(route, append);

@@ -304,7 +304,7 @@ export class StorageWorld {
 
   /** Like the produce stage, this hands a batch to the journal if its partition is cold and has answered the last one. */
   #journalFirst(to: number, { bytes, lease, acks }: Append, request: number): boolean {
-    const cold = this.#answers.has(this.#lastSent.get(to) ?? 0) ? this.#packs?.coldAppends[0] : undefined;
+    const cold = this.#answers.has(this.#lastSent.get(to) ?? 0) ? this.#packs?.journalFirst[0] : undefined;
     if (acks !== 'all' || cold?.append(id(to), bytes, request, (this.#client as Context).self) !== true) {
       this.#lastSent.set(to, request);
       return false;

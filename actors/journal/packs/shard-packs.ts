@@ -3,7 +3,7 @@ import type { Context, Lease } from '../../../runtime/actor.ts';
 import { RING_BYTES_PER_LOG_MAX } from '../../../src/log/journal/log-ends.ts';
 import type { PackLimits } from '../../../src/log/journal/pack-set.ts';
 import { PACKED_BYTES_MAX } from '../../../src/log/partition/packing.ts';
-import type { ColdAppends } from '../cold-appends.ts';
+import type { JournalFirst } from '../journal-first.ts';
 
 /** A merge needs a partition's packed batches in memory twice for a moment, with their index entries. */
 const MERGE_BYTES = 3 * PACKED_BYTES_MAX;
@@ -17,7 +17,7 @@ export class ShardPacks {
   /** Whether the shard with that number has packs. */
   readonly exist: boolean[] = [];
   /** By shard, while its journal runs. */
-  readonly coldAppends: (ColdAppends | undefined)[] = [];
+  readonly journalFirst: (JournalFirst | undefined)[] = [];
 
   constructor(limits: PackLimits) {
     this.limits = limits;

@@ -19,6 +19,7 @@ import type { Offset } from '../../../src/model/ids.ts';
 import { COPY_EPOCH } from '../../../src/model/mirror/link.ts';
 import { batchesOfRange } from '../../../src/replication/range.ts';
 import { type JournalRequest, type JournalResponse, journalAddress, type StorageInit } from '../../journal/contract.ts';
+import type { Waiter } from '../../messaging/append-waiter.ts';
 import { type Continuation, resume } from '../../messaging/continuation.ts';
 import { Volume } from '../../requests/traffic.ts';
 import type { TransactionsResponse } from '../../transactions/contract.ts';
@@ -27,7 +28,7 @@ import { type Held, HeldRequests, type PendingAppendBudget } from '../held-reque
 import { Holds } from './holds.ts';
 import { MirrorGuard } from './mirror-guard.ts';
 import { VERIFY_MS_MAX, Verifications } from './verifications.ts';
-import { type AppendQuorum, type Waiter, Waiters } from './waiters.ts';
+import { type AppendQuorum, Waiters } from './waiters.ts';
 
 export type Append = PartitionRequest & { readonly type: 'append' };
 type AppendAt = PartitionRequest & { readonly type: 'appendAt' };

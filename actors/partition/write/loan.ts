@@ -8,7 +8,7 @@ import type { Chunk } from '../../../src/log/partition/chunk.ts';
 import { below, catchUp, endOf, mayLend } from '../../../src/log/partition/lending.ts';
 import type { Segment } from '../../../src/log/partition/segment.ts';
 import type { Offset, TopicId } from '../../../src/model/ids.ts';
-import type { ColdAppends } from '../../journal/cold-appends.ts';
+import type { JournalFirst } from '../../journal/journal-first.ts';
 import type { ShardPacks } from '../../journal/packs/shard-packs.ts';
 import type { Continuation } from '../../messaging/continuation.ts';
 import type { Parts } from '../parts.ts';
@@ -18,7 +18,7 @@ export class EndLoan {
   readonly #packs: ShardPacks;
   readonly #parts: Parts;
   /** Null while the partition has its end. */
-  #borrower: ColdAppends | null = null;
+  #borrower: JournalFirst | null = null;
   #row = 0;
 
   constructor(context: Context<Continuation>, packs: ShardPacks, parts: Parts) {
@@ -41,7 +41,7 @@ export class EndLoan {
   /** The partition must have no flush or merge to do. */
   lendIfCold(topic: TopicId): void {
     const { log, appends, reads, maintenance, producers } = this.#parts;
-    const borrower = this.#packs.coldAppends[this.#context.shard];
+    const borrower = this.#packs.journalFirst[this.#context.shard];
     if (borrower === undefined || !appends.isAtRest || !maintenance.compaction.idle || !mayLend(log)) return;
     const end = endOf(log, { topic, isWatched: reads.isWatched, producers });
     this.#row = borrower.lend(log.partition, end, this.#context.self as Address);
@@ -110,7 +110,7 @@ export class EndLoan {
     appends.inherit(borrower.giveBack(log.partition, this.#row, borrower.ends.batches(this.#row)));
   }
 
-  #living(): ColdAppends {
+  #living(): JournalFirst {
     if (this.#borrower?.isLost !== false) throw new Error('the journal of this partition terminated');
     return this.#borrower;
   }
