@@ -4,11 +4,10 @@ import { connect } from '../../../src/client/index.ts';
 import { KIB } from '../../../src/model/limits.ts';
 import { produce } from '../../../src/protocols/kafka/calls/produce.ts';
 import { recordsIn } from '../../mirror/support.ts';
-import { apiClient } from '../../support/http.ts';
 import { append, batch, produceRequest } from '../../support/kafka/requests.ts';
 import { Wire } from '../../support/kafka/wire.ts';
 import { TestNode } from '../../support/node.ts';
-import { fillWide, PACK_ROUNDS, PACKING_FLAGS, packsOf, WIDE_PARTITIONS } from '../../support/packs.ts';
+import { fillWide, journaledFirst, PACK_ROUNDS, PACKING_FLAGS, packsOf, WIDE_PARTITIONS } from '../../support/packs.ts';
 import { until } from '../../support/until.ts';
 
 test('batches keep their order, whether the journal or the partition appends them, and survive a kill', async (t) => {
@@ -24,14 +23,11 @@ test('batches keep their order, whether the journal or the partition appends the
   await fillWide(client, 0, PACK_ROUNDS);
   await until('a pack', () => packsOf(node.data)[0]);
 
-  const api = apiClient(`http://127.0.0.1:${node.adminPort}`);
-  const journaledFirst = async (): Promise<number> =>
-    Number(/^callboard_journal_first_batches_total\S* (\d+)/m.exec(await api.metrics())?.[1]);
   await until('an append by the journal', async () => {
-    const before = await journaledFirst();
+    const before = await journaledFirst(node.adminPort);
     await append(wire, 'cold', batch({ values: ['single'] }));
     values.push('single');
-    return (await journaledFirst()) > before;
+    return (await journaledFirst(node.adminPort)) > before;
   });
   for (let round = 0; round < 5; round++) {
     const sent = [`before ${round}`, `too large for the ring ${round} `.padEnd(17 * KIB, 'x'), `behind ${round}`];
