@@ -168,7 +168,9 @@ test('a consumer group skips a failing message, retries it and dead-letters it',
     from: 'begin',
     retry: { deliveriesMax: 3, backoff: { type: 'fixed', delayMs: 10 } },
   });
-  const running = consumer.run((message) => {
+  const running = consumer.run(async (message) => {
+    // The copies come from another partition, whose handler can start before the next one of the original partition.
+    if (message.topic !== 'grouped') await until(() => seen.includes('good'));
     if (seen.push(message.text()) <= 4 && message.text() === 'bad') throw new Error('boom');
   });
   const { deadLetters } = client.admin();
