@@ -32,8 +32,7 @@ const COPIED_BATCHES = 64;
 /** Minimum volume, to amortize the extra copies of small batches at the start of a log. */
 const COPIED_BYTES = MIB;
 const WARM_BATCHES = 1_000;
-const MEASURED_BATCHES = 200;
-const ROUNDS = 12;
+const MEASURED_BATCHES = 2_000;
 const MANY = 1_000;
 
 /** Sends to the partitions of a topic in turn. */
@@ -86,26 +85,23 @@ async function copies(sender: Sender): Promise<Said> {
   return { copies: found };
 }
 
-/** Alternates the two batch shapes and takes the minimum over all rounds, since unrelated allocations only add. */
+/**
+ * Measures each batch on its own and reports the median, which leaves out batches that coincide with a timer, a
+ * compilation or a garbage collection. The shapes alternate, because allocation keeps falling as V8 optimizes the path.
+ */
 async function heap(sender: Sender): Promise<Said> {
   const many = batchOf(8, MANY).bytes;
   const one = batchOf(many.length - batchOf(1, 1).bytes.length - 4, 1).bytes;
   const figures: Record<number, number[]> = { 1: [], [MANY]: [] };
-  for (let round = -1; round < ROUNDS; round++) {
+  for (let round = -WARM_BATCHES; round < MEASURED_BATCHES; round++) {
     for (const [records, batch] of [[1, one] as const, [MANY, many] as const]) {
-      if (round < 0) await sender.send(batch, WARM_BATCHES);
-      const before = allocated();
-      await sender.send(batch, MEASURED_BATCHES);
-      if (round >= 0) figures[records]?.push((allocated() - before) / MEASURED_BATCHES);
+      const before = getHeapStatistics().used_heap_size;
+      await sender.send(batch, 1);
+      if (round >= 0) figures[records]?.push(getHeapStatistics().used_heap_size - before);
     }
   }
-  const least = (of: readonly number[] = []): number => Math.min(...of);
-  return { heap: { 1: least(figures[1]), [MANY]: least(figures[MANY]) } };
-}
-
-/** Total bytes ever allocated on this thread's heap. @types/node does not have the field yet. */
-function allocated(): number {
-  return (getHeapStatistics() as unknown as { readonly total_allocated_bytes: number }).total_allocated_bytes;
+  const median = (of: readonly number[] = []): number => of.toSorted((a, b) => a - b)[of.length >> 1] ?? Number.NaN;
+  return { heap: { 1: median(figures[1]), [MANY]: median(figures[MANY]) } };
 }
 
 const isCopies = process.argv[2] === 'copies';
