@@ -1,5 +1,6 @@
 /** MQTT clients for the simulation: one connection, and a persistent session that reconnects as section 4.4 requires. */
 import { generate, type IConnectPacket, type IPublishPacket, type Packet, parser, type QoS } from 'mqtt-packet';
+import { REASON } from '../../../src/protocols/mqtt/reasons.ts';
 import type { Task } from '../../../src/testing/simulation/cluster.ts';
 import { Connection } from '../cluster/connection.ts';
 import type { Run } from '../cluster/run.ts';
@@ -152,6 +153,11 @@ export class Session {
     }
   }
 
+  /** Only then may the broker refuse a message because of a full disk. */
+  get #hasNoUsableDisk(): boolean {
+    return this.#run.cluster.state.members.every(({ alive, impaired }) => !alive || impaired);
+  }
+
   #send(packet: Packet): void {
     this.#outbound.set(packet.messageId as number, packet);
     this.#link?.send(packet);
@@ -178,6 +184,11 @@ export class Session {
         break;
       case 'puback':
       case 'pubrec':
+        if (packet.reasonCode === REASON.quotaExceeded && this.#hasNoUsableDisk) {
+          // The next connection sends the message again.
+          link.connection.close();
+          break;
+        }
         this.#run.check(!packet.reasonCode, `a message of ${this.name} was refused with ${packet.reasonCode}`);
         this.#run.check(this.#outbound.delete(messageId), `${this.name} received an unexpected ${describe(packet)}`);
         if (packet.cmd === 'pubrec') this.#send({ cmd: 'pubrel', messageId });
