@@ -42,6 +42,8 @@ export interface QueueHandle {
   /** Messages that wait for delivery. */
   readonly ready: number;
   readonly readyBytes: number;
+  /** The position that {@link enqueue} gives the next message that has no priority and is not urgent. */
+  readonly nextPosition: number;
   /** How many messages the consumers can take now. */
   readonly credit: number;
   /** The queue has so much of the queue memory, or of its user's share, that it should stop growing. */

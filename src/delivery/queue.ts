@@ -116,6 +116,11 @@ export class Queue {
     return this.window.backlog.bytes + this.window.readyBytes;
   }
 
+  get nextPosition(): number {
+    const { backlog } = this.window;
+    return backlog.indexed ? backlog.lane(this.settings.priorityMax).end : backlog.next;
+  }
+
   get isCrowding(): boolean {
     return this.#environment.isCrowding(this);
   }

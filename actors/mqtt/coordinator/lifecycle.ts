@@ -263,6 +263,7 @@ export class Lifecycle {
     const feed = new SessionFeed(this.#environment, this.#sources, outbox, {
       idsOf: ({ levels }) => matcher.match(levels).find(({ subscriber }) => subscriber === session)?.ids ?? NO_IDS,
       delivered: (count) => this.#store.delivered(session, count),
+      isSuperseded: (position, name) => this.#store.isSuperseded(session, position, name),
       skipped: () => {
         session.accountedSince = this.#environment.now;
       },

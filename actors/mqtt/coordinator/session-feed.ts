@@ -25,6 +25,8 @@ export interface FeedOwner {
   idsOf(name: TopicName): readonly number[];
   /** This many messages have left the queue for the first time. Also called with 0 when it is empty. */
   delivered(count: number): void;
+  /** Whether the message is a retained value that a newer one in the queue replaces. */
+  isSuperseded(position: number, name: string): boolean;
   /** The client may not read a message that was routed to it. */
   skipped(): void;
 }
@@ -87,7 +89,10 @@ export class SessionFeed implements Feed, Consumer {
     this.#taken += messages.length;
     for (const message of messages) {
       const { tag, key, position } = message;
-      this.#offer(message, this.#sources.nameOf(tagPrefix(tag), key), tag, tagQos(tag) === 0 ? -1 : position, now);
+      const name = this.#sources.nameOf(tagPrefix(tag), key);
+      const leased = tagQos(tag) === 0 ? -1 : position;
+      if (name !== null && this.#session.isSuperseded(position, name.text)) this.finished(leased);
+      else this.#offer(message, name, tag, leased, now);
     }
     this.#session.delivered(messages.reduce((count, { deliveryCount }) => count + Number(deliveryCount === 1), 0));
     this.#outbox.flush();

@@ -40,6 +40,13 @@ export interface Recipient extends Subscriber {
   accountedSince: number;
 }
 
+/** Of the retained messages at the queue positions from `start` up to `end`, those with these names are out of date. */
+export interface Superseded {
+  readonly start: number;
+  readonly end: number;
+  readonly names: ReadonlySet<string>;
+}
+
 /** Collections are null while they are empty, which they are for most sessions. */
 export interface Session extends Recipient {
   readonly client: string;
@@ -57,6 +64,8 @@ export interface Session extends Recipient {
   offlineAt: number;
   /** The queue may not drop a message until this many have left it, because retained ones are among them. */
   promised: number;
+  /** In the order of the queue. Not logged: after a failover, an old value is sent, followed by the current one. */
+  superseded: Superseded[] | null;
   inflight: Inflight | null;
   /** Ids of inbound QoS 2 messages that await their PUBREL. */
   received: Set<number> | null;
@@ -129,6 +138,7 @@ export class SessionStore {
       link: null,
       accountedSince: 0,
       promised: 0,
+      superseded: null,
       inflight: null,
       received: null,
       groups: null,
@@ -192,6 +202,15 @@ export class SessionStore {
     if (session.promised % ENTRIES_PER_CHECKPOINT === 0) this.#host.checkpoint();
   }
 
+  /** Call for each delivery from the queue. */
+  isSuperseded(session: Session, position: number, name: string): boolean {
+    if (session.superseded === null) return false;
+    while (position >= (session.superseded[0]?.end ?? Number.POSITIVE_INFINITY)) session.superseded.shift();
+    const [first] = session.superseded;
+    if (first === undefined) session.superseded = null;
+    return first !== undefined && position >= first.start && first.names.has(name);
+  }
+
   /** Whether the session takes a live message. Behind retained ones, the newest is dropped instead of the oldest. */
   admits({ queue, promised }: Session): boolean {
     if (promised === 0 || queue === null) return true;
@@ -212,6 +231,7 @@ export class SessionStore {
     if (session.queue !== null) this.#host.delete(session.queue);
     session.queue = null;
     session.promised = 0;
+    session.superseded = null;
   }
 
   inflightOf(session: Session): Inflight {

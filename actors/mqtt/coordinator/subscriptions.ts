@@ -1,8 +1,10 @@
 /**
  * SUBSCRIBE and UNSUBSCRIBE. The retained store runs on another coordinator, at its own position in the log. So a
  * SUBSCRIBE first starts to note retained updates here, then queries the store, and finally, in one step, queues the
- * store's values, the updates that the store had not seen, and activates the filters. An old value thus never follows
- * a newer one. Consecutive packets of one type take these steps together, and all of a command share one commit.
+ * store's values, the updates that the store had not seen, and activates the filters. The store's values for the names
+ * of those updates are withheld, because an active filter has delivered the updates already. An old value thus never
+ * follows a newer one. Consecutive packets of one type take these steps together, and all of a command share one
+ * commit.
  */
 
 import { type Fault, fault, ok } from '../../../src/model/faults.ts';
@@ -61,8 +63,6 @@ const NO_MATCHES: RetainedMatches = { ends: [] };
 const DISCONNECTED = fault('UNAVAILABLE', 'the connection has lost its session');
 /** Other protocols can give the store a backlog at any rate. This is a little less than a connection waits. */
 const QUERY_MS_MAX = 25_000;
-/** Constant retained updates must not hold up a SUBSCRIBE. Its last value for each name is then still the newest. */
-const QUERIES_MAX = 8;
 
 const isOwn = ({ kind, reason }: Item): boolean => kind !== 'shared' && !isFailure(reason);
 const wantsRetained = (item: Item): boolean =>
@@ -80,13 +80,10 @@ function itemsMatching(attempt: Attempt, levels: readonly string[]): Item[] {
   return items;
 }
 
-/** A filter that is subscribed again is already active, and may have delivered a newer value than the store has given. */
-function isOvertaken({ updates }: Attempt, retained: RetainedMatches): boolean {
-  const ends = new Map(retained.ends);
-  for (const update of updates.values())
-    if ('log' in update && update.logOffset >= (ends.get(update.log) ?? 0) && update.items.some(({ isNew }) => !isNew))
-      return true;
-  return false;
+/** The updates that the store's answer does not reflect. */
+function unseenBy({ ends }: RetainedMatches, { updates }: Attempt): [name: string, Update][] {
+  const endOf = new Map(ends);
+  return [...updates].filter(([, update]) => 'relayed' in update || update.logOffset >= (endOf.get(update.log) ?? 0));
 }
 
 export class Subscriptions {
@@ -232,7 +229,7 @@ export class Subscriptions {
       this.#store.change(session, { type: 'groupUnsubscribed', filter: group });
   }
 
-  #queryRetained(attempt: Attempt, failure: Fault | null, queriesLeft = QUERIES_MAX): void {
+  #queryRetained(attempt: Attempt, failure: Fault | null): void {
     attempt.retaining = attempt.items.filter(wantsRetained);
     const filters = attempt.retaining.map(({ filter }) => filter);
     if (failure !== null || filters.length === 0) this.#finish(attempt, failure, NO_MATCHES);
@@ -242,11 +239,7 @@ export class Subscriptions {
         { op: 'retained', filters, takesRuns: true } satisfies RetainedQuery,
         (result) => {
           if (!result.ok) return this.#finish(attempt, result.fault, NO_MATCHES);
-          this.#environment.host.barrier((unrouted) => {
-            if (queriesLeft > 1 && isOvertaken(attempt, result.value))
-              this.#queryRetained(attempt, unrouted, queriesLeft - 1);
-            else this.#finish(attempt, unrouted, result.value);
-          });
+          this.#environment.host.barrier((unrouted) => this.#finish(attempt, unrouted, result.value));
         },
         QUERY_MS_MAX,
       );
@@ -296,13 +289,11 @@ export class Subscriptions {
     return runs.filter(([index]) => isOwn(retaining[index] as Item));
   }
 
-  #enqueueRetained(
-    { session, link, retaining, updates }: Attempt,
-    runs: readonly Run[],
-    retained: RetainedMatches,
-  ): void {
+  #enqueueRetained(attempt: Attempt, runs: readonly Run[], retained: RetainedMatches): void {
+    const { session, link, retaining } = attempt;
     const { now } = this.#environment;
-    const ends = new Map(retained.ends);
+    const updates = unseenBy(retained, attempt);
+    const overtaken = new Set(updates.map(([name]) => name));
     const send = (message: Outgoing, item: Item): void => {
       if (isOwn(item))
         link.feed.sendVolatile({ ...message, retain: message.payload.length > 0, ids: idsOf(item) }, now, true);
@@ -312,16 +303,22 @@ export class Subscriptions {
       const tag = tagOf(qos, retain, this.#sources.prefixOf(topic) ?? 0, idsOf(item));
       this.#store.enqueueRetained(session, log, logOffset, { tag, transient: qos === 0 });
     };
+    const start = session.queue?.nextPosition ?? 0;
     for (const run of runs) {
       const [index, topic, log] = run;
       forEachMatch(run, (logOffset, qos) => enqueue({ topic, log, logOffset }, retaining[index] as Item, qos, true));
     }
+    // A run has no names. They become known when its messages are read for delivery.
+    const end = session.queue?.nextPosition ?? 0;
+    if (overtaken.size > 0 && end > start)
+      session.superseded = [...(session.superseded ?? []), { start, end, names: overtaken }];
     for (const [index, name, payload, headers] of retained.unsaved ?? [])
-      send(volatileOf(name, this.#sources.defaultTopic, payload, headers, now), retaining[index] as Item);
-    for (const update of updates.values())
+      if (!overtaken.has(name))
+        send(volatileOf(name, this.#sources.defaultTopic, payload, headers, now), retaining[index] as Item);
+    for (const [, update] of updates)
       for (const item of update.items.filter(isOwn)) {
         if ('relayed' in update) send(update.relayed, item);
-        else if (update.logOffset >= (ends.get(update.log) ?? 0)) enqueue(update, item, update.qos, !update.isEmpty);
+        else enqueue(update, item, update.qos, !update.isEmpty);
       }
   }
 }

@@ -1,6 +1,6 @@
 /**
- * One session replaces and deletes retained values while new clients subscribe. Checks that a subscriber first gets a
- * value at least as new as the last acknowledged one, that values never go back, and that the final state is exact.
+ * One session replaces and deletes retained values while new clients subscribe, twice. Checks that a subscriber first gets
+ * a value at least as new as the last acknowledged one, that values never go back, and that the final state is exact.
  */
 import type { Task } from '../../../src/testing/simulation/cluster.ts';
 import type { Run } from '../cluster/run.ts';
@@ -69,7 +69,8 @@ function* subscribe(run: Run, clientId: string, before: Written, stayMs: number)
     if (retain) run.mark('mqtt: retained value');
     values.set(topic, value);
   });
-  if ((yield* link.accepted()) && (yield* link.subscribe('state/#', 2))) yield* link.stay(stayMs);
+  if (yield* link.accepted())
+    for (let left = 2; left > 0 && (yield* link.subscribe('state/#', 2)); left--) yield* link.stay(stayMs / 2);
   const wasOpen = link.connection.open;
   link.connection.close();
   return wasOpen ? values : null;
