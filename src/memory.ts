@@ -16,6 +16,8 @@ export interface MemoryPlan {
   readonly heapBudgetBytes: number;
   /** The partitions that fit in the old generation. */
   readonly openPartitionsMax: number;
+  /** The replicas that fit in the old generation of a cluster node. */
+  readonly replicasMax: number;
   /** Size of each ring buffer between shards; a power of two. */
   readonly ringBytes: number;
 }
@@ -55,6 +57,10 @@ const CONNECTION_HEAP_SHARE = 0.5;
 const IDLE_HEAP_BYTES = 20 * MIB;
 /** Heap of an open partition with one producer, measured at 13 KiB, and the room that V8 needs to collect. */
 const PARTITION_HEAP_BYTES = 15 * KIB;
+/** The same for a replica, measured at 19.4 KiB with its metadata. */
+const REPLICA_HEAP_BYTES = 24 * KIB;
+/** What an idle shard needs in addition on a cluster node. */
+const CLUSTER_HEAP_BYTES = 8 * MIB;
 /** Fixed words per block in an arena's block table. Each shard adds one more (runtime/memory/arena-memory.ts). */
 const TABLE_WORDS = 2;
 const WORD_BYTES = 4;
@@ -108,12 +114,14 @@ export function planMemory(memory: number, shards: number): MemoryPlan {
   const arenaIn = (bytes: number): number =>
     Math.min(ARENA_BYTES_MAX, Math.floor(bytes / withTable(shards) / MIB) * MIB);
   const extra = batchLimitOf(arenaIn(share - heap - YOUNG_EXTRA_BYTES)) === BATCH_BYTES_MAX ? YOUNG_EXTRA_BYTES : 0;
+  const partitionHeap = heap - YOUNG_HEAP_BYTES - IDLE_HEAP_BYTES;
   return {
     arenaBytes: arenaIn(share - heap - extra),
     oldHeapMib: Math.floor((heap - YOUNG_HEAP_BYTES) / MIB),
     youngHeapMib: (YOUNG_HEAP_BYTES + extra) / MIB,
     heapBudgetBytes: Math.floor((heap - YOUNG_HEAP_BYTES) * CONNECTION_HEAP_SHARE),
-    openPartitionsMax: Math.floor((heap - YOUNG_HEAP_BYTES - IDLE_HEAP_BYTES) / PARTITION_HEAP_BYTES),
+    openPartitionsMax: Math.floor(partitionHeap / PARTITION_HEAP_BYTES),
+    replicasMax: Math.floor((partitionHeap - CLUSTER_HEAP_BYTES) / REPLICA_HEAP_BYTES),
     ringBytes: ringBytesOf(shards),
   };
 }

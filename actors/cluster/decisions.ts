@@ -1,11 +1,14 @@
 /** Extends the catalog's decisions with cluster commands and the placement of partitions. */
 import type { Catalog } from '../../src/catalog/catalog.ts';
+import { checkCapacity } from '../../src/catalog/cluster/capacity.ts';
 import { applyCommand } from '../../src/catalog/cluster/commands.ts';
 import { Draft } from '../../src/catalog/cluster/draft.ts';
 import { placeTopic, planRebalance } from '../../src/catalog/cluster/placement.ts';
+import { replaceRetiredNodes } from '../../src/catalog/cluster/reconciler.ts';
 import type { TopicDefaults } from '../../src/catalog/decide.ts';
 import type { CatalogRecord } from '../../src/catalog/record.ts';
-import { ok, type Result } from '../../src/model/faults.ts';
+import { type Fault, ok, type Result } from '../../src/model/faults.ts';
+import type { ClusterCommand } from '../../src/model/metadata/cluster-commands.ts';
 import { MIRROR_DOCUMENTS, MIRROR_LEVEL } from '../../src/model/mirror/link.ts';
 import { MQTT_LEVEL, packsRetained } from '../../src/model/mqtt/level.ts';
 import { MERGING_LEVEL, needsMerging } from '../../src/model/ordered-topics.ts';
@@ -30,11 +33,12 @@ export function decideInCluster(
   if (message.type === 'cluster') {
     const { command } = message;
     const moves = command.kind === 'rebalance' ? planRebalance(draft) : [];
-    const fault = applyCommand(
-      draft,
-      command.kind !== 'rebalance' ? command : { kind: 'move', moves: command.dryRun ? [] : moves },
-      command.kind === 'register' ? levelInUse(catalog) : 1,
-    );
+    const fault =
+      applyCommand(
+        draft,
+        command.kind !== 'rebalance' ? command : { kind: 'move', moves: command.dryRun ? [] : moves },
+        command.kind === 'register' ? levelInUse(catalog) : 1,
+      ) ?? checkOutcome(draft, command);
     if (fault !== null) return { ok: false, fault };
     return ok({
       records: draft.finish(),
@@ -47,12 +51,26 @@ export function decideInCluster(
   const gone = records.filter((record) => record.type === 'topicGone');
   for (const { id } of gone) draft.removedPartitions.push(...(catalog.topicById(id)?.partitions ?? []));
   const explicit = 'assignments' in message ? message.assignments : undefined;
-  for (const topic of records.flatMap((record) => changedTopics(catalog, record))) {
+  const topics = records.flatMap((record) => changedTopics(catalog, record));
+  for (const topic of topics) {
     const fault = placeTopic(draft, catalog.topicById(topic.id), topic, explicit);
     if (fault !== null) return { ok: false, fault };
   }
+  const excess = topics.length > 0 ? checkCapacity(draft) : null;
+  if (excess !== null) return { ok: false, fault: excess };
   // The placement is published first, so that every visible topic has leaders.
   return ok({ records: [...gone, ...draft.finish(), ...records.filter(({ type }) => type !== 'topicGone')], response });
+}
+
+/** Checks that the nodes have room for the replicas that an operator's command sends them. */
+function checkOutcome(draft: Draft, command: ClusterCommand): Fault | null {
+  if (command.kind === 'move' || command.kind === 'rebalance') return checkCapacity(draft);
+  if (command.kind !== 'removeNode' && (command.kind !== 'drain' || command.cancel)) return null;
+  // The reconciler chooses the replacements later.
+  const outcome = new Draft(draft.base);
+  applyCommand(outcome, command);
+  for (const group of outcome.groups.values()) replaceRetiredNodes(outcome, group);
+  return checkCapacity(outcome);
 }
 
 function changedTopics(catalog: Catalog, record: CatalogRecord): Topic[] {

@@ -6,6 +6,7 @@ import type { ClusterConfig } from '../../actors/cluster/contract.ts';
 import type { DataFolder } from '../../runtime/disk/data-directory.ts';
 import type { NatsTransportOptions } from '../../runtime/remote/nats-transports.ts';
 import type { RemoteOptions } from '../../runtime/remote/remote-router.ts';
+import { planMemory } from '../memory.ts';
 import { parseHostPort } from '../model/host-port.ts';
 import { id } from '../model/ids.ts';
 import { FEATURE_LEVEL } from '../model/metadata/cluster.ts';
@@ -47,6 +48,7 @@ export function planCluster(
     name,
     // A standalone folder's cluster id is random, so it identifies the folder. The first node's becomes the cluster's.
     directory: dataFolder.identity.clusterId,
+    shardReplicasMax: planMemory(settings.memory, settings.shards).replicasMax,
     rack: settings['cluster.rack'],
     version: VERSION,
     featureLevel: FEATURE_LEVEL,

@@ -66,6 +66,11 @@ export class Draft {
     return this.#assignments.get(partition) ?? this.base.assignments.get(partition);
   }
 
+  /** The partitions whose assignment this draft adds or changes. */
+  get assigned(): Iterable<PartitionId> {
+    return this.#assignments.keys();
+  }
+
   *moves(among: Iterable<PartitionId> = this.base.moving): Generator<MovingAssignment> {
     for (const partition of among) {
       const assignment = this.assignment(partition);

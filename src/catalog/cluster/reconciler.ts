@@ -120,7 +120,7 @@ function reachesQuorum(draft: Draft, observed: Observations, from: NodeId | null
 }
 
 /** A drained node keeps its replica if no other node can take it. */
-function replaceRetiredNodes(draft: Draft, { id, replicas }: PartitionGroup): void {
+export function replaceRetiredNodes(draft: Draft, { id, replicas }: PartitionGroup): void {
   for (const [index, node] of replicas.entries()) {
     const state = draft.nodes.get(node)?.state;
     if (state === 'active') continue;

@@ -25,6 +25,8 @@ export interface NodeRegistration {
   readonly start?: number | undefined;
   /** A random value for each running shard, by which the shard recognizes its own registration (R1). */
   readonly shardTokens: readonly string[];
+  /** The replicas that fit in the heap of one shard. Absent for nodes of earlier releases, which have no limit. */
+  readonly shardReplicasMax?: number | undefined;
   readonly rack: string;
   readonly version: string;
   readonly featureLevel: number;
