@@ -1,9 +1,10 @@
 """The Kafka client of failover.test.ts. Prints one JSON line per step; the test kills a node at each "kill"."""
 import json
 import sys
+import time
 from collections import Counter
 
-from confluent_kafka import Consumer, KafkaError, Producer, TopicPartition
+from confluent_kafka import Consumer, KafkaError, KafkaException, Producer, TopicPartition
 
 brokers, total, rounds, partitions = sys.argv[1], *map(int, sys.argv[2:])
 common = {"bootstrap.servers": brokers, "reconnect.backoff.max.ms": 200, "log_level": 2}
@@ -17,6 +18,18 @@ def report(value):
 def on_delivery(error, _message):
     if error:
         failures.append(str(error))
+
+
+def committed_offset(client):
+    """librdkafka does not repeat this request if the coordinator that it knew has moved. It looks up the new one."""
+    for attempts_left in reversed(range(100)):
+        try:
+            return client.committed([TopicPartition("orders", 0)])[0].offset
+        except KafkaException as error:
+            has_moved = error.args[0].code() in (KafkaError.NOT_COORDINATOR, KafkaError.COORDINATOR_LOAD_IN_PROGRESS)
+            if not has_moved or attempts_left == 0:
+                raise
+            time.sleep(0.2)
 
 
 consumer = Consumer({**common, "group.id": "readers", "auto.offset.reset": "earliest", "enable.partition.eof": True})
@@ -64,7 +77,7 @@ report({
     "distinct": len(seen),
     "read": sum(seen.values()),
     "reordered": reordered,
-    "offset": outsider.committed([TopicPartition("orders", 0)])[0].offset,
+    "offset": committed_offset(outsider),
 })
 for client in (outsider, transactional, producer):
     client.close()
