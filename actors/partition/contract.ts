@@ -47,7 +47,7 @@ export const isSilent = ({ acks, request }: { readonly acks: Acks; readonly requ
 
 /** A request gets one reply: `refused` or the one named below. */
 export type PartitionRequest = PartitionCall & {
-  /** In a cluster, the request is refused unless this is the partition's current epoch (KIP-320). */
+  /** In a cluster, the request is refused unless this is the partition's epoch, also after a wait (KIP-320). */
   readonly leaderEpoch?: number | undefined;
 };
 

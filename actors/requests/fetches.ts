@@ -5,7 +5,8 @@
 
 import type { Lease } from '../../runtime/actor.ts';
 import { assert, unreachable } from '../../src/model/assert.ts';
-import { fault } from '../../src/model/faults.ts';
+import { epochRefusal } from '../../src/model/epoch-history.ts';
+import { type Fault, fault } from '../../src/model/faults.ts';
 import { compileFilter } from '../../src/model/filter/filter.ts';
 import { FETCH_SESSIONS_MAX, OUTBOX_BYTES_MAX, PARTITIONS_PER_REQUEST_MAX } from '../../src/model/limits.ts';
 import { NumberMap } from '../../src/model/number-map.ts';
@@ -37,7 +38,7 @@ interface Waiting {
 /** A fetch session and its pending requests. */
 class OpenSession {
   readonly number: number;
-  readonly machine = new FetchSession<Lease>();
+  readonly machine: FetchSession<Lease>;
   /** Keyed by token: the active fetch and at most one queued behind it. */
   readonly waiting = new NumberMap<Waiting>();
   busy = false;
@@ -45,9 +46,16 @@ class OpenSession {
   reservedBytes = 0;
   filter: FetchFilter | null = null;
 
-  constructor(number: number) {
+  constructor(number: number, context: RequestContext) {
     this.number = number;
+    this.machine = new FetchSession((of) => recheck(context, of));
   }
+}
+
+/** The partition fences each read itself. This covers the time from a read to the response. */
+function recheck(context: RequestContext, { topic, id, leaderEpoch }: FetchPartition): Fault | null {
+  const epoch = leaderEpoch === undefined || id === undefined ? undefined : context.metadata.cluster.epochOf(id);
+  return context.denyRead?.(topic) ?? epochRefusal(leaderEpoch, epoch);
 }
 
 type Read = Extract<FetchEffect<Lease>, { readonly type: 'read' }>;
@@ -125,7 +133,7 @@ export class Fetches {
       return undefined;
     }
     if (!this.#reserveBudget(request, done)) return undefined;
-    const opened = new OpenSession(++this.#lastSession);
+    const opened = new OpenSession(++this.#lastSession, this.#context);
     if (filter !== '') opened.filter = new FetchFilter(this.#context, filter, compiled.value.readsValue === true);
     opened.reservedBytes = filterBytes(filter);
     this.#sessions.set(opened.number, opened);
@@ -258,6 +266,7 @@ export class Fetches {
           bytesMax,
           uncommitted,
           follower: this.#readsFollower(of),
+          leaderEpoch: of.leaderEpoch,
         } as const;
         return principal === undefined ? read : { ...read, principal };
       },
@@ -285,9 +294,10 @@ export class Fetches {
   }
 
   #watch(session: OpenSession, { of, offset, uncommitted }: Watch): void {
+    const { leaderEpoch } = of;
     of.watch = this.#context.tracker.ask<PartitionRequest, Ready>(
       this.#address(of),
-      (request) => ({ type: 'watch', request, offset, uncommitted, follower: this.#readsFollower(of) }),
+      (request) => ({ type: 'watch', request, offset, uncommitted, follower: this.#readsFollower(of), leaderEpoch }),
       (response) => {
         of.watch = undefined;
         // If the partition terminated or its leader changed, read again: that either finds it or returns the error.
@@ -315,7 +325,7 @@ export class Fetches {
     const waiting = session.waiting.take(effect.token);
     assert(waiting !== undefined, 'a fetch must get exactly one response');
     this.#context.tracker.forget(waiting.alarm);
-    for (const part of effect.parts) this.#bytesHeld -= part.bytes.length;
+    this.#bytesHeld -= effect.heldBytes;
     waiting.done({ call: 'fetch', session: session.number, parts: effect.parts }, effect.holds);
   }
 

@@ -123,10 +123,10 @@ function offsets(context: RequestContext, { parts: asked, uncommitted = false }:
   askEach(
     context,
     asked,
-    (request, { at }) =>
+    (request, { at, leaderEpoch }) =>
       typeof at === 'object' && 'epoch' in at
-        ? { type: 'epochEnd', request, epoch: at.epoch }
-        : { type: 'find', request, at: typeof at === 'string' ? at : at.timestamp, uncommitted },
+        ? { type: 'epochEnd', request, epoch: at.epoch, leaderEpoch }
+        : { type: 'find', request, at: typeof at === 'string' ? at : at.timestamp, uncommitted, leaderEpoch },
     ({ offset, timestamp, epoch }: Found) =>
       epoch === undefined ? { offset, timestamp } : { offset, timestamp, epoch },
     (parts) => done({ call: 'offsets', parts }, NO_HOLDS),

@@ -1,4 +1,5 @@
 /** The offset at which each leader epoch of a log starts. Offsets before the first entry have epoch 0. */
+import { type Fault, fault } from './faults.ts';
 import type { Epoch, Offset } from './ids.ts';
 
 /** Ascending. Stored in manifests and sent between replicas. */
@@ -31,6 +32,13 @@ export const epochsFrom = (history: EpochHistory, start: number): EpochHistory =
       history.findLastIndex(([, first]) => first < start),
     ),
   );
+
+/** The fault for a request that names another leader epoch than the partition's (KIP-320). */
+export function epochRefusal(named: number | undefined, epoch: number | undefined): Fault | null {
+  if (named === undefined || epoch === undefined || named === epoch) return null;
+  const code = named < epoch ? 'FENCED_LEADER_EPOCH' : 'UNKNOWN_LEADER_EPOCH';
+  return fault(code, `the request has leader epoch ${named}; the partition has ${epoch}`);
+}
 
 export interface EpochSpan {
   readonly epochs: EpochHistory;

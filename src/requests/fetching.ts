@@ -4,20 +4,23 @@
  * requested through effects, and records are never copied.
  */
 import { assert } from '../model/assert.ts';
-import type { Fault } from '../model/faults.ts';
+import type { Fault, FaultCode } from '../model/faults.ts';
 import { id, type Offset, type PartitionId, type PartitionIndex, type TopicId } from '../model/ids.ts';
 import type { AbortedRecords, FetchReply, FetchRequest } from './request.ts';
-import type { TopicIdPartition } from './topic-id-partition.ts';
+import type { PartitionInEpoch, TopicIdPartition } from './topic-id-partition.ts';
 
 /** Maximum concurrent reads per session. */
 const READS_MAX = 4;
 const NO_BYTES = new Uint8Array(0);
+/** These also withhold the partition's records that the fetch has collected. Other faults follow those records. */
+const OUTDATING: readonly FaultCode[] = ['FENCED_LEADER_EPOCH', 'NOT_LEADER', 'UNKNOWN_PARTITION'];
 
 /** Per-partition session state. Also the handle that links an effect to its result. */
 export class FetchPartition implements TopicIdPartition {
   readonly topic: TopicId;
   readonly partition: PartitionIndex;
   readonly bytesMax: number;
+  readonly leaderEpoch: number | undefined;
   /** Offset of the next read. */
   next: Offset;
   /**
@@ -38,12 +41,15 @@ export class FetchPartition implements TopicIdPartition {
   reserved = 0;
   /** The partition's records did not fit in the previous response. */
   isDeferred = false;
+  /** Why the partition was removed, if that also outdates its records. */
+  outdated: Fault | null = null;
   /** Id of the watch registered with the partition. Managed by the caller that runs the effects. */
   watch: number | undefined;
 
-  constructor(place: TopicIdPartition, next: Offset, bytesMax: number) {
+  constructor(place: PartitionInEpoch, next: Offset, bytesMax: number) {
     this.topic = place.topic;
     this.partition = place.partition;
+    this.leaderEpoch = place.leaderEpoch;
     this.next = next;
     this.bytesMax = bytesMax;
   }
@@ -67,6 +73,8 @@ export type FetchEffect<Hold> =
       readonly token: number;
       readonly parts: FetchReply['parts'];
       readonly holds: readonly Hold[];
+      /** Size of the records that were collected, including any that are withheld. */
+      readonly heldBytes: number;
     };
 
 export interface Records {
@@ -98,8 +106,11 @@ interface Fetch<Hold> {
   /** Number of partitions moved to the front of the queue. They keep their order, for fairness. */
   deferred: number;
   bytes: number;
+  heldBytes: number;
   readonly parts: Part[];
   readonly holds: Hold[];
+  /** The partitions that have records or offsets in `parts`. */
+  readonly reported: FetchPartition[];
 }
 
 export class FetchSession<Hold> {
@@ -115,8 +126,9 @@ export class FetchSession<Hold> {
   readonly #exhausted = new Set<FetchPartition>();
   /** Partitions first read since the previous response. */
   readonly #seen: FetchPartition[] = [];
-  /** Partition errors that occurred between fetches, to report in the next response. */
-  #pendingErrors: Part[] = [];
+  /** Partition errors that occurred between fetches. The next one reports them, unless it moves or drops the partition. */
+  readonly #pendingErrors = new Map<string, Part>();
+  readonly #recheck: (partition: FetchPartition) => Fault | null;
   #fetch: Fetch<Hold> | null = null;
   /** The next fetch. Queuing it expires the current one. */
   #queued: { readonly token: number; readonly request: FetchRequest } | null = null;
@@ -127,6 +139,11 @@ export class FetchSession<Hold> {
   #locating = 0;
   /** The isolation level is read_uncommitted. */
   #uncommitted = false;
+
+  /** @param recheck returns the reason if a partition may no longer be read. Records can wait long for `bytesMin`. */
+  constructor(recheck: (partition: FetchPartition) => Fault | null) {
+    this.#recheck = recheck;
+  }
 
   /** Number of partitions in the session. */
   get size(): number {
@@ -210,6 +227,8 @@ export class FetchSession<Hold> {
     const part = { topic: entry.topic, partition: entry.partition, begin, end, stable, bytes };
     fetch.parts.push(aborted === undefined ? part : { ...part, aborted });
     if (hold !== undefined) fetch.holds.push(hold);
+    if (entry.bytesReturned === 0) fetch.reported.push(entry);
+    fetch.heldBytes += bytes.length;
     fetch.bytes += read.scannedBytes ?? bytes.length;
     entry.bytesReturned += read.scannedBytes ?? bytes.length;
   }
@@ -239,17 +258,9 @@ export class FetchSession<Hold> {
   failed(entry: FetchPartition, cause: Fault): void {
     if (entry.state === 'reading' || entry.reserved > 0) this.#finishRead(entry);
     if (entry.state !== 'gone') {
-      const part = {
-        topic: entry.topic,
-        partition: entry.partition,
-        fault: cause,
-        begin: entry.begin,
-        end: entry.end,
-        stable: entry.stable,
-        bytes: NO_BYTES,
-      };
-      if (this.#fetch === null) this.#pendingErrors.push(part);
-      else this.#fetch.parts.push(part);
+      if (OUTDATING.includes(cause.code)) entry.outdated = cause;
+      if (this.#fetch === null) this.#pendingErrors.set(keyOf(entry), failedPart(entry, cause));
+      else this.#fetch.parts.push(failedPart(entry, cause));
       this.#remove(entry);
     }
     this.#advance();
@@ -259,18 +270,15 @@ export class FetchSession<Hold> {
   close(): void {
     for (const entry of this.#partitions.values()) this.#leave(entry);
     this.#partitions.clear();
-    this.#pendingErrors = [];
+    this.#pendingErrors.clear();
     const queued = this.#queued;
     this.#queued = null;
     if (this.#fetch !== null) this.#respond(this.#fetch);
-    if (queued !== null) this.effects.push({ type: 'answer', token: queued.token, parts: [], holds: [] });
+    if (queued !== null) this.effects.push({ type: 'answer', token: queued.token, parts: [], holds: [], heldBytes: 0 });
   }
 
   #start(token: number, request: FetchRequest): void {
-    for (const place of request.drop) {
-      const old = this.#partitions.get(keyOf(place));
-      if (old !== undefined) this.#remove(old);
-    }
+    for (const place of request.drop) this.#drop(keyOf(place));
     this.#setIsolation(request.uncommitted ?? false);
     for (const added of request.add) this.#add(added);
     if (this.#exhausted.size > 0) {
@@ -279,8 +287,8 @@ export class FetchSession<Hold> {
     }
     this.#number++;
     const { bytesMin, bytesMax, waitMs, ends, strictLimits = false } = request;
-    const parts = this.#pendingErrors;
-    this.#pendingErrors = [];
+    const parts = [...this.#pendingErrors.values()];
+    if (parts.length > 0) this.#pendingErrors.clear();
     this.#fetch = {
       token,
       bytesMin,
@@ -291,8 +299,10 @@ export class FetchSession<Hold> {
       cut: false,
       deferred: 0,
       bytes: 0,
+      heldBytes: 0,
       parts,
       holds: [],
+      reported: [],
     };
     this.#advance();
   }
@@ -309,10 +319,15 @@ export class FetchSession<Hold> {
     }
   }
 
-  #add(added: FetchRequest['add'][number]): void {
-    const key = keyOf(added);
+  #drop(key: string): void {
     const old = this.#partitions.get(key);
     if (old !== undefined) this.#remove(old);
+    this.#pendingErrors.delete(key);
+  }
+
+  #add(added: FetchRequest['add'][number]): void {
+    const key = keyOf(added);
+    this.#drop(key);
     const entry = new FetchPartition(added, added.offset, added.bytesMax);
     this.#partitions.set(key, entry);
     this.#locating++;
@@ -371,22 +386,37 @@ export class FetchSession<Hold> {
 
   #respond(fetch: Fetch<Hold>): void {
     this.#fetch = null;
-    const { token, parts, holds } = fetch;
+    const { token, holds, heldBytes } = fetch;
     if (fetch.ends !== undefined)
-      this.#reportOffsets(parts, fetch.ends === 'all' ? this.#partitions.values() : this.#seen);
+      this.#reportOffsets(fetch, fetch.ends === 'all' ? this.#partitions.values() : this.#seen);
     this.#seen.length = 0;
-    this.effects.push({ type: 'answer', token, parts, holds });
+    const parts = this.#validParts(fetch);
+    this.effects.push({ type: 'answer', token, parts, holds, heldBytes });
     const queued = this.#queued;
     this.#queued = null;
     if (queued !== null) this.#start(queued.token, queued.request);
   }
 
-  #reportOffsets(parts: Part[], some: Iterable<FetchPartition>): void {
+  /** Replaces the parts of each partition that may no longer be read with the reason. */
+  #validParts({ parts, reported }: Fetch<Hold>): Part[] {
+    let refused: Map<string, Part> | undefined;
+    for (const entry of reported) {
+      const cause = this.#recheck(entry) ?? entry.outdated;
+      if (cause === null) continue;
+      refused ??= new Map();
+      refused.set(keyOf(entry), failedPart(entry, cause));
+      this.#remove(entry);
+    }
+    return refused === undefined ? parts : [...parts.filter((part) => !refused.has(keyOf(part))), ...refused.values()];
+  }
+
+  #reportOffsets({ parts, reported }: Fetch<Hold>, some: Iterable<FetchPartition>): void {
     for (const entry of some) {
       const { topic, partition, begin, end, stable } = entry;
       const gave = entry.lastFetch === this.#number && entry.bytesReturned > 0;
-      if (entry.hasOffsets && !gave && entry.state !== 'gone')
-        parts.push({ topic, partition, begin, end, stable, bytes: NO_BYTES });
+      if (!entry.hasOffsets || gave || entry.state === 'gone') continue;
+      parts.push({ topic, partition, begin, end, stable, bytes: NO_BYTES });
+      reported.push(entry);
     }
   }
 
@@ -423,6 +453,10 @@ const isResponseFull = ({ bytes, bytesMin, bytesMax }: Fetch<unknown>, more: num
 function fits(fetch: Fetch<unknown>, partition: FetchPartition, bytes: number): boolean {
   if (fetch.strictLimits && partition.bytesReturned + bytes > partition.bytesMax) return false;
   return fetch.bytes + bytes <= fetch.bytesMax;
+}
+
+function failedPart({ topic, partition, begin, end, stable }: FetchPartition, fault: Fault): Part {
+  return { topic, partition, fault, begin, end, stable, bytes: NO_BYTES };
 }
 
 function keyOf(place: TopicIdPartition): string {

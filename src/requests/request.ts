@@ -59,7 +59,7 @@ import type { PluginsReply, PluginsRequest } from './plugins.ts';
 import type { QueueReply, QueueRequest } from './queues.ts';
 import type { SchedulingReply, SchedulingRequest } from './scheduling.ts';
 import type { AlterSettingsReply, AlterSettingsRequest, SettingsReply, SettingsRequest } from './settings.ts';
-import type { OffsetAt, TopicIdPartition } from './topic-id-partition.ts';
+import type { OffsetAt, PartitionInEpoch, TopicIdPartition } from './topic-id-partition.ts';
 import type { TransactionReply, TransactionRequest } from './transactions.ts';
 
 export type * from './administration.ts';
@@ -116,7 +116,7 @@ export interface FetchRequest {
   /** 0 opens a session, whose id is returned in the reply. A session runs one fetch at a time. */
   readonly session: number;
   /** Partitions to add to the session, or to move to another offset. */
-  readonly add: readonly (TopicIdPartition & { readonly offset: Offset; readonly bytesMax: number })[];
+  readonly add: readonly (PartitionInEpoch & { readonly offset: Offset; readonly bytesMax: number })[];
   readonly drop: readonly TopicIdPartition[];
   /** Respond once this many bytes are available or `waitMs` has elapsed; 0 responds at once. */
   readonly bytesMin: number;
@@ -167,7 +167,7 @@ export interface OffsetsRequest {
   /** Use read_uncommitted. */
   readonly uncommitted?: boolean;
   /** `newest` selects the first record with the maximum timestamp, and `epoch` the end of that leader epoch. */
-  readonly parts: readonly (TopicIdPartition & { readonly at: OffsetAt | 'newest' | { readonly epoch: number } })[];
+  readonly parts: readonly (PartitionInEpoch & { readonly at: OffsetAt | 'newest' | { readonly epoch: number } })[];
 }
 export interface OffsetsReply {
   readonly call: 'offsets';

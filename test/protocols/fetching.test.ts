@@ -28,7 +28,7 @@ const fetchOf = (fields: Partial<FetchRequest> = {}): FetchRequest => ({
 
 /** Fake partitions with one-byte records in batches of ten, so batch n starts at offset 10n. */
 class World {
-  readonly session = new FetchSession<string>();
+  readonly session = new FetchSession<string>(() => null);
   readonly ends = new Map<number, number>();
   readonly watches = new Map<number, { of: FetchPartition; offset: number }>();
   readonly answers: { token: number; parts: FetchReply['parts'] }[] = [];
@@ -158,7 +158,7 @@ test('a fetch with no wait returns immediately, even if empty', (t) => {
   const world = new World();
   world.session.fetch(1, fetchOf({ add: [add(0)], waitMs: 0 }));
   world.settle();
-  t.deepEqual(world.answers, [{ type: 'answer', token: 1, parts: [], holds: [] } as never]);
+  t.deepEqual(world.answers, [{ type: 'answer', token: 1, parts: [], holds: [], heldBytes: 0 } as never]);
 });
 
 test('an idle partition costs one watch and no work per fetch', (t) => {

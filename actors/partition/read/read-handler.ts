@@ -24,7 +24,7 @@ import {
 import type { Aborted, PartitionTransactions } from '../../../src/log/producers/transactions.ts';
 import { readBatchBytes, readMaxTimestamp } from '../../../src/model/batch.ts';
 import type { Codecs } from '../../../src/model/batch-policy.ts';
-import { endOfEpoch, epochAt } from '../../../src/model/epoch-history.ts';
+import { endOfEpoch, epochAt, epochRefusal } from '../../../src/model/epoch-history.ts';
 import { type Fault, failed, fault, ok, type Result } from '../../../src/model/faults.ts';
 import { type Epoch, id, type Offset } from '../../../src/model/ids.ts';
 import type { Ticket } from '../../../src/model/message.ts';
@@ -113,6 +113,13 @@ export class ReadHandler {
     this.#reply(to, { type: 'refused', request, fault: reported });
   }
 
+  /** Refuses a request whose leader epoch has ended while it waited, and returns true if it did. */
+  #fence({ request, leaderEpoch }: PartitionRequest, from: Address): boolean {
+    const refusal = this.#log.replicated ? epochRefusal(leaderEpoch, this.#log.epoch) : null;
+    if (refusal !== null) this.#refuse(from, request, refusal);
+    return refusal !== null;
+  }
+
   // ---- read
 
   /** Locates an offset, and reads its batches first if they are only in packs. A chunk is valid during `done`. */
@@ -156,11 +163,16 @@ export class ReadHandler {
   }
 
   replyRecords(
-    { request, offset, uncommitted = false }: Request<'read'>,
+    message: Request<'read'>,
     from: Address,
     read: { readonly bytes: Uint8Array; readonly next: Offset; readonly lease?: Lease },
     remoteAborted?: readonly Aborted[],
   ): void {
+    if (this.#fence(message, from)) {
+      read.lease?.release();
+      return;
+    }
+    const { request, offset, uncommitted = false } = message;
     const { firstOffset: begin, highWatermark: end } = this.#log;
     const aborted = uncommitted ? NONE_ABORTED : (remoteAborted ?? this.#transactions.aborted(offset, read.next));
     const ticket = this.#sequencer?.issueIfWide();
@@ -211,9 +223,9 @@ export class ReadHandler {
   }
 
   /** A partition with a remote store checks each read against it first, so its watchers must send their own. */
-  #fire({ request, offset, bytesMax, uncommitted = false }: Request<'watch'>, from: Address): void {
+  #fire({ request, offset, bytesMax, uncommitted = false, leaderEpoch }: Request<'watch'>, from: Address): void {
     if (bytesMax === undefined || this.readRemote !== null) this.#reply(from, { type: 'ready', request });
-    else this.read({ type: 'read', request, offset, bytesMax, uncommitted }, from);
+    else this.read({ type: 'read', request, offset, bytesMax, uncommitted, leaderEpoch }, from);
   }
 
   unwatch(request: number, from: Address): void {
@@ -223,6 +235,11 @@ export class ReadHandler {
 
   refuseWatches(reason: Fault): void {
     for (const { from, message } of this.#watchers.splice(0)) this.#refuse(from, message.request, reason);
+  }
+
+  /** Call when the epoch may have changed. */
+  fenceWatches(): void {
+    if (this.isWatched) this.#watchers = this.#watchers.filter(({ message, from }) => !this.#fence(message, from));
   }
 
   /** Drops the watches of a terminated reader. */
@@ -253,6 +270,7 @@ export class ReadHandler {
     const seen = this.#readLimit(message);
     const ticket = this.#sequencer?.issueIfWide();
     const found = (offset: Offset, timestamp: number): void => {
+      if (this.#fence(message, from)) return;
       const isSeen = offset < seen;
       this.#reply(from, {
         type: 'found',

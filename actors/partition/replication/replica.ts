@@ -3,7 +3,7 @@ import type { Address, Context } from '../../../runtime/actor.ts';
 import type { LogOrigin } from '../../../src/log/format/checkpoint.ts';
 import { type Mark, NO_MARK } from '../../../src/log/format/marks.ts';
 import { Producers } from '../../../src/log/producers/producers.ts';
-import { NO_EPOCHS } from '../../../src/model/epoch-history.ts';
+import { epochRefusal, NO_EPOCHS } from '../../../src/model/epoch-history.ts';
 import { type Fault, fault } from '../../../src/model/faults.ts';
 import { id, type NodeId } from '../../../src/model/ids.ts';
 import { MIB } from '../../../src/model/limits.ts';
@@ -169,6 +169,7 @@ export class PartitionReplica implements RunningReplica {
     }
     this.#machine.place(this.#loss === null ? placement : undefined);
     if (this.#machine.leader !== (this.#requests?.leader ?? null)) this.#changeLeader(this.#machine.leader);
+    this.#parts.reads.fenceWatches();
     this.#askController();
   }
 
@@ -229,17 +230,11 @@ export class PartitionReplica implements RunningReplica {
 
   admit(message: PartitionRequest, from: Address): void {
     const { type, leaderEpoch } = message;
-    const epoch = this.#placement?.epoch;
+    const wrongEpoch = epochRefusal(leaderEpoch, this.#placement?.epoch);
     this.#isUsed ||= type !== 'scrub';
     if (type === 'scrub' || type === 'taken') this.#handler.serve(message, from);
-    else if (leaderEpoch !== undefined && epoch !== undefined && leaderEpoch !== epoch && type !== 'unwatch') {
-      const code = leaderEpoch < epoch ? 'FENCED_LEADER_EPOCH' : 'UNKNOWN_LEADER_EPOCH';
-      this.#handler.refuse(
-        message,
-        from,
-        fault(code, `the request has leader epoch ${leaderEpoch}; the partition has ${epoch}`),
-      );
-    } else if (this.#parts.log.lastCompleteProducers !== null && type !== 'describe' && type !== 'unwatch')
+    else if (wrongEpoch !== null && type !== 'unwatch') this.#handler.refuse(message, from, wrongEpoch);
+    else if (this.#parts.log.lastCompleteProducers !== null && type !== 'describe' && type !== 'unwatch')
       this.#handler.refuse(message, from, fault('UNAVAILABLE', 'the replica is repairing its most recent records'));
     else if (this.#requests !== null) this.#requests.admit(message, from);
     else this.#admitAsFollower(message, from);

@@ -172,16 +172,23 @@ export class ClusterState {
     return this.groups.get(this.assignments.get(partition)?.group ?? 0);
   }
 
+  /** The partition's leader epoch. */
+  epochOf(partition: PartitionId): Epoch | undefined {
+    const assignment = this.assignments.get(partition);
+    const group = this.groupOf(partition);
+    return assignment && group && epochIn(group, assignment);
+  }
+
   placementOf(partition: PartitionId): PartitionPlacement | undefined {
     const assignment = this.assignments.get(partition);
     const group = this.groupOf(partition);
     if (assignment === undefined || group === undefined) return undefined;
-    const { move, minEpoch } = assignment;
+    const { move } = assignment;
     const incoming = move && move.phase !== 'queued' ? (this.groups.get(move.group)?.members ?? []) : [];
     return {
       group,
       move,
-      epoch: Math.max(group.epoch, minEpoch) as Epoch,
+      epoch: epochIn(group, assignment),
       target: move?.phase === 'joint' ? incoming : group.target,
       assigned: [...new Set([...nodesOf(group), ...incoming])],
     };
@@ -236,3 +243,6 @@ export class ClusterState {
     this.running.delete(partition);
   }
 }
+
+const epochIn = ({ epoch }: PartitionGroup, { minEpoch }: PartitionAssignment): Epoch =>
+  Math.max(epoch, minEpoch) as Epoch;

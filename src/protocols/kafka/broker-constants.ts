@@ -11,6 +11,9 @@ export function checkLeaderEpoch(named: number, epoch: Epoch): ErrorCode | null 
   return named < epoch ? errors.FENCED_LEADER_EPOCH : errors.UNKNOWN_LEADER_EPOCH;
 }
 
+/** The client's leader epoch for an internal request. The partition checks it again, because the metadata can lag. */
+export const namedEpoch = (named: number): number | undefined => (named < 0 ? undefined : named);
+
 /** Kafka's response to ACL requests when no authorizer is configured. */
 export const NO_AUTHORIZER = {
   errorCode: errors.SECURITY_DISABLED,

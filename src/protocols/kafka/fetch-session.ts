@@ -10,7 +10,7 @@ import { id, type Offset, type PartitionIndex, type TopicId } from '../../model/
 import { FETCH_BYTES_MAX } from '../../model/limits.ts';
 import type { FetchReply, FetchRequest } from '../../requests/request.ts';
 import type { TopicIdPartition } from '../../requests/topic-id-partition.ts';
-import { LEADER_EPOCH } from './broker-constants.ts';
+import { LEADER_EPOCH, namedEpoch } from './broker-constants.ts';
 import type { FetchRequest as KafkaFetch } from './calls/fetch.ts';
 import { type ErrorCode, errors } from './faults.ts';
 import type { TopicRef } from './topic-names.ts';
@@ -40,8 +40,9 @@ export class SessionPartition {
   epoch = LEADER_EPOCH;
   /** Position of the internal session; -1 if the partition is not in it. */
   next = -1;
-  /** The byte limit last sent to the internal session. */
+  /** The byte limit and the leader epoch last sent to the internal session. */
   followedBytesMax = 0;
+  followedEpoch = -1;
 
   constructor(topic: TopicRef, partition: number) {
     this.topic = topic;
@@ -52,9 +53,11 @@ export class SessionPartition {
     return this.number === undefined ? undefined : { topic: this.number, partition: this.partition as PartitionIndex };
   }
 
-  /** Whether the internal session matches the client's offset and byte limit. */
+  /** Whether the internal session matches the client's offset, byte limit and leader epoch. */
   get inSync(): boolean {
-    return this.next === this.offset && this.followedBytesMax === this.bytesMax;
+    return (
+      this.next === this.offset && this.followedBytesMax === this.bytesMax && this.followedEpoch === this.leaderEpoch
+    );
   }
 }
 
@@ -130,9 +133,11 @@ export class KafkaFetchSession {
     for (const entry of this.#dirty) {
       const { place } = entry;
       if (place === undefined || entry.inSync) continue;
-      add.push({ ...place, offset: id<Offset>(entry.offset), bytesMax: entry.bytesMax });
+      const leaderEpoch = namedEpoch(entry.leaderEpoch);
+      add.push({ ...place, offset: id<Offset>(entry.offset), bytesMax: entry.bytesMax, leaderEpoch });
       entry.next = entry.offset;
       entry.followedBytesMax = entry.bytesMax;
+      entry.followedEpoch = entry.leaderEpoch;
       this.#active.set(keyOfPlace(place), entry);
     }
     this.#dirty.clear();

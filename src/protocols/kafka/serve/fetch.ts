@@ -144,7 +144,7 @@ function* prepare(
   const older: SessionPartition[] = [];
   for (const entry of session.dirty) {
     if (refused.has(entry)) continue;
-    if (entry.id !== undefined) entry.epoch = topology?.metadata.cluster.placementOf(entry.id)?.epoch ?? entry.epoch;
+    if (entry.id !== undefined) entry.epoch = topology?.metadata.cluster.epochOf(entry.id) ?? entry.epoch;
     // Followers have no copy of `__consumer_offsets`.
     const near = isOffsetsTopic(entry.number) ? '' : rack;
     const route = (topology && routeFetch(topology, entry.id, entry.leaderEpoch, near)) ?? validate(entry);

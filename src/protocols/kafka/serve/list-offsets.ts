@@ -5,7 +5,7 @@
 import type { Fault } from '../../../model/faults.ts';
 import type { Epoch, PartitionIndex, Timestamp } from '../../../model/ids.ts';
 import type { OffsetsReply, OffsetsRequest } from '../../../requests/request.ts';
-import { checkLeaderEpoch } from '../broker-constants.ts';
+import { checkLeaderEpoch, namedEpoch } from '../broker-constants.ts';
 import { type ListOffsetsRequest, type ListOffsetsResponse, listOffsets } from '../calls/list-offsets.ts';
 import { type ErrorCode, errors } from '../faults.ts';
 import { ask, type HandlerSteps } from '../handler-steps.ts';
@@ -97,7 +97,8 @@ class LookUps {
     else if (at !== undefined) {
       this.#pending.push({ name, asked: requested, epoch, answers: responses, at: responses.length });
       responses.push(failure(requested, errors.UNKNOWN_SERVER_ERROR));
-      this.#parts.push({ topic: located.id, partition: requested.partitionIndex as PartitionIndex, at });
+      const partition = requested.partitionIndex as PartitionIndex;
+      this.#parts.push({ topic: located.id, partition, at, leaderEpoch: namedEpoch(requested.currentLeaderEpoch) });
     }
   }
 

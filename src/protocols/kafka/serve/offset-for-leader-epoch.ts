@@ -4,7 +4,7 @@
  */
 import type { PartitionIndex } from '../../../model/ids.ts';
 import type { OffsetsRequest } from '../../../requests/request.ts';
-import { checkLeaderEpoch } from '../broker-constants.ts';
+import { checkLeaderEpoch, namedEpoch } from '../broker-constants.ts';
 import {
   type OffsetForLeaderEpochRequest,
   type OffsetForLeaderEpochResponse,
@@ -43,7 +43,7 @@ export const serveOffsetForLeaderEpoch = service(offsetForLeaderEpoch, function*
   const ends = yield* ask<'offsets'>({ call: 'offsets', parts: pending.map(({ part }) => part), uncommitted: true });
   pending.forEach(({ name, leaderEpoch, entry }, index) => {
     const end = ends.ok ? ends.value.parts[index] : ends;
-    if (end === undefined || ('fault' in end && end.fault.retryable))
+    if (end === undefined || ('fault' in end && end.fault.retryable && end.fault.code !== 'FENCED_LEADER_EPOCH'))
       Object.assign(entry, { errorCode: errors.NOT_LEADER_OR_FOLLOWER });
     else if ('fault' in end) Object.assign(entry, { errorCode: topics.errorOf(end.fault, { name, id: '' }, false) });
     else if (leaderEpoch >= 0) Object.assign(entry, { leaderEpoch: end.epoch ?? leaderEpoch, endOffset: end.offset });
@@ -51,9 +51,11 @@ export const serveOffsetForLeaderEpoch = service(offsetForLeaderEpoch, function*
   return { topics: responses };
 });
 
-function partOf({ id: topic, epoch, partitions }: TopicWithEpoch, { partition, leaderEpoch }: RequestEntry): Part {
+function partOf({ id: topic, epoch, partitions }: TopicWithEpoch, requested: RequestEntry): Part {
+  const { partition, leaderEpoch, currentLeaderEpoch } = requested;
   const standalone = leaderEpoch < epoch ? 'begin' : 'end';
-  return { topic, partition: partition as PartitionIndex, at: partitions ? { epoch: leaderEpoch } : standalone };
+  const at = partitions ? { epoch: leaderEpoch } : standalone;
+  return { topic, partition: partition as PartitionIndex, at, leaderEpoch: namedEpoch(currentLeaderEpoch) };
 }
 
 function failure({ partition }: RequestEntry, errorCode: number): ResponseEntry {

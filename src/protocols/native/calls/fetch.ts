@@ -15,7 +15,9 @@ const bytesMax = integer(1, FETCH_BYTES_MAX);
 
 const requestFields = struct<Omit<FetchRequest, 'call' | 'ends' | 'uncommitted' | 'strictLimits'>>({
   session: integer(0, SESSION_MAX),
-  add: parts(struct<FetchRequest['add'][number]>({ ...partitionFields, offset: natural(), bytesMax })),
+  add: parts(
+    struct<Omit<FetchRequest['add'][number], 'leaderEpoch'>>({ ...partitionFields, offset: natural(), bytesMax }),
+  ),
   drop: places,
   bytesMin: integer(0, FETCH_BYTES_MAX),
   bytesMax,

@@ -14,7 +14,9 @@ export const offsets: Call<'offsets'> = {
   kind: 3,
   request: plain<'offsets', OffsetsRequest>(
     'offsets',
-    struct({ parts: parts(struct<OffsetsRequest['parts'][number]>({ ...partitionFields, at: offsetAt })) }),
+    struct({
+      parts: parts(struct<Omit<OffsetsRequest['parts'][number], 'leaderEpoch'>>({ ...partitionFields, at: offsetAt })),
+    }),
   ),
   reply: plain<'offsets', OffsetsReply>(
     'offsets',
