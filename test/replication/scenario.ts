@@ -24,7 +24,7 @@ import { MIB } from '../../src/model/limits.ts';
 import type { PartitionPlacement } from '../../src/model/metadata/cluster.ts';
 import { Records } from '../../src/model/record.ts';
 import type { TopicSettings } from '../../src/model/topic.ts';
-import { SimulatedCluster } from '../../src/testing/simulation/cluster.ts';
+import { SimulatedCluster, type SimulatedClusterOptions } from '../../src/testing/simulation/cluster.ts';
 import type { SimulatedClusterNode } from '../../src/testing/simulation/node.ts';
 import { transactionsOf } from '../../src/transaction/hash.ts';
 
@@ -46,8 +46,12 @@ export class Scenario {
   partition: PartitionId;
 
   /** Node 1 leads at first. */
-  constructor(settings: Partial<TopicSettings> = {}, seed = 1) {
-    this.cluster = new SimulatedCluster({ seed, trace: (line) => line.includes('"actor"') && this.log.push(line) });
+  constructor(settings: Partial<TopicSettings> = {}, seed = 1, options: Partial<SimulatedClusterOptions> = {}) {
+    this.cluster = new SimulatedCluster({
+      ...options,
+      seed,
+      trace: (line) => line.includes('"actor"') && this.log.push(line),
+    });
     this.heal();
     [this.partition] = this.createTopic('subject', [[1, 2, 3]], settings) as [PartitionId];
   }

@@ -7,11 +7,13 @@ import { isControl, isTransactional, readMarker } from '../../src/model/control.
 import { failed } from '../../src/model/faults.ts';
 import { KIB } from '../../src/model/limits.ts';
 import { openRecords } from '../../src/model/record.ts';
+import { LEADER_EPOCH } from '../../src/protocols/kafka/broker-constants.ts';
 import { fetch } from '../../src/protocols/kafka/calls/fetch.ts';
 import { NO_UUID } from '../../src/protocols/kafka/codec/reader.ts';
 import { errors } from '../../src/protocols/kafka/faults.ts';
 import type { CommittedReply } from '../../src/requests/request.ts';
 import type { PartitionHistory } from './checker.ts';
+import { breachOfEpoch } from './fetches/epoch-rule.ts';
 import { KafkaWorkload } from './kafka-workload.ts';
 import type { TransactionChecker } from './transaction-checker.ts';
 import { CALL_MS_MAX, failureOf, type WorkloadContext } from './workload.ts';
@@ -65,10 +67,14 @@ export class CommittedReader extends KafkaWorkload {
     const cursor = this.#cursors[this.#turn % this.#cursors.length] as Cursor;
     const { place, position: fetchOffset } = cursor;
     const partition = { partition: place.partition, fetchOffset, partitionMaxBytes: 64 * KIB };
-    const topics = [{ topic: place.topic.name, topicId: NO_UUID, partitions: [partition] }];
+    const topics = [
+      { topic: place.topic.name, topicId: NO_UUID, partitions: [{ ...partition, currentLeaderEpoch: LEADER_EPOCH }] },
+    ];
     const request = { maxWaitMs: 0, minBytes: 1, maxBytes: 64 * KIB, isolationLevel: COMMITTED_ONLY, topics };
     this.kafka.ask(fetch, 12, { ...request, forgottenTopicsData: [] }, CALL_MS_MAX, (response) => {
       const part = response?.responses[0]?.partitions[0];
+      const breach = breachOfEpoch(LEADER_EPOCH, part?.records);
+      if (breach !== null) this.checker.violate(breach);
       if (part?.errorCode === errors.NONE) {
         const aborted = (part.abortedTransactions ?? []).map((one) => [one.producerId, one.firstOffset] as const);
         this.#records(cursor, part.records ?? new Uint8Array(0), part.lastStableOffset, aborted);

@@ -4,6 +4,7 @@
  */
 import { batchesIn, readBaseOffset, readNextOffset } from '../../src/model/batch.ts';
 import { KIB } from '../../src/model/limits.ts';
+import { LEADER_EPOCH } from '../../src/protocols/kafka/broker-constants.ts';
 import { endTxn } from '../../src/protocols/kafka/calls/end-txn.ts';
 import { fetch } from '../../src/protocols/kafka/calls/fetch.ts';
 import { initProducerId } from '../../src/protocols/kafka/calls/init-producer-id.ts';
@@ -13,6 +14,7 @@ import { txnOffsetCommit } from '../../src/protocols/kafka/calls/txn-offset-comm
 import { NO_UUID } from '../../src/protocols/kafka/codec/reader.ts';
 import { errors } from '../../src/protocols/kafka/faults.ts';
 import type { PartitionHistory } from './checker.ts';
+import { breachOfEpoch } from './fetches/epoch-rule.ts';
 import { KafkaWorkload, RESPONSE_MS_MAX } from './kafka-workload.ts';
 import type { Transaction, TransactionChecker } from './transaction-checker.ts';
 import { CALL_MS_MAX, transactionalBatchOf, type WorkloadContext } from './workload.ts';
@@ -76,11 +78,16 @@ export class StreamProcessor extends KafkaWorkload {
   #fetch(instance: Instance): void {
     const { topic, partition } = this.#from;
     const asked = { partition, fetchOffset: instance.position, partitionMaxBytes: 16 * KIB };
-    const topics = [{ topic: topic.name, topicId: NO_UUID, partitions: [asked] }];
+    const topics = [
+      { topic: topic.name, topicId: NO_UUID, partitions: [{ ...asked, currentLeaderEpoch: LEADER_EPOCH }] },
+    ];
     const request = { maxWaitMs: 0, minBytes: 1, maxBytes: 16 * KIB, isolationLevel: 1, topics };
     this.ask(fetch, 12, { ...request, forgottenTopicsData: [] }, RESPONSE_MS_MAX, (response) => {
+      const records = response?.responses[0]?.partitions[0]?.records ?? new Uint8Array(0);
+      const breach = breachOfEpoch(LEADER_EPOCH, records);
+      if (breach !== null) this.checker.violate(breach);
       const offsets: number[] = [];
-      for (const batch of batchesIn(response?.responses[0]?.partitions[0]?.records ?? new Uint8Array(0)))
+      for (const batch of batchesIn(records))
         for (let offset = readBaseOffset(batch) as number; offset < readNextOffset(batch); offset++)
           if (offset >= instance.position) offsets.push(offset);
       if (offsets.length === 0) this.begin();

@@ -1,6 +1,7 @@
 /** The workloads of the cluster simulation, besides the partition workload that `callboard/testing` exports. */
 import { amqp } from '../amqp/workload.ts';
 import { backup } from '../backup/workload.ts';
+import { fetches } from '../fetches/workload.ts';
 import { mirror } from '../mirror/workload.ts';
 import { mqtt } from '../mqtt/workload.ts';
 import { queues } from '../queues/workload.ts';
@@ -15,6 +16,7 @@ export const WORKLOADS: readonly ClusterWorkload[] = [
   amqp,
   rocketmq,
   transactions,
+  fetches,
   settings,
   backup,
   mirror,

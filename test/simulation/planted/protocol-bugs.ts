@@ -1,4 +1,4 @@
-/** Bugs that the MQTT, AMQP, RocketMQ, Kafka transaction, backup and mirror workloads of the cluster simulation must catch. */
+/** Bugs that the MQTT, AMQP, RocketMQ, Kafka transaction, fetch, backup and mirror workloads of the cluster simulation must catch. */
 import type { PlantedBug } from './bugs.ts';
 
 const caughtBy = (workload: string, bugs: readonly PlantedBug[]): PlantedBug[] =>
@@ -199,6 +199,16 @@ const transactions = caughtBy('transactions', [
   },
 ]);
 
+const fetches = caughtBy('fetches', [
+  {
+    name: 'the leader epoch is checked only on arrival',
+    file: 'src/protocols/kafka/fetch-session.ts',
+    old: 'namedEpoch(entry.leaderEpoch)',
+    planted: 'undefined',
+    why: 'a waiting fetch gets records of the next epoch, and librdkafka discards those that it has buffered',
+  },
+]);
+
 const backup = caughtBy('backup', [
   {
     name: 'a held state log acknowledges',
@@ -259,6 +269,7 @@ export const protocolBugs: readonly PlantedBug[] = [
   ...amqp,
   ...rocketmq,
   ...transactions,
+  ...fetches,
   ...backup,
   ...mirror,
 ];

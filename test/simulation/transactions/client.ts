@@ -39,7 +39,12 @@ const RETRIABLE: ReadonlySet<string> = new Set([
 ]);
 const ERROR_NAMES = new Map<number | undefined, string>(Object.entries(errors).map(([name, code]) => [code, name]));
 
+export const errorName = (code: number | undefined): string => String(ERROR_NAMES.get(code));
+export const isRetriable = (code: number): boolean => RETRIABLE.has(errorName(code));
+
 export class Client {
+  /** The leader epoch of the partition that was last looked up. */
+  leaderEpoch = -1;
   readonly #run: Run;
   readonly #name: string;
   readonly #hosts = new Map<string, string>();
@@ -58,15 +63,15 @@ export class Client {
   *request<Q extends Members, S extends Members>(
     target: Target,
     [call, version]: readonly [Call<Q, S>, number],
-    request: WriteOf<Q>,
+    request: WriteOf<Q> | (() => WriteOf<Q>),
     errorOf: (response: ReadOf<S>) => number | undefined,
   ): Task<{ readonly error: string; readonly response: ReadOf<S> }> {
     const key = JSON.stringify(target);
     for (; ; yield* this.#run.cluster.sleep(20, 300)) {
       const host = this.#hosts.get(key) ?? (yield* this.#locate(target));
       if (host === undefined) continue;
-      const response = yield* this.#send(host, call, version, request);
-      const error = response === null ? 'REQUEST_TIMED_OUT' : String(ERROR_NAMES.get(errorOf(response)));
+      const response = yield* this.send(host, call, version, typeof request === 'function' ? request() : request);
+      const error = response === null ? 'REQUEST_TIMED_OUT' : errorName(errorOf(response));
       this.#run.cluster.trace(`${this.#name} ${call.name} ${key} at ${host}: ${response === null ? 'lost' : error}`);
       if (response !== null && !RETRIABLE.has(error)) {
         this.#hosts.set(key, host);
@@ -76,20 +81,28 @@ export class Client {
     }
   }
 
-  *#locate(target: Target): Task<string | undefined> {
+  /** Asks a random node for the topic's metadata. */
+  describe(topic: string) {
     const { name } = this.#run.cluster.pick(this.#run.cluster.nodes);
+    const topics = [{ name: topic, topicId: NO_UUID }];
+    return this.send(name, metadata, 12, { topics, allowAutoTopicCreation: false });
+  }
+
+  *#locate(target: Target): Task<string | undefined> {
     if ('topic' in target) {
-      const topics = [{ name: target.topic, topicId: NO_UUID }];
-      const response = yield* this.#send(name, metadata, 12, { topics, allowAutoTopicCreation: false });
+      const response = yield* this.describe(target.topic);
       const found = response?.topics[0]?.partitions.find(({ partitionIndex }) => partitionIndex === target.partition);
+      this.leaderEpoch = found?.leaderEpoch ?? -1;
       return response?.brokers.find(({ nodeId }) => nodeId === found?.leaderId)?.host;
     }
+    const { name } = this.#run.cluster.pick(this.#run.cluster.nodes);
     const request = 'group' in target ? { key: target.group, keyType: 0 } : { key: target.transaction, keyType: 1 };
-    const response = yield* this.#send(name, findCoordinator, 3, request);
+    const response = yield* this.send(name, findCoordinator, 3, request);
     return response?.errorCode === errors.NONE ? response.host : undefined;
   }
 
-  *#send<Q extends Members, S extends Members>(
+  /** Returns null if the response was lost. */
+  *send<Q extends Members, S extends Members>(
     host: string,
     call: Call<Q, S>,
     version: number,

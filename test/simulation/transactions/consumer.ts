@@ -9,6 +9,7 @@ import { offsetFetch } from '../../../src/protocols/kafka/calls/offset-fetch.ts'
 import { NO_UUID } from '../../../src/protocols/kafka/codec/reader.ts';
 import type { Task } from '../../../src/testing/simulation/cluster.ts';
 import type { Run } from '../cluster/run.ts';
+import { breachOfEpoch } from '../fetches/epoch-rule.ts';
 import { Client, type TopicPartition } from './client.ts';
 
 const READ_COMMITTED = 1;
@@ -37,23 +38,26 @@ export class Consumer {
   /** Returns the new records. */
   *poll(): Task<string[]> {
     const { topic, partition } = this.#place;
-    const partitions = [{ partition, fetchOffset: this.position, partitionMaxBytes: 2 * KIB }];
-    const topics = [{ topic, topicId: NO_UUID, partitions }];
+    const position = { partition, fetchOffset: this.position, partitionMaxBytes: 2 * KIB };
     const { error, response } = yield* this.#client.request(
       this.#place,
       [fetch, 12],
-      {
+      () => ({
         maxWaitMs: 500,
         minBytes: 1,
         maxBytes: 2 * KIB,
         isolationLevel: READ_COMMITTED,
-        topics,
+        topics: [
+          { topic, topicId: NO_UUID, partitions: [{ ...position, currentLeaderEpoch: this.#client.leaderEpoch }] },
+        ],
         forgottenTopicsData: [],
-      },
+      }),
       ({ errorCode, responses }) => errorCode || responses[0]?.partitions[0]?.errorCode,
     );
     this.#run.check(error === 'NONE', `a fetch of partition ${partition} at ${this.position} failed with ${error}`);
     const part = response.responses[0]?.partitions[0];
+    const breach = breachOfEpoch(this.#client.leaderEpoch, part?.records);
+    if (breach !== null) this.#run.cluster.violate(breach);
     const aborted = (part?.abortedTransactions ?? []).toSorted((a, b) => a.firstOffset - b.firstOffset);
     const skipped = new Set<number | undefined>();
     const before = this.records.length;

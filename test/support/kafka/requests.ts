@@ -52,15 +52,12 @@ interface Position {
   readonly partition: number;
   readonly fetchOffset: number;
   readonly partitionMaxBytes?: number;
+  readonly currentLeaderEpoch?: number;
 }
 export const fetchTopic = (topic: string, positions: readonly Position[]) => ({
   topic,
   topicId: NO_UUID,
-  partitions: positions.map(({ partition, fetchOffset, partitionMaxBytes = 1_000_000 }) => ({
-    partition,
-    fetchOffset,
-    partitionMaxBytes,
-  })),
+  partitions: positions.map(({ partitionMaxBytes = 1_000_000, ...position }) => ({ ...position, partitionMaxBytes })),
 });
 interface Fetching {
   readonly sessionId?: number;
