@@ -142,7 +142,9 @@ export class CommittedOffsets {
         ]);
     }
     const refused = offsets.length === 0 ? null : this.#rewind(name, offsets);
+    const invalidMember = checkOffsetFetch(this.#state.groups, incoming.ask);
     if (refused !== null) this.#log.refuse(incoming, refused);
+    else if (invalidMember !== null) this.#log.refuse(incoming, invalidMember);
     // OVERLOADED maps to COORDINATOR_LOAD_IN_PROGRESS, which older Kafka consumers retry on OffsetFetch.
     else if (waits) this.#log.refuse(incoming, fault('OVERLOADED', `partitions that ${name} has read are starting`));
     else this.#respond(incoming);

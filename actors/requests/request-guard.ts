@@ -31,14 +31,24 @@ export function checkRight(
   return action === 'idempotentWrite' && security.policy?.allowsAny(principal, 'write', 'topic') ? null : denied;
 }
 
-/** The check that a fetch session makes at every read. */
-export function denyRead(security: ConnectionSecurity, principal: Principal, topic: TopicId): Fault | null {
+/** Checks rights again for a request that has waited. */
+export function denyAfterWait(
+  security: ConnectionSecurity,
+  principal: Principal,
+  needs: readonly Need[],
+): Fault | null {
   if (!security.enabled && !security.policy?.restricts) return null;
   const revoked = security.revoked(principal);
   // Retriable, because a client whose login expired during a long poll can log in again.
   if (revoked !== null) return fault('UNAVAILABLE', revoked.message);
-  return checkRight(security, principal, { action: 'read', type: 'topic', name: topic });
+  let denied: Fault | null = null;
+  for (const need of needs) denied ??= checkRight(security, principal, need);
+  return denied;
 }
+
+/** The check that a fetch session makes at every read. */
+export const denyRead = (security: ConnectionSecurity, principal: Principal, topic: TopicId): Fault | null =>
+  denyAfterWait(security, principal, [{ action: 'read', type: 'topic', name: topic }]);
 
 /** Passes the permitted part of the request to `run`, synchronously, or completes the request without calling it. */
 export function guardRequest(
@@ -49,7 +59,8 @@ export function guardRequest(
   run: Run,
 ): void {
   const rights = RIGHTS[request.call] as Rights;
-  const respond = security.audits && isAudited(rights, request) ? audited(security, principal, request, done) : done;
+  const logged = security.audits && isAudited(rights, request) ? audited(security, principal, request, done) : done;
+  const respond = rights.rechecked ? rechecking(security, principal, rights.needs(request), logged) : logged;
   if (!security.enabled && !security.policy?.restricts) {
     run(request, respond);
     return;
@@ -62,6 +73,13 @@ export function guardRequest(
   else if (request.call === 'resolve') guardResolve(security, deny, request, respond, run);
   else if (rights.each === undefined) run(request, filtered);
   else guardPartitions(rights.each, deny, request, filtered, run);
+}
+
+function rechecking(security: ConnectionSecurity, principal: Principal, needs: readonly Need[], done: Done): Done {
+  return (reply, holds) => {
+    const denied = reply?.call === 'refused' ? null : denyAfterWait(security, principal, needs);
+    done(denied === null ? reply : { call: 'refused', fault: denied }, holds);
+  };
 }
 
 function filtering({ visible }: Rights, deny: Check, done: Done): Done {

@@ -26,6 +26,8 @@ export interface Rights<Q = Request, R = Reply> {
   needs(request: Q): readonly Need[];
   /** The right needed on the topic of each listed partition. Denied partitions get a fault in the reply's `parts`. */
   readonly each?: readonly [list: PartitionList<Q>, action: Action];
+  /** The reply can take long, and is withheld if the client has lost these rights by then. Not for writes or leases. */
+  readonly rechecked?: true;
   /** Removes from the reply what the client may not see. The action defaults to `describe`. */
   visible?(reply: R, may: (type: ResourceType, name: string | TopicId, action?: Action) => boolean): R;
   /** Whether the request is an administrative change. The audit log names the resource of the first need. */
@@ -71,10 +73,10 @@ export const PRODUCE_RIGHTS = {
 export const RIGHTS: { readonly [C in CallName]: Rights<OfCall<Request, C>, OfCall<Reply, C>> } = {
   // records
   produce: PRODUCE_RIGHTS,
-  // A fetch session outlives its request, so it checks the read right at every read.
+  // A fetch session outlives its request, so it checks the read right at every read and response.
   fetch: { needs: loginOnly },
   offsets: { needs: loginOnly, each: ['parts', 'describe'] },
-  findMessages: { needs: (r) => onTopics('read', [r]) },
+  findMessages: { needs: (r) => onTopics('read', [r]), rechecked: true },
   deleteRecords: { needs: loginOnly, each: ['parts', 'delete'], audit: true },
   producer: { needs: onCluster('idempotentWrite') },
   // topics; `resolve` needs describe on each topic, and create on each that it would create
@@ -97,15 +99,17 @@ export const RIGHTS: { readonly [C in CallName]: Rights<OfCall<Request, C>, OfCa
   // groups
   heartbeat: {
     needs: (r) => [need('read', 'group', r.group), ...(r.topics ?? []).map((name) => need('describe', 'topic', name))],
+    rechecked: true,
   },
-  joinGroup: { needs: onGroup('read') },
-  syncGroup: { needs: onGroup('read') },
+  joinGroup: { needs: onGroup('read'), rechecked: true },
+  syncGroup: { needs: onGroup('read'), rechecked: true },
   keepAlive: { needs: onGroup('read') },
   leaveGroup: { needs: onGroup('read') },
   commit: { needs: onGroup('read'), each: ['offsets', 'read'] },
   commitOffsets: { needs: onGroup('read'), each: ['offsets', 'read'] },
   committed: {
     needs: (r) => [need('describe', 'group', r.group), ...onTopics('describe', r.places ?? [])],
+    rechecked: true,
     visible: (r, may) => ({ ...r, parts: r.parts.filter(({ topic }) => may('topic', topic)) }),
   },
   dropOffsets: { needs: onGroup('delete'), each: ['places', 'read'], audit: true },
@@ -139,7 +143,7 @@ export const RIGHTS: { readonly [C in CallName]: Rights<OfCall<Request, C>, OfCa
   cancelConsumer: { needs: onQueue('read') },
   cancelAcquire: { needs: onQueue('read') },
   releaseLeases: { needs: onQueue('read') },
-  peekQueue: { needs: onQueue('read') },
+  peekQueue: { needs: onQueue('read'), rechecked: true },
   resetQueue: { needs: onQueue('read'), audit: true },
   unparkQueue: { needs: onQueue('read'), audit: true },
   purgeQueue: { needs: onQueue('delete'), audit: true },
@@ -181,7 +185,7 @@ export const RIGHTS: { readonly [C in CallName]: Rights<OfCall<Request, C>, OfCa
   schedule: { needs: (r) => onTopics('write', [r]) },
   cancelScheduled: { needs: (r) => onTopics('delete', [r]) },
   reschedule: { needs: (r) => onTopics('delete', [r]) },
-  listScheduled: { needs: (r) => onTopics('read', [r]) },
+  listScheduled: { needs: (r) => onTopics('read', [r]), rechecked: true },
   countScheduled: {
     needs: loginOnly,
     visible: (r, may) => ({
@@ -193,12 +197,13 @@ export const RIGHTS: { readonly [C in CallName]: Rights<OfCall<Request, C>, OfCa
   // The scheduler also demands `delete` for replacing another user's repeating message.
   repeat: { needs: (r) => onTopics('write', [r]) },
   removeRepeat: { needs: (r) => onTopics('delete', [r]) },
-  listRepeats: { needs: (r) => onTopics('read', [r]) },
+  listRepeats: { needs: (r) => onTopics('read', [r]), rechecked: true },
   // transactional messages; a producer group has the rights of the transactional id of the same name
   prepareMessage: { needs: (r) => [need('write', 'transaction', r.group), ...onTopics('write', [r])] },
   resolveMessage: { needs: (r) => [need('write', 'transaction', r.group), ...onTopics('write', [r])] },
   claimChecks: {
     needs: (r) => [need('write', 'transaction', r.group)],
+    rechecked: true,
     // A check-back contains the message, so it goes only to a producer that could have sent it and may decide it.
     visible: (r, may) => ({ ...r, checks: r.checks.filter(({ topic }) => may('topic', topic, 'write')) }),
   },
