@@ -200,6 +200,7 @@ class ProduceStage implements Actor<Inbox> {
       this.#admission.validate(submission);
     }
     if (!isFirst || submission.waits > 0) return false;
+    this.#admission.recheck(submission);
     for (const slot of submission.slots) this.#dispatch(slot, submission.message.source);
     return true;
   }

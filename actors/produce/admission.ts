@@ -18,6 +18,7 @@ import { isBrokerProducer } from '../../src/model/broker-producer.ts';
 import { copyBytes } from '../../src/model/copy.ts';
 import { type Fault, fault, type Result } from '../../src/model/faults.ts';
 import type { ShardMetadata } from '../../src/model/metadata/shared-metadata.ts';
+import { type Principal, withoutExpiry } from '../../src/model/principal.ts';
 import type { AuditResult } from '../../src/model/timestamp-audit.ts';
 import type { Topic } from '../../src/model/topic.ts';
 import { PRODUCE_RIGHTS } from '../../src/requests/rights.ts';
@@ -68,7 +69,7 @@ export class Admission {
 
   /** Checks the rights and the partition indexes, and starts the interceptors. */
   screen(submission: Submission): void {
-    this.#authorize(submission);
+    this.#authorize(submission, submission.message.principal);
     const intercepts = submission.message.source.kind !== 'broker' && this.#tools.services.plugins?.mayIntercept;
     for (const slot of submission.slots) {
       if (slot.fault !== null) continue;
@@ -79,12 +80,20 @@ export class Admission {
     }
   }
 
+  /** Checks the rights again if the rules have changed while the submission was parked. */
+  recheck(submission: Submission): void {
+    const { principal } = submission.message;
+    if (principal !== undefined && submission.rightsVersion !== this.#tools.services.security?.version)
+      this.#authorize(submission, withoutExpiry(principal));
+  }
+
   /** A denial replaces a failed lookup, so that it does not reveal whether the topic exists. */
-  #authorize(submission: Submission): void {
+  #authorize(submission: Submission, principal: Principal | undefined): void {
     const { security } = this.#tools.services;
-    const { ask, source, principal } = submission.message;
+    const { ask, source } = submission.message;
     if (security === undefined || principal === undefined) return;
     const { policy } = security;
+    submission.rightsVersion = security.version;
     if (policy === null) submission.refuse(fault('UNAVAILABLE', 'the node has not loaded its metadata yet'));
     if (!policy?.restricts) return;
     const { needs, each } = PRODUCE_RIGHTS;

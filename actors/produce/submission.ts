@@ -25,6 +25,8 @@ export class Submission {
   step: 'screen' | 'validate' | 'dispatch' = 'screen';
   /** Number of lookups, interceptor calls and jobs that are running. */
   waits = 0;
+  /** The version of the rules under which the rights were last checked. */
+  rightsVersion: number | undefined = undefined;
   /** Set if the request fails as a whole. */
   refusal: Fault | null = null;
   readonly #finished: (submission: Submission) => void;

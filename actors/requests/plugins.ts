@@ -1,22 +1,25 @@
 /** Passes delayed messages through interceptors and schema validation, and forwards requests about plugins and connectors. */
 
+import { denyIndirect, onTopic } from '../../src/access/indirect.ts';
 import { CONNECTORS_LEVEL } from '../../src/model/connectors.ts';
-import { fault } from '../../src/model/faults.ts';
+import { type Fault, fault } from '../../src/model/faults.ts';
 import { ADDED_PLUGINS_LEVEL, BROKER_ORIGIN, type PluginStatus } from '../../src/model/plugins.ts';
+import { withoutExpiry } from '../../src/model/principal.ts';
 import type { ConnectorsReply, ConnectorsRequest } from '../../src/requests/connectors.ts';
 import type { PluginsRequest } from '../../src/requests/plugins.ts';
 import type { RequestOf } from '../../src/requests/request.ts';
+import { RIGHTS, type Rights } from '../../src/requests/rights.ts';
 import { type Done, NO_HOLDS, RESPONSE_MS_MAX, type RequestContext, refuse } from './request-context.ts';
+import { denyAfterWait } from './request-guard.ts';
 import { schedulingCall } from './scheduling.ts';
 
+type Delayed = RequestOf<'schedule' | 'repeat' | 'prepareMessage'>;
+
 /** Delayed messages are intercepted when they are accepted, while their client can still receive an error. */
-export function scheduleIntercepted(
-  context: RequestContext,
-  request: RequestOf<'schedule' | 'repeat' | 'prepareMessage'>,
-  done: Done,
-): void {
+export function scheduleIntercepted(context: RequestContext, request: Delayed, done: Done): void {
   const { topics, plugins, tracker } = context;
   const deadline = context.monotonic() + RESPONSE_MS_MAX;
+  const rightsVersion = context.security?.version;
   topics.lookUp(request.topic, (topic) => {
     if (!topic.ok) return refuse(done, topic.fault);
     const call = plugins?.interceptCall(topic.value.name, false);
@@ -25,10 +28,22 @@ export function scheduleIntercepted(
     // The requests of one RocketMQ connection may come from several users.
     const origin = { ...client, user: request.delegation?.runAs.user ?? client.user };
     plugins?.interceptBatch(tracker, call, origin, request.batch, undefined, deadline, (result) => {
-      if (result.ok) schedulingCall(context, { ...request, batch: result.value ?? request.batch }, done);
+      const denied = context.security?.version === rightsVersion ? null : denySender(context, request);
+      if (denied !== null) refuse(done, denied);
+      else if (result.ok) schedulingCall(context, { ...request, batch: result.value ?? request.batch }, done);
       else refuse(done, result.fault);
     });
   });
+}
+
+function denySender({ security, principal }: RequestContext, request: Delayed): Fault | null {
+  const { delegation, call } = request;
+  const sender = principal?.();
+  if (security === undefined) return null;
+  if (delegation !== undefined) return denyIndirect(security, delegation.runAs, delegation.rights);
+  if (sender === undefined)
+    return denyIndirect(security, undefined, [onTopic('write', security.topic(request.topic)?.name)]);
+  return denyAfterWait(security, withoutExpiry(sender), (RIGHTS[call] as Rights).needs(request));
 }
 
 export function pluginsCall(

@@ -60,3 +60,6 @@ export interface Principal {
   /** Only in a recorded user: others who have declared the same object. The rights of any one of them suffice. */
   readonly coDeclarers?: readonly Principal[];
 }
+
+/** For a write that was accepted and then had to wait. Its client may have renewed the login meanwhile. */
+export const withoutExpiry = ({ expiresAt: _, ...principal }: Principal): Principal => principal;
