@@ -29,6 +29,7 @@ import type { ExtensionFactory } from './queue-coordinator/extension.ts';
 import { extensionHost } from './queue-coordinator/host.ts';
 import { LossGuard } from './queue-coordinator/loss-guard.ts';
 import { Retention } from './queue-coordinator/retention.ts';
+import { recheckOf } from './queue-coordinator/rights.ts';
 import { RoutedPublisher } from './queue-coordinator/routed-publisher.ts';
 import { Router } from './queue-coordinator/router.ts';
 import { StateLog, type StateMachine } from './state/log.ts';
@@ -240,7 +241,14 @@ class QueueCoordinator implements Actor, StateMachine<CoordinatorRecord> {
     else if (waiting >= WAITING_MAX) respond(fault('OVERLOADED', 'too many queue requests are pending'));
     else if (this.#phase !== 'serving') this.#queued.push({ message, from });
     else if (message.type === 'queueRequest')
-      calls.handle(message.ask, { principal: message.principal, origin: message.origin, from, respond, commit });
+      calls.handle(message.ask, {
+        principal: message.principal,
+        origin: message.origin,
+        recheck: recheckOf(engine, message),
+        from,
+        respond,
+        commit,
+      });
     else
       retention.answer(message, (lowest, counted) =>
         this.#log.whenConfirmed((failure) => {

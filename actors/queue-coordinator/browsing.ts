@@ -13,6 +13,7 @@ import { writeRefusal } from '../../src/model/mirror/link.ts';
 import type { Delivery } from '../../src/model/queue.ts';
 import { gather } from '../requests/request-context.ts';
 import type { Engine } from './engine.ts';
+import type { Recheck } from './rights.ts';
 
 const PEEK_BYTES = MIB;
 const OLDEST_MS_MAX = 1_000;
@@ -77,6 +78,8 @@ export interface Removal {
   readonly moveTo: string | undefined;
   /** The user who asks for the move. It may wait for long, so the rights are checked for each message. */
   readonly principal: Principal | undefined;
+  /** Checked after each wait. */
+  readonly recheck: Recheck;
   /** Checked right before a message is removed. */
   mayRemove?(position: number): boolean;
 }
@@ -129,7 +132,8 @@ export function removeMessages(
     return false;
   };
   reader.until((waiter) => {
-    for (; remaining.length > 0 && failure === null && engine.state.has(queue); remaining.pop()) {
+    failure ??= engine.state.has(queue) ? removal.recheck() : engine.whyDeleted(queue);
+    for (; remaining.length > 0 && failure === null; remaining.pop()) {
       const position = remaining.at(-1) as number;
       const entry = window.entryAt(position);
       if (entry === undefined || removal.mayRemove?.(position) === false) continue;

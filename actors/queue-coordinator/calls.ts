@@ -1,17 +1,15 @@
 /** Handles the requests of src/requests/queues.ts. */
 
-import type { Address } from '../../runtime/actor.ts';
 import { denyIndirect, onTopic } from '../../src/access/indirect.ts';
 import type { Queue } from '../../src/delivery/queue.ts';
 import { keyOf } from '../../src/delivery/queue-state.ts';
-import type { Principal } from '../../src/model/access.ts';
 import type { ReviewQuery } from '../../src/model/delegations.ts';
 import { type Fault, failed, fault, ok, type Result } from '../../src/model/faults.ts';
 import { FILTER_NOT_UPGRADED, readsValue, VALUE_FILTER_LEVEL } from '../../src/model/filter/filter.ts';
 import { FORMATS_DOCUMENTS, VALUE_FILTER_FORMAT } from '../../src/model/folder-format.ts';
 import type { PartitionId } from '../../src/model/ids.ts';
-import type { RecordOrigin } from '../../src/model/plugins.ts';
-import type { PartitionQueueRef, QueueRef, QueueReport } from '../../src/model/queue.ts';
+import { definitionOf, QUEUE_DOCUMENTS } from '../../src/model/named-queue.ts';
+import { type PartitionQueueRef, QUEUE_DEFAULTS, type QueueRef, type QueueReport } from '../../src/model/queue.ts';
 import { isIntegerIn } from '../../src/model/queue-settings.ts';
 import { quoteShort } from '../../src/model/text.ts';
 import { TRACE_COMMAND, type TracedMessage } from '../../src/model/trace.ts';
@@ -26,7 +24,7 @@ import { ensureDocument } from '../delivery/in-use.ts';
 import { gather } from '../requests/request-context.ts';
 import { partitionAt } from '../requests/topics.ts';
 import { oldestTimestamp, peek, removeMessages } from './browsing.ts';
-import { boundOwner, Consumers, type Respond } from './consumers.ts';
+import { boundOwner, type Caller, Consumers } from './consumers.ts';
 import { REVIEW_COMMAND } from './contract.ts';
 import type { Engine } from './engine.ts';
 import { checkBoundTopics, declaringUser, reviewUsers } from './rights.ts';
@@ -34,16 +32,6 @@ import type { RoutedPublisher } from './routed-publisher.ts';
 import type { Router } from './router.ts';
 import { traceMessage } from './tracing.ts';
 import { checkQueueRequest } from './validation.ts';
-
-export interface Caller {
-  readonly from: Address;
-  /** Absent if the sender has checked all rights itself. */
-  readonly principal?: Principal | undefined;
-  readonly origin?: RecordOrigin | undefined;
-  readonly respond: Respond;
-  /** Responds once all changes so far are committed. */
-  readonly commit: Respond;
-}
 
 type RequestOf<Name> = Extract<QueueRequest, { call: Name }>;
 
@@ -94,7 +82,7 @@ export class QueueCalls {
   }
 
   /** An unavailable partition leaves its queues' counts incomplete instead of failing the list. */
-  #list({ name, extension, brief }: RequestOf<'listQueues'>, { commit }: Caller): void {
+  #list({ name, extension, brief }: RequestOf<'listQueues'>, { commit, recheck }: Caller): void {
     const { state } = this.#engine;
     const candidates = name !== undefined && extension === undefined ? state.named(name) : state.queues.values();
     const queues = [...candidates].filter(
@@ -113,7 +101,7 @@ export class QueueCalls {
             settle(index, { ...counts, workers, ...(oldest !== undefined && { oldestTimestamp: oldest }) }),
           );
       };
-      this.#catchUp(queue, () => report(0), report);
+      this.#catchUp(queue, { respond: () => report(0), recheck }, report);
     }
   }
 
@@ -125,7 +113,9 @@ export class QueueCalls {
       request.call === 'declareQueue' ? request : request.call === 'acquire' ? request.declare : undefined;
     const serve = (declared: Result<Queue>): void =>
       declared.ok ? this.#serve(declared.value, request, caller) : caller.respond(declared.fault);
-    const denied = queue && caller.principal && checkBoundTopics(this.#engine, queue, request, caller.principal);
+    const denied =
+      caller.recheck() ??
+      (queue && caller.principal && checkBoundTopics(this.#engine, queue, request, caller.principal));
     const runAs = declaration && declaringUser(this.#engine, queue, declaration, caller.principal);
     if (denied) caller.respond(denied);
     else if (creating !== undefined) creating.push(() => this.#locate(request, caller));
@@ -133,16 +123,29 @@ export class QueueCalls {
       serve(queue === undefined ? { ok: false, fault: unknownQueue(ref) } : ok(queue));
     else if (this.#needsFormat(declaration.settings?.filter, queue)) this.#raiseFormat(request, caller);
     else if (queue !== undefined || !('topic' in ref))
-      serve(this.#engine.declare(ref, declaration.settings ?? {}, { runAs, reorders: declaration.reorders }));
+      serve(this.#declare(ref, declaration, { runAs, reorders: declaration.reorders }));
     else {
       const waiting: (() => void)[] = [];
       this.#creating.set(keyOf(ref), waiting);
       this.#findStart(ref, declaration.from, (start) => {
         this.#creating.delete(keyOf(ref));
-        serve(start.ok ? this.#engine.declare(ref, declaration.settings ?? {}, { start: start.value, runAs }) : start);
+        const revoked = caller.recheck();
+        if (revoked !== null) caller.respond(revoked);
+        else serve(start.ok ? this.#declare(ref, declaration, { start: start.value, runAs }) : start);
         for (const retry of waiting) retry();
       });
     }
+  }
+
+  /** A request that has waited must neither bring back a deleted named queue nor undo a change of its settings. */
+  #declare(ref: QueueRef, declaration: QueueDeclaration, options: Parameters<Engine['declare']>[2]): Result<Queue> {
+    const { documents } = this.#engine.client.metadata;
+    const { settings = {}, definitionsVersion = Number.POSITIVE_INFINITY } = declaration;
+    if (documents.version(QUEUE_DOCUMENTS) <= definitionsVersion) return this.#engine.declare(ref, settings, options);
+    const definition = definitionOf(documents, ref.name);
+    return definition.kind === ('topic' in ref ? 'partition' : 'indexed')
+      ? this.#engine.declare(ref, { ...QUEUE_DEFAULTS, ...definition.settings }, options)
+      : { ok: false, fault: unknownQueue(ref) };
   }
 
   /** An earlier release would misread a filter with fields, so it must refuse the data folder from then on. */
@@ -171,8 +174,8 @@ export class QueueCalls {
       if (!log.ok) return then(log);
       const at = typeof from === 'object' ? from.timestamp : typeof from === 'number' ? 'end' : (from ?? 'begin');
       reader.find(log.value, at, (found) => {
-        if (found.type === 'refused') then({ ok: false, fault: found.fault });
-        else if (client.topics.get(ref.topic) === undefined) then(unknown);
+        if (client.topics.get(ref.topic) === undefined) then(unknown);
+        else if (found.type === 'refused') then({ ok: false, fault: found.fault });
         else if (typeof from !== 'number') then(ok([log.value, found.offset]));
         else if (isIntegerIn(from, 0, found.offset)) then(ok([log.value, from]));
         else then(failed('OFFSET_OUT_OF_RANGE', `the start offset must be from 0 to ${found.offset}, got ${from}`));
@@ -181,14 +184,18 @@ export class QueueCalls {
   }
 
   /** Waits until the queue knows of every committed record. Passes on the end offset of a partition queue. */
-  #catchUp(queue: Queue, refuse: (reason: Fault) => void, then: (end: number) => void): void {
+  #catchUp(queue: Queue, { respond, recheck }: Pick<Caller, 'respond' | 'recheck'>, then: (end: number) => void): void {
     const { backlog } = queue.window;
-    const { state, reader } = this.#engine;
-    const proceed = (end: number): void => (state.has(queue) ? then(end) : refuse(unknownQueue(queue.ref)));
-    if (backlog.indexed) this.#router.barrier((failure) => (failure === null ? proceed(0) : refuse(failure)));
+    const engine = this.#engine;
+    const proceed = (failure: Fault | null, end = 0): void => {
+      const refusal = engine.state.has(queue) ? (failure ?? recheck()) : engine.whyDeleted(queue);
+      if (refusal === null) then(end);
+      else respond(refusal);
+    };
+    if (backlog.indexed) this.#router.barrier(proceed);
     else
-      reader.find(backlog.log, 'end', (found) =>
-        found.type === 'found' ? proceed(found.offset) : refuse(found.fault),
+      engine.reader.find(backlog.log, 'end', (found) =>
+        found.type === 'found' ? proceed(null, found.offset) : proceed(found.fault),
       );
   }
 
@@ -204,14 +211,14 @@ export class QueueCalls {
     switch (call) {
       case 'acquire':
         if (request.waitMs > 0 || queue.ready > 0 || !queue.window.backlog.indexed)
-          consumers.acquire(queue, request, from, respond, caller.origin);
-        else this.#catchUp(queue, respond, () => consumers.acquire(queue, request, from, respond, caller.origin));
+          consumers.acquire(queue, request, caller);
+        else this.#catchUp(queue, caller, () => consumers.acquire(queue, request, caller));
         break;
       case 'settle':
         this.#settle(queue, request, caller);
         break;
       case 'consume':
-        respond(consumers.consume(queue, request, from) ?? { call });
+        respond(consumers.consume(queue, request, caller) ?? { call });
         break;
       case 'credit':
         respond(consumers.credit(queue, request, from) ?? { call });
@@ -222,6 +229,7 @@ export class QueueCalls {
         break;
       case 'cancelAcquire':
       case 'releaseLeases':
+        if (call === 'releaseLeases') consumers.withholdUnsent(queue, request.owner);
         for (const owner of [request.owner, boundOwner(from, request.owner)]) {
           consumers.cancelAcquires(queue, owner);
           if (call === 'releaseLeases') queue.release(owner);
@@ -237,7 +245,7 @@ export class QueueCalls {
     const { respond, commit } = caller;
     const engine = this.#engine;
     const caughtUp = (act: (end: number) => QueueReply): void =>
-      this.#catchUp(queue, respond, (end) => commit(act(end)));
+      this.#catchUp(queue, caller, (end) => commit(act(end)));
     const { call } = request;
     switch (call) {
       case 'declareQueue':
@@ -263,13 +271,16 @@ export class QueueCalls {
         break;
       case 'peekQueue': {
         const count = Math.min(request.messagesMax, PEEK_MESSAGES_MAX);
-        this.#catchUp(queue, respond, () =>
+        this.#catchUp(queue, caller, () =>
           peek(engine, queue, request.from, count, (messages) => {
             // A topic may have been bound, or a right revoked, while the request waited.
             const rights = [...new Set(messages.map(({ topic }) => topic))].map((topic) =>
               onTopic('read', engine.client.topics.get(topic)?.name),
             );
-            commit((caller.principal && denyIndirect(engine.security, caller.principal, rights)) ?? { call, messages });
+            commit(
+              caller.recheck() ??
+                (caller.principal && denyIndirect(engine.security, caller.principal, rights)) ?? { call, messages },
+            );
           }),
         );
         break;
@@ -278,7 +289,12 @@ export class QueueCalls {
         removeMessages(
           engine,
           queue,
-          { positions: request.positions, moveTo: request.moveTo, principal: caller.principal },
+          {
+            positions: request.positions,
+            moveTo: request.moveTo,
+            principal: caller.principal,
+            recheck: caller.recheck,
+          },
           ({ length }, failure) => commit(failure ?? { call, count: length }),
         );
         break;
@@ -299,7 +315,11 @@ export class QueueCalls {
     }
   }
 
-  #settle(queue: Queue, { settlements, owner, moveTo }: SettleRequest, { from, commit, principal }: Caller): void {
+  #settle(
+    queue: Queue,
+    { settlements, owner, moveTo }: SettleRequest,
+    { from, commit, principal, recheck }: Caller,
+  ): void {
     const ownerOf = (position: number) => (queue.window.get(position)?.until === 0 ? boundOwner(from, owner) : owner);
     /** The lease ids of the messages to move. Their acks take effect with the move. */
     const moving = new Map<number, number | undefined>();
@@ -321,7 +341,7 @@ export class QueueCalls {
     removeMessages(
       this.#engine,
       queue,
-      { positions: [...moving.keys()], moveTo, principal, mayRemove },
+      { positions: [...moving.keys()], moveTo, principal, recheck, mayRemove },
       (removed, failure) => {
         for (const position of removed) moving.delete(position);
         for (const [index, { first, last }] of settlements.entries())
@@ -335,11 +355,12 @@ export class QueueCalls {
     );
   }
 
-  #reset(queue: Queue, { to }: RequestOf<'resetQueue'>, { respond, commit }: Caller): void {
+  #reset(queue: Queue, { to }: RequestOf<'resetQueue'>, caller: Caller): void {
+    const { respond, commit } = caller;
     const engine = this.#engine;
     this.#findStart(queue.ref as PartitionQueueRef, to, (start) => {
       if (!start.ok) return respond(start.fault);
-      this.#catchUp(queue, respond, (end) => {
+      this.#catchUp(queue, caller, (end) => {
         if (engine.full) return respond(fault('QUEUE_FULL', 'queue memory is full'));
         this.consumers.cancelAcquires(queue);
         engine.delete(queue);

@@ -3,6 +3,7 @@
 import type { Address } from '../../runtime/actor.ts';
 import type { Consumer } from '../../src/delivery/consumer.ts';
 import type { Queue } from '../../src/delivery/queue.ts';
+import type { Principal } from '../../src/model/access.ts';
 import { readNextOffset } from '../../src/model/batch.ts';
 import { type Fault, fault } from '../../src/model/faults.ts';
 import type { StoredMessage } from '../../src/model/message.ts';
@@ -11,9 +12,28 @@ import type { Delivery, MessageLease } from '../../src/model/queue.ts';
 import type { AcquireReply, AcquireRequest, ConsumeRequest, QueueReply } from '../../src/requests/queues.ts';
 import type { QueuePush } from './contract.ts';
 import type { Engine } from './engine.ts';
+import type { Recheck } from './rights.ts';
 import { type WorkerConnection, Workers } from './workers.ts';
 
-export type Respond = (reply: QueueReply | Fault) => void;
+type Respond = (reply: QueueReply | Fault) => void;
+
+export interface Caller {
+  readonly from: Address;
+  /** Absent if the sender has checked all rights itself. */
+  readonly principal?: Principal | undefined;
+  readonly origin?: RecordOrigin | undefined;
+  readonly recheck: Recheck;
+  readonly respond: Respond;
+  /** Responds once all changes so far are committed. */
+  readonly commit: Respond;
+}
+
+/** Messages that an acquire has leased, and whose response waits for the commit. */
+interface Unsent {
+  readonly queue: Queue;
+  readonly owner: string;
+  readonly leases: readonly MessageLease[];
+}
 
 interface Sender extends WorkerConnection {
   readonly address: Address;
@@ -57,17 +77,19 @@ export class Consumers {
   readonly #senders = new Map<string, Sender>();
   /** Completes a waiting acquire without messages. */
   readonly #cancellations = new WeakMap<Consumer, () => void>();
+  readonly #unsent = new Set<Unsent>();
 
   constructor(engine: Engine) {
     this.#engine = engine;
   }
 
-  acquire(queue: Queue, request: AcquireRequest, from: Address, respond: Respond, origin?: RecordOrigin): void {
+  acquire(queue: Queue, request: AcquireRequest, { from, respond, origin, recheck }: Caller): void {
     const engine = this.#engine;
     const { messagesMax, bytesMax, waitMs, raw = false, owner = '', leaseMs = queue.settings.leaseMs } = request;
     const empty: AcquireReply = { call: 'acquire', messages: [], batches: [], leases: [], leaseMs };
     if (request.resumes) {
       this.cancelAcquires(queue, owner);
+      this.withholdUnsent(queue, owner);
       queue.undeliver(owner);
     }
     const sender = this.#senderOf(from);
@@ -75,12 +97,21 @@ export class Consumers {
     this.workers.asked(queue, sender, engine.now + waitMs);
     let open = true;
     let waited = waitMs === 0;
-    const close = (reply: QueueReply | Fault, commitFirst = false): void => {
+    const respondWhenCommitted = (reply: AcquireReply): void => {
+      const unsent = { queue, owner, leases: reply.leases };
+      this.#unsent.add(unsent);
+      engine.whenCommitted(() => {
+        const denied = recheck();
+        if (denied !== null || sender.isClosed || !engine.state.has(queue)) this.#withhold(unsent);
+        respond(denied ?? (this.#unsent.delete(unsent) ? reply : empty));
+      });
+    };
+    const close = (reply: AcquireReply | Fault): void => {
       if (!open) return;
       open = false;
       timer.cancel();
       this.#remove(from, consumer, queue);
-      if (commitFirst) engine.whenCommitted(() => respond(reply));
+      if (leaseMs > 0 && 'leases' in reply && reply.leases.length > 0) respondWhenCommitted(reply);
       else respond(reply);
     };
     const timeOut = (): void => {
@@ -102,11 +133,9 @@ export class Consumers {
       wholeBatches: raw,
       uncommitted: request.uncommitted === true,
       takesRuns: request.takesRuns === true,
+      recheck,
       deliver: (messages, stored) =>
-        close(
-          { ...empty, leases: leasesOf(messages), ...(raw ? { batches: batchesOf(stored) } : { messages }) },
-          leaseMs > 0,
-        ),
+        close({ ...empty, leases: leasesOf(messages), ...(raw ? { batches: batchesOf(stored) } : { messages }) }),
       drained: () => waited && close(empty),
       cancelled: close,
     };
@@ -120,10 +149,21 @@ export class Consumers {
       if (owner === undefined || consumer.owner === owner) this.#cancellations.get(consumer)?.();
   }
 
+  /** Call before ending an owner's leases, so that no response hands them out afterwards. */
+  withholdUnsent(queue: Queue, owner: string): void {
+    for (const unsent of this.#unsent) if (unsent.queue === queue && unsent.owner === owner) this.#withhold(unsent);
+  }
+
+  #withhold(unsent: Unsent): void {
+    const { queue, leases } = unsent;
+    if (!this.#unsent.delete(unsent) || !this.#engine.state.has(queue)) return;
+    for (const lease of leases) queue.settle({ ...lease, action: 'release' });
+  }
+
   consume(
     queue: Queue,
     { consumer: name, messages, bytes, autoAck = false, priority = 0 }: ConsumeRequest,
-    from: Address,
+    { from, recheck }: Caller,
   ): Fault | null {
     if (this.#find(queue, from, name) !== undefined) return fault('INVALID_REQUEST', `consumer ${name} already exists`);
     const push = (message: QueuePush): void => this.#engine.client.context.reply(from, message);
@@ -132,6 +172,7 @@ export class Consumers {
       credit: { messages, bytes },
       autoAck,
       priority,
+      recheck,
       deliver: (delivered) => push({ type: 'queueDelivery', consumer: name, messages: delivered }),
       cancelled: (reason) => {
         this.#remove(from, consumer, queue);

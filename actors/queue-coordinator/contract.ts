@@ -23,6 +23,8 @@ export interface QueueCoordinatorRequest {
   readonly type: 'queueRequest';
   readonly request: number;
   readonly principal?: Principal;
+  /** The version of the rules under which the sender has authorized the request. Earlier releases do not send it. */
+  readonly rightsVersion?: number;
   /** The client behind an `acquire`. */
   readonly origin?: RecordOrigin;
   readonly ask: QueueRequest;

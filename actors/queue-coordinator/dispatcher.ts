@@ -39,6 +39,10 @@ export class Dispatcher {
     // A consumer may propose a record, whose checkpoint must include this queue.
     if (!queue.transient) state.changedQueues.add(queue);
     queue.endDue();
+    for (const consumer of queue.consumers) {
+      const denied = consumer.recheck?.();
+      if (denied) consumer.cancelled(denied);
+    }
     let wakeAt = NEVER;
     if (queue.consumers.length > 0) {
       const end = new Dispatch(queue, this.#engine).run();

@@ -244,8 +244,15 @@ export class Engine implements QueueEnvironment, DispatchSource {
     else this.propose({ type: 'deleted', id: queue.id });
     this.count('dropped', queue.ready);
     queue.wake();
-    const reason = fault('UNKNOWN_QUEUE', `queue ${queue.ref.name} was deleted`);
+    const reason = this.whyDeleted(queue);
     for (const consumer of queue.consumers) consumer.cancelled(reason);
+  }
+
+  /** A worker outlives one of its topics, but not its queue, so it must be told which of them is gone. */
+  whyDeleted({ ref }: Queue): Fault {
+    return 'topic' in ref && this.client.topics.get(ref.topic) === undefined
+      ? fault('UNKNOWN_TOPIC', `topic ${ref.topic} was deleted`)
+      : fault('UNKNOWN_QUEUE', `queue ${ref.name} was deleted`);
   }
 
   // ---- state log

@@ -1,14 +1,20 @@
-/** The rights that connections cannot check, because only the coordinator knows a queue's bindings and recorded user. */
+/**
+ * The rights that connections cannot check, because only the coordinator knows a queue's bindings and recorded user, and
+ * when a request has finished waiting.
+ */
 
-import { addDeclarer, moveRights, runAsOf } from '../../src/access/indirect.ts';
+import { addDeclarer, denyIndirect, moveRights, onTopic, runAsOf } from '../../src/access/indirect.ts';
 import { Review } from '../../src/access/review.ts';
 import type { Queue } from '../../src/delivery/queue.ts';
-import type { Principal, Right } from '../../src/model/access.ts';
+import { CLUSTER, type Principal, type Right } from '../../src/model/access.ts';
 import type { Findings, ReviewQuery } from '../../src/model/delegations.ts';
-import type { Fault } from '../../src/model/faults.ts';
+import { type Fault, fault } from '../../src/model/faults.ts';
+import type { TopicId } from '../../src/model/ids.ts';
+import { ROCKETMQ_DEAD_LETTER_PREFIX, ROCKETMQ_RETRY_PREFIX } from '../../src/model/named-queue.ts';
 import type { QueueDeclaration, SingleQueueRequest } from '../../src/requests/queues.ts';
 import { denyRead } from '../requests/request-guard.ts';
 import { securityOf } from '../requests/security.ts';
+import type { QueueCoordinatorRequest } from './contract.ts';
 import type { Engine } from './engine.ts';
 
 /** The requests that reveal, move or discard messages. On a partition queue they need the same right. */
@@ -21,7 +27,56 @@ const READING_CALLS: ReadonlySet<SingleQueueRequest['call']> = new Set([
   'removeMessages',
   'unparkQueue',
   'purgeQueue',
+  'resetQueue',
 ] as const);
+
+/** A receiver that has lost the right must still hand its messages back. */
+const needsRead = (request: SingleQueueRequest): boolean =>
+  request.call === 'settle'
+    ? request.settlements.some(({ action }) => action !== 'release')
+    : READING_CALLS.has(request.call);
+
+/** Returns the reason if a request has lost its rights since its sender checked them. */
+export type Recheck = () => Fault | null;
+
+/** Only rules that are newer than the sender's count, so a coordinator whose metadata lags refuses no new user. */
+export function recheckOf(engine: Engine, { ask, principal, rightsVersion }: QueueCoordinatorRequest): Recheck {
+  if (rightsVersion === undefined || !('queue' in ask)) return () => null;
+  const { security } = engine;
+  // A login may be renewed during a long poll, so the connection checks its expiry when the messages arrive.
+  const expiresAt = (ask.call === 'acquire' ? undefined : principal?.expiresAt) ?? Number.POSITIVE_INFINITY;
+  let allowedUnder = rightsVersion;
+  return () => {
+    const { version } = security;
+    if (version <= allowedUnder && engine.now < expiresAt) return null;
+    const denied = denyIndirect(security, principal, neededBy(engine, ask));
+    if (denied === null) allowedUnder = Math.max(allowedUnder, version);
+    // Retriable, because the client may be able to log in again.
+    return denied && principal && security.revoked(principal) ? fault('UNAVAILABLE', denied.message) : denied;
+  };
+}
+
+/** Declarations, bindings and deletions need nothing here: they complete a change of a definition that is already logged. */
+function neededBy({ state, security }: Engine, request: SingleQueueRequest): Right[] {
+  const namesOf = (topics: readonly TopicId[]): string[] =>
+    [...new Set(topics)].flatMap((topic) => security.topic(topic)?.name ?? []);
+  if (request.call === 'enqueue')
+    return namesOf(request.messages.map(({ topic }) => topic)).map((name) => onTopic('write', name));
+  if (!needsRead(request)) return [];
+  const ref = request.queue;
+  if (!('topic' in ref) && ref.extension !== undefined) return [{ ...CLUSTER, action: 'alter' }];
+  const queue = state.find(ref);
+  const topics = 'topic' in ref ? [ref.topic] : queue === undefined ? [] : state.bindingsOf(queue);
+  const isPop = request.call === 'acquire' && request.declare?.principal !== undefined;
+  return [
+    { action: request.call === 'purgeQueue' ? 'delete' : 'read', type: 'group', name: ref.name },
+    ...namesOf(topics).map((name) => onTopic('read', name, isPop && isRocketmqGroupTopic(name))),
+  ];
+}
+
+/** RocketMQ clients may read these with the right on the topic's group, which their connection checks. */
+const isRocketmqGroupTopic = (name: string): boolean =>
+  name.startsWith(ROCKETMQ_RETRY_PREFIX) || name.startsWith(ROCKETMQ_DEAD_LETTER_PREFIX);
 
 export function checkBoundTopics(
   { init, state }: Engine,
@@ -30,9 +85,7 @@ export function checkBoundTopics(
   principal: Principal,
 ): Fault | null {
   const security = securityOf(init);
-  if (security === undefined || 'topic' in queue.ref || !READING_CALLS.has(request.call)) return null;
-  // A receiver that has lost the right must still hand its messages back.
-  if (request.call === 'settle' && request.settlements.every(({ action }) => action === 'release')) return null;
+  if (security === undefined || 'topic' in queue.ref || !needsRead(request)) return null;
   for (const topic of state.bindingsOf(queue)) {
     const denied = denyRead(security, principal, topic);
     if (denied !== null) return denied;

@@ -53,13 +53,16 @@ export const isQueueRequest = (request: Request): request is QueueRequest => Obj
 export function queueCall(context: RequestContext, request: QueueRequest, done: Done): void {
   const respond = (reply: Result<QueueReply>): void =>
     reply.ok ? done(reply.value, NO_HOLDS) : refuse(done, reply.fault);
+  const rightsVersion = context.security?.version;
   if (request.call === 'listQueues') list(context, request, done);
   else if (request.call === 'queueCommand' && request.extension === TRACE_COMMAND) trace(context, request, done);
   else if (request.call === 'queueCommand')
     askCoordinator(context, coordinatorOfScope(request.scope), request, respond);
   else if ('topic' in request.queue)
     context.topics.locate(request.queue, (log) =>
-      log.ok ? askCoordinator(context, coordinatorOfPartition(log.value), request, respond) : respond(log),
+      log.ok
+        ? askCoordinator(context, coordinatorOfPartition(log.value), request, respond, rightsVersion)
+        : respond(log),
     );
   else
     askCoordinator(
@@ -119,6 +122,7 @@ export function askCoordinator(
   log: PartitionId,
   call: QueueRequest,
   then: (reply: Result<QueueReply>) => void,
+  rightsVersion = context.security?.version,
 ): void {
   const waitMs = call.call === 'acquire' ? call.waitMs : 0;
   const principal = (call.call === 'acquire' && call.declare?.principal) || context.principal?.();
@@ -126,7 +130,14 @@ export function askCoordinator(
   const worker = origin && { origin: principal ? { ...origin, user: principal.user } : origin };
   const number = context.tracker.ask<QueueCoordinatorRequest, QueueCoordinatorResponse>(
     leaderAddress(context.metadata, log, queueCoordinatorAddress),
-    (request) => ({ type: 'queueRequest', request, ask: call, ...(principal && { principal }), ...worker }),
+    (request) => ({
+      type: 'queueRequest',
+      request,
+      ask: call,
+      ...(principal && { principal }),
+      ...(rightsVersion !== undefined && { rightsVersion }),
+      ...worker,
+    }),
     (response) => {
       context.longPolls.delete(number);
       then(response.type === 'queueReply' ? ok(response.reply) : { ok: false, fault: response.fault });

@@ -32,6 +32,8 @@ export interface Consumer {
   readonly uncommitted?: boolean;
   /** In an ordered queue, one delivery may have several messages with the same key. */
   readonly takesRuns?: boolean;
+  /** Called before each round. A fault cancels the consumer. */
+  recheck?(): Fault | null;
   deliver(messages: Delivery[], stored: StoredMessage[]): void;
   /** The queue has nothing to deliver now, and is not waiting for a read. */
   drained?(): void;

@@ -16,6 +16,8 @@ export interface QueueDeclaration {
   readonly from?: OffsetAt | number;
   /** For a connection that serves several users. By default the connection's user declares the queue. */
   readonly principal?: Principal;
+  /** The version of the named queues' definitions that `settings` come from. A later definition overrides them. */
+  readonly definitionsVersion?: number;
 }
 
 interface Call<Name extends string> {

@@ -5,7 +5,7 @@
  */
 import { type Fault, fault, type Result } from '../../../src/model/faults.ts';
 import { id, type TopicId } from '../../../src/model/ids.ts';
-import { definitionOf, isolationOf, SHARE_DEFAULTS } from '../../../src/model/named-queue.ts';
+import { definitionOf, isolationOf, QUEUE_DOCUMENTS, SHARE_DEFAULTS } from '../../../src/model/named-queue.ts';
 import { QUEUE_DEFAULTS, type QueueRef } from '../../../src/model/queue.ts';
 import type { ReceivedPart, ReceiveRequest } from '../../../src/requests/named-queues.ts';
 import type { AcquireReply, AcquireRequest, QueueDeclaration } from '../../../src/requests/queues.ts';
@@ -33,6 +33,7 @@ export function receive(context: RequestContext, request: ReceiveRequest, done: 
   const reset = request.share === true ? (definition.share.offsetReset ?? SHARE_DEFAULTS.offsetReset) : 'begin';
   const declare: QueueDeclaration = {
     settings,
+    definitionsVersion: context.metadata.documents.version(QUEUE_DOCUMENTS),
     from: typeof reset === 'number' ? { timestamp: id(Math.max(0, context.now() - reset)) } : reset,
   };
   const queues = definition.kind === 'indexed' ? [{ name }] : places.map((place) => ({ name, ...place }));
