@@ -29,6 +29,8 @@ export class QueueSource {
   readonly #options: DeclareQueueOptions;
   readonly #onError: (error: CallboardError) => void;
   #definition: QueueDefinition | null = null;
+  /** The topics that this consumer has added to the queue. */
+  #declared: readonly TopicId[] = [];
   #places: TopicIdPartition[] = [];
   #refreshAt = -Infinity;
   #rotation = 0;
@@ -49,12 +51,17 @@ export class QueueSource {
   }
 
   async prepare(): Promise<void> {
-    this.#definition ??= await new QueueAdmin(this.#connection, this.#topics).declare(this.#name, this.#options);
+    const names = topicNames(this.#options.topics);
+    if (this.#definition === null) {
+      this.#definition = await new QueueAdmin(this.#connection, this.#topics).declare(this.#name, this.#options);
+      this.#declared = names.flatMap((name) => this.#topics.known(name)?.id ?? []);
+    }
     const now = this.#connection.options.world.clock.monotonicMs();
     if (now < this.#refreshAt) return;
-    const names = topicNames(this.#options.topics);
     const topics = await this.#topics.existing([...new Set([...names, retryTopicOf(this.#name)])]);
     if (topics.length === 0) await this.#topics.refresh(names[0] as string);
+    if (this.#definition.kind === 'indexed')
+      await this.#bindRecreated(topics.filter(({ name }) => names.includes(name)).map(({ id }) => id));
     this.#places = topics.flatMap(({ id, partitions }) =>
       partitions.map((_, index) => ({ topic: id, partition: index as PartitionIndex })),
     );
@@ -65,16 +72,24 @@ export class QueueSource {
   async receive(messagesMax: number, waitMs: number): Promise<QueueMessage[]> {
     const first = this.#rotation++ % this.#places.length;
     const places = [...this.#places.slice(first), ...this.#places.slice(0, first)];
-    const { leaseMs, parts } = await this.#connection.call({
-      call: 'receive',
-      name: this.#name,
-      owner: this.#owner,
-      places,
-      messagesMax,
-      bytesMax: MIB,
-      stored: messagesMax >= STORED_FROM_MESSAGES,
-      waitMs,
-    });
+    const { leaseMs, parts } = await this.#connection
+      .call({
+        call: 'receive',
+        name: this.#name,
+        owner: this.#owner,
+        places,
+        messagesMax,
+        bytesMax: MIB,
+        stored: messagesMax >= STORED_FROM_MESSAGES,
+        waitMs,
+      })
+      .catch((error: unknown) => {
+        // A node that checks rights refuses the whole request for one deleted topic.
+        if (!(error instanceof CallboardError) || error.code !== 'UNKNOWN_TOPIC') throw error;
+        this.#refreshAt = -Infinity;
+        this.#onError(error);
+        return { leaseMs: this.leaseMs, parts: [] };
+      });
     this.leaseMs = leaseMs;
     const received: QueueMessage[] = [];
     for (const part of parts)
@@ -99,6 +114,13 @@ export class QueueSource {
     await Promise.allSettled(
       queues.map((queue) => this.#connection.call({ call: 'releaseLeases', queue, owner: this.#owner })),
     );
+  }
+
+  /** The binding of an indexed queue ends with its topic, and a new topic of the same name has another id. */
+  async #bindRecreated(current: readonly TopicId[]): Promise<void> {
+    const topics = current.filter((topic) => !this.#declared.includes(topic));
+    if (topics.length > 0) await this.#connection.call({ call: 'defineQueue', name: this.#name, topics });
+    this.#declared = current;
   }
 
   /** An indexed queue also delivers from topics that other consumers added. */
