@@ -10,7 +10,7 @@ import type { ShareSessionRequest, ShareSessionResponse } from './share-sessions
 type Inbox = ShareSessionRequest | Down;
 
 export function makeShareSessions(context: Context<Inbox>): Actor<Inbox> {
-  const sessions = new ShareSessions();
+  const sessions = new ShareSessions(context.now() * 1_000);
   const watched = new Set<string>();
   return {
     receive(message, from) {

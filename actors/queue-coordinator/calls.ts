@@ -120,7 +120,11 @@ export class QueueCalls {
     if (denied) caller.respond(denied);
     else if (creating !== undefined) creating.push(() => this.#locate(request, caller));
     else if (declaration === undefined)
-      serve(queue === undefined ? { ok: false, fault: unknownQueue(ref) } : ok(queue));
+      serve(
+        queue === undefined
+          ? { ok: false, fault: request.call === 'settle' ? this.#engine.whyDeleted({ ref }) : unknownQueue(ref) }
+          : ok(queue),
+      );
     else if (this.#needsFormat(declaration.settings?.filter, queue)) this.#raiseFormat(request, caller);
     else if (queue !== undefined || !('topic' in ref))
       serve(this.#declare(ref, declaration, { runAs, reorders: declaration.reorders }));
@@ -229,7 +233,7 @@ export class QueueCalls {
         break;
       case 'cancelAcquire':
       case 'releaseLeases':
-        if (call === 'releaseLeases') consumers.withholdUnsent(queue, request.owner);
+        if (call === 'releaseLeases' || request.abandoned) consumers.withholdUnsent(queue, request.owner);
         for (const owner of [request.owner, boundOwner(from, request.owner)]) {
           consumers.cancelAcquires(queue, owner);
           if (call === 'releaseLeases') queue.release(owner);
@@ -363,6 +367,7 @@ export class QueueCalls {
       this.#catchUp(queue, caller, (end) => {
         if (engine.full) return respond(fault('QUEUE_FULL', 'queue memory is full'));
         this.consumers.cancelAcquires(queue);
+        this.consumers.withholdUnsent(queue);
         engine.delete(queue);
         const fresh = engine.declare(queue.ref, queue.settings, {
           start: start.value,
@@ -397,7 +402,9 @@ export class QueueCalls {
 
   #enqueue(queue: Queue, { messages }: RequestOf<'enqueue'>, { respond }: Caller): void {
     const unbound = messages.find(({ topic }) => !this.#engine.state.followers.get(topic)?.has(queue.id));
-    if (unbound !== undefined)
+    if (unbound !== undefined && this.#engine.client.topics.get(unbound.topic) === undefined)
+      respond(fault('UNKNOWN_TOPIC', `topic ${unbound.topic} does not exist`));
+    else if (unbound !== undefined)
       respond(fault('INVALID_REQUEST', `queue ${queue.ref.name} is not bound to topic ${unbound.topic}`));
     else if (queue.settings.overflow === 'reject-publish' && queue.refuses(0))
       respond({ call: 'enqueue', outcomes: messages.map(() => queueFull(queue)) });

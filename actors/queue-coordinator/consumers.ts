@@ -101,8 +101,9 @@ export class Consumers {
       const unsent = { queue, owner, leases: reply.leases };
       this.#unsent.add(unsent);
       engine.whenCommitted(() => {
-        const denied = recheck();
-        if (denied !== null || sender.isClosed || !engine.state.has(queue)) this.#withhold(unsent);
+        if (!this.#unsent.has(unsent)) return respond(empty);
+        const denied = engine.state.has(queue) ? recheck() : engine.whyDeleted(queue);
+        if (denied !== null || sender.isClosed) this.#withhold(unsent);
         respond(denied ?? (this.#unsent.delete(unsent) ? reply : empty));
       });
     };
@@ -149,9 +150,10 @@ export class Consumers {
       if (owner === undefined || consumer.owner === owner) this.#cancellations.get(consumer)?.();
   }
 
-  /** Call before ending an owner's leases, so that no response hands them out afterwards. */
-  withholdUnsent(queue: Queue, owner: string): void {
-    for (const unsent of this.#unsent) if (unsent.queue === queue && unsent.owner === owner) this.#withhold(unsent);
+  /** Takes back the owner's leases that no response has handed out yet, without counting the deliveries. */
+  withholdUnsent(queue: Queue, owner?: string): void {
+    for (const unsent of this.#unsent)
+      if (unsent.queue === queue && (owner ?? unsent.owner) === unsent.owner) this.#withhold(unsent);
   }
 
   #withhold(unsent: Unsent): void {

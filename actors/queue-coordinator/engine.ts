@@ -249,7 +249,7 @@ export class Engine implements QueueEnvironment, DispatchSource {
   }
 
   /** A worker outlives one of its topics, but not its queue, so it must be told which of them is gone. */
-  whyDeleted({ ref }: Queue): Fault {
+  whyDeleted({ ref }: Pick<Queue, 'ref'>): Fault {
     return 'topic' in ref && this.client.topics.get(ref.topic) === undefined
       ? fault('UNKNOWN_TOPIC', `topic ${ref.topic} was deleted`)
       : fault('UNKNOWN_QUEUE', `queue ${ref.name} was deleted`);

@@ -9,6 +9,7 @@ import type { Request } from '../../src/requests/request.ts';
 import { queueLogsInUse } from '../delivery/in-use.ts';
 import { leaderAddress } from '../messaging/leaders.ts';
 import {
+  NO_REPLY,
   type QueueCoordinatorRequest,
   type QueueCoordinatorResponse,
   queueCoordinatorAddress,
@@ -139,10 +140,18 @@ export function askCoordinator(
       ...worker,
     }),
     (response) => {
-      context.longPolls.delete(number);
+      // A closing connection fails its long polls, but the coordinator would serve them until the actor has stopped.
+      if (context.longPolls.delete(number) && response.type === 'refused' && context.isClosing?.())
+        abandon(context, log, call);
       then(response.type === 'queueReply' ? ok(response.reply) : { ok: false, fault: response.fault });
     },
     context.monotonic() + waitMs + RESPONSE_MS_MAX,
   );
   if (waitMs > 0) context.longPolls.add(number);
+}
+
+function abandon({ tracker, metadata }: RequestContext, log: PartitionId, poll: QueueRequest): void {
+  if (poll.call !== 'acquire' || poll.owner === undefined) return;
+  const ask = { call: 'cancelAcquire', queue: poll.queue, owner: poll.owner, abandoned: true } as const;
+  tracker.tell(leaderAddress(metadata, log, queueCoordinatorAddress), { type: 'queueRequest', request: NO_REPLY, ask });
 }

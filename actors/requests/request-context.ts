@@ -56,6 +56,8 @@ export interface RequestContext {
   readonly inFlightBudget: InFlightBudget;
   /** Numbers of long-polling requests, which are cancelled when the connection closes. */
   readonly longPolls: Set<number>;
+  /** The long polls have been cancelled, and the client may not see further responses. */
+  isClosing?(): boolean;
   /** Response bytes not yet written to the socket. */
   unsentBytes(): number;
   /** Stops reading from the client for `ms`. */

@@ -125,6 +125,7 @@ export class Requests {
       topics: new Topics(tracker, metadata, context.shard, monotonic),
       isReachable: (node) => context.peers?.isReachable(node) ?? true,
       longPolls: new Set(),
+      isClosing: () => this.#closing,
       jobs: new Jobs(context),
       lease: (length) => context.lease(length),
       inFlightBudget: this.#inFlightBudget,

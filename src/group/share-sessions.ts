@@ -10,6 +10,7 @@ type Place = SessionStep['add'][number];
 
 interface Session {
   readonly key: string;
+  readonly id: number;
   readonly places: Map<string, Place>;
   epoch: number;
   /** The connection that last fetched with it; null once that has closed or turned to another session. */
@@ -29,6 +30,12 @@ export class ShareSessions {
   /** The sessions without a holder and their weights, oldest first. */
   readonly #orphans = new Map<Session, number>();
   #orphansWeight = 0;
+  #nextId: number;
+
+  /** @param firstId must exceed the ids from before a restart. */
+  constructor(firstId = 0) {
+    this.#nextId = firstId;
+  }
 
   get size(): number {
     return this.#sessions.size;
@@ -39,18 +46,22 @@ export class ShareSessions {
   }
 
   /** Opens, advances or closes the member's session. */
-  step({ group, member, epoch, fetches, add, forget }: SessionStep, connection: string): SessionOutcome {
+  step({ group, member, epoch, fetches, add, forget, verifies }: SessionStep, connection: string): SessionOutcome {
     const key = JSON.stringify([group, member]);
+    const known = this.#sessions.get(key);
+    if (verifies !== undefined)
+      return known?.id === verifies ? { places: [...known.places.values()] } : { error: 'not found' };
+    const dropped = epoch === OPEN_SESSION ? [...(known?.places.values() ?? [])] : [];
     if (epoch === OPEN_SESSION) {
-      this.#remove(this.#sessions.get(key));
-      this.#sessions.set(key, { key, places: new Map(), epoch, holder: null });
+      this.#remove(known);
+      this.#sessions.set(key, { key, id: this.#nextId++, places: new Map(), epoch, holder: null });
     }
     const session = this.#sessions.get(key);
     if (session === undefined) return { error: 'not found' };
     if (epoch !== CLOSE_SESSION && epoch !== session.epoch) return { error: 'wrong epoch', expected: session.epoch };
     session.epoch = (session.epoch % EPOCH_MAX) + 1;
     for (const place of add) session.places.set(keyOf(place), place);
-    for (const place of forget) session.places.delete(keyOf(place));
+    for (const place of forget) if (session.places.delete(keyOf(place))) dropped.push(place);
     const isTooLarge = session.places.size > PARTITIONS_PER_REQUEST_MAX;
     if (isTooLarge || epoch === CLOSE_SESSION) {
       this.#remove(session);
@@ -58,7 +69,7 @@ export class ShareSessions {
     }
     if (!fetches) return { places: [] };
     this.#hold(session, connection);
-    return { places: rotate(session.places) };
+    return { places: rotate(session.places), id: session.id, dropped };
   }
 
   disconnected(connection: string): void {

@@ -43,10 +43,18 @@ export interface SessionStep {
   readonly fetches: boolean;
   readonly add: readonly Place[];
   readonly forget: readonly Place[];
+  /** Changes nothing, and returns the partitions if the member's session still has this id. */
+  readonly verifies?: number;
 }
 
 export type SessionOutcome =
-  /** The session's partitions in order of preference, if the step fetches or closes. */
-  | { readonly places: readonly Place[] }
+  | {
+      /** The session's partitions in order of preference, if the step fetches or closes. */
+      readonly places: readonly Place[];
+      /** The session's id, if the step fetches. Earlier releases have none. */
+      readonly id?: number;
+      /** The forgotten partitions, or those of a replaced session. An earlier fetch may still wait for them. */
+      readonly dropped?: readonly Place[];
+    }
   | { readonly error: 'not found' | 'too large' }
   | { readonly error: 'wrong epoch'; readonly expected: number };

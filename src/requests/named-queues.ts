@@ -37,6 +37,8 @@ export interface ReceiveRequest {
   readonly waitMs: number;
   /** For share consumers: returns stored batches, and applies the share settings. */
   readonly share?: boolean;
+  /** The id of the owner's share session. If that ends during the wait, the request fails with UNKNOWN_MEMBER. */
+  readonly session?: number | undefined;
   /** Partition queues return stored batches and leases instead of messages, which is cheaper for large requests. */
   readonly stored?: boolean;
 }

@@ -102,8 +102,8 @@ export type SingleQueueRequest =
   | (Call<'enqueue'> & { readonly messages: readonly NewMessage[] })
   | (Call<'credit'> & { readonly consumer: string; readonly messages: number; readonly bytes: number })
   | (Call<'cancelConsumer'> & { readonly consumer: string; readonly keepLeases?: boolean })
-  /** Completes the owner's waiting `acquire` requests. */
-  | (Call<'cancelAcquire'> & { readonly owner: string })
+  /** Completes the owner's waiting `acquire` requests. `abandoned`: the sender no longer reads their replies. */
+  | (Call<'cancelAcquire'> & { readonly owner: string; readonly abandoned?: boolean })
   /** Also returns the owner's messages to the queue. */
   | (Call<'releaseLeases'> & { readonly owner: string });
 

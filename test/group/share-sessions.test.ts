@@ -14,11 +14,19 @@ const step = (member: string, epoch: number, more: Partial<SessionStep> = {}): S
 
 test('all connections of a member advance one epoch, and its partitions take turns at the front', (t) => {
   const sessions = new ShareSessions();
-  t.deepEqual(sessions.step(step('a', 0, { add: places(0, 1, 2) }), 'one'), { places: places(0, 1, 2) });
+  t.deepEqual(sessions.step(step('a', 0, { add: places(0, 1, 2) }), 'one'), {
+    places: places(0, 1, 2),
+    id: 0,
+    dropped: [],
+  });
   t.deepEqual(sessions.step(step('a', 1, { fetches: false }), 'two'), { places: [] });
   t.deepEqual(sessions.step(step('a', 1), 'one'), { error: 'wrong epoch', expected: 2 });
   t.deepEqual(sessions.step(step('b', 2), 'one'), { error: 'not found' });
-  t.deepEqual(sessions.step(step('a', 2, { forget: places(2) }), 'one'), { places: places(1, 0) });
+  t.deepEqual(sessions.step(step('a', 2, { forget: places(2) }), 'one'), {
+    places: places(1, 0),
+    id: 0,
+    dropped: places(2),
+  });
   t.deepEqual(sessions.step(step('a', -1, { fetches: false }), 'two'), { places: places(0, 1) });
   t.is(sessions.size, 0);
 });
@@ -31,7 +39,7 @@ test('a session outlives its connection, but only those of open connections surv
   for (let member = 0; member < 10_000; member++) sessions.step(step(`${member}`, 0), 'flood');
   t.true(sessions.size <= 2_002);
   t.deepEqual(sessions.step(step('closed', 2), 'another'), { error: 'not found' });
-  t.deepEqual(sessions.step(step('open', 1), 'open'), { places: [] });
+  t.deepEqual(sessions.step(step('open', 1), 'open'), { places: [], id: 0, dropped: [] });
 });
 
 test('a session with too many partitions is closed', (t) => {

@@ -3,14 +3,15 @@
  * more than it asked for. If all are empty, they are long-polled together, and the first delivery ends the other polls.
  * A part that does not respond is left behind, so that the messages of the others reach the consumer within their leases.
  */
-import { type Fault, fault, type Result } from '../../../src/model/faults.ts';
-import { id, type TopicId } from '../../../src/model/ids.ts';
+import { fault, type Result } from '../../../src/model/faults.ts';
+import { id } from '../../../src/model/ids.ts';
 import { definitionOf, isolationOf, QUEUE_DOCUMENTS, SHARE_DEFAULTS } from '../../../src/model/named-queue.ts';
 import { QUEUE_DEFAULTS, type QueueRef } from '../../../src/model/queue.ts';
 import type { ReceivedPart, ReceiveRequest } from '../../../src/requests/named-queues.ts';
 import type { AcquireReply, AcquireRequest, QueueDeclaration } from '../../../src/requests/queues.ts';
 import { type Done, NO_HOLDS, type RequestContext, refuse } from '../request-context.ts';
 import { askQueue } from './parts.ts';
+import { recheck, release } from './recheck.ts';
 
 /** Each attempt is a round trip to a coordinator, so further parts are only polled together. */
 const SINGLE_ATTEMPTS_MAX = 16;
@@ -37,8 +38,12 @@ export function receive(context: RequestContext, request: ReceiveRequest, done: 
     from: typeof reset === 'number' ? { timestamp: id(Math.max(0, context.now() - reset)) } : reset,
   };
   const queues = definition.kind === 'indexed' ? [{ name }] : places.map((place) => ({ name, ...place }));
-  const respond = (parts: ReceivedPart[]): void =>
-    done({ call: 'receive', leaseMs: settings.leaseMs, parts }, NO_HOLDS);
+  const respond = (received: ReceivedPart[]): void =>
+    recheck(context, request, received, (parts) =>
+      parts.ok
+        ? done({ call: 'receive', leaseMs: settings.leaseMs, parts: parts.value }, NO_HOLDS)
+        : refuse(done, parts.fault),
+    );
   const uncommitted = request.share === true && isolationOf(definition) === 'read_uncommitted';
   new Reception(context, request, { declare, ...(uncommitted && { uncommitted }) }, respond).start(queues);
 }
@@ -75,7 +80,7 @@ class Reception {
 
   start(queues: readonly QueueRef[], attempt = 0): void {
     const queue = queues.length > 1 && attempt < SINGLE_ATTEMPTS_MAX ? queues[attempt] : undefined;
-    if (queues.length === 0 || this.#leased > 0) this.#finish();
+    if (queues.length === 0 || this.#leased > 0 || this.#context.isClosing?.()) this.#finish();
     else if (queue === undefined) this.#poll(queues);
     else {
       this.#setAlarm(this.#context.monotonic() + SLOW_PART_MS, () => this.#poll(queues));
@@ -90,7 +95,7 @@ class Reception {
   }
 
   #poll(queues: readonly QueueRef[]): void {
-    const { waitMs } = this.#request;
+    const waitMs = this.#context.isClosing?.() ? 0 : this.#request.waitMs;
     const idle = queues.filter((queue) => !this.#waiting.has(queue));
     this.#cancelAlarm();
     this.#pollEndsAt = this.#context.monotonic() + waitMs;
@@ -154,37 +159,16 @@ class Reception {
     );
   }
 
-  /** A right can be revoked during a long poll. */
-  #denyRead(sources: readonly { readonly topic: TopicId }[]): Fault | null {
-    let checked: TopicId | undefined;
-    for (const { topic } of sources) {
-      const denied = topic === checked ? null : this.#context.denyRead?.(topic);
-      if (denied) return denied;
-      checked = topic;
-    }
-    return null;
-  }
-
   /** Each part may exceed its share of the limits, so too much can arrive at once. The surplus is released, as are late messages. */
   #keep(queue: QueueRef, { messages, batches, leases }: AcquireReply): void {
     if (leases.length === 0) return;
-    const denied = this.#denyRead('topic' in queue ? [queue] : messages);
     const batchBytes = batches.reduce((sum, { length }) => sum + length, this.#batchBytes);
     const { messagesMax, bytesMax } = this.#request;
     const fits = this.#leased === 0 || (this.#leased < messagesMax && batchBytes <= bytesMax);
-    if (denied !== null && !this.#hasResponded) this.#parts.push({ queue, messages: [], fault: denied });
-    else if (fits && !this.#hasResponded) {
+    if (fits && !this.#hasResponded) {
       this.#batchBytes = batchBytes;
       this.#leased += leases.reduce((sum, { first, last }) => sum + last - first + 1, 0);
       this.#parts.push({ queue, messages, batches, leases });
-      return;
-    }
-    const settlements = leases.map(({ first, last, leaseId }) => ({
-      first,
-      last,
-      leaseId,
-      action: 'release' as const,
-    }));
-    askQueue(this.#context, { call: 'settle', queue, settlements }, () => {});
+    } else release(this.#context, { queue, leases });
   }
 }

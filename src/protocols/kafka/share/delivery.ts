@@ -23,6 +23,7 @@ type FetchRequest = RequestOf<typeof shareFetch>;
 type AckBatch = AckRequest['topics'][number]['partitions'][number]['acknowledgementBatches'][number];
 
 interface ShareSession {
+  readonly id: number | undefined;
   readonly name: string;
   readonly owner: string;
   readonly places: readonly TopicIdPartition[];
@@ -50,14 +51,21 @@ const refused = (errorCode: number, errorMessage: string) => ({
   acquisitionLockTimeoutMs: 0,
   responses: [],
 });
+type Refusal = ReturnType<typeof refused>;
+
+const hasAcks = ({ topics }: Pick<AckRequest, 'topics'>): boolean =>
+  topics.some(({ partitions }) => partitions.some((one) => one.acknowledgementBatches.length > 0));
 
 export const serveShareFetch = service(shareFetch, function* (request, peer) {
   const results = new Results();
   const session = yield* enter(request, peer, changesOf(request, peer, results));
   if ('errorCode' in session) return session;
   yield* acknowledge(session, request, peer, results);
-  if (request.shareSessionEpoch !== CLOSE_SESSION && !request.isRenewAck && request.maxRecords > 0)
-    yield* acquire(session, request, peer, results);
+  if (request.shareSessionEpoch !== CLOSE_SESSION && !request.isRenewAck && request.maxRecords > 0) {
+    const refusal = yield* acquire(session, request, peer, results);
+    // A top-level error would also fail the acknowledgements, which are committed. The next request gets it instead.
+    if (refusal !== null && !hasAcks(request)) return refusal;
+  }
   return { errorCode: errors.NONE, acquisitionLockTimeoutMs: session.leaseMs, responses: results.byTopic() };
 });
 
@@ -86,14 +94,13 @@ function* enter(
   { groupId, memberId, shareSessionEpoch: epoch, topics }: AckRequest,
   peer: Peer,
   changes: Changes,
-): HandlerSteps<ShareSession | ReturnType<typeof refused>> {
+): HandlerSteps<ShareSession | Refusal> {
   const [name, owner] = [groupId ?? '', memberId ?? ''];
   const denied = peer.access.authorize('read', { type: 'group', name });
   if (denied !== null) return refused(errorOf(denied.code), denied.message);
   const error = checkMember(name, owner);
   if (error !== null) return refused(errors.INVALID_REQUEST, error.message);
-  const hasAcks = topics.some(({ partitions }) => partitions.some((one) => one.acknowledgementBatches.length > 0));
-  if (epoch === OPEN_SESSION && hasAcks)
+  if (epoch === OPEN_SESSION && hasAcks({ topics }))
     return refused(errors.INVALID_REQUEST, 'the request that opens a share session cannot acknowledge records');
   const stepped = yield* ask<'shareSession'>({ call: 'shareSession', group: name, member: owner, epoch, ...changes });
   if (!stepped.ok) {
@@ -101,7 +108,7 @@ function* enter(
     return refused(retryable ? errors.SHARE_SESSION_NOT_FOUND : errorOf(code), message);
   }
   const { outcome, leaseMs } = stepped.value;
-  if ('places' in outcome) return { name, owner, places: outcome.places, leaseMs };
+  if ('places' in outcome) return { id: outcome.id, name, owner, places: outcome.places, leaseMs };
   if (outcome.error === 'wrong epoch')
     return refused(errors.INVALID_SHARE_SESSION_EPOCH, `ShareSessionEpoch is ${epoch}; expected ${outcome.expected}`);
   return outcome.error === 'not found'
@@ -185,7 +192,13 @@ export function settlementsOf(batches: readonly AckBatch[]): Result<Settlement[]
   return ok(settlements);
 }
 
-function* acquire(session: ShareSession, request: FetchRequest, peer: Peer, results: Results): HandlerSteps<void> {
+/** Returns an error if the member has lost its session or its right on the group meanwhile. */
+function* acquire(
+  session: ShareSession,
+  request: FetchRequest,
+  peer: Peer,
+  results: Results,
+): HandlerSteps<Refusal | null> {
   const { name, owner, places } = session;
   const { ids } = peer.topics;
   const received = yield* ask<'receive'>({
@@ -194,13 +207,17 @@ function* acquire(session: ShareSession, request: FetchRequest, peer: Peer, resu
     owner,
     places,
     share: true,
+    session: session.id,
     messagesMax: Math.min(request.maxRecords, QUEUE_BATCH_MAX),
     bytesMax: clamp(request.maxBytes, 1, FETCH_BYTES_MAX),
     waitMs: clamp(request.maxWaitMs, 0, WAIT_MS_MAX),
   });
   if (!received.ok) {
+    const { code, message } = received.fault;
+    if (code === 'UNKNOWN_MEMBER') return refused(errors.SHARE_SESSION_NOT_FOUND, message);
+    if (code === 'GROUP_DENIED') return refused(errorOf(code), message);
     for (const { topic, partition } of places) failFetch(results.of(ids.uuidOf(topic), partition), received.fault);
-    return;
+    return null;
   }
   for (const { queue, fault, batches = [], leases = [] } of received.value.parts) {
     const { topic, partition } = queue as PartitionQueueRef;
@@ -216,6 +233,7 @@ function* acquire(session: ShareSession, request: FetchRequest, peer: Peer, resu
       }))
       .sort((one, other) => one.firstOffset - other.firstOffset);
   }
+  return null;
 }
 
 /** The Java client throws on most codes, so all transient faults map to one that it retries. */

@@ -1,0 +1,78 @@
+/** The client's queue workers and requesters on a real node, while logins end and topics are recreated. */
+import test from 'ava';
+import type { CallboardError } from '../../src/client/index.ts';
+import { rule, secureNode } from '../support/secure-node.ts';
+import { until } from '../support/until.ts';
+
+const { admin: client, access, addUser, open, stop } = await secureNode();
+const admin = client.admin();
+const producer = client.producer();
+const onError = (): void => {};
+test.after.always(stop);
+
+const polled = (queue: string) =>
+  until(async () => (await admin.queues.describe(queue)).workers?.length, { retryErrors: true });
+
+const REVOCATIONS: Record<string, (name: string) => Promise<unknown>> = {
+  'removed-rule': (name) => access.removeRules([rule(name, `read group ${name}`)]),
+  'topic-mode': (name) => access.setTopicMode(name, 'write-only'),
+  ban: (name) => access.ban({ type: 'user', name }),
+  'deleted-user': (name) => access.deleteUser(name),
+  'new-password': (name) => access.alterUser(name, { password: 'another-long-password' }),
+};
+
+for (const [name, revoke] of Object.entries(REVOCATIONS))
+  test(`a waiting worker fails and leaves the message to others: ${name}`, async (t) => {
+    const options = { queue: name, topics: name, onError };
+    await admin.queues.declare(name, { topics: name });
+    const worker = await open(await addUser(name, `read group ${name}`, `read topic ${name}`));
+    const outcome = worker
+      .queue(options)
+      .receive()
+      .then(
+        () => 'received',
+        ({ code }: CallboardError) => code,
+      );
+    await polled(name);
+    await revoke(name);
+    await producer.send({ topic: name, value: 'job' });
+    t.regex(await outcome, /DENIED|BANNED|AUTHENTICATION/);
+    await access.setTopicMode(name, 'read-write');
+    t.like(await client.queue(options).receive(), [{ deliveryCount: 1 }]);
+  });
+
+for (const [kind, settings] of [
+  ['partition', {}],
+  ['indexed', { priorityMax: 1 }],
+] as const)
+  for (const moment of ['during', 'between'])
+    test(`a worker (${kind}) follows a topic that is recreated ${moment} its polls`, async (t) => {
+      const name = `${kind}-${moment}`;
+      // A worker that has no topic left fails, so this one has a second.
+      const worker = client.queue({ queue: name, topics: [name, 'spare'], settings, onError });
+      const first = worker.receive(moment === 'during' ? {} : { waitMs: 0 });
+      await (moment === 'during' ? polled(name) : first);
+      await admin.deleteTopic(name);
+      await admin.createTopic(name);
+      const received = moment === 'during' ? first : worker.receive();
+      await Promise.race([received, until(async () => (await admin.queues.describe(name)).topics.includes(name))]);
+      await producer.send({ topic: name, value: 'job' });
+      t.like(await received, [{ topic: name, offset: 0, deliveryCount: 1 }]);
+    });
+
+for (const [name, code, change] of [
+  ['denied', /TOPIC_DENIED/, () => access.removeRules([rule('denied', 'read topic denied.reply')])],
+  ['deleted', /UNKNOWN_(TOPIC|PARTITION)/, () => admin.deleteTopic('deleted.reply')],
+] as const)
+  test(`a waiting request fails if its reply topic is ${name}`, async (t) => {
+    for (const topic of [name, `${name}.reply`]) await admin.createTopic(topic);
+    const requester = await open(await addUser(name, `write topic ${name}`, `read topic ${name}.reply`));
+    const failure = t.throwsAsync<CallboardError>(
+      requester.request({ topic: name, value: 'question' }, { timeoutMs: 60_000 }),
+    );
+    const [request] = await client.queue({ queue: name, topics: name }).receive();
+    await change();
+    const headers = { 'correlation-id': request?.header('correlation-id') ?? '' };
+    if (name === 'denied') await producer.send({ topic: `${name}.reply`, value: 'answer', headers });
+    t.regex((await failure).code, code);
+  });
