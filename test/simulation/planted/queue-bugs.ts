@@ -94,4 +94,12 @@ export const queueBugs: readonly PlantedBug[] = [
     why: 'readers do not wait for the partition',
     workload,
   },
+  {
+    name: 'queues: share fetch not tied to its session',
+    file: 'src/group/share-sessions.ts',
+    old: 'rotate(session.places), id: session.id, dropped }',
+    planted: 'rotate(session.places) }',
+    why: 'a fetch acquires records after its session was replaced',
+    workload: 'transactions',
+  },
 ];

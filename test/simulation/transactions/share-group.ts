@@ -1,9 +1,9 @@
 /**
  * A share group (KIP-932) on one partition. Its members accept, release and abandon records, and close, lose and reopen
  * their share sessions. Checks that a wrong session epoch is refused, that an offset keeps its record, and that a record
- * is not delivered again once it is accepted.
+ * is not delivered again once it is accepted. A fetch whose session has been replaced must get no later record.
  */
-import { batchesIn } from '../../../src/model/batch.ts';
+import { batchesIn, readMaxTimestamp } from '../../../src/model/batch.ts';
 import { isControl } from '../../../src/model/control.ts';
 import { failed } from '../../../src/model/faults.ts';
 import { KIB } from '../../../src/model/limits.ts';
@@ -20,6 +20,7 @@ import { type Run, Tally } from '../cluster/run.ts';
 import { Client, type TopicPartition } from './client.ts';
 
 const [ACCEPT, RELEASE] = [1, 2];
+const LIMITS = { maxWaitMs: 1_000, minBytes: 1, maxBytes: 4 * KIB, maxRecords: 10, batchSize: 10 };
 const SESSION_ERRORS = ['SHARE_SESSION_NOT_FOUND', 'INVALID_SHARE_SESSION_EPOCH'];
 
 interface Member {
@@ -90,8 +91,38 @@ export class ShareGroup {
         ({ errorCode }) => errorCode,
       );
       const topicId = response.assignment?.topicPartitions[0]?.topicId;
-      if (topicId !== undefined) yield* this.#session({ client, groupId, memberId, topicId });
+      if (topicId === undefined) continue;
+      yield* this.#session({ client, groupId, memberId, topicId });
+      yield* this.#replaceSession({ client, groupId, memberId: `${memberId}-${this.#run.now}`, topicId });
     }
+  }
+
+  /** Opens a second session while the fetch of the first waits on another connection. */
+  *#replaceSession({ client, topicId, ...member }: Member): Task {
+    const run = this.#run;
+    const host = run.cluster.pick(run.cluster.nodes).name;
+    const topics = [{ topicId, partitions: [{ partitionIndex: this.#place.partition, acknowledgementBatches: [] }] }];
+    const who = { ...member, isRenewAck: false, topics };
+    const open = { ...who, ...LIMITS, shareSessionEpoch: OPEN_SESSION, shareAcquireMode: 0, forgottenTopicsData: [] };
+    let replacedAt = Number.POSITIVE_INFINITY;
+    function* wait(): Task {
+      const old = new Client(run, member.memberId);
+      const response = yield* old.send(host, shareFetch, 2, open);
+      old.close();
+      if (response?.errorCode === errors.SHARE_SESSION_NOT_FOUND)
+        run.mark('transactions: share fetch outlived its session');
+      for (const batch of batchesIn(response?.responses[0]?.partitions[0]?.records ?? new Uint8Array(0)))
+        run.check(readMaxTimestamp(batch) <= replacedAt, `${member.memberId} got a record in a replaced share session`);
+    }
+    function* replace(): Task {
+      yield* run.cluster.sleep(10, 50);
+      // Success proves that the first session exists by now.
+      const advanced = yield* client.send(host, shareAcknowledge, 2, { ...who, shareSessionEpoch: 1 });
+      if (advanced?.errorCode !== errors.NONE) return;
+      const opened = yield* client.send(host, shareFetch, 2, { ...open, maxRecords: 0 });
+      if (opened?.errorCode === errors.NONE) replacedAt = run.now;
+    }
+    yield* run.all([wait(), replace()]);
   }
 
   /** Runs one share session until it is closed or lost. */
@@ -126,12 +157,11 @@ export class ShareGroup {
   /** Returns the acquired offsets, or null if the session is gone. */
   *#fetch({ client, topicId, ...who }: Member, shareSessionEpoch: number, acks: Ack[]): Task<number[] | null> {
     const askedAt = this.#run.now;
-    const limits = { maxWaitMs: 1_000, minBytes: 1, maxBytes: 4 * KIB, maxRecords: 10, batchSize: 10 };
     const topics = [{ topicId, partitions: [{ partitionIndex: this.#place.partition, acknowledgementBatches: acks }] }];
     const { error, response } = yield* client.request(
       this.#place,
       [shareFetch, 2],
-      { ...who, ...limits, shareSessionEpoch, shareAcquireMode: 0, isRenewAck: false, topics, forgottenTopicsData: [] },
+      { ...who, ...LIMITS, shareSessionEpoch, shareAcquireMode: 0, isRenewAck: false, topics, forgottenTopicsData: [] },
       ({ errorCode, responses }) => errorCode || (responses[0]?.partitions[0]?.errorCode ?? errors.NONE),
     );
     this.#expectSessionError(error);

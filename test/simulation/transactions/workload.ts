@@ -53,6 +53,7 @@ export const transactions: ClusterWorkload = {
     'transactions: uncommitted record shared',
     'transactions: share session closed',
     'transactions: share session lost',
+    'transactions: share fetch outlived its session',
     'transactions: wrong share session epoch',
   ],
   *start(run) {
