@@ -35,6 +35,9 @@ export function queueOf(topic: Topic, queueId: number, count = topic.partitions.
 
 export const queuesOf = (topic: Topic): TopicIdPartition[] => topic.partitions.map((_, index) => queueOf(topic, index));
 
+export const topicDeleted = ({ name }: Topic): RocketmqError =>
+  new RocketmqError('unknownTopic', `topic ${name} was deleted`);
+
 /** As in RocketMQ, the members of a group may use its retry topic. */
 export function rightsOf(action: Action, type: ResourceType, name: string): Right[] {
   const group = type === 'topic' ? groupOfRetryTopic(name) : null;
@@ -103,11 +106,26 @@ export class Caller {
     const known = this.knownTopic(name);
     if (known !== undefined) return known;
     const found = yield* this.lookUp(name);
+    this.require(action, 'topic', name);
     if (found.ok || found.fault.code !== 'UNKNOWN_TOPIC') return unwrap(found);
-    if (groupOfRetryTopic(name) !== null && this.may('read', 'topic', name)) return yield* this.ensureTopic(name, 1);
-    if (queues === undefined || !this.session.options.autoCreate) throw errorOf(found.fault);
-    if (!this.may('create', 'cluster', CLUSTER.name)) this.require('create', 'topic', name);
-    return yield* this.ensureTopic(name, queues);
+    const isOwnRetryTopic = groupOfRetryTopic(name) !== null && this.may('read', 'topic', name);
+    const count = isOwnRetryTopic ? 1 : this.session.options.autoCreate ? queues : undefined;
+    if (count === undefined) throw errorOf(found.fault);
+    if (!isOwnRetryTopic && !this.may('create', 'cluster', CLUSTER.name)) this.require('create', 'topic', name);
+    const created = yield* this.#create(name, count);
+    this.require(action, 'topic', name);
+    return created;
+  }
+
+  /** True also if another topic has its name by now. */
+  isDeleted(topic: Topic): boolean {
+    return this.session.connection.requestContext.metadata.topic(topic.id) === undefined;
+  }
+
+  /** Repeats the checks of {@link Caller.topic} after a wait. */
+  requireTopic(action: Action, topic: Topic): void {
+    this.require(action, 'topic', topic.name);
+    if (this.isDeleted(topic)) throw topicDeleted(topic);
   }
 
   /** The topic, if this connection has looked it up before. Checks no rights. */
@@ -128,14 +146,21 @@ export class Caller {
     return found;
   }
 
-  /** Checks no rights. */
-  *ensureTopic(name: string, queues: number): Task<Topic> {
-    let found = yield* this.lookUp(name);
+  /** Finds or creates a group's retry or dead-letter topic, for a user who has `rights`. */
+  *groupTopic(name: string, rights: readonly Right[]): Task<Topic> {
+    const found = yield* this.lookUp(name);
+    this.requireAll(rights);
     if (found.ok) return found.value;
+    const created = yield* this.#create(name, 1);
+    this.requireAll(rights);
+    return created;
+  }
+
+  *#create(name: string, queues: number): Task<Topic> {
     const created = yield* attempt(this.session.call(this.creation(name, queues)));
     if (!(created instanceof RocketmqError)) return created.topic;
     for (let retries = 0; retries < LOOKUP_RETRIES; retries++) {
-      found = yield* this.lookUp(name);
+      const found = yield* this.lookUp(name);
       if (found.ok) return found.value;
       yield* this.session.sleep(LOOKUP_RETRY_MS);
     }

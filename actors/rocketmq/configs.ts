@@ -95,10 +95,10 @@ export function retryDelaysOf(caller: Caller, group: string): readonly number[] 
   return own.length > 0 ? own : levels.slice(Math.min(FIRST_RETRY_LEVEL, levels.length) - 1);
 }
 
-/** Call it again after a long poll, during which a right may have been withdrawn. */
+/** Call it again after a wait, during which a right may have been revoked or the topic deleted. */
 export function requireConsumable(caller: Caller, group: string, topic: Topic): void {
   caller.require('read', 'group', group);
-  caller.require('read', 'topic', topic.name);
+  caller.requireTopic('read', topic);
   if (!groupConfig(caller, group).consumeEnable)
     throw new RocketmqError('forbidden', `consumeEnable is off for group ${group}`);
   if ((topicConfig(caller, topic).perm & PERM.read) === 0)

@@ -64,7 +64,8 @@ export interface RegistryResults {
 /** Sent to the connections of a roster. */
 export type RegistryNotice =
   | { readonly type: 'rosterChanged'; readonly roster: Roster; readonly newest?: readonly Subscription[] }
-  | { readonly type: 'rosterPush'; readonly frame: Uint8Array };
+  /** Nodes of earlier releases omit `roster`. */
+  | { readonly type: 'rosterPush'; readonly roster?: Roster; readonly frame: Uint8Array };
 
 /** What an administrator asks of one consumer. */
 export type ClientQuestion = { readonly group: string; readonly clientId: string } & (

@@ -45,6 +45,9 @@ export interface Pop {
   readonly ordered?: boolean;
   /** An ordered consumer repeats it if it has lost the response, and gets the same messages again. */
   readonly attemptId?: string | undefined;
+  /** For gRPC, where several members of a group may share a connection, and a client can cancel a request. */
+  readonly clientId?: string;
+  readonly isCancelled?: () => boolean;
 }
 
 interface Consumed {
@@ -76,7 +79,7 @@ export function* settle(
 }
 
 /** Returns messages that the client will not get, without counting the delivery. */
-export function releaseAll({ session }: Caller, group: string, messages: readonly Delivery[]): void {
+function releaseAll({ session }: Caller, group: string, messages: readonly Delivery[]): void {
   for (const { topic, partition, offset, leaseId } of messages)
     run(
       session.call({
@@ -92,8 +95,38 @@ export class Popper {
   readonly #consumed = new Map<string, Consumed>();
   /** The queue that served each recent attempt. */
   readonly #attempts = new Map<string, number>();
+  /** The pops in progress, except those whose consumers have left. */
+  readonly #wanted = new Set<Pop>();
+
+  /**
+   * Makes the waiting pops of a consumer that has left release whatever they get. They are not answered at once, because
+   * the Java client unregisters before it stops popping, and would send new ones.
+   */
+  abandon(matches: (pop: Pop) => boolean): void {
+    for (const pop of this.#wanted) if (matches(pop)) this.#wanted.delete(pop);
+  }
 
   *pop(caller: Caller, pop: Pop): Task<Delivery[]> {
+    this.#wanted.add(pop);
+    const outcome = yield* attempt(this.#take(caller, pop));
+    this.#wanted.delete(pop);
+    if (!(outcome instanceof RocketmqError)) return outcome;
+    requireConsumable(caller, pop.group, pop.topic);
+    // The queues were deleted with their group, or with a topic that this shard still knows. The next pop finds out which.
+    if (outcome.kind === 'staleHandle') return [];
+    throw outcome;
+  }
+
+  /** Call it after each wait. Throws if a new request would be refused. */
+  #mayDeliver(caller: Caller, pop: Pop): boolean {
+    const { session } = caller;
+    requireConsumable(caller, pop.group, pop.topic);
+    return (
+      this.#wanted.has(pop) && session.connection.open && !pop.isCancelled?.() && !session.isGroupPaused(pop.group)
+    );
+  }
+
+  *#take(caller: Caller, pop: Pop): Task<Delivery[]> {
     const { group, topic } = pop;
     const { session } = caller;
     const { context } = session.connection;
@@ -102,21 +135,23 @@ export class Popper {
       throw new RocketmqError('illegalFilter', FILTER_NOT_UPGRADED.message);
     if (pop.invisibleMs < 1) throw invalid('the invisible time must be at least 1 ms');
     const deadline = context.monotonic() + Math.min(pop.waitMs, WAIT_MS_MAX);
-    if (!(yield* session.awaitReadAllowed(group, deadline))) return [];
+    const mayDeliver = (): boolean => this.#mayDeliver(caller, pop);
+    if (!(yield* session.awaitReadAllowed(group, deadline, mayDeliver))) return [];
     const bytes = topic.partitions.length * POLL_BYTES;
     if (!session.reserve(bytes)) throw new RocketmqError('busy', 'too many queues are being polled');
     const messages: Delivery[] = [];
     try {
       const state = yield* this.#stateOf(caller, pop);
+      if (!mayDeliver()) return [];
       // The first pop of a group that does not start at the beginning must create all its queues.
       const asksAll = state.pops === 0 && state.starts.size > 0;
       const requests = this.#requests(caller, pop, state, yield* announce(caller, pop));
-      if (!asksAll) yield* session.throttled(takeReady(caller, requests, messages));
+      if (!asksAll) yield* session.throttled(takeReady(caller, requests, messages, mayDeliver));
       const waitMs = Math.max(0, Math.ceil(deadline - context.monotonic()));
       if (requests.length === 0) yield* session.sleep(waitMs);
-      else if (messages.length === 0) yield* poll(caller, requests, Math.min(waitMs, WAIT_MS_MAX), messages);
-      requireConsumable(caller, group, topic);
-      if (session.isGroupPaused(group)) return [];
+      else if (messages.length === 0 && mayDeliver())
+        yield* poll(caller, requests, Math.min(waitMs, WAIT_MS_MAX), messages);
+      if (!mayDeliver()) return [];
       const { resumes, owner = '', messagesMax } = requests[0] ?? {};
       const taken = messages.splice(0, messagesMax);
       if (resumes && taken[0] !== undefined) remember(this.#attempts, owner, taken[0].partition, ATTEMPTS_KEPT);
@@ -202,8 +237,14 @@ function* announce({ session, principal, now }: Caller, { group, topic, filter }
   return session.memberships.get(roster)?.newest[0]?.subString ?? filter;
 }
 
-function* takeReady({ session }: Caller, requests: readonly AcquireRequest[], messages: Delivery[]): Task {
+function* takeReady(
+  { session }: Caller,
+  requests: readonly AcquireRequest[],
+  messages: Delivery[],
+  mayDeliver: () => boolean,
+): Task {
   for (const request of requests.slice(0, SINGLE_ATTEMPTS_MAX)) {
+    if (!mayDeliver()) return;
     const reply = yield* attempt(session.call(request));
     if (!(reply instanceof RocketmqError) && messages.push(...reply.messages) > 0) return;
   }
@@ -223,6 +264,8 @@ function* poll({ session }: Caller, requests: readonly AcquireRequest[], waitMs:
   function* pollOne(request: AcquireRequest): Task {
     const bytesMax = Math.ceil(request.bytesMax / requests.length);
     const reply = yield* attempt(session.call({ ...request, waitMs, bytesMax }));
+    // A closing connection fails its long polls, but the coordinators would serve them until its actor has stopped.
+    if (!session.connection.open) cancelOthers();
     waiting.delete(request);
     if (reply instanceof RocketmqError) {
       if (!hasFailed) run(session.sleep(POLL_AFTER_ERROR_MS), cancelOthers);

@@ -118,7 +118,7 @@ export class RocketmqRegistry implements QueueExtension<LockRecord, RegistryComm
         );
         break;
       case 'push':
-        this.#notify(roster, { type: 'rosterPush', frame: command.frame });
+        this.#notify(roster, { type: 'rosterPush', roster, frame: command.frame });
         respond(ok(members?.size ?? 0));
         break;
       default: {

@@ -32,6 +32,11 @@ export function checkBodySize({ session: { options } }: Caller, bytes: number): 
     throw new RocketmqError('tooLarge', `the body has ${bytes} bytes; the limit is ${options.bodyBytesMax}`);
 }
 
+export function requireWritePerm(caller: Caller, topic: Topic): void {
+  if ((topicConfig(caller, topic).perm & PERM.write) === 0)
+    throw new RocketmqError('forbidden', `the perm of topic ${topic.name} does not allow writing`);
+}
+
 /** Validates the messages of one send, and converts them to records. A negative `queueId` leaves the choice to the broker. */
 export function address(
   caller: Caller,
@@ -39,9 +44,8 @@ export function address(
   queueId: number,
   messages: readonly RocketMessage[],
 ): AddressedMessage[] {
-  const { perm, writeQueueNums } = topicConfig(caller, topic);
-  if ((perm & PERM.write) === 0)
-    throw new RocketmqError('forbidden', `the perm of topic ${topic.name} does not allow writing`);
+  requireWritePerm(caller, topic);
+  const { writeQueueNums } = topicConfig(caller, topic);
   if (writeQueueNums === 0 && queueId < 0)
     throw new RocketmqError('forbidden', `topic ${topic.name} has no write queues`);
   const { partition } = queueOf(topic, queueId < 0 ? caller.now % writeQueueNums : queueId);

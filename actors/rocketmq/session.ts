@@ -165,6 +165,10 @@ export class Session {
     return known !== undefined && this.security.revoked(known) === null ? known : undefined;
   }
 
+  hasValidLogin(user: string): boolean {
+    return this.#logins.values().some((login) => login.user === user && this.security.revoked(login) === null);
+  }
+
   /** Verifies the signature of an access key that has no login yet. An empty key leaves only the client certificate. */
   *login(accessKey: string, signed: () => { content: Uint8Array; signature: string }): Task<Principal> {
     const { security, connection } = this;
@@ -213,8 +217,11 @@ export class Session {
     return groupLimitsOf(this.connection.requestContext.metadata.documents, group)?.paused === true;
   }
 
-  /** Waits until the group is not paused and the fetch quota allows a read. Returns false if that is after the monotonic `deadline`. */
-  *awaitReadAllowed(group: string, deadline: number): Task<boolean> {
+  /**
+   * Waits until the group is not paused and the fetch quota allows a read. Returns false if that is after the monotonic `deadline`.
+   * @param recheck runs after each sleep, and ends the wait by throwing.
+   */
+  *awaitReadAllowed(group: string, deadline: number, recheck: () => void): Task<boolean> {
     const { context } = this.connection;
     for (let hasWaited = false; ; hasWaited = true) {
       const quotaMs = this.throttle === null ? 0 : yield* this.throttle.readDelay();
@@ -223,6 +230,7 @@ export class Session {
       if (delayMs === 0) return true;
       if ((hasWaited && leftMs <= 0) || !this.connection.open) return false;
       yield* this.sleep(Math.ceil(Math.min(delayMs, Math.max(leftMs, QUOTA_WAIT_MS_MIN))));
+      recheck();
     }
   }
 

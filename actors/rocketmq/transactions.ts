@@ -80,18 +80,16 @@ export class CheckBacks {
   readonly #groups = new Map<string, Checker>();
   #polling = false;
 
-  start(caller: Caller, group: string, ask: Checker['ask']): void {
-    if (this.#groups.size >= GROUPS_MAX || !caller.may('write', 'transaction', group)) return;
+  /** Returns false if the caller will get no checks. */
+  start(caller: Caller, group: string, ask: Checker['ask']): boolean {
+    if (this.#groups.size >= GROUPS_MAX || !caller.may('write', 'transaction', group)) return false;
     this.#groups.set(group, { caller, ask });
     if (!this.#polling) run(this.#poll(caller));
+    return true;
   }
 
   stop(group: string): void {
     this.#groups.delete(group);
-  }
-
-  stopAll(): void {
-    this.#groups.clear();
   }
 
   *#poll({ session }: Caller): Task {
@@ -99,19 +97,23 @@ export class CheckBacks {
     while (this.#groups.size > 0) {
       // With a fixed period, one producer would claim every check of a message.
       yield* session.sleep(POLL_MS / 2 + session.connection.context.random.below(POLL_MS));
-      for (const [group, checker] of this.#groups)
-        if (session.connection.open) yield* attempt(session.throttled(claim(group, checker)));
+      for (const group of this.#groups.keys()) yield* attempt(session.throttled(this.#claim(group)));
     }
     this.#polling = false;
   }
-}
 
-function* claim(group: string, { caller, ask }: Checker): Task {
-  for (const half of (yield* caller.call({ call: 'claimChecks', group })).checks) {
-    const topic = yield* caller.lookUp(half.topic);
-    if (!topic.ok || !caller.may('write', 'topic', topic.value.name)) continue;
-    const message = fromRecord({ ...half, timestamp: caller.now });
-    message.properties.set('TRANSACTION_CHECK_TIMES', String(half.attempt));
-    ask({ half, transactionId: transactionIdOf(half), topicName: topic.value.name, message });
+  /** The group's producer may leave, be replaced or lose its rights during each wait. */
+  *#claim(group: string): Task {
+    const caller = this.#groups.get(group)?.caller;
+    if (!caller?.session.connection.open) return;
+    for (const half of (yield* caller.call({ call: 'claimChecks', group })).checks) {
+      const topic = yield* caller.lookUp(half.topic);
+      const checker = this.#groups.get(group);
+      if (!checker?.caller.may('write', 'transaction', group)) return;
+      if (!topic.ok || !checker.caller.may('write', 'topic', topic.value.name)) continue;
+      const message = fromRecord({ ...half, timestamp: caller.now });
+      message.properties.set('TRANSACTION_CHECK_TIMES', String(half.attempt));
+      checker.ask({ half, transactionId: transactionIdOf(half), topicName: topic.value.name, message });
+    }
   }
 }

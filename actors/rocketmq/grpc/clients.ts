@@ -16,7 +16,7 @@ import type { Task } from '../../messaging/task.ts';
 import type { Caller } from '../caller.ts';
 import { ClientAnswers } from '../client-answers.ts';
 import type { ClientAnswer, ClientQuestion, Member, Roster } from '../contract.ts';
-import { attempt } from '../outcomes.ts';
+import { allSettled, attempt } from '../outcomes.ts';
 import { remember, type Session } from '../session.ts';
 import type { TelemetryStream } from './telemetry.ts';
 
@@ -53,9 +53,11 @@ export class GrpcClients {
     const { subscription, publishing, clientType } = settings;
     const { caller } = stream;
     remember(this.#clients, identity.clientId, { stream, group: subscription?.group }, CLIENTS_MAX);
-    for (const topic of publishing?.topics?.map(topicOf) ?? [])
-      if (caller.may('write', 'topic', topic)) yield* this.#join(caller, `producer:${topic}`, identity);
-    if (subscription === undefined) return;
+    if (subscription === undefined) {
+      const topics = publishing?.topics?.map(topicOf).filter((topic) => caller.may('write', 'topic', topic)) ?? [];
+      yield* allSettled(topics.map((topic) => this.#join(caller, `producer:${topic}`, identity)));
+      return;
+    }
     const subscriptions = (subscription.entries ?? []).map(({ topic, filter }) => ({
       topic: topicOf(topic),
       expressionType: filter?.type === SQL_FILTER ? 'SQL92' : 'TAG',
@@ -72,10 +74,11 @@ export class GrpcClients {
 
   *heartbeat(caller: Caller, identity: Identity, { group, clientType }: GrpcRequest<'Heartbeat'>): Task {
     const { memberships } = this.#session;
+    const joins: Task[] = [];
     for (const roster of memberships.rosters) {
       const known = memberships.get(roster, identity.clientId);
       if (known !== undefined && caller.now - known.renewedAt >= RENEW_MS)
-        yield* this.#join(caller, roster, identity, known.member.consumer);
+        joins.push(this.#join(caller, roster, identity, known.member.consumer));
     }
     // After a lost connection, the heartbeats may resume long before the settings are sent again.
     const name = group?.name ? groupOf(group) : '';
@@ -84,7 +87,8 @@ export class GrpcClients {
       memberships.get(`consumer:${name}`, identity.clientId) === undefined &&
       caller.may('read', 'group', name)
     )
-      yield* this.#join(caller, `consumer:${name}`, identity, consumerOf(clientType, []));
+      joins.push(this.#join(caller, `consumer:${name}`, identity, consumerOf(clientType, [])));
+    yield* allSettled(joins);
   }
 
   *leave({ clientId }: Identity): Task {
@@ -131,7 +135,10 @@ export class GrpcClients {
     };
   }
 
-  /** Membership only informs administrators, so a failure does not affect the client. */
+  /**
+   * Membership only informs administrators, so a failure does not affect the client. The joins of a request must start
+   * together, or a later one could follow the client's termination.
+   */
   *#join(caller: Caller, roster: Roster, { clientId, language }: Identity, consumer?: Member['consumer']): Task {
     if (clientId === '') return;
     yield* attempt(

@@ -24,7 +24,7 @@ import { fromRecord, type RocketMessage } from '../../../src/protocols/rocketmq/
 import type { Task } from '../../messaging/task.ts';
 import { PERM, requireConsumable, topicConfig } from '../configs.ts';
 import { allSettled } from '../outcomes.ts';
-import { receiptOf, releaseAll, settle } from '../popping.ts';
+import { receiptOf, settle } from '../popping.ts';
 import { type AddressedMessage, address, checkBodySize, recall, sendResultOf } from '../sending.ts';
 import { decide, prepare } from '../transactions.ts';
 import { type Call, OK, overallStatus, statusOf } from './call.ts';
@@ -134,8 +134,9 @@ const receiveMessage: Method<'ReceiveMessage'> = function* (request, call) {
     filter: call.filters.get(request.filter?.type === SQL_FILTER ? 'SQL92' : 'TAG', request.filter?.expression ?? '')
       .setting,
     from: 'begin',
+    clientId: call.identity.clientId,
+    isCancelled: () => !call.isOpen(),
   });
-  if (!call.isOpen()) releaseAll(caller, group, deliveries.splice(0));
   if (deliveries.length === 0) return { status: { code: CODE.messageNotFound, message: 'no new message' } };
   call.write({ status: OK });
   for (const delivery of deliveries) {
@@ -189,7 +190,9 @@ export const GRPC_HANDLERS: { readonly [M in GrpcMethod]: Method<M> } = {
     yield* call.clients.register(call, call.identity, command.settings);
     return null;
   },
-  *NotifyClientTermination({ group }, { renewals, clients, identity }) {
+  *NotifyClientTermination({ group }, { renewals, clients, identity, popper, telemetry }) {
+    popper.abandon(({ clientId }) => clientId === identity.clientId);
+    telemetry.clientTerminated(identity.clientId);
     if (group?.name) renewals.removeGroup(groupOf(group));
     yield* clients.leave(identity);
     return {};

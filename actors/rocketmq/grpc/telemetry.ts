@@ -15,6 +15,7 @@ type Settings = NonNullable<GrpcRequest<'Telemetry'>['settings']>;
 
 export interface TelemetryStream {
   readonly caller: Caller;
+  readonly identity: { readonly clientId: string };
   isOpen(): boolean;
   write(command: GrpcResponse<'Telemetry'>): void;
 }
@@ -29,6 +30,8 @@ export class Telemetry {
   readonly #checkBacks = new CheckBacks();
   /** The latest stream of a producer. */
   #stream: TelemetryStream | undefined;
+  /** The stream that gets the checks of each topic. The streams of a connection may belong to different users. */
+  readonly #checked = new Map<string, { readonly topic: GrpcResource | undefined; readonly stream: TelemetryStream }>();
   /** By group. */
   readonly #waitsMs = new Map<string, number>();
 
@@ -65,19 +68,36 @@ export class Telemetry {
 
   /** gRPC producers have no group. As in RocketMQ, the topic's name serves as one. */
   answerChecks(topic: GrpcResource | undefined): void {
-    if (!this.#stream?.isOpen()) return;
-    const { caller } = this.#stream;
-    this.#checkBacks.start(caller, topicOf(topic), ({ message, transactionId }) =>
-      this.#stream?.write({
+    const stream = this.#stream;
+    if (!stream?.isOpen()) return;
+    const { caller } = stream;
+    const started = this.#checkBacks.start(caller, topicOf(topic), ({ message, transactionId }) =>
+      stream.write({
         check: {
           transactionId,
           message: toGrpc(topic, message, caller.session.tools.md5(message.body), { messageId: transactionId }),
         },
       }),
     );
+    if (started) this.#checked.set(topicOf(topic), { topic, stream });
   }
 
   streamClosed(): void {
-    if (!this.#stream?.isOpen()) this.#checkBacks.stopAll();
+    this.#retire((stream) => !stream.isOpen());
+  }
+
+  clientTerminated(clientId: string): void {
+    if (clientId !== '') this.#retire(({ identity }) => identity.clientId === clientId);
+  }
+
+  /** Ends the checks on these streams. The latest stream takes them over if its user has the right. */
+  #retire(matches: (stream: TelemetryStream) => boolean): void {
+    if (this.#stream !== undefined && matches(this.#stream)) this.#stream = undefined;
+    for (const [group, { topic, stream }] of [...this.#checked]) {
+      if (!matches(stream)) continue;
+      this.#checked.delete(group);
+      this.#checkBacks.stop(group);
+      this.answerChecks(topic);
+    }
   }
 }

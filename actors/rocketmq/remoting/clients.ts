@@ -52,7 +52,7 @@ export function* heartbeat(exchange: Exchange): Task<Outgoing> {
     const group = groupName(item.text('groupName'));
     if (group === INNER_PRODUCER) return;
     yield* peer.memberships.join(`producer:${group}`, member);
-    answerChecks(exchange, group);
+    if (peer.memberships.get(`producer:${group}`) !== undefined) answerChecks(exchange, group);
   }
   const joins = [
     ...data.objects('consumerDataSet').map(joinAsConsumer),
@@ -69,6 +69,7 @@ export function* unregister({ fields, peer }: Exchange): Task<Outgoing> {
     const name = fields.text(`${role}Group`, '');
     if (name === '') continue;
     if (role === 'producer') peer.checkBacks.stop(groupName(name));
+    else peer.popper.abandon(({ group }) => group === groupName(name));
     yield* peer.memberships.leave(`${role}:${groupName(name)}`);
   }
   return {};

@@ -18,7 +18,7 @@ import { bufferOf } from '../../../src/protocols/rocketmq/reader.ts';
 import type { PushHandler } from '../../connection/push-connection.ts';
 import type { Task } from '../../messaging/task.ts';
 import { Caller } from '../caller.ts';
-import type { AskClient, RegistryNotice } from '../contract.ts';
+import type { AskClient, RegistryNotice, Roster } from '../contract.ts';
 import type { Session } from '../session.ts';
 import { Rebalances } from './failover.ts';
 import { HANDLERS } from './handlers.ts';
@@ -97,7 +97,7 @@ export class RemotingConnection implements PushHandler {
   receive(given: Message, from: Address): boolean {
     const message = given as RegistryNotice | AskClient;
     const peer = this.#peer;
-    if (message.type === 'rosterPush') peer.push(message.frame);
+    if (message.type === 'rosterPush') this.#forward(message.frame, message.roster);
     else if (message.type === 'askClient') peer.answers.serve(message, from, askClient(peer, message.question));
     else if (message.type !== 'rosterChanged') this.#rebalances.observe(message);
     else if (message.roster.startsWith('consumer:')) this.#rebalances.membersChanged(message.roster);
@@ -122,6 +122,15 @@ export class RemotingConnection implements PushHandler {
 
   inspect(): object {
     return { user: this.user, groups: this.#peer.memberships.rosters };
+  }
+
+  /** A reply needs no right, but the requester's login may have been revoked since its request. */
+  #forward(frame: Uint8Array, roster: Roster | undefined): void {
+    if (roster?.startsWith('requester:')) {
+      const user = this.#peer.memberships.get(roster)?.member.user;
+      if (user === undefined || !this.#session.hasValidLogin(user)) return;
+    }
+    this.#peer.push(frame);
   }
 
   *#serve(command: Command): Task<Outgoing> {

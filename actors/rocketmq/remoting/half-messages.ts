@@ -25,8 +25,9 @@ export function* sendHalf(
   message: RocketMessage,
   record: AddressedMessage,
 ): Task<Outgoing> {
-  const { half, transactionId } = yield* prepare(exchange.caller, group, message, record);
+  // Before the wait, during which the producer may unregister.
   answerChecks(exchange, group);
+  const { half, transactionId } = yield* prepare(exchange.caller, group, message, record);
   const msgId = offsetMessageId(exchange.peer.storeHostHex, commitLogOffsetOf(half));
   return {
     fields: {

@@ -136,8 +136,9 @@ export class LogReader {
         throw new RocketmqError('forbidden', `no read right on the topic of offset ${physical}`);
       const queueId = topic.partitions.indexOf(log);
       const record = isWaiting ? undefined : (yield* this.read(topic, queueId, offset, 1))?.messages[0];
-      if (record?.offset === offset) return { topic, record };
       const waiting = isWaiting && mayWait ? yield* this.#readWaiting(topic, queueId, offset) : undefined;
+      caller.requireTopic('read', topic);
+      if (record?.offset === offset) return { topic, record };
       if (waiting !== undefined) return { topic, record: waiting };
     }
     throw new RocketmqError('notFound', `there is no message at offset ${physical}`);

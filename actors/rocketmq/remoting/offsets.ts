@@ -13,9 +13,9 @@ import {
 } from '../../../src/protocols/rocketmq/names.ts';
 import type { TopicIdPartition } from '../../../src/requests/topic-id-partition.ts';
 import type { Task } from '../../messaging/task.ts';
-import { type Caller, queueOf, queuesOf } from '../caller.ts';
+import { type Caller, queueOf, queuesOf, topicDeleted } from '../caller.ts';
 import { askRegistry } from '../memberships.ts';
-import { attempt } from '../outcomes.ts';
+import { allSettled, attempt } from '../outcomes.ts';
 import {
   type At,
   areYoung,
@@ -84,12 +84,25 @@ function* startOf(caller: Caller, group: string, topic: Topic, place: TopicIdPar
   return starts[place.partition]?.offset ?? null;
 }
 
-function* consumerOffset(exchange: Exchange, group: string): Task<number | null> {
-  const { fields, caller } = exchange;
-  const [place, topic] = yield* namedQueue(exchange, 'describe');
+function* offsetIn(
+  { fields, caller }: Exchange,
+  group: string,
+  topic: Topic,
+  place: TopicIdPartition,
+): Task<number | null> {
   const offset = (yield* caller.session.call({ call: 'committed', group, places: [place] })).parts[0]?.offset ?? -1;
   if (offset >= 0) return offset;
   return fields.flag('setZeroIfNotFound', true) ? yield* startOf(caller, group, topic, place) : null;
+}
+
+/** The client applies the offset to whichever topic has the name, so it must ask again if this one is deleted meanwhile. */
+function* consumerOffset(exchange: Exchange, group: string): Task<number | null> {
+  const [place, topic] = yield* namedQueue(exchange, 'describe');
+  const offset = yield* attempt(offsetIn(exchange, group, topic, place));
+  if (exchange.caller.isDeleted(topic))
+    throw new RocketmqError('unavailable', `topic ${topic.name} was deleted during the query`);
+  if (offset instanceof RocketmqError) throw offset;
+  return offset;
 }
 
 export function* queryConsumerOffset(exchange: Exchange): Task<Outgoing> {
@@ -170,11 +183,19 @@ export function* resetOffsets({ fields, caller }: Exchange): Task<Outgoing> {
     if (given >= 0) offset = given;
     else if (!fields.flag('isForce') && current !== undefined && current.offset >= 0)
       offset = Math.min(offset, current.offset);
-    if (current?.popped)
-      yield* caller.session.call({ call: 'resetQueue', queue: { name: group, ...place }, to: offset });
     after.push({ ...place, offset });
   }
-  yield* commit(caller, group, after);
+  caller.require('read', 'group', group);
+  caller.requireTopic('read', topic);
+  // All writes start in this turn, so a revoked right cannot leave the group partly reset.
+  const resets = after
+    .filter((position) => before.get(keyOf(position))?.popped)
+    .map(({ offset, ...place }) =>
+      caller.session.call({ call: 'resetQueue', queue: { name: group, ...place }, to: offset }),
+    );
+  for (const outcome of yield* allSettled<unknown>([...resets, commit(caller, group, after)]))
+    if (outcome instanceof RocketmqError) throw outcome;
+  if (caller.isDeleted(topic)) throw topicDeleted(topic);
   const body = offsetTableBody(after.map(({ partition, offset }) => [messageQueue(topic.name, partition), offset]));
   const header = { topic: wireName(topic.name), group: wireName(group), timestamp, isForce: true };
   yield* askRegistry(caller.session, {

@@ -27,7 +27,15 @@ import type { Task } from '../../messaging/task.ts';
 import { type Caller, DEFAULT_QUEUES } from '../caller.ts';
 import { FIRST_RETRY_LEVEL, groupConfig, retryDelaysOf } from '../configs.ts';
 import { askRegistry, checkClientId } from '../memberships.ts';
-import { type AddressedMessage, address, checkBodySize, delayAt, recall, sendResultOf } from '../sending.ts';
+import {
+  type AddressedMessage,
+  address,
+  checkBodySize,
+  delayAt,
+  recall,
+  requireWritePerm,
+  sendResultOf,
+} from '../sending.ts';
 import { sendHalf } from './half-messages.ts';
 import { type Exchange, memberOf, oneWayFrame, TO_CLIENT } from './peer.ts';
 import { replyTopicOf, TEMPLATE_QUEUES } from './topics.ts';
@@ -124,8 +132,11 @@ function* store(exchange: Exchange, topic: Topic, message: RocketMessage): Task<
   if (messages[0]?.properties.get('TRAN_MSG') === 'true')
     return yield* sendHalf(exchange, groupName(fields.text(names.group)), messages[0], first);
   const requester = message.properties.get('REPLY_TO_CLIENT');
-  if (requester !== undefined && group === null && (peer.clientId || requester) === requester)
+  if (requester !== undefined && group === null && (peer.clientId || requester) === requester) {
     yield* awaitReplies(exchange, requester);
+    caller.requireTopic('write', topic);
+    requireWritePerm(caller, topic);
+  }
   const results = (yield* caller.session.publish(records, caller.principal)).map((outcome) =>
     sendResultOf(topic, message, outcome),
   );
@@ -193,9 +204,8 @@ function* publishCopy(
   sourceRights: readonly Right[] = [],
 ): Task {
   const rights = [...sourceRights, ...onGroupTopic('write', group, name)];
-  caller.requireAll(rights);
   const delegation = content.deliverAt === undefined ? undefined : caller.delegation(rights);
-  const topic = yield* caller.ensureTopic(name, 1);
+  const topic = yield* caller.groupTopic(name, rights);
   succeeded(
     (yield* caller.session.publish(
       [{ ...content, delegation, topic: topic.id, partition: id(0) }],
@@ -204,7 +214,13 @@ function* publishCopy(
   );
 }
 
-function* deadLetter(caller: Caller, group: string, message: RocketMessage, reason: string): Task {
+function* deadLetter(
+  caller: Caller,
+  group: string,
+  message: RocketMessage,
+  reason: string,
+  sourceRights?: readonly Right[],
+): Task {
   const record = toRecord(message);
   const history = [
     textHeader(DEAD_LETTER.queue, group),
@@ -212,7 +228,13 @@ function* deadLetter(caller: Caller, group: string, message: RocketMessage, reas
     textHeader(DEAD_LETTER.reason, reason),
     textHeader(DEAD_LETTER.deliveries, message.reconsumeTimes),
   ];
-  yield* publishCopy(caller, group, deadLetterTopic(group), { ...record, headers: [...record.headers, ...history] });
+  yield* publishCopy(
+    caller,
+    group,
+    deadLetterTopic(group),
+    { ...record, headers: [...record.headers, ...history] },
+    sourceRights,
+  );
 }
 
 /** A consumer failed to process a message. Level 0 leaves the delay to the broker, and a negative one gives up. */
@@ -224,6 +246,7 @@ export function* sendBack({ fields, caller, peer }: Exchange): Task<Outgoing> {
   const retriesMax = asked < 0 ? groupConfig(caller, group).retryMaxTimes : asked;
   caller.require('read', 'group', group);
   const { topic, record } = yield* peer.reader.readPhysical(caller, physical);
+  const sourceRights = caller.rightsFor('read', 'topic', topic.name);
   const message = fromRecord(record);
   const { properties } = message;
   if (topic.name !== retryTopic(group)) properties.set('RETRY_TOPIC', wireName(topic.name));
@@ -232,7 +255,7 @@ export function* sendBack({ fields, caller, peer }: Exchange): Task<Outgoing> {
   message.reconsumeTimes++;
   caller.session.count(`back ${topic.id} ${group}`, 1, message.body.length);
   if (level < 0 || message.reconsumeTimes > retriesMax)
-    yield* deadLetter(caller, group, message, level < 0 ? 'rejected' : 'delivery-limit');
+    yield* deadLetter(caller, group, message, level < 0 ? 'rejected' : 'delivery-limit', sourceRights);
   else {
     properties.set('DELAY', String(level || FIRST_RETRY_LEVEL + message.reconsumeTimes - 1));
     const delayMs =
@@ -244,7 +267,7 @@ export function* sendBack({ fields, caller, peer }: Exchange): Task<Outgoing> {
       group,
       retryTopic(group),
       { ...toRecord(message), deliverAt: caller.now + delayMs },
-      caller.rightsFor('read', 'topic', topic.name),
+      sourceRights,
     );
   }
   return {};

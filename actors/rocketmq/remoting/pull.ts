@@ -63,25 +63,28 @@ export function* pull(exchange: Exchange): Task<Outgoing> {
   const { connection } = caller.session;
   const group = groupName(fields.text('consumerGroup'));
   const topic = yield* caller.topic(topicName(fields.text('topic')), 'read');
-  requireConsumable(caller, group, topic);
+  const check = (): void => requireConsumable(caller, group, topic);
+  check();
   const place = queueOf(topic, fields.int32('queueId'));
   const flags = fields.int32('sysFlag', 0);
-  const filter = yield* filterOf(exchange, group, topic);
   const waitMs = flags & PULL_FLAG.suspend ? Math.min(fields.long('suspendTimeoutMillis', 0), WAIT_MS_MAX) : 0;
   const deadline = connection.context.monotonic() + waitMs;
   const consumed = flags & PULL_FLAG.commit ? fields.long('commitOffset') : -1;
   if (consumed >= 0) run(commit(caller, group, [{ ...place, offset: consumed }]));
   const first = fields.long('queueOffset');
   for (let offset = first, reads = 1; ; reads++) {
-    const mayRead = yield* caller.session.awaitReadAllowed(group, deadline);
+    const mayRead = yield* caller.session.awaitReadAllowed(group, deadline, check);
     const page = offset < 0 ? null : yield* caller.session.throttled(peer.reader.read(topic, place.partition, offset));
+    // Skipped messages count as consumed, so a subscription from before the wait must not apply.
+    const filter = yield* filterOf(exchange, group, topic);
     if (page === null) {
       const range = { begin: yield* offsetAt(caller, place, 'begin'), end: yield* offsetAt(caller, place, 'end') };
+      check();
       return response(STATUS.offsetMoved, Math.max(range.begin, Math.min(offset, range.end)), range);
     }
-    requireConsumable(caller, group, topic);
+    if (mayRead && filter.matches.readsValue) yield* peer.reader.loadLayouts(page);
+    check();
     if (!mayRead) return response(STATUS.noMatch, offset, page);
-    if (filter.matches.readsValue) yield* peer.reader.loadLayouts(page);
     const { messages, bytes, next, scanned } = select(exchange, topic, page, filter);
     caller.session.delivered(topic.id, group, messages.length, bytes);
     if (messages.length > 0)
@@ -92,6 +95,7 @@ export function* pull(exchange: Exchange): Task<Outgoing> {
       return response(next > first ? STATUS.noMatch : STATUS.noNewMessage, next, page);
     offset = next;
     if (atEnd) yield* peer.reader.watch(topic, place.partition, offset, deadline);
+    check();
   }
 }
 

@@ -66,6 +66,7 @@ export function* queryMessages({ fields, caller, peer }: Exchange): Task<Outgoin
       query.countMax,
     );
   }
+  caller.requireTopic('read', topic);
   if (found.length === 0) throw new RocketmqError('notFound', 'no message has this key in this time range');
   const encoded = found.map((record) => {
     const message = fromRecord(record);

@@ -17,9 +17,16 @@ import type { AskClient, ClientAnswer, ClientAnswered, ClientQuestion } from '..
 import { askRegistry } from '../memberships.ts';
 import { type Exchange, type Peer, TO_CLIENT } from './peer.ts';
 
-function* relay({ session }: Caller, question: ClientQuestion): Task<Outgoing> {
+function requireRights(caller: Caller, question: ClientQuestion): void {
+  caller.require(question.kind === 'consume' || question.stacks ? 'read' : 'describe', 'group', question.group);
+  if (question.kind === 'consume') caller.requireTopic('read', question.topic);
+}
+
+function* relay(caller: Caller, question: ClientQuestion): Task<Outgoing> {
+  const { session } = caller;
   const { group, clientId } = question;
   const members = yield* askRegistry(session, { type: 'list', roster: `consumer:${group}` });
+  requireRights(caller, question);
   const connection = members.find((member) => member.clientId === clientId)?.connection;
   if (connection === undefined)
     throw new RocketmqError('offline', `the consumer ${quoteShort(clientId)} of group ${group} is not online`);
@@ -36,11 +43,14 @@ function* relay({ session }: Caller, question: ClientQuestion): Task<Outgoing> {
   return response.answer;
 }
 
-export function consumerStatus({ fields, caller }: Exchange): Task<Outgoing> {
+export function* consumerStatus({ fields, caller }: Exchange): Task<Outgoing> {
   const group = groupName(fields.text('consumerGroup'));
   const stacks = fields.flag('jstackEnable');
-  caller.require(stacks ? 'read' : 'describe', 'group', group);
-  return relay(caller, { kind: 'status', group, clientId: fields.text('clientId'), stacks });
+  const question = { kind: 'status', group, clientId: fields.text('clientId'), stacks } as const;
+  requireRights(caller, question);
+  const status = yield* relay(caller, question);
+  requireRights(caller, question);
+  return status;
 }
 
 /** Has a consumer process one stored message, and returns its result. The dashboard resends dead letters this way. */

@@ -14,6 +14,7 @@ export const REQUEST = {
   queryOffset: 14,
   commitOffset: 15,
   heartbeat: 34,
+  unregister: 35,
   sendBack: 36,
   endTransaction: 37,
   checkTransaction: 39,

@@ -1,6 +1,7 @@
 /**
  * POP consumers ack some messages and let others time out. Checks that a popped message stays invisible for its time,
- * that an accepted ack is final, and that every confirmed message is delivered until it is acked.
+ * that an accepted ack is final, that every confirmed message is delivered until it is acked, and that a consumer gets none
+ * after it has unregistered.
  */
 import { parseReceipt } from '../../../src/protocols/rocketmq/names.ts';
 import type { Task } from '../../../src/testing/simulation/cluster.ts';
@@ -24,8 +25,28 @@ export function* pop(run: Run): Task<Task> {
   /** The messages whose ack was accepted or may have been. */
   const finished = new Tally();
 
+  const request = { consumerGroup, topic, queueId: -1, maxMsgNums: 3, invisibleTime: INVISIBLE_MS, pollTime: 1_000 };
+
+  function* leaveWhilePopping(client: Client): Task {
+    let hasLeft = false;
+    function* poll(): Task {
+      const response = yield* client.request('pop', request);
+      if (response === null || !hasLeft) return;
+      run.check(response.code !== STATUS.ok, 'a consumer got a message after it had unregistered');
+      run.mark('rocketmq: pop of a departed consumer');
+    }
+    function* leave(): Task {
+      // This response shows that the pop has found its topic.
+      if (yield* client.attempt('queryOffset', { consumerGroup, topic, queueId: 0 }))
+        hasLeft = (yield* client.attempt('unregister', { consumerGroup })) !== null;
+    }
+    for (; !run.stopping; yield* run.cluster.sleep(500, 2_000)) {
+      hasLeft = false;
+      yield* run.all([poll(), leave()]);
+    }
+  }
+
   function* consume(client: Client): Task {
-    const request = { consumerGroup, topic, queueId: -1, maxMsgNums: 3, invisibleTime: INVISIBLE_MS, pollTime: 1_000 };
     for (;;) {
       for (const { body, properties } of messagesOf(yield* run.retry(() => client.attempt('pop', request)))) {
         const extraInfo = properties.get('POP_CK') ?? '';
@@ -44,6 +65,7 @@ export function* pop(run: Run): Task<Task> {
     const producer = new Client(run, 'pop producer');
     const confirmed: string[] = [];
     for (const number of [1, 2, 3]) run.cluster.spawn(consume(new Client(run, `popper-${number}`)));
+    run.cluster.spawn(leaveWhilePopping(new Client(run, 'departing popper')));
     for (let number = 1; !run.stopping; number++) {
       if (yield* producer.send(topic, `task-${number}`)) confirmed.push(`task-${number}`);
       yield* run.cluster.sleep(0, 400);

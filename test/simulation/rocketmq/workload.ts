@@ -35,6 +35,7 @@ export const rocketmq: ClusterWorkload = {
     'rocketmq: dead letter',
     'rocketmq: popped message',
     'rocketmq: message popped again',
+    'rocketmq: pop of a departed consumer',
     'rocketmq: ordered batch',
     'rocketmq: committed half message',
     'rocketmq: check-back',
