@@ -25,19 +25,19 @@ export function ask<T>(link: PushConnection, scope: string, command: object, don
   });
 }
 
-/** Like {@link ask} for a command that may be repeated, but waits out a failover. */
+/** Like {@link ask} for a command that may be repeated, but waits out a failover. Each attempt builds it anew. */
 export function askPatiently<T>(
   link: PushConnection,
   scope: string,
-  command: object,
+  command: () => object,
   done: (result: Result<T>) => void,
 ): void {
   const until = link.context.monotonic() + PATIENCE_MS;
   const answered = (result: Result<T>): void => {
     if (result.ok || !result.fault.retryable || link.context.monotonic() >= until) done(result);
-    else retryLater(link.context, () => ask(link, scope, command, answered));
+    else retryLater(link.context, () => ask(link, scope, command(), answered));
   };
-  ask(link, scope, command, answered);
+  ask(link, scope, command(), answered);
 }
 
 /** The connection must pass the response to its tracker. A failure loses the messages, which QoS 0 allows. */

@@ -12,7 +12,7 @@ import { quoteShort, utf8Bytes } from '../../src/model/text.ts';
 import { STRING_BYTES_MAX } from '../../src/protocols/mqtt/packets.ts';
 import { malformed, protocolError, REASON } from '../../src/protocols/mqtt/reasons.ts';
 import type { SubscribeCommand } from './contract.ts';
-import { authorizeName, authorizePublish, holderOf, rightsOn } from './rights.ts';
+import { authorizeFilter, authorizePublish, holderOf, rightsOn, rightsVersionOf } from './rights.ts';
 
 export interface Destination {
   /** The topic name after rewriting. */
@@ -60,6 +60,10 @@ export class ClientPolicy {
     return this.#security.allowance(this.principal);
   }
 
+  get rightsVersion(): number {
+    return rightsVersionOf(this.#security, this.principal);
+  }
+
   remap(mappings: readonly Mapping[]): void {
     this.#mappings = mappings;
     this.#last = null;
@@ -91,17 +95,17 @@ export class ClientPolicy {
   }
 
   destination(given: string): Result<Destination> {
-    if (this.#last === null || given !== this.#lastName || !(this.#isLastChecked || this.#hasSameRights())) {
+    if (
+      this.#last === null ||
+      given !== this.#lastName ||
+      !(this.#isLastChecked || this.#lastVersion === this.rightsVersion)
+    ) {
       this.#last = this.#resolve(given);
       this.#lastName = given;
       this.#lastVersion = this.#security.version;
     }
     this.#isLastChecked = true;
     return this.#last;
-  }
-
-  #hasSameRights(): boolean {
-    return this.#lastVersion === this.#security.version && this.#security.revoked(this.principal) === null;
   }
 
   #resolve(given: string): Result<Destination> {
@@ -147,18 +151,7 @@ export class ClientPolicy {
   #checked(filter: string, options: number): CheckedFilter {
     const parsed = parseFilter(filter);
     if (parsed === null || isTooDeep(parsed.filter)) return { filter: '', options, refusal: REASON.filterInvalid };
-    // Outside a mapped prefix, a filter can match the records of several topics. Each delivery is checked anyway.
-    const holder = holderOf(this.#mappings, parsed.filter);
-    const mapped = holder?.isMapped ? holder : undefined;
-    // A shared or exclusive subscriber takes messages from others, so it must be allowed to read all of them.
-    const denial = authorizeName(
-      this.#security,
-      this.principal,
-      'read',
-      parsed.filter,
-      mapped,
-      parsed.kind === 'plain',
-    );
+    const denial = authorizeFilter(this.#security, this.principal, parsed, this.#mappings);
     return { filter, options, refusal: denial === null ? 0 : REASON.notAuthorized };
   }
 }

@@ -48,6 +48,7 @@ import { credentialsOf, grantedExpiry, negotiate, type Terms } from './handshake
 import { type Entry, Pipeline, type PipelineOwner } from './pipeline.ts';
 import { Publisher } from './publisher.ts';
 import { type Passed, RetainedGate, type RetainedLoad } from './retained-gate.ts';
+import { authorizeConnect, authorizeWaiting } from './rights.ts';
 import { ScramLogin, type ScramStep } from './scram.ts';
 import { type LinkOwner, SessionLink } from './session-link.ts';
 
@@ -151,6 +152,8 @@ export class MqttConnection implements PushHandler, PipelineOwner, LinkOwner {
     switch (message.type) {
       case 'mqttPackets':
         if (!this.#session?.link.isCurrent(from)) return true;
+        // The packets may have waited for a commit. The end of the turn closes the connection.
+        if (this.#security.revoked(this.#session.policy.principal) !== null) return true;
         this.#flush();
         this.#link.send([message.packets]);
         this.#session.link.forwarded(message);
@@ -214,6 +217,15 @@ export class MqttConnection implements PushHandler, PipelineOwner, LinkOwner {
   }
 
   // ---- for the pipeline
+
+  get rightsVersion(): number {
+    return (this.#session as Session).policy.rightsVersion;
+  }
+
+  deny(name: string, { topic }: NewMessage): Fault | null {
+    const { principal } = (this.#session as Session).policy;
+    return authorizeWaiting(this.#security, principal, name, topic, this.#options.topic);
+  }
 
   publish(messages: readonly NewMessage[], receiver: PublishReceiver): void {
     this.#link.publish(messages, receiver);
@@ -339,14 +351,13 @@ export class MqttConnection implements PushHandler, PipelineOwner, LinkOwner {
       username,
       host: principal.address,
     });
-    const isAssigned = terms.connack.assignedClientId !== undefined;
-    const denial = isAssigned ? null : security.authorize(principal, 'read', { type: 'mqttClient', name: this.client });
-    const { will } = terms.command;
+    const command = { ...terms.command, principal, isIdChosen: terms.connack.assignedClientId === undefined };
+    const denial = authorizeConnect(security, command);
+    const { will } = command;
     const willName = will === null ? ok('') : policy.willName(will.topic);
     if (denial !== null) this.#refuse(denial);
     else if (!willName.ok) this.#refuse(willName.fault);
-    else
-      this.#attach(terms, policy, { ...terms.command, principal, will: will && { ...will, topic: willName.value } }, 1);
+    else this.#attach(terms, policy, { ...command, will: will && { ...will, topic: willName.value } }, 1);
   }
 
   #attach(terms: Terms, policy: ClientPolicy, command: ConnectCommand, attempt: number): void {

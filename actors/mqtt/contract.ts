@@ -28,6 +28,8 @@ export const OUTPUT_WINDOW_BYTES = 128 * 1024;
 export interface ConnectCommand {
   readonly op: 'connect';
   readonly clientId: string;
+  /** The client has chosen its id, and needs the right to it. Absent in earlier releases. */
+  readonly isIdChosen?: boolean;
   readonly principal: Principal;
   readonly version: Version;
   readonly cleanStart: boolean;
@@ -150,6 +152,11 @@ export interface Claimed {
 export interface ExactlyOnceStep {
   readonly packetId: number;
   readonly message: NewMessage | null;
+  /**
+   * A refused PUBLISH, without its message. The outcome is that of a PUBREL, so it tells whether the message was stored
+   * before. Only a coordinator of an earlier release also releases the id.
+   */
+  readonly isRefused?: boolean;
 }
 
 /** A reason code, or the fault of a failed publish. */
@@ -163,7 +170,13 @@ export type LinkCommand =
   /** Pipelined packets, which share a commit. */
   | { readonly op: 'changes'; readonly changes: SubscriptionChange[] }
   /** → an {@link ExactlyOnceOutcome} per step. */
-  | { readonly op: 'exactlyOnce'; readonly steps: readonly ExactlyOnceStep[]; readonly origin?: RecordOrigin }
+  | {
+      readonly op: 'exactlyOnce';
+      readonly steps: readonly ExactlyOnceStep[];
+      readonly origin?: RecordOrigin;
+      /** Of the connection's check of the messages. Absent in earlier releases. */
+      readonly rightsVersion?: number;
+    }
   /** Reports the client's acknowledgements, and returns `writtenBytes` to the output window. */
   | {
       readonly op: 'progress';

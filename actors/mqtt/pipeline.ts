@@ -5,9 +5,11 @@
  */
 
 import { assert } from '../../src/model/assert.ts';
+import type { Fault } from '../../src/model/faults.ts';
 import { KIB } from '../../src/model/limits.ts';
 import type { NewMessage, PublishOutcome } from '../../src/model/message.ts';
 import { filterMatches, parseFilter } from '../../src/model/mqtt/topics.ts';
+import { REASON } from '../../src/protocols/mqtt/reasons.ts';
 import type { PublishReceiver } from '../connection/push-publishes.ts';
 import type { ExactlyOnceOutcome, ExactlyOnceStep, LinkCommand, SubscriptionChange } from './contract.ts';
 import type { Passed, RetainedLoad } from './retained-gate.ts';
@@ -24,6 +26,9 @@ export interface Entry extends ExactlyOnceStep {
 }
 
 export interface PipelineOwner {
+  /** Messages that have waited while this changed are checked again with `deny`. */
+  readonly rightsVersion: number;
+  deny(name: string, message: NewMessage): Fault | null;
   publish(messages: readonly NewMessage[], receiver: PublishReceiver): void;
   relay(messages: readonly NewMessage[], followsLog: boolean, done: () => void): void;
   /** May call back at once. */
@@ -45,6 +50,9 @@ const PASSED_MAX = 200;
 
 const messageOf = ({ message }: Entry): NewMessage | null => message;
 
+const stepOf = ({ packetId, message, response }: Entry): ExactlyOnceStep =>
+  message === null && response === 'pubrec' ? { packetId, message, isRefused: true } : { packetId, message };
+
 function affects(change: SubscriptionChange, entries: readonly Entry[]): boolean {
   if (entries.length * change.filters.length > PASSED_MAX) return true;
   return change.filters.some((one) => {
@@ -60,7 +68,7 @@ class Stage implements PublishReceiver {
   bytes = 0;
   /** The messages with the retain flag: how many go through the log, and those that do not. */
   retained = 0;
-  relayedRetained: NewMessage[] | null = null;
+  relayedRetained: Entry[] | null = null;
   /** Messages that go through memory. */
   relayed = 0;
   /** How many of the two paths have not finished. */
@@ -69,8 +77,11 @@ class Stage implements PublishReceiver {
   claims: { readonly entry: Entry; readonly name: string }[] | null = null;
   state: 'waiting' | 'claiming' | 'claimed' | 'running' | 'done' = 'waiting';
   next: Stage | null = null;
+  /** Of the oldest check among its messages. */
+  rightsVersion: number;
 
-  constructor(work: Stage['work'], entries: Entry[]) {
+  constructor(work: Stage['work'], entries: Entry[], rightsVersion = 0) {
+    this.rightsVersion = rightsVersion;
     this.work = work;
     this.entries = entries;
   }
@@ -122,12 +133,12 @@ export class Pipeline {
   add(work: 'publish' | 'exactlyOnce', entry: Entry, packetBytes: number, retain = false, claim?: string): void {
     let stage = this.#last;
     if (stage?.work === work && stage.state === 'waiting' && stage.bytes < STAGE_BYTES_MAX) stage.entries.push(entry);
-    else stage = this.#append(new Stage(work, [entry]));
+    else stage = this.#append(new Stage(work, [entry], this.#owner.rightsVersion));
     if (entry.via !== undefined) stage.relayed++;
     if (retain && entry.via === undefined) stage.retained++;
     else if (retain) {
       stage.relayedRetained ??= [];
-      stage.relayedRetained.push(entry.message as NewMessage);
+      stage.relayedRetained.push(entry);
     }
     if (claim !== undefined) {
       stage.claims ??= [];
@@ -215,8 +226,7 @@ export class Pipeline {
 
   #startReady(): void {
     for (let stage = this.#first; stage !== null; stage = stage.next) {
-      if (stage.state === 'waiting' && (stage.retained > 0 || stage.relayedRetained !== null))
-        this.#claim(stage, stage.claims ?? []);
+      if (stage.state === 'waiting' && (stage.retained > 0 || stage.relayedRetained !== null)) this.#claim(stage);
       if (stage.state === 'claiming') return;
       const isReady = stage.state === 'waiting' || stage.state === 'claimed';
       if (stage.work !== 'publish') {
@@ -229,13 +239,32 @@ export class Pipeline {
     }
   }
 
-  #claim(stage: Stage, claims: NonNullable<Stage['claims']>): void {
+  /** Refuses the messages whose right was revoked while they waited. */
+  #recheck(stage: Stage): void {
+    const { rightsVersion } = this.#owner;
+    if (rightsVersion === stage.rightsVersion) return;
+    stage.rightsVersion = rightsVersion;
+    for (const entry of stage.entries) {
+      const denial = entry.message && this.#owner.deny(entry.name as string, entry.message);
+      if (denial === null) continue;
+      if (entry.via !== undefined) stage.relayed--;
+      entry.message = null;
+      entry.outcome = denial;
+    }
+  }
+
+  #claim(stage: Stage): void {
+    this.#recheck(stage);
+    const claims = stage.claims?.filter(({ entry }) => entry.message !== null) ?? [];
     stage.state = 'claiming';
     this.#owner.passRetained(
       {
         stored: stage.retained,
         claims: claims.map(({ entry, name }) => [name, entry.message?.deliverAt ?? 0]),
-        relayed: stage.relayedRetained ?? [],
+        relayed: () => {
+          this.#recheck(stage);
+          return stage.relayedRetained?.flatMap(({ message }) => message ?? []) ?? [];
+        },
       },
       (refusals) => {
         for (const [index, { entry }] of claims.entries()) {
@@ -250,6 +279,7 @@ export class Pipeline {
   }
 
   #publish(stage: Stage): void {
+    this.#recheck(stage);
     stage.state = 'running';
     stage.open = 1;
     if (stage.relayed > 0) this.#relay(stage);
@@ -265,8 +295,8 @@ export class Pipeline {
     const others: Entry[] = [];
     let followsLog = false;
     for (const entry of stage.entries) {
-      if (entry.via === undefined) others.push(entry);
-      else messages.push(entry.message as NewMessage);
+      if (entry.via === undefined || entry.message === null) others.push(entry);
+      else messages.push(entry.message);
       followsLog ||= entry.via === 'relayAfterLog';
     }
     stage.entries = others;
@@ -276,16 +306,18 @@ export class Pipeline {
 
   #command(stage: Stage, work: 'exactlyOnce' | LinkCommand): void {
     stage.state = 'running';
-    // A PUBLISH whose claim was refused has its outcome already.
-    const open = stage.entries.filter(({ message, response }) => message !== null || response === 'pubcomp');
-    const steps = open.map(({ packetId, message }) => ({ packetId, message }));
-    this.#owner.command(work === 'exactlyOnce' ? { op: work, steps } : work, (result) => {
+    this.#recheck(stage);
+    const { entries, rightsVersion } = stage;
+    const steps = entries.map(stepOf);
+    this.#owner.command(work === 'exactlyOnce' ? { op: work, steps, rightsVersion } : work, (result) => {
       if (result === undefined) {
         stage.entries = [];
         if (work === 'exactlyOnce' || work.op === 'handover') this.abort();
       } else
-        for (const [index, entry] of open.entries())
-          entry.outcome = (result as ExactlyOnceOutcome[])[index] as ExactlyOnceOutcome;
+        for (const [index, entry] of entries.entries()) {
+          const outcome = (result as ExactlyOnceOutcome[])[index] as ExactlyOnceOutcome;
+          if (!steps[index]?.isRefused || outcome === REASON.success) entry.outcome = outcome;
+        }
       stage.state = 'done';
     });
   }

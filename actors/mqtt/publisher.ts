@@ -84,12 +84,13 @@ export class Publisher {
     let outcome: Entry['outcome'] = REASON.success;
     let via: Entry['via'];
     if (hasInvalidPayload(packet)) outcome = REASON.payloadFormatInvalid;
-    else if (!destination.ok) outcome = destination.fault;
+    else if (!destination.ok) outcome = qos === 2 && this.#unreleased?.has(packetId) ? outcome : destination.fault;
     else if (qos < 2 || this.#reserve(packetId)) {
       via = this.#choosePath(packet, destination.value, now);
       message = this.#record(packet, destination.value, via !== undefined, now);
     }
-    const work = qos === 2 && message !== null ? this.#qos2Work : 'publish';
+    // A denied message may be the duplicate of one that an earlier connection has stored [MQTT-4.3.3-10].
+    const work = qos === 2 && (message !== null || typeof outcome !== 'number') ? this.#qos2Work : 'publish';
     const entry = {
       response: RESPONSES[qos],
       packetId,

@@ -20,8 +20,8 @@ export interface RetainedLoad {
   /** How many go through the log, and those of them that need room in the user's share. */
   readonly stored: number;
   readonly claims: ClaimCommand['claims'];
-  /** Those that go through memory. The store gets them first, so that no new subscriber misses one. */
-  readonly relayed: readonly NewMessage[];
+  /** Those that go through memory and are still allowed. The store gets them first, so that no new subscriber misses one. */
+  readonly relayed: () => readonly NewMessage[];
 }
 
 /** Gets the refusals in the order of the claims. A missing one means that the claim was granted. */
@@ -47,19 +47,19 @@ export class RetainedGate {
         askPatiently(
           link,
           RETAINED_SCOPE,
-          { op: 'retained', filters: [], allowance, claims } satisfies ClaimCommand,
+          (): ClaimCommand => ({ op: 'retained', filters: [], allowance, claims }),
           (result: Result<Claimed>) => done(result.ok ? (result.value.refusals ?? []) : claims.map(() => result.fault)),
         );
     };
     const before = this.#published;
     this.#published += stored;
-    if (relayed.length > 0)
+    if (relayed().length > 0)
       askPatiently(
         link,
         RETAINED_SCOPE,
-        { op: 'retain', allowance, messages: relayed } satisfies RetainCommand,
+        (): RetainCommand => ({ op: 'retain', allowance, messages: relayed() }),
         (result) => {
-          if (!result.ok) link.context.count('mqtt_retained_refused', relayed.length);
+          if (!result.ok) link.context.count('mqtt_retained_refused', relayed().length);
           claim();
         },
       );

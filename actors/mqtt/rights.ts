@@ -2,8 +2,10 @@
 import { denyIndirect, denyMapping, onTopic } from '../../src/access/indirect.ts';
 import type { Principal, Right, Security } from '../../src/model/access.ts';
 import { type Fault, fault } from '../../src/model/faults.ts';
+import type { TopicId } from '../../src/model/ids.ts';
 import { type Mapping, mappingOf } from '../../src/model/mqtt/mapping.ts';
-import { isReadOnlyName } from '../../src/model/mqtt/topics.ts';
+import { isReadOnlyName, type ParsedFilter } from '../../src/model/mqtt/topics.ts';
+import type { ConnectCommand } from './contract.ts';
 
 /** A topic that holds a message. A mapped one needs an allow rule, and the broker's own do not. */
 export interface Holder {
@@ -50,3 +52,44 @@ export function authorizePublish(
   if (isReadOnlyName(name)) return fault('ACCESS_DENIED', '$SYS is read-only');
   return authorizeName(security, principal, 'write', name, holderOf(mappings, name));
 }
+
+/**
+ * Checks a message again that has waited since its topic was chosen. If that topic is gone, storing it fails anyway.
+ * @param ownTopic the name of the broker's own topic.
+ */
+export function authorizeWaiting(
+  security: Security,
+  principal: Principal,
+  name: string,
+  topic: TopicId,
+  ownTopic: string,
+): Fault | null {
+  const topicName = security.topic(topic)?.name;
+  const holder = topicName === undefined ? undefined : { topicName, isMapped: topicName !== ownTopic };
+  return authorizeName(security, principal, 'write', name, holder);
+}
+
+export function authorizeFilter(
+  security: Security,
+  principal: Principal,
+  { kind, filter }: ParsedFilter,
+  mappings: readonly Mapping[],
+): Fault | null {
+  // Outside a mapped prefix, a filter can match the records of several topics. Each delivery is checked anyway.
+  const holder = holderOf(mappings, filter);
+  // A shared or exclusive subscriber takes messages from others, so it must be allowed to read all of them.
+  return authorizeName(security, principal, 'read', filter, holder?.isMapped ? holder : undefined, kind === 'plain');
+}
+
+export function authorizeConnect(
+  security: Security,
+  { principal, clientId, isIdChosen }: ConnectCommand,
+): Fault | null {
+  return isIdChosen
+    ? security.authorize(principal, 'read', { type: 'mqttClient', name: clientId })
+    : security.revoked(principal);
+}
+
+/** A check stays valid, on any node, while this value is the same. It equals no value once the login is revoked. */
+export const rightsVersionOf = (security: Security, principal: Principal): number =>
+  security.revoked(principal) === null ? security.version : Number.NaN;

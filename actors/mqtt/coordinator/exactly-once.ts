@@ -4,27 +4,34 @@
  * could be taken for a duplicate.
  */
 
-import { failed, ok, type Result } from '../../../src/model/faults.ts';
+import { type Fault, failed, ok, type Result } from '../../../src/model/faults.ts';
 import type { NewMessage } from '../../../src/model/message.ts';
 import { REASON } from '../../../src/protocols/mqtt/reasons.ts';
 import { mqttOrigin } from '../../plugins/origin.ts';
-import type { ExtensionHost } from '../../queue-coordinator/extension.ts';
 import type { ExactlyOnceOutcome, ExactlyOnceStep, LinkCommand } from '../contract.ts';
-import type { Respond } from './environment.ts';
-import type { Session, SessionStore } from './session.ts';
+import { authorizeWaiting, rightsVersionOf } from '../rights.ts';
+import type { Environment, Respond } from './environment.ts';
+import type { Link, Session, SessionStore } from './session.ts';
+import type { Sources } from './sources.ts';
 
 const MOVE_RETRY_MS = 20;
 /** While queue memory is full, a session may not hold more ids than this. */
 const IDS_MAX_WHEN_FULL = 100;
 
 export function receiveExactlyOnce(
-  host: ExtensionHost,
+  { host, security, options }: Environment,
+  sources: Sources,
   store: SessionStore,
   session: Session,
-  { steps, origin = mqttOrigin(session.client, session.user) }: Extract<LinkCommand, { op: 'exactlyOnce' }>,
+  {
+    steps,
+    rightsVersion,
+    origin = mqttOrigin(session.client, session.user),
+  }: Extract<LinkCommand, { op: 'exactlyOnce' }>,
   respond: Respond<ExactlyOnceOutcome[]>,
 ): void {
   const { link } = session;
+  const { principal } = (link as Link).outbox;
   const outcomes: ExactlyOnceOutcome[] = [];
   const intercepted = new Map<NewMessage, Result<NewMessage>>();
   let open = 1;
@@ -45,11 +52,21 @@ export function receiveExactlyOnce(
     return REASON.success;
   };
 
+  const deny = ({ topic, key }: NewMessage): Fault | null => {
+    const name = sources.nameOf(sources.prefixOf(topic) ?? 0, key)?.text ?? '';
+    return authorizeWaiting(security, principal, name, topic, options.topic);
+  };
+
   /** Returns null if the step must wait. */
-  const perform = ({ packetId, message }: ExactlyOnceStep): ExactlyOnceOutcome | null => {
+  const perform = (
+    { packetId, message, isRefused }: ExactlyOnceStep,
+    isChecked: boolean,
+  ): ExactlyOnceOutcome | null => {
     const isKnown = session.received?.has(packetId) === true;
-    if (message === null && isKnown) store.change(session, { type: 'released', packetIds: [packetId] });
+    if (message === null && isKnown && !isRefused) store.change(session, { type: 'released', packetIds: [packetId] });
     if (message === null || isKnown) return isKnown ? REASON.success : REASON.packetIdNotFound;
+    const denial = isChecked ? null : deny(message);
+    if (denial !== null) return denial;
     if (host.full && (session.received?.size ?? 0) >= IDS_MAX_WHEN_FULL)
       return failed('QUEUE_FULL', 'no memory is left for QoS 2 packet identifiers').fault;
     if (message.deliverAt !== undefined) return schedule(packetId, message, outcomes.length);
@@ -64,8 +81,9 @@ export function receiveExactlyOnce(
 
   const proceed = (): void => {
     if (session.link !== link) return void respond(failed('UNAVAILABLE', 'the connection has lost its session'));
+    const isChecked = rightsVersion === rightsVersionOf(security, principal);
     for (const step of steps.slice(outcomes.length)) {
-      const outcome = perform(step);
+      const outcome = perform(step, isChecked);
       if (outcome === null) return void host.after(MOVE_RETRY_MS, proceed);
       outcomes.push(outcome);
     }

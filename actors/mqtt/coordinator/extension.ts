@@ -259,7 +259,8 @@ export class MqttExtension implements QueueExtension<MqttRecord, Command> {
     else if (command.op === 'changes') this.#subscriptions.change(session, session.link, command.changes, respond);
     else if (command.op === 'subscribe' || command.op === 'unsubscribe')
       this.#subscriptions.change(session, session.link, [command], respond);
-    else if (command.op === 'exactlyOnce') receiveExactlyOnce(host, this.#store, session, command, respond);
+    else if (command.op === 'exactlyOnce')
+      receiveExactlyOnce(this.#environment, this.#sources, this.#store, session, command, respond);
     else if (command.op === 'progress') {
       if (command.denied) this.#presence.dropped(session, 'publish_denied', command.denied.topic, command.denied.count);
       session.link.outbox.progress(command.acks, command.writtenBytes);

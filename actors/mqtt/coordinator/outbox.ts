@@ -22,7 +22,7 @@ import { LatencyProbe } from './latency-probe.ts';
 
 export interface Outgoing {
   readonly topic: string;
-  /** The topic that holds the record of a shared subscription, or would have held a relayed message. */
+  /** The topic that holds the record, or would have held a relayed message. */
   readonly source?: TopicId | undefined;
   readonly payload: Uint8Array;
   readonly headers: readonly RecordHeader[];
@@ -40,6 +40,8 @@ export interface Feed {
   finished(position: number): void;
   /** Called after each step. Passes on what has finished, and asks for more if the outbox has room. */
   advance(): void;
+  /** The rules have changed. Withdraws the waiting messages that the client may no longer read. */
+  recheck(): void;
   close(): void;
 }
 
@@ -71,6 +73,8 @@ export class Outbox {
   #aliases: Map<string, number> | null = null;
   /** Messages that wait for the Receive Maximum. */
   #waiting: { readonly feed: Feed; readonly message: Outgoing }[] = [];
+  /** Of the oldest check among the waiting messages. */
+  #rightsVersion = 0;
   readonly #borrowed = new BorrowedIds();
   /** The packet ids, by position, of the previous connection's messages that are not resent yet. */
   #toResend: Map<number, number> | null = null;
@@ -156,13 +160,36 @@ export class Outbox {
   /** Call {@link Outbox.flush} after a run of messages. */
   offer(feed: Feed, message: Outgoing, now: number): void {
     if (this.#waiting.length === 0 && (message.qos === 0 || this.quota > 0)) this.#send(feed, message, now);
-    else this.#waiting.push({ feed, message: detached(message) });
+    else if (this.#waiting.push({ feed, message: detached(message) }) === 1)
+      this.#rightsVersion = this.#environment.security.version;
+  }
+
+  /** Takes back messages of a feed that wait for the Receive Maximum. */
+  withdraw(from: Feed, matches: (message: Outgoing) => boolean = () => true): Outgoing[] {
+    const withdrawn = new Set(this.#waiting.filter(({ feed, message }) => feed === from && matches(message)));
+    this.#waiting = this.#waiting.filter((entry) => !withdrawn.has(entry));
+    return [...withdrawn].map(({ message }) => message);
+  }
+
+  /** Closes the connection if its login is revoked. The session's messages then wait for the next login. */
+  closeIfRevoked(): boolean {
+    const revoked = this.#environment.security.revoked(this.principal);
+    if (revoked !== null) this.push({ type: 'mqttClose', reason: REASON.notAuthorized, text: revoked.message });
+    return revoked !== null;
   }
 
   progress(acks: readonly number[], writtenBytes: number): void {
     const { now } = this.#environment;
     this.#windowBytes += writtenBytes;
     for (const ack of acks) this.#acknowledged(ack & ~PACKET_ID_MAX, ack & PACKET_ID_MAX, now);
+    if (this.#waiting.length > 0 && !this.closeIfRevoked()) this.#sendWaiting(now);
+    this.flush();
+  }
+
+  #sendWaiting(now: number): void {
+    const { version } = this.#environment.security;
+    if (version !== this.#rightsVersion) for (const feed of this.feeds) feed.recheck();
+    this.#rightsVersion = version;
     let sent = 0;
     for (const { feed, message } of this.#waiting) {
       if (message.qos > 0 && this.quota <= 0) break;
@@ -170,7 +197,6 @@ export class Outbox {
       sent++;
     }
     if (sent > 0) this.#waiting = this.#waiting.slice(sent);
-    this.flush();
   }
 
   /** The session's queue is empty, so any message that is still to be resent has expired or was deleted. */

@@ -77,13 +77,14 @@ export class SessionFeed implements Feed, Consumer {
     return true;
   }
 
+  isDenied({ topic, source, headers }: Outgoing): boolean {
+    return !this.mayRead(topic, source, headers);
+  }
+
   deliver(messages: Delivery[]): void {
-    const { now, security } = this.#environment;
-    // The messages of an expired login wait for the next one.
-    const revoked = security.revoked(this.#outbox.principal);
-    if (revoked !== null) {
+    const { now } = this.#environment;
+    if (this.#outbox.closeIfRevoked()) {
       this.#queue?.unsubscribe(this);
-      this.#outbox.push({ type: 'mqttClose', reason: REASON.notAuthorized, text: revoked.message });
       return;
     }
     this.#taken += messages.length;
@@ -108,8 +109,7 @@ export class SessionFeed implements Feed, Consumer {
 
   /** Sends a message that is in no log, behind everything that waits. Call {@link Outbox.flush} afterwards. */
   sendVolatile(message: Outgoing, now: number, isPromised = false): void {
-    if (!this.mayRead(message.topic, message.source, message.headers))
-      this.#environment.host.context.count('mqtt_messages_skipped', 1);
+    if (this.isDenied(message)) this.#environment.host.context.count('mqtt_messages_skipped', 1);
     else if (this.#isClear) this.#outbox.offer(this, message, now);
     else {
       this.#volatile ??= new VolatileQueue(this.#environment, this.#outbox.principal);
@@ -155,6 +155,10 @@ export class SessionFeed implements Feed, Consumer {
     if (wasBlocked && this.credit.bytes > 0) this.#queue?.wake();
   }
 
+  recheck(): void {
+    for (const { position } of this.#outbox.withdraw(this, (message) => this.isDenied(message))) this.#skip(position);
+  }
+
   close(): void {
     this.#queue?.unsubscribe(this);
     this.#queue?.release(this.owner);
@@ -173,10 +177,16 @@ export class SessionFeed implements Feed, Consumer {
       const ahead = this.#queue?.ready ? Math.max(0, next.after - this.#taken) : 0;
       if (ahead > 0 || this.#outbox.room === 0) return ahead;
       const message = volatile.shift();
-      if (this.mayRead(message.topic, message.source, message.headers)) this.#outbox.offer(this, message, now);
+      if (!this.isDenied(message)) this.#outbox.offer(this, message, now);
     }
     this.#volatile = null;
     return Number.POSITIVE_INFINITY;
+  }
+
+  #skip(position: number): void {
+    this.#environment.host.context.count('mqtt_messages_skipped', 1);
+    this.#session.skipped();
+    this.finished(position);
   }
 
   #offer(
@@ -187,16 +197,24 @@ export class SessionFeed implements Feed, Consumer {
     now: number,
   ): void {
     if (name === null || !this.mayRead(name.text, topic, headers)) {
-      this.#environment.host.context.count('mqtt_messages_skipped', 1);
-      this.#session.skipped();
-      this.finished(position);
+      this.#skip(position);
       return;
     }
     const ids = tagHasSeveralIds(tag) ? this.#session.idsOf(name) : tagId(tag) === 0 ? NO_IDS : [tagId(tag)];
     const payload = value ?? NO_PAYLOAD;
     this.#outbox.offer(
       this,
-      { topic: name.text, payload, headers, qos: tagQos(tag), retain: tagRetain(tag), ids, timestamp, position },
+      {
+        topic: name.text,
+        source: topic,
+        payload,
+        headers,
+        qos: tagQos(tag),
+        retain: tagRetain(tag),
+        ids,
+        timestamp,
+        position,
+      },
       now,
     );
   }

@@ -49,10 +49,8 @@ export class SharedFeed implements Feed {
   advance(): void {
     const { group } = this;
     const { quota, room, isResending } = this.#link.outbox;
-    if (this.#finished.length > 0)
-      this.#ask({ op: 'ack', group, owner: this.#owner, positions: this.#finished.splice(0) });
-    // Deliveries that started before an UNSUBSCRIBE are completed [MQTT-3.10.4-3].
-    if (this.#subscription === undefined && this.#unfinished === 0) this.close();
+    this.#acknowledge();
+    if (this.#subscription === undefined) this.#unsubscribed();
     if (this.#subscription === undefined || this.#isPolling || isResending || quota <= 0 || room === 0) return;
     this.#isPolling = true;
     const { user, address } = this.#link.outbox.principal;
@@ -63,11 +61,32 @@ export class SharedFeed implements Feed {
     });
   }
 
+  recheck(): void {
+    const { outbox, feed } = this.#link;
+    const denied = outbox.withdraw(this, (message) => feed.isDenied(message));
+    if (denied.length > 0) this.#restart(DENIED_RETRY_MS);
+    this.#giveBack(denied);
+  }
+
   close(): void {
     const { outbox } = this.#link;
     this.#isClosed = true;
     outbox.feeds = outbox.feeds.filter((feed) => feed !== this);
+    this.#acknowledge();
     this.#ask({ op: 'release', group: this.group, owner: this.#owner });
+    this.#giveBack(outbox.withdraw(this));
+  }
+
+  #acknowledge(): void {
+    if (this.#finished.length > 0)
+      this.#ask({ op: 'ack', group: this.group, owner: this.#owner, positions: this.#finished.splice(0) });
+  }
+
+  /** Deliveries that have started are completed [MQTT-3.10.4-3], and the others go to the remaining members. */
+  #unsubscribed(): void {
+    const unsent = this.#link.outbox.withdraw(this);
+    if (unsent.length > 0 || this.#unfinished === 0) this.close();
+    this.#giveBack(unsent);
   }
 
   get #subscription(): Subscription | undefined {
@@ -78,11 +97,20 @@ export class SharedFeed implements Feed {
     const subscription = this.#subscription;
     if (!this.#isClosed) {
       if (subscription === undefined) this.#restart(RETRY_MS);
-      else if (messages.every(({ topic, source, headers }) => this.#link.feed.mayRead(topic, source, headers))) {
+      else if (!messages.some((message) => this.#link.feed.isDenied(message))) {
         this.#deliver(messages, subscription);
         return;
-      } else this.#restart(DENIED_RETRY_MS);
+      } else {
+        this.#restart(DENIED_RETRY_MS);
+        // Ends the step, within which the session's feed remembers an allowed name.
+        this.#link.outbox.flush();
+      }
     }
+    this.#giveBack(messages);
+  }
+
+  /** Call after {@link SharedFeed.close}, which returns only the messages that have a lease. */
+  #giveBack(messages: readonly Outgoing[]): void {
     const unleased = messages.filter(({ position }) => position < 0).map(detached);
     if (unleased.length > 0) this.#ask({ op: 'return', group: this.group, messages: unleased });
   }

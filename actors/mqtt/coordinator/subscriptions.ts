@@ -18,6 +18,7 @@ import { qosOf } from '../../../src/protocols/mqtt/records.ts';
 import { NO_IDS } from '../../../src/routing/matcher.ts';
 import { type Subscriber, SubscriptionTable } from '../../../src/routing/subscription-table.ts';
 import type { SubscribeCommand, SubscriptionChange, UnsubscribeCommand } from '../contract.ts';
+import { authorizeFilter } from '../rights.ts';
 import { type Environment, gather, RETAINED_COORDINATOR, type Respond, refusal } from './environment.ts';
 import { type GroupCommand, SHARED_QOS_MAX } from './groups.ts';
 import { detached, type Outgoing, volatileOf } from './outbox.ts';
@@ -200,9 +201,11 @@ export class Subscriptions {
     return commands.flatMap(({ filters, subscriptionId: id }) =>
       filters.map(({ filter: text, options, refusal: refused }) => {
         const { kind, prefix, filter } = parseFilter(text) ?? { kind: 'plain', prefix: '', filter: '' };
-        const isNew =
-          !added.has(text) &&
-          !(kind === 'plain' ? this.#store.matcher.table.has(session, filter) : session.groups?.has(text));
+        // An exclusive subscription that was interrupted has its group, but not its filter.
+        const exists =
+          (kind === 'shared' || this.#store.matcher.table.has(session, filter)) &&
+          (kind === 'plain' || session.groups?.has(text));
+        const isNew = !added.has(text) && !exists;
         const granted = Math.min(options & OPTION.qos, kind === 'shared' ? SHARED_QOS_MAX : 2);
         const reason = refused || (isNew && added.size >= room ? REASON.quotaExceeded : granted);
         if (isNew && !isFailure(reason)) added.add(text);
@@ -222,11 +225,24 @@ export class Subscriptions {
     });
   }
 
-  #refuse(session: Session, item: Item): void {
+  /** The connection has checked the filters, but the command may have waited there and here. */
+  #refuseDenied({ session, link, items }: Attempt): void {
+    const { security } = this.#environment;
+    for (const item of items)
+      if (!isFailure(item.reason) && authorizeFilter(security, link.outbox.principal, item, this.#sources.mappings))
+        this.#refuse(session, item, REASON.notAuthorized);
+  }
+
+  #refuse(session: Session, item: Item, reason: number = REASON.quotaExceeded): void {
     const group = item.prefix + item.filter;
-    item.reason = REASON.quotaExceeded;
-    if (item.isNew && session.groups?.has(group))
-      this.#store.change(session, { type: 'groupUnsubscribed', filter: group });
+    item.reason = reason;
+    if (!item.isNew || !session.groups?.has(group)) return;
+    this.#store.change(session, { type: 'groupUnsubscribed', filter: group });
+    this.#environment.ask(coordinatorOfScope(group), {
+      op: 'leave',
+      group,
+      client: session.client,
+    } satisfies GroupCommand);
   }
 
   #queryRetained(attempt: Attempt, failure: Fault | null): void {
@@ -252,6 +268,7 @@ export class Subscriptions {
       done(failure ?? DISCONNECTED);
       return;
     }
+    this.#refuseDenied(attempt);
     const runs = this.#fitting(attempt, retained);
     this.#store.subscribe(session, items.filter(isOwn));
     for (const { kind, prefix, filter, reason } of items)

@@ -174,7 +174,8 @@ export class Wills {
     const { message, runAs } = will;
     const { mappings } = this.#sources;
     const mapping = mappingOf(mappings, message.topic);
-    const denial = authorizePublish(security, runAs, message.topic, mappings);
+    const deny = (): Fault | null => authorizePublish(security, runAs, message.topic, mappings);
+    const denial = deny();
     if (denial !== null) {
       noteRefusal(host.context, 'will', message.topic, denial);
       host.context.count('mqtt_denied_dropped', 1);
@@ -197,8 +198,11 @@ export class Wills {
       [record],
       ([result]) => {
         isWaiting = false;
-        if (result && this.#byId.get(will.id) === will)
-          this.#settle(will, result.ok ? host.move(result.value) : result.fault);
+        if (!result || this.#byId.get(will.id) !== will) return;
+        // The topic or the right may have gone while a plugin had the will.
+        if (mappingOf(this.#sources.mappings, message.topic)?.topic !== mapping.topic || deny() !== null)
+          this.#publish(will);
+        else this.#settle(will, result.ok ? host.move(result.value) : result.fault);
       },
       mqttOrigin(will.client, runAs?.user, runAs?.address),
     );

@@ -9,6 +9,8 @@ import type { NewMessage } from '../../../src/model/message.ts';
 function run(packets: readonly string[]): string[] {
   const work: string[] = [];
   const pipeline = new Pipeline({
+    rightsVersion: 0,
+    deny: () => null,
     publish(messages, receiver) {
       work.push(`${messages.length} messages`);
       receiver.published(messages.map(() => ({ handle: '' })));
@@ -45,7 +47,12 @@ test('retained messages wait for the store once a window of them is unconfirmed'
   const gate = new RetainedGate();
   let passed = 0;
   const publish = (): void =>
-    gate.pass(link as unknown as PushConnection, undefined, { stored: 1_000, claims: [], relayed: [] }, () => passed++);
+    gate.pass(
+      link as unknown as PushConnection,
+      undefined,
+      { stored: 1_000, claims: [], relayed: () => [] },
+      () => passed++,
+    );
   for (let stage = 0; stage < 3; stage++) publish();
   t.deepEqual([passed, answers.length], [2, 1]);
   answers[0]?.({ call: 'queueCommand', result: {} });

@@ -27,6 +27,8 @@ function connect(unsettled: readonly TopicId[] = []) {
   const responses: string[] = [];
   const running: ((failure?: Fault) => void)[] = [];
   const pipeline: Pipeline = new Pipeline({
+    rightsVersion: 0,
+    deny: () => null,
     publish(messages, receiver) {
       started.push(messages.map(({ value, partition }) => `${value}@${partition ?? 'key'}`).join(' '));
       const stored = { partition: id(0), offset: id(0) } as never;
