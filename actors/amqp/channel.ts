@@ -484,8 +484,12 @@ export class Channel implements PublishingChannel {
       resumeAt: null,
     };
     const start = (): void =>
-      this.#call(given, command, ({ startsAt = null, ackTimeoutMs }, link) => {
-        this.#consumers.set(command.consumer, { command: { ...command, resumeAt: startsAt }, link, ackTimeoutMs });
+      this.#call(given, command, ({ startsAt = null, queueId, ackTimeoutMs }, link) => {
+        this.#consumers.set(command.consumer, {
+          command: { ...command, resumeAt: startsAt, queueId },
+          link,
+          ackTimeoutMs,
+        });
         this.#consumerBytes += CONSUMER_BYTES + given.args.length;
         this.#reply(given, { name: 'basic.consume-ok', consumerTag });
       });

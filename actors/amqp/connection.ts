@@ -73,6 +73,7 @@ export class AmqpConnection implements PushHandler, ChannelOwner, LinkOwner {
   #chargedBytes = 0;
   #isOverBudget = false;
   #vhostSeenAt = -1;
+  #isVhostDeleted = false;
   traits = traitsOf(EMPTY);
   user: string | undefined;
 
@@ -161,7 +162,7 @@ export class AmqpConnection implements PushHandler, ChannelOwner, LinkOwner {
     }
     this.#flush();
     session?.coordinators.report();
-    session?.publisher.flush();
+    if (session?.publisher.idle === false && this.#exists(session.vhost)) session.publisher.flush();
     if (this.#detach === 'due' && session?.publisher.idle) this.#sendDetach(session);
   }
 
@@ -228,6 +229,10 @@ export class AmqpConnection implements PushHandler, ChannelOwner, LinkOwner {
     const resume =
       this.#phase === 'closing' ? [] : [...this.#byId.values()].flatMap((channel) => channel.resumption(link));
     return { connection: this.#id, name: this.client, principal: this.#principal as Principal, resume };
+  }
+
+  isOpen(channel: ChannelId): boolean {
+    return this.#phase === 'running' && this.#byId.get(channel)?.open === true;
   }
 
   blocked(isBlocked: boolean): void {
@@ -390,13 +395,14 @@ export class AmqpConnection implements PushHandler, ChannelOwner, LinkOwner {
     });
   }
 
-  /** Looks again only after a change of the documents. */
+  /** Looks again only after a change of the documents. A deletion is final, even if the name is used again. */
   #exists(vhost: string): boolean {
     const { documents } = metadataOf(this.link.context, this.link.services);
     const version = documents.version(AMQP_DOCUMENTS);
-    if (version !== this.#vhostSeenAt && findVhost(this.options, documents, vhost)?.deleting !== false) return false;
+    if (version !== this.#vhostSeenAt)
+      this.#isVhostDeleted ||= findVhost(this.options, documents, vhost)?.deleting !== false;
     this.#vhostSeenAt = version;
-    return true;
+    return !this.#isVhostDeleted;
   }
 
   #acceptChannel(number: number, { name }: Method): void {

@@ -3,7 +3,7 @@ import type { Principal } from '../../src/model/access.ts';
 import type { PartitionId } from '../../src/model/ids.ts';
 import { MIB } from '../../src/model/limits.ts';
 import type { RecordHeader } from '../../src/model/record.ts';
-import type { Reason } from '../../src/protocols/amqp/errors.ts';
+import { type Reason, reason } from '../../src/protocols/amqp/errors.ts';
 import type { Method } from '../../src/protocols/amqp/methods.ts';
 
 export const AMQP_EXTENSION = 'amqp';
@@ -17,6 +17,9 @@ export const isDirectReply = (exchange: string, routingKey: string): boolean =>
 
 /** Numbers channels in the order of opening. Unlike a channel number, it is not reused. */
 export type ChannelId = number;
+
+/** Answers a `get` or `consume` whose channel has closed while it waited. No client sees it. */
+export const CHANNEL_CLOSED = reason('PRECONDITION_FAILED', 'the channel is closed');
 
 export type TopologyMethod = Method<
   `exchange.${'declare' | 'delete' | 'bind' | 'unbind'}` | `queue.${'declare' | 'delete' | 'bind' | 'unbind' | 'purge'}`
@@ -33,6 +36,8 @@ export interface ConsumeCommand {
   readonly forReplies: boolean;
   /** Where a stream consumer continues after a failover. */
   resumeAt: number | null;
+  /** After a failover: the queue that the consumer had. A new queue of the same name has another id. */
+  readonly queueId?: number | undefined;
 }
 
 /** Sets the prefetch limit that a channel's consumers share. */
@@ -175,6 +180,8 @@ export interface Answer {
   readonly got?: { readonly origin: DeliveryOrigin; readonly message: Outgoing; readonly messageCount: number };
   /** The first position of a stream consumer. */
   readonly startsAt?: number;
+  /** For `consume`. Absent from earlier releases, and for direct reply-to, whose queue is created again if it is lost. */
+  readonly queueId?: number | undefined;
 }
 
 export type SessionPush =

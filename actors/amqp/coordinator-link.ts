@@ -15,6 +15,7 @@ import {
   AMQP_EXTENSION,
   type Answer,
   type AttachCommand,
+  CHANNEL_CLOSED,
   type ChannelId,
   type DeliveryOrigin,
   OUTPUT_WINDOW_BYTES,
@@ -28,6 +29,7 @@ export interface LinkOwner {
   attachment(link: CoordinatorLink): Pick<AttachCommand, 'connection' | 'name' | 'principal' | 'resume'>;
   after(ms: number, run: () => void): void;
   fail(why: Reason): void;
+  isOpen(channel: ChannelId): boolean;
 }
 
 const RETRY_MS = 200;
@@ -82,6 +84,8 @@ export class CoordinatorLink {
   /** Sends a command after the earlier settlements, and repeats it after a failover. */
   call(command: SessionCommand, done: (answer: Answer) => void, attempt = 1): void {
     this.whenAttached(() => {
+      if ((command.op === 'get' || command.op === 'consume') && !this.#owner.isOpen(command.channel))
+        return done({ error: CHANNEL_CLOSED });
       const { epoch } = this;
       this.report(true);
       this.send(command, (answer) => {

@@ -120,14 +120,19 @@ export class ChannelFeed {
     host.charge(CONSUMER_BYTES);
     if (!queue.isStream) {
       queue.handle.subscribe(subscription);
-      return { ackTimeoutMs };
+      return { ackTimeoutMs, ...(!command.forReplies && { queueId: queue.handle.id }) };
     }
     subscription.cursor = new StreamCursor(host, queue.handle, subscription, args, command.resumeAt);
     subscription.wake();
-    return { startsAt: subscription.cursor.position, ackTimeoutMs };
+    return { startsAt: subscription.cursor.position, ackTimeoutMs, queueId: queue.handle.id };
   }
 
-  #admit({ method: { queue: name, exclusive, noAck, args }, forReplies, prefetch }: ConsumeCommand): LocalQueue {
+  #admit({
+    method: { queue: name, exclusive, noAck, args },
+    forReplies,
+    prefetch,
+    queueId,
+  }: ConsumeCommand): LocalQueue {
     const client = this.#client;
     const subject = client.vhost.describe('queue', name);
     if (!forReplies) client.require('read', 'queue', name);
@@ -135,7 +140,7 @@ export class ChannelFeed {
       consumerArguments(args, subject, false, 0);
       client.createQueue({ name, durable: false, autoDelete: true, owner: client.connection, args: {} });
     }
-    const queue = client.localQueue(name);
+    const queue = client.localQueue(name, queueId);
     const [other] = queue.consumers;
     if (other?.exclusive || (exclusive && (other !== undefined || queue.handle.settings.singleActiveConsumer)))
       throw new AmqpError('ACCESS_REFUSED', `${subject} in exclusive use`);

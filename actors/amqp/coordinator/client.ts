@@ -66,8 +66,12 @@ export class Client {
     return queue;
   }
 
-  /** A queue that is not here has been deleted since the primary named this coordinator. */
-  localQueue(name: string): LocalQueue {
+  /**
+   * A queue that is not here has been deleted since the primary named this coordinator.
+   * @param id the queue must still be this one.
+   */
+  localQueue(name: string, id?: number): LocalQueue {
+    if (typeof id === 'number' && !this.vhost.queuesById.has(id)) throw this.#missing(name);
     const queue = this.queue(name);
     if (!isLocal(queue)) throw this.#missing(name);
     return queue;
@@ -105,6 +109,11 @@ export class Client {
     this.#authorize(rightOn(action, type, this.vhost.name, name));
     const target = type === 'exchange' && (action === 'read' || action === 'write') ? this.targetOf(name) : null;
     if (target?.exchange) this.requireTopic(action, target);
+  }
+
+  mayRead({ definition }: AmqpQueue): boolean {
+    const right = rightOn('read', 'queue', this.vhost.name, definition.name);
+    return this.environment.security.authorize(this.principal, 'read', right) === null;
   }
 
   /** Throws unless the user may store a message in the topic, or receive one from it. */

@@ -203,7 +203,8 @@ export class Primary extends Role<HistoryRecord> implements PeerOwner {
     const queues = [...this.#overflowing.values()];
     const flushed = gather<void>(queues.length, () => this.whenMoved(then));
     this.#overflowing.clear();
-    for (const [index, queue] of queues.entries()) this.inspect([queue], 'flush', () => flushed(index), 0);
+    for (const [index, queue] of queues.entries())
+      this.inspect([queue], 'flush', () => flushed(index), { deadline: 0 });
   }
 
   /** Calls back once the secondary has routed all that the primary has routed now, with the present topology. */
@@ -218,12 +219,15 @@ export class Primary extends Role<HistoryRecord> implements PeerOwner {
     else this.environment.host.whenCommitted(wait);
   }
 
-  /** Counts queues of one secondary, and deletes those that it has abandoned. */
+  /**
+   * Counts queues of one secondary, and deletes those that it has abandoned. Gives no counts if the queues are gone, or
+   * the action is no longer allowed, by the time that the secondary is ready.
+   */
   inspect(
     queues: readonly AmqpQueue[],
     action: QueueAction,
     then: (counts: Result<readonly QueueCounts[]>) => void,
-    deadline = this.environment.host.context.monotonic() + UNAVAILABLE_MS_MAX,
+    { deadline = this.environment.host.context.monotonic() + UNAVAILABLE_MS_MAX, isAllowed = (): boolean => true } = {},
   ): void {
     const { host } = this.environment;
     const { vhost } = this;
@@ -231,7 +235,7 @@ export class Primary extends Role<HistoryRecord> implements PeerOwner {
     const exists = (queue: AmqpQueue): boolean => vhost.queues.get(queue.definition.name) === queue;
     const answered = (counts: Result<readonly QueueCounts[]>): void => {
       if (!counts.ok && host.context.monotonic() < deadline)
-        return void host.after(RETRY_MS, () => this.inspect(queues, action, then, deadline));
+        return void host.after(RETRY_MS, () => this.inspect(queues, action, then, { deadline, isAllowed }));
       for (const [index, queue] of queues.entries())
         if (counts.ok && counts.value[index]?.abandoned && exists(queue)) vhost.deleteQueue(queue);
       then(counts);
@@ -239,7 +243,7 @@ export class Primary extends Role<HistoryRecord> implements PeerOwner {
     this.whenCaughtUp(log, (failure) => {
       if (failure !== null) then({ ok: false, fault: failure });
       // A purge must not hit a later queue of the same name.
-      else if (!queues.some(exists)) then(ok([]));
+      else if (!queues.some(exists) || !isAllowed()) then(ok([]));
       else {
         const names = queues.map(({ definition }) => definition.name);
         askPeer(this.environment, log, { op: 'inspect', vhost: vhost.name, queues: names, action }, answered);

@@ -1,13 +1,14 @@
 /** Executes the commands of one connection. */
 import { failed, ok, type Result } from '../../../src/model/faults.ts';
 import { reasonOf } from '../../../src/protocols/amqp/errors.ts';
-import type {
-  Answer,
-  AttachCommand,
-  ChannelId,
-  ProgressCommand,
-  SessionCommand,
-  TopologyCommand,
+import {
+  type Answer,
+  type AttachCommand,
+  CHANNEL_CLOSED,
+  type ChannelId,
+  type ProgressCommand,
+  type SessionCommand,
+  type TopologyCommand,
 } from '../contract.ts';
 import { ChannelFeed } from './channel-feed.ts';
 import type { Client } from './client.ts';
@@ -45,6 +46,7 @@ export class Session {
 
   /** Registers the consumers of an earlier session, and cancels those that are no longer possible. */
   resume({ resume, epoch }: AttachCommand): void {
+    for (const { channel } of resume) this.#channel(channel);
     for (const command of resume)
       this.#attempt(command, (answer) => {
         // A queue of the same name at another coordinator is a new one.
@@ -68,6 +70,7 @@ export class Session {
   #prepare(given: Command, respond: Respond): void {
     const { role, environment, vhost } = this.client;
     const command = given.op === 'topology' ? withoutLineEnds(vhost, given) : given;
+    if (command.op === 'get' || command.op === 'consume') this.#channel(command.channel);
     const run = unlessFailed(respond, () => this.#attempt(command, respond));
     const catchUp = (): void => {
       if (command.op === 'get') this.client.primary.whenOverflowMoved(() => environment.host.barrier(run));
@@ -97,6 +100,7 @@ export class Session {
     try {
       if (this.#closed) respond(NO_SESSION);
       else if (command.op === 'topology') this.#changeTopology(command, respond, inspected);
+      else if (this.#hasLostChannel(command)) respond(ok({ error: CHANNEL_CLOSED }));
       else if (this.#isFirstConsumer(command))
         this.client.environment.host.whenCommitted(() => this.#attempt(command, respond));
       else if (!this.#redirects(command, respond)) this.#execute(command, respond);
@@ -109,6 +113,11 @@ export class Session {
       }
       respond(ok({ error }));
     }
+  }
+
+  /** The channel is created when the command arrives, and an error may close it while the command waits. */
+  #hasLostChannel(command: Command): boolean {
+    return (command.op === 'get' || command.op === 'consume') && !this.#channels.has(command.channel);
   }
 
   /** A successor marks a queue's messages as redelivered only if it knows that the queue has had a consumer. */
@@ -144,10 +153,14 @@ export class Session {
     }
     const { queue, action } = result;
     const { arrivals } = queue;
-    this.client.primary.inspect([queue], action, (counts) =>
-      counts.ok
-        ? this.#attempt(command, respond, { ...NO_COUNTS, ...counts.value[0], queue, arrivals })
-        : respond(counts),
+    this.client.primary.inspect(
+      [queue],
+      action,
+      (counts) =>
+        counts.ok
+          ? this.#attempt(command, respond, counts.value[0] && { ...NO_COUNTS, ...counts.value[0], queue, arrivals })
+          : respond(counts),
+      { isAllowed: () => action !== 'purge' || this.client.mayRead(queue) },
     );
   }
 

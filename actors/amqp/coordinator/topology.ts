@@ -323,7 +323,9 @@ function deleteQueue(client: Client, method: Method<'queue.delete'>, inspected?:
 }
 
 function purgeQueue(client: Client, method: Method<'queue.purge'>, inspected?: Inspected): Method | Inspection {
-  client.require('read', 'queue', method.queue);
+  // A purge that a secondary has done is not refused afterwards.
+  if (inspected === undefined || inspected.queue !== client.vhost.queues.get(method.queue))
+    client.require('read', 'queue', method.queue);
   const queue = client.queue(method.queue);
   if (queue.isStream) throw new AmqpError('NOT_IMPLEMENTED', 'queue.purge not supported by stream queues');
   const messageCount = queue.handle?.purge() ?? (inspected?.queue === queue ? inspected.ready : undefined);

@@ -8,6 +8,7 @@ import { exclusiveConsumers, exclusiveQueues } from './exclusive.ts';
 import { heldMessages } from './held.ts';
 import { jobs } from './jobs.ts';
 import { policies } from './policies.ts';
+import { recreatedQueues } from './recreation.ts';
 import { rebinding, relay, sharedPrefetch, widening } from './spread.ts';
 
 export const amqp: ClusterWorkload = {
@@ -43,6 +44,7 @@ export const amqp: ClusterWorkload = {
     'amqp: message around a binding',
     'amqp: exclusive delivery',
     'amqp: exclusive queue',
+    'amqp: recreated queue',
     'amqp: message during a binding change',
     'amqp: relay message',
     'amqp: limited message',
@@ -62,6 +64,7 @@ export const amqp: ClusterWorkload = {
       bindings: bindings(run),
       'exclusive consumers': exclusiveConsumers(run),
       'exclusive queues': exclusiveQueues(run),
+      'recreated queues': recreatedQueues(run),
     };
   },
 };
