@@ -62,7 +62,8 @@ export function schedulingCall(context: RequestContext, request: SchedulingReque
   const isNew = needsFormat4(request) || request.call === 'removeRepeat' || request.call === 'listRepeats';
   if (isNew && context.metadata.cluster.featureLevel < HOME_LEVEL)
     refuse(done, fault('UNSUPPORTED_VERSION', 'repeating messages and deduplication need all nodes to be upgraded'));
-  else if (request.call === 'claimChecks') claimChecks(context, request, done);
+  else if (request.call === 'claimChecks')
+    claimChecks(context, { ...request, principal: context.principal?.() ?? request.principal }, done);
   else if (request.call === 'countScheduled') countScheduled(context, request, done);
   else if (request.call === 'listScheduled' && mayHaveGuests(context, request)) listBoth(context, request, done);
   else

@@ -106,7 +106,7 @@ export class CheckBacks {
   *#claim(group: string): Task {
     const caller = this.#groups.get(group)?.caller;
     if (!caller?.session.connection.open) return;
-    for (const half of (yield* caller.call({ call: 'claimChecks', group })).checks) {
+    for (const half of (yield* caller.call({ call: 'claimChecks', group, principal: caller.principal })).checks) {
       const topic = yield* caller.lookUp(half.topic);
       const checker = this.#groups.get(group);
       if (!checker?.caller.may('write', 'transaction', group)) return;

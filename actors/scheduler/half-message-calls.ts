@@ -1,11 +1,12 @@
 /** Decides half messages and hands out their check-backs. A commit makes the message due, so it is appended exactly once. */
 
-import { denyIndirect } from '../../src/access/indirect.ts';
+import { denyIndirect, onTopic } from '../../src/access/indirect.ts';
 import type { DueEntry } from '../../src/delivery/schedule/due-index.ts';
 import type { HalfId, HalfMessage } from '../../src/delivery/schedule/half-messages.ts';
 import { type Target, takeEntries } from '../../src/delivery/schedule/schedule.ts';
 import { BATCH_HEADER_BYTES } from '../../src/model/batch.ts';
 import { type Fault, failed, fault, ok, type Result } from '../../src/model/faults.ts';
+import type { TopicId } from '../../src/model/ids.ts';
 import { KIB } from '../../src/model/limits.ts';
 import { Records } from '../../src/model/record.ts';
 import { HELD } from '../../src/model/schedule.ts';
@@ -91,8 +92,9 @@ export class HalfMessageCalls {
     return ok({ call, committed: commit });
   }
 
-  claim({ call, group }: ClaimChecksRequest, done: (outcome: Outcome) => void): void {
-    const due = this.#due(group);
+  claim(request: ClaimChecksRequest, done: (outcome: Outcome) => void): void {
+    const { call } = request;
+    const due = this.#due(request);
     const entries = takeEntries(
       due.map((half) => this.#entryOf(half)),
       CLAIM_BYTES_MAX,
@@ -100,7 +102,11 @@ export class HalfMessageCalls {
     if (entries.length === 0) done(ok({ call, checks: [] }));
     else
       this.#payloads.read(entries, (read) =>
-        done(read.ok ? ok({ call, checks: this.#send(due, read.value.finish(this.#term.services.crc32c)) }) : read),
+        done(
+          read.ok
+            ? ok({ call, checks: this.#send(request, due, read.value.finish(this.#term.services.crc32c)) })
+            : read,
+        ),
       );
   }
 
@@ -110,12 +116,28 @@ export class HalfMessageCalls {
     for (const half of this.#term.schedule.halves.undecided()) if (this.#isExpired(half, now)) this.#abandon(half);
   }
 
-  #due(group: string): HalfMessage[] {
+  /** A check-back that is withheld from its claimant must not count, or the message would be rolled back unasked. */
+  #mayAnswer({ group, principal }: ClaimChecksRequest): (half: HalfMessage) => boolean {
+    const { security } = this.#term.services;
+    const known = new Map<TopicId, boolean>();
+    const allows = (topic: TopicId): boolean =>
+      denyIndirect(security, principal, [
+        { action: 'write', type: 'transaction', name: group },
+        onTopic('write', security.topic(topic)?.name),
+      ]) === null;
+    return ({ topic }) => {
+      if (!known.has(topic)) known.set(topic, allows(topic));
+      return known.get(topic) === true;
+    };
+  }
+
+  #due(request: ClaimChecksRequest): HalfMessage[] {
+    const mayAnswer = this.#mayAnswer(request);
     const now = this.#now;
     const due: HalfMessage[] = [];
-    for (const half of this.#term.schedule.halves.undecided(group)) {
+    for (const half of this.#term.schedule.halves.undecided(request.group)) {
       if (this.#isExpired(half, now)) this.#abandon(half);
-      else if (half.checkAt <= now && due.push(half) === CHECKS_PER_CLAIM_MAX) break;
+      else if (half.checkAt <= now && mayAnswer(half) && due.push(half) === CHECKS_PER_CLAIM_MAX) break;
     }
     return due;
   }
@@ -130,13 +152,14 @@ export class HalfMessageCalls {
   }
 
   /** @param batch the records of the leading messages of `due`. */
-  #send(due: readonly HalfMessage[], batch: Uint8Array): CheckBack[] {
+  #send(request: ClaimChecksRequest, due: readonly HalfMessage[], batch: Uint8Array): CheckBack[] {
     const { schedule, services } = this.#term;
     const records = new Records(batch, batch.subarray(BATCH_HEADER_BYTES));
     const checks: CheckBack[] = [];
+    const mayAnswer = this.#mayAnswer(request);
     for (const half of due) {
       // The message may have been decided or claimed while its payload was read.
-      if (!records.next() || schedule.halves.get(half) !== half) continue;
+      if (!records.next() || schedule.halves.get(half) !== half || !mayAnswer(half)) continue;
       const { topic, partition, id } = half;
       const attempt = half.checks + 1;
       services.log.propose({ ...half, checks: attempt, checkAt: this.#now + this.#limits.checkIntervalMs });

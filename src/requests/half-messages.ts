@@ -2,6 +2,7 @@
 
 import type { Delegation } from '../model/access.ts';
 import type { MessageContent } from '../model/message.ts';
+import type { Principal } from '../model/principal.ts';
 import type { TopicIdPartition } from './topic-id-partition.ts';
 
 /** Stores a message that consumers cannot see until it is committed. */
@@ -34,6 +35,8 @@ export interface ResolveMessageRequest extends HalfMessageId {
 export interface ClaimChecksRequest {
   readonly call: 'claimChecks';
   readonly group: string;
+  /** Set by the broker. Check-backs that this user may not answer are left for another producer. */
+  readonly principal?: Principal | undefined;
 }
 
 export interface CheckBack extends HalfMessageId, MessageContent {

@@ -64,6 +64,12 @@ test.serial('a check-back goes only to a client that may write to its topic', as
     checks.map(({ value }) => Buffer.from(value ?? []).toString()),
     ['write'],
   );
+  const rest = await secure.admin.call({ call: 'claimChecks', group: 'shop' });
+  t.deepEqual(
+    rest.checks.map(({ attempt }) => attempt),
+    [1, 1],
+    'the others are still due, and have used no attempt',
+  );
 });
 
 /** Returns a function that sends a heartbeat and resolves to the member's partitions in each topic. */
