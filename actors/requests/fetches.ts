@@ -45,6 +45,8 @@ class OpenSession {
   /** Heap budget reserved for the session's partitions, including those being added. */
   reservedBytes = 0;
   filter: FetchFilter | null = null;
+  /** The version of the access rules at the start of the latest fetch. */
+  rightsVersion: number | undefined = undefined;
 
   constructor(number: number, context: RequestContext) {
     this.number = number;
@@ -95,6 +97,9 @@ export class Fetches {
     const alarm = this.#context.tracker.alarm(until, () => this.#step(session, () => session.machine.expire(token)));
     session.waiting.set(token, { done, alarm });
     this.#step(session, () => {
+      const rightsVersion = this.#context.security?.version;
+      if (rightsVersion !== session.rightsVersion) session.machine.recheckWatched();
+      session.rightsVersion = rightsVersion;
       if (session.machine.fetch(token, request)) return;
       this.#context.tracker.forget(alarm);
       session.waiting.take(token);

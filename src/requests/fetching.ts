@@ -266,6 +266,14 @@ export class FetchSession<Hold> {
     this.#advance();
   }
 
+  /** Fails the idle partitions that may no longer be read. No record might ever come to reveal it. */
+  recheckWatched(): void {
+    for (const entry of this.#partitions.values()) {
+      const cause = entry.state === 'watched' ? this.#recheck(entry) : null;
+      if (cause !== null) this.failed(entry, cause);
+    }
+  }
+
   /** Completes pending fetches and removes all partitions. */
   close(): void {
     for (const entry of this.#partitions.values()) this.#leave(entry);

@@ -102,6 +102,15 @@ for (const [what, change, error] of TOPIC_CHANGES) {
   });
 }
 
+test.serial('the next fetch of a session reports a right that was lost on an idle partition', async (t) => {
+  const { topic, user } = await readerOfNewTopic();
+  const wire = await user.kafka();
+  const { sessionId } = await fetched(wire, topic.name, [{ partition: 0, fetchOffset: 1 }], { sessionEpoch: 0 });
+  await revocations['a removed rule'](user, `read topic ${topic.name}`);
+  const { parts } = await fetched(wire, topic.name, [], { sessionId, sessionEpoch: 1 });
+  t.like(parts, [{ errorCode: errors.TOPIC_AUTHORIZATION_FAILED }]);
+});
+
 /** The user's member waits in the given call for the administrator's, which `proceed` lets go on. */
 async function waitingMember(call: string) {
   const group = newName();
