@@ -6,6 +6,7 @@
 
 import type { Actor, Address, Context, Message } from '../runtime/actor.ts';
 import { admit } from '../src/delivery/admission.ts';
+import type { Authorizer } from '../src/model/access.ts';
 import type { Crc32c } from '../src/model/crc.ts';
 import { fault, ok, type Result } from '../src/model/faults.ts';
 import type { PartitionId } from '../src/model/ids.ts';
@@ -22,6 +23,7 @@ import { BrokerClient } from './delivery/broker-client.ts';
 import { MessageInterceptor } from './plugins/message-interceptor.ts';
 import type { WithPlugins } from './plugins/shard-plugins.ts';
 import { gather } from './requests/request-context.ts';
+import { securityOf } from './requests/security.ts';
 
 export interface BatcherInit extends WithPlugins {
   readonly crc32c: Crc32c;
@@ -46,6 +48,9 @@ class Batcher implements Actor {
   /** Requests wait here, in order, until the end of the turn or of a topic lookup. */
   #waiting: Publication[] = [];
   readonly #interceptors: Record<'clients' | 'plugins', MessageInterceptor> | undefined;
+  readonly #security: Authorizer | undefined;
+  /** The version of the access rules, which is read once for each of the actor's messages instead of each record. */
+  readonly #rules = { version: 0 };
   #lookingUp = false;
   #pendingBytes = 0;
   #turns = 0;
@@ -53,6 +58,7 @@ class Batcher implements Actor {
   constructor(context: Context, init: BatcherInit) {
     this.#client = new BrokerClient(context, init);
     this.#crc32c = init.crc32c;
+    this.#security = securityOf(init);
     const plugins = init.requests?.plugins;
     const tools = plugins && { plugins, tracker: this.#client.tracker, crc32c: init.crc32c, clock: context };
     this.#interceptors = tools && {
@@ -66,6 +72,7 @@ class Batcher implements Actor {
   }
 
   receive(message: Message, from: Address): void {
+    this.#rules.version = this.#security?.version ?? 0;
     if (message.type === 'publish') this.#accept(message as BatcherRequest, from);
     else this.#client.receive(message);
   }
@@ -89,7 +96,7 @@ class Batcher implements Actor {
     let bytes = 0;
     if (!interceptOnly) for (const message of messages) bytes += MESSAGE_BYTES + contentBytes(message);
     this.#pendingBytes += bytes;
-    const publication = new Publication(request, from, bytes, this.#published);
+    const publication = new Publication(request, from, bytes, this.#rules, this.#published);
     if (isRefused) {
       const refusal = { fault: fault('OVERLOADED', 'too many published messages are waiting to be committed') };
       for (const index of messages.keys()) publication.settle(index, refusal);
@@ -177,6 +184,7 @@ class Batcher implements Actor {
   }
 
   #delay(publication: Publication, index: number, message: Parameters<typeof publishDelayed>[2]): void {
+    if (publication.refuseIfDenied(index)) return;
     publishDelayed(this.#client, this.#crc32c, message, publication.deadline, (outcome) =>
       publication.settle(index, outcome),
     );

@@ -1,9 +1,17 @@
 /** The messages of a shard's batcher. */
 
 import type { Address } from '../../runtime/actor.ts';
-import type { Result } from '../../src/model/faults.ts';
+import type { Fault, Result } from '../../src/model/faults.ts';
 import type { NewMessage, PublishOutcome } from '../../src/model/message.ts';
 import type { RecordOrigin } from '../../src/model/plugins.ts';
+
+/** For each message, why its publisher may no longer write it. */
+export type Denials = readonly (Fault | null)[];
+
+export interface PublishGuard {
+  /** Called in the batcher's turn, if the rules have changed while messages waited there. It must change no state. */
+  denials(): Denials;
+}
 
 /** → `published`, once every message is committed or has failed. Replies to different requests may be reordered. */
 export interface BatcherRequest {
@@ -12,6 +20,7 @@ export interface BatcherRequest {
   readonly messages: readonly NewMessage[];
   /** The publisher of the messages that name none. */
   readonly origin?: RecordOrigin | undefined;
+  readonly guard?: PublishGuard | undefined;
   /** Schemas apply to these messages, but interceptors do not. */
   readonly fromPlugin?: true;
   /** Only applies interceptors and schemas → `intercepted`. For callers that append the messages themselves. */

@@ -83,8 +83,21 @@ export class PartitionProducer {
     this.#tickets.take((ticket) => this.#build(ticket));
   }
 
+  /** Once a batch is sent it may be in the log, so this is the last moment to refuse a message for its rights. */
+  #dropDenied(): void {
+    const batch = this.#inFlight;
+    let kept = 0;
+    for (const pending of batch) if (!pending.publication.refuseIfDenied(pending.index)) batch[kept++] = pending;
+    if (kept < batch.length) batch.length = kept;
+  }
+
   #build(ticket: RecordHeader | null): void {
-    const first = this.#inFlight[0] as Pending;
+    this.#dropDenied();
+    const first = this.#inFlight[0];
+    if (first === undefined) {
+      this.#client.after(0, () => this.flush());
+      return;
+    }
     const builder = first.size > BATCH_BYTES ? new BatchBuilder() : sharedBuilder;
     builder.clear();
     for (const pending of this.#inFlight) {

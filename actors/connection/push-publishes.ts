@@ -7,11 +7,11 @@ import type { Address, Context, Down } from '../../runtime/actor.ts';
 import { type Fault, fault } from '../../src/model/faults.ts';
 import type { NewMessage, PublishOutcome } from '../../src/model/message.ts';
 import type { RecordOrigin } from '../../src/model/plugins.ts';
-import { type BatcherRequest, type BatcherResponse, batcherAddress } from '../batcher/contract.ts';
+import { type BatcherRequest, type BatcherResponse, batcherAddress, type PublishGuard } from '../batcher/contract.ts';
 import { RESPONSE_MS_MAX } from '../requests/request-context.ts';
 import type { ProtocolMeter } from '../requests/traffic.ts';
 
-export interface PublishReceiver {
+export interface PublishReceiver extends PublishGuard {
   /** Called once, in a later turn, with an outcome for each message. Requests may complete out of order. */
   published(outcomes: readonly PublishOutcome[]): void;
 }
@@ -52,7 +52,7 @@ export class PushPublishes {
   }
 
   start(messages: readonly NewMessage[], receiver: PublishReceiver, now: number, origin?: RecordOrigin): void {
-    const request: BatcherRequest = { type: 'publish', request: --this.#number, messages, origin };
+    const request: BatcherRequest = { type: 'publish', request: --this.#number, messages, origin, guard: receiver };
     const pending: Pending = { request, receiver, startedAt: now, next: null };
     if (this.#last === null) this.#first = pending;
     else this.#last.next = pending;

@@ -7,7 +7,13 @@ import type { PartitionId } from '../../src/model/ids.ts';
 import type { NewMessage, PublishOutcome } from '../../src/model/message.ts';
 import type { ShardMetadata } from '../../src/model/metadata/shared-metadata.ts';
 import type { RecordOrigin } from '../../src/model/plugins.ts';
-import { type BatcherRequest, type BatcherResponse, batcherAddress, type Intercepted } from '../batcher/contract.ts';
+import {
+  type BatcherRequest,
+  type BatcherResponse,
+  batcherAddress,
+  type Intercepted,
+  type PublishGuard,
+} from '../batcher/contract.ts';
 import { type Continuation, resume } from '../messaging/continuation.ts';
 import { FirstDeadline } from '../messaging/first-deadline.ts';
 import { leaderAddress, metadataOf } from '../messaging/leaders.ts';
@@ -160,10 +166,14 @@ export class BrokerClient {
       );
   }
 
-  publish(messages: readonly NewMessage[], then: (outcomes: readonly PublishOutcome[]) => void): void {
+  publish(
+    messages: readonly NewMessage[],
+    then: (outcomes: readonly PublishOutcome[]) => void,
+    guard?: PublishGuard,
+  ): void {
     this.ask<BatcherRequest, BatcherResponse>(
       batcherAddress(this.context.node, this.context.shard),
-      (request) => ({ type: 'publish', request, messages }),
+      (request) => ({ type: 'publish', request, messages, guard }),
       (response) =>
         then(response.type === 'published' ? response.outcomes : messages.map(() => ({ fault: response.fault }))),
       PUBLISH_TIMEOUT_MS,

@@ -10,6 +10,7 @@ import { KIB } from '../../src/model/limits.ts';
 import type { NewMessage, PublishOutcome } from '../../src/model/message.ts';
 import { filterMatches, parseFilter } from '../../src/model/mqtt/topics.ts';
 import { REASON } from '../../src/protocols/mqtt/reasons.ts';
+import type { Denials } from '../batcher/contract.ts';
 import type { PublishReceiver } from '../connection/push-publishes.ts';
 import type { ExactlyOnceOutcome, ExactlyOnceStep, LinkCommand, SubscriptionChange } from './contract.ts';
 import type { Passed, RetainedLoad } from './retained-gate.ts';
@@ -79,11 +80,19 @@ class Stage implements PublishReceiver {
   next: Stage | null = null;
   /** Of the oldest check among its messages. */
   rightsVersion: number;
+  readonly #owner: PipelineOwner;
 
-  constructor(work: Stage['work'], entries: Entry[], rightsVersion = 0) {
+  constructor(owner: PipelineOwner, work: Stage['work'], entries: Entry[], rightsVersion = 0) {
+    this.#owner = owner;
     this.rightsVersion = rightsVersion;
     this.work = work;
     this.entries = entries;
+  }
+
+  denials(): Denials {
+    return this.entries.flatMap(({ name, message }) =>
+      message === null ? [] : this.#owner.deny(name as string, message),
+    );
   }
 
   published(outcomes: readonly PublishOutcome[]): void {
@@ -133,7 +142,7 @@ export class Pipeline {
   add(work: 'publish' | 'exactlyOnce', entry: Entry, packetBytes: number, retain = false, claim?: string): void {
     let stage = this.#last;
     if (stage?.work === work && stage.state === 'waiting' && stage.bytes < STAGE_BYTES_MAX) stage.entries.push(entry);
-    else stage = this.#append(new Stage(work, [entry], this.#owner.rightsVersion));
+    else stage = this.#append(new Stage(this.#owner, work, [entry], this.#owner.rightsVersion));
     if (entry.via !== undefined) stage.relayed++;
     if (retain && entry.via === undefined) stage.retained++;
     else if (retain) {
@@ -162,13 +171,13 @@ export class Pipeline {
   }
 
   addCommand(command: LinkCommand, packetBytes: number): void {
-    this.#charge(this.#append(new Stage(command, [])), packetBytes);
+    this.#charge(this.#append(new Stage(this.#owner, command, [])), packetBytes);
   }
 
   /** Later publishes start only after the earlier ones have finished. */
   addFence(): void {
     if (this.idle) return;
-    this.#append(new Stage('fence', []));
+    this.#append(new Stage(this.#owner, 'fence', []));
     this.fences++;
   }
 

@@ -400,7 +400,7 @@ export class QueueCalls {
     });
   }
 
-  #enqueue(queue: Queue, { messages }: RequestOf<'enqueue'>, { respond }: Caller): void {
+  #enqueue(queue: Queue, { messages }: RequestOf<'enqueue'>, { respond, recheck }: Caller): void {
     const unbound = messages.find(({ topic }) => !this.#engine.state.followers.get(topic)?.has(queue.id));
     if (unbound !== undefined && this.#engine.client.topics.get(unbound.topic) === undefined)
       respond(fault('UNKNOWN_TOPIC', `topic ${unbound.topic} does not exist`));
@@ -409,11 +409,14 @@ export class QueueCalls {
     else if (queue.settings.overflow === 'reject-publish' && queue.refuses(0))
       respond({ call: 'enqueue', outcomes: messages.map(() => queueFull(queue)) });
     else
-      this.#publisher.publish(messages, (outcomes) =>
-        respond({
-          call: 'enqueue',
-          outcomes: outcomes.map(({ rejected, queues: _, ...outcome }) => (rejected ? queueFull(queue) : outcome)),
-        }),
+      this.#publisher.publish(
+        messages,
+        (outcomes) =>
+          respond({
+            call: 'enqueue',
+            outcomes: outcomes.map(({ rejected, queues: _, ...outcome }) => (rejected ? queueFull(queue) : outcome)),
+          }),
+        () => new Array(messages.length).fill(recheck()),
       );
   }
 }

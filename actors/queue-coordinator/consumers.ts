@@ -134,7 +134,7 @@ export class Consumers {
       wholeBatches: raw,
       uncommitted: request.uncommitted === true,
       takesRuns: request.takesRuns === true,
-      recheck,
+      denial: recheck,
       deliver: (messages, stored) =>
         close({ ...empty, leases: leasesOf(messages), ...(raw ? { batches: batchesOf(stored) } : { messages }) }),
       drained: () => waited && close(empty),
@@ -174,7 +174,7 @@ export class Consumers {
       credit: { messages, bytes },
       autoAck,
       priority,
-      recheck,
+      denial: recheck,
       deliver: (delivered) => push({ type: 'queueDelivery', consumer: name, messages: delivered }),
       cancelled: (reason) => {
         this.#remove(from, consumer, queue);

@@ -40,7 +40,7 @@ export class Dispatcher {
     if (!queue.transient) state.changedQueues.add(queue);
     queue.endDue();
     for (const consumer of queue.consumers) {
-      const denied = consumer.recheck?.();
+      const denied = consumer.denial?.();
       if (denied) consumer.cancelled(denied);
     }
     let wakeAt = NEVER;

@@ -29,6 +29,7 @@ import type {
 } from '../../src/model/queue.ts';
 import type { Topic, TopicSettings } from '../../src/model/topic.ts';
 import type { Recipient, Whereabouts } from '../../src/model/trace.ts';
+import type { Denials } from '../batcher/contract.ts';
 import type { Continuation } from '../messaging/continuation.ts';
 import type { RequestTracker } from '../messaging/request-tracker.ts';
 
@@ -178,7 +179,7 @@ export interface ExtensionHost<Entry = unknown> {
    */
   limit(partition: PartitionId, offset: number): void;
   /** Publishes through the batcher. Calls back, in order, once the messages are committed and routed here. */
-  publish(messages: readonly NewMessage[], then: (outcomes: RoutedOutcome[]) => void): void;
+  publish(messages: readonly NewMessage[], then: (outcomes: RoutedOutcome[]) => void, denials?: () => Denials): void;
   /**
    * Appends a message exactly once, atomically with the other changes of this callback, unless it returns a fault.
    * @param appended not called after a recovery, although the move still completes.

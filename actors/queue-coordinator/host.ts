@@ -49,7 +49,7 @@ export function extensionHost(name: string, engine: Engine, router: Router, publ
     barrier: (then) => router.barrier(then),
     routedTo: (partition) => state.routed.get(partition),
     limit: (partition, offset) => router.limit(partition, offset),
-    publish: (messages, then) => publisher.publish(messages, then),
+    publish: (messages, then, denials) => publisher.publish(messages, then, denials),
     intercept: (messages, then, origin) => engine.client.intercept(messages, then, origin),
     isMovingTo: (topic) => engine.mover.isMovingTo(topic),
     whenMoved: (then, topic) => engine.mover.whenMoved(then, topic),

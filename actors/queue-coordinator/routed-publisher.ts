@@ -1,6 +1,8 @@
 /** Publishes messages and reports, in order, how this coordinator routed them. */
+
 import type { PartitionId } from '../../src/model/ids.ts';
 import type { NewMessage, PublishOutcome, StoredMessage } from '../../src/model/message.ts';
+import type { Denials } from '../batcher/contract.ts';
 import type { Engine } from './engine.ts';
 import type { RoutedOutcome } from './extension.ts';
 
@@ -9,11 +11,20 @@ type Respond = (outcomes: RoutedOutcome[]) => void;
 /** The messages of one turn, which are one request to the batcher. */
 interface Publish {
   readonly messages: NewMessage[];
-  readonly callers: { readonly end: number; readonly respond: Respond }[];
+  readonly callers: {
+    readonly end: number;
+    readonly respond: Respond;
+    readonly denials: (() => Denials) | undefined;
+  }[];
   /** Earlier notes cannot be about these messages. */
   readonly firstNote: number;
   outcomes: readonly PublishOutcome[] | null;
 }
+
+const denialsOf = ({ callers }: Publish): Denials =>
+  callers.flatMap(
+    ({ end, denials }, at) => denials?.() ?? new Array<null>(end - (callers[at - 1]?.end ?? 0)).fill(null),
+  );
 
 /** Bounds the notes that other producers' records cause while a publish is stuck. */
 const NOTES_MAX = 100_000;
@@ -36,10 +47,10 @@ export class RoutedPublisher {
     return this.#pending.length > 0;
   }
 
-  publish(messages: readonly NewMessage[], respond: Respond): void {
+  publish(messages: readonly NewMessage[], respond: Respond, denials?: () => Denials): void {
     this.#open ??= { messages: [], callers: [], firstNote: this.#noted, outcomes: null };
     for (const message of messages) this.#open.messages.push(message);
-    this.#open.callers.push({ end: this.#open.messages.length, respond });
+    this.#open.callers.push({ end: this.#open.messages.length, respond, denials });
   }
 
   /** Call at the end of a turn. */
@@ -48,9 +59,13 @@ export class RoutedPublisher {
     if (publish === null) return;
     this.#open = null;
     this.#pending.push(publish);
-    this.#engine.client.publish(publish.messages, (outcomes) => {
-      publish.outcomes = outcomes;
-    });
+    this.#engine.client.publish(
+      publish.messages,
+      (outcomes) => {
+        publish.outcomes = outcomes;
+      },
+      { denials: () => denialsOf(publish) },
+    );
   }
 
   noteUndelivered({ log, logOffset }: StoredMessage, rejected: boolean): void {

@@ -11,12 +11,14 @@ import {
 } from '../../src/model/access.ts';
 import type { Fault, Result } from '../../src/model/faults.ts';
 import { id, type TopicId } from '../../src/model/ids.ts';
+import type { NewMessage, PublishOutcome } from '../../src/model/message.ts';
 import { ENVELOPE_BYTES } from '../../src/model/rocketmq.ts';
 import type { Topic, TopicSettings } from '../../src/model/topic.ts';
 import { errorOf, invalid, RocketmqError, unwrap } from '../../src/protocols/rocketmq/errors.ts';
 import { groupOfDeadLetterTopic, groupOfRetryTopic } from '../../src/protocols/rocketmq/names.ts';
 import type { ControlRequest, CreateTopicRequest, ReplyOf } from '../../src/requests/request.ts';
 import type { TopicIdPartition } from '../../src/requests/topic-id-partition.ts';
+import type { Denials } from '../batcher/contract.ts';
 import { type Task, wait } from '../messaging/task.ts';
 import { guardRequest } from '../requests/request-guard.ts';
 import { attempt } from './outcomes.ts';
@@ -65,6 +67,16 @@ export class Caller {
     return replyOf<R>((done) =>
       guardRequest(security, this.principal, request, done, (allowed, then) => connection.request(allowed, then)),
     );
+  }
+
+  /** @param rights those that were checked, and that the messages still need after a wait. */
+  publish(messages: readonly NewMessage[], rights: readonly Right[]): Task<readonly PublishOutcome[]> {
+    const denials = (): Denials => this.denials(messages, rights);
+    return wait((published) => this.session.enqueue({ messages, user: this.principal.user, published, denials }));
+  }
+
+  denials({ length }: readonly NewMessage[], rights: readonly Right[]): Denials {
+    return new Array(length).fill(denyIndirect(this.session.security, this.principal, rights));
   }
 
   may(action: Action, type: ResourceType, name: string): boolean {

@@ -194,11 +194,6 @@ export class Session {
     return replyOf<R>((done) => this.connection.request(request, done));
   }
 
-  /** Checks no rights. */
-  publish(messages: readonly NewMessage[], { user }: Principal): Task<readonly PublishOutcome[]> {
-    return wait((published) => this.enqueue({ messages, user, published }));
-  }
-
   /** Checks no rights. The messages of one turn share a request to the batcher. */
   enqueue(publish: Publish): void {
     this.#publishes.push(publish);
@@ -316,7 +311,13 @@ export class Session {
       this.received(topic, next - first, bytes);
     }
     const sent = this.connection.services.plugins?.mayIntercept ? this.#withOrigins(pending) : messages;
-    this.connection.publish(sent, only ?? { published: (outcomes) => distribute(pending, outcomes) });
+    this.connection.publish(
+      sent,
+      only ?? {
+        published: (outcomes) => distribute(pending, outcomes),
+        denials: () => pending.flatMap((publish) => publish.denials()),
+      },
+    );
   }
 
   /** The connection's latest login need not be that of a message's producer. */

@@ -33,7 +33,7 @@ export interface Consumer {
   /** In an ordered queue, one delivery may have several messages with the same key. */
   readonly takesRuns?: boolean;
   /** Called before each round. A fault cancels the consumer. */
-  recheck?(): Fault | null;
+  denial?(): Fault | null;
   deliver(messages: Delivery[], stored: StoredMessage[]): void;
   /** The queue has nothing to deliver now, and is not waiting for a read. */
   drained?(): void;

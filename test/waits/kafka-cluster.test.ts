@@ -10,6 +10,7 @@ import { fetch } from '../../src/protocols/kafka/calls/fetch.ts';
 import { joinGroup } from '../../src/protocols/kafka/calls/join-group.ts';
 import { listOffsets } from '../../src/protocols/kafka/calls/list-offsets.ts';
 import { offsetForLeaderEpoch } from '../../src/protocols/kafka/calls/offset-for-leader-epoch.ts';
+import { produce } from '../../src/protocols/kafka/calls/produce.ts';
 import { syncGroup } from '../../src/protocols/kafka/calls/sync-group.ts';
 import { errors } from '../../src/protocols/kafka/faults.ts';
 import type { FetchRequest, Reply, Request } from '../../src/requests/request.ts';
@@ -18,7 +19,7 @@ import { outcomeOf, Scenario } from '../replication/scenario.ts';
 import { Run } from '../simulation/cluster/run.ts';
 import { Client, errorName, KAFKA_PORT } from '../simulation/transactions/client.ts';
 import { joinRequest, newGroup, syncRequest } from '../support/kafka/group-requests.ts';
-import { fetchRequest, newName } from '../support/kafka/requests.ts';
+import { batch, fetchRequest, newName, produceRequest } from '../support/kafka/requests.ts';
 
 const scenario = new Scenario({}, 1, {
   settings: { 'kafka.enabled': true, 'groups.initialRebalanceMs': 0 },
@@ -203,6 +204,17 @@ test.serial('OffsetForLeaderEpoch is fenced if the epoch rises while it waits', 
   const response = whileStalled(request, raiseEpoch);
   t.like(response?.topics[0]?.partitions[0], { errorCode: errors.FENCED_LEADER_EPOCH, endOffset: -1 });
 });
+
+for (const [what, change, error, keys] of [
+  ['is stored once in the next epoch', raiseEpoch, 'NONE', ['first', '', 'second']],
+  ['is refused by a deposed leader', changeLeader, 'NOT_LEADER_OR_FOLLOWER', ['first', 'second']],
+] as const)
+  test.serial(`a produce that waits ${what}`, (t) => {
+    const request = produceRequest(newTopic(), batch({ time: run.now }));
+    const response = whileStalled(new Client(run, 'producer').send(`n${scenario.leader}`, produce, 9, request), change);
+    t.is(errorName(response?.responses[0]?.partitionResponses[0]?.errorCode), error);
+    t.deepEqual(scenario.keys(scenario.leader), [...keys]);
+  });
 
 function* native(request: Request, client = cluster.client('native')): Task<Reply | undefined> {
   let reply: Reply | undefined;

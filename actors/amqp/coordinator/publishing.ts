@@ -4,7 +4,7 @@ import { delegationOf, denyIndirect } from '../../../src/access/indirect.ts';
 import type { Right } from '../../../src/model/access.ts';
 import { BATCH_HEADER_BYTES } from '../../../src/model/batch.ts';
 import { recordBytesMax } from '../../../src/model/batch-builder.ts';
-import { ok, type Result } from '../../../src/model/faults.ts';
+import { type Fault, fault, ok, type Result } from '../../../src/model/faults.ts';
 import { id, type PartitionIndex } from '../../../src/model/ids.ts';
 import { KIB, MIB } from '../../../src/model/limits.ts';
 import type { NewMessage } from '../../../src/model/message.ts';
@@ -14,6 +14,7 @@ import { DELAYED_TYPE } from '../../../src/protocols/amqp/arguments.ts';
 import { DELAY_MS_MAX, delayOf } from '../../../src/protocols/amqp/delays.ts';
 import { AmqpError, type Reason, reason, reasonOf } from '../../../src/protocols/amqp/errors.ts';
 import { copyKeysOf, HEADER } from '../../../src/protocols/amqp/properties.ts';
+import type { Denials } from '../../batcher/contract.ts';
 import type { RoutedOutcome } from '../../queue-coordinator/extension.ts';
 import {
   type Answer,
@@ -37,6 +38,7 @@ function statusOf(outcome: RoutedOutcome): PublishStatus {
   if ('fault' in outcome) {
     const { code, retryable, message } = outcome.fault;
     if (BLOCKING_FAULTS.has(code)) return STATUS.blocked;
+    if (code === 'ACCESS_DENIED') return reason('ACCESS_REFUSED', message);
     return retryable ? STATUS.nacked : reason('PRECONDITION_FAILED', message);
   }
   if (outcome.rejected) return STATUS.nacked;
@@ -80,6 +82,7 @@ export class Publishing {
     let failures: Map<ChannelId, Reason> | undefined;
     let isBlocked = role.isBlocked(principal);
     let target: Target | undefined;
+    const targets: Target[] = [];
     /** The messages that go only to those of their queues that have room. */
     let partlyRefused: number[] | undefined;
     for (const message of messages) {
@@ -93,6 +96,7 @@ export class Publishing {
         }
         if (target?.exchange !== exchange || target.routingKey !== routingKey)
           target = this.#resolve(exchange, routingKey);
+        if (targets.at(-1)?.exchange !== exchange) targets.push(target);
         let record = this.#recordOf(message, body.length, target, partition);
         const rest = rejecting.length === 0 ? null : this.#queuesBeside(message, target.source, rejecting);
         if (rest?.length === 0) {
@@ -124,8 +128,33 @@ export class Publishing {
     else {
       role.storedAt = environment.host.context.monotonic();
       const origin = environment.mayIntercept() && this.#client.origin;
-      environment.host.publish(origin ? stored.map((record) => ({ ...record, origin })) : stored, finish);
+      environment.host.publish(origin ? stored.map((record) => ({ ...record, origin })) : stored, finish, () =>
+        this.#denials(
+          messages.filter((_, index) => statuses[index] === null),
+          targets,
+        ),
+      );
     }
+  }
+
+  /** A refusal closes its channel, so it extends to the channel's later messages, and to all of a transaction. */
+  #denials(waiting: readonly Publish[], targets: readonly Target[]): Denials {
+    const sources = new Map(targets.map(({ exchange, source }) => [exchange, source]));
+    const refusals = new Map<ChannelId, Fault>();
+    const denials = waiting.map(({ 0: channel, 1: exchange }) => {
+      const source = sources.get(exchange) as Source;
+      const denial = refusals.has(channel) ? null : this.#deny(source, publishRights(source, exchange));
+      if (denial !== null) refusals.set(channel, fault('ACCESS_DENIED', denial.message));
+      return refusals.get(channel);
+    });
+    return waiting.map(
+      ({ 0: channel, 5: route }, at) => (route === undefined ? denials[at] : refusals.get(channel)) ?? null,
+    );
+  }
+
+  #deny(source: Source, rights: readonly Right[]): Fault | null {
+    const { environment, principal } = this.#client;
+    return denyIndirect(environment.security, principal, rights) ?? denySource(environment.security, source, 'store');
   }
 
   check({ messages, bodyBytes }: CheckCommand): Answer {
@@ -219,7 +248,6 @@ export class Publishing {
 
   #resolve(exchange: string, routingKey: string): Target {
     const client = this.#client;
-    const { security } = client.environment;
     const source = client.targetOf(exchange);
     let target = this.#target;
     if (target?.exchange !== exchange || target.routingKey !== routingKey || target.source !== source) {
@@ -227,7 +255,7 @@ export class Publishing {
       target = { exchange, routingKey, source, rights, recordOf: addressedTo(source, exchange, routingKey) };
       this.#target = target;
     }
-    const denial = denyIndirect(security, client.principal, target.rights) ?? denySource(security, source, 'store');
+    const denial = this.#deny(source, target.rights);
     if (denial !== null) throw new AmqpError('ACCESS_REFUSED', denial.message);
     return target;
   }

@@ -45,10 +45,14 @@ export function receiveExactlyOnce(
   /** The scheduler has its own log, so a crash between the two commits can repeat a delayed message. */
   const schedule = (packetId: number, message: NewMessage, index: number): number => {
     open++;
-    host.publish([{ ...message, origin }], ([outcome]) => {
-      outcomes[index] = outcome !== undefined && 'fault' in outcome ? outcome.fault : accept(packetId);
-      settled();
-    });
+    host.publish(
+      [{ ...message, origin }],
+      ([outcome]) => {
+        outcomes[index] = outcome !== undefined && 'fault' in outcome ? outcome.fault : accept(packetId);
+        settled();
+      },
+      () => [deny(message)],
+    );
     return REASON.success;
   };
 

@@ -104,16 +104,15 @@ const sendMessage: Method<'SendMessage'> = function* ({ messages: given = [] }, 
     );
     return { entries: [{ status: OK, messageId: first.properties.get('UNIQ_KEY'), transactionId }] };
   }
-  const entries = (yield* session.holding(bytes - sentBytes, session.publish(records, caller.principal))).map(
-    (outcome, index) => {
-      const message = messages[index] as RocketMessage;
-      const result =
-        'fault' in outcome
-          ? { status: statusOf(errorOf(outcome.fault)) }
-          : { status: OK, ...sendResultOf(topic, message, outcome) };
-      return { ...result, messageId: message.properties.get('UNIQ_KEY') };
-    },
-  );
+  const rights = caller.rightsFor('write', 'topic', topic.name);
+  const entries = (yield* session.holding(bytes - sentBytes, caller.publish(records, rights))).map((outcome, index) => {
+    const message = messages[index] as RocketMessage;
+    const result =
+      'fault' in outcome
+        ? { status: statusOf(errorOf(outcome.fault)) }
+        : { status: OK, ...sendResultOf(topic, message, outcome) };
+    return { ...result, messageId: message.properties.get('UNIQ_KEY') };
+  });
   return { status: overallStatus(entries), entries };
 };
 

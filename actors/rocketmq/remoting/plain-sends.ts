@@ -87,6 +87,7 @@ export class PlainSends {
       messages: [],
       bytes: 0,
       published: (outcomes) => this.#answer(run, outcomes),
+      denials: () => caller.denials(run.messages, caller.rightsFor('write', 'topic', topic.name)),
     };
     return run;
   }

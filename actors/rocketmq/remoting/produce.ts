@@ -137,7 +137,7 @@ function* store(exchange: Exchange, topic: Topic, message: RocketMessage): Task<
     caller.requireTopic('write', topic);
     requireWritePerm(caller, topic);
   }
-  const results = (yield* caller.session.publish(records, caller.principal)).map((outcome) =>
+  const results = (yield* caller.publish(records, caller.rightsFor('write', 'topic', topic.name))).map((outcome) =>
     sendResultOf(topic, message, outcome),
   );
   const { offset: queueOffset = 0, recallHandle } = results[0] ?? {};
@@ -206,12 +206,7 @@ function* publishCopy(
   const rights = [...sourceRights, ...onGroupTopic('write', group, name)];
   const delegation = content.deliverAt === undefined ? undefined : caller.delegation(rights);
   const topic = yield* caller.groupTopic(name, rights);
-  succeeded(
-    (yield* caller.session.publish(
-      [{ ...content, delegation, topic: topic.id, partition: id(0) }],
-      caller.principal,
-    ))[0],
-  );
+  succeeded((yield* caller.publish([{ ...content, delegation, topic: topic.id, partition: id(0) }], rights))[0]);
 }
 
 function* deadLetter(

@@ -98,6 +98,7 @@ function publisher() {
   const results: string[] = [];
   const client = connect((link, value) =>
     link.publish([{ value } as NewMessage], {
+      denials: () => [],
       published(outcomes) {
         for (const outcome of outcomes)
           results.push(`${value}: ${'fault' in outcome ? outcome.fault.code : 'offset' in outcome && outcome.offset}`);
