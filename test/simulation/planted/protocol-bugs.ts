@@ -72,6 +72,13 @@ const amqp = caughtBy('amqp', [
     why: 'a confirmed message is lost in a failover',
   },
   {
+    name: 'consumer resumes in a recreated queue',
+    file: 'actors/amqp/coordinator/channel-feed.ts',
+    old: 'localQueue(name, queueId)',
+    planted: 'localQueue(name)',
+    why: 'after a failover, a consumer gets the messages of a new queue of the same name',
+  },
+  {
     name: 'commit succeeds without its acks',
     file: 'actors/amqp/channel.ts',
     old: 'this.#links.isCurrent(delivery.origin)',
