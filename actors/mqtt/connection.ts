@@ -351,7 +351,8 @@ export class MqttConnection implements PushHandler, PipelineOwner, LinkOwner {
       username,
       host: principal.address,
     });
-    const command = { ...terms.command, principal, isIdChosen: terms.connack.assignedClientId === undefined };
+    const isIdChosen = terms.connack.assignedClientId === undefined;
+    const command = { ...terms.command, principal, isIdChosen, rightsVersion: security.version };
     const denial = authorizeConnect(security, command);
     const { will } = command;
     const willName = will === null ? ok('') : policy.willName(will.topic);
@@ -417,7 +418,9 @@ export class MqttConnection implements PushHandler, PipelineOwner, LinkOwner {
     this.#encoder.connack(REASON.success, session.sessionPresent, connack);
     this.#link.established(idleMs);
     const filters = policy.automaticSubscriptions();
-    if (filters.length > 0) this.#subscribe(publisher, { op: 'subscribe', packetId: 0, subscriptionId: 0, filters }, 0);
+    const rightsVersion = this.#security.version;
+    if (filters.length > 0)
+      this.#subscribe(publisher, { op: 'subscribe', packetId: 0, subscriptionId: 0, filters, rightsVersion }, 0);
   }
 
   #refuse(why: Fault): void {
@@ -449,7 +452,8 @@ export class MqttConnection implements PushHandler, PipelineOwner, LinkOwner {
         const filters = packet.filters.map(({ filter, options }) =>
           policy.subscription(filter, session.isBridge ? options | bridgeOptions(filter) : options),
         );
-        this.#subscribe(publisher, { op: 'subscribe', packetId, subscriptionId, filters }, size);
+        const rightsVersion = this.#security.version;
+        this.#subscribe(publisher, { op: 'subscribe', packetId, subscriptionId, filters, rightsVersion }, size);
         break;
       }
       case 'unsubscribe': {

@@ -30,6 +30,8 @@ export interface ConnectCommand {
   readonly clientId: string;
   /** The client has chosen its id, and needs the right to it. Absent in earlier releases. */
   readonly isIdChosen?: boolean;
+  /** The version of the rules under which the connection has checked it. */
+  readonly rightsVersion?: number;
   readonly principal: Principal;
   readonly version: Version;
   readonly cleanStart: boolean;
@@ -83,6 +85,8 @@ export interface SubscribeCommand {
   readonly subscriptionId: number;
   /** `refusal` is a reason code if the connection has already refused the filter, otherwise 0. */
   readonly filters: readonly { readonly filter: string; readonly options: number; readonly refusal: number }[];
+  /** The version of the rules under which the connection has checked it. */
+  readonly rightsVersion?: number;
 }
 
 export interface UnsubscribeCommand {

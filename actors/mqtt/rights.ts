@@ -93,3 +93,6 @@ export function authorizeConnect(
 /** A check stays valid, on any node, while this value is the same. It equals no value once the login is revoked. */
 export const rightsVersionOf = (security: Security, principal: Principal): number =>
   security.revoked(principal) === null ? security.version : Number.NaN;
+
+/** This node lacks rules that a command was checked under, so its own check could refuse a right that was just granted. */
+export const lagsBehind = (security: Security, checkedUnder = 0): boolean => security.version < checkedUnder;

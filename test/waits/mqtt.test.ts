@@ -17,12 +17,17 @@ class Client {
   readonly connection: Connection;
   readonly #received: Packet[] = [];
 
-  constructor(username: string, hello: Partial<Hello> = {}) {
+  constructor(username: string, hello: Partial<Hello> = {}, host?: string) {
     const packets = parser(FORMAT).on('packet', (packet) => this.#received.push(packet));
-    this.connection = new Connection(world.run, MQTT_PORT, (input) => {
-      packets.parse(input);
-      return input.length;
-    });
+    this.connection = new Connection(
+      world.run,
+      MQTT_PORT,
+      (input) => {
+        packets.parse(input);
+        return input.length;
+      },
+      host,
+    );
     const session = username === ROOT ? { clientId: '', ...FORMAT } : persistent(username);
     this.send({ cmd: 'connect', ...session, username, password: Buffer.from('secret'), ...hello });
     clients.push(this);
@@ -155,6 +160,30 @@ for (const [prefix, point] of [
     t.deepEqual([next.take(), other.take()], ['', '12']);
   });
 }
+
+test('an exclusive SUBSCRIBE that a takeover interrupts leaves the filter to others', (t) => {
+  const user = world.addUser();
+  const client = connect(user);
+  world.during(
+    'retained',
+    () => client.subscribe(`$exclusive/${user}`),
+    () => connect(user),
+  );
+  world.pass();
+  t.is(connect(ROOT).subscribe(`$exclusive/${user}`).reason('suback'), 1);
+});
+
+test('a coordinator whose metadata lags does not refuse a new user', (t) => {
+  t.teardown(world.freezeMetadataExcept('n1'));
+  const user = world.addUser();
+  // Enough client ids to reach the coordinators of the other nodes.
+  for (let index = 0; index < 8; index++) {
+    const client = new Client(user, { clientId: `${user}-${index}` }, 'n1');
+    t.is(client.reason('connack'), REASON.success);
+    t.is(client.subscribe(`${user}/in`).reason('suback'), 1);
+    t.is(client.publish(`${user}/out`, '1', { qos: 2 }).reason('pubrec'), REASON.success);
+  }
+});
 
 for (const [change, make] of Object.entries({
   'a recreated topic': recreate,

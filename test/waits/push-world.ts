@@ -43,6 +43,7 @@ export class PushWorld {
   readonly unavailable = new Set<string>();
   readonly #holds = new Map<string, Hold>();
   readonly #expired = new Set<string>();
+  readonly #metadata: ShardMetadata[] = [];
   #names = 0;
 
   /** A process can have only one, because it replaces the workload's extension. */
@@ -134,6 +135,23 @@ export class PushWorld {
           cell.crashed(new Error('injected crash'), 'injected');
   }
 
+  /** The other nodes apply no change of the rules until the returned function is called. */
+  freezeMetadataExcept(host: string): () => void {
+    const frozen = this.#metadata.filter(({ node }) => `n${node}` !== host);
+    const held: (() => void)[] = [];
+    for (const metadata of frozen) {
+      const apply = metadata.apply.bind(metadata);
+      metadata.apply = (record) =>
+        record.type === 'documents' && record.namespace === AUTH_NAMESPACE
+          ? void held.push(() => apply(record))
+          : apply(record);
+    }
+    return () => {
+      for (const metadata of frozen) Reflect.deleteProperty(metadata, 'apply');
+      for (const apply of held) apply();
+    };
+  }
+
   write(namespace: string, ...documents: (readonly [key: string, value: unknown])[]): void {
     const writes = documents.map(([key, value]) => ({ key, json: JSON.stringify(value) }));
     let outcome = '';
@@ -192,6 +210,7 @@ export class PushWorld {
   #withLogins(init: NodeInit): NodeInit {
     const current = { ...(init.settings as LiveSettings).current, 'auth.enabled': true, 'auth.superusers': ROOT };
     const security = shardSecurity({ current } as LiveSettings, init.metadata as ShardMetadata, '');
+    this.#metadata.push(init.metadata as ShardMetadata);
     const { authorize, revoked } = security;
     const expiryOf = ({ user }: { user: string }) =>
       this.#expired.has(user) ? fault('AUTHENTICATION_REQUIRED', `the login of ${user} has expired`) : null;

@@ -9,7 +9,7 @@ import type { NewMessage } from '../../../src/model/message.ts';
 import { REASON } from '../../../src/protocols/mqtt/reasons.ts';
 import { mqttOrigin } from '../../plugins/origin.ts';
 import type { ExactlyOnceOutcome, ExactlyOnceStep, LinkCommand } from '../contract.ts';
-import { authorizeWaiting, rightsVersionOf } from '../rights.ts';
+import { authorizeWaiting, lagsBehind, rightsVersionOf } from '../rights.ts';
 import type { Environment, Respond } from './environment.ts';
 import type { Link, Session, SessionStore } from './session.ts';
 import type { Sources } from './sources.ts';
@@ -85,7 +85,7 @@ export function receiveExactlyOnce(
 
   const proceed = (): void => {
     if (session.link !== link) return void respond(failed('UNAVAILABLE', 'the connection has lost its session'));
-    const isChecked = rightsVersion === rightsVersionOf(security, principal);
+    const isChecked = rightsVersion === rightsVersionOf(security, principal) || lagsBehind(security, rightsVersion);
     for (const step of steps.slice(outcomes.length)) {
       const outcome = perform(step, isChecked);
       if (outcome === null) return void host.after(MOVE_RETRY_MS, proceed);

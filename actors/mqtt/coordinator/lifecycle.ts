@@ -10,7 +10,7 @@ import { NEVER_EXPIRES } from '../../../src/protocols/mqtt/packets.ts';
 import { REASON } from '../../../src/protocols/mqtt/reasons.ts';
 import { NO_IDS } from '../../../src/routing/matcher.ts';
 import type { ConnectCommand, Connected, ResumeCommand, Resumed, WillAction } from '../contract.ts';
-import { authorizeConnect, authorizePublish } from '../rights.ts';
+import { authorizeConnect, authorizePublish, lagsBehind } from '../rights.ts';
 import { Deadlines } from './deadlines.ts';
 import { type Environment, type Respond, refusal } from './environment.ts';
 import { FlappingDetector } from './flapping.ts';
@@ -79,7 +79,9 @@ export class Lifecycle {
 
   connect(command: ConnectCommand, from: Address, respond: Respond<Connected>): void {
     this.#sources.whenReady((unready) => {
-      const failure = unready ?? authorizeConnect(this.#environment.security, command) ?? this.#check(command);
+      const { security } = this.#environment;
+      const denial = lagsBehind(security, command.rightsVersion) ? null : authorizeConnect(security, command);
+      const failure = unready ?? denial ?? this.#check(command);
       if (failure === null) this.#attach(command, from, respond);
       else respond(refusal(failure));
     });

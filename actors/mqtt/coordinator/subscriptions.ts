@@ -18,7 +18,7 @@ import { qosOf } from '../../../src/protocols/mqtt/records.ts';
 import { NO_IDS } from '../../../src/routing/matcher.ts';
 import { type Subscriber, SubscriptionTable } from '../../../src/routing/subscription-table.ts';
 import type { SubscribeCommand, SubscriptionChange, UnsubscribeCommand } from '../contract.ts';
-import { authorizeFilter } from '../rights.ts';
+import { authorizeFilter, lagsBehind } from '../rights.ts';
 import { type Environment, gather, RETAINED_COORDINATOR, type Respond, refusal } from './environment.ts';
 import { type GroupCommand, SHARED_QOS_MAX } from './groups.ts';
 import { detached, type Outgoing, volatileOf } from './outbox.ts';
@@ -226,11 +226,23 @@ export class Subscriptions {
   }
 
   /** The connection has checked the filters, but the command may have waited there and here. */
-  #refuseDenied({ session, link, items }: Attempt): void {
+  #refuseDenied({ session, link, items, commands }: Attempt): void {
     const { security } = this.#environment;
+    if (commands.some(({ rightsVersion }) => lagsBehind(security, rightsVersion))) return;
     for (const item of items)
       if (!isFailure(item.reason) && authorizeFilter(security, link.outbox.principal, item, this.#sources.mappings))
         this.#refuse(session, item, REASON.notAuthorized);
+  }
+
+  /** An interrupted SUBSCRIBE must not keep others from a filter that its session does not receive. */
+  #releaseExclusive({ session, items }: Attempt): void {
+    if (this.#store.sessions.get(session.client) !== session) return;
+    const isWanted = (filter: string): boolean =>
+      this.#store.matcher.table.has(session, filter) ||
+      [...this.attempts].some(
+        (other) => other.session === session && other.items.some((item) => item.filter === filter),
+      );
+    for (const item of items) if (item.kind === 'exclusive' && !isWanted(item.filter)) this.#refuse(session, item);
   }
 
   #refuse(session: Session, item: Item, reason: number = REASON.quotaExceeded): void {
@@ -265,6 +277,7 @@ export class Subscriptions {
     const { session, link, commands, items, done } = attempt;
     this.attempts.delete(attempt);
     if (failure !== null || session.link !== link) {
+      this.#releaseExclusive(attempt);
       done(failure ?? DISCONNECTED);
       return;
     }
