@@ -18,9 +18,9 @@ export const run = (line: string, ...paths: string[]): void => {
 
 /**
  * Runs this script again as process 1 of new namespaces, with which all its processes, links and mounts end. It finds
- * its folder in HOSTS_FOLDER. Returns its exit code.
+ * its folder in HOSTS_FOLDER. Returns its exit code. The logs of a failed run are always kept.
  */
-export function runInNamespaces(args: readonly string[]): number {
+export function runInNamespaces(args: readonly string[], { keepLogs = false } = {}): number {
   const folder = mkdtempSync(join(tmpdir(), 'callboard-hosts-'));
   const flags = ['--net', '--mount', '--pid', '--fork', '--kill-child', '--mount-proc'];
   process.on('SIGINT', () => {});
@@ -29,7 +29,7 @@ export function runInNamespaces(args: readonly string[]): number {
     env: { ...process.env, HOSTS_FOLDER: folder },
   });
   for (const name of readdirSync(folder)) if (!name.endsWith('.log')) rmSync(join(folder, name), { recursive: true });
-  if (status === 0) rmSync(folder, { recursive: true });
+  if (status === 0 && !keepLogs) rmSync(folder, { recursive: true });
   else console.log(error?.message ?? `The logs are in ${folder}.`);
   return status ?? 1;
 }
@@ -47,6 +47,8 @@ export function createHosts(count: number, folder: string): Host[] {
 
 export class Host {
   readonly name: string;
+  /** The id of its node. */
+  readonly number: number;
   readonly ip: string;
   /** Where the disk is mounted. */
   readonly disk: string;
@@ -62,6 +64,7 @@ export class Host {
 
   constructor(name: string, number: number, folder: string) {
     this.name = name;
+    this.number = number;
     this.ip = `10.0.0.${number}`;
     this.disk = join(folder, name);
     this.data = join(this.disk, 'data');

@@ -4,6 +4,7 @@ import { resolve } from 'node:path';
 import { Command, InvalidArgumentError, Option } from 'commander';
 import { FAULTS } from './faults.ts';
 import { createHosts, runInNamespaces } from './host.ts';
+import { type ConsumerOptions, installConsumers, LaggingConsumer } from './lagging-consumers.ts';
 import { Trial, type TrialOptions } from './trial.ts';
 
 function number(text: string): number {
@@ -14,6 +15,7 @@ function number(text: string): number {
 const kinds = Object.keys(FAULTS);
 const options = new Command('npm run test:hosts --')
   .option('--minutes <n>', 'how long to inject faults', number, 10)
+  .addOption(new Option('--count <n>', 'how many faults to inject').argParser(number).conflicts('minutes'))
   .addOption(new Option('--nodes <n>', 'number of hosts').choices(['3', '4', '5']).default('3'))
   .addOption(new Option('--transport <name>', 'between the nodes').choices(['tcp', 'nats']).default('tcp'))
   .addOption(new Option('--fault <names...>', 'the faults to inject').choices(kinds).default(kinds, 'all'))
@@ -21,10 +23,16 @@ const options = new Command('npm run test:hosts --')
   .option('--upgrade-from <folder>', 'start with this checkout, and upgrade one node at a time', (path) =>
     resolve(path),
   )
+  .option('--librdkafka <versions...>', 'also consume with these versions of confluent-kafka')
+  .option('--debug', "turn on the lagging consumers' debug logs, and keep all logs")
   .parse()
-  .opts<TrialOptions & { nodes: string }>();
+  .opts<TrialOptions & ConsumerOptions & { nodes: string }>();
 
-const folder = process.env.HOSTS_FOLDER ?? process.exit(runInNamespaces(process.argv.slice(2)));
+const folder = process.env.HOSTS_FOLDER;
+// The first process downloads the clients. The one in the namespaces has no network, and finds them in the cache.
+const programs = installConsumers(options, folder === undefined ? console.log : () => {});
+if (folder === undefined) process.exit(runInNamespaces(process.argv.slice(2), { keepLogs: options.debug === true }));
+const consumers = programs.map((program) => new LaggingConsumer(program, folder));
 const hosts = createHosts(Number(options.nodes), folder);
 
 function exit(error?: Error): never {
@@ -36,4 +44,4 @@ function exit(error?: Error): never {
 
 for (const signal of ['SIGINT', 'SIGTERM']) process.on(signal, () => exit(new Error('interrupted')));
 process.on('uncaughtException', exit);
-await new Trial(hosts, options).run().then(() => exit(), exit);
+await new Trial(hosts, consumers, options).run().then(() => exit(), exit);

@@ -2,6 +2,7 @@
 import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { SeededRandom } from '../../runtime/simulated/random.ts';
+import type { Admin } from '../../src/client/admin.ts';
 import { connect } from '../../src/client/index.ts';
 import type { ClusterStatus } from '../../src/requests/cluster.ts';
 import { BIN } from '../support/node.ts';
@@ -9,9 +10,12 @@ import { until } from '../support/until.ts';
 import { CLIENTS, Ledger, PARTITIONS, TOPIC } from './clients.ts';
 import { FAULTS } from './faults.ts';
 import type { Host } from './host.ts';
+import type { LaggingConsumer } from './lagging-consumers.ts';
 
 export interface TrialOptions {
   readonly minutes: number;
+  /** The number of faults. It replaces `minutes`. */
+  readonly count?: number;
   readonly transport: 'tcp' | 'nats';
   readonly fault: readonly string[];
   readonly seed: number;
@@ -25,13 +29,15 @@ const PROGRESS_MESSAGES = 10;
 
 export class Trial {
   readonly #hosts: readonly Host[];
+  readonly #consumers: readonly LaggingConsumer[];
   readonly #options: TrialOptions;
   readonly #ledgers = Object.keys(CLIENTS).map((protocol) => [protocol as keyof typeof CLIENTS, new Ledger()] as const);
   /** By fault and protocol, the longest pause in acknowledgements, in seconds. */
   readonly #gaps: Record<string, Record<string, number>> = {};
 
-  constructor(hosts: readonly Host[], options: TrialOptions) {
+  constructor(hosts: readonly Host[], consumers: readonly LaggingConsumer[], options: TrialOptions) {
     this.#hosts = hosts;
+    this.#consumers = consumers;
     this.#options = options;
   }
 
@@ -45,6 +51,7 @@ export class Trial {
     await using client = await connect({ servers: names });
     await client.admin().createTopic(TOPIC, { partitions: PARTITIONS });
 
+    for (const consumer of this.#consumers) consumer.start(names);
     const senders = this.#ledgers.map(([protocol, ledger]) => CLIENTS[protocol](names, ledger));
     let sent = 0;
     const load = setInterval(() => {
@@ -54,7 +61,7 @@ export class Trial {
     }, SEND_MS);
     await this.#recover();
     if (upgradeFrom !== undefined) await this.#upgrade();
-    await this.#injectFaults();
+    await this.#injectFaults(client.admin());
     clearInterval(load);
 
     const [[, kafka]] = this.#ledgers as [readonly ['kafka', Ledger]];
@@ -71,6 +78,8 @@ export class Trial {
     console.log('The longest pause in acknowledgements, in seconds:');
     console.table(this.#gaps);
     console.log(this.#ledgers.map(([name, { acknowledged }]) => `${name}: ${acknowledged.size} messages`).join(', '));
+    for (const { name, received, repeated } of this.#consumers)
+      console.log(`${name}: ${received} messages, ${repeated} repeats`);
   }
 
   #startNats(): void {
@@ -97,8 +106,8 @@ export class Trial {
       });
   }
 
-  async #injectFaults(): Promise<void> {
-    const { fault: kinds, minutes, seed } = this.#options;
+  async #injectFaults(admin: Admin): Promise<void> {
+    const { fault: kinds, minutes, count, seed } = this.#options;
     const random = new SeededRandom(seed);
     const shuffled = <T>(items: readonly T[]): T[] =>
       items
@@ -106,11 +115,13 @@ export class Trial {
         .sort(([one], [other]) => one - other)
         .map(([, item]) => item);
     const end = performance.now() + minutes * 60_000;
-    for (let due = shuffled(kinds); performance.now() < end; due = due.length > 0 ? due : shuffled(kinds)) {
+    const due: string[] = [];
+    for (let done = 0; count === undefined ? performance.now() < end : done < count; done++) {
+      if (due.length === 0) due.push(...shuffled(kinds));
       const kind = due.pop() as string;
       const [host, ...others] = shuffled(this.#hosts) as [Host, ...Host[]];
       await this.#measure(kind, host, async () => {
-        await FAULTS[kind]?.({ host, others, recover: () => this.#recover() });
+        await FAULTS[kind]?.({ host, others, admin, recover: () => this.#recover() });
         await sleep(random.between(8_000, 12_000));
       });
     }
@@ -155,7 +166,18 @@ export class Trial {
           accept: ({ length }) => length === 0,
         });
         if (ledger.errors.length > 0) throw new Error(`${protocol}: ${ledger.errors[0]}`);
+        if (protocol === 'kafka') await this.#awaitConsumers([...ledger.acknowledged]);
       }),
     );
+  }
+
+  async #awaitConsumers(due: readonly number[]): Promise<void> {
+    for (const consumer of this.#consumers)
+      await until(`deliveries to ${consumer.name}`, () => due.filter((number) => !consumer.hasReceived(number)), {
+        ...PATIENCE,
+        accept: ({ length }) => length === 0 || consumer.error !== null,
+      });
+    const errors = this.#consumers.flatMap(({ error }) => error ?? []);
+    if (errors.length > 0) throw new Error(errors.join('\n'));
   }
 }
