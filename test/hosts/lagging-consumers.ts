@@ -107,7 +107,8 @@ export class LaggingConsumer {
     this.#logPath = join(folder, `${program.name}.log`);
   }
 
-  start(hosts: readonly string[]): void {
+  /** After each `lifetimeSeconds`, the application closes its client and resumes from the committed offsets. */
+  start(hosts: readonly string[], lifetimeSeconds = Number.POSITIVE_INFINITY): void {
     const [program, ...args] = this.#program.command;
     const settings = [
       `bootstrap.servers=${hosts.map((host) => `${host}:9092`).join()}`,
@@ -116,7 +117,7 @@ export class LaggingConsumer {
       `fetch.min.bytes=${FETCH_BYTES_MIN}`,
       ...this.#program.settings,
     ];
-    const child = spawn(program, [...args, TOPIC, String(LAG_MS), ...settings], {
+    const child = spawn(program, [...args, TOPIC, String(LAG_MS), String(lifetimeSeconds * 1_000), ...settings], {
       stdio: ['ignore', 'pipe', openSync(this.#logPath, 'a')],
     });
     child.on('exit', (code, signal) => this.#fail(`exited with ${code ?? signal}`));

@@ -24,6 +24,7 @@ const options = new Command('npm run test:hosts --')
     resolve(path),
   )
   .option('--librdkafka <versions...>', 'also consume with these versions of confluent-kafka')
+  .option('--reopen <seconds>', 'close and replace the lagging consumers at this interval', number)
   .option('--debug', "turn on the lagging consumers' debug logs, and keep all logs")
   .parse()
   .opts<TrialOptions & ConsumerOptions & { nodes: string }>();

@@ -18,6 +18,8 @@ export interface TrialOptions {
   readonly count?: number;
   readonly transport: 'tcp' | 'nats';
   readonly fault: readonly string[];
+  /** Seconds after which a lagging consumer is closed and replaced. */
+  readonly reopen?: number;
   readonly seed: number;
   readonly upgradeFrom?: string;
 }
@@ -51,7 +53,7 @@ export class Trial {
     await using client = await connect({ servers: names });
     await client.admin().createTopic(TOPIC, { partitions: PARTITIONS });
 
-    for (const consumer of this.#consumers) consumer.start(names);
+    for (const consumer of this.#consumers) consumer.start(names, this.#options.reopen);
     const senders = this.#ledgers.map(([protocol, ledger]) => CLIENTS[protocol](names, ledger));
     let sent = 0;
     const load = setInterval(() => {
