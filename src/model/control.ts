@@ -24,6 +24,11 @@ const ABORT = 0;
 const COMMIT = 1;
 /** Kafka's LEADER_CHANGE, which its clients skip. */
 const EPOCH_MARKER = 2;
+/**
+ * librdkafka buffers a control record of version 0. Closing the consumer can then commit its offset, which skips the
+ * buffered records before it (librdkafka issue 3400). It drops other versions as it parses the response.
+ */
+const EPOCH_MARKER_VERSION = 1;
 
 export interface Marker {
   readonly producer: number;
@@ -75,6 +80,7 @@ export function readCoordinatorEpoch(batch: Uint8Array): number {
 /** The batch with which a new leader commits its predecessors' batches. It has no timestamp, so lookups by time skip it. */
 export function epochMarkerBatch(crc32c: Crc32c): Uint8Array {
   const key = new Uint8Array(4);
+  writeInt16(key, 0, EPOCH_MARKER_VERSION);
   writeInt16(key, 2, EPOCH_MARKER);
   const builder = new BatchBuilder(BATCH_HEADER_BYTES + BATCH_CHECKED_FROM);
   builder.add(0, key, new Uint8Array(6));

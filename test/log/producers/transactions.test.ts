@@ -12,7 +12,7 @@ import {
   TRANSACTIONAL_FLAG,
 } from '../../../src/model/batch.ts';
 import { writeInt16, writeInt32 } from '../../../src/model/bytes.ts';
-import { isControl, isTransactional, markerBatch, readMarker } from '../../../src/model/control.ts';
+import { epochMarkerBatch, isControl, isTransactional, markerBatch, readMarker } from '../../../src/model/control.ts';
 import { type Epoch, id, type Offset, type ProducerEpoch, type ProducerId } from '../../../src/model/ids.ts';
 import { smallBatch } from '../../support/batches.ts';
 
@@ -80,6 +80,12 @@ test('a marker is one control record that says how the transaction ended', (t) =
     t.deepEqual([readProducerId(bytes), readProducerEpoch(bytes), readBaseSequence(bytes)], [9, 3, -1]);
     t.deepEqual([...bytes.subarray(61)], [32, 0, 0, 0, 8, 0, 0, 0, commit ? 1 : 0, 12, 0, 0, 0, 0, 0, 7, 0]);
   }
+});
+
+test('an epoch marker has key version 1, so that a closing librdkafka consumer cannot commit its offset', (t) => {
+  const bytes = epochMarkerBatch(crc32c);
+  t.deepEqual([isControl(bytes), isTransactional(bytes), readMarker(bytes)], [true, false, null]);
+  t.deepEqual([...bytes.subarray(61)], [32, 0, 0, 0, 8, 0, 1, 0, 2, 12, 0, 0, 0, 0, 0, 0, 0]);
 });
 
 test('the last stable offset stops at the first open transaction', (t) => {
