@@ -30,6 +30,10 @@ public class LaggingConsumer {
             reports.println(record.value() + " " + record.offset());
           }
         }
+      } catch (IllegalStateException error) {
+        // A race in the KIP-848 consumer: its background thread starts to validate a position that poll() is advancing.
+        if (!"Cannot set a new position without a valid current position".equals(error.getMessage())) throw error;
+        error.printStackTrace();
       }
     }
   }
