@@ -71,6 +71,9 @@ function java(debug: boolean, say: (text: string) => void): ConsumerProgram[] {
     '-Xmx256m',
     '-XX:TieredStopAtLevel=1',
     '-XX:+UseSerialGC',
+    // The JVM's own warnings would go to standard output, among the records.
+    '-Xlog:disable',
+    '-Xlog:all=warning:stderr',
     `-Dlog4j2.level=${debug ? 'DEBUG' : 'WARN'}`,
   ];
   return perProtocol(['classic', 'consumer'], {
