@@ -1,7 +1,7 @@
 /** The client's queue workers and requesters on a real node, while logins end and topics are recreated. */
 import test from 'ava';
 import type { CallboardError } from '../../src/client/index.ts';
-import { rule, secureNode } from '../support/secure-node.ts';
+import { PASSWORD, rule, secureNode } from '../support/secure-node.ts';
 import { until } from '../support/until.ts';
 
 const { admin: client, access, addUser, open, stop } = await secureNode();
@@ -48,7 +48,6 @@ for (const [kind, settings] of [
   for (const moment of ['during', 'between'])
     test(`a worker (${kind}) follows a topic that is recreated ${moment} its polls`, async (t) => {
       const name = `${kind}-${moment}`;
-      // A worker that has no topic left fails, so this one has a second.
       const worker = client.queue({ queue: name, topics: [name, 'spare'], settings, onError });
       const first = worker.receive(moment === 'during' ? {} : { waitMs: 0 });
       await (moment === 'during' ? polled(name) : first);
@@ -59,6 +58,31 @@ for (const [kind, settings] of [
       await producer.send({ topic: name, value: 'job' });
       t.like(await received, [{ topic: name, offset: 0, deliveryCount: 1 }]);
     });
+
+test('a worker logs in again when its login ends', async (t) => {
+  const name = 'renewed';
+  await admin.queues.declare(name, { topics: name });
+  const worker = await open(await addUser(name, `read group ${name}`, `read topic ${name}`));
+  const received = worker.queue({ queue: name, topics: name, onError }).receive();
+  await polled(name);
+  await access.alterUser(name, { password: PASSWORD });
+  await producer.send({ topic: name, value: 'job' });
+  t.like(await received, [{ deliveryCount: 1 }]);
+});
+
+for (const [name, settings] of Object.entries({ 'only-partition': {}, 'only-indexed': { priorityMax: 1 } }))
+  test(`a worker reports that its only topic is gone, and waits for a new one: ${name}`, async (t) => {
+    const errors: string[] = [];
+    const onError = ({ message }: CallboardError) => void errors.push(message);
+    const received = client.queue({ queue: name, topics: name, settings, onError }).receive();
+    await polled(name);
+    await admin.deleteTopic(name);
+    await Promise.race([received, until(() => errors.some((message) => message.includes(name)))]);
+    await admin.createTopic(name);
+    await until(async () => (await admin.queues.describe(name)).topics.includes(name), { retryErrors: true });
+    await producer.send({ topic: name, value: 'job' });
+    t.like(await received, [{ topic: name, offset: 0 }]);
+  });
 
 for (const [name, code, change] of [
   ['denied', /TOPIC_DENIED/, () => access.removeRules([rule('denied', 'read topic denied.reply')])],

@@ -99,6 +99,7 @@ export class QueueConsumer<Extra = unknown> {
   readonly #expiries = new WeakMap<QueueMessage, number>();
   readonly #workers = new Set<Promise<unknown>>();
   readonly #polled = new Gate();
+  #isLoggingInAgain = false;
   #polling: Promise<void> | null = null;
   #polledAtMs = 0;
   #cancelRenewal: (() => void) | null = null;
@@ -321,6 +322,7 @@ export class QueueConsumer<Extra = unknown> {
       this.#polledAtMs = this.#clock.monotonicMs();
       await this.#source.prepare();
       const received = this.#closing === null ? await this.#source.receive(messagesMax, waitMs) : [];
+      this.#isLoggingInAgain = false;
       leaseSize?.received(received.length, messagesMax);
       for (const message of received) {
         if (isSkipped(this.#options, message)) {
@@ -334,7 +336,7 @@ export class QueueConsumer<Extra = unknown> {
       if (this.#closing === null && leaseSize !== undefined) this.#returnLater();
     } catch (thrown) {
       const error = toError(thrown);
-      if (error.retryable) {
+      if (this.#maySucceedAfter(error)) {
         this.#errors.transient(error);
         await pause(this.#clock, RETRY_MS);
       } else this.#polled.fail(error);
@@ -342,6 +344,14 @@ export class QueueConsumer<Extra = unknown> {
       this.#polling = null;
       this.#polled.open();
     }
+  }
+
+  /** The node closes a connection whose login has ended, and the next one logs in again. */
+  #maySucceedAfter({ retryable, code }: CallboardError): boolean {
+    const wasLoggingIn = this.#isLoggingInAgain;
+    this.#isLoggingInAgain = code === 'AUTHENTICATION_REQUIRED';
+    if (this.#isLoggingInAgain) return !wasLoggingIn;
+    return retryable || (code === 'UNKNOWN_TOPIC' && this.#source.hasStarted);
   }
 
   /** Messages that were leased ahead go back to the queue if a slow job holds them up. */

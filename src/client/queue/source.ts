@@ -50,6 +50,11 @@ export class QueueSource {
     this.#onError = onError;
   }
 
+  /** Whether its topics have existed, so that a missing one has been deleted and may return. */
+  get hasStarted(): boolean {
+    return this.#places.length > 0;
+  }
+
   async prepare(): Promise<void> {
     const names = topicNames(this.#options.topics);
     if (this.#definition === null) {
