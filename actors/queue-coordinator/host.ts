@@ -45,6 +45,7 @@ export function extensionHost(name: string, engine: Engine, router: Router, publ
       peek(engine, queue as Queue, from, messagesMax, (messages) => then(ok(messages))),
     read: (location, then) => engine.reader.read(location, (message) => then(ok(message))),
     follow: (followed, then) => router.follow(name, followed, then),
+    followFromStart: (topic) => router.followFromStart(name, topic),
     unfollow: (topic) => router.unfollow(name, topic),
     barrier: (then) => router.barrier(then),
     routedTo: (partition) => state.routed.get(partition),

@@ -143,6 +143,12 @@ export class Router {
     this.#requests.push({ topics, passed });
   }
 
+  followFromStart(follower: Follower, topic: TopicId): void {
+    if (this.#engine.state.followers.get(topic)?.has(follower)) return;
+    this.#engine.propose({ type: 'followed', topic, follower });
+    this.#open(topic, new Map());
+  }
+
   unfollow(follower: Follower, topic: TopicId): void {
     const { followers } = this.#engine.state;
     if (!followers.get(topic)?.has(follower)) return;

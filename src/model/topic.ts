@@ -281,3 +281,6 @@ export function checkTopicSettings(given: Readonly<Record<string, unknown>>): Re
   }
   return ok(checked as Partial<TopicSettings>);
 }
+
+/** The topic's settings have applied to all of its records. */
+export const isUnaltered = (topic: Topic | undefined): boolean => topic?.version === 1;

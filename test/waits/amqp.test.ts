@@ -399,6 +399,25 @@ for (const [wait, publish] of Object.entries(PUBLISH_WAITS)) {
   });
 }
 
+for (const kind of ['new', 'recreated'])
+  test(`bound queues get the first record of a ${kind} mapped topic, and later ones do not`, (t) => {
+    const { queue: exchange, root } = setUp();
+    if (kind === 'recreated') world.createTopic(exchange, { amqpExchange: exchange });
+    bind(root, exchange);
+    const add = (queue: string): string => {
+      root.declare(queue).call('queue.bind', { queue, exchange });
+      return queue;
+    };
+    // Several queues, to reach the secondaries too.
+    const bound = [...'abcd'].map((suffix) => add(exchange + suffix));
+    if (kind === 'recreated') world.deleteTopic(exchange);
+    world.createWithRecord(exchange, { amqpExchange: exchange }, 'first');
+    t.deepEqual(
+      [...bound, add(`${exchange}late`)].map((queue) => root.ready(queue)),
+      [1, 1, 1, 1, 0],
+    );
+  });
+
 test('a blocked message does not reach a recreated virtual host', (t) => {
   const user = world.addUser();
   const define = (deleting: boolean): void =>

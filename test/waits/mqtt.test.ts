@@ -452,3 +452,30 @@ test("connected clients go on after the broker's own topic is deleted", (t) => {
   t.is(client.publish(user, 'x').reason('puback'), REASON.success);
   t.is(client.take(), 'xx');
 });
+
+// ---- mapped topics
+
+for (const kind of ['new', 'recreated'])
+  test(`waiting subscribers get the first record of a ${kind} topic, and later ones do not`, (t) => {
+    const user = world.addUser();
+    if (kind === 'recreated') map(user);
+    const waiting = [watch(user), watch(`$share/g/${user}`)];
+    if (kind === 'recreated') world.deleteTopic(user);
+    world.createWithRecord(user, { mqttPrefix: user }, '1');
+    t.deepEqual(
+      [...waiting, watch(user)].map((client) => client.take()),
+      ['1', '1', ''],
+    );
+  });
+
+test('a prefix that is added to a topic does not publish its earlier records', (t) => {
+  const name = world.addUser();
+  const client = watch(name);
+  world.createWithRecord(name, {}, '1');
+  world.finish(
+    world.cluster.call(world.cluster.client(ROOT), { call: 'alterTopic', name, settings: { mqttPrefix: name } }),
+  );
+  world.pass();
+  send(name, '2');
+  t.is(client.take(), '2');
+});

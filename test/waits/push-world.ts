@@ -19,6 +19,7 @@ import type { LiveSettings } from '../../src/settings/live.ts';
 import { SimulatedCluster, type Task } from '../../src/testing/simulation/cluster.ts';
 import { Run } from '../simulation/cluster/run.ts';
 import type { ClusterWorkload } from '../simulation/cluster/workload.ts';
+import { batch } from '../support/kafka/requests.ts';
 
 /** Has every right. */
 export const ROOT = 'root';
@@ -121,6 +122,30 @@ export class PushWorld {
   createTopic(name: string, settings: Partial<TopicSettings>): void {
     this.finish(this.run.createTopic(name, 1, settings));
     this.pass(1_500);
+  }
+
+  /** Creates a topic and writes a record to it before any queue coordinator has had a turn. */
+  createWithRecord(name: string, settings: Partial<TopicSettings>, value: string): void {
+    const { cluster, run } = this;
+    const cells = cluster.nodes
+      .flatMap(({ shards }) => shards.flatMap(({ router }) => [...router.cells.values()]))
+      .filter((cell) => cell.name.startsWith('queue-coordinator/'));
+    for (const cell of cells) cell.run = () => 0;
+    this.finish(
+      (function* () {
+        const { id: topic } = yield* run.createTopic(name, 1, settings);
+        yield* cluster.sleep(100);
+        yield* cluster.call(cluster.client(ROOT), {
+          call: 'produce',
+          acks: 'all',
+          timeoutMs: 2_500,
+          parts: [{ topic, partition: id(0), batch: batch({ values: [value], time: run.now }) }],
+        });
+      })(),
+    );
+    for (const cell of cells) Reflect.deleteProperty(cell, 'run');
+    // Any message wakes them.
+    this.createTopic(`${name}.next`, {});
   }
 
   deleteTopic(name: string): void {

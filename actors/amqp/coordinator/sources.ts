@@ -13,6 +13,7 @@ import type { ShardMetadata } from '../../../src/model/metadata/shared-metadata.
 import { defaultWidth } from '../../../src/model/ordered-topics.ts';
 import { headerBytes } from '../../../src/model/properties.ts';
 import type { RecordHeader } from '../../../src/model/record.ts';
+import { isUnaltered } from '../../../src/model/topic.ts';
 import { encodeName } from '../../../src/protocols/amqp/names.ts';
 import { copyKeysOf, HEADER } from '../../../src/protocols/amqp/properties.ts';
 import { shortText } from '../../../src/protocols/amqp/wire.ts';
@@ -216,7 +217,26 @@ export class Sources {
           swapsSeparators: !!mqttPrefix,
         });
     }
-    if (JSON.stringify(sources) !== JSON.stringify(this.#latest)) this.#latest = sources;
+    if (JSON.stringify(sources) === JSON.stringify(this.#latest)) return;
+    this.#latest = sources;
+    this.#routeCreated(sources);
+  }
+
+  /** All records of a topic that is created with an exchange belong to the queues that are already bound to it. */
+  #routeCreated(sources: readonly Source[]): void {
+    const host = this.#host;
+    const created = sources.filter(
+      ({ topic, exchange, vhost }) =>
+        exchange !== null &&
+        !this.#routed.has(topic) &&
+        isUnaltered(host.topics.get(topic)) &&
+        this.followed(vhost).length > 0,
+    );
+    if (created.length === 0) return;
+    const all = [...this.#all];
+    const routed = created.map((source) => [source.topic, all.push(source) - 1] as const);
+    host.propose({ type: 'sources', all, routed: [...this.#routed, ...routed] } satisfies SourcesRecord);
+    for (const { topic } of created) host.followFromStart(topic);
   }
 
   #follow(then: Done): void {

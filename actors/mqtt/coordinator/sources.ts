@@ -9,7 +9,7 @@ import { DEFAULT_TOPIC_MARK, isPrefix, type Mapping, RETAINED_TOPIC_MARK } from 
 import { defaultWidth } from '../../../src/model/ordered-topics.ts';
 import { headerText } from '../../../src/model/properties.ts';
 import type { RecordHeader } from '../../../src/model/record.ts';
-import type { Topic } from '../../../src/model/topic.ts';
+import { isUnaltered, type Topic } from '../../../src/model/topic.ts';
 import { NameCache, type TopicName } from '../../../src/protocols/mqtt/name-cache.ts';
 import { HEADER } from '../../../src/protocols/mqtt/records.ts';
 import { ALL_COORDINATORS } from '../contract.ts';
@@ -164,6 +164,10 @@ export class Sources {
     const prefixes = [...new Set([...this.#prefixes, ...mappings.map(({ prefix }) => prefix)])];
     const topics = mappings.map(({ topic, prefix }) => [topic, prefixes.indexOf(prefix)] as const);
     const unmapped = [...this.#topics].filter(([old]) => !mappings.some(({ topic }) => topic === old));
+    if (this.inUse && this.#owner.needsRecords())
+      for (const { topic, prefix } of mappings)
+        if (prefix !== '' && !this.#topics.has(topic) && isUnaltered(host.topics.get(topic)))
+          host.followFromStart(topic);
     host.propose({ type: 'sources', prefixes, topics: [...unmapped, ...topics] } satisfies SourcesRecord);
     if (unmapped.length > 0)
       host.after(UNMAPPED_GRACE_MS, () => {
