@@ -8,12 +8,14 @@ import { protocolBugs } from './protocol-bugs.ts';
 import { queueBugs } from './queue-bugs.ts';
 import { raftBugs } from './raft-bugs.ts';
 import { rightsBugs } from './rights-bugs.ts';
+import { waitBugs } from './wait-bugs.ts';
 
 export const PLANTED_BUGS: readonly PlantedBug[] = [
   ...bugs,
   ...packBugs,
   ...queueBugs,
   ...rightsBugs,
+  ...waitBugs,
   ...clusterBugs,
   ...raftBugs,
   ...protocolBugs,
