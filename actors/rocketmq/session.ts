@@ -166,7 +166,7 @@ export class Session {
   }
 
   hasValidLogin(user: string): boolean {
-    return this.#logins.values().some((login) => login.user === user && this.security.revoked(login) === null);
+    return [...this.#logins.values()].some((login) => login.user === user && this.security.revoked(login) === null);
   }
 
   /** Verifies the signature of an access key that has no login yet. An empty key leaves only the client certificate. */
