@@ -25,7 +25,7 @@ export function ask<T>(link: PushConnection, scope: string, command: object, don
   });
 }
 
-/** Like {@link ask} for a command that may be repeated, but waits out a failover. Each attempt builds it anew. */
+/** Like {@link ask} for a command that may be repeated, but waits out a failover. Each attempt rebuilds it. */
 export function askPatiently<T>(
   link: PushConnection,
   scope: string,
