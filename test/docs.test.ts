@@ -78,8 +78,8 @@ test('every npm script in the documentation exists', (t) => {
   );
 });
 
-test('the changelog begins with the version of the package', (t) => {
-  t.is(/^## (.*)/m.exec(read('CHANGELOG.md'))?.[1], JSON.parse(read('package.json')).version);
+test('the latest release in the changelog is the version of the package', (t) => {
+  t.is(/^## (?!Unreleased$)(.*)/m.exec(read('CHANGELOG.md'))?.[1], JSON.parse(read('package.json')).version);
 });
 
 test('the README has at most 130 lines', (t) => {
