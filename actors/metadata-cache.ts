@@ -178,7 +178,7 @@ class MetadataCache implements Actor<Inbox> {
         this.#list(message.request, from);
         break;
       case 'requireFormat':
-        this.#format.require(message.format, this.#metadata, from);
+        this.#format.require(message, this.#metadata, from);
         break;
       case 'subscribePartition':
         this.#registerPartition(message.partition, from);
@@ -300,12 +300,11 @@ class MetadataCache implements Actor<Inbox> {
     this.#shared.apply(message);
     const changes = this.#copy.apply(message);
     if (message.type === 'copy' && !message.last) return;
-    this.#format.noteDocuments(this.#metadata);
+    this.#format.follow(this.#metadata, changes);
     for (const problem of this.#init.settings?.follow(this.#metadata.documents) ?? [])
       if (this.#context.shard === 0) this.#context.log.warn({ problem }, 'a cluster setting cannot apply on this node');
     for (const { topic, gone } of changes) {
       if (before) this.#configure(topic.partitions);
-      this.#format.note(topic);
       this.#subscribers.notify(
         topic.id,
         gone ? { type: 'topicGone', topic: topic.id, name: topic.name } : { type: 'topicChanged', topic },

@@ -7,18 +7,18 @@ import type { Actor, Address, Context, Message } from '../runtime/actor.ts';
 import { decodeScheduleRecord, type ScheduleRecord } from '../src/delivery/schedule/schedule.ts';
 import { NO_SECURITY } from '../src/model/access.ts';
 import { type Fault, fault, type Result } from '../src/model/faults.ts';
-import { FORMATS_DOCUMENTS, formatDocument } from '../src/model/folder-format.ts';
+import { notSupported, supports } from '../src/model/features.ts';
 import { id, type PartitionId } from '../src/model/ids.ts';
 import { KIB, MIB } from '../src/model/limits.ts';
 import type { ShardMetadata } from '../src/model/metadata/shared-metadata.ts';
 import type { CompileCron } from '../src/model/repeat.ts';
 import type { SchedulingReply } from '../src/requests/scheduling.ts';
 import { BrokerClient } from './delivery/broker-client.ts';
-import { ensureDocument, markInUse } from './delivery/in-use.ts';
+import { markInUse } from './delivery/in-use.ts';
+import { StoredFeatures } from './delivery/stored-features.ts';
 import { securityOf } from './requests/security.ts';
 import { SchedulerCalls } from './scheduler/calls.ts';
 import {
-  HOME_FEATURE,
   needsFormat4,
   type SchedulerLimits,
   type SchedulerRequest,
@@ -52,6 +52,7 @@ export function makeScheduler(context: Context, key: string, init: unknown): Act
 class Scheduler implements Actor, StateMachine<ScheduleRecord> {
   readonly #context: Context;
   readonly #client: BrokerClient;
+  readonly #features: StoredFeatures;
   readonly #log: StateLog<ScheduleRecord>;
   readonly #limits: SchedulerLimits;
   #term: Term;
@@ -61,7 +62,6 @@ class Scheduler implements Actor, StateMachine<ScheduleRecord> {
   readonly #serving = new Set<Incoming>();
   #pendingBytes = 0;
   #usage: 'unmarked' | 'marking' | 'marked' = 'unmarked';
-  #format: 'unmarked' | 'marking' | 'marked' = 'unmarked';
   #draining = false;
 
   constructor(context: Context, partition: PartitionId, init: SchedulerInit) {
@@ -69,6 +69,7 @@ class Scheduler implements Actor, StateMachine<ScheduleRecord> {
     this.#context = context;
     this.#limits = init.schedulerLimits;
     this.#client = new BrokerClient(context, init);
+    this.#features = new StoredFeatures(this.#client);
     this.#log = new StateLog(context, partition, this, init.codec, () => ++requests, init.metadata);
     this.#term = new Term({
       context,
@@ -145,16 +146,14 @@ class Scheduler implements Actor, StateMachine<ScheduleRecord> {
         this.#usage = 'marked';
       });
     }
-    if (this.#format === 'unmarked' && this.#queued.some(({ ask }) => needsFormat4(ask))) {
-      this.#format = 'marking';
-      ensureDocument(this.#client, FORMATS_DOCUMENTS, formatDocument(4, HOME_FEATURE), () => {
-        this.#format = 'marked';
-      });
-    }
-    if (this.#calls === null || this.#usage === 'marking' || this.#format === 'marking') return;
+    const isWaiting = this.#queued.some(({ ask }) => needsFormat4(ask)) && !this.#features.enable('repeats');
+    if (isWaiting && supports(this.#client.metadata.cluster, 'repeats')) return;
+    if (this.#calls === null || this.#usage === 'marking') return;
     for (const incoming of this.#queued.splice(0)) {
       this.#serving.add(incoming);
-      this.#calls.serve(incoming.ask, (outcome) => this.#complete(incoming, outcome));
+      if (isWaiting && needsFormat4(incoming.ask))
+        this.#complete(incoming, { ok: false, fault: notSupported('repeats') });
+      else this.#calls.serve(incoming.ask, (outcome) => this.#complete(incoming, outcome));
     }
   }
 

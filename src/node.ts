@@ -35,6 +35,7 @@ import type { HttpPorts } from './http-ports.ts';
 import { resolvePorts } from './listen-ports.ts';
 import { partitionFolder } from './log/format/paths.ts';
 import { planMemory } from './memory.ts';
+import { FOLDER_FORMAT } from './model/features.ts';
 import { parseHostPort } from './model/host-port.ts';
 import { type Epoch, id, type NodeId, type Timestamp } from './model/ids.ts';
 import { type ListenerStatus, openListeners, usesQuic } from './model/listeners.ts';
@@ -172,7 +173,7 @@ export async function runNode(settings: Settings, options: RunOptions = {}): Pro
     security.addAuthenticator(plugins.authenticate);
     const folder = await openFolder(
       settings.data,
-      { nodeId: settings.node },
+      { nodeId: settings.node, formatMax: FOLDER_FORMAT },
       { clock: new NodeClock(), random: new NodeRandom() },
       fence,
     );
@@ -340,7 +341,7 @@ async function planOf(
     startedAt: id<Timestamp>(Date.now()),
     memoryEpoch: id<Epoch>(folder.opening),
     folder: folder.path,
-    raisedIdentities: raisedIdentities(folder),
+    raisedIdentities: raisedIdentities(folder, FOLDER_FORMAT),
     direct: refusal === null,
     listeners,
     adminPort: new Uint16Array(new SharedArrayBuffer(2)),

@@ -1,8 +1,8 @@
 /** A connection's links to the coordinators of its virtual host. Those to secondaries are opened on first use. */
 import type { Address } from '../../runtime/actor.ts';
 import { partitionOfShard } from '../../src/delivery/order.ts';
+import { supports } from '../../src/model/features.ts';
 import type { PartitionId } from '../../src/model/ids.ts';
-import { allNodesMerge } from '../../src/model/ordered-topics.ts';
 import { coordinatorOfScope } from '../../src/model/queue.ts';
 import { metadataOf } from '../messaging/leaders.ts';
 import { gather } from '../requests/request-context.ts';
@@ -29,7 +29,7 @@ export class Coordinators {
   /** False while a node of an earlier release is in the cluster. */
   get areUpgraded(): boolean {
     const { context, services } = this.#owner.link;
-    return allNodesMerge(metadataOf(context, services));
+    return supports(metadataOf(context, services).cluster, 'wideTopics');
   }
 
   linkTo(log: PartitionId): CoordinatorLink {

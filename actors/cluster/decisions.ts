@@ -8,20 +8,16 @@ import { replaceRetiredNodes } from '../../src/catalog/cluster/reconciler.ts';
 import type { TopicDefaults } from '../../src/catalog/decide.ts';
 import type { CatalogRecord } from '../../src/catalog/record.ts';
 import { type Fault, ok, type Result } from '../../src/model/faults.ts';
+import { FORMATS_DOCUMENTS, highestInUse, markedBy, notSupported, supports } from '../../src/model/features.ts';
 import type { ClusterCommand } from '../../src/model/metadata/cluster-commands.ts';
-import { MIRROR_DOCUMENTS, MIRROR_LEVEL } from '../../src/model/mirror/link.ts';
-import { MQTT_LEVEL, packsRetained } from '../../src/model/mqtt/level.ts';
-import { MERGING_LEVEL, needsMerging } from '../../src/model/ordered-topics.ts';
+import { needsMerging } from '../../src/model/ordered-topics.ts';
 import type { Topic } from '../../src/model/topic.ts';
 import { applyDefaults } from '../../src/model/topic-defaults.ts';
 import { type Decision, decideMutation, type Mutation } from '../catalog/requests.ts';
 
 /** The feature level that a node needs to read what the cluster has stored. */
-function levelInUse(catalog: Catalog): number {
-  if (catalog.shared.documents.version(MIRROR_DOCUMENTS) > 0) return MIRROR_LEVEL;
-  if (packsRetained(catalog.shared)) return MQTT_LEVEL;
-  return [...catalog.topics()].some(needsMerging) ? MERGING_LEVEL : 1;
-}
+const levelInUse = (catalog: Catalog): number =>
+  highestInUse('level', catalog.shared.documents, [...catalog.topics()].some(needsMerging));
 
 export function decideInCluster(
   catalog: Catalog,
@@ -45,6 +41,10 @@ export function decideInCluster(
       response: () => ({ type: 'clusterChanged', request: message.request, moves }),
     });
   }
+  // A node of an earlier release may have joined since the sender checked.
+  if (message.type === 'writeDocuments' && message.namespace === FORMATS_DOCUMENTS)
+    for (const feature of message.writes.map(markedBy))
+      if (feature && !supports(catalog.shared.cluster, feature)) return { ok: false, fault: notSupported(feature) };
   const decision = decideMutation(catalog, message, defaults, now);
   if (!decision.ok) return decision;
   const { records, response } = decision.value;

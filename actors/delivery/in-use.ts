@@ -22,17 +22,23 @@ export function queueLogsInUse(metadata: ShardMetadata): PartitionId[] {
 
 /** Registers the calling actor. */
 export function markInUse(client: BrokerClient, then: () => void): void {
-  ensureDocument(client, NAMESPACE, { key: client.context.self.name, json: 'true' }, then);
+  const retry = (): unknown => client.after(RETRY_MS, () => markInUse(client, then));
+  ensureDocument(client, NAMESPACE, { key: client.context.self.name, json: 'true' }, then, retry);
 }
 
-/** Writes a document unless it exists, and retries until that succeeds. */
-export function ensureDocument(client: BrokerClient, namespace: string, write: DocumentWrite, then: () => void): void {
-  const retry = (): void => ensureDocument(client, namespace, write, then);
+/** Writes a document unless it exists. */
+export function ensureDocument(
+  client: BrokerClient,
+  namespace: string,
+  write: DocumentWrite,
+  then: () => void,
+  failed: () => void,
+): void {
   if (client.metadata.documents.get(namespace, write.key) !== undefined) then();
   else
     client.ask<CatalogRequest, CatalogResponse & { type: 'documentsWritten' }>(
       catalogAddress(client.context.node),
       (request) => ({ type: 'writeDocuments', request, namespace, writes: [write] }),
-      (response) => (response.type === 'refused' ? client.after(RETRY_MS, retry) : then()),
+      (response) => (response.type === 'refused' ? failed() : then()),
     );
 }

@@ -3,6 +3,7 @@
 import type { Address } from '../../runtime/actor.ts';
 import type { Allowance } from '../../src/model/access.ts';
 import type { Fault } from '../../src/model/faults.ts';
+import type { FeatureWith } from '../../src/model/features.ts';
 import type { PartitionId, TopicId } from '../../src/model/ids.ts';
 import type { ClusterRecord } from '../../src/model/metadata/cluster.ts';
 import type { MetadataDocument } from '../../src/model/metadata/documents.ts';
@@ -42,13 +43,14 @@ export type MetadataRequest =
   | { readonly type: 'list'; readonly request: number }
   /** → `topics`. Subscribes the sender to changes of all topics, including new ones. */
   | { readonly type: 'follow'; readonly request: number }
-  /** To shard 0: raises the data folder to this format if all nodes can read it → {@link FormatRequired}. */
-  | { readonly type: 'requireFormat'; readonly format: number }
+  /** To shard 0: raises the data folder to the feature's format if all nodes support it → {@link FormatRequired}. */
+  | { readonly type: 'requireFormat'; readonly request: number; readonly feature: FeatureWith<'format'> }
   /** Sent by a starting partition → `configure` or `gone`, repeated whenever its topic changes. */
   | { readonly type: 'subscribePartition'; readonly partition: PartitionId };
 
 export interface FormatRequired {
   readonly type: 'formatRequired';
+  readonly request: number;
   /** The directory durably has the format, or a higher one. */
   readonly isRaised: boolean;
 }

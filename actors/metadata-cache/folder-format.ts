@@ -1,11 +1,11 @@
 /** Raises the data folder's format once its data needs that, so that earlier releases refuse the directory. */
 import type { Address, Context } from '../../runtime/actor.ts';
-import { formatNeeded } from '../../src/model/folder-format.ts';
+import { FEATURES, highestInUse, supports } from '../../src/model/features.ts';
 import type { ShardMetadata, SharedMetadata } from '../../src/model/metadata/shared-metadata.ts';
 import { needsMerging } from '../../src/model/ordered-topics.ts';
 import type { Topic } from '../../src/model/topic.ts';
 import { type Continuation, resume } from '../messaging/continuation.ts';
-import type { FormatRequired } from './contract.ts';
+import type { FormatRequired, MetadataRequest } from './contract.ts';
 
 export interface IdentityFile {
   readonly format: number;
@@ -22,8 +22,8 @@ export class FolderFormat {
   /** One write at a time, so that a lower format never replaces a higher one. */
   #writing = false;
   #written = 0;
-  /** By actor name. */
-  readonly #waiting = new Map<string, { readonly format: number; readonly from: Address }>();
+  /** By actor and feature. */
+  readonly #waiting = new Map<string, { readonly format: number; reply(isRaised: boolean): void }>();
 
   /** @param higher the identity file in each format above the one that the directory had at the start. */
   constructor(context: Context<Continuation>, higher: readonly IdentityFile[]) {
@@ -31,32 +31,33 @@ export class FolderFormat {
     this.#higher = context.shard === 0 ? higher : [];
   }
 
-  note(topic: Topic): void {
-    if (needsMerging(topic)) this.#raise(3);
+  follow({ documents }: SharedMetadata, changes: readonly { readonly topic: Topic }[]): void {
+    if (this.#higher.length === 0) return;
+    const hasWideTopics = changes.some(({ topic }) => needsMerging(topic));
+    this.#raise(highestInUse('format', documents, hasWideTopics));
   }
 
-  noteDocuments(metadata: SharedMetadata): void {
-    if (this.#higher.length > 0) this.#raise(formatNeeded(metadata));
-  }
-
-  /** For data that only this node reads. It still waits for the other nodes, so that an upgrade can be rolled back. */
-  require(format: number, metadata: ShardMetadata, from: Address): void {
-    if (format <= this.#written || !this.#higher.some((file) => file.format === format)) this.#reply(from, true);
-    else if (!metadata.registered || metadata.cluster.featureLevel < format) this.#reply(from, false);
+  /** Even data that only this node reads waits for the other nodes, so that an upgrade can be rolled back. */
+  require(
+    { request, feature }: MetadataRequest & { type: 'requireFormat' },
+    metadata: ShardMetadata,
+    from: Address,
+  ): void {
+    const { format } = FEATURES[feature];
+    const reply = (isRaised: boolean): void =>
+      this.#context.reply(from, { type: 'formatRequired', request, isRaised } satisfies FormatRequired);
+    if (format <= this.#written || !this.#higher.some((file) => file.format === format)) reply(true);
+    else if (!metadata.registered || !supports(metadata.cluster, feature)) reply(false);
     else {
-      this.#waiting.set(from.name, { format, from });
+      this.#waiting.set(`${from.name} ${feature}`, { format, reply });
       this.#raise(format);
     }
   }
 
-  #reply(to: Address, isRaised: boolean): void {
-    this.#context.reply(to, { type: 'formatRequired', isRaised } satisfies FormatRequired);
-  }
-
   #onWritten(file: IdentityFile): void {
     this.#written = file.format;
-    for (const [name, { format, from }] of this.#waiting)
-      if (format <= file.format && this.#waiting.delete(name)) this.#reply(from, true);
+    for (const [name, { format, reply }] of this.#waiting)
+      if (format <= file.format && this.#waiting.delete(name)) reply(true);
     if (file === this.#needed) this.#writing = false;
     else this.#write();
   }

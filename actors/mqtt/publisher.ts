@@ -1,10 +1,10 @@
 /** The inbound messages of one connection: topic aliases, partitions, QoS 2 packet ids, and the acknowledgements owed. */
 
+import { supports } from '../../src/model/features.ts';
 import type { PartitionIndex, TopicId } from '../../src/model/ids.ts';
 import { KIB } from '../../src/model/limits.ts';
 import type { NewMessage } from '../../src/model/message.ts';
 import type { ShardMetadata } from '../../src/model/metadata/shared-metadata.ts';
-import { allNodesUpgraded } from '../../src/model/mqtt/level.ts';
 import type { MqttOptions } from '../../src/model/mqtt/options.ts';
 import { partitionOfClient, RETAINED_PARTITION } from '../../src/model/mqtt/partitions.ts';
 import type { Publish, Version } from '../../src/protocols/mqtt/packets.ts';
@@ -119,7 +119,9 @@ export class Publisher {
     if (this.#options.qos0 === 'log' || isMapped || delayMs > 0) return undefined;
     if (now !== this.#relaysAt) {
       this.#relaysAt = now;
-      this.#relays = allNodesUpgraded(this.#metadata) && !this.#plugins?.interceptCall(this.#options.topic, true);
+      this.#relays =
+        supports(this.#metadata.cluster, 'mqttCoordination') &&
+        !this.#plugins?.interceptCall(this.#options.topic, true);
     }
     const path = qos === 0 && this.#relays ? 'relay' : 'log';
     const previous = retain ? this.#retainedVia : path;

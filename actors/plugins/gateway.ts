@@ -5,12 +5,11 @@
 
 import type { Actor, Address, Context, Down, Drain, Kind } from '../../runtime/actor.ts';
 import { unreachable } from '../../src/model/assert.ts';
-import { CONNECTORS_LEVEL } from '../../src/model/connectors.ts';
 import { failed, ok, type Result } from '../../src/model/faults.ts';
+import { FEATURES } from '../../src/model/features.ts';
 import { MIB } from '../../src/model/limits.ts';
 import type { ShardMetadata } from '../../src/model/metadata/shared-metadata.ts';
 import type { Sample } from '../../src/model/metrics.ts';
-import { ADDED_PLUGINS_LEVEL } from '../../src/model/plugins.ts';
 import { type Continuation, resume } from '../messaging/continuation.ts';
 import { leaderAddress, metadataOf, type WithMetadata } from '../messaging/leaders.ts';
 import { type Refused, RequestTracker, type RequestTrackerMessage } from '../messaging/request-tracker.ts';
@@ -24,9 +23,9 @@ type Inbox = PluginGatewayRequest | TopicEventsMessage | RequestTrackerMessage |
 const QUEUE_BYTES_MAX = 64 * MIB;
 const CALL_OVERHEAD_BYTES = 1_024;
 const METRIC_LEVELS: Partial<Record<Sample[0], number>> = {
-  plugin_failing: ADDED_PLUGINS_LEVEL,
-  connector_failing: CONNECTORS_LEVEL,
-  connector_messages: CONNECTORS_LEVEL,
+  plugin_failing: FEATURES.addedPlugins.level,
+  connector_failing: FEATURES.connectors.level,
+  connector_messages: FEATURES.connectors.level,
 };
 const NO_BYTES = new Uint8Array(0);
 

@@ -5,8 +5,8 @@ import type { Queue } from '../../src/delivery/queue.ts';
 import { keyOf } from '../../src/delivery/queue-state.ts';
 import type { ReviewQuery } from '../../src/model/delegations.ts';
 import { type Fault, failed, fault, ok, type Result } from '../../src/model/faults.ts';
-import { FILTER_NOT_UPGRADED, readsValue, VALUE_FILTER_LEVEL } from '../../src/model/filter/filter.ts';
-import { FORMATS_DOCUMENTS, VALUE_FILTER_FORMAT } from '../../src/model/folder-format.ts';
+import { notSupported, supports } from '../../src/model/features.ts';
+import { readsValue } from '../../src/model/filter/filter.ts';
 import type { PartitionId } from '../../src/model/ids.ts';
 import { definitionOf, QUEUE_DOCUMENTS } from '../../src/model/named-queue.ts';
 import { type PartitionQueueRef, QUEUE_DEFAULTS, type QueueRef, type QueueReport } from '../../src/model/queue.ts';
@@ -20,7 +20,6 @@ import type {
   SettleRequest,
   SingleQueueRequest,
 } from '../../src/requests/queues.ts';
-import { ensureDocument } from '../delivery/in-use.ts';
 import { gather } from '../requests/request-context.ts';
 import { partitionAt } from '../requests/topics.ts';
 import { oldestTimestamp, peek, removeMessages } from './browsing.ts';
@@ -155,14 +154,16 @@ export class QueueCalls {
   /** An earlier release would misread a filter with fields, so it must refuse the data folder from then on. */
   #needsFormat(filter: string | undefined, queue: Queue | undefined): boolean {
     if (filter === undefined || filter === queue?.settings.filter) return false;
-    const { documents } = this.#engine.client.metadata;
-    return readsValue(filter) && documents.get(FORMATS_DOCUMENTS, VALUE_FILTER_FORMAT.key) === undefined;
+    const { client, features } = this.#engine;
+    return (
+      readsValue(filter) && !(supports(client.metadata.cluster, 'valueFilters') && features.enable('valueFilters'))
+    );
   }
 
   #raiseFormat(request: SingleQueueRequest, caller: Caller): void {
     const { client } = this.#engine;
-    if (client.metadata.cluster.featureLevel < VALUE_FILTER_LEVEL) caller.respond(FILTER_NOT_UPGRADED);
-    else ensureDocument(client, FORMATS_DOCUMENTS, VALUE_FILTER_FORMAT, () => this.#locate(request, caller));
+    if (!supports(client.metadata.cluster, 'valueFilters')) caller.respond(notSupported('valueFilters'));
+    else this.#engine.features.enable('valueFilters', () => this.#locate(request, caller));
   }
 
   #findStart(

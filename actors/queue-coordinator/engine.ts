@@ -20,6 +20,7 @@ import { mergeQueueSettings, overriddenSettings } from '../../src/model/queue-se
 import type { BrokerClient } from '../delivery/broker-client.ts';
 import { Mover } from '../delivery/mover.ts';
 import { RecordReader } from '../delivery/record-reader.ts';
+import { StoredFeatures } from '../delivery/stored-features.ts';
 import { FirstDeadline } from '../messaging/first-deadline.ts';
 import { layoutPorts, SchemaLayouts } from '../messaging/schema-layouts.ts';
 import { securityOf } from '../requests/security.ts';
@@ -61,6 +62,7 @@ const COUNTERS: Readonly<Record<keyof QueueTotals, string>> = {
 
 export class Engine implements QueueEnvironment, DispatchSource {
   readonly client: BrokerClient;
+  readonly features: StoredFeatures;
   readonly init: QueueCoordinatorInit;
   readonly log: PartitionId;
   readonly security: Security;
@@ -95,6 +97,7 @@ export class Engine implements QueueEnvironment, DispatchSource {
     stateLog: StateLog<CoordinatorRecord>,
   ) {
     this.client = client;
+    this.features = new StoredFeatures(client);
     this.init = init;
     this.log = log;
     this.security = securityOf(init) ?? NO_SECURITY;

@@ -30,6 +30,7 @@ import type {
 import type { Topic, TopicSettings } from '../../src/model/topic.ts';
 import type { Recipient, Whereabouts } from '../../src/model/trace.ts';
 import type { Denials } from '../batcher/contract.ts';
+import type { StoredFeatures } from '../delivery/stored-features.ts';
 import type { Continuation } from '../messaging/continuation.ts';
 import type { RequestTracker } from '../messaging/request-tracker.ts';
 
@@ -115,6 +116,7 @@ export interface ExtensionHost<Entry = unknown> {
   readonly log: PartitionId;
   /** For requests to other actors. */
   readonly tracker: RequestTracker;
+  readonly features: StoredFeatures;
   readonly topics: {
     get(topic: TopicId | string): Topic | undefined;
     all(): Iterable<Topic>;

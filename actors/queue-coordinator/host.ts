@@ -14,6 +14,7 @@ export function extensionHost(name: string, engine: Engine, router: Router, publ
     context,
     tracker,
     topics,
+    features: engine.features,
     init,
     log,
     get full() {

@@ -11,8 +11,8 @@ import { isTopicOf, policyScope } from '../../src/model/amqp/mapping.ts';
 import type { AmqpOptions } from '../../src/model/amqp/options.ts';
 import { findVhost } from '../../src/model/amqp/vhosts.ts';
 import { failed, ok, type Result } from '../../src/model/faults.ts';
+import { notSupported, supports } from '../../src/model/features.ts';
 import { nestsTooDeep } from '../../src/model/json.ts';
-import { allNodesMerge } from '../../src/model/ordered-topics.ts';
 import { coordinatorOfScope } from '../../src/model/queue.ts';
 import { managementAction, vhostRecord } from '../../src/protocols/native/calls/amqp.ts';
 import { type Shape, ValidationContext } from '../../src/protocols/native/shape.ts';
@@ -95,10 +95,8 @@ export function amqpCall(context: RequestContext, request: AmqpRequest, done: Do
   if (!given.ok) respond(given);
   else if (options === undefined) respond(failed('INVALID_REQUEST', 'this node has no AMQP settings'));
   else if (action === 'vhosts') respond(ok(listing(context, options)));
-  else if (!allNodesMerge(context.metadata))
-    respond(
-      failed('INVALID_REQUEST', 'a node of an earlier release cannot manage virtual hosts; upgrade all nodes first'),
-    );
+  else if (!supports(context.metadata.cluster, 'amqpManagement'))
+    refuse(done, notSupported('amqpManagement', 'INVALID_REQUEST'));
   else if (action === 'write') {
     const decide = (): Result<unknown> => checkDocument(context, options, request, given.value);
     updateDocument(context, { namespace: AMQP_DOCUMENTS, key: name }, decide, done, () => respond(ok(null)));

@@ -2,7 +2,6 @@
 import type { RestoreStep } from '../../src/catalog/restore.ts';
 import {
   BACKUP_DOCUMENTS,
-  BACKUP_LEVEL,
   INTERNAL_LOGS,
   isRestoring,
   PIN_MS,
@@ -12,6 +11,7 @@ import {
 } from '../../src/model/backup.ts';
 import { checkRange } from '../../src/model/batch-range.ts';
 import { type Fault, failed, fault, ok, type Result } from '../../src/model/faults.ts';
+import { notSupported, supports } from '../../src/model/features.ts';
 import { BATCH_BYTES_MAX } from '../../src/model/limits.ts';
 import type { DocumentWrite } from '../../src/model/metadata/documents.ts';
 import type {
@@ -46,8 +46,7 @@ export const isBackupRequest = (request: { readonly call: string }): request is 
 export function backupCall(context: RequestContext, request: BackupsRequest, done: Done): void {
   const { loaded, registered, cluster } = context.metadata;
   if (!loaded || !registered) refuse(done, fault('UNAVAILABLE', 'the node is starting'));
-  else if (cluster.featureLevel < BACKUP_LEVEL)
-    refuse(done, fault('INVALID_REQUEST', 'backups need this release on every node; upgrade all nodes first'));
+  else if (!supports(cluster, 'backups')) refuse(done, notSupported('backups', 'INVALID_REQUEST'));
   else
     runTask(handle(context, request), (reply) => (reply.ok ? done(reply.value, NO_HOLDS) : refuse(done, reply.fault)));
 }
@@ -159,8 +158,7 @@ function* readLog(context: RequestContext, asked: ReadLogRequest): Handler {
 // ---- restore
 
 function checkNeeds(context: RequestContext, needs: RestoreNeeds, batchBytesMax: number): Fault | null {
-  if (needs.featureLevel > context.metadata.cluster.featureLevel)
-    return fault('INVALID_REQUEST', 'the backup is from a newer release; upgrade all nodes first');
+  if (needs.featureLevel > context.metadata.cluster.featureLevel) return notSupported('backups', 'INVALID_REQUEST');
   if (needs.batchBytes <= batchBytesMax) return null;
   return fault(
     'BATCH_TOO_LARGE',

@@ -2,6 +2,7 @@
 
 import { onNode } from '../../runtime/address.ts';
 import { type Fault, fault } from '../../src/model/faults.ts';
+import { supports } from '../../src/model/features.ts';
 import type { NodeId, PartitionId, TopicId } from '../../src/model/ids.ts';
 import {
   type ClusterNode,
@@ -20,7 +21,6 @@ import {
   THROTTLES_NAMESPACE,
   throttleWrites,
 } from '../../src/model/metadata/throttles.ts';
-import { ADDED_PLUGINS_LEVEL } from '../../src/model/plugins.ts';
 import type {
   ActorStatus,
   ClusterChange,
@@ -271,7 +271,7 @@ function addPlugins(
   then: (shards: readonly ShardTree[]) => void,
 ): void {
   const [first, ...rest] = shards;
-  const isKnown = context.plugins !== undefined && context.metadata.cluster.featureLevel >= ADDED_PLUGINS_LEVEL;
+  const isKnown = context.plugins !== undefined && supports(context.metadata.cluster, 'addedPlugins');
   if (!isKnown || first === undefined || first.fault !== undefined) then(shards);
   else
     context.tracker.ask<PluginGatewayRequest, PluginResult<ActorStatus[]>>(

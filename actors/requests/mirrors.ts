@@ -1,7 +1,8 @@
 /** Forwards the administration of mirrors to the node that manages them. */
 import { runAsOf } from '../../src/access/indirect.ts';
 import { fault } from '../../src/model/faults.ts';
-import { MIRROR_DOCUMENTS, MIRROR_LEVEL } from '../../src/model/mirror/link.ts';
+import { notSupported, supports } from '../../src/model/features.ts';
+import { MIRROR_DOCUMENTS } from '../../src/model/mirror/link.ts';
 import type { MirrorRequest } from '../../src/requests/mirrors.ts';
 import { leaderAddress } from '../messaging/leaders.ts';
 import { MIRRORS_HOME, type MirrorsRequest, type MirrorsResponse, mirrorsAddress } from '../mirror/contract.ts';
@@ -29,8 +30,7 @@ function forward(context: RequestContext, ask: MirrorRequest, done: Done): void 
   if (!metadata.loaded) refuse(done, fault('UNAVAILABLE', 'the node is starting'));
   else if (ask.action === 'list' && metadata.documents.list(MIRROR_DOCUMENTS).length === 0)
     done({ call: 'mirror', result: '[]' }, NO_HOLDS);
-  else if (metadata.cluster.featureLevel < MIRROR_LEVEL)
-    refuse(done, fault('INVALID_REQUEST', 'mirrors need this release on every node; upgrade all nodes first'));
+  else if (!supports(metadata.cluster, 'mirrors')) refuse(done, notSupported('mirrors', 'INVALID_REQUEST'));
   else
     tracker.ask<MirrorsRequest, MirrorsResponse>(
       leaderAddress(metadata, MIRRORS_HOME, mirrorsAddress),

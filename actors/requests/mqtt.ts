@@ -1,7 +1,7 @@
 /** Passes the administration of MQTT sessions and retained messages to the queue coordinators that own them. */
 import { fault } from '../../src/model/faults.ts';
+import { notSupported, supports } from '../../src/model/features.ts';
 import type { PartitionId } from '../../src/model/ids.ts';
-import { allNodesUpgraded } from '../../src/model/mqtt/level.ts';
 import type { MqttQuery, SessionPage } from '../../src/model/mqtt/reports.ts';
 import { isFilter } from '../../src/model/mqtt/topics.ts';
 import { coordinatorOfScope } from '../../src/model/queue.ts';
@@ -51,8 +51,8 @@ export function mqttCall(context: RequestContext, request: MqttRequest, done: Do
   const ask = (scope: string, command: MqttQuery, then: (result: unknown) => object): void =>
     askAll(context, [coordinatorOfScope(scope)], command, done, ([result]) => respond(then(result)));
   const isNew = request.call === 'mqttSessions' ? request.search !== '' : request.call !== 'mqttSession';
-  if (isNew && !allNodesUpgraded(context.metadata))
-    refuse(done, fault('INVALID_REQUEST', 'a node of an earlier release cannot do this; upgrade all nodes first'));
+  if (isNew && !supports(context.metadata.cluster, 'mqttCoordination'))
+    refuse(done, notSupported('mqttCoordination', 'INVALID_REQUEST'));
   else if ('filter' in request && !isFilter(request.filter))
     refuse(
       done,

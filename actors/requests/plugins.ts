@@ -1,9 +1,9 @@
 /** Passes delayed messages through interceptors and schema validation, and forwards requests about plugins and connectors. */
 
 import { denyIndirect, onTopic } from '../../src/access/indirect.ts';
-import { CONNECTORS_LEVEL } from '../../src/model/connectors.ts';
 import { type Fault, fault } from '../../src/model/faults.ts';
-import { ADDED_PLUGINS_LEVEL, BROKER_ORIGIN, type PluginStatus } from '../../src/model/plugins.ts';
+import { notSupported, supports } from '../../src/model/features.ts';
+import { BROKER_ORIGIN, type PluginStatus } from '../../src/model/plugins.ts';
 import { withoutExpiry } from '../../src/model/principal.ts';
 import type { ConnectorsReply, ConnectorsRequest } from '../../src/requests/connectors.ts';
 import type { PluginsRequest } from '../../src/requests/plugins.ts';
@@ -55,8 +55,8 @@ export function pluginsCall(
     refuse(done, fault('UNAVAILABLE', 'this node has no plugin host'));
     return;
   }
-  if ((action === 'add' || action === 'remove') && context.metadata.cluster.featureLevel < ADDED_PLUGINS_LEVEL) {
-    refuse(done, fault('UNSUPPORTED_VERSION', `cannot ${action} a plugin until every node is upgraded`));
+  if ((action === 'add' || action === 'remove') && !supports(context.metadata.cluster, 'addedPlugins')) {
+    refuse(done, notSupported('addedPlugins'));
     return;
   }
   const deadline = context.monotonic() + RESPONSE_MS_MAX;
@@ -74,8 +74,7 @@ export function pluginsCall(
 export function connectorsCall(context: RequestContext, { action, name, test }: ConnectorsRequest, done: Done): void {
   const { plugins, tracker, metadata } = context;
   if (plugins === undefined) refuse(done, fault('UNAVAILABLE', 'this node has no plugin host'));
-  else if (metadata.cluster.featureLevel < CONNECTORS_LEVEL)
-    refuse(done, fault('UNSUPPORTED_VERSION', 'cannot manage connectors until every node is upgraded'));
+  else if (!supports(metadata.cluster, 'connectors')) refuse(done, notSupported('connectors'));
   else
     plugins.call<Omit<ConnectorsReply, 'call'>>(
       tracker,

@@ -1,9 +1,9 @@
 /** Locates the partitions that can be read: those of topics, and those of `__consumer_offsets`, which coordinators serve. */
 import type { Address } from '../../runtime/actor.ts';
 import type { Result } from '../../src/model/faults.ts';
-import { failed, ok } from '../../src/model/faults.ts';
+import { ok } from '../../src/model/faults.ts';
+import { notSupported, supports } from '../../src/model/features.ts';
 import type { PartitionId } from '../../src/model/ids.ts';
-import { KAFKA_ACTORS_LEVEL } from '../../src/model/metadata/cluster.ts';
 import { OFFSETS_TOPIC } from '../../src/model/offsets-topic.ts';
 import type { Topic } from '../../src/model/topic.ts';
 import type { TopicIdPartition } from '../../src/requests/topic-id-partition.ts';
@@ -14,9 +14,9 @@ import type { RequestContext } from './request-context.ts';
 import { partitionAt } from './topics.ts';
 
 export const offsetsTopic = ({ metadata }: RequestContext): Result<Topic> =>
-  metadata.cluster.featureLevel >= KAFKA_ACTORS_LEVEL
+  supports(metadata.cluster, 'offsetsTopic')
     ? ok(OFFSETS_TOPIC)
-    : failed('UNKNOWN_TOPIC', `${OFFSETS_TOPIC.name} can be read once all nodes are upgraded`);
+    : { ok: false, fault: notSupported('offsetsTopic', 'UNKNOWN_TOPIC') };
 
 /** Only for reads. Other requests must not reach the state log behind a partition of `__consumer_offsets`. */
 export function locateReadable(

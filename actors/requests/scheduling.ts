@@ -4,8 +4,8 @@ import { delegationOf, onTopic } from '../../src/access/indirect.ts';
 import { BATCH_HEADER_BYTES } from '../../src/model/batch.ts';
 import { BatchBuilder } from '../../src/model/batch-builder.ts';
 import { shortCrc32c } from '../../src/model/crc.ts';
-import { fault, ok, type Result } from '../../src/model/faults.ts';
-import { FORMATS_DOCUMENTS, formatDocument } from '../../src/model/folder-format.ts';
+import { ok, type Result } from '../../src/model/faults.ts';
+import { FEATURES, isInUse, notSupported, supports } from '../../src/model/features.ts';
 import type { PartitionId } from '../../src/model/ids.ts';
 import { Records } from '../../src/model/record.ts';
 import type { ClaimChecksRequest } from '../../src/requests/half-messages.ts';
@@ -20,7 +20,6 @@ import type {
 import { leaderAddress } from '../messaging/leaders.ts';
 import {
   FIRST_GUEST_ID,
-  HOME_FEATURE,
   homeSchedulerOf,
   needsFormat4,
   SCHEDULERS,
@@ -38,8 +37,6 @@ import {
   type RequestContext,
   refuse,
 } from './request-context.ts';
-
-const HOME_LEVEL = 4;
 
 const CALLS: Record<SchedulingRequest['call'], true> = {
   schedule: true,
@@ -60,8 +57,7 @@ export const isSchedulingRequest = (request: { readonly call: string }): request
 
 export function schedulingCall(context: RequestContext, request: SchedulingRequest, done: Done): void {
   const isNew = needsFormat4(request) || request.call === 'removeRepeat' || request.call === 'listRepeats';
-  if (isNew && context.metadata.cluster.featureLevel < HOME_LEVEL)
-    refuse(done, fault('UNSUPPORTED_VERSION', 'repeating messages and deduplication need all nodes to be upgraded'));
+  if (isNew && !supports(context.metadata.cluster, 'repeats')) refuse(done, notSupported('repeats'));
   else if (request.call === 'claimChecks')
     claimChecks(context, { ...request, principal: context.principal?.() ?? request.principal }, done);
   else if (request.call === 'countScheduled') countScheduled(context, request, done);
@@ -107,7 +103,7 @@ function countScheduled(context: RequestContext, request: SchedulingRequest, don
 const mayHaveGuests = ({ metadata }: RequestContext, request: ListScheduledRequest): boolean =>
   request.id === undefined &&
   schedulerOf(request) !== homeSchedulerOf(request.topic) &&
-  metadata.documents.get(FORMATS_DOCUMENTS, formatDocument(4, HOME_FEATURE).key) !== undefined;
+  isInUse(metadata.documents, FEATURES.repeats);
 
 /** The merged page ends with the first of the two pages that ends, because that scheduler may have more. */
 function listBoth(context: RequestContext, request: ListScheduledRequest, done: Done): void {

@@ -1,6 +1,7 @@
 /** Reads the node's settings, and stores changes of the live ones in the metadata log. */
 import { fault } from '../../src/model/faults.ts';
-import { LIVE_SETTINGS_LEVEL, SETTINGS_DOCUMENTS, type SettingsPlan } from '../../src/model/live-settings.ts';
+import { notSupported, supports } from '../../src/model/features.ts';
+import { SETTINGS_DOCUMENTS, type SettingsPlan } from '../../src/model/live-settings.ts';
 import { namesOf } from '../../src/model/topic-defaults.ts';
 import type { AlterSettingsRequest, SettingsRequest } from '../../src/requests/settings.ts';
 import { type CatalogRequest, type CatalogResponse, catalogAddress } from '../catalog/contract.ts';
@@ -22,11 +23,8 @@ export function settingsCall(context: RequestContext, asked: SettingsRequest | A
   else {
     const plan = settings.plan(asked.changes);
     if (!plan.ok) refuse(done, plan.fault);
-    else if (plan.value.writes.some(({ json }) => json !== null) && metadata.cluster.featureLevel < LIVE_SETTINGS_LEVEL)
-      refuse(
-        done,
-        fault('INVALID_SETTING', 'a node runs an earlier release; upgrade all nodes to change this setting'),
-      );
+    else if (plan.value.writes.some(({ json }) => json !== null) && !supports(metadata.cluster, 'liveSettings'))
+      refuse(done, notSupported('liveSettings', 'INVALID_SETTING'));
     else
       alterDefaults(context, plan.value, asked.validateOnly, done, () =>
         store(context, asked.validateOnly ? [] : plan.value.writes, done),

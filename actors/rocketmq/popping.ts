@@ -1,5 +1,7 @@
 /** POP consumption, which gRPC consumers also use. A group has one partition queue for each queue of a topic. */
-import { FILTER_NOT_UPGRADED, needsUpgrade } from '../../src/model/filter/filter.ts';
+
+import { notSupported } from '../../src/model/features.ts';
+import { needsUpgrade } from '../../src/model/filter/filter.ts';
 import { KIB, WAIT_MS_MAX } from '../../src/model/limits.ts';
 import { contentBytes } from '../../src/model/message.ts';
 import type { Delivery, PartitionQueueRef, Settlement } from '../../src/model/queue.ts';
@@ -132,7 +134,7 @@ export class Popper {
     const { context } = session.connection;
     requireConsumable(caller, group, topic);
     if (needsUpgrade(pop.filter, session.connection.requestContext.metadata.cluster.featureLevel))
-      throw new RocketmqError('illegalFilter', FILTER_NOT_UPGRADED.message);
+      throw new RocketmqError('illegalFilter', notSupported('valueFilters').message);
     if (pop.invisibleMs < 1) throw invalid('the invisible time must be at least 1 ms');
     const deadline = context.monotonic() + Math.min(pop.waitMs, WAIT_MS_MAX);
     const mayDeliver = (): boolean => this.#mayDeliver(caller, pop);

@@ -15,8 +15,6 @@ import type { WriteFence } from './write-fence.ts';
 /** Node has it since 20.15. The package is only the fallback, because loading it slows the start. */
 const crc32: typeof zlib.crc32 = zlib.crc32 ?? createRequire(import.meta.url)('@node-rs/crc32').crc32;
 
-/** Incremented when older versions can no longer read the directory. */
-export const FOLDER_FORMAT = 6;
 /** Every start raises a folder to this format. It gets a higher one only once its data needs that. */
 const STARTED_FORMAT = 2;
 /** A folder keeps this format until {@link raiseFormat} is called, which a node does before its shards start. */
@@ -48,6 +46,8 @@ export interface DataFolder {
 export interface FolderOwner {
   readonly nodeId: number;
   readonly clusterId?: string;
+  /** The highest format that the owner reads. Default: that of a started folder. */
+  readonly formatMax?: number;
 }
 
 export type FolderRefusal =
@@ -95,7 +95,7 @@ export async function openFolder(
   rejectInaccessibleFiles(full);
   const lock = await lockFolder(full, ports, fence);
   try {
-    const found = readIdentity(full);
+    const found = readIdentity(full, owner);
     if (found !== null) checkIdentity(full, found, owner);
     const identity = found ?? createIdentity(full, owner, ports);
     const opening = numberOpening(full, ports.clock);
@@ -190,13 +190,13 @@ async function lockFolder(
   throw new FolderError('LOCKED', `${folder} is in use by ${holder}. Stop that node, or choose another data folder.`);
 }
 
-function readIdentity(folder: string): FolderIdentity | null {
+function readIdentity(folder: string, { formatMax = STARTED_FORMAT }: FolderOwner): FolderIdentity | null {
   const path = join(folder, IDENTITY_FILE);
   if (!fs.existsSync(path)) return null;
   const text = fs.readFileSync(path, 'utf8');
   const { value, wrong } = readChecked(text, crc32);
   const { format, clusterId, nodeId, created } = value as Partial<Record<keyof FolderIdentity, unknown>>;
-  if (typeof format === 'number' && format > FOLDER_FORMAT) throw newerFormat(folder, format);
+  if (typeof format === 'number' && format > formatMax) throw newerFormat(folder, format, formatMax);
   if (wrong !== null) throw new FolderError('UNREADABLE', `${path}: ${wrong}. Restore it from a backup.`);
   const valid =
     typeof format === 'number' &&
@@ -210,10 +210,10 @@ function readIdentity(folder: string): FolderIdentity | null {
   return { format, clusterId, nodeId: nodeId as number, created };
 }
 
-function newerFormat(folder: string, format: number): FolderError {
+function newerFormat(folder: string, format: number, formatMax: number): FolderError {
   return new FolderError(
     'NEWER_FORMAT',
-    `${folder} is in format ${format}; this version reads formats up to ${FOLDER_FORMAT}. Start a newer version.`,
+    `${folder} is in format ${format}; this version reads formats up to ${formatMax}. Start a newer version.`,
   );
 }
 
@@ -253,9 +253,12 @@ export function raiseFormat({ path, identity }: DataFolder): void {
 }
 
 /** The identity file in each higher format, for a shard to write. */
-export function raisedIdentities({ identity }: DataFolder): { format: number; path: string; text: string }[] {
+export function raisedIdentities(
+  { identity }: DataFolder,
+  formatMax: number,
+): { format: number; path: string; text: string }[] {
   const from = Math.max(identity.format, STARTED_FORMAT) + 1;
-  return Array.from({ length: FOLDER_FORMAT - from + 1 }, (_, index) => {
+  return Array.from({ length: formatMax - from + 1 }, (_, index) => {
     const format = from + index;
     return { format, path: IDENTITY_FILE, text: checkedText({ ...identity, format }, crc32) };
   });

@@ -4,12 +4,13 @@ import type { Allowance, Principal } from '../model/access.ts';
 import { mapSameExchange, mapsExchange } from '../model/amqp/mapping.ts';
 import { unreachable } from '../model/assert.ts';
 import { type Fault, failed, fault, ok, type Result } from '../model/faults.ts';
+import { notSupported, supports } from '../model/features.ts';
 import { id, type PartitionId, type Timestamp } from '../model/ids.ts';
 import { CLIENT_ID_CHARS_MAX, PARTITIONS_MAX, PARTITIONS_PER_TOPIC_MAX, TOPICS_MAX } from '../model/limits.ts';
 import { REMOTE_LOGS_MAX } from '../model/metadata/documents.ts';
 import { prefixesOverlap } from '../model/mqtt/mapping.ts';
 import { deadLetterTopicOf, definitionOf } from '../model/named-queue.ts';
-import { allNodesMerge, isOrdered, needsMerging } from '../model/ordered-topics.ts';
+import { isOrdered, needsMerging } from '../model/ordered-topics.ts';
 import { QUOTAS_MAX, type Quota, type QuotaChange } from '../model/quota.ts';
 import { quoteShort } from '../model/text.ts';
 import {
@@ -204,11 +205,12 @@ function store(
   allowance: Allowance | undefined,
 ): Result<CatalogDecision> {
   const mergedBefore = before !== undefined && needsMerging(before) ? before.partitions.length : 0;
-  if (needsMerging(changed) && changed.partitions.length > mergedBefore && !allNodesMerge(catalog.shared))
-    return failed(
-      'INVALID_SETTING',
-      `topic ${changed.name} cannot get more partitions while a node runs an earlier release; upgrade all nodes first`,
-    );
+  if (
+    needsMerging(changed) &&
+    changed.partitions.length > mergedBefore &&
+    !supports(catalog.shared.cluster, 'wideTopics')
+  )
+    return { ok: false, fault: notSupported('wideTopics', 'INVALID_SETTING') };
   const { topics, partitions, remoteLogs } = catalog.usage;
   const count = changed.partitions.length;
   const had = before?.partitions.length ?? 0;

@@ -12,6 +12,7 @@ import type { CatalogRecord } from '../catalog/record.ts';
 import type { QuorumRecovery } from '../cli/dependencies.ts';
 import { decodeMark, MARKS_PATH } from '../log/format/marks.ts';
 import { PARTITIONS_FOLDER, parsePartitionName } from '../log/format/paths.ts';
+import { FOLDER_FORMAT } from '../model/features.ts';
 import { CATALOG_PARTITION } from '../model/ids.ts';
 import {
   decodeIdentity,
@@ -35,7 +36,11 @@ export async function recoverQuorum(path: string, apply: boolean): Promise<Quoru
   if (!existsSync(file))
     throw new Error(`${path} is not the data folder of a cluster node: it has no ${METADATA_LOG_PATH}`);
   const { nodeId } = JSON.parse(readFileSync(join(path, 'node.json'), 'utf8'));
-  const folder = await openFolder(path, { nodeId }, { clock: new NodeClock(), random: new NodeRandom() });
+  const folder = await openFolder(
+    path,
+    { nodeId, formatMax: FOLDER_FORMAT },
+    { clock: new NodeClock(), random: new NodeRandom() },
+  );
   try {
     const writes = readWrites(path);
     const log = new RaftLog(writes);

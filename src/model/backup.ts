@@ -5,8 +5,6 @@ import type { Documents } from './metadata/documents.ts';
 import { RELOCATION_LOG } from './queue.ts';
 
 export const BACKUP_DOCUMENTS = 'backups';
-/** A node below this feature level would ignore those documents. */
-export const BACKUP_LEVEL = 4;
 export const BACKUP_ID = /^\w[\w-]{0,63}$/;
 
 /** The keys of the unfinished restore and of the finished one. Both hold a {@link RestoreMark}. */

@@ -5,8 +5,6 @@ export const CONNECTOR_NAME = /^[A-Za-z0-9][\w-]{0,53}$/;
 export const CONNECTOR_NAME_HELP = '1 to 54 letters, digits, _ or -, starting with a letter or digit';
 export const CONNECTORS_MAX = 32;
 export const SAMPLES_MAX = 100;
-/** From this feature level on, nodes answer requests about connectors, and report their metrics to each other. */
-export const CONNECTORS_LEVEL = 5;
 
 export const CONNECTOR_ACTIONS = ['list', 'pause', 'resume', 'reload', 'test'] as const;
 export type ConnectorAction = (typeof CONNECTOR_ACTIONS)[number];

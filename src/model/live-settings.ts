@@ -6,8 +6,6 @@ import type { AlteredDefaults, DefaultsChange } from './topic-defaults.ts';
 
 /** One document for each changed setting, by its key. Topic defaults are in the catalog's `defaults` record instead. */
 export const SETTINGS_DOCUMENTS = 'settings';
-/** A node below this feature level would ignore those documents. */
-export const LIVE_SETTINGS_LEVEL = 4;
 
 /** When a change takes effect. */
 export const LIVENESS = ['at once', 'new connections', 'restart'] as const;

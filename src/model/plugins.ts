@@ -13,8 +13,6 @@ export const PLUGINS_MAX = 32;
 export const OPTIONS_CHARS_MAX = 64 * KIB;
 /** The documents of the plugins that were added at run time. */
 export const ADDED_PLUGINS = 'plugin-added';
-/** From this feature level on, nodes load added plugins, and report failing plugins to each other. */
-export const ADDED_PLUGINS_LEVEL = 4;
 
 export const isOptions = (value: unknown): value is object =>
   typeof value === 'object' && value !== null && !Array.isArray(value);

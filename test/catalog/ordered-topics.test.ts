@@ -4,6 +4,7 @@ import { decideInCluster } from '../../actors/cluster/decisions.ts';
 import { Catalog } from '../../src/catalog/catalog.ts';
 import { type CatalogChange, decideChange } from '../../src/catalog/decide.ts';
 import type { Result } from '../../src/model/faults.ts';
+import { FEATURES, type FeatureWith, FORMATS_DOCUMENTS, highestInUse, markerOf } from '../../src/model/features.ts';
 import { id, type NodeId } from '../../src/model/ids.ts';
 import { DEFAULT_TOPIC_MARK } from '../../src/model/mqtt/mapping.ts';
 import { defaultWidth } from '../../src/model/ordered-topics.ts';
@@ -29,6 +30,16 @@ function clusterOf(...levels: number[]) {
   for (const [index, level] of levels.entries()) register(index + 1, level);
   return {
     register,
+    mark: (feature: FeatureWith<'marker'>) => {
+      const write = {
+        type: 'writeDocuments',
+        request: 0,
+        namespace: FORMATS_DOCUMENTS,
+        writes: [markerOf(feature)],
+      } as const;
+      return commit(decideInCluster(catalog, write, DEFAULTS, 1));
+    },
+    format: () => highestInUse('format', catalog.shared.documents, false),
     partitions: () => catalog.topic('default')?.partitions ?? [],
     width: (shards: number) => defaultWidth(catalog.shared, shards),
     create: (partitions: number, mqttPrefix = DEFAULT_TOPIC_MARK) =>
@@ -76,4 +87,15 @@ test('a node of the earlier release may join until an ordered topic has several 
   const wide = clusterOf(2, 2);
   wide.create(2);
   t.is(wide.register(3, 1), 'UNSUPPORTED_VERSION');
+});
+
+test('a marker waits for the last node, and then raises the format and keeps earlier releases out', (t) => {
+  for (const [name, row] of Object.entries(FEATURES)) {
+    if (!('marker' in row)) continue;
+    const feature = name as FeatureWith<'marker'>;
+    const { mark, register, format } = clusterOf(row.level, row.level - 1);
+    t.deepEqual([mark(feature), format()], ['UNSUPPORTED_VERSION', 1], name);
+    register(2, row.level);
+    t.deepEqual([mark(feature), format(), register(3, row.level - 1)], [null, row.format, 'UNSUPPORTED_VERSION'], name);
+  }
 });

@@ -14,7 +14,7 @@ import test from 'ava';
 import { connect } from '../../src/client/index.ts';
 import { parseServer } from '../../src/client/network/address.ts';
 import type { ReconnectingConnection } from '../../src/client/network/reconnecting-connection.ts';
-import { PACKS_FORMAT } from '../../src/model/folder-format.ts';
+import { FEATURES } from '../../src/model/features.ts';
 import { id, type Offset, type PartitionIndex, type TopicId } from '../../src/model/ids.ts';
 import { MIB } from '../../src/model/limits.ts';
 import { checkAll, flow, untilGrown } from '../support/flow.ts';
@@ -160,7 +160,7 @@ test(`nothing that was acknowledged is lost over ${KILLS} kills`, async (t) => {
   t.deepEqual([...flowing.failures, ...trickling.failures], [], 'the producers outlived all kills');
   await checkAll(t, client, 'flow', flowing.acked);
   await checkAll(t, client, 'wide', trickling.acked);
-  t.is(JSON.parse(readFileSync(join(data, 'node.json'), 'utf8')).format, PACKS_FORMAT);
+  t.is(JSON.parse(readFileSync(join(data, 'node.json'), 'utf8')).format, FEATURES.packs.format);
   // A short run may end before any partition is packed.
   if (LONG) t.true(appendedByJournals > 0, 'the load has journal-first appends');
   const { parts } = await link.call({ call: 'committed', group: 'readers' });

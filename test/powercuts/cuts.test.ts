@@ -11,7 +11,7 @@ import { setFlagsFromString } from 'node:v8';
 import { runInNewContext } from 'node:vm';
 import test from 'ava';
 import { SeededRandom } from '../../runtime/simulated/random.ts';
-import { PACKS_FORMAT } from '../../src/model/folder-format.ts';
+import { FEATURES } from '../../src/model/features.ts';
 import { startOn } from '../support/in-process-node.ts';
 import { sized } from '../support/long.ts';
 import { journaledFirst } from '../support/packs.ts';
@@ -120,7 +120,7 @@ test.serial(`nothing acknowledged is lost in ${CUTS} power cuts`, async (t) => {
     t.deepEqual(verdict.wrong, [], `cut ${moment} of ${recording.trace.now}, seed ${SEED}`);
   });
   t.true(acked > 0, 'some records were acknowledged');
-  t.is(JSON.parse(readFileSync(join(recording.folder, 'recorded', 'node.json'), 'utf8')).format, PACKS_FORMAT);
+  t.is(JSON.parse(readFileSync(join(recording.folder, 'recorded', 'node.json'), 'utf8')).format, FEATURES.packs.format);
   t.log(`${CUTS} cuts in ${recording.trace.now} disk events; ${acked} acknowledged records checked`);
 });
 

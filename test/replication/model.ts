@@ -9,13 +9,9 @@ import { applyCommand } from '../../src/catalog/cluster/commands.ts';
 import { Draft } from '../../src/catalog/cluster/draft.ts';
 import { Reconciler } from '../../src/catalog/cluster/reconciler.ts';
 import { epochAt } from '../../src/model/epoch-history.ts';
+import { FEATURE_LEVEL } from '../../src/model/features.ts';
 import { id, type NodeId, FIRST_USER_PARTITION as PARTITION } from '../../src/model/ids.ts';
-import {
-  ClusterState,
-  FEATURE_LEVEL,
-  type PartitionPlacement,
-  recoveryQuorum,
-} from '../../src/model/metadata/cluster.ts';
+import { ClusterState, type PartitionPlacement, recoveryQuorum } from '../../src/model/metadata/cluster.ts';
 import type { NodeCommand } from '../../src/model/metadata/cluster-commands.ts';
 import type { ReplicaMessage, ReplicaNetwork } from '../../src/replication/protocol.ts';
 import { Replica } from '../../src/replication/replica.ts';

@@ -153,6 +153,7 @@ export class HeldMessages {
       },
       cancelled: () => {},
     };
+    host.features.enable('heldMessages');
     this.#queues.set(key, handle);
     handle.subscribe(consumer);
   }

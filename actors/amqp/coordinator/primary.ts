@@ -1,9 +1,9 @@
 /** The coordinator that owns the topology of a virtual host, and keeps the secondaries in step with its routing. */
 import type { Address } from '../../../runtime/actor.ts';
 import { ok, type Result } from '../../../src/model/faults.ts';
+import { supports } from '../../../src/model/features.ts';
 import type { PartitionId, TopicId } from '../../../src/model/ids.ts';
 import type { StoredMessage } from '../../../src/model/message.ts';
-import { allNodesMerge } from '../../../src/model/ordered-topics.ts';
 import { QUEUE_PARTITIONS } from '../../../src/model/queue.ts';
 import { overflowsAsDeadLetters } from '../../../src/protocols/amqp/arguments.ts';
 import { FirstDeadline } from '../../messaging/first-deadline.ts';
@@ -108,7 +108,8 @@ export class Primary extends Role<HistoryRecord> implements PeerOwner {
     const { host, sources, metadata } = this.environment;
     const source = sources.targetOf(this.vhost.name, null);
     const count = (source && host.topics.get(source.topic)?.partitions.length) ?? 1;
-    if (Math.min(count, QUEUE_PARTITIONS) <= 1 + this.#history.joined.size || !allNodesMerge(metadata)) return;
+    if (Math.min(count, QUEUE_PARTITIONS) <= 1 + this.#history.joined.size || !supports(metadata.cluster, 'wideTopics'))
+      return;
     const secondaries = furtherCoordinators(this.environment, [host.log, ...this.secondaries], count);
     if (secondaries.length > 0) this.#log({ type: 'widened', secondaries, cut: this.position() });
   }

@@ -1,7 +1,7 @@
 /** The methods of the classes `exchange` and `queue`. */
 import { addDeclarer } from '../../../src/access/indirect.ts';
 import { findVhost } from '../../../src/model/amqp/vhosts.ts';
-import { allNodesMerge } from '../../../src/model/ordered-topics.ts';
+import { type Feature, notSupported, supports } from '../../../src/model/features.ts';
 import {
   checkEquivalent,
   checkSupported,
@@ -83,9 +83,9 @@ function bindingOf(method: BindMethod): Binding {
 }
 
 /** A node of an earlier release would ignore the feature. */
-function requireUpgraded({ environment }: Client, feature: string): void {
-  if (!allNodesMerge(environment.metadata))
-    throw new AmqpError('PRECONDITION_FAILED', `${feature} is available once all nodes are upgraded`);
+function requireUpgraded({ environment }: Client, feature: Feature): void {
+  if (!supports(environment.metadata.cluster, feature))
+    throw new AmqpError('PRECONDITION_FAILED', notSupported(feature).message);
 }
 
 /** Returns the reply, or throws an {@link AmqpError}. Null tells a method that overtakes messages to wait for them. */
@@ -148,7 +148,7 @@ function declareExchange(client: Client, method: Method<'exchange.declare'>): vo
     return;
   }
   checkNotReserved('exchange', name);
-  if (routingTypeOf(definition) === HASH_TYPE) requireUpgraded(client, HASH_TYPE);
+  if (routingTypeOf(definition) === HASH_TYPE) requireUpgraded(client, 'hashExchanges');
   const alternate = definition.args['alternate-exchange'];
   if (alternate !== undefined) {
     client.require('read', 'exchange', name);
@@ -249,7 +249,7 @@ function declareQueue(client: Client, method: Method<'queue.declare'>, serverNam
   );
   const definition = { name, durable, autoDelete, args, owner: exclusive ? client.connection : null };
   if (existing !== undefined) return redeclareQueue(client, existing, definition);
-  if (keepsDeadLetters(args)) requireUpgraded(client, 'at-least-once dead-lettering');
+  if (keepsDeadLetters(args)) requireUpgraded(client, 'heldMessages');
   checkSupported(method.args, subject);
   checkReplicas(client, replicasOf(method.args, subject), subject);
   if (args['x-queue-type'] !== 'classic' && (!durable || autoDelete || serverNamed))

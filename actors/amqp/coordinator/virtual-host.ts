@@ -16,6 +16,7 @@ import { compilePattern } from '../../../src/model/safe-pattern.ts';
 import {
   DELAYED_TYPE,
   type ExchangeArguments,
+  HASH_TYPE,
   keepsDeadLetters,
   PREDECLARED_EXCHANGES,
   type QueueArguments,
@@ -542,6 +543,7 @@ export class VirtualHost {
   #setArguments(queue: AmqpQueue): void {
     const args = this.argumentsOf(queue.definition);
     queue.args = args;
+    if (keepsDeadLetters(args)) this.#host.features.enable('heldMessages');
     if (!isLocal(queue)) return;
     queue.handle.traits = {
       unackedUpToMemory: true,
@@ -554,6 +556,8 @@ export class VirtualHost {
   }
 
   #addExchange(definition: ExchangeDefinition): void {
+    // Also during a replay, because 0.2.0 stored such exchanges without raising the format.
+    if (routingTypeOf(definition) === HASH_TYPE) this.#host.features.enable('hashExchanges');
     const matcher = createMatcher(routingTypeOf(definition), definition.args);
     this.exchanges.set(definition.name, {
       definition,

@@ -4,7 +4,6 @@ import { extentBytes } from '../../../src/log/format/pack.ts';
 import { endsIn, type Pack, PackSet, partitionsIn } from '../../../src/log/journal/pack-set.ts';
 import { floorBlock } from '../../../src/log/partition/chunk.ts';
 import { fault } from '../../../src/model/faults.ts';
-import { PACKS_FORMAT } from '../../../src/model/folder-format.ts';
 import type { PartitionId } from '../../../src/model/ids.ts';
 import { MIB } from '../../../src/model/limits.ts';
 import { type Continuation, resume } from '../../messaging/continuation.ts';
@@ -106,7 +105,11 @@ export class Packs {
 
   #requireFormat(then: () => void): void {
     this.#whenFormatKnown = then;
-    this.#context.send(metadataCacheAddress(this.#context.node, 0), { type: 'requireFormat', format: PACKS_FORMAT });
+    this.#context.send(metadataCacheAddress(this.#context.node, 0), {
+      type: 'requireFormat',
+      request: 0,
+      feature: 'packs',
+    });
     this.#context.after(
       FORMAT_WAIT_MS,
       resume(() => {

@@ -1,6 +1,6 @@
 /** Creates, changes and deletes mirrors. A definition is stored only after the source has accepted it. */
 import { fault } from '../../../src/model/faults.ts';
-import { FORMATS_DOCUMENTS, formatDocument } from '../../../src/model/folder-format.ts';
+import { FORMATS_DOCUMENTS, markerOf } from '../../../src/model/features.ts';
 import { type DocumentWrite, ERASE_HISTORY } from '../../../src/model/metadata/documents.ts';
 import {
   type Mirror,
@@ -157,7 +157,7 @@ export function* createMirror(
     true,
   );
   yield* job.commit();
-  yield* host.write([formatDocument(5, 'mirrors')], FORMATS_DOCUMENTS);
+  yield* host.write([markerOf('mirrors')], FORMATS_DOCUMENTS);
   yield* host.write([write(mirror)]);
 }
 

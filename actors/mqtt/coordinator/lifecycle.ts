@@ -2,8 +2,8 @@
 
 import type { Address } from '../../../runtime/actor.ts';
 import { type Fault, fault, ok } from '../../../src/model/faults.ts';
+import { supports } from '../../../src/model/features.ts';
 import type { DisconnectReason } from '../../../src/model/mqtt/events.ts';
-import { allNodesUpgraded } from '../../../src/model/mqtt/level.ts';
 import { isSystemName, OPTION, parseFilter } from '../../../src/model/mqtt/topics.ts';
 import { coordinatorOfScope, QUEUE_PARTITIONS } from '../../../src/model/queue.ts';
 import { NEVER_EXPIRES } from '../../../src/protocols/mqtt/packets.ts';
@@ -134,7 +134,7 @@ export class Lifecycle {
 
   get #isResumable(): boolean {
     const { metadata } = this.#environment;
-    return metadata.clustered && allNodesUpgraded(metadata);
+    return metadata.clustered && supports(metadata.cluster, 'mqttCoordination');
   }
 
   #resume({ connect, id, hasWill, lastPacketId, acks }: ResumeCommand, from: Address, respond: Respond<Resumed>): void {

@@ -2,9 +2,10 @@
  * Reports what happens to this coordinator's clients: under `$SYS` through the relay, to this node's plugins, and to
  * `mqtt.eventsTopic`. A client has one coordinator, so its events keep their order wherever it connects.
  */
+
+import { supports } from '../../../src/model/features.ts';
 import type { TopicId } from '../../../src/model/ids.ts';
 import { type DropReason, jsonOf, type MqttEvent, type MqttEventDetail } from '../../../src/model/mqtt/events.ts';
-import { allNodesUpgraded } from '../../../src/model/mqtt/level.ts';
 import { PROPERTY, textHeader } from '../../../src/model/properties.ts';
 import type { QueueHandle } from '../../queue-coordinator/extension.ts';
 import { relayAddress } from '../contract.ts';
@@ -103,7 +104,7 @@ export class Presence {
     for (let at = 0; at < all.length; at += EVENTS_PER_MESSAGE) {
       const events = all.slice(at, at + EVENTS_PER_MESSAGE);
       services.plugins?.emit(host.context, ...events);
-      if (allNodesUpgraded(metadata))
+      if (supports(metadata.cluster, 'mqttCoordination'))
         host.context.send(relayAddress(host.context.node, host.context.shard), { type: 'mqttEvents', events });
     }
   }

@@ -8,6 +8,7 @@
 import { denyIndirect, denyMapping, onTopic } from '../../../src/access/indirect.ts';
 import type { Consumer, EnqueueOptions } from '../../../src/delivery/consumer.ts';
 import { type Fault, ok } from '../../../src/model/faults.ts';
+import { FEATURES, isInUse } from '../../../src/model/features.ts';
 import type { PartitionId, TopicId } from '../../../src/model/ids.ts';
 import { MIB } from '../../../src/model/limits.ts';
 import type { NewMessage, StoredMessage } from '../../../src/model/message.ts';
@@ -26,7 +27,6 @@ import {
   type RetainCommand,
 } from '../contract.ts';
 import { type Environment, type Respond, refusal } from './environment.ts';
-import { Packing } from './packing.ts';
 import {
   legacyMatchesOf,
   type RetainedMatches,
@@ -40,6 +40,8 @@ import { RetainedSuccession } from './retained-succession.ts';
 import type { Sources } from './sources.ts';
 import { type Unsaved, UnsavedRetained } from './unsaved-retained.ts';
 
+/** A smaller store is snapshotted in the form that earlier releases read. */
+const PACKED_FROM = 100_000;
 export type RetainedRecord =
   | ({ readonly type: 'retained' } & Retained)
   | { readonly type: 'retainedDeleted'; readonly name: string }
@@ -85,7 +87,6 @@ export class RetainedStore implements Consumer {
   readonly #sources: Sources;
   readonly #index = new RetainedIndex();
   readonly #shares: RetainedShares;
-  readonly #packing: Packing;
   #queue: QueueHandle | undefined;
   #pending: { readonly delivery: Delivery; readonly message: StoredMessage }[] = [];
   #processed = 0;
@@ -99,7 +100,6 @@ export class RetainedStore implements Consumer {
   constructor(environment: Environment, sources: Sources) {
     this.#environment = environment;
     this.#sources = sources;
-    this.#packing = new Packing(environment);
     this.#shares = new RetainedShares(environment, this.#index);
     this.#unsaved = new UnsavedRetained(environment, (name, value) => this.#save(name, value));
     this.succession = new RetainedSuccession(environment, sources, this.#index, this.#unsaved);
@@ -119,7 +119,7 @@ export class RetainedStore implements Consumer {
   }
 
   *snapshot(): Generator<RetainedRecord> {
-    const isPacked = this.#packing.isOn(this.size);
+    const isPacked = this.size >= PACKED_FROM && isInUse(this.#environment.metadata.documents, FEATURES.packedRetained);
     for (const block of this.#index.packed()) {
       if (isPacked) yield { type: 'retainedBlock', ...block };
       else yield* unpack(block).map(recordOf);
@@ -347,7 +347,7 @@ export class RetainedStore implements Consumer {
     // A change of the queue between two records would put a checkpoint between them.
     for (const { delivery } of this.#pending.slice(0, count)) this.#queue?.remove(delivery.position);
     this.#processed += count;
-    this.#packing.prepare(this.size);
+    if (this.size >= PACKED_FROM) this.#environment.host.features.enable('packedRetained');
     this.#pending = this.#pending.slice(count);
     this.credit.messages = this.#pending.length === 0 ? 1_000 : 0;
     this.credit.bytes = MIB;

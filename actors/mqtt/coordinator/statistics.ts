@@ -1,6 +1,7 @@
 /** One coordinator's part of the `$SYS/broker` values. */
+
+import { supports } from '../../../src/model/features.ts';
 import type { PartitionId } from '../../../src/model/ids.ts';
-import { allNodesUpgraded } from '../../../src/model/mqtt/level.ts';
 import { LOAD_MINUTES, type MqttStatistics, type MqttTotals } from '../../../src/model/mqtt/reports.ts';
 import type { TallyCommand } from '../contract.ts';
 import { type Environment, RETAINED_COORDINATOR } from './environment.ts';
@@ -39,7 +40,7 @@ export class Statistics {
     this.#sampled = { ...totals };
     this.#sampledAt = host.context.monotonic();
     const connected = this.#connected.size;
-    if (connected + this.#told > 0 && allNodesUpgraded(metadata))
+    if (connected + this.#told > 0 && supports(metadata.cluster, 'mqttCoordination'))
       this.#environment.ask(RETAINED_COORDINATOR, { op: 'tally', log: host.log, connected } satisfies TallyCommand);
     this.#told = connected;
   }

@@ -5,7 +5,8 @@ import { redefine } from '../../../src/delivery/definition.ts';
 import { NO_SECURITY } from '../../../src/model/access.ts';
 import { unreachable } from '../../../src/model/assert.ts';
 import { failed, fault, ok, type Result } from '../../../src/model/faults.ts';
-import { FILTER_NOT_UPGRADED, needsUpgrade, unmarkFilter } from '../../../src/model/filter/filter.ts';
+import { notSupported } from '../../../src/model/features.ts';
+import { needsUpgrade, unmarkFilter } from '../../../src/model/filter/filter.ts';
 import {
   GROUP_LIMIT_DOCUMENTS,
   type GroupLimits,
@@ -112,7 +113,7 @@ function define(
     if (kind === 'unused' && request.share === undefined)
       return failed('UNKNOWN_QUEUE', `queue ${name} does not exist`);
     if (needsUpgrade(request.settings?.filter, context.metadata.cluster.featureLevel))
-      return { ok: false, fault: FILTER_NOT_UPGRADED };
+      return { ok: false, fault: notSupported('valueFilters') };
     if (topics.some((topic) => topic.name === settings.deadLetterTopic))
       return failed('INVALID_SETTING', `queue ${name} cannot consume its own dead-letter topic`);
     if (kind === 'unused' && Object.keys({ ...settings, ...share }).length === 0) return ok(null);

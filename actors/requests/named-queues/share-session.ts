@@ -1,7 +1,7 @@
 /** Routes a step of a share session to the actor that keeps it. */
 import { coordinatorOf } from '../../../src/group/hash.ts';
 import { failed, ok, type Result } from '../../../src/model/faults.ts';
-import { KAFKA_ACTORS_LEVEL } from '../../../src/model/metadata/cluster.ts';
+import { supports } from '../../../src/model/features.ts';
 import { definitionOf } from '../../../src/model/named-queue.ts';
 import { QUEUE_DEFAULTS } from '../../../src/model/queue.ts';
 import type { SessionOutcome, SessionStep } from '../../../src/model/share-group.ts';
@@ -54,7 +54,7 @@ function askSessions(
   const { metadata, redirects, node } = context;
   const key = coordinatorOf(step.group);
   // If the nodes share an address, a member's connections reach any of them, so the group's coordinator stands in.
-  const isCentral = !redirects && metadata.cluster.featureLevel >= KAFKA_ACTORS_LEVEL;
+  const isCentral = !redirects && supports(metadata.cluster, 'centralShareSessions');
   context.tracker.ask<ShareSessionRequest, ShareSessionResponse>(
     isCentral ? leaderAddress(metadata, key, shareSessionsAddress) : shareSessionsAddress(node, key),
     (request) => ({ type: 'shareSession', request, step }),

@@ -4,8 +4,9 @@ import type { ConnectorCall } from '../../../actors/plugins/contract.ts';
 import type { Message } from '../../../runtime/actor.ts';
 import { CallboardError } from '../../client/errors.ts';
 import { ConfigError } from '../../config.ts';
-import { CONNECTORS_LEVEL, type ConnectorTest, namesOfConnector, type SampleResult } from '../../model/connectors.ts';
+import { type ConnectorTest, namesOfConnector, type SampleResult } from '../../model/connectors.ts';
 import { ok, type Result } from '../../model/faults.ts';
+import { supports } from '../../model/features.ts';
 import type { NodeId } from '../../model/ids.ts';
 import type { Sample } from '../../model/metrics.ts';
 import { didYouMean } from '../../model/nearest.ts';
@@ -113,7 +114,8 @@ export class ConnectorHost {
   async #compare(): Promise<void> {
     this.#compareAt = Number.POSITIVE_INFINITY;
     try {
-      if ((await this.#roster.broker.gateway<number>({ type: 'featureLevel' })) < CONNECTORS_LEVEL) return;
+      const featureLevel = await this.#roster.broker.gateway<number>({ type: 'featureLevel' });
+      if (!supports({ featureLevel }, 'connectors')) return;
       const statuses = statusesOf(await this.#broadcast({ action: 'compare', name: '' }));
       this.#mismatched = new Set(statuses.filter(({ state }) => state === 'mismatched').map(({ name }) => name));
     } catch (error) {

@@ -1,6 +1,7 @@
 /** Message filters. Tags and header sets are translated to SQL92, so the broker stores and evaluates only one form. */
 
-import { failed, fault, ok, type Result } from '../faults.ts';
+import { failed, ok, type Result } from '../faults.ts';
+import { supports } from '../features.ts';
 import type { MessageContent } from '../message.ts';
 import { headerText, PROPERTY } from '../properties.ts';
 import type { LayoutOf } from '../values/layout.ts';
@@ -14,9 +15,6 @@ export interface Filter {
   /** It names fields, so it needs the value, and the layout of the value's schema. */
   readonly readsValue?: true;
 }
-
-/** Nodes below this feature level take a field for the name of a header. */
-export const VALUE_FILTER_LEVEL = 5;
 
 /** Room for a set of 500 values of 256 characters. */
 export const FILTER_CHARS_MAX = 131_072;
@@ -57,14 +55,9 @@ export function readsValue(expression: string | undefined): expression is string
   return compiled?.ok === true && compiled.value.readsValue === true;
 }
 
-export const FILTER_NOT_UPGRADED = fault(
-  'UNSUPPORTED_VERSION',
-  "a queue's filter can name fields of the value once every node is upgraded",
-);
-
 /** Whether some node of the cluster would misread the filter. */
 export const needsUpgrade = (expression: string | undefined, featureLevel: number): boolean =>
-  featureLevel < VALUE_FILTER_LEVEL && readsValue(expression);
+  !supports({ featureLevel }, 'valueFilters') && readsValue(expression);
 
 /** A client ends a filter with fields in this, which makes a node of an earlier release refuse it. */
 const FIELDS_MARK = '\n;';

@@ -2,14 +2,12 @@
  * The cluster's nodes and the placement of its partitions. These types are stored in the metadata log, so their keys
  * are part of the data format. R1 to R10 are the rules in docs/contributing/replication.md.
  */
+
+import { FEATURE_LEVEL } from '../features.ts';
 import type { Epoch, NodeId, PartitionId } from '../ids.ts';
 import type { TopicSettings } from '../topic.ts';
 import type { Impairment } from './health.ts';
 
-/** The newest set of formats that this release understands. A format is written once every node reports its level. */
-export const FEATURE_LEVEL = 6;
-/** From this level on, nodes keep share sessions and serve `__consumer_offsets` for the clients of other nodes. */
-export const KAFKA_ACTORS_LEVEL = 2;
 export const REPLICAS_MAX = 5;
 /** Replication factor of the state logs, and of topics that name none, if the cluster has that many nodes. */
 export const REPLICAS_DEFAULT = 3;

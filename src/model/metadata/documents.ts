@@ -87,7 +87,7 @@ function poolOf(namespace: string, key: string): Pool {
   if (namespace === 'schemas' || namespace === 'mirrors') return namespace;
   if (namespace.startsWith('remote-')) return 'remote logs';
   if (namespace.startsWith('plugin-')) return 'plugin state';
-  return ['actors-in-use', 'disabled-plugins', 'alerts', 'backups'].includes(namespace)
+  return ['actors-in-use', 'disabled-plugins', 'alerts', 'backups', 'formats'].includes(namespace)
     ? 'node state'
     : 'queues and groups';
 }

@@ -3,8 +3,6 @@ import { type Fault, fault } from '../faults.ts';
 import type { Epoch } from '../ids.ts';
 
 export const MIRROR_DOCUMENTS = 'mirrors';
-/** A node below this feature level would let clients write to a mirrored topic. */
-export const MIRROR_LEVEL = 5;
 
 /**
  * `copying`: follows the source. `reversing`: the old source's own topic, frozen until a copy replaces it. `aside`: is

@@ -3,7 +3,7 @@ import test from 'ava';
 import type { Continuation } from '../../../actors/messaging/continuation.ts';
 import { FolderFormat } from '../../../actors/metadata-cache/folder-format.ts';
 import type { Address, Context } from '../../../runtime/actor.ts';
-import { PACKS_FORMAT } from '../../../src/model/folder-format.ts';
+import { FEATURES } from '../../../src/model/features.ts';
 import type { ShardMetadata } from '../../../src/model/metadata/shared-metadata.ts';
 
 const JOURNAL = { node: 1, name: 'journal/0', incarnation: 1 } as Address;
@@ -24,27 +24,31 @@ function folderInFormat(format: number) {
     .map((one) => ({ format: one, path: 'node.json', text: `${one}` }));
   const folder = new FolderFormat(context, higher);
   const ask = (featureLevel: number): void =>
-    folder.require(PACKS_FORMAT, { registered: true, cluster: { featureLevel } } as ShardMetadata, JOURNAL);
+    folder.require(
+      { type: 'requireFormat', request: 0, feature: 'packs' },
+      { registered: true, cluster: { featureLevel } } as ShardMetadata,
+      JOURNAL,
+    );
   return { ask, replies, writes };
 }
 
 test('the format stays while a node of the cluster cannot read packs', (t) => {
   const { ask, replies, writes } = folderInFormat(4);
-  ask(PACKS_FORMAT - 1);
+  ask(FEATURES.packs.level - 1);
   t.deepEqual([replies, writes], [[false], []]);
 });
 
 test('the journal may write packs only once the new format is on disk', (t) => {
   const { ask, replies, writes } = folderInFormat(4);
-  ask(PACKS_FORMAT);
+  ask(FEATURES.packs.level);
   t.deepEqual([replies, writes.map(({ text }) => text)], [[], ['6']]);
   writes[0]?.finish();
-  ask(PACKS_FORMAT);
+  ask(FEATURES.packs.level);
   t.deepEqual([replies, writes.length], [[true, true], 1]);
 });
 
 test('a directory that has the format is not written again', (t) => {
-  const { ask, replies, writes } = folderInFormat(PACKS_FORMAT);
-  ask(PACKS_FORMAT);
+  const { ask, replies, writes } = folderInFormat(FEATURES.packs.format);
+  ask(FEATURES.packs.level);
   t.deepEqual([replies, writes], [[true], []]);
 });

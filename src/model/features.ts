@@ -1,0 +1,82 @@
+/**
+ * The features that an earlier release would mishandle. Each waits until every node has its level, and one that stores
+ * data also raises the format of the data folders. A release adds at most one level and one format.
+ */
+import { AMQP_DOCUMENTS } from './amqp/management.ts';
+import { type Fault, type FaultCode, fault } from './faults.ts';
+import type { Documents, DocumentWrite } from './metadata/documents.ts';
+
+interface Row {
+  /** Completes "cannot use …". */
+  readonly title: string;
+  readonly level: number;
+  readonly format?: number;
+  /** The key of the document in {@link FORMATS_DOCUMENTS} that records its first use. Part of the storage format. */
+  readonly marker?: string;
+  /** Instead of a marker: the namespace whose first document does that. */
+  readonly namespace?: string;
+}
+
+export const FEATURES = {
+  /** Needs no marker, because the topics show its use. */
+  wideTopics: { title: 'several partitions in the topic of MQTT or of a virtual host', level: 2, format: 3 },
+  amqpManagement: { title: 'the management of virtual hosts', level: 2, format: 3, namespace: AMQP_DOCUMENTS },
+  hashExchanges: { title: 'x-consistent-hash exchanges', level: 2, format: 3, marker: '3/hash-exchanges' },
+  heldMessages: { title: 'at-least-once dead-lettering', level: 2, format: 3, marker: '3/held-messages' },
+  offsetsTopic: { title: '__consumer_offsets', level: 2 },
+  centralShareSessions: { title: 'share sessions on other nodes', level: 2 },
+  /** Also presence events, client counts, the QoS 0 relay, and resuming after a failover. */
+  mqttCoordination: { title: 'the management of MQTT sessions and retained messages', level: 3 },
+  packedRetained: { title: 'packed retained messages', level: 3, format: 3, marker: 'packed-retained' },
+  backups: { title: 'backups', level: 4 },
+  liveSettings: { title: 'live settings', level: 4 },
+  /** Also the reports of failing plugins. */
+  addedPlugins: { title: 'added plugins', level: 4 },
+  repeats: { title: 'repeating messages and deduplication', level: 4, format: 4, marker: '4/repeats-and-ids' },
+  connectors: { title: 'connectors', level: 5 },
+  mirrors: { title: 'mirrors', level: 5, format: 5, marker: '5/mirrors' },
+  valueFilters: { title: "fields of the value in a queue's filter", level: 5, format: 5, marker: '5/value-filters' },
+  /** Needs no marker, because packs are not replicated: a node raises only its own folder. */
+  packs: { title: 'packs', level: 6, format: 6 },
+} as const satisfies Record<string, Row>;
+
+export type Feature = keyof typeof FEATURES;
+export type FeatureWith<Column extends keyof Row> = {
+  [Name in Feature]: Column extends keyof (typeof FEATURES)[Name] ? Name : never;
+}[Feature];
+
+export const FORMATS_DOCUMENTS = 'formats';
+
+const ROWS: readonly Row[] = Object.values(FEATURES);
+const highest = (column: 'level' | 'format', rows = ROWS): number =>
+  Math.max(1, ...rows.map((row) => row[column] ?? 1));
+
+/** The level of this release, and the highest format that it reads. */
+export const FEATURE_LEVEL = highest('level');
+export const FOLDER_FORMAT = highest('format');
+
+/** Whether every node of the cluster has the feature. */
+export const supports = (cluster: { readonly featureLevel: number }, feature: Feature): boolean =>
+  cluster.featureLevel >= FEATURES[feature].level;
+
+export const notSupported = (feature: Feature, code: FaultCode = 'UNSUPPORTED_VERSION'): Fault =>
+  fault(code, `cannot use ${FEATURES[feature].title} while a node runs an earlier release; upgrade all nodes first`);
+
+export const markerOf = (feature: FeatureWith<'marker'>): DocumentWrite => ({
+  key: FEATURES[feature].marker,
+  json: 'true',
+});
+
+export const markedBy = ({ key }: DocumentWrite): Feature | undefined =>
+  (Object.keys(FEATURES) as Feature[])[ROWS.findIndex(({ marker }) => marker === key)];
+
+export const isInUse = (documents: Documents, { marker, namespace }: Row): boolean =>
+  marker === undefined
+    ? namespace !== undefined && documents.version(namespace) > 0
+    : documents.get(FORMATS_DOCUMENTS, marker) !== undefined;
+
+/** The level that a node needs to join the cluster, or the format that its folder needs. */
+export function highestInUse(column: 'level' | 'format', documents: Documents, hasWideTopics: boolean): number {
+  const used = ROWS.filter((row) => (row === FEATURES.wideTopics ? hasWideTopics : isInUse(documents, row)));
+  return highest(column, used);
+}
