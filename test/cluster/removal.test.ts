@@ -4,11 +4,11 @@ import { catalogAddress } from '../../actors/catalog/contract.ts';
 import { id, type NodeId } from '../../src/model/ids.ts';
 import { hasLeft } from '../../src/model/metadata/replicas.ts';
 import { SimulatedCluster } from '../../src/testing/simulation/cluster.ts';
-import type { SimulatedClusterNode } from '../../src/testing/simulation/node.ts';
+import type { SimulatedNode } from '../../src/testing/simulation/node.ts';
 
 const REMOVED = id<NodeId>(3);
 
-const ABSENCES: Record<string, (cluster: SimulatedCluster, node: SimulatedClusterNode) => void> = {
+const ABSENCES: Record<string, (cluster: SimulatedCluster, node: SimulatedNode) => void> = {
   'cut off': ({ network, nodes }, node) => {
     for (const { name } of nodes) {
       network.cut(node.name, name);
@@ -21,7 +21,7 @@ const ABSENCES: Record<string, (cluster: SimulatedCluster, node: SimulatedCluste
 for (const [how, leave] of Object.entries(ABSENCES))
   test(`a node that is ${how} during its removal learns of it when it returns`, (t) => {
     const cluster = new SimulatedCluster({ seed: 1, nodes: 4 });
-    const [first, , removed] = cluster.nodes as [SimulatedClusterNode, unknown, SimulatedClusterNode];
+    const [first, , removed] = cluster.nodes as [SimulatedNode, unknown, SimulatedNode];
     const runUntil = (condition: () => boolean) => cluster.runUntil(condition, 60_000, String(condition));
     runUntil(() => cluster.problems.length === 0);
     leave(cluster, removed);
@@ -45,8 +45,8 @@ test('a command succeeds although its controller is lost before it responds', (t
   const cluster = new SimulatedCluster({ seed: 1, nodes: 4 });
   const runUntil = (condition: () => boolean) => cluster.runUntil(condition, 60_000, String(condition));
   runUntil(() => cluster.problems.length === 0);
-  const controller = cluster.nodes.find(({ id }) => id === cluster.state.info.controller) as SimulatedClusterNode;
-  const contact = cluster.nodes.find((node) => node !== controller) as SimulatedClusterNode;
+  const controller = cluster.nodes.find(({ id }) => id === cluster.state.info.controller) as SimulatedNode;
+  const contact = cluster.nodes.find((node) => node !== controller) as SimulatedNode;
   const outcomes: unknown[] = [];
   const request = { call: 'changeCluster', change: { kind: 'removeNode', node: controller.id } } as const;
   cluster.client('operator', contact).call(request, 10_000, (outcome) => outcomes.push(outcome));

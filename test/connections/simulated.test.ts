@@ -8,7 +8,7 @@ import { GIB, MIB } from '../../src/model/limits.ts';
 import { setUpProtocols } from '../../src/protocol-loaders.ts';
 import { LiveSettings } from '../../src/settings/live.ts';
 import { SimulatedCluster } from '../../src/testing/simulation/cluster.ts';
-import { NATIVE_PORT, type SimulatedClusterNode } from '../../src/testing/simulation/node.ts';
+import { NATIVE_PORT, type SimulatedNode } from '../../src/testing/simulation/node.ts';
 import {
   CONNECTIONS_MAX,
   checkLimit,
@@ -46,7 +46,7 @@ const listeners = await Promise.all(
 function simulatedTarget(): Target {
   const cluster = new SimulatedCluster({ seed: 1, nodes: 1, settings, listeners });
   const { clock, internet } = cluster.world;
-  const node = cluster.nodes[0] as SimulatedClusterNode;
+  const node = cluster.nodes[0] as SimulatedNode;
   const sockets = new Map<Peer, Socket>();
   node.crash('process');
   node.start(1);

@@ -8,7 +8,7 @@ import { id } from '../../src/model/ids.ts';
 import { DEAD_LETTER, headerText } from '../../src/model/properties.ts';
 import { coordinatorOfScope, type QueueSettings, RELOCATION_LOG } from '../../src/model/queue.ts';
 import type { TopicSettings } from '../../src/model/topic.ts';
-import { HOST } from '../simulation/node.ts';
+import { HOST } from '../simulation/address.ts';
 import { content, NODE, QueueNode, valuesOf } from './queue-node.ts';
 
 const numbers = (count: number, width = 0): string[] =>

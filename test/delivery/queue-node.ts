@@ -32,7 +32,8 @@ import {
 import type { Topic, TopicSettings } from '../../src/model/topic.ts';
 import type { AcquireRequest, QueueReply, SingleQueueRequest } from '../../src/requests/queues.ts';
 import { compose } from '../../src/shard.ts';
-import { HOST, planOf } from '../simulation/node.ts';
+import { planOf } from '../../src/testing/simulation/node.ts';
+import { HOST } from '../simulation/address.ts';
 
 export const NODE: NodeId = id(1);
 const SHARDS = 2;
@@ -208,12 +209,10 @@ export class QueueNode {
   }
 
   #start(): InProcessShards {
-    const plan = planOf(SHARDS, this.world.clock.now(), ++this.#starts, false);
+    const settings = { shards: SHARDS, 'topics.partitions': 2, 'disk.freeBytesMin': 0, 'disk.freeRatioMin': 0 };
+    const plan = planOf(settings, [], this.world.clock.now(), ++this.#starts);
     const composed = (shard: number) =>
-      compose(
-        { ...plan, listeners: [] },
-        { node: NODE, shard: id(shard), shards: SHARDS, arenas: [], borrow: () => [] },
-      );
+      compose(plan, { node: NODE, shard: id(shard), shards: SHARDS, arenas: [], borrow: () => [] });
     const make = (context: Context) => ({
       receive: (message: Message & { run?(context: Context): void; request?: number }) => {
         message.run?.(context);

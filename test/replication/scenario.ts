@@ -25,7 +25,7 @@ import type { PartitionPlacement } from '../../src/model/metadata/cluster.ts';
 import { Records } from '../../src/model/record.ts';
 import type { TopicSettings } from '../../src/model/topic.ts';
 import { SimulatedCluster, type SimulatedClusterOptions } from '../../src/testing/simulation/cluster.ts';
-import type { SimulatedClusterNode } from '../../src/testing/simulation/node.ts';
+import type { SimulatedNode } from '../../src/testing/simulation/node.ts';
 import { transactionsOf } from '../../src/transaction/hash.ts';
 
 type Unnumbered<Request> = Request extends unknown ? Omit<Request, 'request'> : never;
@@ -64,8 +64,8 @@ export class Scenario {
     return this.placement.group.leader ?? 0;
   }
 
-  node(node: number): SimulatedClusterNode {
-    return this.cluster.nodes[node - 1] as SimulatedClusterNode;
+  node(node: number): SimulatedNode {
+    return this.cluster.nodes[node - 1] as SimulatedNode;
   }
 
   disk(node: number): SimulatedDisk {
@@ -202,7 +202,7 @@ export class Scenario {
   }
 
   stop(node: number): void {
-    this.#later<void>((done) => this.node(node).stop(done))();
+    this.#later<void>((done) => this.node(node).stop(() => done()))();
   }
 
   files(node: number): string[] {

@@ -8,10 +8,11 @@ import type { DiskOperation } from '../../runtime/simulated/faults.ts';
 import type { SeededRandom } from '../../runtime/simulated/random.ts';
 import type { World } from '../../runtime/simulated/world.ts';
 import { GIB, KIB } from '../../src/model/limits.ts';
+import type { SimulatedNode } from '../../src/testing/simulation/node.ts';
+import { HOST } from './address.ts';
 import type { Checker } from './checker.ts';
 import { Damage } from './damage.ts';
 import { Hostile } from './hostile.ts';
-import { HOST, type SimulatedNode } from './node.ts';
 import type { Workload } from './workload.ts';
 
 export interface Scene {
@@ -170,17 +171,11 @@ export class FaultInjector {
     return 1 + this.#random.below(8);
   }
 
-  /** Restarts the node after it exited by itself. */
-  nodeEnded(): void {
-    this.#scene.mark('the process ended by itself');
-    this.#startSoon();
-  }
-
   // ---- process faults
 
   #crash(kind: CrashKind): void {
     const { node, checker } = this.#scene;
-    if (!node.up) return;
+    if (!node.serving) return;
     this.#scene.meet(kind === 'power' ? 'power cut' : 'process crash');
     if (kind === 'power') checker.unsyncedDataLost();
     node.crash(kind);
@@ -189,10 +184,8 @@ export class FaultInjector {
 
   #startSoon(): void {
     const { world, node } = this.#scene;
-    const shards = this.#random.chance(0.5) ? node.shards : 1 + this.#random.below(SHARDS_MAX);
-    world.clock.after(this.#random.between(100, 4_000), () => {
-      if (!node.up) node.start(shards);
-    });
+    const shards = this.#random.chance(0.5) ? node.shardCount : 1 + this.#random.below(SHARDS_MAX);
+    world.clock.after(this.#random.between(100, 4_000), () => node.start(shards));
   }
 
   #scheduleCrash(): void {
@@ -202,25 +195,25 @@ export class FaultInjector {
 
   #restart(): void {
     const { node, checker } = this.#scene;
-    if (!node.up) return;
+    if (!node.serving) return;
     this.#scene.meet('clean restart');
-    node.stop((left) => {
-      if (left.length > 0) this.#scene.mark('clean restart that left something');
+    node.stop((isClean) => {
+      if (!isClean) this.#scene.mark('clean restart that left something');
       // Only an incomplete stop may lose unsynced data.
-      if (left.length > 0) checker.unsyncedDataLost();
+      if (!isClean) checker.unsyncedDataLost();
       this.#startSoon();
     });
   }
 
   #killShard(): void {
     const { node } = this.#scene;
-    if (!node.up) return;
+    if (!node.serving) return;
     this.#scene.meet('worker death');
-    node.kill(this.#random.below(node.shards));
+    node.killShard(this.#random.below(node.shardCount));
   }
 
   #killActor(): void {
-    const names = this.#scene.node.actors.map(({ name }) => name);
+    const names = this.#scene.node.shards.flatMap((shard) => shard.inspect().actors).map(({ name }) => name);
     if (names.length > 0) this.#actorsToCrash.add(names[this.#random.below(names.length)] as string);
   }
 

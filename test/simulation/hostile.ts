@@ -11,8 +11,8 @@ import { MIB } from '../../src/model/limits.ts';
 import { encodeHello, encodeRequest } from '../../src/protocols/native/codec.ts';
 import { HEADER_BYTES } from '../../src/protocols/native/frame.ts';
 import type { Request } from '../../src/requests/request.ts';
+import { HOST, PORT } from './address.ts';
 import type { Checker, PartitionHistory } from './checker.ts';
-import { HOST, PORT } from './node.ts';
 import { batchOf } from './workload.ts';
 
 const CONNECTIONS_MAX = 20;

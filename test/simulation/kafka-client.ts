@@ -7,7 +7,7 @@ import type { Call } from '../../src/protocols/kafka/codec/call.ts';
 import { Reader } from '../../src/protocols/kafka/codec/reader.ts';
 import type { Members, ReadOf, WriteOf } from '../../src/protocols/kafka/codec/schema.ts';
 import { requestFrame } from '../support/kafka/frames.ts';
-import { HOST, KAFKA_PORT } from './node.ts';
+import { HOST, KAFKA_PORT } from './address.ts';
 
 const HEADER_BYTES = 8;
 

@@ -33,7 +33,6 @@ export const MARKS: readonly string[] = [
   'crash at a write of partitions',
   'crash at a sync of journal',
   'clean restart that left something',
-  'the process ended by itself',
   'group: upgraded to KIP-848',
   'group: downgraded to classic',
   'group: a consumer revoked a partition',

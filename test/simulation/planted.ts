@@ -112,8 +112,8 @@ class Checkout {
   }
 }
 
-function flagsOf({ workload, cluster }: PlantedBug): string[] {
-  return workload === undefined ? (cluster ? ['--cluster'] : []) : ['--workload', workload];
+function flagsOf({ workload, cluster, mode = 'cluster' }: PlantedBug): string[] {
+  return workload === undefined ? (cluster ? ['--cluster'] : []) : ['--workload', workload, '--mode', mode];
 }
 
 function main(): boolean {

@@ -6,6 +6,7 @@
 import { type ChildProcess, fork } from 'node:child_process';
 import { availableParallelism } from 'node:os';
 import { parseArgs } from 'node:util';
+import type { Mode } from './cluster/workload.ts';
 import type { SimulationResult } from './simulation.ts';
 import { CLUSTER_SIMULATIONS, NODE_SIMULATION, type Simulation } from './simulations.ts';
 import { checkCounts, orRefuse, refuse } from './usage.ts';
@@ -28,9 +29,10 @@ const HELP = `Usage: npm run simulate -- [options]
        npm run simulate:cluster -- [options]
 Simulates one node or three under random faults. A seed takes a few seconds of one core.
 
-  --cluster        simulate three nodes; simulate:cluster and --workload imply it
-  --workload NAME  the cluster's workload, or all (default partitions):
+  --cluster        run a workload; simulate:cluster and --workload imply it
+  --workload NAME  the workload, or all (default partitions):
                    ${CLUSTER_SIMULATIONS.map(({ name }) => name).join(', ')}
+  --mode MODE      standalone or cluster (default: every third seed is standalone, except for partitions)
   --seeds N        number of seeds (default 200)
   --hours H        run H simulated hours of one node
   --from S         the first seed (default 1)
@@ -44,6 +46,7 @@ const { values } = orRefuse(() =>
     options: {
       cluster: { type: 'boolean', default: false },
       workload: { type: 'string' },
+      mode: { type: 'string' },
       seeds: { type: 'string', default: '200' },
       from: { type: 'string', default: '1' },
       hours: { type: 'string' },
@@ -61,21 +64,25 @@ const { values } = orRefuse(() =>
 checkCounts({ seeds: values.seeds, from: values.from, hours: values.hours });
 
 const { workload = values.cluster ? 'partitions' : undefined } = values;
-const simulations =
+const mode = values.mode as Mode | undefined;
+const named =
   workload === undefined
     ? [NODE_SIMULATION]
     : CLUSTER_SIMULATIONS.filter(({ name }) => [name, 'all'].includes(workload));
+const simulations = named.filter(({ modes }) => mode === undefined || modes.includes(mode));
 const [first] = simulations;
-const packsFlag = values.packs ? ['--packs'] : [];
+const choices = { mode, packs: values.packs };
+const choiceFlags = [...(mode ? ['--mode', mode] : []), ...(values.packs ? ['--packs'] : [])];
 
 if (values.help) console.log(HELP);
-else if (first === undefined)
+else if (named.length === 0)
   refuse(`--workload is ${workload}; expected all, ${CLUSTER_SIMULATIONS.map(({ name }) => name).join(', ')}`);
+else if (first === undefined) refuse(`--mode is ${mode}; expected ${named.at(-1)?.modes.join(' or ')}`);
 else if (values.trace && simulations.length > 1) refuse('--trace needs a single workload');
 else if (values.hours !== undefined && workload !== undefined) refuse('--hours is for one node; use --seeds');
 else if (values.child) serve(first);
 else if (values.trace) {
-  const result = first.simulate({ seed: Number(values.from), packs: values.packs, trace: (line) => console.log(line) });
+  const result = first.simulate({ seed: Number(values.from), ...choices, trace: (line) => console.log(line) });
   console.log(JSON.stringify(result, null, 2));
   process.exitCode = result.violations.length > 0 ? 1 : 0;
 } else {
@@ -94,7 +101,7 @@ function serve(simulation: Simulation): void {
 /** Reports an exception in the harness as a failed seed. */
 function attempt({ simulate }: Simulation, seed: number): SimulationResult {
   try {
-    return simulate({ seed, packs: values.packs });
+    return simulate({ seed, ...choices });
   } catch (error) {
     return nothing(seed, `the simulation threw: ${error instanceof Error ? error.stack : String(error)}`);
   }
@@ -137,7 +144,7 @@ async function work(
   take: (result: SimulationResult) => void,
 ): Promise<void> {
   for (let seed = give(); seed !== null; ) {
-    const child = fork(import.meta.filename, ['--child', ...flags, ...packsFlag], { execArgv: NODE_OPTIONS });
+    const child = fork(import.meta.filename, ['--child', ...flags, ...choiceFlags], { execArgv: NODE_OPTIONS });
     const ended = new Promise((resolve) => child.once('exit', resolve));
     while (seed !== null) {
       const result = await runIn(child, seed);
@@ -176,7 +183,7 @@ function tell({ flags }: Simulation, { seed, digest, violations, chosen }: Simul
   if (violations.length === 0) return;
   console.log(`seed ${seed} failed, with ${chosen.join(', ') || 'no faults'}:`);
   for (const violation of violations.slice(0, 3)) console.log(`  ${violation}`);
-  console.log(`  again: node test/simulation/run.ts ${[...flags, ...packsFlag, '--from', seed].join(' ')} --trace`);
+  console.log(`  again: node test/simulation/run.ts ${[...flags, ...choiceFlags, '--from', seed].join(' ')} --trace`);
 }
 
 /** Formats the summed counts by name, most frequent first. */
@@ -216,7 +223,7 @@ function report({ coverage }: Simulation, results: readonly SimulationResult[], 
   console.log(`\nfaults injected\n${table(results.map((result) => result.faults))}`);
   console.log(`\ncoverage markers\n${table(results.map(({ marks }) => marks))}`);
   const met = new Set(results.flatMap((result) => [...Object.keys(result.faults), ...Object.keys(result.marks)]));
-  const unmet = coverage.filter((name) => !met.has(name));
+  const unmet = coverage(mode).filter((name) => !met.has(name));
   console.log(`\nnever hit: ${unmet.join('; ') || 'none'}`);
   const rates = `${Math.round(acked / hours)} acknowledged operations and ${Math.round(faults / hours)} faults an hour`;
   console.log(

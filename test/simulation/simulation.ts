@@ -3,7 +3,9 @@
  * faults are healed and the final state is checked.
  */
 
+import { kafkaSessionFactory } from '../../actors/listener/kafka.ts';
 import type { Message } from '../../runtime/actor.ts';
+import type { Logger } from '../../runtime/ports.ts';
 import { World } from '../../runtime/simulated/world.ts';
 import {
   auditTimestamps,
@@ -16,7 +18,9 @@ import {
 import { id, type PartitionIndex } from '../../src/model/ids.ts';
 import type { Topic, TopicSettings } from '../../src/model/topic.ts';
 import { SimulatedClient } from '../../src/testing/simulation/client.ts';
+import { SimulatedNode } from '../../src/testing/simulation/node.ts';
 import { usesPacks, withPacks } from '../../src/testing/simulation/packs.ts';
+import { HOST, KAFKA_PORT, PORT } from './address.ts';
 import { Admin } from './admin.ts';
 import { Checker, PartitionHistory } from './checker.ts';
 import { CommittedReader } from './committed-reader.ts';
@@ -28,7 +32,6 @@ import { groupsOfKafka } from './kafka-groups.ts';
 import { KafkaMember } from './kafka-member.ts';
 import { KeyedHistory } from './keyed.ts';
 import { KeyedProducer, KeyedReader } from './keyed-workloads.ts';
-import { HOST, PORT, SimulatedNode } from './node.ts';
 import { OwnershipChecker } from './ownership-checker.ts';
 import { IdempotentProducer, PlainProducer } from './producer.ts';
 import { Reader } from './reader.ts';
@@ -62,8 +65,8 @@ export interface SimulationResult {
   readonly marks: Readonly<Record<string, number>>;
 }
 
-/** Error types that indicate a bug rather than an injected fault. */
-const DEFECTS = new Set(['AssertionError', 'TypeError', 'ReferenceError', 'RangeError', 'SyntaxError']);
+/** Without the reserve of free space, the node writes until ENOSPC. */
+const NO_RESERVE = { 'disk.freeBytesMin': 0, 'disk.freeRatioMin': 0 };
 const TOPICS: readonly (readonly [name: string, settings: Partial<TopicSettings>])[] = [
   ['orders', {}],
   ['events', { durability: 'interval', flushIntervalMs: 500 }],
@@ -121,18 +124,41 @@ export class Simulation {
       misdirection: (path) => this.faultInjector.misdirection(path),
       broken: (what) => this.checker.violate(what),
     });
-    this.node = new SimulatedNode(
-      this.world,
-      tap,
-      {
-        shardDied: (shard, error) => options.trace?.(`shard ${shard} died: ${error.message}`),
-        logged: (level, message, fields) => this.#logged(level, message, fields),
-        ended: () => this.faultInjector.nodeEnded(),
-        forgot: (shard) => this.checker.memoryLost((id) => shard === null || id % this.node.shards === shard),
-      },
-      (init) => (usesPacks(options.seed, options.packs) ? withPacks(init, options.seed) : init),
-    );
+    this.node = this.#createNode(tap);
     this.faultInjector = new FaultInjector(this, this.world.random.fork());
+  }
+
+  #createNode(tap: Tap): SimulatedNode {
+    const { world, checker } = this;
+    const { seed, packs } = this.#options;
+    const reserve = world.random.chance(0.5) ? {} : NO_RESERVE;
+    // Overlaps journal writes however little data is pending.
+    const eager = world.random.chance(0.5) ? { journalBesideBytesMin: 1 } : {};
+    const watched =
+      (log: Logger['warn']): Logger['warn'] =>
+      (fields, message) => {
+        log(fields, message);
+        this.#logged(message, fields);
+      };
+    return new SimulatedNode(HOST, {
+      world,
+      membership: null,
+      settings: { 'kafka.enabled': true, 'topics.partitions': 2, ...reserve },
+      listeners: [{ name: 'kafka', port: KAFKA_PORT, setup: () => kafkaSessionFactory }],
+      adjustInit: (init) => Object.assign(usesPacks(seed, packs) ? withPacks(init, seed) : init, eager),
+      adjustTree: (tree) => tap.tree(tree),
+      adjustPorts: ({ disk, network, logger, ...others }) => ({
+        ...others,
+        disk: tap.disk(disk),
+        network: tap.network(network),
+        logger: { ...logger, warn: watched(logger.warn), error: watched(logger.error) },
+      }),
+      died: (shard) => {
+        this.#options.trace?.(`${world.clock.monotonic()} ${shard === null ? 'the process' : `shard ${shard}`} died`);
+        checker.memoryLost((id) => shard === null || id % this.node.shardCount === shard);
+      },
+      violate: (description) => checker.violate(description),
+    });
   }
 
   meet(what: string): void {
@@ -153,8 +179,7 @@ export class Simulation {
     if (operation === 'sync' || operation === 'write') this.checker.unsyncedDataLost();
   }
 
-  #logged(level: string, message: string, { actor, error }: Readonly<Record<string, unknown>>): void {
-    if (level !== 'warn' && level !== 'error') return;
+  #logged(message: string, { actor, error }: Readonly<Record<string, unknown>>): void {
     const [kind, key] = String(actor).split('/');
     if (message !== 'crashed') this.mark(`${kind}: ${general(message)}`);
     else this.#crashed(String(kind), String(key), error);
@@ -167,7 +192,6 @@ export class Simulation {
     const actor = `${kind}/${key}`;
     this.#options.trace?.(`${actor} crashed: ${what.stack}`);
     this.mark(`${kind} crashed: ${general(what.message)}`);
-    if (DEFECTS.has(what.name)) this.checker.violate(`${actor} crashed: ${what.stack}`);
   }
 
   run(): SimulationResult {

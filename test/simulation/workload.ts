@@ -12,8 +12,8 @@ import { writeInt16, writeInt32 } from '../../src/model/bytes.ts';
 import type { FaultCode } from '../../src/model/faults.ts';
 import type { Reply } from '../../src/requests/request.ts';
 import { type ClientOptions, type Outcome, SimulatedClient } from '../../src/testing/simulation/client.ts';
+import { HOST, PORT } from './address.ts';
 import type { Checker } from './checker.ts';
-import { HOST, PORT } from './node.ts';
 
 export interface WorkloadContext {
   readonly world: World;

@@ -22,7 +22,7 @@ import { shardSecurity } from '../../src/security/shard-security.ts';
 import { LiveSettings } from '../../src/settings/live.ts';
 import type { SimulatedClient } from '../../src/testing/simulation/client.ts';
 import { SimulatedCluster, type Task } from '../../src/testing/simulation/cluster.ts';
-import type { SimulatedClusterNode } from '../../src/testing/simulation/node.ts';
+import type { SimulatedNode } from '../../src/testing/simulation/node.ts';
 import { Run } from '../simulation/cluster/run.ts';
 import { KAFKA_PORT } from '../simulation/transactions/client.ts';
 import { batchOf } from '../simulation/workload.ts';
@@ -157,12 +157,12 @@ export class Subject {
       : coordinatorOfPartition(this.topic.partitions[0] as PartitionId);
   }
 
-  get node(): SimulatedClusterNode {
-    return cluster.nodes[(cluster.state.groupOf(this.log)?.leader ?? 0) - 1] as SimulatedClusterNode;
+  get node(): SimulatedNode {
+    return cluster.nodes[(cluster.state.groupOf(this.log)?.leader ?? 0) - 1] as SimulatedNode;
   }
 
-  get otherNode(): SimulatedClusterNode {
-    return cluster.nodes[this.node.id % 3] as SimulatedClusterNode;
+  get otherNode(): SimulatedNode {
+    return cluster.nodes[this.node.id % 3] as SimulatedNode;
   }
 
   get poll(): ReceiveRequest {

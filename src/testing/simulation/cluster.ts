@@ -5,7 +5,7 @@ import * as jobs from '../../jobs.ts';
 import { ClusterState } from '../../model/metadata/cluster.ts';
 import type { ReplyOf, Request } from '../../requests/request.ts';
 import { SimulatedClient } from './client.ts';
-import { NATIVE_PORT, SimulatedClusterNode, type SimulatedNodeOptions } from './node.ts';
+import { NATIVE_PORT, SimulatedNode, type SimulatedNodeOptions } from './node.ts';
 
 /** A coroutine. It yields functions that resume it later; compose tasks with `yield*`. */
 export type Task<T = void> = Generator<(resume: () => void) => void, T, void>;
@@ -13,6 +13,8 @@ export type Task<T = void> = Generator<(resume: () => void) => void, T, void>;
 export interface SimulatedClusterOptions
   extends Partial<Pick<SimulatedNodeOptions, 'settings' | 'listeners' | 'adjustInit'>> {
   readonly seed: number;
+  /** Runs one standalone node in place of a cluster. */
+  readonly standalone?: boolean;
   /** Default: 3. */
   readonly nodes?: number;
   /** The rack of each node, in order. Default: none. */
@@ -26,12 +28,14 @@ export const CALL_TIMEOUT_MS = 3_000;
 export class SimulatedCluster {
   readonly world: World;
   readonly network: PeerNetwork;
-  readonly nodes: readonly SimulatedClusterNode[];
+  readonly nodes: readonly SimulatedNode[];
+  readonly standalone: boolean;
   readonly violations: string[] = [];
   readonly trace: (line: string) => void;
 
   constructor({
     seed,
+    standalone = false,
     nodes = 3,
     racks = [],
     trace,
@@ -41,17 +45,16 @@ export class SimulatedCluster {
   }: SimulatedClusterOptions) {
     const world = new World({ seed, jobs, ...(trace && { trace }) });
     const network = new PeerNetwork(world.clock, world.random.fork());
-    const seeds = Array.from({ length: nodes }, (_, index) => `n${index + 1}`);
+    const seeds = Array.from({ length: standalone ? 1 : nodes }, (_, index) => `n${index + 1}`);
     this.world = world;
     this.network = network;
+    this.standalone = standalone;
     this.trace = (line) => trace?.(`${world.clock.monotonic()} ${line}`);
     this.nodes = seeds.map(
-      (_, index) =>
-        new SimulatedClusterNode(index + 1, {
+      (name, index) =>
+        new SimulatedNode(name, {
           world,
-          network,
-          seeds,
-          rack: racks[index] ?? '',
+          membership: standalone ? null : { network, seeds, rack: racks[index] ?? '' },
           settings,
           listeners,
           adjustInit,
@@ -74,6 +77,8 @@ export class SimulatedCluster {
 
   /** Describes what keeps the cluster from being fully replicated. Empty if it is. */
   get problems(): string[] {
+    if (this.standalone)
+      return this.nodes.every((node) => node.serving && node.metadata?.loaded) ? [] : ['not started'];
     const { info, nodes, groups, moving, assignments } = this.state;
     if (!info.formed) return ['not formed'];
     const down = this.nodes.filter(
@@ -95,7 +100,7 @@ export class SimulatedCluster {
   }
 
   /** Starts a node with one or two shards, unless it is running. */
-  start(node: SimulatedClusterNode): void {
+  start(node: SimulatedNode): void {
     node.start(1 + this.world.random.below(2));
   }
 
@@ -104,7 +109,7 @@ export class SimulatedCluster {
   }
 
   /** A native client that picks a random node for each connection, unless it is given one. */
-  client(name: string, node?: SimulatedClusterNode): SimulatedClient {
+  client(name: string, node?: SimulatedNode): SimulatedClient {
     const { clock, internet } = this.world;
     const address = (): { host: string; port: number } => ({
       host: (node ?? this.pick(this.nodes)).name,

@@ -5,10 +5,10 @@
 import type { DiskBackup } from '../../../runtime/simulated/tree.ts';
 import { nodesOf } from '../../model/metadata/cluster.ts';
 import type { SimulatedCluster, Task } from './cluster.ts';
-import type { SimulatedClusterNode } from './node.ts';
+import type { SimulatedNode } from './node.ts';
 
 /** Prepares the damage while the node is healthy, and returns the function that does it once the node is down. */
-type Damage = (cluster: SimulatedCluster, node: SimulatedClusterNode) => Task<() => string>;
+type Damage = (cluster: SimulatedCluster, node: SimulatedNode) => Task<() => string>;
 
 /** Longer than the flush interval of the `interval` topic, because a mark covers only what is fsynced. */
 const LAST_MARK_MS = 700;
@@ -25,13 +25,13 @@ function pickPath(cluster: SimulatedCluster, backup: DiskBackup, withFolders: bo
 }
 
 /** A position among the bytes in use, since journal files are mostly preallocated. */
-function pickPosition(cluster: SimulatedCluster, node: SimulatedClusterNode, path: string): number {
+function pickPosition(cluster: SimulatedCluster, node: SimulatedNode, path: string): number {
   const used = cluster.world.disk(node.name).peek(path).findLastIndex(Boolean) + 1;
   const { random } = cluster.world;
   return random.chance(0.5) ? random.below(used + 1) : Math.max(0, used - 1 - random.below(300));
 }
 
-const immediately = (damage: (cluster: SimulatedCluster, node: SimulatedClusterNode) => string): Damage =>
+const immediately = (damage: (cluster: SimulatedCluster, node: SimulatedNode) => string): Damage =>
   function* (cluster, node) {
     yield* cluster.sleep(0);
     return () => damage(cluster, node);
@@ -81,11 +81,7 @@ export const DISK_DAMAGE = {
 } as const satisfies Record<string, Damage>;
 
 /** The cluster must be healthy, and is healthy again afterwards. */
-export function* damageDisk(
-  cluster: SimulatedCluster,
-  node: SimulatedClusterNode,
-  kind: keyof typeof DISK_DAMAGE,
-): Task {
+export function* damageDisk(cluster: SimulatedCluster, node: SimulatedNode, kind: keyof typeof DISK_DAMAGE): Task {
   const damage = yield* DISK_DAMAGE[kind](cluster, node);
   const others = cluster.nodes.filter((other) => other !== node);
   const absent = cluster.pick(others);

@@ -9,19 +9,15 @@ import { GIB, KIB, MIB } from '../../model/limits.ts';
 import { THROTTLES_NAMESPACE, throttleWrites } from '../../model/metadata/throttles.ts';
 import type { SimulatedCluster, Task } from './cluster.ts';
 import { DISK_DAMAGE, damageDisk } from './disk-damage.ts';
-import type { SimulatedClusterNode } from './node.ts';
+import type { SimulatedNode } from './node.ts';
 
 /** Starts a fault. Returns the function that ends it, or null if it has no duration. */
-type Inject = (cluster: SimulatedCluster, node: SimulatedClusterNode) => (() => void) | null;
+type Inject = (cluster: SimulatedCluster, node: SimulatedNode) => (() => void) | null;
 
-const others = (cluster: SimulatedCluster, node: SimulatedClusterNode): SimulatedClusterNode[] =>
+const others = (cluster: SimulatedCluster, node: SimulatedNode): SimulatedNode[] =>
   cluster.nodes.filter((other) => other !== node);
 
-function cutLinks(
-  { network }: SimulatedCluster,
-  node: SimulatedClusterNode,
-  peers: readonly SimulatedClusterNode[],
-): () => void {
+function cutLinks({ network }: SimulatedCluster, node: SimulatedNode, peers: readonly SimulatedNode[]): () => void {
   for (const peer of peers) {
     network.cut(node.name, peer.name);
     network.cut(peer.name, node.name);
@@ -149,20 +145,31 @@ export type PartialFault = keyof typeof PARTIAL_FAULTS;
 export type SimulatedFault = OverlappingFault | keyof typeof DISK_DAMAGE;
 export const SIMULATED_FAULTS = Object.keys({ ...FAULTS, ...DISK_DAMAGE }) as readonly SimulatedFault[];
 
+/** The faults that need no second node, and leave the only copy of the data intact. */
+export const STANDALONE_FAULTS: readonly SimulatedFault[] = [
+  'process crash',
+  'power cut',
+  'shard crash',
+  'actor crash',
+  'hung disk',
+  'failing disk',
+  'full disk',
+  'slow disk',
+  'write error',
+  'clean restart',
+  'forced flushes',
+];
+
 export const isPartial = (kind: SimulatedFault): kind is PartialFault => kind in PARTIAL_FAULTS;
 const isDamage = (kind: SimulatedFault): kind is keyof typeof DISK_DAMAGE => kind in DISK_DAMAGE;
 
 /** A random part of the faults. Disk damage is rarer, because each case takes many simulated seconds. */
-export const chooseFaults = (random: SeededRandom): SimulatedFault[] =>
-  SIMULATED_FAULTS.filter((kind) => random.chance(isDamage(kind) ? 0.2 : 0.4));
+export const chooseFaults = (random: SeededRandom, kinds = SIMULATED_FAULTS): SimulatedFault[] =>
+  kinds.filter((kind) => random.chance(isDamage(kind) ? 0.2 : 0.4));
 
 const FAULT_MS_MAX = 5_000;
 
-export function startFault(
-  cluster: SimulatedCluster,
-  kind: OverlappingFault,
-  node: SimulatedClusterNode,
-): ReturnType<Inject> {
+export function startFault(cluster: SimulatedCluster, kind: OverlappingFault, node: SimulatedNode): ReturnType<Inject> {
   cluster.trace(`fault: ${kind} on ${node.name}`);
   return (FAULTS[kind] as Inject)(cluster, node);
 }
@@ -177,7 +184,7 @@ export function* injectFaults(
   const { clock, random } = cluster.world;
   let active = 0;
   // Damage can lie unnoticed in old segments, so it all goes to one disk, and no other disk is wiped after it.
-  let damaged: SimulatedClusterNode | undefined;
+  let damaged: SimulatedNode | undefined;
   for (const end = clock.monotonic() + durationMs; clock.monotonic() < end; ) {
     yield* cluster.sleep(0, random.chance(0.3) ? 100 : 3_000);
     if (kinds.length === 0) continue;

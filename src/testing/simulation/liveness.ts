@@ -3,7 +3,7 @@ import { STATE_LOGS } from '../../catalog/cluster/placement.ts';
 import { id } from '../../model/ids.ts';
 import type { SimulatedCluster, Task } from './cluster.ts';
 import { type PartialFault, startFault } from './faults.ts';
-import type { SimulatedClusterNode } from './node.ts';
+import type { SimulatedNode } from './node.ts';
 import type { PartitionWorkload } from './partition-workload.ts';
 
 const FAILOVER_MS_MAX = 5_000;
@@ -31,7 +31,7 @@ export function* checkLiveness(
 
 function* useNode(
   cluster: SimulatedCluster,
-  node: SimulatedClusterNode,
+  node: SimulatedNode,
   workloads: readonly PartitionWorkload[],
   violate: (description: string) => void,
 ): Task {

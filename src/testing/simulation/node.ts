@@ -1,12 +1,14 @@
-/** One node of a simulated cluster: the real actors on a seeded clock, disk and network. */
+/** A simulated node, standalone or in a cluster: the real actors on a seeded clock, disk and network. */
 
 import type { ClusterConfig } from '../../../actors/cluster/contract.ts';
 import { clusterTree } from '../../../actors/cluster/tree.ts';
 import { nativeSessionFactory } from '../../../actors/listener/native.ts';
 import type { LoadProtocol, ProtocolSetup } from '../../../actors/listener.ts';
 import type { NodeInit } from '../../../actors/node.ts';
-import type { Address, Message } from '../../../runtime/actor.ts';
+import { preloaded } from '../../../actors/preloaded.ts';
+import type { Address, Message, Tree } from '../../../runtime/actor.ts';
 import { BRIDGE, type BridgeCall } from '../../../runtime/bridge.ts';
+import type { CreateRemote } from '../../../runtime/kernel/remote.ts';
 import type { Shard } from '../../../runtime/kernel/shard.ts';
 import type { Ports } from '../../../runtime/ports.ts';
 import { RemoteRouter } from '../../../runtime/remote/remote-router.ts';
@@ -34,7 +36,7 @@ const SHARD_FAILURES_MAX = 2;
 const PROCESS_RESTART_MS = 1_000;
 const STOP_PHASE_MS_MAX = 3_000;
 /** Errors that no injected fault explains. */
-const DEFECTS = new Set(['AssertionError', 'TypeError', 'ReferenceError', 'RangeError']);
+const DEFECTS = new Set(['AssertionError', 'TypeError', 'ReferenceError', 'RangeError', 'SyntaxError']);
 
 /** Crashes and torn tails must never look like a disk that went back in time. */
 const LOSS = /has lost (data|stored records)|checkpoint is damaged/;
@@ -46,20 +48,30 @@ export interface SimulatedListener {
   readonly setup: (settings: Settings) => ProtocolSetup;
 }
 
-export interface SimulatedNodeOptions {
-  readonly world: World;
+interface Membership {
   readonly network: PeerNetwork;
+  /** The names of all nodes, in the order of their ids. */
   readonly seeds: readonly string[];
   readonly rack: string;
+}
+
+export interface SimulatedNodeOptions {
+  readonly world: World;
+  /** Null for a standalone node. */
+  readonly membership: Membership | null;
   readonly settings: Partial<Settings>;
   /** The listeners besides the native one. */
   readonly listeners: readonly SimulatedListener[];
   /** Replaces parts of each shard's `init`, such as lazy loaders, whose timing is not deterministic. */
-  readonly adjustInit: (init: NodeInit) => NodeInit;
+  readonly adjustInit?: (init: NodeInit) => NodeInit;
+  readonly adjustTree?: (tree: Tree) => Tree;
+  readonly adjustPorts?: (ports: Ports) => Ports;
+  /** Called when a shard dies, or with null when the process does. */
+  readonly died?: (shard: number | null) => void;
   readonly violate: (description: string) => void;
 }
 
-export class SimulatedClusterNode {
+export class SimulatedNode {
   readonly id: NodeId;
   readonly name: string;
   /** The first shard's metadata. */
@@ -77,9 +89,9 @@ export class SimulatedClusterNode {
   #isStopping = false;
   #hostCrashed = false;
 
-  constructor(node: number, options: SimulatedNodeOptions) {
-    this.id = id(node);
-    this.name = options.seeds[node - 1] as string;
+  constructor(name: string, options: SimulatedNodeOptions) {
+    this.id = id(1 + (options.membership?.seeds.indexOf(name) ?? 0));
+    this.name = name;
     this.#options = options;
     this.#listeners = [NATIVE, ...options.listeners];
   }
@@ -88,6 +100,17 @@ export class SimulatedClusterNode {
     return this.#system !== null;
   }
 
+  /** Up, and not shutting down. */
+  get serving(): boolean {
+    return this.up && !this.#isStopping;
+  }
+
+  /** The number of shards of the latest start. */
+  get shardCount(): number {
+    return this.#ports.length;
+  }
+
+  /** The live shards. */
   get shards(): Shard[] {
     const system = this.#system;
     return this.#ports.flatMap((_, shard) =>
@@ -105,22 +128,30 @@ export class SimulatedClusterNode {
     return (this.up && this.#ports[0]?.counters.values.get(name)) || 0;
   }
 
+  /** The sum over the shards. */
+  counter(name: string): number {
+    return this.#ports.reduce((sum, { counters }) => sum + (counters.values.get(name) ?? 0), 0);
+  }
+
   start(shards: number): void {
     if (this.up) return;
     this.#starts = [...this.#starts, ++this.#startCount];
     this.#shardMetadata = [];
-    const { world, network, adjustInit } = this.#options;
-    const plan = this.#plan(shards);
-    const cluster = this.#config();
+    const { world, membership, settings, adjustInit = unchanged, adjustTree = unchanged } = this.#options;
+    const plan = planOf({ node: this.id, shards, ...settings }, this.#listeners, world.clock.now(), this.#startCount);
+    const clusterInit = membership && { cluster: this.#config(membership) };
     const protocols = Object.fromEntries(
       this.#listeners.map(({ name, setup }): [string, LoadProtocol] => [name, (done) => done(setup(plan.settings))]),
     );
-    const remoteOptions = { ...TIMING, name: this.name, credential: '', incarnationBase: world.random.below(2 ** 30) };
+    const remoteOf = membership && this.#remotes(membership);
     const composeShard = (shard: number): ReturnType<typeof compose> =>
-      compose(
-        { ...plan, shardToken: String(world.random.uint32()) },
-        { node: this.id, shard: id(shard), shards, arenas: [], borrow: () => [] },
-      );
+      compose(membership ? { ...plan, shardToken: String(world.random.uint32()) } : { ...plan, cluster: this.name }, {
+        node: this.id,
+        shard: id(shard),
+        shards,
+        arenas: [],
+        borrow: () => [],
+      });
     this.#ports = [];
     this.#isStopping = false;
     this.#deadShard = null;
@@ -128,13 +159,13 @@ export class SimulatedClusterNode {
     const system: InProcessShards = new InProcessShards({
       node: this.id,
       shards,
-      tree: clusterTree(composeShard(0).tree),
+      tree: adjustTree((membership ? clusterTree : preloaded)(composeShard(0).tree)),
       init: null,
       compose: (shard) => {
-        const init = adjustInit(Object.assign(composeShard(shard).init as NodeInit, { cluster, protocols }));
+        const init = adjustInit(Object.assign(composeShard(shard).init as NodeInit, { protocols }, clusterInit));
         if (shard === 0) this.metadata = init.metadata;
         this.#shardMetadata[shard] = init.metadata;
-        return { init, remote: (host) => new RemoteRouter(host, network.transport(this.name, shard), remoteOptions) };
+        return remoteOf ? { init, remote: remoteOf(shard) } : { init };
       },
       arenaBytes: ARENA_BYTES,
       pipeBytes: MIB,
@@ -159,23 +190,28 @@ export class SimulatedClusterNode {
     for (const shard of this.shards) shard.abandon();
     this.#system = null;
     this.#options.world.crash(this.name, kind);
+    this.#options.died?.(null);
   }
 
-  /** Shuts down cleanly, phase by phase. `done` is not called if the node crashes first. */
-  stop(done: () => void): void {
+  /** Shuts down phase by phase. `done` learns whether all actors drained, and is not called if the node crashes first. */
+  stop(done: (isClean: boolean) => void): void {
     const system = this.#system;
+    let isClean = !this.#isStopping && this.#deadShard === null;
     const drain = ([phase, ...later]: readonly number[]): void => {
       if (system !== this.#system) return;
       if (phase === undefined) {
         this.crash('process');
-        done();
+        done(isClean);
         return;
       }
       let open = this.shards.length;
       for (const shard of this.shards)
-        shard.drain(phase, STOP_PHASE_MS_MAX, () => --open === 0 && this.#options.world.clock.soon(() => drain(later)));
+        shard.drain(phase, STOP_PHASE_MS_MAX, (undrained) => {
+          isClean &&= undrained.length === 0;
+          if (--open === 0) this.#options.world.clock.soon(() => drain(later));
+        });
     };
-    const phases = this.#isStopping || this.#deadShard !== null ? [] : (this.shards[0]?.phases ?? []);
+    const phases = isClean ? (this.shards[0]?.phases ?? []) : [];
     this.#isStopping = true;
     drain(phases);
   }
@@ -216,10 +252,11 @@ export class SimulatedClusterNode {
     if (system === null || ports === undefined) return;
     if (this.#deadShard !== null || this.#isStopping) {
       this.crash('process');
-      this.start(this.#ports.length);
+      this.start(this.shardCount);
       return;
     }
     this.#deadShard = shard;
+    this.#options.died?.(shard);
     ports.end();
     const replace = (): void => {
       if (system !== this.#system) return;
@@ -254,7 +291,8 @@ export class SimulatedClusterNode {
         if (LOSS.test(message) && !this.#options.world.disk(this.name).wasTamperedWith)
           this.#options.violate(`${this.name} logged without a cause: ${message} ${JSON.stringify(fields)}`);
       };
-    return { ...ports, logger: { ...ports.logger, warn: checked('warn'), error: checked('error') } };
+    const { adjustPorts = unchanged } = this.#options;
+    return adjustPorts({ ...ports, logger: { ...ports.logger, warn: checked('warn'), error: checked('error') } });
   }
 
   #checkError(where: string, error: unknown): void {
@@ -262,13 +300,19 @@ export class SimulatedClusterNode {
       this.#options.violate(`${this.name} ${where} crashed: ${error.stack}`);
   }
 
-  #config(): ClusterConfig {
+  #remotes({ network }: Membership): (shard: number) => CreateRemote {
+    const { name } = this;
+    const options = { ...TIMING, name, credential: '', incarnationBase: this.#options.world.random.below(2 ** 30) };
+    return (shard) => (host) => new RemoteRouter(host, network.transport(name, shard), options);
+  }
+
+  #config({ seeds, rack }: Membership): ClusterConfig {
     const { name } = this;
     const endpoints = Object.fromEntries(this.#listeners.map((each) => [each.name, { host: name, port: each.port }]));
     const identity = { id: this.id, name, directory: `${name}-disk-${this.#disks}` };
     const registration = {
       ...identity,
-      rack: this.#options.rack,
+      rack,
       version: '0.0.0',
       featureLevel: FEATURE_LEVEL,
       endpoints,
@@ -276,34 +320,35 @@ export class SimulatedClusterNode {
     return {
       ...TIMING,
       registration,
-      seeds: this.#options.seeds,
+      seeds,
       migrated: false,
       hostCrashed: this.#hostCrashed,
       starts: this.#starts,
     };
   }
+}
 
-  #plan(shards: number): ShardPlan {
-    const flags = {
-      node: this.id,
-      shards,
-      'native.host': '0.0.0.0',
-      'kafka.enabled': false,
-      insecure: true,
-      ...this.#options.settings,
-    };
-    return {
-      settings: resolveSettings({ flags, machine: { cores: 2, memoryBytes: GIB, terminal: false } }).settings,
-      version: '0.0.0',
-      cluster: 'simulated',
-      startedAt: id(this.#options.world.clock.now()),
-      memoryEpoch: id(1),
-      folder: '/data',
-      direct: true,
-      listeners: this.#listeners.map(({ name, port }) => ({ name, title: name, host: '0.0.0.0', port })),
-      arenaBytes: ARENA_BYTES,
-      heapBudgetBytes: ARENA_BYTES,
-      rereadBytes: 4 * MIB,
-    };
-  }
+const unchanged = <T>(value: T): T => value;
+
+/** The plan that the main thread would give the shards at a node's `start`th start. */
+export function planOf(
+  settings: Partial<Settings>,
+  listeners: readonly SimulatedListener[],
+  now: number,
+  start: number,
+): ShardPlan {
+  const flags = { 'native.host': '0.0.0.0', 'kafka.enabled': false, insecure: true, ...settings };
+  return {
+    settings: resolveSettings({ flags, machine: { cores: 2, memoryBytes: GIB, terminal: false } }).settings,
+    version: '0.0.0',
+    cluster: 'simulated',
+    startedAt: id(now),
+    memoryEpoch: id(start),
+    folder: '/data',
+    direct: true,
+    listeners: listeners.map(({ name, port }) => ({ name, title: name, host: '0.0.0.0', port })),
+    arenaBytes: ARENA_BYTES,
+    heapBudgetBytes: ARENA_BYTES,
+    rereadBytes: 4 * MIB,
+  };
 }

@@ -11,7 +11,7 @@ import type { Acks, ProduceRequest, Request } from '../../requests/request.ts';
 import type { TopicIdPartition } from '../../requests/topic-id-partition.ts';
 import type { SimulatedClient } from './client.ts';
 import { CALL_TIMEOUT_MS, type SimulatedCluster, type Task } from './cluster.ts';
-import type { SimulatedClusterNode } from './node.ts';
+import type { SimulatedNode } from './node.ts';
 
 /** Key of the records sent with `acks: 'leader'`. A failover may lose them, and compaction removes most. */
 const ASYNC_KEY = 'async';
@@ -78,7 +78,7 @@ export class PartitionWorkload {
     }
   }
 
-  *#ask(node: SimulatedClusterNode, request: PartitionRequest): Task<PartitionResponse> {
+  *#ask(node: SimulatedNode, request: PartitionRequest): Task<PartitionResponse> {
     const responses: unknown[] = [];
     yield (resume) =>
       node.ask(partitionAddress(node.id, this.id), request, (response) => {

@@ -1,10 +1,15 @@
-/** Runs one seed of a workload on three simulated nodes: set-up, a calm start, faults, recovery and the final checks. */
+/** Runs one seed of a workload on three nodes or a standalone one: set-up, a calm start, faults, recovery and checks. */
 
 import { hash } from 'node:crypto';
 import type { NodeInit } from '../../../actors/node.ts';
 import type { Settings } from '../../../src/settings.ts';
 import { SimulatedCluster, type Task } from '../../../src/testing/simulation/cluster.ts';
-import { chooseFaults, injectFaults } from '../../../src/testing/simulation/faults.ts';
+import {
+  chooseFaults,
+  injectFaults,
+  SIMULATED_FAULTS,
+  STANDALONE_FAULTS,
+} from '../../../src/testing/simulation/faults.ts';
 import type { SimulatedListener } from '../../../src/testing/simulation/node.ts';
 import { usesPacks, withPacks } from '../../../src/testing/simulation/packs.ts';
 import type { SimulationResult } from '../simulation.ts';
@@ -23,9 +28,28 @@ export interface ClusterWorkload {
   readonly crashPoints: Readonly<Record<string, number>>;
   /** The cases that the clients count with {@link Run.mark}. A few seeds must reach them all. */
   readonly marks: readonly string[];
+  /** Further cases, which a standalone node does not have. */
+  readonly clusterMarks?: readonly string[];
   /** Prepares the cluster and returns the clients by name. Each runs until {@link Run.stopping}, then checks its history. */
   start(run: Run): Task<Record<string, Task>>;
 }
+
+export const MODES = ['standalone', 'cluster'] as const;
+export type Mode = (typeof MODES)[number];
+
+export interface WorkloadOptions {
+  readonly seed: number;
+  /** Default: standalone for every third seed. */
+  readonly mode?: Mode | undefined;
+  /** Whether the nodes flush into packs. Default: for even seeds. */
+  readonly packs?: boolean | undefined;
+  readonly trace?: (line: string) => void;
+}
+
+export const faultsOf = (mode: Mode) => (mode === 'standalone' ? STANDALONE_FAULTS : SIMULATED_FAULTS);
+
+export const marksOf = ({ marks, clusterMarks = [] }: ClusterWorkload, mode: Mode): readonly string[] =>
+  mode === 'standalone' ? marks : [...marks, ...clusterMarks];
 
 export const OWN_FAULTS = ['crash of a workload actor', 'crash point', 'reset client connections'] as const;
 
@@ -36,11 +60,7 @@ type Count = (fault: (typeof OWN_FAULTS)[number], where: string) => void;
 
 export function simulateWorkload(
   workload: ClusterWorkload,
-  {
-    seed,
-    packs,
-    trace,
-  }: { readonly seed: number; readonly packs?: boolean | undefined; readonly trace?: (line: string) => void },
+  { seed, mode = seed % 3 === 0 ? 'standalone' : 'cluster', packs, trace }: WorkloadOptions,
 ): SimulationResult {
   const { settings = {}, listeners = [] } = workload;
   const faults: Record<string, number> = {};
@@ -56,9 +76,10 @@ export function simulateWorkload(
   };
   const adjustInit = (init: NodeInit): NodeInit =>
     withCrashPoints(usesPacks(seed, packs) ? withPacks(init, seed) : init, reachPoint);
-  const cluster: SimulatedCluster = new SimulatedCluster({ seed, trace, settings, listeners, adjustInit });
+  const standalone = mode === 'standalone';
+  const cluster: SimulatedCluster = new SimulatedCluster({ seed, standalone, trace, settings, listeners, adjustInit });
   const run: Run = new Run(cluster);
-  const chosen = [...new Set(['process crash', ...chooseFaults(run.random)] as const)];
+  const chosen = [...new Set(['process crash', ...chooseFaults(run.random, faultsOf(mode))] as const)];
   const clients = new Map<string, () => boolean>();
 
   function* phases(): Task {

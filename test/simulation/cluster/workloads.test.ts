@@ -1,23 +1,25 @@
-/** Runs a few seeds of each cluster workload. `npm run simulate:cluster -- --workload all` runs many more. */
-import test, { type ExecutionContext } from 'ava';
+/** Runs a few seeds of each workload. `npm run simulate:cluster -- --workload all` runs many more. */
 import { sized } from '../../support/long.ts';
 import { needs } from '../../support/optional.ts';
-import { simulateWorkload } from './workload.ts';
+import type { SimulationResult } from '../simulation.ts';
+import { MODES, marksOf, simulateWorkload } from './workload.ts';
 import { WORKLOADS } from './workloads.ts';
 
-const COSTLY = ['backup', 'mirror', 'queues', 'mqtt', 'amqp'];
+for (const workload of WORKLOADS)
+  for (const mode of MODES) {
+    const subject = `the ${workload.name} workload in ${mode} mode`;
+    const simulate = (seed: number) => simulateWorkload(workload, { seed, mode });
+    let results: SimulationResult[] = [];
 
-for (const workload of WORKLOADS) {
-  const serial = COSTLY.includes(workload.name) ? needs('ci').serial : test.serial;
-  serial(`the ${workload.name} workload passes under faults`, (t: ExecutionContext) => {
-    const results = Array.from({ length: sized(1, 10) }, (_, index) => simulateWorkload(workload, { seed: index + 1 }));
-    for (const { seed, violations } of results)
-      t.deepEqual(violations, [], `npm run simulate:cluster -- --workload ${workload.name} --from ${seed} --trace`);
-    const unreached = workload.marks.filter((mark) => !results.some(({ marks }) => mark in marks));
-    t.deepEqual(unreached, []);
-  });
+    needs(mode === 'cluster' ? 'ci' : undefined).serial(`${subject} passes under faults`, (t) => {
+      results = Array.from({ length: sized(1, 10) }, (_, index) => simulate(index + 1));
+      const command = `npm run simulate:cluster -- --workload ${workload.name} --mode ${mode} --trace --from`;
+      for (const { seed, violations } of results) t.deepEqual(violations, [], `${command} ${seed}`);
+      const unreached = marksOf(workload, mode).filter((mark) => !results.some(({ marks }) => mark in marks));
+      t.deepEqual(unreached, []);
+    });
 
-  needs('ci').serial(`a seed reproduces its run of the ${workload.name} workload`, (t) => {
-    t.deepEqual(simulateWorkload(workload, { seed: 1 }), simulateWorkload(workload, { seed: 1 }));
-  });
-}
+    needs('ci').serial(`a seed reproduces its run of ${subject}`, (t) => {
+      t.deepEqual(simulate(1), results[0] ?? simulate(1));
+    });
+  }

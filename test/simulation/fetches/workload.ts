@@ -34,13 +34,8 @@ export const fetches: ClusterWorkload = {
   listeners: [{ name: 'kafka', port: KAFKA_PORT, setup: () => kafkaSessionFactory }],
   actors: /^(metadata-cache|connection)\//,
   crashPoints: {},
-  marks: [
-    'fetches: batch from a leader',
-    'fetches: batch from a follower',
-    'fetches: fenced by a leader',
-    'fetches: fenced by a follower',
-    'fetches: incremental request',
-  ],
+  marks: ['fetches: batch from a leader', 'fetches: incremental request'],
+  clusterMarks: ['fetches: batch from a follower', 'fetches: fenced by a leader', 'fetches: fenced by a follower'],
   *start(run) {
     return { consumers: runAndCheck(run, yield* run.createTopic('events', 2)) };
   },
@@ -48,9 +43,11 @@ export const fetches: ClusterWorkload = {
 
 function* runAndCheck(run: Run, topic: Topic): Task {
   const ends = topic.partitions.map(() => 0);
-  const consumers = STYLES.map((style) => new Consumer(run, topic, style));
+  const { standalone } = run.cluster;
+  const styles = STYLES.filter(({ replica }) => replica === 'leader' || !standalone);
+  const consumers = styles.map((style) => new Consumer(run, topic, style));
   for (const consumer of consumers) run.cluster.spawn(consumer.consume());
-  yield* run.all([produce(run, topic, ends), raiseEpochs(run, topic)]);
+  yield* run.all([produce(run, topic, ends), ...(standalone ? [] : [raiseEpochs(run, topic)])]);
   yield* run.expectAll('consumers that lack acknowledged records', () =>
     consumers
       .filter(({ positions }) => positions.some(({ partition, fetchOffset }) => fetchOffset < (ends[partition] ?? 0)))

@@ -1,5 +1,5 @@
 /**
- * The mirror workload. The cluster mirrors a one-node cluster with plain, aborted and committed batches and a group's
+ * The mirror workload. The cluster mirrors another node with plain, aborted and committed batches and a group's
  * offsets. One topic goes idle at the first faults, one is promoted by force among them, and one afterwards. Every record
  * must keep its offset, no client may write before the promotion, and a group's offset never passes the copy.
  */
@@ -25,7 +25,7 @@ import { Records } from '../../../src/model/record.ts';
 import type { Topic } from '../../../src/model/topic.ts';
 import { SimulatedClient } from '../../../src/testing/simulation/client.ts';
 import type { Task } from '../../../src/testing/simulation/cluster.ts';
-import { NATIVE_PORT, SimulatedClusterNode } from '../../../src/testing/simulation/node.ts';
+import { NATIVE_PORT, SimulatedNode } from '../../../src/testing/simulation/node.ts';
 import { CLIENT_HOST, type Run } from '../cluster/run.ts';
 import type { ClusterWorkload } from '../cluster/workload.ts';
 import { KAFKA_PORT } from '../transactions/client.ts';
@@ -74,9 +74,10 @@ class Sites {
   *setUp(): Task {
     const { cluster } = this.#run;
     const { world, violate } = cluster;
-    new SimulatedClusterNode(1, {
-      ...{ world, violate, seeds: [SOURCE], rack: '', settings: {}, adjustInit: (init) => init },
-      network: new PeerNetwork(world.clock, world.random.fork()),
+    const network = new PeerNetwork(world.clock, world.random.fork());
+    new SimulatedNode(SOURCE, {
+      ...{ world, violate, settings: {} },
+      membership: cluster.standalone ? null : { network, seeds: [SOURCE], rack: '' },
       listeners: [{ name: 'kafka', port: KAFKA_PORT, setup: () => kafkaSessionFactory }],
     }).start(1);
     const client = this.#sourceClient();

@@ -1,4 +1,6 @@
 /** Bugs for the mutation test, each a single text replacement. A simulation seed or the named test must catch each. */
+import type { Mode } from '../cluster/workload.ts';
+
 export interface PlantedBug {
   readonly name: string;
   readonly file: string;
@@ -12,6 +14,8 @@ export interface PlantedBug {
   readonly cluster?: true;
   /** The cluster simulation catches the bug with this workload. */
   readonly workload?: string;
+  /** The mode of all seeds of that workload. Default: cluster. */
+  readonly mode?: Mode;
   /** The first seed of a search. Default: 1. */
   readonly seed?: number;
 }

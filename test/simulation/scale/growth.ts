@@ -6,7 +6,7 @@ import { FIRST_USER_PARTITION } from '../../../src/model/ids.ts';
 import { PARTITIONS_PER_TOPIC_MAX } from '../../../src/model/limits.ts';
 import type { OperatorCommand } from '../../../src/model/metadata/cluster-commands.ts';
 import { SimulatedCluster } from '../../../src/testing/simulation/cluster.ts';
-import type { SimulatedClusterNode } from '../../../src/testing/simulation/node.ts';
+import type { SimulatedNode } from '../../../src/testing/simulation/node.ts';
 
 const RACKS = 3;
 const STEP_MS_MAX = 300_000;
@@ -15,14 +15,14 @@ export class Growth {
   readonly cluster: SimulatedCluster;
   readonly #partitions: number;
   /** Nothing in the run stops it. */
-  #contact: SimulatedClusterNode;
+  #contact: SimulatedNode;
 
   constructor(nodes: number, partitions: number) {
     // The first nodes share a rack, so voters that are merely chosen in order would share it too.
     const racks = Array.from({ length: nodes }, (_, index) => `rack-${Math.floor((index * RACKS) / nodes)}`);
     this.cluster = new SimulatedCluster({ seed: 1, nodes, racks });
     this.#partitions = partitions;
-    this.#contact = this.cluster.nodes.at(-1) as SimulatedClusterNode;
+    this.#contact = this.cluster.nodes.at(-1) as SimulatedNode;
   }
 
   /** Each step throws if a check fails, and returns what it found. */
@@ -56,7 +56,7 @@ export class Growth {
     },
     'lose the controller': () => {
       const { controller } = this.#quorum();
-      if (controller === this.#contact.id) this.#contact = this.cluster.nodes[0] as SimulatedClusterNode;
+      if (controller === this.#contact.id) this.#contact = this.cluster.nodes[0] as SimulatedNode;
       this.cluster.nodes[controller - 1]?.crash('power');
       const isLed = () => [...this.cluster.state.groups.values()].every(({ leader }) => leader !== controller);
       this.#until(isLed, 'new leaders');
