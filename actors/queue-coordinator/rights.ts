@@ -17,24 +17,36 @@ import { securityOf } from '../requests/security.ts';
 import type { QueueCoordinatorRequest } from './contract.ts';
 import type { Engine } from './engine.ts';
 
-/** The requests that reveal, move or discard messages. On a partition queue they need the same right. */
-const READING_CALLS: ReadonlySet<SingleQueueRequest['call']> = new Set([
-  'acquire',
-  'consume',
-  'credit',
-  'settle',
-  'peekQueue',
-  'removeMessages',
-  'unparkQueue',
-  'purgeQueue',
-  'resetQueue',
-] as const);
+/**
+ * The action on the queue's group that the coordinator checks, along with the read right on the queue's topics. Null is for
+ * calls that neither reveal, move nor discard messages, or that complete a change of a definition that is already logged.
+ */
+export const QUEUE_RIGHTS: Readonly<Record<SingleQueueRequest['call'], 'read' | 'delete' | null>> = {
+  acquire: 'read',
+  consume: 'read',
+  credit: 'read',
+  settle: 'read',
+  peekQueue: 'read',
+  removeMessages: 'read',
+  unparkQueue: 'read',
+  resetQueue: 'read',
+  purgeQueue: 'delete',
+  declareQueue: null,
+  describeQueue: null,
+  deleteQueue: null,
+  bind: null,
+  unbind: null,
+  enqueue: null,
+  cancelConsumer: null,
+  cancelAcquire: null,
+  releaseLeases: null,
+};
 
 /** A receiver that has lost the right must still hand its messages back. */
-const needsRead = (request: SingleQueueRequest): boolean =>
-  request.call === 'settle'
-    ? request.settlements.some(({ action }) => action !== 'release')
-    : READING_CALLS.has(request.call);
+const actionOf = (request: SingleQueueRequest): Right['action'] | null =>
+  request.call === 'settle' && request.settlements.every(({ action }) => action === 'release')
+    ? null
+    : QUEUE_RIGHTS[request.call];
 
 /** Returns the reason if a request has lost its rights since its sender checked them. */
 export type Recheck = () => Fault | null;
@@ -56,20 +68,20 @@ export function recheckOf(engine: Engine, { ask, principal, rightsVersion }: Que
   };
 }
 
-/** Declarations, bindings and deletions need nothing here: they complete a change of a definition that is already logged. */
 function neededBy({ state, security }: Engine, request: SingleQueueRequest): Right[] {
   const namesOf = (topics: readonly TopicId[]): string[] =>
     [...new Set(topics)].flatMap((topic) => security.topic(topic)?.name ?? []);
   if (request.call === 'enqueue')
     return namesOf(request.messages.map(({ topic }) => topic)).map((name) => onTopic('write', name));
-  if (!needsRead(request)) return [];
+  const action = actionOf(request);
+  if (action === null) return [];
   const ref = request.queue;
   if (!('topic' in ref) && ref.extension !== undefined) return [{ ...CLUSTER, action: 'alter' }];
   const queue = state.find(ref);
   const topics = 'topic' in ref ? [ref.topic] : queue === undefined ? [] : state.bindingsOf(queue);
   const isPop = request.call === 'acquire' && request.declare?.principal !== undefined;
   return [
-    { action: request.call === 'purgeQueue' ? 'delete' : 'read', type: 'group', name: ref.name },
+    { action, type: 'group', name: ref.name },
     ...namesOf(topics).map((name) => onTopic('read', name, isPop && isRocketmqGroupTopic(name))),
   ];
 }
@@ -85,7 +97,7 @@ export function checkBoundTopics(
   principal: Principal,
 ): Fault | null {
   const security = securityOf(init);
-  if (security === undefined || 'topic' in queue.ref || !needsRead(request)) return null;
+  if (security === undefined || 'topic' in queue.ref || actionOf(request) === null) return null;
   for (const topic of state.bindingsOf(queue)) {
     const denied = denyRead(security, principal, topic);
     if (denied !== null) return denied;

@@ -38,11 +38,6 @@ const NO_BYTES = new Uint8Array(0);
 
 type Handler = Task<Result<BackupsReply>>;
 
-const CALLS: readonly string[] = ['backup', 'readLog', 'restore', 'appendAt'] satisfies BackupsRequest['call'][];
-
-export const isBackupRequest = (request: { readonly call: string }): request is BackupsRequest =>
-  CALLS.includes(request.call);
-
 export function backupCall(context: RequestContext, request: BackupsRequest, done: Done): void {
   const { loaded, registered, cluster } = context.metadata;
   if (!loaded || !registered) refuse(done, fault('UNAVAILABLE', 'the node is starting'));

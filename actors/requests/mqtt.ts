@@ -35,17 +35,6 @@ function askAll(
     });
 }
 
-const CALLS: readonly string[] = [
-  'mqttSessions',
-  'mqttSession',
-  'deleteMqttSession',
-  'mqttRetained',
-  'deleteMqttRetained',
-] satisfies MqttRequest['call'][];
-
-export const isMqttRequest = (request: { readonly call: string }): request is MqttRequest =>
-  CALLS.includes(request.call);
-
 export function mqttCall(context: RequestContext, request: MqttRequest, done: Done): void {
   const respond = (reply: object): void => done({ call: request.call, ...reply } as MqttReply, NO_HOLDS);
   const ask = (scope: string, command: MqttQuery, then: (result: unknown) => object): void =>

@@ -5,7 +5,6 @@ import type { PartitionId } from '../../src/model/ids.ts';
 import { coordinatorOfPartition, coordinatorOfScope } from '../../src/model/queue.ts';
 import { type CoordinatorTraces, TRACE_COMMAND } from '../../src/model/trace.ts';
 import type { QueueReply, QueueRequest } from '../../src/requests/queues.ts';
-import type { Request } from '../../src/requests/request.ts';
 import { queueLogsInUse } from '../delivery/in-use.ts';
 import { leaderAddress } from '../messaging/leaders.ts';
 import {
@@ -25,31 +24,6 @@ import {
 } from './request-context.ts';
 
 const BRIEF_MS_MAX = 2_000;
-
-const QUEUE_CALLS: Record<QueueRequest['call'], true> = {
-  acquire: true,
-  settle: true,
-  consume: true,
-  credit: true,
-  cancelConsumer: true,
-  cancelAcquire: true,
-  releaseLeases: true,
-  declareQueue: true,
-  describeQueue: true,
-  deleteQueue: true,
-  purgeQueue: true,
-  resetQueue: true,
-  unparkQueue: true,
-  peekQueue: true,
-  removeMessages: true,
-  bind: true,
-  unbind: true,
-  enqueue: true,
-  listQueues: true,
-  queueCommand: true,
-};
-
-export const isQueueRequest = (request: Request): request is QueueRequest => Object.hasOwn(QUEUE_CALLS, request.call);
 
 export function queueCall(context: RequestContext, request: QueueRequest, done: Done): void {
   const respond = (reply: Result<QueueReply>): void =>

@@ -8,7 +8,7 @@ import type { AmqpOptions } from '../../src/model/amqp/options.ts';
 import type { Crc32c } from '../../src/model/crc.ts';
 import { fault } from '../../src/model/faults.ts';
 import type { NodeSettings } from '../../src/model/live-settings.ts';
-import { isAccessRequest } from '../../src/requests/access.ts';
+import { type AccessRequest, isAccessRequest } from '../../src/requests/access.ts';
 import type { ControlRequest, FetchRequest, Reply } from '../../src/requests/request.ts';
 import type { CatalogResponse } from '../catalog/contract.ts';
 import type { CoordinatorResponse } from '../coordinator/contract.ts';
@@ -22,7 +22,7 @@ import type { ShardPlugins } from '../plugins/shard-plugins.ts';
 import type { TransactionsResponse } from '../transactions/contract.ts';
 import { freshUuid } from '../uuid.ts';
 import { amqpCall } from './amqp.ts';
-import { backupCall, isBackupRequest } from './backups.ts';
+import { backupCall } from './backups.ts';
 import { changeTopic, defaultsCall, producer, resolve, topics } from './catalog.ts';
 import { clusterCall } from './cluster.ts';
 import { delegations } from './delegations.ts';
@@ -31,12 +31,12 @@ import { type JobDone, Jobs } from './jobs.ts';
 import { hasLargeResponse, LargeResponses } from './large-responses.ts';
 import { findMessages } from './lookup.ts';
 import { mirrorCall } from './mirrors.ts';
-import { isMqttRequest, mqttCall } from './mqtt.ts';
+import { mqttCall } from './mqtt.ts';
 import { namedQueueCall } from './named-queues/calls.ts';
 import { node } from './node.ts';
 import { partitionCall } from './partitions.ts';
 import { connectorsCall, pluginsCall, scheduleIntercepted } from './plugins.ts';
-import { isQueueRequest, queueCall } from './queues.ts';
+import { queueCall } from './queues.ts';
 import { ClientQuotas, quotaCall } from './quotas.ts';
 import {
   type Done,
@@ -49,7 +49,7 @@ import {
   tooManyInFlight,
 } from './request-context.ts';
 import { groupCallWithRocketmq } from './rocketmq-groups.ts';
-import { isSchedulingRequest, schedulingCall } from './scheduling.ts';
+import { schedulingCall } from './scheduling.ts';
 import type { ConnectionSecurity } from './security.ts';
 import { settingsCall } from './settings.ts';
 import { Topics } from './topics.ts';
@@ -80,6 +80,112 @@ export type NumberedAnswer = Extract<
 export type RequestsMessage = NumberedAnswer | MetadataChange | RequestTrackerMessage | JobDone;
 
 type Forwarded = Exclude<ControlRequest, FetchRequest>;
+type Handled = Exclude<Forwarded['call'], AccessRequest['call'] | 'authenticate' | 'throttle'>;
+type Handler<Call> = (context: RequestContext, request: Forwarded & { readonly call: Call }, done: Done) => void;
+
+const HANDLERS: { readonly [Call in Handled]: Handler<Call> } = {
+  offsets: partitionCall,
+  deleteRecords: partitionCall,
+  describeTopic: partitionCall,
+  catalogLog: partitionCall,
+  markTransaction: partitionCall,
+  describeProducers: partitionCall,
+  findMessages,
+  resolve,
+  createTopic: changeTopic,
+  alterTopic: changeTopic,
+  deleteTopic: changeTopic,
+  openProducer: transactionCall,
+  joinTransaction: transactionCall,
+  endTransaction: transactionCall,
+  inspectTransaction: transactionCall,
+  transactions: transactionCall,
+  quotas: quotaCall,
+  alterQuota: quotaCall,
+  defaults: defaultsCall,
+  alterDefaults: defaultsCall,
+  schedule: scheduleIntercepted,
+  repeat: scheduleIntercepted,
+  prepareMessage: scheduleIntercepted,
+  defineQueue: namedQueueCall,
+  queueDefinitions: namedQueueCall,
+  dropQueue: namedQueueCall,
+  receive: namedQueueCall,
+  shareSession: namedQueueCall,
+  limitGroup: namedQueueCall,
+  delegations,
+  amqp: amqpCall,
+  describeCluster: clusterCall,
+  changeCluster: clusterCall,
+  clusterTree: clusterCall,
+  routes: clusterCall,
+  connectors: connectorsCall,
+  plugins: pluginsCall,
+  mirror: mirrorCall,
+  acquire: queueCall,
+  settle: queueCall,
+  consume: queueCall,
+  credit: queueCall,
+  cancelConsumer: queueCall,
+  cancelAcquire: queueCall,
+  releaseLeases: queueCall,
+  declareQueue: queueCall,
+  describeQueue: queueCall,
+  deleteQueue: queueCall,
+  purgeQueue: queueCall,
+  resetQueue: queueCall,
+  unparkQueue: queueCall,
+  peekQueue: queueCall,
+  removeMessages: queueCall,
+  bind: queueCall,
+  unbind: queueCall,
+  enqueue: queueCall,
+  listQueues: queueCall,
+  queueCommand: queueCall,
+  settings: settingsCall,
+  alterSettings: settingsCall,
+  backup: backupCall,
+  readLog: backupCall,
+  restore: backupCall,
+  appendAt: backupCall,
+  cancelScheduled: schedulingCall,
+  reschedule: schedulingCall,
+  listScheduled: schedulingCall,
+  countScheduled: schedulingCall,
+  removeRepeat: schedulingCall,
+  listRepeats: schedulingCall,
+  resolveMessage: schedulingCall,
+  claimChecks: schedulingCall,
+  mqttSessions: mqttCall,
+  mqttSession: mqttCall,
+  deleteMqttSession: mqttCall,
+  mqttRetained: mqttCall,
+  deleteMqttRetained: mqttCall,
+  heartbeat: groupCallWithRocketmq,
+  joinGroup: groupCallWithRocketmq,
+  syncGroup: groupCallWithRocketmq,
+  keepAlive: groupCallWithRocketmq,
+  leaveGroup: groupCallWithRocketmq,
+  commit: groupCallWithRocketmq,
+  commitOffsets: groupCallWithRocketmq,
+  commitInTransaction: groupCallWithRocketmq,
+  committed: groupCallWithRocketmq,
+  dropOffsets: groupCallWithRocketmq,
+  resetGroup: groupCallWithRocketmq,
+  groups: groupCallWithRocketmq,
+  alteredGroups: groupCallWithRocketmq,
+  describeGroup: groupCallWithRocketmq,
+  inspectGroup: groupCallWithRocketmq,
+  groupSettings: groupCallWithRocketmq,
+  alterGroup: groupCallWithRocketmq,
+  deleteGroup: groupCallWithRocketmq,
+  shareHeartbeat: groupCallWithRocketmq,
+  describeShareGroup: groupCallWithRocketmq,
+  topics: (context, _request, done) => topics(context, done),
+  producer: (context, _request, done) => producer(context, done),
+  node: (context, _request, done) => node(context, done),
+  freshId: (context, _request, done) => done({ call: 'freshId', id: context.freshId() }, NO_HOLDS),
+};
 
 export class Requests {
   readonly #context: RequestContext;
@@ -273,103 +379,11 @@ export class Requests {
   }
 
   #forward(request: Forwarded, done: Done): void {
-    if (request.call === 'authenticate' || isAccessRequest(request)) {
+    if (request.call === 'authenticate' || isAccessRequest(request))
       refuse(done, fault('UNKNOWN_CALL', `${request.call} needs the security service`));
-      return;
-    }
-    const context = this.#context;
-    switch (request.call) {
-      case 'offsets':
-      case 'deleteRecords':
-      case 'describeTopic':
-      case 'catalogLog':
-      case 'markTransaction':
-      case 'describeProducers':
-        partitionCall(context, request, done);
-        break;
-      case 'findMessages':
-        findMessages(context, request, done);
-        break;
-      case 'resolve':
-        resolve(context, request, done);
-        break;
-      case 'topics':
-        topics(context, done);
-        break;
-      case 'createTopic':
-      case 'alterTopic':
-      case 'deleteTopic':
-        changeTopic(context, request, done);
-        break;
-      case 'producer':
-        producer(context, done);
-        break;
-      case 'openProducer':
-      case 'joinTransaction':
-      case 'endTransaction':
-      case 'inspectTransaction':
-      case 'transactions':
-        transactionCall(context, request, done);
-        break;
-      case 'quotas':
-      case 'alterQuota':
-        quotaCall(context, request, done);
-        break;
-      case 'defaults':
-      case 'alterDefaults':
-        defaultsCall(context, request, done);
-        break;
-      case 'throttle':
-        this.#quotas.settle((throttleMs) => done({ call: 'throttle', throttleMs }, NO_HOLDS));
-        break;
-      case 'schedule':
-      case 'repeat':
-      case 'prepareMessage':
-        scheduleIntercepted(context, request, done);
-        break;
-      case 'defineQueue':
-      case 'queueDefinitions':
-      case 'dropQueue':
-      case 'receive':
-      case 'shareSession':
-      case 'limitGroup':
-        namedQueueCall(context, request, done);
-        break;
-      case 'delegations':
-        delegations(context, request, done);
-        break;
-      case 'amqp':
-        amqpCall(context, request, done);
-        break;
-      case 'freshId':
-        done({ call: 'freshId', id: context.freshId() }, NO_HOLDS);
-        break;
-      case 'describeCluster':
-      case 'changeCluster':
-      case 'clusterTree':
-      case 'routes':
-        clusterCall(context, request, done);
-        break;
-      case 'connectors':
-        connectorsCall(context, request, done);
-        break;
-      case 'plugins':
-        pluginsCall(context, request, done);
-        break;
-      case 'mirror':
-        mirrorCall(context, request, done);
-        break;
-      case 'node':
-        node(context, done);
-        break;
-      default:
-        if (isQueueRequest(request)) queueCall(context, request, done);
-        else if (request.call === 'settings' || request.call === 'alterSettings') settingsCall(context, request, done);
-        else if (isBackupRequest(request)) backupCall(context, request, done);
-        else if (isSchedulingRequest(request)) schedulingCall(context, request, done);
-        else if (isMqttRequest(request)) mqttCall(context, request, done);
-        else groupCallWithRocketmq(context, request, done);
-    }
+    else if (request.call === 'throttle')
+      this.#quotas.settle((throttleMs) => done({ call: 'throttle', throttleMs }, NO_HOLDS));
+    else (HANDLERS[request.call] as Handler<Handled>)(this.#context, request, done);
   }
 }
 

@@ -38,23 +38,6 @@ import {
   refuse,
 } from './request-context.ts';
 
-const CALLS: Record<SchedulingRequest['call'], true> = {
-  schedule: true,
-  cancelScheduled: true,
-  reschedule: true,
-  listScheduled: true,
-  countScheduled: true,
-  repeat: true,
-  removeRepeat: true,
-  listRepeats: true,
-  prepareMessage: true,
-  resolveMessage: true,
-  claimChecks: true,
-};
-
-export const isSchedulingRequest = (request: { readonly call: string }): request is SchedulingRequest =>
-  Object.hasOwn(CALLS, request.call);
-
 export function schedulingCall(context: RequestContext, request: SchedulingRequest, done: Done): void {
   const isNew = needsFormat4(request) || request.call === 'removeRepeat' || request.call === 'listRepeats';
   if (isNew && !supports(context.metadata.cluster, 'repeats')) refuse(done, notSupported('repeats'));
