@@ -8,8 +8,13 @@ import { GROUP_BOUNDS, type GroupBounds, type GroupTime, type TimeBounds } from 
 import { FRAME_BYTES_MAX, GIB, KIB, MIB } from './model/limits.ts';
 import { type Liveness, livenessOf } from './model/live-settings.ts';
 import { HIDDEN, hideUrlSecrets } from './model/printable.ts';
-import { TOPIC_SETTING_ABOUT } from './model/setting-descriptions.ts';
-import { TOPIC_DEFAULTS, TOPIC_SETTING_RULES, type TopicSettings } from './model/topic.ts';
+import {
+  DEFAULTED_SETTINGS,
+  type DefaultedSetting,
+  TOPIC_DEFAULTS,
+  TOPIC_SETTINGS,
+  type TopicSettings,
+} from './model/topic.ts';
 import { NO_UNITS, parseQuantity, showBytes, showQuantity, unitsHelp, unitsOf } from './model/units.ts';
 import { adminRules } from './settings/admin.ts';
 import { amqpRules } from './settings/amqp.ts';
@@ -42,14 +47,18 @@ export type { Machine, Rule } from './settings/parsers.ts';
 
 /** Defines the node-wide default of a topic setting. It uses the topic's validation and also accepts unit suffixes. */
 function topicDefault<K extends keyof TopicSettings>(name: K): Rule<TopicSettings[K]> {
-  const rule = TOPIC_SETTING_RULES[name];
+  const rule = TOPIC_SETTINGS[name];
   const units = unitsOf(name);
   const parse = (given: unknown): TopicSettings[K] | undefined => {
     const value = units === NO_UNITS ? normalize(given, TOPIC_DEFAULTS[name]) : parseQuantity(given, units);
     return rule.check(value) ? (value as TopicSettings[K]) : undefined;
   };
-  return setting(TOPIC_SETTING_ABOUT[name], { allowed: rule.allowed + unitsHelp(units), parse }, TOPIC_DEFAULTS[name]);
+  return setting(rule.about, { allowed: rule.allowed + unitsHelp(units), parse }, TOPIC_DEFAULTS[name]);
 }
+
+const topicRules = Object.fromEntries(DEFAULTED_SETTINGS.map((name) => [`topics.${name}`, topicDefault(name)])) as {
+  [K in DefaultedSetting as `topics.${K}`]: Rule<TopicSettings[K]>;
+};
 
 /** Converts a string to a number if the setting is numeric, and otherwise lower-cases it to match enum values. */
 function normalize(given: unknown, like: unknown): unknown {
@@ -132,29 +141,7 @@ export const rules = {
   ...connectorRules,
   'topics.autoCreate': setting('Create a topic when it is first used.', boolean, true),
   'topics.partitions': setting('Default partition count of new topics.', integer(1, 10_000), 4),
-  'topics.engine': topicDefault('engine'),
-  'topics.durability': topicDefault('durability'),
-  'topics.flushIntervalMs': topicDefault('flushIntervalMs'),
-  'topics.retentionMs': topicDefault('retentionMs'),
-  'topics.retentionBytes': topicDefault('retentionBytes'),
-  'topics.segmentBytes': topicDefault('segmentBytes'),
-  'topics.segmentMs': topicDefault('segmentMs'),
-  'topics.batchBytesMax': topicDefault('batchBytesMax'),
-  'topics.cleanup': topicDefault('cleanup'),
-  'topics.tombstoneRetentionMs': topicDefault('tombstoneRetentionMs'),
-  'topics.compactionLagMsMin': topicDefault('compactionLagMsMin'),
-  'topics.compactionLagMsMax': topicDefault('compactionLagMsMax'),
-  'topics.dirtyRatioMin': topicDefault('dirtyRatioMin'),
-  'topics.timestamps': topicDefault('timestamps'),
-  'topics.timestampBeforeMsMax': topicDefault('timestampBeforeMsMax'),
-  'topics.timestampAfterMsMax': topicDefault('timestampAfterMsMax'),
-  'topics.compression': topicDefault('compression'),
-  'topics.replicas': topicDefault('replicas'),
-  'topics.minInsyncReplicas': topicDefault('minInsyncReplicas'),
-  'topics.keyIndex': topicDefault('keyIndex'),
-  'topics.keepUnconsumed': topicDefault('keepUnconsumed'),
-  'topics.unconsumedBytesMax': topicDefault('unconsumedBytesMax'),
-  'topics.unconsumedOverflow': topicDefault('unconsumedOverflow'),
+  ...topicRules,
   'groups.initialRebalanceMs': setting(
     'How long an empty classic group waits for more members before its first rebalance. Each new member extends the wait.',
     time(0, 60_000),
@@ -323,9 +310,6 @@ export const hasOutsideListener = (settings: Settings): boolean =>
 
 /** Collects the `topics.*` settings into the default configuration of new topics. */
 export function topicDefaults(settings: Settings): TopicSettings {
-  const names = Object.keys(TOPIC_DEFAULTS) as Exclude<
-    keyof TopicSettings,
-    'mqttPrefix' | 'tiered' | `${'amqp' | 'archive' | 'localRetention'}${string}`
-  >[];
-  return Object.fromEntries(names.map((name) => [name, settings[`topics.${name}`]])) as unknown as TopicSettings;
+  const entries = DEFAULTED_SETTINGS.map((name) => [name, settings[`topics.${name}`]]);
+  return Object.fromEntries(entries);
 }

@@ -2,8 +2,9 @@
 import { type Fault, failed, fault, ok, type Result } from '../model/faults.ts';
 import type { TopicId } from '../model/ids.ts';
 import { mirrorNamed } from '../model/mirror/documents.ts';
-import { isReadOnly, MIRRORED_SETTINGS, type MirrorLink } from '../model/mirror/link.ts';
+import { isReadOnly, type MirrorLink } from '../model/mirror/link.ts';
 import type { ConfigTextChange, Topic, TopicSettings } from '../model/topic.ts';
+import { TOPIC_SETTING_NAMES, TOPIC_SETTINGS } from '../model/topic.ts';
 import type { Catalog } from './catalog.ts';
 import { type CatalogChange, type CatalogDecision, decideChange, type TopicDefaults } from './decide.ts';
 
@@ -83,6 +84,8 @@ export function checkClientChange(catalog: Catalog, change: CatalogChange, after
   const changed =
     after.partitions.length > before.partitions.length
       ? 'partitions'
-      : MIRRORED_SETTINGS.find((name) => after.settings[name] !== before.settings[name]);
+      : TOPIC_SETTING_NAMES.find(
+          (name) => TOPIC_SETTINGS[name].mirrored && after.settings[name] !== before.settings[name],
+        );
   return changed ? refusal(`${changed} cannot be changed`, 'Change it at the source, or promote the topic.') : null;
 }

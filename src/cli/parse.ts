@@ -1,5 +1,7 @@
 /** Parsers for command-line arguments. Each throws a usage error that describes the accepted forms. */
-import { readTopicSetting, TOPIC_SETTING_NAMES } from '../model/topic-setting-text.ts';
+
+import { TOPIC_SETTING_NAMES } from '../model/topic.ts';
+import { readTopicSetting } from '../model/topic-setting-text.ts';
 import { parseQuantity, TIME_UNITS } from '../model/units.ts';
 import { usage } from './exit.ts';
 

@@ -9,7 +9,7 @@ import type { NodeId, PartitionId } from '../model/ids.ts';
 import { id, type PartitionIndex } from '../model/ids.ts';
 import { NO_THROTTLE } from '../model/metadata/throttles.ts';
 import type { PluginAction, PluginStatus } from '../model/plugins.ts';
-import { TOPIC_SETTING_RULES, type Topic, type TopicSettings } from '../model/topic.ts';
+import { TOPIC_SETTING_NAMES, type Topic, type TopicSettings } from '../model/topic.ts';
 import type { ClusterChange, ClusterStatus, MoveStatus, NodeTree } from '../requests/cluster.ts';
 import type {
   DescribeGroupReply,
@@ -87,15 +87,14 @@ export interface TopicChange extends CallOptions {
 
 /** Ignoring one of these would leave a topic that keeps less data, or fewer copies, than the caller asked for. */
 const PROTECTS_DATA = /retention|cleanup|replicas|durability|engine|unconsumed|tiered|archive|compaction/i;
-const SETTING_NAMES = Object.keys(TOPIC_SETTING_RULES);
 const TOPIC_RULES = {
   refused: {
-    ...advice(SETTING_NAMES.filter((name) => PROTECTS_DATA.test(name)).join(' '), 'it belongs in settings'),
+    ...advice(TOPIC_SETTING_NAMES.filter((name) => PROTECTS_DATA.test(name)).join(' '), 'it belongs in settings'),
     ...advice('configEntries config configs', 'use settings'),
     replicationFactor: 'use settings: { replicas }',
     retention: 'use settings: { retentionMs }',
   },
-  advised: { ...advice(SETTING_NAMES.join(' '), 'it belongs in settings'), numPartitions: 'use partitions' },
+  advised: { ...advice(TOPIC_SETTING_NAMES.join(' '), 'it belongs in settings'), numPartitions: 'use partitions' },
   guarded: ['settings'],
 };
 const CREATE_TOPIC_OPTIONS = callOptions('partitions settings ifNotExists', TOPIC_RULES);

@@ -1,40 +1,25 @@
 /** Reads a topic setting as people write it: with units, and under its own name or Kafka's. */
 import { failed, ok, type Result } from './faults.ts';
 import { didYouMean } from './nearest.ts';
-import { TOPIC_SETTING_RULES, type TopicSettings } from './topic.ts';
+import { TOPIC_SETTING_NAMES, TOPIC_SETTINGS, type TopicSettings } from './topic.ts';
 import { parseQuantity, unitsHelp, unitsOf } from './units.ts';
 
 type Name = keyof TopicSettings;
 
-export const KAFKA_NAMES: ReadonlyMap<string, Name> = new Map([
-  ['retention.ms', 'retentionMs'],
-  ['retention.bytes', 'retentionBytes'],
-  ['segment.bytes', 'segmentBytes'],
-  ['segment.ms', 'segmentMs'],
-  ['max.message.bytes', 'batchBytesMax'],
-  ['flush.ms', 'flushIntervalMs'],
-  ['cleanup.policy', 'cleanup'],
-  ['delete.retention.ms', 'tombstoneRetentionMs'],
-  ['min.compaction.lag.ms', 'compactionLagMsMin'],
-  ['max.compaction.lag.ms', 'compactionLagMsMax'],
-  ['min.cleanable.dirty.ratio', 'dirtyRatioMin'],
-  ['compression.type', 'compression'],
-  ['message.timestamp.type', 'timestamps'],
-  ['message.timestamp.before.max.ms', 'timestampBeforeMsMax'],
-  ['message.timestamp.after.max.ms', 'timestampAfterMsMax'],
-  ['min.insync.replicas', 'minInsyncReplicas'],
-  ['remote.storage.enable', 'tiered'],
-  ['local.retention.ms', 'localRetentionMs'],
-  ['local.retention.bytes', 'localRetentionBytes'],
-]);
-const KAFKA_VALUES = new Map([
+/** `flush.messages` is left out, because its values are not those of `durability`. */
+export const KAFKA_NAMES: ReadonlyMap<string, Name> = new Map(
+  TOPIC_SETTING_NAMES.flatMap((name) => {
+    const { kafka } = TOPIC_SETTINGS[name];
+    return kafka === undefined || name === 'durability' ? [] : [[kafka.name, name]];
+  }),
+);
+/** The choices that Kafka spells differently. */
+export const KAFKA_VALUES: ReadonlyMap<string, string> = new Map([
   ['CreateTime', 'create'],
   ['LogAppendTime', 'append'],
   ['uncompressed', 'none'],
   ['delete,compact', 'compact,delete'],
 ]);
-
-export const TOPIC_SETTING_NAMES = Object.keys(TOPIC_SETTING_RULES) as readonly Name[];
 
 export function readTopicSetting(given: string, text: string): Result<readonly [Name, unknown]> {
   const name = KAFKA_NAMES.get(given) ?? TOPIC_SETTING_NAMES.find((known) => known === given);
@@ -42,9 +27,9 @@ export function readTopicSetting(given: string, text: string): Result<readonly [
     const suggestion = didYouMean(given, TOPIC_SETTING_NAMES) || didYouMean(given, [...KAFKA_NAMES.keys()]);
     return failed('INVALID_NAME', `unknown topic setting ${JSON.stringify(given)}${suggestion}`);
   }
-  const rule = TOPIC_SETTING_RULES[name];
+  const rule = TOPIC_SETTINGS[name];
   const units = unitsOf(name);
-  const number = name === 'dirtyRatioMin' && text.trim() !== '' ? Number(text) : parseQuantity(text, units);
+  const number = rule.check(0.5) && text.trim() !== '' ? Number(text) : parseQuantity(text, units);
   const flag = [true, false].find((one) => String(one) === text);
   const value = [flag, number, text, KAFKA_VALUES.get(text)].find((one) => one !== undefined && rule.check(one));
   return value === undefined

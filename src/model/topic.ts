@@ -119,85 +119,250 @@ export interface Topic {
   readonly version: number;
 }
 
-export const TOPIC_DEFAULTS: TopicSettings = {
-  engine: 'local',
-  durability: 'fsync',
-  flushIntervalMs: 1_000,
-  retentionMs: 7 * 24 * 3_600_000,
-  retentionBytes: -1,
-  segmentBytes: 256 * MIB,
-  segmentMs: 7 * 24 * 3_600_000,
-  batchBytesMax: BATCH_BYTES_DEFAULT,
-  cleanup: 'delete',
-  tombstoneRetentionMs: 24 * 3_600_000,
-  compactionLagMsMin: 0,
-  compactionLagMsMax: -1,
-  dirtyRatioMin: 0.5,
-  timestamps: 'create',
-  timestampBeforeMsMax: -1,
-  timestampAfterMsMax: -1,
-  compression: 'producer',
-  replicas: 0,
-  minInsyncReplicas: 1,
-  keepUnconsumed: false,
-  unconsumedBytesMax: -1,
-  unconsumedOverflow: 'refuse',
-  keyIndex: false,
-};
-
 interface SettingRule {
   readonly allowed: string;
   /** Inclusive range of an integer setting. */
   readonly min?: number;
   readonly max?: number;
+  readonly choices?: readonly string[];
   check(value: unknown): boolean;
 }
 
-/** For each setting, a validator and a description of the allowed values. */
-export const TOPIC_SETTING_RULES: {
-  readonly [K in keyof TopicSettings]-?: SettingRule;
-} = {
-  engine: choice('local', 'memory', 'remote'),
-  durability: choice('fsync', 'interval'),
-  flushIntervalMs: integer(10, 3_600_000),
-  retentionMs: integer(-1, Number.MAX_SAFE_INTEGER),
-  retentionBytes: integer(-1, Number.MAX_SAFE_INTEGER),
-  segmentBytes: integer(MIB, GIB),
-  segmentMs: integer(1_000, Number.MAX_SAFE_INTEGER),
-  // The minimum leaves space for a transaction marker.
-  batchBytesMax: integer(100, BATCH_BYTES_MAX),
-  cleanup: choice('delete', 'compact', 'compact,delete', 'none'),
-  tombstoneRetentionMs: integer(0, Number.MAX_SAFE_INTEGER),
-  compactionLagMsMin: integer(0, Number.MAX_SAFE_INTEGER),
+interface Row<Value> extends SettingRule {
+  readonly about: string;
+  /** A setting that has one also gets the node setting `topics.NAME`. */
+  readonly default?: Value;
+  /** Whether a mirror copies it from the source. The others say how this cluster stores and serves the topic. */
+  readonly mirrored: boolean;
+  /** Its topic config, the broker config of its default, and Kafka's range of an integer where that differs. */
+  readonly kafka?: { readonly name: string; readonly broker?: string; readonly min?: number; readonly int32?: true };
+}
+
+type Table = { readonly [K in keyof TopicSettings]-?: Row<TopicSettings[K]> };
+
+const TABLE = {
+  engine: {
+    about:
+      'Storage engine. local stores records on disk; memory loses them when the process exits; remote needs remote.url.',
+    ...choice('local', 'memory', 'remote'),
+    default: 'local',
+    mirrored: false,
+    kafka: { name: 'callboard.engine' },
+  },
+  durability: {
+    about:
+      'fsync acknowledges records once they are on disk; interval acknowledges first and fsyncs within flushIntervalMs.',
+    ...choice('fsync', 'interval'),
+    default: 'fsync',
+    mirrored: false,
+    kafka: { name: 'flush.messages', broker: 'log.flush.interval.messages' },
+  },
+  flushIntervalMs: {
+    about: 'Maximum time from acknowledgement to fsync when durability is interval.',
+    ...integer(10, 3_600_000),
+    default: 1_000,
+    mirrored: false,
+    kafka: { name: 'flush.ms', broker: 'log.flush.interval.ms', min: 0 },
+  },
+  retentionMs: {
+    about: 'Age after which records may be deleted; -1 keeps them forever.',
+    ...integer(-1),
+    default: 7 * 24 * 3_600_000,
+    mirrored: true,
+    kafka: { name: 'retention.ms', broker: 'log.retention.ms' },
+  },
+  retentionBytes: {
+    about: 'Partition size above which the oldest segments are deleted; -1 means no limit.',
+    ...integer(-1),
+    default: -1,
+    mirrored: true,
+    kafka: { name: 'retention.bytes', broker: 'log.retention.bytes', min: -(2 ** 63) },
+  },
+  segmentBytes: {
+    about: 'Size at which a new segment is started.',
+    ...integer(MIB, GIB),
+    default: 256 * MIB,
+    mirrored: true,
+    kafka: { name: 'segment.bytes', broker: 'log.segment.bytes', int32: true },
+  },
+  segmentMs: {
+    about: 'Age at which a new segment is started.',
+    ...integer(1_000),
+    default: 7 * 24 * 3_600_000,
+    mirrored: true,
+    kafka: { name: 'segment.ms', broker: 'log.roll.ms', min: 1 },
+  },
+  batchBytesMax: {
+    about: 'Maximum size of a record batch.',
+    // The minimum leaves space for a transaction marker.
+    ...integer(100, BATCH_BYTES_MAX),
+    default: BATCH_BYTES_DEFAULT,
+    mirrored: true,
+    kafka: { name: 'max.message.bytes', broker: 'message.max.bytes', int32: true, min: 0 },
+  },
+  cleanup: {
+    about:
+      'Cleanup policy. delete removes old segments by age and size; compact keeps the newest record of each key; compact,delete does both; none keeps everything.',
+    ...choice('delete', 'compact', 'compact,delete', 'none'),
+    default: 'delete',
+    mirrored: true,
+    kafka: { name: 'cleanup.policy', broker: 'log.cleanup.policy' },
+  },
+  tombstoneRetentionMs: {
+    about: 'How long a compacted topic keeps tombstones.',
+    ...integer(0),
+    default: 24 * 3_600_000,
+    mirrored: true,
+    kafka: { name: 'delete.retention.ms', broker: 'log.cleaner.delete.retention.ms' },
+  },
+  compactionLagMsMin: {
+    about: 'Minimum age of a record before it can be compacted.',
+    ...integer(0),
+    default: 0,
+    mirrored: true,
+    kafka: { name: 'min.compaction.lag.ms', broker: 'log.cleaner.min.compaction.lag.ms' },
+  },
   compactionLagMsMax: {
+    about: 'Age at which records are compacted regardless of dirtyRatioMin; -1 means no limit.',
     min: 1_000,
     allowed: `-1 or a whole number from 1000 to ${Number.MAX_SAFE_INTEGER}`,
     check: (value) => value === -1 || (Number.isSafeInteger(value) && (value as number) >= 1_000),
+    default: -1,
+    mirrored: true,
+    kafka: { name: 'max.compaction.lag.ms', broker: 'log.cleaner.max.compaction.lag.ms', min: 1 },
   },
   dirtyRatioMin: {
+    about: 'Fraction of uncompacted bytes at which a partition is compacted.',
     allowed: 'a number from 0 to 1',
     check: (value) => typeof value === 'number' && value >= 0 && value <= 1,
+    default: 0.5,
+    mirrored: true,
+    kafka: { name: 'min.cleanable.dirty.ratio', broker: 'log.cleaner.min.cleanable.ratio' },
   },
-  timestamps: choice('create', 'append'),
-  timestampBeforeMsMax: integer(-1, Number.MAX_SAFE_INTEGER),
-  timestampAfterMsMax: integer(-1, Number.MAX_SAFE_INTEGER),
-  compression: choice('producer', ...CODECS),
-  replicas: integer(0, 5),
-  minInsyncReplicas: integer(1, 5),
-  keepUnconsumed: flag(),
-  unconsumedBytesMax: integer(-1, Number.MAX_SAFE_INTEGER),
-  unconsumedOverflow: choice('refuse', 'drop-oldest'),
-  tiered: flag(),
-  localRetentionMs: integer(-2, Number.MAX_SAFE_INTEGER),
-  localRetentionBytes: integer(-2, Number.MAX_SAFE_INTEGER),
-  archive: flag(),
-  archiveRetentionMs: integer(-1, Number.MAX_SAFE_INTEGER),
-  archiveRetentionBytes: integer(-1, Number.MAX_SAFE_INTEGER),
-  keyIndex: { allowed: 'true or false', check: (value) => typeof value === 'boolean' },
-  mqttPrefix: MQTT_PREFIX_RULE,
-  amqpExchange: AMQP_NAME_RULE,
-  amqpVhost: AMQP_NAME_RULE,
-};
+  timestamps: {
+    about: "Timestamp type. create keeps the producer's timestamp; append uses the broker's clock.",
+    ...choice('create', 'append'),
+    default: 'create',
+    mirrored: true,
+    kafka: { name: 'message.timestamp.type', broker: 'log.message.timestamp.type' },
+  },
+  timestampBeforeMsMax: {
+    about: "How far a record's timestamp may be behind the broker's clock; -1 means no limit.",
+    ...integer(-1),
+    default: -1,
+    mirrored: true,
+    kafka: { name: 'message.timestamp.before.max.ms', broker: 'log.message.timestamp.before.max.ms', min: 0 },
+  },
+  timestampAfterMsMax: {
+    about: "How far a record's timestamp may be ahead of the broker's clock; -1 means no limit.",
+    ...integer(-1),
+    default: -1,
+    mirrored: true,
+    kafka: { name: 'message.timestamp.after.max.ms', broker: 'log.message.timestamp.after.max.ms', min: 0 },
+  },
+  compression: {
+    about: "Codec of stored batches: none, gzip, snappy, lz4 or zstd; producer keeps the producer's codec.",
+    ...choice('producer', ...CODECS),
+    default: 'producer',
+    mirrored: true,
+    kafka: { name: 'compression.type', broker: 'compression.type' },
+  },
+  replicas: {
+    about: 'Replication factor in a cluster; 0 means one replica per node, up to three.',
+    ...integer(0, 5),
+    default: 0,
+    mirrored: false,
+  },
+  minInsyncReplicas: {
+    about: 'Replicas that must store a write with acks=all. A majority is always required.',
+    ...integer(1, 5),
+    default: 1,
+    mirrored: false,
+    kafka: { name: 'min.insync.replicas', broker: 'min.insync.replicas', int32: true },
+  },
+  keyIndex: {
+    about: 'Index keys and message ids, so that lookups need not scan.',
+    ...flag(),
+    default: false,
+    mirrored: false,
+  },
+  keepUnconsumed: {
+    about: 'Retention spares records that a queue or consumer group has not consumed.',
+    ...flag(),
+    default: false,
+    mirrored: false,
+  },
+  unconsumedBytesMax: {
+    about: "With keepUnconsumed, limits the bytes from a partition's oldest unconsumed record on; -1 is unlimited.",
+    ...integer(-1),
+    default: -1,
+    mirrored: false,
+  },
+  unconsumedOverflow: {
+    about: 'At unconsumedBytesMax: refuse rejects new records, and drop-oldest deletes the oldest segments.',
+    ...choice('refuse', 'drop-oldest'),
+    default: 'refuse',
+    mirrored: false,
+  },
+  tiered: {
+    about:
+      'Copies records to the remote store, where retentionMs and retentionBytes then apply. It cannot be turned off.',
+    ...flag(),
+    mirrored: false,
+    kafka: { name: 'remote.storage.enable' },
+  },
+  localRetentionMs: {
+    about:
+      "Age at which a tiered topic's uploaded segments leave the local disk; a negative value follows retentionMs.",
+    ...integer(-2),
+    mirrored: false,
+    kafka: { name: 'local.retention.ms' },
+  },
+  localRetentionBytes: {
+    about:
+      "Partition size above which a tiered topic's uploaded segments leave the local disk; a negative value follows retentionBytes.",
+    ...integer(-2),
+    mirrored: false,
+    kafka: { name: 'local.retention.bytes' },
+  },
+  archive: {
+    about: 'Copies records to a searchable archive in the remote store before retention deletes them.',
+    ...flag(),
+    mirrored: false,
+  },
+  archiveRetentionMs: {
+    about: 'Age after which archived records are deleted; -1 keeps them forever.',
+    ...integer(-1),
+    mirrored: false,
+  },
+  archiveRetentionBytes: {
+    about: "Size of a partition's archive above which the oldest records are deleted; -1 means no limit.",
+    ...integer(-1),
+    mirrored: false,
+  },
+  mqttPrefix: {
+    about: 'MQTT messages under this prefix are stored in this topic, keyed by the rest of their name.',
+    ...MQTT_PREFIX_RULE,
+    mirrored: false,
+  },
+  amqpExchange: {
+    about: 'Messages of this AMQP exchange are stored in this topic, keyed by their routing key.',
+    ...AMQP_NAME_RULE,
+    mirrored: false,
+  },
+  amqpVhost: { about: 'The virtual host of amqpExchange; / by default.', ...AMQP_NAME_RULE, mirrored: false },
+} satisfies Table;
+
+type Name = keyof TopicSettings;
+export type DefaultedSetting = { [K in Name]: 'default' extends keyof (typeof TABLE)[K] ? K : never }[Name];
+
+/** All that is declared about a setting, apart from its shape in src/protocols/native/common-shapes.ts. */
+export const TOPIC_SETTINGS: Table = TABLE;
+export const TOPIC_SETTING_NAMES = Object.keys(TABLE) as readonly Name[];
+export const DEFAULTED_SETTINGS = TOPIC_SETTING_NAMES.filter((name) => 'default' in TABLE[name]) as DefaultedSetting[];
+export const TOPIC_DEFAULTS: TopicSettings = Object.fromEntries(
+  DEFAULTED_SETTINGS.map((name) => [name, TABLE[name].default]),
+) as Pick<TopicSettings, DefaultedSetting>;
 
 function flag(): SettingRule {
   return { allowed: 'true or false', check: (value) => typeof value === 'boolean' };
@@ -205,10 +370,10 @@ function flag(): SettingRule {
 
 function choice(...values: readonly string[]): SettingRule {
   const allowed = values.map((value) => `"${value}"`).join(' or ');
-  return { allowed, check: (value) => values.some((one) => one === value) };
+  return { allowed, choices: values, check: (value) => values.some((one) => one === value) };
 }
 
-function integer(least: number, most: number): SettingRule {
+function integer(least: number, most = Number.MAX_SAFE_INTEGER): SettingRule {
   const check = (value: unknown): boolean =>
     Number.isSafeInteger(value) && (value as number) >= least && (value as number) <= most;
   return { allowed: `a whole number from ${least} to ${most}`, min: least, max: most, check };
@@ -269,13 +434,13 @@ export const isInternal = (name: string): boolean => INTERNAL.test(name);
 export function checkTopicSettings(given: Readonly<Record<string, unknown>>): Result<Partial<TopicSettings>> {
   const checked: Record<string, unknown> = {};
   for (const name of Object.keys(given)) {
-    if (!Object.hasOwn(TOPIC_SETTING_RULES, name)) {
+    if (!Object.hasOwn(TOPIC_SETTINGS, name)) {
       return failed(
         'INVALID_SETTING',
-        `unknown topic setting ${JSON.stringify(name.slice(0, 40))}; known are ${Object.keys(TOPIC_SETTING_RULES).join(', ')}`,
+        `unknown topic setting ${JSON.stringify(name.slice(0, 40))}; known are ${TOPIC_SETTING_NAMES.join(', ')}`,
       );
     }
-    const rule = TOPIC_SETTING_RULES[name as keyof TopicSettings];
+    const rule = TOPIC_SETTINGS[name as keyof TopicSettings];
     if (!rule.check(given[name])) return failed('INVALID_SETTING', `${name} must be ${rule.allowed}`);
     checked[name] = given[name];
   }

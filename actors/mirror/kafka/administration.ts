@@ -1,8 +1,9 @@
 /** Reads the source's topic configs, committed offsets and ACL rules, and translates them. */
 import type { AclRule } from '../../../src/model/access.ts';
 import type { TopicId } from '../../../src/model/ids.ts';
-import { LINK_CONFIG, MIRRORED_SETTINGS } from '../../../src/model/mirror/link.ts';
+import { LINK_CONFIG } from '../../../src/model/mirror/link.ts';
 import type { ConfigTextChange, TopicSettings } from '../../../src/model/topic.ts';
+import { TOPIC_SETTINGS } from '../../../src/model/topic.ts';
 import { ruleOf } from '../../../src/protocols/kafka/acls.ts';
 import { resourceTypes } from '../../../src/protocols/kafka/broker-constants.ts';
 import { describeAcls } from '../../../src/protocols/kafka/calls/describe-acls.ts';
@@ -71,7 +72,7 @@ export function translateConfigs(
   for (const { name, value, configSource } of configs) {
     if (value === null) continue;
     const config = topicConfigs.get(name);
-    const isMirrored = MIRRORED_SETTINGS.some((setting) => setting === config?.setting);
+    const isMirrored = config?.setting && TOPIC_SETTINGS[config.setting].mirrored;
     const parsed = isMirrored ? settingsOf([{ name, value }]) : undefined;
     if (parsed?.ok) {
       Object.assign(settings, parsed.value.settings);

@@ -2,7 +2,7 @@
 import { Type } from '@sinclair/typebox';
 import { NO_NODE } from '../../model/metadata/replicas.ts';
 import { isReadOnly } from '../../model/mirror/link.ts';
-import { checkName, checkTopicSettings, TOPIC_SETTING_RULES, type TopicSettings } from '../../model/topic.ts';
+import { checkName, checkTopicSettings, TOPIC_SETTINGS, type TopicSettings } from '../../model/topic.ts';
 import type { DescribeTopicReply } from '../../requests/request.ts';
 import type { Api } from '../api.ts';
 import { nullIfRefused } from '../broker.ts';
@@ -136,6 +136,6 @@ export function topicRoutes(api: Api): void {
   );
 
   api.get('/topic-settings', { summary: 'Describe the values that each topic setting accepts', access }, async () =>
-    Object.fromEntries(Object.entries(TOPIC_SETTING_RULES).map(([name, { allowed }]) => [name, allowed])),
+    Object.fromEntries(Object.entries(TOPIC_SETTINGS).map(([name, { allowed }]) => [name, allowed])),
   );
 }

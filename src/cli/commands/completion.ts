@@ -4,7 +4,7 @@ import { type Client, connect } from '../../client/client.ts';
 import { CallboardError } from '../../client/errors.ts';
 import { livenessOf } from '../../model/live-settings.ts';
 import { printable } from '../../model/printable.ts';
-import { TOPIC_SETTING_RULES } from '../../model/topic.ts';
+import { TOPIC_SETTING_NAMES } from '../../model/topic.ts';
 import { type CommandContext, command, globalsOf } from '../command.ts';
 import { credentialsOf } from '../credentials.ts';
 import { CommandError } from '../exit.ts';
@@ -78,8 +78,7 @@ async function complete(root: Command, line: string, context: CommandContext): P
 function valuesOf(option: Option, target: Command, context: CommandContext): Promise<string[]> | readonly string[] {
   const name = option.attributeName();
   if (name === 'profile') return profileNames(context);
-  if (name === 'set' && target.parent?.name() === 'topic')
-    return Object.keys(TOPIC_SETTING_RULES).map((one) => `${one}=`);
+  if (name === 'set' && target.parent?.name() === 'topic') return TOPIC_SETTING_NAMES.map((one) => `${one}=`);
   return option.argChoices ?? namesOf(name, target, context);
 }
 

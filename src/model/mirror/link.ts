@@ -48,21 +48,3 @@ export const linkText = ({ state, sourceTopic }: Pick<MirrorLink, 'state' | 'sou
 
 /** Stands in a committed offset's leader epoch while the offset is the source's, and no local client has replaced it. */
 export const MIRRORED_COMMIT = -2;
-
-/** The settings that follow the source. The others say how this cluster stores and serves the topic. */
-export const MIRRORED_SETTINGS = [
-  'retentionMs',
-  'retentionBytes',
-  'segmentBytes',
-  'segmentMs',
-  'batchBytesMax',
-  'cleanup',
-  'tombstoneRetentionMs',
-  'compactionLagMsMin',
-  'compactionLagMsMax',
-  'dirtyRatioMin',
-  'timestamps',
-  'timestampBeforeMsMax',
-  'timestampAfterMsMax',
-  'compression',
-] as const;

@@ -4,7 +4,7 @@ import { useState } from 'preact/hooks';
 import type { TopicSummary } from '../../admin/routes/topics.ts';
 import { TOPIC_MODES } from '../../model/access.ts';
 import type { Fault } from '../../model/faults.ts';
-import { TOPIC_SETTING_ABOUT } from '../../model/setting-descriptions.ts';
+import { TOPIC_SETTINGS } from '../../model/topic.ts';
 import type { TopicAccess } from '../../requests/access.ts';
 import type { PartitionReport } from '../../requests/request.ts';
 import { path, request, useApi } from '../api.ts';
@@ -83,7 +83,7 @@ function Settings({ url, topic }: { url: string; topic: TopicSummary }) {
     <SettingsTable
       url={url}
       {...topic}
-      about={TOPIC_SETTING_ABOUT}
+      about={Object.fromEntries(Object.entries(TOPIC_SETTINGS).map(([name, { about }]) => [name, about]))}
       allowed={useApi<Values>('/topic-settings', 600_000).data}
     />
   );

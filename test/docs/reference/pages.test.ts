@@ -1,7 +1,7 @@
 /** The generated reference pages are complete, and their values come from the code. */
 import test from 'ava';
 import { QUEUE_SETTING_NAMES } from '../../../src/model/queue-setting-text.ts';
-import { TOPIC_SETTING_NAMES } from '../../../src/model/topic-setting-text.ts';
+import { TOPIC_SETTING_NAMES } from '../../../src/model/topic.ts';
 import { settingDescriptions } from '../../../src/settings.ts';
 import { constantValue } from './limits.ts';
 import { shortValues } from './markdown.ts';

@@ -3,8 +3,8 @@ import { showBackoff } from '../../../src/model/backoff.ts';
 import { deadLetterTopicOf, NATIVE_BACKOFF } from '../../../src/model/named-queue.ts';
 import { QUEUE_DEFAULTS, type QueueSettings } from '../../../src/model/queue.ts';
 import { allowedQueueValues } from '../../../src/model/queue-settings.ts';
-import { QUEUE_SETTING_ABOUT, TOPIC_SETTING_ABOUT } from '../../../src/model/setting-descriptions.ts';
-import { TOPIC_DEFAULTS, TOPIC_SETTING_RULES, type TopicSettings } from '../../../src/model/topic.ts';
+import { QUEUE_SETTING_ABOUT } from '../../../src/model/setting-descriptions.ts';
+import { TOPIC_DEFAULTS, TOPIC_SETTINGS, type TopicSettings } from '../../../src/model/topic.ts';
 import { KAFKA_NAMES } from '../../../src/model/topic-setting-text.ts';
 import { showQuantity, unitsHelp, unitsOf } from '../../../src/model/units.ts';
 import { code, fillTemplate, shortValues, table } from './markdown.ts';
@@ -14,8 +14,8 @@ function topicRow(name: keyof TopicSettings): string[] {
   return [
     code(name),
     value === undefined ? 'unset' : showQuantity(name, value),
-    TOPIC_SETTING_ABOUT[name],
-    shortValues(TOPIC_SETTING_RULES[name].allowed + unitsHelp(unitsOf(name))),
+    TOPIC_SETTINGS[name].about,
+    shortValues(TOPIC_SETTINGS[name].allowed + unitsHelp(unitsOf(name))),
     code([...KAFKA_NAMES].find(([, own]) => own === name)?.[0] ?? ''),
   ];
 }

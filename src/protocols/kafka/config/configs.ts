@@ -4,15 +4,17 @@
  * and reported back, so that tools which copy or reconcile topics see what they set.
  */
 
+import { assert } from '../../../model/assert.ts';
 import { failed, ok, type Result } from '../../../model/faults.ts';
-import { REPLICAS_MAX } from '../../../model/metadata/cluster.ts';
 import {
   type ConfigTextChange,
   TOPIC_DEFAULTS,
-  TOPIC_SETTING_RULES,
+  TOPIC_SETTING_NAMES,
+  TOPIC_SETTINGS,
   type Topic,
   type TopicSettings,
 } from '../../../model/topic.ts';
+import { KAFKA_VALUES } from '../../../model/topic-setting-text.ts';
 import {
   boolean,
   cleanupPolicies,
@@ -41,6 +43,8 @@ export const configSources = {
 export interface Config extends ValueType {
   /** The setting that the config controls; null if it has no effect. */
   readonly setting: keyof TopicSettings | null;
+  /** The broker config that supplies its default. */
+  readonly broker?: string | undefined;
   readonly about: string;
   /** Formats the effective value. */
   show(settings: TopicSettings): string;
@@ -48,49 +52,72 @@ export interface Config extends ValueType {
   toSettings(value: string): Partial<TopicSettings>;
 }
 
-type NumberSetting = { [K in keyof TopicSettings]-?: TopicSettings[K] extends number ? K : never }[keyof TopicSettings];
+type Name = keyof TopicSettings;
 
-function mapped<K extends keyof TopicSettings>(
-  setting: K,
-  type: ValueType,
-  about: string,
-  parse: (value: string) => TopicSettings[K] | undefined,
-  format: (value: TopicSettings[K]) => string,
-): Config {
+interface Conversion extends ValueType {
+  readonly about?: string;
+  parse(text: string): unknown;
+  format(value: unknown): string;
+}
+
+const localRetention: Conversion = {
+  ...long(-2),
+  parse: (text) => Math.min(Number.MAX_SAFE_INTEGER, Number(text)),
+  format: (value) => String(value ?? -2),
+};
+
+/** The configs whose values do not follow from the setting's rule. */
+const IRREGULAR: Partial<Record<Name, Conversion>> = {
+  durability: {
+    ...long(1),
+    about: 'Long.MAX_VALUE fsyncs within flush.ms; any other value fsyncs before every ack.',
+    parse: (text) => (text === LONG_MAX ? 'interval' : 'fsync'),
+    format: (value) => (value === 'interval' ? LONG_MAX : '1'),
+  },
+  cleanup: {
+    ...cleanupPolicies,
+    about: 'delete removes old segments, compact keeps the latest record per key, and an empty list keeps everything.',
+    parse: (text) => splitList(text).sort().join(',') || 'none',
+    format: (value) => (value === 'none' ? '' : String(value)),
+  },
+  localRetentionMs: localRetention,
+  localRetentionBytes: localRetention,
+};
+
+function conversionOf(setting: Name): Conversion {
+  const { check, choices, kafka, min, max = Number.MAX_SAFE_INTEGER } = TOPIC_SETTINGS[setting];
+  if (choices !== undefined) {
+    const format = (value: unknown): string => [...KAFKA_VALUES].find(([, own]) => own === value)?.[0] ?? String(value);
+    return { ...oneOf(...choices.map(format)), parse: (text) => KAFKA_VALUES.get(text) ?? text, format };
+  }
+  if (check(true)) return { ...boolean, parse: (text) => text === 'true', format: (value) => String(value ?? false) };
+  if (check(0.5)) return { ...ratio, parse: Number, format: String };
+  assert(min !== undefined, `${setting} has no conversion to a Kafka config`);
+  const type = (kafka?.int32 ? int : long)(kafka?.min ?? min);
   return {
     ...type,
-    setting,
-    about,
-    show: (settings) => format(settings[setting]),
-    toSettings: (value) => ({ [setting]: parse(value) }),
+    // Long.MAX_VALUE maps to -1 (unlimited) if the setting allows that.
+    parse: (text) => (text === LONG_MAX && check(-1) ? -1 : Math.max(min, Math.min(max, Number(text)))),
+    format(value) {
+      if (value === -1) return type.normalize('-1') ?? LONG_MAX;
+      return value === Number.MAX_SAFE_INTEGER ? LONG_MAX : String(value);
+    },
   };
 }
 
-/** An integer setting. Long.MAX_VALUE maps to -1 (unlimited) if the setting allows that. */
-function numeric(setting: NumberSetting, type: ValueType, about: string): Config {
-  const { check, min = 0, max = Number.MAX_SAFE_INTEGER } = TOPIC_SETTING_RULES[setting];
-  const unlimited = type.normalize('-1') ?? LONG_MAX;
-  const parse = (value: string): number =>
-    value === LONG_MAX && check(-1) ? -1 : Math.max(min, Math.min(max, Number(value)));
-  return mapped(setting, type, about, parse, (value) => {
-    if (value === -1) return unlimited;
-    return value === Number.MAX_SAFE_INTEGER ? LONG_MAX : String(value);
-  });
-}
-
-function choice<K extends keyof TopicSettings>(
-  setting: K,
-  about: string,
-  choices: Readonly<Record<string, TopicSettings[K]>>,
-): Config {
-  const names = Object.keys(choices);
-  const format = (value: TopicSettings[K]): string => names.find((name) => choices[name] === value) ?? '';
-  return mapped(setting, oneOf(...names), about, (name) => choices[name], format);
-}
-
-function localRetention(setting: 'localRetentionMs' | 'localRetentionBytes', about: string): Config {
-  const parse = (value: string): number => Math.min(Number.MAX_SAFE_INTEGER, Number(value));
-  return mapped(setting, long(-2), about, parse, (value) => String(value ?? -2));
+function configOf(setting: Name): [string, Config][] {
+  const { kafka, about } = TOPIC_SETTINGS[setting];
+  if (kafka === undefined) return [];
+  const { parse, format, ...type } = IRREGULAR[setting] ?? conversionOf(setting);
+  const config: Config = {
+    about: `Sets the topic setting ${setting}. ${about}`,
+    ...type,
+    setting,
+    broker: kafka.broker,
+    show: (settings) => format(settings[setting] ?? TOPIC_DEFAULTS[setting]),
+    toSettings: (text) => ({ [setting]: parse(text) }),
+  };
+  return [[kafka.name, config]];
 }
 
 function noEffect(type: ValueType, defaultValue: string, about = 'Stored for compatibility; has no effect.'): Config {
@@ -101,79 +128,9 @@ const ALL_THROTTLED = 'Stored for compatibility; the throttled rates apply to ev
 
 export const topicConfigs: ReadonlyMap<string, Config> = new Map(
   Object.entries({
-    'retention.ms': numeric('retentionMs', long(-1), 'Age after which records may be deleted; -1 is unlimited.'),
-    'retention.bytes': numeric('retentionBytes', long(), 'Partition size above which old segments are deleted.'),
-    'segment.bytes': numeric('segmentBytes', int(1_048_576), 'Size at which a segment rolls.'),
-    'segment.ms': numeric('segmentMs', long(1), 'Age at which a segment rolls.'),
-    'max.message.bytes': numeric('batchBytesMax', int(0), 'Maximum size of a record batch, as sent.'),
-    'flush.ms': numeric('flushIntervalMs', long(0), 'Maximum time from ack to fsync, unless every write is fsynced.'),
-    'flush.messages': mapped(
-      'durability',
-      long(1),
-      'Long.MAX_VALUE fsyncs within flush.ms; any other value fsyncs before every ack.',
-      (value) => (value === LONG_MAX ? 'interval' : 'fsync'),
-      (durability) => (durability === 'interval' ? LONG_MAX : '1'),
-    ),
-    'cleanup.policy': mapped(
-      'cleanup',
-      cleanupPolicies,
-      'delete removes old segments, compact keeps the latest record per key, and an empty list keeps everything.',
-      (value) => (value === '' ? 'none' : (splitList(value).sort().join(',') as TopicSettings['cleanup'])),
-      (cleanup) => (cleanup === 'none' ? '' : cleanup),
-    ),
-    'delete.retention.ms': numeric('tombstoneRetentionMs', long(0), 'How long compaction keeps tombstones.'),
-    'min.compaction.lag.ms': numeric('compactionLagMsMin', long(0), 'Minimum age before a record can be compacted.'),
-    'max.compaction.lag.ms': numeric('compactionLagMsMax', long(1), 'Record age that forces a compaction.'),
-    'min.cleanable.dirty.ratio': mapped(
-      'dirtyRatioMin',
-      ratio,
-      'Uncompacted fraction of a log that triggers compaction.',
-      Number,
-      String,
-    ),
-    'compression.type': choice('compression', "Storage codec; producer keeps the producer's codec.", {
-      producer: 'producer',
-      uncompressed: 'none',
-      gzip: 'gzip',
-      snappy: 'snappy',
-      lz4: 'lz4',
-      zstd: 'zstd',
-    }),
-    'message.timestamp.type': choice('timestamps', 'Whether the producer or the broker sets record timestamps.', {
-      CreateTime: 'create',
-      LogAppendTime: 'append',
-    }),
-    'message.timestamp.before.max.ms': numeric(
-      'timestampBeforeMsMax',
-      long(0),
-      'How far in the past a timestamp may be.',
-    ),
-    'message.timestamp.after.max.ms': numeric(
-      'timestampAfterMsMax',
-      long(0),
-      'How far in the future a timestamp may be.',
-    ),
-    'min.insync.replicas': mapped(
-      'minInsyncReplicas',
-      int(1),
-      'Replicas that must store a write with acks=all; at least a majority, at most all.',
-      (value) => Math.min(REPLICAS_MAX, Number(value)),
-      (count) => String(count ?? 1),
-    ),
+    ...Object.fromEntries(TOPIC_SETTING_NAMES.flatMap(configOf)),
     'unclean.leader.election.enable': noEffect(boolean, 'false'),
     preallocate: noEffect(boolean, 'false'),
-    'remote.storage.enable': mapped(
-      'tiered',
-      boolean,
-      'Whether records are copied to the remote store.',
-      (value) => value === 'true',
-      (tiered) => String(tiered ?? false),
-    ),
-    'callboard.engine': choice('engine', 'Storage engine; fixed when the topic is created.', {
-      local: 'local',
-      memory: 'memory',
-      remote: 'remote',
-    }),
     'segment.jitter.ms': noEffect(long(0), '0'),
     'segment.index.bytes': noEffect(int(4), '10485760'),
     'index.interval.bytes': noEffect(int(0), '4096'),
@@ -187,11 +144,6 @@ export const topicConfigs: ReadonlyMap<string, Config> = new Map(
     'compression.zstd.level': noEffect(int(-131_072, 22), '3'),
     'leader.replication.throttled.replicas': noEffect(replicaList, '', ALL_THROTTLED),
     'follower.replication.throttled.replicas': noEffect(replicaList, '', ALL_THROTTLED),
-    'local.retention.ms': localRetention('localRetentionMs', 'Age after which uploaded segments leave the local disk.'),
-    'local.retention.bytes': localRetention(
-      'localRetentionBytes',
-      'Local size above which uploaded segments are deleted.',
-    ),
     'remote.log.copy.disable': noEffect(boolean, 'false'),
     'remote.log.delete.on.disable': noEffect(boolean, 'false'),
     'remote.copy.lag.ms': noEffect(long(-1), '0'),

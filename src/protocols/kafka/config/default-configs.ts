@@ -27,31 +27,8 @@ import {
 import { settingConfigNames } from './setting-configs.ts';
 import { throttleConfigNames } from './throttle-configs.ts';
 
-/** Topic config name → broker config name. */
-const nodeNames: Readonly<Record<string, string>> = {
-  'retention.ms': 'log.retention.ms',
-  'retention.bytes': 'log.retention.bytes',
-  'segment.bytes': 'log.segment.bytes',
-  'segment.ms': 'log.roll.ms',
-  'max.message.bytes': 'message.max.bytes',
-  'flush.ms': 'log.flush.interval.ms',
-  'flush.messages': 'log.flush.interval.messages',
-  'cleanup.policy': 'log.cleanup.policy',
-  'delete.retention.ms': 'log.cleaner.delete.retention.ms',
-  'min.compaction.lag.ms': 'log.cleaner.min.compaction.lag.ms',
-  'max.compaction.lag.ms': 'log.cleaner.max.compaction.lag.ms',
-  'min.cleanable.dirty.ratio': 'log.cleaner.min.cleanable.ratio',
-  'compression.type': 'compression.type',
-  'min.insync.replicas': 'min.insync.replicas',
-  'message.timestamp.type': 'log.message.timestamp.type',
-  'message.timestamp.before.max.ms': 'log.message.timestamp.before.max.ms',
-  'message.timestamp.after.max.ms': 'log.message.timestamp.after.max.ms',
-};
 const nodeConfigs: ReadonlyMap<string, Config> = new Map(
-  [...topicConfigs].flatMap(([name, config]) => {
-    const ofNode = nodeNames[name];
-    return ofNode === undefined ? [] : [[ofNode, config] as const];
-  }),
+  [...topicConfigs.values()].flatMap((config) => (config.broker === undefined ? [] : [[config.broker, config]])),
 );
 
 /** The topic defaults that can be altered at runtime. */
@@ -85,7 +62,7 @@ export function showConfigs(
   const visible = [...topicConfigs].filter(([name]) => !name.startsWith('internal.') || name in configText);
   return visible.map(([name, config]) => {
     const value = configValue(topic, name);
-    const ofNode = synonymsOf(nodeNames[name] ?? name, config, defaults);
+    const ofNode = synonymsOf(config.broker ?? name, config, defaults);
     const isGiven = config.setting === null ? name in configText : own.includes(config.setting);
     const isDefault = !isGiven && value === ofNode[0]?.value;
     return show(name, config, isDefault ? ofNode : [{ name, value, source: configSources.topic }, ...ofNode]);

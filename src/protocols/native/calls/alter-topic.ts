@@ -1,6 +1,6 @@
 /** alterTopic: changes a topic's settings or adds partitions. */
 
-import { TOPIC_SETTING_NAMES } from '../../../model/topic-setting-text.ts';
+import { TOPIC_SETTING_NAMES } from '../../../model/topic.ts';
 import type { AlterTopicRequest, TopicReply } from '../../../requests/request.ts';
 import { type Call, plain } from '../call.ts';
 import { partitionCount, topicName, topicResponse } from '../common-shapes.ts';
