@@ -19,37 +19,12 @@ const SLOW = [
 ];
 const isSlow = (path) => SLOW.some((name) => path.replaceAll('\\', '/').endsWith(`/${name}.test.ts`));
 
-/** Costly files whose subjects have cheaper tests too. They run in CI, and when they are named on the command line. */
-const CI_ONLY = [
-  'attacks/*',
-  'crashes/*',
-  'powercuts/cuts',
-  'portal/portal',
-  'security/{model/model,indirect}',
-  'simulation/{simulation,scheduler,cluster/workloads}',
-  'cluster/{routing,amqp-memory,simulation}',
-  'compatibility/{amqp-spread,all-features/cluster}',
-  'connections/real',
-  'clients/*/cost',
-  'clients/cross-protocol/delivery',
-  'clients/amqp/{shares,spread}',
-  'clients/kafka/{quotas,unusual-batches,compaction,group-configs}',
-  'clients/mqtt/{failover,partitions}',
-  'filters/node',
-  'plugins/supervision',
-  'remote/tiering',
-  'replication/{lost-data,partly-broken,compacted-copy}',
-  'runtime/{remote/nats-connection,disk/directory-lease}',
-  'schemas/{registry,protobuf}',
-];
-const runsAll = process.env.TEST_CI === '1' || process.env.TEST_LONG === '1' || process.argv.length > 2;
-
 // Test files cannot see the command line. test/docs/pages.test.ts runs a page of the CI tier if it is selected.
 if (process.argv.some((word) => /^(-m|--match)/.test(word))) process.env.AVA_SELECTS_TESTS = '1';
 
 export default {
   extensions: ['ts'],
-  files: ['test/**/*.test.ts', ...(runsAll ? [] : CI_ONLY.map((name) => `!test/${name}.test.ts`))],
+  files: ['test/**/*.test.ts'],
   require: ['./test/support/preload.ts'],
   timeout: '300s',
   // Many files wait for timers or disks, so two share a core. The upper limit bounds the memory of their nodes.

@@ -1,5 +1,5 @@
 /** Tests the launcher: its choice of files and Node binary, the thread pool size and the compile cache location. */
-import { spawn } from 'node:child_process';
+import { spawn, spawnSync } from 'node:child_process';
 import { once } from 'node:events';
 import {
   chmodSync,
@@ -17,6 +17,7 @@ import { tmpdir } from 'node:os';
 import { delimiter, dirname, join } from 'node:path';
 import { text } from 'node:stream/consumers';
 import test, { type ExecutionContext } from 'ava';
+import { unless } from './support/optional.ts';
 import { root } from './support/source.ts';
 
 /** Stub of the module resolver, which the launcher imports first. */
@@ -62,10 +63,12 @@ console.log('${what}', process.argv.slice(2).join(' '), threads, Object.keys(pro
 const SOURCE = `const typed: string = 'x';\n${shown('source')}`;
 const BUILT = shown('built');
 
-/** Finds the system's Node, which may be too old to run TypeScript. */
+/** Finds a Node on the PATH that is too old to run TypeScript. */
 function oldNode(): string | undefined {
   const folders = (process.env.PATH ?? '').split(delimiter).filter((one) => !one.includes('node_modules'));
-  return folders.map((one) => join(one, 'node')).find((path) => existsSync(path));
+  const isOld = (path: string) =>
+    String(spawnSync(path, ['-p', 'String(!process.features.typescript)']).stdout) === 'true\n';
+  return folders.map((one) => join(one, 'node')).find((path) => existsSync(path) && isOld(path));
 }
 
 test('a clone runs its sources, an installed package the built files', async (t) => {
@@ -109,20 +112,12 @@ test('a missing build or package is named in the error', async (t) => {
   t.regex(broken.err, /nowhere-to-be-found/);
 });
 
-test('an old Node runs an installed package, and relaunches a clone with the bundled Node', async (t) => {
-  const old = oldNode();
-  if (old === undefined || old === process.execPath) {
-    t.log('there is no other Node on the PATH');
-    t.pass();
-    return;
-  }
+const old = oldNode() ?? '';
+const withOldNode = unless(old ? null : 'needs a Node on the PATH that does not run TypeScript');
+
+withOldNode('an old Node runs an installed package, and relaunches a clone with the bundled Node', async (t) => {
   const installed = layout(t, 'node_modules/callboard', { 'dist/src/main.js': BUILT });
   const version = (await run(old, layout(t, '', { 'src/main.ts': '' }), ['start'])).err;
-  if (version === '') {
-    t.log(`${old} runs TypeScript: it is not old`);
-    t.pass();
-    return;
-  }
   t.regex(version, /does not run TypeScript\.\nRun "npm ci" first/);
   t.regex((await run(old, installed, ['status'])).out, /^built status/);
   t.regex((await run(old, installed, ['start'])).out, /^built start/);

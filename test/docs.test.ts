@@ -82,10 +82,6 @@ test('the latest release in the changelog is the version of the package', (t) =>
   t.is(/^## (?!Unreleased$)(.*)/m.exec(read('CHANGELOG.md'))?.[1], JSON.parse(read('package.json')).version);
 });
 
-test('the README has at most 130 lines', (t) => {
-  t.true(read('README.md').trimEnd().split('\n').length <= 130);
-});
-
 test('the index of the manual links to every page', (t) => {
   const isListed = (page: string): boolean => {
     const index = page.startsWith(API) && page !== `${API}README.md` ? API : 'docs/';

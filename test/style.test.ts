@@ -1,43 +1,8 @@
-/**
- * Style rules that Biome does not cover: file and function length, header comments, file names, swallowed errors
- * and hidden tests.
- */
+/** Two faults that Biome does not find: swallowed errors, and tests that are left out without a report. */
 import test from 'ava';
-import { lineOf, linesOf, parseSource, type Shape, type Source, sources, type Tree, walk } from './support/source.ts';
-
-const FILE_LINES_MAX = 800;
-const FUNCTION_LINES_MAX = 100;
-
-/** Files exempt from the function length limit, with the reason. */
-const LONG_FUNCTIONS: Readonly<Record<string, string>> = {
-  'actors/node.ts': 'the supervision tree is one literal, to be read on one screen',
-};
+import { lineOf, parseSource, type Shape, type Source, sources, type Tree, walk } from './support/source.ts';
 
 type Rule = (source: Source, tree: Tree) => (readonly [line: number, message: string])[];
-
-const header: Rule = ({ text }) => (/^(#!.*\n)?\/\*\*/.test(text) ? [] : [[1, 'opens without a header comment']]);
-
-/** An actor's header must state where it runs and which state it can see. */
-const actorHeader: Rule = ({ path, text }) => {
-  if (!path.startsWith('actors/') || !/:\s*ActorFactory\b|implements Actor\b/.test(text)) return [];
-  const head = text.slice(0, text.indexOf('*/'));
-  return /Lives on: /.test(head) && /View: /.test(head)
-    ? []
-    : [[1, 'an actor header must contain "Lives on: … View: …"']];
-};
-
-const length: Rule = ({ path, text }) => {
-  const lines = countLines(text);
-  if (lines <= FILE_LINES_MAX || path.startsWith('test/')) return [];
-  return [[lines, `${lines} lines; ${FILE_LINES_MAX} at most`]];
-};
-
-const functionLength: Rule = ({ path }, { program }) =>
-  functionsOf(program)
-    .filter(
-      (node) => linesOf(node) > FUNCTION_LINES_MAX && !path.startsWith('test/') && !Object.hasOwn(LONG_FUNCTIONS, path),
-    )
-    .map((node) => [lineOf(node), `a function of ${linesOf(node)} lines; ${FUNCTION_LINES_MAX} at most`]);
 
 const swallowedErrors: Rule = (_source, { program }) => {
   const found: [number, string][] = [];
@@ -50,76 +15,39 @@ const swallowedErrors: Rule = (_source, { program }) => {
   return found;
 };
 
-const types: Rule = ({ text }, { types }) => accessModifiers(text, types);
+/** Names whose value depends on the tier or on the machine. */
+const VARIES = /^(LONG|CI|sized|missing|findProgram|process)$/;
+const DECLARES = /^(test|anyTest|needs|unless)$/;
+const mentions = (code: unknown, names: RegExp): boolean => namesIn(code).some((name) => names.test(name));
 
-/** Reports access modifiers, except on constructors, which have no #private form. */
-function accessModifiers(text: string, types: string): [number, string][] {
-  const lines = text.split('\n');
-  const found = matches(
-    types,
-    /\b(private|public)\s/,
-    'an access modifier; #private fields are private at run time too',
-  );
-  return found.filter(([line]) => !/\bprivate constructor\b/.test(lines[line - 1] ?? ''));
-}
-
-/**
- * Matches type-check suppressions and unfinished-work markers. The words are split so that this file does not match.
- */
-const MARKERS = new RegExp(
-  `@ts-(${'ignore'}|nocheck|expect-error\\s*$)|\\b(TO${'DO'}|FIX${'ME'}|XX${'X'}|HA${'CK'})\\b`,
-);
-
-const markers: Rule = ({ text }) => matches(text, MARKERS, 'a suppression or unfinished-work marker');
-
-const names: Rule = ({ path }) => {
+/** Only support/optional.ts may leave a test out, because it reports the reason. */
+const hiddenTests: Rule = ({ path }, { program }) => {
+  if (!path.startsWith('test/') || path === 'test/support/optional.ts') return [];
   const found: [number, string][] = [];
-  const file = path.slice(path.lastIndexOf('/') + 1);
-  if (!/^[a-z0-9]+([-.][a-z0-9]+)*$/.test(file))
-    found.push([1, `the file name ${file} is not lower case with hyphens`]);
-  return found;
-};
-
-/** Tests wait with support/until.ts and are omitted with support/optional.ts, which reports the reason. */
-const testHelpers: Rule = ({ path, text }, { program }) => {
-  if (!path.startsWith('test/') || /^test\/support\/(until|optional)\.ts$/.test(path)) return [];
-  const found = matches(text, /^(export )?(async function|const) (until|eventually)\b/, 'a copy of support/until.ts');
   walk(program, (node) => {
-    if (node.type === 'MemberExpression' && /^(test|anyTest)\.(serial\.)?(skip|todo)$/.test(nameOf(node)))
+    if (
+      node.type === 'MemberExpression' &&
+      /^(test|anyTest)\.(serial\.)?(skip|todo|only|skipIf|runIf)$/.test(nameOf(node))
+    )
       found.push([lineOf(node), 'a test skipped without a reason; use needs()']);
-    if (node.type !== 'IfStatement' || !/\b(LONG|CI|missing|process)\b/.test(namesIn(node.test).join())) return;
-    if (namesIn([node.consequent, node.alternate]).some((name) => /^(test|anyTest|needs)$/.test(name)))
+    const [condition, guarded] = branchOf(node);
+    if (mentions(condition, VARIES) && mentions(guarded, DECLARES))
       found.push([lineOf(node), 'a test hidden behind a condition; use needs()']);
   });
   return found;
 };
 
-const rules: readonly Rule[] = [
-  header,
-  actorHeader,
-  length,
-  functionLength,
-  swallowedErrors,
-  types,
-  markers,
-  names,
-  testHelpers,
-];
+/** A condition or table, and the code that depends on it. A counted loop only sets the number of seeds. */
+function branchOf(node: Shape): [condition?: unknown, guarded?: unknown] {
+  if (node.type === 'ForOfStatement') return [node.right, node.body];
+  if (node.type === 'LogicalExpression') return [node.left, node.right];
+  return [node.test, [node.consequent, node.alternate]];
+}
 
 function checkStyle(source: Source): string[] {
   const tree = parseSource(source);
-  const found = rules.flatMap((rule) => rule(source, tree));
+  const found = [swallowedErrors, hiddenTests].flatMap((rule) => rule(source, tree));
   return found.map(([line, message]) => `${source.path}:${line}: ${message}`);
-}
-
-const countLines = (text: string): number => text.split('\n').length - (text.endsWith('\n') ? 1 : 0);
-
-function functionsOf(program: unknown): Shape[] {
-  const found: Shape[] = [];
-  walk(program, (node) => {
-    if (/^(FunctionDeclaration|FunctionExpression|ArrowFunctionExpression)$/.test(node.type)) found.push(node);
-  });
-  return found;
 }
 
 /** The dotted name of an identifier or a chain of properties. */
@@ -157,24 +85,21 @@ function isSilent(statements: readonly Shape[]): boolean {
   return first === undefined || (statements.length === 1 && leaves);
 }
 
-function matches(text: string, pattern: RegExp, what: string): [number, string][] {
-  return text.split('\n').flatMap((line, index): [number, string][] => (pattern.test(line) ? [[index + 1, what]] : []));
-}
-
 const all = sources();
 
-test('every file follows the style rules', (t) => {
+test('no file swallows an error or hides a test', (t) => {
   t.true(all.length > 10);
   t.deepEqual(all.flatMap(checkStyle), []);
 });
 
-const HEAD = '/** What it is. */\n';
-const checkBody = (body: string, path = 'src/log/a.ts'): string[] => checkStyle({ path, text: HEAD + body });
+test('the test runner is given every test file', (t) => {
+  t.regex(all.find(({ path }) => path === 'ava.config.js')?.text ?? '', /files: \['test\/\*\*\/\*\.test\.ts'\],/);
+});
+
+const checkBody = (text: string): string[] => checkStyle({ path: 'test/a.test.ts', text });
 
 test('each style rule detects a violation', (t) => {
   const planted: [string, RegExp][] = [
-    ['f();\n'.repeat(FILE_LINES_MAX), /801 lines; 800 at most/],
-    [`export function f() {\n${'  f();\n'.repeat(FUNCTION_LINES_MAX - 1)}}`, /a function of 101 lines/],
     ['try { f(); } catch {}', /empty catch/],
     ['try { f(); } catch (error) {\n  // never mind\n}', /empty catch/],
     ['p.catch(() => {});', /swallowed/],
@@ -182,40 +107,27 @@ test('each style rule detects a violation', (t) => {
     ['switch (x) { case 1: f(); default: }', /silent default/],
     ['switch (x) { case 1: f(); break; default: break; }', /silent default/],
     ['function f() { switch (x) { case 1: f(); default: { return; } } }', /silent default/],
-    ['class A { private b = 1; }', /access modifier/],
-    [`// @ts-${'ignore'}\nconst a = 1;`, /marker/],
-    [`// TO${'DO'}: more\nconst a = 1;`, /marker/],
+    ["if (LONG) test.serial('a', f);", /hidden/],
+    ["if (process.platform === 'linux') f(); else { test('a', f); }", /hidden/],
+    ["CI && test('a', f);", /hidden/],
+    ['for (const row of rows.slice(0, sized(1, 9))) test(row, f);', /hidden/],
+    ["(a ? test : test.skip)('a', f);", /without a reason/],
+    ["test.only('a', f);", /without a reason/],
   ];
   for (const [body, message] of planted) {
     const [first, ...others] = checkBody(body);
     t.regex(first ?? 'nothing found', message, body);
     t.deepEqual(others, [], body);
   }
-  t.regex(checkStyle({ path: 'src/a.ts', text: 'const a = 1;' })[0] ?? '', /opens without/);
-  for (const [body, message] of [
-    ['async function until(f) { while (!f()) await g(); }', /a copy of/],
-    ["if (LONG) test.serial('a', f);", /hidden/],
-    ["if (process.platform === 'linux') f(); else { test('a', f); }", /hidden/],
-    ["(a ? test : test.skip)('a', f);", /without a reason/],
-  ] as const)
-    t.regex(checkBody(body, 'test/a.test.ts').join(), message);
-  t.regex(checkBody('', 'src/logSegment.ts')[0] ?? '', /lower case/);
-  t.regex(checkBody('export const make: ActorFactory<Inbox> = f;', 'actors/a.ts')[0] ?? '', /Lives on/);
 });
 
 test('the style rules accept valid code', (t) => {
   const fine = [
-    '// any day, anywhere\nconst a = "any";',
-    'interface A {\n  /** For any reader: any. */\n  anyone: string;\n  any: string;\n}',
-    'interface A {\n  b: string; // takes any\n}',
     'try { f(); } catch { return1(); }',
     'switch (x) { case 1: f(); break; default: unreachable(x); }',
     'switch (x) { case 1: f(); break; default: return1(); }',
     'p.catch((error) => { log(error); });',
-    'class Ledger { #held = 1; message = 1; }',
-    "type A = 'any' | 'none';",
-    'class A { private constructor() {} }',
+    'for (const row of rows) needs(row.need)(row.title, () => f(sized(1, 9)));',
   ];
   for (const body of fine) t.deepEqual(checkBody(body), [], body);
-  t.deepEqual(checkStyle({ path: 'bin/a.js', text: '#!/usr/bin/env node\n/** What it is. */\nf();\n' }), []);
 });

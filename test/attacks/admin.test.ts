@@ -4,10 +4,12 @@
  */
 
 import { connect, type Socket } from 'node:net';
-import test from 'ava';
 import { CONNECTIONS_MAX } from '../../src/admin/connections.ts';
 import { sized } from '../support/long.ts';
+import { needs } from '../support/optional.ts';
 import { attacks, type Bounds, SMALL, targetOf } from './target.ts';
+
+const test = needs('ci');
 
 const target = targetOf(test);
 const LINE = 'GET /health/live HTTP/1.1\r\nhost: x\r\n';

@@ -1,11 +1,13 @@
 /** Record batches with a false length, count, checksum, magic byte or control flag. */
 import { crc32c } from '@node-rs/crc32';
-import test from 'ava';
 import type { FaultCode } from '../../src/model/faults.ts';
 import { KIB, MIB } from '../../src/model/limits.ts';
 import { smallBatch } from '../support/batches.ts';
+import { needs } from '../support/optional.ts';
 import { codeOf, type Fields, partsOf, RawClient, type RawResponse } from './raw-client.ts';
 import { attacks, SMALL, type Target, targetOf } from './target.ts';
+
+const test = needs('ci');
 
 const target = targetOf(test);
 

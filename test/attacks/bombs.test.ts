@@ -6,7 +6,6 @@
 import { setTimeout as pause } from 'node:timers/promises';
 import { gzipSync } from 'node:zlib';
 import { crc32c } from '@node-rs/crc32';
-import test from 'ava';
 import { type CompressionCodec, compress } from '../../src/compression/compression.ts';
 import { batchesIn, readNextOffset } from '../../src/model/batch.ts';
 import { BatchBuilder } from '../../src/model/batch-builder.ts';
@@ -22,6 +21,8 @@ import { Wire } from '../support/kafka/wire.ts';
 import { sized } from '../support/long.ts';
 import { needs } from '../support/optional.ts';
 import { attacks, type Target, targetOf } from './target.ts';
+
+const test = needs('ci');
 
 const target = targetOf(test);
 /** Allows for one decompression, which the memory setting does not cover (docs/contributing/storage.md), and for loading each codec. */
@@ -128,7 +129,7 @@ const opening: readonly (readonly [name: string, settings: Readonly<Record<strin
   ['other-codec', { 'compression.type': 'uncompressed' }],
 ];
 
-needs('ci').serial(
+test.serial(
   'decompression bombs are rejected on produce and never stored',
   attacks(target, BOUNDS, async (t, on) =>
     withWire(on, async (wire) => {
@@ -145,7 +146,7 @@ needs('ci').serial(
   ),
 );
 
-needs('ci').serial(
+test.serial(
   'decompressing a large valid batch uses bounded memory',
   attacks(target, BOUNDS, async (t, on) =>
     withWire(on, async (wire) => {
@@ -177,7 +178,7 @@ async function stored(by: Wire, name: string): Promise<Buffer[]> {
 /** Skips the base offset and leader epoch, which the broker sets. */
 const asSent = (batch: Uint8Array): string => Buffer.from(batch.subarray(16)).toString('base64');
 
-needs('ci').serial(
+test.serial(
   'compaction keeps batches that it cannot decompress and compacts the others',
   attacks(target, BOUNDS, async (t, on) =>
     withWire(on, async (wire) => {

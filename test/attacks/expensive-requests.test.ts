@@ -1,10 +1,11 @@
 /** Many concurrent requests that are cheap to send and expensive to serve. The node must bound their memory. */
-import test from 'ava';
 import { COMMIT_METADATA_CHARS_MAX, REQUESTS_IN_FLIGHT_MAX } from '../../src/model/limits.ts';
 import { sized } from '../support/long.ts';
 import { needs } from '../support/optional.ts';
 import { codeOf, type Fields, partsOf, RawClient } from './raw-client.ts';
 import { attacks, type Target, targetOf } from './target.ts';
+
+const test = needs('ci');
 
 const target = targetOf(test);
 const PARTITIONS = sized(2_000, 5_000);
@@ -18,7 +19,7 @@ async function withTopic(on: Target, partitions: number, run: (by: RawClient, to
 }
 
 for (const call of ['offsets', 'describeTopic'] as const)
-  needs('ci').serial(
+  test.serial(
     `each concurrent ${call} request for thousands of partitions succeeds or gets OVERLOADED`,
     attacks(target, { peakMib: 160, leftMib: 160 }, (t, on) =>
       withTopic(on, PARTITIONS, async (client, topic) => {
@@ -37,7 +38,7 @@ for (const call of ['offsets', 'describeTopic'] as const)
     ),
   );
 
-needs('ci').serial(
+test.serial(
   'large responses are not built while the client is not reading',
   attacks(target, { peakMib: 192, leftMib: 192 }, (t, on) =>
     withTopic(on, 2_000, async (client, topic) => {

@@ -1,11 +1,12 @@
 /** Floods of valid hellos, connections, fetch sessions, members and partitions. Each hits a limit and leaks nothing. */
-import test from 'ava';
 import { FETCH_SESSIONS_MAX, MIB, PARTITIONS_PER_REQUEST_MAX, WAIT_MS_MAX } from '../../src/model/limits.ts';
 import { HELLO_KIND } from '../../src/protocols/native/calls/hello.ts';
 import { LONG, sized } from '../support/long.ts';
 import { needs } from '../support/optional.ts';
 import { codeOf, type Fields, frame, HELLO, partsOf, RawClient, type RawResponse } from './raw-client.ts';
 import { attacks, SMALL, type Target, targetOf } from './target.ts';
+
+const test = needs('ci');
 
 /** Connection limit for both shards together. */
 const CONNECTIONS_MAX = 200;
@@ -24,7 +25,7 @@ const codesOf = (responses: readonly RawResponse[]): Record<string, number> => {
   return counts;
 };
 
-needs('ci').serial(
+test.serial(
   'every repeated hello is rejected',
   attacks(target, SMALL, async (t, { port }) => {
     const client = await RawClient.greeted(port);
@@ -40,7 +41,7 @@ needs('ci').serial(
   }),
 );
 
-needs('ci').serial(
+test.serial(
   'short-lived connections leak nothing',
   attacks(target, SMALL, async (t, { port }) => {
     for (let opened = 0; opened < sized(250, 20_000); opened += 50) {
@@ -55,7 +56,7 @@ needs('ci').serial(
   }),
 );
 
-needs('ci').serial(
+test.serial(
   'connections over the limit get OVERLOADED while existing ones keep working',
   attacks(target, SMALL, async (t, { port }) => {
     const all = await Promise.all(
@@ -80,7 +81,7 @@ needs('ci').serial(
   }),
 );
 
-needs('ci').serial(
+test.serial(
   'requests over the in-flight limit are back-pressured, and each gets a response',
   attacks(target, { peakMib: 96, leftMib: 96 }, async (t, { port, canary }) => {
     const client = await RawClient.greeted(port);
@@ -97,7 +98,7 @@ needs('ci').serial(
   }),
 );
 
-needs('ci').serial(
+test.serial(
   'excessive wait times are rejected, and pending waits end with their connection',
   attacks(target, SMALL, async (t, { port }) => {
     const client = await RawClient.greeted(port);
@@ -115,7 +116,7 @@ needs('ci').serial(
   }),
 );
 
-needs('ci').serial(
+test.serial(
   'fetch sessions are limited, and at most two fetches wait per session',
   attacks(target, SMALL, async (t, { port }) => {
     const client = await RawClient.greeted(port);
@@ -131,7 +132,7 @@ needs('ci').serial(
   }),
 );
 
-needs('ci').serial(
+test.serial(
   'repeatedly adding and dropping session partitions leaks nothing',
   attacks(target, { peakMib: 128, leftMib: 128 }, async (t, { port }) => {
     const client = await RawClient.greeted(port);
@@ -154,7 +155,7 @@ needs('ci').serial(
   }),
 );
 
-needs('ci').serial(
+test.serial(
   'the cost of a request for unknown partitions is linear in its size',
   attacks(target, { peakMib: 96, leftMib: 96 }, async (t, on) => {
     const client = await RawClient.greeted(on.port);
@@ -201,7 +202,7 @@ async function joinAll(on: Target, members: number): Promise<RawResponse[]> {
   return responses;
 }
 
-needs('ci').serial(
+test.serial(
   'abandoned members expire, after which the group can be deleted',
   attacks(target, { peakMib: 96, leftMib: 96 }, async (t, on) => {
     const members = sized(200, 5_000);
@@ -217,7 +218,7 @@ needs('ci').serial(
   }),
 );
 
-needs('ci').serial(
+test.serial(
   'heartbeats from unknown members change nothing, whatever their epoch',
   attacks(target, SMALL, async (t, { port }) => {
     const client = await RawClient.greeted(port);

@@ -1,6 +1,5 @@
 /** Kafka requests with one false count or length, and requests that impersonate a broker, producer or operator. */
 import { crc32c } from '@node-rs/crc32';
-import test from 'ava';
 import { compress } from '../../src/compression/compression.ts';
 import { TRANSACTIONAL_FLAG } from '../../src/model/batch.ts';
 import { BatchBuilder } from '../../src/model/batch-builder.ts';
@@ -27,7 +26,10 @@ import { requestFrame } from '../support/kafka/frames.ts';
 import { append, batch, fetched, fetchRequest, newTopic, produceRequest } from '../support/kafka/requests.ts';
 import { Wire } from '../support/kafka/wire.ts';
 import { sized } from '../support/long.ts';
+import { needs } from '../support/optional.ts';
 import { attacks, SMALL, type Target, targetOf } from './target.ts';
+
+const test = needs('ci');
 
 const target = targetOf(test);
 

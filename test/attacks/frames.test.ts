@@ -2,15 +2,17 @@
 import { randomBytes } from 'node:crypto';
 import { connect } from 'node:net';
 import { encode } from '@msgpack/msgpack';
-import test from 'ava';
 import type { FaultCode } from '../../src/model/faults.ts';
 import { FIELDS_BYTES_MAX, FRAME_BYTES_MAX, KIB, MIB } from '../../src/model/limits.ts';
 import { HELLO_KIND } from '../../src/protocols/native/calls/hello.ts';
 import { calls } from '../../src/protocols/native/calls.ts';
 import type { NativeCallName } from '../../src/requests/request.ts';
 import { LONG, sized } from '../support/long.ts';
+import { needs } from '../support/optional.ts';
 import { codeOf, frame, HELLO, RawClient } from './raw-client.ts';
 import { attacks, SMALL, targetOf } from './target.ts';
+
+const test = needs('ci');
 
 const target = targetOf(test);
 const names = Object.keys(calls) as readonly NativeCallName[];

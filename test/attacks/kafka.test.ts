@@ -1,7 +1,7 @@
 /** Abuse of the Kafka port: false sizes and counts, malformed batches, special names and clients that never read. */
 import { randomBytes } from 'node:crypto';
 import { crc32c } from '@node-rs/crc32';
-import test, { type ExecutionContext } from 'ava';
+import type { ExecutionContext } from 'ava';
 import { BatchBuilder } from '../../src/model/batch-builder.ts';
 import { FRAME_BYTES_MAX, KIB, MIB } from '../../src/model/limits.ts';
 import { apiVersions } from '../../src/protocols/kafka/calls/api-versions.ts';
@@ -19,7 +19,10 @@ import { calls } from '../support/kafka/calls.ts';
 import { append, fetched, fetchRequest, newTopic, produceRequest } from '../support/kafka/requests.ts';
 import { Wire } from '../support/kafka/wire.ts';
 import { LONG, sized } from '../support/long.ts';
+import { needs } from '../support/optional.ts';
 import { attacks, type Bounds, SMALL, type Target, targetOf } from './target.ts';
+
+const test = needs('ci');
 
 const target = targetOf(test);
 /** Like `attacks`, and closes the test's Kafka connections afterwards. */

@@ -3,7 +3,6 @@
  * node's memory with a marker string and then scans the output of every port for it.
  */
 import { connect } from 'node:net';
-import test from 'ava';
 import { KIB, MIB } from '../../src/model/limits.ts';
 import { calls } from '../../src/protocols/native/calls.ts';
 import type { NativeCallName } from '../../src/requests/request.ts';
@@ -12,6 +11,8 @@ import { sized } from '../support/long.ts';
 import { needs } from '../support/optional.ts';
 import { codeOf, frame, partsOf, RawClient } from './raw-client.ts';
 import { attacks, type Target, targetOf } from './target.ts';
+
+const test = needs('ci');
 
 const target = targetOf(test);
 const MARK = 'canary-in-the-memory-of-others';
@@ -111,7 +112,7 @@ function said(port: number, bytes: Uint8Array | string, heard: (piece: Buffer) =
   });
 }
 
-needs('ci').serial(
+test.serial(
   "responses never contain another client's data",
   attacks(target, { peakMib: 128, leftMib: 128 }, async (t, on) => {
     const heard = new LeakScanner();

@@ -4,13 +4,15 @@
  * stay resident once touched, and the rest is thread heaps.
  */
 import { setTimeout as pause } from 'node:timers/promises';
-import test, { type ExecutionContext } from 'ava';
+import type { ExecutionContext } from 'ava';
 import { KIB, MIB } from '../../src/model/limits.ts';
 import { batchOf } from '../support/batches.ts';
 import { sized } from '../support/long.ts';
 import { needs } from '../support/optional.ts';
 import { codeOf, type Fields, partsOf, RawClient } from './raw-client.ts';
 import { attacks, type Target, targetOf } from './target.ts';
+
+const test = needs('ci');
 
 const target = targetOf(test);
 const batch = (bytes: number): Uint8Array =>
@@ -95,12 +97,12 @@ async function largeBatches(t: ExecutionContext, on: Target): Promise<void> {
   t.is(await remove(on, 'large'), '');
 }
 
-needs('ci').serial(
+test.serial(
   'large batches from many connections use bounded memory',
   attacks(target, { peakMib: 232, leftMib: 232 }, largeBatches),
 );
 
-needs('ci').serial(
+test.serial(
   'slow consumers use bounded memory while producers write',
   attacks(target, { peakMib: 128, leftMib: 128 }, async (t, on) => {
     const topic = await create(on, 'sipped', 2);
@@ -112,7 +114,7 @@ needs('ci').serial(
   }),
 );
 
-needs('ci').serial(
+test.serial(
   'a thousand active partitions use bounded memory',
   attacks(target, { peakMib: 160, leftMib: 160 }, async (t, on) => {
     const topic = await create(on, 'many', 1_000);
@@ -137,7 +139,7 @@ async function storeInBoth(port: number, topic: number, bytes: Uint8Array, timeo
   return Promise.all(responses).finally(() => client.close());
 }
 
-needs('ci').serial(
+test.serial(
   'a full in-memory topic rejects writes without starving other topics',
   attacks(target, { peakMib: 160, leftMib: 160 }, async (t, on) => {
     const client = await RawClient.greeted(on.port);
@@ -163,7 +165,7 @@ needs('ci').serial(
 /** Higher by default, because the short run does not touch all arena pages the first time. */
 const AGAIN_MIB = sized(128, 48);
 
-needs('ci').serial(
+test.serial(
   'repeating the load reuses the memory',
   attacks(target, { peakMib: AGAIN_MIB, leftMib: AGAIN_MIB }, largeBatches),
 );

@@ -1,10 +1,12 @@
 /** Names that are special to JavaScript, file systems or terminals are rejected or treated as ordinary names. */
 import { readdirSync } from 'node:fs';
-import test from 'ava';
 import { calls } from '../../src/protocols/native/calls.ts';
 import type { NativeCallName } from '../../src/requests/request.ts';
+import { needs } from '../support/optional.ts';
 import { codeOf, type Fields, partsOf, RawClient } from './raw-client.ts';
 import { attacks, SMALL, targetOf } from './target.ts';
+
+const test = needs('ci');
 
 const target = targetOf(test);
 

@@ -1,10 +1,13 @@
 /**
  * Maximum-size requests and responses that cross shards, and exceed the message size of the inter-shard ring buffer.
  */
-import test, { type ExecutionContext } from 'ava';
+import type { ExecutionContext } from 'ava';
 import { COMMIT_METADATA_CHARS_MAX } from '../../src/model/limits.ts';
+import { needs } from '../support/optional.ts';
 import { codeOf, partsOf, RawClient } from './raw-client.ts';
 import { attacks, type Target, targetOf } from './target.ts';
+
+const test = needs('ci');
 
 const target = targetOf(test);
 /** Enough groups that some have their coordinator on the other shard. */

@@ -1,13 +1,14 @@
 /** Idle, trickling, half-closed and non-reading clients use bounded memory, time out, and do not block others. */
 import { readFileSync } from 'node:fs';
-import test from 'ava';
 import { HELLO_MS_MAX, KIB, MIB, WRITE_MS_MAX } from '../../src/model/limits.ts';
 import { calls } from '../../src/protocols/native/calls.ts';
 import { batchOf } from '../support/batches.ts';
-import { LONG, sized } from '../support/long.ts';
+import { sized } from '../support/long.ts';
 import { needs } from '../support/optional.ts';
 import { codeOf, type Fields, frame, HELLO, partsOf, RawClient } from './raw-client.ts';
 import { attacks, SMALL, type Target, targetOf } from './target.ts';
+
+const test = needs('ci');
 
 /** 768 MiB gives enough heap for 10,000 connections. */
 const target = targetOf(test, [], 768);
@@ -75,7 +76,7 @@ function timersAt(port: number): string[] {
     .map(([, , , , , timer = '']) => timer.slice(0, 2));
 }
 
-needs('linux').serial(
+needs('ci', 'linux').serial(
   'TCP keep-alive is enabled',
   attacks(target, SMALL, async (t, { port }) => {
     const silent = await RawClient.greeted(port);
@@ -121,15 +122,14 @@ async function stalledReader(on: Target, topic: number): Promise<RawClient> {
 /** Allows for the topic's data, one response per client, and read-ahead. */
 const UNREAD_MIB = 208;
 
-test.serial(
-  'a client that never reads holds about one response of memory',
+const neverRead = (waitsForClose: boolean) =>
   attacks(target, { peakMib: UNREAD_MIB, leftMib: UNREAD_MIB }, async (t, on) => {
     const maker = await RawClient.greeted(on.port);
     const topic = await fill(maker, 'unread', 24 * MIB);
     const began = performance.now();
     const stalled = await Promise.all(Array.from({ length: sized(10, 40) }, () => stalledReader(on, topic)));
     await on.canary.advance(20);
-    if (LONG) {
+    if (waitsForClose) {
       // A paused socket does not see the close, so watch the connection metric.
       while ((await on.metric('connections')) > on.ownConnections + 1) {
         if (performance.now() - began > WRITE_MS_MAX + LATE_MS) return t.fail('the connections were not closed');
@@ -140,8 +140,10 @@ test.serial(
     await Promise.all(stalled.map((one) => one.close()));
     t.is(codeOf(await maker.request('deleteTopic', { name: 'unread' })), '');
     await maker.close();
-  }),
-);
+  });
+
+test.serial('a client that never reads holds about one response of memory', neverRead(false));
+needs('long').serial('a client that never reads is closed after a grace period', neverRead(true));
 
 test.serial(
   'many idle connections use bounded memory',

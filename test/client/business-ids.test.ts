@@ -1,32 +1,35 @@
-/** Moves a business id between two clusters: standalone nodes, or three nodes each with TEST_CI. */
+/** Moves a business id between two standalone nodes, and between two clusters. */
 import { setTimeout as sleep } from 'node:timers/promises';
-import test from 'ava';
+import test, { type ExecutionContext } from 'ava';
 import { cli } from '../../src/cli/index.ts';
 import { BusinessId, connect } from '../../src/client/index.ts';
 import { startCluster } from '../../src/testing/cluster.ts';
 import { testConsole, testDependencies } from '../support/console.ts';
-import { CI, sized } from '../support/long.ts';
+import { sized } from '../support/long.ts';
+import { needs } from '../support/optional.ts';
 import { until } from '../support/until.ts';
 import { embedded, numbers, valuesIn } from './embedded.ts';
 
-async function start() {
-  if (!CI) return embedded();
+async function startSite() {
   const cluster = await startCluster({ settings: { 'cluster.failureTimeoutMs': 10_000 } });
   const client = await connect({ servers: cluster.servers });
   return { client, server: cluster.servers.join(), stop: () => client.close().finally(() => cluster.stop()) };
 }
 
-const west = await start();
-const east = await start();
+type Site = Awaited<ReturnType<typeof startSite>>;
+
+const west = await embedded();
+const east = await embedded();
 test.after.always(() => Promise.all([west.stop(), east.stop()]));
 
-async function business(line: string): Promise<string> {
-  const console = testConsole('', { CALLBOARD_SERVER: east.server });
+async function runBusiness(site: Site, line: string): Promise<string> {
+  const console = testConsole('', { CALLBOARD_SERVER: site.server });
   if ((await cli(['business', ...line.split(' ')], testDependencies(), console)) !== 0) throw new Error(console.err());
   return console.out();
 }
 
-test('an id moves under load, with a backlog and a late sender, and each message arrives once', async (t) => {
+async function moveUnderLoad(t: ExecutionContext, west: Site, east: Site): Promise<void> {
+  const business = (line: string) => runBusiness(east, line);
   await business(`move clicks --to ${west.server}`);
   await using sender = new BusinessId(east.client, 'clicks');
   await using receiver = new BusinessId(east.client, 'clicks');
@@ -69,6 +72,17 @@ test('an id moves under load, with a backlog and a late sender, and each message
   await receiver.close();
   await consuming;
   t.is(received.sort().join(), numbers(count).sort().join());
+}
+
+test('an id moves under load, with a backlog and a late sender, and each message arrives once', (t) =>
+  moveUnderLoad(t, west, east));
+
+needs('ci')('an id moves under load between clusters of three nodes', async (t) => {
+  const from = await startSite();
+  t.teardown(from.stop);
+  const to = await startSite();
+  t.teardown(to.stop);
+  await moveUnderLoad(t, from, to);
 });
 
 test('unknown ids, invalid targets and handler errors are reported', async (t) => {

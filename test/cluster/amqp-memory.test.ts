@@ -1,10 +1,13 @@
 /** A queue that fills the memory of one node holds back its own publishers on all nodes, and can still be emptied. */
-import test from 'ava';
+
 import { CoordinatorStateBudget } from '../../src/model/coordinator-state-budget.ts';
 import { SimulatedCluster, type Task } from '../../src/testing/simulation/cluster.ts';
 import { Channel, lengthOf } from '../simulation/amqp/client.ts';
 import { amqp } from '../simulation/amqp/workload.ts';
 import { Run } from '../simulation/cluster/run.ts';
+import { needs } from '../support/optional.ts';
+
+const test = needs('ci');
 
 const BUDGET_BYTES = 200_000;
 const BURST = 200;

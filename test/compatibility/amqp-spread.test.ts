@@ -3,7 +3,7 @@
  * being read. A failure here means a breaking change: fix the code instead of recording the folders again.
  */
 import { rmSync } from 'node:fs';
-import test, { type ExecutionContext } from 'ava';
+import type { ExecutionContext } from 'ava';
 import { drain, open, send, startAmqpNode } from '../clients/amqp/harness.ts';
 import { needs } from '../support/optional.ts';
 import { root } from '../support/source.ts';
@@ -11,6 +11,8 @@ import { until } from '../support/until.ts';
 import { type Layout, PASSWORD, startNodes } from './all-features/nodes.ts';
 import { BODIES, QUEUES, SETTINGS, SPREAD_ARCHIVE } from './amqp-spread.ts';
 import { restoreFolder } from './fixtures.ts';
+
+const test = needs('ci');
 
 async function widen(t: ExecutionContext, layout: Layout, shards: number): Promise<void> {
   const folder = restoreFolder(`all-features-${layout}`);
@@ -47,7 +49,7 @@ async function widen(t: ExecutionContext, layout: Layout, shards: number): Promi
 }
 
 test.serial('an old standalone node is widened to two shards', (t) => widen(t, 'standalone', 2));
-needs('ci').serial('an old cluster is widened to three nodes', (t) => widen(t, 'cluster', 1));
+test.serial('an old cluster is widened to three nodes', (t) => widen(t, 'cluster', 1));
 
 test.serial('a virtual host that was spread over three shards opens on one', async (t) => {
   const data = restoreFolder(SPREAD_ARCHIVE);

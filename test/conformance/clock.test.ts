@@ -107,7 +107,7 @@ const clauses: readonly Clause[] = [
   },
 ];
 
-registerSuite(test, clauses);
+registerSuite(clauses);
 
 const defects: Readonly<Record<string, (clock: Clock) => Partial<Clock>>> = {
   'a clock that calls back at once': () => ({ soon: (run) => run() }),

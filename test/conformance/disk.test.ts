@@ -18,7 +18,7 @@ const unsupported: Readonly<Record<string, ReadonlyMap<string, string>>> =
       }
     : {};
 
-registerSuite(test, diskClauses, unsupported);
+registerSuite(diskClauses, unsupported);
 
 function simulatedWith(defect: (disk: Disk) => Partial<Disk>): () => PortsWorld {
   return () => {

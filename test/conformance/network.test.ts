@@ -14,7 +14,7 @@ const unsupported: Readonly<Record<string, ReadonlyMap<string, string>>> = PORTS
       ]),
     };
 
-registerSuite(test, networkClauses, unsupported);
+registerSuite(networkClauses, unsupported);
 
 /** Overrides that inject a bug into a network, its sockets or their handlers. */
 interface Defect {

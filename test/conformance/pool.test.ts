@@ -68,7 +68,7 @@ const clauses: readonly Clause[] = [
   },
 ];
 
-registerSuite(test, clauses);
+registerSuite(clauses);
 
 const defects: Readonly<Record<string, (pool: Pool) => Pool>> = {
   'synchronous callbacks': () => ({ run: (_job, _argument, done) => done(null, 11) }),

@@ -81,7 +81,7 @@ const clauses: readonly Clause[] = [
   },
 ];
 
-registerSuite(test, clauses);
+registerSuite(clauses);
 
 const defects: Readonly<Record<string, (random: Random) => Partial<Random>>> = {
   'a constant': () => ({ next: () => 0.5 }),

@@ -4,7 +4,6 @@ import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
-import type { TestFn } from 'ava';
 import { NodeDisk } from '../../runtime/disk/disk.ts';
 import { createArena } from '../../runtime/memory/arena-memory.ts';
 import { NodeNetwork } from '../../runtime/net/listener.ts';
@@ -14,6 +13,7 @@ import type { Clock, Disk, DiskError, DoneWith, Network, Pool, Random } from '..
 import { World } from '../../runtime/simulated/world.ts';
 import { ThreadPool } from '../../runtime/threads/pool.ts';
 import { freePort } from '../support/node.ts';
+import { unless } from '../support/optional.ts';
 import * as jobs from './jobs.ts';
 
 export interface PortsWorld {
@@ -150,15 +150,12 @@ export interface Clause {
 
 /** Registers a test for each clause in each environment that supports it. */
 export function registerSuite(
-  test: TestFn,
   clauses: readonly Clause[],
   unsupported: Readonly<Record<string, ReadonlyMap<string, string>>> = {},
 ): void {
   for (const { name, make } of worlds) {
     for (const { title: promise, run } of clauses) {
-      const reason = unsupported[name]?.get(promise);
-      if (reason !== undefined) continue;
-      test(`${name}: ${promise}`, async (t) => {
+      unless(unsupported[name]?.get(promise) ?? null)(`${name}: ${promise}`, async (t) => {
         const world = make();
         t.teardown(world.end);
         await t.notThrowsAsync(run(world));

@@ -1,9 +1,10 @@
 /** The quick cases of the connection suite, on every listener of a real node. */
-import test from 'ava';
 import { LISTENERS } from '../../src/model/listeners.ts';
 import { needs } from '../support/optional.ts';
 import { available, needsOf, realTarget, removeTargets } from './real-target.ts';
 import { checkShutdown, handshakesOf, QUICK, type Target } from './suite.ts';
+
+const test = needs('ci');
 
 let shared: Target;
 test.before(async () => {
@@ -12,14 +13,14 @@ test.before(async () => {
 test.after.always(removeTargets);
 
 for (const { name } of LISTENERS) {
-  const declare = needs(...needsOf(name));
+  const declare = needs('ci', ...needsOf(name));
   for (const [title, check] of Object.entries(QUICK))
     declare.serial(`${name}: ${title}`, (t) => check(t, shared, name));
   for (const [title, check] of Object.entries(handshakesOf(name)))
     declare(`${name}: ${title}`, (t) => check(t, shared, name));
 }
 
-needs('ci').serial('no client of any listener can stall a shutdown', async (t) =>
+test.serial('no client of any listener can stall a shutdown', async (t) =>
   checkShutdown(
     t,
     await realTarget(),

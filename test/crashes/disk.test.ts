@@ -6,7 +6,6 @@ import { mkdtemp, rm } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { crc32c } from '@node-rs/crc32';
-import test from 'ava';
 import { type Client, connect } from '../../src/client/index.ts';
 import type { ReconnectingConnection } from '../../src/client/network/reconnecting-connection.ts';
 import { resolveSettings } from '../../src/config.ts';
@@ -17,9 +16,12 @@ import { runNode } from '../../src/node.ts';
 import { checkAll, flow, untilGrown } from '../support/flow.ts';
 import { bareLink } from '../support/in-process-node.ts';
 import { sized } from '../support/long.ts';
+import { needs } from '../support/optional.ts';
 import { MEMORY_BYTES, Resident } from '../support/resident.ts';
 import { until } from '../support/until.ts';
 import { DiskFaultInjector } from './failing-disk.ts';
+
+const test = needs('ci');
 
 const PARTITIONS = 4;
 const ROUNDS = sized(1, 20);
@@ -27,7 +29,10 @@ const ROUNDS = sized(1, 20);
 const sizeOf = (number: number): number => (number % 20 === 19 ? 100_000 : (number * 37) % 3_000);
 
 /** Excludes this thread's heap, which holds the acknowledged messages. The shards have their own heaps. */
-const resident = new Resident(() => process.memoryUsage().heapTotal);
+let resident: Resident;
+test.before(() => {
+  resident = new Resident(() => process.memoryUsage().heapTotal);
+});
 test.after.always('stop sampling memory', () => resident.end());
 
 interface Live {

@@ -10,7 +10,6 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { setTimeout as pause } from 'node:timers/promises';
 import { fileURLToPath } from 'node:url';
-import test from 'ava';
 import { connect } from '../../src/client/index.ts';
 import { parseServer } from '../../src/client/network/address.ts';
 import type { ReconnectingConnection } from '../../src/client/network/reconnecting-connection.ts';
@@ -21,8 +20,11 @@ import { checkAll, flow, untilGrown } from '../support/flow.ts';
 import { bareLink } from '../support/in-process-node.ts';
 import { LONG, sized } from '../support/long.ts';
 import { callboard, freePort } from '../support/node.ts';
+import { needs } from '../support/optional.ts';
 import { journaledFirst } from '../support/packs.ts';
 import type { Order } from './mortal.ts';
+
+const test = needs('ci');
 
 const KILLS = sized(3, 50);
 /** RSS must stay below this setting, even across thread and actor crashes. */

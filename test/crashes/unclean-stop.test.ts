@@ -2,14 +2,16 @@
 import { mkdtemp, rm } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import test from 'ava';
 import { cli } from '../../src/cli/index.ts';
 import { connect } from '../../src/client/index.ts';
 import { resolveSettings, thisMachine } from '../../src/config.ts';
 import { runNode } from '../../src/node.ts';
 import { testConsole, testDependencies } from '../support/console.ts';
+import { needs } from '../support/optional.ts';
 import { until } from '../support/until.ts';
 import { DiskFaultInjector } from './failing-disk.ts';
+
+const test = needs('ci');
 
 test('a stop that cannot flush a partition exits with status 1 and names it', async (t) => {
   const data = await mkdtemp(join(tmpdir(), 'callboard-stop-'));

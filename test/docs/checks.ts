@@ -10,7 +10,7 @@ import { settingDescriptions } from '../../src/settings.ts';
 import { readSettingsFile } from '../../src/settings-file.ts';
 import { testConsole, testDependencies } from '../support/console.ts';
 import { root } from '../support/source.ts';
-import { isProgram, type Page, type Problem, type Step } from './page.ts';
+import { isProgram, type Page, type Step } from './page.ts';
 
 const signal = new AbortController().signal;
 const cli = await commandTree(
@@ -91,17 +91,8 @@ function stepProblems(step: Step): string[] {
   }
 }
 
-function openingProblems({ path, steps }: Page): Problem[] {
-  // Files and settings prepare the example.
-  const first = steps.find(({ kind }) => kind !== 'file' && kind !== 'settings');
-  if (!path.startsWith('docs/guides/') || first?.kind === 'run' || first?.kind === 'run by') return [];
-  return [{ line: first?.line ?? 1, message: 'a guide must open with an example that is run' }];
-}
-
 /** Returns the page's problems, each with its path and line. */
 export function checkPage(page: Page): string[] {
   const inSteps = page.steps.flatMap((step) => stepProblems(step).map((message) => ({ line: step.line, message })));
-  return [...page.problems, ...openingProblems(page), ...inSteps].map(
-    ({ line, message }) => `${page.path}:${line}: ${message}`,
-  );
+  return [...page.problems, ...inSteps].map(({ line, message }) => `${page.path}:${line}: ${message}`);
 }

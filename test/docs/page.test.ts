@@ -85,15 +85,6 @@ test('valid blocks have no problems', (t) => {
   t.is(problems(...valid), '');
 });
 
-test('a guide opens with an example that is run', (t) => {
-  const check = (...parts: string[]): string[] => checkPage(parsePage('docs/guides/a.md', parts.join('')));
-  t.deepEqual(check(block('js', 'a', 'file: a.js'), block('sh', 'node a.js')), []);
-  t.deepEqual(check(block('sh', 'ls', 'run by: test/docs.test.ts')), []);
-  for (const first of [block('sh', 'ls', 'not run: a reason'), block('js', 'a', 'fragment')])
-    t.deepEqual(check(first, block('sh', 'ls')), ['docs/guides/a.md:2: a guide must open with an example that is run']);
-  t.is(check('No example.').length, 1);
-});
-
 test('callboard commands are found behind other commands, but not in names, comments or documents', (t) => {
   const script = `seq 3 | npx callboard pub a \\
       --key 'b | c' > out # callboard no

@@ -1,14 +1,13 @@
-/** Lookups, filters and half messages across the loss of each node. Three nodes under TEST_CI, otherwise one. */
+/** Lookups, filters and half messages across the loss of each node. */
 import test from 'ava';
 import { connect } from '../../src/client/index.ts';
 import { MIB } from '../../src/model/limits.ts';
 import { startCluster } from '../../src/testing/index.ts';
-import { CI } from '../support/long.ts';
+import { needs } from '../support/optional.ts';
 import { until } from '../support/until.ts';
 import { indexFiles, range, sendOrders, valuesFound } from './orders.ts';
 
-test('results stay exact, and half messages are published once', async (t) => {
-  const nodes = CI ? 3 : 1;
+const loseEachNode = test.macro(async (t, nodes: number) => {
   const cluster = await startCluster({
     nodes,
     settings: { 'scheduler.checkIntervalMs': 500, 'scheduler.checksMax': 1_000 },
@@ -46,3 +45,6 @@ test('results stay exact, and half messages are published once', async (t) => {
     await cluster.heal();
   }
 });
+
+test.serial('on one node, results stay exact and half messages are published once', loseEachNode, 1);
+needs('ci').serial('on three nodes, results stay exact and half messages are published once', loseEachNode, 3);

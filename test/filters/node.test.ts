@@ -2,25 +2,24 @@
 import { spawnSync } from 'node:child_process';
 import { copyFile, rm, stat, writeFile } from 'node:fs/promises';
 import { basename, dirname, join } from 'node:path';
-import test from 'ava';
 import { cli } from '../../src/cli/index.ts';
-import { connect, type FindOptions } from '../../src/client/index.ts';
+import { type Admin, type Client, connect, type FindOptions } from '../../src/client/index.ts';
 import { id, type Offset, type PartitionIndex } from '../../src/model/ids.ts';
 import { MIB } from '../../src/model/limits.ts';
 import { testConsole, testDependencies } from '../support/console.ts';
 import { apiClient } from '../support/http.ts';
 import { TestNode } from '../support/node.ts';
+import { needs } from '../support/optional.ts';
 import { until } from '../support/until.ts';
 import { framed } from './framed.ts';
 import { indexFiles, range, START, sendOrders, valuesFound } from './orders.ts';
 
-const node = await TestNode.start({
-  shards: 2,
-  flags: ['--scheduler-check-after-ms', '10', '--scheduler-check-interval-ms', '50'],
-});
-const client = await connect({ server: node.server });
-const admin = client.admin();
-const api = apiClient(`http://127.0.0.1:${node.adminPort}`);
+const test = needs('ci');
+
+let node: TestNode;
+let client: Client;
+let admin: Admin;
+let api: ReturnType<typeof apiClient>;
 const INDEXED = { partitions: 1, settings: { keyIndex: true, segmentBytes: MIB } };
 
 test.after.always(async () => {
@@ -42,6 +41,13 @@ async function run(line: string, ...more: string[]): Promise<string> {
 }
 
 test.before(async () => {
+  node = await TestNode.start({
+    shards: 2,
+    flags: ['--scheduler-check-after-ms', '10', '--scheduler-check-interval-ms', '50'],
+  });
+  client = await connect({ server: node.server });
+  admin = client.admin();
+  api = apiClient(`http://127.0.0.1:${node.adminPort}`);
   for (const topic of ['orders', 'other', 'damaged', 'expiring']) {
     await admin.createTopic(topic, INDEXED);
     await sendOrders(client, topic, topic === 'other' ? range(5_000, 10_000) : range(0, 5_000));

@@ -2,27 +2,37 @@
 import { copyFileSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import test from 'ava';
-import { connect } from '../../src/client/index.ts';
-import { startNode } from '../../src/node.ts';
+import { type Admin, type Client, connect, type Producer } from '../../src/client/index.ts';
+import { type RunningNode, startNode } from '../../src/node.ts';
 import { checkDefinition } from '../../src/plugins/worker/definition.ts';
+import { needs } from '../support/optional.ts';
 import { PROBE, readTexts } from '../support/plugins.ts';
 import { until } from '../support/until.ts';
 
-const folder = mkdtempSync(join(tmpdir(), 'callboard-plugins-'));
-const file = join(folder, 'probe.ts');
-copyFileSync(PROBE, file);
-const node = await startNode({
-  engine: 'memory',
-  plugins: file,
-  'plugin.memory': 2 ** 28,
-  'plugin.deadlineMs': 60_000,
-  'plugin.onFailure': 'open',
-  'topics.partitions': 1,
+const test = needs('ci');
+
+let folder: string;
+let file: string;
+let node: RunningNode;
+let client: Client;
+let producer: Producer;
+let admin: Admin;
+test.before(async () => {
+  folder = mkdtempSync(join(tmpdir(), 'callboard-plugins-'));
+  file = join(folder, 'probe.ts');
+  copyFileSync(PROBE, file);
+  node = await startNode({
+    engine: 'memory',
+    plugins: file,
+    'plugin.memory': 2 ** 28,
+    'plugin.deadlineMs': 60_000,
+    'plugin.onFailure': 'open',
+    'topics.partitions': 1,
+  });
+  client = await connect({ server: node.native });
+  producer = client.producer();
+  admin = client.admin();
 });
-const client = await connect({ server: node.native });
-const producer = client.producer();
-const admin = client.admin();
 const running = () => until(async () => (await admin.listPlugins()).find(({ state }) => state === 'running'));
 
 function reloadWith(text: string): Promise<unknown> {

@@ -4,31 +4,35 @@ import { text } from 'node:stream/consumers';
 import anyTest from 'ava';
 import fc from 'fast-check';
 import { connect } from '../../src/client/index.ts';
-import { startNode } from '../../src/node.ts';
+import { type RunningNode, startNode } from '../../src/node.ts';
 import { indentJson } from '../../src/portal/messages/decode.ts';
 import { startCluster } from '../../src/testing/index.ts';
 import { open, subscribe } from '../clients/amqp/harness.ts';
 import { apiClient, basic } from '../support/http.ts';
 import { persistent, Wire } from '../support/mqtt-wire.ts';
 import { startFolder } from '../support/object-stores.ts';
-import { missing, needs } from '../support/optional.ts';
+import { needs } from '../support/optional.ts';
 import { until } from '../support/until.ts';
 import { buildPortal, openPortal } from './browser.ts';
 
-const test = anyTest.serial;
+const test = needs('ci').serial;
 const password = 'a-test-password';
-buildPortal();
-const store = await startFolder();
-const node = await startNode({
-  ...store.settings,
-  engine: 'memory',
-  'mqtt.port': 0,
-  'amqp.port': 0,
-  'auth.enabled': true,
-  'admin.password': password,
+let store: Awaited<ReturnType<typeof startFolder>>;
+let node: RunningNode;
+let api: ReturnType<typeof apiClient>;
+test.before(async () => {
+  buildPortal();
+  store = await startFolder();
+  node = await startNode({
+    ...store.settings,
+    engine: 'memory',
+    'mqtt.port': 0,
+    'amqp.port': 0,
+    'auth.enabled': true,
+    'admin.password': password,
+  });
+  api = apiClient(`http://127.0.0.1:${node.admin.port}`, basic('admin', password));
 });
-anyTest.after.always(() => node.stop().finally(store.stop));
-const api = apiClient(`http://127.0.0.1:${node.admin.port}`, basic('admin', password));
 
 test('the portal is served in less than 150 kB', async (t) => {
   const assets = (await (await fetch(api.url)).text()).match(/\/assets\/[^"]+/g) ?? [];
@@ -38,7 +42,7 @@ test('the portal is served in less than 150 kB', async (t) => {
   t.is((await fetch(`${api.url}/assets/..%2F..%2Fbuild.js`)).status, 404);
 });
 
-test('indenting JSON changes only white space', (t) => {
+anyTest('indenting JSON changes only white space', (t) => {
   fc.assert(
     fc.property(
       fc.jsonValue({ maxDepth: 5 }),
@@ -49,14 +53,14 @@ test('indenting JSON changes only white space', (t) => {
   t.is(indentJson('[ 12345678901234567891 ]'), '[\n  12345678901234567891\n]');
 });
 
-const inBrowser = needs('chromium').serial;
+const inBrowser = needs('ci', 'chromium').serial;
 let portal: Awaited<ReturnType<typeof openPortal>>;
-anyTest.before(async () => {
-  if (missing('chromium')) return;
+inBrowser.before(async () => {
   portal = await openPortal(api.url);
   await portal.logIn('admin', password);
 });
-anyTest.after.always(() => portal?.close());
+inBrowser.after.always(() => portal?.close());
+test.after.always(() => node.stop().finally(store.stop));
 
 const button = (name: string) => portal.page.getByRole('button', { name, exact: true });
 const submitButton = () => portal.page.locator('dialog [type=submit]');
@@ -310,7 +314,7 @@ inBrowser('every page fits a phone, and is reached through the menu', async (t) 
   t.deepEqual(problems, []);
 });
 
-needs('chromium', 'ci').serial('an operator throttles the moves of a cluster, and removes the throttle', async (t) => {
+inBrowser('an operator throttles the moves of a cluster, and removes the throttle', async (t) => {
   const cluster = await startCluster({ nodes: 1 });
   t.teardown(() => cluster.stop());
   const { adminUrl } = cluster.node(1);

@@ -9,11 +9,11 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { setFlagsFromString } from 'node:v8';
 import { runInNewContext } from 'node:vm';
-import test from 'ava';
 import { SeededRandom } from '../../runtime/simulated/random.ts';
 import { FEATURES } from '../../src/model/features.ts';
 import { startOn } from '../support/in-process-node.ts';
 import { sized } from '../support/long.ts';
+import { needs } from '../support/optional.ts';
 import { journaledFirst } from '../support/packs.ts';
 import { Resident } from '../support/resident.ts';
 import { checkRecovery, type Verdict } from './checker.ts';
@@ -24,6 +24,8 @@ import { plugged } from './recorded-shard.ts';
 import { RecordingDisk } from './recording-disk.ts';
 import { StallDetector } from './stall-detector.ts';
 import { Trace } from './trace.ts';
+
+const test = needs('ci');
 
 /** `test:powercuts` uses ten processes, because hundreds of nodes in one fragment its memory beyond one node's bound. */
 const CUTS = sized(6, 50);
@@ -139,8 +141,8 @@ const SKIPPED_SYNCS: readonly (readonly [what: string, forgets: Forgets])[] = [
 ];
 
 /** Disabling each kind of sync separately shows that each is necessary. */
-for (const [what, forgets] of SKIPPED_SYNCS.slice(0, sized(3, SKIPPED_SYNCS.length))) {
-  test.serial(`the check fails if syncs of ${what} are skipped`, async (t) => {
+for (const [index, [what, forgets]] of SKIPPED_SYNCS.entries()) {
+  needs(index < 3 ? 'ci' : 'long').serial(`the check fails if syncs of ${what} are skipped`, async (t) => {
     const found: string[] = [];
     await cutAt(momentsOf(SKIPPED_SYNC_CUTS), { forgets }, async (build, moment) => {
       if (found.length === 0) found.push(...(await checkWithRetries(build, moment, 1)).wrong);

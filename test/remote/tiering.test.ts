@@ -1,9 +1,9 @@
 /** Tiered topics and the remote engine on a real node, and one suite for all engines. */
 import { cpSync, existsSync, readdirSync, readFileSync, renameSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
-import test from 'ava';
 import { MIB } from '../../src/model/limits.ts';
 import { type StoreServer, startFolder } from '../support/object-stores.ts';
+import { needs } from '../support/optional.ts';
 import { until } from '../support/until.ts';
 import { checkEngine } from './engine-suite.ts';
 import {
@@ -18,6 +18,8 @@ import {
   startBroker,
   TIERED,
 } from './harness.ts';
+
+const test = needs('ci');
 
 let server: StoreServer;
 let broker: Broker;

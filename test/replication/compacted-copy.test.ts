@@ -1,13 +1,15 @@
 /** A replica's copy of a compacted log is interrupted, and compaction meanwhile removes a transaction marker. */
 import assert from 'node:assert/strict';
 import { crc32c } from '@node-rs/crc32';
-import test from 'ava';
 import { segmentPath } from '../../src/log/format/paths.ts';
 import { type BatchProducer, stampProducer, TRANSACTIONAL_FLAG } from '../../src/model/batch.ts';
 import { writeInt16 } from '../../src/model/bytes.ts';
 import { id } from '../../src/model/ids.ts';
 import { MIB } from '../../src/model/limits.ts';
+import { needs } from '../support/optional.ts';
 import { outcomeOf, Scenario } from './scenario.ts';
+
+const test = needs('ci');
 
 const COMPACTION_MS = 10_000;
 const transaction = 'transfer';

@@ -1,10 +1,13 @@
 /** A node that runs but cannot do its job hands over its work, says why, and returns once it is sound again. */
-import test from 'ava';
+
 import { id } from '../../src/model/ids.ts';
 import { GIB, MIB } from '../../src/model/limits.ts';
 import type { Outage } from '../../src/model/metadata/health.ts';
 import { startFault } from '../../src/testing/simulation/faults.ts';
+import { needs } from '../support/optional.ts';
 import { outcomeOf, Scenario } from './scenario.ts';
+
+const test = needs('ci');
 
 const NODES = [1, 2, 3];
 const FAILOVER_MS = 4_000;

@@ -1,9 +1,11 @@
 /** Protobuf schemas as text and as descriptors, and their compatibility. The descriptors in files/ are protoc's. */
 import { readFileSync } from 'node:fs';
-import test from 'ava';
 import fc from 'fast-check';
 import { format } from '../../src/schemas/formats/protobuf.ts';
 import { linkProtobuf, messagesIn, serializeProtobuf } from '../../src/schemas/formats/protobuf-file.ts';
+import { needs } from '../support/optional.ts';
+
+const test = needs('ci');
 
 const read = (name: string): string => readFileSync(new URL(`./files/${name}`, import.meta.url), 'utf8');
 const DESCRIPTORS: Record<string, string> = JSON.parse(read('protoc-descriptors.json'));

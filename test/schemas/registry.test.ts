@@ -3,9 +3,8 @@
 import { execFile } from 'node:child_process';
 import { fileURLToPath } from 'node:url';
 import { promisify } from 'node:util';
-import test from 'ava';
 import { crc32c } from '../../src/client/checksum.ts';
-import { connect } from '../../src/client/index.ts';
+import { type Client, connect, type Producer } from '../../src/client/index.ts';
 import { BatchBuilder } from '../../src/model/batch-builder.ts';
 import { append } from '../support/kafka/requests.ts';
 import { Wire } from '../support/kafka/wire.ts';
@@ -13,10 +12,18 @@ import { TestNode } from '../support/node.ts';
 import { needs } from '../support/optional.ts';
 import { example, readTexts } from '../support/plugins.ts';
 
-const node = await TestNode.start({ flags: ['--topics-partitions', '1', '--plugins', example('route')] });
-const base = `http://127.0.0.1:${node.adminPort}`;
-const client = await connect({ server: node.server });
-const producer = client.producer();
+const test = needs('ci');
+
+let node: TestNode;
+let base: string;
+let client: Client;
+let producer: Producer;
+test.before(async () => {
+  node = await TestNode.start({ flags: ['--topics-partitions', '1', '--plugins', example('route')] });
+  base = `http://127.0.0.1:${node.adminPort}`;
+  client = await connect({ server: node.server });
+  producer = client.producer();
+});
 
 test.after.always(async () => {
   await client.close();
@@ -207,24 +214,27 @@ test.serial('a record that is too costly to validate is rejected for good, and o
   t.notRegex(node.output, /within its deadline/);
 });
 
-needs('serializers').serial("confluent-kafka's serializers round-trip, and a rejection names the field", async (t) => {
-  const script = fileURLToPath(new URL('./serializers.py', import.meta.url));
-  const { stdout } = await promisify(execFile)('python3', [script, node.kafka, base]);
-  t.is(JSON.parse(stdout).length, 3);
-  const wire = await Wire.connect(node.kafkaPort);
-  t.teardown(() => wire.end());
-  for (const { topic, equal, errors, invalid } of JSON.parse(stdout)) {
-    t.true(equal);
-    t.deepEqual(errors, ['INVALID_RECORD', null]);
-    // The Python binding does not expose the broker's message.
-    const builder = new BatchBuilder();
-    builder.add(Date.now(), null, Buffer.from(invalid, 'hex'));
-    t.regex((await append(wire, topic, builder.finish(crc32c)))?.errorMessage ?? '', /field name: /);
-  }
-  t.regex(node.output, /rejected a record for \S+: .*field /);
-});
+needs('ci', 'serializers').serial(
+  "confluent-kafka's serializers round-trip, and a rejection names the field",
+  async (t) => {
+    const script = fileURLToPath(new URL('./serializers.py', import.meta.url));
+    const { stdout } = await promisify(execFile)('python3', [script, node.kafka, base]);
+    t.is(JSON.parse(stdout).length, 3);
+    const wire = await Wire.connect(node.kafkaPort);
+    t.teardown(() => wire.end());
+    for (const { topic, equal, errors, invalid } of JSON.parse(stdout)) {
+      t.true(equal);
+      t.deepEqual(errors, ['INVALID_RECORD', null]);
+      // The Python binding does not expose the broker's message.
+      const builder = new BatchBuilder();
+      builder.add(Date.now(), null, Buffer.from(invalid, 'hex'));
+      t.regex((await append(wire, topic, builder.finish(crc32c)))?.errorMessage ?? '', /field name: /);
+    }
+    t.regex(node.output, /rejected a record for \S+: .*field /);
+  },
+);
 
-needs('librdkafka').serial(
+needs('ci', 'librdkafka').serial(
   "confluent-kafka's serializers find the schemas that were registered from files",
   async (t) => {
     const script = fileURLToPath(new URL('./from-files.py', import.meta.url));

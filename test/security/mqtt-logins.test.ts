@@ -45,9 +45,13 @@ writeFileSync(
    };`,
 );
 const tlsPort = await freePorts();
+const wsPort = await freePorts();
+const wssPort = await freePorts();
 const secure = await secureNode({
   'mqtt.port': 0,
   'mqtt.tlsPort': tlsPort,
+  'mqtt.wsPort': wsPort,
+  'mqtt.wssPort': wssPort,
   'mqtt.allowAnonymous': true,
   'auth.httpUrl': `http://127.0.0.1:${(service.address() as AddressInfo).port}/login`,
   'auth.httpToken': 'from-the-broker',
@@ -99,6 +103,20 @@ test.serial('the service sees who connects, and its rules apply to the login and
   t.deepEqual(await watcher.take(2), ['fleet/d1/x=yes', 'fleet/d1/gone=yes']);
   t.is(await codeOf('device', 'wrong'), BAD_CREDENTIALS);
   t.is(await codeOf('watcher', 'outside'), BAD_CREDENTIALS, 'the service cannot override an account');
+});
+
+test.serial('mqtt.wssPort accepts only TLS, and mqtt.wsPort then stays plain', async (t) => {
+  const options = { ca: secure.tls.ca, username: 'browser', password: 'outside', reconnectPeriod: 0 };
+  for (const [clientId, port] of Object.entries({ wss: wssPort, ws: wsPort })) {
+    const client = await connectAsync(`${clientId}://127.0.0.1:${port}`, { ...options, clientId }, false);
+    t.teardown(() => client.endAsync(true));
+    t.like(questions.at(-1), { clientid: clientId, encrypted: clientId === 'wss' });
+    await client.subscribeAsync(`fleet/${clientId}/echo`);
+    const received = new Promise((resolve) => client.once('message', (_, payload) => resolve(String(payload))));
+    await client.publishAsync(`fleet/${clientId}/echo`, 'hello', { qos: 1 });
+    t.is(await received, 'hello');
+  }
+  await t.throwsAsync(connectAsync(`ws://127.0.0.1:${wssPort}`, options, false));
 });
 
 test.serial('a wildcard is granted if a part of it may be read, and the rest is withheld', async (t) => {

@@ -76,6 +76,21 @@ test('every key of a JWKS or PEM source is used, and the claims are checked', as
   }
 });
 
+test('with auth.jwtIssuer, a token of another issuer or of none is refused', async (t) => {
+  const verify = jwtVerifier({ ...settingsWith(keyFile(t, pem(first))), 'auth.jwtIssuer': 'ours' }, quiet);
+  t.like(await verify(await token({ iss: 'ours' })), { user: 'app' });
+  for (const iss of ['theirs', undefined]) await t.throwsAsync(verify(await token({ iss })), { message: /"iss"/ });
+});
+
+test('auth.jwtUserClaim names the user, and a token without a name in that claim is refused', async (t) => {
+  const login = loginWith(t, async () => null, { 'auth.jwtUserClaim': 'email' });
+  const verify = jwtVerifier({ ...settingsWith(keyFile(t, pem(first))), 'auth.jwtUserClaim': 'email' }, quiet);
+  t.like(await verify(await token({ email: 'ada@example.com' })), { user: 'ada@example.com' });
+  t.is(await login(await token({ email: 'ada@example.com' })), 'accepted');
+  for (const email of [undefined, null, '', 7, ['admin']])
+    t.is(await login(await token({ email })), 'AUTHENTICATION_FAILED', `${email}`);
+});
+
 test('a key file that is missing or partly invalid is refused', (t) => {
   for (const source of ['missing.json', keyFile(t, `${pem(first)}-----BEGIN PUBLIC KEY-----\nAAAA`)])
     t.throws(() => jwtVerifier(settingsWith(source), quiet), { message: /auth.jwtKeys/ });
@@ -122,8 +137,8 @@ test('a key file is read again, and a damaged one leaves the previous keys in us
   }
 });
 
-function loginWith(t: ExecutionContext, plugin: Authenticator) {
-  const settings = settingsWith(keyFile(t, pem(first)));
+function loginWith(t: ExecutionContext, plugin: Authenticator, more = {}) {
+  const settings = { ...settingsWith(keyFile(t, pem(first))), ...more };
   const secret = { key: 'secret', json: '"s"', version: 1 };
   const policy = new Policy({ enabled: true, superusers: [], userShare: 1, now: Date.now }, 1, [secret]);
   const logins = new Logins({

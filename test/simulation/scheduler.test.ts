@@ -1,5 +1,5 @@
 /** In a simulated cluster under faults, scheduled messages arrive exactly once and never early. */
-import test from 'ava';
+
 import { partitionAddress } from '../../actors/partition/contract.ts';
 import { schedulerOf } from '../../actors/scheduler/contract.ts';
 import { crc32c } from '../../src/client/checksum.ts';
@@ -14,6 +14,9 @@ import type { SimulatedClient } from '../../src/testing/simulation/client.ts';
 import { SimulatedCluster, type Task } from '../../src/testing/simulation/cluster.ts';
 import { injectFaults, SIMULATED_FAULTS } from '../../src/testing/simulation/faults.ts';
 import { sized } from '../support/long.ts';
+import { needs } from '../support/optional.ts';
+
+const test = needs('ci');
 
 /** A cancellation whose response was lost allows both 0 and 1 deliveries. */
 interface Expectation {

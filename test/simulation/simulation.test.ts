@@ -3,12 +3,12 @@
 import { execFileSync } from 'node:child_process';
 import { fileURLToPath } from 'node:url';
 import test from 'ava';
-import { LONG } from '../support/long.ts';
+import { CI, LONG } from '../support/long.ts';
 import { needs } from '../support/optional.ts';
 import { simulate } from './simulation.ts';
 
 const RUN = fileURLToPath(new URL('run.ts', import.meta.url));
-const SEEDS = LONG ? [1, 2, 3, 9] : [1, 9];
+const SEEDS = LONG ? [1, 2, 3, 9] : CI ? [1, 9] : [9];
 
 test('under random faults, no acknowledged record is lost and no read is rolled back', (t) => {
   let faults = 0;

@@ -1,6 +1,6 @@
 /** Declares tests that cannot run everywhere. A test that cannot run is reported as skipped, with the reason. */
 import { spawnSync } from 'node:child_process';
-import test, { type ExecutionContext } from 'ava';
+import test, { type TestFn } from 'ava';
 import { findPostgres, findProgram } from './find-program.ts';
 import { CI, LONG } from './long.ts';
 
@@ -68,21 +68,20 @@ export function missing(...all: readonly (Need | undefined)[]): string | null {
   return null;
 }
 
-type Declare<Context> = (title: string, run: (t: ExecutionContext<Context>) => void | Promise<void>) => void;
+const ignore = (): void => undefined;
+const ignoredHook = Object.assign(() => undefined, { always: ignore });
+const IGNORED_HOOKS = { before: ignore, beforeEach: ignore, after: ignoredHook, afterEach: ignoredHook };
+
+/** Returns `test` if there is no reason, and otherwise a replacement that reports tests as skipped and drops hooks. */
+export function unless<Context = unknown>(reason: string | null): TestFn<Context> {
+  if (reason === null) return test as TestFn<Context>;
+  const skipping = () => Object.assign((title: string) => test.skip(`${title} (${reason})`, ignore), IGNORED_HOOKS);
+  return Object.assign(skipping(), { serial: skipping(), macro: test.macro }) as unknown as TestFn<Context>;
+}
 
 /**
- * Returns a replacement for `test` and `test.serial`: `needs('nats').serial('title', async (t) => …)`. An undefined
- * need is always met, for tables in which only some rows have one.
+ * Replaces `test` for one test, as in `needs('nats').serial('title', …)`, or for a file and its hooks, as in
+ * `const test = needs('ci')`. An undefined need is always met, for tables in which only some rows have one.
  */
-export function needs<Context = unknown>(
-  ...all: readonly (Need | undefined)[]
-): Declare<Context> & { readonly serial: Declare<Context> } {
-  const reason = missing(...all);
-  const declare =
-    (base: typeof test | typeof test.serial): Declare<Context> =>
-    (title, run) =>
-      reason === null
-        ? base(title, run as Parameters<Declare<unknown>>[1])
-        : base.skip(`${title} (${reason})`, () => {});
-  return Object.assign(declare(test), { serial: declare(test.serial) });
-}
+export const needs = <Context = unknown>(...all: readonly (Need | undefined)[]): TestFn<Context> =>
+  unless(missing(...all));

@@ -2,7 +2,7 @@
 import { readdirSync, readFileSync } from 'node:fs';
 import { stripTypeScriptTypes } from 'node:module';
 import { join } from 'node:path';
-import { type Comment, type Node, parse } from 'acorn';
+import { type Node, parse } from 'acorn';
 
 export const root = join(import.meta.dirname, '..', '..');
 
@@ -60,32 +60,19 @@ export function importsOf({ text }: Source): Import[] {
 
 export interface Tree {
   readonly program: Node;
-  readonly comments: readonly Comment[];
-  /** The file's text with everything except TypeScript-only syntax replaced by spaces. */
-  readonly types: string;
 }
 
 /** Parses a file. Types are replaced by spaces, so positions match the original text. */
 export function parseSource({ path, text }: Source): Tree {
-  const comments: Comment[] = [];
   const script = path.endsWith('ts') ? withoutTypes(path, text) : text;
   const program = parse(script, {
     ecmaVersion: 'latest',
     sourceType: 'module',
     allowHashBang: true,
     locations: true,
-    onComment: comments,
   });
-  let types = '';
-  for (let index = 0; index < text.length; index++) {
-    const gone = script[index] !== text[index] || text[index] === '\n';
-    types += gone ? text[index] : ' ';
-  }
-  return { program, comments, types: types.replace(/\/\*[\s\S]*?\*\/|(?<=\s)\/\/.*$/gm, blank) };
+  return { program };
 }
-
-/** Replaces text with spaces, preserving line breaks. */
-const blank = (text: string): string => text.replace(/[^\n]/g, ' ');
 
 function withoutTypes(path: string, text: string): string {
   try {
@@ -113,4 +100,3 @@ function isNode(value: unknown): value is Shape {
 }
 
 export const lineOf = (node: Node): number => node.loc?.start.line ?? 0;
-export const linesOf = (node: Node): number => (node.loc?.end.line ?? 0) - lineOf(node) + 1;

@@ -1,8 +1,11 @@
 /** Bounds the actor messages and allocations of a persistent message, from its publish to its consumer's ack. */
-import test from 'ava';
+
 import { encode, Wire } from '../../support/amqp-wire.ts';
 import { costOf, startMeasuredNode } from '../../support/cost.ts';
 import { freePort } from '../../support/node.ts';
+import { needs } from '../../support/optional.ts';
+
+const test = needs('ci');
 
 interface Load {
   readonly publishers: number;

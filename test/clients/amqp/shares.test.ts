@@ -1,9 +1,12 @@
 /** A user's backlog on one shard blocks its publishers on all shards, and no other user's. */
-import test from 'ava';
+
 import { connect } from '../../../src/client/index.ts';
+import { needs } from '../../support/optional.ts';
 import { JWT_SECRET, PASSWORD, rule, tokenFor } from '../../support/secure-node.ts';
 import { until } from '../../support/until.ts';
 import { newQueue, open, send, startAmqpNode } from './harness.ts';
+
+const test = needs('ci');
 
 test('publishers are blocked while a queue of their user exceeds its share', async (t) => {
   const node = await startAmqpNode({

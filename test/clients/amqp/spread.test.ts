@@ -1,16 +1,23 @@
 /** What must hold whichever coordinators of a virtual host have the queues, and whichever the publishers use. */
 import { randomUUID } from 'node:crypto';
 import type { Channel, ConfirmChannel, Message, Options } from 'amqplib';
-import test, { type ExecutionContext } from 'ava';
-import { connect } from '../../../src/client/index.ts';
+import type { ExecutionContext } from 'ava';
+import { type Client, connect } from '../../../src/client/index.ts';
+import { needs } from '../../support/optional.ts';
 import { firstValue } from '../../support/secure-node.ts';
 import { until } from '../../support/until.ts';
 import { drain, newExchange, newQueue, open, send, startAmqpNode, subscribe, textOf } from './harness.ts';
 
+const test = needs('ci');
+
 const WIDTH = 3;
 const VHOSTS = Array.from({ length: 14 }, (_, index) => `v${index}`);
-const node = await startAmqpNode({ 'amqp.vhosts': VHOSTS.join() });
-const client = await connect({ server: `127.0.0.1:${node.native.port}` });
+let node: Awaited<ReturnType<typeof startAmqpNode>>;
+let client: Client;
+test.before(async () => {
+  node = await startAmqpNode({ 'amqp.vhosts': VHOSTS.join() });
+  client = await connect({ server: `127.0.0.1:${node.native.port}` });
+});
 test.after.always(async () => {
   await client.close();
   await node.stop();

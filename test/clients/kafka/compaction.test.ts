@@ -1,7 +1,6 @@
 /** Kafka clients on topics with compaction, LogAppendTime or a topic-level codec, including kills during compaction. */
 import { randomBytes } from 'node:crypto';
 import { crc32c } from '@node-rs/crc32';
-import test from 'ava';
 import type { Client } from '../../../src/client/index.ts';
 import { connect } from '../../../src/client/index.ts';
 import { compress, decompress } from '../../../src/compression/compression.ts';
@@ -24,6 +23,8 @@ import { until } from '../../support/until.ts';
 import type { Message, Stored } from './message.ts';
 import { readers } from './readers.ts';
 import { kafkaWriters } from './writers.ts';
+
+const test = needs('ci');
 
 let node: TestNode;
 let client: Client;
@@ -261,7 +262,7 @@ function newestOf(all: readonly Pick<Message, 'key' | 'value'>[]): Map<string | 
   return new Map([...newest].filter(([, value]) => value !== null).sort());
 }
 
-needs('ci')('all clients read the same compacted log after the node is killed repeatedly', async (t) => {
+test('all clients read the same compacted log after the node is killed repeatedly', async (t) => {
   const own = await TestNode.start({ shards: 2, flags: ['--log-level', 'info', '--log-format', 'json'] });
   try {
     let by = await Wire.connect(own.kafkaPort);

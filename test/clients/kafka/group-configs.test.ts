@@ -1,5 +1,5 @@
 /** Per-group configs: bounds, sources, effect on members, reset and persistence. */
-import test from 'ava';
+
 import { alterConfigs } from '../../../src/protocols/kafka/calls/alter-configs.ts';
 import { consumerGroupHeartbeat } from '../../../src/protocols/kafka/calls/consumer-group-heartbeat.ts';
 import { deleteGroups } from '../../../src/protocols/kafka/calls/delete-groups.ts';
@@ -13,7 +13,10 @@ import { commitRequest, heartbeatRequest, joinRequest, newGroup } from '../../su
 import { newTopic } from '../../support/kafka/requests.ts';
 import { Wire } from '../../support/kafka/wire.ts';
 import { TestNode } from '../../support/node.ts';
+import { needs } from '../../support/optional.ts';
 import { inProcessNode } from './own-node.ts';
+
+const test = needs('ci');
 
 const { wire } = inProcessNode({
   'groups.sessionMsMin': 2_000,

@@ -1,6 +1,6 @@
 /** Client quotas: the Kafka admin requests, and throttling in real time. */
 import { Consumer } from '@platformatic/kafka';
-import test, { type ExecutionContext } from 'ava';
+import type { ExecutionContext } from 'ava';
 import { Kafka, logLevel } from 'kafkajs';
 import { connect } from '../../../src/client/index.ts';
 import { type RunningNode, startNode } from '../../../src/node.ts';
@@ -14,6 +14,9 @@ import { errors } from '../../../src/protocols/kafka/faults.ts';
 import { append, batch, fetched, fetchRequest, newTopic, produceRequest } from '../../support/kafka/requests.ts';
 import { Wire } from '../../support/kafka/wire.ts';
 import { sized } from '../../support/long.ts';
+import { needs } from '../../support/optional.ts';
+
+const test = needs('ci');
 
 const RATE = 200_000;
 const MEASURED_MS = sized(1_500, 3_000);

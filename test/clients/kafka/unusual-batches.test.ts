@@ -1,6 +1,5 @@
 /** Batches with unusual timestamps, headers or sizes, sent over the Kafka protocol. */
 import { crc32c } from '@node-rs/crc32';
-import test from 'ava';
 import { connect } from '../../../src/client/index.ts';
 import { CODECS, readBaseTimestamp, readMaxTimestamp } from '../../../src/model/batch.ts';
 import { checkBatch } from '../../../src/model/batch-check.ts';
@@ -11,7 +10,10 @@ import { errors } from '../../../src/protocols/kafka/faults.ts';
 import { datedBatch } from '../../support/batches.ts';
 import { append, fetched, newName } from '../../support/kafka/requests.ts';
 import type { Wire } from '../../support/kafka/wire.ts';
+import { needs } from '../../support/optional.ts';
 import { inProcessNode } from './own-node.ts';
+
+const test = needs('ci');
 
 const own = inProcessNode({ 'topics.engine': 'local', memory: 320 * MIB });
 const { wire } = own;

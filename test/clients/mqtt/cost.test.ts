@@ -1,8 +1,11 @@
 /** Bounds the actor messages and allocations of a QoS 1 message, from its PUBLISH to its subscriber's PUBACK. */
-import test from 'ava';
+
 import { costOf, startMeasuredNode } from '../../support/cost.ts';
 import { type Load, LoadGenerator } from '../../support/mqtt-load.ts';
 import { freePort } from '../../support/node.ts';
+import { needs } from '../../support/optional.ts';
+
+const test = needs('ci');
 
 /** The cost depends on how many coordinators read the topic, so each load has its own node and fixed client ids. */
 const cost = test.macro(async (t, load: Load, each: number, messagesMax: number, bytesMax: number) => {

@@ -1,5 +1,4 @@
 /** MQTT state across `kill -9`, on one node and on three. */
-import test from 'ava';
 import { connect, type MqttClient } from 'mqtt';
 import { connect as connectNative } from '../../../src/client/index.ts';
 import { coordinatorOfScope } from '../../../src/model/queue.ts';
@@ -10,6 +9,8 @@ import { persistent, Wire, willOf } from '../../support/mqtt-wire.ts';
 import { TestNode } from '../../support/node.ts';
 import { needs } from '../../support/optional.ts';
 import { until } from '../../support/until.ts';
+
+const test = needs('ci');
 
 test.serial('sessions, packet ids, retained messages and wills survive a snapshot and a kill', async (t) => {
   const port = await freePorts();
@@ -40,7 +41,7 @@ test.serial('sessions, packet ids, retained messages and wills survive a snapsho
   await watcher.expectNothing();
 });
 
-needs('ci').serial('with a node of three killed under load, QoS 1 loses nothing and QoS 2 arrives once', async (t) => {
+test.serial('with a node of three killed under load, QoS 1 loses nothing and QoS 2 arrives once', async (t) => {
   const cluster = await startCluster({ settings: { 'mqtt.port': 0, 'cluster.failureTimeoutMs': 5_000 } });
   const clients: MqttClient[] = [];
   t.teardown(async () => {
@@ -103,54 +104,51 @@ needs('ci').serial('with a node of three killed under load, QoS 1 loses nothing 
   for (const inbox of inboxes) t.deepEqual(exactlyOnce(inbox), exactlyOnce(confirmed));
 });
 
-needs('ci').serial(
-  'the clients of healthy nodes stay connected when a node fails, and miss no QoS 1 message',
-  async (t) => {
-    const cluster = await startCluster({
-      settings: { 'mqtt.port': 0, 'mqtt.qos0': 'memory', 'cluster.failureTimeoutMs': 5_000 },
-    });
-    t.teardown(() => cluster.stop());
-    const [doomed, ...healthy] = cluster.nodes.map(({ settings }) => settings['mqtt.port'] as number) as [
-      number,
-      ...number[],
-    ];
-    // One client for each coordinator. Half of them have clean sessions.
-    const ids = new Map(
-      Array.from({ length: 200 }, (_, index) => [coordinatorOfScope(`client-${index}`), `client-${index}`]),
-    );
-    const clients = await Promise.all(
-      [...ids.values()].map(async (clientId, index) => {
-        const options = { ...(index % 4 < 2 && persistent(clientId)), clientId, will: willOf('news/will') };
-        const wire = await Wire.connect(healthy[index % 2] as number, options);
-        await wire.subscribe('news/#');
-        await wire.subscribe('$SYS/brokers/1/clients/+/disconnected');
-        return wire;
-      }),
-    );
-    const publisher = await Wire.connect(healthy[0] as number);
-    await Wire.connect(doomed, { clientId: 'doomed', will: willOf('news/doomed') });
-    // These cover several coordinators, so that some have one that survives.
-    const lost = ['doomed', ...[...ids.values()].map((id) => `lost-${id}`)];
-    await Promise.all(lost.slice(1).map((clientId) => Wire.connect(doomed, { clientId })));
-    await cluster.kill(1);
-    const late = clients.map((wire, index) => {
-      wire.send({ cmd: 'subscribe', messageId: 1, subscriptions: [{ topic: `late/${index}`, qos: 0 }] });
-      return wire.next('suback');
-    });
-    await Promise.all(late);
-    await publisher.publish('news/after', '');
-    const expected = ['news/after=', 'news/doomed=gone', ...lost.map((id) => `${id} node_down`)].sort();
-    for (const wire of clients) {
-      const received = await wire.take(expected.length);
-      const brief = received.map((text) => text.replace(/^\$SYS.*clients\/(.*?)\/.*"reason":"(\w+)".*/, '$1 $2'));
-      t.deepEqual(brief.sort(), expected);
-    }
-    for (const [index, wire] of clients.entries()) {
-      await publisher.publish(`late/${index}`, '', { qos: 0 });
-      t.deepEqual(await wire.take(), [`late/${index}=`]);
-    }
-  },
-);
+test.serial('the clients of healthy nodes stay connected when a node fails, and miss no QoS 1 message', async (t) => {
+  const cluster = await startCluster({
+    settings: { 'mqtt.port': 0, 'mqtt.qos0': 'memory', 'cluster.failureTimeoutMs': 5_000 },
+  });
+  t.teardown(() => cluster.stop());
+  const [doomed, ...healthy] = cluster.nodes.map(({ settings }) => settings['mqtt.port'] as number) as [
+    number,
+    ...number[],
+  ];
+  // One client for each coordinator. Half of them have clean sessions.
+  const ids = new Map(
+    Array.from({ length: 200 }, (_, index) => [coordinatorOfScope(`client-${index}`), `client-${index}`]),
+  );
+  const clients = await Promise.all(
+    [...ids.values()].map(async (clientId, index) => {
+      const options = { ...(index % 4 < 2 && persistent(clientId)), clientId, will: willOf('news/will') };
+      const wire = await Wire.connect(healthy[index % 2] as number, options);
+      await wire.subscribe('news/#');
+      await wire.subscribe('$SYS/brokers/1/clients/+/disconnected');
+      return wire;
+    }),
+  );
+  const publisher = await Wire.connect(healthy[0] as number);
+  await Wire.connect(doomed, { clientId: 'doomed', will: willOf('news/doomed') });
+  // These cover several coordinators, so that some have one that survives.
+  const lost = ['doomed', ...[...ids.values()].map((id) => `lost-${id}`)];
+  await Promise.all(lost.slice(1).map((clientId) => Wire.connect(doomed, { clientId })));
+  await cluster.kill(1);
+  const late = clients.map((wire, index) => {
+    wire.send({ cmd: 'subscribe', messageId: 1, subscriptions: [{ topic: `late/${index}`, qos: 0 }] });
+    return wire.next('suback');
+  });
+  await Promise.all(late);
+  await publisher.publish('news/after', '');
+  const expected = ['news/after=', 'news/doomed=gone', ...lost.map((id) => `${id} node_down`)].sort();
+  for (const wire of clients) {
+    const received = await wire.take(expected.length);
+    const brief = received.map((text) => text.replace(/^\$SYS.*clients\/(.*?)\/.*"reason":"(\w+)".*/, '$1 $2'));
+    t.deepEqual(brief.sort(), expected);
+  }
+  for (const [index, wire] of clients.entries()) {
+    await publisher.publish(`late/${index}`, '', { qos: 0 });
+    t.deepEqual(await wire.take(), [`late/${index}=`]);
+  }
+});
 
 needs('long').serial('unsaved retained values survive the shutdown and the drain of any node', async (t) => {
   const cluster = await startCluster({

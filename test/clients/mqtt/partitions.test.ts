@@ -1,12 +1,19 @@
 /** The MQTT topic on several shards: how many partitions it gets, and the order of messages across them. */
-import test from 'ava';
-import { connect } from '../../../src/client/index.ts';
+
+import { type Client, connect } from '../../../src/client/index.ts';
 import { partitionOfKey } from '../../../src/model/key-hash.ts';
 import { persistent, startMqttNode, type Wire, willOf } from '../../support/mqtt-wire.ts';
+import { needs } from '../../support/optional.ts';
 import { read } from '../../support/plugins.ts';
 
-const node = await startMqttNode({ shards: 2 });
-const client = await connect({ server: node.server });
+const test = needs('ci');
+
+let node: Awaited<ReturnType<typeof startMqttNode>>;
+let client: Client;
+test.before(async () => {
+  node = await startMqttNode({ shards: 2 });
+  client = await connect({ server: node.server });
+});
 test.after.always(async () => {
   await client.close();
   await node.stop();

@@ -1,4 +1,4 @@
 /** The folder of a standalone node of commit 75638888 opens whole. */
 import { checkRecording } from './suite.ts';
 
-await checkRecording('standalone');
+checkRecording('standalone');

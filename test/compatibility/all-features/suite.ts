@@ -4,9 +4,11 @@
  */
 import { rmSync } from 'node:fs';
 import type { ConfirmChannel, GetMessage } from 'amqplib';
-import test from 'ava';
+import type { TestFn } from 'ava';
+import type { Admin, Client } from '../../../src/client/index.ts';
 import { callboard } from '../../support/node.ts';
 import { responseCheck } from '../../support/openapi.ts';
+import { needs } from '../../support/optional.ts';
 import { read, readTexts } from '../../support/plugins.ts';
 import { bodiesOf } from '../../support/rocketmq-wire.ts';
 import { root } from '../../support/source.ts';
@@ -39,16 +41,26 @@ async function startRestored(layout: Layout, folder: string): Promise<Nodes> {
   throw new Error(stderr);
 }
 
-export async function checkRecording(layout: Layout, from: 'folders' | 'backup' = 'folders'): Promise<void> {
+/** Each test file checks one recording. */
+let nodes: Nodes;
+
+export function checkRecording(layout: Layout, from: 'folders' | 'backup' = 'folders'): void {
+  const test = needs(layout === 'cluster' ? 'ci' : undefined);
   const isBackup = from === 'backup';
   const recorded = readFixture<Recorded>(`all-features-${isBackup ? 'cluster' : layout}`);
-  const folder = restoreFolder(isBackup ? 'backup' : `all-features-${layout}`);
-  const nodes = isBackup
-    ? await startRestored(layout, folder)
-    : await startNodes(root, layout, folder, () => ({ 'alerts.intervalMs': 500 }));
-  const [client, app] = [await nodes.connect(), await nodes.connect('app')];
-  const admin = client.admin();
+  let folder: string;
+  let client: Client;
+  let app: Client;
+  let admin: Admin;
 
+  test.before(async () => {
+    folder = restoreFolder(isBackup ? 'backup' : `all-features-${layout}`);
+    nodes = isBackup
+      ? await startRestored(layout, folder)
+      : await startNodes(root, layout, folder, () => ({ 'alerts.intervalMs': 500 }));
+    [client, app] = [await nodes.connect(), await nodes.connect('app')];
+    admin = client.admin();
+  });
   test.after.always(async () => {
     await Promise.allSettled([client, app].map((one) => one.close({ signal: AbortSignal.timeout(5_000) })));
     await nodes.cluster.stop();
@@ -64,7 +76,7 @@ export async function checkRecording(layout: Layout, from: 'folders' | 'backup' 
     t.deepEqual(differences(recorded.definitions, definitions), []);
   });
 
-  if (!isBackup) checkInterfaces(nodes, recorded);
+  if (!isBackup) checkInterfaces(test, recorded);
 
   test('rules, bans and topic modes are enforced', async (t) => {
     await using reader = await nodes.connect('reader');
@@ -153,12 +165,12 @@ export async function checkRecording(layout: Layout, from: 'folders' | 'backup' 
     t.deepEqual(await readTexts(client, 'halves', 1), ['undecided']);
   });
 
-  checkRocketMq(nodes);
-  checkAmqp(nodes);
-  checkMqtt(nodes);
+  checkRocketMq(test);
+  checkAmqp(test);
+  checkMqtt(test);
 }
 
-function checkInterfaces(nodes: Nodes, recorded: Recorded): void {
+function checkInterfaces(test: TestFn, recorded: Recorded): void {
   test.serial('commands keep their exit codes and JSON keys', async (t) => {
     t.deepEqual(missingNames(recorded.commands, await commandKeys(root, nodes)), []);
   });
@@ -177,7 +189,7 @@ function checkInterfaces(nodes: Nodes, recorded: Recorded): void {
   });
 }
 
-function checkRocketMq(nodes: Nodes): void {
+function checkRocketMq(test: TestFn): void {
   test('RocketMQ keeps signing keys, topic attributes and offsets', async (t) => {
     const wire = await nodes.rocketmq();
     const topic = 'rocket';
@@ -188,7 +200,7 @@ function checkRocketMq(nodes: Nodes): void {
   });
 }
 
-function checkAmqp(nodes: Nodes): void {
+function checkAmqp(test: TestFn): void {
   test('AMQP redelivers an unacknowledged message, and its dead-letter exchange still works', async (t) => {
     const channel = await nodes.amqp();
     const job = await take(channel, 'jobs');
@@ -220,7 +232,7 @@ function checkAmqp(nodes: Nodes): void {
   });
 }
 
-function checkMqtt(nodes: Nodes): void {
+function checkMqtt(test: TestFn): void {
   const resume = (clientId: string) =>
     until(() => nodes.mqtt(sessionOf(clientId)), { accept: ({ connack }) => connack.reasonCode === 0 });
 

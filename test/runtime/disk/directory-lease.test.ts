@@ -4,7 +4,7 @@ import { existsSync, mkdtempSync, readdirSync, readFileSync, rmSync, writeFileSy
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
-import test, { type ExecutionContext } from 'ava';
+import type { ExecutionContext } from 'ava';
 import { openFolder } from '../../../runtime/disk/data-directory.ts';
 import { isLeaseName } from '../../../runtime/disk/directory-lease.ts';
 import { NodeDisk } from '../../../runtime/disk/disk.ts';
@@ -17,6 +17,8 @@ import type { DiskFile, Done } from '../../../runtime/ports.ts';
 import { startNode } from '../../../src/node.ts';
 import { needs } from '../../support/optional.ts';
 import { until } from '../../support/until.ts';
+
+const test = needs('ci');
 
 const FOREVER = deadlineAfter(Number.POSITIVE_INFINITY);
 const OTHER_HOST = { host: 'other-host', mount: 'other-mount', pidNamespace: null };
@@ -86,7 +88,7 @@ test('exactly one of several contenders takes over an abandoned lease', async (t
   await winners[0]?.value.release();
 });
 
-needs('linux')('the lease of an owner that is known to be dead is not waited for', async (t) => {
+needs('ci', 'linux')('the lease of an owner that is known to be dead is not waited for', async (t) => {
   const exited = spawnSync('true').pid;
   for (const fields of [{}, { mount: 'other-mount', pid: exited }]) {
     const folder = temporary(t);

@@ -5,7 +5,7 @@ import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { type AddressInfo, createServer } from 'node:net';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import test, { type ExecutionContext } from 'ava';
+import type { ExecutionContext } from 'ava';
 import { issue } from '../../../runtime/net/certificates.ts';
 import { limitedLookup } from '../../../runtime/remote/host-lookups.ts';
 import { NatsConnection } from '../../../runtime/remote/nats-connection.ts';
@@ -13,6 +13,8 @@ import { PEER_FRAME_BYTES_MAX } from '../../../runtime/remote/peer-transport.ts'
 import { startNatsServers } from '../../support/nats-servers.ts';
 import { needs } from '../../support/optional.ts';
 import { until } from '../../support/until.ts';
+
+const test = needs('ci');
 
 function open(t: ExecutionContext, urls: readonly string[], login = {}) {
   const seen = {
@@ -54,7 +56,7 @@ async function checkFrames(t: ExecutionContext, client: ReturnType<typeof open>)
   t.is(client.buffers.size, 1);
 }
 
-needs('nats')('frames arrive in order and in one buffer, also after the connection was lost', async (t) => {
+needs('ci', 'nats')('frames arrive in order and in one buffer, also after the connection was lost', async (t) => {
   const nats = await startNatsServers(2);
   t.teardown(nats.stop);
   // While the second server is frozen, the client can only connect to the first.
@@ -88,7 +90,7 @@ test('a server that stops speaking the protocol is disconnected', async (t) => {
   t.is(client.received, 0);
 });
 
-needs('nats')('a subject that the account may not publish to is named in the log', async (t) => {
+needs('ci', 'nats')('a subject that the account may not publish to is named in the log', async (t) => {
   const folder = mkdtempSync(join(tmpdir(), 'callboard-nats-'));
   t.teardown(() => rmSync(folder, { recursive: true }));
   const user = { user: 'node', password: 'secret', permissions: { publish: { deny: 'cb.>' } } };
@@ -100,7 +102,7 @@ needs('nats')('a subject that the account may not publish to is named in the log
   t.regex(client.warnings[0] ?? '', /lacks a permission .*"publish".*"cb.own"/);
 });
 
-needs('nats')('a TLS server is reached by its name, through whichever of its addresses listens', async (t) => {
+needs('ci', 'nats')('a TLS server is reached by its name, through whichever of its addresses listens', async (t) => {
   const folder = mkdtempSync(join(tmpdir(), 'callboard-nats-'));
   t.teardown(() => rmSync(folder, { recursive: true }));
   const authority = issue('test authority');
@@ -116,7 +118,7 @@ needs('nats')('a TLS server is reached by its name, through whichever of its add
   await checkFrames(t, client);
 });
 
-needs('nats')('connections leave a server in lame duck mode without a disconnection', async (t) => {
+needs('ci', 'nats')('connections leave a server in lame duck mode without a disconnection', async (t) => {
   const nats = await startNatsServers(2);
   t.teardown(nats.stop);
   // Each picks a random server, so some are on the first.

@@ -3,11 +3,14 @@
  * receive a record that it may not read, and no topic may hold one that was written there without the right.
  * `RIGHTS_SEEDS=7` or `1-1000` chooses the seeds. A seed fixes the operations, but not their timing on the real node.
  */
-import test from 'ava';
+
 import { startNode } from '../../../src/node.ts';
 import { sized } from '../../support/long.ts';
+import { needs } from '../../support/optional.ts';
 import { JWT_SECRET, PASSWORD } from '../../support/secure-node.ts';
 import { runSeed } from './scenario.ts';
+
+const test = needs('ci');
 
 /** Seeds mostly wait, so several share the node at a time. */
 const CONCURRENT_SEEDS = 4;
