@@ -9,6 +9,7 @@
 import {
   BATCH_CHECKED_FROM,
   BATCH_HEADER_BYTES,
+  batchEnd,
   CONTROL_FLAG,
   readAttributes,
   stampProducer,
@@ -16,7 +17,7 @@ import {
 } from './batch.ts';
 import { BatchBuilder } from './batch-builder.ts';
 import { readInt16, readInt32, writeInt16, writeInt32, writeInt64 } from './bytes.ts';
-import type { Crc32c } from './crc.ts';
+import { type Crc32c, shortCrc32c } from './crc.ts';
 import type { ProducerEpoch, ProducerId } from './ids.ts';
 import { Records } from './record.ts';
 
@@ -61,11 +62,17 @@ export function isTransactional(bytes: Uint8Array, at = 0): boolean {
   return (readAttributes(bytes, at) & TRANSACTIONAL_FLAG) !== 0;
 }
 
-/** Returns the outcome that a control batch records, or null if it is not a transaction marker. */
-export function readMarker(batch: Uint8Array): 'commit' | 'abort' | null {
+/** A view of the key of a control batch's record; null if compaction has removed the record. */
+function controlKey(batch: Uint8Array): Uint8Array | null {
   const records = new Records(batch, batch.subarray(BATCH_HEADER_BYTES));
   const key = records.next() ? records.key : null;
-  if (key === null || key.length < 4) return null;
+  return key === null || key.length < 4 ? null : key;
+}
+
+/** Returns the outcome that a control batch records, or null if it is not a transaction marker. */
+export function readMarker(batch: Uint8Array): 'commit' | 'abort' | null {
+  const key = controlKey(batch);
+  if (key === null) return null;
   const type = readInt16(key, 2);
   return type === COMMIT ? 'commit' : type === ABORT ? 'abort' : null;
 }
@@ -90,4 +97,24 @@ export function epochMarkerBatch(crc32c: Crc32c): Uint8Array {
   writeInt64(batch, 35, -1);
   stampProducer(batch, { producerId: -1 as ProducerId, producerEpoch: -1 as ProducerEpoch, baseSequence: -1 }, crc32c);
   return batch;
+}
+
+/**
+ * Adds stored batches to `pieces` as views, except for the epoch markers that 0.2.0 wrote with version 0. Those are
+ * replaced by copies with the present version, because other readers share `bytes`.
+ */
+export function pushWithCurrentMarkers(pieces: Uint8Array[], bytes: Uint8Array): void {
+  let pushed = 0;
+  for (let at = 0, end = batchEnd(bytes, 0); end > 0; at = end, end = batchEnd(bytes, at)) {
+    if ((readAttributes(bytes, at) & (CONTROL_FLAG | TRANSACTIONAL_FLAG)) !== CONTROL_FLAG) continue;
+    const copy = new Uint8Array(bytes.subarray(at, end));
+    const key = controlKey(copy);
+    if (key === null || readInt16(key, 0) !== 0 || readInt16(key, 2) !== EPOCH_MARKER) continue;
+    writeInt16(key, 0, EPOCH_MARKER_VERSION);
+    writeInt32(copy, 17, shortCrc32c(copy, BATCH_CHECKED_FROM, copy.length, 0));
+    if (at > pushed) pieces.push(bytes.subarray(pushed, at));
+    pieces.push(copy);
+    pushed = end;
+  }
+  if (pushed < bytes.length) pieces.push(pushed === 0 ? bytes : bytes.subarray(pushed));
 }

@@ -1,5 +1,6 @@
 /** Fetch: returns record batches as stored, without copying them. */
 
+import { pushWithCurrentMarkers } from '../../../model/control.ts';
 import { type Fault, ok, type Result } from '../../../model/faults.ts';
 import type { Offset } from '../../../model/ids.ts';
 import { FETCH_BYTES_MAX, WAIT_MS_MAX } from '../../../model/limits.ts';
@@ -222,7 +223,7 @@ class ResponseBuilder {
     else if (part.fault !== undefined) this.#fail(entry, part.fault);
     else {
       const response = this.#given.get(entry) ?? this.#begin(entry, part);
-      if (part.bytes.length > 0) response.records.push(part.bytes);
+      pushWithCurrentMarkers(response.records, part.bytes);
       for (const [producerId, firstOffset] of part.aborted ?? []) response.abort(producerId, firstOffset);
     }
   }
