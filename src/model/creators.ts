@@ -28,9 +28,14 @@ export class Creators {
     if (allowance === undefined) return null;
     const exceeded =
       this.#counts.check(allowance, 1, this.#budget) ?? this.#memory.checkShare(allowance, 'INVALID_REQUEST');
-    if (exceeded === null && this.#admitted.set(name, allowance).size > ADMITTED_MAX)
-      this.#admitted.delete(this.#admitted.keys().next().value ?? '');
+    if (exceeded === null) this.expect(name, allowance);
     return exceeded;
+  }
+
+  /** Notes the creator of an object without checking its share. */
+  expect(name: string, allowance: Allowance): void {
+    if (this.#admitted.set(name, allowance).size > ADMITTED_MAX)
+      this.#admitted.delete(this.#admitted.keys().next().value ?? '');
   }
 
   /** Counts an existing object against this user, unless its creator is known. */

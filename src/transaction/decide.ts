@@ -14,7 +14,7 @@ import { failed } from '../model/faults.ts';
 import { TRANSACTION_GROUPS_MAX, TRANSACTION_PARTITIONS_MAX, TRANSACTIONAL_ID_CHARS_MAX } from '../model/limits.ts';
 import type { PackedPlace, TransactionRecord } from './record.ts';
 import { EPOCH_LAST, NONE, type Transaction } from './transaction.ts';
-import type { Transactions } from './transactions.ts';
+import { bytesOf, type Transactions } from './transactions.ts';
 
 export type Decision<Reply> =
   | { readonly kind: 'done'; readonly records: readonly TransactionRecord[]; readonly reply: Reply }
@@ -34,6 +34,11 @@ export interface World {
   readonly fresh: number | null;
   readonly timeoutMsMax: number;
 }
+
+/** A new producer has this long to begin a transaction before its id can be evicted. */
+const IDLE_MS_MIN = 5_000;
+/** The same after a commit, whose retry must learn the outcome, and within a user's share. Twice Kafka's `max.block.ms`. */
+const SETTLED_MS = 120_000;
 
 const NO_RECORDS: readonly TransactionRecord[] = [];
 const NEEDS_PRODUCER = { kind: 'wait', records: NO_RECORDS, until: 'producer' } as const;
@@ -70,11 +75,35 @@ export function open(all: Transactions, request: Open, world: World): Decision<W
     );
   const txn = all.get(id);
   if (txn !== undefined) return reopen(txn, request, world);
-  if (all.full) return refuse('INVALID_REQUEST', `cannot create ${id}: too many transactional ids`);
-  const exceeded = all.creators.admit(id, request.allowance);
-  if (exceeded !== null) return refuse(exceeded.code, exceeded.message);
   if (world.fresh === null) return NEEDS_PRODUCER;
-  return opened(request, world, { producer: world.fresh, epoch: 0, lastProducer: NONE, lastEpoch: NONE });
+  const exceeded = all.creators.admit(id, request.allowance);
+  const evicted =
+    exceeded !== null || all.full
+      ? evict(all, id, world.now, exceeded === null ? undefined : request.allowance?.user)
+      : NO_RECORDS;
+  if (evicted === null)
+    return exceeded === null
+      ? refuse('OVERLOADED', `cannot create ${id}: too many transactional ids are in use`)
+      : refuse(exceeded.code, exceeded.message);
+  if (request.allowance !== undefined) all.creators.expect(id, request.allowance);
+  return opened(request, world, { producer: world.fresh, epoch: 0, lastProducer: NONE, lastEpoch: NONE }, evicted);
+}
+
+/**
+ * Expires the ids that have been idle longest, until `id` fits in their place. Returns null if they are too recent.
+ * Producer ids are never reused, so the producer of an expired id cannot write until it initializes again.
+ * @param user has filled its share, and may replace only its own ids.
+ */
+function evict(all: Transactions, id: string, now: number, user: string | undefined): TransactionRecord[] | null {
+  const evicted: Transaction[] = [];
+  for (let needed = bytesOf({ id }); needed > 0; ) {
+    const txn = all.longestIdle(user, evicted);
+    if (txn === undefined) return null;
+    if (now - txn.usedAt < (txn.commit || user !== undefined ? SETTLED_MS : IDLE_MS_MIN)) return null;
+    evicted.push(txn);
+    needed -= bytesOf(txn);
+  }
+  return evicted.map((txn) => ({ transaction: txn.id, at: now, type: 'expired' }));
 }
 
 function reopen(txn: Transaction, request: Open, world: World): Decision<Writer> {
@@ -114,9 +143,10 @@ function opened(
   { transaction, timeoutMs }: Pick<Open, 'transaction' | 'timeoutMs'>,
   { now: at }: World,
   who: Writer & { readonly lastProducer: number; readonly lastEpoch: number },
+  evicted = NO_RECORDS,
 ): Decision<Writer> {
   const record = { transaction, at, type: 'opened', timeoutMs, ...who } as const;
-  return { kind: 'done', records: [record], reply: { producer: who.producer, epoch: who.epoch } };
+  return { kind: 'done', records: [...evicted, record], reply: { producer: who.producer, epoch: who.epoch } };
 }
 
 /** Aborts the open transaction and bumps the epoch to fence its producer. */

@@ -31,7 +31,7 @@ export type TransactionRecord = { readonly transaction: string; readonly at: num
     }
   /** All markers are written. */
   | { readonly type: 'ended' }
-  /** Removes a transactional id that has been idle for too long. */
+  /** Removes a transactional id that has been idle for too long, or that makes room for a new one. */
   | { readonly type: 'expired' }
 );
 

@@ -9,7 +9,7 @@ import { Transaction } from './transaction.ts';
 /** Heap size of an idle transactional id, excluding its name (measured: 200 bytes). */
 const TRANSACTION_BYTES = 208;
 
-const bytesOf = ({ id }: Transaction): number => TRANSACTION_BYTES + 2 * id.length;
+export const bytesOf = ({ id }: Pick<Transaction, 'id'>): number => TRANSACTION_BYTES + 2 * id.length;
 
 export class Transactions {
   readonly creators: Creators;
@@ -37,7 +37,7 @@ export class Transactions {
     return this.#transactions.size;
   }
 
-  /** No more transactional ids may be created. */
+  /** A new transactional id must replace others. */
   get full(): boolean {
     return this.#budget.full || this.#transactions.size >= TRANSACTIONS_PER_COORDINATOR_MAX;
   }
@@ -48,6 +48,16 @@ export class Transactions {
 
   all(): IterableIterator<Transaction> {
     return this.#transactions.values();
+  }
+
+  /** The least recently used id that has no transaction, among those that `user` has created if it is given. */
+  longestIdle(user: string | undefined, except: readonly Transaction[]): Transaction | undefined {
+    let oldest: Transaction | undefined;
+    for (const one of this.#transactions.values()) {
+      if ((oldest !== undefined && one.usedAt >= oldest.usedAt) || one.state === 'ongoing' || one.ending) continue;
+      if (!except.includes(one) && (user === undefined || this.creators.of(one.id)?.user === user)) oldest = one;
+    }
+    return oldest;
   }
 
   get ongoing(): ReadonlySet<Transaction> {

@@ -2,7 +2,7 @@
 import test from 'ava';
 import { CoordinatorStateBudget } from '../../src/model/coordinator-state-budget.ts';
 import { TRANSACTION_GROUPS_MAX, TRANSACTION_PARTITIONS_MAX } from '../../src/model/limits.ts';
-import type { Writer } from '../../src/transaction/decide.ts';
+import { open, type Writer } from '../../src/transaction/decide.ts';
 import { EPOCH_LAST, NONE } from '../../src/transaction/transaction.ts';
 import { Transactions } from '../../src/transaction/transactions.ts';
 import { type Outcome, Stage, TIMEOUT_MS } from './stage.ts';
@@ -59,13 +59,70 @@ test('an exhausted shard budget rejects new transactional ids but serves existin
   let ids = 0;
   while (ids < 1_000 && 'reply' in stage.open(`job ${ids}`)) ids++;
   t.true(ids > 30 && ids < 60, `${ids} ids`);
-  t.like(stage.open('another'), { fault: { code: 'INVALID_REQUEST' } });
+  t.like(stage.open('another'), { fault: { code: 'OVERLOADED' } });
   t.like(writerOf(stage.open('job 0')), { epoch: 1 });
   stage.pass(1_000, 1_000);
   t.is(budget.bytes, 0, 'all ids expired');
   writerOf(stage.open('another'));
   stage.all.dispose();
   t.is(budget.bytes, 0);
+});
+
+test('a new id replaces the longest idle one, whose producer can no longer write', (t) => {
+  const stage = new Stage();
+  stage.all = new Transactions(new CoordinatorStateBudget(800));
+  const [ongoing, ending, , idle] = [...'abcd'].map((name) => writerOf(stage.open(name))) as [
+    Writer,
+    Writer,
+    Writer,
+    Writer,
+  ];
+  const ids = (): string => [...stage.all.all()].map(({ id }) => id).join('');
+  stage.join('a', ongoing, { places: [64] });
+  stage.join('b', ending, { places: [64] });
+  stage.end('b', ending, true);
+  stage.pass(1);
+  stage.open('c');
+  stage.pass(5_000);
+  writerOf(stage.open('e'));
+  t.is(ids(), 'abce');
+  t.like(stage.join('d', idle, { places: [64] }), { fault: { code: 'PRODUCER_UNMAPPED' } });
+  t.not(writerOf(stage.open('d')).producer, idle.producer);
+  t.like(stage.open('d', idle), FENCED);
+  stage.restart();
+  t.is(ids(), 'abed');
+});
+
+test('an id is not replaced while its commit may be retried', (t) => {
+  const stage = new Stage();
+  stage.all = new Transactions(new CoordinatorStateBudget(1));
+  const who = writerOf(stage.open('a'));
+  stage.join('a', who, { places: [64] });
+  stage.end('a', who, true);
+  stage.told('a');
+  stage.pass(119_999);
+  t.like(stage.open('b'), { fault: { code: 'OVERLOADED' } });
+  writerOf(stage.end('a', who, true));
+  stage.pass(1);
+  writerOf(stage.open('b'));
+});
+
+test('a user who has filled its share replaces only its own ids', (t) => {
+  const budget = new CoordinatorStateBudget(10_000);
+  const stage = new Stage();
+  stage.all = new Transactions(budget);
+  const request = {
+    timeoutMs: TIMEOUT_MS,
+    before: { producer: NONE, epoch: NONE },
+    allowance: { user: 'job', share: 0.2 },
+  };
+  stage.open('other');
+  for (let index = 0; index < 100; index++) {
+    stage.pass(60_000);
+    writerOf(stage.carryOut(open(stage.all, { ...request, transaction: 'x'.repeat(index + 1) }, stage.world)));
+  }
+  t.truthy(stage.all.get('other'));
+  t.true(budget.bytes < 2_700, `${budget.bytes} bytes`);
 });
 
 test('partitions and groups beyond the transaction limits are rejected without effect', (t) => {
