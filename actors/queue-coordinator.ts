@@ -175,17 +175,18 @@ class QueueCoordinator implements Actor, StateMachine<CoordinatorRecord> {
   // ---- serving
 
   #topicsChanged(deleted: boolean): void {
-    const { engine, router } = this.#parts;
+    const { engine, router, calls } = this.#parts;
     for (const queue of deleted ? engine.state.queues.values() : [])
       if ('topic' in queue.ref && this.#client.topics.get(queue.ref.topic) === undefined) engine.delete(queue);
     engine.topicsVersion++;
     router.topicsChanged();
+    calls.bindings.topicsChanged();
     if (this.#phase === 'starting') this.#start();
     else for (const extension of engine.extensions.values()) extension.topicsChanged?.();
   }
 
   #start(): void {
-    const { engine, router } = this.#parts;
+    const { engine, router, calls } = this.#parts;
     this.#phase = 'serving';
     engine.replaying = false;
     for (const queue of engine.state.queues.values()) {
@@ -193,6 +194,7 @@ class QueueCoordinator implements Actor, StateMachine<CoordinatorRecord> {
       queue.wake();
     }
     router.start();
+    calls.bindings.start();
     for (const extension of engine.extensions.values()) extension.loaded?.();
     this.#admitQueued();
   }

@@ -7,6 +7,7 @@ import type { PortableRecord } from '../../src/catalog/restore-checks.ts';
 import type { Allowance, Principal } from '../../src/model/access.ts';
 import type { Fault } from '../../src/model/faults.ts';
 import type { NodeId, ProducerEpoch, ProducerId, TopicId } from '../../src/model/ids.ts';
+import type { TopicEnds } from '../../src/model/mapping-starts.ts';
 import type { ClusterCommand, RequestedMove } from '../../src/model/metadata/cluster-commands.ts';
 import type { DocumentWrite } from '../../src/model/metadata/documents.ts';
 import type { SharedRecord } from '../../src/model/metadata/shared-metadata.ts';
@@ -41,6 +42,8 @@ export type CatalogRequest =
       readonly configText?: ConfigTextChange;
       readonly allowance?: Allowance | undefined;
       readonly mappedBy?: Principal | undefined;
+      /** Where a mapping starts, if the change adds one. */
+      readonly ends?: TopicEnds;
       readonly byDefault?: OwnSettings;
       /** The replicas of each added partition. */
       readonly assignments?: readonly (readonly NodeId[])[];

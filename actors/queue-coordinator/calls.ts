@@ -26,6 +26,7 @@ import { oldestTimestamp, peek, removeMessages } from './browsing.ts';
 import { boundOwner, type Caller, Consumers } from './consumers.ts';
 import { REVIEW_COMMAND } from './contract.ts';
 import type { Engine } from './engine.ts';
+import { NamedBindings } from './named-bindings.ts';
 import { checkBoundTopics, declaringUser, reviewUsers } from './rights.ts';
 import type { RoutedPublisher } from './routed-publisher.ts';
 import type { Router } from './router.ts';
@@ -43,6 +44,7 @@ const queueFull = ({ ref }: Queue) => ({
 
 export class QueueCalls {
   readonly consumers: Consumers;
+  readonly bindings: NamedBindings;
   readonly #engine: Engine;
   readonly #router: Router;
   readonly #publisher: RoutedPublisher;
@@ -54,6 +56,7 @@ export class QueueCalls {
     this.#router = router;
     this.#publisher = publisher;
     this.consumers = new Consumers(engine);
+    this.bindings = new NamedBindings(engine, router);
   }
 
   handle(request: QueueRequest, caller: Caller): void {
@@ -380,11 +383,11 @@ export class QueueCalls {
     });
   }
 
-  #bind(queue: Queue, { topic }: RequestOf<'bind'>, { respond, commit }: Caller): void {
+  #bind(queue: Queue, { topic }: RequestOf<'bind'>, { respond, commit, principal }: Caller): void {
     const { client, state, deadLetters } = this.#engine;
     const { deadLetterTopic, overflow } = queue.settings;
     const bind = (): void =>
-      this.#router.follow(queue.id, [topic], (failure) => {
+      this.bindings.bind(queue.id, topic, principal, (failure) => {
         if (state.has(queue)) return commit(failure ?? { call: 'bind' });
         this.#router.unfollow(queue.id, topic);
         respond(unknownQueue(queue.ref));

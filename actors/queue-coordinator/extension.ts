@@ -170,8 +170,8 @@ export interface ExtensionHost<Entry = unknown> {
 
   /** Passes the topics' later records to {@link QueueExtension.route}. Logged and idempotent. Includes a barrier. */
   follow(topics: readonly TopicId[], then: (failure: Fault | null) => void): void;
-  /** For a topic that has just been created. Its producers may have written before this coordinator heard of it. */
-  followFromStart(topic: TopicId): void;
+  /** Follows at once, from an offset in each partition (by default 0), even if other followers are ahead or behind. */
+  followFrom(topic: TopicId, offsets: readonly number[]): void;
   unfollow(topic: TopicId): void;
   /** Calls back, in order, once every record committed before the call is routed. Change bindings in the callback. */
   barrier(then: (failure: Fault | null) => void): void;

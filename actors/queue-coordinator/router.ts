@@ -3,8 +3,8 @@
  * the lag: it fetches the end offsets from the partition leaders and completes once routing has passed them.
  */
 import type { EnqueueOptions } from '../../src/delivery/consumer.ts';
+import type { Follower, NamedBinding, Starts } from '../../src/delivery/following.ts';
 import type { Queue } from '../../src/delivery/queue.ts';
-import type { Follower } from '../../src/delivery/queue-state.ts';
 import { type Fault, fault } from '../../src/model/faults.ts';
 import type { PartitionId, TopicId } from '../../src/model/ids.ts';
 import { KIB } from '../../src/model/limits.ts';
@@ -54,6 +54,8 @@ export class Router {
   readonly #sources = new Map<PartitionId, Source>();
   readonly #readable = new Set<Source>();
   readonly #limits = new Map<PartitionId, number>();
+  /** While a log is routed again for a new follower, the offset below which `onUndelivered` has seen its records. */
+  readonly #reportedTo = new Map<PartitionId, number>();
   readonly #requests: BarrierRequest[] = [];
   readonly #resumeTimer: FirstDeadline;
   readonly #lease: RoutingLease;
@@ -66,6 +68,7 @@ export class Router {
   #unlogged = 0;
   /** The record being routed, the followers of its topic, and its result so far. */
   #followers: ReadonlySet<Follower> = new Set();
+  #starts: ReadonlyMap<Follower, Starts> | undefined;
   #message: StoredMessage | null = null;
   #stamp = 0;
   #matched = false;
@@ -99,6 +102,7 @@ export class Router {
   start(): void {
     const engine = this.#engine;
     for (const source of this.#sources.values()) source.wake();
+    for (const topic of engine.state.following.starts.keys()) this.#dropStartsWhenPassed(topic);
     this.#whenCaughtUp(() => {
       const { client, state, extensions } = engine;
       const leased: Queue[] = [];
@@ -143,16 +147,71 @@ export class Router {
     this.#requests.push({ topics, passed });
   }
 
-  followFromStart(follower: Follower, topic: TopicId): void {
-    if (this.#engine.state.followers.get(topic)?.has(follower)) return;
-    this.#engine.propose({ type: 'followed', topic, follower });
-    this.#open(topic, new Map());
+  /**
+   * All followers of a partition share one routed offset. If that is past the new follower's start, it moves back, and
+   * the others skip what they already have.
+   * @param offsets by partition index; 0 where it has none.
+   */
+  followFrom(follower: Follower, topic: TopicId, offsets: readonly number[]): void {
+    const engine = this.#engine;
+    const { followers, routed } = engine.state;
+    if (followers.get(topic)?.has(follower)) return;
+    const { partitions } = engine.client.topics.get(topic) as Topic;
+    const starts = partitions.map((log, index) => [log, offsets[index] ?? 0] as const);
+    const passed = starts.filter(([log, start]) => (routed.get(log) ?? 0) > start);
+    if (passed.length > 0) {
+      for (const other of followers.get(topic) ?? []) {
+        const reached = partitions.map((log) => [log, this.routedTo(other, log) ?? 0] as const);
+        engine.propose({ type: 'followed', topic, follower: other, starts: reached });
+      }
+      for (const [log] of passed) {
+        this.#reportedTo.set(log, Math.max(this.#reportedTo.get(log) ?? 0, routed.get(log) as number));
+        this.#sources.get(log)?.reset();
+      }
+      engine.propose({ type: 'routed', offsets: passed });
+    }
+    engine.propose({ type: 'followed', topic, follower, starts: starts.filter(([, start]) => start > 0) });
+    this.#open(topic, new Map(starts));
+    this.#dropStartsWhenPassed(topic);
   }
 
-  unfollow(follower: Follower, topic: TopicId): void {
+  /** The next offset that the follower gets. */
+  routedTo(follower: Follower, log: PartitionId): number | undefined {
+    const routed = this.#engine.state.routed.get(log);
+    return routed === undefined ? undefined : Math.max(routed, this.#startsOf(log)?.get(follower)?.get(log) ?? 0);
+  }
+
+  #startsOf(log: PartitionId): ReadonlyMap<Follower, Starts> | undefined {
+    const { state, client } = this.#engine;
+    const { starts } = state.following;
+    return starts.size === 0 ? undefined : starts.get(client.topics.ownerOf(log)?.topic.id as TopicId);
+  }
+
+  /** They must not stay, because a log without fsync may use its offsets again. */
+  #dropStartsWhenPassed(topic: TopicId): void {
+    const { starts } = this.#engine.state.following;
+    const pending = [...(starts.get(topic) ?? [])];
+    if (pending.length === 0) return;
+    this.#whenCaughtUp(() => {
+      for (const [follower, own] of pending)
+        if (starts.get(topic)?.get(follower) === own)
+          this.#engine.propose({ type: 'followed', topic, follower, starts: [] });
+      for (const log of this.#reportedTo.keys()) if (this.#startsOf(log) === undefined) this.#reportedTo.delete(log);
+    });
+  }
+
+  /** A start is beyond the end of its log if the log has lost records since the start was chosen. */
+  #checkStart(log: PartitionId, start: number | undefined, end: number): void {
+    if (start === undefined || start <= end || this.#engine.state.routed.get(log) !== start) return;
+    this.#engine.propose({ type: 'routed', offsets: [[log, end]] });
+    this.rewound(log, end);
+  }
+
+  /** @param binding is kept for the next topic of its name. */
+  unfollow(follower: Follower, topic: TopicId, binding?: NamedBinding): void {
     const { followers } = this.#engine.state;
     if (!followers.get(topic)?.has(follower)) return;
-    this.#engine.propose({ type: 'unfollowed', topic, follower });
+    this.#engine.propose({ type: 'unfollowed', topic, follower, ...(binding && { binding }) });
     if (!followers.has(topic)) this.#closeUnfollowed();
   }
 
@@ -161,7 +220,9 @@ export class Router {
     const { state, client } = this.#engine;
     for (const [topic, followers] of state.followers) {
       if (client.topics.get(topic) !== undefined) this.#open(topic, new Map());
-      else for (const follower of followers) this.unfollow(follower, topic);
+      else
+        for (const follower of followers)
+          this.unfollow(follower, topic, state.following.bindings.get(follower)?.get(topic));
     }
   }
 
@@ -243,6 +304,7 @@ export class Router {
     const followers = this.#followersOf(log);
     if (followers === undefined || this.#sources.get(log) !== source) return;
     this.#followers = followers;
+    this.#starts = this.#startsOf(log);
     this.#work++;
     source.read(this.#routeMessage);
   }
@@ -255,6 +317,7 @@ export class Router {
     this.#matched = false;
     this.#rejected = false;
     for (const follower of this.#followers) {
+      if (this.#isBeforeStart(follower, message)) continue;
       if (typeof follower === 'number') {
         this.#add(state.queues.get(follower));
         continue;
@@ -265,9 +328,17 @@ export class Router {
     }
     this.#message = null;
     this.#bytes += RECORD_BYTES + (message.value?.length ?? 0);
-    if (!this.#matched || this.#rejected) this.onUndelivered(message, this.#rejected);
+    if ((!this.#matched || this.#rejected) && !this.#isRepeated(message)) this.onUndelivered(message, this.#rejected);
     return ++this.#work < WORK_PER_TURN && !this.paused;
   };
+
+  #isBeforeStart(follower: Follower, { log, logOffset }: StoredMessage): boolean {
+    return this.#starts !== undefined && logOffset < (this.#starts.get(follower)?.get(log) ?? 0);
+  }
+
+  #isRepeated({ log, logOffset }: StoredMessage): boolean {
+    return this.#starts !== undefined && logOffset < (this.#reportedTo.get(log) ?? 0);
+  }
 
   readonly #add = (handle: QueueHandle | undefined, options?: EnqueueOptions): boolean => {
     const queue = handle as Queue | undefined;
@@ -311,6 +382,7 @@ export class Router {
     const round: BarrierRound = { requests, ends: new Map(), missing: logs.size, failure: null, isStale: false };
     for (const log of logs) {
       const width = client.topics.ownerOf(log)?.topic.partitions.length ?? 1;
+      const start = this.#startsOf(log) && state.routed.get(log);
       reader.find(log, 'end', (response) => {
         if (response.type === 'found' && (response.ticket?.ends.length ?? 1) > width) {
           round.isStale = true;
@@ -318,8 +390,10 @@ export class Router {
           return;
         }
         round.missing--;
-        if (response.type === 'found') round.ends.set(log, response.offset);
-        else if (response.fault.code !== 'UNKNOWN_PARTITION') round.failure = response.fault;
+        if (response.type === 'found') {
+          round.ends.set(log, response.offset);
+          this.#checkStart(log, start, response.offset);
+        } else if (response.fault.code !== 'UNKNOWN_PARTITION') round.failure = response.fault;
       });
     }
     return round;

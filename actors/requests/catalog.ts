@@ -1,10 +1,12 @@
 /** Handles requests for topics, topic defaults and producer ids through the metadata cache and the catalog. */
 
 import { denyIndirect, mappingRights, recordedUser } from '../../src/access/indirect.ts';
-import { fault, ok, type Result } from '../../src/model/faults.ts';
+import { failed, fault, ok, type Result } from '../../src/model/faults.ts';
+import type { PartitionId } from '../../src/model/ids.ts';
+import { addsMapping, type TopicEnds } from '../../src/model/mapping-starts.ts';
 import { listThrottles, RATES } from '../../src/model/metadata/throttles.ts';
 import { isOffsetsTopic } from '../../src/model/offsets-topic.ts';
-import type { Topic } from '../../src/model/topic.ts';
+import type { Topic, TopicSettings } from '../../src/model/topic.ts';
 import { picked } from '../../src/model/topic-defaults.ts';
 import type {
   AlterDefaultsRequest,
@@ -17,21 +19,30 @@ import type {
   ResolveRequest,
   TopicChange,
 } from '../../src/requests/request.ts';
+import { RIGHTS } from '../../src/requests/rights.ts';
 import { type CatalogRequest, type CatalogResponse, catalogAddress } from '../catalog/contract.ts';
 import type { Numbered } from '../messaging/request-tracker.ts';
+import type { PartitionRequest, PartitionResponse } from '../partition/contract.ts';
 import { offsetsTopic } from './readable.ts';
 import {
   allowanceOf,
   type Done,
   gather,
+  gatherWhole,
   NO_HOLDS,
   RESPONSE_MS_MAX,
   type RequestContext,
   refuse,
+  tooManyInFlight,
 } from './request-context.ts';
+import { denyAfterWait } from './request-guard.ts';
 
 type Changed = Extract<CatalogResponse, { readonly type: 'changed' }>;
 type Producer = Extract<CatalogResponse, { readonly type: 'producer' }>;
+
+/** How long a new mapping waits for partitions that have no leader. */
+const ENDS_MS_MAX = 15_000;
+const ENDS_RETRY_MS = 100;
 
 export function resolve(context: RequestContext, request: ResolveRequest, done: Done): void {
   const { names, ids = [], create, internal } = request;
@@ -59,12 +70,78 @@ export function changeTopic(
   request: CreateTopicRequest | AlterTopicRequest | DeleteTopicRequest,
   done: Done,
 ): void {
-  const call: TopicChange = request.call;
   const replicas = request.call === 'deleteTopic' ? 0 : (request.settings.replicas ?? 0);
   if (replicas > 1 && !context.metadata.clustered) {
     refuse(done, fault('INVALID_REPLICATION_FACTOR', `replicas is ${replicas}, but this is a standalone node`));
     return;
   }
+  if (request.call !== 'alterTopic' || request.validateOnly || !namesMapping(request)) submit(context, request, done);
+  else
+    context.topics.byName(request.name, false, (found) => {
+      if (!found.ok && found.fault.retryable) refuse(done, found.fault);
+      else if (found.ok && addsMapping(found.value.settings, settingsAfter(found.value.settings, request)))
+        addMapping(context, request, found.value, done);
+      else submit(context, request, done);
+    });
+}
+
+const namesMapping = (request: AlterTopicRequest): boolean =>
+  ['mqttPrefix', 'amqpExchange', 'amqpVhost'].some((name) => name in settingsAfter({}, request));
+
+const settingsAfter = (
+  before: Partial<TopicSettings> | undefined,
+  request: CreateTopicRequest | AlterTopicRequest,
+): Partial<TopicSettings> => ({
+  ...before,
+  ...(request.call === 'alterTopic' && picked({}, request.byDefault ?? [])),
+  ...request.settings,
+});
+
+/** The mapping starts at the present end offsets, so it covers every record that is written after the response. */
+function addMapping(context: RequestContext, request: AlterTopicRequest, topic: Topic, respond: Done): void {
+  const { security, tracker } = context;
+  const { length } = topic.partitions;
+  const done = context.inFlightBudget.take(length, respond);
+  if (done === null) {
+    refuse(respond, tooManyInFlight(length));
+    return;
+  }
+  const deadline = context.monotonic() + ENDS_MS_MAX;
+  const settle = gatherWhole<number>(length, done, (offsets) => {
+    const principal = request.principal ?? context.principal?.();
+    const denied = security && principal && denyAfterWait(security, principal, RIGHTS.alterTopic.needs(request));
+    if (denied) refuse(done, denied);
+    else submit(context, request, done, { topic: topic.id, offsets });
+  });
+  const find = (log: PartitionId, index: number): void =>
+    void tracker.ask<PartitionRequest, PartitionResponse & { type: 'found' }>(
+      context.topics.addressOf(log),
+      (number) => ({ type: 'find', request: number, at: 'end' }),
+      (response) => {
+        const retryAt = context.monotonic() + ENDS_RETRY_MS;
+        if (response.type === 'found') settle(index, ok(response.offset));
+        else if (response.fault.retryable && retryAt < deadline) tracker.alarm(retryAt, () => find(log, index));
+        else
+          settle(
+            index,
+            failed(
+              'UNAVAILABLE',
+              `a mapping needs the end offset of partition ${index} of ${topic.name}: ${response.fault.message}`,
+            ),
+          );
+      },
+      deadline,
+    );
+  topic.partitions.forEach(find);
+}
+
+function submit(
+  context: RequestContext,
+  request: CreateTopicRequest | AlterTopicRequest | DeleteTopicRequest,
+  done: Done,
+  ends?: TopicEnds,
+): void {
+  const call: TopicChange = request.call;
   const users = request.call === 'deleteTopic' ? ok({}) : usersOf(context, request);
   if (!users.ok) {
     refuse(done, users.fault);
@@ -72,7 +149,7 @@ export function changeTopic(
   }
   context.tracker.ask<CatalogRequest, Changed>(
     catalogAddress(context.node),
-    (number) => ({ ...changeOf(request, number), ...users.value }),
+    (number) => ({ ...changeOf(request, number), ...users.value, ...(ends && { ends }) }),
     (response) => {
       // The cast is needed because each reply type has its own literal `call`.
       if (response.type === 'changed') done({ call, topic: response.topic } as Reply, NO_HOLDS);
@@ -88,8 +165,7 @@ function usersOf(context: RequestContext, request: CreateTopicRequest | AlterTop
   const principal = request.principal ?? context.principal?.();
   if (principal === undefined || !security?.enabled) return ok({});
   const before = request.call === 'alterTopic' ? security.topic(request.name)?.settings : undefined;
-  const reset = request.call === 'alterTopic' ? picked({}, request.byDefault ?? []) : {};
-  const rights = mappingRights({ ...before, ...reset, ...request.settings });
+  const rights = mappingRights(settingsAfter(before, request));
   const held = new Set(mappingRights(before ?? {}).map((right) => JSON.stringify(right)));
   const allowance = security.allowance(principal);
   if (rights.every((right) => held.has(JSON.stringify(right)))) return ok({ allowance });

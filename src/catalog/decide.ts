@@ -7,6 +7,7 @@ import { type Fault, failed, fault, ok, type Result } from '../model/faults.ts';
 import { notSupported, supports } from '../model/features.ts';
 import { id, type PartitionId, type Timestamp } from '../model/ids.ts';
 import { CLIENT_ID_CHARS_MAX, PARTITIONS_MAX, PARTITIONS_PER_TOPIC_MAX, TOPICS_MAX } from '../model/limits.ts';
+import { nextVersion, type TopicEnds } from '../model/mapping-starts.ts';
 import { REMOTE_LOGS_MAX } from '../model/metadata/documents.ts';
 import { prefixesOverlap } from '../model/mqtt/mapping.ts';
 import { deadLetterTopicOf, definitionOf } from '../model/named-queue.ts';
@@ -68,6 +69,7 @@ export type CatalogChange =
       readonly configText?: ConfigTextChange;
       readonly allowance?: Allowance | undefined;
       readonly mappedBy?: Principal | undefined;
+      readonly ends?: TopicEnds;
       /** Settings to reset to their defaults. */
       readonly byDefault?: OwnSettings;
     }
@@ -297,15 +299,15 @@ function alter(catalog: Catalog, change: Alter, defaults: TopicDefaults): Result
   const given = namesOf(settings.value).filter((name) => name !== 'engine' && !kept.includes(name));
   const own = [...kept, ...given];
   const { configText, ...unchanged } = before;
-  const topic: Topic = {
+  const changed: Topic = {
     ...unchanged,
     ...mergeConfigText(configText, change.configText, [...byDefault, ...namesOf(settings.value)]),
     ...(change.mappedBy && { mappedBy: change.mappedBy }),
     partitions: [...before.partitions, ...freshPartitions(catalog, count - had, idsToSkip(catalog, before))],
     settings: all,
     own,
-    version: before.version + 1,
   };
+  const topic = nextVersion(before, changed, change.ends);
   const isSame =
     sameTopic({ ...before, own: owned }, topic) &&
     JSON.stringify(configText) === JSON.stringify(topic.configText) &&

@@ -1,6 +1,7 @@
 /** The catalog's decisions about mirrored topics: the changes that a mirror makes, and those that it keeps clients from. */
 import { type Fault, failed, fault, ok, type Result } from '../model/faults.ts';
 import type { TopicId } from '../model/ids.ts';
+import { nextVersion } from '../model/mapping-starts.ts';
 import { mirrorNamed } from '../model/mirror/documents.ts';
 import { isReadOnly, type MirrorLink } from '../model/mirror/link.ts';
 import type { ConfigTextChange, Topic, TopicSettings } from '../model/topic.ts';
@@ -37,7 +38,7 @@ export function decideMirrorStep(
   if (freezes ? !isRunning(catalog, step.link) : link?.id !== step.mirror)
     return failed('INVALID_REQUEST', `topic ${before.name} does not belong to the mirror`);
   if (step.action === 'remove') return ok({ records: [{ type: 'topicGone', id: before.id }], topic: before });
-  return stored({ ...plain, ...(step.link && { mirror: step.link }), version: before.version + 1 });
+  return stored(nextVersion(before, { ...plain, ...(step.link && { mirror: step.link }) }));
 }
 
 const stored = (topic: Topic): Result<CatalogDecision> => ok({ records: [{ type: 'topic', topic }], topic });

@@ -42,6 +42,9 @@ const isTopic = (topic: Topic): boolean =>
   isCount(topic.createdAt) &&
   isCount(topic.version) &&
   areSettings(topic.settings) &&
+  [topic.mappedFrom?.mqtt, topic.mappedFrom?.amqp].every(
+    (start = []) => Array.isArray(start) && start.every(isCount),
+  ) &&
   Array.isArray(topic.own ?? []) &&
   Array.isArray(topic.partitions) &&
   topic.partitions.length > 0 &&

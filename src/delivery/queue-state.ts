@@ -7,11 +7,9 @@ import { QUEUE_DEFAULTS, type QueueRef, type QueueSettings, RELOCATION_LOG } fro
 import { overriddenSettings } from '../model/queue-settings.ts';
 import { Usage } from '../model/usage.ts';
 import { IndexedBacklog, PartitionBacklog } from './backlog.ts';
+import { type Follower, Following, type FollowRecord } from './following.ts';
 import { Queue, type QueueEnvironment } from './queue.ts';
 import type { WindowChange } from './window.ts';
-
-/** The subscriber of a topic: a native queue's id, or an extension's name. */
-export type Follower = number | string;
 
 /** Part of the storage format. */
 export type QueueRecord =
@@ -30,7 +28,7 @@ export type QueueRecord =
   | ({ readonly type: 'window'; readonly id: number } & WindowChange)
   /** The {@link TOTALS}, the last lease id, and whether the queue has had a consumer with unlogged deliveries. */
   | { readonly type: 'summary'; readonly id: number; readonly values: readonly [number[], number, boolean] }
-  | { readonly type: 'followed' | 'unfollowed'; readonly topic: TopicId; readonly follower: Follower }
+  | FollowRecord
   /** The next offset to route; -1 ends the routing of a partition. */
   | { readonly type: 'routed'; readonly offsets: readonly (readonly [PartitionId, number])[] }
   /** The records at these ascending offsets were copied to the relocation log, from `base` on. */
@@ -86,6 +84,7 @@ function dropEntries(queue: Queue, log: PartitionId, first: number, before: numb
 export class QueueState {
   readonly queues = new Map<number, Queue>();
   readonly followers = new Map<TopicId, Set<Follower>>();
+  readonly following = new Following((bytes, user) => this.charge(bytes, user));
   readonly routed = new Map<PartitionId, number>();
   readonly epochs = new Map<PartitionId, number>();
   /** What the next checkpoint must cover. */
@@ -167,12 +166,15 @@ export class QueueState {
       }
       case 'followed': {
         const { topic, follower } = record;
+        this.following.apply(record);
+        if (this.followers.get(topic)?.has(follower)) break;
         this.followers.set(topic, (this.followers.get(topic) ?? new Set<Follower>()).add(follower));
         const queue = typeof follower === 'number' ? this.queues.get(follower) : undefined;
         if (queue !== undefined) queue.boundAt = this.#environment.now;
         break;
       }
       case 'unfollowed':
+        this.following.apply(record);
         this.followers.get(record.topic)?.delete(record.follower);
         if (this.followers.get(record.topic)?.size === 0) this.followers.delete(record.topic);
         break;
@@ -224,6 +226,7 @@ export class QueueState {
     }
     for (const [topic, followers] of this.followers)
       for (const follower of followers) yield { type: 'followed', topic, follower };
+    yield* this.following.snapshot(this.followers);
     yield { type: 'routed', offsets: [...this.routed] };
     for (const [log, epoch] of this.epochs) yield { type: 'epoch', log, epoch };
   }
@@ -260,6 +263,7 @@ export class QueueState {
     const queue = this.queues.get(id);
     if (queue === undefined) return;
     this.queues.delete(id);
+    this.following.queueDeleted(id);
     this.#byRef.delete(keyOf(queue.ref));
     const namesakes = this.#byName.get(queue.ref.name);
     if (namesakes?.delete(queue) && namesakes.size === 0) this.#byName.delete(queue.ref.name);

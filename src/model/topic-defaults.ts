@@ -3,6 +3,7 @@
  * topic takes the defaults at creation, and follows later changes for settings that it does not override.
  */
 import { failed, type Result } from './faults.ts';
+import { nextVersion } from './mapping-starts.ts';
 import {
   checkConflicts,
   checkTopicSettings,
@@ -67,7 +68,7 @@ export function applyDefaults(topic: Topic, changed: Partial<TopicSettings>): To
   const names = own === undefined ? [] : namesOf(changed).filter((name) => !own.includes(name));
   const settings = { ...topic.settings, ...picked(changed, names) };
   if (names.length === 0 || checkConflicts(settings) !== null) return topic;
-  return { ...topic, settings, version: topic.version + 1 };
+  return nextVersion(topic, { ...topic, settings });
 }
 
 /** Validates a change and returns the scope's new overrides. `set` holds the static defaults. */

@@ -113,6 +113,11 @@ export interface Topic {
   readonly claimed?: true;
   /** The recorded user of `mqttPrefix` and `amqpExchange`. */
   readonly mappedBy?: Principal;
+  /**
+   * The offset in each partition from which `mqttPrefix` and `amqpExchange` apply. It is not sent to clients.
+   * @hidden
+   */
+  readonly mappedFrom?: Readonly<{ version: number; mqtt?: readonly number[]; amqp?: readonly number[] }>;
   /** Set if a mirror writes the topic, or once did. */
   readonly mirror?: MirrorLink;
   /** Incremented whenever settings or partitions change. */
@@ -446,6 +451,3 @@ export function checkTopicSettings(given: Readonly<Record<string, unknown>>): Re
   }
   return ok(checked as Partial<TopicSettings>);
 }
-
-/** The topic's settings have applied to all of its records. */
-export const isUnaltered = (topic: Topic | undefined): boolean => topic?.version === 1;

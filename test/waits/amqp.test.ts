@@ -10,6 +10,7 @@ import { AMQP_PORT } from '../simulation/amqp/client.ts';
 import { amqp } from '../simulation/amqp/workload.ts';
 import { Connection } from '../simulation/cluster/connection.ts';
 import { encode, login, type Step, table, tune } from '../support/amqp-wire.ts';
+import { LATE_MAPPINGS } from './mapping-cases.ts';
 import { PushWorld, ROOT } from './push-world.ts';
 
 const test = anyTest.serial;
@@ -415,6 +416,20 @@ for (const kind of ['new', 'recreated'])
     t.deepEqual(
       [...bound, add(`${exchange}late`)].map((queue) => root.ready(queue)),
       [1, 1, 1, 1, 0],
+    );
+  });
+
+for (const [how, change] of Object.entries(LATE_MAPPINGS))
+  test(`bound queues get exactly the records after a mapping that ${how}`, (t) => {
+    const { queue: exchange, root } = setUp();
+    bind(root, exchange);
+    const queues = [...'abcd'].map((suffix) => exchange + suffix);
+    for (const queue of queues) root.declare(queue).call('queue.bind', { queue, exchange });
+    change(world, exchange, { amqpExchange: exchange });
+    world.wakeCoordinators();
+    t.deepEqual(
+      queues.map((queue) => root.ready(queue)),
+      [1, 1, 1, 1],
     );
   });
 

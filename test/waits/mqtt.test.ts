@@ -1,10 +1,13 @@
 /** What MQTT has checked before a wait must still hold after it. */
 import anyTest from 'ava';
 import { generate, type IPublishPacket, type Packet, parser, type QoS } from 'mqtt-packet';
+import { catalogAddress } from '../../actors/catalog/contract.ts';
+import { id } from '../../src/model/ids.ts';
 import { REASON } from '../../src/protocols/mqtt/reasons.ts';
 import { Connection } from '../simulation/cluster/connection.ts';
 import { type Hello, MQTT_PORT, persistent } from '../simulation/mqtt/client.ts';
 import { mqtt } from '../simulation/mqtt/workload.ts';
+import { LATE_MAPPINGS } from './mapping-cases.ts';
 import { PushWorld, ROOT } from './push-world.ts';
 
 const test = anyTest.serial;
@@ -472,10 +475,29 @@ test('a prefix that is added to a topic does not publish its earlier records', (
   const name = world.addUser();
   const client = watch(name);
   world.createWithRecord(name, {}, '1');
-  world.finish(
-    world.cluster.call(world.cluster.client(ROOT), { call: 'alterTopic', name, settings: { mqttPrefix: name } }),
-  );
+  world.alterTopic(name, { mqttPrefix: name });
   world.pass();
   send(name, '2');
   t.is(client.take(), '2');
+});
+
+for (const [how, change] of Object.entries(LATE_MAPPINGS))
+  test(`subscribers get exactly the records after a mapping that ${how}`, (t) => {
+    const name = world.addUser();
+    const waiting = [connect(name, {}, name), watch(`$share/g/${name}`)];
+    change(world, name, { mqttPrefix: name });
+    world.wakeCoordinators();
+    t.deepEqual([...waiting.map((client) => client.take(1)), watch(name).take()], ['1', '1', '']);
+  });
+
+test('a mapping whose start the log has lost continues at the end of the log', (t) => {
+  const name = world.addUser();
+  const client = watch(name);
+  world.createTopic(name, { engine: 'memory' });
+  const ends = { topic: world.topic(name).id, offsets: [1_000] };
+  const change = { type: 'alter', request: 0, name, settings: { mqttPrefix: name }, ends } as const;
+  world.cluster.nodes[0]?.ask(catalogAddress(id(1)), change, () => {});
+  world.pass(1_500);
+  world.produce(name, '1');
+  t.is(client.take(1), '1');
 });

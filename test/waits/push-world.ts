@@ -11,14 +11,16 @@ import type { ConnectionSecurity } from '../../actors/requests/security.ts';
 import { AUTH_NAMESPACE, documentKeys } from '../../src/access/policy.ts';
 import type { AclRule } from '../../src/model/access.ts';
 import { failed, fault, ok } from '../../src/model/faults.ts';
-import { id } from '../../src/model/ids.ts';
+import { id, type PartitionIndex } from '../../src/model/ids.ts';
 import type { ShardMetadata } from '../../src/model/metadata/shared-metadata.ts';
-import type { TopicSettings } from '../../src/model/topic.ts';
+import { coordinatorOfScope, QUEUE_PARTITIONS } from '../../src/model/queue.ts';
+import type { Topic, TopicSettings } from '../../src/model/topic.ts';
 import { shardSecurity } from '../../src/security/shard-security.ts';
 import type { LiveSettings } from '../../src/settings/live.ts';
 import { SimulatedCluster, type Task } from '../../src/testing/simulation/cluster.ts';
 import { Run } from '../simulation/cluster/run.ts';
 import type { ClusterWorkload } from '../simulation/cluster/workload.ts';
+import { Broker } from '../simulation/queues/broker.ts';
 import { batch } from '../support/kafka/requests.ts';
 
 /** Has every right. */
@@ -78,7 +80,7 @@ export class PushWorld {
     this.unavailable.clear();
   }
 
-  /** @param point `login`, `intercept`, `peek`, `commit`, `share` (of queue memory), or the `op` of a command. */
+  /** @param point `login`, `intercept`, `peek`, `commit`, `topics`, `share` (of queue memory), or the `op` of a command. */
   hold(point: string): Hold {
     const hold = { isReached: false, release: () => void this.#holds.delete(point) };
     this.#holds.set(point, hold);
@@ -124,28 +126,78 @@ export class PushWorld {
     this.pass(1_500);
   }
 
+  alterTopic(name: string, settings: Partial<TopicSettings>): void {
+    this.finish(this.cluster.call(this.cluster.client(ROOT), { call: 'alterTopic', name, settings }));
+  }
+
+  topic(name: string): Topic {
+    return this.#metadata[0]?.topic(name) as Topic;
+  }
+
+  produce(name: string, value: string): void {
+    const { cluster, run } = this;
+    const parts = [
+      {
+        topic: this.topic(name).id,
+        partition: id<PartitionIndex>(0),
+        batch: batch({ values: [value], time: run.now }),
+      },
+    ];
+    this.finish(cluster.call(cluster.client(ROOT), { call: 'produce', acks: 'all', timeoutMs: 2_500, parts }));
+  }
+
   /** Creates a topic and writes a record to it before any queue coordinator has had a turn. */
   createWithRecord(name: string, settings: Partial<TopicSettings>, value: string): void {
-    const { cluster, run } = this;
-    const cells = cluster.nodes
+    this.withoutCoordinators(() => {
+      this.finish(this.run.createTopic(name, 1, settings));
+      this.pass(100);
+      this.produce(name, value);
+    });
+    this.wakeCoordinators();
+  }
+
+  /** No queue coordinator has a turn during `act`, nor afterwards until it gets a message. */
+  withoutCoordinators(act: () => void): void {
+    const cells = this.cluster.nodes
       .flatMap(({ shards }) => shards.flatMap(({ router }) => [...router.cells.values()]))
       .filter((cell) => cell.name.startsWith('queue-coordinator/'));
     for (const cell of cells) cell.run = () => 0;
-    this.finish(
-      (function* () {
-        const { id: topic } = yield* run.createTopic(name, 1, settings);
-        yield* cluster.sleep(100);
-        yield* cluster.call(cluster.client(ROOT), {
-          call: 'produce',
-          acks: 'all',
-          timeoutMs: 2_500,
-          parts: [{ topic, partition: id(0), batch: batch({ values: [value], time: run.now }) }],
-        });
-      })(),
-    );
+    act();
     for (const cell of cells) Reflect.deleteProperty(cell, 'run');
-    // Any message wakes them.
-    this.createTopic(`${name}.next`, {});
+  }
+
+  wakeCoordinators(): void {
+    this.createTopic(`wake${++this.#names}`, {});
+  }
+
+  /** The coordinators go on routing during `act`, but their extension hears of changed topics only afterwards. */
+  withStaleTopics(act: () => void): void {
+    const hold = this.hold('topics');
+    act();
+    this.pass();
+    hold.release();
+    this.pass();
+  }
+
+  /** Binds a native queue on each coordinator. Returns a check of their lengths, which also deletes them. */
+  bindEverywhere(name: string): (length: number) => void {
+    const broker = new Broker(this.run);
+    const scopes = new Map<number, string>();
+    for (let index = 0; scopes.size < QUEUE_PARTITIONS; index++) scopes.set(coordinatorOfScope(`${index}`), `${index}`);
+    const queues = [...scopes.values()].map((scope) => ({ name, scope }));
+    for (const queue of queues) {
+      this.finish(broker.call({ call: 'declareQueue', queue }));
+      this.finish(broker.call({ call: 'bind', queue, topic: this.topic(name).id }));
+    }
+    return (length) => {
+      const lengths = new Set<number>();
+      this.finish(
+        (function* () {
+          for (const queue of queues) lengths.add((yield* broker.call({ call: 'deleteQueue', queue })).count);
+        })(),
+      );
+      deepStrictEqual([...lengths], [length]);
+    };
   }
 
   deleteTopic(name: string): void {
@@ -220,6 +272,7 @@ export class PushWorld {
             : null,
       } satisfies Partial<ExtensionHost>);
       const extension = create(host);
+      if (extension.topicsChanged) extension.topicsChanged = held('topics', extension.topicsChanged.bind(extension));
       const execute = extension.command.bind(extension);
       extension.command = (command, from, respond) => {
         const { op, principal } = command as { op: string; principal?: { user: string } };

@@ -54,10 +54,27 @@ for (const [kind, settings] of [
       await admin.deleteTopic(name);
       await admin.createTopic(name);
       const received = moment === 'during' ? first : worker.receive();
-      await Promise.race([received, until(async () => (await admin.queues.describe(name)).topics.includes(name))]);
       await producer.send({ topic: name, value: 'job' });
       t.like(await received, [{ topic: name, offset: 0, deliveryCount: 1 }]);
     });
+
+for (const isRevoked of [false, true])
+  test(`an indexed queue gets the first record of a recreated topic ${isRevoked ? 'once a user with the right binds it' : 'without a worker'}`, async (t) => {
+    const name = `rebound-${isRevoked}`;
+    await admin.createTopic(name);
+    const owner = await open(await addUser(name, `all group ${name}`, `read topic ${name}`));
+    await owner.admin().queues.declare(name, { topics: name, settings: { lengthMax: 10 } });
+    await admin.deleteTopic(name);
+    if (isRevoked) await access.removeRules([rule(name, `read topic ${name}`)]);
+    await admin.createTopic(name);
+    await producer.send({ topic: name, value: 'job' });
+    t.is((await admin.queues.describe(name)).ready, isRevoked ? 0 : 1);
+    const received = await client.queue({ queue: name, topics: name }).receive({ waitMs: 0 });
+    t.deepEqual(
+      received.map((message) => message.text()),
+      ['job'],
+    );
+  });
 
 test('a worker logs in again when its login ends', async (t) => {
   const name = 'renewed';
@@ -79,7 +96,6 @@ for (const [name, settings] of Object.entries({ 'only-partition': {}, 'only-inde
     await admin.deleteTopic(name);
     await Promise.race([received, until(() => errors.some((message) => message.includes(name)))]);
     await admin.createTopic(name);
-    await until(async () => (await admin.queues.describe(name)).topics.includes(name), { retryErrors: true });
     await producer.send({ topic: name, value: 'job' });
     t.like(await received, [{ topic: name, offset: 0 }]);
   });

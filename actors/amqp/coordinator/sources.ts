@@ -8,12 +8,12 @@ import type { AmqpOptions } from '../../../src/model/amqp/options.ts';
 import { findVhost } from '../../../src/model/amqp/vhosts.ts';
 import { type Fault, fault } from '../../../src/model/faults.ts';
 import type { PartitionIndex, TopicId } from '../../../src/model/ids.ts';
+import { mappingStart } from '../../../src/model/mapping-starts.ts';
 import type { MessageContent, NewMessage } from '../../../src/model/message.ts';
 import type { ShardMetadata } from '../../../src/model/metadata/shared-metadata.ts';
 import { defaultWidth } from '../../../src/model/ordered-topics.ts';
 import { headerBytes } from '../../../src/model/properties.ts';
 import type { RecordHeader } from '../../../src/model/record.ts';
-import { isUnaltered } from '../../../src/model/topic.ts';
 import { encodeName } from '../../../src/protocols/amqp/names.ts';
 import { copyKeysOf, HEADER } from '../../../src/protocols/amqp/properties.ts';
 import { shortText } from '../../../src/protocols/amqp/wire.ts';
@@ -219,24 +219,23 @@ export class Sources {
     }
     if (JSON.stringify(sources) === JSON.stringify(this.#latest)) return;
     this.#latest = sources;
-    this.#routeCreated(sources);
+    this.#routeAdded(sources);
   }
 
-  /** All records of a topic that is created with an exchange belong to the queues that are already bound to it. */
-  #routeCreated(sources: readonly Source[]): void {
+  /** All records since a topic was mapped to an exchange belong to the queues that are already bound to it. */
+  #routeAdded(sources: readonly Source[]): void {
     const host = this.#host;
-    const created = sources.filter(
-      ({ topic, exchange, vhost }) =>
-        exchange !== null &&
-        !this.#routed.has(topic) &&
-        isUnaltered(host.topics.get(topic)) &&
-        this.followed(vhost).length > 0,
-    );
-    if (created.length === 0) return;
+    const added = sources.flatMap((source) => {
+      const start = mappingStart(host.topics.get(source.topic), 'amqp');
+      return start && !this.#routed.has(source.topic) && this.followed(source.vhost).length > 0
+        ? { source, start }
+        : [];
+    });
+    if (added.length === 0) return;
     const all = [...this.#all];
-    const routed = created.map((source) => [source.topic, all.push(source) - 1] as const);
+    const routed = added.map(({ source }) => [source.topic, all.push(source) - 1] as const);
     host.propose({ type: 'sources', all, routed: [...this.#routed, ...routed] } satisfies SourcesRecord);
-    for (const { topic } of created) host.followFromStart(topic);
+    for (const { source, start } of added) host.followFrom(source.topic, start);
   }
 
   #follow(then: Done): void {

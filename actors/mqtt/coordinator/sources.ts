@@ -5,11 +5,12 @@
 
 import { type Fault, fault, ok, type Result } from '../../../src/model/faults.ts';
 import { id, type TopicId } from '../../../src/model/ids.ts';
+import { mappingStart } from '../../../src/model/mapping-starts.ts';
 import { DEFAULT_TOPIC_MARK, isPrefix, type Mapping, RETAINED_TOPIC_MARK } from '../../../src/model/mqtt/mapping.ts';
 import { defaultWidth } from '../../../src/model/ordered-topics.ts';
 import { headerText } from '../../../src/model/properties.ts';
 import type { RecordHeader } from '../../../src/model/record.ts';
-import { isUnaltered, type Topic } from '../../../src/model/topic.ts';
+import type { Topic } from '../../../src/model/topic.ts';
 import { NameCache, type TopicName } from '../../../src/protocols/mqtt/name-cache.ts';
 import { HEADER } from '../../../src/protocols/mqtt/records.ts';
 import { ALL_COORDINATORS } from '../contract.ts';
@@ -165,9 +166,10 @@ export class Sources {
     const topics = mappings.map(({ topic, prefix }) => [topic, prefixes.indexOf(prefix)] as const);
     const unmapped = [...this.#topics].filter(([old]) => !mappings.some(({ topic }) => topic === old));
     if (this.inUse && this.#owner.needsRecords())
-      for (const { topic, prefix } of mappings)
-        if (prefix !== '' && !this.#topics.has(topic) && isUnaltered(host.topics.get(topic)))
-          host.followFromStart(topic);
+      for (const { topic } of mappings) {
+        const start = mappingStart(host.topics.get(topic), 'mqtt');
+        if (start !== undefined && !this.#topics.has(topic)) host.followFrom(topic, start);
+      }
     host.propose({ type: 'sources', prefixes, topics: [...unmapped, ...topics] } satisfies SourcesRecord);
     if (unmapped.length > 0)
       host.after(UNMAPPED_GRACE_MS, () => {

@@ -121,7 +121,7 @@ export class QueueSource {
     );
   }
 
-  /** The binding of an indexed queue ends with its topic, and a new topic of the same name has another id. */
+  /** The broker binds a recreated topic itself, unless it runs 0.2.0 or the binding's users have lost their right. */
   async #bindRecreated(current: readonly TopicId[]): Promise<void> {
     const topics = current.filter((topic) => !this.#declared.includes(topic));
     if (topics.length > 0) await this.#connection.call({ call: 'defineQueue', name: this.#name, topics });

@@ -98,7 +98,9 @@ const settings = struct<TopicSettings>({
 });
 
 /** Responses also carry `own` and `configText`, which clients ignore. */
-export const topic: Shape<Topic> = struct<Omit<Topic, 'own' | 'configText' | 'createdBy' | 'claimed' | 'mappedBy'>>({
+export const topic: Shape<Topic> = struct<
+  Omit<Topic, 'own' | 'configText' | 'createdBy' | 'claimed' | 'mappedBy' | 'mappedFrom'>
+>({
   id: natural(),
   name: anyString,
   createdAt: natural(),

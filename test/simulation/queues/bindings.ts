@@ -35,3 +35,30 @@ export function* bindingWorkload(broker: Broker, topic: Topic): Task {
   }
   broker.run.mark('queues: message routed by a binding', rounds.flatMap(({ during }) => during).length);
 }
+
+/** Recreates a bound topic. Its queues share a coordinator, and each must get the new topic's messages once. */
+export function* recreationWorkload(broker: Broker, first: Topic): Task {
+  const { cluster, run } = broker;
+  const { name } = first;
+  const queues = ['a', 'b'].map((suffix) => ({ name: `${name}-${suffix}`, scope: name }));
+  for (const queue of queues) {
+    yield* broker.call({ call: 'declareQueue', queue });
+    yield* broker.call({ call: 'bind', queue, topic: first.id });
+  }
+  yield* cluster.sleep(0, 20_000);
+  const topic = yield* broker.recreateTopic(name);
+  if (topic === null) return;
+  const confirmed = yield* run.retry(function* () {
+    const values = yield* broker.publish(topic, 2);
+    return values.length > 0 ? values : null;
+  });
+  while (!run.stopping) yield* cluster.sleep(1_000);
+  for (const queue of queues) {
+    // Waits until the coordinator knows the topic. A new binding would start after the messages.
+    yield* broker.call({ call: 'bind', queue, topic: topic.id });
+    const contents = yield* broker.contentsOf(queue);
+    if (confirmed.some((value) => !contents.has(value)))
+      cluster.violate(`${queue.name} lacks a message of its recreated topic`);
+  }
+  run.mark('queues: recreated topic');
+}

@@ -1,5 +1,6 @@
 /** How the queue workloads reach the simulated cluster: each request goes through a random node. */
 import { type BatcherResponse, batcherAddress } from '../../../actors/batcher/contract.ts';
+import { type CatalogResponse, catalogAddress } from '../../../actors/catalog/contract.ts';
 import { leaderAddress } from '../../../actors/messaging/leaders.ts';
 import { type QueueCoordinatorResponse, queueCoordinatorAddress } from '../../../actors/queue-coordinator/contract.ts';
 import type { Address, Message } from '../../../runtime/actor.ts';
@@ -39,6 +40,17 @@ export class Broker {
     const topic = yield* this.run.createTopic(name, partitions, settings);
     this.#logs.set(topic.id, topic.partitions);
     return topic;
+  }
+
+  /** Null if the deletion was not confirmed. It is sent once, because a delayed retry could delete the new topic. */
+  *recreateTopic(name: string): Task<Topic | null> {
+    const ask = (change: Message & Record<string, unknown>) =>
+      this.#ask<CatalogResponse>(({ node }) => catalogAddress(node), change);
+    if ((yield* ask({ type: 'remove', name }))?.type !== 'changed') return null;
+    return yield* this.run.retry(function* () {
+      const response = yield* ask({ type: 'create', name, partitions: 1, settings: {}, onDemand: true });
+      return response?.type === 'changed' ? response.topic : null;
+    });
   }
 
   /** Publishes messages with unique values, once. Returns the confirmed values. */

@@ -2,7 +2,7 @@
 
 import { VHOST_TOPIC_MARK } from '../../../src/model/amqp/mapping.ts';
 import type { ClusterWorkload } from '../cluster/workload.ts';
-import { bindingWorkload } from './bindings.ts';
+import { bindingWorkload, recreationWorkload } from './bindings.ts';
 import { Broker } from './broker.ts';
 import { delayWorkload } from './delays.ts';
 import { leaseWorkload } from './leases.ts';
@@ -20,6 +20,7 @@ export const queues: ClusterWorkload = {
   marks: [
     'queues: dead letter',
     'queues: message routed by a binding',
+    'queues: recreated topic',
     'queues: delayed message',
     'queues: repeated tick',
     'queues: duplicate dropped',
@@ -33,6 +34,7 @@ export const queues: ClusterWorkload = {
       'workers of the partition queue': leaseWorkload(broker, shared, sharedDead, false),
       'workers of the indexed queue': leaseWorkload(broker, indexed, indexedDead, true),
       bindings: bindingWorkload(broker, yield* broker.createTopic('routed', ROUTED)),
+      recreation: recreationWorkload(broker, yield* broker.createTopic('recreated')),
       order: orderWorkload(broker, yield* broker.createTopic('ordered', ORDERED)),
       'delayed messages': delayWorkload(broker, yield* broker.createTopic('delayed')),
       'repeating messages': repeatWorkload(broker, yield* broker.createTopic('repeating')),

@@ -1,0 +1,83 @@
+/** Binds native indexed queues to topics, and again to a topic that is recreated, from its first record. */
+import { addDeclarer, denyIndirect, onTopic, runAsOf } from '../../src/access/indirect.ts';
+import type { Follower, NamedBinding } from '../../src/delivery/following.ts';
+import type { Principal } from '../../src/model/access.ts';
+import type { Fault } from '../../src/model/faults.ts';
+import type { TopicId } from '../../src/model/ids.ts';
+import type { Topic } from '../../src/model/topic.ts';
+import type { Engine } from './engine.ts';
+import type { Router } from './router.ts';
+
+/** The deleted topics that a queue remembers. Beyond this, it forgets those that it bound first. */
+const DELETED_TOPICS_MAX = 100;
+
+export class NamedBindings {
+  readonly #engine: Engine;
+  readonly #router: Router;
+
+  constructor(engine: Engine, router: Router) {
+    this.#engine = engine;
+    this.#router = router;
+  }
+
+  bind(queue: number, id: TopicId, principal: Principal | undefined, then: (failure: Fault | null) => void): void {
+    const { client, state, security } = this.#engine;
+    const topic = client.topics.get(id);
+    for (const [old, binding] of state.following.bindings.get(queue) ?? [])
+      if (binding.name === topic?.name && old < id) this.#rebind(queue, old, topic, binding);
+    this.#router.follow(queue, [id], (failure) => {
+      if (failure === null) this.#remember(queue, id, runAsOf(security, principal));
+      then(failure);
+    });
+  }
+
+  /** Call after the router has forgotten the deleted topics. */
+  topicsChanged(): void {
+    const { client, state } = this.#engine;
+    let byName: Map<string, Topic> | undefined;
+    for (const [follower, bindings] of [...state.following.bindings]) {
+      const deleted = [...bindings].filter(([topic]) => client.topics.get(topic) === undefined);
+      for (const [index, [old, binding]] of deleted.entries()) {
+        byName ??= new Map([...client.topics.all()].map((topic) => [topic.name, topic]));
+        const topic = byName.get(binding.name);
+        if (topic !== undefined && this.#mayRebind(follower, binding)) this.#rebind(follower, old, topic, binding);
+        else if (index < deleted.length - DELETED_TOPICS_MAX) this.#forget(follower, old);
+      }
+    }
+  }
+
+  /** Names the bindings of earlier releases. The queue's creator stands in for their user. */
+  start(): void {
+    const { followers, following, queues } = this.#engine.state;
+    for (const [topic, all] of followers)
+      for (const follower of all)
+        if (typeof follower === 'number' && !following.bindings.get(follower)?.has(topic))
+          this.#remember(follower, topic, queues.get(follower)?.runAs);
+  }
+
+  #mayRebind(follower: Follower, { name, runAs }: NamedBinding): boolean {
+    const { state, security } = this.#engine;
+    if (state.queues.get(follower as number)?.settings.deadLetterTopic === name) return false;
+    return denyIndirect(security, runAs, [onTopic('read', name)]) === null;
+  }
+
+  #rebind(follower: Follower, old: TopicId, { id: topic }: Topic, binding: NamedBinding): void {
+    this.#router.followFrom(follower, topic, []);
+    this.#engine.propose({ type: 'followed', topic, follower, binding });
+    this.#router.unfollow(follower, old);
+    this.#forget(follower, old);
+  }
+
+  #remember(follower: Follower, topic: TopicId, user: Principal | undefined): void {
+    const { client, state, security } = this.#engine;
+    const { name } = client.topics.get(topic) as Topic;
+    const known = state.following.bindings.get(follower)?.get(topic);
+    const runAs = known?.runAs ? addDeclarer(security, known.runAs, user, [onTopic('read', name)]) : user;
+    if (known === undefined || runAs !== undefined)
+      this.#engine.propose({ type: 'followed', topic, follower, binding: { name, ...(runAs && { runAs }) } });
+  }
+
+  #forget(follower: Follower, topic: TopicId): void {
+    this.#engine.propose({ type: 'unfollowed', topic, follower });
+  }
+}
