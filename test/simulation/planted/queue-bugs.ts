@@ -13,6 +13,14 @@ export const queueBugs: readonly PlantedBug[] = [
     workload,
   },
   {
+    name: 'queues: binding forgotten with its topic',
+    file: 'actors/queue-coordinator/router.ts',
+    old: 'state.following.bindings.get(follower)?.get(topic)',
+    planted: 'undefined',
+    why: 'a queue misses the first messages of a recreated topic',
+    workload,
+  },
+  {
     name: 'queues: unbind logged before its checkpoint',
     file: 'actors/queue-coordinator/engine.ts',
     old: 'this.checkpoint();\n    this.#append(record);',
