@@ -21,13 +21,13 @@ import { PartitionProducer } from './batcher/partition-producer.ts';
 import { Publication } from './batcher/publication.ts';
 import { BrokerClient } from './delivery/broker-client.ts';
 import { MessageInterceptor } from './plugins/message-interceptor.ts';
-import type { WithPlugins } from './plugins/shard-plugins.ts';
 import { gather } from './requests/request-context.ts';
-import { securityOf } from './requests/security.ts';
+import type { RequestServices } from './requests/requests.ts';
 
-export interface BatcherInit extends WithPlugins {
+export interface BatcherInit {
+  readonly requests: Pick<RequestServices, 'security' | 'plugins'>;
   readonly crc32c: Crc32c;
-  readonly metadata?: ShardMetadata;
+  readonly metadata: ShardMetadata;
 }
 
 /** Requests are refused while this much is pending. Each message also counts its heap objects. */
@@ -36,8 +36,8 @@ const MESSAGE_BYTES = 500;
 /** How long a message is retried; enough for a failover. */
 const TIMEOUT_MS = 20_000;
 
-export function makeBatcher(context: Context, _key: string, init: unknown): Actor {
-  return new Batcher(context, init as BatcherInit);
+export function makeBatcher(context: Context, _key: string, init: BatcherInit): Actor {
+  return new Batcher(context, init);
 }
 
 class Batcher implements Actor {
@@ -48,7 +48,7 @@ class Batcher implements Actor {
   /** Requests wait here, in order, until the end of the turn or of a topic lookup. */
   #waiting: Publication[] = [];
   readonly #interceptors: Record<'clients' | 'plugins', MessageInterceptor> | undefined;
-  readonly #security: Authorizer | undefined;
+  readonly #security: Authorizer;
   /** The version of the access rules, which is read once for each of the actor's messages instead of each record. */
   readonly #rules = { version: 0 };
   #lookingUp = false;
@@ -58,8 +58,8 @@ class Batcher implements Actor {
   constructor(context: Context, init: BatcherInit) {
     this.#client = new BrokerClient(context, init);
     this.#crc32c = init.crc32c;
-    this.#security = securityOf(init);
-    const plugins = init.requests?.plugins;
+    this.#security = init.requests.security;
+    const plugins = init.requests.plugins;
     const tools = plugins && { plugins, tracker: this.#client.tracker, crc32c: init.crc32c, clock: context };
     this.#interceptors = tools && {
       clients: new MessageInterceptor(tools, false),
@@ -72,7 +72,7 @@ class Batcher implements Actor {
   }
 
   receive(message: Message, from: Address): void {
-    this.#rules.version = this.#security?.version ?? 0;
+    this.#rules.version = this.#security.version;
     if (message.type === 'publish') this.#accept(message as BatcherRequest, from);
     else this.#client.receive(message);
   }

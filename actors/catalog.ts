@@ -44,8 +44,8 @@ export interface CatalogInit {
 /** Maximum number of requests queued while the log is replayed. */
 const QUEUED_MAX = 10_000;
 
-export function makeCatalog(context: Context<Inbox>, _key: string, init: unknown): Actor<Inbox> {
-  return new CatalogActor(context, init as CatalogInit);
+export function makeCatalog(context: Context<Inbox>, _key: string, init: CatalogInit): Actor<Inbox> {
+  return new CatalogActor(context, init);
 }
 
 class CatalogActor implements Actor<Inbox>, StateMachine<CatalogRecord> {

@@ -94,7 +94,7 @@ class Connection implements Actor<Inbox>, Writer, LoginOwner, FrameOwner, Produc
   readonly #socket: Socket;
   readonly #session: ProtocolSession;
   readonly #services: RequestServices;
-  readonly #login: Login | undefined;
+  readonly #login: Login;
   readonly #openedAt: number;
   /** Created lazily and freed when idle, to keep idle connections small. */
   #requests: Requests | null = null;
@@ -137,13 +137,13 @@ class Connection implements Actor<Inbox>, Writer, LoginOwner, FrameOwner, Produc
     this.#session = session;
     this.#writer = new ResponseWriter(this);
     this.#services = services;
-    this.#login = services.security && new Login(context, services.security, originOf(socket), this);
-    if (this.#login !== undefined) session.useAccess?.(this.#login);
+    this.#login = new Login(context, services.security, originOf(socket), this);
+    session.useAccess?.(this.#login);
     this.#openedAt = context.now();
     this.#idleCheckAt = context.monotonic() + HELLO_MS_MAX;
     this.#reader = new FrameReader(context, socket, session, frameBudget, this.#writer, this);
     context.network.attach(socket, this.#reader);
-    const outage = services.metadata?.outage;
+    const outage = services.metadata.outage;
     if (outage && session.leavesOnOutage) context.after(REFERRAL_MS, { type: 'outOfService', outage });
     this.#arm();
   }
@@ -204,7 +204,7 @@ class Connection implements Actor<Inbox>, Writer, LoginOwner, FrameOwner, Produc
         break;
       case 'outOfService':
         // Native clients learn of the outage from `routes`, and operators need their connections most now.
-        if (this.#session.leavesOnOutage && this.#services.metadata?.outage)
+        if (this.#session.leavesOnOutage && this.#services.metadata.outage)
           this.disconnect(fault('UNAVAILABLE', `the node is out of service: ${OUTAGES[message.outage]}`));
         break;
       default:
@@ -247,7 +247,7 @@ class Connection implements Actor<Inbox>, Writer, LoginOwner, FrameOwner, Produc
       openedAt: this.#openedAt,
       remote: this.#socket.remote,
       client: this.#session.client,
-      ...(this.#login?.enabled ? { user: this.#login.user } : {}),
+      ...(this.#login.enabled ? { user: this.#login.user } : {}),
       state: this.#state,
       inFlight: this.#inFlight,
       unsentBytes: this.#writer.bytes,
@@ -359,8 +359,7 @@ class Connection implements Actor<Inbox>, Writer, LoginOwner, FrameOwner, Produc
       return;
     }
     if (call !== 'throttle') this.#context.count('requests', 1);
-    if (this.#login === undefined) this.execute(request, reply);
-    else this.#login.start(request, reply);
+    this.#login.start(request, reply);
   }
 
   execute(request: ControlRequest, done: Done): void {
@@ -370,7 +369,7 @@ class Connection implements Actor<Inbox>, Writer, LoginOwner, FrameOwner, Produc
 
   #produce(bytes: Uint8Array, lease: Lease | undefined): void {
     const call = this.#session.produce(bytes);
-    const producer = call.request === null ? undefined : this.#login?.producer();
+    const producer = call.request === null ? undefined : this.#login.producer();
     this.#produces ??= new ConnectionProduces(this.#context, this.#session, this.#services, this);
     if (this.#state === 'draining') this.#produces.refuse(call, bytes.length, lease, STOPPING, false);
     else if (producer && 'code' in producer) this.#produces.refuse(call, bytes.length, lease, producer, true);
@@ -387,10 +386,10 @@ class Connection implements Actor<Inbox>, Writer, LoginOwner, FrameOwner, Produc
 
   get origin(): RecordOrigin {
     // The admin API's connections are local, but their logins have the caller's address.
-    const address = this.#login?.restrictedPrincipal?.address;
+    const address = this.#login.restrictedPrincipal?.address;
     const origin = connectionOrigin(
       this.#services.meter?.protocol,
-      this.#login?.user,
+      this.#login.user,
       this.#session.client,
       this.#socket.remote,
     );
@@ -398,7 +397,7 @@ class Connection implements Actor<Inbox>, Writer, LoginOwner, FrameOwner, Produc
   }
 
   get throttle(): Requests | null {
-    if (this.#services.metadata?.quotas.isEmpty !== false) return null;
+    if (this.#services.metadata.quotas.isEmpty) return null;
     this.#requests ??= this.#makeRequests();
     return this.#requests;
   }
@@ -420,9 +419,9 @@ class Connection implements Actor<Inbox>, Writer, LoginOwner, FrameOwner, Produc
       host: this.#socket.remote.replace(/:\d+$/, ''),
       openedAt: this.#openedAt,
       redirects: this.#session.redirects === true,
-      user: () => this.#login?.user,
-      principal: () => this.#login?.restrictedPrincipal,
-      denyRead: (topic) => this.#login?.denyRead(topic) ?? null,
+      user: () => this.#login.user,
+      principal: () => this.#login.restrictedPrincipal,
+      denyRead: (topic) => this.#login.denyRead(topic),
       client: () => this.#session.client,
       origin: () => this.origin,
       unsentBytes: () => this.#writer.bytes,
@@ -541,11 +540,11 @@ class Connection implements Actor<Inbox>, Writer, LoginOwner, FrameOwner, Produc
     const { framesTaken } = this.#reader;
     const isBusy = this.#inFlight > 0 || this.#reader.awaitsClient || framesTaken !== this.#framesSeen;
     this.#framesSeen = framesTaken;
-    const mayWait = this.#session.lacksGreeting && !this.#login?.enabled;
-    const isVerifying = this.#login?.isVerifying && this.#context.now() - this.#openedAt < LOGIN_MS_MAX;
+    const mayWait = this.#session.lacksGreeting && !this.#login.enabled;
+    const isVerifying = this.#login.isVerifying && this.#context.now() - this.#openedAt < LOGIN_MS_MAX;
     if (isVerifying) this.#idleCheckAt = now + HELLO_MS_MAX;
     else if (!this.#session.established && !mayWait) this.#close(`no hello within ${HELLO_MS_MAX} ms`);
-    else if (this.#login?.rejection) this.#close(this.#login.rejection.message);
+    else if (this.#login.rejection) this.#close(this.#login.rejection.message);
     else if (!isBusy && this.#idle) this.#close(`no request for ${IDLE_MS_MAX} ms`);
     else {
       this.#idle = !isBusy;
@@ -584,6 +583,6 @@ class Connection implements Actor<Inbox>, Writer, LoginOwner, FrameOwner, Produc
   }
 }
 
-export function makeConnection(context: Context<Inbox>, _key: string, init: unknown): Actor<Inbox> {
-  return new Connection(context, init as ConnectionInit);
+export function makeConnection(context: Context<Inbox>, _key: string, init: ConnectionInit): Actor<Inbox> {
+  return new Connection(context, init);
 }

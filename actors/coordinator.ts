@@ -16,7 +16,6 @@ import type { CoordinatorRequest, CoordinatorResponse, OffsetsTopicRequest } fro
 import { GroupCalls, type GroupRules } from './coordinator/group-calls.ts';
 import { OffsetsTopic } from './coordinator/offsets-topic.ts';
 import { GroupTopics } from './coordinator/topics.ts';
-import { metadataOf } from './messaging/leaders.ts';
 import type { RequestTrackerMessage } from './messaging/request-tracker.ts';
 import { type MetadataRequest, type MetadataResponse, metadataCacheAddress } from './metadata-cache/contract.ts';
 import type { PartitionRequest } from './partition/contract.ts';
@@ -53,8 +52,8 @@ const EXPIRE_MS_MAX = 600_000;
 /** Maximum number of requests queued while the log is replayed. */
 const QUEUED_MAX = 10_000;
 
-export function makeCoordinator(context: Context<Inbox>, key: string, init: unknown): Actor<Inbox> {
-  return new Coordinator(context, id<PartitionId>(Number(key)), init as CoordinatorInit);
+export function makeCoordinator(context: Context<Inbox>, key: string, init: CoordinatorInit): Actor<Inbox> {
+  return new Coordinator(context, id<PartitionId>(Number(key)), init);
 }
 
 class Coordinator implements Actor<Inbox>, StateMachine<GroupRecord> {
@@ -79,7 +78,7 @@ class Coordinator implements Actor<Inbox>, StateMachine<GroupRecord> {
     this.#context = context;
     const nextRequest = (): number => ++this.#requests;
     this.#log = new StateLog(context, partition, this, init.codec, nextRequest, init.metadata);
-    this.#metadata = metadataOf(context, init);
+    this.#metadata = init.metadata;
     this.#calls = new GroupCalls(context, this.#log, nextRequest, init);
     this.#offsetsTopic = new OffsetsTopic(context, this.#log, this.#calls, init.codec.crc32c);
     this.#init = init;

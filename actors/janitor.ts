@@ -202,6 +202,6 @@ class Janitor implements Actor<Inbox> {
   }
 }
 
-export function makeJanitor(context: Context<Inbox>, _key: string, init: unknown): Actor<Inbox> {
-  return new Janitor(context, init as StorageInit);
+export function makeJanitor(context: Context<Inbox>, _key: string, init: StorageInit): Actor<Inbox> {
+  return new Janitor(context, init);
 }

@@ -429,6 +429,6 @@ export function journalSize(
   };
 }
 
-export function makeJournal(context: Context<Inbox>, _key: string, init: unknown): Actor<Inbox> {
-  return new JournalActor(context, init as StorageInit);
+export function makeJournal(context: Context<Inbox>, _key: string, init: StorageInit): Actor<Inbox> {
+  return new JournalActor(context, init);
 }

@@ -183,7 +183,7 @@ class Listener implements Actor<Inbox> {
     }
     const isPush = typeof served !== 'function';
     const session = isPush ? null : served(socket);
-    if (isPush && this.#init.requests.metadata?.outage) {
+    if (isPush && this.#init.requests.metadata.outage) {
       this.#context.count(`connections_refused.${this.#protocol}`, 1);
       socket.destroy();
       return;
@@ -231,6 +231,6 @@ class Listener implements Actor<Inbox> {
   }
 }
 
-export function makeListener(context: Context<Inbox>, key: string, init: unknown): Actor<Inbox> {
-  return new Listener(context, key, init as ListenerInit);
+export function makeListener(context: Context<Inbox>, key: string, init: ListenerInit): Actor<Inbox> {
+  return new Listener(context, key, init);
 }

@@ -22,8 +22,7 @@ type Incoming = Search & { readonly from: Address };
 const RUNNING_SEARCHES_MAX = 4;
 const QUEUED_SEARCHES_MAX = 1_024;
 
-export const makeLookup = (context: Context, _key: string, init: unknown): Actor =>
-  new Lookup(context, init as LookupInit);
+export const makeLookup = (context: Context, _key: string, init: LookupInit): Actor => new Lookup(context, init);
 
 class Lookup implements Actor {
   readonly #context: Context;

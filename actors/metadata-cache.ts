@@ -9,7 +9,7 @@ import { unreachable } from '../src/model/assert.ts';
 import { type Fault, type FaultCode, fault } from '../src/model/faults.ts';
 import type { PartitionId, TopicId } from '../src/model/ids.ts';
 import type { NodeSettings } from '../src/model/live-settings.ts';
-import { ShardMetadata } from '../src/model/metadata/shared-metadata.ts';
+import type { ShardMetadata } from '../src/model/metadata/shared-metadata.ts';
 import { quoteShort } from '../src/model/text.ts';
 import type { Topic } from '../src/model/topic.ts';
 import { type CatalogPush, type CatalogResponse, catalogAddress } from './catalog/contract.ts';
@@ -25,7 +25,7 @@ export interface MetadataCacheInit {
   /** The `topics.autoCreate` setting: a lookup with `create` set creates a missing topic. */
   readonly autoCreate: boolean;
   readonly settings?: NodeSettings;
-  readonly metadata?: ShardMetadata;
+  readonly metadata: ShardMetadata;
   readonly cluster?: { readonly seeds: readonly string[] };
   readonly raisedIdentities?: readonly IdentityFile[] | undefined;
 }
@@ -56,8 +56,8 @@ const CATALOG_RETRY_MS = 200;
 /** How long to wait for a new partition's topic to be published before treating the partition as deleted. */
 const UNPUBLISHED_TIMEOUT_MS = 5_000;
 
-export function makeMetadataCache(context: Context<Inbox>, _key: string, init: unknown): Actor<Inbox> {
-  return new MetadataCache(context, init as MetadataCacheInit);
+export function makeMetadataCache(context: Context<Inbox>, _key: string, init: MetadataCacheInit): Actor<Inbox> {
+  return new MetadataCache(context, init);
 }
 
 class MetadataCache implements Actor<Inbox> {
@@ -82,7 +82,7 @@ class MetadataCache implements Actor<Inbox> {
   constructor(context: Context<Inbox>, init: MetadataCacheInit) {
     this.#context = context;
     this.#init = init;
-    this.#metadata = init.metadata ?? new ShardMetadata(context.node);
+    this.#metadata = init.metadata;
     this.#shared = new SharedMetadataUpdater(context, this.#metadata, init.cluster?.seeds ?? []);
     this.#copy = new MetadataCopy(context.shard, context.shards);
     this.#subscribers = new Subscribers(context, (subscriber) => ({ type: 'wake', what: 'subscriber', subscriber }));

@@ -6,10 +6,10 @@
 import type { ActorFactory } from '../runtime/actor.ts';
 import { mirrorsOf } from '../src/model/mirror/documents.ts';
 import { Copier } from './mirror/fetcher/copier.ts';
-import { MirrorHost, type MirrorTools } from './mirror/host.ts';
+import { MirrorHost, type MirrorInit, type MirrorTools } from './mirror/host.ts';
 
 export const mirrorFetcherWith =
-  (toolsOf: (init: unknown) => MirrorTools): ActorFactory =>
+  <Init extends MirrorInit>(toolsOf: (init: Init) => MirrorTools): ActorFactory<Init> =>
   (context, _key, init) => {
     /** By the mirror's definition, so that any change of it starts a new copier. */
     const copiers = new Map<string, Copier>();

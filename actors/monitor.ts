@@ -143,5 +143,5 @@ class Monitor implements Actor<Inbox> {
   }
 }
 
-export const makeMonitor = (context: Context<Inbox>, _key: string, init: unknown): Actor<Inbox> =>
-  new Monitor(context, init as ListenerInit);
+export const makeMonitor = (context: Context<Inbox>, _key: string, init: ListenerInit): Actor<Inbox> =>
+  new Monitor(context, init);

@@ -62,7 +62,7 @@ const transactionKeys = Array.from({ length: TRANSACTION_PARTITIONS }, (_, index
 );
 
 /** The factories that are injected, so that their modules can load on first use. */
-export type LazyKinds = Readonly<
+export type LazyKinds<Init = NodeInit> = Readonly<
   Record<
     | 'batcher'
     | 'coordinator'
@@ -72,11 +72,11 @@ export type LazyKinds = Readonly<
     | 'mqttRelay'
     | 'queueCoordinator'
     | 'scheduler',
-    Pick<Kind, 'make' | 'load'>
+    Pick<Kind<Init>, 'make' | 'load'>
   >
 >;
 
-const queueKinds = (lazy: LazyKinds): Tree => ({
+const queueKinds = (lazy: LazyKinds): Tree<NodeInit> => ({
   batcher: {
     ...lazy.batcher,
     supervision: fromLog,
@@ -121,7 +121,7 @@ const queueKinds = (lazy: LazyKinds): Tree => ({
 });
 
 /** Their mailboxes take the responses of their sockets, of which they have asked for a bounded number. */
-function mirrorKinds(lazy: LazyKinds): Tree {
+function mirrorKinds(lazy: LazyKinds): Tree<NodeInit> {
   const kind = { supervision: fromLog, begins: 'demand', mailboxMax: Number.POSITIVE_INFINITY, stops: 1 } as const;
   return {
     mirrors: { ...lazy.mirrors, ...kind, place: () => 0 },
@@ -130,7 +130,7 @@ function mirrorKinds(lazy: LazyKinds): Tree {
 }
 
 /** Its mailbox needs no limit of its own, because every sender limits the requests that it has in flight. */
-export const produceStage: Kind = {
+export const produceStage: Kind<ProduceInit> = {
   make: makeProduceStage,
   alias: 'connection',
   supervision: fromLog,
@@ -140,16 +140,17 @@ export const produceStage: Kind = {
 };
 
 const connection: Kind = { make: makeConnection, supervision: oneClient, begins: 'spawn', mailboxMax: 1_024, stops: 1 };
+const pushConnection: Kind = { ...connection, make: makePushConnection };
 
 /**
  * @param acceptingShards how many shards accept connections: all of them if the platform supports port sharing.
  * @param protocols the enabled protocols.
  */
-export function nodeTree(
+export function nodeTree<Init extends NodeInit>(
   acceptingShards: (shards: number) => number,
   protocols: readonly ListenerName[],
-  lazy: LazyKinds,
-): Tree {
+  lazy: LazyKinds<Init>,
+): Tree<Init> {
   const listenerKeys = (shards: number): string[] =>
     everyShard(acceptingShards(shards)).flatMap((shard) => protocols.map((protocol) => `${shard}.${protocol}`));
   return {
@@ -238,6 +239,6 @@ export function nodeTree(
       stops: 0,
     },
     connection,
-    'push-connection': { ...connection, make: makePushConnection },
+    'push-connection': pushConnection,
   };
 }

@@ -658,10 +658,10 @@ const unknown = (partition: PartitionId): Fault =>
 export function makePartition(
   context: Context<Inbox>,
   key: string,
-  init: unknown,
+  init: StorageInit,
   replication: Replication | null = null,
 ): Actor<Inbox> {
-  return new PartitionActor(context, id(Number(key)), init as StorageInit, replication);
+  return new PartitionActor(context, id(Number(key)), init, replication);
 }
 
 interface LogTools {

@@ -5,10 +5,11 @@ import { makeCoordinator } from './coordinator.ts';
 import { EXTENSIONS } from './extensions.ts';
 import { makeMonitor } from './monitor.ts';
 import { makeRelay } from './mqtt/relay.ts';
+import type { NodeInit } from './node.ts';
 import { queueCoordinatorWith } from './queue-coordinator.ts';
 import { makeScheduler } from './scheduler.ts';
 
-const FACTORIES: Readonly<Record<string, Kind['make']>> = {
+const FACTORIES: Readonly<Record<string, Kind<NodeInit>['make']>> = {
   batcher: makeBatcher,
   coordinator: makeCoordinator,
   monitor: makeMonitor,
@@ -20,7 +21,7 @@ const FACTORIES: Readonly<Record<string, Kind['make']>> = {
 /** Most clusters have no mirror, and one that has starts these actors on every node before any failover. */
 const STAY_LAZY = ['mirrors', 'mirror-fetcher'];
 
-export function preloaded(tree: Tree): Tree {
+export function preloaded(tree: Tree<NodeInit>): Tree<NodeInit> {
   return Object.fromEntries(
     Object.entries(tree).map(([name, { load, ...kind }]) => {
       if (load !== undefined && STAY_LAZY.includes(name)) return [name, { ...kind, load }];

@@ -16,7 +16,6 @@ import { PARTITION_REQUEST_BYTES } from './heap-budget.ts';
 import type { ShardPacks } from './journal/packs/shard-packs.ts';
 import type { Continuation } from './messaging/continuation.ts';
 import { FirstDeadline } from './messaging/first-deadline.ts';
-import { metadataOf } from './messaging/leaders.ts';
 import { type Refused, RequestTracker, type RequestTrackerMessage } from './messaging/request-tracker.ts';
 import type { MetadataResponse } from './metadata-cache/contract.ts';
 import type { PartitionResponse } from './partition/contract.ts';
@@ -68,7 +67,7 @@ class ProduceStage implements Actor<Inbox> {
   constructor(context: Context<Inbox>, { requests: services, packs }: ProduceInit) {
     this.#context = context;
     this.#services = services;
-    this.#metadata = metadataOf(context, services);
+    this.#metadata = services.metadata;
     this.#tracker = new RequestTracker(context);
     this.#timer = new FirstDeadline(context, () => this.#tracker.tick(context.monotonic()));
     this.#jobs = new Jobs(context);
@@ -239,6 +238,6 @@ class ProduceStage implements Actor<Inbox> {
 /** A request with few batches is covered by its connection's fixed cost. */
 const heapBytesOf = (batches: number): number => (batches <= FEW_PARTITIONS ? 0 : batches * PARTITION_REQUEST_BYTES);
 
-export function makeProduceStage(context: Context<Inbox>, _key: string, init: unknown): Actor<Inbox> {
-  return new ProduceStage(context, init as ProduceInit);
+export function makeProduceStage(context: Context<Inbox>, _key: string, init: ProduceInit): Actor<Inbox> {
+  return new ProduceStage(context, init);
 }

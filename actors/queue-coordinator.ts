@@ -42,9 +42,9 @@ const WAITING_MAX = 50_000;
 
 /** @param extensions must include those of disabled protocols, because their records may be in the log. */
 export const queueCoordinatorWith =
-  (extensions: Extensions): ActorFactory =>
+  (extensions: Extensions): ActorFactory<QueueCoordinatorInit> =>
   (context, key, init) =>
-    new QueueCoordinator(context, id(Number(key)), init as QueueCoordinatorInit, extensions);
+    new QueueCoordinator(context, id(Number(key)), init, extensions);
 
 function assemble(engine: Engine, extensions: Extensions) {
   const router = new Router(engine);

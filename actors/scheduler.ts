@@ -5,7 +5,6 @@
  */
 import type { Actor, Address, Context, Message } from '../runtime/actor.ts';
 import { decodeScheduleRecord, type ScheduleRecord } from '../src/delivery/schedule/schedule.ts';
-import { NO_SECURITY } from '../src/model/access.ts';
 import { type Fault, fault, type Result } from '../src/model/faults.ts';
 import { notSupported, supports } from '../src/model/features.ts';
 import { id, type PartitionId } from '../src/model/ids.ts';
@@ -16,7 +15,7 @@ import type { SchedulingReply } from '../src/requests/scheduling.ts';
 import { BrokerClient } from './delivery/broker-client.ts';
 import { markInUse } from './delivery/in-use.ts';
 import { StoredFeatures } from './delivery/stored-features.ts';
-import { securityOf } from './requests/security.ts';
+import type { RequestServices } from './requests/requests.ts';
 import { SchedulerCalls } from './scheduler/calls.ts';
 import {
   needsFormat4,
@@ -29,8 +28,9 @@ import { StateLog, type StateMachine } from './state/log.ts';
 import type { StateCodec } from './state/record.ts';
 
 export interface SchedulerInit {
+  readonly requests: Pick<RequestServices, 'security' | 'plugins'>;
   readonly codec: StateCodec;
-  readonly metadata?: ShardMetadata;
+  readonly metadata: ShardMetadata;
   readonly schedulerLimits: SchedulerLimits;
   readonly compileCron: CompileCron;
 }
@@ -45,8 +45,8 @@ const PENDING_BYTES_MAX = 16 * MIB;
 const bytesOf = ({ ask }: SchedulerRequest): number =>
   2 * KIB + ('batch' in ask ? ask.batch.length : 0) + ('times' in ask ? (ask.ids ? 600 : 16) * ask.times.length : 0);
 
-export function makeScheduler(context: Context, key: string, init: unknown): Actor {
-  return new Scheduler(context, id<PartitionId>(Number(key)), init as SchedulerInit);
+export function makeScheduler(context: Context, key: string, init: SchedulerInit): Actor {
+  return new Scheduler(context, id<PartitionId>(Number(key)), init);
 }
 
 class Scheduler implements Actor, StateMachine<ScheduleRecord> {
@@ -77,7 +77,7 @@ class Scheduler implements Actor, StateMachine<ScheduleRecord> {
       log: this.#log,
       client: this.#client,
       crc32c: init.codec.crc32c,
-      security: securityOf(init) ?? NO_SECURITY,
+      security: init.requests.security,
       compileCron: init.compileCron,
     });
     this.#client.topics.start(() => this.loaded());

@@ -6,7 +6,7 @@
 import type { Actor, Context, Down, Drain } from '../runtime/actor.ts';
 import { MIRROR_DOCUMENTS } from '../src/model/mirror/link.ts';
 import { actorsInUse } from './delivery/in-use.ts';
-import { metadataOf, type WithMetadata } from './messaging/leaders.ts';
+import type { WithMetadata } from './messaging/leaders.ts';
 import { type MetadataChanged, metadataCacheAddress } from './metadata-cache/contract.ts';
 import { mirrorActors } from './mirror/contract.ts';
 
@@ -14,8 +14,8 @@ type Inbox = MetadataChanged | Down | Drain | { readonly type: 'retry'; readonly
 
 const RETRY_MS = 250;
 
-export function makeStarter(context: Context<Inbox>, _key: string, init: unknown): Actor<Inbox> {
-  const metadata = metadataOf(context, init as WithMetadata);
+export function makeStarter(context: Context<Inbox>, _key: string, init: WithMetadata): Actor<Inbox> {
+  const { metadata } = init;
   const cache = metadataCacheAddress(context.node, context.shard);
   const watched = new Set<string>();
   const watchAll = (): void => {

@@ -26,7 +26,6 @@ import type { Transaction } from '../src/transaction/transaction.ts';
 import { Transactions } from '../src/transaction/transactions.ts';
 import { type CatalogResponse, catalogAddress } from './catalog/contract.ts';
 import type { CoordinatorResponse } from './coordinator/contract.ts';
-import { metadataOf } from './messaging/leaders.ts';
 import { StateLog, type StateLogMessage, type StateLogWake, type StateMachine } from './state/log.ts';
 import type {
   TransactionsCall,
@@ -63,8 +62,8 @@ const WAITING_MAX = 10_000;
 
 const STALE_CONNECTION = 'the producer has since used a newer connection; retry the request';
 
-export function makeTransactions(context: Context<Inbox>, key: string, init: unknown): Actor<Inbox> {
-  return new TransactionsActor(context, id<PartitionId>(Number(key)), init as TransactionsInit);
+export function makeTransactions(context: Context<Inbox>, key: string, init: TransactionsInit): Actor<Inbox> {
+  return new TransactionsActor(context, id<PartitionId>(Number(key)), init);
 }
 
 class TransactionsActor implements Actor<Inbox>, StateMachine<TransactionRecord> {
@@ -96,7 +95,7 @@ class TransactionsActor implements Actor<Inbox>, StateMachine<TransactionRecord>
     this.#transactions = new Transactions(init.transactionBudget);
     const nextRequest = (): number => ++this.#requests;
     this.#log = new StateLog(context, partition, this, init.codec, nextRequest, init.metadata);
-    const source = { metadata: metadataOf(context, init), log: partition, epoch: () => this.#log.epoch };
+    const source = { metadata: init.metadata, log: partition, epoch: () => this.#log.epoch };
     this.#markers = new TransactionMarkers(context as unknown as Context<never>, source, nextRequest, (one) =>
       this.#markersWritten(one),
     );

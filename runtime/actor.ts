@@ -80,11 +80,7 @@ export interface Actor<In extends Message = Message> {
   /** Reports the current values of labelled metrics. Called between messages. */
   metrics?(emit: EmitMetric): void;
 }
-export type ActorFactory<In extends Message = Message> = (
-  context: Context<In>,
-  key: string,
-  init: unknown,
-) => Actor<In>;
+export type ActorFactory<Init> = (context: Context, key: string, init: Init) => Actor;
 
 export interface Timer {
   /** If the timer has already fired, its message is still delivered. */
@@ -244,9 +240,9 @@ export interface Supervision {
   readonly backoffMs: readonly [first: number, most: number];
 }
 /** An actor type in the supervision tree. Its actors are named `kind` or `kind/key`. */
-export interface Kind {
+export interface Kind<Init = unknown> {
   /** An {@link ActorFactory}. Declared as a method so that TypeScript accepts a factory for any inbox type. */
-  make(context: Context<never>, key: string, init: unknown): Actor<never>;
+  make(context: Context<never>, key: string, init: Init): Actor<never>;
   /** Returns a promise if `make` cannot be called yet. Messages wait in the mailbox until it resolves. */
   load?(): Promise<void> | undefined;
   readonly supervision: Supervision;
@@ -285,10 +281,10 @@ export interface Kind {
   /**
    * Child kinds, with names unique in the tree. A child ends with its parent, and crashes the parent if it escalates.
    */
-  readonly children?: Readonly<Record<string, Kind>>;
+  readonly children?: Tree<Init>;
 }
-/** A supervision tree. The broker's tree is defined in actors/node.ts. */
-export type Tree = Readonly<Record<string, Kind>>;
+/** A supervision tree, whose actors get `Init` unless they are spawned. The broker's tree is defined in actors/node.ts. */
+export type Tree<Init = unknown> = Readonly<Record<string, Kind<Init>>>;
 
 // ---- other nodes
 

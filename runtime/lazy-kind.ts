@@ -2,9 +2,9 @@
 import type { Kind } from './actor.ts';
 
 /** A failed import crashes the actor, so its supervision policy decides when to try again. */
-export function lazyKind(importFactory: () => Promise<Kind['make']>): Pick<Kind, 'make' | 'load'> {
-  let make: Kind['make'] | null = null;
-  const loaded = (factory: Kind['make']): void => {
+export function lazyKind<Init>(importFactory: () => Promise<Kind<Init>['make']>): Pick<Kind<Init>, 'make' | 'load'> {
+  let make: Kind<Init>['make'] | null = null;
+  const loaded = (factory: Kind<Init>['make']): void => {
     make = factory;
   };
   const failed = (error: unknown): void =>

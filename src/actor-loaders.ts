@@ -1,8 +1,12 @@
 /** The actor kinds that a standalone node imports on first use, which keeps them out of start-up time and idle memory. */
-import type { LazyKinds } from '../actors/node.ts';
+import type { LazyKinds, NodeInit } from '../actors/node.ts';
 import { lazyKind } from '../runtime/lazy-kind.ts';
+import type { LiveSettings } from './settings/live.ts';
 
-export const LAZY_KINDS: LazyKinds = {
+/** Mirrors read their encryption keys from the settings. */
+export type ShardInit = NodeInit & { readonly settings: LiveSettings };
+
+export const LAZY_KINDS: LazyKinds<ShardInit> = {
   batcher: lazyKind(async () => (await import('../actors/batcher.ts')).makeBatcher),
   coordinator: lazyKind(async () => (await import('../actors/coordinator.ts')).makeCoordinator),
   mirrors: lazyKind(async () => (await import('./mirror-actors.ts')).makeMirrors),

@@ -1,6 +1,6 @@
 /** Supplies the actors of mirrors with cryptography and HTTP. Imported when a node first has a mirror. */
 import { pbkdf2Sync } from 'node:crypto';
-import type { MirrorTools } from '../actors/mirror/host.ts';
+import type { MirrorInit, MirrorTools } from '../actors/mirror/host.ts';
 import { mirrorFetcherWith } from '../actors/mirror-fetcher.ts';
 import { mirrorsWith } from '../actors/mirrors.ts';
 import { SCRAM_HASHES, scramHmac, scramKeys, xor } from './client/network/scram-keys.ts';
@@ -27,11 +27,11 @@ async function getText(url: string, login: string | null): Promise<{ status: num
   return { status: response.status, text: Buffer.concat(chunks).toString() };
 }
 
-function toolsOf(init: unknown): MirrorTools {
+function toolsOf(init: MirrorInit & { readonly settings: LiveSettings }): MirrorTools {
   /** Deriving a key blocks the shard for a few milliseconds, so the connections to one source share it. */
   let derived: { readonly from: string; readonly keys: ReturnType<typeof scramKeys> } | undefined;
   return {
-    keyring: keyringOf((init as { settings: LiveSettings }).settings.current),
+    keyring: keyringOf(init.settings.current),
     scram(mechanism, password, salt, iterations, transcript) {
       const from = JSON.stringify([mechanism, password, salt, iterations]);
       const { bytes, digest } = SCRAM_HASHES[mechanism];

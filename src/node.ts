@@ -331,7 +331,7 @@ async function planOf(
   folder: DataFolder,
   settings: Settings,
   listeners: readonly ListenerStatus[],
-): Promise<ShardPlan> {
+): Promise<Omit<ShardPlan, 'securityChannel'>> {
   const { arenaBytes, heapBudgetBytes, openPartitionsMax } = planMemory(settings.memory, settings.shards);
   const refusal = await new Promise<string | null>((resolve) => probeDirect(folder.path, resolve));
   return {

@@ -16,9 +16,9 @@ import { ShardPlugins } from '../actors/plugins/shard-plugins.ts';
 import { ShardTraffic } from '../actors/requests/traffic.ts';
 import { crcInArenas } from '../runtime/memory/arena-crc.ts';
 import { PORTS_CAN_BE_SHARED } from '../runtime/net/listener.ts';
-import type { Compose, Composition } from '../runtime/threads/shard-host.ts';
+import type { Compose } from '../runtime/threads/shard-host.ts';
 import { decodeValue, encodeValue, fieldsCodec } from '../runtime/transport/envelope.ts';
-import { LAZY_KINDS } from './actor-loaders.ts';
+import { LAZY_KINDS, type ShardInit } from './actor-loaders.ts';
 import type { ClusterPlan } from './cluster/plan.ts';
 import { compileCron } from './cron.ts';
 import { RECORD_CACHE_BYTES_MAX, RecordCache } from './delivery/record-cache.ts';
@@ -51,8 +51,8 @@ export interface ShardPlan {
   readonly clustering?: ClusterPlan | undefined;
   /** Added by each shard of a cluster node; see `NodeRegistration.shardTokens`. */
   readonly shardToken?: string;
-  /** See `NodeSecurity.channel`. Absent in the simulator, which has no main thread. */
-  readonly securityChannel?: string;
+  /** See `NodeSecurity.channel`. */
+  readonly securityChannel: string;
   /** Set if the node has a remote store. */
   readonly remoteChannel?: string | undefined;
   readonly pluginHooks?: SharedArrayBuffer | undefined;
@@ -90,8 +90,11 @@ const liveInitOf = (settings: Settings, accepting: number) => ({
   connectionsMax: Math.ceil(settings['limits.connections'] / accepting),
 });
 
-export const compose: Compose = (init, { node, shard, shards, arenas, borrow }): Composition => {
-  const plan = init as ShardPlan;
+export const compose: Compose = (plan, where) => composeShard(plan as ShardPlan, where);
+
+/** @param createSecurity replaced by simulations, which have no main thread. */
+export function composeShard(plan: ShardPlan, where: Parameters<Compose>[1], createSecurity = shardSecurity) {
+  const { node, shard, shards, arenas, borrow } = where;
   const crc32c = crcInArenas(plainCrc32c, arenas, borrow);
   const { settings } = plan;
   const live = new LiveSettings(settings);
@@ -118,11 +121,11 @@ export const compose: Compose = (init, { node, shard, shards, arenas, borrow }):
       .filter(({ name }) => shard === 0 || !usesQuic(name))
       .map(({ name, host, port }) => [name, { host, port, shared, ...transportOf(settings, name) }]),
   );
-  const security = plan.securityChannel ? shardSecurity(live, metadata, `${plan.securityChannel}.${shard}`) : undefined;
+  const security = createSecurity(live, metadata, `${plan.securityChannel}.${shard}`);
   const plugins = new ShardPlugins(metadata, hookReader(plan.pluginHooks));
   const batchBytesLimit = batchLimitOf(plan.arenaBytes);
   const protocols = setUpProtocols(live, { version: plan.version, batchBytesLimit, accepting });
-  const nodeInit: NodeInit = {
+  const nodeInit: ShardInit = {
     metadata,
     codec: { encode: encodeValue, decode: decodeValue, crc32c },
     settings: live,
@@ -180,4 +183,4 @@ export const compose: Compose = (init, { node, shard, shards, arenas, borrow }):
   };
   live.watch((current) => Object.assign(nodeInit, liveInitOf(current, accepting)));
   return { tree: nodeTree(() => accepting, Object.keys(listeners) as ListenerName[], LAZY_KINDS), init: nodeInit };
-};
+}

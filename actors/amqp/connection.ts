@@ -4,7 +4,7 @@
  * so methods take effect in the order in which the client sent them.
  */
 import type { Down, Message } from '../../runtime/actor.ts';
-import { type Credentials, NO_SECURITY, originOf, type Principal, type Security } from '../../src/model/access.ts';
+import { type Credentials, originOf, type Principal, type Security } from '../../src/model/access.ts';
 import { AMQP_DOCUMENTS } from '../../src/model/amqp/management.ts';
 import type { AmqpOptions } from '../../src/model/amqp/options.ts';
 import type { ConnectionDetails } from '../../src/model/amqp/reports.ts';
@@ -25,7 +25,6 @@ import { checkGuest, checkTuning, credentialsOf, startMethod, traitsOf } from '.
 import type { Method, MethodName } from '../../src/protocols/amqp/methods.ts';
 import { bufferOf, EMPTY, Reader } from '../../src/protocols/amqp/wire.ts';
 import type { Interruption, PushConnection, PushHandler } from '../connection/push-connection.ts';
-import { metadataOf } from '../messaging/leaders.ts';
 import { freshUuid } from '../uuid.ts';
 import { Channel, type ChannelOwner } from './channel.ts';
 import type { ChannelId, SessionPush } from './contract.ts';
@@ -81,7 +80,7 @@ export class AmqpConnection implements PushHandler, ChannelOwner, LinkOwner {
     this.link = link;
     this.options = options;
     this.#id = freshUuid(link.context.random);
-    this.#security = link.services.security ?? NO_SECURITY;
+    this.#security = link.services.security;
   }
 
   get client(): string {
@@ -397,7 +396,7 @@ export class AmqpConnection implements PushHandler, ChannelOwner, LinkOwner {
 
   /** Looks again only after a change of the documents. A deletion is final, even if the name is used again. */
   #exists(vhost: string): boolean {
-    const { documents } = metadataOf(this.link.context, this.link.services);
+    const { documents } = this.link.services.metadata;
     const version = documents.version(AMQP_DOCUMENTS);
     if (version !== this.#vhostSeenAt)
       this.#isVhostDeleted ||= findVhost(this.options, documents, vhost)?.deleting !== false;

@@ -4,7 +4,7 @@ import type { AmqpOptions } from '../../src/model/amqp/options.ts';
 import type { PartitionId } from '../../src/model/ids.ts';
 import { type Reason, reason } from '../../src/protocols/amqp/errors.ts';
 import type { PushConnection } from '../connection/push-connection.ts';
-import { leaderAddress, metadataOf } from '../messaging/leaders.ts';
+import { leaderAddress } from '../messaging/leaders.ts';
 import {
   type QueueCoordinatorRequest,
   type QueueCoordinatorResponse,
@@ -146,7 +146,7 @@ export class CoordinatorLink {
 
   #attach(since: number): void {
     const { context, services } = this.#owner.link;
-    const address = leaderAddress(metadataOf(context, services), this.log, queueCoordinatorAddress);
+    const address = leaderAddress(services.metadata, this.log, queueCoordinatorAddress);
     const command = { op: 'attach', vhost: this.#vhost, epoch: this.epoch, ...this.#owner.attachment(this) } as const;
     this.#request(address, command, (result) => {
       if (result.type !== 'refused') {

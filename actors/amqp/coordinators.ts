@@ -4,7 +4,6 @@ import { partitionOfShard } from '../../src/delivery/order.ts';
 import { supports } from '../../src/model/features.ts';
 import type { PartitionId } from '../../src/model/ids.ts';
 import { coordinatorOfScope } from '../../src/model/queue.ts';
-import { metadataOf } from '../messaging/leaders.ts';
 import { gather } from '../requests/request-context.ts';
 import type { Answer, DeliveryOrigin, SessionCommand } from './contract.ts';
 import { CoordinatorLink, type LinkOwner } from './coordinator-link.ts';
@@ -28,8 +27,7 @@ export class Coordinators {
 
   /** False while a node of an earlier release is in the cluster. */
   get areUpgraded(): boolean {
-    const { context, services } = this.#owner.link;
-    return supports(metadataOf(context, services).cluster, 'wideTopics');
+    return supports(this.#owner.link.services.metadata.cluster, 'wideTopics');
   }
 
   linkTo(log: PartitionId): CoordinatorLink {
@@ -46,7 +44,7 @@ export class Coordinators {
   /** The partition of the virtual host's topic that is cheapest to reach from the connection's shard. */
   nearestPartition(): number {
     const { link, options } = this.#owner;
-    const metadata = metadataOf(link.context, link.services);
+    const { metadata } = link.services;
     const topic = metadata.topic(options.topicOf(this.#vhost)[0]);
     return topic === undefined ? 0 : partitionOfShard(topic, metadata, link.context);
   }
@@ -55,7 +53,7 @@ export class Coordinators {
   nearest(): CoordinatorLink {
     if (!this.isSpread) return this.primary;
     const { context, services } = this.#owner.link;
-    const metadata = metadataOf(context, services);
+    const { metadata } = services;
     const all = [this.primary.log, ...this.primary.secondaries];
     const onNode = all.filter((log) => metadata.leaderOf(log) === context.node);
     const onShard = onNode.filter((log) => log % context.shards === context.shard);

@@ -66,8 +66,11 @@ const replacesSecrets = (record: CatalogRecord): boolean =>
 const moveProgressOf = ({ message }: Pending): (NodeCommand & { readonly kind: 'moveProgress' }) | null =>
   message.type === 'cluster' && message.command.kind === 'moveProgress' ? message.command : null;
 
-export const makeClusterCatalog = (context: Context<Inbox>, _key: string, init: unknown): Actor<Inbox> =>
-  new ClusterCatalog(context, init as CatalogInit & BootstrapInit);
+export const makeClusterCatalog = (
+  context: Context<Inbox>,
+  _key: string,
+  init: CatalogInit & BootstrapInit,
+): Actor<Inbox> => new ClusterCatalog(context, init);
 
 class ClusterCatalog implements Actor<Inbox> {
   readonly #context: Context<Inbox>;

@@ -47,8 +47,8 @@ const SAVE_MS_MAX = 2_000;
 /** Health is checked four times per failure timeout, but disks are not held to a shorter timeout than the default. */
 const CHECK_MS_MIN = 250;
 
-export const makeMembership = (context: Context<Inbox>, _key: string, init: unknown): Actor<Inbox> =>
-  new Membership(context, init as MembershipInit);
+export const makeMembership = (context: Context<Inbox>, _key: string, init: MembershipInit): Actor<Inbox> =>
+  new Membership(context, init);
 
 class Membership implements Actor<Inbox> {
   readonly #context: Context<Inbox>;

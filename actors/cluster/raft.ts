@@ -28,8 +28,8 @@ const DIVERGED =
   'the quorum was recovered. Its data folder may hold the only copy of acknowledged records, so keep it. ' +
   'Recover them with "callboard cluster salvage --data DIR --compare"; see "When a disk goes back in time" in docs/guides/recovery.md.';
 
-export const makeRaft = (context: Context<Inbox>, _key: string, init: unknown): Actor<Inbox> =>
-  new RaftActor(context, init as RaftInit);
+export const makeRaft = (context: Context<Inbox>, _key: string, init: RaftInit): Actor<Inbox> =>
+  new RaftActor(context, init);
 
 class RaftActor implements Actor<Inbox> {
   readonly #context: Context<Inbox>;

@@ -57,8 +57,8 @@ const ELECT_BACKOFF_MS = 30_000;
 /** Replicas that are opened per tick in order to delete them. */
 const REMOVALS_MAX = 32;
 
-export const makeReplicaManager = (context: Context<Inbox>, _key: string, init: unknown): Actor<Inbox> =>
-  new ReplicaManager(context, init as ReplicationInit);
+export const makeReplicaManager = (context: Context<Inbox>, _key: string, init: ReplicationInit): Actor<Inbox> =>
+  new ReplicaManager(context, init);
 
 class ReplicaManager implements Actor<Inbox> {
   readonly #context: Context<Inbox>;

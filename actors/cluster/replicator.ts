@@ -26,8 +26,8 @@ const POLL_MS = 25;
 const TURNS_MAX = 8;
 const LOSSES_MAX = 128;
 
-export const makeReplicator = (context: Context<Inbox>, key: string, init: unknown): Actor<Inbox> =>
-  new Replicator(context, Number(key.split('.')[1]) as NodeId, ShardReplicas.of(init as ReplicationInit));
+export const makeReplicator = (context: Context<Inbox>, key: string, init: ReplicationInit): Actor<Inbox> =>
+  new Replicator(context, Number(key.split('.')[1]) as NodeId, ShardReplicas.of(init));
 
 class Replicator implements Actor<Inbox> {
   readonly #context: Context<Inbox>;

@@ -1,10 +1,11 @@
 /** The actors that a cluster node adds to, or replaces in, the tree of actors/node.ts. A standalone node loads none of them. */
 
 import type { Kind, Tree } from '../../runtime/actor.ts';
-import { fromLog } from '../node.ts';
+import { fromLog, type NodeInit } from '../node.ts';
 import { makeReplicatedPartition } from '../partition/replication/replication.ts';
 import { preloaded } from '../preloaded.ts';
 import { makeClusterCatalog } from './catalog.ts';
+import type { ClusterInit } from './contract.ts';
 import { makeMembership } from './membership.ts';
 import { makeRaft } from './raft.ts';
 import { makeReplicaManager } from './replica-manager.ts';
@@ -12,7 +13,7 @@ import { makeReplicator } from './replicator.ts';
 
 const control = { control: true, place: () => 0, mailboxMax: 4_096, supervision: fromLog } as const;
 
-export function clusterTree(standalone: Tree): Tree {
+export function clusterTree(standalone: Tree<NodeInit>): Tree<NodeInit & ClusterInit> {
   return {
     ...preloaded(standalone),
     partition: {

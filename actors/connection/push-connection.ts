@@ -126,7 +126,7 @@ export class PushConnection implements Actor<Inbox>, Writer {
     this.openedAt = context.now();
     this.#idleAt = context.monotonic() + HELLO_MS_MAX;
     this.#loginEndsAt = context.monotonic() + LOGIN_MS_MAX;
-    if (protocol.lacksGreeting && !services.security?.enabled) this.established(IDLE_MS_MAX);
+    if (protocol.lacksGreeting && !services.security.enabled) this.established(IDLE_MS_MAX);
     // If the mailbox is full, a turn is due anyway.
     this.#reader = new PushReader(socket, frameBudget, () => context.network.deliver(READABLE));
     this.#handler = protocol.createHandler(this);
@@ -379,5 +379,5 @@ export class PushConnection implements Actor<Inbox>, Writer {
   }
 }
 
-export const makePushConnection = (context: Context, _key: string, init: unknown): Actor<Inbox> =>
-  new PushConnection(context, init as PushConnectionInit);
+export const makePushConnection = (context: Context, _key: string, init: PushConnectionInit): Actor<Inbox> =>
+  new PushConnection(context, init);

@@ -38,9 +38,9 @@ import type {
   SyncGroupRequest,
 } from '../../src/requests/classic.ts';
 import type { CommitRequest, HeartbeatRequest } from '../../src/requests/groups.ts';
-import { metadataOf, type WithMetadata } from '../messaging/leaders.ts';
+import type { WithMetadata } from '../messaging/leaders.ts';
 import type { RequestTracker } from '../messaging/request-tracker.ts';
-import { type ConnectionSecurity, securityOf } from '../requests/security.ts';
+import type { ConnectionSecurity } from '../requests/security.ts';
 import type { StateLog } from '../state/log.ts';
 import type { TransactionsResponse } from '../transactions/contract.ts';
 import { freshUuid } from '../uuid.ts';
@@ -60,6 +60,7 @@ import { GroupTransactions } from './transactions.ts';
 type ClassicCall = JoinGroupRequest | SyncGroupRequest | KeepAliveRequest | LeaveGroupRequest;
 
 export interface GroupRules extends WithMetadata {
+  readonly requests: { readonly security: ConnectionSecurity };
   /** How long the first rebalance of an empty classic group waits for more members. */
   readonly initialRebalanceMs: number;
   /** How long unused committed offsets are kept. */
@@ -94,20 +95,20 @@ export class GroupCalls {
   #shares: ShareCalls;
   topics = new GroupTopics([]);
   readonly metadata: ShardMetadata;
-  readonly security: ConnectionSecurity | undefined;
+  readonly security: ConnectionSecurity;
   /** The version of the access rules that the assignments reflect. */
   #rightsVersion: number | undefined;
 
   constructor(context: Context<never>, log: StateLog<GroupRecord>, nextRequest: () => number, rules: GroupRules) {
     this.#context = context;
-    this.metadata = metadataOf(context, rules);
-    this.security = securityOf(rules);
+    this.metadata = rules.metadata;
+    this.security = rules.requests.security;
     this.#time = new RunningTime(() => context.monotonic());
     this.#log = new GroupLog(context, log);
     this.#rules = rules;
     this.#groups = emptyGroups(rules);
     this.#heartbeats = new Heartbeats(this.#groups, this.#rules.metadata);
-    this.#shares = new ShareCalls(this, metadataOf(this.#context, this.#rules));
+    this.#shares = new ShareCalls(this, this.#rules.metadata);
     this.#classic = new ClassicCalls(context, this.#log, this);
     this.#mixed = new MixedGroupCalls(context, this.#log, this);
     this.#administration = new GroupAdministration(context, this.#log, this);
@@ -165,7 +166,7 @@ export class GroupCalls {
     this.#groups.dispose();
     this.#groups = emptyGroups(this.#rules);
     this.#heartbeats = new Heartbeats(this.#groups, this.#rules.metadata);
-    this.#shares = new ShareCalls(this, metadataOf(this.#context, this.#rules));
+    this.#shares = new ShareCalls(this, this.#rules.metadata);
   }
 
   refuseHeld(reason: Fault): void {
@@ -354,8 +355,8 @@ export class GroupCalls {
   }
 
   #followRights(): void {
-    if (this.#rightsVersion === this.security?.version) return;
-    this.#rightsVersion = this.security?.version;
+    if (this.#rightsVersion === this.security.version) return;
+    this.#rightsVersion = this.security.version;
     for (const group of [...this.#groups.occupied]) if (dependsOnRights(group)) this.#adapt(group);
   }
 

@@ -16,7 +16,7 @@ import type { OffsetsTopicRequest } from './contract.ts';
 import type { CoordinatorState } from './parts.ts';
 
 type RequestOf<Type> = Extract<OffsetsTopicRequest, { readonly type: Type }>;
-type State = CoordinatorState & { readonly security: Authorizer | undefined };
+type State = CoordinatorState & { readonly security: Authorizer };
 
 const IDLE_MS_MAX = 600_000;
 /** A reader may come from the feed of a node whose clock is this far ahead. */
@@ -124,7 +124,7 @@ export class OffsetsTopic {
     }
     const { groups, security } = this.#state;
     const mayDescribe = (name: string): boolean =>
-      principal === undefined || !security?.authorize(principal, 'describe', { type: 'group', name });
+      principal === undefined || !security.authorize(principal, 'describe', { type: 'group', name });
     const { bytes, next } = readFeed(feed, groups, { offset, bytesMax, mayDescribe }, this.#crc32c);
     return { type: 'records', request, begin, end, stable: end, next: next as Offset, bytes };
   }

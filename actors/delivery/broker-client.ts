@@ -16,7 +16,7 @@ import {
 } from '../batcher/contract.ts';
 import { type Continuation, resume } from '../messaging/continuation.ts';
 import { FirstDeadline } from '../messaging/first-deadline.ts';
-import { leaderAddress, metadataOf } from '../messaging/leaders.ts';
+import { leaderAddress } from '../messaging/leaders.ts';
 import {
   type Answer,
   type Numbered,
@@ -52,10 +52,10 @@ export class BrokerClient {
   readonly #timer: FirstDeadline;
   #armedFor = Number.POSITIVE_INFINITY;
 
-  constructor(context: Context, init: { readonly metadata?: ShardMetadata } & WithPlugins) {
+  constructor(context: Context, init: { readonly metadata: ShardMetadata } & WithPlugins) {
     this.#plugins = init.requests?.plugins;
     this.context = context;
-    this.metadata = metadataOf(context, init);
+    this.metadata = init.metadata;
     this.tracker = new RequestTracker(context);
     this.topics = new TopicDirectory(context, this.tracker);
     this.#timer = new FirstDeadline(context, () => {

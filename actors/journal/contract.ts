@@ -119,7 +119,7 @@ export type JournalResponse =
 
 /** Settings and budgets shared by a shard's journal, partitions and janitor. */
 export interface StorageInit {
-  readonly metadata?: ShardMetadata;
+  readonly metadata: ShardMetadata;
   readonly remote?: RemotePort | undefined;
   readonly crc32c: Crc32c;
   /** Epoch of in-memory partitions; changes on every node start. */

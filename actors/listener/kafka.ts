@@ -23,7 +23,7 @@ export function kafkaSessionFactory(init: ListenerInit, node: number, listener =
     const { host, port } = { ...parseHostPort(socket.local), ...withoutEmpty(advertised) };
     const listeners = describeListeners(init, parseHostPort(socket.local)?.host ?? '');
     const { cluster } = init.requests.facts;
-    const topology = metadata?.clustered
+    const topology = metadata.clustered
       ? {
           metadata,
           listener,
@@ -40,7 +40,7 @@ export function kafkaSessionFactory(init: ListenerInit, node: number, listener =
 /** A listener without a configured advertised address is reported at `localHost`, which the client has reached. */
 function describeListeners({ listeners, advertised, outside, requests }: ListenerInit, localHost: string) {
   const protocolOf = (bound?: { tls?: unknown }): string =>
-    `${requests.security?.enabled ? 'SASL_' : ''}${bound?.tls ? 'SSL' : 'PLAINTEXT'}`;
+    `${requests.security.enabled ? 'SASL_' : ''}${bound?.tls ? 'SSL' : 'PLAINTEXT'}`;
   const all = [
     [protocolOf(listeners.kafka), listeners.kafka, advertised],
     ['OUTSIDE', listeners.outside, outside],

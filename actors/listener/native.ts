@@ -29,6 +29,6 @@ export function nativeSessionFactory(init: ListenerInit, node: number): SessionF
   };
   const standalone = { ...fixed, cluster: facts.cluster, startedAt: facts.startedAt };
   const about = (): About =>
-    metadata?.clustered ? { ...fixed, cluster: facts.cluster, nodes: nodeRoutesOf(metadata.cluster) } : standalone;
+    metadata.clustered ? { ...fixed, cluster: facts.cluster, nodes: nodeRoutesOf(metadata.cluster) } : standalone;
   return () => new NativeSession(init.fields, about());
 }

@@ -2,15 +2,11 @@
 import type { Address, Message } from '../../runtime/actor.ts';
 import { onNode } from '../../runtime/address.ts';
 import type { NodeId, PartitionId } from '../../src/model/ids.ts';
-import { ShardMetadata } from '../../src/model/metadata/shared-metadata.ts';
+import type { ShardMetadata } from '../../src/model/metadata/shared-metadata.ts';
 
 export interface WithMetadata {
-  /** If absent, the node is standalone. */
-  readonly metadata?: ShardMetadata | undefined;
+  readonly metadata: ShardMetadata;
 }
-
-export const metadataOf = ({ node }: { readonly node: NodeId }, init: WithMetadata): ShardMetadata =>
-  init.metadata ?? new ShardMetadata(node);
 
 /**
  * Without a leader, returns the local actor, which rejects requests with NOT_LEADER.

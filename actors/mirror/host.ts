@@ -63,6 +63,8 @@ const RESUBSCRIBE_MS = 200;
 /** Keeps one change far below the size limit of a metadata record. */
 const WRITE_CHARS_MAX = 128 * KIB;
 
+export type MirrorInit = { readonly metadata: ShardMetadata; readonly requests: RequestServices };
+
 export class MirrorHost {
   readonly client: BrokerClient;
   readonly context: Context<Continuation>;
@@ -74,14 +76,13 @@ export class MirrorHost {
   #isChanged = false;
 
   /** @param changed called at the end of a turn in which the metadata or a topic has changed. */
-  constructor(context: Context, init: unknown, tools: MirrorTools, changed: () => void) {
-    const given = init as { readonly metadata: ShardMetadata; readonly requests: RequestServices };
-    this.client = new BrokerClient(context, given);
+  constructor(context: Context, init: MirrorInit, tools: MirrorTools, changed: () => void) {
+    this.client = new BrokerClient(context, init);
     this.context = context;
     this.metadata = this.client.metadata;
     this.tools = tools;
-    this.#services = given.requests;
-    this.crc32c = given.requests.crc32c;
+    this.#services = init.requests;
+    this.crc32c = init.requests.crc32c;
     this.#changed = changed;
     this.client.topics.start(() => {
       this.#isChanged = true;
@@ -132,7 +133,7 @@ export class MirrorHost {
   /** Returns the reason if the mirror's user may not run it now. A ban ends without any message, so callers keep asking. */
   denial({ name, runAs }: Mirror): MirrorError | null {
     const { security } = this.#services;
-    const denied = security && denyIndirect(security, runAs, MIRROR_RIGHTS);
+    const denied = denyIndirect(security, runAs, MIRROR_RIGHTS);
     if (!denied) return null;
     return refusal(
       `the mirror has stopped, because ${denied.message}`,

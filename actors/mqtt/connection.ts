@@ -4,7 +4,7 @@
  */
 
 import type { Address, Down, Message } from '../../runtime/actor.ts';
-import { LOGIN_FRAME_BYTES_MAX, NO_SECURITY, originOf, type Principal, type Security } from '../../src/model/access.ts';
+import { LOGIN_FRAME_BYTES_MAX, originOf, type Principal, type Security } from '../../src/model/access.ts';
 import { type Fault, ok, type Result } from '../../src/model/faults.ts';
 import type { NewMessage } from '../../src/model/message.ts';
 import { CLUSTER_PROPERTY } from '../../src/model/mqtt/bridge.ts';
@@ -27,7 +27,7 @@ import {
 } from '../../src/protocols/mqtt/reasons.ts';
 import type { Interruption, PushConnection, PushHandler } from '../connection/push-connection.ts';
 import type { PublishReceiver } from '../connection/push-publishes.ts';
-import { leaderAddress, metadataOf } from '../messaging/leaders.ts';
+import { leaderAddress } from '../messaging/leaders.ts';
 import { queueCoordinatorAddress } from '../queue-coordinator/contract.ts';
 import type { SaslOutput } from '../requests/security.ts';
 import { freshUuid } from '../uuid.ts';
@@ -106,7 +106,7 @@ export class MqttConnection implements PushHandler, PipelineOwner, LinkOwner {
     this.#link = link;
     this.#gate = gate;
     this.#options = options;
-    this.#security = link.services.security ?? NO_SECURITY;
+    this.#security = link.services.security;
     this.#decoder = new Decoder(options.packetBytesMax, this.#security.enabled ? LOGIN_FRAME_BYTES_MAX : undefined);
   }
 
@@ -363,11 +363,7 @@ export class MqttConnection implements PushHandler, PipelineOwner, LinkOwner {
 
   #attach(terms: Terms, policy: ClientPolicy, command: ConnectCommand, attempt: number): void {
     const { context, services } = this.#link;
-    const coordinator = leaderAddress(
-      metadataOf(context, services),
-      coordinatorOfScope(this.client),
-      queueCoordinatorAddress,
-    );
+    const coordinator = leaderAddress(services.metadata, coordinatorOfScope(this.client), queueCoordinatorAddress);
     ask(this.#link, this.client, command, (result) => {
       if (result.ok) {
         context.watch(coordinator);
@@ -392,7 +388,7 @@ export class MqttConnection implements PushHandler, PipelineOwner, LinkOwner {
     link: SessionLink,
     session: Connected,
   ): void {
-    const metadata = metadataOf(this.#link.context, this.#link.services);
+    const { metadata } = this.#link.services;
     const publisher = new Publisher(
       this.#options,
       policy,

@@ -66,7 +66,7 @@ class Relay implements Actor {
 
   constructor(context: Context, init: RelayInit) {
     this.#relaysMessages = init.mqtt.qos0 === 'memory';
-    this.#client = new BrokerClient(context, init.metadata ? { metadata: init.metadata } : {});
+    this.#client = new BrokerClient(context, init);
     this.#targets = ALL_COORDINATORS.map((log) => ({
       log,
       name: '',
@@ -204,4 +204,4 @@ function wake(target: Target): void {
   if (target.state === 'failed') target.state = 'healthy';
 }
 
-export const makeRelay: ActorFactory = (context, _key, init) => new Relay(context, init as RelayInit);
+export const makeRelay: ActorFactory<RelayInit> = (context, _key, init) => new Relay(context, init);

@@ -24,11 +24,11 @@ export class ScramLogin {
   phase: 'idle' | 'verifying' | 'challenged' = 'idle';
 
   /** @throws MqttError if the node does not offer the method. */
-  constructor(security: ConnectionSecurity | undefined, origin: Origin, method: string) {
-    const offered = security?.enabled ? security.mechanisms(origin) : [];
+  constructor(security: ConnectionSecurity, origin: Origin, method: string) {
+    const offered = security.enabled ? security.mechanisms(origin) : [];
     const methods = SCRAM_MECHANISMS.filter((mechanism) => offered.includes(mechanism));
     const mechanism = methods.find((one) => one === method);
-    if (mechanism === undefined || security === undefined)
+    if (mechanism === undefined)
       throw new MqttError(
         REASON.badAuthenticationMethod,
         `the method ${quoteShort(method)} is not supported; ${methods.length > 0 ? `use ${methods.join(' or ')}` : 'leave it out'}`,

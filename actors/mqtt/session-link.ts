@@ -7,7 +7,7 @@ import type { Address } from '../../runtime/actor.ts';
 import { type Fault, fault, type Result } from '../../src/model/faults.ts';
 import { coordinatorOfScope } from '../../src/model/queue.ts';
 import type { PushConnection } from '../connection/push-connection.ts';
-import { leaderAddress, metadataOf } from '../messaging/leaders.ts';
+import { leaderAddress } from '../messaging/leaders.ts';
 import { NO_REPLY, type QueueCoordinatorRequest, queueCoordinatorAddress } from '../queue-coordinator/contract.ts';
 import { ask, PATIENCE_MS, retryLater } from './asking.ts';
 import {
@@ -192,7 +192,7 @@ export class SessionLink {
     retryLater(context, () => {
       if (this.#resume === null) return this.#lose(MOVED.message, false);
       const log = coordinatorOfScope(this.#client);
-      const coordinator = leaderAddress(metadataOf(context, services), log, queueCoordinatorAddress);
+      const coordinator = leaderAddress(services.metadata, log, queueCoordinatorAddress);
       const command: ResumeCommand = {
         op: 'resume',
         ...this.#resume,

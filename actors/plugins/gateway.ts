@@ -11,7 +11,7 @@ import { MIB } from '../../src/model/limits.ts';
 import type { ShardMetadata } from '../../src/model/metadata/shared-metadata.ts';
 import type { Sample } from '../../src/model/metrics.ts';
 import { type Continuation, resume } from '../messaging/continuation.ts';
-import { leaderAddress, metadataOf, type WithMetadata } from '../messaging/leaders.ts';
+import { leaderAddress, type WithMetadata } from '../messaging/leaders.ts';
 import { type Refused, RequestTracker, type RequestTrackerMessage } from '../messaging/request-tracker.ts';
 import { type PartitionRequest, partitionAddress } from '../partition/contract.ts';
 import type { Caller, PluginCall, PluginGatewayRequest, PluginReport, PluginResult, PluginWork } from './contract.ts';
@@ -29,12 +29,12 @@ const METRIC_LEVELS: Partial<Record<Sample[0], number>> = {
 };
 const NO_BYTES = new Uint8Array(0);
 
-type GatewayInit = WithMetadata & { readonly requests?: { readonly facts?: { readonly cluster: string } } };
+type GatewayInit = WithMetadata & { readonly requests: { readonly facts: { readonly cluster: string } } };
 
 class PluginGateway implements Actor<Inbox> {
   readonly #context: Context<Inbox>;
   readonly #metadata: ShardMetadata;
-  readonly #facts: { readonly cluster: string } | undefined;
+  readonly #facts: { readonly cluster: string };
   readonly #tracker: RequestTracker;
   readonly #queue: PluginWork[] = [];
   #queuedBytes = 0;
@@ -44,8 +44,8 @@ class PluginGateway implements Actor<Inbox> {
 
   constructor(context: Context<Inbox>, init: GatewayInit) {
     this.#context = context;
-    this.#facts = init.requests?.facts;
-    this.#metadata = metadataOf(context, init);
+    this.#facts = init.requests.facts;
+    this.#metadata = init.metadata;
     this.#tracker = new RequestTracker(context);
   }
 
@@ -129,7 +129,7 @@ class PluginGateway implements Actor<Inbox> {
         this.#respond(caller, ok(this.#report.actors));
         break;
       case 'clusterId':
-        this.#respond(caller, ok(this.#facts?.cluster ?? ''));
+        this.#respond(caller, ok(this.#facts.cluster));
         break;
       case 'liveNodes': {
         const live = metadata.cluster.members.filter(({ alive }) => alive).map(({ id }) => id);
@@ -195,8 +195,8 @@ class PluginGateway implements Actor<Inbox> {
   }
 }
 
-export const pluginGateway: Kind = {
-  make: (context: Context<Inbox>, _key, init) => new PluginGateway(context, init as WithMetadata),
+export const pluginGateway: Kind<GatewayInit> = {
+  make: (context: Context<Inbox>, _key, init) => new PluginGateway(context, init),
   supervision: { directive: 'restart', crashesMax: Number.POSITIVE_INFINITY, windowMs: 60_000, backoffMs: [20, 2_000] },
   place: () => 0,
   begins: 'demand',

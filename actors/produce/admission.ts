@@ -83,7 +83,7 @@ export class Admission {
   /** Checks the rights again if the rules have changed while the submission was parked. */
   recheck(submission: Submission): void {
     const { principal } = submission.message;
-    if (principal !== undefined && submission.rightsVersion !== this.#tools.services.security?.version)
+    if (principal !== undefined && submission.rightsVersion !== this.#tools.services.security.version)
       this.#authorize(submission, withoutExpiry(principal));
   }
 
@@ -91,7 +91,7 @@ export class Admission {
   #authorize(submission: Submission, principal: Principal | undefined): void {
     const { security } = this.#tools.services;
     const { ask, source } = submission.message;
-    if (security === undefined || principal === undefined) return;
+    if (principal === undefined) return;
     const { policy } = security;
     submission.rightsVersion = security.version;
     if (policy === null) submission.refuse(fault('UNAVAILABLE', 'the node has not loaded its metadata yet'));

@@ -8,13 +8,12 @@ import { isMoveRecord, type MoveRecord } from '../../src/delivery/move.ts';
 import type { Queue, QueueEnvironment } from '../../src/delivery/queue.ts';
 import { type QueueRecord, QueueState } from '../../src/delivery/queue-state.ts';
 import type { Lookup, RecordCache } from '../../src/delivery/record-cache.ts';
-import { NO_SECURITY, type Principal, type Security } from '../../src/model/access.ts';
+import type { Principal } from '../../src/model/access.ts';
 import type { CoordinatorStateBudget } from '../../src/model/coordinator-state-budget.ts';
 import { type Fault, failed, fault, ok, type Result } from '../../src/model/faults.ts';
 import { compileFilter, type Filter } from '../../src/model/filter/filter.ts';
 import type { PartitionId } from '../../src/model/ids.ts';
 import type { StoredMessage } from '../../src/model/message.ts';
-import type { ShardMetadata } from '../../src/model/metadata/shared-metadata.ts';
 import type { QueueRef, QueueSettings, QueueTotals } from '../../src/model/queue.ts';
 import { mergeQueueSettings, overriddenSettings } from '../../src/model/queue-settings.ts';
 import type { BrokerClient } from '../delivery/broker-client.ts';
@@ -23,16 +22,14 @@ import { RecordReader } from '../delivery/record-reader.ts';
 import { StoredFeatures } from '../delivery/stored-features.ts';
 import { FirstDeadline } from '../messaging/first-deadline.ts';
 import { layoutPorts, SchemaLayouts } from '../messaging/schema-layouts.ts';
-import { securityOf } from '../requests/security.ts';
+import type { ConnectionSecurity } from '../requests/security.ts';
 import type { StateLog } from '../state/log.ts';
 import type { StateCodec } from '../state/record.ts';
 import { DeadLetterWriter } from './dead-letter-writer.ts';
-import type { DeclareOptions, QueueExtension } from './extension.ts';
+import type { DeclareOptions, ExtensionInit, QueueExtension } from './extension.ts';
 
-export interface QueueCoordinatorInit {
+export interface QueueCoordinatorInit extends ExtensionInit {
   readonly codec: StateCodec;
-  readonly metadata?: ShardMetadata;
-  readonly startedAt: number;
   /** Both are shared by the coordinators of a shard. */
   readonly queueBudget: CoordinatorStateBudget;
   readonly recordCache: RecordCache;
@@ -65,7 +62,7 @@ export class Engine implements QueueEnvironment, DispatchSource {
   readonly features: StoredFeatures;
   readonly init: QueueCoordinatorInit;
   readonly log: PartitionId;
-  readonly security: Security;
+  readonly security: ConnectionSecurity;
   readonly state: QueueState;
   readonly reader: RecordReader;
   readonly mover: Mover;
@@ -100,7 +97,7 @@ export class Engine implements QueueEnvironment, DispatchSource {
     this.features = new StoredFeatures(client);
     this.init = init;
     this.log = log;
-    this.security = securityOf(init) ?? NO_SECURITY;
+    this.security = init.requests.security;
     this.#stateLog = stateLog;
     this.state = new QueueState(this, init.queueBudget);
     this.reader = new RecordReader(client, init.recordCache);

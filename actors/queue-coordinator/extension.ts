@@ -7,6 +7,7 @@ import type { Address, Context, Timer } from '../../runtime/actor.ts';
 import type { Review } from '../../src/access/review.ts';
 import type { Consumer, Enqueued, EnqueueOptions, QueueTraits } from '../../src/delivery/consumer.ts';
 import type { Allowance, Principal } from '../../src/model/access.ts';
+import type { AmqpOptions } from '../../src/model/amqp/options.ts';
 import type { Fault, Result } from '../../src/model/faults.ts';
 import type { PartitionId, PartitionIndex, TopicId } from '../../src/model/ids.ts';
 import type {
@@ -16,6 +17,7 @@ import type {
   RecordLocation,
   StoredMessage,
 } from '../../src/model/message.ts';
+import type { MqttOptions } from '../../src/model/mqtt/options.ts';
 import type { RecordOrigin } from '../../src/model/plugins.ts';
 import type {
   DeadLetterReason,
@@ -32,7 +34,9 @@ import type { Recipient, Whereabouts } from '../../src/model/trace.ts';
 import type { Denials } from '../batcher/contract.ts';
 import type { StoredFeatures } from '../delivery/stored-features.ts';
 import type { Continuation } from '../messaging/continuation.ts';
+import type { WithMetadata } from '../messaging/leaders.ts';
 import type { RequestTracker } from '../messaging/request-tracker.ts';
+import type { RequestServices } from '../requests/requests.ts';
 
 export interface QueueHandle {
   /** Never reused. */
@@ -109,10 +113,16 @@ export interface Addressee {
 /** `queues` is false if no queue matched, and `rejected` is true if a length limit refused the message. */
 export type RoutedOutcome = PublishOutcome & { readonly queues: boolean; readonly rejected: boolean };
 
+export interface ExtensionInit extends WithMetadata {
+  readonly startedAt: number;
+  readonly requests: RequestServices;
+  readonly mqtt: MqttOptions;
+  readonly amqp: AmqpOptions;
+}
+
 export interface ExtensionHost<Entry = unknown> {
   readonly context: Context<Continuation>;
-  /** The node's `init`, for the extension's own settings. */
-  readonly init: unknown;
+  readonly init: ExtensionInit;
   readonly log: PartitionId;
   /** For requests to other actors. */
   readonly tracker: RequestTracker;

@@ -13,7 +13,6 @@ import type { TopicId } from '../../src/model/ids.ts';
 import { ROCKETMQ_DEAD_LETTER_PREFIX, ROCKETMQ_RETRY_PREFIX } from '../../src/model/named-queue.ts';
 import type { QueueDeclaration, SingleQueueRequest } from '../../src/requests/queues.ts';
 import { denyRead } from '../requests/request-guard.ts';
-import { securityOf } from '../requests/security.ts';
 import type { QueueCoordinatorRequest } from './contract.ts';
 import type { Engine } from './engine.ts';
 
@@ -91,13 +90,12 @@ const isRocketmqGroupTopic = (name: string): boolean =>
   name.startsWith(ROCKETMQ_RETRY_PREFIX) || name.startsWith(ROCKETMQ_DEAD_LETTER_PREFIX);
 
 export function checkBoundTopics(
-  { init, state }: Engine,
+  { security, state }: Engine,
   queue: Queue,
   request: SingleQueueRequest,
   principal: Principal,
 ): Fault | null {
-  const security = securityOf(init);
-  if (security === undefined || 'topic' in queue.ref || actionOf(request) === null) return null;
+  if ('topic' in queue.ref || actionOf(request) === null) return null;
   for (const topic of state.bindingsOf(queue)) {
     const denied = denyRead(security, principal, topic);
     if (denied !== null) return denied;

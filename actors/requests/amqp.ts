@@ -42,7 +42,7 @@ function check<T>(shape: Shape<T>, value: unknown): Result<T> {
 /** Lists all virtual hosts. Without `describe` on the cluster, the only user document is the caller's own. */
 function listing(context: RequestContext, options: AmqpOptions): VhostListing {
   const principal = context.principal?.();
-  const seesAll = principal === undefined || !context.security?.authorize(principal, 'describe', CLUSTER);
+  const seesAll = principal === undefined || !context.security.authorize(principal, 'describe', CLUSTER);
   const documents = context.metadata.documents
     .list(AMQP_DOCUMENTS)
     .filter(({ key }) => seesAll || key.startsWith('vhost/') || key === `user/${principal.user}`);
@@ -81,7 +81,7 @@ function setsPolicy({ security, principal }: RequestContext, vhost: string, acti
   const caller = principal?.();
   const mayChange =
     caller === undefined ||
-    !security?.authorize(caller, 'alter', CLUSTER) ||
+    !security.authorize(caller, 'alter', CLUSTER) ||
     !security.authorize(caller, 'alterConfigs', policyScope(vhost));
   return mayChange && action.action === 'change' && action.changes.some(({ change }) => change === 'policy');
 }

@@ -163,7 +163,7 @@ function submit(
 function usersOf(context: RequestContext, request: CreateTopicRequest | AlterTopicRequest): Result<object> {
   const { security } = context;
   const principal = request.principal ?? context.principal?.();
-  if (principal === undefined || !security?.enabled) return ok({});
+  if (principal === undefined || !security.enabled) return ok({});
   const before = request.call === 'alterTopic' ? security.topic(request.name)?.settings : undefined;
   const rights = mappingRights(settingsAfter(before, request));
   const held = new Set(mappingRights(before ?? {}).map((right) => JSON.stringify(right)));

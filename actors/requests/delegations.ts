@@ -34,7 +34,7 @@ export function delegations(
   done: Done,
 ): void {
   const { security } = context;
-  if (!security?.enabled) refuse(done, fault('INVALID_REQUEST', 'users are recorded only while auth.enabled is on'));
+  if (!security.enabled) refuse(done, fault('INVALID_REQUEST', 'users are recorded only while auth.enabled is on'));
   else if (user !== undefined && !isUserName(user)) refuse(done, fault('INVALID_REQUEST', USER_NAME_RULE));
   else {
     const account = user !== undefined && security.policy?.accounts.has(user);

@@ -97,7 +97,7 @@ export class Fetches {
     const alarm = this.#context.tracker.alarm(until, () => this.#step(session, () => session.machine.expire(token)));
     session.waiting.set(token, { done, alarm });
     this.#step(session, () => {
-      const rightsVersion = this.#context.security?.version;
+      const rightsVersion = this.#context.security.version;
       if (rightsVersion !== session.rightsVersion) session.machine.recheckWatched();
       session.rightsVersion = rightsVersion;
       if (session.machine.fetch(token, request)) return;

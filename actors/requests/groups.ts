@@ -112,6 +112,6 @@ function ask(
 
 /** A RocketMQ connection has no single principal, so the account of its latest login is charged. */
 function creatorOf(context: RequestContext): Allowance | undefined {
-  const user = context.security?.enabled ? context.user?.() : undefined;
+  const user = context.security.enabled ? context.user?.() : undefined;
   return user === undefined ? undefined : allowanceOf(context, context.principal?.() ?? accountOf(user));
 }

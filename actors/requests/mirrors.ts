@@ -26,7 +26,7 @@ export function mirrorCall(context: RequestContext, ask: MirrorRequest, done: Do
 
 function forward(context: RequestContext, ask: MirrorRequest, done: Done): void {
   const { metadata, tracker, security } = context;
-  const runAs = security && runAsOf(security, context.principal?.());
+  const runAs = runAsOf(security, context.principal?.());
   if (!metadata.loaded) refuse(done, fault('UNAVAILABLE', 'the node is starting'));
   else if (ask.action === 'list' && metadata.documents.list(MIRROR_DOCUMENTS).length === 0)
     done({ call: 'mirror', result: '[]' }, NO_HOLDS);

@@ -19,7 +19,7 @@ type Delayed = RequestOf<'schedule' | 'repeat' | 'prepareMessage'>;
 export function scheduleIntercepted(context: RequestContext, request: Delayed, done: Done): void {
   const { topics, plugins, tracker } = context;
   const deadline = context.monotonic() + RESPONSE_MS_MAX;
-  const rightsVersion = context.security?.version;
+  const rightsVersion = context.security.version;
   topics.lookUp(request.topic, (topic) => {
     if (!topic.ok) return refuse(done, topic.fault);
     const call = plugins?.interceptCall(topic.value.name, false);
@@ -28,7 +28,7 @@ export function scheduleIntercepted(context: RequestContext, request: Delayed, d
     // The requests of one RocketMQ connection may come from several users.
     const origin = { ...client, user: request.delegation?.runAs.user ?? client.user };
     plugins?.interceptBatch(tracker, call, origin, request.batch, undefined, deadline, (result) => {
-      const denied = context.security?.version === rightsVersion ? null : denySender(context, request);
+      const denied = context.security.version === rightsVersion ? null : denySender(context, request);
       if (denied !== null) refuse(done, denied);
       else if (result.ok) schedulingCall(context, { ...request, batch: result.value ?? request.batch }, done);
       else refuse(done, result.fault);
@@ -39,7 +39,6 @@ export function scheduleIntercepted(context: RequestContext, request: Delayed, d
 function denySender({ security, principal }: RequestContext, request: Delayed): Fault | null {
   const { delegation, call } = request;
   const sender = principal?.();
-  if (security === undefined) return null;
   if (delegation !== undefined) return denyIndirect(security, delegation.runAs, delegation.rights);
   if (sender === undefined)
     return denyIndirect(security, undefined, [onTopic('write', security.topic(request.topic)?.name)]);

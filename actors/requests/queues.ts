@@ -28,7 +28,7 @@ const BRIEF_MS_MAX = 2_000;
 export function queueCall(context: RequestContext, request: QueueRequest, done: Done): void {
   const respond = (reply: Result<QueueReply>): void =>
     reply.ok ? done(reply.value, NO_HOLDS) : refuse(done, reply.fault);
-  const rightsVersion = context.security?.version;
+  const rightsVersion = context.security.version;
   if (request.call === 'listQueues') list(context, request, done);
   else if (request.call === 'queueCommand' && request.extension === TRACE_COMMAND) trace(context, request, done);
   else if (request.call === 'queueCommand')
@@ -97,7 +97,7 @@ export function askCoordinator(
   log: PartitionId,
   call: QueueRequest,
   then: (reply: Result<QueueReply>) => void,
-  rightsVersion = context.security?.version,
+  rightsVersion = context.security.version,
 ): void {
   const waitMs = call.call === 'acquire' ? call.waitMs : 0;
   const principal = (call.call === 'acquire' && call.declare?.principal) || context.principal?.();

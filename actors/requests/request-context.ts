@@ -37,8 +37,7 @@ export interface RequestContext {
   readonly amqp?: AmqpOptions | undefined;
   /** Sent to coordinators, which check the rights on topics that a request does not name. */
   principal?(): Principal | undefined;
-  /** Absent in the simulator. */
-  readonly security?: ConnectionSecurity | undefined;
+  readonly security: ConnectionSecurity;
   readonly node: Address['node'];
   readonly shard: number;
   readonly shards: number;
@@ -102,7 +101,7 @@ export function redirection({ redirects, metadata }: RequestContext, log: number
 }
 
 export const allowanceOf = (context: RequestContext, principal = context.principal?.()): Allowance | undefined =>
-  principal && context.security?.allowance(principal);
+  principal && context.security.allowance(principal);
 
 export function refuse(done: Done, fault: Fault): void {
   done({ call: 'refused', fault }, NO_HOLDS);

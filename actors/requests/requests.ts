@@ -13,7 +13,7 @@ import type { ControlRequest, FetchRequest, Reply } from '../../src/requests/req
 import type { CatalogResponse } from '../catalog/contract.ts';
 import type { CoordinatorResponse } from '../coordinator/contract.ts';
 import type { HeapBudget } from '../heap-budget.ts';
-import { metadataOf, type WithMetadata } from '../messaging/leaders.ts';
+import type { WithMetadata } from '../messaging/leaders.ts';
 import { RequestTracker, type RequestTrackerMessage } from '../messaging/request-tracker.ts';
 import { type MetadataResponse, metadataCacheAddress } from '../metadata-cache/contract.ts';
 import type { PartitionResponse } from '../partition/contract.ts';
@@ -58,8 +58,7 @@ import { transactionCall } from './transactions.ts';
 
 /** Dependencies shared by all connections of a shard. */
 export interface RequestServices extends WithMetadata {
-  /** Absent in the simulator. */
-  readonly security?: ConnectionSecurity | undefined;
+  readonly security: ConnectionSecurity;
   readonly crc32c: Crc32c;
   readonly plugins?: ShardPlugins;
   readonly settings?: NodeSettings;
@@ -216,7 +215,7 @@ export class Requests {
     >,
   ) {
     const tracker = new RequestTracker(context, lastRequest, services.heapBudget.caches);
-    const metadata = metadataOf(context, services);
+    const { metadata } = services;
     const monotonic = (): number => context.monotonic();
     this.#inFlightBudget = new InFlightBudget(services.heapBudget);
     this.#largeResponses = new LargeResponses(connection.unsentBytes);

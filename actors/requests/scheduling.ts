@@ -118,7 +118,7 @@ function listBoth(context: RequestContext, request: ListScheduledRequest, done: 
 }
 
 function withSender({ security, principal }: RequestContext, request: SchedulingRequest): SchedulingRequest {
-  if (!('batch' in request) || request.delegation !== undefined || !security?.enabled) return request;
+  if (!('batch' in request) || request.delegation !== undefined || !security.enabled) return request;
   const rights = [onTopic('write', security.topic(request.topic)?.name)];
   if ('group' in request) rights.push({ action: 'write', type: 'transaction', name: request.group });
   return { ...request, delegation: delegationOf(security, principal?.(), rights) };

@@ -4,10 +4,6 @@ import type { Origin, Principal, SaslMechanism, Security } from '../../src/model
 import type { Result } from '../../src/model/faults.ts';
 import type { AccessReply, AccessRequest } from '../../src/requests/access.ts';
 
-/** Returns the shard's security hooks from an actor's `init`. The simulator has none. */
-export const securityOf = (init: object): ConnectionSecurity | undefined =>
-  (init as { requests?: { security?: ConnectionSecurity } }).requests?.security;
-
 export interface SaslInput {
   readonly mechanism: SaslMechanism;
   readonly message: string;

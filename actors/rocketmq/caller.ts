@@ -63,7 +63,6 @@ export class Caller {
   call<R extends ControlRequest>(request: R): Task<ReplyOf<R['call']>> {
     const { connection } = this.session;
     const { security } = connection.services;
-    if (security === undefined) return this.session.call(request);
     return replyOf<R>((done) =>
       guardRequest(security, this.principal, request, done, (allowed, then) => connection.request(allowed, then)),
     );

@@ -1,6 +1,6 @@
 /** What a remoting and a gRPC connection have in common: logins, limits on requests in flight, and batched I/O. */
 import type { Message } from '../../runtime/actor.ts';
-import { type Credentials, NO_SECURITY, originOf, type Principal, type Security } from '../../src/model/access.ts';
+import { type Credentials, originOf, type Principal, type Security } from '../../src/model/access.ts';
 import type { Result } from '../../src/model/faults.ts';
 import { groupLimitsOf } from '../../src/model/group-limits.ts';
 import type { TopicId } from '../../src/model/ids.ts';
@@ -86,7 +86,7 @@ export class Session {
     this.connection = connection;
     this.options = options;
     this.tools = tools;
-    this.security = connection.services.security ?? NO_SECURITY;
+    this.security = connection.services.security;
   }
 
   get loggedIn(): boolean {

@@ -7,7 +7,7 @@ import { rateLimitedWarn } from '../../runtime/remote/rate-limited-log.ts';
 import { RemoteRouter } from '../../runtime/remote/remote-router.ts';
 import type { Compose } from '../../runtime/threads/shard-host.ts';
 import { assert } from '../model/assert.ts';
-import { compose as composeStandalone, type ShardPlan } from '../shard.ts';
+import { composeShard, type ShardPlan } from '../shard.ts';
 
 /** @param wrap lets tests inject faults into the transport. */
 export const composeClusterShard =
@@ -16,11 +16,10 @@ export const composeClusterShard =
     const { clustering } = plan as ShardPlan;
     assert(clustering !== undefined, 'a cluster shard needs a cluster plan');
     const { config, transport } = clustering;
-    const standalone = composeStandalone({ ...(plan as ShardPlan), shardToken: randomUUID() }, where);
+    const standalone = composeShard({ ...(plan as ShardPlan), shardToken: randomUUID() }, where);
     return {
-      ...standalone,
       tree: clusterTree(standalone.tree),
-      init: Object.assign(standalone.init as object, { cluster: config }),
+      init: Object.assign(standalone.init, { cluster: config }),
       remote: (host) => {
         const warn = rateLimitedWarn(host.ports.logger, host.ports.clock);
         return new RemoteRouter(host, wrap(createNatsTransport(transport, host.shard, warn)), transport);

@@ -1,5 +1,5 @@
 /** Identities, rights and the security hooks that every protocol calls. */
-import { type Fault, ok, type Result } from './faults.ts';
+import type { Fault, Result } from './faults.ts';
 import type { TopicId } from './ids.ts';
 import type { Action, LoginRule, Principal, ResourceType } from './principal.ts';
 import type { Topic } from './topic.ts';
@@ -155,15 +155,3 @@ export interface ServiceSecurity extends Authorizer {
   /** Returns a function that removes the authenticator. */
   addAuthenticator(authenticator: Authenticator): () => void;
 }
-
-/** For actors that run without a main thread, as in the simulator. */
-export const NO_SECURITY: Security = {
-  enabled: false,
-  version: 0,
-  authenticate: (_credentials, { address }, done) => done(ok({ user: ANONYMOUS, address })),
-  authorize: () => null,
-  allowance: () => undefined,
-  topic: () => undefined,
-  revoked: () => null,
-  audit: () => {},
-};

@@ -22,7 +22,9 @@ import { CoordinatorStateBudget } from '../../src/model/coordinator-state-budget
 import { GROUP_BOUNDS } from '../../src/model/group-settings.ts';
 import { id } from '../../src/model/ids.ts';
 import { MIB } from '../../src/model/limits.ts';
+import { ShardMetadata } from '../../src/model/metadata/shared-metadata.ts';
 import { TOPIC_DEFAULTS } from '../../src/model/topic.ts';
+import { NO_SECURITY } from '../../src/testing/simulation/no-security.ts';
 import { codec } from './state-world.ts';
 
 const NODE = id<Address['node']>(1);
@@ -47,37 +49,40 @@ export class StorageNode {
   start(): void {
     const ports = this.world.ports('node');
     this.#heard = new Map();
+    const init = {
+      requests: { security: NO_SECURITY },
+      crc32c,
+      codec,
+      autoCreate: true,
+      initialRebalanceMs: 0,
+      offsetRetentionMs: 604_800_000,
+      migration: 'bidirectional',
+      groupBounds: GROUP_BOUNDS,
+      startedAt: 0,
+      memoryEpoch: 1,
+      defaults: { partitions: 4, settings: TOPIC_DEFAULTS },
+      journalFileBytes: 4 * MIB,
+      journalFilesMax: 3,
+      journalBesideBytesMin: 1,
+      freeBytesMin: 0,
+      freeRatioMin: 0,
+      packs: new ShardPacks({ ...PACK_LIMITS, partitionsMin: 0 }),
+      memoryEnds: new Map(),
+      openPartitions: new OpenPartitions(),
+      compactions: new CompactionLock(),
+      unindexed: new UnindexedBudget(64 * MIB),
+      pace: new FlushPace(),
+      pendingAppends: new PendingAppendBudget(64 * MIB),
+      producers: new ProducerBudget(64 * MIB),
+      groupBudget: new CoordinatorStateBudget(),
+      rereads: new PageCachePolicy(0),
+    };
     this.#system = new InProcessShards({
       node: NODE,
       shards: this.#shards,
       tree: this.#tree(),
-      init: {
-        crc32c,
-        codec,
-        autoCreate: true,
-        initialRebalanceMs: 0,
-        offsetRetentionMs: 604_800_000,
-        migration: 'bidirectional',
-        groupBounds: GROUP_BOUNDS,
-        startedAt: 0,
-        memoryEpoch: 1,
-        defaults: { partitions: 4, settings: TOPIC_DEFAULTS },
-        journalFileBytes: 4 * MIB,
-        journalFilesMax: 3,
-        journalBesideBytesMin: 1,
-        freeBytesMin: 0,
-        freeRatioMin: 0,
-        packs: new ShardPacks({ ...PACK_LIMITS, partitionsMin: 0 }),
-        memoryEnds: new Map(),
-        openPartitions: new OpenPartitions(),
-        compactions: new CompactionLock(),
-        unindexed: new UnindexedBudget(64 * MIB),
-        pace: new FlushPace(),
-        pendingAppends: new PendingAppendBudget(64 * MIB),
-        producers: new ProducerBudget(64 * MIB),
-        groupBudget: new CoordinatorStateBudget(),
-        rereads: new PageCachePolicy(0),
-      },
+      init: null,
+      compose: () => ({ init: { ...init, metadata: new ShardMetadata(NODE) } }),
       arenaBytes: 64 * MIB,
       pipeBytes: 4 * MIB,
       ports: () => ports,

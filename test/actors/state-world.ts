@@ -16,8 +16,10 @@ import { decodeValue, encodeValue } from '../../runtime/transport/envelope.ts';
 import { coordinatorOf } from '../../src/group/hash.ts';
 import { CoordinatorStateBudget } from '../../src/model/coordinator-state-budget.ts';
 import { GROUP_BOUNDS } from '../../src/model/group-settings.ts';
-import { FIRST_TRANSACTION_PARTITION, TRANSACTION_PARTITIONS } from '../../src/model/ids.ts';
+import { FIRST_TRANSACTION_PARTITION, id, TRANSACTION_PARTITIONS } from '../../src/model/ids.ts';
+import { ShardMetadata } from '../../src/model/metadata/shared-metadata.ts';
 import { TOPIC_DEFAULTS } from '../../src/model/topic.ts';
+import { NO_SECURITY } from '../../src/testing/simulation/no-security.ts';
 import { address, kind, NODE, World } from '../runtime/kernel/kernel-world.ts';
 import { FakeLog, fakePartition } from './fake-partition.ts';
 
@@ -190,14 +192,16 @@ export class StateWorld {
       },
       'metadata-cache': {
         ...supervised,
-        make: (context: never, key: string) => makeMetadataCache(context, key, { autoCreate }),
+        make: (context: never, key: string) =>
+          makeMetadataCache(context, key, { autoCreate, metadata: new ShardMetadata(id(1)) }),
         place: (key) => Number(key),
         begins: 'start',
         keys: all,
       },
       transactions: {
         ...supervised,
-        make: (context: never, key: string) => makeTransactions(context, key, transactionsInit),
+        make: (context: never, key: string) =>
+          makeTransactions(context, key, { ...transactionsInit, metadata: new ShardMetadata(id(1)) }),
         place: (key, shards) => Number(key) % shards,
         begins: 'start',
         keys: () => transactionKeys,
@@ -207,15 +211,16 @@ export class StateWorld {
         ...supervised,
         make: (context: never, key: string) =>
           makeCoordinator(context, key, {
-            ...{
-              codec,
-              initialRebalanceMs: 500,
-              offsetRetentionMs: RETENTION_MS,
-              migration: 'bidirectional',
-              groupBounds: GROUP_BOUNDS,
-              startedAt,
-              groupBudget,
-            },
+            codec,
+            metadata: new ShardMetadata(id(1)),
+            requests: { security: NO_SECURITY },
+            memoryEpoch: id(1),
+            initialRebalanceMs: 500,
+            offsetRetentionMs: RETENTION_MS,
+            migration: 'bidirectional',
+            groupBounds: GROUP_BOUNDS,
+            startedAt,
+            groupBudget,
           }),
         place: (key, shards) => Number(key) % shards,
         begins: 'demand',

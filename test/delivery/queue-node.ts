@@ -31,8 +31,7 @@ import {
 } from '../../src/model/queue.ts';
 import type { Topic, TopicSettings } from '../../src/model/topic.ts';
 import type { AcquireRequest, QueueReply, SingleQueueRequest } from '../../src/requests/queues.ts';
-import { compose } from '../../src/shard.ts';
-import { planOf } from '../../src/testing/simulation/node.ts';
+import { composeSimulated, planOf } from '../../src/testing/simulation/node.ts';
 import { HOST } from '../simulation/address.ts';
 
 export const NODE: NodeId = id(1);
@@ -211,8 +210,7 @@ export class QueueNode {
   #start(): InProcessShards {
     const settings = { shards: SHARDS, 'topics.partitions': 2, 'disk.freeBytesMin': 0, 'disk.freeRatioMin': 0 };
     const plan = planOf(settings, [], this.world.clock.now(), ++this.#starts);
-    const composed = (shard: number) =>
-      compose(plan, { node: NODE, shard: id(shard), shards: SHARDS, arenas: [], borrow: () => [] });
+    const composed = (shard: number) => composeSimulated(plan, shard);
     const make = (context: Context) => ({
       receive: (message: Message & { run?(context: Context): void; request?: number }) => {
         message.run?.(context);
@@ -239,7 +237,7 @@ export class QueueNode {
       shards: SHARDS,
       tree: { ...tree, client, 'queue-coordinator': { ...coordinator, make: observed } },
       init: null,
-      compose: (shard) => ({ init: { ...(composed(shard).init as NodeInit), ...this.#overrides } }),
+      compose: (shard) => ({ init: { ...composed(shard).init, ...this.#overrides } }),
       arenaBytes: plan.arenaBytes,
       pipeBytes: MIB,
       ports: () => {

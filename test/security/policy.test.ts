@@ -8,13 +8,7 @@ import { LoginThrottle } from '../../src/access/login-throttle.ts';
 import { documentKeys, Policy } from '../../src/access/policy.ts';
 import { permits } from '../../src/access/rules.ts';
 import { effectiveSettings, resolveSettings, thisMachine } from '../../src/config.ts';
-import {
-  type AclRule,
-  type Authenticator,
-  type Authorizer,
-  NO_SECURITY,
-  type Principal,
-} from '../../src/model/access.ts';
+import type { AclRule, Authenticator, Authorizer, Principal } from '../../src/model/access.ts';
 import { inRange, parseAddress, parseRange } from '../../src/model/address-range.ts';
 import { type DocumentChanges, Documents } from '../../src/model/metadata/documents.ts';
 import { Keyring } from '../../src/security/keyring.ts';
@@ -23,6 +17,7 @@ import { credentialOf, Passwords } from '../../src/security/passwords.ts';
 import { Refusal } from '../../src/security/refusal.ts';
 import { finishScram, parseBearer, parsePlain, startScram } from '../../src/security/sasl.ts';
 import { checkTransports } from '../../src/security/transports.ts';
+import { NO_SECURITY } from '../../src/testing/simulation/no-security.ts';
 
 const SEED = { seed: 1, numRuns: 500 };
 const resolve = (flags: object) =>

@@ -29,6 +29,7 @@ import { batchesIn, readBaseOffset, readNextOffset } from '../../src/model/batch
 import { BatchBuilder, type BatchOptions } from '../../src/model/batch-builder.ts';
 import { id, type NodeId, type Offset, type PartitionId } from '../../src/model/ids.ts';
 import { KIB, MIB } from '../../src/model/limits.ts';
+import { ShardMetadata } from '../../src/model/metadata/shared-metadata.ts';
 import { openRecords } from '../../src/model/record.ts';
 import { TOPIC_DEFAULTS, type TopicSettings } from '../../src/model/topic.ts';
 
@@ -197,7 +198,7 @@ export class StorageWorld {
       rereads: new PageCachePolicy(64 * MIB),
       readAhead: new ReadAheadBudget(8),
     };
-    return { crc32c, memoryEpoch: id(1), ...sizes, ...this.#options.init };
+    return { crc32c, metadata: new ShardMetadata(NODE), memoryEpoch: id(1), ...sizes, ...this.#options.init };
   }
 
   #tree(): Tree {

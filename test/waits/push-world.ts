@@ -287,8 +287,8 @@ export class PushWorld {
   /** The real rules apply. Any password is accepted, and the test decides when a login expires. */
   #withLogins(init: NodeInit): NodeInit {
     const current = { ...(init.settings as LiveSettings).current, 'auth.enabled': true, 'auth.superusers': ROOT };
-    const security = shardSecurity({ current } as LiveSettings, init.metadata as ShardMetadata, '');
-    this.#metadata.push(init.metadata as ShardMetadata);
+    const security = shardSecurity({ current } as LiveSettings, init.metadata, '');
+    this.#metadata.push(init.metadata);
     const { authorize, revoked } = security;
     const expiryOf = ({ user }: { user: string }) =>
       this.#expired.has(user) ? fault('AUTHENTICATION_REQUIRED', `the login of ${user} has expired`) : null;

@@ -8,7 +8,6 @@ import { Cell } from '../../runtime/kernel/cell.ts';
 import { AUTH_NAMESPACE, documentKeys } from '../../src/access/policy.ts';
 import type { AclRule } from '../../src/model/access.ts';
 import { id, type PartitionId } from '../../src/model/ids.ts';
-import type { ShardMetadata } from '../../src/model/metadata/shared-metadata.ts';
 import {
   coordinatorOfPartition,
   coordinatorOfScope,
@@ -38,7 +37,7 @@ function withRules(init: NodeInit): NodeInit {
   const live = new LiveSettings({ ...current, 'auth.enabled': true, 'auth.superusers': 'admin' });
   const identify: ConnectionSecurity['identify'] = ({ address }) =>
     address === 'admin' ? { user: 'admin', address } : workerLogin;
-  const security = Object.assign(shardSecurity(live, init.metadata as ShardMetadata, ''), { identify, audit() {} });
+  const security = Object.assign(shardSecurity(live, init.metadata, ''), { identify, audit() {} });
   Object.assign(init.requests, { security });
   return init;
 }

@@ -2,15 +2,12 @@
 
 import type { Address } from '../../../runtime/actor.ts';
 import type { Review } from '../../../src/access/review.ts';
-import { NO_SECURITY, type Security } from '../../../src/model/access.ts';
 import { VHOST_TOPIC_MARK } from '../../../src/model/amqp/mapping.ts';
-import type { AmqpOptions } from '../../../src/model/amqp/options.ts';
 import type { AmqpQuery } from '../../../src/model/amqp/reports.ts';
 import { type Fault, ok, type Result } from '../../../src/model/faults.ts';
 import type { NewMessage, StoredMessage } from '../../../src/model/message.ts';
 import { coordinatorOfScope } from '../../../src/model/queue.ts';
 import type { Topic } from '../../../src/model/topic.ts';
-import { metadataOf, type WithMetadata } from '../../messaging/leaders.ts';
 import type {
   Addressee,
   DeadLetter,
@@ -46,17 +43,11 @@ type AmqpRecord =
 type Command = AttachCommand | SessionCommand | PeerCommand | AmqpQuery;
 type Respond = (result: Result<unknown>) => void;
 
-interface Init extends WithMetadata {
-  readonly amqp: AmqpOptions;
-  readonly startedAt: number;
-  readonly requests?: { readonly security?: Security; readonly plugins?: { readonly mayIntercept: boolean } };
-}
-
 /** After a failover, connections have this long to reclaim their exclusive and auto-delete queues. */
 const RECLAIM_MS = 10_000;
 
 export class AmqpExtension implements QueueExtension<AmqpRecord, Command> {
-  readonly #init: Init;
+  readonly #init: ExtensionHost['init'];
   readonly #environment: Environment;
   readonly #roles = new Map<string, Role>();
   readonly #primaries: Primary[] = [];
@@ -66,16 +57,16 @@ export class AmqpExtension implements QueueExtension<AmqpRecord, Command> {
   #startedAt: number | null = null;
 
   constructor(host: ExtensionHost) {
-    this.#init = host.init as Init;
-    const metadata = metadataOf(host.context, this.#init);
+    this.#init = host.init;
+    const { metadata } = this.#init;
     const serves = (vhost: string): boolean => this.#roles.has(vhost) || coordinatorOfScope(vhost) === host.log;
     this.#environment = {
       host,
       metadata,
       options: this.#init.amqp,
       sources: new Sources(host, metadata, this.#init.amqp, serves, () => this.#advance()),
-      security: this.#init.requests?.security ?? NO_SECURITY,
-      mayIntercept: () => this.#init.requests?.plugins?.mayIntercept === true,
+      security: this.#init.requests.security,
+      mayIntercept: () => this.#init.requests.plugins?.mayIntercept === true,
     };
   }
 
@@ -237,7 +228,7 @@ export class AmqpExtension implements QueueExtension<AmqpRecord, Command> {
     const { host } = this.#environment;
     host.barrier((failure) => {
       if (failure !== null) return void host.after(1_000, () => this.#recover());
-      const hasRestarted = !this.#init.metadata?.clustered && this.#startedAt !== this.#init.startedAt;
+      const hasRestarted = !this.#init.metadata.clustered && this.#startedAt !== this.#init.startedAt;
       if (hasRestarted) this.#deleteTransient();
       for (const { vhost } of this.#roles.values())
         for (const queue of vhost.queuesById.values()) {

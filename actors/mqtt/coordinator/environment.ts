@@ -1,13 +1,13 @@
 /** What the parts of the MQTT extension share: the host, the settings, and requests to the other coordinators. */
 
-import { NO_SECURITY, type Security } from '../../../src/model/access.ts';
+import type { Security } from '../../../src/model/access.ts';
 import { type Fault, ok, type Result } from '../../../src/model/faults.ts';
 import type { PartitionId } from '../../../src/model/ids.ts';
 import type { ShardMetadata } from '../../../src/model/metadata/shared-metadata.ts';
 import type { MqttOptions } from '../../../src/model/mqtt/options.ts';
 import type { MqttTotals } from '../../../src/model/mqtt/reports.ts';
 import { coordinatorOfScope, type QueueSettings } from '../../../src/model/queue.ts';
-import { leaderAddress, metadataOf } from '../../messaging/leaders.ts';
+import { leaderAddress } from '../../messaging/leaders.ts';
 import {
   type QueueCoordinatorRequest,
   type QueueCoordinatorResponse,
@@ -46,14 +46,14 @@ export class Environment {
   };
 
   constructor(host: ExtensionHost) {
-    const init = host.init as { readonly mqtt: MqttOptions; readonly requests: RequestServices };
+    const { init } = host;
     this.host = host;
     this.relays = new Relays(host);
     this.options = init.mqtt;
     this.services = init.requests;
-    this.security = init.requests.security ?? NO_SECURITY;
+    this.security = init.requests.security;
     this.queueSettings = { deliveriesMax: -1, lengthMax: init.mqtt.queuedMessagesMax, overflow: 'drop-unsent' };
-    this.metadata = metadataOf(host.context, init.requests);
+    this.metadata = init.requests.metadata;
   }
 
   get now(): number {

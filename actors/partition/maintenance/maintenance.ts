@@ -15,7 +15,6 @@ import type { Offset } from '../../../src/model/ids.ts';
 import { isCompacted, mayExpire, segmentMsOf } from '../../../src/model/topic.ts';
 import type { StorageInit } from '../../journal/contract.ts';
 import { type Continuation, resume } from '../../messaging/continuation.ts';
-import { metadataOf } from '../../messaging/leaders.ts';
 import type { PartitionIdentity, PartitionRequest, PartitionResponse } from '../contract.ts';
 import type { ReadHandler } from '../read/read-handler.ts';
 import type { MirrorGuard } from '../write/mirror-guard.ts';
@@ -208,7 +207,7 @@ export class PartitionMaintenance {
     this.unconsumed ??= new UnconsumedRetention(this.#context, {
       log,
       identity,
-      metadata: metadataOf(this.#context, init),
+      metadata: init.metadata,
       deleteBefore: (offset) => {
         if (this.expires && mayExpire(log.settings) && !this.#keepsRecords && !this.#parts.mirror.isReadOnly)
           this.#forget(removeBefore(log, Math.min(offset, uploadedTo(log))));

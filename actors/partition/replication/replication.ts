@@ -38,10 +38,9 @@ const TYPES: ReadonlySet<string> = new Set<Inbox['type']>([
 const EARLY_MAX = 16;
 
 /** The catalog's partition stays local: a cluster node only reads it to migrate a standalone folder. */
-export function makeReplicatedPartition(context: Context, key: string, init: unknown): Actor<never> {
+export function makeReplicatedPartition(context: Context, key: string, init: ReplicationInit): Actor<never> {
   const partition = id<PartitionId>(Number(key));
-  const replication =
-    partition === CATALOG_PARTITION ? null : new PartitionReplication(context, partition, init as ReplicationInit);
+  const replication = partition === CATALOG_PARTITION ? null : new PartitionReplication(context, partition, init);
   return makePartition(context, key, init, replication);
 }
 

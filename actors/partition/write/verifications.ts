@@ -9,7 +9,7 @@ import { type Fault, fault } from '../../../src/model/faults.ts';
 import type { ShardMetadata } from '../../../src/model/metadata/shared-metadata.ts';
 import type { Join } from '../../../src/transaction/decide.ts';
 import { transactionsOf } from '../../../src/transaction/hash.ts';
-import { leaderAddress, metadataOf } from '../../messaging/leaders.ts';
+import { leaderAddress } from '../../messaging/leaders.ts';
 import { type TransactionsResponse, transactionsAddress } from '../../transactions/contract.ts';
 
 /** Timeout for the coordinator's reply. */
@@ -43,9 +43,9 @@ export class Verifications<Held> {
     context: Context<never>,
     nextRequest: () => number,
     events: VerificationEvents<Held>,
-    metadata?: ShardMetadata,
+    metadata: ShardMetadata,
   ) {
-    this.#metadata = metadataOf(context, { metadata });
+    this.#metadata = metadata;
     this.#context = context;
     this.#nextRequest = nextRequest;
     this.#events = events;

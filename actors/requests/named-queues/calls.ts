@@ -2,7 +2,6 @@
 
 import { delegate, needsSources } from '../../../src/access/queue-definitions.ts';
 import { redefine } from '../../../src/delivery/definition.ts';
-import { NO_SECURITY } from '../../../src/model/access.ts';
 import { unreachable } from '../../../src/model/assert.ts';
 import { failed, fault, ok, type Result } from '../../../src/model/faults.ts';
 import { notSupported } from '../../../src/model/features.ts';
@@ -88,7 +87,7 @@ function withSources(
   const { security, metadata } = context;
   const current = definitionOf(metadata.documents, change.name);
   const next = redefine(current, change);
-  const isChecked = security?.enabled && current.kind !== 'unused' && next.ok && next.value.settings.deadLetterTopic;
+  const isChecked = security.enabled && current.kind !== 'unused' && next.ok && next.value.settings.deadLetterTopic;
   if (!isChecked || !needsSources(security, { current, next: next.value, change })) then([]);
   else
     askQueues(context, [{ call: 'listQueues', name: change.name }], done, ([list]) =>
@@ -119,7 +118,7 @@ function define(
     if (kind === 'unused' && Object.keys({ ...settings, ...share }).length === 0) return ok(null);
     return (
       checkRoom(context, QUEUE_DOCUMENTS, name, NAMED_QUEUES_MAX) ??
-      delegate(context.security ?? NO_SECURITY, context.principal?.(), { current, next: next.value, change: request }, [
+      delegate(context.security, context.principal?.(), { current, next: next.value, change: request }, [
         ...sources,
         ...topics.map((topic) => topic.name),
       ])

@@ -44,7 +44,7 @@ export function release(context: RequestContext, { queue, leases = [] }: Pick<Re
 
 function denyGroup(context: RequestContext, name: string, parts: readonly ReceivedPart[]): Fault | null {
   const principal = context.principal?.();
-  if (principal === undefined || context.security === undefined) return null;
+  if (principal === undefined) return null;
   const revoked = context.security.revoked(principal);
   // Retriable, because the client may be able to log in again.
   if (revoked !== null) return fault('UNAVAILABLE', revoked.message);

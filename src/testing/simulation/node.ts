@@ -25,7 +25,8 @@ import type { ListenerName } from '../../model/listeners.ts';
 import type { Outage } from '../../model/metadata/health.ts';
 import type { ShardMetadata } from '../../model/metadata/shared-metadata.ts';
 import type { Settings } from '../../settings.ts';
-import { compose, type ShardPlan } from '../../shard.ts';
+import { composeShard, type ShardPlan } from '../../shard.ts';
+import { NO_SECURITY } from './no-security.ts';
 
 export const NATIVE_PORT = 7625;
 const NATIVE: SimulatedListener = { name: 'native', port: NATIVE_PORT, setup: () => nativeSessionFactory };
@@ -138,20 +139,17 @@ export class SimulatedNode {
     this.#starts = [...this.#starts, ++this.#startCount];
     this.#shardMetadata = [];
     const { world, membership, settings, adjustInit = unchanged, adjustTree = unchanged } = this.#options;
-    const plan = planOf({ node: this.id, shards, ...settings }, this.#listeners, world.clock.now(), this.#startCount);
+    const plan = planOf({ ...settings, node: this.id, shards }, this.#listeners, world.clock.now(), this.#startCount);
     const clusterInit = membership && { cluster: this.#config(membership) };
     const protocols = Object.fromEntries(
       this.#listeners.map(({ name, setup }): [string, LoadProtocol] => [name, (done) => done(setup(plan.settings))]),
     );
     const remoteOf = membership && this.#remotes(membership);
-    const composeShard = (shard: number): ReturnType<typeof compose> =>
-      compose(membership ? { ...plan, shardToken: String(world.random.uint32()) } : { ...plan, cluster: this.name }, {
-        node: this.id,
-        shard: id(shard),
-        shards,
-        arenas: [],
-        borrow: () => [],
-      });
+    const composed = (shard: number) =>
+      composeSimulated(
+        membership ? { ...plan, shardToken: String(world.random.uint32()) } : { ...plan, cluster: this.name },
+        shard,
+      );
     this.#ports = [];
     this.#isStopping = false;
     this.#deadShard = null;
@@ -159,10 +157,10 @@ export class SimulatedNode {
     const system: InProcessShards = new InProcessShards({
       node: this.id,
       shards,
-      tree: adjustTree((membership ? clusterTree : preloaded)(composeShard(0).tree)),
+      tree: adjustTree((membership ? clusterTree : preloaded)(composed(0).tree)),
       init: null,
       compose: (shard) => {
-        const init = adjustInit(Object.assign(composeShard(shard).init as NodeInit, { protocols }, clusterInit));
+        const init = adjustInit(Object.assign(composed(shard).init, { protocols }, clusterInit));
         if (shard === 0) this.metadata = init.metadata;
         this.#shardMetadata[shard] = init.metadata;
         return remoteOf ? { init, remote: remoteOf(shard) } : { init };
@@ -345,10 +343,20 @@ export function planOf(
     startedAt: id(now),
     memoryEpoch: id(start),
     folder: '/data',
+    securityChannel: '',
     direct: true,
     listeners: listeners.map(({ name, port }) => ({ name, title: name, host: '0.0.0.0', port })),
     arenaBytes: ARENA_BYTES,
     heapBudgetBytes: ARENA_BYTES,
     rereadBytes: 4 * MIB,
   };
+}
+
+export function composeSimulated(plan: ShardPlan, shard: number) {
+  const { node, shards } = plan.settings;
+  return composeShard(
+    plan,
+    { node: id(node), shard: id(shard), shards, arenas: [], borrow: () => [] },
+    () => NO_SECURITY,
+  );
 }

@@ -126,7 +126,6 @@ function* createTopics(cluster: SimulatedCluster, workloads: PartitionWorkload[]
 /** An unclean recovery can be over within milliseconds, so it is observed as each shard applies its metadata. */
 function noteUncleanRecoveries(init: NodeInit, workloads: readonly PartitionWorkload[]): NodeInit {
   const { metadata } = init;
-  if (metadata === undefined) return init;
   const apply = metadata.apply.bind(metadata);
   metadata.apply = (record) => {
     apply(record);

@@ -11,8 +11,11 @@ import { HeapBudget } from '../../../actors/heap-budget.ts';
 import { type ListenerInit, makeListener } from '../../../actors/listener.ts';
 import { RESPONSE_MS_MAX } from '../../../actors/requests/request-context.ts';
 import type { Context, Kind } from '../../../runtime/actor.ts';
+import { id } from '../../../src/model/ids.ts';
 import { FRAME_MS_MAX, HELLO_MS_MAX, KIB, LOGIN_MS_MAX, MIB, WRITE_MS_MAX } from '../../../src/model/limits.ts';
 import type { NewMessage } from '../../../src/model/message.ts';
+import { ShardMetadata } from '../../../src/model/metadata/shared-metadata.ts';
+import { NO_SECURITY } from '../../../src/testing/simulation/no-security.ts';
 import { restart, World } from '../../runtime/kernel/kernel-world.ts';
 
 /** Every byte is a frame. The batcher's mailbox holds two requests; it answers on demand, and crashes at a value of 0. */
@@ -47,7 +50,7 @@ function connect(onFrame: (link: PushConnection, frame: Uint8Array) => void, isE
     protocols: { amqp: (done: (setup: unknown) => void) => done(() => protocol) },
     connectionsMax: 1,
     frameBudgetBytes: MIB,
-    requests: { heapBudget: new HeapBudget(MIB) },
+    requests: { heapBudget: new HeapBudget(MIB), metadata: new ShardMetadata(id(1)), security: NO_SECURITY },
   } as unknown as ListenerInit;
   const make = ((context: never, key: string) => makeListener(context, key, init)) as Kind['make'];
   const requests: { readonly value: number | undefined; answer(): void }[] = [];

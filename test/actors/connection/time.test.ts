@@ -10,9 +10,11 @@ import { fieldsCodec } from '../../../runtime/transport/envelope.ts';
 import { GROUP_BOUNDS } from '../../../src/model/group-settings.ts';
 import { id } from '../../../src/model/ids.ts';
 import { BLOCK_BYTES, FRAME_MS_MAX, IDLE_MS_MAX, MIB } from '../../../src/model/limits.ts';
+import { ShardMetadata } from '../../../src/model/metadata/shared-metadata.ts';
 import { TOPIC_DEFAULTS } from '../../../src/model/topic.ts';
 import { decodeResponse, encodeHello, encodeRequest } from '../../../src/protocols/native/codec.ts';
 import { HEADER_BYTES, openFrame } from '../../../src/protocols/native/frame.ts';
+import { NO_SECURITY } from '../../../src/testing/simulation/no-security.ts';
 import { kind, restart, type TestSocket, World } from '../../runtime/kernel/kernel-world.ts';
 import { topicOf } from './world.ts';
 
@@ -31,6 +33,8 @@ const init: ListenerInit = {
   requests: {
     crc32c: () => 0,
     heapBudget: new HeapBudget(MIB),
+    metadata: new ShardMetadata(id(1)),
+    security: NO_SECURITY,
     facts: { version: '', cluster: '', startedAt: id(0), folder: '', direct: false },
   },
 };
@@ -53,7 +57,7 @@ function start(
       keys: () => ['0.native'],
       mailboxMax: 10,
     },
-    produce: { ...produceStage, make: (context, key) => produceStage.make(context, key, init) },
+    produce: { ...produceStage, make: (context, key) => produceStage.make(context, key, init as never) },
     connection: {
       make: makeConnection as Kind['make'],
       supervision: restart,

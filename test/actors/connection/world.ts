@@ -34,6 +34,7 @@ import { TOPIC_DEFAULTS, type Topic } from '../../../src/model/topic.ts';
 import { decodeResponse, encodeHello, encodeRequest } from '../../../src/protocols/native/codec.ts';
 import { openFrame } from '../../../src/protocols/native/frame.ts';
 import type { ProduceRequest, Reply, Request } from '../../../src/requests/request.ts';
+import { NO_SECURITY } from '../../../src/testing/simulation/no-security.ts';
 import { FakeLog } from '../fake-partition.ts';
 
 const SHARDS = 2;
@@ -115,6 +116,7 @@ export class ConnectionWorld {
         facts,
         heapBudget: this.heapBudget,
         metadata,
+        security: NO_SECURITY,
       },
     };
     this.shards = new InProcessShards({

@@ -7,8 +7,11 @@ import { MqttConnection } from '../../../actors/mqtt/connection.ts';
 import type { Address, Message } from '../../../runtime/actor.ts';
 import { resolveSettings } from '../../../src/config.ts';
 import { fault } from '../../../src/model/faults.ts';
+import { id } from '../../../src/model/ids.ts';
 import { GIB, MIB } from '../../../src/model/limits.ts';
+import { ShardMetadata } from '../../../src/model/metadata/shared-metadata.ts';
 import { mqttOptionsOf } from '../../../src/settings/mqtt.ts';
+import { NO_SECURITY } from '../../../src/testing/simulation/no-security.ts';
 
 const { settings } = resolveSettings({ flags: {}, machine: { cores: 2, memoryBytes: GIB, terminal: false } });
 const CONNACK = '20020100';
@@ -21,7 +24,7 @@ test('only the coordinator that accepted the CONNECT can send packets, and none 
   const link = {
     open: true,
     socket: { remote: '127.0.0.1:1' },
-    services: { heapBudget: new HeapBudget(MIB) },
+    services: { heapBudget: new HeapBudget(MIB), metadata: new ShardMetadata(id(1)), security: NO_SECURITY },
     context: {
       node: 1,
       when: (start: (done: (value: unknown) => void) => void, wrap: (value: unknown) => Message) =>
@@ -65,7 +68,7 @@ test('a PINGRESP waits for an unavailable coordinator for a quarter of the keep-
   const link = {
     open: true,
     socket: { remote: '127.0.0.1:1' },
-    services: { heapBudget: new HeapBudget(MIB) },
+    services: { heapBudget: new HeapBudget(MIB), metadata: new ShardMetadata(id(1)), security: NO_SECURITY },
     context: {
       node: 1,
       monotonic: () => 0,

@@ -5,7 +5,6 @@ import type { Connected } from '../../../actors/mqtt/contract.ts';
 import { Pipeline } from '../../../actors/mqtt/pipeline.ts';
 import { Publisher } from '../../../actors/mqtt/publisher.ts';
 import { resolveSettings } from '../../../src/config.ts';
-import { NO_SECURITY } from '../../../src/model/access.ts';
 import { type Fault, fault } from '../../../src/model/faults.ts';
 import { id, type TopicId } from '../../../src/model/ids.ts';
 import { GIB, MIB } from '../../../src/model/limits.ts';
@@ -13,6 +12,7 @@ import { ShardMetadata } from '../../../src/model/metadata/shared-metadata.ts';
 import type { Topic } from '../../../src/model/topic.ts';
 import { NO_PROPERTIES } from '../../../src/protocols/mqtt/packets.ts';
 import { mqttOptionsOf } from '../../../src/settings/mqtt.ts';
+import { NO_SECURITY } from '../../../src/testing/simulation/no-security.ts';
 
 const { settings } = resolveSettings({ flags: {}, machine: { cores: 2, memoryBytes: GIB, terminal: false } });
 const options = mqttOptionsOf(settings, 8 * MIB);
