@@ -10,6 +10,9 @@ const DEAD_LETTER_RETRY_MS = 20;
 const RIGHTS_POLL_MS = 1_000;
 /** Deadlines are wall-clock times, so long timers are checked against the clock now and then. */
 const TIMER_MS_MAX = 60_000;
+/** Each queue may trim half of what the others have left of this in a turn, and a few messages in any case. */
+const TRIMMED_PER_TURN = 40_000;
+const TRIMMED_MIN = 32;
 const NEVER = Number.POSITIVE_INFINITY;
 
 export class Dispatcher {
@@ -18,6 +21,8 @@ export class Dispatcher {
 
   /** What the refusal of each queue's parked dead letters depended on. */
   readonly #refusedUnder = new WeakMap<Queue, string>();
+  readonly #steps = { left: 0 };
+  #trimmed = 0;
 
   constructor(engine: Engine) {
     this.#engine = engine;
@@ -27,6 +32,7 @@ export class Dispatcher {
     const { touched, state } = this.#engine;
     if (touched.size === 0) return;
     this.#engine.touched = new Set();
+    this.#trimmed = 0;
     for (const queue of touched) {
       if (state.has(queue)) this.#serve(queue);
       else this.#cancelTimer(queue);
@@ -44,7 +50,7 @@ export class Dispatcher {
       if (denied) consumer.cancelled(denied);
     }
     let wakeAt = NEVER;
-    if (queue.consumers.length > 0) {
+    if (queue.consumers.length > 0 && !queue.isTrimming) {
       const end = new Dispatch(queue, this.#engine).run();
       if (end !== 'drained' && (queue.ready > 0 || !window.backlog.indexed)) init.recordCache.keepTail();
       if (end === 'yield') queue.wake();
@@ -52,7 +58,7 @@ export class Dispatcher {
       if (!state.has(queue)) return;
     }
     const size = window.size;
-    wakeAt = Math.min(wakeAt, queue.trimHead(), this.#moveDead(queue), window.nextDeadline);
+    wakeAt = Math.min(wakeAt, this.#trim(queue), this.#moveDead(queue), window.nextDeadline);
     if (window.counts.parked > 0 && queue.settings.deadLetterTopic !== '')
       wakeAt = Math.min(wakeAt, this.#retryRefused(queue));
     if (window.size < size) queue.wake();
@@ -60,6 +66,15 @@ export class Dispatcher {
     else state.changedQueues.delete(queue);
     state.recharge(queue);
     if (wakeAt < (this.#timers.get(queue)?.at ?? NEVER)) this.#setTimer(queue, wakeAt);
+  }
+
+  /** Returns when to trim again. */
+  #trim(queue: Queue): number {
+    const allowed = Math.max(TRIMMED_MIN, (TRIMMED_PER_TURN - this.#trimmed) >> 1);
+    this.#steps.left = allowed;
+    const next = queue.trimHead(this.#steps);
+    this.#trimmed += allowed - this.#steps.left;
+    return next;
   }
 
   /** Tries the parked dead letters again after a change of the rules, the user or a topic. Returns when to look next. */

@@ -41,10 +41,15 @@ export interface QueueEnvironment {
   deadLetterRefused(queue: Queue, message: StoredMessage): boolean;
 }
 
+/** How many messages may still be trimmed in this turn. */
+export interface Steps {
+  left: number;
+}
+
 const ERROR_CHARS_MAX = 1_000;
-/** Expiry and eviction pause while this many dead letters wait to be moved. */
+/** Trimming and eviction pause while this many dead letters wait to be moved. */
 const DEAD_MAX = 1_000;
-const EXPIRED_PER_TURN_MAX = 10_000;
+const NEVER = Number.POSITIVE_INFINITY;
 const NO_OPTIONS: EnqueueOptions = {};
 const NO_TRAITS: QueueTraits = {};
 
@@ -89,6 +94,8 @@ export class Queue {
   charged = 0;
   /** Identifies the last record routed here, so that several matching bindings add it once. */
   routingStamp = 0;
+  /** Messages beyond a length limit are still being removed. They are neither delivered nor counted as ready. */
+  isTrimming = false;
   /** The lane ends below which deliveries may have been forgotten; `all` until re-routing is complete. */
   #recovered: readonly number[] | 'all' | null = null;
   readonly #environment: QueueEnvironment;
@@ -107,6 +114,11 @@ export class Queue {
   }
 
   get ready(): number {
+    const { lengthMax } = this.settings;
+    return this.isTrimming && lengthMax >= 0 ? Math.min(lengthMax, this.#waiting) : this.#waiting;
+  }
+
+  get #waiting(): number {
     const { backlog, counts } = this.window;
     return backlog.length + counts.ready + counts.blocked;
   }
@@ -308,7 +320,7 @@ export class Queue {
   #exceedsLimit(addedMessages: number, addedBytes: number): boolean {
     const { lengthMax, lengthBytesMax } = this.settings;
     if (lengthMax < 0 && lengthBytesMax < 0) return false;
-    const waiting = this.ready + addedMessages - this.credit;
+    const waiting = this.#waiting + addedMessages - this.credit;
     if (lengthMax >= 0 && waiting > lengthMax) return true;
     return lengthBytesMax >= 0 && waiting > 0 && this.readyBytes + addedBytes > lengthBytesMax;
   }
@@ -316,7 +328,7 @@ export class Queue {
   /** How many messages the consumers can take now. */
   get credit(): number {
     const { ordered } = this.settings;
-    if (this.stopped || ordered !== 'none' || this.throttledUntil > this.#environment.now) return 0;
+    if (this.stopped || this.isTrimming || ordered !== 'none' || this.throttledUntil > this.#environment.now) return 0;
     let credit = 0;
     for (const consumer of this.activeConsumers()) credit += creditOf(consumer);
     return Math.min(Math.max(0, this.windowMax - this.window.size), credit);
@@ -482,27 +494,39 @@ export class Queue {
   }
 
   /** Removes expired and excess messages from the head. Returns when to call again, in Unix ms. */
-  trimHead(): number {
+  trimHead(steps: Steps): number {
     const { backlog } = this.window;
-    let next = this.#expire(null);
-    if (!backlog.indexed) return next;
-    for (const lane of backlog.lanes) next = Math.min(next, this.#expire(lane));
-    while (!this.#rejectsOverflow && this.#exceedsLimit(0, 0)) if (!this.#dropOldest()) break;
+    let next = this.#expire(null, steps);
+    if (backlog.indexed) {
+      for (const lane of backlog.lanes) next = Math.min(next, this.#expire(lane, steps));
+      const wasTrimming = this.isTrimming;
+      this.isTrimming = !this.#dropExcess(steps);
+      if (wasTrimming && !this.isTrimming) this.wake();
+    }
+    if (steps.left === 0) this.wake();
     return next;
   }
 
+  /** Returns false if some is left for later. */
+  #dropExcess(steps: Steps): boolean {
+    for (; !this.#rejectsOverflow && this.#exceedsLimit(0, 0); steps.left--) {
+      if (steps.left === 0 || this.window.counts.dead >= DEAD_MAX) return false;
+      if (!this.#dropOldest()) break;
+    }
+    return true;
+  }
+
   /** @param lane null for the messages that have returned to the window. */
-  #expire(lane: QueueIndex | null): number {
+  #expire(lane: QueueIndex | null, steps: Steps): number {
     const { now } = this.#environment;
-    for (let left = EXPIRED_PER_TURN_MAX; left > 0; left--) {
+    for (; steps.left > 0; steps.left--) {
       const entry = lane === null ? this.window.firstReady()?.entry : lane.peek();
-      if (entry === undefined || entry.expiresAt === 0 || this.window.counts.dead >= DEAD_MAX)
-        return Number.POSITIVE_INFINITY;
+      if (entry === undefined || entry.expiresAt === 0 || this.window.counts.dead >= DEAD_MAX) break;
       // A message whose last moment is now has had its chance in the dispatch before this call.
       if (entry.expiresAt > now) return entry.expiresAt;
       this.discard(this.window.reach(entry.position) as Slot, 'expired');
     }
-    return now;
+    return NEVER;
   }
 
   /** Dead-letters some of the messages whose records retention is about to delete. */

@@ -34,16 +34,14 @@ export class StreamCursor {
     this.#consumer = consumer;
     this.#args = args;
     const from = args['x-stream-offset'] ?? 'next';
-    const { start, ready } = queue.report(0, []);
-    const end = start + ready;
+    const end = queue.nextPosition;
     if (typeof from === 'object') this.#since = from.since;
     else this.position = typeof from === 'number' ? Math.min(from, end) : { first: 0, last: end - 1, next: end }[from];
     this.position = resumeAt ?? Math.max(0, this.position);
   }
 
   get isBehind(): boolean {
-    const { start, ready } = this.#queue.report(0, []);
-    return ready > 0 && this.position < start + ready;
+    return this.#queue.ready > 0 && this.position < this.#queue.nextPosition;
   }
 
   wake(): void {
