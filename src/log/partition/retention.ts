@@ -74,10 +74,13 @@ export function removeBefore(log: PartitionLog, to: number): readonly Segment[] 
   return take(log, removed);
 }
 
-/** Rolls the active segment if it has expired or reached its maximum age, so that it can be deleted later. */
+/**
+ * Rolls the active segment if it has expired or reached its maximum age, so that it can be deleted later. It may be rolled
+ * already, because its empty successor does not survive a restart.
+ */
 function rollIfOld(log: PartitionLog, now: number): void {
   const active = log.active;
-  if (active === undefined || active.entries === 0 || active.rolled) return;
+  if (active === undefined || active.entries === 0) return;
   const { retentionMs } = localRetention(log.settings);
   const outlived = retentionMs >= 0 && ageOf(active, now) > retentionMs;
   if (outlived || now - active.openedAt >= segmentMsOf(log.settings)) log.roll(log.logEndOffset, now);
