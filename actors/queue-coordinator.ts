@@ -193,6 +193,7 @@ class QueueCoordinator implements Actor, StateMachine<CoordinatorRecord> {
       queue.beginRecovery();
       queue.wake();
     }
+    engine.pages.refreshStale();
     router.start();
     calls.bindings.start();
     for (const extension of engine.extensions.values()) extension.loaded?.();
@@ -201,8 +202,7 @@ class QueueCoordinator implements Actor, StateMachine<CoordinatorRecord> {
 
   #work(): void {
     const { engine, router, dispatcher, publisher } = this.#parts;
-    engine.now = this.#context.now();
-    engine.runCommitted();
+    engine.beginTurn();
     router.route(publisher.isWaiting);
     dispatcher.run();
     publisher.confirm();

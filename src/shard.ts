@@ -157,6 +157,7 @@ export function composeShard(plan: ShardPlan, where: Parameters<Compose>[1], cre
     groupBudget: new CoordinatorStateBudget((3 * plan.heapBudgetBytes) / 8),
     transactionBudget: new CoordinatorStateBudget(plan.heapBudgetBytes / 8),
     queueBudget: new CoordinatorStateBudget((3 * plan.heapBudgetBytes) / 4),
+    indexBudget: new CoordinatorStateBudget(plan.heapBudgetBytes / 2),
     recordCache: new RecordCache(Math.min(plan.heapBudgetBytes / 4, RECORD_CACHE_BYTES_MAX)),
     readAhead: readAheadBudget(plan.arenaBytes),
     rereads: new PageCachePolicy(plan.rereadBytes),

@@ -27,6 +27,13 @@ export const queueCounters = [
     help: 'Messages that the broker did not pass on, because of a topic mode or the rights of the recorded user.',
   })),
   { name: 'queue_memory_bytes', kind: 'gauge', help: 'Estimated memory of queue indexes, leases and sessions.' },
+  ...['spilled', 'loaded'].map((event) => ({
+    name: `queue_pages.${event}`,
+    metric: 'queue_pages',
+    labels: { event },
+    kind: 'counter' as const,
+    help: 'Pages of queue indexes that were moved to disk, and back.',
+  })),
   { name: 'queue_records_relocated', kind: 'counter', help: 'Unconsumed records copied out of the way of retention.' },
   {
     name: 'queue_order_timeouts',

@@ -3,6 +3,7 @@
 import { denyIndirect, onTopic } from '../../src/access/indirect.ts';
 import { LANE_POSITIONS, laneOf } from '../../src/delivery/backlog.ts';
 import { deliveryOf } from '../../src/delivery/dispatch.ts';
+import { Page } from '../../src/delivery/index/page.ts';
 import type { Queue } from '../../src/delivery/queue.ts';
 import type { Principal } from '../../src/model/access.ts';
 import { type Fault, fault } from '../../src/model/faults.ts';
@@ -21,30 +22,36 @@ const MOVE_RETRY_MS = 20;
 const MOVE_TIMEOUT_MS = 20_000;
 
 export function peek(
-  { reader }: Engine,
-  { window }: Queue,
+  { reader, pages, state }: Engine,
+  queue: Queue,
   from: number,
   messagesMax: number,
   then: (messages: Delivery[]) => void,
 ): void {
   const messages: Delivery[] = [];
-  let next = from;
+  const { window } = queue;
   let bytes = 0;
-  reader.until((waiter) => {
-    let entries = window.from(next);
+  pages.browse(queue, from, (waiter, cursor) => {
+    let entries = window.from(cursor.position);
     while (messages.length < messagesMax && bytes < PEEK_BYTES) {
-      const { done, value: entry } = entries.next();
-      const found = done ? 'end' : reader.lookup(entry.log, entry.logOffset, waiter);
+      const entry = entries.next().value;
+      if (entry === undefined) break;
+      if (entry instanceof Page) {
+        if (!state.has(queue)) break;
+        pages.load(queue, entry, waiter);
+        return false;
+      }
+      const found = reader.lookup(entry.log, entry.logOffset, waiter);
       if (found === 'loading') return false;
       if (found === 'end') break;
-      next = entry.position + 1;
+      cursor.position = entry.position + 1;
       if (!('next' in found)) {
         const deliveries = window.get(entry.position)?.deliveries ?? 0;
         messages.push(deliveryOf(found, entry, 0, deliveries, deliveries > 0));
         bytes += contentBytes(found);
-      } else if (!window.backlog.indexed && found.next > next) {
-        next = found.next;
-        entries = window.from(next);
+      } else if (!window.backlog.indexed && found.next > cursor.position) {
+        cursor.position = found.next;
+        entries = window.from(found.next);
       }
     }
     then(messages);
@@ -91,7 +98,7 @@ export function removeMessages(
   removal: Removal,
   then: (removed: number[], failure: Fault | null) => void,
 ): void {
-  const { reader, client, mover, deadLetters, security } = engine;
+  const { reader, pages, client, mover, deadLetters, security } = engine;
   const { window } = queue;
   const remaining = removal.positions.toSorted((a, b) => b - a);
   const removed: number[] = [];
@@ -131,12 +138,17 @@ export function removeMessages(
     client.after(MOVE_RETRY_MS, retry);
     return false;
   };
-  reader.until((waiter) => {
+  pages.browse(queue, 0, (waiter, cursor) => {
     failure ??= engine.state.has(queue) ? removal.recheck() : engine.whyDeleted(queue);
     for (; remaining.length > 0 && failure === null; remaining.pop()) {
       const position = remaining.at(-1) as number;
-      const entry = window.entryAt(position);
+      const { entry, index } = window.find(position) ?? {};
+      cursor.position = position;
       if (entry === undefined || removal.mayRemove?.(position) === false) continue;
+      if (entry instanceof Page) {
+        pages.load(queue, entry, waiter);
+        return false;
+      }
       const message = reader.lookup(entry.log, entry.logOffset, waiter);
       if (message === 'loading') return false;
       if (message === 'end' || 'next' in message) continue;
@@ -154,7 +166,13 @@ export function removeMessages(
           `more than ${queue.settings.unackedMax} unfinished messages precede position ${position}; remove earlier ones first`,
         );
       else if (removal.moveTo !== undefined && !move(removal.moveTo, message, waiter.wake)) return false;
-      else if (queue.remove(position)) removed.push(position);
+      else {
+        const isOutOfReach =
+          index?.shelf !== undefined || (window.backlog.indexed && window.backlog.pageUpTo(position));
+        if (index !== undefined && isOutOfReach) queue.cutOut(index, position);
+        else queue.remove(position);
+        removed.push(position);
+      }
     }
     then(removed, failure);
     return true;

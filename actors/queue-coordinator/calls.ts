@@ -74,7 +74,7 @@ export class QueueCalls {
     if (name === REVIEW_COMMAND)
       commit({ call: 'queueCommand', result: reviewUsers(this.#engine, command as ReviewQuery) });
     else if (name === TRACE_COMMAND)
-      commit({ call: 'queueCommand', result: traceMessage(this.#engine, command as TracedMessage) });
+      traceMessage(this.#engine, command as TracedMessage, (result) => commit({ call: 'queueCommand', result }));
     else if (extension === undefined)
       respond(fault('UNKNOWN_CALL', `the queue coordinator has no extension ${quoteShort(name)}`));
     else

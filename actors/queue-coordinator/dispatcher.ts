@@ -3,6 +3,7 @@ import type { Timer } from '../../runtime/actor.ts';
 import { declarersOf } from '../../src/access/indirect.ts';
 import { Dispatch } from '../../src/delivery/dispatch.ts';
 import type { Queue } from '../../src/delivery/queue.ts';
+import { tendShelves } from '../../src/delivery/shelving.ts';
 import type { Engine } from './engine.ts';
 
 const DEAD_LETTER_RETRY_MS = 20;
@@ -50,6 +51,10 @@ export class Dispatcher {
       if (denied) consumer.cancelled(denied);
     }
     let wakeAt = NEVER;
+    // A request that does not wait must find the messages whose turn has come.
+    if (window.shelves?.due.size) {
+      tendShelves(queue, this.#engine);
+    }
     if (queue.consumers.length > 0 && !queue.isTrimming) {
       const end = new Dispatch(queue, this.#engine).run();
       if (end !== 'drained' && (queue.ready > 0 || !window.backlog.indexed)) init.recordCache.keepTail();
@@ -58,7 +63,9 @@ export class Dispatcher {
       if (!state.has(queue)) return;
     }
     const size = window.size;
-    wakeAt = Math.min(wakeAt, this.#trim(queue), this.#moveDead(queue), window.nextDeadline);
+    wakeAt = Math.min(wakeAt, this.#trim(queue));
+    tendShelves(queue, this.#engine);
+    wakeAt = Math.min(wakeAt, this.#moveDead(queue), window.nextDeadline);
     if (window.counts.parked > 0 && queue.settings.deadLetterTopic !== '')
       wakeAt = Math.min(wakeAt, this.#retryRefused(queue));
     if (window.size < size) queue.wake();
@@ -100,6 +107,8 @@ export class Dispatcher {
   /** Returns when to try again. */
   #moveDead(queue: Queue): number {
     const { reader, deadLetters, now } = this.#engine;
+    // They would overtake the shelved ones, or fill the window if they are refused.
+    if (this.#engine.waitsToShelve(queue)) return NEVER;
     for (const slot of queue.window.dead) {
       const message = reader.lookup(slot.entry.log, slot.entry.logOffset, queue);
       if (typeof message === 'string') break;
@@ -108,7 +117,7 @@ export class Dispatcher {
       if (outcome === 'later') return now + DEAD_LETTER_RETRY_MS;
       if (outcome === 'refused' && queue.window.counts.parked === 0)
         this.#refusedUnder.set(queue, this.#conditionsOf(queue));
-      if (outcome === 'refused') queue.keepRefused(slot);
+      if (outcome === 'refused') queue.window.transition(slot, 'parked');
       else queue.finish(slot, outcome === 'moved' ? 'deadLettered' : 'dropped');
       queue.wake();
     }

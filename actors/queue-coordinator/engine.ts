@@ -4,13 +4,16 @@
  * checkpoint, so the log always describes one moment.
  */
 import type { DispatchSource, QueueFilter } from '../../src/delivery/dispatch.ts';
+import type { Page } from '../../src/delivery/index/page.ts';
 import { isMoveRecord, type MoveRecord } from '../../src/delivery/move.ts';
 import type { Queue, QueueEnvironment } from '../../src/delivery/queue.ts';
 import { type QueueRecord, QueueState } from '../../src/delivery/queue-state.ts';
 import type { Lookup, RecordCache } from '../../src/delivery/record-cache.ts';
+import type { IndexChange } from '../../src/delivery/window.ts';
 import type { Principal } from '../../src/model/access.ts';
 import type { CoordinatorStateBudget } from '../../src/model/coordinator-state-budget.ts';
 import { type Fault, failed, fault, ok, type Result } from '../../src/model/faults.ts';
+import { supports } from '../../src/model/features.ts';
 import { compileFilter, type Filter } from '../../src/model/filter/filter.ts';
 import type { PartitionId } from '../../src/model/ids.ts';
 import type { StoredMessage } from '../../src/model/message.ts';
@@ -25,13 +28,18 @@ import { layoutPorts, SchemaLayouts } from '../messaging/schema-layouts.ts';
 import type { ConnectionSecurity } from '../requests/security.ts';
 import type { StateLog } from '../state/log.ts';
 import type { StateCodec } from '../state/record.ts';
+import { PageLoader } from './backlog/page-loader.ts';
+import { SparseReads } from './backlog/sparse-reads.ts';
+import { Spiller } from './backlog/spiller.ts';
 import { DeadLetterWriter } from './dead-letter-writer.ts';
 import type { DeclareOptions, ExtensionInit, QueueExtension } from './extension.ts';
 
 export interface QueueCoordinatorInit extends ExtensionInit {
   readonly codec: StateCodec;
-  /** Both are shared by the coordinators of a shard. */
+  /** These are shared by the coordinators of a shard. */
   readonly queueBudget: CoordinatorStateBudget;
+  /** For the parts of indexes that are not spilled. */
+  readonly indexBudget: CoordinatorStateBudget;
   readonly recordCache: RecordCache;
 }
 
@@ -43,6 +51,8 @@ export type CoordinatorRecord =
 /** How long changes that no response waits for may stay unlogged. */
 const QUEUE_CHECKPOINT_MS = 50;
 const OFFSET_CHECKPOINT_MS = 1_000;
+/** Routing waits while the state log has more records to commit. */
+const UNCOMMITTED_RECORDS_MAX = 2_000;
 /** A user's own publishers are blocked at its share. The margin takes the messages that they have in flight. */
 const BACKLOG_MARGIN = 1.1;
 /** A queue should leave free at least this fraction of its own size, so one queue alone takes up to 80%. */
@@ -66,12 +76,15 @@ export class Engine implements QueueEnvironment, DispatchSource {
   readonly state: QueueState;
   readonly reader: RecordReader;
   readonly mover: Mover;
+  readonly spiller: Spiller;
+  readonly pages: PageLoader = new PageLoader(this);
   readonly deadLetters: DeadLetterWriter;
   readonly extensions = new Map<string, QueueExtension>();
   /** Queues to dispatch at the end of the turn. */
   touched = new Set<Queue>();
   /** Metrics must not count replayed events again. */
   replaying = true;
+  spills = false;
   now = 0;
   rerouting = true;
   /** Counts the changes of topics. */
@@ -84,6 +97,8 @@ export class Engine implements QueueEnvironment, DispatchSource {
   #layouts: SchemaLayouts | undefined;
   readonly #waiting: (() => void)[] = [];
   readonly #committed: (() => void)[][] = [];
+  readonly #sparse: SparseReads = new SparseReads(this);
+  readonly #waitingToShelve = new Set<Queue>();
   #mustCheckpoint = false;
   #checkpointing = false;
 
@@ -99,7 +114,8 @@ export class Engine implements QueueEnvironment, DispatchSource {
     this.log = log;
     this.security = init.requests.security;
     this.#stateLog = stateLog;
-    this.state = new QueueState(this, init.queueBudget);
+    this.state = new QueueState(this, init.queueBudget, init.indexBudget);
+    this.spiller = new Spiller(this);
     this.reader = new RecordReader(client, init.recordCache);
     this.mover = new Mover({
       client,
@@ -127,7 +143,7 @@ export class Engine implements QueueEnvironment, DispatchSource {
     if (messages > 0 && !this.replaying) this.client.context.count(COUNTERS[total], messages);
   }
 
-  exceedsShare({ runAs }: Queue): boolean {
+  #exceedsShare({ runAs }: Queue): boolean {
     const allowance = runAs && this.security.allowance(runAs);
     if (allowance === undefined) return false;
     const withMargin = { user: allowance.user, share: BACKLOG_MARGIN * allowance.share };
@@ -136,9 +152,39 @@ export class Engine implements QueueEnvironment, DispatchSource {
 
   isCrowding({ window, runAs }: Queue): boolean {
     const { queueBudget } = this.init;
-    const bytes = FREE_PER_QUEUE_BYTE * window.memoryBytes;
+    const bytes = FREE_PER_QUEUE_BYTE * (window.memoryBytes + (this.spills ? 0 : window.indexBytes));
     if (bytes > queueBudget.freeBytes) return true;
     return runAs !== undefined && queueBudget.checkShare(this.security.allowance(runAs), 'QUEUE_FULL', bytes) !== null;
+  }
+
+  mayShelve(queue: Queue): boolean {
+    const may = this.#hasRoomOnShelves;
+    if (!may) this.#waitingToShelve.add(queue);
+    return may;
+  }
+
+  /** Whether the queue has messages to shelve as soon as a write is complete. */
+  waitsToShelve(queue: Queue): boolean {
+    return this.spills && this.#waitingToShelve.has(queue);
+  }
+
+  get #hasRoomOnShelves(): boolean {
+    return this.features.enable('spilling') && !this.spiller.lags;
+  }
+
+  change(queue: Queue, change: IndexChange): void {
+    if (queue.transient) this.state.apply({ id: queue.id, ...change });
+    else {
+      // The queue may be in the middle of its turn, so both this checkpoint and the next must cover it.
+      this.state.changedQueues.add(queue);
+      this.propose({ id: queue.id, ...change });
+      this.state.changedQueues.add(queue);
+    }
+    this.state.recharge(queue);
+  }
+
+  loadHead(queue: Queue, page: Page): void {
+    this.pages.loadHead(queue, page);
   }
 
   touch(queue: Queue): void {
@@ -157,7 +203,7 @@ export class Engine implements QueueEnvironment, DispatchSource {
   // ---- DispatchSource
 
   isFullFor(queue: Queue): boolean {
-    return this.full || this.exceedsShare(queue);
+    return this.full || this.#exceedsShare(queue);
   }
 
   filterOf({ settings }: Queue): QueueFilter | undefined {
@@ -183,7 +229,8 @@ export class Engine implements QueueEnvironment, DispatchSource {
   }
 
   lookup(log: PartitionId, offset: number, queue: Queue, uncommitted = false): Lookup {
-    return (uncommitted ? this.reader.uncommitted : this.reader).lookup(log, offset, queue);
+    const sparse = queue.window.backlog.indexed ? this.#sparse.lookup(log, offset, queue) : undefined;
+    return sparse ?? (uncommitted ? this.reader.uncommitted : this.reader).lookup(log, offset, queue);
   }
 
   // ---- definitions
@@ -300,12 +347,35 @@ export class Engine implements QueueEnvironment, DispatchSource {
     this.#stateLog.whenConfirmed(then);
   }
 
+  /** Whether routing should wait for the disk. */
+  get isBehind(): boolean {
+    return this.spiller.lags || this.#stateLog.uncommitted > UNCOMMITTED_RECORDS_MAX;
+  }
+
+  beginTurn(): void {
+    this.now = this.client.context.now();
+    if (!this.spills && supports(this.client.metadata.cluster, 'spilling')) {
+      this.spills = true;
+      for (const queue of this.state.queues.values()) this.state.recharge(queue);
+    }
+    this.#runCommitted();
+    // Consumers get the memory that spilling has freed before routing does.
+    this.#resumeReaders();
+  }
+
+  #resumeReaders(): void {
+    this.pages.run();
+    if (this.#waitingToShelve.size === 0 || !this.#hasRoomOnShelves) return;
+    for (const queue of this.#waitingToShelve) queue.wake();
+    this.#waitingToShelve.clear();
+  }
+
   /** Must precede every call into the state log that may start a write. */
   seal(): void {
     if (this.#mustCheckpoint) this.checkpoint();
   }
 
-  runCommitted(): void {
+  #runCommitted(): void {
     if (this.#committed.length === 0) return;
     for (const callbacks of this.#committed.splice(0)) {
       this.awaitingCommit -= callbacks.length;
@@ -315,12 +385,15 @@ export class Engine implements QueueEnvironment, DispatchSource {
 
   /** Returns true if work is left for another turn. */
   endTurn(): boolean {
+    this.#sparse.endTurn();
     this.mover.flush();
+    this.spiller.run();
+    this.#resumeReaders();
     if (this.#waiting.length > 0) this.#commitWaiting();
     this.seal();
     if (this.state.changedQueues.size > 0) this.#checkpointTimer.within(QUEUE_CHECKPOINT_MS);
     else if (this.state.changedOffsets.size > 0) this.#checkpointTimer.within(OFFSET_CHECKPOINT_MS);
-    this.client.context.gauge('queue_memory_bytes', this.init.queueBudget.bytes);
+    this.client.context.gauge('queue_memory_bytes', this.init.queueBudget.bytes + this.init.indexBudget.bytes);
     return this.touched.size > 0 || this.#committed.length > 0;
   }
 

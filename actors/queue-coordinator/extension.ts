@@ -52,7 +52,7 @@ export interface QueueHandle {
   readonly nextPosition: number;
   /** How many messages the consumers can take now. */
   readonly credit: number;
-  /** The queue has so much of the queue memory, or of its user's share, that it should stop growing. */
+  /** The queue cannot spill yet, and has so much of the queue memory, or of its user's share, that it should stop growing. */
   readonly isCrowding: boolean;
   readonly consumerCount: number;
   readonly totals: Readonly<QueueTotals>;
@@ -73,7 +73,9 @@ export interface QueueHandle {
   settle(settlement: Settlement, owner?: string): Result<number>;
   /** Returns the owner's leased messages to their positions. */
   release(owner: string): void;
-  /** Finishes a message whatever its state. Returns false if it was finished already. */
+  /** Call after a replay for a message that a client may still acknowledge, so that it is not spilled. */
+  hold(position: number): void;
+  /** Finishes a delivered or held message whatever its state. Returns false if it was finished already. */
   remove(position: number): boolean;
   /** Drops the messages that are not leased, and returns their number. */
   purge(): number;

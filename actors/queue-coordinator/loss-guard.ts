@@ -49,6 +49,7 @@ export class LossGuard {
       if (known === undefined || end < 0) this.#engine.propose({ type: 'epoch', log, epoch });
       else {
         this.#engine.propose({ type: 'epoch', log, epoch, end });
+        this.#engine.pages.refreshStale();
         this.#router.rewound(log, end);
         for (const queue of state.queues.values()) queue.wake();
       }

@@ -1,22 +1,31 @@
 /**
  * Tells a partition which records the queues still need. If indexed queues use less than half of what it wants to
  * delete, their records are copied to the relocation log, so that one forgotten message does not pin a shared log.
+ * A spilled page is loaded first. That also moves the page itself, because it is spilled to a new record.
  */
-import { isInRange, type LogRange, type LogUsage } from '../../src/delivery/queue-index.ts';
+import { isInRange, type LogRange, type LogUsage } from '../../src/delivery/index/entry.ts';
+import { Page } from '../../src/delivery/index/page.ts';
+import type { Queue } from '../../src/delivery/queue.ts';
 import { relocatedHeaders } from '../../src/delivery/record-decoding.ts';
 import { BatchBuilder, recordBytesMax } from '../../src/model/batch-builder.ts';
 import { MIB } from '../../src/model/limits.ts';
 import { RELOCATION_LOG } from '../../src/model/queue.ts';
 import { RELOCATION_SETTINGS } from '../partition/contract.ts';
+import { gather } from '../requests/request-context.ts';
 import type { RetentionQuery } from './contract.ts';
 import type { Engine } from './engine.ts';
 
 const RELOCATED_RECORDS_MAX = 2_000;
 const RELOCATED_BYTES = MIB;
+const LOADED_PAGES_MAX = 16;
+
+/** A partition queue's positions are offsets, so only the pages of its shelves can move. */
+const isRelocatable = ({ window }: Queue, log: LogRange['log']): boolean =>
+  window.backlog.indexed || log === RELOCATION_LOG;
 
 export class Retention {
   readonly #engine: Engine;
-  #relocating = false;
+  readonly #evicting = new Set<Queue>();
 
   constructor(engine: Engine) {
     this.#engine = engine;
@@ -24,7 +33,7 @@ export class Retention {
 
   /** Responds with the lowest needed offset, once the acks and relocations that it reflects are committed. */
   answer(query: RetentionQuery, respond: (lowest: number, counted: number) => void): void {
-    const { state, mover, client, extensions } = this.#engine;
+    const { state, mover, client, extensions, spiller, pages } = this.#engine;
     const { log, begin, end, before, dropBefore } = query;
     const expired: LogUsage = { lowest: before, bytes: 0 };
     let lowest = Math.min(end, Math.max(dropBefore, state.routed.get(log) ?? end), mover.state.lowestOffset(log));
@@ -35,42 +44,67 @@ export class Retention {
       queue.window.measure({ log, before: end }, usage);
       if (usage.lowest < begin && queue.window.backlog.indexed) {
         this.#engine.propose({ type: 'trimmed', log, begin });
+        pages.refreshStale();
         queue.wake();
       }
       // Without a dead-letter topic, messages are counted as dropped after their records are deleted.
       if (queue.settings.deadLetterTopic === '') usage.lowest = Math.max(usage.lowest, dropBefore);
-      else if (usage.lowest < dropBefore) queue.evict({ log, before: dropBefore });
+      else if (usage.lowest < dropBefore) this.#evict(queue, { log, before: dropBefore });
       lowest = Math.min(lowest, usage.lowest);
       if (usage.lowest < counted && !(topic && extensions.get(queue.extension ?? '')?.hasOwnLimit?.(queue, topic)))
         counted = usage.lowest;
-      if (usage.lowest < before && queue.window.backlog.indexed) queue.window.measure({ log, before }, expired);
+      if (usage.lowest < before && isRelocatable(queue, log)) queue.window.measure({ log, before }, expired);
     }
     // Copies that are appended but not yet logged are not referenced by anything.
-    if (this.#relocating && log === RELOCATION_LOG) lowest = 0;
+    if (log === RELOCATION_LOG) lowest = spiller.relocating ? 0 : Math.min(lowest, spiller.unreferencedFrom);
     this.#engine.whenCommitted(() => respond(lowest, counted));
-    if (!this.#relocating && expired.bytes > 0 && 2 * expired.bytes < query.expiredBytes)
+    if (!spiller.relocating && expired.bytes > 0 && 2 * expired.bytes < query.expiredBytes)
       this.#relocate({ log, before });
   }
 
-  #oldestOffsets(range: LogRange): number[] {
+  #evict(queue: Queue, range: LogRange): void {
+    const { state, pages } = this.#engine;
+    if (this.#evicting.has(queue)) return;
+    this.#evicting.add(queue);
+    pages.browse(queue, 0, (waiter) => {
+      const page = state.has(queue) ? queue.evict(range) : undefined;
+      if (page === undefined) return this.#evicting.delete(queue);
+      pages.load(queue, page, waiter);
+      return false;
+    });
+  }
+
+  /** Some offsets in use, in descending order, and some pages that have further ones. */
+  #oldest(range: LogRange): { remaining: number[]; spilled: [Queue, Page][] } {
     const offsets = new Set<number>();
-    for (const { window } of this.#engine.state.queues.values()) {
-      if (!window.backlog.indexed) continue;
-      for (const { entry } of window.slots) if (isInRange(entry, range)) offsets.add(entry.logOffset);
-      for (const lane of window.backlog.lanes)
-        for (const { logOffset } of lane.within(range)) if (offsets.add(logOffset).size >= RELOCATED_RECORDS_MAX) break;
+    const spilled: [Queue, Page][] = [];
+    for (const queue of this.#engine.state.queues.values()) {
+      if (!isRelocatable(queue, range.log)) continue;
+      for (const { entry } of queue.window.slots) if (isInRange(entry, range)) offsets.add(entry.logOffset);
+      for (const index of queue.window.indexes)
+        for (const entry of index.from(0, range)) {
+          if (entry instanceof Page) {
+            if (spilled.length < LOADED_PAGES_MAX) spilled.push([queue, entry]);
+          } else if (offsets.add(entry.logOffset).size >= RELOCATED_RECORDS_MAX) break;
+        }
     }
-    return [...offsets].sort((a, b) => a - b);
+    return { remaining: [...offsets].sort((a, b) => b - a), spilled };
   }
 
   /** Copies one batch after another. A failure ends the run; the partition asks again later. */
   #relocate(range: LogRange): void {
-    const { reader } = this.#engine;
+    const { reader, spiller, pages } = this.#engine;
     const { log } = range;
-    const remaining = this.#oldestOffsets(range).reverse();
+    const { remaining, spilled } = this.#oldest(range);
+    spiller.relocating = range;
+    if (remaining.length === 0 && spilled.length > 0) {
+      const settle = gather(spilled.length, () => this.#relocate(range));
+      for (const [index, [queue, page]] of spilled.entries())
+        pages.load(queue, page, { wake: () => settle(index, null) });
+      return;
+    }
     const builder = new BatchBuilder();
     const offsets: number[] = [];
-    this.#relocating = true;
     reader.until((waiter) => {
       for (; remaining.length > 0 && builder.bytes < RELOCATED_BYTES; remaining.pop()) {
         const message = reader.lookup(log, remaining.at(-1) as number, waiter);
@@ -82,7 +116,7 @@ export class Retention {
         builder.add(this.#engine.now, message.key, message.value, headers);
         offsets.push(message.logOffset);
       }
-      if (offsets.length === 0) this.#relocating = false;
+      if (offsets.length === 0) spiller.relocating = null;
       else this.#store(range, offsets, builder.finish(this.#engine.init.codec.crc32c));
       return true;
     });
@@ -91,7 +125,7 @@ export class Retention {
   #store(range: LogRange, offsets: readonly number[], batch: Uint8Array): void {
     const { client } = this.#engine;
     client.append(RELOCATION_LOG, batch, (response) => {
-      this.#relocating = false;
+      this.#engine.spiller.relocating = null;
       if (response.type === 'refused') return;
       this.#engine.propose({ type: 'relocated', log: range.log, offsets, base: response.baseOffset });
       client.context.count('queue_records_relocated', offsets.length);

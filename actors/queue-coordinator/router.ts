@@ -60,7 +60,7 @@ export class Router {
   readonly #resumeTimer: FirstDeadline;
   readonly #lease: RoutingLease;
   #round: BarrierRound | null = null;
-  /** The queue that routing waits for, because memory is full and it may not drop messages. */
+  /** The queue that routing waits for, because memory is full and a node cannot read spilled indexes yet. */
   #blockedBy: Queue | null = null;
   #isResting = false;
   #work = 0;
@@ -82,14 +82,21 @@ export class Router {
     });
   }
 
+  /** Routing has stopped for longer than a write takes. */
   get paused(): boolean {
+    const { spills, spiller } = this.#engine;
+    if (spills) return spiller.isFailing && spiller.lags;
     const queue = this.#blockedBy;
     return queue !== null && this.#engine.full && queue.ready > BACKLOG_WHEN_FULL && this.#engine.state.has(queue);
   }
 
   get busy(): boolean {
     return (
-      (this.#readable.size > 0 && !this.paused && !this.#isResting && !this.#lease.isAwaited) ||
+      (this.#readable.size > 0 &&
+        !this.paused &&
+        !this.#engine.isBehind &&
+        !this.#isResting &&
+        !this.#lease.isAwaited) ||
       (this.#round === null && this.#requests.length > 0)
     );
   }
@@ -269,7 +276,7 @@ export class Router {
   /** @param isAwaited a publisher waits for its messages to be routed. */
   route(isAwaited: boolean): void {
     const isUrgent = isAwaited || this.#round !== null || this.#requests.length > 0;
-    if (this.#isResting && !isUrgent) return;
+    if ((this.#isResting && !isUrgent) || this.#engine.isBehind) return;
     if (this.#readable.size > 0 && !this.#lease.check()) return;
     if (!this.paused) this.#blockedBy = null;
     this.#work = 0;
@@ -349,8 +356,7 @@ export class Router {
     this.#unlogged++;
     const isAccepted = queue.enqueue(this.#message as StoredMessage, options);
     if (!isAccepted) this.#rejected = true;
-    else if (this.#engine.full && queue.settings.overflow !== 'drop-unsent' && queue.ready > BACKLOG_WHEN_FULL)
-      this.#blockedBy = queue;
+    else if (this.#engine.full && queue.ready > BACKLOG_WHEN_FULL) this.#blockedBy = queue;
     return isAccepted;
   };
 

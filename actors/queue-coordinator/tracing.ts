@@ -1,4 +1,5 @@
-/** Finds a message in the queues of this coordinator that should get it. It reads no record and changes nothing. */
+/** Finds a message in the queues of this coordinator that should get it. It reads only their indexes. */
+import { Page } from '../../src/delivery/index/page.ts';
 import type { Queue } from '../../src/delivery/queue.ts';
 import { finishedState, type Inquiry, unfinishedState } from '../../src/delivery/whereabouts.ts';
 import type { StoredMessage } from '../../src/model/message.ts';
@@ -9,9 +10,12 @@ import type { Addressee } from './extension.ts';
 const TRACES_MAX = 500;
 const NO_BATCH = new Uint8Array(0);
 
-export function traceMessage(engine: Engine, traced: TracedMessage): CoordinatorTraces {
+export function traceMessage(engine: Engine, traced: TracedMessage, then: (traces: CoordinatorTraces) => void): void {
   const log = engine.client.topics.get(traced.topic)?.partitions[traced.partition];
-  if (log === undefined) return { traces: [], complete: false };
+  if (log === undefined) {
+    then({ traces: [], complete: false });
+    return;
+  }
   const message = {
     ...traced,
     value: traced.value ?? null,
@@ -20,14 +24,40 @@ export function traceMessage(engine: Engine, traced: TracedMessage): Coordinator
     batch: NO_BATCH,
     ticket: null,
   };
+  const steps = trace(engine, message, traced.value !== undefined);
+  engine.reader.until((waiter) => {
+    const { done, value } = steps.next();
+    if (done) then(value);
+    else engine.pages.load(...value, waiter);
+    return done === true;
+  });
+}
+
+/** Yields each page that must be loaded before it goes on. */
+type Search<Result> = Generator<[Queue, Page], Result>;
+
+function* trace(engine: Engine, message: StoredMessage, hasValue: boolean): Search<CoordinatorTraces> {
   const traces: QueueTrace[] = [];
-  for (const addressee of addresseesOf(engine, message)) {
-    const found = whereabouts(engine, addressee, message, traced.value !== undefined);
+  for (const addressee of [...addresseesOf(engine, message)]) {
+    const indexed = addressee.queue === null ? undefined : yield* search(engine, addressee.queue as Queue, message);
+    const found = whereabouts(engine, addressee, message, hasValue, indexed);
     if (found === null) continue;
     if (traces.length === TRACES_MAX) return { traces, complete: false };
     traces.push({ ...addressee.recipient, ...found });
   }
   return { traces, complete: true };
+}
+
+function* search({ state }: Engine, queue: Queue, { log, logOffset }: StoredMessage): Search<Inquiry['indexed']> {
+  for (const index of queue.window.indexes)
+    for (let position = 0; state.has(queue); ) {
+      const [entry] = index.from(position, { log, from: logOffset, before: logOffset + 1 });
+      if (entry === undefined) break;
+      if (!(entry instanceof Page)) return { entry, shelf: index.shelf };
+      position = Math.max(position, entry.position);
+      yield [queue, entry];
+    }
+  return undefined;
 }
 
 function* addresseesOf({ state, extensions }: Engine, message: StoredMessage): Generator<Addressee> {
@@ -50,6 +80,7 @@ function whereabouts(
   { queue: handle, since, isRecreated = false, otherwise, deadLetterTopic: target }: Addressee,
   message: StoredMessage,
   hasValue: boolean,
+  indexed: Inquiry['indexed'],
 ): (Whereabouts & Pick<QueueTrace, 'deadLetterTopic'>) | null {
   const queue = handle as Queue | null;
   const filter = queue === null ? undefined : engine.filterOf(queue);
@@ -60,6 +91,7 @@ function whereabouts(
     passesFilter: passes !== false,
     routedSince: since ?? 0,
     isRecreated,
+    indexed,
   };
   const unfinished = queue && unfinishedState(queue, inquiry);
   if (unfinished !== null || since === null) return unfinished;

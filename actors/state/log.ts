@@ -165,6 +165,11 @@ export class StateLog<Entry> {
     return this.#proposals.overloaded;
   }
 
+  /** The number of proposed records that wait for their commit. */
+  get uncommitted(): number {
+    return this.#proposals.uncommitted;
+  }
+
   /** No write is queued or in flight. */
   get idle(): boolean {
     return this.#proposals.idle;

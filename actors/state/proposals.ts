@@ -56,6 +56,10 @@ export class StateProposals<Entry> {
     return this.#waiting.length >= WAITING_MAX;
   }
 
+  get uncommitted(): number {
+    return this.#proposed - this.#committed;
+  }
+
   /** No write is queued or in flight. */
   get idle(): boolean {
     return this.#proposed === this.#committed && this.#inFlight === null && this.#outgoing.length === 0;

@@ -1,6 +1,8 @@
 /** The messages of a queue that its delivery window has not reached. Each lane is delivered in the order of positions. */
 import type { PartitionId } from '../model/ids.ts';
-import { type IndexEntry, type LogRange, type LogUsage, QueueIndex } from './queue-index.ts';
+import type { IndexEntry } from './index/entry.ts';
+import { Page } from './index/page.ts';
+import { type IndexTotals, QueueIndex } from './index/queue-index.ts';
 
 /** Each priority has its own range of positions, called a lane. Lane 0 has the highest priority. */
 export const LANE_POSITIONS = 2 ** 44;
@@ -12,12 +14,15 @@ export interface EntrySink {
   open(entry: IndexEntry): void;
 }
 
+const NO_LANES: readonly QueueIndex[] = [];
+
 /** The rest of a partition. It stores only an offset, and does not know where the partition ends. */
 export class PartitionBacklog {
   readonly indexed = false;
   readonly length = 0;
   readonly bytes = 0;
   readonly memoryBytes = 0;
+  readonly lanes = NO_LANES;
   readonly log: PartitionId;
   next: number;
 
@@ -27,7 +32,7 @@ export class PartitionBacklog {
   }
 
   peek(): IndexEntry {
-    return this.#entryAt(this.next);
+    return this.entryAt(this.next);
   }
 
   /** Removes the positions up to `last`, and passes those below `first` to the window. */
@@ -41,75 +46,62 @@ export class PartitionBacklog {
     return position - this.next;
   }
 
-  *from(position: number): Generator<IndexEntry> {
-    for (let offset = Math.max(position, this.next); ; offset++) yield this.#entryAt(offset);
+  *from(position: number): Generator<IndexEntry, undefined> {
+    for (let offset = Math.max(position, this.next); ; offset++) yield this.entryAt(offset);
   }
 
-  measure({ log }: LogRange, usage: LogUsage): void {
-    if (log === this.log) usage.lowest = Math.min(usage.lowest, this.next);
-  }
-
-  #entryAt(offset: number): IndexEntry {
+  entryAt(offset: number): IndexEntry {
     return { position: offset, log: this.log, logOffset: offset, size: 0, expiresAt: 0, tag: 0, transient: false };
   }
 }
-
-const addLength = (sum: number, lane: QueueIndex): number => sum + lane.length;
-const addBytes = (sum: number, lane: QueueIndex): number => sum + lane.bytes;
-const addMemory = (sum: number, lane: QueueIndex): number => sum + lane.memoryBytes;
 
 /** In a queue without priorities, ordinary messages are in lane 0. */
 export const URGENT_LANE = 1;
 const URGENT_RUN_MAX = 2;
 
-export class IndexedBacklog {
+export class IndexedBacklog implements IndexTotals {
   readonly indexed = true;
+  length = 0;
+  bytes = 0;
+  memoryBytes = 0;
   /** The lanes that have been used, in order. */
-  lanes: readonly QueueIndex[] = [];
+  lanes = NO_LANES;
   /** The entries that have left the urgent lane since the ordinary lane's last turn. */
   #urgentRun = 0;
-
-  get length(): number {
-    return this.lanes.reduce(addLength, 0);
-  }
-
-  get bytes(): number {
-    return this.lanes.reduce(addBytes, 0);
-  }
-
-  get memoryBytes(): number {
-    return this.lanes.reduce(addMemory, 0);
-  }
 
   lane(number: number): QueueIndex {
     const known = this.#find(number);
     if (known !== undefined) return known;
-    const lane = new QueueIndex(number * LANE_POSITIONS);
-    this.lanes = [...this.lanes, lane].sort((a, b) => a.end - b.end);
+    const lane = new QueueIndex(number * LANE_POSITIONS, this);
+    this.lanes = this.lanes.concat(lane).sort((a, b) => a.end - b.end);
     return lane;
   }
 
-  peek(): IndexEntry | undefined {
-    for (const lane of this.lanes) if (lane.length > 0) return lane.peek();
+  peek(): IndexEntry | Page | undefined {
+    for (const lane of this.lanes) if (!lane.isEmpty) return lane.peek();
     return undefined;
   }
 
   /** For a backlog with an ordinary and an urgent lane. An urgent entry never waits for a younger one. */
-  peekWeighted(): IndexEntry | undefined {
+  peekWeighted(): IndexEntry | Page | undefined {
     const ordinary = this.lanes[0]?.peek();
     const urgent = this.lanes[URGENT_LANE]?.peek();
     if (ordinary === undefined || urgent === undefined) return ordinary ?? urgent;
+    if (ordinary instanceof Page) return ordinary;
+    if (urgent instanceof Page) return urgent;
     const isOlder = urgent.log === ordinary.log && urgent.logOffset < ordinary.logOffset;
     return isOlder || this.#urgentRun < URGENT_RUN_MAX ? urgent : ordinary;
   }
 
+  /** Stops at a page, unless that is removed whole. */
   cut(first: number, last: number, window: EntrySink): void {
     const lane = this.#find(laneOf(last));
     if (lane === undefined) return;
     for (let entry = lane.peek(); entry !== undefined && entry.position <= last; entry = lane.peek()) {
+      if (entry instanceof Page && (entry.position < first || entry.last > last)) return;
       lane.shift();
       this.#urgentRun = last < LANE_POSITIONS ? 0 : (this.#urgentRun + 1) % (URGENT_RUN_MAX + 1);
-      if (entry.position < first) window.open(entry);
+      if (entry.position < first) window.open(entry as IndexEntry);
     }
   }
 
@@ -117,12 +109,14 @@ export class IndexedBacklog {
     return position - (this.#find(laneOf(position))?.peek()?.position ?? position);
   }
 
-  *from(position: number): Generator<IndexEntry> {
-    for (const lane of this.lanes) yield* lane.from(position);
+  /** The first page that keeps the window from reaching a position. */
+  pageUpTo(position: number): Page | undefined {
+    const piece = this.#find(laneOf(position))?.pieces.find((one) => one instanceof Page || one.position > position);
+    return piece instanceof Page && piece.position <= position ? piece : undefined;
   }
 
-  measure(range: LogRange, usage: LogUsage): void {
-    for (const lane of this.lanes) lane.measure(range, usage);
+  *from(position: number): Generator<IndexEntry | Page, undefined> {
+    for (const lane of this.lanes) yield* lane.from(position);
   }
 
   #find(number: number): QueueIndex | undefined {

@@ -63,8 +63,6 @@ export interface QueueTraits {
   readonly unackedUpToMemory?: boolean;
   /** The single active consumer is the one with the highest priority. It takes over once no message is unacked. */
   readonly ranksConsumers?: boolean;
-  /** A dead letter that cannot be moved is never dropped. */
-  readonly keepsDeadLetters?: boolean;
   /** What else decides whether a dead letter may be moved. Parked ones are tried again when it changes. */
   readonly deadLetterTerms?: unknown;
 }

@@ -5,8 +5,9 @@ import { MIB } from '../model/limits.ts';
 import { contentBytes, type StoredMessage } from '../model/message.ts';
 import type { Delivery } from '../model/queue.ts';
 import type { Consumer } from './consumer.ts';
+import type { IndexEntry } from './index/entry.ts';
+import { Page } from './index/page.ts';
 import { creditOf, type Queue } from './queue.ts';
-import type { IndexEntry } from './queue-index.ts';
 import type { Gap, Lookup } from './record-cache.ts';
 import type { Slot } from './window.ts';
 
@@ -23,6 +24,7 @@ export interface DispatchSource {
   filterOf(queue: Queue): QueueFilter | undefined;
   /** After `loading` or `end`, it wakes the queue. */
   lookup(log: PartitionId, offset: number, queue: Queue, uncommitted?: boolean): Lookup;
+  loadHead(queue: Queue, page: Page): void;
 }
 
 /** Why a round ended. `yield`: it used its share of the turn and should be repeated. */
@@ -77,7 +79,10 @@ export function deliveryOf(
   };
 }
 
-/** Two 32-bit hashes, so that long keys take no memory. A collision only makes two keys take turns. */
+/**
+ * Two hashes, so that long keys take no memory. A collision only makes two keys take turns. It names the key's shelf, so
+ * it is part of the storage format, and its characters have 15 bits to be valid text.
+ */
 function digestOf(key: Uint8Array): string {
   let a = 0x811c9dc5;
   let b = key.length;
@@ -85,7 +90,7 @@ function digestOf(key: Uint8Array): string {
     a = Math.imul(a ^ byte, 0x01000193);
     b = Math.imul(b ^ (b >>> 15) ^ byte, 0x5bd1e995);
   }
-  return String.fromCharCode(a, a >>> 16, b, b >>> 16);
+  return String.fromCharCode(a & 0x7fff, a >>> 17, b & 0x7fff, b >>> 17);
 }
 
 export class Dispatch {
@@ -168,6 +173,10 @@ export class Dispatch {
       if (ordered && !this.#assignKeys()) return 'loading';
       const entry = this.#nextInRun()?.entry ?? this.#candidate(consumer);
       if (entry === undefined) return 'drained';
+      if (entry instanceof Page) {
+        this.#source.loadHead(queue, entry);
+        return 'loading';
+      }
       const message = this.#source.lookup(entry.log, entry.logOffset, queue, consumer.uncommitted);
       if (typeof message === 'string') return message === 'end' ? 'drained' : 'loading';
       if ('next' in message) {
@@ -230,7 +239,7 @@ export class Dispatch {
     return last !== undefined && this.#queue.window.blockedBehind(last) === slot;
   }
 
-  #candidate({ takesRuns }: Consumer): IndexEntry | undefined {
+  #candidate({ takesRuns }: Consumer): IndexEntry | Page | undefined {
     const queue = this.#queue;
     const { window, settings } = queue;
     const sizeMax = settings.ordered === 'all' ? Math.min(takesRuns ? RUN_MAX : 1, queue.windowMax) : queue.windowMax;

@@ -22,3 +22,26 @@ export function popPosition(heap: number[]): void {
   }
   heap[at] = last;
 }
+
+/** Merges ascending sequences. Two of them can have the same position only if it is that of a stale page. */
+export function* mergeByPosition<Item extends { readonly position: number }>(
+  sequences: readonly Iterator<Item, undefined>[],
+): Generator<Item, undefined> {
+  const heap: number[] = [];
+  const heads = new Map<number, [Item, Iterator<Item, undefined>][]>();
+  const advance = (sequence: Iterator<Item, undefined>): void => {
+    const { value } = sequence.next();
+    if (value === undefined || heads.get(value.position)?.push([value, sequence])) return;
+    heads.set(value.position, [[value, sequence]]);
+    pushPosition(heap, value.position);
+  };
+  for (const sequence of sequences) advance(sequence);
+  for (let position = heap[0]; position !== undefined; position = heap[0]) {
+    popPosition(heap);
+    for (const [item, sequence] of heads.get(position) ?? []) {
+      yield item;
+      advance(sequence);
+    }
+    heads.delete(position);
+  }
+}

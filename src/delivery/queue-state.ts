@@ -9,7 +9,7 @@ import { Usage } from '../model/usage.ts';
 import { IndexedBacklog, PartitionBacklog } from './backlog.ts';
 import { type Follower, Following, type FollowRecord } from './following.ts';
 import { Queue, type QueueEnvironment } from './queue.ts';
-import type { WindowChange } from './window.ts';
+import type { IndexChange, WindowChange } from './window.ts';
 
 /** Part of the storage format. */
 export type QueueRecord =
@@ -26,12 +26,13 @@ export type QueueRecord =
     }
   | { readonly type: 'deleted'; readonly id: number }
   | ({ readonly type: 'window'; readonly id: number } & WindowChange)
+  | ({ readonly id: number } & IndexChange)
   /** The {@link TOTALS}, the last lease id, and whether the queue has had a consumer with unlogged deliveries. */
   | { readonly type: 'summary'; readonly id: number; readonly values: readonly [number[], number, boolean] }
   | FollowRecord
   /** The next offset to route; -1 ends the routing of a partition. */
   | { readonly type: 'routed'; readonly offsets: readonly (readonly [PartitionId, number])[] }
-  /** The records at these ascending offsets were copied to the relocation log, from `base` on. */
+  /** The records at these ascending offsets were copied to the relocation log, from `base` on. Pages do not change. */
   | {
       readonly type: 'relocated';
       readonly log: PartitionId;
@@ -50,6 +51,9 @@ export const QUEUE_RECORD_TYPES: ReadonlySet<string> = new Set<QueueRecord['type
   'declared',
   'deleted',
   'window',
+  'spliced',
+  'shelved',
+  'unshelved',
   'summary',
   'followed',
   'unfollowed',
@@ -73,12 +77,12 @@ function summaryOf({ id, totals, lastLeaseId, hadUnloggedConsumer }: Queue): Que
   return { type: 'summary', id, values: [TOTALS.map((name) => totals[name]), lastLeaseId, hadUnloggedConsumer] };
 }
 
-/** Removes the entries whose records, from `first` up to `before`, no longer exist. */
-function dropEntries(queue: Queue, log: PartitionId, first: number, before: number): void {
+/** Removes the entries whose records, from `from` up to `before`, no longer exist. */
+function dropEntries(queue: Queue, log: PartitionId, from: number, before: number): void {
   const { window } = queue;
-  const length = window.size + window.backlog.length;
-  window.rewrite({ log, before }, (entry) => (entry.logOffset < first ? entry : null));
-  queue.count('dropped', length - window.size - window.backlog.length);
+  const { length } = window;
+  window.rewrite({ log, from, before }, null);
+  queue.count('dropped', length - window.length);
 }
 
 export class QueueState {
@@ -91,17 +95,21 @@ export class QueueState {
   readonly changedQueues = new Set<Queue>();
   readonly changedOffsets = new Set<PartitionId>();
   lastId = 0;
+  /** What these queues take of the shard's index memory. */
+  indexBytes = 0;
   readonly #byRef = new Map<string, Queue>();
   /** Only the queues that belong to no extension. */
   readonly #byName = new Map<string, Set<Queue>>();
   readonly #environment: QueueEnvironment;
   readonly #budget: CoordinatorStateBudget;
+  readonly #indexBudget: CoordinatorStateBudget;
   #charged = 0;
   readonly #users = new Usage();
 
-  constructor(environment: QueueEnvironment, budget: CoordinatorStateBudget) {
+  constructor(environment: QueueEnvironment, budget: CoordinatorStateBudget, indexBudget: CoordinatorStateBudget) {
     this.#environment = environment;
     this.#budget = budget;
+    this.#indexBudget = indexBudget;
   }
 
   find(ref: QueueRef): Queue | undefined {
@@ -136,12 +144,23 @@ export class QueueState {
 
   /** Brings a queue's share of the memory budget up to date. */
   recharge(queue: Queue): void {
-    const bytes = this.has(queue) ? idleBytesOf(queue) + queue.window.memoryBytes : 0;
+    const { window } = queue;
+    const exists = this.has(queue);
+    const indexBytes = exists && this.#environment.spills ? window.indexBytes : 0;
+    const bytes = exists ? idleBytesOf(queue) + window.memoryBytes + window.indexBytes - indexBytes : 0;
+    this.#chargeIndex(indexBytes - queue.indexBytes);
+    queue.indexBytes = indexBytes;
     this.charge(bytes - queue.charged, queue.runAs?.user);
     queue.charged = bytes;
   }
 
+  #chargeIndex(bytes: number): void {
+    this.indexBytes += bytes;
+    this.#indexBudget.note(bytes);
+  }
+
   dispose(): void {
+    this.#chargeIndex(-this.indexBytes);
     this.charge(-this.#charged);
     for (const [user, bytes] of this.#users.entries()) this.attribute(user, -bytes);
   }
@@ -157,6 +176,11 @@ export class QueueState {
         break;
       case 'window':
         this.queues.get(record.id)?.window.apply(record);
+        break;
+      case 'spliced':
+      case 'shelved':
+      case 'unshelved':
+        this.queues.get(record.id)?.window.applyToIndex(record, this.#environment.replaying);
         break;
       case 'summary': {
         const queue = this.queues.get(record.id) as Queue;
@@ -221,7 +245,8 @@ export class QueueState {
       const start = window.backlog.indexed ? undefined : ([window.backlog.log, window.backlog.next] as const);
       const declared = { type: 'declared', id, ref, settings: overriddenSettings(settings), start } as const;
       yield { ...declared, ...(began !== undefined && { began }), ...(runAs && { runAs }) };
-      for (const change of window.snapshot()) yield { type: 'window', id, ...change };
+      for (const change of window.snapshot())
+        yield 'type' in change ? { id, ...change } : { type: 'window', id, ...change };
       yield summaryOf(queue);
     }
     for (const [topic, followers] of this.followers)
@@ -272,7 +297,7 @@ export class QueueState {
 
   #relocate({ log, offsets, base }: QueueRecord & { type: 'relocated' }): void {
     const copies = new Map(offsets.map((offset, index) => [offset, base + index]));
-    const range = { log, before: (offsets.at(-1) ?? 0) + 1 };
+    const range = { log, from: offsets[0] ?? 0, before: (offsets.at(-1) ?? 0) + 1 };
     for (const { window } of this.queues.values()) {
       if (!window.backlog.indexed) continue;
       window.rewrite(range, (entry) => {

@@ -16,21 +16,31 @@ import type {
 import { retryDelayMs } from '../model/queue-settings.ts';
 import { type Backlog, type IndexedBacklog, laneOf, URGENT_LANE } from './backlog.ts';
 import type { Consumer, Enqueued, EnqueueOptions, QueueTraits } from './consumer.ts';
-import { type IndexEntry, isInRange, type LogRange, type QueueIndex } from './queue-index.ts';
-import { DeliveryWindow, type Slot } from './window.ts';
+import { type IndexEntry, isInRange, type LogRange } from './index/entry.ts';
+import { Page } from './index/page.ts';
+import type { QueueIndex } from './index/queue-index.ts';
+import { firstOf } from './shelves.ts';
+import { DeliveryWindow, type IndexChange, type Slot } from './window.ts';
 
 export interface QueueEnvironment {
   /** Unix ms. It does not advance between the routing of a message and the first attempt to deliver it. */
   readonly now: number;
-  /** Queue memory is used up. */
-  readonly full: boolean;
+  /** All nodes can read spilled indexes. Until then, indexes take queue memory. */
+  readonly spills: boolean;
+  readonly replaying: boolean;
   /** The records being routed may have been confirmed and delivered before a recovery. */
   readonly rerouting: boolean;
   /** Adds to the sums over all queues, for metrics. */
   count(total: keyof QueueTotals, messages: number): void;
   random(): number;
-  /** Whether the queue's user has filled its share of queue memory. */
-  exceedsShare(queue: Queue): boolean;
+  /** Whether queue memory, or the share of the queue's user, is used up. */
+  isFullFor(queue: Queue): boolean;
+  /** After false, it wakes the queue. */
+  mayShelve(queue: Queue): boolean;
+  /** Applies and logs a change. Not allowed during routing. */
+  change(queue: Queue, change: IndexChange): void;
+  /** Wakes the queue once the first entry of the page's index is in memory. */
+  loadHead(queue: Queue, page: Page): void;
   /** Whether the queue should stop growing, so that the others still have memory. */
   isCrowding(queue: Queue): boolean;
   /** Schedules the queue for dispatch and for the next checkpoint. */
@@ -47,8 +57,9 @@ export interface Steps {
 }
 
 const ERROR_CHARS_MAX = 1_000;
-/** Trimming and eviction pause while this many dead letters wait to be moved. */
+/** More dead letters than this wait on a shelf. */
 const DEAD_MAX = 1_000;
+const DEAD_MAX_WHEN_FULL = 10;
 const NEVER = Number.POSITIVE_INFINITY;
 const NO_OPTIONS: EnqueueOptions = {};
 const NO_TRAITS: QueueTraits = {};
@@ -61,6 +72,9 @@ const emptyTotals = (): QueueTotals => ({
   deadLettered: 0,
   dropped: 0,
 });
+
+/** Parked poison messages have no reason yet. */
+const isRefused = ({ state, reason }: Slot): boolean => state === 'parked' && reason !== '';
 
 /** How many messages a consumer can take now. */
 export function creditOf({ credit, sharedCredit = credit }: Consumer): number {
@@ -90,8 +104,9 @@ export class Queue {
   changed = false;
   /** Unix ms at which the rate limits allow the next delivery. */
   throttledUntil = 0;
-  /** Bytes charged to queue memory. */
+  /** Bytes charged to queue memory, and to index memory. */
   charged = 0;
+  indexBytes = 0;
   /** Identifies the last record routed here, so that several matching bindings add it once. */
   routingStamp = 0;
   /** Messages beyond a length limit are still being removed. They are neither delivered nor counted as ready. */
@@ -119,13 +134,33 @@ export class Queue {
   }
 
   get #waiting(): number {
-    const { backlog, counts } = this.window;
-    return backlog.length + counts.ready + counts.blocked;
+    const { backlog, counts, shelves } = this.window;
+    return backlog.length + counts.ready + counts.blocked + (shelves?.blocked.length ?? 0);
+  }
+
+  /** How many dead letters the window may hold. */
+  get deadMax(): number {
+    const max = this.#environment.isFullFor(this) ? DEAD_MAX_WHEN_FULL : DEAD_MAX;
+    return Math.min(max, Math.ceil(this.settings.unackedMax / 2));
+  }
+
+  /** The dead letters that are parked, because they may not be moved. */
+  get refused(): number {
+    let count = 0;
+    if (this.window.counts.parked > 0) for (const slot of this.window.slots) if (isRefused(slot)) count++;
+    return count;
+  }
+
+  /** The shelved dead letters count as parked while those before them are. */
+  get #parkedOnShelves(): number {
+    const { shelves, counts } = this.window;
+    return shelves?.dead.length && counts.dead === 0 && this.refused > 0 ? shelves.dead.length : 0;
   }
 
   /** The bytes of the values of the ready messages. */
   get readyBytes(): number {
-    return this.window.backlog.bytes + this.window.readyBytes;
+    const { backlog, readyBytes, shelves } = this.window;
+    return backlog.bytes + readyBytes + (shelves?.blocked.bytes ?? 0);
   }
 
   get nextPosition(): number {
@@ -134,18 +169,19 @@ export class Queue {
   }
 
   get isCrowding(): boolean {
-    return this.#environment.isCrowding(this);
+    return !this.#environment.spills && this.#environment.isCrowding(this);
   }
 
   /** The most messages that the window may hold now. */
   get windowMax(): number {
     const { unackedMax } = this.settings;
-    const isLifted = this.traits.unackedUpToMemory && this.window.size >= unackedMax && !this.isCrowding;
+    const isLifted =
+      this.traits.unackedUpToMemory && this.window.size >= unackedMax && !this.#environment.isCrowding(this);
     return isLifted ? Number.POSITIVE_INFINITY : unackedMax;
   }
 
   /** The message to deliver next, unless the window is full. */
-  get next(): IndexEntry | undefined {
+  get next(): IndexEntry | Page | undefined {
     const { backlog } = this.window;
     const returned = this.window.firstReady()?.entry;
     if (this.#hasUrgentLane) return returned ?? (backlog as IndexedBacklog).peekWeighted();
@@ -191,6 +227,7 @@ export class Queue {
     const { backlog, counts, slots } = this.window;
     let start = backlog.peek()?.position ?? (backlog.indexed ? (backlog.lanes.at(-1)?.end ?? 0) : 0);
     for (const { entry } of slots) start = Math.min(start, entry.position);
+    for (const shelf of this.window.shelves?.all ?? []) start = Math.min(start, firstOf(shelf));
     const ready = this.ready + (backlog.indexed ? 0 : Math.max(0, end - backlog.next));
     const { leased, delayed, parked } = counts;
     const { ref: queue, id, settings, consumerCount: consumers } = this;
@@ -201,7 +238,7 @@ export class Queue {
       ready,
       leased,
       delayed,
-      parked,
+      parked: parked + this.#parkedOnShelves,
       consumers,
       start,
       bindings,
@@ -264,7 +301,7 @@ export class Queue {
 
   enqueue(message: Enqueued, { tag = 0, transient = false, ttlMs, urgent }: EnqueueOptions = NO_OPTIONS): boolean {
     const { backlog } = this.window;
-    const { rerouting, full } = this.#environment;
+    const { rerouting } = this.#environment;
     if (!backlog.indexed || (transient && (rerouting || this.consumers.length === 0))) return true;
     const { overflow, priorityMax } = this.settings;
     const size = message.value?.length ?? 0;
@@ -275,8 +312,6 @@ export class Queue {
       this.count(moved ? 'deadLettered' : 'dropped');
       return false;
     }
-    const mayDrop = overflow === 'drop-unsent' && this.ready > this.credit;
-    if (mayDrop && (full || this.#environment.exceedsShare(this))) this.#dropOldest();
     const priority =
       priorityMax === 0 ? 0 : Math.min(priorityMax, headerNumber(message.headers, PROPERTY.priority) ?? 0);
     const position = backlog.lane(urgent && priorityMax === 0 ? URGENT_LANE : priorityMax - priority).end;
@@ -334,15 +369,13 @@ export class Queue {
     return Math.min(Math.max(0, this.windowMax - this.window.size), credit);
   }
 
-  /** Drops from the lowest priority. Returns false if there is nothing to drop. */
-  #dropOldest(): boolean {
+  /** The message that a length limit drops next: the oldest of the lowest priority. */
+  get #oldest(): IndexEntry | Page | undefined {
     const { backlog } = this.window;
-    const unsent = backlog.indexed ? backlog.lanes.findLast(({ length }) => length > 0)?.peek() : undefined;
+    const unsent = backlog.lanes.findLast(({ isEmpty }) => !isEmpty)?.peek();
     const returned = this.settings.overflow === 'drop-unsent' ? undefined : this.window.firstReady()?.entry;
     const lowest = returned && (!unsent || laneOf(returned.position) >= laneOf(unsent.position)) ? returned : unsent;
-    const oldest = this.#hasUrgentLane ? this.next : lowest;
-    if (oldest !== undefined) this.discard(this.window.reach(oldest.position) as Slot, 'overflow');
-    return oldest !== undefined;
+    return this.#hasUrgentLane ? this.next : lowest;
   }
 
   // ---- settlement
@@ -408,6 +441,18 @@ export class Queue {
     this.wake();
   }
 
+  hold(position: number): void {
+    this.window.reach(position);
+  }
+
+  /** Finishes a message in the middle of an index, where the window cannot reach it. */
+  cutOut(index: QueueIndex, position: number): void {
+    this.#environment.change(this, { type: 'spliced', ...index.spliceOf({ position, last: position }, []) });
+    this.count('acked');
+    this.changed = true;
+    this.wake();
+  }
+
   remove(position: number): boolean {
     const slot = this.window.reach(position);
     if (slot !== undefined) this.finish(slot, 'acked');
@@ -417,8 +462,11 @@ export class Queue {
 
   /** @param end the end offset of a partition queue's partition. */
   purge(end = 0): number {
-    const { backlog } = this.window;
+    const { backlog, shelves, length } = this.window;
     const before = this.totals.dropped;
+    for (const shelf of (this.#parkedOnShelves > 0 ? shelves?.all : shelves?.blocked.byName.values()) ?? [])
+      this.#environment.change(this, { type: 'spliced', ...shelf.spliceOf({ position: 0, last: shelf.end }, []) });
+    this.count('dropped', length - this.window.length);
     for (const slot of this.window.slots)
       if (slot.state !== 'leased' && slot.state !== 'dead') this.finish(slot, 'dropped');
     this.count('dropped', backlog.indexed ? backlog.length : Math.max(0, end - backlog.next));
@@ -442,18 +490,9 @@ export class Queue {
     return parked.length;
   }
 
-  /** Parks a dead letter that may not be moved. Expiry and overflow need no consumer, so only a limit bounds their number. */
-  keepRefused(slot: Slot): void {
-    const isFull = this.window.counts.parked >= Math.min(DEAD_MAX, this.settings.unackedMax / 2);
-    const mayDrop = !this.traits.keepsDeadLetters && (slot.reason === 'overflow' || slot.reason === 'expired');
-    if (isFull && mayDrop) this.finish(slot, 'dropped');
-    else this.window.transition(slot, 'parked');
-  }
-
-  /** Makes the kept dead letters due again. Parked poison messages have no reason yet, and stay. */
+  /** Makes the parked dead letters due again. */
   retryRefused(): void {
-    for (const slot of this.window.slots)
-      if (slot.state === 'parked' && slot.reason !== '') this.window.transition(slot, 'dead');
+    for (const slot of this.window.slots) if (isRefused(slot)) this.window.transition(slot, 'dead');
   }
 
   finish(slot: Slot, total: keyof QueueTotals): void {
@@ -463,14 +502,17 @@ export class Queue {
 
   /** Dead-letters a message if the queue is set up for that, and otherwise drops it. */
   discard(slot: Slot, reason: DeadLetterReason): void {
-    const { deadLetterTopic, deadLetterExpired } = this.settings;
     const expired = reason === 'expired';
-    if (deadLetterTopic === '' || (expired && !deadLetterExpired)) this.finish(slot, expired ? 'expired' : 'dropped');
+    if (!this.#moves(reason)) this.finish(slot, expired ? 'expired' : 'dropped');
     else {
       if (expired) this.count('expired');
       slot.reason = reason;
       this.window.transition(slot, 'dead');
     }
+  }
+
+  #moves(reason: DeadLetterReason): boolean {
+    return this.settings.deadLetterTopic !== '' && (reason !== 'expired' || this.settings.deadLetterExpired);
   }
 
   #retry(slot: Slot, delayMs: number): void {
@@ -510,10 +552,24 @@ export class Queue {
   /** Returns false if some is left for later. */
   #dropExcess(steps: Steps): boolean {
     for (; !this.#rejectsOverflow && this.#exceedsLimit(0, 0); steps.left--) {
-      if (steps.left === 0 || this.window.counts.dead >= DEAD_MAX) return false;
-      if (!this.#dropOldest()) break;
+      const oldest = this.#oldest;
+      if (oldest === undefined) break;
+      if (steps.left > 0 && this.#discardHead(oldest, 'overflow')) continue;
+      // Until there are shelves, refused dead letters suspend the limit. Otherwise they would stop the consumers.
+      return !this.#environment.spills && steps.left > 0 && this.window.counts.dead === 0;
     }
     return true;
+  }
+
+  /** Returns false if that has to wait. The queue is then woken. */
+  #discardHead(head: IndexEntry | Page, reason: DeadLetterReason): boolean {
+    const { dead, parked } = this.window.counts;
+    if (head instanceof Page) this.#environment.loadHead(this, head);
+    else if (!this.#moves(reason) || dead + parked < this.deadMax || this.#environment.mayShelve(this)) {
+      this.discard(this.window.reach(head.position) as Slot, reason);
+      return true;
+    }
+    return false;
   }
 
   /** @param lane null for the messages that have returned to the window. */
@@ -521,27 +577,32 @@ export class Queue {
     const { now } = this.#environment;
     for (; steps.left > 0; steps.left--) {
       const entry = lane === null ? this.window.firstReady()?.entry : lane.peek();
-      if (entry === undefined || entry.expiresAt === 0 || this.window.counts.dead >= DEAD_MAX) break;
+      if (entry === undefined || entry.expiresAt === 0) break;
       // A message whose last moment is now has had its chance in the dispatch before this call.
       if (entry.expiresAt > now) return entry.expiresAt;
-      this.discard(this.window.reach(entry.position) as Slot, 'expired');
+      if (!this.#discardHead(entry, 'expired')) break;
     }
     return NEVER;
   }
 
-  /** Dead-letters some of the messages whose records retention is about to delete. */
-  evict(range: LogRange): void {
+  /** Dead-letters some of the messages whose records retention is about to delete. Returns a page that is in the way. */
+  evict(range: LogRange): Page | undefined {
     const { backlog, counts } = this.window;
     for (const slot of this.window.slots)
       if (slot.state !== 'dead' && isInRange(slot.entry, range)) this.discard(slot, 'overflow');
     const positions: number[] = [];
-    for (const entries of backlog.indexed ? backlog.lanes.map((lane) => lane.within(range)) : [backlog.from(0)])
+    let page: Page | undefined;
+    for (const entries of backlog.indexed ? backlog.lanes.map((lane) => lane.from(0, range)) : [backlog.from(0)])
       for (const entry of entries) {
-        if (!isInRange(entry, range) || counts.dead + positions.length >= DEAD_MAX) break;
-        if (this.canReach(entry.position)) positions.push(entry.position);
+        if (counts.dead + positions.length >= DEAD_MAX) break;
+        const ahead = backlog.indexed ? backlog.pageUpTo(entry.position) : undefined;
+        if (this.canReach(entry.position)) page ??= ahead;
+        if (ahead || !isInRange(entry as IndexEntry, range) || !this.canReach(entry.position)) break;
+        positions.push(entry.position);
       }
     for (const position of positions) this.discard(this.window.reach(position) as Slot, 'overflow');
     this.wake();
+    return page;
   }
 
   /** Whether the window stays within its limit if it is extended to this position. */

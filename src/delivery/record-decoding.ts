@@ -46,6 +46,7 @@ const HEADER_BYTES = 180;
 const TICKET_BYTES = 200;
 const NUMBER_BYTES = 8;
 const DECODED_BYTES_MAX = 2 * MIB;
+const NO_BATCH = new Uint8Array(0);
 const ORIGIN = 'callboard.origin';
 
 export function hasCompressedBatch(bytes: Uint8Array): boolean {
@@ -71,11 +72,11 @@ export function decompressBodies(bytes: Uint8Array, decompress: Decompress): Bat
 }
 
 /** Covers at least one offset. Unreadable records get a span of their own. */
-export function decodeSpan(read: LogRead, bodies?: BatchBodies): Decoded {
+export function decodeSpan(read: LogRead, bodies?: BatchBodies, decodedBytesMax = DECODED_BYTES_MAX): Decoded {
   const { log, first, bytes } = read;
   const span: Decoding = { log, first, next: first, lost: false, messages: [], memoryBytes: SPAN_BYTES + bytes.length };
   let { aborted } = read;
-  let bytesMax = span.memoryBytes + DECODED_BYTES_MAX;
+  let bytesMax = span.memoryBytes + decodedBytesMax;
   for (let at = 0, end = batchEnd(bytes, 0), index = 0; end > 0; at = end, end = batchEnd(bytes, at), index++) {
     const batch = end - at === bytes.length ? bytes : bytes.subarray(at, end);
     const body = bodies === undefined ? 'uncompressed' : bodies[index];
@@ -93,6 +94,15 @@ export function decodeSpan(read: LogRead, bodies?: BatchBodies): Decoded {
     span.next = Math.max(span.next, readNextOffset(batch));
   }
   return span;
+}
+
+/** The message at the read's first offset, without its batch. Undefined if it is missing or compressed. */
+export function copyMessage(read: LogRead): StoredMessage | undefined {
+  const [message] = hasCompressedBatch(read.bytes) ? [] : decodeSpan(read, undefined, 0).messages;
+  if (message?.logOffset !== read.first) return undefined;
+  const copy = (bytes: Uint8Array | null): Uint8Array | null => bytes && new Uint8Array(bytes);
+  const headers = message.headers.map(({ key, value }) => ({ key, value: copy(value) }));
+  return { ...message, key: copy(message.key), value: copy(message.value), headers, batch: NO_BATCH };
 }
 
 /** Returns false if it stopped because the span has reached `bytesMax`. */

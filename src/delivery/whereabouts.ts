@@ -6,8 +6,9 @@ import type { PartitionId } from '../model/ids.ts';
 import { type QueueSettings, RELOCATION_LOG } from '../model/queue.ts';
 import { oneOfStates, type TraceState, type Whereabouts } from '../model/trace.ts';
 import type { Enqueued } from './consumer.ts';
+import type { IndexEntry, LogUsage } from './index/entry.ts';
 import type { Queue } from './queue.ts';
-import type { IndexEntry, LogUsage } from './queue-index.ts';
+import { isDeadShelf, subjectOf } from './shelves.ts';
 import type { Slot } from './window.ts';
 
 export interface Inquiry {
@@ -18,9 +19,13 @@ export interface Inquiry {
   readonly routedSince: number;
   /** The queue may have replaced one that acknowledged the message. */
   readonly isRecreated?: boolean;
+  /** Set if a lane or a shelf has the message. */
+  readonly indexed?: { readonly entry: IndexEntry; readonly shelf: string | undefined } | undefined;
 }
 
 const FILTERED: Whereabouts = { state: 'skipped', reason: "it does not match the queue's filter" };
+
+const BLOCKED: Whereabouts = { state: 'waiting', reason: 'an earlier message with its key is unfinished' };
 
 const movesExpired = ({ deadLetterExpired, deadLetterTopic }: QueueSettings): boolean =>
   deadLetterExpired && deadLetterTopic !== '';
@@ -30,16 +35,20 @@ export function unfinishedState(queue: Queue, inquiry: Inquiry): Whereabouts | n
   const { window } = queue;
   const { backlog } = window;
   const { log, logOffset } = inquiry.message;
+  if (inquiry.indexed !== undefined) {
+    const { entry, shelf } = inquiry.indexed;
+    if (shelf === undefined) return waiting(queue, inquiry, entry);
+    if (!isDeadShelf(shelf)) return BLOCKED;
+    return queue.refused > 0
+      ? { state: 'parked', reason: 'its dead letter cannot be moved' }
+      : { state: 'dead-lettered', reason: `${subjectOf(shelf)}; it is being moved` };
+  }
   if (!backlog.indexed) {
     const slot = window.get(logOffset);
     return slot ? stateOfSlot(queue, slot, inquiry) : logOffset >= backlog.next ? waiting(queue, inquiry) : null;
   }
   for (const slot of window.slots)
     if (slot.entry.log === log && slot.entry.logOffset === logOffset) return stateOfSlot(queue, slot, inquiry);
-  for (const lane of backlog.lanes) {
-    const entry = lane.find(log, logOffset);
-    if (entry !== undefined) return waiting(queue, inquiry, entry);
-  }
   return null;
 }
 
@@ -61,7 +70,7 @@ function stateOfSlot(queue: Queue, slot: Slot, inquiry: Inquiry): Whereabouts {
     case 'ready':
       return { ...waiting(queue, inquiry, slot.entry), ...history };
     case 'blocked':
-      return { state: 'waiting', reason: 'an earlier message with its key is unfinished', ...history };
+      return { ...BLOCKED, ...history };
     case 'leased':
       return { state, ...history, ...(holder && { holder }) };
     case 'delayed':

@@ -1,6 +1,6 @@
 /**
- * The delivery window: the unfinished messages that have left a queue's backlog. A position that is in neither is
- * finished, so one stuck message ahead of millions of acked ones costs one slot.
+ * The delivery window: the unfinished messages that have left a queue's backlog. A position that is in neither, and on no
+ * shelf, is finished, so one stuck message ahead of millions of acked ones costs one slot.
  *
  * Changes take effect at once and are collected for the next checkpoint. A snapshot may be taken in between, so
  * applying a {@link WindowChange} is idempotent.
@@ -10,17 +10,12 @@ import { assert } from '../model/assert.ts';
 import type { RecordOrigin } from '../model/plugins.ts';
 import type { DeadLetterReason } from '../model/queue.ts';
 import { type Backlog, type EntrySink, laneOf } from './backlog.ts';
-import { popPosition, pushPosition } from './position-heap.ts';
-import {
-  addUsage,
-  type IndexEntry,
-  isInRange,
-  type LogRange,
-  type LogUsage,
-  packEntries,
-  type Rewrite,
-  unpackEntries,
-} from './queue-index.ts';
+import { Block, packEntries, unpackEntries } from './index/block.ts';
+import { addUsage, type IndexEntry, isInRange, type LogRange, type LogUsage, type Rewrite } from './index/entry.ts';
+import { Page } from './index/page.ts';
+import type { QueueIndex, Splice } from './index/queue-index.ts';
+import { mergeByPosition, popPosition, pushPosition } from './position-heap.ts';
+import { firstOf, isDeadShelf, keyShelf, Shelves, subjectOf } from './shelves.ts';
 
 /** `blocked`: behind an earlier message with the same key. `dead`: waiting to be moved to the dead-letter topic. */
 export type SlotState = 'ready' | 'blocked' | 'leased' | 'delayed' | 'parked' | 'dead';
@@ -63,11 +58,21 @@ export interface WindowChange {
   readonly states?: readonly [...Range, LoggedState][];
 }
 
+/** Part of the storage format. These are logged when they happen, after a checkpoint. */
+export type IndexChange =
+  | ({ readonly type: 'spliced' } & Splice)
+  /** Packed entries of the window go before or after those of a shelf. */
+  | { readonly type: 'shelved'; readonly shelf: string; readonly entries: Uint8Array }
+  /** The first entries of a shelf return, as far as they are in memory. */
+  | { readonly type: 'unshelved'; readonly shelf: string; readonly count: number };
+
 const SLOT_BYTES = 250;
+/** Heap of a lane or shelf without its pieces. */
+const INDEX_BYTES = 200;
 const SLOTS_PER_RECORD = 1_000;
 const RANGES_PER_RECORD = 100_000;
 const NO_SLOTS: readonly Slot[] = [];
-const byPosition = (a: Slot, b: Slot): number => a.entry.position - b.entry.position;
+export const byPosition = (a: Slot, b: Slot): number => a.entry.position - b.entry.position;
 
 export class DeliveryWindow implements EntrySink {
   readonly backlog: Backlog;
@@ -77,9 +82,12 @@ export class DeliveryWindow implements EntrySink {
   /** No lease or delay ends earlier. */
   nextDeadline = Number.POSITIVE_INFINITY;
   /** Collections are created on demand, because most queues are idle. */
+  shelves: Shelves | null = null;
+  /** The keys that may have slots behind a parked, delayed or shelved message. */
+  stuckKeys: Set<string> | null = null;
   #slots: Map<number, Slot> | null = null;
   #dead: Set<Slot> | null = null;
-  #unlogged: { added: IndexEntry[]; finished: Range[]; changed: Set<Slot> } | null = null;
+  #unlogged: { added: Block; finished: Range[]; changed: Set<Slot> } | null = null;
   /** A heap. It may hold positions that are no longer ready. */
   readonly #ready: number[] = [];
   #order: { readonly unkeyed: Set<Slot>; readonly byKey: Map<string, Slot[]> } | null;
@@ -96,8 +104,34 @@ export class DeliveryWindow implements EntrySink {
     return this.#slots?.size ?? 0;
   }
 
+  /** The unfinished messages, except for the backlog of a partition queue. */
+  get length(): number {
+    const { size, backlog, shelves } = this;
+    return size + backlog.length + (shelves === null ? 0 : shelves.blocked.length + shelves.dead.length);
+  }
+
+  /** The memory that spilling does not free. */
   get memoryBytes(): number {
-    return this.size * SLOT_BYTES + 2 * this.#errorChars + this.backlog.memoryBytes;
+    const furtherIndexes = Math.max(0, this.backlog.lanes.length - 1) + (this.shelves?.count ?? 0);
+    return this.size * SLOT_BYTES + 2 * this.#errorChars + furtherIndexes * INDEX_BYTES;
+  }
+
+  get indexBytes(): number {
+    const { backlog, shelves } = this;
+    return backlog.memoryBytes + (shelves === null ? 0 : shelves.blocked.memoryBytes + shelves.dead.memoryBytes);
+  }
+
+  /** The lanes, and then the shelves. */
+  get indexes(): readonly QueueIndex[] {
+    return this.shelves === null ? this.backlog.lanes : [...this.backlog.lanes, ...this.shelves.all];
+  }
+
+  indexOf({ shelf, position }: Page): QueueIndex | undefined {
+    return shelf === undefined ? this.#laneAt(position) : this.shelves?.get(shelf);
+  }
+
+  #laneAt(position: number): QueueIndex | undefined {
+    return this.backlog.indexed ? this.backlog.lane(laneOf(position)) : undefined;
   }
 
   get hasChanges(): boolean {
@@ -118,14 +152,30 @@ export class DeliveryWindow implements EntrySink {
     return this.#order?.unkeyed ?? NO_SLOTS;
   }
 
+  get hasUnkeyed(): boolean {
+    return this.#order !== null && this.#order.unkeyed.size > 0;
+  }
+
+  /** In the order of their delivery. */
+  slotsOf(key: string): readonly Slot[] {
+    return this.#order?.byKey.get(key) ?? NO_SLOTS;
+  }
+
   get(position: number): Slot | undefined {
     return this.#slots?.get(position);
   }
 
-  /** Undefined if the message is finished. */
-  entryAt(position: number): IndexEntry | undefined {
-    const entry: IndexEntry | undefined = this.get(position)?.entry ?? this.backlog.from(position).next().value;
-    return entry?.position === position ? entry : undefined;
+  /** Undefined if the message is finished. A page may have it. */
+  find(position: number): { readonly entry: IndexEntry | Page; readonly index?: QueueIndex } | undefined {
+    const { backlog } = this;
+    const slot = this.get(position);
+    if (slot !== undefined) return slot;
+    if (!backlog.indexed && position >= backlog.next) return { entry: backlog.entryAt(position) };
+    for (const index of this.indexes) {
+      const [entry] = firstOf(index) <= position ? index.from(position) : [];
+      if (entry !== undefined && entry.position <= position) return { entry, index };
+    }
+    return undefined;
   }
 
   firstReady(): Slot | undefined {
@@ -137,16 +187,10 @@ export class DeliveryWindow implements EntrySink {
   }
 
   /** The unfinished messages from a position on, in order. */
-  *from(position: number): Generator<IndexEntry> {
-    const slots = [...this.slots]
-      .filter(({ entry }) => entry.position >= position)
-      .sort(byPosition)
-      .reverse();
-    for (const entry of this.backlog.from(position)) {
-      while ((slots.at(-1)?.entry.position ?? entry.position) < entry.position) yield (slots.pop() as Slot).entry;
-      yield entry;
-    }
-    for (const { entry } of slots.reverse()) yield entry;
+  from(position: number): Generator<IndexEntry | Page, undefined> {
+    const slots = [...this.slots].filter(({ entry }) => entry.position >= position).sort(byPosition);
+    const rest = [this.backlog, ...(this.shelves?.all ?? [])].map((index) => index.from(position));
+    return mergeByPosition<IndexEntry | Page>([slots.map(({ entry }) => entry).values(), ...rest]);
   }
 
   // ---- changes
@@ -188,7 +232,7 @@ export class DeliveryWindow implements EntrySink {
   }
 
   clearIndex(): void {
-    for (const lane of this.backlog.indexed ? this.backlog.lanes : []) {
+    for (const lane of this.backlog.lanes) {
       const head = lane.peek();
       if (head !== undefined) this.#logFinished(head.position, lane.end - 1);
       lane.clear();
@@ -198,27 +242,40 @@ export class DeliveryWindow implements EntrySink {
   /** @param key null if the message is unordered. */
   assignKey(slot: Slot, key: string | null): void {
     this.#order?.unkeyed.delete(slot);
-    if (key === null) return;
+    if (key === null || this.#order === null) return;
     slot.key = key;
-    const earlier = this.#order?.byKey.get(key);
-    if (earlier === undefined) this.#order?.byKey.set(key, [slot]);
+    const sameKey = this.#order.byKey.get(key);
+    if (sameKey === undefined) this.#order.byKey.set(key, [slot]);
     else {
-      earlier.push(slot);
-      if (slot.state === 'ready') this.#setState(slot, 'blocked', 0);
+      // A message that returns from a shelf precedes those that have left the backlog since.
+      const precedes = ({ entry, state }: Slot): boolean =>
+        entry.position < slot.entry.position || (state !== 'ready' && state !== 'blocked');
+      const place = sameKey.findLastIndex(precedes) + 1;
+      sameKey.splice(place, 0, slot);
+      if (place === 0) this.#setState(sameKey[1] as Slot, 'blocked', 0);
     }
+    if (slot.state === 'ready' && (sameKey !== undefined || this.shelves !== null)) this.#setState(slot, 'ready', 0);
+  }
+
+  /** Makes a key's first slot ready, unless a shelf has earlier messages. */
+  unblock(key: string): void {
+    const first = this.slotsOf(key)[0];
+    if (first?.state === 'blocked') this.#setState(first, 'ready', 0);
   }
 
   /** The message with the same key that comes next, if it waits for its turn. */
   blockedBehind(slot: Slot): Slot | undefined {
     const sameKey = slot.key === null ? undefined : this.#order?.byKey.get(slot.key);
     const next = sameKey?.[sameKey.indexOf(slot) + 1];
-    return next?.state === 'blocked' ? next : undefined;
+    return next?.state === 'blocked' && !this.#isBehindShelf(next) ? next : undefined;
   }
 
   /** Forgets all keys, because the queue's `ordered` setting has changed. */
   reorder(ordered: boolean): void {
     const slots = [...this.slots].sort(byPosition);
     this.#order = ordered ? { unkeyed: new Set(slots), byKey: new Map() } : null;
+    this.stuckKeys = null;
+    for (const name of this.shelves?.blocked.byName.keys() ?? []) this.shelves?.due.add(name);
     for (const slot of slots) {
       slot.key = null;
       if (slot.state === 'blocked') this.#setState(slot, 'ready', 0);
@@ -243,17 +300,21 @@ export class DeliveryWindow implements EntrySink {
 
   measure(range: LogRange, usage: LogUsage): void {
     for (const { entry } of this.slots) if (isInRange(entry, range)) addUsage(usage, entry);
-    this.backlog.measure(range, usage);
+    for (const index of this.indexes) index.measure(range, usage);
+    if (!this.backlog.indexed && this.backlog.log === range.log)
+      usage.lowest = Math.min(usage.lowest, this.backlog.next);
   }
 
-  /** Not collected for a checkpoint: the caller applies a record of its own. */
-  rewrite(range: LogRange, change: Rewrite): void {
+  /** Not collected for a checkpoint: the caller applies a record of its own. Null removes the entries. */
+  rewrite(range: LogRange, change: Rewrite | null): void {
     for (const slot of this.slots) {
-      const entry = isInRange(slot.entry, range) ? change(slot.entry) : slot.entry;
-      if (entry === null) this.#close(slot);
-      else slot.entry = entry;
+      if (!isInRange(slot.entry, range)) continue;
+      if (change === null) this.#close(slot);
+      else slot.entry = change(slot.entry);
     }
-    if (this.backlog.indexed) for (const lane of this.backlog.lanes) lane.rewrite(range, change);
+    for (const lane of this.backlog.lanes) lane.rewrite(range, change);
+    for (const { shelf } of this.shelves?.all ?? [])
+      this.#changeShelf(shelf as string, (index) => index.rewrite(range, change));
   }
 
   // ---- persistence
@@ -267,7 +328,7 @@ export class DeliveryWindow implements EntrySink {
     finished.sort((a, b) => a[0] - b[0]);
     const ranges = finished.splice(0, RANGES_PER_RECORD);
     yield {
-      added: packEntries(added),
+      added: added.stored(),
       finished: ranges,
       states: finished.length > 0 ? [] : states.splice(0, SLOTS_PER_RECORD),
     };
@@ -275,15 +336,58 @@ export class DeliveryWindow implements EntrySink {
     while (states.length > 0) yield { states: states.splice(0, SLOTS_PER_RECORD) };
   }
 
-  *snapshot(): Generator<WindowChange> {
+  *snapshot(): Generator<WindowChange | IndexChange> {
     const slots = [...this.slots].sort(byPosition);
     while (slots.length > 0) {
       const part = slots.splice(0, SLOTS_PER_RECORD);
       yield { slots: packEntries(part.map(({ entry }) => entry)), states: statesOf(part) };
     }
-    if (!this.backlog.indexed || this.backlog.lanes.length === 0) return;
-    for (const lane of this.backlog.lanes) for (const added of lane.packed()) yield { added };
-    yield { ends: this.backlog.lanes.map(({ end }) => end) };
+    for (const index of this.indexes)
+      for (const piece of index.pieces) {
+        if (piece instanceof Block && index.shelf === undefined) yield { added: piece.stored() };
+        else yield { type: 'spliced', ...index.spliceOf(piece, [piece.stored()]) };
+      }
+    if (this.backlog.lanes.length > 0) yield { ends: this.backlog.lanes.map(({ end }) => end) };
+  }
+
+  applyToIndex(change: IndexChange, isReplay: boolean): void {
+    if (change.type === 'shelved') this.#changeShelf(change.shelf, (shelf) => this.#shelve(shelf, change.entries));
+    else if (change.type === 'unshelved') this.#changeShelf(change.shelf, (shelf) => this.#unshelve(shelf, change));
+    else if (change.shelf !== undefined) this.#changeShelf(change.shelf, (shelf) => shelf.splice(change));
+    else {
+      const lane = this.#laneAt(change.first) as QueueIndex;
+      if (isReplay) lane.recoveredEnd = Math.max(lane.recoveredEnd, change.last + 1);
+      lane.splice(change);
+    }
+  }
+
+  #changeShelf(name: string, change: (shelf: QueueIndex) => void): void {
+    this.shelves ??= new Shelves();
+    this.shelves.change(name, change);
+  }
+
+  #shelve(shelf: QueueIndex, packed: Uint8Array): void {
+    const entries = unpackEntries(packed);
+    for (const { position } of entries.toReversed()) {
+      const slot = this.reach(position);
+      if (slot !== undefined) this.#close(slot);
+    }
+    const front = Block.of(shelf.isEmpty ? [] : entries.filter(({ position }) => position < firstOf(shelf)));
+    if (front.length > 0) shelf.splice(shelf.spliceOf(front, [front.stored()]));
+    for (const entry of entries.slice(front.length)) shelf.push(entry);
+  }
+
+  #unshelve(shelf: QueueIndex, { shelf: name, count }: IndexChange & { type: 'unshelved' }): void {
+    for (let left = count; left > 0; left--) {
+      const entry = shelf.peek();
+      if (entry === undefined || entry instanceof Page) return;
+      shelf.shift();
+      const slot = this.open(entry);
+      if (!isDeadShelf(name)) continue;
+      this.assignKey(slot, null);
+      slot.reason = subjectOf(name) as Slot['reason'];
+      this.#setState(slot, 'dead', 0);
+    }
   }
 
   apply({ added, slots, ends = [], finished = [], states = [] }: WindowChange): void {
@@ -315,7 +419,7 @@ export class DeliveryWindow implements EntrySink {
   }
 
   get #changes() {
-    if (this.#logged) this.#unlogged ??= { added: [], finished: [], changed: new Set() };
+    if (this.#logged) this.#unlogged ??= { added: new Block(), finished: [], changed: new Set() };
     return this.#unlogged;
   }
 
@@ -327,12 +431,12 @@ export class DeliveryWindow implements EntrySink {
   }
 
   #push(entry: IndexEntry): void {
-    const lane = this.backlog.indexed ? this.backlog.lane(laneOf(entry.position)) : null;
-    if (lane !== null && entry.position >= lane.end) lane.push(entry);
+    const lane = this.#laneAt(entry.position);
+    if (lane !== undefined && entry.position >= lane.end) lane.push(entry);
   }
 
   /** Takes an entry that has left the backlog. */
-  open(entry: IndexEntry): void {
+  open(entry: IndexEntry): Slot {
     const slot: Slot = {
       entry,
       state: 'ready',
@@ -350,6 +454,7 @@ export class DeliveryWindow implements EntrySink {
     this.#order?.unkeyed.add(slot);
     this.#count(slot, 1);
     pushPosition(this.#ready, entry.position);
+    return slot;
   }
 
   #close(slot: Slot): void {
@@ -361,14 +466,24 @@ export class DeliveryWindow implements EntrySink {
     this.#order.unkeyed.delete(slot);
     if (slot.key === null) return;
     const sameKey = this.#order.byKey.get(slot.key) as Slot[];
-    sameKey.splice(sameKey.indexOf(slot), 1);
-    if (sameKey[0] === undefined) this.#order.byKey.delete(slot.key);
-    else if (sameKey[0].state === 'blocked') this.#setState(sameKey[0], 'ready', 0);
+    if (sameKey.at(-1) === slot) sameKey.pop();
+    else sameKey.splice(sameKey.indexOf(slot), 1);
+    if (this.shelves?.blocked.length) this.shelves.due.add(keyShelf(slot.key));
+    if (sameKey.length > 0) this.unblock(slot.key);
+    else {
+      this.#order.byKey.delete(slot.key);
+      this.stuckKeys?.delete(slot.key);
+    }
+  }
+
+  #isBehindShelf({ key, entry }: Slot): boolean {
+    return key !== null && this.shelves?.hasBefore(entry.position, key) === true;
   }
 
   #setState(slot: Slot, wanted: SlotState, until: number): void {
     // Several messages of a key may have been leased together. Only the first of them can be delivered next.
-    const isBehind = wanted === 'ready' && slot.key !== null && this.#order?.byKey.get(slot.key)?.[0] !== slot;
+    const first = slot.key === null ? slot : this.slotsOf(slot.key)[0];
+    const isBehind = wanted === 'ready' && (first !== slot || this.#isBehindShelf(slot));
     const state = isBehind ? 'blocked' : wanted;
     this.#count(slot, -1);
     slot.state = state;
@@ -376,6 +491,8 @@ export class DeliveryWindow implements EntrySink {
     this.#count(slot, 1);
     if (state === 'ready') pushPosition(this.#ready, slot.entry.position);
     if (until > 0 && until < this.nextDeadline) this.nextDeadline = until;
+    if (slot.key !== null && (first?.state === 'parked' || first?.state === 'delayed' || this.#isBehindShelf(slot)))
+      this.stuckKeys = (this.stuckKeys ?? new Set<string>()).add(slot.key);
   }
 
   #count(slot: Slot, sign: 1 | -1): void {

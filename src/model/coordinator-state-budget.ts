@@ -7,12 +7,12 @@ import type { Allowance } from './access.ts';
 import type { Fault, FaultCode } from './faults.ts';
 import { Usage } from './usage.ts';
 export class CoordinatorStateBudget {
-  readonly #bytesMax: number;
+  readonly bytesMax: number;
   readonly #users = new Usage();
   #bytes = 0;
 
   constructor(bytesMax = Number.POSITIVE_INFINITY) {
-    this.#bytesMax = bytesMax;
+    this.bytesMax = bytesMax;
   }
 
   get bytes(): number {
@@ -20,11 +20,11 @@ export class CoordinatorStateBudget {
   }
 
   get full(): boolean {
-    return this.#bytes >= this.#bytesMax;
+    return this.#bytes >= this.bytesMax;
   }
 
   get freeBytes(): number {
-    return this.#bytesMax - this.#bytes;
+    return this.bytesMax - this.#bytes;
   }
 
   /** Adjusts the usage; a negative value frees bytes. */
@@ -39,6 +39,6 @@ export class CoordinatorStateBudget {
 
   /** Returns a fault if the user has no room in its share for `added` bytes. */
   checkShare(allowance: Allowance | undefined, code: FaultCode, added = 1): Fault | null {
-    return this.#users.check(allowance, added, { size: this.#bytesMax, unit: 'bytes of coordinator memory', code });
+    return this.#users.check(allowance, added, { size: this.bytesMax, unit: 'bytes of coordinator memory', code });
   }
 }

@@ -38,6 +38,8 @@ export const FEATURES = {
   valueFilters: { title: "fields of the value in a queue's filter", level: 5, format: 5, marker: '5/value-filters' },
   /** Needs no marker, because packs are not replicated: a node raises only its own folder. */
   packs: { title: 'packs', level: 6, format: 6 },
+  /** Also the shelves of blocked messages and dead letters. */
+  spilling: { title: 'spilled queue indexes', level: 7, format: 7, marker: '7/spilling' },
 } as const satisfies Record<string, Row>;
 
 export type Feature = keyof typeof FEATURES;

@@ -72,7 +72,7 @@ export interface QueueSettings {
   /** Indexed queues: limits on the ready messages and the bytes of their values. */
   readonly lengthMax: number;
   readonly lengthBytesMax: number;
-  /** `drop-unsent` spares messages that were delivered before, and also drops when queue memory is full. */
+  /** `drop-unsent` spares messages that were delivered before. */
   readonly overflow: 'drop-head' | 'drop-unsent' | 'reject-publish' | 'reject-publish-dlx';
 }
 

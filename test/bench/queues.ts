@@ -6,7 +6,7 @@
 import { execFileSync } from 'node:child_process';
 import { parseArgs } from 'node:util';
 import { connect } from '../../src/client/index.ts';
-import { QueueIndex } from '../../src/delivery/queue-index.ts';
+import { QueueIndex } from '../../src/delivery/index/queue-index.ts';
 import { type DueEntry, DueIndex } from '../../src/delivery/schedule/due-index.ts';
 import { FIRST_USER_PARTITION } from '../../src/model/ids.ts';
 import { MIB } from '../../src/model/limits.ts';
@@ -93,9 +93,9 @@ function used(): number {
   return process.memoryUsage().heapUsed + process.memoryUsage().arrayBuffers;
 }
 
-/** The index of MQTT sessions and AMQP queues, in this process. Only long queues are packed. */
+/** The index of MQTT sessions and AMQP queues, in this process. */
 function queueMemory(queues: number, length: number): void {
-  const indexes = Array.from({ length: queues }, () => new QueueIndex(0));
+  const indexes = Array.from({ length: queues }, () => new QueueIndex(0, { length: 0, bytes: 0, memoryBytes: 0 }));
   const before = used();
   for (const index of indexes)
     for (let position = 0; position < length; position++)

@@ -1,6 +1,9 @@
-/** A queue that fills the memory of one node holds back its own publishers on all nodes, and can still be emptied. */
-
+/**
+ * Until all nodes can read spilled indexes, a queue that fills the memory of one node holds back its own publishers on all
+ * nodes, and can still be emptied.
+ */
 import { CoordinatorStateBudget } from '../../src/model/coordinator-state-budget.ts';
+import { FEATURES } from '../../src/model/features.ts';
 import { SimulatedCluster, type Task } from '../../src/testing/simulation/cluster.ts';
 import { Channel, lengthOf } from '../simulation/amqp/client.ts';
 import { amqp } from '../simulation/amqp/workload.ts';
@@ -14,6 +17,8 @@ const BURST = 200;
 const REMEDIES = ['queue.purge', 'queue.purge', 'queue.delete', 'queue.delete'] as const;
 
 test('a queue that crowds its coordinator blocks only its own publishers, until it is purged or deleted', (t) => {
+  const { level } = FEATURES.spilling;
+  Object.assign(FEATURES.spilling, { level: Number.POSITIVE_INFINITY });
   const { settings = {}, listeners = [] } = amqp;
   const cluster = new SimulatedCluster({
     seed: 1,
@@ -50,6 +55,10 @@ test('a queue that crowds its coordinator blocks only its own publishers, until 
       t.deepEqual(yield* admin.confirms(), ['after']);
       t.is(yield* lengthOf(admin, 'other'), index + 1);
     }
+    yield* fill('0');
+    Object.assign(FEATURES.spilling, { level });
+    admin.publish('', '0', 'upgraded');
+    t.deepEqual(yield* admin.confirms(), ['upgraded']);
   }
 
   cluster.runUntil(cluster.spawn(fillEachQueue()), 240_000, 'the queues to fill and empty');

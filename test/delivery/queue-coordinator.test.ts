@@ -292,14 +292,17 @@ test('a forgotten message is relocated, keeps its origin, and its copy is delete
   t.like(node.describeLog(RELOCATION_LOG), { begin: 1, end: 1 });
 });
 
-test('when queue memory is full, declarations are refused and routing waits without loss', (t) => {
+test('leases can fill queue memory, which refuses declarations, but a backlog cannot', (t) => {
   const node = new QueueNode({ queueBudget: new CoordinatorStateBudget(15_000) });
   const topic = node.createTopic('orders');
   const queue = node.declare('indexed', topic);
-  for (let round = 0; round < 5; round++) node.publish(topic, numbers(200));
-  t.true(node.report(queue).ready < 1_000);
-  t.throws(() => node.declare('indexed', topic, {}, 'other'), { message: /^QUEUE_FULL/ });
-  t.is(node.drain(queue).length, 1_000);
+  node.publish(topic, numbers(5_000));
+  t.is(node.report(queue).ready, 5_000);
+  node.declare('indexed', topic, {}, 'second');
+  node.acquire(queue, { messagesMax: 100 });
+  t.throws(() => node.declare('indexed', topic, {}, 'third'), { message: /^QUEUE_FULL/ });
+  node.publish(topic, numbers(200));
+  t.is(node.drain(queue).length, 5_100);
 });
 
 test('invalid requests name the field', (t) => {

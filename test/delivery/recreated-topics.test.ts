@@ -34,8 +34,8 @@ test('a queue remembers its last 100 deleted topics', (t) => {
 
 test('a snapshot keeps start offsets and waiting bindings, and a deleted queue frees them', (t) => {
   const budget = new CoordinatorStateBudget();
-  const state = new QueueState({} as QueueEnvironment, new CoordinatorStateBudget());
-  const copy = new QueueState({} as QueueEnvironment, budget);
+  const state = new QueueState({} as QueueEnvironment, new CoordinatorStateBudget(), new CoordinatorStateBudget());
+  const copy = new QueueState({} as QueueEnvironment, budget, budget);
   state.apply({ type: 'declared', id: 1, ref: { name: 'work' }, settings: {} });
   state.apply({ type: 'followed', topic: id(1), follower: 1, binding: { name: 'present' } });
   state.apply({ type: 'unfollowed', topic: id(2), follower: 1, binding: { name: 'deleted' } });

@@ -3,7 +3,7 @@ import { crc32c } from '@node-rs/crc32';
 import test from 'ava';
 import { SeededRandom } from '../../runtime/simulated/random.ts';
 import { IndexedBacklog } from '../../src/delivery/backlog.ts';
-import type { IndexEntry } from '../../src/delivery/queue-index.ts';
+import type { IndexEntry } from '../../src/delivery/index/entry.ts';
 import { RecordCache } from '../../src/delivery/record-cache.ts';
 import { decodeSpan, type LogRead } from '../../src/delivery/record-decoding.ts';
 import { DeliveryWindow, type Slot, type WindowChange } from '../../src/delivery/window.ts';
@@ -43,7 +43,7 @@ test('a window is rebuilt from its checkpoints, wherever a snapshot falls betwee
         model.splice(at, 1);
       }
       if (random.chance(0.01)) log.push(...window.takeChanges());
-      if (random.chance(0.001)) log = [...window.snapshot()];
+      if (random.chance(0.001)) log = [...window.snapshot()] as WindowChange[];
     }
     const rebuilt = new DeliveryWindow(new IndexedBacklog(), false, true);
     for (const change of [...log, ...window.takeChanges()]) rebuilt.apply(change);

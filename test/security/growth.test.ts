@@ -155,44 +155,48 @@ test.serial("one user's offsets stop at its share, and those that exist still ad
   t.deepEqual(await commit(await userNamed('modest'), neighbour, 2, 0), ['ok', 'ok']);
 });
 
-test.serial('an AMQP publisher is blocked at its share, loses nothing, and does not block others', async (t) => {
-  const [greedy, other] = [await userNamed('filler'), await userNamed('neighbour')];
-  const [own, theirs] = [await greedy.channel(), await other.channel()];
-  const fanOut = async (channel: typeof own, exchange: string, count: number): Promise<string[]> => {
-    await channel.assertExchange(exchange, 'fanout');
-    const queues = Array.from({ length: count }, (_, number) => `${exchange}-${number}`);
-    for (const queue of queues) {
-      await channel.assertQueue(queue);
-      await channel.bindQueue(queue, exchange, '');
-    }
-    return queues;
-  };
-  const filled = await fanOut(own, 'filled', 8);
-  await fanOut(theirs, 'spare', 1);
-  const send = (channel: typeof own, exchange: string) =>
-    new Promise((resolve) =>
-      channel.publish(exchange, '', Buffer.from('text'), {}, (error) => resolve(error ? 'nack' : 'ack')),
-    );
-  const blocked = once(own.connection as unknown as EventEmitter, 'blocked').then(() => 'blocked');
-  let confirmed = 0;
-  let last = send(own, 'filled');
-  for (; (await Promise.race([blocked, last])) === 'ack' && confirmed < MESSAGES_MAX; last = send(own, 'filled'))
-    confirmed++;
-  t.true(confirmed < MESSAGES_MAX);
-  t.is((await theirs.checkQueue('filled-0')).messageCount, confirmed);
-  t.is(await send(theirs, 'spare'), 'ack');
+test.serial(
+  'an AMQP publisher is blocked while unacknowledged messages fill its share, but not by a backlog',
+  async (t) => {
+    const [greedy, other] = [await userNamed('filler'), await userNamed('neighbour')];
+    const [own, theirs] = [await greedy.channel(), await other.channel()];
+    const fanOut = async (channel: typeof own, exchange: string, count: number): Promise<string[]> => {
+      await channel.assertExchange(exchange, 'fanout');
+      const queues = Array.from({ length: count }, (_, number) => `${exchange}-${number}`);
+      for (const queue of queues) {
+        await channel.assertQueue(queue);
+        await channel.bindQueue(queue, exchange, '');
+      }
+      return queues;
+    };
+    const filled = await fanOut(own, 'filled', 8);
+    await fanOut(theirs, 'spare', 1);
+    const send = (channel: typeof own, exchange: string) =>
+      new Promise((resolve) =>
+        channel.publish(exchange, '', Buffer.from('text'), {}, (error) => resolve(error ? 'nack' : 'ack')),
+      );
+    const outcomes = await Promise.all(Array.from({ length: MESSAGES_MAX }, () => send(own, 'filled')));
+    t.deepEqual(new Set(outcomes), new Set(['ack']));
 
-  // The queues keep what others send, however far that takes them beyond their user's share.
-  const added = Math.ceil(confirmed / 4);
-  for (let sent = 0; sent < added; sent++) t.is(await send(theirs, 'filled'), 'ack');
-  t.is(await send(theirs, 'spare'), 'ack');
-  t.is((await theirs.checkQueue('filled-0')).messageCount, confirmed + added);
-  for (const queue of filled) await theirs.purgeQueue(queue);
-  t.is(await last, 'ack');
-});
+    let unacked = 0;
+    await theirs.consume(filled[0] as string, () => unacked++);
+    await until(() => unacked >= 1_000);
+    const blocked = once(own.connection as unknown as EventEmitter, 'blocked').then(() => 'blocked');
+    let confirmed = 0;
+    let last = send(own, 'filled');
+    for (; (await Promise.race([blocked, last])) === 'ack' && confirmed < MESSAGES_MAX; last = send(own, 'filled'))
+      confirmed++;
+    t.true(confirmed < MESSAGES_MAX);
+    t.is(await send(theirs, 'spare'), 'ack');
+    t.is(await send(theirs, 'filled'), 'ack');
+    t.is((await theirs.checkQueue('filled-1')).messageCount, MESSAGES_MAX + confirmed + 1);
+    await theirs.deleteQueue('filled-0');
+    t.is(await last, 'ack');
+  },
+);
 
 for (const filter of ['flood/own', '$share/workers/flood/shared'])
-  test.serial(`the backlog of ${filter} drops and counts its oldest messages at the share`, async (t) => {
+  test.serial(`the backlog of ${filter} is not held to the share`, async (t) => {
     const name = filter.split('/').at(-1) as string;
     const away = async (user: string, topic: string): Promise<() => Promise<Wire>> => {
       const account = await userNamed(user);
@@ -201,18 +205,19 @@ for (const filter of ['flood/own', '$share/workers/flood/shared'])
       await wire.disconnect();
       return () => account.mqtt(persistent(user));
     };
-    await away(`${name}-greedy`, filter);
+    const resumeGreedy = await away(`${name}-greedy`, filter);
     const resume = await away(`${name}-modest`, `calm/${name}`);
     const publisher = await admin.mqtt();
     const before = await counted('queue_messages\\S*dropped');
     for (let sent = 0; sent < MESSAGES_MAX; sent += 50) {
-      publisher.send(...Array.from({ length: 50 }, () => publisher.message(`flood/${name}`, 'on')));
+      publisher.send(...Array.from({ length: 50 }, () => publisher.message(`flood/${name}`, String(sent))));
       for (let acked = 0; acked < 50; acked++) await publisher.next('puback');
     }
-    await until(async () => (await counted('queue_messages\\S*dropped')) > before);
     for (const payload of ['1', '2', '3']) await publisher.publish(`calm/${name}`, payload);
     t.deepEqual(
       await (await resume()).take(3),
       ['1', '2', '3'].map((payload) => `calm/${name}=${payload}`),
     );
+    t.deepEqual(await (await resumeGreedy()).take(1), [`flood/${name}=0`]);
+    t.is(await counted('queue_messages\\S*dropped'), before);
   });

@@ -125,14 +125,16 @@ test.serial('changing what a queue dead-letters needs the right on its topics, a
   );
 });
 
-test.serial('refused dead letters that expire are parked up to a limit, and counted beyond it', async (t) => {
+test.serial('refused dead letters that expire all wait until their topic takes them', async (t) => {
   await Promise.all([topic('ticks'), topic('closed')]);
   const settings = { ...EXPIRING, unackedMax: 4, deadLetterTopic: 'closed' };
   await admin.http('POST /queues', { name: 'ticks', topics: ['ticks'], settings });
   await access.setTopicMode('closed', 'read-only');
   await admin.http.send('ticks', [1, 2, 3, 4, 5].map(String));
   const report = async () => (await client.call({ call: 'listQueues', name: 'ticks' })).queues[0];
-  t.like(await until(report, { accept: (queue) => queue?.totals.dropped === 3 }), { parked: 2, ready: 0 });
+  t.like(await until(report, { accept: (queue) => queue?.parked === 5 }), { ready: 0 });
+  await access.setTopicMode('closed', 'read-write');
+  t.like(await until(report, { accept: (queue) => queue?.totals.deadLettered === 5 }), { parked: 0 });
 });
 
 test.serial('a delayed message waits while its topic is read-only', async (t) => {

@@ -548,7 +548,6 @@ export class VirtualHost {
     queue.handle.traits = {
       unackedUpToMemory: true,
       ranksConsumers: args['x-queue-type'] === 'quorum',
-      keepsDeadLetters: keepsDeadLetters(args),
       deadLetterTerms: [args['x-dead-letter-exchange'], this.deadLetterPolicyOf(queue)?.runAs],
     };
     if (this.#isLimitedEarly(args)) this.#limitedEarly.add(queue);

@@ -11,7 +11,7 @@ import type { Subscriber, Subscription } from '../../../src/routing/subscription
 import type { ExtensionHost, QueueHandle } from '../../queue-coordinator/extension.ts';
 import { MQTT_EXTENSION } from '../contract.ts';
 import type { Environment } from './environment.ts';
-import { Inflight, type InflightRecord } from './inflight.ts';
+import { Inflight, type InflightRecord, positionOf, RELEASED } from './inflight.ts';
 import { NO_HEADERS, type Outbox } from './outbox.ts';
 import type { SessionFeed } from './session-feed.ts';
 
@@ -181,6 +181,8 @@ export class SessionStore {
   recoverQueue(session: Session): void {
     session.queue = this.#host.queue(queueRefOf(session)) ?? null;
     if (session.queue === null) return;
+    for (const [, state] of session.inflight?.entries() ?? [])
+      if (state !== RELEASED) session.queue.hold(positionOf(state));
     if (session.queue.settings.overflow === KEEPING_ALL.overflow) session.promised = session.queue.ready;
     if (session.promised === 0) this.#host.declare(queueRefOf(session), this.#environment.queueSettings);
   }
@@ -214,8 +216,7 @@ export class SessionStore {
   /** Whether the session takes a live message. Behind retained ones, the newest is dropped instead of the oldest. */
   admits({ queue, promised }: Session): boolean {
     if (promised === 0 || queue === null) return true;
-    const isWithinLimit = queue.ready - promised < this.#environment.options.queuedMessagesMax;
-    return isWithinLimit && !this.#host.full && this.#host.checkShare(queue.runAs) === null;
+    return queue.ready - promised < this.#environment.options.queuedMessagesMax;
   }
 
   /** Call when messages have left the queue. */

@@ -2,6 +2,7 @@
 
 import { hash } from 'node:crypto';
 import type { NodeInit } from '../../../actors/node.ts';
+import { CoordinatorStateBudget } from '../../../src/model/coordinator-state-budget.ts';
 import type { Settings } from '../../../src/settings.ts';
 import { SimulatedCluster, type Task } from '../../../src/testing/simulation/cluster.ts';
 import {
@@ -26,6 +27,8 @@ export interface ClusterWorkload {
    * before it writes a state record of the given type, or of the second type right after the first.
    */
   readonly crashPoints: Readonly<Record<string, number>>;
+  /** Every seed has little index memory, instead of every fourth. */
+  readonly spills?: boolean;
   /** The cases that the clients count with {@link Run.mark}. A few seeds must reach them all. */
   readonly marks: readonly string[];
   /** Further cases, which a standalone node does not have. */
@@ -53,6 +56,8 @@ export const marksOf = ({ marks, clusterMarks = [] }: ClusterWorkload, mode: Mod
 
 export const OWN_FAULTS = ['crash of a workload actor', 'crash point', 'reset client connections'] as const;
 
+/** From less than one block, so that every waiting message spills, to several pages. */
+const SMALL_INDEX_BYTES = [256, 1_024, 2_048, 512, 8_192];
 const CALM_MS = 3_000;
 const FAULTS_MS = 20_000;
 
@@ -74,8 +79,11 @@ export function simulateWorkload(
     count('crash point', point);
     throw new Error(`injected crash before ${point}`);
   };
-  const adjustInit = (init: NodeInit): NodeInit =>
-    withCrashPoints(usesPacks(seed, packs) ? withPacks(init, seed) : init, reachPoint);
+  const indexBytes = workload.spills || seed % 4 === 3 ? SMALL_INDEX_BYTES[seed % SMALL_INDEX_BYTES.length] : undefined;
+  const adjustInit = (init: NodeInit): NodeInit => ({
+    ...withCrashPoints(usesPacks(seed, packs) ? withPacks(init, seed) : init, reachPoint),
+    ...(indexBytes && { indexBudget: new CoordinatorStateBudget(indexBytes) }),
+  });
   const standalone = mode === 'standalone';
   const cluster: SimulatedCluster = new SimulatedCluster({ seed, standalone, trace, settings, listeners, adjustInit });
   const run: Run = new Run(cluster);

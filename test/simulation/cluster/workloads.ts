@@ -4,6 +4,7 @@ import { backup } from '../backup/workload.ts';
 import { fetches } from '../fetches/workload.ts';
 import { mirror } from '../mirror/workload.ts';
 import { mqtt } from '../mqtt/workload.ts';
+import { backlogs } from '../queues/backlogs.ts';
 import { queues } from '../queues/workload.ts';
 import { rocketmq } from '../rocketmq/workload.ts';
 import { settings } from '../settings.ts';
@@ -12,6 +13,7 @@ import type { ClusterWorkload } from './workload.ts';
 
 export const WORKLOADS: readonly ClusterWorkload[] = [
   queues,
+  backlogs,
   mqtt,
   amqp,
   rocketmq,

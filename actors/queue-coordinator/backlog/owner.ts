@@ -1,0 +1,21 @@
+/** What the readers and the writer of backlogs need of their coordinator. */
+import type { QueueEnvironment } from '../../../src/delivery/queue.ts';
+import type { QueueState } from '../../../src/delivery/queue-state.ts';
+import type { RecordCache } from '../../../src/delivery/record-cache.ts';
+import type { CoordinatorStateBudget } from '../../../src/model/coordinator-state-budget.ts';
+import type { BrokerClient } from '../../delivery/broker-client.ts';
+import type { RecordReader } from '../../delivery/record-reader.ts';
+import type { StoredFeatures } from '../../delivery/stored-features.ts';
+import type { StateCodec } from '../../state/record.ts';
+
+export interface BacklogOwner extends Pick<QueueEnvironment, 'now' | 'change'> {
+  readonly client: BrokerClient;
+  readonly features: StoredFeatures;
+  readonly reader: RecordReader;
+  readonly state: QueueState;
+  readonly init: {
+    readonly codec: StateCodec;
+    readonly indexBudget: CoordinatorStateBudget;
+    readonly recordCache: RecordCache;
+  };
+}

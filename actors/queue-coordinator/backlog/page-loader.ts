@@ -1,0 +1,191 @@
+/**
+ * Brings spilled pages back into their indexes. The pieces of a page go into the state log when they return, so a replay
+ * has every entry that later records refer to, and never reads a page.
+ */
+import { Page, type PageRecord, type StoredPiece } from '../../../src/delivery/index/page.ts';
+import type { QueueIndex } from '../../../src/delivery/index/queue-index.ts';
+import type { Queue } from '../../../src/delivery/queue.ts';
+import { BATCH_HEADER_BYTES, batchesIn } from '../../../src/model/batch.ts';
+import { id } from '../../../src/model/ids.ts';
+import { RELOCATION_LOG } from '../../../src/model/queue.ts';
+import { Records } from '../../../src/model/record.ts';
+import { type PartitionReply, RETRY_MS } from '../../delivery/broker-client.ts';
+import type { Waiter } from '../../delivery/record-reader.ts';
+import type { BacklogOwner } from './owner.ts';
+
+type Owner = BacklogOwner & { readonly spiller: { readonly lags: boolean; readonly isFailing: boolean } };
+
+/** Where a request reads a queue. The piece at that position is not spilled. */
+export interface Cursor {
+  position: number;
+}
+
+interface Load {
+  readonly queue: Queue;
+  readonly page: Page;
+  readonly waiters: Waiter[];
+  /** The queue waits for the first entry of the index. */
+  isHead: boolean;
+  retryMs: number;
+}
+
+const READS_MAX = 4;
+const RETRY_MS_MAX = 5_000;
+
+export class PageLoader {
+  readonly #owner: Owner;
+  readonly #loads = new Map<Page, Load>();
+  /** Loads that a client waits for, and then those of trimming, expiry and retention. */
+  readonly #queued = [new Set<Load>(), new Set<Load>()] as const;
+  readonly #cursors = new Map<Queue, Set<Cursor>>();
+  /** The queues that may have stale pages. */
+  readonly #stale = new Set<Queue>();
+  #reading = 0;
+
+  constructor(owner: Owner) {
+    this.#owner = owner;
+  }
+
+  isWanted(page: Page): boolean {
+    return this.#loads.has(page);
+  }
+
+  cursorsOf(queue: Queue): number[] {
+    return [...(this.#cursors.get(queue) ?? [])].map(({ position }) => position);
+  }
+
+  /** Runs `attempt` now, and again after each page or record that it waits for, until it returns true. */
+  browse(queue: Queue, position: number, attempt: (waiter: Waiter, cursor: Cursor) => boolean): void {
+    const cursor = { position };
+    const cursors = this.#cursors.get(queue) ?? new Set();
+    this.#cursors.set(queue, cursors.add(cursor));
+    this.#owner.reader.until((waiter) => {
+      if (!attempt(waiter, cursor)) return false;
+      if (cursors.delete(cursor) && cursors.size === 0) this.#cursors.delete(queue);
+      return true;
+    });
+  }
+
+  /** Wakes the waiter once the page or its queue is gone. What replaces the page may include further pages. */
+  load(queue: Queue, page: Page, waiter: Waiter): void {
+    this.#loadOf(queue, page).waiters.push(waiter);
+  }
+
+  /** Wakes the queue once the first entry of the page's index is in memory. */
+  loadHead(queue: Queue, page: Page): void {
+    this.#loadOf(queue, page).isHead = true;
+  }
+
+  /** Call when records are gone. Stale pages are then read in the background, which corrects the queues' lengths. */
+  refreshStale(): void {
+    for (const queue of this.#owner.state.queues.values()) if (queue.window.indexBytes > 0) this.#stale.add(queue);
+  }
+
+  run(): void {
+    if (this.#stale.size > 0 && this.#queued[1].size === 0) this.#loadStale();
+    if (this.#loads.size === 0) return;
+    const { spiller } = this.#owner;
+    for (const queued of this.#queued)
+      for (const load of queued) {
+        // Consumers free memory and disk space, so they go on while nothing can be spilled.
+        const isExempt = spiller.isFailing && load.queue.consumers.length > 0;
+        if (this.#reading >= READS_MAX || (spiller.lags && !spiller.isFailing)) return;
+        if (spiller.lags && !isExempt) continue;
+        queued.delete(load);
+        this.#read(load);
+      }
+  }
+
+  #loadStale(): void {
+    for (const queue of this.#stale) {
+      for (const { pieces } of this.#owner.state.has(queue) ? queue.window.indexes : [])
+        for (const piece of pieces) if (piece instanceof Page && piece.isStale) return void this.#loadOf(queue, piece);
+      this.#stale.delete(queue);
+    }
+  }
+
+  #loadOf(queue: Queue, page: Page): Load {
+    const [awaited, background] = this.#queued;
+    let load = this.#loads.get(page);
+    if (load === undefined) {
+      load = { queue, page, waiters: [], isHead: false, retryMs: RETRY_MS };
+      this.#loads.set(page, load);
+      background.add(load);
+    }
+    if ((queue.consumers.length > 0 || this.#cursors.has(queue)) && background.delete(load)) awaited.add(load);
+    return load;
+  }
+
+  /** Undefined if the page has been purged or replaced. */
+  #indexOf({ queue, page }: Load): QueueIndex | undefined {
+    const index = queue.window.indexOf(page);
+    return index?.has([page]) && this.#owner.state.has(queue) ? index : undefined;
+  }
+
+  #read(load: Load): void {
+    this.#reading++;
+    this.#owner.client.partition<'records'>(
+      RELOCATION_LOG,
+      (request) => ({ type: 'read', request, offset: id(load.page.offset), bytesMax: 1 }),
+      (response) => {
+        this.#reading--;
+        const index = this.#indexOf(load);
+        const pieces = index && this.#piecesIn(response, load);
+        if (response.type === 'records') response.lease?.release();
+        if (pieces === null) return this.#retry(load);
+        if (index && pieces) this.#insert(load, index, pieces);
+        this.#finish(load);
+      },
+    );
+  }
+
+  /** Null if another attempt may succeed. A damaged replica is repaired from the others, so it is never given up. */
+  #piecesIn(response: PartitionReply<'records'>, { queue, page }: Load): readonly StoredPiece[] | null {
+    const { client, init } = this.#owner;
+    if (response.type === 'refused') {
+      const { code } = response.fault;
+      const replicas = client.metadata.cluster.groupOf(RELOCATION_LOG)?.replicas.length ?? 1;
+      if (replicas > 1 || (code !== 'DATA_DAMAGED' && code !== 'OFFSET_OUT_OF_RANGE')) return null;
+    } else {
+      if (response.next <= page.offset) return null;
+      for (const batch of batchesIn(response.bytes)) {
+        const records = new Records(batch, batch.subarray(BATCH_HEADER_BYTES));
+        while (!records.control && records.next()) {
+          // A relocated message has a header. One can have this offset only if all replicas have lost the page.
+          if (records.offset !== page.offset || records.value === null || records.sharedHeaders.length > 0) continue;
+          const [owner, position, pieces] = init.codec.decode(new Uint8Array(records.value)) as PageRecord;
+          if (owner === queue.id && position === page.position) return page.unfold(pieces);
+        }
+      }
+    }
+    client.context.log.error(
+      { queue: queue.ref, messages: page.length, records: page.extents },
+      'a queue skips the messages of a damaged index page',
+    );
+    return [];
+  }
+
+  #retry(load: Load): void {
+    const { client } = this.#owner;
+    const { queue, page, retryMs } = load;
+    load.retryMs = Math.min(2 * retryMs, RETRY_MS_MAX);
+    if (load.retryMs === RETRY_MS_MAX && retryMs < RETRY_MS_MAX)
+      client.context.log.warn({ queue: queue.ref, offset: page.offset }, 'failed to read an index page; retrying');
+    client.after(retryMs, () => this.#queued[0].add(load));
+  }
+
+  #insert({ queue, page }: Load, index: QueueIndex, pieces: readonly StoredPiece[]): void {
+    const { length } = queue.window;
+    this.#owner.change(queue, { type: 'spliced', ...index.spliceOf(page, pieces) });
+    this.#owner.client.context.count('queue_pages.loaded', 1);
+    queue.count('dropped', length - queue.window.length);
+  }
+
+  #finish({ queue, page, waiters, isHead }: Load): void {
+    this.#loads.delete(page);
+    const head = isHead && this.#owner.state.has(queue) ? queue.window.indexOf(page)?.peek() : undefined;
+    if (head instanceof Page) this.loadHead(queue, head);
+    queue.wake();
+    for (const waiter of waiters) waiter.wake();
+  }
+}

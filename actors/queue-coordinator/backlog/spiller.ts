@@ -1,0 +1,153 @@
+/**
+ * Keeps the indexes of a shard's queues within their memory, by writing pages to the relocation log. A page replaces its
+ * pieces only once it is committed, so a crash in between leaves no more than an unreferenced record.
+ */
+import { Block } from '../../../src/delivery/index/block.ts';
+import { type LogRange, overlapOf } from '../../../src/delivery/index/entry.ts';
+import { Page, type PageRecord, type Piece, spillableRuns } from '../../../src/delivery/index/page.ts';
+import type { QueueIndex } from '../../../src/delivery/index/queue-index.ts';
+import type { Queue } from '../../../src/delivery/queue.ts';
+import { BatchBuilder } from '../../../src/model/batch-builder.ts';
+import { KIB } from '../../../src/model/limits.ts';
+import { QUEUE_PARTITIONS, RELOCATION_LOG } from '../../../src/model/queue.ts';
+import { RETRY_MS } from '../../delivery/broker-client.ts';
+import { FirstDeadline } from '../../messaging/first-deadline.ts';
+import type { BacklogOwner } from './owner.ts';
+import type { PageLoader } from './page-loader.ts';
+
+type Owner = BacklogOwner & { readonly pages: PageLoader };
+
+interface Draft {
+  readonly queue: Queue;
+  readonly index: QueueIndex;
+  readonly run: readonly Piece[];
+  readonly position: number;
+  readonly value: Uint8Array;
+}
+
+/** Spilling starts when this much of the index memory is used. */
+const SPILL_FROM = 0.75;
+/** A coordinator may always keep this much of it. They add up to less than {@link SPILL_FROM}. */
+const OWN_SHARE = 0.5 / QUEUE_PARTITIONS;
+/** The most that one coordinator keeps, which bounds the pause for its snapshot. */
+const OWN_BYTES_MAX = 8_192 * KIB;
+/** Reading a page reads its batch. */
+const BATCH_BYTES = 24 * KIB;
+const BATCHES_PER_ROUND = 8;
+/** How often a coordinator with more than its share looks whether the others need the memory. */
+const POLL_MS = 1_000;
+
+export class Spiller {
+  /** The latest write has failed. */
+  isFailing = false;
+  /** Entries in this range stay in memory, because their records are being relocated. */
+  relocating: LogRange | null = null;
+  readonly #owner: Owner;
+  readonly #timer: FirstDeadline;
+  #writing = 0;
+  /** No page that is being written has a lower offset. */
+  #roundFrom = 0;
+  #lastOffset = 0;
+  /** The index memory at which nothing could be spilled. */
+  #irreducible = 0;
+
+  constructor(owner: Owner) {
+    this.#owner = owner;
+    this.#timer = new FirstDeadline(owner.client.context, () => {
+      this.#irreducible = 0;
+    });
+  }
+
+  /** Whatever adds entries to memory should wait. The coordinator gets a turn when that ends. */
+  get lags(): boolean {
+    return this.#exceeds(1);
+  }
+
+  /** The lowest offset of a page that may be in the log, although nothing refers to it yet. */
+  get unreferencedFrom(): number {
+    return this.#writing > 0 ? this.#roundFrom : Number.POSITIVE_INFINITY;
+  }
+
+  run(): void {
+    const owner = this.#owner;
+    if (owner.state.indexBytes <= OWN_SHARE * owner.init.indexBudget.bytesMax) return;
+    this.#timer.within(POLL_MS);
+    if (this.#writing > 0 || !this.#exceeds(SPILL_FROM) || !owner.features.enable('spilling')) return;
+    this.#roundFrom = this.#lastOffset;
+    let drafts: Draft[] = [];
+    let bytes = 0;
+    for (const draft of this.#drafts()) {
+      drafts.push(draft);
+      bytes += draft.value.length;
+      if (bytes < BATCH_BYTES) continue;
+      this.#write(drafts);
+      drafts = [];
+      bytes = 0;
+      if (this.#writing === BATCHES_PER_ROUND) break;
+    }
+    if (drafts.length > 0) this.#write(drafts);
+    this.#irreducible = this.#writing === 0 ? owner.state.indexBytes : 0;
+  }
+
+  #exceeds(share: number): boolean {
+    const { bytes, bytesMax } = this.#owner.init.indexBudget;
+    const own = this.#owner.state.indexBytes - this.#irreducible;
+    return own > OWN_SHARE * bytesMax && (bytes > share * bytesMax || own > share * OWN_BYTES_MAX);
+  }
+
+  /** The largest queues come first. */
+  *#drafts(): Generator<Draft> {
+    const { state, init } = this.#owner;
+    const queues = [...state.queues.values()].filter(({ indexBytes }) => indexBytes > 0);
+    for (const queue of queues.sort((a, b) => b.indexBytes - a.indexBytes))
+      for (const index of queue.window.indexes)
+        for (const run of spillableRuns(index.pieces, this.#keeper(queue, index))) {
+          for (const piece of run) if (piece instanceof Block) piece.isSealed = true;
+          const { position } = run[0] as Piece;
+          const record: PageRecord = [queue.id, position, run.map((piece) => piece.stored())];
+          yield { queue, index, run, position, value: init.codec.encode(record) };
+        }
+  }
+
+  /** Tells the pieces that are about to be used. Spilling them could keep their user waiting for ever. */
+  #keeper(queue: Queue, index: QueueIndex): (piece: Piece) => boolean {
+    const { pages } = this.#owner;
+    const isServed = index.shelf === undefined && (queue.consumers.length > 0 || queue.isTrimming);
+    const positions = [...(isServed ? [0] : []), ...pages.cursorsOf(queue)];
+    const used = positions.map((position) => index.pieces[index.placeOf(position)]);
+    const relocating = queue.window.backlog.indexed ? this.relocating : null;
+    return (piece) =>
+      used.includes(piece) ||
+      (piece instanceof Page
+        ? pages.isWanted(piece)
+        : relocating !== null && overlapOf(piece.extents, relocating) !== undefined);
+  }
+
+  #write(drafts: readonly Draft[]): void {
+    const { client, init, now } = this.#owner;
+    const builder = new BatchBuilder();
+    for (const { value } of drafts) builder.add(now, null, value);
+    this.#writing++;
+    client.append(RELOCATION_LOG, builder.finish(init.codec.crc32c), (response) => {
+      if (response.type === 'appended') {
+        this.#writing--;
+        this.#lastOffset = response.baseOffset;
+        for (const [index, draft] of drafts.entries()) this.#written(draft, response.baseOffset + index);
+      } else {
+        if (!this.isFailing)
+          client.context.log.warn({ fault: response.fault.code }, 'failed to spill queue indexes; retrying');
+        client.after(RETRY_MS, () => this.#writing--);
+      }
+      this.isFailing = response.type === 'refused';
+    });
+  }
+
+  #written({ queue, index, run, position, value }: Draft, offset: number): void {
+    const owner = this.#owner;
+    const isUnchanged = owner.state.has(queue) && run[0]?.position === position && index.has(run);
+    if (!isUnchanged || run.some(this.#keeper(queue, index))) return;
+    const page = Page.of(run, offset, value.length);
+    owner.change(queue, { type: 'spliced', ...index.spliceOf(page, [page.stored()]) });
+    owner.client.context.count('queue_pages.spilled', 1);
+  }
+}
