@@ -3,24 +3,25 @@
  * opens all partitions of a group. A replica cannot decline to open, so a shard with too many would crash at each start.
  */
 import { type Fault, fault } from '../../model/faults.ts';
-import type { ClusterNode } from '../../model/metadata/cluster.ts';
+import type { NodeId } from '../../model/ids.ts';
 import { Draft } from './draft.ts';
 
-/** The node's replicas on each of its shards, once all moves have finished. */
-function replicasByShard(draft: Draft, node: ClusterNode): number[] {
+/** Each node's replicas on each of its shards, once all moves have finished. */
+function replicasByShard(draft: Draft): Map<NodeId, number[]> {
   const { base } = draft;
-  const shards = node.shardTokens.length;
-  const counts = new Array<number>(shards).fill(0);
-  const add = (partition: number, count: number): void => {
-    counts[partition % shards] = (counts[partition % shards] as number) + count;
+  const counts = new Map([...draft.nodes].map(([id, { shardTokens }]) => [id, shardTokens.map(() => 0)]));
+  const holders = new Map(
+    [...draft.groups].map(([id, { replicas }]) => [id, replicas.map((node) => counts.get(node) ?? [])]),
+  );
+  const add = (partition: number, group: number | undefined, count: number): void => {
+    for (const shards of holders.get(group ?? -1) ?? [])
+      shards[partition % shards.length] = (shards[partition % shards.length] as number) + count;
   };
-  const holds = (group = -1): boolean => draft.groups.get(group)?.replicas.includes(node.id) ?? false;
-  for (const group of draft.groups.keys())
-    if (holds(group)) for (const partition of base.partitionsOf(group)) add(partition, 1);
+  for (const { partition, group } of base.assignments.values()) add(partition, group, 1);
   for (const partition of new Set([...base.moving, ...draft.assigned])) {
     const assignment = draft.assignment(partition);
-    const willHold = holds(assignment?.move?.group ?? assignment?.group);
-    add(partition, Number(willHold) - Number(holds(base.assignments.get(partition)?.group)));
+    add(partition, base.assignments.get(partition)?.group, -1);
+    add(partition, assignment?.move?.group ?? assignment?.group, 1);
   }
   return counts;
 }
@@ -28,12 +29,17 @@ function replicasByShard(draft: Draft, node: ClusterNode): number[] {
 /** A shard that is over its limit already, as after its `memory` was lowered, only must not get more. */
 export function checkCapacity(draft: Draft): Fault | null {
   const partitions = draft.base.assignments.size + [...draft.assigned].length;
+  let after: Map<NodeId, number[]> | undefined;
+  let before: typeof after;
   for (const node of draft.nodes.values()) {
     const { shardReplicasMax: max = Number.POSITIVE_INFINITY } = node;
-    const after = partitions > max ? replicasByShard(draft, node) : [];
-    if (after.every((count) => count <= max)) continue;
-    const before = replicasByShard(new Draft(draft.base), node);
-    const count = after.find((count, shard) => count > Math.max(max, before[shard] as number));
+    if (partitions <= max) continue;
+    after ??= replicasByShard(draft);
+    const counts = after.get(node.id) ?? [];
+    if (counts.every((count) => count <= max)) continue;
+    before ??= replicasByShard(new Draft(draft.base));
+    const previous = before.get(node.id) ?? [];
+    const count = counts.find((count, shard) => count > Math.max(max, previous[shard] ?? 0));
     if (count !== undefined)
       return fault(
         'INVALID_REQUEST',

@@ -1,6 +1,8 @@
 /** A large simulated cluster takes a new node, rebalances onto it, and loses a voter. */
 import assert from 'node:assert/strict';
 import { type CatalogRequest, type CatalogResponse, catalogAddress } from '../../../actors/catalog/contract.ts';
+import type { ClusterInit } from '../../../actors/cluster/contract.ts';
+import type { NodeInit } from '../../../actors/node.ts';
 import type { NodeId } from '../../../src/model/ids.ts';
 import { FIRST_USER_PARTITION } from '../../../src/model/ids.ts';
 import { PARTITIONS_PER_TOPIC_MAX } from '../../../src/model/limits.ts';
@@ -20,7 +22,13 @@ export class Growth {
   constructor(nodes: number, partitions: number) {
     // The first nodes share a rack, so voters that are merely chosen in order would share it too.
     const racks = Array.from({ length: nodes }, (_, index) => `rack-${Math.floor((index * RACKS) / nodes)}`);
-    this.cluster = new SimulatedCluster({ seed: 1, nodes, racks });
+    // Real nodes state a limit, and the controller counts their replicas only if the partitions could exceed it.
+    const adjustInit = (init: NodeInit): NodeInit => {
+      const { registration } = (init as NodeInit & ClusterInit).cluster;
+      Object.assign(registration, { shardReplicasMax: FIRST_USER_PARTITION + partitions });
+      return init;
+    };
+    this.cluster = new SimulatedCluster({ seed: 1, nodes, racks, adjustInit });
     this.#partitions = partitions;
     this.#contact = this.cluster.nodes.at(-1) as SimulatedNode;
   }
