@@ -166,6 +166,11 @@ export class Primary extends Role<HistoryRecord> implements PeerOwner {
     return 'accepted';
   }
 
+  whenRoutingFinal(then: () => void): void {
+    if (this.#uncommitted === 0) then();
+    else this.environment.host.whenCommitted(then);
+  }
+
   /** Notes that a local queue has refused the record, for the secondary that has to confirm it. */
   refused({ topic, partition, offset }: StoredMessage): void {
     for (const peer of this.#peers) peer.noteRejected([topic, partition, offset]);

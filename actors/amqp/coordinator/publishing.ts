@@ -122,7 +122,7 @@ export class Publishing {
         statuses[index] ??= statusOf(outcomes[next++] as RoutedOutcome);
       for (const index of partlyRefused ?? []) if (statuses[index] === STATUS.routed) statuses[index] = STATUS.nacked;
       const isLone = statuses.length === 1 && statuses[0] === STATUS.routed;
-      respond(isLone ? ROUTED : ok({ statuses: statuses as PublishStatus[] }));
+      role.whenRoutingFinal(() => respond(isLone ? ROUTED : ok({ statuses: statuses as PublishStatus[] })));
     };
     if (stored.length === 0) finish([]);
     else {

@@ -41,6 +41,8 @@ export abstract class Role<Entry = unknown> implements TopologyOwner {
   abstract whenSettled(then: Done): void;
   /** The same for the changes of the topology alone, which saves a write if there are none. */
   abstract whenDefined(then: Done): void;
+  /** Calls back once no crash can undo the topology that has routed the records so far. */
+  abstract whenRoutingFinal(then: () => void): void;
   /** The outcome for a record that has reached a queue of another coordinator. */
   abstract routedElsewhere(queue: AmqpQueue, message: StoredMessage): 'accepted' | 'rejected';
   /** Whether every coordinator of the virtual host follows the topic. */

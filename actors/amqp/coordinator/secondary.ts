@@ -167,6 +167,11 @@ export class Secondary extends Role<SecondaryRecord> {
     return this.#isCaughtUp && (this.#sync as SyncCommand).agreed.includes(topic);
   }
 
+  /** The primary sends only committed steps. */
+  whenRoutingFinal(then: () => void): void {
+    then();
+  }
+
   /** A record counts as rejected if the primary cannot tell any more, or not yet. Its publisher then sends it again. */
   routedElsewhere({ args }: AmqpQueue, { topic, partition, offset }: StoredMessage): 'accepted' | 'rejected' {
     const sync = this.#sync;

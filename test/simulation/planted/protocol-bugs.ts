@@ -65,6 +65,14 @@ const mqtt = caughtBy('mqtt', [
 
 const amqp = caughtBy('amqp', [
   {
+    name: 'confirm relies on an uncommitted binding',
+    file: 'actors/amqp/coordinator/primary.ts',
+    old: 'if (this.#uncommitted === 0) then();',
+    planted: 'if (this.#uncommitted >= 0) then();',
+    why: 'after a crash, a confirmed mandatory message is in no queue and was not returned',
+    test: 'test/simulation/amqp/uncommitted-binding.test.ts',
+  },
+  {
     name: 'unknown outcome confirmed',
     file: 'actors/amqp/publisher.ts',
     old: '?? STATUS.nacked;',
