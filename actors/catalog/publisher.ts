@@ -32,7 +32,8 @@ export class Publisher {
   readonly #caches: CacheState[] = [];
   /** Committed topics only. The catalog's own state also includes uncommitted changes. */
   #topics = new Map<Topic['id'], Topic>();
-  readonly #shared = new SharedMetadata();
+  #shared = new SharedMetadata();
+  #ownsShared = true;
   #nextPartition = 0;
   #version = 0;
   /** False until the log is replayed; nothing is published before then. */
@@ -52,6 +53,12 @@ export class Publisher {
   /** No {@link whenApplied} callback is pending. */
   get idle(): boolean {
     return this.#waiting.length === 0;
+  }
+
+  /** Uses the catalog's own metadata in place of a copy. It must get only committed records, each just before it is published. */
+  borrow(shared: SharedMetadata): void {
+    this.#shared = shared;
+    this.#ownsShared = false;
   }
 
   /** Replaces the published topics and sends every cache a snapshot. Used after a replay or a bulk change. */
@@ -105,7 +112,7 @@ export class Publisher {
   }
 
   publishShared(record: SharedRecord): void {
-    this.#shared.apply(record);
+    if (this.#ownsShared) this.#shared.apply(record);
     this.#broadcast({ type: 'shared', version: ++this.#version, record });
   }
 

@@ -260,7 +260,11 @@ class ClusterCatalog implements Actor<Inbox> {
       if (snapshot === null) stageRecord(catalog, record, () => catalog.apply(record))(this.#publisher);
       else catalog.apply(record);
     }
-    if (snapshot !== null) this.#publisher.begin(catalog.topics(), catalog.nextPartition, catalog.shared.snapshot());
+    if (snapshot !== null) {
+      this.#publisher.borrow(catalog.shared);
+      this.#publisher.begin(catalog.topics(), catalog.nextPartition);
+      this.#bytesSinceSnapshot = -snapshot.length;
+    }
     // An entry and its commit index each take at least one block of the file.
     for (const entry of entries) this.#bytesSinceSnapshot += entry.length + 2 * BLOCK_BYTES;
     if (this.#bytesSinceSnapshot < SNAPSHOT_AFTER_BYTES && !records.some(replacesSecrets)) return;
