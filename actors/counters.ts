@@ -25,7 +25,7 @@ const storageCounters = [
   { name: 'journal_bytes', kind: 'counter', help: 'Bytes written to the journal.' },
   { name: 'journal_syncs', kind: 'counter', help: 'Fsyncs of the journal.' },
   { name: 'pack_bytes', kind: 'counter', help: 'Bytes written to packs.' },
-  { name: 'journal_first_batches', kind: 'counter', help: 'Batches that the journal appended for packed partitions.' },
+  { name: 'journal_first_batches', kind: 'counter', help: 'Always 0; kept for existing dashboards.' },
   { name: 'pack_merges', kind: 'counter', help: "Completed merges of a shard's packs into segments." },
   { name: 'packs', kind: 'gauge', help: 'Packs that have yet to be merged.' },
   { name: 'packs_size_bytes', kind: 'gauge', help: 'Size of the packs that have yet to be merged.' },

@@ -14,7 +14,6 @@ import { unreachable } from '../src/model/assert.ts';
 import { type Fault, fault } from '../src/model/faults.ts';
 import type { Offset, PartitionId } from '../src/model/ids.ts';
 import { KIB, MIB } from '../src/model/limits.ts';
-import { ColdAppends } from './journal/cold-appends.ts';
 import {
   type JournalRequest,
   type JournalResponse,
@@ -48,7 +47,6 @@ class JournalActor implements Actor<Inbox> {
   #start: JournalStart | null = null;
   #packs: Packs | null = null;
   #relief: Relief | null = null;
-  readonly #cold: ColdAppends;
   /** Requests that arrived before the packs were read. */
   readonly #early: (readonly [PackRequest, Address])[] = [];
   readonly #file: JournalFile;
@@ -67,8 +65,6 @@ class JournalActor implements Actor<Inbox> {
     this.#file = new JournalFile(context);
     this.#sync = new FirstDeadline(context, () => this.#journal?.syncDue());
     this.#recovery = new JournalRecovery(context, init.crc32c, init.journalFileBytes * init.journalFilesMax);
-    this.#cold = new ColdAppends(context, init, (request) => this.#journal?.store(request));
-    init.packs.journalFirst[context.shard] = this.#cold;
     readJournals(context, init.crc32c, (start, packs) => this.#begin(start, packs));
   }
 
@@ -102,7 +98,6 @@ class JournalActor implements Actor<Inbox> {
         this.#relief?.flushed(message.partition);
         break;
       case 'extent':
-      case 'ringExtent':
       case 'notPacked':
       case 'unpack':
       case 'merged':
@@ -143,13 +138,8 @@ class JournalActor implements Actor<Inbox> {
     this.#perform();
   }
 
-  stopped(): void {
-    this.#cold.ended();
-  }
-
   inspect(): unknown {
     return {
-      ...this.#cold.inspect(),
       files: this.#journal?.files.names ?? [],
       packs: this.#packs?.names ?? [],
       idle: this.#journal?.idle ?? false,
@@ -235,7 +225,6 @@ class JournalActor implements Actor<Inbox> {
       REMIND_MS,
       resume(() => {
         this.#journal?.remind();
-        this.#cold.remind();
         this.#relief?.remind();
         if (!this.#draining) this.#packs?.remind();
         this.#remindLater();
@@ -303,7 +292,6 @@ class JournalActor implements Actor<Inbox> {
         this.#remove(effect.name, this.#start?.shared.has(effect.name) === true);
         break;
       case 'stored': {
-        if (this.#cold.stored(effect)) break;
         const { era, upTo, durable } = effect;
         this.#context.reply(effect.client, { type: 'stored', era, upTo, durable } as JournalResponse);
         break;

@@ -39,9 +39,7 @@ import { PartitionRecovery } from './partition/recovery/recovery.ts';
 import { needsRemote, PartitionRemote } from './partition/remote/remote.ts';
 import { PartitionAppends } from './partition/write/appends.ts';
 import { JournalClaim } from './partition/write/journal-claim.ts';
-import { EndLoan } from './partition/write/loan.ts';
 import { PartitionPacking } from './partition/write/packing.ts';
-import { Stall } from './partition/write/stall.ts';
 import { PartitionWriter } from './partition/write/writer.ts';
 import type { RetentionAnswer } from './queue-coordinator/contract.ts';
 import type { TransactionsResponse } from './transactions/contract.ts';
@@ -71,8 +69,6 @@ const LOOKUP_RETRY_MS = 2_000;
 const RESTORE_CHECK_MS = 500;
 /** These open a surplus partition, because they free journal files, packs or a folder. */
 const NEEDED_FOR: readonly Inbox['type'][] = ['flush', 'offerPack', 'merge', 'gone'];
-/** These free memory or end the node, so they may use the memory that is kept for merges. */
-const URGENT: readonly Inbox['type'][] = ['flush', 'merge', 'drain'];
 const REFUSED_IN_RESTORE: readonly PartitionRequest['type'][] = ['append', 'mark', 'read', 'watch', 'find', 'hold'];
 /**
  * A partition that crashes during shutdown is restarted, because only its recovery can save acknowledged batches from a
@@ -95,9 +91,6 @@ class PartitionActor implements Actor<Inbox> {
   /** Null until the partition has to do with packs. */
   #packing: PartitionPacking | null = null;
   #packed: PackedRecords | null = null;
-  /** Null until the log is first packed. */
-  #loan: EndLoan | null = null;
-  #stall: Stall<Inbox> | null = null;
   /** Null on a standalone node. */
   readonly #replication: Replication | null;
   #replica: RunningReplica | null = null;
@@ -134,7 +127,6 @@ class PartitionActor implements Actor<Inbox> {
   }
 
   receive(message: Inbox, from: Address): void {
-    if (this.#loan?.isOut === true && !this.#endLoan(this.#loan, message, from)) return;
     if (message.type !== 'append') this.#hasOnlyAppended = false;
     if (this.#state === 'surplus' && NEEDED_FOR.includes(message.type)) this.#open();
     if (this.#replication?.receive(message, from)) return;
@@ -195,48 +187,6 @@ class PartitionActor implements Actor<Inbox> {
     }
   }
 
-  // ---- journal-first appends
-
-  /** Takes back the log's end, unless the message needs only the ring. Returns false if the message is dealt with. */
-  #endLoan(loan: EndLoan, message: Inbox, from: Address): boolean {
-    const parts = this.#parts as Parts;
-    const stall = this.#stall;
-    // A partition that is being read keeps the batches of the newest pack in a chunk.
-    const skips = message.type === 'packed' && (message.keepBytes === 0 || !parts.maintenance.isInUse);
-    const isUrgent = stall?.isUrgent === true || URGENT.includes(message.type);
-    if (message.type === 'gone') loan.abandon();
-    else if (message.type === 'offerPack' || skips || !loan.takeBack(isUrgent)) {
-      if (message.type === 'offerPack') this.#packingPart().answerOffer(parts, true, loan.durableBatches());
-      else if (message.type === 'packed') this.#packingPart().packed(parts, message, loan);
-      else this.#postpone(message, from, isUrgent);
-      return false;
-    }
-    this.#hasOnlyAppended = false;
-    if (stall === null) return true;
-    stall.end();
-    this.#stall = null;
-    if (message.type === 'gone') this.#onDeleted();
-    for (const kept of stall.kept) this.receive(...kept);
-    for (const held of this.#startupQueue.take()) this.#request(held.message, held.from);
-    return true;
-  }
-
-  #postpone(message: Inbox, from: Address, isUrgent: boolean): void {
-    this.#stall ??= new Stall(this.#context);
-    this.#stall.isUrgent = isUrgent;
-    if (message === this.#stall.retry) this.#stall.retryLater();
-    else if (isRequest(message)) this.#hold(message, from);
-    else this.#stall.kept.push([message, from]);
-  }
-
-  #lendIfCold(): void {
-    const parts = this.#parts;
-    if (parts?.log.packState !== 'packed' || this.#state !== 'ready' || this.#replication !== null) return;
-    if (this.#identity === null || this.#remote !== null || !this.#packingPart().isAtRest(parts)) return;
-    this.#loan ??= new EndLoan(this.#context, this.#init.packs, parts);
-    this.#loan.lendIfCold(this.#identity.topic);
-  }
-
   #aboutPacks(message: JournalResponse): void {
     const packing = this.#packingPart();
     if (message.type === 'merge') packing.merge = message;
@@ -253,19 +203,14 @@ class PartitionActor implements Actor<Inbox> {
 
   /** Batches that have only gone to the journal need nothing more until it replies. */
   afterTurn(): void {
-    if (this.#loan?.isOut === true) return;
     const log = this.#log;
     const awaitsJournal = this.#replication === null && log?.inMemory === false && log.direct.next === null;
     if (this.#state === 'surplus') this.#declineToOpen();
-    else if (!(this.#hasOnlyAppended && awaitsJournal)) {
-      this.#advance();
-      this.#lendIfCold();
-    }
+    else if (!(this.#hasOnlyAppended && awaitsJournal)) this.#advance();
     this.#hasOnlyAppended = true;
   }
 
   stopped(): void {
-    this.#loan?.abandon();
     this.#replication?.stopped(this.#state === 'gone');
     if (this.#log?.inMemory === true && this.#state !== 'gone')
       this.#init.memoryEnds.set(this.#partition, this.#log.logEndOffset);
@@ -281,10 +226,9 @@ class PartitionActor implements Actor<Inbox> {
     if (this.#identity === null || this.#parts === null) return;
     const { appends, log } = this.#parts;
     const labels = [this.#identity.topic];
-    const { messages = 0, bytes = 0 } = this.#loan?.behind ?? {};
-    emit('topic_enqueued_messages', labels, appends.enqueued.messages + messages);
-    emit('topic_enqueued_bytes', labels, appends.enqueued.bytes + bytes);
-    emit('topic_stored_bytes', labels, log.sizeBytes + bytes);
+    emit('topic_enqueued_messages', labels, appends.enqueued.messages);
+    emit('topic_enqueued_bytes', labels, appends.enqueued.bytes);
+    emit('topic_stored_bytes', labels, log.sizeBytes);
     this.#remote?.metrics(emit);
   }
 
@@ -300,7 +244,6 @@ class PartitionActor implements Actor<Inbox> {
       committed,
       segments: segments.length,
       chunks: chunks.length,
-      ...(this.#loan?.isOut && { inRing: this.#loan.behind.messages }),
       ...this.#replica?.inspect(),
     };
   }
@@ -479,11 +422,7 @@ class PartitionActor implements Actor<Inbox> {
       this.#refuse(message, from, fault('UNAVAILABLE', 'a backup is reading this log'));
     else if (this.#replica !== null) this.#replica.admit(message, from);
     else if (this.#parts !== null && this.#state !== 'listing') this.#serve(this.#parts, message, from);
-    else this.#hold(message, from);
-  }
-
-  #hold(message: PartitionRequest, from: Address): void {
-    if (this.#startupQueue.length >= STARTUP_QUEUE_MAX)
+    else if (this.#startupQueue.length >= STARTUP_QUEUE_MAX)
       this.#refuse(message, from, fault('UNAVAILABLE', 'the partition is starting'));
     else if (this.#mayWait(message)) this.#startupQueue.add({ message, from });
     else this.#refuse(message, from, fault('OVERLOADED', 'too many batches are queued for starting partitions'));
@@ -647,10 +586,6 @@ class PartitionActor implements Actor<Inbox> {
     } else this.#claim.leave(writer, log.logEndOffset, () => this.#context.stop());
   }
 }
-
-const RESPONSES: readonly Inbox['type'][] = ['transacted', 'retentionAnswer', 'unpacked', 'notUnpacked'];
-const isRequest = (message: Inbox): message is PartitionRequest =>
-  'request' in message && !RESPONSES.includes(message.type);
 
 const unknown = (partition: PartitionId): Fault =>
   fault('UNKNOWN_PARTITION', `the topic of partition ${partition} was deleted`);

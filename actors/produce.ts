@@ -13,7 +13,6 @@ import { id } from '../src/model/ids.ts';
 import type { ShardMetadata } from '../src/model/metadata/shared-metadata.ts';
 import type { TopicKey } from '../src/requests/request.ts';
 import { PARTITION_REQUEST_BYTES } from './heap-budget.ts';
-import type { ShardPacks } from './journal/packs/shard-packs.ts';
 import type { Continuation } from './messaging/continuation.ts';
 import { FirstDeadline } from './messaging/first-deadline.ts';
 import { type Refused, RequestTracker, type RequestTrackerMessage } from './messaging/request-tracker.ts';
@@ -32,7 +31,6 @@ import type { RequestServices } from './requests/requests.ts';
 
 export interface ProduceInit {
   readonly requests: RequestServices;
-  readonly packs: ShardPacks;
 }
 
 type Inbox =
@@ -64,7 +62,7 @@ class ProduceStage implements Actor<Inbox> {
   /** Taken from the heap budget. */
   #reservedBytes = 0;
 
-  constructor(context: Context<Inbox>, { requests: services, packs }: ProduceInit) {
+  constructor(context: Context<Inbox>, { requests: services }: ProduceInit) {
     this.#context = context;
     this.#services = services;
     this.#metadata = services.metadata;
@@ -79,7 +77,7 @@ class ProduceStage implements Actor<Inbox> {
       jobs: this.#jobs,
       resume: ({ message }) => this.#resume(message.source),
     });
-    this.#dispatcher = new Dispatcher(context, packs);
+    this.#dispatcher = new Dispatcher(context);
     this.#relays = new Relays(context as Context<never>, this.#dispatcher);
   }
 

@@ -3,7 +3,6 @@
 import type { Address, Lease } from '../../runtime/actor.ts';
 import type { OpenPartitions, ProducerBudget, UnindexedBudget } from '../../src/log/budgets.ts';
 import type { Extent } from '../../src/log/format/pack.ts';
-import type { RingBatch } from '../../src/log/journal/batch-ring.ts';
 import type { ExtentEnds, ExtentQuery } from '../../src/log/journal/pack-set.ts';
 import type { FlushPace } from '../../src/log/partition/flush-pace.ts';
 import type { TailBatch } from '../../src/log/partition/replay.ts';
@@ -28,14 +27,6 @@ export type PackRequest =
       readonly bytes: Uint8Array;
       readonly lease: Lease;
       readonly isLast: boolean;
-    }
-  /** The last extent of a partition whose end is lent. The journal releases the memory of each batch. */
-  | {
-      readonly type: 'ringExtent';
-      readonly isFirst: boolean;
-      readonly extent: Extent;
-      readonly entries: Uint8Array;
-      readonly batches: readonly RingBatch[];
     }
   /** Responds to `offerPack` or `packed`: the partition needs an ordinary `flush`. */
   | { readonly type: 'notPacked'; readonly partition: PartitionId }

@@ -1,7 +1,7 @@
 /**
- * Frees memory for partitions that are starting. The journal can hold batches of more partitions than the arena has
- * chunks for, and its ordinary packs and flushes would wait for the very partitions that lack memory. So this packs or
- * flushes those that are running.
+ * Frees memory for partitions that are starting. A journal that was written by 0.2.0, or with more memory, can hold batches
+ * of more partitions than the arena has chunks for. Its ordinary packs and flushes would wait for the very partitions that
+ * lack memory, so this packs or flushes those that are running.
  */
 import type { Context } from '../../runtime/actor.ts';
 import type { JournalFiles } from '../../src/log/journal/files.ts';

@@ -9,7 +9,6 @@ import type { Fault } from '../../src/model/faults.ts';
 import type { NodeId, Offset, PartitionId } from '../../src/model/ids.ts';
 import { NumberMap } from '../../src/model/number-map.ts';
 import type { Acks, ProduceRequest } from '../../src/requests/request.ts';
-import type { ShardPacks } from '../journal/packs/shard-packs.ts';
 import { type Continuation, resume } from '../messaging/continuation.ts';
 import { FirstDeadline } from '../messaging/first-deadline.ts';
 import { downFault, lateFault } from '../messaging/request-tracker.ts';
@@ -42,8 +41,6 @@ export interface Route {
   queue: Append[];
   /** Number of batches that were sent and have no reply. */
   sent: number;
-  /** The last batch that was sent to a partition, or 0 once it has replied, and so has no batch in its mailbox. */
-  unanswered: number;
   isWatched: boolean;
   /** The recipient's mailbox was full, and `writable` is awaited. */
   isBlocked: boolean;
@@ -56,13 +53,10 @@ const ID_CHARS_MAX = 8_192;
 const SWEEP_MS_MIN = 10;
 /** Deleted partitions of other shards stay in the route cache, so it is cleared at this size. */
 const CACHED_LOGS_MAX = 131_072;
-/** A batch without a reply, or one from an earlier incarnation of the stage, may still be in the partition's mailbox. */
-const UNKNOWN = -1;
 const NEVER = Number.POSITIVE_INFINITY;
 
 export class Dispatcher {
   readonly #context: Context<Continuation>;
-  readonly #packs: ShardPacks;
   /** By actor name. A route is kept until its recipient terminates. */
   readonly #routes = new Map<string, Route>();
   /** The route that each partition's last batch took. */
@@ -74,9 +68,8 @@ export class Dispatcher {
   #sweepAt = NEVER;
   #number = 0;
 
-  constructor(context: Context<Continuation>, packs: ShardPacks) {
+  constructor(context: Context<Continuation>) {
     this.#context = context;
-    this.#packs = packs;
     this.#sweeper = new FirstDeadline(context, () => this.#sweep());
   }
 
@@ -89,12 +82,7 @@ export class Dispatcher {
     append.route = route;
     this.#watch(route);
     this.#sweepBy(append.deadline);
-    if (
-      !route.isRelay &&
-      route.queue.length === 0 &&
-      (this.#journalFirst(route, append) || this.#sendOne(route, append))
-    )
-      return;
+    if (!route.isRelay && route.queue.length === 0 && this.#sendOne(route, append)) return;
     if (route.queue.push(append) === 1) this.#queued.add(route);
   }
 
@@ -106,10 +94,7 @@ export class Dispatcher {
   /** Returns the batch that a reply is for, or undefined if it has been given up. */
   take(request: number): Append | undefined {
     const append = this.#sent.take(request);
-    if (append === undefined) return undefined;
-    const route = append.route as Route;
-    route.sent--;
-    if (route.unanswered === request) route.unanswered = 0;
+    if (append !== undefined) (append.route as Route).sent--;
     return append;
   }
 
@@ -148,7 +133,6 @@ export class Dispatcher {
       log,
       queue: [],
       sent: 0,
-      unanswered: UNKNOWN,
       isWatched: false,
       isBlocked: false,
     };
@@ -187,17 +171,6 @@ export class Dispatcher {
     );
   }
 
-  /** Hands the batch to the journal, if its partition is cold. */
-  #journalFirst(route: Route, append: Append): boolean {
-    if (route.unanswered !== 0 || append.follows) return false;
-    const { shard, self } = this.#context;
-    if (this.#packs.journalFirst[shard]?.append(append.log, append.bytes, this.#number + 1, self as Address) !== true)
-      return false;
-    append.lease?.release();
-    this.#track(route, append);
-    return true;
-  }
-
   #sendOne(route: Route, append: Append): boolean {
     const { bytes, lease, transaction } = append;
     // A partition does not reply to `none`. On a standalone node, `leader` means the same as `all`.
@@ -214,7 +187,6 @@ export class Dispatcher {
     };
     if (this.#context.send(route.address, message) === 'full') return false;
     this.#track(route, append);
-    route.unanswered = this.#number;
     return true;
   }
 
@@ -275,10 +247,7 @@ export class Dispatcher {
   #failSent(matches: (append: Append) => boolean, reasonOf: (append: Append) => Fault): void {
     for (const request of this.#sent.keys()) {
       const append = this.#sent.get(request) as Append;
-      if (!matches(append)) continue;
-      const route = append.route as Route;
-      if (route.unanswered === request) route.unanswered = UNKNOWN;
-      this.take(request)?.refused(reasonOf(append));
+      if (matches(append)) this.take(request)?.refused(reasonOf(append));
     }
   }
 

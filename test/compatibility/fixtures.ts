@@ -31,13 +31,20 @@ export const writeFixture = (name: string, value: unknown): void =>
 type ArchivedFile = [path: string, size: number, bytes: Uint8Array];
 
 export function archiveFolder(folder: string, archive = RELEASE_ARCHIVE): void {
-  const files = fs
+  const paths = fs
     .readdirSync(folder, { recursive: true, encoding: 'utf8' })
-    .filter((path) => fs.lstatSync(join(folder, path)).isFile())
-    .map((path): ArchivedFile => {
-      const bytes = fs.readFileSync(join(folder, path));
-      return [path, bytes.length, bytes.subarray(0, bytes.findLastIndex((byte) => byte !== 0) + 1)];
-    });
+    .filter((path) => fs.lstatSync(join(folder, path)).isFile());
+  writeArchive(archive, paths, (path) => fs.readFileSync(join(folder, path)));
+}
+
+export const readArchive = (archive: string): ArchivedFile[] =>
+  decode(brotliDecompressSync(fs.readFileSync(archivePath(archive)))) as ArchivedFile[];
+
+export function writeArchive(archive: string, paths: readonly string[], read: (path: string) => Uint8Array): void {
+  const files = paths.map((path): ArchivedFile => {
+    const bytes = read(path);
+    return [path, bytes.length, bytes.subarray(0, bytes.findLastIndex((byte) => byte !== 0) + 1)];
+  });
   fs.writeFileSync(archivePath(archive), brotliCompressSync(encode(files)));
 }
 
@@ -53,9 +60,7 @@ export function forgetHost(data: string): void {
 /** Unpacks the recorded data folder into a new temporary folder, which the caller removes. */
 export function restoreFolder(archive = RELEASE_ARCHIVE): string {
   const folder = fs.mkdtempSync(join(tmpdir(), 'callboard-'));
-  for (const [path, size, bytes] of decode(
-    brotliDecompressSync(fs.readFileSync(archivePath(archive))),
-  ) as ArchivedFile[]) {
+  for (const [path, size, bytes] of readArchive(archive)) {
     const file = join(folder, path);
     fs.mkdirSync(dirname(file), { recursive: true });
     fs.writeFileSync(file, bytes);

@@ -21,7 +21,6 @@ import { bareLink } from '../support/in-process-node.ts';
 import { LONG, sized } from '../support/long.ts';
 import { callboard, freePort } from '../support/node.ts';
 import { needs } from '../support/optional.ts';
-import { journaledFirst } from '../support/packs.ts';
 import type { Order } from './mortal.ts';
 
 const test = needs('ci');
@@ -112,8 +111,7 @@ function commits(link: ReconnectingConnection, topic: TopicId): { readonly last:
 test(`nothing that was acknowledged is lost over ${KILLS} kills`, async (t) => {
   const data = await mkdtemp(join(tmpdir(), 'callboard-kills-'));
   const port = await freePort();
-  const adminPort = await freePort();
-  const ports = { 'native.port': port, 'kafka.port': 0, 'admin.port': adminPort };
+  const ports = { 'native.port': port, 'kafka.port': 0, 'admin.port': 0 };
   const node = new NodeProcess({
     data,
     ...ports,
@@ -141,12 +139,9 @@ test(`nothing that was acknowledged is lost over ${KILLS} kills`, async (t) => {
     await ended;
   });
   let deaths = 0;
-  let appendedByJournals = 0;
   for (let kill = 0; kill < KILLS; kill++) {
     await untilGrown(flowing, 20);
-    await pause(Math.random() * 200);
-    appendedByJournals += await journaledFirst(adminPort);
-    await pause(Math.random() * 200);
+    await pause(Math.random() * 400);
     if (!LONG || kill % 2 === 0) {
       node.order(ORDERS[deaths % ORDERS.length] as Order);
       deaths++;
@@ -163,8 +158,6 @@ test(`nothing that was acknowledged is lost over ${KILLS} kills`, async (t) => {
   await checkAll(t, client, 'flow', flowing.acked);
   await checkAll(t, client, 'wide', trickling.acked);
   t.is(JSON.parse(readFileSync(join(data, 'node.json'), 'utf8')).format, FEATURES.packs.format);
-  // A short run may end before any partition is packed.
-  if (LONG) t.true(appendedByJournals > 0, 'the load has journal-first appends');
   const { parts } = await link.call({ call: 'committed', group: 'readers' });
   t.true(committing.last() > 0 && (parts[0]?.offset ?? -1) >= committing.last(), 'the offset of the group');
   link.close();

@@ -27,7 +27,7 @@ export function drawConditions(random: SeededRandom): Required<Pick<StorageOptio
   return { settings, init: { journalFileBytes: PACKED_JOURNAL_FILE_BYTES }, packs };
 }
 
-/** Packs and fsync, so that the journal appends for the partitions. */
+/** Packs that stay for long, and fsync. */
 export function drawColdConditions(random: SeededRandom): ReturnType<typeof drawConditions> {
   const { settings } = drawConditions(random);
   return {

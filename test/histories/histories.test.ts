@@ -27,19 +27,16 @@ function failureReport(seed: number, { wrong, steps, logged }: Verdict): string 
 for (const load of ['busy', 'cold'] as const)
   test(`the storage guarantees hold in ${SEEDS[load]} ${load} histories from seed ${FIRST}`, (t) => {
     const failed: number[] = [];
-    let [expected, journaledFirst] = [0, 0];
+    let expected = 0;
     for (let seed = FIRST; seed < FIRST + SEEDS[load] && failed.length < FAILURES_MAX; seed++) {
       const verdict = runHistory(seed, load);
       expected += verdict.owed;
-      journaledFirst += verdict.journaledFirst;
       if (verdict.wrong === null) continue;
       failed.push(seed);
       t.log(failureReport(seed, verdict));
     }
     t.deepEqual(failed, [], 'seeds that failed');
     t.true(expected > 50 * SEEDS[load], `only ${expected} records were acknowledged`);
-    if (load === 'cold' && SEEDS.cold > 1)
-      t.true(journaledFirst > 50 * SEEDS.cold, `the journal appended only ${journaledFirst} batches`);
   });
 
 for (const [seed, what] of [

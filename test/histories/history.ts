@@ -49,8 +49,6 @@ export interface Verdict {
   readonly logged: readonly string[];
   /** Number of expected records at the end. */
   readonly owed: number;
-  /** Number of batches that the journal appended itself. */
-  readonly journaledFirst: number;
 }
 
 /** Runs a seed's history up to the first violation. */
@@ -62,8 +60,7 @@ export function runHistory(seed: number, load: Load = 'busy'): Verdict {
   } catch (error) {
     wrong = error instanceof Error ? `${error.stack}` : String(error);
   }
-  const { logged, journaledFirst } = history.world;
-  return { wrong, steps: history.steps, logged, owed: history.owed, journaledFirst };
+  return { wrong, steps: history.steps, logged: history.world.logged, owed: history.owed };
 }
 
 class History {

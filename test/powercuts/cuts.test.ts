@@ -14,7 +14,6 @@ import { FEATURES } from '../../src/model/features.ts';
 import { startOn } from '../support/in-process-node.ts';
 import { sized } from '../support/long.ts';
 import { needs } from '../support/optional.ts';
-import { journaledFirst } from '../support/packs.ts';
 import { Resident } from '../support/resident.ts';
 import { checkRecovery, type Verdict } from './checker.ts';
 import { DiskModel, type DiskModelOptions } from './disk-model.ts';
@@ -49,16 +48,15 @@ let recording: Recording;
 let resident: Resident;
 let diskModel: DiskModel | null = null;
 
-test.before('a load is recorded', async (t) => {
+test.before('a load is recorded', async () => {
   const folder = await mkdtemp(join(tmpdir(), 'callboard-powercut-'));
   const [trace, history] = [new Trace(), new History()];
   resident = new Resident(() => trace.bytes + (diskModel?.held ?? 0));
   recording = { trace, history, folder };
   plugged.disk = (disk) => new RecordingDisk(disk, trace);
-  const { node, link, end } = await startOn(join(folder, 'recorded'), 1);
+  const { link, end } = await startOn(join(folder, 'recorded'), 1);
   plugged.disk = (disk) => disk;
   await new Load(link, trace, history, new SeededRandom(SEED)).run();
-  t.true((await journaledFirst(node.admin.port)) > 0, 'the load has journal-first appends');
   await end();
 });
 

@@ -27,7 +27,6 @@ export const MARKS: readonly string[] = [
   'two writes at a time in a file of journal',
   'a pack was written',
   'a pack was merged',
-  'the journal appended for a packed partition',
   'records deleted',
   'crash at a write of journal',
   'crash at a write of partitions',

@@ -210,12 +210,7 @@ export class Simulation {
       this.#populate();
       this.faultInjector.begin();
       const end = clock.monotonic() + (this.#options.loadMs ?? LOAD_MS);
-      while (this.#fine && clock.monotonic() < end) {
-        const before = this.node.counter('journal_first_batches');
-        clock.advance(500);
-        if (this.node.counter('journal_first_batches') > before)
-          this.mark('the journal appended for a packed partition');
-      }
+      while (this.#fine && clock.monotonic() < end) clock.advance(500);
     }
     if (this.#fine) this.#heal();
     return {

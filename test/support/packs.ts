@@ -2,7 +2,6 @@
 import { readdirSync } from 'node:fs';
 import { join } from 'node:path';
 import type { Client } from '../../src/client/index.ts';
-import { apiClient } from './http.ts';
 
 /** With this little memory, a journal file has 4 MiB. */
 export const PACKING_FLAGS = ['--shards=1', '--memory=256MiB', '--disk-pack-partitions-min=4'];
@@ -28,10 +27,3 @@ export const packsOf = (data: string): string[] =>
   readdirSync(join(data, 'journal'))
     .filter((name) => name.endsWith('.pack'))
     .map((name) => `journal/${name}`);
-
-/** The batches that the journals of a node have appended for their partitions since it started. */
-export async function journaledFirst(adminPort: number): Promise<number> {
-  const metrics = await apiClient(`http://127.0.0.1:${adminPort}`).metrics();
-  const counts = metrics.matchAll(/^callboard_journal_first_batches_total\S* (\d+)/gm);
-  return [...counts].reduce((sum, [, count]) => sum + Number(count), 0);
-}

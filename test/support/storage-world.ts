@@ -14,7 +14,7 @@ import { PageCachePolicy } from '../../actors/partition/read/page-cache-policy.t
 import { ReadAheadBudget } from '../../actors/partition/read/read-ahead.ts';
 import { makePartition, PARTITION_DRAIN_RESTARTS } from '../../actors/partition.ts';
 import type { TransactionsRequest } from '../../actors/transactions/contract.ts';
-import type { Actor, Address, Context, Lease, Message, Supervision, Tree } from '../../runtime/actor.ts';
+import type { Actor, Address, Context, Message, Supervision, Tree } from '../../runtime/actor.ts';
 import { deadLetters } from '../../runtime/dead-letters.ts';
 import type { Logger } from '../../runtime/ports.ts';
 import type { CrashKind, SimulatedDisk } from '../../runtime/simulated/disk.ts';
@@ -66,7 +66,6 @@ export function records(bytes: Uint8Array): [number, string][] {
   return found;
 }
 
-type Append = PartitionRequest & { readonly type: 'append' };
 type Heard = Message & { readonly request?: number };
 
 export class StorageWorld {
@@ -79,8 +78,6 @@ export class StorageWorld {
   /** How the fake transaction coordinator replies to verifications; `asked` counts them. */
   coordinator: 'grants' | 'denies' | 'silent' = 'grants';
   asked = 0;
-  /** Number of batches that the journal has appended itself. */
-  journaledFirst = 0;
   readonly unanswered: ((all: boolean) => void)[] = [];
   /** Partitions whose topic is gone. */
   readonly gone = new Set<number>();
@@ -88,9 +85,6 @@ export class StorageWorld {
   #client: Context | null = null;
   #answers = new Map<number, PartitionResponse>();
   #request = 0;
-  #packs: ShardPacks | null = null;
-  /** The last append that each partition itself was sent. */
-  readonly #lastSent = new Map<number, number>();
   readonly #options: StorageOptions;
 
   constructor(options: StorageOptions = {}) {
@@ -137,7 +131,6 @@ export class StorageWorld {
     this.shards = shards;
     const ports = this.world.ports(HOST);
     const init = this.#init();
-    this.#packs = init.packs;
     this.#system = new InProcessShards({
       node: NODE,
       shards,
@@ -274,7 +267,6 @@ export class StorageWorld {
   /** Kills a shard and replaces it once the other shards have released its memory. */
   replaceShard(shard: number): void {
     let dead = false;
-    this.#lastSent.clear();
     this.system.kill(shard, () => {
       dead = true;
     });
@@ -296,23 +288,10 @@ export class StorageWorld {
   /** Sends and does not wait. @returns the number of the request. */
   send(to: number, request: Partial<PartitionRequest> & { type: PartitionRequest['type'] }): number {
     const number = ++this.#request;
-    if (request.type === 'append' && this.#journalFirst(to, request as Append, number)) return number;
     const address = partitionAddress(NODE, id<PartitionId>(to));
     const sent = this.#client?.send(address, { ...request, request: number } as PartitionRequest);
     if (sent !== 'sent') throw new Error('the mailbox is full');
     return number;
-  }
-
-  /** Like the produce stage, this hands a batch to the journal if its partition is cold and has answered the last one. */
-  #journalFirst(to: number, { bytes, lease, acks }: Append, request: number): boolean {
-    const cold = this.#answers.has(this.#lastSent.get(to) ?? 0) ? this.#packs?.journalFirst[0] : undefined;
-    if (acks !== 'all' || cold?.append(id(to), bytes, request, (this.#client as Context).self) !== true) {
-      this.#lastSent.set(to, request);
-      return false;
-    }
-    lease?.release();
-    this.journaledFirst++;
-    return true;
   }
 
   /** Sends new topic settings to a partition. */
@@ -321,40 +300,6 @@ export class StorageWorld {
     const address: Address = { node: NODE, name: `partition/${to}`, incarnation: 0 };
     if (this.#client?.send(address, change) !== 'sent') throw new Error('the mailbox is full');
     this.run(1);
-  }
-
-  /** Tells a partition that its topic was deleted. */
-  delete(partition: number): void {
-    this.gone.add(partition);
-    this.#client?.send({ node: NODE, name: `partition/${partition}`, incarnation: 0 }, { type: 'gone' });
-  }
-
-  /** The state that an actor of shard 0 reports. */
-  inspect(name: string): unknown {
-    let state: unknown;
-    this.#client?.visitActors((address, actor) => {
-      if (address.name === name) state = actor.inspect?.();
-    });
-    return state;
-  }
-
-  metrics(name: string): Record<string, number> {
-    const values: Record<string, number> = {};
-    this.#client?.visitActors((address, actor) => {
-      if (address.name === name)
-        actor.metrics?.((metric, _labels, value) => Object.assign(values, { [metric]: value }));
-    });
-    return values;
-  }
-
-  /** Leases all free memory of shard 0. Returns a function that releases it. */
-  exhaustMemory(): () => void {
-    const leases: Lease[] = [];
-    for (let length = MIB; length >= 4 * KIB; length /= 2)
-      for (let lease = this.#client?.lease(length); lease; lease = this.#client?.lease(length)) leases.push(lease);
-    return () => {
-      for (const lease of leases) lease.release();
-    };
   }
 
   answer(request: number): PartitionResponse | undefined {

@@ -11,7 +11,7 @@ import { metadataCacheAddress } from '../../metadata-cache/contract.ts';
 import { type JournalResponse, journalClient, type PackRequest, type StorageInit } from '../contract.ts';
 import { Canvass } from './canvass.ts';
 import { PackReader } from './reader.ts';
-import { PackRound, piecesOf } from './round.ts';
+import { PackRound } from './round.ts';
 import type { PacksStart } from './start.ts';
 
 /** A round waits this long, so that the last batches of the retired file are committed. */
@@ -73,7 +73,7 @@ export class Packs {
     if (message.type === 'unpack') this.#enqueue([message, from]);
     else if (message.type === 'notPacked') this.#round?.responded(message.partition);
     else if (message.type === 'merged') this.#merged(message);
-    else if (this.#round?.add(message, from) !== true) for (const { memory } of piecesOf(message)) memory.release();
+    else if (this.#round?.add(message, from) !== true) message.lease.release();
   }
 
   flushed(partition: PartitionId): void {

@@ -10,15 +10,10 @@ import type { Offset, PartitionId } from '../../../src/model/ids.ts';
 import type { Continuation } from '../../messaging/continuation.ts';
 import { type JournalRequest, type JournalResponse, journalClient } from '../contract.ts';
 import { Canvass } from './canvass.ts';
-import { PackWriter, type Piece } from './writer.ts';
+import { PackWriter } from './writer.ts';
 
 /** Partitions that are asked at a time, so that appends are served in between. */
 const ASKED_MAX = 1_024;
-
-type ExtentMessage = JournalRequest & { readonly type: 'extent' | 'ringExtent' };
-
-export const piecesOf = (message: ExtentMessage): readonly Piece[] =>
-  message.type === 'extent' ? [{ body: message.bytes, memory: message.lease }] : message.batches;
 
 export interface RoundPlan {
   readonly partitions: readonly PartitionId[];
@@ -79,15 +74,15 @@ export class PackRound {
   }
 
   /** Returns false if the extent is not wanted. Otherwise it takes ownership of its memory. */
-  add(message: ExtentMessage, from: Address): boolean {
-    const { extent, entries } = message;
+  add(message: JournalRequest & { readonly type: 'extent' }, from: Address): boolean {
+    const { extent, entries, bytes, lease } = message;
     // A late response may become wanted halfway through, and would then leave a gap.
     const isWhole = message.isFirst || this.#lastAdded === extent.partition;
     const isWanted = this.#writer !== null && isWhole && this.#canvass.awaits(extent.partition);
     this.#lastAdded = isWanted ? extent.partition : null;
     if (!isWanted) return false;
-    this.#writer?.add(extent, entries, piecesOf(message));
-    if (message.type === 'extent' && !message.isLast) return true;
+    this.#writer?.add(extent, entries, bytes, lease);
+    if (!message.isLast) return true;
     this.#packed.set(extent.partition, { from, upTo: extent.next });
     this.#canvass.responded(extent.partition);
     return true;

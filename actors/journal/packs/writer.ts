@@ -10,12 +10,6 @@ import type { Crc32c } from '../../../src/model/crc.ts';
 import { type Continuation, resume } from '../../messaging/continuation.ts';
 import { copyDirectory } from './directory-copy.ts';
 
-/** Consecutive batches, which are valid while `memory` is held. */
-export interface Piece {
-  readonly body: Uint8Array;
-  readonly memory: Memory;
-}
-
 interface Part {
   bytes: Uint8Array;
   /** Released once the part is in the buffer. */
@@ -47,12 +41,11 @@ export class PackWriter {
     this.#path = unfinishedPackPath(context.shard);
   }
 
-  /** Takes ownership of the pieces' memory. */
-  add(extent: Extent, entries: Uint8Array, pieces: readonly Piece[]): void {
+  /** Takes ownership of `memory`, which keeps `batches` valid. */
+  add(extent: Extent, entries: Uint8Array, batches: Uint8Array, memory: Memory): void {
     this.#rows.push({ extent, at: this.#size });
     this.#size += extentBytes(extent);
-    this.#parts.push({ bytes: entries, memory: undefined });
-    for (const { body, memory } of pieces) this.#parts.push({ bytes: body, memory });
+    this.#parts.push({ bytes: entries, memory: undefined }, { bytes: batches, memory });
     this.#advance();
   }
 

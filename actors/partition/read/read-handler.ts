@@ -201,10 +201,6 @@ export class ReadHandler {
 
   // ---- watch
 
-  get isWatched(): boolean {
-    return this.#watchers.length > 0;
-  }
-
   watch(message: Request<'watch'>, from: Address): void {
     const { request, offset } = message;
     if (offset < this.#readLimit(message)) {
@@ -239,7 +235,7 @@ export class ReadHandler {
 
   /** Call when the epoch may have changed. */
   fenceWatches(): void {
-    if (this.isWatched) this.#watchers = this.#watchers.filter(({ message, from }) => !this.#fence(message, from));
+    if (this.#watchers.length > 0) this.#watchers = this.#watchers.filter(({ message, from }) => !this.#fence(message, from));
   }
 
   /** Drops the watches of a terminated reader. */

@@ -19,7 +19,6 @@ import type { Offset } from '../../../src/model/ids.ts';
 import { COPY_EPOCH } from '../../../src/model/mirror/link.ts';
 import { batchesOfRange } from '../../../src/replication/range.ts';
 import { type JournalRequest, type JournalResponse, journalAddress, type StorageInit } from '../../journal/contract.ts';
-import type { Waiter } from '../../messaging/append-waiter.ts';
 import { type Continuation, resume } from '../../messaging/continuation.ts';
 import { Volume } from '../../requests/traffic.ts';
 import type { TransactionsResponse } from '../../transactions/contract.ts';
@@ -28,7 +27,7 @@ import { type Held, HeldRequests, type PendingAppendBudget } from '../held-reque
 import { Holds } from './holds.ts';
 import { MirrorGuard } from './mirror-guard.ts';
 import { VERIFY_MS_MAX, Verifications } from './verifications.ts';
-import { type AppendQuorum, Waiters } from './waiters.ts';
+import { type AppendQuorum, type Waiter, Waiters } from './waiters.ts';
 
 export type Append = PartitionRequest & { readonly type: 'append' };
 type AppendAt = PartitionRequest & { readonly type: 'appendAt' };
@@ -116,12 +115,6 @@ export class PartitionAppends {
     );
   }
 
-  /** Nothing is in progress, and nothing but a producer's state stands in the way of the next batch. */
-  get isAtRest(): boolean {
-    if (this.#blocked || this.holds !== null || !this.idle) return false;
-    return this.#waiters.isEmpty && this.#refusalNow() === null;
-  }
-
   /** Whether any request is waiting for its response. */
   get hasWaiting(): boolean {
     return this.#pending.length > 0 || !this.#waiters.isEmpty;
@@ -149,18 +142,6 @@ export class PartitionAppends {
   checkpointed(): void {
     this.#storedTo = this.#log.logEndOffset;
     this.#failure = null;
-  }
-
-  /** The log has caught up with so many records and bytes that the journal had appended. */
-  journaledFirst(records: number, bytes: number): void {
-    this.#storedTo = this.#log.logEndOffset;
-    this.enqueued.add(records, bytes);
-    this.#producers.commit(this.#log.highWatermark);
-  }
-
-  /** Takes over the appends that the journal has yet to acknowledge. */
-  inherit(waiters: readonly Waiter[]): void {
-    for (const waiter of waiters) this.#waiters.placed(waiter);
   }
 
   /** Rejects the appends that wait for other replicas. */

@@ -1,15 +1,12 @@
 /** Answers the journal's requests about packs, and merges the packed batches before the partition writes to its segment. */
 import type { Context } from '../../../runtime/actor.ts';
 import { partitionFolder } from '../../../src/log/format/paths.ts';
-import type { RingBatch } from '../../../src/log/journal/batch-ring.ts';
-import { extentOf } from '../../../src/log/partition/lending.ts';
 import { notePacked, packables } from '../../../src/log/partition/packing.ts';
 import { CHUNK_BYTES_FIRST } from '../../../src/log/partition/partition-log.ts';
 import { FIRST_USER_PARTITION, type Offset, type PartitionId } from '../../../src/model/ids.ts';
 import { type JournalRequest, type JournalResponse, journalAddress } from '../../journal/contract.ts';
 import { type Continuation, IGNORE_RESULT, resume } from '../../messaging/continuation.ts';
 import type { Parts } from '../parts.ts';
-import type { EndLoan } from './loan.ts';
 
 type Response<Type> = JournalResponse & { readonly type: Type };
 
@@ -33,17 +30,12 @@ export class PartitionPacking {
     this.#partition = partition;
   }
 
-  /** No flush, merge or offer is under way. */
-  isAtRest(parts: Parts): boolean {
-    return this.merge === null && !this.isOffered && !this.#isLoading && parts.claim.wanted === 0 && isAtRest(parts);
-  }
-
   /** @param mayPack false while a replica writes a checkpoint, which would void the extents, and at shutdown. */
   advance(parts: Parts, mayPack: boolean, progressed: () => void): void {
     const { log, flushing } = parts;
     if (this.#isMerging && log.indexedTo() >= log.packedTo) this.#freeMerged(parts);
     if (this.merge !== null) this.#answerMerge(parts, this.merge);
-    if (this.isOffered) this.answerOffer(parts, mayPack);
+    if (this.isOffered) this.#answerOffer(parts, mayPack);
     if (log.packState === 'none' || this.#isLoading) return;
     const hasDeletedStart = log.active?.created === false && log.logStartOffset > log.active.base;
     if (log.packState === 'loading' || hasDeletedStart || flushing.wantsSegments) this.#load(parts, progressed);
@@ -56,13 +48,11 @@ export class PartitionPacking {
     this.merge = null;
   }
 
-  /** @param inRing the durable batches that follow the log, if its end is lent. */
-  answerOffer(parts: Parts, mayPack: boolean, inRing: readonly RingBatch[] = []): void {
+  #answerOffer(parts: Parts, mayPack: boolean): void {
     const { log, claim } = parts;
     const isPossible = mayPack && this.#partition >= FIRST_USER_PARTITION && isAtRest(parts) && hasProducerState(parts);
     const found = isPossible ? packables(log) : null;
-    const lent = inRing.length === 0 ? undefined : extentOf(inRing);
-    const [first, last] = [(found?.[0] ?? lent)?.extent, (lent ?? found?.at(-1))?.extent];
+    const [first, last] = [found?.[0]?.extent, found?.at(-1)?.extent];
     this.isOffered = false;
     if (found === null || first === undefined || last === undefined) {
       if (log.packState === 'packed') claim.release(log.packedTo);
@@ -76,19 +66,14 @@ export class PartitionPacking {
       lease.release();
       return;
     }
-    if (lent !== undefined && this.#send({ type: 'ringExtent', ...lent, batches: inRing, isFirst: found.length === 0 }))
-      for (const { memory } of inRing) memory.retain();
     // The folder keeps the partition's id from being issued again if the catalog loses it.
     if (!this.#hasFolder && log.segments[0]?.created === false)
       this.#context.disk.makeFolder(partitionFolder(this.#partition), IGNORE_RESULT);
     this.#hasFolder = true;
   }
 
-  /**
-   * A flush that has begun meanwhile needs the chunks, so the pack is then ignored.
-   * @param loan set if the log's end is lent.
-   */
-  packed(parts: Parts, { upTo, keepBytes }: Response<'packed'>, loan?: EndLoan): void {
+  /** A flush that has begun meanwhile needs the chunks, so the pack is then ignored. */
+  packed(parts: Parts, { upTo, keepBytes }: Response<'packed'>): void {
     const { log, claim, maintenance } = parts;
     const sent = this.#sent;
     const isExpected = sent?.next === upTo && sent.base === log.flushedTo();
@@ -98,7 +83,6 @@ export class PartitionPacking {
     }
     // The batches of this pack stay cached until the next one, so that a consumer that is seconds behind reads from memory.
     log.evict(keepBytes);
-    loan?.skipTo(upTo);
     notePacked(log, sent.base, sent.position, upTo);
     log.cacheBytesMax = keepBytes;
     if (keepBytes === 0 || !maintenance.isInUse) log.releaseIdleMemory();

@@ -3,10 +3,21 @@
 import type { Address, Context } from '../../../runtime/actor.ts';
 import type { PartitionLog } from '../../../src/log/partition/partition-log.ts';
 import type { Fault } from '../../../src/model/faults.ts';
-import type { Waiter } from '../../messaging/append-waiter.ts';
+import type { Offset } from '../../../src/model/ids.ts';
 import type { Continuation } from '../../messaging/continuation.ts';
 import type { PartitionResponse } from '../contract.ts';
 import type { Holds } from './holds.ts';
+
+export interface Waiter {
+  readonly from: Address;
+  readonly request: number;
+  readonly base: Offset;
+  readonly next: Offset;
+  /** Set for transaction markers. The coordinator never resends an acknowledged marker, so it must be durable first. */
+  readonly durably: boolean;
+  /** Set for acks=leader, which does not wait for other replicas. */
+  readonly locally?: boolean;
+}
 
 /** What the appends of a leader in a cluster depend on. */
 export interface AppendQuorum {

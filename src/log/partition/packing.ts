@@ -69,7 +69,7 @@ export function packables(log: PartitionLog): Packable[] | null {
 }
 
 /** Whether recovery would put the packed batches back exactly where they are. */
-export function isPlain(log: PartitionLog, segment: Segment): boolean {
+function isPlain(log: PartitionLog, segment: Segment): boolean {
   if (log.damaged.length > 0 || log.lastCompleteProducers !== null || log.unsealed().length > 1) return false;
   if (log.needsCheckpoint || log.checkpointEnd > 0 || log.checkpoint > CHECKPOINT_NUMBER_MAX) return false;
   return segment.created || log.logStartOffset <= segment.base;

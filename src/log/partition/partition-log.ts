@@ -195,16 +195,11 @@ export class PartitionLog {
     };
     if (this.checkpoint !== 0) entry.checkpoint = this.checkpoint;
     this.place(chunk, batch, entry);
-    this.noteTime(segment, batch, entry, now);
+    noteAppended(segment, batch, now);
+    if (isFarFuture(entry.maxTimestamp, now)) this.firstFarFuture ??= entry;
     if (isDirect) this.direct.add(entry.base, segment, segment.bytes);
     if (this.inMemory) this.#markDurable();
     return ok({ entry, chunk, index: chunk.count - 1 });
-  }
-
-  /** Accounts for the timestamp of a batch that was appended at `now`. */
-  noteTime(segment: Segment, batch: Uint8Array, entry: Entry, now: number): void {
-    noteAppended(segment, batch, now);
-    if (isFarFuture(entry.maxTimestamp, now)) this.firstFarFuture ??= entry;
   }
 
   /** Copies a batch into `chunk` at the position in `entry`, and extends the log. */
@@ -248,7 +243,7 @@ export class PartitionLog {
   }
 
   /** Returns a chunk with `length` free bytes, opening one if needed. Returns null if memory is exhausted. */
-  chunkFor(segment: Segment, length: number, lease = this.tools.lease): Chunk | null | typeof TAIL_BLOCK_NEEDED {
+  chunkFor(segment: Segment, length: number): Chunk | null | typeof TAIL_BLOCK_NEEDED {
     const last = this.chunks.at(-1);
     if (last?.segment === segment && last.freeBytes >= length) return last;
     const fits = last?.segment === segment && !last.entriesOnly;
@@ -257,18 +252,18 @@ export class PartitionLog {
     const isNeeded = segment.bytes % BLOCK_BYTES !== 0 && this.packState === 'none';
     const tailBlock = !isNeeded ? NO_BYTES : fits ? last.lastBlock : known;
     if (tailBlock === null) return TAIL_BLOCK_NEEDED;
-    const chunk = this.openChunk(segment, length, tailBlock, lease);
+    const chunk = this.openChunk(segment, length, tailBlock);
     // Keep the tail block if allocation failed, so that the retry need not read it again.
     if (chunk !== null) this.#tailBlock = null;
     return chunk;
   }
 
-  openChunk(segment: Segment, length: number, tailBlock: Uint8Array, lease = this.tools.lease): Chunk | null {
+  openChunk(segment: Segment, length: number, tailBlock: Uint8Array): Chunk | null {
     const least = ceilBlock((segment.bytes % BLOCK_BYTES) + length) + BLOCK_BYTES;
     // The last chunk cannot be evicted, so it must not exceed the cache limit.
     const most = Math.max(CHUNK_BYTES_FIRST, floorBlock(Math.min(this.cacheBytesMax, CHUNK_BYTES_MAX)));
     this.#chunkBytes = Math.min(this.chunks.length > 0 ? 2 * this.#chunkBytes : this.#chunkBytes, most);
-    const memory = this.#leaseSome(Math.max(least, this.#chunkBytes), least, lease);
+    const memory = this.#leaseSome(Math.max(least, this.#chunkBytes), least);
     if (memory === null) return null;
     const chunk = new Chunk(segment, memory, this.logEndOffset, tailBlock);
     this.chunks.push(chunk);
@@ -276,11 +271,11 @@ export class PartitionLog {
     return chunk;
   }
 
-  #leaseSome(wanted: number, least: number, lease: LeaseMemory): ReturnType<LeaseMemory> {
-    const memory = lease(wanted);
+  #leaseSome(wanted: number, least: number): ReturnType<LeaseMemory> {
+    const memory = this.tools.lease(wanted);
     if (memory !== null) return memory;
     this.evict(0);
-    return lease(least);
+    return this.tools.lease(least);
   }
 
   /** File position of the active segment's partial tail block. */

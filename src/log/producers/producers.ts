@@ -124,11 +124,6 @@ export class Producers {
     return this.#checkTransaction(producerId, readProducerEpoch(header, at), isTransactional(header, at));
   }
 
-  /** Whether the batch is the next one of a known producer. */
-  continues(header: Uint8Array): boolean {
-    return this.#producers.has(readProducerId(header)) && this.check(header).kind === 'accept';
-  }
-
   /**
    * A marker without an open transaction is a duplicate. It waits for the original to commit, or for all batches if the
    * original is unknown.

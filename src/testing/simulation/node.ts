@@ -129,11 +129,6 @@ export class SimulatedNode {
     return (this.up && this.#ports[0]?.counters.values.get(name)) || 0;
   }
 
-  /** The sum over the shards. */
-  counter(name: string): number {
-    return this.#ports.reduce((sum, { counters }) => sum + (counters.values.get(name) ?? 0), 0);
-  }
-
   start(shards: number): void {
     if (this.up) return;
     this.#starts = [...this.#starts, ++this.#startCount];

@@ -7,13 +7,11 @@ import { crc32c } from '@node-rs/crc32';
 import { makeConnection } from '../../../actors/connection.ts';
 import type { CoordinatorRequest } from '../../../actors/coordinator/contract.ts';
 import { HeapBudget } from '../../../actors/heap-budget.ts';
-import { ShardPacks } from '../../../actors/journal/packs/shard-packs.ts';
 import { nativeSessionFactory } from '../../../actors/listener/native.ts';
 import { type ListenerInit, makeListener } from '../../../actors/listener.ts';
 import type { MetadataRequest } from '../../../actors/metadata-cache/contract.ts';
 import { produceStage } from '../../../actors/node.ts';
 import type { PartitionRequest, PartitionResponse } from '../../../actors/partition/contract.ts';
-import type { ProduceInit } from '../../../actors/produce.ts';
 import { makeShardStatus } from '../../../actors/shard-status.ts';
 import type { Actor, Address, Context, Kind, Tree } from '../../../runtime/actor.ts';
 import { deadLetters } from '../../../runtime/dead-letters.ts';
@@ -23,7 +21,6 @@ import { NodeRandom } from '../../../runtime/platform/random.ts';
 import type { Disk, DiskSpace, DoneWith, Logger, Network, Ports } from '../../../runtime/ports.ts';
 import { InProcessShards } from '../../../runtime/threads/in-process.ts';
 import { fieldsCodec } from '../../../runtime/transport/envelope.ts';
-import { PACK_LIMITS } from '../../../src/log/journal/pack-set.ts';
 import { BatchBuilder } from '../../../src/model/batch-builder.ts';
 import { fault } from '../../../src/model/faults.ts';
 import { GROUP_BOUNDS } from '../../../src/model/group-settings.ts';
@@ -89,7 +86,7 @@ export class ConnectionWorld {
   readonly shards: InProcessShards;
   /** Shared by all shards. */
   readonly heapBudget: HeapBudget;
-  readonly #init: ListenerInit & ProduceInit;
+  readonly #init: ListenerInit;
   readonly #clients: Client[] = [];
 
   constructor(options: Options = {}) {
@@ -110,7 +107,6 @@ export class ConnectionWorld {
       frameBytesMax: 4 * MIB,
       frameBudgetBytes: 64 * 1024 * 1024,
       fields: fieldsCodec,
-      packs: new ShardPacks({ ...PACK_LIMITS, partitionsMin: 0 }),
       requests: {
         crc32c: (bytes, seed) => crc32c(bytes as Buffer, seed),
         facts,

@@ -1,4 +1,4 @@
-/** Bugs in the writing, recovery and merging of packs, and in the appends to packed partitions. */
+/** Bugs in the writing, recovery and merging of packs. */
 import type { PlantedBug } from './bugs.ts';
 
 export const packBugs: readonly PlantedBug[] = [
@@ -31,29 +31,5 @@ export const packBugs: readonly PlantedBug[] = [
     planted: '',
     why: 'a retry of a packed batch is stored a second time after a restart',
     test: 'test/actors/packs/recovery.test.ts',
-  },
-  {
-    name: 'journal-first append acknowledged with an earlier write',
-    file: 'actors/journal/cold-appends.ts',
-    old: '      if (next > upTo) break;\n',
-    planted: '',
-    why: 'a batch that is not durable yet is acknowledged',
-    test: 'test/actors/packs/journal-first.test.ts',
-  },
-  {
-    name: 'journal-first append without producer state',
-    file: 'src/log/journal/log-ends.ts',
-    old: '      producers.append(added.body);\n',
-    planted: '',
-    why: 'a retry of a batch in the ring is stored a second time',
-    test: 'test/actors/packs/journal-first.test.ts',
-  },
-  {
-    name: 'journal-first append that overtakes the mailbox',
-    file: 'actors/produce/dispatcher.ts',
-    old: 'if (route.unanswered !== 0 || append.follows) return false;',
-    planted: 'if (append.follows) return false;',
-    why: 'a small batch gets its offset before a large one that was sent earlier',
-    test: 'test/actors/packs/journal-first-node.test.ts',
   },
 ];
