@@ -148,7 +148,7 @@ export function composeShard(plan: ShardPlan, where: Parameters<Compose>[1], cre
     packs: new ShardPacks({ ...PACK_LIMITS, partitionsMin: settings['disk.packPartitionsMin'] }),
     memoryEnds: new Map(),
     openPartitions: new OpenPartitions(plan.openPartitionsMax),
-    compactions: new CompactionLock(),
+    compactions: new CompactionLock(plan.arenaBytes),
     unindexed: new UnindexedBudget(plan.arenaBytes),
     pace: new FlushPace(),
     pendingAppends: new PendingAppendBudget(plan.arenaBytes),

@@ -1,16 +1,17 @@
-/** Allows one compaction per shard at a time, to bound offset map memory and disk load. */
-export class CompactionLock {
-  #holder: object | null = null;
+/** Allows one compaction per shard at a time, in order of arrival, to bound offset map memory and disk load. */
+import { FlushSlots } from '../../../src/log/partition/flush-slots.ts';
+import { MIB } from '../../../src/model/limits.ts';
 
-  /** @returns false if the lock is held. */
-  enter(owner: object): boolean {
-    if (this.#holder !== null) return false;
-    this.#holder = owner;
-    return true;
-  }
+/** The offset map may take this fraction of the arena, within the bounds below. The upper one is Kafka's default. */
+const TABLE_SHARE = 1 / 16;
+const TABLE_LIMIT_MIN = 8 * MIB;
+const TABLE_LIMIT_MAX = 128 * MIB;
 
-  /** Does nothing unless `owner` holds the lock. */
-  leave(owner: object): void {
-    if (this.#holder === owner) this.#holder = null;
+export class CompactionLock extends FlushSlots {
+  readonly tableBytesMax: number;
+
+  constructor(arenaBytes = 0) {
+    super(1);
+    this.tableBytesMax = Math.min(TABLE_LIMIT_MAX, Math.max(TABLE_LIMIT_MIN, TABLE_SHARE * arenaBytes));
   }
 }

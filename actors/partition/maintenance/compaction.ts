@@ -6,6 +6,7 @@
 import type { Context, Lease } from '../../../runtime/actor.ts';
 import type { DiskError } from '../../../runtime/ports.ts';
 import type { AbortedRange, Filtered, FilterPiece, KeysNoted, KeysPiece } from '../../../src/log/compaction/cleaner.ts';
+import { bytesForKeys } from '../../../src/log/compaction/offset-map.ts';
 import {
   type CompactionPlan,
   generationOf,
@@ -38,6 +39,8 @@ export interface CompactionParts {
   readonly reader: PartitionReader;
   readonly lock: CompactionLock;
   readonly producers: Producers;
+  /** Whether a backup or a restore needs the records as they are. */
+  keepsRecords(): boolean;
   /** Called with the segments that were removed from the log. */
   forget(gone: readonly Segment[]): void;
 }
@@ -47,9 +50,8 @@ const PIECE_BYTES = MIB;
 const PAUSE_MS = 5;
 const OUTPUT_BYTES = MIB;
 const TABLE_BYTES_MIN = 64 * KIB;
-const TABLE_BYTES_MAX = 8 * MIB;
-/** Offset map bytes per dirty byte: a record takes at least 10 bytes, and its key about 32 in the map. */
-const TABLE_BYTES_PER_BYTE = 3.2;
+/** The pause after a pass whose map was too small for all dirty records. */
+const NEXT_PASS_MS = 500;
 
 /** State of one compaction pass. */
 interface Run {
@@ -81,12 +83,15 @@ interface Rewriting {
   readonly markers: number[];
 }
 
+const endOf = ({ segments, from }: CompactionPlan): Offset => segments.at(-1)?.end ?? from;
+
 export class PartitionCompaction {
   /** Set by a replica, to keep the segments unchanged while they are repaired or copied. */
   isPostponed: (() => boolean) | null = null;
   readonly #context: Context<Continuation>;
   readonly #parts: CompactionParts;
   #busy = false;
+  #awaitsLock = false;
   #stopped = false;
   /** Whether files left by a crash have been removed. */
   #swept = false;
@@ -130,14 +135,33 @@ export class PartitionCompaction {
     });
   }
 
-  /** Starts a compaction if one is due. */
+  /** Starts a compaction if one is due, once the shard's earlier ones have ended. */
   runIfDue(): void {
-    const { log, flushing, lock, producers } = this.#parts;
-    if (this.#busy || this.#stopped || !this.#swept || !flushing.settled || this.isPostponed?.()) return;
-    const plan = planCompaction(log, producers.transactions.stable(log.highWatermark), this.#context.now());
-    if (plan === null || !lock.enter(this)) return;
-    this.#busy = true;
-    this.#snapshot(plan);
+    const { lock } = this.#parts;
+    const plan = this.#awaitsLock ? null : this.#plan();
+    if (plan === null) return;
+    if (lock.enter(this)) {
+      this.#busy = true;
+      this.#snapshot(plan);
+      return;
+    }
+    this.#awaitsLock = true;
+    this.#context.when<void>(
+      (wake) => lock.wait(this, wake),
+      () =>
+        resume(() => {
+          this.#awaitsLock = false;
+          this.runIfDue();
+          if (!this.#busy) lock.leave(this);
+        }),
+    );
+  }
+
+  #plan(): CompactionPlan | null {
+    const { log, flushing, producers, keepsRecords } = this.#parts;
+    if (this.#busy || this.#stopped || !this.#swept || !flushing.settled) return null;
+    if (keepsRecords() || this.isPostponed?.()) return null;
+    return planCompaction(log, producers.transactions.stable(log.highWatermark), this.#context.now());
   }
 
   #end(run: Run | null): void {
@@ -163,9 +187,9 @@ export class PartitionCompaction {
   }
 
   #begin(plan: CompactionPlan): void {
-    const dirty = plan.segments.reduce((sum, { end, bytes }) => sum + (end > plan.from ? bytes : 0), 0);
+    const dirtyOffsets = Math.max(0, endOf(plan) - plan.from);
     const table = this.#leaseTable(
-      floorBlock(Math.min(TABLE_BYTES_MAX, TABLE_BYTES_MIN + TABLE_BYTES_PER_BYTE * dirty)),
+      floorBlock(Math.min(this.#parts.lock.tableBytesMax, TABLE_BYTES_MIN + bytesForKeys(dirtyOffsets))),
     );
     const output = table === null ? null : this.#context.lease(OUTPUT_BYTES);
     if (table === null || output === null) {
@@ -178,7 +202,8 @@ export class PartitionCompaction {
   }
 
   #leaseTable(bytes: number): Lease | null {
-    const lease = this.#context.lease(bytes);
+    // A smaller map is better than one that leaves no room for the pieces and the output.
+    const lease = this.#context.lease(bytes, bytes > TABLE_BYTES_MIN ? 2 * PIECE_BYTES + OUTPUT_BYTES : 0);
     return lease !== null || bytes <= TABLE_BYTES_MIN
       ? lease
       : this.#leaseTable(Math.max(TABLE_BYTES_MIN, floorBlock(bytes / 2)));
@@ -216,7 +241,7 @@ export class PartitionCompaction {
       bytes,
       table: run.table.bytes,
       count: run.keys,
-      from: run.plan.from,
+      from: run.to,
       aborted: this.#abortedIn(plan, segmentIndex),
     };
     this.#context.run('noteSegmentKeys', piece, (error, result) =>
@@ -244,8 +269,8 @@ export class PartitionCompaction {
     return bad.length > 0;
   }
 
-  #later(run: () => void): void {
-    this.#context.after(PAUSE_MS, resume(run));
+  #later(run: () => void, ms = PAUSE_MS): void {
+    this.#context.after(ms, resume(run));
   }
 
   // ---- rewriting segments
@@ -265,6 +290,7 @@ export class PartitionCompaction {
       flushing.manifestDue();
       this.#context.log.info({ partition, to, keys, bytesBefore, bytesAfter }, 'a partition was compacted');
       this.#end(run);
+      if (to < endOf(run.plan)) this.#later(() => this.runIfDue(), NEXT_PASS_MS);
     } else this.#writeGroup(run, group, () => this.#nextGroup(run, others));
   }
 

@@ -72,6 +72,7 @@ export class PartitionMaintenance {
     const { log, flushing, writer, reads, producers, init } = parts;
     this.compaction = new PartitionCompaction(context, {
       ...{ log, flushing, writer, reader: reads.reader, producers, lock: init.compactions },
+      keepsRecords: () => this.#keepsRecords,
       forget: (gone) => this.#forget(gone),
     });
   }
@@ -181,7 +182,7 @@ export class PartitionMaintenance {
           this.#saveEstimatedAges();
           this.retain();
           this.#boundProducers();
-          if (!this.#keepsRecords) this.compaction.runIfDue();
+          this.compaction.runIfDue();
           this.#retainLater();
         }),
       ),

@@ -19,6 +19,7 @@ import {
   readMaxTimestamp,
   readNextOffset,
   readProducerId,
+  readRecordCount,
   TRANSACTIONAL_FLAG,
 } from '../../model/batch.ts';
 import type { Codecs } from '../../model/batch-policy.ts';
@@ -45,7 +46,7 @@ export interface KeysPiece extends ScanPiece {
   readonly table: Uint8Array;
   /** Number of keys already in the map. */
   readonly count: number;
-  /** Records below this offset are ignored. */
+  /** The map already covers the records below this offset, or they are clean. */
   readonly from: Offset;
   readonly aborted: readonly AbortedRange[];
 }
@@ -53,7 +54,7 @@ export interface KeysNoted {
   /** Indexes of corrupt batches. If there are any, the map was not changed. */
   readonly bad: readonly number[];
   readonly count: number;
-  /** End offset of the last batch processed. It falls short of the piece's end if the map is full. */
+  /** The map now covers the records below this offset. It falls short of the piece's end if the map is full. */
   readonly to: Offset;
 }
 
@@ -66,30 +67,19 @@ export function noteKeys(piece: KeysPiece, tools: CompactionTools): KeysNoted {
   let to = piece.from;
   for (const batch of batchesOf(piece.bytes)) {
     const open = isData(batch) && !isAborted(batch, piece.aborted) ? OpenBatch.open(batch, tools) : null;
-    const hashes = open === null ? [] : hashesOf(open, piece.from, tools.hash, max + 1);
-    // Skip a batch that would overflow even an empty map. Its tombstones and the records it supersedes are kept.
-    const fits = count + hashes.length <= max;
-    if (!fits && count > 0) return { bad, count, to };
-    if (fits) for (const { hash, offset } of hashes) if (table.set(hash, offset)) count++;
-    to = readNextOffset(batch);
+    // Only a batch that overflows an empty map is split between runs, because its tombstones may then never expire.
+    if (open !== null && count > 0 && count + readRecordCount(batch) > max) break;
+    const [base, next] = [readBaseOffset(batch), readNextOffset(batch)];
+    to = next;
+    open?.each(({ key, offsetDelta }) => {
+      const offset = (base + offsetDelta) as Offset;
+      if (key === null || offset < piece.from || offset >= to) return;
+      if (count === max) to = offset;
+      else if (table.set(tools.hash(key), offset)) count++;
+    });
+    if (to < next) break;
   }
   return { bad, count, to };
-}
-
-/** Hashes at most `limit` keys: a compressed batch can hold millions of records. */
-function hashesOf(
-  batch: OpenBatch,
-  from: Offset,
-  hash: HashKey,
-  limit: number,
-): { readonly hash: Uint8Array; readonly offset: number }[] {
-  const hashes: { hash: Uint8Array; offset: number }[] = [];
-  const base = readBaseOffset(batch.header);
-  batch.each(({ key, offsetDelta }) => {
-    if (key !== null && base + offsetDelta >= from && hashes.length < limit)
-      hashes.push({ hash: hash(key), offset: base + offsetDelta });
-  });
-  return hashes;
 }
 
 export interface FilterPiece extends ScanPiece {

@@ -19,6 +19,9 @@ export type HashKey = (key: Uint8Array) => Uint8Array;
 /** Capacity of a map of the given size. */
 export const keysMax = (bytes: number): number => Math.floor(Math.floor(bytes / SLOT_BYTES) * FILL_MAX);
 
+/** Size of a map for so many keys. */
+export const bytesForKeys = (keys: number): number => Math.ceil(keys / FILL_MAX) * SLOT_BYTES;
+
 export class OffsetMap {
   readonly #bytes: Uint8Array;
   readonly #slots: number;

@@ -9,6 +9,11 @@ export class FlushSlots {
   readonly #holders = new Set<object>();
   /** In order of arrival. */
   readonly #waiting = new Map<object, () => void>();
+  readonly #count: number;
+
+  constructor(count = SLOTS) {
+    this.#count = count;
+  }
 
   get isContended(): boolean {
     return this.#waiting.size > 0;
@@ -16,7 +21,7 @@ export class FlushSlots {
 
   /** Returns whether `owner` now has a slot. */
   enter(owner: object): boolean {
-    if (this.#holders.size < SLOTS) this.#holders.add(owner);
+    if (this.#holders.size < this.#count) this.#holders.add(owner);
     return this.#holders.has(owner);
   }
 
