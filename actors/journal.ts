@@ -74,6 +74,7 @@ class JournalActor implements Actor<Inbox> {
         message.run();
         break;
       case 'store':
+        this.#recovery.knownTails?.add(message.partition);
         this.#store(message, from);
         break;
       case 'recover':
@@ -159,7 +160,8 @@ class JournalActor implements Actor<Inbox> {
   /** Skips the file scan if the journal holds no data for the partition. */
   #recover(partition: PartitionId, from: Address): void {
     if (this.#journal?.knows(partition) === false) {
-      this.#context.reply(from, { type: 'recovered', era: 1 } as JournalResponse);
+      const mayLackTail = this.#recovery.mayLackTail(partition);
+      this.#context.reply(from, { type: 'recovered', era: 1, mayLackTail } as JournalResponse);
       return;
     }
     this.#recovery.enqueue(partition, from);
@@ -184,6 +186,7 @@ class JournalActor implements Actor<Inbox> {
     this.#start = start;
     this.#damaged = start.damaged;
     this.#recovery.hasDamage = start.damaged.size > 0;
+    this.#recovery.knownTails = start.knownTails;
     this.#journal = new Journal<Address>({
       shard: this.#context.shard,
       shards: this.#context.shards,

@@ -87,7 +87,13 @@ export type JournalResponse =
       readonly lease: Lease;
     }
   /** `era` is the partition's new write epoch. Replayed batches from `lostFrom` onward must be journaled again. */
-  | { readonly type: 'recovered'; readonly era: number; readonly lostFrom?: Offset | undefined }
+  | {
+      readonly type: 'recovered';
+      readonly era: number;
+      readonly lostFrom?: Offset | undefined;
+      /** The partition's last batches may have been in a write that is lost with its entries. */
+      readonly mayLackTail?: boolean;
+    }
   /** Asks a partition to flush to its segments → `flushed`. Up to `keepBytes` of flushed data may stay cached. */
   | { readonly type: 'flush'; readonly upTo: Offset; readonly keepBytes: number }
   /** → `extent`, `notPacked`, or `flushed` if the partition has nothing new. */

@@ -47,6 +47,8 @@ export class JournalRecovery {
   #next: (() => void) | null = null;
   #running = false;
   hasDamage = false;
+  /** Set if the journal has lost entries: the partitions that have written since. */
+  knownTails: Set<PartitionId> | null = null;
 
   /** @param journalBytes the size of all journal files. A pass takes as much again for the first chunks of its partitions. */
   constructor(context: Context<Continuation>, crc32c: Crc32c, journalBytes: number) {
@@ -62,6 +64,10 @@ export class JournalRecovery {
 
   has(partition: PartitionId): boolean {
     return this.#waiting.has(partition) || this.#serving.has(partition);
+  }
+
+  mayLackTail(partition: PartitionId): boolean {
+    return this.knownTails?.has(partition) === false;
   }
 
   enqueue(partition: PartitionId, address: Address): void {
@@ -108,8 +114,9 @@ export class JournalRecovery {
   }
 
   #end(journal: Journal<Address>): void {
-    for (const { address, era, lostFrom } of this.#serving.values()) {
-      this.#context.reply(address, { type: 'recovered', era, lostFrom } as JournalResponse);
+    for (const [partition, { address, era, lostFrom }] of this.#serving) {
+      const mayLackTail = this.mayLackTail(partition);
+      this.#context.reply(address, { type: 'recovered', era, lostFrom, mayLackTail } as JournalResponse);
       this.#context.unwatch(address);
     }
     this.#serving.clear();

@@ -5,7 +5,7 @@
 import type { Context } from '../../runtime/actor.ts';
 import type { DiskEntry, DiskError, DiskFile } from '../../runtime/ports.ts';
 import { JOURNAL_FOLDER, PARTITIONS_FOLDER, parseJournalName } from '../../src/log/format/paths.ts';
-import { classifyFiles, type FileRecovery, type FileReport } from '../../src/log/journal/scan.ts';
+import { classifyFiles, type FileRecovery, type FileReport, writtenSinceLoss } from '../../src/log/journal/scan.ts';
 import type { Crc32c } from '../../src/model/crc.ts';
 import type { Offset, PartitionId } from '../../src/model/ids.ts';
 import { type Continuation, resume } from '../messaging/continuation.ts';
@@ -21,6 +21,8 @@ export interface StartFile {
   readonly recycle: boolean;
 }
 export interface JournalStart {
+  /** See {@link writtenSinceLoss}. */
+  readonly knownTails: Set<PartitionId> | null;
   readonly nextNumber: number;
   readonly nextSequence: number;
   /** In write order. */
@@ -188,7 +190,16 @@ class Start {
     const last = Math.max(0, ...this.#names.map((name) => name.sequence));
     const nextSequence = last + 1 + this.#context.random.below(SEQUENCE_STEP_MAX);
     const unproven = new Map([...direct].filter(([partition, to]) => to > (durable.get(partition) ?? 0)));
-    return { nextNumber, nextSequence, files, durable, unsynced: unproven, damaged, shared };
+    return {
+      nextNumber,
+      nextSequence,
+      files,
+      durable,
+      unsynced: unproven,
+      damaged,
+      shared,
+      knownTails: writtenSinceLoss(verdicts),
+    };
   }
 }
 

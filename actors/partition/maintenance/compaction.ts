@@ -212,11 +212,11 @@ export class PartitionCompaction {
   // ---- building the offset map
 
   #buildOffsetMap(run: Run): void {
-    const { log, reader } = this.#parts;
+    const { log, reader, producers } = this.#parts;
     const segment = run.plan.segments.find(({ end }) => end > run.to);
     if (this.#stopped) this.#end(run);
     else if (segment === undefined) this.#rewrite(run);
-    else if (hasDamage(log, segment)) {
+    else if (hasDamage(log, segment) || producers.transactions.unresolvedIn(segment.base, segment.end)) {
       run.to = segment.end;
       this.#buildOffsetMap(run);
     } else

@@ -21,7 +21,7 @@ import {
   type TimeFound,
   type TimePiece,
 } from '../../../src/log/partition/time-in-batch.ts';
-import type { Aborted, PartitionTransactions } from '../../../src/log/producers/transactions.ts';
+import type { Aborted, PartitionTransactions, Unresolved } from '../../../src/log/producers/transactions.ts';
 import { readBatchBytes, readMaxTimestamp } from '../../../src/model/batch.ts';
 import type { Codecs } from '../../../src/model/batch-policy.ts';
 import { endOfEpoch, epochAt, epochRefusal } from '../../../src/model/epoch-history.ts';
@@ -136,9 +136,24 @@ export class ReadHandler {
 
   read(message: Request<'read'>, from: Address): void {
     if (this.readRemote?.(message, from)) return;
-    this.locate(message.offset, message.bytesMax, this.#readLimit(message), (located) =>
-      this.#read(located, message, from),
-    );
+    const { request, offset, bytesMax } = message;
+    const unresolved = offset < this.#log.logStartOffset ? undefined : this.#unresolvedBefore(offset + 1, message);
+    if (unresolved === undefined)
+      this.locate(offset, bytesMax, this.#endOfRead(message), (located) => this.#read(located, message, from));
+    else {
+      const reason = `offsets ${unresolved[0]} to ${unresolved[1] - 1} hold a transaction whose marker may be damaged`;
+      this.#refuse(from, request, fault('DATA_DAMAGED', reason));
+    }
+  }
+
+  /** The first transaction of unknown outcome that a read of committed records would meet. */
+  #unresolvedBefore(end: number, { offset, uncommitted }: Request<'read'>): Unresolved | undefined {
+    return uncommitted ? undefined : this.#transactions.unresolvedIn(offset, end);
+  }
+
+  #endOfRead(message: Request<'read'>): Offset {
+    const limit = this.#readLimit(message);
+    return (this.#unresolvedBefore(limit, message)?.[0] ?? limit) as Offset;
   }
 
   #read(located: Result<Readable>, message: Request<'read'>, from: Address): void {
@@ -184,8 +199,13 @@ export class ReadHandler {
 
   #readSegment(segment: Segment, message: Request<'read'>, from: Address): void {
     const { request, offset, bytesMax } = message;
-    this.reader.read(segment, offset, bytesMax, this.#readLimit(message), (problem, read) => {
-      if (problem === null) this.replyRecords(message, from, read ?? { bytes: NO_BYTES, next: offset });
+    this.reader.read(segment, offset, bytesMax, this.#endOfRead(message), (problem, read) => {
+      // After a compaction gap, the first batch can lie beyond the limit.
+      if (read !== null && this.#unresolvedBefore(read.next, message) !== undefined) {
+        read.lease.release();
+        this.#transactions.widenUnresolved(offset);
+        this.read(message, from);
+      } else if (problem === null) this.replyRecords(message, from, read ?? { bytes: NO_BYTES, next: offset });
       else if (this.#isGone(segment)) this.read(message, from);
       else this.#refuse(from, request, problem);
     });
@@ -235,7 +255,8 @@ export class ReadHandler {
 
   /** Call when the epoch may have changed. */
   fenceWatches(): void {
-    if (this.#watchers.length > 0) this.#watchers = this.#watchers.filter(({ message, from }) => !this.#fence(message, from));
+    if (this.#watchers.length > 0)
+      this.#watchers = this.#watchers.filter(({ message, from }) => !this.#fence(message, from));
   }
 
   /** Drops the watches of a terminated reader. */
@@ -447,7 +468,8 @@ export class ReadHandler {
   }
 
   describe(request: number, from: Address, replicas?: readonly ReplicaProgress[]): void {
-    const { firstOffset: begin, durable, logEndOffset: appended, sizeBytes, segments, damaged } = this.#log;
+    const { firstOffset: begin, durable, logEndOffset: appended, sizeBytes, segments } = this.#log;
+    const damaged = [...this.#log.damaged, ...this.#transactions.unresolved].sort((a, b) => a[0] - b[0]);
     const end = this.#stable;
     this.#reply(from, {
       type: 'described',
@@ -460,7 +482,7 @@ export class ReadHandler {
       sizeBytes,
       segments: segments.length,
       ...(replicas && { replicas }),
-      damaged: damaged.map(([first, behind]) => [first, id<Offset>(behind - 1)] as const),
+      damaged: damaged.map(([first, behind]) => [id<Offset>(first), id<Offset>(behind - 1)] as const),
     });
   }
 }

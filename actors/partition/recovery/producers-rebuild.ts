@@ -1,7 +1,7 @@
 /**
  * Recovers producer and transaction state. If the snapshot is corrupt, missing or too old for the journal, the state is
- * rebuilt from batch headers and transaction markers in the segments. Corrupt batches are skipped, and batches removed
- * by compaction cannot be recovered.
+ * rebuilt from batch headers and transaction markers in the segments. Batches removed by compaction cannot be recovered.
+ * Corrupt ones are skipped, and leave the transactions that they may have ended unresolved.
  */
 import type { Context } from '../../../runtime/actor.ts';
 import { type Entry, mismatch } from '../../../src/log/format/entry.ts';
@@ -122,10 +122,15 @@ export class ProducersRecovery {
   }
 
   /** Applies what can be proved of a damaged batch. */
-  feedDamaged(entry: Entry, body: Uint8Array): void {
-    if (!this.#rollBackFor(entry)) return;
-    for (const batch of salvage(entry, body, this.producers.transactions, this.#log.tools.crc32c))
-      this.producers.append(batch);
+  feedDamaged(entry: Entry, body: Uint8Array | null): void {
+    if (this.#rollBackFor(entry)) salvage(entry, body ?? new Uint8Array(0), this.producers, this.#log.tools.crc32c);
+    this.#fedTo = Math.max(entry.next, this.#snapshotTo) as Offset;
+  }
+
+  /** Accounts for damaged offsets between the last applied batch and `to`, of which not even an entry is left. */
+  #skipTo(to: Offset): void {
+    const from = this.#fedTo;
+    if (from < to && this.#log.damaged.some(([first, end]) => first < to && from < end)) this.producers.lose(from);
   }
 
   /**
@@ -134,6 +139,7 @@ export class ProducersRecovery {
    */
   #rollBackFor({ base }: Entry): boolean {
     this.producers.truncate(Math.max(base, this.#snapshotTo) as Offset);
+    this.#skipTo(base);
     return base >= this.#snapshotTo;
   }
 
@@ -142,8 +148,14 @@ export class ProducersRecovery {
     const { logEndOffset, highWatermark, replicated } = this.#log;
     this.rebuilt ||= logEndOffset < this.#snapshotTo;
     this.producers.truncate(logEndOffset);
+    this.#skipTo(logEndOffset);
     this.producers.commit(replicated ? highWatermark : logEndOffset);
     if (replicated) this.#log.lastCompleteProducers = this.#lastComplete();
+    for (const [from, end] of this.producers.transactions.unresolved)
+      this.#context.log.error(
+        { partition: this.#log.partition, from, to: end - 1 },
+        'records are damaged: the outcome of their transaction is unknown',
+      );
   }
 
   /** If corrupt batches were skipped, returns the state from which to recover again after their repair. */
@@ -201,9 +213,11 @@ function readProducers(
     if (segment === undefined || offset >= to) {
       reader.releaseCaches();
       done();
-    } else if (damage !== null) readFrom(damage[1]);
-    else
-      reader.piece(segment, Math.max(offset, segment.base) as Offset, PIECE_BYTES, (piece) => {
+    } else if (damage !== null || segment.base > offset) {
+      producers.lose(offset);
+      readFrom(damage?.[1] ?? segment.base);
+    } else
+      reader.piece(segment, offset, PIECE_BYTES, (piece) => {
         if (piece !== null) readFrom(feed(piece));
         else if (damageAt(log, offset) !== null) readFrom(offset);
         else if (tries === TRIES_MAX)
@@ -225,7 +239,7 @@ function readProducers(
       if (mismatch(entry, batch, 0, log.tools.crc32c) === null) producers.append(batch);
       else {
         reader.noteDamage(segmentIndex.bytes, index, 'the segment does not match its index');
-        for (const proved of salvage(entry, batch, producers.transactions, log.tools.crc32c)) producers.append(proved);
+        salvage(entry, batch, producers, log.tools.crc32c);
       }
       at += entry.length;
     }

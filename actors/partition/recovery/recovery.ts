@@ -287,7 +287,7 @@ export class PartitionRecovery {
     log.advanceHighWatermark();
     log.evict(0);
     if (damaged) this.#logDamage(entry.base, entry.next, 'a pack does not match its checksums');
-    if (damaged && body !== null) this.producers.feedDamaged(entry, body);
+    if (damaged) this.producers.feedDamaged(entry, body);
     else if (body !== null) this.producers.feed(entry, body);
     return true;
   }
@@ -384,7 +384,7 @@ export class PartitionRecovery {
       return false;
     }
     if (wanted && !this.#place(replay, { entry, body, damaged })) return false;
-    if (body !== null && damaged && wanted) this.producers.feedDamaged(entry, body);
+    if (damaged && wanted) this.producers.feedDamaged(entry, body);
     if (body !== null && !damaged && (wanted || this.producers.wants(entry))) this.producers.feed(entry, body);
     return true;
   }
@@ -475,6 +475,7 @@ export class PartitionRecovery {
       if (wanted) replay.readDirect(entry, isValid, durable, this.#context.now());
       if (isUnproven) this.#markUnsynced(from, ceilBlock(entry.position + entry.length));
       if (isValid && bytes !== null) this.producers.feed(entry, bytes);
+      else if (wanted && entry.next <= durable) this.producers.feedDamaged(entry, null);
       this.#index++;
     };
     if (place) this.#readSegment(place, entry.position, entry.length, verify);
@@ -530,15 +531,34 @@ export class PartitionRecovery {
 
   // ---- completion
 
+  get #endsInLostEntries(): boolean {
+    return this.#lost !== null && this.#log.logEndOffset <= this.#lost.segment.indexedTo;
+  }
+
   /** Handles invalid entries at the end of the index. If replay restored their batches, nothing was lost. */
   #resolveLostEntries(): void {
     this.#resolveSuspectIndex(null);
     if (!this.#closeGap(this.#log.logEndOffset)) return;
+    if (!this.#endsInLostEntries && !this.#reserveLostMarker()) return;
     this.#ended = false;
-    const lost = this.#lost;
+    const lost = this.#endsInLostEntries ? this.#lost : null;
     this.#lost = null;
-    if (lost === null || this.#log.logEndOffset > lost.segment.indexedTo) this.#syncSegments();
+    if (lost === null) this.#syncSegments();
     else this.#walk(lost, lost.segment.bytes, Math.max(0, lost.segmentIndex.lostAtEnd));
+  }
+
+  /**
+   * A lost journal write may have held this log's last batch. If that can have been a marker, its offset becomes a damaged
+   * one, which later recoveries find too. A replica notices the loss by its mark instead.
+   * @returns false if it must wait, like {@link #take}.
+   */
+  #reserveLostMarker(): boolean {
+    const { partition, logEndOffset: base, active, epoch, replicated } = this.#log;
+    const [undecided] = this.producers.producers.transactions.undecided;
+    if (!this.#recovered.mayLackTail || replicated || undecided === undefined) return true;
+    const place = { partition, segment: active?.base ?? base, position: active?.bytes ?? 0, length: 0, epoch };
+    const entry = { ...place, base, next: (base + 1) as Offset, maxTimestamp: -1, crc: 0, durable: base, flags: 0 };
+    return this.#place(this.#replay as Replay, { entry, body: null, damaged: true });
   }
 
   /** Walks the batch headers in the segment to find the offsets that the lost index entries covered. */

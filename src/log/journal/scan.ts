@@ -127,6 +127,8 @@ export interface GroupReport {
   readonly durable: number;
   readonly position: number;
   readonly clean: boolean;
+  /** Both copies of an entry are corrupt, so its partition is unknown. */
+  readonly lacksEntries: boolean;
   readonly continued: boolean;
   readonly partitions: readonly PartitionReport[];
 }
@@ -153,7 +155,8 @@ export function reportGroup(group: FoundGroup): GroupReport {
   }
   const { header, position, clean } = group;
   const { number, durable, continued } = header;
-  return { number, durable, position, clean, continued, partitions: [...partitions.values()] };
+  const lacksEntries = group.batches.length < header.count;
+  return { number, durable, position, clean, lacksEntries, continued, partitions: [...partitions.values()] };
 }
 
 /** The recovery action for one file. */
@@ -194,6 +197,24 @@ export function classifyFiles(series: readonly FileReport[]): readonly FileRecov
     judgements.push(judgement);
   }
   return [...judgements, ...left.map(begun)];
+}
+
+/**
+ * The partitions that have a batch after the last acknowledged entry that is lost, and so see their losses as gaps.
+ * Null if no entry is lost.
+ */
+export function writtenSinceLoss(recoveries: readonly FileRecovery[]): Set<PartitionId> | null {
+  let written: Set<PartitionId> | null = null;
+  for (const { file, numbers, damaged } of recoveries.toSorted((a, b) => a.file.sequence - b.file.sequence)) {
+    const lost = damaged.findLast(
+      (number) => file.groups.find((group) => group.number === number)?.lacksEntries ?? true,
+    );
+    if (lost !== undefined) written = new Set();
+    if (written === null) continue;
+    const later = file.groups.filter(({ number }) => number > (lost ?? 0) && number < numbers[1]);
+    for (const { partition } of later.flatMap(({ partitions }) => partitions)) written.add(partition);
+  }
+  return written;
 }
 
 /** Whether the file is an incomplete replacement of a failed file, whose contents then remain valid. */

@@ -202,6 +202,15 @@ export class Producers {
     if (this.#producers.size > this.#producersMax) this.#forgetOldest();
   }
 
+  /** Records that the batches at `offset` are unreadable, and may have included transaction markers. */
+  lose(offset: Offset): void {
+    this.#transactions.loseMarkers(
+      offset,
+      (producerId) => this.#producers.get(producerId)?.at(-1)?.nextOffset ?? offset,
+    );
+    this.#end = Math.max(this.#end, offset + 1) as Offset;
+  }
+
   /** Sets the producer limit and evicts the least recently used. */
   bound(producersMax: number): void {
     this.#producersMax = producersMax;
@@ -284,8 +293,8 @@ export class Producers {
   static restore(snapshot: unknown, producersMax = PRODUCERS_PER_PARTITION_MAX): Result<Producers> {
     const restored = new Producers(producersMax);
     if (typeof snapshot !== 'object' || snapshot === null) return badSnapshot('it is not an object');
-    const { upTo, producers, open, aborted, coordinators = [] } = snapshot as { [field: string]: unknown };
-    const transactions = PartitionTransactions.restore(open, aborted);
+    const { upTo, producers, open, aborted, unresolved, coordinators = [] } = snapshot as { [field: string]: unknown };
+    const transactions = PartitionTransactions.restore(open, aborted, unresolved);
     if (transactions === null) return badSnapshot('its transactions are wrong');
     restored.#transactions = transactions;
     if (!isCount(upTo) || !Array.isArray(producers)) return badSnapshot('fields are missing');

@@ -11,7 +11,10 @@ export type Aborted = readonly [producerId: number, first: number];
 export interface TransactionsSnapshot {
   readonly open: readonly (readonly [producerId: number, epoch: number, first: number])[];
   readonly aborted: readonly AbortedEntry[];
+  readonly unresolved?: readonly Unresolved[];
 }
+/** The offsets [first, end) of a transaction whose marker may have been among the damaged batches from `lostAt` on. */
+export type Unresolved = readonly [first: number, end: number, lostAt: number];
 /** `stable` is the last stable offset after the marker: no transaction that ends later starts below it. */
 type AbortedEntry = readonly [producerId: number, first: number, marker: number, stable: number];
 
@@ -24,6 +27,7 @@ interface Open {
   commits: boolean;
 }
 
+const ALL_RESOLVED: readonly Unresolved[] = [];
 const NONE: readonly Aborted[] = [];
 
 export class PartitionTransactions {
@@ -37,10 +41,12 @@ export class PartitionTransactions {
   #ended: Open[] = [];
   /** Sorted by marker offset. */
   #aborted: AbortedEntry[] = [];
+  /** Sorted by first offset. */
+  #unresolved = ALL_RESOLVED;
 
   /** Number of transactions tracked. */
   get size(): number {
-    return this.#open.size + this.#ended.length + this.#aborted.length;
+    return this.#open.size + this.#ended.length + this.#aborted.length + this.#unresolved.length;
   }
 
   /** The transactions that have no marker yet. */
@@ -75,6 +81,35 @@ export class PartitionTransactions {
     open.commits = commits;
     this.#deciding.push(open);
     if (!commits) this.#aborted.push([producerId, open.first, marker, this.#firstWithoutMarker(marker + 1)]);
+  }
+
+  /**
+   * Ends all undecided transactions with an unknown outcome, so that no later marker decides them.
+   * @param endOf the end of a producer's last batch.
+   */
+  loseMarkers(lostAt: number, endOf: (producerId: number) => number): void {
+    const lost = [...this.#open].filter(({ marker, first }) => marker < 0 && first < lostAt);
+    // They are not listed as aborted, because a consumer would wait for their markers.
+    for (const { producerId } of lost) this.end(producerId, true, lostAt);
+    const ranges = lost.map(({ producerId, first }) => [first, endOf(producerId), lostAt] as const);
+    this.#unresolved = [...this.#unresolved, ...ranges];
+  }
+
+  get unresolved(): readonly Unresolved[] {
+    return this.#unresolved;
+  }
+
+  /** Extends the next unresolved range back to `offset`, over offsets that compaction has emptied. */
+  widenUnresolved(offset: number): void {
+    const next = this.unresolvedIn(offset, Number.POSITIVE_INFINITY);
+    this.#unresolved = this.#unresolved.map((one) => (one === next ? [Math.min(offset, one[0]), one[1], one[2]] : one));
+  }
+
+  /** The first transaction of unknown outcome that overlaps [from, to). */
+  unresolvedIn(from: number, to: number): Unresolved | undefined {
+    return this.#unresolved.length === 0
+      ? undefined
+      : this.#unresolved.find(([first, end]) => first < to && from < end);
   }
 
   #firstWithoutMarker(otherwise: number): number {
@@ -146,6 +181,7 @@ export class PartitionTransactions {
     }
     this.#deciding = this.#deciding.filter(({ first, marker }) => first < offset && marker >= 0 && marker < offset);
     while ((this.#aborted.at(-1)?.[2] ?? -1) >= offset) this.#aborted.pop();
+    this.#unresolved = this.#unresolved.filter(([, , lostAt]) => lostAt < offset);
   }
 
   /**
@@ -157,8 +193,9 @@ export class PartitionTransactions {
     this.#aborted = this.#aborted.filter(([, , marker]) => !gone.has(marker));
   }
 
-  /** Drops aborted transactions that ended before the log start offset. */
+  /** Drops the transactions that ended before the log start offset. */
   trim(begin: number): void {
+    if (this.#unresolved.length > 0) this.#unresolved = this.#unresolved.filter(([, end]) => end > begin);
     if ((this.#aborted[0]?.[2] ?? begin) >= begin) return;
     this.#aborted = this.#aborted.filter(([, , marker]) => marker >= begin);
   }
@@ -168,18 +205,21 @@ export class PartitionTransactions {
     this.#ended = this.#ended.filter(({ marker }) => marker >= upTo);
     const open = [...this.#ended, ...this.#open].filter(({ first }) => first < upTo);
     open.sort((one, other) => one.first - other.first);
+    const unresolved = this.#unresolved.filter(([, , lostAt]) => lostAt < upTo);
     return {
       open: open.map(({ producerId, epoch, first }) => [producerId, epoch, first]),
       aborted: this.#aborted.filter(([, , marker]) => marker < upTo),
+      ...(unresolved.length > 0 && { unresolved }),
     };
   }
 
   /** Restores a snapshot read from disk, or returns null if it is malformed. */
-  static restore(open: unknown, aborted: unknown): PartitionTransactions | null {
-    if (!isTable(open, 3) || !isTable(aborted, 4)) return null;
+  static restore(open: unknown, aborted: unknown, unresolved: unknown = ALL_RESOLVED): PartitionTransactions | null {
+    if (!isTable(open, 3) || !isTable(aborted, 4) || !isTable(unresolved, 3)) return null;
     const restored = new PartitionTransactions();
     for (const [producerId, epoch, first] of open) restored.add(producerId as number, epoch as number, first as number);
     restored.#aborted = aborted as unknown as AbortedEntry[];
+    restored.#unresolved = unresolved as readonly Unresolved[];
     return restored;
   }
 }

@@ -14,6 +14,7 @@ function file(sequence: number, groups: readonly Group[]): FileReport {
     clean,
     continued,
     position: index * 4_096,
+    lacksEntries: false,
     partitions: [],
   }));
   return { name: `0-${sequence}`, sequence, shard: 0, shards: 1, groups: reports, unfinished: null };
