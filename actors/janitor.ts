@@ -1,10 +1,10 @@
 /**
  * Periodically starts and scrubs every partition on disk, so that retention and topic deletion also reach unused ones.
- * Monitors free space and makes the journal reject writes before the disk fills. Kind `janitor`, keyed by shard,
- * started with the node.
+ * Monitors free space and makes the journal reject writes before the disk fills, and the partitions free what they may.
+ * Kind `janitor`, keyed by shard, started with the node.
  * Lives on: every shard. View: the directories of its shard's partitions, and the disk.
  */
-import type { Actor, Context, Down, Drain } from '../runtime/actor.ts';
+import type { Actor, Address, Context, Down, Drain } from '../runtime/actor.ts';
 import type { DiskEntry, DiskError, DiskSpace } from '../runtime/ports.ts';
 import { PARTITIONS_FOLDER, parsePartitionName, RESERVE_PATH } from '../src/log/format/paths.ts';
 import { unreachable } from '../src/model/assert.ts';
@@ -13,7 +13,7 @@ import type { PartitionId } from '../src/model/ids.ts';
 import { MIB } from '../src/model/limits.ts';
 import { journalAddress, type StorageInit } from './journal/contract.ts';
 import { type Continuation, IGNORE_RESULT, resume } from './messaging/continuation.ts';
-import { type PartitionResponse, partitionAddress } from './partition/contract.ts';
+import { type PartitionResponse, partitionAddress, type Reclaim } from './partition/contract.ts';
 import { shardStatusAddress } from './shard-status.ts';
 
 type Inbox = PartitionResponse | Down | Drain | Continuation;
@@ -26,6 +26,8 @@ const ROUND_MS = 24 * 3_600_000;
 const FIRST_ROUND_MS = 10_000;
 /** Pause between two partitions in a round. */
 const NEXT_MS = 20;
+/** Partitions that are asked to free space between two such pauses. */
+const RECLAIMS_AT_ONCE = 100;
 /**
  * To avoid flapping, writes resume only above the threshold plus a margin: this fraction of the threshold or of the
  * usable space, whichever is smaller.
@@ -47,6 +49,8 @@ class Janitor implements Actor<Inbox> {
   #reserved = true;
   /** Partitions remaining in this round; the first is being scrubbed. */
   #round: PartitionId[] = [];
+  /** Running partitions that have yet to be asked to free space. */
+  readonly #toReclaim: Address<Reclaim>[] = [];
 
   constructor(context: Context<Inbox>, init: StorageInit) {
     this.#context = context;
@@ -124,9 +128,36 @@ class Janitor implements Actor<Inbox> {
     this.#context.send(gatekeeper, { type: 'refuse', fault: refusing });
     this.#context.send(shardStatusAddress(node, shard), { type: 'writes', refused: refusing !== null });
     if (shard === 0) this.#keepReserve(freeBytes);
+    if (this.#toReclaim.length === 0 && (refusing !== null || this.#hasFullPeer)) this.#beginReclaim();
     if (!changed) return;
     if (refusing === null) this.#context.log.info({ freeBytes }, 'the disk has room again: writes are accepted');
     else this.#context.log.error({ freeBytes, least }, 'the disk is nearly full: writes are refused');
+  }
+
+  /** A follower deletes only what its leader has deleted. */
+  get #hasFullPeer(): boolean {
+    const { metadata } = this.#init;
+    if (!metadata?.clustered) return false;
+    return [...metadata.cluster.nodes.values()].some(
+      ({ impaired, state }) => impaired === 'disk-full' && state !== 'removed',
+    );
+  }
+
+  #beginReclaim(): void {
+    this.#context.visitActors((address) => {
+      if (address.name.startsWith('partition/')) this.#toReclaim.push(address);
+    });
+    this.#reclaim();
+  }
+
+  /** Best effort: the next check of the free space asks again. */
+  #reclaim(): void {
+    for (const address of this.#toReclaim.splice(-RECLAIMS_AT_ONCE)) this.#context.send(address, { type: 'reclaim' });
+    if (this.#toReclaim.length > 0)
+      this.#context.after(
+        NEXT_MS,
+        resume(() => this.#reclaim()),
+      );
   }
 
   #keepReserve(freeBytes: number): void {

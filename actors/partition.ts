@@ -28,6 +28,7 @@ import {
   type PartitionIdentity,
   type PartitionRequest,
   type PartitionResponse,
+  type Reclaim,
 } from './partition/contract.ts';
 import { HeldRequests } from './partition/held-requests.ts';
 import { PartitionMaintenance } from './partition/maintenance/maintenance.ts';
@@ -47,6 +48,7 @@ import type { TransactionsResponse } from './transactions/contract.ts';
 type Inbox =
   | PartitionRequest
   | PartitionConfiguration
+  | Reclaim
   | JournalResponse
   | RetentionAnswer
   | TransactionsResponse
@@ -161,6 +163,9 @@ class PartitionActor implements Actor<Inbox> {
       case 'retentionAnswer':
         if (this.#state === 'ready') this.#parts?.maintenance.unconsumed?.answered(message);
         break;
+      case 'reclaim':
+        if (this.#state === 'ready') this.#parts?.maintenance.reclaim();
+        break;
       case 'flush':
         this.#claim.wanted = message.upTo;
         if (this.#log !== null) this.#log.cacheBytesMax = message.keepBytes;
@@ -274,10 +279,12 @@ class PartitionActor implements Actor<Inbox> {
   #configure(settings: TopicSettings): void {
     if (this.#state === 'gone') return;
     if (this.#log !== null) {
+      const before = this.#log.settings;
       // The storage engine is fixed at creation: data never moves between disk and memory.
       this.#log.settings = { ...settings, engine: this.#log.settings.engine };
       this.#replica?.configure(this.#log.settings);
       this.#attachRemote();
+      if (this.#state === 'ready') this.#parts?.maintenance.reconfigured(before);
       return;
     }
     this.#log = new PartitionLog(this.#partition, settings, logTools(this.#context, settings.engine, this.#init));

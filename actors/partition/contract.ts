@@ -216,6 +216,11 @@ export type PartitionConfiguration =
   /** The topic does not exist. The partition deletes its files, rejects requests with UNKNOWN_PARTITION and stops. */
   | { readonly type: 'gone' };
 
+/** From the janitor, every few seconds while a disk is nearly full: the partition frees what it may. */
+export interface Reclaim {
+  readonly type: 'reclaim';
+}
+
 /** The client-visible identity of a partition. Internal logs have none. */
 export interface PartitionIdentity {
   readonly topic: TopicId;

@@ -100,3 +100,25 @@ test('a replaced shard keeps all acknowledged records', (t) => {
   t.deepEqual(found.slice(0, 20), kept);
   t.is(world.appended(65, batch(['on'])), found.length);
 });
+
+for (const [name, change] of Object.entries({ time: { retentionMs: 3_600_000 }, size: { retentionBytes: 0 } }))
+  test(`a shorter retention by ${name} applies at once`, (t) => {
+    const world = new StorageWorld({ settings: { segmentBytes: 15 * KIB } });
+    for (let at = 0; at < 5; at++) world.appended(P, batch(['x'.repeat(10 * KIB)]));
+    world.run(15_000);
+    world.configure(P, { ...world.settings, ...change });
+    world.run(500);
+    t.like(world.described(P), { begin: name === 'time' ? 5 : 4 });
+  });
+
+test('on a full disk, deleted records leave the active segment and the spare file within seconds', (t) => {
+  const world = new StorageWorld({ init: { freeBytesMin: 10 * MIB } });
+  for (let at = 0; at < 20; at++) world.appended(P, batch(['L'.repeat(200 * KIB)]));
+  world.run(15_000);
+  world.disk.resize(world.disk.usedBytes + 9 * MIB);
+  world.run(3_000);
+  t.is(world.appended(P, batch(['a'])), 'DISK_FULL');
+  world.ask(P, { type: 'trim', offset: id(20) });
+  world.run(7_000);
+  t.is(world.appended(P, batch(['a'])), 20);
+});

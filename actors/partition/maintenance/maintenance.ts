@@ -3,16 +3,23 @@
  * and file handles.
  */
 
-import type { Address, Context } from '../../../runtime/actor.ts';
+import type { Address, Context, Timer } from '../../../runtime/actor.ts';
 import type { Flushing } from '../../../src/log/partition/flushing.ts';
 import type { PartitionLog } from '../../../src/log/partition/partition-log.ts';
-import { removeBefore, retain, trim, uploadedTo } from '../../../src/log/partition/retention.ts';
-import type { Segment } from '../../../src/log/partition/segment.ts';
+import {
+  removeBefore,
+  retain,
+  rollToReclaim,
+  trim,
+  uploadedTo,
+  yieldsConsumed,
+} from '../../../src/log/partition/retention.ts';
+import { isSealed, type Segment } from '../../../src/log/partition/segment.ts';
 import type { Producers } from '../../../src/log/producers/producers.ts';
 import { isPinned, isRestoring } from '../../../src/model/backup.ts';
 import { type Fault, fault } from '../../../src/model/faults.ts';
 import type { Offset } from '../../../src/model/ids.ts';
-import { isCompacted, mayExpire, segmentMsOf } from '../../../src/model/topic.ts';
+import { isCompacted, mayExpire, segmentMsOf, type TopicSettings } from '../../../src/model/topic.ts';
 import type { StorageInit } from '../../journal/contract.ts';
 import { type Continuation, resume } from '../../messaging/continuation.ts';
 import type { PartitionIdentity, PartitionRequest, PartitionResponse } from '../contract.ts';
@@ -44,6 +51,17 @@ const RETENTION_MS_MAX = 300_000;
 const TRIMS_MAX = 1_000;
 /** Maximum interval between compaction checks. */
 const COMPACTION_MS_MAX = 15_000;
+/** The settings that decide what retention deletes, or when it is checked. */
+const CHECKED_SETTINGS: readonly (keyof TopicSettings)[] = [
+  'retentionMs',
+  'retentionBytes',
+  'localRetentionMs',
+  'localRetentionBytes',
+  'keepUnconsumed',
+  'cleanup',
+  'segmentMs',
+  'compactionLagMsMax',
+];
 
 export class PartitionMaintenance {
   readonly compaction: PartitionCompaction;
@@ -55,6 +73,9 @@ export class PartitionMaintenance {
   readonly #parts: MaintenanceParts;
   /** Segment count at the last retention check. A segment roll triggers another check. */
   #segmentsSeen = 0;
+  /** A rolled segment that the last check could not delete yet. Its flush triggers another check. */
+  #unsealed: Segment | null = null;
+  #nextCheck: Timer | null = null;
   #producersSeen = 0;
   #keyIndex: KeyIndexNotifier | null = null;
   #warnedOfFuture = false;
@@ -80,6 +101,20 @@ export class PartitionMaintenance {
   begin(): void {
     this.used();
     this.#retainLater();
+  }
+
+  /** Applies changed settings now, and not at the check that the old ones have scheduled. */
+  reconfigured(before: TopicSettings): void {
+    if (CHECKED_SETTINGS.some((name) => before[name] !== this.#parts.log.settings[name])) this.#check();
+  }
+
+  /** A disk is nearly full. */
+  reclaim(): void {
+    const { log, writer } = this.#parts;
+    writer.dropSpare();
+    rollToReclaim(log, log.logStartOffset, this.#context.now());
+    this.#retainThroughFlush();
+    if (this.expires && yieldsConsumed(log) && !this.#keepsRecords) this.unconsumed?.requestEarly();
   }
 
   /** Records activity, which postpones the release of caches and file handles. */
@@ -124,7 +159,9 @@ export class PartitionMaintenance {
 
   /** Runs after each turn: enforces retention after a segment roll, and the limit on producer states. */
   enforceLimits(): void {
-    if (this.#parts.log.segments.length > this.#segmentsSeen) this.retain();
+    const hasSealed = this.#unsealed !== null && isSealed(this.#unsealed);
+    if (hasSealed) this.#unsealed = null;
+    if (hasSealed || this.#parts.log.segments.length > this.#segmentsSeen) this.retain();
     this.#forgetAborted();
     if (this.#parts.producers.size !== this.#producersSeen) this.#boundProducers();
     if (this.#parts.log.settings.keepUnconsumed && this.expires) this.#retainUnconsumed();
@@ -175,18 +212,21 @@ export class PartitionMaintenance {
     const { settings } = this.#parts.log;
     const quarter = settings.retentionMs < 0 ? RETENTION_MS_MAX : Math.floor(settings.retentionMs / 4);
     const most = isCompacted(settings) ? Math.min(COMPACTION_MS_MAX, segmentMsOf(settings)) : RETENTION_MS_MAX;
-    this.#context.after(
+    this.#nextCheck?.cancel();
+    this.#nextCheck = this.#context.after(
       Math.min(most, Math.max(RETENTION_MS_MIN, quarter)),
-      resume(() =>
-        this.compaction.sweep(() => {
-          this.#saveEstimatedAges();
-          this.retain();
-          this.#boundProducers();
-          this.compaction.runIfDue();
-          this.#retainLater();
-        }),
-      ),
+      resume(() => this.#check()),
     );
+  }
+
+  #check(): void {
+    this.compaction.sweep(() => {
+      this.#saveEstimatedAges();
+      this.#retainThroughFlush();
+      this.#boundProducers();
+      this.compaction.runIfDue();
+      this.#retainLater();
+    });
   }
 
   /** Compaction and the consumers' progress go by later records and state than a running backup or restore has. */
@@ -201,6 +241,14 @@ export class PartitionMaintenance {
     this.#forget(retain(log, this.#context.now(), this.expires && !log.settings.keepUnconsumed && !mirror.isReadOnly));
     this.unconsumed?.request();
     this.#segmentsSeen = log.segments.length;
+  }
+
+  /** Applies retention now, and again once the segment that it may have rolled can be deleted. */
+  #retainThroughFlush(): void {
+    this.retain();
+    const { segments, inMemory } = this.#parts.log;
+    const rolled = segments.at(-2);
+    this.#unsealed = rolled === undefined || inMemory || isSealed(rolled) ? null : rolled;
   }
 
   #retainUnconsumed(): void {

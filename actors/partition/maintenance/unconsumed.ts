@@ -4,7 +4,7 @@
  */
 import type { Address, Context } from '../../../runtime/actor.ts';
 import type { PartitionLog } from '../../../src/log/partition/partition-log.ts';
-import { expiredBefore } from '../../../src/log/partition/retention.ts';
+import { expiredBefore, rollToReclaim } from '../../../src/log/partition/retention.ts';
 import { type Fault, fault } from '../../../src/model/faults.ts';
 import { GROUP_PARTITIONS } from '../../../src/model/ids.ts';
 import type { ShardMetadata } from '../../../src/model/metadata/shared-metadata.ts';
@@ -29,6 +29,8 @@ export interface UnconsumedOwner {
 interface Round {
   readonly query: RetentionQuery;
   readonly expired: number;
+  /** Consumed records go although they have not expired. */
+  readonly isEarly: boolean;
   missing: number;
   lowest: number;
   counted: number;
@@ -47,6 +49,7 @@ export class UnconsumedRetention {
   #rounds = 0;
   #pausing = false;
   #requested = false;
+  #isEarly = false;
   /** The results of the last complete round. */
   #lowest = 0;
   #counted = 0;
@@ -74,6 +77,12 @@ export class UnconsumedRetention {
     this.#requested = true;
   }
 
+  /** Asks for a round that deletes all consumed records, whatever their age. */
+  requestEarly(): void {
+    this.#requested = true;
+    this.#isEarly = true;
+  }
+
   /** Runs on the leader after each turn. */
   advance(): void {
     if (this.#round !== null || this.#pausing || !this.#owner.metadata.loaded) return;
@@ -82,7 +91,8 @@ export class UnconsumedRetention {
     if (!nearLimit && !this.#requested) return;
     this.#requested = false;
     const expired = expiredBefore(log, this.#context.now());
-    if (nearLimit || expired > log.logStartOffset) this.#begin(expired, nearLimit);
+    if (nearLimit || this.#isEarly || expired > log.logStartOffset) this.#begin(expired, nearLimit, this.#isEarly);
+    this.#isEarly = false;
   }
 
   answered({ request, lowest, counted = lowest }: RetentionAnswer): void {
@@ -95,16 +105,24 @@ export class UnconsumedRetention {
     this.#lowest = round.lowest;
     this.#counted = round.counted;
     this.#overLimit = this.#bytesFrom(round.counted) - this.#bytesFrom(round.query.end) > this.#bytesMax;
-    this.#owner.deleteBefore(Math.min(round.lowest, Math.max(round.expired, round.query.dropBefore)));
+    const { end, dropBefore } = round.query;
+    this.#owner.deleteBefore(Math.min(round.lowest, round.isEarly ? end : Math.max(round.expired, dropBefore)));
+    if (round.isEarly) rollToReclaim(this.#owner.log, round.lowest, this.#context.now());
     this.#pausing = true;
     this.#after(ROUND_INTERVAL_MS, () => {
       this.#pausing = false;
     });
   }
 
-  #begin(expired: number, nearLimit: boolean): void {
+  #begin(expired: number, nearLimit: boolean, isEarly: boolean): void {
     const { log, identity, metadata } = this.#owner;
-    const before = Math.max(expired, nearLimit ? this.#boundaryKeeping(this.#bytesMax / 4) : 0);
+    const queueLogs = queueLogsInUse(metadata);
+    const usual = Math.max(expired, nearLimit ? this.#boundaryKeeping(this.#bytesMax / 4) : 0);
+    // Relocation needs space before it frees any. So an early round offers only two segments, of which all coordinators
+    // together may copy half.
+    const early = isEarly && identity !== null ? ((log.segments[2] ?? log.active)?.base ?? 0) : 0;
+    const before = Math.max(usual, early);
+    const shares = early > usual ? Math.max(1, queueLogs.length) : 1;
     const drops = this.#overLimit && log.settings.unconsumedOverflow === 'drop-oldest';
     const query: RetentionQuery = {
       type: 'retentionQuery',
@@ -114,15 +132,15 @@ export class UnconsumedRetention {
       begin: log.firstOffset,
       end: log.highWatermark,
       before,
-      expiredBytes: this.#bytesFrom(this.#lowest) - this.#bytesFrom(before),
+      expiredBytes: (this.#bytesFrom(this.#lowest) - this.#bytesFrom(before)) / shares,
       dropBefore: drops ? this.#boundaryKeeping(this.#bytesMax) : 0,
     };
-    const coordinators: Address<never>[] = queueLogsInUse(metadata).map((key) =>
+    const coordinators: Address<never>[] = queueLogs.map((key) =>
       leaderAddress(metadata, key, queueCoordinatorAddress),
     );
     for (let key = 1; identity !== null && key <= GROUP_PARTITIONS; key++)
       coordinators.push(leaderAddress(metadata, key, coordinatorAddress));
-    this.#round = { query, expired, missing: coordinators.length, lowest: query.end, counted: query.end };
+    this.#round = { query, expired, isEarly, missing: coordinators.length, lowest: query.end, counted: query.end };
     for (const coordinator of coordinators) this.#context.send(coordinator as Address<RetentionQuery>, query);
     this.#after(ROUND_TIMEOUT_MS, () => {
       if (this.#round?.query !== query) return;

@@ -57,11 +57,14 @@ export class SpareSegment {
     this.#context.after(
       KEPT_MS,
       resume(() => {
-        if (this.#from !== end) return;
-        this.#from = null;
-        this.#context.disk.remove(sparePath(this.#log.partition), IGNORE_RESULT);
+        if (this.#from === end) this.drop();
       }),
     );
+  }
+
+  drop(): void {
+    if (this.#from !== null) this.#context.disk.remove(sparePath(this.#log.partition), IGNORE_RESULT);
+    this.#from = null;
   }
 
   /** Renames the spare, if any, to `path` for a segment that has no file yet. Always calls `done`. */

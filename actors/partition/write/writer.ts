@@ -394,6 +394,10 @@ export class PartitionWriter {
     });
   }
 
+  dropSpare(): void {
+    this.#spare.drop();
+  }
+
   /** Deletes a segment that the manifest no longer lists. After a crash, sweep.ts removes any leftovers. */
   #remove(segment: Segment): void {
     const { disk } = this.#context;

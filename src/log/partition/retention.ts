@@ -3,14 +3,22 @@
  * (rolled ones for the memory engine), never the active one.
  */
 
+import { VHOST_TOPIC_MARK } from '../../model/amqp/mapping.ts';
 import { epochsFrom } from '../../model/epoch-history.ts';
 import type { Offset } from '../../model/ids.ts';
+import { MIB } from '../../model/limits.ts';
+import { DEFAULT_TOPIC_MARK } from '../../model/mqtt/mapping.ts';
+import { RELOCATION_LOG } from '../../model/queue.ts';
 import { isTiered, mayExpire, segmentMsOf, type TopicSettings, usesRemoteStore } from '../../model/topic.ts';
 import type { PartitionLog } from './partition-log.ts';
 import { isSealed, type Segment } from './segment.ts';
 import { ageOf } from './segment-age.ts';
 
 const KEPT = { retentionMs: -1, retentionBytes: -1 };
+/** The retention with which the broker creates its topics for AMQP and MQTT. A longer one is a user's choice. */
+const PRESET_RETENTION_MS = 3_600_000;
+/** A smaller active segment is not worth a roll to free space. */
+const RECLAIMED_BYTES_MIN = MIB;
 
 /** Removes expired, excess and fully deleted segments, and returns them so that their files can be deleted. */
 export function retain(log: PartitionLog, now: number, expires = true): readonly Segment[] {
@@ -21,6 +29,20 @@ export function retain(log: PartitionLog, now: number, expires = true): readonly
 /** The offset below which retention by age and size would delete. */
 export function expiredBefore(log: PartitionLog, now: number): Offset {
   return expired(log, now, true).at(-1)?.end ?? log.logStartOffset;
+}
+
+/** Whether the log keeps consumed records only by the broker's own choice, so that a full disk may take them. */
+export function yieldsConsumed({ settings, partition, inMemory }: PartitionLog): boolean {
+  const { amqpExchange, mqttPrefix, retentionMs } = settings;
+  const isOwn = amqpExchange === VHOST_TOPIC_MARK || mqttPrefix === DEFAULT_TOPIC_MARK || partition === RELOCATION_LOG;
+  return isOwn && !inMemory && retentionMs >= 0 && retentionMs <= PRESET_RETENTION_MS;
+}
+
+/** Rolls the active segment if it begins below `unneededTo`, so that it can be deleted later. */
+export function rollToReclaim(log: PartitionLog, unneededTo: number, now: number): void {
+  const { active } = log;
+  if (active === undefined || active.rolled || unneededTo <= active.base || active.bytes < RECLAIMED_BYTES_MIN) return;
+  log.roll(log.logEndOffset, now);
 }
 
 /** Retention never deletes records that are still waiting for upload. */

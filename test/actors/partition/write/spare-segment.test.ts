@@ -104,13 +104,13 @@ for (const seed of [1, 2, 3, 4])
     let manifests = 0;
     const path = (name: string): boolean => {
       if (name.endsWith('manifest.new')) manifests++;
-      return manifests === 2;
+      return manifests === 1;
     };
     // Delay the manifest that deletes the first segment, so that the spare appears after the next segment's file was
     // created.
     world.disk.faults.add({ operations: ['rename'], path, times: 1, effect: { kind: 'slow', ms: 3_000 } });
     world.configure(P, { ...world.settings, retentionMs: 1_000 });
-    t.true(world.until(() => manifests === 2, 400_000));
+    t.true(world.until(() => manifests === 1, 400_000));
     world.configure(P, world.settings);
     const isNext = (name: string): boolean => name.endsWith('2.log');
     const effect = { kind: 'error', code: 'ENOSPC' } as const;
