@@ -1,10 +1,12 @@
 /** Disks that went back in time: the loss is detected and repaired, or else the committed records are kept. */
+import assert from 'node:assert/strict';
 import { crc32c } from '@node-rs/crc32';
 import test from 'ava';
 import { coordinatorOf } from '../../src/group/hash.ts';
 import { ENTRY_BYTES } from '../../src/log/format/entry.ts';
 import { decodeSetAsideHeader } from '../../src/log/format/set-aside.ts';
-import { batchesIn, readBaseOffset } from '../../src/model/batch.ts';
+import { batchesIn, readBaseOffset, stampProducer, TRANSACTIONAL_FLAG } from '../../src/model/batch.ts';
+import { writeInt16 } from '../../src/model/bytes.ts';
 import { id } from '../../src/model/ids.ts';
 import { BLOCK_BYTES } from '../../src/model/limits.ts';
 import { startFault } from '../../src/testing/simulation/faults.ts';
@@ -305,8 +307,41 @@ for (const isRestartedAgain of [false, true])
     t.deepEqual(scenario.keys(1), ['first', 'large', 'later', 'next']);
   });
 
-test('a coordinator whose state log is damaged serves again after the repair', (t) => {
+test('a replica that has lost an abort marker with its index entry learns the outcome from its repair', (t) => {
   const scenario = new Scenario();
+  const ask = { transaction: 'transfer', openedAt: scenario.cluster.world.clock.now() };
+  const opened = scenario.transact({ call: 'open', ...ask, timeoutMs: 60_000, before: { producer: -1, epoch: -1 } });
+  assert(opened.call === 'open');
+  const [first = 0] = ['aborted', 'committed'].map((key, baseSequence) => {
+    const batch = scenario.batch([key]);
+    assert(batch.type === 'append');
+    writeInt16(batch.bytes, 21, TRANSACTIONAL_FLAG);
+    stampProducer(
+      batch.bytes,
+      { producerId: id(opened.producer), producerEpoch: id(opened.epoch), baseSequence },
+      crc32c,
+    );
+    const appended = scenario.ask(1, { ...batch, transaction: { id: ask.transaction, joins: true } });
+    assert(appended.type === 'appended');
+    scenario.transact({ ...opened, ...ask, call: 'end', commit: key === 'committed', protocol: 1 });
+    scenario.wait(200);
+    return appended.baseOffset;
+  });
+  scenario.stop(1);
+  const [segment, position] = find(scenario, 1, /^partitions.*log$/, 'aborted');
+  scenario.disk(1).flip(segment, position + 70, 0);
+  scenario.disk(1).flip(segment.replace('.log', '.entries'), (first + 1) * ENTRY_BYTES + 9, 0);
+  scenario.disk(1).cut(`partitions/${scenario.partition}/producers`, 0);
+  scenario.heal();
+  scenario.catalog({ type: 'cluster', command: { kind: 'preferLeaders', partitions: null } });
+  scenario.wait(2_000);
+  t.true(scenario.logged(/the outcome of their transaction is unknown/));
+  t.like(scenario.ask(1, { type: 'read', offset: id(first), bytesMax: 1 }), { aborted: [[opened.producer, first]] });
+  t.deepEqual(scenario.keys(1), ['aborted', 'committed']);
+});
+
+/** Commits the offset 5. Returns the group's state log, its leader, and a function that fetches the offset. */
+function commitOffset(scenario: Scenario) {
   const { cluster } = scenario;
   const client = cluster.client('committer');
   const topic = scenario.catalog({ type: 'create', name: 'subject', settings: {}, onDemand: true });
@@ -318,19 +353,53 @@ test('a coordinator whose state log is damaged serves again after the repair', (
   );
   const log = id<never>(coordinatorOf('billing'));
   const node = cluster.state.groupOf(log)?.leader ?? 0;
-  scenario.stop(node);
-  scenario.disk(node).flip(...find(scenario, node, /^partitions.*log$/, 'billing'), 0);
-  scenario.heal();
-  scenario.catalog({ type: 'cluster', command: { kind: 'preferLeaders', partitions: null } });
-  t.is(cluster.state.groupOf(log)?.leader, node as never);
   let committed: number | undefined;
   function* fetchOffset() {
     committed = (yield* cluster.call(client, { call: 'committed', group: 'billing', places: [place] })).parts[0]
       ?.offset;
   }
-  scenario.until(cluster.spawn(fetchOffset()));
-  t.is(committed, 5);
+  const fetched = () => {
+    scenario.until(cluster.spawn(fetchOffset()));
+    return committed;
+  };
+  return { log, node, fetched };
+}
+
+test('a coordinator whose state log is damaged serves again after the repair', (t) => {
+  const scenario = new Scenario();
+  const { log, node, fetched } = commitOffset(scenario);
+  scenario.stop(node);
+  scenario.disk(node).flip(...find(scenario, node, /^partitions.*log$/, 'billing'), 0);
+  scenario.heal();
+  scenario.catalog({ type: 'cluster', command: { kind: 'preferLeaders', partitions: null } });
+  t.is(scenario.cluster.state.groupOf(log)?.leader, node as never);
+  t.is(fetched(), 5);
   t.true(scenario.logged(/repaired a segment/));
+});
+
+test('a coordinator whose replay has failed tries again in the same epoch, until an intact copy appears', (t) => {
+  const scenario = new Scenario();
+  const { log, fetched } = commitOffset(scenario);
+  scenario.wait(1_000);
+  const flips = [1, 2, 3].map((node) => {
+    scenario.stop(node);
+    const place = find(scenario, node, /^partitions.*log$/, 'billing');
+    return () => scenario.disk(node).flip(...place, 0);
+  });
+  for (const flip of flips) flip();
+  scenario.heal();
+  scenario.catalog({ type: 'cluster', command: { kind: 'preferLeaders', partitions: null } });
+  scenario.wait(1_000);
+  const { cluster } = scenario;
+  cluster.spawn(cluster.pipeline(cluster.client('early'), [{ call: 'committed', group: 'billing', places: [] }]));
+  scenario.until(() => scenario.logged(/"log":"partition.*DATA_DAMAGED/));
+  const before = scenario.cluster.state.placementOf(log);
+  const follower = before?.group.leader === 1 ? 2 : 1;
+  flips[follower - 1]?.();
+  scenario.node(follower).crash('process');
+  scenario.heal();
+  t.is(fetched(), 5);
+  t.is(scenario.cluster.state.placementOf(log)?.epoch, before?.epoch);
 });
 
 test("a first node whose metadata log is cut back to when it was the only voter takes the others' log", (t) => {

@@ -2,7 +2,7 @@
 import { crc32c } from '@node-rs/crc32';
 import test from 'ava';
 import { type VerifySummary, verifyFolder } from '../../../src/cli/log/verify.ts';
-import { DAMAGED_FLAG, DIRECT_FLAG } from '../../../src/log/format/entry.ts';
+import { COMPACTED_FLAG, DAMAGED_FLAG, DIRECT_FLAG } from '../../../src/log/format/entry.ts';
 import { encodeManifest } from '../../../src/log/format/manifest.ts';
 import * as paths from '../../../src/log/format/paths.ts';
 import type { Finding } from '../../../src/log/inspect/inspect.ts';
@@ -59,6 +59,22 @@ test('a missing producer snapshot that the manifest refers to is damage', async 
     findings.map(({ kind, file, what }) => [kind, file, what]),
     [['damage', paths.producersPath(CLOSED_PARTITION), 'producer snapshot: it is missing']],
   );
+});
+
+test('deleted batches before the first index entry of a segment are not damage', async (t) => {
+  const folder = smallFolder();
+  const [deleted, kept] = place(CLOSED_PARTITION, zero, [1, 2], 0, zero, COMPACTED_FLAG) as [Placed, Placed];
+  const sealed = writeSegment(folder, [kept], true, [deleted]);
+  const segments = [sealed, writeSegment(folder, place(CLOSED_PARTITION, sealed.end, [3]), false)];
+  const manifest = {
+    partition: CLOSED_PARTITION,
+    begin: kept.entry.base,
+    clean: true,
+    cleanedTo: zero,
+    producers: true,
+  };
+  folder.files.set(paths.manifestPath(CLOSED_PARTITION), encodeManifest({ ...manifest, segments }, crc32c));
+  t.deepEqual((await verify(folder)).findings, []);
 });
 
 /** Length of the live data in each file. Later bytes have no checksum. */
