@@ -34,8 +34,8 @@ interface BarrierRound {
   isStale: boolean;
 }
 
-/** Records and index entries per turn. */
-const WORK_PER_TURN = 20_000;
+/** Records and index entries per turn. Every coordinator of the shard may take one before another actor does. */
+const WORK_PER_TURN = 5_000;
 /** Index entries that force a checkpoint, so that it fits one batch of the state log. */
 const UNLOGGED_ENTRIES_MAX = 50_000;
 /** Queues whose consumers keep up continue to work when queue memory is full. */

@@ -104,6 +104,8 @@ export class QueueState {
   readonly #budget: CoordinatorStateBudget;
   readonly #indexBudget: CoordinatorStateBudget;
   #charged = 0;
+  /** Most queues have the settings of the previous one, and share the object. */
+  #latest = { text: '{}', settings: QUEUE_DEFAULTS };
   readonly #users = new Usage();
 
   constructor(environment: QueueEnvironment, budget: CoordinatorStateBudget, indexBudget: CoordinatorStateBudget) {
@@ -226,9 +228,10 @@ export class QueueState {
   *checkpoint(): Generator<QueueRecord> {
     for (const queue of this.changedQueues) {
       if (!this.has(queue) || !(queue.changed || queue.window.hasChanges)) continue;
-      queue.changed = false;
       for (const change of queue.window.takeChanges()) yield { type: 'window', id: queue.id, ...change };
-      yield summaryOf(queue);
+      if (queue.changed || queue.isSummaryStale) yield summaryOf(queue);
+      queue.changed = false;
+      queue.isSummaryStale = false;
     }
     this.changedQueues.clear();
     if (this.changedOffsets.size === 0) return;
@@ -260,7 +263,9 @@ export class QueueState {
     { id, ref, start, began, settings: overrides, runAs }: QueueRecord & { type: 'declared' },
     transient: boolean,
   ): void {
-    const settings = { ...QUEUE_DEFAULTS, ...overrides };
+    const text = JSON.stringify(overrides);
+    if (text !== this.#latest.text) this.#latest = { text, settings: { ...QUEUE_DEFAULTS, ...overrides } };
+    const { settings } = this.#latest;
     const queue =
       this.queues.get(id) ??
       new Queue(

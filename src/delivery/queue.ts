@@ -102,6 +102,8 @@ export class Queue {
   hadUnloggedConsumer = false;
   /** A change outside the window awaits a checkpoint. */
   changed = false;
+  /** The totals or the last lease id have changed, which is logged only together with another change. */
+  isSummaryStale = false;
   /** Unix ms at which the rate limits allow the next delivery. */
   throttledUntil = 0;
   /** Bytes charged to queue memory, and to index memory. */
@@ -218,6 +220,7 @@ export class Queue {
 
   count(total: keyof QueueTotals, messages = 1): void {
     this.totals[total] += messages;
+    this.isSummaryStale = true;
     this.#environment.count(total, messages);
     if (total === 'dropped' && messages > 0) this.changed = true;
   }
@@ -422,6 +425,7 @@ export class Queue {
     let leaseId = Math.max(this.#environment.now, this.settings.ordered === 'none' ? 0 : this.lastLeaseId + 1);
     for (const slot of slots) leaseId = Math.max(leaseId, slot.leaseId + 1);
     this.lastLeaseId = leaseId;
+    this.isSummaryStale = true;
     return leaseId;
   }
 

@@ -87,7 +87,7 @@ export class DeliveryWindow implements EntrySink {
   stuckKeys: Set<string> | null = null;
   #slots: Map<number, Slot> | null = null;
   #dead: Set<Slot> | null = null;
-  #unlogged: { added: Block; finished: Range[]; changed: Set<Slot> } | null = null;
+  #unlogged: { added: Block; finished: Range[]; changed: Set<Slot> | null } | null = null;
   /** A heap. It may hold positions that are no longer ready. */
   readonly #ready: number[] = [];
   #order: { readonly unkeyed: Set<Slot>; readonly byKey: Map<string, Slot[]> } | null;
@@ -211,7 +211,8 @@ export class DeliveryWindow implements EntrySink {
     assert(this.get(slot.entry.position) === slot, 'a finished message cannot change its state');
     assert(state !== 'delayed' || until > 0, 'a retry delay has no end');
     this.#setState(slot, state, until);
-    if (state !== 'leased' || until > 0) this.#changes?.changed.add(slot);
+    const changes = state !== 'leased' || until > 0 ? this.#changes : null;
+    if (changes !== null) changes.changed = (changes.changed ?? new Set<Slot>()).add(slot);
   }
 
   setError(slot: Slot, error: string): void {
@@ -324,7 +325,8 @@ export class DeliveryWindow implements EntrySink {
     if (this.#unlogged === null) return;
     const { added, finished, changed } = this.#unlogged;
     this.#unlogged = null;
-    const states = statesOf([...changed].sort(byPosition));
+    if (finished.length === 0 && changed === null) return yield { added: added.stored() };
+    const states = statesOf([...(changed ?? [])].sort(byPosition));
     finished.sort((a, b) => a[0] - b[0]);
     const ranges = finished.splice(0, RANGES_PER_RECORD);
     yield {
@@ -419,7 +421,7 @@ export class DeliveryWindow implements EntrySink {
   }
 
   get #changes() {
-    if (this.#logged) this.#unlogged ??= { added: new Block(), finished: [], changed: new Set() };
+    if (this.#logged) this.#unlogged ??= { added: new Block(), finished: [], changed: null };
     return this.#unlogged;
   }
 
@@ -459,7 +461,7 @@ export class DeliveryWindow implements EntrySink {
 
   #close(slot: Slot): void {
     this.#slots?.delete(slot.entry.position);
-    this.#unlogged?.changed.delete(slot);
+    this.#unlogged?.changed?.delete(slot);
     this.#count(slot, -1);
     this.setError(slot, '');
     if (this.#order === null) return;

@@ -64,7 +64,7 @@ export class Presence {
     reasons.set(reason, drops);
   }
 
-  /** Call before adding to a queue with a backlog, which may then drop a message by itself. */
+  /** Call before adding to a queue at its limit, which may then drop a message by itself. */
   watch(session: Session, queue: QueueHandle): void {
     const drops = this.#dropsOf(session);
     if (drops.queue !== null) return;

@@ -147,7 +147,7 @@ export class Routing {
     if (queue === null) {
       this.#environment.host.context.count('queue_messages.dropped', 1);
       this.#presence.dropped(session, 'queue_full', name.text);
-    } else if (queue.ready > 0) this.#presence.watch(session, queue);
+    } else if (queue.ready >= this.#environment.options.queuedMessagesMax) this.#presence.watch(session, queue);
     return queue;
   }
 }
