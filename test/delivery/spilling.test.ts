@@ -3,8 +3,9 @@ import test from 'ava';
 import { catalogAddress } from '../../actors/catalog/contract.ts';
 import { queueCoordinatorAddress } from '../../actors/queue-coordinator/contract.ts';
 import { SeededRandom } from '../../runtime/simulated/random.ts';
+import { segmentPath } from '../../src/log/format/paths.ts';
 import { CoordinatorStateBudget } from '../../src/model/coordinator-state-budget.ts';
-import type { PartitionId } from '../../src/model/ids.ts';
+import { id, type PartitionId } from '../../src/model/ids.ts';
 import { KIB } from '../../src/model/limits.ts';
 import { DEAD_LETTER, headerText, PROPERTY } from '../../src/model/properties.ts';
 import {
@@ -16,6 +17,7 @@ import {
 } from '../../src/model/queue.ts';
 import type { TopicSettings } from '../../src/model/topic.ts';
 import { type CoordinatorTraces, TRACE_COMMAND } from '../../src/model/trace.ts';
+import { HOST } from '../simulation/address.ts';
 import { content, NODE, QueueNode, valuesOf } from './queue-node.ts';
 
 const INDEX_BYTES = 2 * KIB;
@@ -56,6 +58,7 @@ function setUp(
     node,
     topic,
     queue,
+    log,
     memory,
     /** Of the running node's two shards. */
     indexBytes: () => memory.indexes.slice(-2).reduce((sum, { bytes }) => sum + bytes, 0),
@@ -145,6 +148,18 @@ test('a forgotten spilled backlog pins neither its topic nor the pages of other 
   t.true(node.describeLog(RELOCATION_LOG).begin >= end);
   node.powerCut();
   t.deepEqual(valuesOf(node.drain(queue)), numbers(0, 500));
+});
+
+test('a damaged page without a replica costs only its own messages, which are counted', (t) => {
+  const { node, queue, fill } = setUp();
+  fill(0, 5_000);
+  node.wait(1_000_000);
+  node.world.disk(HOST).flip(segmentPath(RELOCATION_LOG, id(0)), 200, 1);
+  node.powerCut();
+  const values = valuesOf(node.drain(queue));
+  const { dropped } = node.report(queue).totals;
+  t.true(dropped > 0 && dropped <= 1_000, `${dropped} dropped`);
+  t.is(values.join(), numbers(dropped, 5_000).join());
 });
 
 test('spilled entries of lost records are not taken for the records that get their offsets', (t) => {
@@ -261,6 +276,18 @@ for (const kind of ['indexed', 'partition'] as const) {
     t.is(node.call({ call: 'removeMessages', queue, positions: [300] }).count, 1);
     node.call({ call: 'unparkQueue', queue, action: 'retry' });
     t.deepEqual(valuesOf(node.drain(queue)), [...numbers(0, 300), ...numbers(301, 600), ...numbers(605, 610)]);
+  });
+
+  test(`${kind} queue: shelves and their pages survive a snapshot of the state log`, (t) => {
+    const { node, topic, queue, log } = setUpParked(kind, 100);
+    node.call({ call: 'declareQueue', queue, settings: { deadLetterTopic: 'dead' } });
+    while (node.describeLog(log).begin === 0) {
+      node.publish(topic, ['large'.padEnd(60_000)]);
+      node.settle(queue, node.acquire(queue, { waitMs: 1_000 }), 'reject');
+    }
+    node.powerCut();
+    node.call({ call: 'unparkQueue', queue, action: 'retry' });
+    t.deepEqual(valuesOf(node.drain(queue)), numbers(0, 100));
   });
 
   test(`${kind} queue: a purge removes the messages behind a parked one`, (t) => {

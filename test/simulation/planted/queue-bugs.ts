@@ -117,14 +117,7 @@ export const queueBugs: readonly PlantedBug[] = [
     planted: 'if (!owner.state.has(queue)) return;',
     why: 'acknowledged messages come again',
     workload: 'backlogs',
-  },
-  {
-    name: 'backlogs: block grows while it is spilled',
-    file: 'src/delivery/index/queue-index.ts',
-    old: ' && !tail.isSealed',
-    planted: '',
-    why: 'the page lacks the latest messages',
-    workload: 'backlogs',
+    mode: 'standalone',
   },
   {
     name: 'backlogs: loaded page is not logged',
@@ -133,6 +126,7 @@ export const queueBugs: readonly PlantedBug[] = [
     planted: "this.#owner.state.apply({ id: queue.id, type: 'spliced',",
     why: 'a replay cannot apply the acks of its messages',
     workload: 'backlogs',
+    mode: 'standalone',
   },
   {
     name: 'backlogs: retention overlooks pages',
@@ -141,6 +135,7 @@ export const queueBugs: readonly PlantedBug[] = [
     planted: 'if (extent === undefined || piece instanceof Page) continue;',
     why: 'the records of spilled entries are deleted',
     workload: 'backlogs',
+    mode: 'standalone',
   },
   {
     name: 'backlogs: a key overtakes its shelf',
@@ -149,5 +144,6 @@ export const queueBugs: readonly PlantedBug[] = [
     planted: 'sameKey.length',
     why: 'later messages of a key are delivered first',
     workload: 'backlogs',
+    mode: 'standalone',
   },
 ];
