@@ -41,7 +41,7 @@ export function yieldsConsumed({ settings, partition, inMemory }: PartitionLog):
 /** Rolls the active segment if it begins below `unneededTo`, so that it can be deleted later. */
 export function rollToReclaim(log: PartitionLog, unneededTo: number, now: number): void {
   const { active } = log;
-  if (active === undefined || active.rolled || unneededTo <= active.base || active.bytes < RECLAIMED_BYTES_MIN) return;
+  if (active === undefined || unneededTo <= active.base || active.bytes < RECLAIMED_BYTES_MIN) return;
   log.roll(log.logEndOffset, now);
 }
 
