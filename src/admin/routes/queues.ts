@@ -1,5 +1,6 @@
 /** Work queues and Kafka share groups. */
 import { Type } from '@sinclair/typebox';
+import { checkResetOffset } from '../../client/queue/queue-admin.ts';
 import { type Api, oneOf } from '../api.ts';
 import { invalid } from '../errors.ts';
 import { PAGE, page } from '../lists.ts';
@@ -79,6 +80,9 @@ export function queueRoutes(api: Api): void {
       if (before.length === 0) throw invalid('topic', `must be a topic in which queue ${name} has offsets`);
       const found = typeof position === 'object' && 'offset' in position ? [] : await admin.offsets(topic, position);
       if (!dryRun) await admin.queues.reset(name, topic, position);
+      else if (to === 'offset')
+        for (const end of await admin.offsets(topic, 'end', { partitions: before.map(({ partition }) => partition) }))
+          checkResetOffset(Number(value), end);
       return {
         partitions: before.map(({ partition, start }) => ({
           topic,

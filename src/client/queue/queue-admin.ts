@@ -155,6 +155,13 @@ export class QueueAdmin {
     const parts = (await this.#find(name, options)).parts.filter(({ queue }) => 'topic' in queue && queue.topic === id);
     if (parts.length === 0)
       throw new CallboardError('INVALID_OPTION', `queue ${name} has no offsets in topic ${topic}`);
+    if (typeof to === 'number') {
+      const asked = parts.flatMap(({ queue }) =>
+        'topic' in queue ? { topic: id, partition: queue.partition, at: 'end' as const } : [],
+      );
+      const ends = await this.#connection.call({ call: 'offsets', parts: asked }, options);
+      for (const end of ends.parts) if ('offset' in end) checkResetOffset(to, end);
+    }
     await Promise.all(parts.map(({ queue }) => this.#connection.call({ call: 'resetQueue', queue, to }, options)));
   }
 
@@ -188,6 +195,15 @@ export class QueueAdmin {
     const names = new Map(topics.map(({ id, name }) => [id, name]));
     return (topic) => names.get(topic) ?? `#${topic}`;
   }
+}
+
+/** Partitions are reset one by one, so an offset that one of them would refuse must be refused before the first. */
+export function checkResetOffset(to: number, { partition, offset }: { partition: number; offset: number }): void {
+  if (to > offset)
+    throw new CallboardError(
+      'OFFSET_OUT_OF_RANGE',
+      `the offset must be from 0 to ${offset} in partition ${partition}, got ${to}`,
+    );
 }
 
 function describe(
