@@ -309,3 +309,29 @@ test('schemas keep their ids, and a local schema is never overwritten', async (t
   t.like(await read('/subjects/theirs/versions/1'), { id: 2, schema: '"int"' });
   t.like(await read('/schemas/ids/1'), { schema: '"long"' });
 });
+
+test('a command that does not fit the state of the mirror is refused', async (t) => {
+  const { mirrors } = own;
+  await old.send('misfit', 'a');
+  await mirror('misfit');
+  await t.throwsAsync(mirror('misfit'), { message: /misfit exists/ });
+  await t.throwsAsync(mirrors.alter('misfit', { from: own.from }), { message: /belongs to the cluster/ });
+  await t.throwsAsync(mirrors.promote('misfit', { topics: ['absent'] }), { message: /has no topic .*absent/ });
+  await mirrors.pause('misfit');
+  await t.throwsAsync(mirrors.promote('misfit'), { message: /is paused/ });
+  await t.throwsAsync(own.send('misfit', 'b'), { code: 'TOPIC_DENIED' });
+  await mirrors.promote('misfit', { force: true });
+  await t.throwsAsync(mirrors.resume('misfit'), { message: /has been promoted/ });
+  await mirrors.delete('misfit');
+});
+
+test('no mirror is created if the source lacks its login, its registry or a promoted topic', async (t) => {
+  for (const [options, message] of [
+    [{ sasl: { user: 'app', password: 'a-password' } }, /does not offer|SASL/],
+    [{ schemas: { url: `${old.url}/api/v1` } }, /is no schema registry/],
+    [{ schemas: { url: `http://127.0.0.1:${await freePorts()}` } }, /cannot read the schema registry/],
+  ] as const)
+    await t.throwsAsync(mirror('lacking', options), { message });
+  await t.throwsAsync(own.mirrors.reverse('lacking', { from: old.from }), { message: /no topic that was promoted/ });
+  t.false((await own.mirrors.list()).some(({ name }) => name === 'lacking'));
+});

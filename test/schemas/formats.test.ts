@@ -66,3 +66,16 @@ test('Protobuf checks wire types and required fields, with well-known imports', 
   t.is(validate(Buffer.alloc(0), false), 'field at: is required');
   t.deepEqual(protobuf.decode(schema, Buffer.from('000a020805', 'hex')), { at: { seconds: '5' } });
 });
+
+test('a value that has the right length and cannot be decoded is refused with the reason', (t) => {
+  for (const [format, schema, hex, reason] of [
+    [avro, '"long"', `${'80'.repeat(10)}01`, /longer than 10 bytes/],
+    [avro, '"int"', '8080808010', /does not fit an int/],
+    [avro, '"boolean"', '02', /must be 0 or 1/],
+    [avro, ['null', 'int'], '04', /is 2; expected 0 to 1/],
+    [avro, ['null', 'int'], '01', /is -1; expected 0 to 1/],
+    [protobuf, PROTO, '0000', /field number 0/],
+    [protobuf, PROTO, '0a01ff', /not UTF-8/],
+  ] as const)
+    t.regex(format.compile(source(schema))(Buffer.from(hex, 'hex'), false) ?? '', reason);
+});

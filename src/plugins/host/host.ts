@@ -105,8 +105,10 @@ export class PluginHost {
     }
   }
 
-  /** The first plugin that accepts decides. A failed plugin accepts nobody, but does not lock out the node's accounts. */
-  /** @throws Refusal if no plugin accepts the login and one of them could not be asked. */
+  /**
+   * The first plugin that accepts decides. A failed plugin accepts nobody, but does not lock out the node's accounts.
+   * @throws Refusal if no plugin accepts the login and one of them could not be asked.
+   */
   async authenticate(login: Login): Promise<Identity | null> {
     let isUndecided = false;
     const hook = login.type === 'none' ? 'identifies' : 'authenticates';
