@@ -12,7 +12,6 @@ import { fault, ok, type Result } from '../src/model/faults.ts';
 import type { PartitionId } from '../src/model/ids.ts';
 import { MIB } from '../src/model/limits.ts';
 import { contentBytes, type NewMessage } from '../src/model/message.ts';
-import type { ShardMetadata } from '../src/model/metadata/shared-metadata.ts';
 import { BROKER_ORIGIN } from '../src/model/plugins.ts';
 import type { Topic } from '../src/model/topic.ts';
 import type { BatcherRequest, BatcherResponse, Intercepted } from './batcher/contract.ts';
@@ -21,14 +20,7 @@ import { PartitionProducer } from './batcher/partition-producer.ts';
 import { Publication } from './batcher/publication.ts';
 import { BrokerClient } from './delivery/broker-client.ts';
 import { MessageInterceptor } from './plugins/message-interceptor.ts';
-import { gather } from './requests/request-context.ts';
-import type { RequestServices } from './requests/requests.ts';
-
-export interface BatcherInit {
-  readonly requests: Pick<RequestServices, 'security' | 'plugins'>;
-  readonly crc32c: Crc32c;
-  readonly metadata: ShardMetadata;
-}
+import { gather, type WithServices } from './requests/request-context.ts';
 
 /** Requests are refused while this much is pending. Each message also counts its heap objects. */
 const PENDING_BYTES_MAX = 48 * MIB;
@@ -36,7 +28,7 @@ const MESSAGE_BYTES = 500;
 /** How long a message is retried; enough for a failover. */
 const TIMEOUT_MS = 20_000;
 
-export function makeBatcher(context: Context, _key: string, init: BatcherInit): Actor {
+export function makeBatcher(context: Context, _key: string, init: WithServices): Actor {
   return new Batcher(context, init);
 }
 
@@ -55,12 +47,12 @@ class Batcher implements Actor {
   #pendingBytes = 0;
   #turns = 0;
 
-  constructor(context: Context, init: BatcherInit) {
+  constructor(context: Context, init: WithServices) {
     this.#client = new BrokerClient(context, init);
-    this.#crc32c = init.crc32c;
+    this.#crc32c = init.requests.crc32c;
     this.#security = init.requests.security;
     const plugins = init.requests.plugins;
-    const tools = plugins && { plugins, tracker: this.#client.tracker, crc32c: init.crc32c, clock: context };
+    const tools = plugins && { plugins, tracker: this.#client.tracker, crc32c: init.requests.crc32c, clock: context };
     this.#interceptors = tools && {
       clients: new MessageInterceptor(tools, false),
       plugins: new MessageInterceptor(tools, true),

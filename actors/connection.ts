@@ -34,8 +34,8 @@ import { downFault } from './messaging/request-tracker.ts';
 import type { OutOfService } from './metadata-cache/contract.ts';
 import { connectionOrigin } from './plugins/origin.ts';
 import type { Produced } from './produce/contract.ts';
-import { type Done, NO_HOLDS, refuse } from './requests/request-context.ts';
-import { type RequestServices, Requests, type RequestsMessage } from './requests/requests.ts';
+import { type Done, NO_HOLDS, type RequestServices, refuse } from './requests/request-context.ts';
+import { Requests, type RequestsMessage } from './requests/requests.ts';
 
 export type Inbox =
   | FrameReaderMessage

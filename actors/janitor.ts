@@ -124,7 +124,7 @@ class Janitor implements Actor<Inbox> {
     const { node, shard } = this.#context;
     // Sent on every check, because a restarted journal has lost this state.
     const journal = journalAddress(node, shard);
-    const gatekeeper = this.#init.metadata?.clustered ? { ...journal, name: `replica-manager/${shard}` } : journal;
+    const gatekeeper = this.#init.metadata.clustered ? { ...journal, name: `replica-manager/${shard}` } : journal;
     this.#context.send(gatekeeper, { type: 'refuse', fault: refusing });
     this.#context.send(shardStatusAddress(node, shard), { type: 'writes', refused: refusing !== null });
     if (shard === 0) this.#keepReserve(freeBytes);
@@ -137,7 +137,7 @@ class Janitor implements Actor<Inbox> {
   /** A follower deletes only what its leader has deleted. */
   get #hasFullPeer(): boolean {
     const { metadata } = this.#init;
-    if (!metadata?.clustered) return false;
+    if (!metadata.clustered) return false;
     return [...metadata.cluster.nodes.values()].some(
       ({ impaired, state }) => impaired === 'disk-full' && state !== 'removed',
     );

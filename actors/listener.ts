@@ -20,7 +20,7 @@ import { FrameBudget } from './connection/frame-budget.ts';
 import type { PushConnectionInit, PushProtocol } from './connection/push-connection.ts';
 import type { ConnectionInit } from './connection.ts';
 import { CONNECTION_BYTES } from './heap-budget.ts';
-import type { RequestServices } from './requests/requests.ts';
+import type { RequestServices } from './requests/request-context.ts';
 import type { ShardTraffic } from './requests/traffic.ts';
 
 /** Creates the protocol session for a new connection. */

@@ -15,14 +15,14 @@ import { updateIndex } from './lookup/indexing.ts';
 import { LocalReplica, LookupFailure } from './lookup/local-replica.ts';
 import { PartitionSearch } from './lookup/search.ts';
 import { catching, runTask, type Task } from './messaging/task.ts';
+import type { WithServices } from './requests/request-context.ts';
 
-type LookupInit = ConstructorParameters<typeof BrokerClient>[1] & { readonly crc32c: Crc32c };
 type Incoming = Search & { readonly from: Address };
 
 const RUNNING_SEARCHES_MAX = 4;
 const QUEUED_SEARCHES_MAX = 1_024;
 
-export const makeLookup = (context: Context, _key: string, init: LookupInit): Actor => new Lookup(context, init);
+export const makeLookup = (context: Context, _key: string, init: WithServices): Actor => new Lookup(context, init);
 
 class Lookup implements Actor {
   readonly #context: Context;
@@ -33,10 +33,10 @@ class Lookup implements Actor {
   #runningSearches = 0;
   #isUpdating = false;
 
-  constructor(context: Context, init: LookupInit) {
+  constructor(context: Context, init: WithServices) {
     this.#context = context;
     this.#client = new BrokerClient(context, init);
-    this.#crc32c = init.crc32c;
+    this.#crc32c = init.requests.crc32c;
   }
 
   receive(message: Message, from: Address): void {

@@ -63,7 +63,6 @@ export function makeMetadataCache(context: Context<Inbox>, _key: string, init: M
 class MetadataCache implements Actor<Inbox> {
   readonly #context: Context<Inbox>;
   readonly #init: MetadataCacheInit;
-  readonly #metadata: ShardMetadata;
   readonly #copy: MetadataCopy;
   readonly #shared: SharedMetadataUpdater;
   readonly #subscribers: Subscribers;
@@ -82,8 +81,7 @@ class MetadataCache implements Actor<Inbox> {
   constructor(context: Context<Inbox>, init: MetadataCacheInit) {
     this.#context = context;
     this.#init = init;
-    this.#metadata = init.metadata;
-    this.#shared = new SharedMetadataUpdater(context, this.#metadata, init.cluster?.seeds ?? []);
+    this.#shared = new SharedMetadataUpdater(context, init.metadata, init.cluster?.seeds ?? []);
     this.#copy = new MetadataCopy(context.shard, context.shards);
     this.#subscribers = new Subscribers(context, (subscriber) => ({ type: 'wake', what: 'subscriber', subscriber }));
     this.#format = new FolderFormat(context, init.raisedIdentities ?? []);
@@ -178,7 +176,7 @@ class MetadataCache implements Actor<Inbox> {
         this.#list(message.request, from);
         break;
       case 'requireFormat':
-        this.#format.require(message, this.#metadata, from);
+        this.#format.require(message, this.#init.metadata, from);
         break;
       case 'subscribePartition':
         this.#registerPartition(message.partition, from);
@@ -196,7 +194,7 @@ class MetadataCache implements Actor<Inbox> {
     const topic = this.#copy.find(message.topic);
     if (topic !== undefined) this.#found(message, from, topic);
     // A node that has just started may still be replaying metadata from before the topic was created.
-    else if (!this.#metadata.registered)
+    else if (!this.#init.metadata.registered)
       this.#refuse(
         message,
         from,
@@ -300,8 +298,8 @@ class MetadataCache implements Actor<Inbox> {
     this.#shared.apply(message);
     const changes = this.#copy.apply(message);
     if (message.type === 'copy' && !message.last) return;
-    this.#format.follow(this.#metadata, changes);
-    for (const problem of this.#init.settings?.follow(this.#metadata.documents) ?? [])
+    this.#format.follow(this.#init.metadata, changes);
+    for (const problem of this.#init.settings?.follow(this.#init.metadata.documents) ?? [])
       if (this.#context.shard === 0) this.#context.log.warn({ problem }, 'a cluster setting cannot apply on this node');
     for (const { topic, gone } of changes) {
       if (before) this.#configure(topic.partitions);
@@ -312,7 +310,7 @@ class MetadataCache implements Actor<Inbox> {
     }
     this.#context.reply(from, { type: 'applied', version: message.version });
     if (before) return;
-    this.#metadata.topic = (topic) => this.#copy.find(topic);
+    this.#init.metadata.topic = (topic) => this.#copy.find(topic);
     this.#context.log.debug({ topics: this.#copy.size }, 'metadata cache loaded');
     for (const [partition, address] of [...this.#partitions]) this.#registerPartition(partition, address);
     for (const early of this.#queued.splice(0)) this.#serve(early.message, early.from);

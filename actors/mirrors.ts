@@ -18,7 +18,7 @@ import type { Principal } from '../src/model/principal.ts';
 import type { MirrorReply, MirrorRequest } from '../src/requests/mirrors.ts';
 import { runTask, type Task } from './messaging/task.ts';
 import { MIRRORS_HOME, type MirrorsRequest, type MirrorsResponse } from './mirror/contract.ts';
-import { attempt, MirrorError, MirrorHost, type MirrorInit, type MirrorTools } from './mirror/host.ts';
+import { attempt, MirrorError, MirrorHost, type MirrorTools } from './mirror/host.ts';
 import { Source } from './mirror/kafka/source.ts';
 import { alterMirror, createMirror, deleteMirror, resumeMirror, setState } from './mirror/manager/definitions.ts';
 import { type Job, Jobs } from './mirror/manager/jobs.ts';
@@ -26,6 +26,7 @@ import { promote, selectTopics } from './mirror/manager/promotion.ts';
 import { emitMetrics, statusOf, summaryOf } from './mirror/manager/status.ts';
 import { MirrorSync } from './mirror/manager/sync.ts';
 import { verifyTopic } from './mirror/manager/verification.ts';
+import type { WithServices } from './requests/request-context.ts';
 
 /** A status waits this long for fresh offsets, and otherwise shows the last ones. */
 const STATUS_WAIT_MS = 2_000;
@@ -41,7 +42,7 @@ class Mirrors implements Actor {
   /** By the mirror's id. Empty on the other nodes. */
   readonly #syncs = new Map<string, MirrorSync>();
 
-  constructor(context: Context, init: MirrorInit, tools: MirrorTools) {
+  constructor(context: Context, init: WithServices, tools: MirrorTools) {
     this.#host = new MirrorHost(context, init, tools, () => this.#reconcile());
     this.#jobs = new Jobs(this.#host);
   }
@@ -166,6 +167,6 @@ class Mirrors implements Actor {
 }
 
 export const mirrorsWith =
-  <Init extends MirrorInit>(toolsOf: (init: Init) => MirrorTools): ActorFactory<Init> =>
+  <Init extends WithServices>(toolsOf: (init: Init) => MirrorTools): ActorFactory<Init> =>
   (context, _key, init) =>
     new Mirrors(context, init, toolsOf(init));

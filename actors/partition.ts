@@ -355,7 +355,7 @@ class PartitionActor implements Actor<Inbox> {
 
   #attachRemote(): void {
     if (this.#parts === null || this.#identity === null || !needsRemote(this.#parts, this.#init)) return;
-    if (isRestoring(this.#init.metadata?.documents)) {
+    if (isRestoring(this.#init.metadata.documents)) {
       this.#context.after(
         RESTORE_CHECK_MS,
         resume(() => this.#attachRemote()),
@@ -437,14 +437,14 @@ class PartitionActor implements Actor<Inbox> {
 
   /** The owner of an internal log deletes what its present state no longer needs, but a backup has an earlier state. */
   get #isPinned(): boolean {
-    const documents = this.#init.metadata?.documents;
+    const documents = this.#init.metadata.documents;
     return (
       this.#partition < FIRST_USER_PARTITION && !isRestoring(documents) && isPinned(documents, this.#context.now())
     );
   }
 
   #restoreRefusal({ type }: PartitionRequest): Fault | null {
-    const documents = this.#init.metadata?.documents;
+    const documents = this.#init.metadata.documents;
     if (!isRestoring(documents) || this.#partition === CATALOG_PARTITION) return null;
     return REFUSED_IN_RESTORE.includes(type) ? restoreRefusal(documents) : null;
   }

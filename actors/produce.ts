@@ -26,8 +26,7 @@ import { Relays } from './produce/relay.ts';
 import type { ProduceSource } from './produce/source.ts';
 import { NO_LOG, type Slot, Submission } from './produce/submission.ts';
 import { type JobDone, Jobs } from './requests/jobs.ts';
-import { FEW_PARTITIONS, tooManyInFlight } from './requests/request-context.ts';
-import type { RequestServices } from './requests/requests.ts';
+import { FEW_PARTITIONS, type RequestServices, tooManyInFlight } from './requests/request-context.ts';
 
 export interface ProduceInit {
   readonly requests: RequestServices;

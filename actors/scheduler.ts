@@ -9,13 +9,12 @@ import { type Fault, fault, type Result } from '../src/model/faults.ts';
 import { notSupported, supports } from '../src/model/features.ts';
 import { id, type PartitionId } from '../src/model/ids.ts';
 import { KIB, MIB } from '../src/model/limits.ts';
-import type { ShardMetadata } from '../src/model/metadata/shared-metadata.ts';
 import type { CompileCron } from '../src/model/repeat.ts';
 import type { SchedulingReply } from '../src/requests/scheduling.ts';
 import { BrokerClient } from './delivery/broker-client.ts';
 import { markInUse } from './delivery/in-use.ts';
 import { StoredFeatures } from './delivery/stored-features.ts';
-import type { RequestServices } from './requests/requests.ts';
+import type { WithServices } from './requests/request-context.ts';
 import { SchedulerCalls } from './scheduler/calls.ts';
 import {
   needsFormat4,
@@ -27,10 +26,8 @@ import { Term } from './scheduler/term.ts';
 import { StateLog, type StateMachine } from './state/log.ts';
 import type { StateCodec } from './state/record.ts';
 
-export interface SchedulerInit {
-  readonly requests: Pick<RequestServices, 'security' | 'plugins'>;
+export interface SchedulerInit extends WithServices {
   readonly codec: StateCodec;
-  readonly metadata: ShardMetadata;
   readonly schedulerLimits: SchedulerLimits;
   readonly compileCron: CompileCron;
 }

@@ -15,10 +15,11 @@ import type { MqttOptions } from '../../src/model/mqtt/options.ts';
 import { coordinatorOfScope } from '../../src/model/queue.ts';
 import { type CatalogRequest, type CatalogResponse, catalogAddress } from '../catalog/contract.ts';
 import { queueLogsInUse } from '../delivery/in-use.ts';
+import type { StorageInit } from '../journal/contract.ts';
 import { type Continuation, resume } from '../messaging/continuation.ts';
 import { type MetadataChanged, metadataCacheAddress } from '../metadata-cache/contract.ts';
 import { MQTT_EXTENSION, RETAINED_SCOPE, type SaveCommand } from '../mqtt/contract.ts';
-import { type ReplicationInit, ShardReplicas } from '../partition/replication/contract.ts';
+import { ShardReplicas } from '../partition/replication/contract.ts';
 import { type QueueCoordinatorResponse, queueCoordinatorAddress } from '../queue-coordinator/contract.ts';
 import { type ClusterInit, membershipAddress, type NodeReport, RaftStatus, type Standing } from './contract.ts';
 import { DiskProbe } from './disk-probe.ts';
@@ -35,7 +36,7 @@ type Inbox =
   | Continuation
   | { readonly type: 'tick' }
   | { readonly type: 'checkHealth' };
-type MembershipInit = ClusterInit & ReplicationInit & { readonly mqtt?: MqttOptions };
+type MembershipInit = ClusterInit & StorageInit & { readonly mqtt: MqttOptions };
 
 const RETRY_MS = 50;
 /** Unchanged reports are repeated, because a link reset may have lost one. */
@@ -150,7 +151,7 @@ class Membership implements Actor<Inbox> {
   #drain(): void {
     const { metadata, mqtt } = this.#init;
     const log = coordinatorOfScope(RETAINED_SCOPE);
-    if (mqtt?.qos0 !== 'memory' || !metadata.leads(log) || !queueLogsInUse(metadata).includes(log)) {
+    if (mqtt.qos0 !== 'memory' || !metadata.leads(log) || !queueLogsInUse(metadata).includes(log)) {
       this.#handOver();
       return;
     }

@@ -17,12 +17,12 @@ import {
 import type { NodeCommand } from '../../src/model/metadata/cluster-commands.ts';
 import type { ShardMetadata } from '../../src/model/metadata/shared-metadata.ts';
 import { type CatalogResponse, catalogAddress } from '../catalog/contract.ts';
+import type { StorageInit } from '../journal/contract.ts';
 import type { Continuation } from '../messaging/continuation.ts';
 import { type MetadataChanged, metadataCacheAddress } from '../metadata-cache/contract.ts';
 import {
   type ManagerRequest,
   partitionOf,
-  type ReplicationInit,
   replicaAddress,
   replicaManagerAddress,
   ShardReplicas,
@@ -57,7 +57,7 @@ const ELECT_BACKOFF_MS = 30_000;
 /** Replicas that are opened per tick in order to delete them. */
 const REMOVALS_MAX = 32;
 
-export const makeReplicaManager = (context: Context<Inbox>, _key: string, init: ReplicationInit): Actor<Inbox> =>
+export const makeReplicaManager = (context: Context<Inbox>, _key: string, init: StorageInit): Actor<Inbox> =>
   new ReplicaManager(context, init);
 
 class ReplicaManager implements Actor<Inbox> {
@@ -80,7 +80,7 @@ class ReplicaManager implements Actor<Inbox> {
   #hasReported = true;
   #isReportDue = false;
 
-  constructor(context: Context<Inbox>, init: ReplicationInit) {
+  constructor(context: Context<Inbox>, init: StorageInit) {
     this.#context = context;
     this.#metadata = init.metadata;
     this.#shard = ShardReplicas.of(init);

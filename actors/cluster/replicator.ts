@@ -7,13 +7,13 @@
 import type { Actor, Address, Context, Down, Message } from '../../runtime/actor.ts';
 import { onNode } from '../../runtime/address.ts';
 import type { NodeId, PartitionId } from '../../src/model/ids.ts';
+import type { StorageInit } from '../journal/contract.ts';
 import { type Continuation, resume } from '../messaging/continuation.ts';
 import { FirstDeadline } from '../messaging/first-deadline.ts';
 import {
   type PeerMessage,
   partitionOf,
   QUEUED_BYTES_MAX,
-  type ReplicationInit,
   type ReplicatorRequest,
   replicaAddress,
   ShardReplicas,
@@ -26,7 +26,7 @@ const POLL_MS = 25;
 const TURNS_MAX = 8;
 const LOSSES_MAX = 128;
 
-export const makeReplicator = (context: Context<Inbox>, key: string, init: ReplicationInit): Actor<Inbox> =>
+export const makeReplicator = (context: Context<Inbox>, key: string, init: StorageInit): Actor<Inbox> =>
   new Replicator(context, Number(key.split('.')[1]) as NodeId, ShardReplicas.of(init));
 
 class Replicator implements Actor<Inbox> {

@@ -10,7 +10,8 @@ import type { RecordOrigin } from '../../src/model/plugins.ts';
 import type { ProduceCall, ProtocolSession } from '../../src/protocols/session.ts';
 import { type Produce, type Produced, produceAddress } from '../produce/contract.ts';
 import { ProduceSource } from '../produce/source.ts';
-import type { RequestServices, Requests } from '../requests/requests.ts';
+import type { RequestServices } from '../requests/request-context.ts';
+import type { Requests } from '../requests/requests.ts';
 
 export interface ProducesOwner {
   /** The request layer if the client has a quota, otherwise null. */

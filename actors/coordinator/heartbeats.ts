@@ -32,10 +32,10 @@ export class Heartbeats {
   readonly #held = new Map<string, Map<string, Held>>();
   readonly #lastSent = new WeakMap<Member, LastSent>();
   readonly #groups: Groups;
-  readonly #metadata: SharedMetadata | undefined;
+  readonly #metadata: SharedMetadata;
   readonly guards = new MemberConnectionGuards();
 
-  constructor(groups: Groups, metadata?: SharedMetadata) {
+  constructor(groups: Groups, metadata: SharedMetadata) {
     this.#metadata = metadata;
     this.#groups = groups;
   }
@@ -97,7 +97,7 @@ export class Heartbeats {
 
   /** Members beyond the number of partitions are idle, and need no share of the rates. */
   #limitsOf(name: string): MemberLimits | undefined {
-    const limits = this.#metadata && groupLimitsOf(this.#metadata.documents, name);
+    const limits = groupLimitsOf(this.#metadata.documents, name);
     const group = this.#groups.get(name);
     if (limits === undefined || group === undefined) return undefined;
     const partitions = [...group.topics.values()].reduce((sum, count) => sum + count, 0);

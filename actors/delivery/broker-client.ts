@@ -26,7 +26,7 @@ import {
 } from '../messaging/request-tracker.ts';
 import { TopicDirectory } from '../messaging/topic-directory.ts';
 import { type PartitionRequest, type PartitionResponse, partitionAddress } from '../partition/contract.ts';
-import type { ShardPlugins, WithPlugins } from '../plugins/shard-plugins.ts';
+import type { ShardPlugins } from '../plugins/shard-plugins.ts';
 import { type Confirmation, Confirmations } from './confirmations.ts';
 
 export type PartitionReply<Type extends PartitionResponse['type']> =
@@ -52,8 +52,8 @@ export class BrokerClient {
   readonly #timer: FirstDeadline;
   #armedFor = Number.POSITIVE_INFINITY;
 
-  constructor(context: Context, init: { readonly metadata: ShardMetadata } & WithPlugins) {
-    this.#plugins = init.requests?.plugins;
+  constructor(context: Context, init: { metadata: ShardMetadata; requests: { plugins?: ShardPlugins } }) {
+    this.#plugins = init.requests.plugins;
     this.context = context;
     this.metadata = init.metadata;
     this.tracker = new RequestTracker(context);

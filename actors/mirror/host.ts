@@ -19,7 +19,7 @@ import type { Answer, Numbered, Refused } from '../messaging/request-tracker.ts'
 import { catching, runTask, type Task, wait } from '../messaging/task.ts';
 import { metadataCacheAddress } from '../metadata-cache/contract.ts';
 import type { PartitionRequest, PartitionResponse } from '../partition/contract.ts';
-import type { RequestServices } from '../requests/requests.ts';
+import type { RequestServices, WithServices } from '../requests/request-context.ts';
 
 export interface MirrorTools {
   readonly keyring: {
@@ -63,8 +63,6 @@ const RESUBSCRIBE_MS = 200;
 /** Keeps one change far below the size limit of a metadata record. */
 const WRITE_CHARS_MAX = 128 * KIB;
 
-export type MirrorInit = { readonly metadata: ShardMetadata; readonly requests: RequestServices };
-
 export class MirrorHost {
   readonly client: BrokerClient;
   readonly context: Context<Continuation>;
@@ -76,7 +74,7 @@ export class MirrorHost {
   #isChanged = false;
 
   /** @param changed called at the end of a turn in which the metadata or a topic has changed. */
-  constructor(context: Context, init: MirrorInit, tools: MirrorTools, changed: () => void) {
+  constructor(context: Context, init: WithServices, tools: MirrorTools, changed: () => void) {
     this.client = new BrokerClient(context, init);
     this.context = context;
     this.metadata = this.client.metadata;

@@ -12,12 +12,13 @@ import { RelayedBuilder } from '../../src/protocols/mqtt/relayed.ts';
 import { BrokerClient } from '../delivery/broker-client.ts';
 import { queueLogsInUse } from '../delivery/in-use.ts';
 import { FirstDeadline } from '../messaging/first-deadline.ts';
-import { leaderAddress, type WithMetadata } from '../messaging/leaders.ts';
+import { leaderAddress } from '../messaging/leaders.ts';
 import {
   type QueueCoordinatorRequest,
   type QueueCoordinatorResponse,
   queueCoordinatorAddress,
 } from '../queue-coordinator/contract.ts';
+import type { WithServices } from '../requests/request-context.ts';
 import {
   ALL_COORDINATORS,
   INHERIT_MS,
@@ -31,7 +32,7 @@ import {
   type TallyCommand,
 } from './contract.ts';
 
-interface RelayInit extends WithMetadata {
+interface RelayInit extends WithServices {
   readonly mqtt: MqttOptions;
 }
 

@@ -21,10 +21,6 @@ import {
   type Rejection,
 } from './contract.ts';
 
-export interface WithPlugins {
-  readonly requests?: { readonly plugins?: ShardPlugins };
-}
-
 const rejectionFault = ([at, reason]: Rejection): Fault => ({
   ...fault('REJECTED_RECORD', `record ${at}: ${reason}`),
   records: { count: 1, named: [{ at, why: 'unsound' }] },

@@ -24,8 +24,8 @@ import type { Topic } from '../../src/model/topic.ts';
 import { PRODUCE_RIGHTS } from '../../src/requests/rights.ts';
 import type { RequestTracker } from '../messaging/request-tracker.ts';
 import type { Jobs } from '../requests/jobs.ts';
+import type { RequestServices } from '../requests/request-context.ts';
 import { checkRight } from '../requests/request-guard.ts';
-import type { RequestServices } from '../requests/requests.ts';
 import { noSuchPartition, Topics } from '../requests/topics.ts';
 import { NO_LOG, type Slot, type Submission } from './submission.ts';
 

@@ -119,6 +119,9 @@ export class QueueCalls {
       caller.recheck() ??
       (queue && caller.principal && checkBoundTopics(this.#engine, queue, request, caller.principal));
     const runAs = declaration && declaringUser(this.#engine, queue, declaration, caller.principal);
+    const { client, features } = this.#engine;
+    const filter = declaration?.settings?.filter;
+    const needsFields = filter !== undefined && filter !== queue?.settings.filter && readsValue(filter);
     if (denied) caller.respond(denied);
     else if (creating !== undefined) creating.push(() => this.#locate(request, caller));
     else if (declaration === undefined)
@@ -127,7 +130,9 @@ export class QueueCalls {
           ? { ok: false, fault: request.call === 'settle' ? this.#engine.whyDeleted({ ref }) : unknownQueue(ref) }
           : ok(queue),
       );
-    else if (this.#needsFormat(declaration.settings?.filter, queue)) this.#raiseFormat(request, caller);
+    else if (needsFields && !supports(client.metadata.cluster, 'valueFilters'))
+      caller.respond(notSupported('valueFilters'));
+    else if (needsFields && !features.enable('valueFilters', () => this.#locate(request, caller))) return;
     else if (queue !== undefined || !('topic' in ref))
       serve(this.#declare(ref, declaration, { runAs, reorders: declaration.reorders }));
     else {
@@ -152,21 +157,6 @@ export class QueueCalls {
     return definition.kind === ('topic' in ref ? 'partition' : 'indexed')
       ? this.#engine.declare(ref, { ...QUEUE_DEFAULTS, ...definition.settings }, options)
       : { ok: false, fault: unknownQueue(ref) };
-  }
-
-  /** An earlier release would misread a filter with fields, so it must refuse the data folder from then on. */
-  #needsFormat(filter: string | undefined, queue: Queue | undefined): boolean {
-    if (filter === undefined || filter === queue?.settings.filter) return false;
-    const { client, features } = this.#engine;
-    return (
-      readsValue(filter) && !(supports(client.metadata.cluster, 'valueFilters') && features.enable('valueFilters'))
-    );
-  }
-
-  #raiseFormat(request: SingleQueueRequest, caller: Caller): void {
-    const { client } = this.#engine;
-    if (!supports(client.metadata.cluster, 'valueFilters')) caller.respond(notSupported('valueFilters'));
-    else this.#engine.features.enable('valueFilters', () => this.#locate(request, caller));
   }
 
   #findStart(

@@ -34,9 +34,8 @@ import type { Recipient, Whereabouts } from '../../src/model/trace.ts';
 import type { Denials } from '../batcher/contract.ts';
 import type { StoredFeatures } from '../delivery/stored-features.ts';
 import type { Continuation } from '../messaging/continuation.ts';
-import type { WithMetadata } from '../messaging/leaders.ts';
 import type { RequestTracker } from '../messaging/request-tracker.ts';
-import type { RequestServices } from '../requests/requests.ts';
+import type { WithServices } from '../requests/request-context.ts';
 
 export interface QueueHandle {
   /** Never reused. */
@@ -115,9 +114,8 @@ export interface Addressee {
 /** `queues` is false if no queue matched, and `rejected` is true if a length limit refused the message. */
 export type RoutedOutcome = PublishOutcome & { readonly queues: boolean; readonly rejected: boolean };
 
-export interface ExtensionInit extends WithMetadata {
+export interface ExtensionInit extends WithServices {
   readonly startedAt: number;
-  readonly requests: RequestServices;
   readonly mqtt: MqttOptions;
   readonly amqp: AmqpOptions;
 }

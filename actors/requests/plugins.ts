@@ -45,29 +45,20 @@ function denySender({ security, principal }: RequestContext, request: Delayed): 
   return denyAfterWait(security, withoutExpiry(sender), (RIGHTS[call] as Rights).needs(request));
 }
 
-export function pluginsCall(
-  context: RequestContext,
-  { action, name, file, options }: PluginsRequest,
-  done: Done,
-): void {
-  if (context.plugins === undefined) {
-    refuse(done, fault('UNAVAILABLE', 'this node has no plugin host'));
-    return;
-  }
-  if ((action === 'add' || action === 'remove') && !supports(context.metadata.cluster, 'addedPlugins')) {
+export function pluginsCall(context: RequestContext, request: PluginsRequest, done: Done): void {
+  const { plugins, tracker, metadata } = context;
+  const { action, name, file, options } = request;
+  if (plugins === undefined) refuse(done, fault('UNAVAILABLE', 'this node has no plugin host'));
+  else if ((action === 'add' || action === 'remove') && !supports(metadata.cluster, 'addedPlugins'))
     refuse(done, notSupported('addedPlugins'));
-    return;
-  }
-  const deadline = context.monotonic() + RESPONSE_MS_MAX;
-  context.plugins.call<PluginStatus[]>(
-    context.tracker,
-    { call: { kind: 'manage', action, name, file, options } },
-    deadline,
-    ({ result }) => {
-      if (result.ok) done({ call: 'plugins', plugins: result.value }, NO_HOLDS);
-      else refuse(done, result.fault);
-    },
-  );
+  else
+    plugins.call<PluginStatus[]>(
+      tracker,
+      { call: { kind: 'manage', action, name, file, options } },
+      context.monotonic() + RESPONSE_MS_MAX,
+      ({ result }) =>
+        result.ok ? done({ call: 'plugins', plugins: result.value }, NO_HOLDS) : refuse(done, result.fault),
+    );
 }
 
 export function connectorsCall(context: RequestContext, { action, name, test }: ConnectorsRequest, done: Done): void {

@@ -17,6 +17,7 @@ import type { ShardPlugins } from '../plugins/shard-plugins.ts';
 import type { Jobs } from './jobs.ts';
 import type { ConnectionSecurity } from './security.ts';
 import type { Topics } from './topics.ts';
+import type { ProtocolMeter } from './traffic.ts';
 
 /** Node properties that are fixed at startup. */
 export interface NodeFacts {
@@ -33,30 +34,28 @@ export interface NodeFacts {
   readonly batchBytesMax?: number;
 }
 
-export interface RequestContext {
-  readonly amqp?: AmqpOptions | undefined;
-  /** Sent to coordinators, which check the rights on topics that a request does not name. */
-  principal?(): Principal | undefined;
-  readonly security: ConnectionSecurity;
-  readonly node: Address['node'];
-  readonly shard: number;
-  readonly shards: number;
-  readonly tracker: RequestTracker;
-  readonly topics: Topics;
+/** Dependencies shared by all connections of a shard. */
+export interface RequestServices {
   readonly metadata: ShardMetadata;
-  /** Requests for another node are rejected with NOT_LEADER instead of being forwarded. */
-  readonly redirects?: boolean;
-  isReachable(node: Address['node']): boolean;
+  readonly security: ConnectionSecurity;
   readonly crc32c: Crc32c;
   readonly plugins?: ShardPlugins;
   readonly settings?: NodeSettings;
+  readonly amqp?: AmqpOptions;
   readonly facts: NodeFacts;
   readonly heapBudget: HeapBudget;
-  readonly inFlightBudget: InFlightBudget;
-  /** Numbers of long-polling requests, which are cancelled when the connection closes. */
-  readonly longPolls: Set<number>;
-  /** The long polls have been cancelled, and the client may not see further responses. */
-  isClosing?(): boolean;
+  /** Added by each listener for its protocol. */
+  readonly meter?: ProtocolMeter | undefined;
+}
+
+export type WithServices = { readonly metadata: ShardMetadata; readonly requests: RequestServices };
+
+/** The connection whose requests are executed. */
+export interface RequestSource {
+  /** Sent to coordinators, which check the rights on topics that a request does not name. */
+  principal?(): Principal | undefined;
+  /** Requests for another node are rejected with NOT_LEADER instead of being forwarded. */
+  readonly redirects?: boolean;
   /** Response bytes not yet written to the socket. */
   unsentBytes(): number;
   /** Stops reading from the client for `ms`. */
@@ -73,6 +72,20 @@ export interface RequestContext {
   user?(): string | undefined;
   /** Returns the reason if the client may not read the topic now. */
   denyRead?(topic: TopicId): Fault | null;
+}
+
+export interface RequestContext extends RequestServices, RequestSource {
+  readonly node: Address['node'];
+  readonly shard: number;
+  readonly shards: number;
+  readonly tracker: RequestTracker;
+  readonly topics: Topics;
+  isReachable(node: Address['node']): boolean;
+  readonly inFlightBudget: InFlightBudget;
+  /** Numbers of long-polling requests, which are cancelled when the connection closes. */
+  readonly longPolls: Set<number>;
+  /** The long polls have been cancelled, and the client may not see further responses. */
+  isClosing?(): boolean;
   readonly jobs: Jobs;
   /** Allocates arena memory; returns null if none is free. */
   lease(length: number): Lease | null;

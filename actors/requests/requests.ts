@@ -4,21 +4,15 @@
  */
 
 import type { Address, Context, Down } from '../../runtime/actor.ts';
-import type { AmqpOptions } from '../../src/model/amqp/options.ts';
-import type { Crc32c } from '../../src/model/crc.ts';
 import { fault } from '../../src/model/faults.ts';
-import type { NodeSettings } from '../../src/model/live-settings.ts';
 import { type AccessRequest, isAccessRequest } from '../../src/requests/access.ts';
 import type { ControlRequest, FetchRequest, Reply } from '../../src/requests/request.ts';
 import type { CatalogResponse } from '../catalog/contract.ts';
 import type { CoordinatorResponse } from '../coordinator/contract.ts';
-import type { HeapBudget } from '../heap-budget.ts';
-import type { WithMetadata } from '../messaging/leaders.ts';
 import { RequestTracker, type RequestTrackerMessage } from '../messaging/request-tracker.ts';
 import { type MetadataResponse, metadataCacheAddress } from '../metadata-cache/contract.ts';
 import type { PartitionResponse } from '../partition/contract.ts';
 import type { PluginResult } from '../plugins/contract.ts';
-import type { ShardPlugins } from '../plugins/shard-plugins.ts';
 import type { TransactionsResponse } from '../transactions/contract.ts';
 import { freshUuid } from '../uuid.ts';
 import { amqpCall } from './amqp.ts';
@@ -42,32 +36,18 @@ import {
   type Done,
   InFlightBudget,
   NO_HOLDS,
-  type NodeFacts,
   partitionCountOf,
   type RequestContext,
+  type RequestServices,
+  type RequestSource,
   refuse,
   tooManyInFlight,
 } from './request-context.ts';
 import { groupCallWithRocketmq } from './rocketmq-groups.ts';
 import { schedulingCall } from './scheduling.ts';
-import type { ConnectionSecurity } from './security.ts';
 import { settingsCall } from './settings.ts';
 import { Topics } from './topics.ts';
-import type { ProtocolMeter } from './traffic.ts';
 import { transactionCall } from './transactions.ts';
-
-/** Dependencies shared by all connections of a shard. */
-export interface RequestServices extends WithMetadata {
-  readonly security: ConnectionSecurity;
-  readonly crc32c: Crc32c;
-  readonly plugins?: ShardPlugins;
-  readonly settings?: NodeSettings;
-  readonly amqp?: AmqpOptions;
-  readonly facts: NodeFacts;
-  readonly heapBudget: HeapBudget;
-  /** Added by each listener for its protocol. */
-  readonly meter?: ProtocolMeter | undefined;
-}
 
 type MetadataChange = Extract<MetadataResponse, { readonly type: 'topicChanged' | 'topicGone' }>;
 /** Replies that carry a request number. */
@@ -200,22 +180,9 @@ export class Requests {
     context: Context<RequestTrackerMessage | JobDone>,
     lastRequest: number,
     services: RequestServices,
-    connection: Pick<
-      RequestContext,
-      | 'host'
-      | 'openedAt'
-      | 'redirects'
-      | 'client'
-      | 'origin'
-      | 'user'
-      | 'principal'
-      | 'denyRead'
-      | 'unsentBytes'
-      | 'mute'
-    >,
+    connection: RequestSource,
   ) {
     const tracker = new RequestTracker(context, lastRequest, services.heapBudget.caches);
-    const { metadata } = services;
     const monotonic = (): number => context.monotonic();
     this.#inFlightBudget = new InFlightBudget(services.heapBudget);
     this.#largeResponses = new LargeResponses(connection.unsentBytes);
@@ -226,8 +193,7 @@ export class Requests {
       shard: context.shard,
       shards: context.shards,
       tracker,
-      metadata,
-      topics: new Topics(tracker, metadata, context.shard, monotonic),
+      topics: new Topics(tracker, services.metadata, context.shard, monotonic),
       isReachable: (node) => context.peers?.isReachable(node) ?? true,
       longPolls: new Set(),
       isClosing: () => this.#closing,

@@ -32,11 +32,10 @@ export function pinsOf(documents: Documents): { readonly key: string; readonly u
     .flatMap(({ key, json }) => (key.startsWith(PIN_PREFIX) ? { key, until: Number(json) } : []));
 }
 
-export const isPinned = (documents: Documents | undefined, now: number): boolean =>
-  documents !== undefined && pinsOf(documents).some(({ until }) => now < until + PIN_GRACE_MS);
+export const isPinned = (documents: Documents, now: number): boolean =>
+  pinsOf(documents).some(({ until }) => now < until + PIN_GRACE_MS);
 
-export const isRestoring = (documents: Documents | undefined): boolean =>
-  documents?.get(BACKUP_DOCUMENTS, RESTORING) !== undefined;
+export const isRestoring = (documents: Documents): boolean => documents.get(BACKUP_DOCUMENTS, RESTORING) !== undefined;
 
 export function restoreMark(documents: Documents, key: typeof RESTORING | typeof RESTORED): RestoreMark | undefined {
   const document = documents.get(BACKUP_DOCUMENTS, key);

@@ -14,7 +14,7 @@ import {
   queueCoordinatorAddress,
 } from '../../queue-coordinator/contract.ts';
 import type { ExtensionHost } from '../../queue-coordinator/extension.ts';
-import type { RequestServices } from '../../requests/requests.ts';
+import type { RequestServices } from '../../requests/request-context.ts';
 import { MQTT_EXTENSION, RETAINED_SCOPE } from '../contract.ts';
 import { Relays } from './relays.ts';
 

@@ -231,7 +231,7 @@ export class PartitionMaintenance {
 
   /** Compaction and the consumers' progress go by later records and state than a running backup or restore has. */
   get #keepsRecords(): boolean {
-    const documents = this.#parts.init.metadata?.documents;
+    const documents = this.#parts.init.metadata.documents;
     return isRestoring(documents) || isPinned(documents, this.#context.now());
   }
 
@@ -263,7 +263,7 @@ export class PartitionMaintenance {
         this.#segmentsSeen = log.segments.length;
       },
     });
-    if (!isRestoring(init.metadata?.documents)) this.unconsumed.advance();
+    if (!isRestoring(init.metadata.documents)) this.unconsumed.advance();
   }
 
   /** Schedules file deletion for segments that were removed from the log. */

@@ -44,7 +44,7 @@ export class Sequencer {
 
   /** The number of partitions that share an order. */
   get #width(): number {
-    return isOrdered(this.#log.settings) ? (this.#init.metadata?.topic(this.#topic)?.partitions.length ?? 1) : 0;
+    return isOrdered(this.#log.settings) ? (this.#init.metadata.topic(this.#topic)?.partitions.length ?? 1) : 0;
   }
 
   /** Follows the process's monotonic clock, so that it also rises across a restart of this actor or its shard. */

@@ -52,13 +52,13 @@ export class RemoteLog {
       ...identity,
       kind,
       partition,
-      topicName: init.metadata?.topic(identity.topic)?.name ?? '',
+      topicName: init.metadata.topic(identity.topic)?.name ?? '',
     };
   }
 
   get head(): RemoteHead {
     const { kind, partition, version } = this.#head;
-    const document = this.#init.metadata?.documents.get(REMOTE_NAMESPACES[kind], String(partition));
+    const document = this.#init.metadata.documents.get(REMOTE_NAMESPACES[kind], String(partition));
     if (document !== undefined && document.version > version) this.#head = parseHead(document);
     return this.#head;
   }

@@ -29,7 +29,7 @@ const UNLIMITED = Number.POSITIVE_INFINITY;
 /** An archive that was switched off still needs its retention. */
 export const needsRemote = ({ log }: Parts, { metadata }: StorageInit): boolean =>
   usesRemoteStore(log.settings) ||
-  metadata?.documents.get(REMOTE_NAMESPACES.archive, String(log.partition)) !== undefined;
+  metadata.documents.get(REMOTE_NAMESPACES.archive, String(log.partition)) !== undefined;
 
 export class PartitionRemote implements RemoteBounds {
   readonly #context: Context<Continuation>;

@@ -16,8 +16,6 @@ import type { StorageInit } from '../../journal/contract.ts';
 import { partitionAddress } from '../contract.ts';
 import { PendingMarks } from './marks.ts';
 
-export type ReplicationInit = StorageInit & { readonly metadata: ShardMetadata };
-
 /** Asks any replica for committed batches → `repairData`, whose range is empty if it has no intact copy. */
 export type RepairMessage =
   | { readonly type: 'repair'; readonly start: Offset; readonly end: Offset; readonly batchEpoch: Epoch }
@@ -100,7 +98,7 @@ export class ShardReplicas {
 
   static readonly #byShard = new WeakMap<ShardMetadata, ShardReplicas>();
 
-  static of({ metadata }: ReplicationInit): ShardReplicas {
+  static of({ metadata }: StorageInit): ShardReplicas {
     const replicas = ShardReplicas.#byShard.get(metadata) ?? new ShardReplicas(metadata);
     ShardReplicas.#byShard.set(metadata, replicas);
     return replicas;

@@ -7,12 +7,13 @@ import { MIB } from '../../../src/model/limits.ts';
 import type { Leader } from '../../../src/replication/leader.ts';
 import { TICK_MS } from '../../../src/replication/progress.ts';
 import { isIntact, reachedBy, reachedByQuorum } from '../../../src/replication/quorum.ts';
+import type { StorageInit } from '../../journal/contract.ts';
 import type { Continuation } from '../../messaging/continuation.ts';
 import type { Acks, PartitionRequest } from '../contract.ts';
 import { type Held, HeldRequests } from '../held-requests.ts';
 import type { Parts, RequestHandler } from '../parts.ts';
 import type { AppendQuorum } from '../write/waiters.ts';
-import { type ReplicationInit, ShardReplicas } from './contract.ts';
+import { ShardReplicas } from './contract.ts';
 
 /** Limits on the requests that wait for the recovery or for a quorum's confirmation. */
 const HELD_MAX = 10_000;
@@ -37,7 +38,7 @@ export class LeaderRequests implements AppendQuorum {
   readonly #context: Context<Continuation>;
   readonly #parts: Parts;
   readonly #handler: RequestHandler;
-  readonly #init: ReplicationInit;
+  readonly #init: StorageInit;
   readonly #shard: ShardReplicas;
   /** Requests that arrived during recovery. */
   readonly #held: HeldRequests;
@@ -51,7 +52,7 @@ export class LeaderRequests implements AppendQuorum {
     leader: Leader,
     parts: Parts,
     handler: RequestHandler,
-    init: ReplicationInit,
+    init: StorageInit,
   ) {
     this.leader = leader;
     this.#context = context;

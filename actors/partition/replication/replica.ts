@@ -13,6 +13,7 @@ import type { TopicSettings } from '../../../src/model/topic.ts';
 import type { Leader } from '../../../src/replication/leader.ts';
 import { TICK_MS } from '../../../src/replication/progress.ts';
 import { Replica } from '../../../src/replication/replica.ts';
+import type { StorageInit } from '../../journal/contract.ts';
 import { type Continuation, resume } from '../../messaging/continuation.ts';
 import { FirstDeadline } from '../../messaging/first-deadline.ts';
 import type { PartitionIdentity, PartitionRequest } from '../contract.ts';
@@ -21,7 +22,6 @@ import {
   type ManagerRequest,
   type PeerMessage,
   type ReplicaNotice,
-  type ReplicationInit,
   replicaManagerAddress,
   ShardReplicas,
 } from './contract.ts';
@@ -52,7 +52,7 @@ export class PartitionReplica implements RunningReplica {
   readonly #context: Context<Continuation>;
   readonly #parts: Parts;
   readonly #handler: RequestHandler;
-  readonly #init: ReplicationInit;
+  readonly #init: StorageInit;
   readonly #shard: ShardReplicas;
   readonly #store: PartitionStore;
   readonly #network: PartitionNetwork;
@@ -84,7 +84,7 @@ export class PartitionReplica implements RunningReplica {
     context: Context<Continuation>,
     parts: Parts,
     handler: RequestHandler,
-    init: ReplicationInit,
+    init: StorageInit,
     identity: PartitionIdentity | null,
     hasLostData: boolean,
   ) {

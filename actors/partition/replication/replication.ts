@@ -8,12 +8,13 @@ import type { TailBatch } from '../../../src/log/partition/replay.ts';
 import { Producers } from '../../../src/log/producers/producers.ts';
 import { assert } from '../../../src/model/assert.ts';
 import { CATALOG_PARTITION, id, type PartitionId } from '../../../src/model/ids.ts';
+import type { StorageInit } from '../../journal/contract.ts';
 import type { Continuation } from '../../messaging/continuation.ts';
 import { makePartition } from '../../partition.ts';
 import type { PartitionIdentity } from '../contract.ts';
 import type { Parts, Replication, RequestHandler } from '../parts.ts';
 import { loadCheckpoint } from './checkpoint-loader.ts';
-import { type PeerMessage, type ReplicaNotice, type ReplicationInit, ShardReplicas } from './contract.ts';
+import { type PeerMessage, type ReplicaNotice, ShardReplicas } from './contract.ts';
 import { readMark } from './marks.ts';
 import { PartitionReplica } from './replica.ts';
 
@@ -38,7 +39,7 @@ const TYPES: ReadonlySet<string> = new Set<Inbox['type']>([
 const EARLY_MAX = 16;
 
 /** The catalog's partition stays local: a cluster node only reads it to migrate a standalone folder. */
-export function makeReplicatedPartition(context: Context, key: string, init: ReplicationInit): Actor<never> {
+export function makeReplicatedPartition(context: Context, key: string, init: StorageInit): Actor<never> {
   const partition = id<PartitionId>(Number(key));
   const replication = partition === CATALOG_PARTITION ? null : new PartitionReplication(context, partition, init);
   return makePartition(context, key, init, replication);
@@ -47,14 +48,14 @@ export function makeReplicatedPartition(context: Context, key: string, init: Rep
 class PartitionReplication implements Replication {
   readonly #context: Context<Continuation>;
   readonly #partition: PartitionId;
-  readonly #init: ReplicationInit;
+  readonly #init: StorageInit;
   readonly #shard: ShardReplicas;
   readonly #early: (readonly [Inbox, Address])[] = [];
   #replica: PartitionReplica | null = null;
   #mark = NO_MARK;
   #hasLostData = false;
 
-  constructor(context: Context<Continuation>, partition: PartitionId, init: ReplicationInit) {
+  constructor(context: Context<Continuation>, partition: PartitionId, init: StorageInit) {
     this.#context = context;
     this.#partition = partition;
     this.#init = init;

@@ -193,7 +193,7 @@ export class PartitionAppends {
 
   /** The next offset belongs to a batch that has yet to be copied, so no epoch marker may take it. */
   get isEndReserved(): boolean {
-    return isRestoring(this.#metadata?.documents) && this.#log.logEndOffset < this.#copyEnd;
+    return isRestoring(this.#metadata.documents) && this.#log.logEndOffset < this.#copyEnd;
   }
 
   /** Queues nothing: the reply tells the sender where to continue. */
@@ -203,7 +203,7 @@ export class PartitionAppends {
     const before = log.logEndOffset;
     const isMirror = message.mirror !== undefined;
     const refusal =
-      isRestoring(this.#metadata?.documents) === isMirror
+      isRestoring(this.#metadata.documents) === isMirror
         ? fault('UNAVAILABLE', isMirror ? 'a restore is running' : 'no restore is running')
         : (this.#refusalNow() ?? checkContinuation(message, before));
     if (refusal !== null) {

@@ -7,11 +7,11 @@ import type { Topic } from '../../../src/model/topic.ts';
 import type { PartitionIdentity, PartitionRequest } from '../contract.ts';
 
 export class MirrorGuard {
-  readonly #metadata: ShardMetadata | undefined;
+  readonly #metadata: ShardMetadata;
   readonly #identity: PartitionIdentity | null;
   #lastSeen: Topic | undefined;
 
-  constructor(metadata: ShardMetadata | undefined, identity: PartitionIdentity | null) {
+  constructor(metadata: ShardMetadata, identity: PartitionIdentity | null) {
     this.#metadata = metadata;
     this.#identity = identity;
     this.#lastSeen = this.#topic;
@@ -19,7 +19,7 @@ export class MirrorGuard {
 
   /** A metadata cache knows no topics while it restarts. */
   get #topic(): Topic | undefined {
-    if (this.#identity !== null) this.#lastSeen = this.#metadata?.topic(this.#identity.topic) ?? this.#lastSeen;
+    if (this.#identity !== null) this.#lastSeen = this.#metadata.topic(this.#identity.topic) ?? this.#lastSeen;
     return this.#lastSeen;
   }
 
@@ -40,7 +40,7 @@ export class MirrorGuard {
   refusal(message: PartitionRequest): Fault | null {
     if (message.type !== 'appendAt' && message.type !== 'trim' && message.type !== 'confirm') return null;
     if (message.mirror === undefined)
-      return message.type === 'trim' && !isRestoring(this.#metadata?.documents) ? this.writeRefusal : null;
+      return message.type === 'trim' && !isRestoring(this.#metadata.documents) ? this.writeRefusal : null;
     const isOwn =
       (message.type === 'confirm' ? this.isReadOnly : this.isCopy) && this.#topic?.mirror?.id === message.mirror;
     return isOwn ? null : fault('UNAVAILABLE', 'the topic does not follow this mirror');

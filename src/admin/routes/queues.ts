@@ -79,10 +79,10 @@ export function queueRoutes(api: Api): void {
       const before = (await admin.queues.describe(name)).partitions.filter((part) => part.topic === topic);
       if (before.length === 0) throw invalid('topic', `must be a topic in which queue ${name} has offsets`);
       const found = typeof position === 'object' && 'offset' in position ? [] : await admin.offsets(topic, position);
+      const partitions = before.map(({ partition }) => partition);
       if (!dryRun) await admin.queues.reset(name, topic, position);
       else if (to === 'offset')
-        for (const end of await admin.offsets(topic, 'end', { partitions: before.map(({ partition }) => partition) }))
-          checkResetOffset(Number(value), end);
+        for (const end of await admin.offsets(topic, 'end', { partitions })) checkResetOffset(Number(value), end);
       return {
         partitions: before.map(({ partition, start }) => ({
           topic,

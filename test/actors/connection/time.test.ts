@@ -57,7 +57,7 @@ function start(
       keys: () => ['0.native'],
       mailboxMax: 10,
     },
-    produce: { ...produceStage, make: (context, key) => produceStage.make(context, key, init as never) },
+    produce: { ...produceStage, make: (context, key) => produceStage.make(context, key, init) },
     connection: {
       make: makeConnection as Kind['make'],
       supervision: restart,
