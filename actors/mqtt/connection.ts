@@ -274,7 +274,11 @@ export class MqttConnection implements PushHandler, PipelineOwner, LinkOwner {
       this.#pipeline.abort();
       this.#abandon(outcome.message);
     } else if (this.#decoder.version === 5) this.#encoder.ack(response, packetId, reasonOf(outcome), outcome.message);
-    else this.#close(reasonOf(outcome), outcome.message);
+    else {
+      // The client resends the refused message, so later ones must not overtake it.
+      this.#pipeline.abort();
+      this.#close(reasonOf(outcome), outcome.message);
+    }
   }
 
   // ---- for the session link
