@@ -51,6 +51,8 @@ const BYTES_MAX = 2 * MIB;
 const WINDOW_MAX_WHEN_FULL = 1_000;
 /** A rate-limited queue saves up unused allowance for this long. */
 const BURST_MS = 200;
+/** A lease id that is further ahead is from another clock. */
+const LEAD_MS_MAX = 10;
 
 const hasCredit = (consumer: Consumer): boolean => creditOf(consumer) > 0;
 const topPriority = (max: number, { priority = 0 }: Consumer): number => Math.max(max, priority);
@@ -316,6 +318,8 @@ export class Dispatch {
   #complete({ consumer, slots, messages }: Share): Delivery[] {
     const queue = this.#queue;
     const leaseId = queue.nextLeaseId(slots);
+    // RocketMQ clients count a lease from its id, which is ahead of the clock after another lease in the same ms.
+    const leadMs = queue.settings.ordered === 'none' ? Math.min(LEAD_MS_MAX, leaseId - this.#source.now) : 0;
     const size = queue.window.size;
     queue.count('delivered', slots.length);
     if (consumer.once) queue.unsubscribe(consumer);
@@ -323,6 +327,7 @@ export class Dispatch {
       const { entry } = slot;
       const isRepeated = slot.leaseId > 0 || queue.mayHaveDelivered(entry.position);
       slot.leaseId = leaseId;
+      if (slot.until > 0) slot.until += leadMs;
       if (consumer.autoAck || entry.transient) queue.finish(slot, 'acked');
       return deliveryOf(messages[index] as StoredMessage, entry, leaseId, slot.deliveries, isRepeated);
     });

@@ -11,8 +11,6 @@ import { Client, messagesOf, STATUS } from './client.ts';
 const topic = 'popped';
 const consumerGroup = 'poppers';
 const INVISIBLE_MS = 1_500;
-/** `popTime` is the lease id, which is ahead of the clock if a departed consumer's lease began in the same millisecond. */
-const LEASE_ID_LEAD_MS = 1;
 
 interface Pop {
   readonly body: string;
@@ -80,8 +78,7 @@ export function* pop(run: Run): Task<Task> {
       const previous = latest.get(body);
       latest.set(body, popped);
       run.check(!previous?.isAcked, `${body} was popped after its ack`);
-      const earlyMs = (previous?.popTime ?? 0) + INVISIBLE_MS - popTime;
-      run.check(earlyMs <= LEASE_ID_LEAD_MS, `${body} was popped while it was invisible for ${earlyMs} ms more`);
+      run.check(popTime >= (previous?.popTime ?? 0) + INVISIBLE_MS, `${body} was popped while it was invisible`);
       run.mark(previous === undefined ? 'rocketmq: popped message' : 'rocketmq: message popped again');
     }
   }
