@@ -299,8 +299,8 @@ export class Subscriber {
 
   readonly #warn = ({ code, message }: CallboardError): void => {
     const sinceMs = performance.now() - (this.#warnedAtMs.get(code) ?? Number.NEGATIVE_INFINITY);
-    // ABORTED only results from this command's own shutdown.
-    if (code === 'ABORTED' || sinceMs < WARNING_INTERVAL_MS) return;
+    // These only result from this command's own shutdown.
+    if (code === 'ABORTED' || code === 'CLOSED' || sinceMs < WARNING_INTERVAL_MS) return;
     this.#warnedAtMs.set(code, performance.now());
     this.#notify(`callboard: ${code}: ${message}; trying again`);
   };
