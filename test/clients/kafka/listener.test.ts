@@ -10,11 +10,12 @@ import { append, batch, fetched, newTopic } from '../../support/kafka/requests.t
 import { Wire } from '../../support/kafka/wire.ts';
 import { freePort, TestNode } from '../../support/node.ts';
 
+// The node tries to reach these addresses, so they stay on loopback.
 for (const [advertised, host, port] of [
   ['', '127.0.0.1', undefined],
-  ['broker.example', 'broker.example', undefined],
-  ['broker.example:19092', 'broker.example', 19_092],
-  ['[fd00::1]:19092', 'fd00::1', 19_092],
+  ['localhost', 'localhost', undefined],
+  ['localhost:19092', 'localhost', 19_092],
+  ['[::1]:19092', '::1', 19_092],
 ] as const)
   test(`kafka.advertised="${advertised}" sets the address in responses`, async (t) => {
     const node = await startNode({ engine: 'memory', 'kafka.advertised': advertised });
@@ -50,7 +51,7 @@ for (const host of everywhere)
 
 test('the outside listener advertises its own address and serves the same data', async (t) => {
   const outside = await freePort();
-  const flags = ['--kafka-outside-port', `${outside}`, '--kafka-outside-advertised', 'broker.example:19092'];
+  const flags = ['--kafka-outside-port', `${outside}`, '--kafka-outside-advertised', 'localhost:19092'];
   const node = await TestNode.start({ shards: 2, flags });
   t.teardown(() => node.dispose());
   const [inner, outer] = [await Wire.connect(node.kafkaPort), await Wire.connect(outside)];
@@ -62,7 +63,7 @@ test('the outside listener advertises its own address and serves the same data',
   t.is((await fetched(outer, topic, [{ partition: 0, fetchOffset: 0 }])).parts[0]?.highWatermark, 1);
   for (const [wire, host, port] of [
     [inner, '127.0.0.1', node.kafkaPort],
-    [outer, 'broker.example', 19_092],
+    [outer, 'localhost', 19_092],
   ] as const) {
     t.like((await wire.request(metadata, 12, { topics: [] }))?.brokers[0], { host, port });
     t.like((await wire.request(findCoordinator, 4, { coordinatorKeys: ['g'] }))?.coordinators[0], { host, port });

@@ -61,6 +61,8 @@ const platformaticWriter: Writer = {
       clientId: 'platformatic',
       bootstrapBrokers: [node.kafka],
       autocreateTopics: true,
+      // After the default of 5 s, the client sends the batch again, which stores it twice.
+      timeout: 60_000,
       idempotent,
       acks,
       compression: codec,
