@@ -50,6 +50,8 @@ export class QueueCalls {
   readonly #publisher: RoutedPublisher;
   /** Requests that wait, in order, for the start offset of their new queue. */
   readonly #creating = new Map<string, (() => void)[]>();
+  /** A message must not be confirmed on the strength of these. */
+  #uncommittedBinds = 0;
 
   constructor(engine: Engine, router: Router, publisher: RoutedPublisher) {
     this.#engine = engine;
@@ -378,6 +380,8 @@ export class QueueCalls {
     const { deadLetterTopic, overflow } = queue.settings;
     const bind = (): void =>
       this.bindings.bind(queue.id, topic, principal, (failure) => {
+        this.#uncommittedBinds++;
+        this.#engine.whenCommitted(() => this.#uncommittedBinds--);
         if (state.has(queue)) return commit(failure ?? { call: 'bind' });
         this.#router.unfollow(queue.id, topic);
         respond(unknownQueue(queue.ref));
@@ -394,7 +398,7 @@ export class QueueCalls {
     });
   }
 
-  #enqueue(queue: Queue, { messages }: RequestOf<'enqueue'>, { respond, recheck }: Caller): void {
+  #enqueue(queue: Queue, { messages }: RequestOf<'enqueue'>, { respond, commit, recheck }: Caller): void {
     const unbound = messages.find(({ topic }) => !this.#engine.state.followers.get(topic)?.has(queue.id));
     if (unbound !== undefined && this.#engine.client.topics.get(unbound.topic) === undefined)
       respond(fault('UNKNOWN_TOPIC', `topic ${unbound.topic} does not exist`));
@@ -406,7 +410,7 @@ export class QueueCalls {
       this.#publisher.publish(
         messages,
         (outcomes) =>
-          respond({
+          (this.#uncommittedBinds > 0 ? commit : respond)({
             call: 'enqueue',
             outcomes: outcomes.map(({ rejected, queues: _, ...outcome }) => (rejected ? queueFull(queue) : outcome)),
           }),

@@ -2,6 +2,7 @@
 import test from 'ava';
 import { catalogAddress } from '../../actors/catalog/contract.ts';
 import { coordinatorAddress } from '../../actors/coordinator/contract.ts';
+import { queueCoordinatorAddress } from '../../actors/queue-coordinator/contract.ts';
 import { coordinatorOf } from '../../src/group/hash.ts';
 import { CoordinatorStateBudget } from '../../src/model/coordinator-state-budget.ts';
 import { id } from '../../src/model/ids.ts';
@@ -235,6 +236,27 @@ test('state survives a snapshot of the state log', (t) => {
     valuesOf(node.read('work.dlq')).map((value) => value.trim()),
     numbers(80),
   );
+});
+
+test("a message that is confirmed during another client's bind survives a power cut", (t) => {
+  const node = new QueueNode();
+  const log = coordinatorOfScope('work');
+  const topics = [node.createTopic('even'), node.createTopic('odd')];
+  const topic = topics.find(({ partitions }) => Number(partitions[0]) % 2 !== log % 2)?.id ?? id(0);
+  for (const one of topics) node.publish(one, ['earlier']);
+  const queue = { name: 'work' };
+  node.call({ call: 'declareQueue', queue });
+  const slow = node.world.disk(HOST).faults.add({
+    operations: ['write'],
+    path: (path) => path.includes(`journal/${log % 2}-`),
+    effect: { kind: 'slow', ms: 2_000 },
+  });
+  node.send(queueCoordinatorAddress(NODE, log), { type: 'queueRequest', ask: { call: 'bind', queue, topic } });
+  node.wait(100);
+  t.like(node.call({ call: 'enqueue', queue, messages: [{ topic, ...content('job') }] }).outcomes, [{ offset: 1 }]);
+  slow.remove();
+  node.powerCut();
+  t.deepEqual(valuesOf(node.drain(queue)), ['job']);
 });
 
 test('a failed write of the state log loses no message', (t) => {

@@ -95,9 +95,15 @@ export class QueueNode {
     this.wait(5);
   }
 
-  ask<Response>(to: Address<never>, message: Message & Record<string, unknown>): Response {
+  /** Returns the request's number without waiting for its response. */
+  send(to: Address<never>, message: Message & Record<string, unknown>): number {
     const request = ++this.#requests;
     this.#inClient((context) => context.send(to as Address, { ...message, request } as Message));
+    return request;
+  }
+
+  ask<Response>(to: Address<never>, message: Message & Record<string, unknown>): Response {
+    const request = this.send(to, message);
     for (let waited = 0; !this.#responses.has(request); waited++) {
       assert(waited < 70_000, `${to.name} did not respond`);
       this.wait(1);
