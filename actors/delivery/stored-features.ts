@@ -28,6 +28,13 @@ export class StoredFeatures {
     return false;
   }
 
+  /** Calls back once none of these is being enabled; at once if none is. */
+  whenIdle(features: readonly FeatureWith<'marker'>[], then: () => void): void {
+    const pending = features.find((feature) => this.#states.get(feature) instanceof Set);
+    if (pending === undefined) then();
+    else this.enable(pending, () => this.whenIdle(features, then));
+  }
+
   #mark(feature: FeatureWith<'marker'>, waiting: Set<() => void>): void {
     const client = this.#client;
     const { loaded, registered, cluster } = client.metadata;

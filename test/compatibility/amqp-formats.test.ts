@@ -23,5 +23,6 @@ for (const [name, use] of Object.entries(USES))
     await channel.bindExchange('later', 'amq.fanout', '');
     t.is(format(), 2);
     await use(channel);
-    await until(() => format() === 3);
+    if (name === 'a held message') await until(() => format() === 3);
+    t.is(format(), 3);
   });

@@ -194,7 +194,10 @@ export class Primary extends Role<HistoryRecord> implements PeerOwner {
   whenSettled(then: Done): void {
     const { version } = this.#history;
     const hasSteps = ({ state }: Peer): boolean => state.version >= version || state.stalled;
-    this.environment.host.whenCommitted(() => this.until(() => this.#peers.every(hasSteps), then));
+    const { host } = this.environment;
+    host.features.whenIdle(['hashExchanges', 'heldMessages'], () =>
+      host.whenCommitted(() => this.until(() => this.#peers.every(hasSteps), then)),
+    );
   }
 
   whenDefined(then: Done): void {
