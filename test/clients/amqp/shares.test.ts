@@ -1,4 +1,4 @@
-/** A user's backlog on one shard blocks its publishers on all shards, and no other user's. */
+/** A user's unacknowledged messages on one shard block its publishers on all shards, and no other user's. */
 
 import { connect } from '../../../src/client/index.ts';
 import { needs } from '../../support/optional.ts';
@@ -27,6 +27,7 @@ test('publishers are blocked while a queue of their user exceeds its share', asy
 
   // The two queues have different coordinators.
   for (const queue of [await newQueue(owner), await newQueue(owner)]) {
+    await owner.consume(queue, () => {});
     const publishers = await Promise.all(Array.from({ length: 8 }, () => login('greedy')));
     const blocked = new Set<object>();
     for (const { connection } of publishers) connection.on('blocked', () => blocked.add(connection));
