@@ -27,7 +27,7 @@ import {
 import { Login, type LoginOwner } from './connection/login.ts';
 import { ConnectionProduces, type ProducesOwner } from './connection/produces.ts';
 import { ResponseWriter, type Writer } from './connection/response-writer.ts';
-import { CONNECTION_BYTES } from './heap-budget.ts';
+import { CONNECTION_BYTES } from './connection-costs.ts';
 import { journalAddress } from './journal/contract.ts';
 import { type Continuation, resume } from './messaging/continuation.ts';
 import { downFault } from './messaging/request-tracker.ts';

@@ -19,7 +19,7 @@ import type { ProtocolSession } from '../src/protocols/session.ts';
 import { FrameBudget } from './connection/frame-budget.ts';
 import type { PushConnectionInit, PushProtocol } from './connection/push-connection.ts';
 import type { ConnectionInit } from './connection.ts';
-import { CONNECTION_BYTES } from './heap-budget.ts';
+import { CONNECTION_BYTES } from './connection-costs.ts';
 import type { RequestServices } from './requests/request-context.ts';
 import type { ShardTraffic } from './requests/traffic.ts';
 

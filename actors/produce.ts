@@ -12,7 +12,7 @@ import { stampTime } from '../src/model/batch-policy.ts';
 import { id } from '../src/model/ids.ts';
 import type { ShardMetadata } from '../src/model/metadata/shared-metadata.ts';
 import type { TopicKey } from '../src/requests/request.ts';
-import { PARTITION_REQUEST_BYTES } from './heap-budget.ts';
+import { PARTITION_REQUEST_BYTES } from './connection-costs.ts';
 import type { Continuation } from './messaging/continuation.ts';
 import { FirstDeadline } from './messaging/first-deadline.ts';
 import { type Refused, RequestTracker, type RequestTrackerMessage } from './messaging/request-tracker.ts';
@@ -154,7 +154,9 @@ class ProduceStage implements Actor<Inbox> {
     if (parts.length === 0 || !this.#services.heapBudget.take(bytes)) {
       message.lease?.release();
       const reply: Produced['reply'] =
-        parts.length === 0 ? { call: 'produce', parts: [] } : { call: 'refused', fault: tooManyInFlight(parts.length) };
+        parts.length === 0
+          ? { call: 'produce', parts: [] }
+          : { call: 'refused', fault: tooManyInFlight(this.#services.heapBudget, parts.length) };
       this.#reply(from, message, acks === 'none' && !tellRefused ? null : reply);
       return;
     }

@@ -3,10 +3,12 @@
  * log. It starts on demand, and once it has been used, also with the node and after a failover.
  * Lives on: shard `key % shards`. View: the waiting messages of its partitions.
  */
+
 import type { Actor, Address, Context, Message } from '../runtime/actor.ts';
 import { decodeScheduleRecord, type ScheduleRecord } from '../src/delivery/schedule/schedule.ts';
 import { type Fault, fault, type Result } from '../src/model/faults.ts';
 import { notSupported, supports } from '../src/model/features.ts';
+import type { HeapBudget } from '../src/model/heap-account.ts';
 import { id, type PartitionId } from '../src/model/ids.ts';
 import { KIB, MIB } from '../src/model/limits.ts';
 import type { CompileCron } from '../src/model/repeat.ts';
@@ -29,6 +31,7 @@ import type { StateCodec } from './state/record.ts';
 export interface SchedulerInit extends WithServices {
   readonly codec: StateCodec;
   readonly schedulerLimits: SchedulerLimits;
+  readonly schedulerBudget: HeapBudget;
   readonly compileCron: CompileCron;
 }
 

@@ -2,6 +2,7 @@
  * Divides the `memory` setting so that the process's resident memory stays below it:
  * memory = process + rings + shards × (thread + job thread + heap + arena + arena block table)
  */
+import type { HeapPlan } from './model/heap-account.ts';
 import { BATCH_BYTES_MAX, BLOCK_BYTES, GIB, KIB, MIB } from './model/limits.ts';
 
 /** Memory sizes for one shard. */
@@ -12,8 +13,7 @@ export interface MemoryPlan {
   readonly oldHeapMib: number;
   /** Limit of V8's young generation, which is three times the semi-space size. */
   readonly youngHeapMib: number;
-  /** The part of the old generation that connections may use. The rest is for topics, partitions and groups. */
-  readonly heapBudgetBytes: number;
+  readonly heap: HeapPlan;
   /** The partitions that fit in the old generation. */
   readonly openPartitionsMax: number;
   /** The replicas that fit in the old generation of a cluster node. */
@@ -51,8 +51,14 @@ const ARENA_BYTES_MIN = 32 * MIB;
 const ARENA_BYTES_MAX = 4 * GIB - MIB;
 /** Fraction of a shard's memory that goes to its heap. The rest goes to its arena. */
 const HEAP_SHARE = 0.4;
-/** Fraction of a shard's old generation reserved for connections and their fetch sessions. */
-const CONNECTION_HEAP_SHARE = 0.5;
+/**
+ * V8 ends a thread whose old generation reaches its limit, so state is planned for this fraction of it. The rest takes
+ * garbage, peaks and the reserves of a full account.
+ */
+const PLANNED_SHARE = 0.8;
+/** The allowances above are peaks that do not coincide, so the limits of the old generations overlap this much of them. */
+const PROCESS_OVERLAP_BYTES = 14 * MIB;
+const THREAD_OVERLAP_BYTES = 15 * MIB;
 /** Old generation of an idle shard. */
 const IDLE_HEAP_BYTES = 20 * MIB;
 /** Heap of an open partition with one producer, measured at 13 KiB, and the room that V8 needs to collect. */
@@ -100,12 +106,12 @@ export function shardsIn(memory: number, wanted: number): number {
 /** Incoming frames may use half of an arena, so that clients cannot starve the log of memory. */
 export const frameBudgetOf = (arenaBytes: number): number => arenaBytes / 2;
 
-/**
- * Largest batch that a shard can handle. The arena must hold the request, its copy in the log and the previous batch at
- * the same time, beside the journal's data.
- */
+/** The arena must hold a request, its copy in the log and the previous batch at the same time, beside the journal's data. */
+const BATCHES_PER_ARENA = 4;
+
+/** Largest batch that a shard can handle. */
 export const batchLimitOf = (arenaBytes: number): number =>
-  Math.min(BATCH_BYTES_MAX, Math.floor(Math.max(arenaBytes, ARENA_BYTES_MIN) / 4 / MIB) * MIB);
+  Math.min(BATCH_BYTES_MAX, Math.floor(Math.max(arenaBytes, ARENA_BYTES_MIN) / BATCHES_PER_ARENA / MIB) * MIB);
 
 /** @param memory at least {@link minimumMemory}. */
 export function planMemory(memory: number, shards: number): MemoryPlan {
@@ -114,12 +120,17 @@ export function planMemory(memory: number, shards: number): MemoryPlan {
   const arenaIn = (bytes: number): number =>
     Math.min(ARENA_BYTES_MAX, Math.floor(bytes / withTable(shards) / MIB) * MIB);
   const extra = batchLimitOf(arenaIn(share - heap - YOUNG_EXTRA_BYTES)) === BATCH_BYTES_MAX ? YOUNG_EXTRA_BYTES : 0;
-  const partitionHeap = heap - YOUNG_HEAP_BYTES - IDLE_HEAP_BYTES;
+  const wanted = heap - YOUNG_HEAP_BYTES;
+  const spare = Math.max(0, share - heap - extra - (BATCHES_PER_ARENA * BATCH_BYTES_MAX + MIB) * withTable(shards));
+  const headroom = Math.min(spare, wanted / PLANNED_SHARE - wanted);
+  const oldBytes = wanted + headroom + THREAD_OVERLAP_BYTES + PROCESS_OVERLAP_BYTES / shards;
+  const heapBytes = Math.floor(Math.min(wanted, PLANNED_SHARE * oldBytes));
+  const partitionHeap = heapBytes - IDLE_HEAP_BYTES;
   return {
-    arenaBytes: arenaIn(share - heap - extra),
-    oldHeapMib: Math.floor((heap - YOUNG_HEAP_BYTES) / MIB),
+    arenaBytes: arenaIn(share - heap - extra - headroom),
+    oldHeapMib: Math.floor(oldBytes / MIB),
     youngHeapMib: (YOUNG_HEAP_BYTES + extra) / MIB,
-    heapBudgetBytes: Math.floor((heap - YOUNG_HEAP_BYTES) * CONNECTION_HEAP_SHARE),
+    heap: { heapBytes, accountBytes: partitionHeap },
     openPartitionsMax: Math.floor(partitionHeap / PARTITION_HEAP_BYTES),
     replicasMax: Math.floor((partitionHeap - CLUSTER_HEAP_BYTES) / REPLICA_HEAP_BYTES),
     ringBytes: ringBytesOf(shards),

@@ -332,7 +332,7 @@ async function planOf(
   settings: Settings,
   listeners: readonly ListenerStatus[],
 ): Promise<Omit<ShardPlan, 'securityChannel'>> {
-  const { arenaBytes, heapBudgetBytes, openPartitionsMax } = planMemory(settings.memory, settings.shards);
+  const { arenaBytes, heap, openPartitionsMax } = planMemory(settings.memory, settings.shards);
   const refusal = await new Promise<string | null>((resolve) => probeDirect(folder.path, resolve));
   return {
     settings,
@@ -346,7 +346,7 @@ async function planOf(
     listeners,
     adminPort: new Uint16Array(new SharedArrayBuffer(2)),
     arenaBytes,
-    heapBudgetBytes,
+    heap,
     openPartitionsMax,
     rereadBytes: Math.floor((thisMachine().memoryBytes * REREAD_SHARE) / settings.shards),
   };

@@ -4,7 +4,6 @@
  */
 
 import { crc32c as plainCrc32c } from '@node-rs/crc32';
-import { HeapBudget } from '../actors/heap-budget.ts';
 import { ShardPacks } from '../actors/journal/packs/shard-packs.ts';
 import { journalSize } from '../actors/journal.ts';
 import { type NodeInit, nodeTree } from '../actors/node.ts';
@@ -21,12 +20,12 @@ import { decodeValue, encodeValue, fieldsCodec } from '../runtime/transport/enve
 import { LAZY_KINDS, type ShardInit } from './actor-loaders.ts';
 import type { ClusterPlan } from './cluster/plan.ts';
 import { compileCron } from './cron.ts';
-import { RECORD_CACHE_BYTES_MAX, RecordCache } from './delivery/record-cache.ts';
+import { RecordCache } from './delivery/record-cache.ts';
 import { OpenPartitions, ProducerBudget, UnindexedBudget } from './log/budgets.ts';
 import { PACK_LIMITS } from './log/journal/pack-set.ts';
 import { FlushPace } from './log/partition/flush-pace.ts';
 import { batchLimitOf, frameBudgetOf } from './memory.ts';
-import { CoordinatorStateBudget } from './model/coordinator-state-budget.ts';
+import { HeapAccount, type HeapPlan } from './model/heap-account.ts';
 import { type HostPort, parseHostPort } from './model/host-port.ts';
 import type { Epoch, Timestamp } from './model/ids.ts';
 import { KIB } from './model/limits.ts';
@@ -68,7 +67,7 @@ export interface ShardPlan {
   /** Shared memory, because the admin server binds its port after the shards have started. */
   readonly adminPort?: Uint16Array;
   readonly arenaBytes: number;
-  readonly heapBudgetBytes: number;
+  readonly heap: HeapPlan;
   readonly openPartitionsMax?: number;
   /** Page cache budget of one shard for segments that are read repeatedly. */
   readonly rereadBytes: number;
@@ -125,6 +124,8 @@ export function composeShard(plan: ShardPlan, where: Parameters<Compose>[1], cre
   const plugins = new ShardPlugins(metadata, hookReader(plan.pluginHooks));
   const batchBytesLimit = batchLimitOf(plan.arenaBytes);
   const protocols = setUpProtocols(live, { version: plan.version, batchBytesLimit, accepting });
+  const heap = new HeapAccount(plan.heap, metadata.clustered);
+  const { budgets } = heap;
   const nodeInit: ShardInit = {
     metadata,
     codec: { encode: encodeValue, decode: decodeValue, crc32c },
@@ -152,13 +153,13 @@ export function composeShard(plan: ShardPlan, where: Parameters<Compose>[1], cre
     unindexed: new UnindexedBudget(plan.arenaBytes),
     pace: new FlushPace(),
     pendingAppends: new PendingAppendBudget(plan.arenaBytes),
-    // Connections get half of the heap and producer state a quarter. Topics, groups and transactions share the rest.
-    producers: new ProducerBudget(plan.heapBudgetBytes / 2),
-    groupBudget: new CoordinatorStateBudget((3 * plan.heapBudgetBytes) / 8),
-    transactionBudget: new CoordinatorStateBudget(plan.heapBudgetBytes / 8),
-    queueBudget: new CoordinatorStateBudget((3 * plan.heapBudgetBytes) / 4),
-    indexBudget: new CoordinatorStateBudget(plan.heapBudgetBytes / 2),
-    recordCache: new RecordCache(Math.min(plan.heapBudgetBytes / 4, RECORD_CACHE_BYTES_MAX)),
+    producers: new ProducerBudget(budgets.producers.bytesMax / 2),
+    groupBudget: budgets.groups,
+    transactionBudget: budgets.transactions,
+    queueBudget: budgets.queues,
+    schedulerBudget: budgets.scheduler,
+    indexBudget: budgets.indexes,
+    recordCache: new RecordCache(budgets.records),
     readAhead: readAheadBudget(plan.arenaBytes),
     rereads: new PageCachePolicy(plan.rereadBytes),
     listeners,
@@ -179,7 +180,8 @@ export function composeShard(plan: ShardPlan, where: Parameters<Compose>[1], cre
       security,
       facts,
       metadata,
-      heapBudget: new HeapBudget(plan.heapBudgetBytes),
+      heapBudget: budgets.connections,
+      watchBudget: budgets.watches,
     },
   };
   live.watch((current) => Object.assign(nodeInit, liveInitOf(current, accepting)));

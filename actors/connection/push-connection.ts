@@ -20,7 +20,7 @@ import { OUTAGES } from '../../src/model/metadata/health.ts';
 import type { RecordOrigin } from '../../src/model/plugins.ts';
 import type { ControlRequest } from '../../src/requests/request.ts';
 import type { BatcherResponse } from '../batcher/contract.ts';
-import { CONNECTION_BYTES } from '../heap-budget.ts';
+import { CONNECTION_BYTES } from '../connection-costs.ts';
 import type { OutOfService } from '../metadata-cache/contract.ts';
 import { connectionOrigin } from '../plugins/origin.ts';
 import { type Done, NO_HOLDS, type RequestContext, type RequestServices } from '../requests/request-context.ts';

@@ -24,9 +24,9 @@ import { type CommitDecision, commit, forgetTopics, resetMemoryTopicOffsets } fr
 import type { GroupRecord } from '../../src/group/record.ts';
 import type { Allowance } from '../../src/model/access.ts';
 import { unreachable } from '../../src/model/assert.ts';
-import type { CoordinatorStateBudget } from '../../src/model/coordinator-state-budget.ts';
 import { type Fault, fault, type Result } from '../../src/model/faults.ts';
 import type { GroupBounds } from '../../src/model/group-settings.ts';
+import type { HeapBudget } from '../../src/model/heap-account.ts';
 import type { TopicId } from '../../src/model/ids.ts';
 import type { ShardMetadata } from '../../src/model/metadata/shared-metadata.ts';
 import type { Topic } from '../../src/model/topic.ts';
@@ -73,7 +73,7 @@ export interface GroupRules extends WithMetadata {
   /** The leader epoch of a standalone node's in-memory topics, which rises with each start. */
   readonly memoryEpoch: number;
   /** Memory budget shared by the shard's group coordinators. */
-  readonly groupBudget: CoordinatorStateBudget;
+  readonly groupBudget: HeapBudget;
 }
 
 const emptyGroups = ({ initialRebalanceMs, migration, groupBounds, groupBudget }: GroupRules): Groups =>

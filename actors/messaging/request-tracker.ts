@@ -5,8 +5,9 @@
 
 import type { Address, Context, Down, Message } from '../../runtime/actor.ts';
 import { type Fault, fault } from '../../src/model/faults.ts';
+import type { HeapBudget } from '../../src/model/heap-account.ts';
 import { NumberMap } from '../../src/model/number-map.ts';
-import { type HeapBudget, IDLE_WATCH_BYTES } from '../heap-budget.ts';
+import { IDLE_WATCH_BYTES } from '../connection-costs.ts';
 
 /** Carries the correlation number shared by a request and its reply. */
 export interface Numbered {

@@ -361,7 +361,7 @@ export class QueueCalls {
     this.#findStart(queue.ref as PartitionQueueRef, to, (start) => {
       if (!start.ok) return respond(start.fault);
       this.#catchUp(queue, caller, (end) => {
-        if (engine.full) return respond(fault('QUEUE_FULL', 'queue memory is full'));
+        if (engine.full) return respond(engine.init.queueBudget.refusal('QUEUE_FULL'));
         this.consumers.cancelAcquires(queue);
         this.consumers.withholdUnsent(queue);
         engine.delete(queue);

@@ -11,10 +11,10 @@ import { type QueueRecord, QueueState } from '../../src/delivery/queue-state.ts'
 import type { Lookup, RecordCache } from '../../src/delivery/record-cache.ts';
 import type { IndexChange } from '../../src/delivery/window.ts';
 import type { Principal } from '../../src/model/access.ts';
-import type { CoordinatorStateBudget } from '../../src/model/coordinator-state-budget.ts';
 import { type Fault, failed, fault, ok, type Result } from '../../src/model/faults.ts';
 import { supports } from '../../src/model/features.ts';
 import { compileFilter, type Filter } from '../../src/model/filter/filter.ts';
+import type { HeapBudget } from '../../src/model/heap-account.ts';
 import type { PartitionId } from '../../src/model/ids.ts';
 import type { StoredMessage } from '../../src/model/message.ts';
 import type { QueueRef, QueueSettings, QueueTotals } from '../../src/model/queue.ts';
@@ -37,9 +37,9 @@ import type { DeclareOptions, ExtensionInit, QueueExtension } from './extension.
 export interface QueueCoordinatorInit extends ExtensionInit {
   readonly codec: StateCodec;
   /** These are shared by the coordinators of a shard. */
-  readonly queueBudget: CoordinatorStateBudget;
+  readonly queueBudget: HeapBudget;
   /** For the parts of indexes that are not spilled. */
-  readonly indexBudget: CoordinatorStateBudget;
+  readonly indexBudget: HeapBudget;
   readonly recordCache: RecordCache;
 }
 
@@ -256,7 +256,7 @@ export class Engine implements QueueEnvironment, DispatchSource {
         `deadLetterTopic must not be ${settings.deadLetterTopic}, which the queue consumes`,
       );
     if (existing === undefined && this.full && !options.evenIfFull)
-      return failed('QUEUE_FULL', 'queue memory is full; consume or delete queues, or give the node more memory');
+      return { ok: false, fault: this.init.queueBudget.refusal('QUEUE_FULL', 'another queue') };
     const exceeded = existing === undefined && !options.evenIfFull ? this.checkShare(runAs) : null;
     if (exceeded !== null) return { ok: false, fault: exceeded };
     // Ids follow the clock, because those of transient queues are not logged.

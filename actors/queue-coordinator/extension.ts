@@ -142,6 +142,8 @@ export interface ExtensionHost<Entry = unknown> {
   };
   /** Queue memory is used up: refuse requests that add state. */
   readonly full: boolean;
+  /** The fault for something that queue memory has no room for, such as `another session`. */
+  refusal(subject: string): Fault;
   /** What is left of queue memory. */
   readonly freeBytes: number;
   /** The records being routed may have been delivered before a recovery. */

@@ -31,6 +31,7 @@ export function extensionHost(name: string, engine: Engine, router: Router, publ
     },
     charge: (bytes, user) => state.charge(bytes, user),
     checkShare: (principal) => engine.checkShare(principal),
+    refusal: (subject) => init.queueBudget.refusal('QUEUE_FULL', subject),
     checkAllowance: (allowance, bytes) => init.queueBudget.checkShare(allowance, 'QUEUE_FULL', bytes),
     attribute: (user, bytes) => state.attribute(user, bytes),
     propose: (record) => engine.propose({ type: 'extension', name, record }),

@@ -144,7 +144,7 @@ export class Router {
       const added = topics.filter((topic) => !state.followers.get(topic)?.has(follower));
       if (failure !== null) return then(failure);
       if (unknown !== undefined) return then(fault('UNKNOWN_TOPIC', `topic ${unknown} does not exist`));
-      if (this.paused && added.length > 0) return then(fault('QUEUE_FULL', 'queue memory is full'));
+      if (this.paused && added.length > 0) return then(this.#engine.init.queueBudget.refusal('QUEUE_FULL'));
       for (const topic of added) {
         this.#engine.propose({ type: 'followed', topic, follower });
         this.#open(topic, ends);

@@ -103,7 +103,7 @@ function addMapping(context: RequestContext, request: AlterTopicRequest, topic: 
   const { length } = topic.partitions;
   const done = context.inFlightBudget.take(length, respond);
   if (done === null) {
-    refuse(respond, tooManyInFlight(length));
+    refuse(respond, tooManyInFlight(context.heapBudget, length));
     return;
   }
   const deadline = context.monotonic() + ENDS_MS_MAX;

@@ -13,7 +13,7 @@ import { NumberMap } from '../../src/model/number-map.ts';
 import { OFFSETS_TOPIC } from '../../src/model/offsets-topic.ts';
 import { type FetchEffect, type FetchPartition, FetchSession } from '../../src/requests/fetching.ts';
 import type { FetchRequest } from '../../src/requests/request.ts';
-import { FETCH_PARTITION_BYTES } from '../heap-budget.ts';
+import { FETCH_PARTITION_BYTES } from '../connection-costs.ts';
 import type { PartitionRequest, PartitionResponse } from '../partition/contract.ts';
 import { partitionAddress } from '../partition/contract.ts';
 import { FetchFilter, filtering } from './fetch-filter.ts';
@@ -148,7 +148,7 @@ export class Fetches {
   #reserveBudget({ add, session, filter = '' }: FetchRequest, done: Done): boolean {
     if (this.#context.heapBudget.take(add.length * FETCH_PARTITION_BYTES + (session === 0 ? filterBytes(filter) : 0)))
       return true;
-    refuse(done, fault('OVERLOADED', `too many partitions in fetch sessions to add ${add.length} more; drop some`));
+    refuse(done, this.#context.heapBudget.refusal('OVERLOADED', `${add.length} more partitions in fetch sessions`));
     return false;
   }
 

@@ -192,7 +192,7 @@ function describeTopic(context: RequestContext, name: string, done: Done): void 
 function describePartitions(context: RequestContext, topic: Topic, then: Done): void {
   const done = context.inFlightBudget.take(topic.partitions.length, then);
   if (done === null) {
-    refuse(then, tooManyInFlight(topic.partitions.length));
+    refuse(then, tooManyInFlight(context.heapBudget, topic.partitions.length));
     return;
   }
   const { metadata, redirects } = context;

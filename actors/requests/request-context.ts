@@ -4,14 +4,15 @@ import type { Address, Lease } from '../../runtime/actor.ts';
 import type { Allowance, Principal } from '../../src/model/access.ts';
 import type { AmqpOptions } from '../../src/model/amqp/options.ts';
 import type { Crc32c } from '../../src/model/crc.ts';
-import { type Fault, fault, type Result } from '../../src/model/faults.ts';
+import type { Fault, Result } from '../../src/model/faults.ts';
+import type { HeapBudget } from '../../src/model/heap-account.ts';
 import type { PartitionId, TopicId } from '../../src/model/ids.ts';
 import type { NodeSettings } from '../../src/model/live-settings.ts';
 import type { ShardMetadata } from '../../src/model/metadata/shared-metadata.ts';
 import type { RecordOrigin } from '../../src/model/plugins.ts';
 import type { RoutesReply } from '../../src/requests/cluster.ts';
 import type { NodeReply, Reply, Request } from '../../src/requests/request.ts';
-import { type HeapBudget, PARTITION_REQUEST_BYTES } from '../heap-budget.ts';
+import { PARTITION_REQUEST_BYTES } from '../connection-costs.ts';
 import type { RequestTracker } from '../messaging/request-tracker.ts';
 import type { ShardPlugins } from '../plugins/shard-plugins.ts';
 import type { Jobs } from './jobs.ts';
@@ -44,6 +45,8 @@ export interface RequestServices {
   readonly amqp?: AmqpOptions;
   readonly facts: NodeFacts;
   readonly heapBudget: HeapBudget;
+  /** For watches that are kept between requests. */
+  readonly watchBudget: HeapBudget;
   /** Added by each listener for its protocol. */
   readonly meter?: ProtocolMeter | undefined;
 }
@@ -159,8 +162,8 @@ export function partitionCountOf(request: Request): number {
   return 'places' in request ? (request.places?.length ?? 0) : 0;
 }
 
-export const tooManyInFlight = (places: number): Fault =>
-  fault('OVERLOADED', `too many partition requests are in flight to accept ${places} more`);
+export const tooManyInFlight = (budget: HeapBudget, places: number): Fault =>
+  budget.refusal('OVERLOADED', `${places} more partition requests in flight`);
 
 /** Charges a connection's in-flight requests to the shard's heap budget, per partition. */
 export class InFlightBudget {

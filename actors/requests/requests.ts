@@ -182,7 +182,7 @@ export class Requests {
     services: RequestServices,
     connection: RequestSource,
   ) {
-    const tracker = new RequestTracker(context, lastRequest, services.heapBudget.caches);
+    const tracker = new RequestTracker(context, lastRequest, services.watchBudget);
     const monotonic = (): number => context.monotonic();
     this.#inFlightBudget = new InFlightBudget(services.heapBudget);
     this.#largeResponses = new LargeResponses(connection.unsentBytes);
@@ -230,7 +230,7 @@ export class Requests {
   #ask(request: Forwarded, done: Done): void {
     const places = partitionCountOf(request);
     const respond = this.#inFlightBudget.take(places, done);
-    if (respond === null) refuse(done, tooManyInFlight(places));
+    if (respond === null) refuse(done, tooManyInFlight(this.#context.heapBudget, places));
     else if (hasLargeResponse(request)) this.#largeResponses.start((then) => this.#forward(request, then), respond);
     else this.#forward(request, respond);
   }

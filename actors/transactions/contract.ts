@@ -1,8 +1,8 @@
 /** Configuration, requests and responses of the transaction coordinator actor. */
 
 import type { Address } from '../../runtime/actor.ts';
-import type { CoordinatorStateBudget } from '../../src/model/coordinator-state-budget.ts';
 import type { Result } from '../../src/model/faults.ts';
+import type { HeapBudget } from '../../src/model/heap-account.ts';
 import type { InspectTransactionReply, TransactionSummary } from '../../src/requests/transactions.ts';
 import type { End, Join, Joined, Open, Writer } from '../../src/transaction/decide.ts';
 import type { WithMetadata } from '../messaging/leaders.ts';
@@ -15,7 +15,7 @@ export interface TransactionsInit extends WithMetadata {
   /** A transactional id expires after being idle for this long. */
   readonly transactionalIdMs: number;
   /** Memory budget shared by the shard's transaction coordinators. */
-  readonly transactionBudget: CoordinatorStateBudget;
+  readonly transactionBudget: HeapBudget;
 }
 
 /** `list` goes to every coordinator, other calls to `transactionsOf(id)`. */

@@ -1,7 +1,7 @@
 /** The queues, bindings and routing offsets of one coordinator, and the records that store them. */
 
 import type { Principal } from '../model/access.ts';
-import type { CoordinatorStateBudget } from '../model/coordinator-state-budget.ts';
+import type { HeapBudget } from '../model/heap-account.ts';
 import type { PartitionId, TopicId } from '../model/ids.ts';
 import { QUEUE_DEFAULTS, type QueueRef, type QueueSettings, RELOCATION_LOG } from '../model/queue.ts';
 import { overriddenSettings } from '../model/queue-settings.ts';
@@ -101,14 +101,14 @@ export class QueueState {
   /** Only the queues that belong to no extension. */
   readonly #byName = new Map<string, Set<Queue>>();
   readonly #environment: QueueEnvironment;
-  readonly #budget: CoordinatorStateBudget;
-  readonly #indexBudget: CoordinatorStateBudget;
+  readonly #budget: HeapBudget;
+  readonly #indexBudget: HeapBudget;
   #charged = 0;
   /** Most queues have the settings of the previous one, and share the object. */
   #latest = { text: '{}', settings: QUEUE_DEFAULTS };
   readonly #users = new Usage();
 
-  constructor(environment: QueueEnvironment, budget: CoordinatorStateBudget, indexBudget: CoordinatorStateBudget) {
+  constructor(environment: QueueEnvironment, budget: HeapBudget, indexBudget: HeapBudget) {
     this.#environment = environment;
     this.#budget = budget;
     this.#indexBudget = indexBudget;

@@ -5,12 +5,13 @@
  * old generation, where collecting them costs more than all their routing. So they leave early, unless a queue lags.
  */
 
+import type { HeapBudget } from '../model/heap-account.ts';
 import type { PartitionId } from '../model/ids.ts';
 import { MIB } from '../model/limits.ts';
 import type { StoredMessage, Ticket } from '../model/message.ts';
 
 /** A larger cache would mostly hold delivered messages and slow down garbage collection. */
-export const RECORD_CACHE_BYTES_MAX = 16 * MIB;
+const BYTES_MAX = 16 * MIB;
 
 /** How much is kept of the reads at the ends of logs: enough for readers that are a few commits behind the first. */
 const TAIL_SPANS_MIN = 2;
@@ -72,7 +73,9 @@ const uncommittedId = (log: PartitionId): PartitionId => (-1 - log) as Partition
 
 function uncommittedView(cache: RecordCache): CachedRecords {
   return {
-    bytesMax: cache.bytesMax,
+    get bytesMax() {
+      return cache.bytesMax;
+    },
     get reads() {
       return cache.reads;
     },
@@ -83,7 +86,6 @@ function uncommittedView(cache: RecordCache): CachedRecords {
 }
 
 export class RecordCache {
-  readonly bytesMax: number;
   /** Includes the records of open and aborted transactions. */
   readonly uncommitted: CachedRecords;
   /** Counts the added spans. It tells whether a request was sent before or after a span was read. */
@@ -93,12 +95,22 @@ export class RecordCache {
   /** Each span is in one of these two, oldest first. */
   #kept: Span[] = [];
   readonly #tail: Span[] = [];
-  #bytes = 0;
+  readonly #budget: HeapBudget;
   #tailBytes = 0;
 
-  constructor(bytesMax: number) {
-    this.bytesMax = bytesMax;
+  constructor(budget: HeapBudget) {
+    this.#budget = budget;
     this.uncommitted = uncommittedView(this);
+  }
+
+  get bytesMax(): number {
+    return Math.min(BYTES_MAX, this.#budget.limit);
+  }
+
+  /** Evicts the oldest spans until `added` more bytes fit. */
+  shrink(added = 0): void {
+    const bytesMax = Math.max(0, this.bytesMax - added);
+    while (this.#budget.bytes > bytesMax) this.#remove(this.#kept.shift() ?? this.#shiftTail());
   }
 
   get(log: PartitionId, offset: number): StoredMessage | Gap | undefined {
@@ -122,8 +134,7 @@ export class RecordCache {
    */
   add({ log, first, next, lost, messages, memoryBytes }: Decoded, isTail = false, ticket: Ticket | null = null): void {
     if (this.spanAt(log, first) !== undefined) return;
-    while (this.#bytes > 0 && this.#bytes + memoryBytes > this.bytesMax)
-      this.#remove(this.#kept.shift() ?? this.#shiftTail());
+    this.shrink(memoryBytes);
     const spans = this.#byLog.get(log) ?? [];
     const at = spanIndex(spans, first);
     const end = Math.min(next, spans[at]?.first ?? next);
@@ -131,7 +142,7 @@ export class RecordCache {
     if (at === spans.length) spans.push(span);
     else spans.splice(at, 0, span);
     if (spans.length === 1) this.#byLog.set(log, spans);
-    this.#bytes += memoryBytes;
+    this.#budget.note(memoryBytes);
     if (isTail) this.#addTail(span);
     else this.#kept.push(span);
   }
@@ -144,7 +155,7 @@ export class RecordCache {
   forget(log: PartitionId): void {
     this.keepTail();
     for (const key of [log, uncommittedId(log)]) {
-      for (const { memoryBytes } of this.#byLog.get(key) ?? []) this.#bytes -= memoryBytes;
+      for (const { memoryBytes } of this.#byLog.get(key) ?? []) this.#budget.release(memoryBytes);
       if (this.#byLog.delete(key)) this.#kept = this.#kept.filter((span) => span.log !== key);
     }
   }
@@ -171,7 +182,7 @@ export class RecordCache {
     if (spans[0] === span) spans.shift();
     else spans.splice(spanIndex(spans, span.first), 1);
     if (spans.length === 0) this.#byLog.delete(span.log);
-    this.#bytes -= span.memoryBytes;
+    this.#budget.release(span.memoryBytes);
   }
 }
 

@@ -1,7 +1,6 @@
 /** A coordinator's groups, whose persisted state changes only through `apply`, and its index of existing topics. */
 
 import type { Allowance, Principal } from '../model/access.ts';
-import { CoordinatorStateBudget } from '../model/coordinator-state-budget.ts';
 import { Creators } from '../model/creators.ts';
 import { type Fault, type FaultCode, fault, ok, type Result } from '../model/faults.ts';
 import {
@@ -11,6 +10,7 @@ import {
   type GroupTimes,
   timesInForce,
 } from '../model/group-settings.ts';
+import { HeapBudget } from '../model/heap-account.ts';
 import type { TopicId } from '../model/ids.ts';
 import {
   GROUP_BYTES_PER_COORDINATOR_MAX,
@@ -49,7 +49,7 @@ export class Groups {
   readonly creators: Creators;
 
   #migration: Migration;
-  readonly #budget: CoordinatorStateBudget;
+  readonly #budget: HeapBudget;
   /** Defaults and limits for per-group timeouts. */
   readonly bounds: GroupBounds;
 
@@ -58,7 +58,7 @@ export class Groups {
     initialRebalanceMs = 0,
     migration: Migration = 'bidirectional',
     bounds = GROUP_BOUNDS,
-    budget = new CoordinatorStateBudget(),
+    budget = new HeapBudget(),
   ) {
     this.classicGroups = new ClassicGroups(initialRebalanceMs);
     this.#migration = migration;

@@ -3,22 +3,22 @@
  * stored, so the counts start again when the coordinator does, and a group then counts against its next user.
  */
 import type { Allowance } from './access.ts';
-import type { CoordinatorStateBudget } from './coordinator-state-budget.ts';
 import type { Fault } from './faults.ts';
+import type { HeapBudget } from './heap-account.ts';
 import { type Budget, Usage } from './usage.ts';
 
 /** A request may end without creating anything, so only the latest are remembered. */
 const ADMITTED_MAX = 1_000;
 
 export class Creators {
-  readonly #memory: CoordinatorStateBudget;
+  readonly #memory: HeapBudget;
   readonly #budget: Budget;
   readonly #counts = new Usage();
   readonly #bytes = new Usage();
   readonly #admitted = new Map<string, Allowance>();
   readonly #created = new Map<string, { readonly allowance: Allowance; readonly bytes: number }>();
 
-  constructor(memory: CoordinatorStateBudget, budget: Budget) {
+  constructor(memory: HeapBudget, budget: Budget) {
     this.#memory = memory;
     this.#budget = budget;
   }

@@ -1,7 +1,7 @@
 /** All transactional ids of one coordinator. State changes by `apply` alone. */
 
-import { CoordinatorStateBudget } from '../model/coordinator-state-budget.ts';
 import { Creators } from '../model/creators.ts';
+import { HeapBudget } from '../model/heap-account.ts';
 import { TRANSACTIONS_PER_COORDINATOR_MAX } from '../model/limits.ts';
 import type { TransactionRecord } from './record.ts';
 import { Transaction } from './transaction.ts';
@@ -16,9 +16,9 @@ export class Transactions {
   readonly #transactions = new Map<string, Transaction>();
   readonly #ongoing = new Set<Transaction>();
   readonly #ending = new Set<Transaction>();
-  readonly #budget: CoordinatorStateBudget;
+  readonly #budget: HeapBudget;
 
-  constructor(budget = new CoordinatorStateBudget()) {
+  constructor(budget = new HeapBudget()) {
     this.#budget = budget;
     this.creators = new Creators(budget, {
       size: TRANSACTIONS_PER_COORDINATOR_MAX,

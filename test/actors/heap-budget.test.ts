@@ -1,6 +1,6 @@
 /** Connections, fetch sessions and large requests reserve heap budget, are rejected without it, and release it. */
 import test from 'ava';
-import { CONNECTION_BYTES, FETCH_PARTITION_BYTES, PARTITION_REQUEST_BYTES } from '../../actors/heap-budget.ts';
+import { CONNECTION_BYTES, FETCH_PARTITION_BYTES, PARTITION_REQUEST_BYTES } from '../../actors/connection-costs.ts';
 import { id } from '../../src/model/ids.ts';
 import type { FetchReply, FetchRequest, OffsetsRequest, RefusedReply } from '../../src/requests/request.ts';
 import { until } from '../support/until.ts';
@@ -38,7 +38,7 @@ test('fetch partitions above the budget are rejected until others are released',
     t.is(world.heapBudget.bytes, 2 * CONNECTION_BYTES + 2 * FETCH_PARTITION_BYTES);
     const refused = await second.ask<RefusedReply>(fetchOf({ add: [add(0)] }));
     t.like(refused, { call: 'refused', fault: { code: 'OVERLOADED' } });
-    t.regex(refused.fault.message, /too many partitions in fetch sessions/);
+    t.regex(refused.fault.message, /no room for 1 more partitions in fetch sessions/);
 
     await first.ask(fetchOf({ session: both.session, drop: [place(1)] }));
     const one = await second.ask<FetchReply>(fetchOf({ add: [add(0)] }));

@@ -18,8 +18,8 @@ import { coordinatorOf } from '../../src/group/hash.ts';
 import { OpenPartitions, ProducerBudget, UnindexedBudget } from '../../src/log/budgets.ts';
 import { PACK_LIMITS } from '../../src/log/journal/pack-set.ts';
 import { FlushPace } from '../../src/log/partition/flush-pace.ts';
-import { CoordinatorStateBudget } from '../../src/model/coordinator-state-budget.ts';
 import { GROUP_BOUNDS } from '../../src/model/group-settings.ts';
+import { HeapBudget } from '../../src/model/heap-account.ts';
 import { id } from '../../src/model/ids.ts';
 import { MIB } from '../../src/model/limits.ts';
 import { ShardMetadata } from '../../src/model/metadata/shared-metadata.ts';
@@ -74,7 +74,7 @@ export class StorageNode {
       pace: new FlushPace(),
       pendingAppends: new PendingAppendBudget(64 * MIB),
       producers: new ProducerBudget(64 * MIB),
-      groupBudget: new CoordinatorStateBudget(),
+      groupBudget: new HeapBudget(),
       rereads: new PageCachePolicy(0),
     };
     this.#system = new InProcessShards({

@@ -14,8 +14,8 @@ import { makeTransactions } from '../../actors/transactions.ts';
 import type { Address, Context, Kind, Message, Tree } from '../../runtime/actor.ts';
 import { decodeValue, encodeValue } from '../../runtime/transport/envelope.ts';
 import { coordinatorOf } from '../../src/group/hash.ts';
-import { CoordinatorStateBudget } from '../../src/model/coordinator-state-budget.ts';
 import { GROUP_BOUNDS } from '../../src/model/group-settings.ts';
+import { HeapBudget } from '../../src/model/heap-account.ts';
 import { FIRST_TRANSACTION_PARTITION, id, TRANSACTION_PARTITIONS } from '../../src/model/ids.ts';
 import { ShardMetadata } from '../../src/model/metadata/shared-metadata.ts';
 import { TOPIC_DEFAULTS } from '../../src/model/topic.ts';
@@ -31,7 +31,7 @@ export const codec: StateCodec = { encode: encodeValue, decode: decodeValue, crc
 
 const transactionsInit = {
   codec,
-  transactionBudget: new CoordinatorStateBudget(),
+  transactionBudget: new HeapBudget(),
   transactionMsMax: 900_000,
   transactionalIdMs: 3_600_000,
 };
@@ -135,7 +135,7 @@ export class StateWorld {
   }
 
   /** One group memory budget for all shards. */
-  readonly groupBudget = new CoordinatorStateBudget();
+  readonly groupBudget = new HeapBudget();
 
   get asker(): TestClient {
     return this.askers[0] as TestClient;

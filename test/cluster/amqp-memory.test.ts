@@ -2,8 +2,9 @@
  * Until all nodes can read spilled indexes, a queue that fills the memory of one node holds back its own publishers on all
  * nodes, and can still be emptied.
  */
-import { CoordinatorStateBudget } from '../../src/model/coordinator-state-budget.ts';
+
 import { FEATURES } from '../../src/model/features.ts';
+import { HeapBudget } from '../../src/model/heap-account.ts';
 import { SimulatedCluster, type Task } from '../../src/testing/simulation/cluster.ts';
 import { Channel, lengthOf } from '../simulation/amqp/client.ts';
 import { amqp } from '../simulation/amqp/workload.ts';
@@ -24,7 +25,7 @@ test('a queue that crowds its coordinator blocks only its own publishers, until 
     seed: 1,
     settings,
     listeners,
-    adjustInit: (init) => ({ ...init, queueBudget: new CoordinatorStateBudget(BUDGET_BYTES) }),
+    adjustInit: (init) => ({ ...init, queueBudget: new HeapBudget(BUDGET_BYTES) }),
   });
   const run = new Run(cluster);
 

@@ -1,4 +1,5 @@
 /** The order across the partitions of a topic, on a standalone node in simulated time. */
+
 import test from 'ava';
 import { partitionAddress } from '../../actors/partition/contract.ts';
 import { partitionOfShard, ticketBytesMax, ticketHeader, ticketOf } from '../../src/delivery/order.ts';
@@ -6,6 +7,7 @@ import { RecordCache } from '../../src/delivery/record-cache.ts';
 import { VHOST_TOPIC_MARK } from '../../src/model/amqp/mapping.ts';
 import { BATCH_HEADER_BYTES } from '../../src/model/batch.ts';
 import { recordBytesMax } from '../../src/model/batch-builder.ts';
+import { HeapBudget } from '../../src/model/heap-account.ts';
 import { id, type PartitionIndex } from '../../src/model/ids.ts';
 import { ShardMetadata } from '../../src/model/metadata/shared-metadata.ts';
 import { textHeader } from '../../src/model/properties.ts';
@@ -61,7 +63,7 @@ test('the order holds while a topic gains partitions and the clock goes back', (
 });
 
 test('a backlog is routed in order although the cache holds only one read', (t) => {
-  const { node, topic, queue } = setUp(4, {}, new QueueNode({ recordCache: new RecordCache(0) }));
+  const { node, topic, queue } = setUp(4, {}, new QueueNode({ recordCache: new RecordCache(new HeapBudget(0)) }));
   const values = publishInTurn(node, topic, 'value', SCATTERED);
   node.powerCut();
   t.deepEqual(valuesOf(node.drain(queue)), values);

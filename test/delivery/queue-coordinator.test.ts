@@ -4,7 +4,7 @@ import { catalogAddress } from '../../actors/catalog/contract.ts';
 import { coordinatorAddress } from '../../actors/coordinator/contract.ts';
 import { queueCoordinatorAddress } from '../../actors/queue-coordinator/contract.ts';
 import { coordinatorOf } from '../../src/group/hash.ts';
-import { CoordinatorStateBudget } from '../../src/model/coordinator-state-budget.ts';
+import { HeapBudget } from '../../src/model/heap-account.ts';
 import { id } from '../../src/model/ids.ts';
 import { DEAD_LETTER, headerText } from '../../src/model/properties.ts';
 import { coordinatorOfScope, type QueueSettings, RELOCATION_LOG } from '../../src/model/queue.ts';
@@ -315,7 +315,7 @@ test('a forgotten message is relocated, keeps its origin, and its copy is delete
 });
 
 test('leases can fill queue memory, which refuses declarations, but a backlog cannot', (t) => {
-  const node = new QueueNode({ queueBudget: new CoordinatorStateBudget(15_000) });
+  const node = new QueueNode({ queueBudget: new HeapBudget(15_000) });
   const topic = node.createTopic('orders');
   const queue = node.declare('indexed', topic);
   node.publish(topic, numbers(5_000));

@@ -1,7 +1,9 @@
 /** What it costs the coordinators of a shard to follow a topic, and how they share their reads. */
+
 import test from 'ava';
 import { RecordCache } from '../../src/delivery/record-cache.ts';
 import { VHOST_TOPIC_MARK } from '../../src/model/amqp/mapping.ts';
+import { HeapBudget } from '../../src/model/heap-account.ts';
 import { id, type PartitionId, type PartitionIndex } from '../../src/model/ids.ts';
 import { MIB } from '../../src/model/limits.ts';
 import type { StoredMessage } from '../../src/model/message.ts';
@@ -62,7 +64,7 @@ const LOG = id<PartitionId>(64);
 
 /** Adds spans of one message at the end of a log, and returns the offsets that the cache still has. */
 function cachedAfter(each: (cache: RecordCache, offset: number) => unknown): number[] {
-  const cache = new RecordCache(MIB);
+  const cache = new RecordCache(new HeapBudget(MIB));
   const offsets = Array.from({ length: COMMITS }, (_, offset) => offset);
   for (const offset of offsets) {
     const messages = [{ log: LOG, logOffset: offset } as StoredMessage];

@@ -3,7 +3,7 @@ import test from 'ava';
 import { catalogAddress } from '../../actors/catalog/contract.ts';
 import type { QueueEnvironment } from '../../src/delivery/queue.ts';
 import { QueueState } from '../../src/delivery/queue-state.ts';
-import { CoordinatorStateBudget } from '../../src/model/coordinator-state-budget.ts';
+import { HeapBudget } from '../../src/model/heap-account.ts';
 import { id } from '../../src/model/ids.ts';
 import { NODE, QueueNode, valuesOf } from './queue-node.ts';
 
@@ -33,8 +33,8 @@ test('a queue remembers its last 100 deleted topics', (t) => {
 });
 
 test('a snapshot keeps start offsets and waiting bindings, and a deleted queue frees them', (t) => {
-  const budget = new CoordinatorStateBudget();
-  const state = new QueueState({} as QueueEnvironment, new CoordinatorStateBudget(), new CoordinatorStateBudget());
+  const budget = new HeapBudget();
+  const state = new QueueState({} as QueueEnvironment, new HeapBudget(), new HeapBudget());
   const copy = new QueueState({} as QueueEnvironment, budget, budget);
   state.apply({ type: 'declared', id: 1, ref: { name: 'work' }, settings: {} });
   state.apply({ type: 'followed', topic: id(1), follower: 1, binding: { name: 'present' } });

@@ -4,7 +4,7 @@ import { catalogAddress } from '../../actors/catalog/contract.ts';
 import { queueCoordinatorAddress } from '../../actors/queue-coordinator/contract.ts';
 import { SeededRandom } from '../../runtime/simulated/random.ts';
 import { segmentPath } from '../../src/log/format/paths.ts';
-import { CoordinatorStateBudget } from '../../src/model/coordinator-state-budget.ts';
+import { HeapBudget } from '../../src/model/heap-account.ts';
 import { id, type PartitionId } from '../../src/model/ids.ts';
 import { KIB } from '../../src/model/limits.ts';
 import { DEAD_LETTER, headerText, PROPERTY } from '../../src/model/properties.ts';
@@ -25,7 +25,7 @@ const SHORT_RETENTION = { keepUnconsumed: true, retentionMs: 1_000, segmentMs: 1
 const numbers = (from: number, before: number): string[] =>
   Array.from({ length: before - from }, (_, index) => String(from + index));
 
-class WatchedBudget extends CoordinatorStateBudget {
+class WatchedBudget extends HeapBudget {
   peak = 0;
 
   override note(bytes: number): void {

@@ -1,4 +1,5 @@
 /** Seeded checks of the delivery window against a plain model, and of the decoding of reads. */
+
 import { crc32c } from '@node-rs/crc32';
 import test from 'ava';
 import { SeededRandom } from '../../runtime/simulated/random.ts';
@@ -10,6 +11,7 @@ import { DeliveryWindow, type Slot, type WindowChange } from '../../src/delivery
 import { readNextOffset, stampBatch, TRANSACTIONAL_FLAG } from '../../src/model/batch.ts';
 import { BatchBuilder } from '../../src/model/batch-builder.ts';
 import { markerBatch } from '../../src/model/control.ts';
+import { HeapBudget } from '../../src/model/heap-account.ts';
 import { id } from '../../src/model/ids.ts';
 import { userHeaderName, userPropertyName } from '../../src/model/properties.ts';
 
@@ -73,7 +75,7 @@ test('markers and aborted records are gaps, and an unreadable batch is lost', (t
   const marker = (commit: boolean) =>
     markerBatch({ producer: 7, epoch: 0, commit, coordinatorEpoch: 0, at: 0 }, crc32c);
   const read = readOf([transactional(1), marker(true), transactional(2), marker(false), transactional(1)], [[7, 2]]);
-  const cache = new RecordCache(0);
+  const cache = new RecordCache(new HeapBudget(0));
   cache.add(decodeSpan(read));
   t.like(
     [0, 1, 5].map((offset) => cache.get(read.log, offset)),

@@ -7,8 +7,8 @@ import { evictUnused } from '../../src/group/offsets/expiry.ts';
 import { commitKafkaOffsets } from '../../src/group/offsets/kafka-commits.ts';
 import { commit } from '../../src/group/offsets/offsets.ts';
 import { commitInTransaction } from '../../src/group/offsets/pending-commits.ts';
-import { CoordinatorStateBudget } from '../../src/model/coordinator-state-budget.ts';
 import { GROUP_BOUNDS } from '../../src/model/group-settings.ts';
+import { HeapBudget } from '../../src/model/heap-account.ts';
 import { id } from '../../src/model/ids.ts';
 import { COMMIT_METADATA_CHARS_MAX } from '../../src/model/limits.ts';
 import { GROUP, MachineWorld } from './machine-world.ts';
@@ -114,7 +114,7 @@ test('an empty group with one offset uses less than 1 KB', (t) => {
 });
 
 test('an exhausted shard budget rejects new groups but serves existing ones', (t) => {
-  const budget = new CoordinatorStateBudget(100_000);
+  const budget = new HeapBudget(100_000);
   const world = new MachineWorld();
   world.groups = new Groups(0, 'bidirectional', GROUP_BOUNDS, budget);
   world.topic(1, 'orders', PARTITIONS);
@@ -131,7 +131,7 @@ test('an exhausted shard budget rejects new groups but serves existing ones', (t
 
 test('groups without members or offsets are evicted only when they would block new groups', (t) => {
   const world = new MachineWorld();
-  world.groups = new Groups(0, 'bidirectional', GROUP_BOUNDS, new CoordinatorStateBudget(10_000));
+  world.groups = new Groups(0, 'bidirectional', GROUP_BOUNDS, new HeapBudget(10_000));
   world.topic(1, 'orders', 1);
   commitBy(world, 'kept', [0], 1, '');
   for (let count = 1; !world.groups.full && count < 100; count++) {

@@ -1,6 +1,6 @@
 /** Producer epoch exhaustion, fencing, and the limits on transactional ids and transaction size. */
 import test from 'ava';
-import { CoordinatorStateBudget } from '../../src/model/coordinator-state-budget.ts';
+import { HeapBudget } from '../../src/model/heap-account.ts';
 import { TRANSACTION_GROUPS_MAX, TRANSACTION_PARTITIONS_MAX } from '../../src/model/limits.ts';
 import { open, type Writer } from '../../src/transaction/decide.ts';
 import { EPOCH_LAST, NONE } from '../../src/transaction/transaction.ts';
@@ -53,7 +53,7 @@ test('an instance fenced at the last epoch cannot obtain the new producer id', (
 });
 
 test('an exhausted shard budget rejects new transactional ids but serves existing ones', (t) => {
-  const budget = new CoordinatorStateBudget(10_000);
+  const budget = new HeapBudget(10_000);
   const stage = new Stage();
   stage.all = new Transactions(budget);
   let ids = 0;
@@ -70,7 +70,7 @@ test('an exhausted shard budget rejects new transactional ids but serves existin
 
 test('a new id replaces the longest idle one, whose producer can no longer write', (t) => {
   const stage = new Stage();
-  stage.all = new Transactions(new CoordinatorStateBudget(800));
+  stage.all = new Transactions(new HeapBudget(800));
   const [ongoing, ending, , idle] = [...'abcd'].map((name) => writerOf(stage.open(name))) as [
     Writer,
     Writer,
@@ -95,7 +95,7 @@ test('a new id replaces the longest idle one, whose producer can no longer write
 
 test('an id is not replaced while its commit may be retried', (t) => {
   const stage = new Stage();
-  stage.all = new Transactions(new CoordinatorStateBudget(1));
+  stage.all = new Transactions(new HeapBudget(1));
   const who = writerOf(stage.open('a'));
   stage.join('a', who, { places: [64] });
   stage.end('a', who, true);
@@ -108,7 +108,7 @@ test('an id is not replaced while its commit may be retried', (t) => {
 });
 
 test('a user who has filled its share replaces only its own ids', (t) => {
-  const budget = new CoordinatorStateBudget(10_000);
+  const budget = new HeapBudget(10_000);
   const stage = new Stage();
   stage.all = new Transactions(budget);
   const request = {

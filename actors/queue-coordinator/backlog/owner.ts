@@ -2,7 +2,7 @@
 import type { QueueEnvironment } from '../../../src/delivery/queue.ts';
 import type { QueueState } from '../../../src/delivery/queue-state.ts';
 import type { RecordCache } from '../../../src/delivery/record-cache.ts';
-import type { CoordinatorStateBudget } from '../../../src/model/coordinator-state-budget.ts';
+import type { HeapBudget } from '../../../src/model/heap-account.ts';
 import type { BrokerClient } from '../../delivery/broker-client.ts';
 import type { RecordReader } from '../../delivery/record-reader.ts';
 import type { StoredFeatures } from '../../delivery/stored-features.ts';
@@ -15,7 +15,7 @@ export interface BacklogOwner extends Pick<QueueEnvironment, 'now' | 'change'> {
   readonly state: QueueState;
   readonly init: {
     readonly codec: StateCodec;
-    readonly indexBudget: CoordinatorStateBudget;
+    readonly indexBudget: HeapBudget;
     readonly recordCache: RecordCache;
   };
 }

@@ -70,7 +70,8 @@ export class Spiller {
 
   run(): void {
     const owner = this.#owner;
-    if (owner.state.indexBytes <= OWN_SHARE * owner.init.indexBudget.bytesMax) return;
+    const { bytesMax, reserveBytes } = owner.init.indexBudget;
+    if (owner.state.indexBytes <= OWN_SHARE * Math.min(bytesMax, reserveBytes || bytesMax)) return;
     this.#timer.within(POLL_MS);
     if (this.#writing > 0 || !this.#exceeds(SPILL_FROM) || !owner.features.enable('spilling')) return;
     this.#roundFrom = this.#lastOffset;
@@ -90,9 +91,9 @@ export class Spiller {
   }
 
   #exceeds(share: number): boolean {
-    const { bytes, bytesMax } = this.#owner.init.indexBudget;
+    const { bytes, limit } = this.#owner.init.indexBudget;
     const own = this.#owner.state.indexBytes - this.#irreducible;
-    return own > OWN_SHARE * bytesMax && (bytes > share * bytesMax || own > share * OWN_BYTES_MAX);
+    return own > OWN_SHARE * limit && (bytes > share * limit || own > share * OWN_BYTES_MAX);
   }
 
   /** The largest queues come first. */

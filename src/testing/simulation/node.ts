@@ -342,7 +342,7 @@ export function planOf(
     direct: true,
     listeners: listeners.map(({ name, port }) => ({ name, title: name, host: '0.0.0.0', port })),
     arenaBytes: ARENA_BYTES,
-    heapBudgetBytes: ARENA_BYTES,
+    heap: { heapBytes: 64 * MIB, accountBytes: GIB },
     rereadBytes: 4 * MIB,
   };
 }

@@ -7,10 +7,10 @@ import {
   type PushConnectionInit,
   type PushHandler,
 } from '../../../actors/connection/push-connection.ts';
-import { HeapBudget } from '../../../actors/heap-budget.ts';
 import { type ListenerInit, makeListener } from '../../../actors/listener.ts';
 import { RESPONSE_MS_MAX } from '../../../actors/requests/request-context.ts';
 import type { Context, Kind } from '../../../runtime/actor.ts';
+import { HeapBudget } from '../../../src/model/heap-account.ts';
 import { id } from '../../../src/model/ids.ts';
 import { FRAME_MS_MAX, HELLO_MS_MAX, KIB, LOGIN_MS_MAX, MIB, WRITE_MS_MAX } from '../../../src/model/limits.ts';
 import type { NewMessage } from '../../../src/model/message.ts';
@@ -50,7 +50,12 @@ function connect(onFrame: (link: PushConnection, frame: Uint8Array) => void, isE
     protocols: { amqp: (done: (setup: unknown) => void) => done(() => protocol) },
     connectionsMax: 1,
     frameBudgetBytes: MIB,
-    requests: { heapBudget: new HeapBudget(MIB), metadata: new ShardMetadata(id(1)), security: NO_SECURITY },
+    requests: {
+      heapBudget: new HeapBudget(MIB),
+      watchBudget: new HeapBudget(),
+      metadata: new ShardMetadata(id(1)),
+      security: NO_SECURITY,
+    },
   } as unknown as ListenerInit;
   const make = ((context: never, key: string) => makeListener(context, key, init)) as Kind['make'];
   const requests: { readonly value: number | undefined; answer(): void }[] = [];

@@ -1,13 +1,13 @@
 /** Connection timeouts and protocol loading, on a manual clock. */
 import test from 'ava';
 import { makeConnection } from '../../../actors/connection.ts';
-import { HeapBudget } from '../../../actors/heap-budget.ts';
 import { nativeSessionFactory } from '../../../actors/listener/native.ts';
 import { type ListenerInit, type LoadProtocol, makeListener } from '../../../actors/listener.ts';
 import { produceStage } from '../../../actors/node.ts';
 import type { Kind, Lease, Message } from '../../../runtime/actor.ts';
 import { fieldsCodec } from '../../../runtime/transport/envelope.ts';
 import { GROUP_BOUNDS } from '../../../src/model/group-settings.ts';
+import { HeapBudget } from '../../../src/model/heap-account.ts';
 import { id } from '../../../src/model/ids.ts';
 import { BLOCK_BYTES, FRAME_MS_MAX, IDLE_MS_MAX, MIB } from '../../../src/model/limits.ts';
 import { ShardMetadata } from '../../../src/model/metadata/shared-metadata.ts';
@@ -33,6 +33,7 @@ const init: ListenerInit = {
   requests: {
     crc32c: () => 0,
     heapBudget: new HeapBudget(MIB),
+    watchBudget: new HeapBudget(),
     metadata: new ShardMetadata(id(1)),
     security: NO_SECURITY,
     facts: { version: '', cluster: '', startedAt: id(0), folder: '', direct: false },

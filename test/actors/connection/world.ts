@@ -6,7 +6,6 @@ import { connect, type Socket } from 'node:net';
 import { crc32c } from '@node-rs/crc32';
 import { makeConnection } from '../../../actors/connection.ts';
 import type { CoordinatorRequest } from '../../../actors/coordinator/contract.ts';
-import { HeapBudget } from '../../../actors/heap-budget.ts';
 import { nativeSessionFactory } from '../../../actors/listener/native.ts';
 import { type ListenerInit, makeListener } from '../../../actors/listener.ts';
 import type { MetadataRequest } from '../../../actors/metadata-cache/contract.ts';
@@ -24,6 +23,7 @@ import { fieldsCodec } from '../../../runtime/transport/envelope.ts';
 import { BatchBuilder } from '../../../src/model/batch-builder.ts';
 import { fault } from '../../../src/model/faults.ts';
 import { GROUP_BOUNDS } from '../../../src/model/group-settings.ts';
+import { HeapBudget } from '../../../src/model/heap-account.ts';
 import { id, type NodeId, type TopicId } from '../../../src/model/ids.ts';
 import { MIB } from '../../../src/model/limits.ts';
 import { ShardMetadata } from '../../../src/model/metadata/shared-metadata.ts';
@@ -111,6 +111,7 @@ export class ConnectionWorld {
         crc32c: (bytes, seed) => crc32c(bytes as Buffer, seed),
         facts,
         heapBudget: this.heapBudget,
+        watchBudget: new HeapBudget(),
         metadata,
         security: NO_SECURITY,
       },

@@ -1,7 +1,7 @@
 /** The request tracker's exactly-once completion, ordering under back-pressure and watch management. */
 
 import test from 'ava';
-import { HeapBudget, IDLE_WATCH_BYTES } from '../../../actors/heap-budget.ts';
+import { IDLE_WATCH_BYTES } from '../../../actors/connection-costs.ts';
 import {
   type Numbered,
   type Refused,
@@ -10,6 +10,7 @@ import {
 } from '../../../actors/messaging/request-tracker.ts';
 import type { Address, Context, Lease, Message, Sent } from '../../../runtime/actor.ts';
 import { fault } from '../../../src/model/faults.ts';
+import { HeapBudget } from '../../../src/model/heap-account.ts';
 import { id } from '../../../src/model/ids.ts';
 
 type Request = Message & Numbered;

@@ -2,7 +2,7 @@
 
 import { hash } from 'node:crypto';
 import type { NodeInit } from '../../../actors/node.ts';
-import { CoordinatorStateBudget } from '../../../src/model/coordinator-state-budget.ts';
+import { HeapBudget } from '../../../src/model/heap-account.ts';
 import type { Settings } from '../../../src/settings.ts';
 import { SimulatedCluster, type Task } from '../../../src/testing/simulation/cluster.ts';
 import {
@@ -82,7 +82,7 @@ export function simulateWorkload(
   const indexBytes = workload.spills || seed % 4 === 3 ? SMALL_INDEX_BYTES[seed % SMALL_INDEX_BYTES.length] : undefined;
   const adjustInit = (init: NodeInit): NodeInit => ({
     ...withCrashPoints(usesPacks(seed, packs) ? withPacks(init, seed) : init, reachPoint),
-    ...(indexBytes && { indexBudget: new CoordinatorStateBudget(indexBytes) }),
+    ...(indexBytes && { indexBudget: new HeapBudget(indexBytes) }),
   });
   const standalone = mode === 'standalone';
   const cluster: SimulatedCluster = new SimulatedCluster({ seed, standalone, trace, settings, listeners, adjustInit });

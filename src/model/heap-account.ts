@@ -1,0 +1,200 @@
+/**
+ * Divides a shard's heap among everything that grows with use. Each kind of state charges its estimated size to a budget,
+ * and all budgets draw on one account. When that is short, caches shrink first, then indexes spill, then idle producers
+ * are forgotten. Only then are new things refused. Existing state keeps working, and replay may overdraw a budget.
+ */
+import type { Allowance } from './access.ts';
+import { type Fault, type FaultCode, fault } from './faults.ts';
+import { MIB } from './limits.ts';
+import { Usage } from './usage.ts';
+
+interface KindRule {
+  /** Errors call the limit "`title` memory". */
+  readonly title: string;
+  /** The fraction of the heap that the kind gets whatever the others use, so that none starves. */
+  readonly reserve: number;
+  /** The largest fraction. A user's share is a part of this. */
+  readonly ceiling: number;
+  /** Beyond its reserve, the kind makes room for those with a lower number or none. */
+  readonly yields?: number;
+  /** Who holds it again after a restart: the same node, or the leader of its state log. */
+  readonly stored?: 'node' | 'leader';
+}
+
+const RULES = {
+  connections: { title: 'connection', reserve: 1 / 5, ceiling: 3 / 5 },
+  partitions: { title: 'partition', reserve: 1 / 32, ceiling: 1, stored: 'node' },
+  metadata: { title: 'metadata', reserve: 1 / 64, ceiling: 3 / 4, stored: 'node' },
+  groups: { title: 'group', reserve: 1 / 64, ceiling: 3 / 16, stored: 'leader' },
+  transactions: { title: 'transaction', reserve: 1 / 64, ceiling: 1 / 16, stored: 'leader' },
+  queues: { title: 'queue', reserve: 1 / 64, ceiling: 3 / 8, stored: 'leader' },
+  scheduler: { title: 'scheduler', reserve: 1 / 64, ceiling: 3 / 4, stored: 'leader' },
+  producers: { title: 'producer', reserve: 1 / 16, ceiling: 1 / 2, yields: 1 },
+  indexes: { title: 'index', reserve: 1 / 32, ceiling: 1 / 4, yields: 2 },
+  records: { title: 'record cache', reserve: 1 / 16, ceiling: 1 / 8, yields: 3 },
+  watches: { title: 'watch cache', reserve: 0, ceiling: 1 / 8, yields: 3 },
+} as const satisfies Record<string, KindRule>;
+
+export type HeapKind = keyof typeof RULES;
+export const HEAP_KINDS = Object.keys(RULES) as HeapKind[];
+
+/** On a cluster node, a leader's state counts twice, which leaves room for that of a failed node. */
+const FAILOVER_WEIGHT = 2;
+
+const mibOf = (bytes: number): number => Number((bytes / MIB).toFixed(1));
+
+/** A budget's place in its account. */
+interface Membership {
+  readonly title: string;
+  readonly reserveBytes: number;
+  /** What the account has left for the budget; negative if it is overdrawn. */
+  room(): number;
+}
+
+const ALONE: Membership = { title: 'heap', reserveBytes: 0, room: () => Number.POSITIVE_INFINITY };
+
+export class HeapBudget {
+  /** The limit while no other kind needs the memory. */
+  readonly bytesMax: number;
+  readonly reserveBytes: number;
+  /** Counts the calls of {@link refusal}. */
+  refusals = 0;
+  readonly #membership: Membership;
+  readonly #users = new Usage();
+  #bytes = 0;
+
+  constructor(bytesMax = Number.POSITIVE_INFINITY, membership = ALONE) {
+    this.bytesMax = bytesMax;
+    this.reserveBytes = membership.reserveBytes;
+    this.#membership = membership;
+  }
+
+  get bytes(): number {
+    return this.#bytes;
+  }
+
+  /** The present limit. It falls as other kinds grow, also below what is in use. */
+  get limit(): number {
+    return Math.min(this.bytesMax, Math.max(this.reserveBytes, this.#bytes + this.#membership.room()));
+  }
+
+  get freeBytes(): number {
+    return this.limit - this.#bytes;
+  }
+
+  get full(): boolean {
+    return !this.fits(1);
+  }
+
+  fits(bytes: number): boolean {
+    return this.#bytes + bytes <= this.reserveBytes || bytes <= 0 || bytes <= this.freeBytes;
+  }
+
+  /** Charges bytes whether they fit or not. A negative value frees them. */
+  note(bytes: number): void {
+    this.#bytes += bytes;
+  }
+
+  /** Charges the bytes if they fit. */
+  take(bytes: number): boolean {
+    if (!this.fits(bytes)) return false;
+    this.#bytes += bytes;
+    return true;
+  }
+
+  release(bytes: number): void {
+    this.#bytes -= bytes;
+  }
+
+  /**
+   * The fault for something that does not fit. The shard logs and counts it.
+   * @param subject what is refused, such as `another session`.
+   */
+  refusal(code: FaultCode, subject = ''): Fault {
+    this.refusals++;
+    return fault(code, `${subject && `no room for ${subject}: `}${this.shortage}`);
+  }
+
+  get shortage(): string {
+    const use = `${mibOf(this.#bytes)} MiB used, ${mibOf(this.limit)} MiB available on this shard`;
+    return `${this.#membership.title} memory is full (${use}); raise the memory setting`;
+  }
+
+  /** Attributes bytes that are already noted to a user. */
+  attribute(user: string | undefined, bytes: number): void {
+    this.#users.add(user, bytes);
+  }
+
+  /** Returns a fault if the user has no room in its share for `added` bytes. */
+  checkShare(allowance: Allowance | undefined, code: FaultCode, added = 1): Fault | null {
+    return this.#users.check(allowance, added, { size: this.bytesMax, unit: 'bytes of coordinator memory', code });
+  }
+}
+
+export interface HeapPlan {
+  /** The old generation that the `memory` setting allows. */
+  readonly heapBytes: number;
+  /** What an idle shard leaves of it. */
+  readonly accountBytes: number;
+}
+
+interface Member {
+  readonly budget: HeapBudget;
+  readonly weight: number;
+  readonly yields: number;
+  readonly isStored: boolean;
+}
+
+export class HeapAccount {
+  readonly budgets = {} as Readonly<Record<HeapKind, HeapBudget>>;
+  readonly #members: Member[] = [];
+  readonly #plannedBytes: number;
+  #sizeBytes: number;
+  /** The size that the previous collection allowed. */
+  #measuredBytes = Number.POSITIVE_INFINITY;
+
+  constructor({ heapBytes, accountBytes }: HeapPlan, clustered = false) {
+    this.#plannedBytes = accountBytes;
+    this.#sizeBytes = accountBytes;
+    for (const kind of HEAP_KINDS) {
+      const { title, reserve, ceiling, yields = 0, stored }: KindRule = RULES[kind];
+      const weight = clustered && stored === 'leader' ? FAILOVER_WEIGHT : 1;
+      const budget = new HeapBudget(Math.min(ceiling * heapBytes, accountBytes / weight), {
+        title,
+        reserveBytes: reserve * heapBytes,
+        room: () => (this.#sizeBytes - this.#takenFrom(yields)) / weight,
+      });
+      Object.assign(this.budgets, { [kind]: budget });
+      this.#members.push({ budget, weight, yields, isStored: stored !== undefined });
+    }
+  }
+
+  /** From 1 on, only the reserves are left for new things. */
+  get usedRatio(): number {
+    return this.#takenFrom(0) / this.#sizeBytes;
+  }
+
+  /** What a restart would load again. */
+  get storedBytes(): number {
+    return this.#members.reduce((sum, { budget, isStored }) => sum + (isStored ? budget.bytes : 0), 0);
+  }
+
+  /**
+   * Shrinks the account while the real heap has less room than the estimates say. A peak that only one collection
+   * sees is ignored.
+   * @param freeBytes what the heap can still take, measured after a full collection.
+   */
+  measured(freeBytes: number): void {
+    const allowed = this.#takenFrom(Number.POSITIVE_INFINITY) + freeBytes;
+    this.#sizeBytes = Math.min(this.#plannedBytes, Math.max(allowed, this.#measuredBytes, MIB));
+    this.#measuredBytes = allowed;
+  }
+
+  /** The bytes that a kind of this rank cannot have. */
+  #takenFrom(rank: number): number {
+    let bytes = 0;
+    for (const { budget, weight, yields } of this.#members)
+      bytes += yields <= rank ? weight * budget.bytes : Math.min(budget.bytes, budget.reserveBytes);
+    return bytes;
+  }
+}
