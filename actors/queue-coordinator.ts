@@ -105,7 +105,7 @@ class QueueCoordinator implements Actor, StateMachine<CoordinatorRecord> {
   /** Reports the queues of extensions. MQTT has one per session, so those share a series. */
   metrics(emit: EmitMetric): void {
     if (this.#phase !== 'serving') return;
-    for (const queue of this.#parts.engine.state.queues.values()) {
+    for (const queue of this.#parts.engine.state.visible()) {
       if (queue.extension === undefined) continue;
       const isShared = queue.extension === 'mqtt';
       // A shared counter would fall whenever a session ends.
@@ -176,8 +176,7 @@ class QueueCoordinator implements Actor, StateMachine<CoordinatorRecord> {
 
   #topicsChanged(deleted: boolean): void {
     const { engine, router, calls } = this.#parts;
-    for (const queue of deleted ? engine.state.queues.values() : [])
-      if ('topic' in queue.ref && this.#client.topics.get(queue.ref.topic) === undefined) engine.delete(queue);
+    for (const queue of deleted ? engine.state.queues.values() : []) if (engine.isOrphaned(queue)) engine.delete(queue);
     engine.topicsVersion++;
     router.topicsChanged();
     calls.bindings.topicsChanged();

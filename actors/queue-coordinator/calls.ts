@@ -24,7 +24,7 @@ import { gather } from '../requests/request-context.ts';
 import { partitionAt } from '../requests/topics.ts';
 import { oldestTimestamp, peek, removeMessages } from './browsing.ts';
 import { boundOwner, type Caller, Consumers } from './consumers.ts';
-import { REVIEW_COMMAND } from './contract.ts';
+import { PURGE_RETRY_MS, REVIEW_COMMAND } from './contract.ts';
 import type { Engine } from './engine.ts';
 import { NamedBindings } from './named-bindings.ts';
 import { checkBoundTopics, declaringUser, reviewUsers } from './rights.ts';
@@ -88,7 +88,7 @@ export class QueueCalls {
   /** An unavailable partition leaves its queues' counts incomplete instead of failing the list. */
   #list({ name, extension, brief }: RequestOf<'listQueues'>, { commit, recheck }: Caller): void {
     const { state } = this.#engine;
-    const candidates = name !== undefined && extension === undefined ? state.named(name) : state.queues.values();
+    const candidates = name !== undefined && extension === undefined ? state.named(name) : state.visible();
     const queues = [...candidates].filter(
       (queue) => queue.extension === extension && (name ?? queue.ref.name) === queue.ref.name,
     );
@@ -253,7 +253,10 @@ export class QueueCalls {
         caughtUp((end) => ({ call, report: this.#report(queue, end) }));
         break;
       case 'purgeQueue':
-        caughtUp((end) => ({ call, count: queue.purge(end) }));
+        this.#catchUp(queue, caller, (end) => {
+          if (queue.preparePurge()) commit({ call, count: queue.purge(end) });
+          else engine.client.after(PURGE_RETRY_MS, () => this.#administer(queue, request, caller));
+        });
         break;
       case 'deleteQueue':
         caughtUp((end) => {

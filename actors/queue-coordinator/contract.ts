@@ -71,3 +71,6 @@ export const queueCoordinatorAddress = (
   name: `queue-coordinator/${log}`,
   incarnation: 0,
 });
+
+/** How often a purge looks whether its queue has finished trimming. */
+export const PURGE_RETRY_MS = 20;

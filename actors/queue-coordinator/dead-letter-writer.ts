@@ -36,6 +36,8 @@ export class DeadLetterWriter {
   readonly #extensions: ReadonlyMap<string, QueueExtension>;
   /** The recent attempts to create a topic, by topic and user, each with its refusal if it has one. */
   readonly #creating = new Map<string, Fault | null>();
+  /** A named queue's definition is deleted before its parts. */
+  readonly #definitions = new WeakMap<Queue, QueueDefinition>();
   readonly #refusals = new WeakMap<Queue, Refusal>();
 
   constructor(client: BrokerClient, security: Security, mover: Mover, extensions: ReadonlyMap<string, QueueExtension>) {
@@ -101,14 +103,17 @@ export class DeadLetterWriter {
   }
 
   /** The parts of a named queue have the user of its definition, whichever worker has declared them. */
-  definitionOf({ ref, settings, extension }: Queue): QueueDefinition | undefined {
+  definitionOf({ ref, settings, extension, remains }: Queue): QueueDefinition | undefined {
     const definition = definitionOf(this.#client.metadata.documents, ref.name);
-    const isPart = extension === undefined && definition.kind !== 'unused';
+    const isPart = extension === undefined && remains === undefined && definition.kind !== 'unused';
     return isPart && definition.settings.deadLetterTopic === settings.deadLetterTopic ? definition : undefined;
   }
 
   runAsOf(queue: Queue): Principal | undefined {
-    return (this.definitionOf(queue) ?? queue).runAs;
+    const definition = this.definitionOf(queue) ?? this.#definitions.get(queue);
+    if (definition?.settings.deadLetterTopic !== queue.settings.deadLetterTopic) return queue.runAs;
+    this.#definitions.set(queue, definition);
+    return definition.runAs;
   }
 
   #deny(queue: Queue, { topic }: Source): Fault | null {

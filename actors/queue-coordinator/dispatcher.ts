@@ -73,6 +73,7 @@ export class Dispatcher {
     else state.changedQueues.delete(queue);
     state.recharge(queue);
     if (wakeAt < (this.#timers.get(queue)?.at ?? NEVER)) this.#setTimer(queue, wakeAt);
+    if (queue.remains !== undefined && !queue.owesDeadLetters) this.#engine.delete(queue);
   }
 
   /** Returns when to trim again. */

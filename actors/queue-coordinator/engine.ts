@@ -32,7 +32,7 @@ import { PageLoader } from './backlog/page-loader.ts';
 import { SparseReads } from './backlog/sparse-reads.ts';
 import { Spiller } from './backlog/spiller.ts';
 import { DeadLetterWriter } from './dead-letter-writer.ts';
-import type { DeclareOptions, ExtensionInit, QueueExtension } from './extension.ts';
+import type { DeadLetterTerms, DeclareOptions, ExtensionInit, QueueExtension } from './extension.ts';
 
 export interface QueueCoordinatorInit extends ExtensionInit {
   readonly codec: StateCodec;
@@ -133,6 +133,10 @@ export class Engine implements QueueEnvironment, DispatchSource {
 
   get full(): boolean {
     return this.init.queueBudget.full;
+  }
+
+  get isSpillFailing(): boolean {
+    return this.spiller.isFailing;
   }
 
   random(): number {
@@ -285,14 +289,38 @@ export class Engine implements QueueEnvironment, DispatchSource {
       : this.init.queueBudget.checkShare(this.security.allowance(principal), 'QUEUE_FULL');
   }
 
-  delete(queue: Queue): void {
+  /** @param own replaces the user of the dead letters that are still to be moved. */
+  delete(queue: Queue, own?: DeadLetterTerms): void {
     if (!this.state.has(queue)) return;
-    if (queue.transient) this.state.apply({ type: 'deleted', id: queue.id });
-    else this.propose({ type: 'deleted', id: queue.id });
-    this.count('dropped', queue.ready);
+    if (queue.owesDeadLetters && !queue.transient && !this.isOrphaned(queue)) this.#leaveRemains(queue, own);
+    else {
+      if (queue.transient) this.state.apply({ type: 'deleted', id: queue.id });
+      else this.propose({ type: 'deleted', id: queue.id });
+      this.count('dropped', queue.ready + queue.refused + (queue.window.shelves?.dead.length ?? 0));
+    }
     queue.wake();
     const reason = this.whyDeleted(queue);
     for (const consumer of queue.consumers) consumer.cancelled(reason);
+  }
+
+  #leaveRemains(queue: Queue, own: DeadLetterTerms | undefined): void {
+    const { id, window } = queue;
+    const runAs = own ? own.runAs : this.deadLetters.runAsOf(queue);
+    // Their timers would make further dead letters.
+    for (const slot of window.slots) if (slot.state === 'leased' || slot.state === 'delayed') window.finish(slot);
+    queue.wake();
+    this.propose({
+      type: 'deleted',
+      id,
+      remains: { deletedAt: this.now, ...(runAs && { runAs }), terms: own?.terms ?? null },
+    });
+    this.state.queues.get(id)?.wake();
+  }
+
+  /** The queue's topic is deleted. The remains of an AMQP queue would create that of their virtual host again. */
+  isOrphaned({ ref, remains, extension, settings }: Queue): boolean {
+    const topic = 'topic' in ref ? ref.topic : remains && extension && settings.deadLetterTopic;
+    return topic !== undefined && this.client.topics.get(topic) === undefined;
   }
 
   /** A worker outlives one of its topics, but not its queue, so it must be told which of them is gone. */

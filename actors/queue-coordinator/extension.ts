@@ -55,6 +55,8 @@ export interface QueueHandle {
   readonly isCrowding: boolean;
   readonly consumerCount: number;
   readonly totals: Readonly<QueueTotals>;
+  /** Set while a deleted queue moves its last dead letters. */
+  readonly remains: { readonly terms?: unknown } | undefined;
   traits: QueueTraits;
   /** Whether a length limit refuses a new message of this size. */
   refuses(size: number): boolean;
@@ -76,6 +78,8 @@ export interface QueueHandle {
   hold(position: number): void;
   /** Finishes a delivered or held message whatever its state. Returns false if it was finished already. */
   remove(position: number): boolean;
+  /** Returns false if a purge must wait, because it would drop messages that are about to become dead letters. */
+  preparePurge(): boolean;
   /** Drops the messages that are not leased, and returns their number. */
   purge(): number;
   /** An indexed queue ignores `end`. */
@@ -88,6 +92,12 @@ export interface DeclareOptions {
   readonly evenIfFull?: boolean;
   /** Replaces the recorded user. */
   readonly runAs?: Principal | undefined;
+}
+
+/** Logged with a deleted queue that still has dead letters. */
+export interface DeadLetterTerms {
+  readonly runAs: Principal | undefined;
+  readonly terms: unknown;
 }
 
 export interface DeadLetter {
@@ -174,7 +184,7 @@ export interface ExtensionHost<Entry = unknown> {
   queues(): QueueHandle[];
   /** Creates a queue or changes its settings. */
   declare(ref: IndexedQueueRef, settings: Partial<QueueSettings>, options?: DeclareOptions): Result<QueueHandle>;
-  delete(queue: QueueHandle): void;
+  delete(queue: QueueHandle, deadLetters?: DeadLetterTerms): void;
   /** Reads unfinished messages from a position on, without leasing them. */
   peek(queue: QueueHandle, from: number, messagesMax: number, then: (messages: Result<Delivery[]>) => void): void;
   /** Null if the record no longer exists. */

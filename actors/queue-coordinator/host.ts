@@ -40,9 +40,9 @@ export function extensionHost(name: string, engine: Engine, router: Router, publ
     after: (ms, run) => client.after(ms, run),
     watch: (address) => context.watch(address),
     queue: (ref) => (typeof ref === 'number' ? state.queues.get(ref) : state.find(ref)),
-    queues: () => [...state.queues.values()].filter(({ extension }) => extension === name),
+    queues: () => [...state.visible()].filter(({ extension }) => extension === name),
     declare: (ref, settings, options) => engine.declare(ref, settings, options),
-    delete: (queue) => engine.delete(queue as Queue),
+    delete: (queue, deadLetters) => engine.delete(queue as Queue, deadLetters),
     peek: (queue, from, messagesMax, then) =>
       peek(engine, queue as Queue, from, messagesMax, (messages) => then(ok(messages))),
     read: (location, then) => engine.reader.read(location, (message) => then(ok(message))),

@@ -49,7 +49,8 @@ export class Retention {
       }
       // Without a dead-letter topic, messages are counted as dropped after their records are deleted.
       if (queue.settings.deadLetterTopic === '') usage.lowest = Math.max(usage.lowest, dropBefore);
-      else if (usage.lowest < dropBefore) this.#evict(queue, { log, before: dropBefore });
+      else if (usage.lowest < dropBefore && queue.remains === undefined)
+        this.#evict(queue, { log, before: dropBefore });
       lowest = Math.min(lowest, usage.lowest);
       if (usage.lowest < counted && !(topic && extensions.get(queue.extension ?? '')?.hasOwnLimit?.(queue, topic)))
         counted = usage.lowest;

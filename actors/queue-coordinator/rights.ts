@@ -129,7 +129,7 @@ export function declaringUser(
 /** Named queues are left out, because their definitions hold their users. */
 export function reviewUsers(engine: Engine, query: ReviewQuery): Findings {
   const review = new Review(engine.security, query);
-  for (const queue of engine.state.queues.values()) {
+  for (const queue of engine.state.visible()) {
     if (
       queue.extension !== undefined ||
       queue.settings.deadLetterTopic === '' ||

@@ -62,7 +62,7 @@ function* search({ state }: Engine, queue: Queue, { log, logOffset }: StoredMess
 
 function* addresseesOf({ state, extensions }: Engine, message: StoredMessage): Generator<Addressee> {
   const followers = state.followers.get(message.topic);
-  for (const queue of state.queues.values()) {
+  for (const queue of state.visible()) {
     const { ref, extension } = queue;
     const recipient = { kind: 'queue', name: ref.name } as const;
     if ('topic' in ref) {

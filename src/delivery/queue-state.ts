@@ -8,7 +8,7 @@ import { overriddenSettings } from '../model/queue-settings.ts';
 import { Usage } from '../model/usage.ts';
 import { IndexedBacklog, PartitionBacklog } from './backlog.ts';
 import { type Follower, Following, type FollowRecord } from './following.ts';
-import { Queue, type QueueEnvironment } from './queue.ts';
+import { Queue, type QueueEnvironment, type Remains } from './queue.ts';
 import type { IndexChange, WindowChange } from './window.ts';
 
 /** Part of the storage format. */
@@ -24,7 +24,8 @@ export type QueueRecord =
       readonly began?: number | undefined;
       readonly runAs?: Principal;
     }
-  | { readonly type: 'deleted'; readonly id: number }
+  /** With `remains`, a second record ends the queue. Earlier releases end it at once, and ignore its `window` records. */
+  | { readonly type: 'deleted'; readonly id: number; readonly remains?: Remains }
   | ({ readonly type: 'window'; readonly id: number } & WindowChange)
   | ({ readonly id: number } & IndexChange)
   /** The {@link TOTALS}, the last lease id, and whether the queue has had a consumer with unlogged deliveries. */
@@ -86,6 +87,7 @@ function dropEntries(queue: Queue, log: PartitionId, from: number, before: numbe
 }
 
 export class QueueState {
+  /** Includes the deleted queues that still have dead letters. */
   readonly queues = new Map<number, Queue>();
   readonly followers = new Map<TopicId, Set<Follower>>();
   readonly following = new Following((bytes, user) => this.charge(bytes, user));
@@ -116,6 +118,11 @@ export class QueueState {
 
   find(ref: QueueRef): Queue | undefined {
     return this.#byRef.get(keyOf(ref));
+  }
+
+  /** The queues that clients can see. */
+  *visible(): Generator<Queue> {
+    for (const queue of this.queues.values()) if (queue.remains === undefined) yield queue;
   }
 
   /** The parts of a native queue, share group or POP group. */
@@ -174,7 +181,7 @@ export class QueueState {
         this.#declare(record, transient);
         break;
       case 'deleted':
-        this.#delete(record.id);
+        this.#delete(record);
         break;
       case 'window':
         this.queues.get(record.id)?.window.apply(record);
@@ -229,7 +236,7 @@ export class QueueState {
     for (const queue of this.changedQueues) {
       if (!this.has(queue) || !(queue.changed || queue.window.hasChanges)) continue;
       for (const change of queue.window.takeChanges()) yield { type: 'window', id: queue.id, ...change };
-      if (queue.changed || queue.isSummaryStale) yield summaryOf(queue);
+      if ((queue.changed || queue.isSummaryStale) && queue.remains === undefined) yield summaryOf(queue);
       queue.changed = false;
       queue.isSummaryStale = false;
     }
@@ -250,7 +257,8 @@ export class QueueState {
       yield { ...declared, ...(began !== undefined && { began }), ...(runAs && { runAs }) };
       for (const change of window.snapshot())
         yield 'type' in change ? { id, ...change } : { type: 'window', id, ...change };
-      yield summaryOf(queue);
+      // A later queue of the same name follows it in the map.
+      yield queue.remains === undefined ? summaryOf(queue) : { type: 'deleted', id, remains: queue.remains };
     }
     for (const [topic, followers] of this.followers)
       for (const follower of followers) yield { type: 'followed', topic, follower };
@@ -288,13 +296,19 @@ export class QueueState {
     this.recharge(queue);
   }
 
-  #delete(id: number): void {
+  #delete({ id, remains }: QueueRecord & { type: 'deleted' }): void {
     this.lastId = Math.max(this.lastId, id);
     const queue = this.queues.get(id);
     if (queue === undefined) return;
-    this.queues.delete(id);
+    if (remains === undefined) this.queues.delete(id);
+    else {
+      // It is another object, so that the requests that wait for the queue find it deleted.
+      const rest = Object.assign(new Queue(this.#environment, queue, queue.window), { remains, runAs: remains.runAs });
+      this.queues.set(id, rest);
+      this.recharge(rest);
+    }
     this.following.queueDeleted(id);
-    this.#byRef.delete(keyOf(queue.ref));
+    if (queue.remains === undefined) this.#byRef.delete(keyOf(queue.ref));
     const namesakes = this.#byName.get(queue.ref.name);
     if (namesakes?.delete(queue) && namesakes.size === 0) this.#byName.delete(queue.ref.name);
     this.recharge(queue);

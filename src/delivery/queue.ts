@@ -19,7 +19,7 @@ import type { Consumer, Enqueued, EnqueueOptions, QueueTraits } from './consumer
 import { type IndexEntry, isInRange, type LogRange } from './index/entry.ts';
 import { Page } from './index/page.ts';
 import type { QueueIndex } from './index/queue-index.ts';
-import { firstOf } from './shelves.ts';
+import { deadShelf, firstOf } from './shelves.ts';
 import { DeliveryWindow, type IndexChange, type Slot } from './window.ts';
 
 export interface QueueEnvironment {
@@ -27,6 +27,8 @@ export interface QueueEnvironment {
   readonly now: number;
   /** All nodes can read spilled indexes. Until then, indexes take queue memory. */
   readonly spills: boolean;
+  /** Spilling fails, as it does on a full disk. */
+  readonly isSpillFailing: boolean;
   readonly replaying: boolean;
   /** The records being routed may have been confirmed and delivered before a recovery. */
   readonly rerouting: boolean;
@@ -56,6 +58,18 @@ export interface Steps {
   left: number;
 }
 
+/** Part of the storage format: what a deleted queue needs to move its last dead letters. */
+export interface Remains {
+  /** Unix ms. No message expires later. */
+  readonly deletedAt: number;
+  readonly runAs?: Principal;
+  /** For the queue's extension. */
+  readonly terms?: unknown;
+}
+
+/** Trimming a whole page counts as this many messages. */
+const PAGE_STEPS = 32;
+const STEPS_BEFORE_PURGE = 32;
 const ERROR_CHARS_MAX = 1_000;
 /** More dead letters than this wait on a shelf. */
 const DEAD_MAX = 1_000;
@@ -113,6 +127,8 @@ export class Queue {
   routingStamp = 0;
   /** Messages beyond a length limit are still being removed. They are neither delivered nor counted as ready. */
   isTrimming = false;
+  /** Set if the queue is deleted. No client sees it, and it ends once its dead letters are moved. */
+  remains: Remains | undefined;
   /** The lane ends below which deliveries may have been forgotten; `all` until re-routing is complete. */
   #recovered: readonly number[] | 'all' | null = null;
   readonly #environment: QueueEnvironment;
@@ -120,14 +136,17 @@ export class Queue {
   constructor(
     environment: QueueEnvironment,
     definition: Pick<Queue, 'id' | 'ref' | 'settings' | 'transient'>,
-    backlog: Backlog,
+    contents: Backlog | DeliveryWindow,
   ) {
     this.#environment = environment;
     this.id = definition.id;
     this.ref = definition.ref;
     this.settings = definition.settings;
     this.transient = definition.transient;
-    this.window = new DeliveryWindow(backlog, this.settings.ordered !== 'none', !this.transient);
+    this.window =
+      contents instanceof DeliveryWindow
+        ? contents
+        : new DeliveryWindow(contents, this.settings.ordered !== 'none', !this.transient);
   }
 
   get ready(): number {
@@ -464,6 +483,38 @@ export class Queue {
     return slot !== undefined;
   }
 
+  /**
+   * Returns false while expired or excess messages have yet to become dead letters, which a purge would drop. Where they
+   * cannot, a purge is the way out, and is allowed.
+   */
+  preparePurge(): boolean {
+    if (!this.isOverdue) return true;
+    this.trimHead({ left: STEPS_BEFORE_PURGE });
+    this.wake();
+    const { spills, isSpillFailing } = this.#environment;
+    return !this.isOverdue || (spills ? isSpillFailing : this.refused > 0);
+  }
+
+  /** Whether {@link trimHead} has further dead letters to make. */
+  get isOverdue(): boolean {
+    if (!this.#moves('overflow')) return false;
+    if (!this.#rejectsOverflow && this.#exceedsLimit(0, 0) && this.#oldest !== undefined) return true;
+    const heads = [this.window.firstReady()?.entry, ...this.window.backlog.lanes.map((lane) => lane.peek())];
+    return (
+      this.#moves('expired') && heads.some((head) => head && head.expiresAt > 0 && head.expiresAt <= this.#expiryClock)
+    );
+  }
+
+  /** Parked dead letters do not count, nor do the shelved ones for which they leave no room. */
+  get owesDeadLetters(): boolean {
+    const { counts, shelves } = this.window;
+    return counts.dead > 0 || ((this.isOverdue || (shelves?.dead.length ?? 0) > 0) && this.refused < this.deadMax);
+  }
+
+  get #expiryClock(): number {
+    return this.remains?.deletedAt ?? this.#environment.now;
+  }
+
   /** @param end the end offset of a partition queue's partition. */
   purge(end = 0): number {
     const { backlog, shelves, length } = this.window;
@@ -550,18 +601,48 @@ export class Queue {
       if (wasTrimming && !this.isTrimming) this.wake();
     }
     if (steps.left === 0) this.wake();
-    return next;
+    return this.remains === undefined ? next : NEVER;
   }
 
   /** Returns false if some is left for later. */
   #dropExcess(steps: Steps): boolean {
+    const { dead } = this.window.counts;
     for (; !this.#rejectsOverflow && this.#exceedsLimit(0, 0); steps.left--) {
       const oldest = this.#oldest;
       if (oldest === undefined) break;
+      if (steps.left > 0 && oldest instanceof Page && this.#isExcess(oldest)) {
+        // The dead letters of this turn must reach the shelf first.
+        if (this.window.counts.dead > dead) {
+          this.wake();
+          return false;
+        }
+        if (this.#discardPage(oldest)) {
+          steps.left = Math.max(1, steps.left - PAGE_STEPS);
+          continue;
+        }
+      }
       if (steps.left > 0 && this.#discardHead(oldest, 'overflow')) continue;
       // Until there are shelves, refused dead letters suspend the limit. Otherwise they would stop the consumers.
       return !this.#environment.spills && steps.left > 0 && this.window.counts.dead === 0;
     }
+    return true;
+  }
+
+  #isExcess({ length, bytes, isStale }: Page): boolean {
+    return !isStale && !this.#hasUrgentLane && this.#exceedsLimit(-length, -bytes);
+  }
+
+  /** Discards the head of a lane without reading it. Returns false if that would put dead letters out of order. */
+  #discardPage(page: Page): boolean {
+    const { position: first, last } = page;
+    const shelf = deadShelf(first, 'overflow');
+    if (this.#moves('overflow')) {
+      const shelved = this.window.shelves?.get(shelf)?.pieces.at(-1)?.last ?? first;
+      for (const { entry, reason } of this.window.dead)
+        if (reason === 'overflow' && entry.position > shelved && entry.position < first) return false;
+      this.#environment.change(this, { type: 'spliced', first, last, pieces: [page.stored()], shelf });
+    } else this.count('dropped', page.length);
+    this.#environment.change(this, { type: 'spliced', first, last, pieces: [] });
     return true;
   }
 
@@ -578,7 +659,7 @@ export class Queue {
 
   /** @param lane null for the messages that have returned to the window. */
   #expire(lane: QueueIndex | null, steps: Steps): number {
-    const { now } = this.#environment;
+    const now = this.#expiryClock;
     for (; steps.left > 0; steps.left--) {
       const entry = lane === null ? this.window.firstReady()?.entry : lane.peek();
       if (entry === undefined || entry.expiresAt === 0) break;

@@ -1,6 +1,7 @@
 /** Queues whose indexes do not fit in memory, on a standalone node in simulated time. */
 import test from 'ava';
 import { catalogAddress } from '../../actors/catalog/contract.ts';
+import { partitionAddress } from '../../actors/partition/contract.ts';
 import { queueCoordinatorAddress } from '../../actors/queue-coordinator/contract.ts';
 import { SeededRandom } from '../../runtime/simulated/random.ts';
 import { segmentPath } from '../../src/log/format/paths.ts';
@@ -150,16 +151,96 @@ test('a forgotten spilled backlog pins neither its topic nor the pages of other 
   t.deepEqual(valuesOf(node.drain(queue)), numbers(0, 500));
 });
 
-test('a damaged page without a replica costs only its own messages, which are counted', (t) => {
-  const { node, queue, fill } = setUp();
-  fill(0, 5_000);
-  node.wait(1_000_000);
-  node.world.disk(HOST).flip(segmentPath(RELOCATION_LOG, id(0)), 200, 1);
+for (const [copies, outcome] of [
+  [1, 'costs no message'],
+  [2, 'and in its copy costs only its own messages, which are counted'],
+] as const)
+  test(`without a replica, damage in a page ${outcome}`, (t) => {
+    const { node, queue, fill } = setUp();
+    fill(0, 5_000);
+    node.wait(1_000_000);
+    const { bytes } = node.ask<{ bytes: Uint8Array }>(partitionAddress(NODE, RELOCATION_LOG), {
+      type: 'read',
+      offset: 0,
+      bytesMax: 1,
+    });
+    for (let copy = 0; copy < copies; copy++)
+      node.world.disk(HOST).flip(segmentPath(RELOCATION_LOG, id(0)), copy * bytes.length + 200, 1);
+    node.powerCut();
+    const values = valuesOf(node.drain(queue));
+    const { dropped } = node.report(queue).totals;
+    t.true(copies === 1 ? dropped === 0 : dropped > 0 && dropped <= 1_000, `${dropped} dropped`);
+    t.is(values.join(), numbers(dropped, 5_000).join());
+  });
+
+for (const call of ['purgeQueue', 'deleteQueue'] as const)
+  for (const cause of ['a trim', 'mass expiry'] as const)
+    test(`${call} during ${cause} loses no dead letter, and makes no other`, (t) => {
+      const expires = cause === 'mass expiry';
+      const { node, topic, queue, fill, indexBytes } = setUp({
+        deadLetterTopic: 'dead',
+        ...(expires && { messageTtlMs: 5_000, deadLetterExpired: true }),
+      });
+      const due = node.world.clock.now() + 5_000;
+      const headers = expires ? { [PROPERTY.expiresAt]: due } : {};
+      for (let at = 0; at < 6_000; at += 1_000)
+        node.publish(
+          topic,
+          numbers(at, at + 1_000).map((value) => content(value, null, headers)),
+        );
+      node.wait(1_000);
+      fill(6_000, 6_010);
+      if (expires) node.wait(due - node.world.clock.now());
+      else node.call({ call: 'declareQueue', queue, settings: { lengthMax: 10 } });
+      const { count } = node.call({ call, queue });
+      if (call === 'purgeQueue') t.is(count, 10);
+      else t.throws(() => node.report(queue), { message: /UNKNOWN_QUEUE/ });
+      node.declare('indexed', topic);
+      node.powerCut();
+      node.wait(10_000);
+      t.is(valuesOf(node.read('dead')).join(), numbers(0, 6_000).join());
+      t.like(node.report(queue), { ready: 0 });
+      t.is(indexBytes(), 0);
+    });
+
+test('the dead letters of a deleted queue survive a snapshot, beside a new queue of its name', (t) => {
+  const { node, topic, queue, log } = setUp({ deadLetterTopic: 'dead' });
+  for (const value of numbers(0, 250)) node.publish(topic, [value.padEnd(60_000)]);
+  node.call({ call: 'declareQueue', queue, settings: { lengthMax: 0 } });
+  node.call({ call: 'deleteQueue', queue });
+  node.declare('indexed', topic);
+  node.publish(topic, ['new']);
+  for (let left = 5_000; left > 0 && node.describeLog(log).begin === 0; left--) node.wait(1);
+  t.true(node.describeLog(node.topic('dead').partitions[0]).end < 200);
   node.powerCut();
-  const values = valuesOf(node.drain(queue));
-  const { dropped } = node.report(queue).totals;
-  t.true(dropped > 0 && dropped <= 1_000, `${dropped} dropped`);
-  t.is(values.join(), numbers(dropped, 5_000).join());
+  node.wait(5_000);
+  t.deepEqual(
+    valuesOf(node.read('dead')).map((value) => value.trim()),
+    numbers(0, 250),
+  );
+  t.deepEqual(valuesOf(node.drain(queue)), ['new']);
+});
+
+test('a deleted queue gives up the dead letters that are refused', (t) => {
+  const { node, queue, fill, indexBytes } = setUp({ deadLetterTopic: 'dead', unackedMax: 100 });
+  node.createTopic('dead', { cleanup: 'compact' });
+  fill(0, 3_000);
+  node.call({ call: 'declareQueue', queue, settings: { lengthMax: 0 } });
+  node.call({ call: 'deleteQueue', queue });
+  node.wait(2_000);
+  t.is(indexBytes(), 0);
+});
+
+test('a length limit drops whole pages without reading them', (t) => {
+  const { node, queue, fill } = setUp();
+  fill(0, 30_000);
+  node.received.length = 0;
+  node.call({ call: 'declareQueue', queue, settings: { lengthMax: 10 } });
+  node.wait(2_000);
+  t.true(node.received.filter((type) => type === 'records').length < 10);
+  node.powerCut();
+  t.like(node.report(queue), { totals: { dropped: 29_990 } });
+  t.deepEqual(valuesOf(node.drain(queue)), numbers(29_990, 30_000));
 });
 
 test('spilled entries of lost records are not taken for the records that get their offsets', (t) => {

@@ -35,7 +35,7 @@ export class Congestion {
   get queues(): readonly string[] {
     if (this.#congested.size === 0) return NO_QUEUES;
     for (const [handle, { isStream }] of this.#congested)
-      if (this.#environment.host.queue(handle.id) === undefined || this.#causeOf(handle, isStream) === null)
+      if (this.#environment.host.queue(handle.id) !== handle || this.#causeOf(handle, isStream) === null)
         this.#congested.delete(handle);
     return [...this.#congested.values()].map(({ name }) => name);
   }

@@ -8,27 +8,27 @@ import type { DeadLetter } from '../../queue-coordinator/extension.ts';
 import { deadLetterRights, denySource, topicRight } from './rights.ts';
 import type { Role } from './role.ts';
 import { addressedTo, exchangeOf, routingKeyOf } from './sources.ts';
-import type { AmqpQueue } from './virtual-host.ts';
+import type { DeadLetterSource } from './virtual-host.ts';
 
 const NOT_AGREED = fault('UNAVAILABLE', 'not all coordinators follow the topic of the dead-letter exchange yet');
 
-export function denyDeadLetter(role: Role, queue: AmqpQueue, message: StoredMessage): Fault | null {
+export function denyDeadLetter(
+  role: Role,
+  { terms: { name, args }, runAs }: DeadLetterSource,
+  message: StoredMessage,
+): Fault | null {
   const { sources, security } = role.environment;
-  const { definition, args } = queue;
   const target = sources.targetOf(role.vhost.name, args['x-dead-letter-exchange'] ?? '');
   if (target === undefined) return keepsDeadLetters(args) ? NOT_AGREED : null;
   if (target.exchange !== null && !role.isAgreed(target.topic)) return NOT_AGREED;
-  const rights = [
-    topicRight('read', sources.latestOf(message.topic)),
-    ...deadLetterRights(target, definition.name, args),
-  ];
-  return denyIndirect(security, role.vhost.deadLetterUserOf(queue), rights) ?? denySource(security, target, 'store');
+  const rights = [topicRight('read', sources.latestOf(message.topic)), ...deadLetterRights(target, name, args)];
+  return denyIndirect(security, runAs, rights) ?? denySource(security, target, 'store');
 }
 
 /** Null if the exchange does not exist, unless the queue keeps its dead letters until it does. */
 export function deadLetterOf(
   { vhost, environment: { host, sources } }: Role,
-  { definition, args }: AmqpQueue,
+  { terms: { name, args } }: DeadLetterSource,
   { message, reason }: DeadLetter,
 ): NewMessage | null {
   const { 'x-dead-letter-exchange': exchange = '', 'x-dead-letter-routing-key': newKey } = args;
@@ -38,7 +38,7 @@ export function deadLetterOf(
   const source = sources.latestOf(message.topic);
   const routingKey = routingKeyOf(source, message);
   const headers = recordDeath(message.headers, {
-    queue: definition.name,
+    queue: name,
     reason,
     exchange: exchangeOf(source, message),
     routingKey,

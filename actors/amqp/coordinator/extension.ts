@@ -32,7 +32,7 @@ import { Secondary, type SecondaryRecord } from './secondary.ts';
 import { NO_SESSION, Session, unlessFailed } from './session.ts';
 import { Sources, type SourcesRecord } from './sources.ts';
 import type { PeerCommand } from './sync.ts';
-import type { AmqpQueue } from './virtual-host.ts';
+import type { AmqpQueue, DeadLetterSource } from './virtual-host.ts';
 
 type RoleRecord = HistoryRecord | SecondaryRecord;
 /** `started` tells the restart of a standalone node from that of the coordinator alone. */
@@ -179,7 +179,7 @@ export class AmqpExtension implements QueueExtension<AmqpRecord, Command> {
   }
 
   denyDeadLetter(handle: QueueHandle, message: StoredMessage): Fault | null {
-    return denyDeadLetter(...this.#ownerOf(handle), message);
+    return denyDeadLetter(...this.#sourceOf(handle), message);
   }
 
   review(review: Review): void {
@@ -187,10 +187,15 @@ export class AmqpExtension implements QueueExtension<AmqpRecord, Command> {
   }
 
   deadLetter(handle: QueueHandle, letter: DeadLetter): NewMessage | null {
-    return deadLetterOf(...this.#ownerOf(handle), letter);
+    return deadLetterOf(...this.#sourceOf(handle), letter);
   }
 
-  /** The queue is undefined for the internal queues of held-messages.ts, which have no dead letters. */
+  #sourceOf(handle: QueueHandle): [Role, DeadLetterSource] {
+    const [role, queue] = this.#ownerOf(handle);
+    return [role, handle.remains ? (handle.remains as DeadLetterSource) : role.vhost.deadLetterSourceOf(queue)];
+  }
+
+  /** The queue is undefined if it is deleted, and for those of held-messages.ts, which have no dead letters. */
   #ownerOf({ ref, id }: QueueHandle): [Role, AmqpQueue] {
     const role = this.#role((ref as { scope: string }).scope);
     return [role, role.vhost.queuesById.get(id) as AmqpQueue];

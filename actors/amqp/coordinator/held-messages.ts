@@ -203,7 +203,7 @@ export class HeldMessages {
     const target = sources.targetOf(vhost.name, exchange);
     const { queues, isDelayed } = destinationsOf(vhost, exchange, routingKey, message.headers);
     if (origin === undefined || target === undefined || (queues.size === 0 && !isDelayed)) return false;
-    if (denyDeadLetter(this.#role, origin, message) !== null) return false;
+    if (denyDeadLetter(this.#role, vhost.deadLetterSourceOf(origin), message) !== null) return false;
     const headers = message.headers.filter(({ key }) => key !== HEADER.exchange);
     const record = addressedTo(target, exchange, routingKey)(headers, message.value);
     return host.move({ ...record, valueFrom: message }) === null;

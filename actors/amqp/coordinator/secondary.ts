@@ -190,6 +190,10 @@ export class Secondary extends Role<SecondaryRecord> {
       respond(failed('UNAVAILABLE', `a coordinator of vhost '${this.vhost.name}' is starting`));
       return;
     }
+    if (action === 'purge' && queues.some((name) => this.vhost.queues.get(name)?.handle?.preparePurge() === false)) {
+      respond(failed('UNAVAILABLE', 'the queue is still dead-lettering its expired or excess messages'));
+      return;
+    }
     const counts = queues.map((name) => {
       const queue = this.vhost.queues.get(name);
       if (queue === undefined || !isLocal(queue)) return NO_COUNTS;

@@ -1,6 +1,7 @@
 /** Executes the commands of one connection. */
 import { failed, ok, type Result } from '../../../src/model/faults.ts';
 import { reasonOf } from '../../../src/protocols/amqp/errors.ts';
+import { PURGE_RETRY_MS } from '../../queue-coordinator/contract.ts';
 import {
   type Answer,
   type AttachCommand,
@@ -152,6 +153,10 @@ export class Session {
       return;
     }
     const { queue, action } = result;
+    if (queue.handle !== null) {
+      this.client.environment.host.after(PURGE_RETRY_MS, () => this.#attempt(command, respond));
+      return;
+    }
     const { arrivals } = queue;
     this.client.primary.inspect(
       [queue],

@@ -33,7 +33,10 @@ import {
   type VirtualHost,
 } from './virtual-host.ts';
 
-/** Asks for the counts of a secondary's queue. The method is then executed again, with the {@link Inspected} result. */
+/**
+ * Asks for the counts of a secondary's queue. The method is then executed again, with the {@link Inspected} result. For a
+ * local queue, it asks only for another attempt.
+ */
 export interface Inspection {
   readonly queue: AmqpQueue;
   readonly action: QueueAction;
@@ -328,6 +331,7 @@ function purgeQueue(client: Client, method: Method<'queue.purge'>, inspected?: I
     client.require('read', 'queue', method.queue);
   const queue = client.queue(method.queue);
   if (queue.isStream) throw new AmqpError('NOT_IMPLEMENTED', 'queue.purge not supported by stream queues');
+  if (queue.handle?.preparePurge() === false) return { queue, action: 'purge' };
   const messageCount = queue.handle?.purge() ?? (inspected?.queue === queue ? inspected.ready : undefined);
   if (messageCount === undefined) return { queue, action: 'purge' };
   client.primary.held.drop(method.queue);

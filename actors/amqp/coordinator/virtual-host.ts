@@ -35,7 +35,7 @@ import {
   withPolicies,
 } from '../../../src/protocols/amqp/policies.ts';
 import { noteRefusal } from '../../delivery/refusals.ts';
-import type { ExtensionHost, QueueHandle } from '../../queue-coordinator/extension.ts';
+import type { DeadLetterTerms, ExtensionHost, QueueHandle } from '../../queue-coordinator/extension.ts';
 import { AMQP_EXTENSION, type Outgoing, REPLY_TO } from '../contract.ts';
 import type { Environment } from './environment.ts';
 import { alternateRights, bindingRights } from './rights.ts';
@@ -143,6 +143,11 @@ export interface AmqpQueue {
 }
 
 export type LocalQueue = AmqpQueue & { readonly handle: QueueHandle };
+
+/** Part of the storage format: what dead letters need to know of their queue, which they may outlive. */
+export interface DeadLetterSource extends DeadLetterTerms {
+  readonly terms: { readonly name: string; readonly args: QueueArguments };
+}
 
 /** Where routing takes a message. */
 export interface Destinations {
@@ -261,6 +266,10 @@ export class VirtualHost {
   deadLetterPolicyOf({ definition: { name, args }, args: effective }: AmqpQueue): StoredPolicy | undefined {
     if ('x-dead-letter-exchange' in args || effective === args) return undefined;
     return this.policies.of(args['x-queue-type'] ?? 'classic', name).ordinary?.policy;
+  }
+
+  deadLetterSourceOf(queue: AmqpQueue): DeadLetterSource {
+    return { runAs: this.deadLetterUserOf(queue), terms: { name: queue.definition.name, args: queue.args } };
   }
 
   deadLetterUserOf(queue: AmqpQueue): Principal | undefined {
@@ -408,7 +417,7 @@ export class VirtualHost {
     if (deleted === undefined || !isLocal(deleted)) return;
     for (const consumer of deleted.consumers) consumer.cancelled();
     deleted.expiry?.cancel();
-    this.#host.delete(deleted.handle);
+    this.#host.delete(deleted.handle, this.deadLetterSourceOf(deleted));
   }
 
   #executePolicy(change: Change & { type: 'policy' }): void {

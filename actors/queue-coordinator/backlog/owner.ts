@@ -3,6 +3,7 @@ import type { QueueEnvironment } from '../../../src/delivery/queue.ts';
 import type { QueueState } from '../../../src/delivery/queue-state.ts';
 import type { RecordCache } from '../../../src/delivery/record-cache.ts';
 import type { HeapBudget } from '../../../src/model/heap-account.ts';
+import { RELOCATION_LOG } from '../../../src/model/queue.ts';
 import type { BrokerClient } from '../../delivery/broker-client.ts';
 import type { RecordReader } from '../../delivery/record-reader.ts';
 import type { StoredFeatures } from '../../delivery/stored-features.ts';
@@ -19,3 +20,7 @@ export interface BacklogOwner extends Pick<QueueEnvironment, 'now' | 'change'> {
     readonly recordCache: RecordCache;
   };
 }
+
+/** Whether a damaged page can be repaired from another node. */
+export const hasReplicas = ({ client }: BacklogOwner): boolean =>
+  (client.metadata.cluster.groupOf(RELOCATION_LOG)?.replicas.length ?? 1) > 1;

@@ -11,7 +11,7 @@ import { RELOCATION_LOG } from '../../../src/model/queue.ts';
 import { Records } from '../../../src/model/record.ts';
 import { type PartitionReply, RETRY_MS } from '../../delivery/broker-client.ts';
 import type { Waiter } from '../../delivery/record-reader.ts';
-import type { BacklogOwner } from './owner.ts';
+import { type BacklogOwner, hasReplicas } from './owner.ts';
 
 type Owner = BacklogOwner & { readonly spiller: { readonly lags: boolean; readonly isFailing: boolean } };
 
@@ -26,6 +26,8 @@ interface Load {
   readonly waiters: Waiter[];
   /** The queue waits for the first entry of the index. */
   isHead: boolean;
+  /** That of the page's record, or of its copy. */
+  offset: number;
   retryMs: number;
 }
 
@@ -108,7 +110,7 @@ export class PageLoader {
     const [awaited, background] = this.#queued;
     let load = this.#loads.get(page);
     if (load === undefined) {
-      load = { queue, page, waiters: [], isHead: false, retryMs: RETRY_MS };
+      load = { queue, page, waiters: [], isHead: false, offset: page.offset, retryMs: RETRY_MS };
       this.#loads.set(page, load);
       background.add(load);
     }
@@ -126,7 +128,7 @@ export class PageLoader {
     this.#reading++;
     this.#owner.client.partition<'records'>(
       RELOCATION_LOG,
-      (request) => ({ type: 'read', request, offset: id(load.page.offset), bytesMax: 1 }),
+      (request) => ({ type: 'read', request, offset: id(load.offset), bytesMax: 1 }),
       (response) => {
         this.#reading--;
         const index = this.#indexOf(load);
@@ -140,23 +142,28 @@ export class PageLoader {
   }
 
   /** Null if another attempt may succeed. A damaged replica is repaired from the others, so it is never given up. */
-  #piecesIn(response: PartitionReply<'records'>, { queue, page }: Load): readonly StoredPiece[] | null {
+  #piecesIn(response: PartitionReply<'records'>, load: Load): readonly StoredPiece[] | null {
+    const { queue, page, offset } = load;
     const { client, init } = this.#owner;
     if (response.type === 'refused') {
       const { code } = response.fault;
-      const replicas = client.metadata.cluster.groupOf(RELOCATION_LOG)?.replicas.length ?? 1;
-      if (replicas > 1 || (code !== 'DATA_DAMAGED' && code !== 'OFFSET_OUT_OF_RANGE')) return null;
+      if (hasReplicas(this.#owner) || (code !== 'DATA_DAMAGED' && code !== 'OFFSET_OUT_OF_RANGE')) return null;
     } else {
-      if (response.next <= page.offset) return null;
+      if (response.next <= offset) return null;
       for (const batch of batchesIn(response.bytes)) {
         const records = new Records(batch, batch.subarray(BATCH_HEADER_BYTES));
         while (!records.control && records.next()) {
           // A relocated message has a header. One can have this offset only if all replicas have lost the page.
-          if (records.offset !== page.offset || records.value === null || records.sharedHeaders.length > 0) continue;
+          if (records.offset !== offset || records.value === null || records.sharedHeaders.length > 0) continue;
           const [owner, position, pieces] = init.codec.decode(new Uint8Array(records.value)) as PageRecord;
           if (owner === queue.id && position === page.position) return page.unfold(pieces);
         }
       }
+    }
+    if (offset !== page.copyOffset) {
+      client.context.log.warn({ queue: queue.ref, offset }, 'an index page is damaged; reading its copy');
+      load.offset = page.copyOffset;
+      return null;
     }
     client.context.log.error(
       { queue: queue.ref, messages: page.length, records: page.extents },
@@ -185,7 +192,8 @@ export class PageLoader {
     this.#loads.delete(page);
     const head = isHead && this.#owner.state.has(queue) ? queue.window.indexOf(page)?.peek() : undefined;
     if (head instanceof Page) this.loadHead(queue, head);
-    queue.wake();
+    // The remains of a deleted queue may be waiting for the same page.
+    this.#owner.state.queues.get(queue.id)?.wake();
     for (const waiter of waiters) waiter.wake();
   }
 }

@@ -12,7 +12,7 @@ import { KIB } from '../../../src/model/limits.ts';
 import { QUEUE_PARTITIONS, RELOCATION_LOG } from '../../../src/model/queue.ts';
 import { RETRY_MS } from '../../delivery/broker-client.ts';
 import { FirstDeadline } from '../../messaging/first-deadline.ts';
-import type { BacklogOwner } from './owner.ts';
+import { type BacklogOwner, hasReplicas } from './owner.ts';
 import type { PageLoader } from './page-loader.ts';
 
 type Owner = BacklogOwner & { readonly pages: PageLoader };
@@ -75,18 +75,17 @@ export class Spiller {
     this.#timer.within(POLL_MS);
     if (this.#writing > 0 || !this.#exceeds(SPILL_FROM) || !owner.features.enable('spilling')) return;
     this.#roundFrom = this.#lastOffset;
-    let drafts: Draft[] = [];
+    const batches: Draft[][] = [];
     let bytes = 0;
     for (const draft of this.#drafts()) {
-      drafts.push(draft);
+      if (bytes === 0) batches.push([]);
+      batches.at(-1)?.push(draft);
       bytes += draft.value.length;
       if (bytes < BATCH_BYTES) continue;
-      this.#write(drafts);
-      drafts = [];
       bytes = 0;
-      if (this.#writing === BATCHES_PER_ROUND) break;
+      if (batches.length === BATCHES_PER_ROUND) break;
     }
-    if (drafts.length > 0) this.#write(drafts);
+    this.#write(batches);
     this.#irreducible = this.#writing === 0 ? owner.state.indexBytes : 0;
   }
 
@@ -124,7 +123,23 @@ export class Spiller {
         : relocating !== null && overlapOf(piece.extents, relocating) !== undefined);
   }
 
-  #write(drafts: readonly Draft[]): void {
+  /**
+   * A page may stand for any number of messages, so a log without replicas gets each twice. The copies follow all the
+   * originals, which keeps the two apart on the disk.
+   */
+  #write(batches: readonly (readonly Draft[])[]): void {
+    const copies = hasReplicas(this.#owner) ? 1 : 2;
+    const writes = batches.map((drafts) => ({ drafts, offsets: [] as number[] }));
+    for (let copy = 0; copy < copies; copy++)
+      for (const { drafts, offsets } of writes)
+        this.#append(drafts, (offset) => {
+          if (offsets.push(offset) < copies) return;
+          for (const [index, draft] of drafts.entries())
+            this.#written(draft, Math.min(...offsets) + index, Math.max(...offsets) + index);
+        });
+  }
+
+  #append(drafts: readonly Draft[], appended: (offset: number) => void): void {
     const { client, init, now } = this.#owner;
     const builder = new BatchBuilder();
     for (const { value } of drafts) builder.add(now, null, value);
@@ -133,7 +148,7 @@ export class Spiller {
       if (response.type === 'appended') {
         this.#writing--;
         this.#lastOffset = response.baseOffset;
-        for (const [index, draft] of drafts.entries()) this.#written(draft, response.baseOffset + index);
+        appended(response.baseOffset);
       } else {
         if (!this.isFailing)
           client.context.log.warn({ fault: response.fault.code }, 'failed to spill queue indexes; retrying');
@@ -143,11 +158,11 @@ export class Spiller {
     });
   }
 
-  #written({ queue, index, run, position, value }: Draft, offset: number): void {
+  #written({ queue, index, run, position, value }: Draft, offset: number, copyOffset: number): void {
     const owner = this.#owner;
     const isUnchanged = owner.state.has(queue) && run[0]?.position === position && index.has(run);
     if (!isUnchanged || run.some(this.#keeper(queue, index))) return;
-    const page = Page.of(run, offset, value.length);
+    const page = Page.of(run, offset, value.length, copyOffset);
     owner.change(queue, { type: 'spliced', ...index.spliceOf(page, [page.stored()]) });
     owner.client.context.count('queue_pages.spilled', 1);
   }

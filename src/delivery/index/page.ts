@@ -18,14 +18,15 @@ type StoredPage = readonly [
   length: number,
   bytes: number,
   expiresAt: number,
-  isStale: number,
+  /** 1 if it is stale, plus twice the distance to the copy of its record. */
+  flags: number,
   ...extents: number[],
 ];
 export type StoredPiece = Uint8Array | StoredPage;
 /** The value of a page's record. Part of the storage format. */
 export type PageRecord = readonly [queue: number, position: number, pieces: readonly StoredPiece[]];
 
-const STALE = 6;
+const FLAGS = 6;
 const EXTENTS = 7;
 const NUMBER_BYTES = 8;
 const OBJECT_BYTES = 100;
@@ -55,14 +56,14 @@ export class Page {
     this.shelf = shelf;
   }
 
-  /** Describes a run that was written at `offset`. */
-  static of(run: readonly Piece[], offset: number, recordBytes: number): Page {
+  /** Describes a run that was written at `offset`, and perhaps again at a later one. */
+  static of(run: readonly Piece[], offset: number, recordBytes: number, copyOffset = offset): Page {
     const extents = new Map<PartitionId, Extent>();
     extend(extents, {
       log: RELOCATION_LOG,
       lowest: offset,
-      highest: offset,
-      bytes: recordBytes + RECORD_OVERHEAD_BYTES,
+      highest: copyOffset,
+      bytes: (copyOffset === offset ? 1 : 2) * (recordBytes + RECORD_OVERHEAD_BYTES),
     });
     for (const piece of run) for (const extent of piece.extents) extend(extents, extent);
     const { position, expiresAt } = headOf(run[0] as Piece);
@@ -75,7 +76,7 @@ export class Page {
       sumOf(run, 'length'),
       sumOf(run, 'bytes'),
       expiresAt,
-      isStale,
+      isStale + 2 * (copyOffset - offset),
       ...flatten(extents.values()),
     ]);
   }
@@ -83,6 +84,11 @@ export class Page {
   /** In the relocation log. */
   get offset(): number {
     return this.#stored[0];
+  }
+
+  /** The same as `offset` if its record has no copy. */
+  get copyOffset(): number {
+    return this.offset + Math.floor(this.#stored[FLAGS] / 2);
   }
 
   /** Of its first entry, like `expiresAt`. */
@@ -108,7 +114,7 @@ export class Page {
 
   /** It may have entries outside its extents. Their records are gone, but they are counted until it is read. */
   get isStale(): boolean {
-    return this.#stored[STALE] === 1;
+    return this.#stored[FLAGS] % 2 === 1;
   }
 
   get storedBytes(): number {
@@ -165,7 +171,10 @@ export class Page {
     });
     const { offset, position, last, length, bytes, expiresAt, shelf } = this;
     return isChanged
-      ? new Page([offset, position, last, length, bytes, expiresAt, 1, ...flatten(extents)], shelf)
+      ? new Page(
+          [offset, position, last, length, bytes, expiresAt, 1 + 2 * (this.copyOffset - offset), ...flatten(extents)],
+          shelf,
+        )
       : this;
   }
 }

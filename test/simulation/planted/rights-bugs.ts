@@ -15,7 +15,7 @@ export const rightsBugs: readonly PlantedBug[] = [
   {
     name: 'no rights check for AMQP dead letters',
     file: 'actors/amqp/coordinator/dead-letters.ts',
-    old: 'return denyIndirect(security, role.vhost.deadLetterUserOf(queue), rights) ??',
+    old: 'return denyIndirect(security, runAs, rights) ??',
     planted: 'return',
     why: 'a dead-letter exchange reveals a topic that the user may not read',
     test,

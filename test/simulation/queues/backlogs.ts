@@ -27,6 +27,10 @@ export const backlogs: ClusterWorkload = {
         new Subject(broker, yield* topicOf('limited'), true),
         yield* broker.createTopic('dead'),
       ),
+      'deleted queue': deletedWhileTrimming(
+        new Subject(broker, yield* topicOf('deleted'), true),
+        yield* broker.createTopic('deleted.dead'),
+      ),
       'keyed queue': stuckKey(new Subject(broker, yield* topicOf('keyed'), run.random.chance(0.5))),
     };
   },
@@ -133,12 +137,30 @@ function* fallingLimit(subject: Subject, deadLetters: Topic): Task {
     yield* subject.work(3);
   }
   yield* subject.drain();
+  yield* expectRestIn(deadLetters, subject);
+}
+
+/** A limit of 0 makes every message a dead letter. */
+function* deletedWhileTrimming(subject: Subject, deadLetters: Topic): Task {
+  const { broker, queue } = subject;
+  const { random } = broker.run;
+  yield* subject.declare({ unackedMax: 20, deadLetterTopic: deadLetters.name });
+  for (let left = 1 + random.below(20); left > 0; left--) yield* subject.publish(100);
+  yield* broker.call({ call: 'declareQueue', queue, settings: { lengthMax: 0 } });
+  yield* broker.attempt({ call: 'deleteQueue', queue });
+  while (!broker.run.stopping) yield* broker.cluster.sleep(1_000);
+  yield* expectRestIn(deadLetters, subject);
+}
+
+function* expectRestIn(deadLetters: Topic, subject: Subject): Task {
+  const { broker, queue } = subject;
+  const { run } = broker;
   let dead = yield* broker.contentsOf(deadLetters);
   for (let left = 10; left > 0 && subject.missing.some((value) => !dead.has(value)); left--) {
     yield* run.cluster.sleep(5_000);
     dead = yield* broker.contentsOf(deadLetters);
   }
-  yield* run.expectAll('the limited queue has lost', () => subject.missing.filter((value) => !dead.has(value)));
+  yield* run.expectAll(`the ${queue.name} queue has lost`, () => subject.missing.filter((value) => !dead.has(value)));
   run.mark('backlogs: trimmed', dead.size);
 }
 
