@@ -8,8 +8,10 @@
 import type { Actor, Address, Context, Down, Drain } from '../runtime/actor.ts';
 import { Catalog } from '../src/catalog/catalog.ts';
 import type { TopicDefaults } from '../src/catalog/decide.ts';
+import { checkMetadataRoom } from '../src/catalog/metadata-room.ts';
 import { type CatalogRecord, decodeCatalogRecord } from '../src/catalog/record.ts';
 import { type Fault, fault } from '../src/model/faults.ts';
+import type { HeapAccount } from '../src/model/heap-account.ts';
 import { CATALOG_PARTITION, type PartitionId } from '../src/model/ids.ts';
 import type { CatalogRequest, CatalogResponse } from './catalog/contract.ts';
 import { setOrphansAside } from './catalog/orphaned-directories.ts';
@@ -39,6 +41,7 @@ type Inbox =
 export interface CatalogInit {
   readonly codec: StateCodec;
   readonly defaults: TopicDefaults;
+  readonly heap: HeapAccount;
 }
 
 /** Maximum number of requests queued while the log is replayed. */
@@ -51,6 +54,7 @@ export function makeCatalog(context: Context<Inbox>, _key: string, init: Catalog
 class CatalogActor implements Actor<Inbox>, StateMachine<CatalogRecord> {
   readonly #context: Context<Inbox>;
   readonly #defaults: TopicDefaults;
+  readonly #heap: HeapAccount;
   readonly #log: StateLog<CatalogRecord>;
   readonly #publisher: Publisher;
   #catalog = new Catalog();
@@ -63,6 +67,7 @@ class CatalogActor implements Actor<Inbox>, StateMachine<CatalogRecord> {
   constructor(context: Context<Inbox>, init: CatalogInit) {
     this.#context = context;
     this.#defaults = init.defaults;
+    this.#heap = init.heap;
     this.#publisher = new Publisher(context, (shard) => ({ type: 'push', shard }));
     this.#log = new StateLog(context, CATALOG_PARTITION, this, init.codec, () => ++this.#requests);
     this.#log.start();
@@ -170,7 +175,9 @@ class CatalogActor implements Actor<Inbox>, StateMachine<CatalogRecord> {
     const replicas = 'settings' in message ? (message.settings.replicas ?? 1) : 1;
     const decision = decideMutation(this.#catalog, message, this.#defaults, this.#context.now());
     const { refusal } = this.#log;
+    const full = decision.ok ? checkMetadataRoom(this.#catalog, decision.value.records, this.#heap.nodeRoom) : null;
     if (!decision.ok) this.#refuse(message, from, decision.fault);
+    else if (full !== null) this.#refuse(message, from, this.#heap.budgets.metadata.refused(full));
     else if (replicas > 1)
       this.#refuse(
         message,

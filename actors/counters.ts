@@ -29,6 +29,7 @@ const storageCounters = [
   { name: 'pack_merges', kind: 'counter', help: "Completed merges of a shard's packs into segments." },
   { name: 'packs', kind: 'gauge', help: 'Packs that have yet to be merged.' },
   { name: 'packs_size_bytes', kind: 'gauge', help: 'Size of the packs that have yet to be merged.' },
+  { name: 'heap_stored_bytes', kind: 'gauge', help: 'Estimated heap of the state that a restart would load again.' },
   { name: 'segment_bytes', kind: 'counter', help: 'Bytes written to segments.' },
   {
     name: 'disk_free_bytes',

@@ -10,6 +10,7 @@ import { JOURNAL_FOLDER, parsePackName } from '../src/log/format/paths.ts';
 import type { JournalEffect, JournalError } from '../src/log/journal/effect.ts';
 import { GROUPS_IN_FLIGHT } from '../src/log/journal/groups-in-flight.ts';
 import { GROUP_BYTES_MAX, Journal } from '../src/log/journal/journal.ts';
+import { partitionsIn } from '../src/log/journal/pack-set.ts';
 import { unreachable } from '../src/model/assert.ts';
 import { type Fault, fault } from '../src/model/faults.ts';
 import type { Offset, PartitionId } from '../src/model/ids.ts';
@@ -214,6 +215,9 @@ class JournalActor implements Actor<Inbox> {
     for (const [message, from] of this.#early.splice(0)) this.#packs.receive(message, from);
     for (const { name, needs, behind, recycle } of start.files)
       this.#journal.files.adopt(name, needs, behind, recycle ? 'recycle' : 'remove');
+    if (!this.#init.metadata.clustered)
+      for (const partition of [...this.#journal.files.partitions, ...partitionsIn(packs.packs)])
+        if (partition % this.#context.shards === this.#context.shard) this.#init.partitionMemory.add(partition);
     this.#journal.collect();
     this.#journal.remind();
     // The flush request starts the partition, whose recovery fsyncs these batches. Waiting for a regular flush could

@@ -8,7 +8,7 @@ import type { Actor, Context, Down, Drain } from '../runtime/actor.ts';
 import type { Listening, ListenOptions, Socket } from '../runtime/ports.ts';
 import type { TopicDefaults } from '../src/catalog/decide.ts';
 import { assert } from '../src/model/assert.ts';
-import { fault } from '../src/model/faults.ts';
+import { type Fault, fault } from '../src/model/faults.ts';
 import type { GroupBounds } from '../src/model/group-settings.ts';
 import type { HostPort } from '../src/model/host-port.ts';
 import type { Epoch } from '../src/model/ids.ts';
@@ -191,10 +191,12 @@ class Listener implements Actor<Inbox> {
     const full =
       this.#connections >= this.#limits.connectionsMax ||
       (isPush && served.admits?.(this.#context.monotonic()) === false);
-    if (this.#draining || full || !this.#init.requests.heapBudget.take(CONNECTION_BYTES)) {
-      this.#refuse(socket, session);
+    const refusal = this.#refusal(full);
+    if (refusal !== null) {
+      this.#refuse(socket, session, refusal);
       return;
     }
+    this.#init.requests.heapBudget.note(CONNECTION_BYTES);
     this.#connections++;
     this.#init.requests.plugins?.emit(this.#context, {
       type: 'clientConnected',
@@ -212,11 +214,17 @@ class Listener implements Actor<Inbox> {
     this.#context.watch(this.#context.spawn(isPush ? 'push-connection' : 'connection', key, init));
   }
 
-  #refuse(socket: Socket, session: ProtocolSession | null): void {
+  #refusal(isAtLimit: boolean): Fault | null {
+    if (this.#draining) return fault('SHUTTING_DOWN', 'the node is stopping');
+    if (isAtLimit) return fault('OVERLOADED', `connection limit reached: ${this.#connections} are open on this shard`);
+    const { heapBudget } = this.#init.requests;
+    // The open connections keep room for their requests.
+    const fits = heapBudget.fits(CONNECTION_BYTES + heapBudget.reserveBytes / 2);
+    return fits ? null : heapBudget.refusal('OVERLOADED', 'another connection');
+  }
+
+  #refuse(socket: Socket, session: ProtocolSession | null, why: Fault): void {
     this.#context.count(`connections_refused.${this.#protocol}`, 1);
-    const why = this.#draining
-      ? fault('SHUTTING_DOWN', 'the node is stopping')
-      : fault('OVERLOADED', `connection limit reached: ${this.#connections} are open on this shard`);
     // No need to wait for the write: `end` flushes it first.
     if (session !== null) socket.write(session.refuse(new Uint8Array(0), why), () => undefined);
     socket.end();

@@ -298,6 +298,7 @@ class MetadataCache implements Actor<Inbox> {
     this.#shared.apply(message);
     const changes = this.#copy.apply(message);
     if (message.type === 'copy' && !message.last) return;
+    this.#init.metadata.counts = { topics: this.#copy.size, partitions: this.#copy.partitionCount };
     this.#format.follow(this.#init.metadata, changes);
     for (const problem of this.#init.settings?.follow(this.#init.metadata.documents) ?? [])
       if (this.#context.shard === 0) this.#context.log.warn({ problem }, 'a cluster setting cannot apply on this node');

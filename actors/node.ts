@@ -9,6 +9,7 @@ import { type CatalogInit, makeCatalog } from './catalog.ts';
 import { makePushConnection } from './connection/push-connection.ts';
 import { makeConnection } from './connection.ts';
 import type { CoordinatorInit } from './coordinator.ts';
+import { type HeapKeeperInit, makeHeapKeeper } from './heap-keeper.ts';
 import { makeJanitor } from './janitor.ts';
 import type { StorageInit } from './journal/contract.ts';
 import { makeJournal } from './journal.ts';
@@ -29,6 +30,7 @@ import { makeTransactions } from './transactions.ts';
 /** Passed to every actor that starts with the node or on demand. */
 export type NodeInit = CatalogInit &
   CoordinatorInit &
+  HeapKeeperInit &
   MetadataCacheInit &
   ListenerInit &
   ProduceInit &
@@ -221,6 +223,14 @@ export function nodeTree<Init extends NodeInit>(
     },
     ...queueKinds(lazy),
     ...mirrorKinds(lazy),
+    'heap-keeper': {
+      make: makeHeapKeeper,
+      supervision: fromLog,
+      place: onShardOfKey,
+      begins: 'start',
+      keys: everyShard,
+      mailboxMax: 1_024,
+    },
     'shard-status': {
       make: makeShardStatus,
       supervision: fromLog,

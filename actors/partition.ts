@@ -111,21 +111,15 @@ class PartitionActor implements Actor<Inbox> {
     this.#startupQueue = new HeldRequests(init.pendingAppends);
     this.#claim = new JournalClaim(context, partition);
     // A replica cannot decline the partitions that the controller has placed on its node.
-    if (partition < FIRST_USER_PARTITION || replication !== null || init.openPartitions.admits(partition)) this.#open();
+    if (partition < FIRST_USER_PARTITION || replication !== null || init.partitionMemory.admits(partition))
+      this.#open();
   }
 
   #open(): void {
     this.#state = 'starting';
-    if (this.#replication === null) this.#init.openPartitions.ids.add(this.#partition);
+    if (this.#replication === null) this.#init.partitionMemory.add(this.#partition);
     if (this.#partition < FIRST_USER_PARTITION) this.#configure(internalSettingsOf(this.#partition));
     else this.#lookUpMetadata();
-  }
-
-  #declineToOpen(): void {
-    const { openPartitions } = this.#init;
-    if (!openPartitions.hasWarned) this.#context.log.warn({}, openPartitions.refusal.message);
-    openPartitions.hasWarned = true;
-    this.#context.stop();
   }
 
   receive(message: Inbox, from: Address): void {
@@ -210,9 +204,11 @@ class PartitionActor implements Actor<Inbox> {
   afterTurn(): void {
     const log = this.#log;
     const awaitsJournal = this.#replication === null && log?.inMemory === false && log.direct.next === null;
-    if (this.#state === 'surplus') this.#declineToOpen();
+    if (this.#state === 'surplus') this.#context.stop();
     else if (!(this.#hasOnlyAppended && awaitsJournal)) this.#advance();
     this.#hasOnlyAppended = true;
+    // The snapshots of many partitions together may hold more producers than the heap.
+    if (this.#recovery !== null) this.#init.producers.note(this.#partition, this.#recovery.producers.producers);
   }
 
   stopped(): void {
@@ -220,6 +216,7 @@ class PartitionActor implements Actor<Inbox> {
     if (this.#log?.inMemory === true && this.#state !== 'gone')
       this.#init.memoryEnds.set(this.#partition, this.#log.logEndOffset);
     this.#startupQueue.take();
+    this.#init.producers.remove(this.#partition);
     this.#parts?.appends.ended();
     this.#parts?.maintenance.ended();
     this.#parts?.reads.reader.ended();
@@ -324,12 +321,16 @@ class PartitionActor implements Actor<Inbox> {
   #ready(log: PartitionLog, manifest: Manifest | null, producers: Producers, flushTo = 0): void {
     this.#recovery = null;
     this.#state = 'listing';
+    producers.clock = this.#init.producers.clock;
     this.#claim.limit(log);
     const flushing = new Flushing(log, manifest, this.#init.unindexed);
     flushing.want(Math.max(log.mustIndexTo, flushTo));
     if (log.packState !== 'none') this.#packingPart();
     const appends = new PartitionAppends(this.#context, log, this.#identity, producers, this.#init, {
-      backlogRefusal: () => this.#parts?.maintenance.unconsumed?.refusal ?? this.#remote?.backlogRefusal ?? null,
+      backlogRefusal: () =>
+        this.#parts?.maintenance.unconsumed?.refusal ??
+        this.#remote?.backlogRefusal ??
+        (this.#identity && this.#init.partitionMemory.checkHistory(this.#parts?.maintenance.historyItems ?? 0)),
       tailBlockNeeded: () => readTailBlock(this.#context, log, reads.reader, () => appends.retryPending()),
     });
     const writer = new PartitionWriter(this.#context, log, flushing, () => producers, this.#init.pace, {
@@ -389,7 +390,7 @@ class PartitionActor implements Actor<Inbox> {
     if (this.#state === 'gone') return;
     this.#state = 'gone';
     this.#init.memoryEnds.delete(this.#partition);
-    this.#init.openPartitions.ids.delete(this.#partition);
+    this.#init.partitionMemory.delete(this.#partition);
     for (const { message, from } of this.#startupQueue.take()) this.#refuse(message, from, unknown(this.#partition));
     this.#replica?.close(unknown(this.#partition));
     this.#parts?.appends.refuseAll(unknown(this.#partition));
@@ -424,7 +425,7 @@ class PartitionActor implements Actor<Inbox> {
   #request(message: PartitionRequest, from: Address): void {
     this.#parts?.maintenance.used();
     if (this.#state === 'gone') this.#refuse(message, from, unknown(this.#partition));
-    else if (this.#state === 'surplus') this.#refuse(message, from, this.#init.openPartitions.refusal);
+    else if (this.#state === 'surplus') this.#refuse(message, from, this.#init.partitionMemory.refusal());
     else if (message.type === 'trim' && this.#isPinned)
       this.#refuse(message, from, fault('UNAVAILABLE', 'a backup is reading this log'));
     else if (this.#replica !== null) this.#replica.admit(message, from);

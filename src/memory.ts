@@ -14,10 +14,6 @@ export interface MemoryPlan {
   /** Limit of V8's young generation, which is three times the semi-space size. */
   readonly youngHeapMib: number;
   readonly heap: HeapPlan;
-  /** The partitions that fit in the old generation. */
-  readonly openPartitionsMax: number;
-  /** The replicas that fit in the old generation of a cluster node. */
-  readonly replicasMax: number;
   /** Size of each ring buffer between shards; a power of two. */
   readonly ringBytes: number;
 }
@@ -61,10 +57,6 @@ const PROCESS_OVERLAP_BYTES = 14 * MIB;
 const THREAD_OVERLAP_BYTES = 15 * MIB;
 /** Old generation of an idle shard. */
 const IDLE_HEAP_BYTES = 20 * MIB;
-/** Heap of an open partition with one producer, measured at 13 KiB, and the room that V8 needs to collect. */
-const PARTITION_HEAP_BYTES = 15 * KIB;
-/** The same for a replica, measured at 19.4 KiB with its metadata. */
-const REPLICA_HEAP_BYTES = 24 * KIB;
 /** What an idle shard needs in addition on a cluster node. */
 const CLUSTER_HEAP_BYTES = 8 * MIB;
 /** Fixed words per block in an arena's block table. Each shard adds one more (runtime/memory/arena-memory.ts). */
@@ -114,7 +106,7 @@ export const batchLimitOf = (arenaBytes: number): number =>
   Math.min(BATCH_BYTES_MAX, Math.floor(Math.max(arenaBytes, ARENA_BYTES_MIN) / BATCHES_PER_ARENA / MIB) * MIB);
 
 /** @param memory at least {@link minimumMemory}. */
-export function planMemory(memory: number, shards: number): MemoryPlan {
+export function planMemory(memory: number, shards: number, clustered = false): MemoryPlan {
   const share = (memory - fixedBytes(shards)) / shards;
   const heap = Math.max(HEAP_BYTES_MIN, share * HEAP_SHARE);
   const arenaIn = (bytes: number): number =>
@@ -125,14 +117,19 @@ export function planMemory(memory: number, shards: number): MemoryPlan {
   const headroom = Math.min(spare, wanted / PLANNED_SHARE - wanted);
   const oldBytes = wanted + headroom + THREAD_OVERLAP_BYTES + PROCESS_OVERLAP_BYTES / shards;
   const heapBytes = Math.floor(Math.min(wanted, PLANNED_SHARE * oldBytes));
-  const partitionHeap = heapBytes - IDLE_HEAP_BYTES;
   return {
     arenaBytes: arenaIn(share - heap - extra - headroom),
     oldHeapMib: Math.floor(oldBytes / MIB),
     youngHeapMib: (YOUNG_HEAP_BYTES + extra) / MIB,
-    heap: { heapBytes, accountBytes: partitionHeap },
-    openPartitionsMax: Math.floor(partitionHeap / PARTITION_HEAP_BYTES),
-    replicasMax: Math.floor((partitionHeap - CLUSTER_HEAP_BYTES) / REPLICA_HEAP_BYTES),
+    heap: { heapBytes, accountBytes: heapBytes - IDLE_HEAP_BYTES - (clustered ? CLUSTER_HEAP_BYTES : 0) },
     ringBytes: ringBytesOf(shards),
   };
+}
+
+/** The least memory, in steps of 64 MiB, that gives each shard a heap account of this size. */
+export function memoryFor(accountBytes: number, shards: number, clustered: boolean): number {
+  const step = 64 * MIB;
+  let memory = Math.ceil(minimumMemory(shards) / step) * step;
+  while (planMemory(memory, shards, clustered).heap.accountBytes < accountBytes) memory += step;
+  return memory;
 }

@@ -35,6 +35,7 @@ import type { HttpPorts } from './http-ports.ts';
 import { resolvePorts } from './listen-ports.ts';
 import { partitionFolder } from './log/format/paths.ts';
 import { planMemory } from './memory.ts';
+import { MemoryGuard } from './memory-guard.ts';
 import { FOLDER_FORMAT } from './model/features.ts';
 import { parseHostPort } from './model/host-port.ts';
 import { type Epoch, id, type NodeId, type Timestamp } from './model/ids.ts';
@@ -158,12 +159,14 @@ export async function runNode(settings: Settings, options: RunOptions = {}): Pro
   const logger = createLogger({ ...log, fields: {} });
   const { promise: failure, resolve: failed } = deferred<Error>();
   const fence = new WriteFence();
+  const guard: MemoryGuard = new MemoryGuard(settings, () => system.counters.values('heap_stored_bytes'));
   // Created first, so that the workers load their modules while this thread opens the data folder.
   const system = new System({
     ...systemOf(settings, fence, log),
     treeUrl: options.shardUrl ?? here(isClustered(settings) ? 'cluster/shard' : 'shard'),
     here: options.here === true,
     logger,
+    outOfHeap: (shard) => guard.ranOut(shard),
     failed,
   });
   const plugins = new PluginService(settings, system, logger, options.connectorFile);
@@ -182,11 +185,13 @@ export async function runNode(settings: Settings, options: RunOptions = {}): Pro
       await system.stop(0);
       failed(error);
     });
-    const node = await runIn(folder, live, system, security, plugins, logger, failure).catch(async (error: unknown) => {
-      await system.stop(STOP_MS_MAX);
-      await folder.release();
-      throw error;
-    });
+    const node = await runIn(folder, live, system, guard, security, plugins, logger, failure).catch(
+      async (error: unknown) => {
+        await system.stop(STOP_MS_MAX);
+        await folder.release();
+        throw error;
+      },
+    );
     for (const { name, error } of node.listeners ?? [])
       if (error !== undefined) logger.warn({ listener: name, error }, 'running without a listener');
     warnIfUnreachable(settings, node, logger);
@@ -233,6 +238,7 @@ async function runIn(
   folder: DataFolder,
   live: LiveSettings,
   system: System,
+  guard: MemoryGuard,
   security: NodeSecurity,
   plugins: PluginService,
   logger: Logger,
@@ -241,6 +247,7 @@ async function runIn(
   const settings = live.current;
   if (!isClustered(settings) && existsSync(join(folder.path, CLUSTER_FILE)))
     throw new FolderError('OTHER_CLUSTER', `${folder.path} belongs to a cluster node. Start it with cluster.join.`);
+  guard.checkFolder();
   await checkTransports(settings);
   const { ports, listeners } = await resolvePorts(settings);
   const cluster = isClustered(settings)
@@ -266,12 +273,14 @@ async function runIn(
     },
   );
   plugins.start();
+  const stopGuard = guard.follow();
   const ending = new AbortController();
   void followSettings(live, system, ending.signal);
   cluster?.folder.clearCrashOnce(() => hasJoined(system));
   const { promise: stopped, resolve: stoppedInOrder } = deferred<Error | null>();
   const ended = Promise.race([failure, stopped]).then(async (error) => {
     ending.abort();
+    await stopGuard();
     await admin.close();
     remote?.close();
     await plugins.stop();
@@ -332,7 +341,7 @@ async function planOf(
   settings: Settings,
   listeners: readonly ListenerStatus[],
 ): Promise<Omit<ShardPlan, 'securityChannel'>> {
-  const { arenaBytes, heap, openPartitionsMax } = planMemory(settings.memory, settings.shards);
+  const { arenaBytes, heap } = planMemory(settings.memory, settings.shards, isClustered(settings));
   const refusal = await new Promise<string | null>((resolve) => probeDirect(folder.path, resolve));
   return {
     settings,
@@ -347,7 +356,6 @@ async function planOf(
     adminPort: new Uint16Array(new SharedArrayBuffer(2)),
     arenaBytes,
     heap,
-    openPartitionsMax,
     rereadBytes: Math.floor((thisMachine().memoryBytes * REREAD_SHARE) / settings.shards),
   };
 }

@@ -21,9 +21,11 @@ import { LAZY_KINDS, type ShardInit } from './actor-loaders.ts';
 import type { ClusterPlan } from './cluster/plan.ts';
 import { compileCron } from './cron.ts';
 import { RecordCache } from './delivery/record-cache.ts';
-import { OpenPartitions, ProducerBudget, UnindexedBudget } from './log/budgets.ts';
+import { UnindexedBudget } from './log/budgets.ts';
 import { PACK_LIMITS } from './log/journal/pack-set.ts';
 import { FlushPace } from './log/partition/flush-pace.ts';
+import { PartitionMemory } from './log/partition-memory.ts';
+import { ShardProducers } from './log/producers/shard-producers.ts';
 import { batchLimitOf, frameBudgetOf } from './memory.ts';
 import { HeapAccount, type HeapPlan } from './model/heap-account.ts';
 import { type HostPort, parseHostPort } from './model/host-port.ts';
@@ -68,7 +70,6 @@ export interface ShardPlan {
   readonly adminPort?: Uint16Array;
   readonly arenaBytes: number;
   readonly heap: HeapPlan;
-  readonly openPartitionsMax?: number;
   /** Page cache budget of one shard for segments that are read repeatedly. */
   readonly rereadBytes: number;
 }
@@ -125,6 +126,7 @@ export function composeShard(plan: ShardPlan, where: Parameters<Compose>[1], cre
   const batchBytesLimit = batchLimitOf(plan.arenaBytes);
   const protocols = setUpProtocols(live, { version: plan.version, batchBytesLimit, accepting });
   const heap = new HeapAccount(plan.heap, metadata.clustered);
+  where.watchHeap?.((freeBytes) => heap.measured(freeBytes));
   const { budgets } = heap;
   const nodeInit: ShardInit = {
     metadata,
@@ -147,13 +149,14 @@ export function composeShard(plan: ShardPlan, where: Parameters<Compose>[1], cre
     ...journalSize(plan.arenaBytes),
     remote: plan.remoteChannel ? remotePort(`${plan.remoteChannel}.${shard}`, settings) : undefined,
     packs: new ShardPacks({ ...PACK_LIMITS, partitionsMin: settings['disk.packPartitionsMin'] }),
+    heap,
     memoryEnds: new Map(),
-    openPartitions: new OpenPartitions(plan.openPartitionsMax),
+    partitionMemory: new PartitionMemory(budgets.partitions),
     compactions: new CompactionLock(plan.arenaBytes),
     unindexed: new UnindexedBudget(plan.arenaBytes),
     pace: new FlushPace(),
     pendingAppends: new PendingAppendBudget(plan.arenaBytes),
-    producers: new ProducerBudget(budgets.producers.bytesMax / 2),
+    producers: new ShardProducers(budgets.producers),
     groupBudget: budgets.groups,
     transactionBudget: budgets.transactions,
     queueBudget: budgets.queues,

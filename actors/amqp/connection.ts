@@ -431,7 +431,12 @@ export class AmqpConnection implements PushHandler, ChannelOwner, LinkOwner {
     this.#isOverBudget = growth > 0 && !heapBudget.take(growth);
     if (!this.#isOverBudget) this.#chargedBytes = bytes;
     else if (publisher.idle)
-      this.fail(reason('RESOURCE_ERROR', 'no memory is left for channels, partial messages and transactions'));
+      this.fail(
+        reason(
+          'RESOURCE_ERROR',
+          heapBudget.refusal('OVERLOADED', 'channels, partial messages and transactions').message,
+        ),
+      );
   }
 
   // ---- closing

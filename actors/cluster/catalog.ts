@@ -401,7 +401,10 @@ class ClusterCatalog implements Actor<Inbox> {
       this.#respond(from, { type: 'quorum', request: message.request, quorum: this.#quorum() });
       return;
     }
-    const decision = decideInCluster(this.#catalog, message, this.#init.defaults, this.#context.now());
+    const decision = decideInCluster(this.#catalog, message, this.#init.defaults, this.#context.now(), {
+      heap: this.#init.heap,
+      roomOf: this.#detector.roomOf,
+    });
     if (!decision.ok) {
       this.#refuse(pending, decision.fault);
       return;

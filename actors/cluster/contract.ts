@@ -3,6 +3,7 @@ import type { Address } from '../../runtime/actor.ts';
 import type { NodeId } from '../../src/model/ids.ts';
 import type { ClusterNode, NodeRegistration } from '../../src/model/metadata/cluster.ts';
 import type { Impairment } from '../../src/model/metadata/health.ts';
+import type { HeapRoom } from '../../src/model/metadata/heap-size.ts';
 import type { ShardMetadata } from '../../src/model/metadata/shared-metadata.ts';
 import type { RaftMessage, ServerId } from '../../src/raft/messages.ts';
 
@@ -36,6 +37,8 @@ export interface NodeReport {
   readonly impaired?: Impairment | undefined;
   /** The number of files in `set-aside/`, once they have been counted. */
   readonly setAside?: number | undefined;
+  /** Absent for nodes of earlier releases. */
+  readonly room?: HeapRoom | undefined;
 }
 
 /** Between the `membership` actors of two nodes: what the sender's metadata says about the receiver. */

@@ -6,10 +6,14 @@ import { Draft } from '../../src/catalog/cluster/draft.ts';
 import { placeTopic, planRebalance } from '../../src/catalog/cluster/placement.ts';
 import { replaceRetiredNodes } from '../../src/catalog/cluster/reconciler.ts';
 import type { TopicDefaults } from '../../src/catalog/decide.ts';
+import { checkMetadataRoom } from '../../src/catalog/metadata-room.ts';
 import type { CatalogRecord } from '../../src/catalog/record.ts';
 import { type Fault, ok, type Result } from '../../src/model/faults.ts';
 import { FORMATS_DOCUMENTS, highestInUse, markedBy, notSupported, supports } from '../../src/model/features.ts';
+import type { HeapAccount } from '../../src/model/heap-account.ts';
+import type { NodeId } from '../../src/model/ids.ts';
 import type { ClusterCommand } from '../../src/model/metadata/cluster-commands.ts';
+import { type HeapRoom, leastRoom } from '../../src/model/metadata/heap-size.ts';
 import { needsMerging } from '../../src/model/ordered-topics.ts';
 import type { Topic } from '../../src/model/topic.ts';
 import { applyDefaults } from '../../src/model/topic-defaults.ts';
@@ -19,11 +23,18 @@ import { type Decision, decideMutation, type Mutation } from '../catalog/request
 const levelInUse = (catalog: Catalog): number =>
   highestInUse('level', catalog.shared.documents, [...catalog.topics()].some(needsMerging));
 
+interface ClusterMemory {
+  /** The controller's account, which counts the refusals. */
+  readonly heap: HeapAccount;
+  roomOf(node: NodeId): HeapRoom | undefined;
+}
+
 export function decideInCluster(
   catalog: Catalog,
   message: Exclude<Mutation, { readonly type: 'describeQuorum' }>,
   defaults: TopicDefaults,
   now: number,
+  memory: ClusterMemory,
 ): Result<Decision> {
   const draft = new Draft(catalog.shared.cluster);
   if (message.type === 'cluster') {
@@ -34,7 +45,7 @@ export function decideInCluster(
         draft,
         command.kind !== 'rebalance' ? command : { kind: 'move', moves: command.dryRun ? [] : moves },
         command.kind === 'register' ? levelInUse(catalog) : 1,
-      ) ?? checkOutcome(draft, command);
+      ) ?? checkOutcome(draft, command, memory);
     if (fault !== null) return { ok: false, fault };
     return ok({
       records: draft.finish(),
@@ -56,21 +67,32 @@ export function decideInCluster(
     const fault = placeTopic(draft, catalog.topicById(topic.id), topic, explicit);
     if (fault !== null) return { ok: false, fault };
   }
-  const excess = topics.length > 0 ? checkCapacity(draft) : null;
+  const excess = topics.length > 0 ? checkReplicas(draft, memory) : null;
   if (excess !== null) return { ok: false, fault: excess };
+  const room = leastRoom(draft.base.members.flatMap(({ id }) => memory.roomOf(id) ?? []));
+  const full = checkMetadataRoom(catalog, records, room);
+  if (full !== null) return { ok: false, fault: memory.heap.budgets.metadata.refused(full) };
   // The placement is published first, so that every visible topic has leaders.
   return ok({ records: [...gone, ...draft.finish(), ...records.filter(({ type }) => type !== 'topicGone')], response });
 }
 
+/** The registration gives a node's room without other state, and is known also while the node is down. */
+function checkReplicas(draft: Draft, { heap, roomOf }: ClusterMemory): Fault | null {
+  const excess =
+    checkCapacity(draft, ({ shardReplicasMax }) => shardReplicasMax) ??
+    checkCapacity(draft, ({ id }) => roomOf(id)?.replicasMax);
+  return excess && heap.budgets.partitions.refused(excess);
+}
+
 /** Checks that the nodes have room for the replicas that an operator's command sends them. */
-function checkOutcome(draft: Draft, command: ClusterCommand): Fault | null {
-  if (command.kind === 'move' || command.kind === 'rebalance') return checkCapacity(draft);
+function checkOutcome(draft: Draft, command: ClusterCommand, memory: ClusterMemory): Fault | null {
+  if (command.kind === 'move' || command.kind === 'rebalance') return checkReplicas(draft, memory);
   if (command.kind !== 'removeNode' && (command.kind !== 'drain' || command.cancel)) return null;
   // The reconciler chooses the replacements later.
   const outcome = new Draft(draft.base);
   applyCommand(outcome, command);
   for (const group of outcome.groups.values()) replaceRetiredNodes(outcome, group);
-  return checkCapacity(outcome);
+  return checkReplicas(outcome, memory);
 }
 
 function changedTopics(catalog: Catalog, record: CatalogRecord): Topic[] {

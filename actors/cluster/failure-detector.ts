@@ -3,6 +3,7 @@ import type { Context } from '../../runtime/actor.ts';
 import type { NodeId } from '../../src/model/ids.ts';
 import type { ClusterNode } from '../../src/model/metadata/cluster.ts';
 import type { Impairment } from '../../src/model/metadata/health.ts';
+import type { HeapRoom } from '../../src/model/metadata/heap-size.ts';
 import type { NodeReport } from './contract.ts';
 
 export class FailureDetector {
@@ -38,6 +39,8 @@ export class FailureDetector {
 
   readonly setAsideBy = ({ id, setAside }: ClusterNode): number | undefined =>
     (this.#reports.get(id)?.setAside ?? setAside) || undefined;
+
+  readonly roomOf = (node: NodeId): HeapRoom | undefined => this.#reports.get(node)?.room;
 
   readonly reaches = (from: NodeId, to: NodeId): boolean =>
     this.#isStarting(from) || this.#isStarting(to) || (this.#reports.get(from)?.reachable.includes(to) ?? true);

@@ -7,6 +7,7 @@
 import type { Actor, Address, Context, Down, Drain, PeersChanged } from '../../runtime/actor.ts';
 import { onNode } from '../../runtime/address.ts';
 import { isSetAsideName, SET_ASIDE_FOLDER } from '../../src/log/format/set-aside.ts';
+import type { HeapAccount } from '../../src/model/heap-account.ts';
 import type { NodeId } from '../../src/model/ids.ts';
 import type { ClusterNode } from '../../src/model/metadata/cluster.ts';
 import { addressProblem } from '../../src/model/metadata/endpoints.ts';
@@ -36,7 +37,7 @@ type Inbox =
   | Continuation
   | { readonly type: 'tick' }
   | { readonly type: 'checkHealth' };
-type MembershipInit = ClusterInit & StorageInit & { readonly mqtt: MqttOptions };
+type MembershipInit = ClusterInit & StorageInit & { readonly mqtt: MqttOptions; readonly heap: HeapAccount };
 
 const RETRY_MS = 50;
 /** Unchanged reports are repeated, because a link reset may have lost one. */
@@ -109,7 +110,7 @@ class Membership implements Actor<Inbox> {
       setAside: this.#setAside,
     };
     const text = JSON.stringify(report);
-    if (text !== this.#lastReport) this.#broadcast(report);
+    if (text !== this.#lastReport) this.#broadcast({ ...report, room: this.#init.heap.nodeRoom });
     this.#lastReport = text;
     this.#sendStandings();
     const { info, members } = this.#init.metadata.cluster;

@@ -1,11 +1,13 @@
 /** The messages that the journal actor accepts and sends. `→` names the reply. */
 
 import type { Address, Lease } from '../../runtime/actor.ts';
-import type { OpenPartitions, ProducerBudget, UnindexedBudget } from '../../src/log/budgets.ts';
+import type { UnindexedBudget } from '../../src/log/budgets.ts';
 import type { Extent } from '../../src/log/format/pack.ts';
 import type { ExtentEnds, ExtentQuery } from '../../src/log/journal/pack-set.ts';
 import type { FlushPace } from '../../src/log/partition/flush-pace.ts';
 import type { TailBatch } from '../../src/log/partition/replay.ts';
+import type { PartitionMemory } from '../../src/log/partition-memory.ts';
+import type { ShardProducers } from '../../src/log/producers/shard-producers.ts';
 import type { Crc32c } from '../../src/model/crc.ts';
 import type { Fault } from '../../src/model/faults.ts';
 import type { Epoch, Offset, PartitionId } from '../../src/model/ids.ts';
@@ -133,14 +135,14 @@ export interface StorageInit {
   /** Writes are rejected when free disk space falls below these limits: in bytes, and as a fraction of the disk. */
   readonly freeBytesMin: number;
   readonly freeRatioMin: number;
-  readonly openPartitions: OpenPartitions;
+  readonly partitionMemory: PartitionMemory;
   readonly packs: ShardPacks;
   readonly compactions: CompactionLock;
   readonly unindexed: UnindexedBudget;
   /** Throttles background flushes from the journal to segments. */
   readonly pace: FlushPace;
   readonly pendingAppends: PendingAppendBudget;
-  readonly producers: ProducerBudget;
+  readonly producers: ShardProducers;
   readonly readAhead: ReadAheadBudget;
   readonly rereads: PageCachePolicy;
 }

@@ -15,6 +15,8 @@ export interface TopicChange {
 }
 
 export class MetadataCopy {
+  /** Of all shards. */
+  partitionCount = 0;
   readonly #shard: number;
   readonly #shards: number;
   readonly #topics = new Map<TopicId, Topic>();
@@ -84,6 +86,7 @@ export class MetadataCopy {
 
   #put(topic: Topic): TopicChange[] {
     if (this.#topics.get(topic.id)?.version === topic.version) return [];
+    this.partitionCount += topic.partitions.length - (this.#topics.get(topic.id)?.partitions.length ?? 0);
     this.#topics.set(topic.id, topic);
     this.#byName.set(topic.name, topic);
     for (const [index, partition] of topic.partitions.entries()) {
@@ -97,6 +100,7 @@ export class MetadataCopy {
     const topic = this.#topics.get(topicId);
     if (topic === undefined) return [];
     this.#topics.delete(topicId);
+    this.partitionCount -= topic.partitions.length;
     // The name may already belong to a newer topic.
     if (this.#byName.get(topic.name)?.id === topicId) this.#byName.delete(topic.name);
     for (const partition of topic.partitions) this.#partitions.delete(partition);

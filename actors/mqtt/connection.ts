@@ -508,7 +508,10 @@ export class MqttConnection implements PushHandler, PipelineOwner, LinkOwner {
     this.#isOverBudget = growth > 0 && !heapBudget.take(growth);
     if (!this.#isOverBudget) this.#chargedBytes = bytes;
     else if (this.#pipeline.idle)
-      this.#close(REASON.quotaExceeded, 'no memory is left for topic aliases and packet identifiers');
+      this.#close(
+        REASON.quotaExceeded,
+        heapBudget.refusal('OVERLOADED', 'topic aliases and packet identifiers').message,
+      );
   }
 
   #flush(): void {

@@ -43,6 +43,12 @@ groups:
         labels: { severity: critical }
         annotations:
           summary: "The disk of node {{ $labels.node }} is {{ $value | humanizePercentage }} full."
+      - alert: CallboardMemoryFull
+        expr: callboard_heap_refusing_shards > 0
+        for: 1m
+        labels: { severity: critical }
+        annotations:
+          summary: "Node {{ $labels.node }} has no memory for more {{ $labels.kind }}."
       - alert: CallboardConsumerLag
         expr: sum by (job, group) (callboard_group_lag_messages) > 100000
         for: 5m

@@ -29,6 +29,8 @@ export type Compose = (
     readonly arenas: readonly ArenaMemory[];
     /** Call at most once, and as late as possible: see {@link Borrow}. */
     readonly borrow: Borrow;
+    /** Absent if the shard shares its heap with an application. */
+    readonly watchHeap?: WatchHeap | undefined;
   },
 ) => Composition;
 /**
@@ -36,6 +38,7 @@ export type Compose = (
  * 60 ms), so this is deferred until they are needed.
  */
 export type Borrow = () => readonly SharedMemory[];
+type WatchHeap = (measured: (freeBytes: number) => void) => void;
 export interface Composition {
   readonly tree: Tree;
   /** Passed to actors that are created at startup or on demand. */
@@ -77,12 +80,14 @@ export interface ShardControl {
 export class ShardHost implements ShardControl {
   readonly #failed: (error: Error) => void;
   readonly #borrow: Borrow;
+  readonly #watchHeap: WatchHeap | undefined;
   #shard: Shard | null = null;
   #ports: NodePorts | null = null;
   #start: ShardStart | null = null;
 
   /** @param failed called when the shard stops with a fatal error. */
-  constructor(failed: (error: Error) => void, borrow: Borrow) {
+  constructor(failed: (error: Error) => void, borrow: Borrow, watchHeap?: WatchHeap) {
+    this.#watchHeap = watchHeap;
     this.#failed = failed;
     this.#borrow = borrow;
   }
@@ -96,7 +101,14 @@ export class ShardHost implements ShardControl {
     assert(this.#shard === null, 'the shard has already been started');
     const { compose } = (await import(start.treeUrl)) as { readonly compose: Compose };
     const { node, shards, arenas } = start.memory;
-    const where = { node, shard: id<ShardId>(start.shard), shards, arenas, borrow: this.#borrow };
+    const where = {
+      node,
+      shard: id<ShardId>(start.shard),
+      shards,
+      arenas,
+      borrow: this.#borrow,
+      watchHeap: this.#watchHeap,
+    };
     const { disk, ...composition } = compose(start.init, where);
     const ports = createPorts(start.ports, start.counters, start.shard);
     this.#ports = disk === undefined ? ports : { ...ports, disk: disk(ports.disk) };

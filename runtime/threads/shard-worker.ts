@@ -3,6 +3,7 @@ import { parentPort, receiveMessageOnPort, workerData } from 'node:worker_thread
 import { assert } from '../../src/model/assert.ts';
 import type { SharedMemory } from '../memory/arena-memory.ts';
 import { exposeControl } from './control.ts';
+import { watchLiveHeap } from './live-heap.ts';
 import { ShardHost } from './shard-host.ts';
 import type { WorkerData } from './thread.ts';
 
@@ -14,10 +15,11 @@ const failed = (error: Error): void => {
     throw error;
   });
 };
-const host = new ShardHost(failed, () => {
+const borrow = (): readonly SharedMemory[] => {
   const lent = receiveMessageOnPort(memories)?.message as readonly SharedMemory[];
   memories.close();
   return lent;
-});
+};
+const host = new ShardHost(failed, borrow, watchLiveHeap);
 exposeControl(host, parentPort);
 await host.load(treeUrl);

@@ -38,6 +38,8 @@ export interface SystemOptions {
   readonly supervision?: Supervision;
   /** A worker that is unresponsive for this long is replaced. Default: {@link SILENT_MS_MAX}. */
   readonly silentMsMax?: number;
+  /** Called when a shard has run out of heap. An error stops the system; with null, the shard is replaced. */
+  readonly outOfHeap?: (shard: number) => Error | null;
   /** Called after the system has stopped because shards exceeded their restart limit. */
   readonly failed: (error: Error) => void;
 }
@@ -265,8 +267,9 @@ export class System {
       return;
     }
     // The error has crossed a thread, so only its name tells its class.
-    if (reason.name === 'FatalError') {
-      void this.stop(0).then(() => this.#options.failed(reason));
+    const fatal = reason.name === 'FatalError' ? reason : isOutOfHeap(reason) && this.#options.outOfHeap?.(shard);
+    if (fatal) {
+      void this.stop(0).then(() => this.#options.failed(fatal));
       return;
     }
     const verdict = this.#crashes.record(this.#options.supervision ?? shardSupervision, performance.now());
@@ -309,6 +312,8 @@ export class System {
     await Promise.all(this.#slots.map(({ thread }) => thread?.end()));
   }
 }
+
+const isOutOfHeap = (reason: NodeJS.ErrnoException): boolean => reason.code === 'ERR_WORKER_OUT_OF_MEMORY';
 
 /** Returns null if the thread exits before it responds. */
 function resultOrExit<T>(thread: ShardThread, pending: Promise<T>): Promise<T | null> {

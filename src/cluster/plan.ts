@@ -6,6 +6,7 @@ import type { ClusterConfig } from '../../actors/cluster/contract.ts';
 import type { DataFolder } from '../../runtime/disk/data-directory.ts';
 import type { NatsTransportOptions } from '../../runtime/remote/nats-transports.ts';
 import type { RemoteOptions } from '../../runtime/remote/remote-router.ts';
+import { REPLICA_BYTES } from '../log/partition-memory.ts';
 import { planMemory } from '../memory.ts';
 import { FEATURE_LEVEL } from '../model/features.ts';
 import { parseHostPort } from '../model/host-port.ts';
@@ -48,7 +49,7 @@ export function planCluster(
     name,
     // A standalone folder's cluster id is random, so it identifies the folder. The first node's becomes the cluster's.
     directory: dataFolder.identity.clusterId,
-    shardReplicasMax: planMemory(settings.memory, settings.shards).replicasMax,
+    shardReplicasMax: Math.floor(planMemory(settings.memory, settings.shards, true).heap.accountBytes / REPLICA_BYTES),
     rack: settings['cluster.rack'],
     version: VERSION,
     featureLevel: FEATURE_LEVEL,

@@ -1,7 +1,5 @@
 /** Limits on memory that the partitions of a shard share. */
-import { type Fault, fault } from '../model/faults.ts';
-import type { PartitionId } from '../model/ids.ts';
-import { KIB, MIB, PRODUCERS_PER_PARTITION_MAX } from '../model/limits.ts';
+import { MIB } from '../model/limits.ts';
 import type { TopicSettings } from '../model/topic.ts';
 
 /** Tracks each partition's use of a resource and the shard's total. Subclasses add the limit. */
@@ -52,52 +50,5 @@ export class UnindexedBudget extends SharedUsage {
     if (bytes < BYTES_FREE) return true;
     const [most, share] = durability === 'fsync' ? [BYTES_MAX, SHARE] : [UNSYNCED_BYTES_MAX, UNSYNCED_SHARE];
     return bytes < most && this.total < this.#arenaBytes * share;
-  }
-}
-
-/** Heap per tracked producer; measured at 900 bytes. */
-const PRODUCER_BYTES = KIB;
-/** Producers that a partition may always track, so that active ones are not evicted. */
-const PRODUCERS_MIN = 100;
-
-/**
- * Limits the producers tracked by all partitions of a shard. Every client restart creates a producer that soon writes
- * to every partition, so a per-partition limit alone would not protect the heap.
- */
-export class ProducerBudget extends SharedUsage {
-  readonly #producersMax: number;
-
-  /** @param heapBytes heap available for the shard's producer state. */
-  constructor(heapBytes: number) {
-    super();
-    this.#producersMax = heapBytes / PRODUCER_BYTES;
-  }
-
-  /** The current limit per partition. */
-  get each(): number {
-    if (this.total <= this.#producersMax) return PRODUCERS_PER_PARTITION_MAX;
-    const share = Math.floor(this.#producersMax / this.holders);
-    return Math.min(PRODUCERS_PER_PARTITION_MAX, Math.max(PRODUCERS_MIN, share));
-  }
-}
-
-/** Limits the partitions that clients may open on a shard. An exhausted heap would end all of them, again and again. */
-export class OpenPartitions {
-  /** A partition keeps its place through a crash, because it may have to store acknowledged batches again. */
-  readonly ids = new Set<PartitionId>();
-  /** The operator has been told that the limit was reached. */
-  hasWarned = false;
-  readonly #max: number;
-
-  constructor(max = Number.POSITIVE_INFINITY) {
-    this.#max = max;
-  }
-
-  admits(partition: PartitionId): boolean {
-    return this.ids.size < this.#max || this.ids.has(partition);
-  }
-
-  get refusal(): Fault {
-    return fault('OVERLOADED', `a shard has memory for ${this.#max} partitions in use; raise the memory setting`);
   }
 }

@@ -6,6 +6,7 @@
 import type { Allowance } from './access.ts';
 import { type Fault, type FaultCode, fault } from './faults.ts';
 import { MIB } from './limits.ts';
+import { type HeapRoom, leastRoom } from './metadata/heap-size.ts';
 import { Usage } from './usage.ts';
 
 interface KindRule {
@@ -23,8 +24,8 @@ interface KindRule {
 
 const RULES = {
   connections: { title: 'connection', reserve: 1 / 5, ceiling: 3 / 5 },
-  partitions: { title: 'partition', reserve: 1 / 32, ceiling: 1, stored: 'node' },
-  metadata: { title: 'metadata', reserve: 1 / 64, ceiling: 3 / 4, stored: 'node' },
+  partitions: { title: 'partition', reserve: 1 / 32, ceiling: Number.POSITIVE_INFINITY, stored: 'node' },
+  metadata: { title: 'metadata', reserve: 1 / 64, ceiling: Number.POSITIVE_INFINITY, stored: 'node' },
   groups: { title: 'group', reserve: 1 / 64, ceiling: 3 / 16, stored: 'leader' },
   transactions: { title: 'transaction', reserve: 1 / 64, ceiling: 1 / 16, stored: 'leader' },
   queues: { title: 'queue', reserve: 1 / 64, ceiling: 3 / 8, stored: 'leader' },
@@ -57,8 +58,8 @@ export class HeapBudget {
   /** The limit while no other kind needs the memory. */
   readonly bytesMax: number;
   readonly reserveBytes: number;
-  /** Counts the calls of {@link refusal}. */
   refusals = 0;
+  latestRefusal = '';
   readonly #membership: Membership;
   readonly #users = new Usage();
   #bytes = 0;
@@ -111,13 +112,16 @@ export class HeapBudget {
    * @param subject what is refused, such as `another session`.
    */
   refusal(code: FaultCode, subject = ''): Fault {
-    this.refusals++;
-    return fault(code, `${subject && `no room for ${subject}: `}${this.shortage}`);
+    const use = `${mibOf(this.#bytes)} MiB used, ${mibOf(this.limit)} MiB available on this shard`;
+    const shortage = `${this.#membership.title} memory is full (${use}); raise the memory setting`;
+    return this.refused(fault(code, subject === '' ? shortage : `no room for ${subject}: ${shortage}`));
   }
 
-  get shortage(): string {
-    const use = `${mibOf(this.#bytes)} MiB used, ${mibOf(this.limit)} MiB available on this shard`;
-    return `${this.#membership.title} memory is full (${use}); raise the memory setting`;
+  /** Counts a refusal that has its own wording. */
+  refused(reason: Fault): Fault {
+    this.refusals++;
+    this.latestRefusal = reason.message;
+    return reason;
   }
 
   /** Attributes bytes that are already noted to a user. */
@@ -147,6 +151,8 @@ interface Member {
 
 export class HeapAccount {
   readonly budgets = {} as Readonly<Record<HeapKind, HeapBudget>>;
+  /** On shard 0: what each shard of the node has last reported. */
+  readonly shardRooms = new Map<number, HeapRoom>();
   readonly #members: Member[] = [];
   readonly #plannedBytes: number;
   #sizeBytes: number;
@@ -167,6 +173,10 @@ export class HeapAccount {
       Object.assign(this.budgets, { [kind]: budget });
       this.#members.push({ budget, weight, yields, isStored: stored !== undefined });
     }
+  }
+
+  get nodeRoom(): HeapRoom {
+    return leastRoom([...this.shardRooms.values()]);
   }
 
   /** From 1 on, only the reserves are left for new things. */

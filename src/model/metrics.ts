@@ -37,6 +37,11 @@ export const METRICS = {
   queue_retried_messages: counter(['queue'], 'Messages returned for another delivery.'),
   queue_dead_lettered_messages: counter(['queue'], 'Messages moved to a dead-letter topic.'),
   disk_used_ratio: gauge([], 'Used fraction of the data disk.'),
+  heap_used_ratio: gauge(['shard'], 'Used fraction of the heap account. From 1 on, new things are refused.'),
+  heap_used_bytes: gauge(['kind'], 'Estimated heap of each kind of state.'),
+  heap_refusals: counter(['kind'], 'Things that were refused for lack of heap.'),
+  heap_refusing_shards: gauge(['kind'], 'Shards that have logged such a refusal in the last two minutes.'),
+  heap_forgotten_producers: counter([], 'Idle producers that a partition forgot for lack of heap.'),
   // The controller alone reports the following, for the whole cluster.
   dead_letter_messages: gauge(['topic'], 'Dead letters that are neither redriven nor discarded.'),
   group_members: gauge(['group'], 'Members of the consumer group.'),

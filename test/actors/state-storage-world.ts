@@ -15,9 +15,11 @@ import { deadLetters } from '../../runtime/dead-letters.ts';
 import { World } from '../../runtime/simulated/world.ts';
 import { InProcessShards } from '../../runtime/threads/in-process.ts';
 import { coordinatorOf } from '../../src/group/hash.ts';
-import { OpenPartitions, ProducerBudget, UnindexedBudget } from '../../src/log/budgets.ts';
+import { UnindexedBudget } from '../../src/log/budgets.ts';
 import { PACK_LIMITS } from '../../src/log/journal/pack-set.ts';
 import { FlushPace } from '../../src/log/partition/flush-pace.ts';
+import { PartitionMemory } from '../../src/log/partition-memory.ts';
+import { ShardProducers } from '../../src/log/producers/shard-producers.ts';
 import { GROUP_BOUNDS } from '../../src/model/group-settings.ts';
 import { HeapBudget } from '../../src/model/heap-account.ts';
 import { id } from '../../src/model/ids.ts';
@@ -25,6 +27,7 @@ import { MIB } from '../../src/model/limits.ts';
 import { ShardMetadata } from '../../src/model/metadata/shared-metadata.ts';
 import { TOPIC_DEFAULTS } from '../../src/model/topic.ts';
 import { NO_SECURITY } from '../../src/testing/simulation/no-security.ts';
+import { largeHeap } from '../support/heap.ts';
 import { codec } from './state-world.ts';
 
 const NODE = id<Address['node']>(1);
@@ -53,6 +56,7 @@ export class StorageNode {
       requests: { security: NO_SECURITY },
       crc32c,
       codec,
+      heap: largeHeap(),
       autoCreate: true,
       initialRebalanceMs: 0,
       offsetRetentionMs: 604_800_000,
@@ -68,12 +72,12 @@ export class StorageNode {
       freeRatioMin: 0,
       packs: new ShardPacks({ ...PACK_LIMITS, partitionsMin: 0 }),
       memoryEnds: new Map(),
-      openPartitions: new OpenPartitions(),
+      partitionMemory: new PartitionMemory(),
       compactions: new CompactionLock(),
       unindexed: new UnindexedBudget(64 * MIB),
       pace: new FlushPace(),
       pendingAppends: new PendingAppendBudget(64 * MIB),
-      producers: new ProducerBudget(64 * MIB),
+      producers: new ShardProducers(),
       groupBudget: new HeapBudget(),
       rereads: new PageCachePolicy(0),
     };

@@ -21,6 +21,7 @@ import { ShardMetadata } from '../../src/model/metadata/shared-metadata.ts';
 import { TOPIC_DEFAULTS } from '../../src/model/topic.ts';
 import { NO_SECURITY } from '../../src/testing/simulation/no-security.ts';
 import { address, kind, NODE, World } from '../runtime/kernel/kernel-world.ts';
+import { largeHeap } from '../support/heap.ts';
 import { FakeLog, fakePartition } from './fake-partition.ts';
 
 const transactionKeys = Array.from({ length: TRANSACTION_PARTITIONS }, (_, index) =>
@@ -184,7 +185,7 @@ export class StateWorld {
       },
       catalog: {
         ...supervised,
-        make: (context: never, key: string) => makeCatalog(context, key, { codec, defaults }),
+        make: (context: never, key: string) => makeCatalog(context, key, { codec, defaults, heap: largeHeap() }),
         place: () => 0,
         begins: 'start',
         keys: () => [''],

@@ -4,7 +4,9 @@ import { decideInCluster } from '../../actors/cluster/decisions.ts';
 import { Catalog } from '../../src/catalog/catalog.ts';
 import type { NodeId, PartitionId } from '../../src/model/ids.ts';
 import type { ClusterCommand } from '../../src/model/metadata/cluster-commands.ts';
+import type { HeapRoom } from '../../src/model/metadata/heap-size.ts';
 import { TOPIC_DEFAULTS } from '../../src/model/topic.ts';
+import { largeHeap } from '../support/heap.ts';
 
 const DEFAULTS = { partitions: 1, settings: TOPIC_DEFAULTS };
 const ids = (...nodes: number[]) => nodes as NodeId[];
@@ -12,9 +14,11 @@ const ids = (...nodes: number[]) => nodes as NodeId[];
 /** One node for each limit. The functions return the fault's message, or null. */
 function clusterOf(limits: readonly (number | undefined)[], shards = 1) {
   const catalog = new Catalog();
+  const rooms = new Map<number, HeapRoom>();
+  const memory = { heap: largeHeap(), roomOf: (node: NodeId) => rooms.get(node) };
   let starts = 0;
   const decide = (message: object) => {
-    const decision = decideInCluster(catalog, { request: 0, ...message } as never, DEFAULTS, 1);
+    const decision = decideInCluster(catalog, { request: 0, ...message } as never, DEFAULTS, 1, memory);
     for (const record of decision.ok ? decision.value.records : []) catalog.apply(record);
     return decision.ok ? null : decision.fault.message;
   };
@@ -28,6 +32,9 @@ function clusterOf(limits: readonly (number | undefined)[], shards = 1) {
   for (const [index, limit] of limits.entries()) register(index + 1, limit);
   return {
     catalog,
+    rooms,
+    write: (namespace: string, key: string, json: string | null) =>
+      decide({ type: 'writeDocuments', namespace, writes: [{ key, json }] }),
     command,
     register,
     create: (name: string, partitions: number, replicas = 0, assignments?: NodeId[][]) =>
@@ -100,4 +107,33 @@ test('a node over its limit blocks only the changes that add to it', (t) => {
 
 test('a node of an earlier release has no limit', (t) => {
   t.is(clusterOf([undefined, undefined]).create('a', 10_000), null);
+});
+
+test('the other state of a node leaves less room for replicas', (t) => {
+  const { create, rooms } = clusterOf([100, 100, 100]);
+  rooms.set(3, { replicasMax: 5, metadataBytesMax: 1e9 });
+  t.regex(create('a', 6) ?? '', /node 3 would have 6 replicas, but has memory for 5/);
+  t.is(create('a', 5), null);
+});
+
+test('a node without room for metadata stops additions, but no change or deletion', (t) => {
+  const { create, alter, remove, write, rooms } = clusterOf([100, 100, 100]);
+  create('a', 1);
+  write('schemas', 'old', '1');
+  rooms.set(2, { replicasMax: 100, metadataBytesMax: 0 });
+  for (const refusal of [
+    create('b', 1),
+    alter('a', { partitions: 2 }),
+    write('schemas', 'new', '1'),
+    write('schemas', 'old', '1'.repeat(2_000)),
+  ])
+    t.regex(refusal ?? '', /^metadata memory is full/);
+  for (const accepted of [
+    alter('a', { settings: { retentionMs: 1_000 } }),
+    write('schemas', 'old', '10'),
+    write('alerts', 'state', '{}'),
+    write('schemas', 'old', null),
+    remove('a'),
+  ])
+    t.is(accepted, null);
 });

@@ -9,7 +9,9 @@ import { id, type NodeId } from '../../src/model/ids.ts';
 import { DEFAULT_TOPIC_MARK } from '../../src/model/mqtt/mapping.ts';
 import { defaultWidth } from '../../src/model/ordered-topics.ts';
 import { TOPIC_DEFAULTS } from '../../src/model/topic.ts';
+import { largeHeap } from '../support/heap.ts';
 
+const MEMORY = { heap: largeHeap(), roomOf: () => undefined };
 const DEFAULTS = { partitions: 4, settings: TOPIC_DEFAULTS };
 
 /** One node for each feature level. The functions return the fault's code, or null. */
@@ -24,7 +26,7 @@ function clusterOf(...levels: number[]) {
     const identity = { id: id<NodeId>(number), name: `n${number}`, directory: 'first', rack: '', version: '' };
     const node = { ...identity, shardTokens: [String(++starts)], featureLevel, endpoints: {} };
     const command = { kind: 'register', node, hostCrashed: false } as const;
-    return commit(decideInCluster(catalog, { type: 'cluster', request: 0, command }, DEFAULTS, 1));
+    return commit(decideInCluster(catalog, { type: 'cluster', request: 0, command }, DEFAULTS, 1, MEMORY));
   };
   const change = (given: CatalogChange) => commit(decideChange(catalog, given, DEFAULTS, 1));
   for (const [index, level] of levels.entries()) register(index + 1, level);
@@ -37,7 +39,7 @@ function clusterOf(...levels: number[]) {
         namespace: FORMATS_DOCUMENTS,
         writes: [markerOf(feature)],
       } as const;
-      return commit(decideInCluster(catalog, write, DEFAULTS, 1));
+      return commit(decideInCluster(catalog, write, DEFAULTS, 1, MEMORY));
     },
     format: () => highestInUse('format', catalog.shared.documents, false),
     partitions: () => catalog.topic('default')?.partitions ?? [],

@@ -21,10 +21,12 @@ import type { CrashKind, SimulatedDisk } from '../../runtime/simulated/disk.ts';
 import { World } from '../../runtime/simulated/world.ts';
 import { InProcessShards } from '../../runtime/threads/in-process.ts';
 import { filterSegment, findTime, noteSegmentKeys, scanSegment } from '../../src/jobs.ts';
-import { OpenPartitions, ProducerBudget, UnindexedBudget } from '../../src/log/budgets.ts';
+import { UnindexedBudget } from '../../src/log/budgets.ts';
 import { parseJournalName, RESERVE_PATH } from '../../src/log/format/paths.ts';
 import { PACK_LIMITS, type PackLimits } from '../../src/log/journal/pack-set.ts';
 import { FlushPace } from '../../src/log/partition/flush-pace.ts';
+import { PartitionMemory } from '../../src/log/partition-memory.ts';
+import { ShardProducers } from '../../src/log/producers/shard-producers.ts';
 import { batchesIn, readBaseOffset, readNextOffset } from '../../src/model/batch.ts';
 import { BatchBuilder, type BatchOptions } from '../../src/model/batch-builder.ts';
 import { id, type NodeId, type Offset, type PartitionId } from '../../src/model/ids.ts';
@@ -182,12 +184,12 @@ export class StorageWorld {
       freeRatioMin: 0,
       packs: new ShardPacks({ ...PACK_LIMITS, partitionsMin: 0, ...this.#options.packs }),
       memoryEnds: new Map(),
-      openPartitions: new OpenPartitions(),
+      partitionMemory: new PartitionMemory(),
       compactions: new CompactionLock(),
       unindexed: new UnindexedBudget(64 * MIB),
       pace: new FlushPace(),
       pendingAppends: new PendingAppendBudget(this.#options.arenaBytes ?? 64 * MIB),
-      producers: new ProducerBudget(64 * MIB),
+      producers: new ShardProducers(),
       rereads: new PageCachePolicy(64 * MIB),
       readAhead: new ReadAheadBudget(8),
     };

@@ -1,6 +1,7 @@
 /** What the primary and the secondaries of a virtual host have in common. sync.ts explains how they work together. */
 import type { Principal } from '../../../src/model/access.ts';
 import { type Fault, fault } from '../../../src/model/faults.ts';
+import { supports } from '../../../src/model/features.ts';
 import type { TopicId } from '../../../src/model/ids.ts';
 import type { StoredMessage } from '../../../src/model/message.ts';
 import { Congestion } from './congestion.ts';
@@ -72,11 +73,11 @@ export abstract class Role<Entry = unknown> implements TopologyOwner {
       : [...own, ...others.filter((name) => this.vhost.queues.get(name)?.handle === null)];
   }
 
-  /** Whether all messages of the user must wait, because memory has run out although congested queues were blocked. */
+  /** Whether all messages of the user must wait. Once backlogs can spill, they need no queue memory. */
   isBlocked(principal: Principal): boolean {
-    return (
-      this.full || this.pressure.users.includes(principal.user) || this.environment.host.checkShare(principal) !== null
-    );
+    const { host, metadata } = this.environment;
+    if (this.full && !supports(metadata.cluster, 'spilling')) return true;
+    return this.pressure.users.includes(principal.user) || host.checkShare(principal) !== null;
   }
 
   /** Whether messages can be stored in all topics of the virtual host. */

@@ -305,7 +305,7 @@ export class VirtualHost {
   // ---- changes
 
   #checkMemory(runAs: Principal | undefined): void {
-    if (this.#owner.full) throw new AmqpError('PRECONDITION_FAILED', 'queue memory is full; consume or delete queues');
+    if (this.#owner.full) throw new AmqpError('PRECONDITION_FAILED', this.#host.refusal('another declaration').message);
     const exceeded = this.#host.checkShare(runAs);
     if (exceeded !== null) throw new AmqpError('PRECONDITION_FAILED', exceeded.message);
   }

@@ -76,7 +76,8 @@ export class PartitionMaintenance {
   /** A rolled segment that the last check could not delete yet. Its flush triggers another check. */
   #unsealed: Segment | null = null;
   #nextCheck: Timer | null = null;
-  #producersSeen = 0;
+  /** See `PartitionMemory.noteHistory`. */
+  historyItems = 0;
   #keyIndex: KeyIndexNotifier | null = null;
   #warnedOfFuture = false;
   /** `trim` requests waiting for the manifest write, in ascending order of log start offset. */
@@ -157,13 +158,13 @@ export class PartitionMaintenance {
     );
   }
 
-  /** Runs after each turn: enforces retention after a segment roll, and the limit on producer states. */
+  /** Runs after each turn: enforces retention after a segment roll, and the limits of the heap. */
   enforceLimits(): void {
     const hasSealed = this.#unsealed !== null && isSealed(this.#unsealed);
     if (hasSealed) this.#unsealed = null;
     if (hasSealed || this.#parts.log.segments.length > this.#segmentsSeen) this.retain();
     this.#forgetAborted();
-    if (this.#parts.producers.size !== this.#producersSeen) this.#boundProducers();
+    this.#chargeHeap();
     if (this.#parts.log.settings.keepUnconsumed && this.expires) this.#retainUnconsumed();
     if (this.#parts.log.settings.keyIndex) this.#keyIndex ??= new KeyIndexNotifier(this.#context, this.#parts.log);
     this.#keyIndex?.advance();
@@ -193,19 +194,18 @@ export class PartitionMaintenance {
     log.hasUnsavedAges = false;
   }
 
-  /** Evicts the least recently active producers when the shared producer budget is exceeded. */
-  #boundProducers(): void {
-    const { producers, init } = this.#parts;
-    init.producers.note(this, producers.size);
-    producers.bound(init.producers.each);
-    this.#producersSeen = producers.size;
-    init.producers.note(this, this.#producersSeen);
+  #chargeHeap(): void {
+    const { log, producers, init } = this.#parts;
+    init.producers.note(log.partition, producers);
+    const items = Math.max(0, log.segments.length - 1) + producers.transactions.size;
+    init.partitionMemory.noteHistory(items - this.historyItems);
+    this.historyItems = items;
   }
 
   /** Releases shared budgets when the actor stops or crashes. */
   ended(): void {
     this.compaction.ended();
-    this.#parts.init.producers.note(this, 0);
+    this.#parts.init.partitionMemory.noteHistory(-this.historyItems);
   }
 
   #retainLater(): void {
@@ -223,7 +223,6 @@ export class PartitionMaintenance {
     this.compaction.sweep(() => {
       this.#saveEstimatedAges();
       this.#retainThroughFlush();
-      this.#boundProducers();
       this.compaction.runIfDue();
       this.#retainLater();
     });

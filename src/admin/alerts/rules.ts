@@ -67,6 +67,21 @@ export const MEASURES = {
       complete: true,
     }),
   },
+  shardsOutOfMemory: {
+    unit: 'shards that refuse new things for lack of memory',
+    read: ({ nodes }) => ({
+      // The subject names the limit, so that the notification does.
+      values: new Map(
+        [...nodes].flatMap(([node, reading]) =>
+          [...totalsBy(reading?.samples ?? [], 'heap_refusing_shards')].map(([kind, shards]) => [
+            `node-${node}/${kind}`,
+            shards,
+          ]),
+        ),
+      ),
+      complete: ![...nodes.values()].includes(null),
+    }),
+  },
   errorsPerMinute: {
     unit: 'server errors per minute',
     read: ({ rates }) =>
@@ -151,6 +166,7 @@ export const DEFAULT_RULES: readonly AlertRule[] = [
   rule('queue-backlog', 'queuePending', 100_000, 300_000, 'warning'),
   rule('dead-letters', 'deadLetters', 0, 60_000, 'warning'),
   rule('disk-space', 'diskUsedPercent', 90, 60_000, 'critical'),
+  rule('memory-full', 'shardsOutOfMemory', 0, 0, 'critical'),
   rule('server-errors', 'errorsPerMinute', 10, 60_000, 'warning'),
   rule('missing-replicas', 'underReplicatedPartitions', 0, 60_000, 'warning'),
   rule('unavailable-partitions', 'unavailablePartitions', 0, 15_000, 'critical'),

@@ -4,6 +4,7 @@
  */
 import { type Fault, fault } from '../../model/faults.ts';
 import type { NodeId } from '../../model/ids.ts';
+import type { ClusterNode } from '../../model/metadata/cluster.ts';
 import { Draft } from './draft.ts';
 
 /** Each node's replicas on each of its shards, once all moves have finished. */
@@ -27,12 +28,12 @@ function replicasByShard(draft: Draft): Map<NodeId, number[]> {
 }
 
 /** A shard that is over its limit already, as after its `memory` was lowered, only must not get more. */
-export function checkCapacity(draft: Draft): Fault | null {
+export function checkCapacity(draft: Draft, replicasMaxOf: (node: ClusterNode) => number | undefined): Fault | null {
   const partitions = draft.base.assignments.size + [...draft.assigned].length;
   let after: Map<NodeId, number[]> | undefined;
   let before: typeof after;
   for (const node of draft.nodes.values()) {
-    const { shardReplicasMax: max = Number.POSITIVE_INFINITY } = node;
+    const max = replicasMaxOf(node) ?? Number.POSITIVE_INFINITY;
     if (partitions <= max) continue;
     after ??= replicasByShard(draft);
     const counts = after.get(node.id) ?? [];

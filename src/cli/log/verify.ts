@@ -117,7 +117,7 @@ function partitionsOf(files: readonly FoundFile[], journaled: readonly Partition
 function reportUnknownFiles({ files, report }: Verification): void {
   for (const { path } of files) {
     // A running or killed node has a lease file, which holds no data.
-    if (/^(lease\.[0-9a-f]+|audit\.log(\.\d)?|remote\.owner)$/.test(path)) continue;
+    if (/^(lease\.[0-9a-f]+|audit\.log(\.\d)?|remote\.owner|state-size\.json)$/.test(path)) continue;
     if ([IDENTITY_FILE, OPENING_FILE, ...CLUSTER_FILES].includes(path)) continue;
     if (/^(journal|pack-directories|set-aside|partitions\/\d+)\//.test(path)) continue;
     const [folder, name = ''] = path.split('/');

@@ -62,6 +62,8 @@ interface Batch {
   readonly nextOffset: Offset;
   /** The batch's max timestamp, or -1 if it is missing or negative. */
   readonly timestamp: number;
+  /** The shard's clock at the append, or 0 if the batch was loaded from disk. */
+  usedAt: number;
 }
 
 /** Batches tracked per producer. Exceeds the in-flight request limit, so only replay reaches it. */
@@ -75,6 +77,8 @@ const ACCEPT: Verdict = { kind: 'accept' };
 const BEGIN: Verdict = { kind: 'begin' };
 
 export class Producers {
+  /** Orders the appends of a shard's partitions. */
+  clock: { now: number } | null = null;
   /** By producer id, in the order of their last append. Batches oldest first, at least one each. */
   readonly #producers = new Map<number, Batch[]>();
   /** The most recently used producer, to avoid reinserting it on every append. */
@@ -82,7 +86,7 @@ export class Producers {
   #committed = 0 as Offset;
   /** End offset of the last batch tracked. */
   #end = 0 as Offset;
-  #producersMax: number;
+  readonly #producersMax: number;
   #transactions = new PartitionTransactions();
   /** The highest coordinator epoch in each producer's markers. A truncation keeps it, since that coordinator did exist. */
   #coordinators: Map<number, number> | null = null;
@@ -193,6 +197,7 @@ export class Producers {
     const known = this.#producers.get(producerId);
     const batch = isControl(header, at) ? markerOf(header, at, known?.at(-1)) : batchOf(header, at);
     this.#trackTransaction(producerId, batch, header, at);
+    if (this.clock !== null) batch.usedAt = ++this.clock.now;
     known?.push(batch);
     // A literal, because the first push to an empty array reserves room for 17 elements.
     const batches = known ?? [batch];
@@ -211,10 +216,19 @@ export class Producers {
     this.#end = Math.max(this.#end, offset + 1) as Offset;
   }
 
-  /** Sets the producer limit and evicts the least recently used. */
-  bound(producersMax: number): void {
-    this.#producersMax = producersMax;
-    this.#forgetOldest();
+  /** The producers that may be forgotten. Those loaded from disk are older than all others, in their stored order. */
+  *idle(): Generator<[producerId: number, usedAt: number]> {
+    let newer = this.#producers.size;
+    for (const [producerId, batches] of this.#producers)
+      if (--newer > 0 && !isBrokerProducer(producerId) && this.#transactions.epochOf(producerId) < 0)
+        yield [producerId, batches.at(-1)?.usedAt || -newer];
+  }
+
+  /** Returns the number of forgotten producers. */
+  forgetIdle(usedUpTo: number): number {
+    const before = this.size;
+    for (const [producerId, usedAt] of this.idle()) if (usedAt <= usedUpTo) this.#forget(producerId);
+    return before - this.size;
   }
 
   /** Reinserts the producer, because the map's insertion order is the LRU order. */
@@ -330,10 +344,13 @@ export class Producers {
   #forgetOldest(): void {
     for (const producerId of this.#producers.keys()) {
       if (this.#producers.size <= this.#producersMax) return;
-      if (isBrokerProducer(producerId) || producerId === this.#newest) continue;
-      this.#producers.delete(producerId);
-      this.#coordinators?.delete(producerId);
+      if (!isBrokerProducer(producerId) && producerId !== this.#newest) this.#forget(producerId);
     }
+  }
+
+  #forget(producerId: number): void {
+    this.#producers.delete(producerId);
+    this.#coordinators?.delete(producerId);
   }
 }
 
@@ -372,6 +389,7 @@ function batchOf(header: Uint8Array, at: number): Batch {
     baseOffset: readBaseOffset(header, at),
     nextOffset: readNextOffset(header, at),
     timestamp: Math.max(NONE, readMaxTimestamp(header, at)),
+    usedAt: 0,
   };
 }
 
@@ -386,6 +404,7 @@ function markerOf(header: Uint8Array, at: number, before: Batch | undefined): Ba
     baseOffset: readBaseOffset(header, at),
     nextOffset: readNextOffset(header, at),
     timestamp: readMaxTimestamp(header, at),
+    usedAt: 0,
   };
 }
 
@@ -403,5 +422,5 @@ function fromPlain(plain: unknown): Batch | null {
   const [epoch, firstSequence, lastSequence, baseOffset, nextOffset, timestamp] = plain as [...SnapshotBatch];
   if (baseOffset >= nextOffset) return null;
   const place = { baseOffset: id<Offset>(baseOffset), nextOffset: id<Offset>(nextOffset) };
-  return { epoch, firstSequence, lastSequence, ...place, timestamp };
+  return { epoch, firstSequence, lastSequence, ...place, timestamp, usedAt: 0 };
 }

@@ -196,6 +196,8 @@ export class PartitionTransactions {
   /** Drops the transactions that ended before the log start offset. */
   trim(begin: number): void {
     if (this.#unresolved.length > 0) this.#unresolved = this.#unresolved.filter(([, end]) => end > begin);
+    // An in-memory partition takes no snapshots, which would drop these.
+    if ((this.#ended[0]?.marker ?? begin) < begin) this.#ended = this.#ended.filter(({ marker }) => marker >= begin);
     if ((this.#aborted[0]?.[2] ?? begin) >= begin) return;
     this.#aborted = this.#aborted.filter(([, , marker]) => marker >= begin);
   }

@@ -25,6 +25,8 @@ const POOLS = {
   'queues and groups': DOCUMENTS_CHARS_MAX,
 } as const;
 type Pool = keyof typeof POOLS;
+/** The broker writes to these while it keeps existing things running, so a full heap account does not stop them. */
+const VITAL_POOLS: readonly Pool[] = ['node state', 'remote logs', 'mirrors'];
 /** How many remote logs fit their pool, at a generous size for each head. */
 export const REMOTE_LOGS_MAX = POOLS['remote logs'] / KIB;
 /** A reader that is at most this many versions behind gets only the changes. */
@@ -98,6 +100,22 @@ const sizeOf = (document: Pick<DocumentWrite, 'key' | 'json'> | undefined): numb
 export class Documents {
   readonly #namespaces = new Map<string, Namespace>();
   readonly #pools = new Map<Pool, { size: number; readonly users: Usage }>();
+
+  get chars(): number {
+    return [...this.#pools.values()].reduce((sum, { size }) => sum + size, 0);
+  }
+
+  /** The characters that a record adds, as far as a lack of heap may refuse them. Small updates always pass. */
+  refusableGrowth({ namespace, written, deleted }: DocumentsRecord): number {
+    let growth = 0;
+    for (const document of written) {
+      const before = this.get(namespace, document.key);
+      const added = sizeOf(document) - sizeOf(before);
+      if (!VITAL_POOLS.includes(poolOf(namespace, document.key)) && (before === undefined || added > KIB))
+        growth += added;
+    }
+    return deleted.reduce((sum, key) => sum - sizeOf(this.get(namespace, key)), growth);
+  }
 
   get(namespace: string, key: string): MetadataDocument | undefined {
     return this.#namespaces.get(namespace)?.documents.get(key);

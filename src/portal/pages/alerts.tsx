@@ -15,6 +15,7 @@ const MEASURES: Readonly<Record<Measure, string>> = {
   lagSeconds: 'Group lag in seconds',
   queuePending: 'Pending messages of a queue',
   deadLetters: 'Unresolved dead letters of a topic',
+  shardsOutOfMemory: 'Shards that lack memory',
   diskUsedPercent: 'Disk use in percent',
   errorsPerMinute: 'Server errors per minute',
   underReplicatedPartitions: 'Under-replicated partitions',

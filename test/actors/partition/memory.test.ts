@@ -1,7 +1,8 @@
 /** Partitions share their shard's memory and release it when idle. */
 import test from 'ava';
 import type { ResourceCounts } from '../../../runtime/kernel/resource-tracker.ts';
-import { ProducerBudget } from '../../../src/log/budgets.ts';
+import { ShardProducers } from '../../../src/log/producers/shard-producers.ts';
+import { HeapBudget } from '../../../src/model/heap-account.ts';
 import { id, type ProducerEpoch, type ProducerId } from '../../../src/model/ids.ts';
 import { KIB, MIB } from '../../../src/model/limits.ts';
 import { batch, StorageWorld } from '../../support/storage-world.ts';
@@ -82,7 +83,7 @@ test('read caches and files are released once a consumer has caught up', (t) => 
 });
 
 test('producer state is bounded across partitions', (t) => {
-  const world = new StorageWorld({ init: { producers: new ProducerBudget(400 * KIB) } });
+  const world = new StorageWorld({ init: { producers: new ShardProducers(new HeapBudget(397 * KIB)) } });
   const partitions = [FIRST, FIRST + 1, FIRST + 2];
   const known = (partition: number): readonly number[] =>
     world.ask<'producers'>(partition, { type: 'producers' }).producers.map(({ producer }) => producer);
@@ -115,4 +116,27 @@ test('an in-memory partition does not reuse offsets after a crash', (t) => {
     t.is(world.appended(FIRST, batch([`new ${first}`])), first);
     t.deepEqual(world.readAll(FIRST, first), [[first, `new ${first}`]]);
   }
+});
+
+test("a busy partition's producers outlive the older ones of idle partitions, also after a restart", (t) => {
+  const budget = new HeapBudget(50 * KIB);
+  const world = new StorageWorld({ init: { producers: new ShardProducers(budget) } });
+  const write = (partition: number, producer: number) => {
+    const who = { producerId: id<ProducerId>(producer), producerEpoch: id<ProducerEpoch>(0), baseSequence: 0 };
+    return world.appended(partition, batch(['x'], 1_000, { producer: who }));
+  };
+  const count = (partition: number) => world.ask<'producers'>(partition, { type: 'producers' }).producers.length;
+  const idle = Array.from({ length: 10 }, (_, index) => FIRST + 1 + index);
+  for (let producer = 1; producer <= 6; producer++) for (const partition of idle) write(partition, producer);
+  for (let producer = 1; producer <= 40; producer++) write(FIRST, producer);
+  t.is(write(FIRST, 1), 0, 'a retry is recognized');
+  for (const partition of idle) world.crashActor(`partition/${partition}`);
+  world.run(1_000);
+  for (const partition of idle) t.is(write(partition, 6), 5);
+  t.is(count(FIRST), 40);
+  t.is(
+    budget.bytes,
+    [FIRST, ...idle].reduce((sum, partition) => sum + (count(partition) - 1) * KIB, 0),
+  );
+  t.true(budget.bytes <= budget.bytesMax);
 });

@@ -1,19 +1,21 @@
 /** A shard opens only as many partitions as its heap can hold. */
 import test from 'ava';
-import { OpenPartitions } from '../../../src/log/budgets.ts';
+import { PARTITION_BYTES, PartitionMemory } from '../../../src/log/partition-memory.ts';
+import { HeapBudget } from '../../../src/model/heap-account.ts';
 import { batch, StorageWorld } from '../../support/storage-world.ts';
 
 function fullShard() {
-  const init = { openPartitions: new OpenPartitions(2) };
+  const budget = new HeapBudget(2 * PARTITION_BYTES);
+  const init = { partitionMemory: new PartitionMemory(budget) };
   const world = new StorageWorld({ init });
   for (const partition of [64, 65]) world.appended(partition, batch(['a']));
-  return { world, init };
+  return { world, init, budget };
 }
 
 test('a partition beyond the limit is refused until another is deleted', (t) => {
-  const { world } = fullShard();
+  const { world, budget } = fullShard();
   for (let count = 0; count < 3; count++) t.is(world.appended(66, batch(['a'])), 'OVERLOADED');
-  t.is(world.logged.filter((line) => line.includes('raise the memory setting')).length, 1);
+  t.is(budget.refusals, 3);
   t.is(world.appended(64, batch(['b'])), 1);
   world.gone.add(65);
   world.crashActor('partition/65');
@@ -32,7 +34,7 @@ test('a crashed partition keeps its place', (t) => {
 
 test('partitions with records in the journal open beyond a lowered limit', (t) => {
   const { world, init } = fullShard();
-  init.openPartitions = new OpenPartitions(1);
+  init.partitionMemory = new PartitionMemory(new HeapBudget(1 * PARTITION_BYTES));
   world.restart('process');
   world.run(1_000);
   for (const partition of [64, 65]) t.deepEqual(world.readAll(partition), [[0, 'a']]);

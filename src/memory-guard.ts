@@ -1,0 +1,106 @@
+/**
+ * Stops a node whose state does not fit its memory, and names the `memory` that it needs. The node notes the size of its
+ * state in the data folder, so that a start with too little is refused before anything is loaded.
+ */
+import { readFileSync } from 'node:fs';
+import { rename, writeFile } from 'node:fs/promises';
+import { join } from 'node:path';
+import { FolderError, STATE_SIZE_FILE } from '../runtime/disk/data-directory.ts';
+import { memoryFor, minimumMemory, planMemory } from './memory.ts';
+import { MIB } from './model/limits.ts';
+import { isClustered } from './settings/cluster.ts';
+import type { Settings } from './settings.ts';
+
+const NOTE_MS = 1_000;
+/** For this long after a start, a smaller size may only mean that the state is still loading. */
+const LOADING_MS = 30_000;
+/** A shard that runs out of heap twice within this time would go on doing so. */
+const REPEAT_MS = 600_000;
+/** The named memory leaves room for clients beside the state. */
+const ROOM_FACTOR = 1.25;
+
+export class MemoryGuard {
+  readonly #settings: Settings;
+  readonly #path: string;
+  readonly #storedBytes: () => readonly number[];
+  /** The state of each shard in MiB, as the file has it. */
+  #noted: readonly number[] = [];
+  #ranOutAt = Number.NEGATIVE_INFINITY;
+
+  /** @param storedBytes the heap that a restart would load again, by shard. */
+  constructor(settings: Settings, storedBytes: () => readonly number[]) {
+    this.#settings = settings;
+    this.#path = join(settings.data, STATE_SIZE_FILE);
+    this.#storedBytes = storedBytes;
+  }
+
+  /** @throws FolderError if the state that the folder last held does not fit. */
+  checkFolder(): void {
+    const { shards, memory } = this.#settings;
+    const noted = readSizes(this.#path);
+    this.#noted = noted;
+    const mib = noted.length === shards ? Math.max(...noted) : noted.reduce((sum, each) => sum + each, 0) / shards;
+    if (mib * MIB > this.#accountBytes(memory))
+      throw new FolderError('UNUSABLE', `the data folder holds more state than fits. ${this.#advice(mib * MIB)}`);
+  }
+
+  /** Keeps the file up to date, and returns the function that ends that. */
+  follow(): () => Promise<void> {
+    const loadedAt = performance.now() + LOADING_MS;
+    let writing = Promise.resolve();
+    const timer = setInterval(() => {
+      writing = writing.then(() => this.#note(performance.now() > loadedAt));
+    }, NOTE_MS).unref();
+    return () => {
+      clearInterval(timer);
+      return writing;
+    };
+  }
+
+  /** Returns the error that ends the node, or null if a new shard may succeed. */
+  ranOut(shard: number): Error | null {
+    const stored = this.#storedBytes()[shard] ?? 0;
+    const size = this.#accountBytes(this.#settings.memory);
+    const isRepeated = performance.now() - this.#ranOutAt < REPEAT_MS;
+    this.#ranOutAt = performance.now();
+    if (stored <= ROOM_FACTOR * size && !isRepeated) return null;
+    // The shard may have loaded only a part of its state.
+    return new Error(`shard ${shard} ran out of heap. ${this.#advice(2 * Math.max(stored, size))}`);
+  }
+
+  async #note(isLoaded: boolean): Promise<void> {
+    const { memory, shards } = this.#settings;
+    // Reserves may overdraw the account, but the memory that the node runs with is never refused.
+    const sizes = this.#storedBytes().map((bytes) => Math.floor(Math.min(bytes, this.#accountBytes(memory)) / MIB));
+    const total = (mibs: readonly number[]): number => mibs.reduce((sum, mib) => sum + mib, 0);
+    const fitsAnyNode = Math.max(total(sizes), total(this.#noted)) * MIB <= this.#accountBytes(minimumMemory(shards));
+    if (fitsAnyNode || sizes.join() === this.#noted.join() || (!isLoaded && total(sizes) < total(this.#noted))) return;
+    try {
+      await writeFile(`${this.#path}.new`, `${JSON.stringify({ shardMib: sizes })}\n`, { mode: 0o600 });
+      await rename(`${this.#path}.new`, this.#path);
+      this.#noted = sizes;
+    } catch {
+      // The shards report a full or broken disk, and the next round tries again.
+    }
+  }
+
+  #accountBytes(memory: number): number {
+    return planMemory(memory, this.#settings.shards, isClustered(this.#settings)).heap.accountBytes;
+  }
+
+  #advice(stateBytes: number): string {
+    const { memory, shards } = this.#settings;
+    const needed = memoryFor(ROOM_FACTOR * stateBytes, shards, isClustered(this.#settings));
+    return `The memory setting is ${Math.round(memory / MIB)}MiB; start the node with --memory ${needed / MIB}MiB or more.`;
+  }
+}
+
+/** The file is only advice, so a missing or damaged one says nothing. */
+function readSizes(path: string): readonly number[] {
+  try {
+    const { shardMib } = JSON.parse(readFileSync(path, 'utf8')) as { shardMib: number[] };
+    return shardMib.every((mib) => Number.isInteger(mib) && mib >= 0 && mib < MIB) ? shardMib : [];
+  } catch {
+    return [];
+  }
+}

@@ -1,0 +1,80 @@
+/** How the kinds of state share a shard's heap. */
+import test from 'ava';
+import fc from 'fast-check';
+import { PartitionMemory } from '../../src/log/partition-memory.ts';
+import { HEAP_KINDS, HeapAccount, HeapBudget } from '../../src/model/heap-account.ts';
+import { KIB, MIB } from '../../src/model/limits.ts';
+
+const SIZE = 64 * MIB;
+const accountOf = (clustered = false) => new HeapAccount({ heapBytes: SIZE, accountBytes: SIZE }, clustered);
+
+test('caches shrink first, then indexes, then producers, and only then is something refused', (t) => {
+  const { budgets } = accountOf();
+  const kinds = ['producers', 'indexes', 'records'] as const;
+  for (const kind of kinds) budgets[kind].note(8 * MIB);
+  const shrunk: string[] = [];
+  while (budgets.partitions.take(64 * KIB))
+    for (const kind of kinds.filter((one) => budgets[one].freeBytes < 0)) {
+      budgets[kind].note(budgets[kind].freeBytes);
+      if (shrunk.at(-1) !== kind) shrunk.push(kind);
+    }
+  t.deepEqual(shrunk, ['records', 'indexes', 'producers']);
+  for (const kind of kinds) t.is(budgets[kind].bytes, budgets[kind].reserveBytes);
+  t.is(
+    budgets.partitions.refusal('OVERLOADED', 'one more').message,
+    'no room for one more: partition memory is full (54 MiB used, 54 MiB available on this shard); raise the memory setting',
+  );
+});
+
+test('in any order, every kind gets its reserve, and only reserves exceed the account', (t) => {
+  fc.assert(
+    fc.property(fc.shuffledSubarray(HEAP_KINDS, { minLength: HEAP_KINDS.length }), (order) => {
+      const account = accountOf();
+      const budgets = order.map((kind) => account.budgets[kind]);
+      for (const budget of budgets) budget.take(Math.max(0, budget.freeBytes));
+      for (const kind of ['watches', 'records', 'indexes', 'producers'] as const)
+        account.budgets[kind].note(Math.min(0, account.budgets[kind].freeBytes));
+      t.true(budgets.every(({ bytes, reserveBytes }) => bytes >= reserveBytes));
+      t.true(budgets.reduce((sum, { bytes, reserveBytes }) => sum + (bytes > reserveBytes ? bytes : 0), 0) <= SIZE);
+    }),
+    { seed: 1 },
+  );
+});
+
+test('a full cluster node has room for the coordinators of an equally full one', (t) => {
+  const account = accountOf(true);
+  const { partitions, queues, groups, scheduler } = account.budgets;
+  partitions.note(8 * MIB);
+  for (const budget of [groups, queues]) budget.take(budget.freeBytes);
+  t.is(account.usedRatio, 1);
+  t.is(scheduler.limit, scheduler.reserveBytes);
+  for (const budget of [groups, queues]) budget.note(budget.bytes);
+  t.is(account.storedBytes, SIZE);
+});
+
+test('a heap that stays fuller than estimated shrinks the account, and freed state counts at once', (t) => {
+  const account = accountOf();
+  const { queues } = account.budgets;
+  queues.note(10 * MIB);
+  account.measured(-MIB);
+  t.false(queues.full);
+  account.measured(-MIB);
+  t.is(queues.freeBytes, -MIB);
+  queues.release(3 * MIB);
+  t.is(queues.freeBytes, 2 * MIB);
+  account.measured(SIZE);
+  t.is(queues.limit, queues.bytesMax);
+});
+
+test('only partitions whose histories fill the shard refuse appends', (t) => {
+  const budget = new HeapBudget(MIB);
+  const memory = new PartitionMemory(budget);
+  memory.noteHistory(300);
+  budget.note(MIB);
+  t.is(memory.checkHistory(300), null);
+  memory.noteHistory(1_000);
+  t.regex(memory.checkHistory(1_200)?.message ?? '', /1200 segments and aborted transactions/);
+  t.is(memory.checkHistory(100), null);
+  budget.release(MIB);
+  t.is(memory.checkHistory(1_200), null);
+});
