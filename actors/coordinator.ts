@@ -282,9 +282,9 @@ class Coordinator implements Actor<Inbox>, StateMachine<GroupRecord> {
       return;
     }
     if (what === 'expire') {
-      if (this.#servable) this.#calls.expire();
+      const continues = this.#servable && this.#calls.expire();
       this.#offsetsTopic.expire();
-      this.#wakeAfter(this.#expireMs, 'expire');
+      this.#wakeAfter(continues ? TICK_MS_MIN : this.#expireMs, 'expire');
       return;
     }
     this.#ticking = false;

@@ -35,6 +35,7 @@ import type {
   TransactionsResponse,
 } from './transactions/contract.ts';
 import { TransactionMarkers } from './transactions/markers.ts';
+import { takeNext } from '../src/model/take-next.ts';
 
 type Wake = { readonly type: 'wake' };
 type Inbox = TransactionsRequest | CatalogResponse | CoordinatorResponse | StateLogMessage | Down | Drain | Wake;
@@ -55,6 +56,8 @@ const BEGIN_MS = 1_500;
 const TICK_MS = 250;
 const TIMEOUT_TICK_MS = 1_000;
 const EXPIRY_TICK_MS = 60_000;
+/** Limits the transactions that time out, and the ids that expire, in one check. */
+const ENDED_PER_TICK = 1_000;
 /** A request that waits longer fails with a retriable error. */
 const WAIT_MS_MAX = 10_000;
 /** Limit for each of the two request queues. */
@@ -349,14 +352,15 @@ class TransactionsActor implements Actor<Inbox>, StateMachine<TransactionRecord>
       this.#awaitingEndRecord.delete(one);
       this.#markersWritten(one);
     }
-    for (const record of overdue(this.#transactions, this.#context.now())) {
+    for (const record of takeNext(overdue(this.#transactions, this.#context.now()), ENDED_PER_TICK)) {
       this.#context.log.info({ transaction: record.transaction }, 'transaction aborted: timeout exceeded');
       this.#propose(record);
     }
     if (now < this.#expiryAt) return;
-    this.#expiryAt = now + EXPIRY_TICK_MS;
-    for (const record of expired(this.#transactions, this.#context.now(), this.#init.transactionalIdMs))
-      this.#propose(record);
+    const idle = takeNext(expired(this.#transactions, this.#context.now(), this.#init.transactionalIdMs), ENDED_PER_TICK);
+    for (const record of idle) this.#propose(record);
+    if (idle.length < ENDED_PER_TICK) this.#expiryAt = now + EXPIRY_TICK_MS;
+    else this.#wakeAfter(TICK_MS);
   }
 
   /** Schedules the single timer for the most urgent check. */

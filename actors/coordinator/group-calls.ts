@@ -56,6 +56,7 @@ import { RunningTime } from './running-time.ts';
 import { ShareCalls } from './share-calls.ts';
 import { GroupTopics } from './topics.ts';
 import { GroupTransactions } from './transactions.ts';
+import { takeNext } from '../../src/model/take-next.ts';
 
 type ClassicCall = JoinGroupRequest | SyncGroupRequest | KeepAliveRequest | LeaveGroupRequest;
 
@@ -76,6 +77,8 @@ export interface GroupRules extends WithMetadata {
   readonly groupBudget: HeapBudget;
 }
 
+const GROUPS_PER_EXPIRY_STEP = 500;
+
 const emptyGroups = ({ initialRebalanceMs, migration, groupBounds, groupBudget }: GroupRules): Groups =>
   new Groups(initialRebalanceMs, migration, groupBounds, groupBudget);
 
@@ -90,6 +93,8 @@ export class GroupCalls {
   readonly #committed: CommittedOffsets;
   readonly #time: RunningTime;
   #groups: Groups;
+  /** The groups that the current expiry scan has yet to visit. */
+  #unscanned: Iterator<Group> | null = null;
   #tickedAt = 0;
   #heartbeats: Heartbeats;
   #shares: ShareCalls;
@@ -164,6 +169,7 @@ export class GroupCalls {
     // Finish queries before clearing the groups, or a pending offset reset would fail with UNKNOWN_GROUP.
     this.#administration.reset();
     this.#groups.dispose();
+    this.#unscanned = null;
     this.#groups = emptyGroups(this.#rules);
     this.#heartbeats = new Heartbeats(this.#groups, this.#rules.metadata);
     this.#shares = new ShareCalls(this, this.#rules.metadata);
@@ -333,11 +339,15 @@ export class GroupCalls {
       if (group.topics.has(topic) || group.hasCommitted(topic)) this.#adapt(group);
   }
 
-  /** Expires unused offsets and empty groups. Called periodically. */
-  expire(): void {
-    if (this.#log.refusal !== null) return;
-    for (const group of [...this.#groups.all()])
+  /** Expires unused offsets and empty groups. Returns true if the scan needs another step. */
+  expire(): boolean {
+    if (this.#log.refusal !== null) return false;
+    this.#unscanned ??= this.#groups.all();
+    const step = takeNext(this.#unscanned, GROUPS_PER_EXPIRY_STEP);
+    for (const group of step)
       this.#log.propose(expire(this.#groups, this.topics, group, this.#context.now(), this.#rules.offsetRetentionMs));
+    if (step.length < GROUPS_PER_EXPIRY_STEP) this.#unscanned = null;
+    return this.#unscanned !== null;
   }
 
   tick(): void {

@@ -13,6 +13,7 @@ const BYTES_PER_MESSAGE = 24;
 const BYTES_MIN = MIB;
 /** Expiring visits every id, so a full scheduler must not do it for each request. */
 const EXPIRE_INTERVAL_MS = 1_000;
+const EXPIRED_PER_STEP = 20_000;
 
 export class Deduplication {
   readonly #term: Term;
@@ -105,6 +106,12 @@ export class Deduplication {
     const monotonic = services.context.monotonic();
     if (schedule.seen.nextExpiry > this.#now || monotonic < this.#expiredAt + EXPIRE_INTERVAL_MS) return;
     this.#expiredAt = monotonic;
-    services.log.propose({ type: 'idsExpired', now: this.#now });
+    this.#expireBy(this.#now);
+  }
+
+  #expireBy(now: number): void {
+    const { schedule, services } = this.#term;
+    services.log.propose({ type: 'idsExpired', now, countMax: EXPIRED_PER_STEP });
+    if (schedule.seen.nextExpiry <= now) this.#term.whenCommitted(() => this.#expireBy(now));
   }
 }

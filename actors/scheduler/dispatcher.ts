@@ -22,6 +22,9 @@ import type { Term } from './term.ts';
 const MOVE_BYTES_MAX = 256 * KIB;
 /** Bounds the payloads in memory when many partitions are due at once. */
 const MOVES_MAX = 32;
+/** A message takes about 500 bytes of heap while it is read. Beyond this many, further moves are small. */
+const MOVING_MAX = 2_000;
+const SMALL_MOVE = 32;
 /** Timers are monotonic, so they must wake this often to notice a jump of the wall clock. */
 const SLEEP_MS_MAX = 1_000;
 const RETRY_MS = 100;
@@ -104,7 +107,8 @@ export class Dispatcher {
     const { log, context } = this.#term.services;
     if (target.moving.length === 0) {
       const bytesMax = Math.min(MOVE_BYTES_MAX, topic.settings.batchBytesMax - BATCH_HEADER_BYTES);
-      const due = takeEntries(target.waiting.dueBy(context.now()), bytesMax);
+      const isCrowded = [...this.#active].reduce((sum, { moving }) => sum + moving.length, 0) >= MOVING_MAX;
+      const due = takeEntries(target.waiting.dueBy(context.now()), bytesMax, isCrowded ? SMALL_MOVE : undefined);
       const allowed = this.#authorize(target, topic, due);
       if (!allowed.ok) {
         this.#failed(target, allowed.fault);

@@ -26,6 +26,7 @@ type Outcome = Result<HalfMessageReply>;
 
 /** Undecided messages per scheduler. Each takes about 400 bytes of memory. */
 const UNDECIDED_MAX = 25_000;
+const ABANDONED_PER_STEP = 1_000;
 const CHECKS_PER_CLAIM_MAX = 64;
 const CLAIM_BYTES_MAX = 256 * KIB;
 
@@ -113,7 +114,13 @@ export class HalfMessageCalls {
   /** Rolls back the expired messages of groups that no producer polls. */
   expire(): void {
     const now = this.#now;
-    for (const half of this.#term.schedule.halves.undecided()) if (this.#isExpired(half, now)) this.#abandon(half);
+    let abandoned = 0;
+    for (const half of this.#term.schedule.halves.undecided()) {
+      if (!this.#isExpired(half, now)) continue;
+      this.#abandon(half);
+      if (++abandoned === ABANDONED_PER_STEP) break;
+    }
+    if (abandoned === ABANDONED_PER_STEP) this.#term.whenCommitted(() => this.expire());
   }
 
   /** A check-back that is withheld from its claimant must not count, or the message would be rolled back unasked. */
@@ -135,9 +142,11 @@ export class HalfMessageCalls {
     const mayAnswer = this.#mayAnswer(request);
     const now = this.#now;
     const due: HalfMessage[] = [];
+    let expired = 0;
     for (const half of this.#term.schedule.halves.undecided(request.group)) {
-      if (this.#isExpired(half, now)) this.#abandon(half);
-      else if (half.checkAt <= now && mayAnswer(half) && due.push(half) === CHECKS_PER_CLAIM_MAX) break;
+      if (this.#isExpired(half, now)) {
+ if (expired++ < ABANDONED_PER_STEP) this.#abandon(half);
+}      else if (half.checkAt <= now && mayAnswer(half) && due.push(half) === CHECKS_PER_CLAIM_MAX) break;
     }
     return due;
   }

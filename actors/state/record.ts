@@ -90,8 +90,13 @@ export interface Replayed<Entry> {
 export class Replay<Entry> {
   readonly #codec: StateCodec;
   readonly #machine: Replayed<Entry>;
-  /** Records of the snapshot that is being read; null outside of one. */
-  #snapshot: Entry[] | null = null;
+  #isInSnapshot = false;
+  /**
+   * A snapshot may replace earlier state only once it is complete. Until then its records wait here, in batches, because
+   * as objects they would be larger than the state.
+   */
+  #held: Uint8Array[] = [];
+  #holding: BatchBuilder | null = null;
   /** The start of the log was deleted, so records are skipped until a complete snapshot has been read. */
   #needsSnapshot: boolean;
 
@@ -122,12 +127,13 @@ export class Replay<Entry> {
 
   /** Returns false for an unknown format or record type, as written by a newer version. */
   #take(bytes: Uint8Array | null): boolean {
-    // Copy, because decoded byte fields would otherwise point into the leased read buffer.
-    const value = bytes === null ? null : this.#codec.decode(new Uint8Array(bytes));
+    const value = this.#decode(bytes);
     if (!Array.isArray(value) || value[0] !== FORMAT) return false;
     const [, marker, content] = value;
     if (marker === SNAPSHOT_BEGIN) {
-      this.#snapshot = [];
+      this.#leaveSnapshot();
+      this.#isInSnapshot = true;
+      if (this.#needsSnapshot) this.#machine.reset();
       return true;
     }
     if (marker === SNAPSHOT_END) {
@@ -136,23 +142,48 @@ export class Replay<Entry> {
     }
     const record = this.#machine.decode(content);
     if (record === null || (marker !== PLAIN && marker !== SNAPSHOT_PART)) return false;
-    if (marker === SNAPSHOT_PART) this.#snapshot?.push(record);
-    else this.#applyPlain(record);
+    if (marker === PLAIN) this.#applyPlain(record);
+    else if (this.#isInSnapshot && this.#needsSnapshot) this.#machine.apply(record);
+    else if (this.#isInSnapshot) this.#hold(bytes);
     return true;
+  }
+
+  /** Copies, because decoded byte fields would otherwise point into the leased read buffer. */
+  #decode(bytes: Uint8Array | null): unknown {
+    return bytes && this.#codec.decode(new Uint8Array(bytes));
+  }
+
+  #hold(bytes: Uint8Array | null): void {
+    this.#holding ??= new BatchBuilder();
+    if (this.#holding.bytes > BATCH_BYTES) this.#held.push(this.#holding.finish(this.#codec.crc32c));
+    this.#holding.add(0, null, bytes);
+  }
+
+  #leaveSnapshot(): void {
+    this.#isInSnapshot = false;
+    this.#held = [];
+    this.#holding = null;
   }
 
   /** Discards any unfinished snapshot: a crash interrupted it, and later records continue from the state before it. */
   #applyPlain(record: Entry): void {
-    this.#snapshot = null;
+    if (this.#isInSnapshot) this.#leaveSnapshot();
     if (!this.#needsSnapshot) this.#machine.apply(record);
   }
 
   /** Installs the snapshot. One whose begin marker was deleted is ignored, because a newer snapshot follows. */
   #restore(): void {
-    if (this.#snapshot === null) return;
-    this.#machine.reset();
-    for (const record of this.#snapshot) this.#machine.apply(record);
-    this.#snapshot = null;
+    if (!this.#isInSnapshot) return;
+    if (!this.#needsSnapshot) this.#machine.reset();
+    if (this.#holding !== null) this.#held.push(this.#holding.finish(this.#codec.crc32c));
+    for (const batch of this.#held) {
+      const records = new Records(batch, batch.subarray(BATCH_HEADER_BYTES));
+      while (records.next()) {
+        const [, , content] = this.#decode(records.value) as unknown[];
+        this.#machine.apply(this.#machine.decode(content) as Entry);
+      }
+    }
+    this.#leaveSnapshot();
     this.#needsSnapshot = false;
   }
 }

@@ -5,6 +5,7 @@
  */
 import type { PartitionId, TopicId } from '../model/ids.ts';
 import { VarintReader, writeVarint } from '../model/varint.ts';
+import { MIB } from '../model/limits.ts';
 
 export interface Retained {
   readonly name: string;
@@ -46,9 +47,12 @@ interface Block {
 
 const BLOCK_ENTRIES_MAX = 64;
 const OPEN_BLOCKS_MAX = 256;
+const OPEN_BYTES_MAX = 3 * MIB;
+/** This many scans that end within their block count as the work of one block. */
+const SHORT_SCANS_PER_BLOCK = 16;
 /** Memory estimates: a closed block without its contents, and an entry as an object. */
 const BLOCK_BYTES = 400;
-const OBJECT_BYTES = 120;
+const OBJECT_BYTES = 180;
 const [NO_USER, SAME_USER] = [-1, -2];
 const NEVER = Number.POSITIVE_INFINITY;
 const ORIGIN = { name: '', topic: 0, log: 0, offset: 0, sourceLog: 0, sourceOffset: 0 } as Retained;
@@ -122,17 +126,21 @@ function positionIn(entries: readonly Retained[], name: string): number {
   return low;
 }
 
-const objectBytesOf = ({ name }: Retained): number => OBJECT_BYTES + name.length;
+const objectBytesOf = ({ name }: Retained): number => OBJECT_BYTES + 2 * name.length;
+/** V8 stores Latin-1 text with one byte per character. */
+const textBytesOf = (text: string): number => (/[\u0100-\uffff]/.test(text) ? 2 : 1) * text.length;
 
 export class RetainedIndex {
   size = 0;
-  /** Estimated memory in use. It also changes when a search packs the blocks that had changed. */
+  /** Estimated memory in use. It also changes when a search opens and closes blocks. */
   bytes = 0;
   readonly #blocks: Block[] = [];
   /** Oldest first. */
   readonly #open = new Set<Block>();
   readonly #openMax: number;
+  #openBytes = 0;
   #lastBlock = 0;
+  #shortScans = 0;
 
   constructor(openMax = OPEN_BLOCKS_MAX) {
     this.#openMax = openMax;
@@ -180,9 +188,12 @@ export class RetainedIndex {
     if (this.size === 0) this.#removeBlock(0);
   }
 
-  /** Visits the entries in the order of their names, level by level. `visit` must not change the index. */
-  match(filter: string, visit: (entry: Retained) => void): void {
-    this.#search('', filter.split('/'), 0, visit);
+  /**
+   * Visits the entries in the order of their names, level by level, and yields after each block that it has scanned.
+   * The index may change then, but not in `visit`.
+   */
+  match(filter: string, visit: (entry: Retained) => void): Generator<void> {
+    return this.#search('', filter.split('/'), 0, visit);
   }
 
   /** The entries that have expired, or whose topic is gone. The index may change between two of them. */
@@ -199,11 +210,11 @@ export class RetainedIndex {
   }
 
   /** @param prefix the levels before `depth`, each with its slash. */
-  #search(prefix: string, levels: readonly string[], depth: number, visit: (entry: Retained) => void): void {
+  *#search(prefix: string, levels: readonly string[], depth: number, visit: (entry: Retained) => void): Generator<void> {
     const level = levels[depth] as string;
-    if (level === '+') this.#searchChildren(prefix, levels, depth, visit);
+    if (level === '+') yield* this.#searchChildren(prefix, levels, depth, visit);
     else if (level === '#')
-      this.#scan(prefix, (entry) => {
+      yield* this.#scan(prefix, (entry) => {
         if (!entry.name.startsWith(prefix)) return false;
         if (depth > 0 || entry.name[0] !== '$') visit(entry); // [MQTT-4.7.2-1]
         return true;
@@ -211,16 +222,16 @@ export class RetainedIndex {
     else {
       const entry = (levels[depth + 1] ?? '#') === '#' ? this.get(prefix + level) : undefined;
       if (entry !== undefined) visit(entry);
-      if (depth + 1 < levels.length) this.#search(`${prefix}${level}/`, levels, depth + 1, visit);
+      if (depth + 1 < levels.length) yield* this.#search(`${prefix}${level}/`, levels, depth + 1, visit);
     }
   }
 
   /** Takes the names that end at this level, and jumps over each run of longer ones after searching it. */
-  #searchChildren(prefix: string, levels: readonly string[], depth: number, visit: (entry: Retained) => void): void {
+  *#searchChildren(prefix: string, levels: readonly string[], depth: number, visit: (entry: Retained) => void): Generator<void> {
     const mayEnd = (levels[depth + 1] ?? '#') === '#';
     for (let from: string | null = prefix; from !== null; ) {
       let child = null as string | null;
-      this.#scan(from, (entry) => {
+      yield* this.#scan(from, (entry) => {
         const { name } = entry;
         if (!name.startsWith(prefix)) return false;
         const slash = name.indexOf('/', prefix.length);
@@ -229,22 +240,24 @@ export class RetainedIndex {
         return slash < 0;
       });
       if (child !== null && depth + 1 < levels.length && (depth > 0 || child[0] !== '$'))
-        this.#search(`${child}/`, levels, depth + 1, visit);
+        yield* this.#search(`${child}/`, levels, depth + 1, visit);
       // `0` is the character after the slash.
       from = child === null ? null : `${child}0`;
     }
   }
 
   /** Visits the entries from a name on, until `visit` returns false. */
-  #scan(from: string, visit: (entry: Retained) => boolean): void {
-    const first = this.#blockOf(from);
-    for (let index = first; index < this.#blocks.length; index++) {
-      const block = this.#blocks[index] as Block;
+  *#scan(from: string, visit: (entry: Retained) => boolean): Generator<void> {
+    for (let next: string | undefined = from, scanned = 0; next !== undefined; scanned++) {
+      const index = this.#blockOf(next);
+      const block = this.#blocks[index];
+      if (block === undefined) return;
       // A long scan must not keep its blocks until they reach the old generation.
-      const entries =
-        index <= first + 1 ? this.#entriesOf(block) : (block.entries ?? unpack(block.packed as PackedEntries));
-      for (let at = index === first ? positionIn(entries, from) : 0; at < entries.length; at++)
-        if (!visit(entries[at] as Retained)) return;
+      const entries = scanned < 2 ? this.#entriesOf(block) : (block.entries ?? unpack(block.packed as PackedEntries));
+      let at = positionIn(entries, next);
+      while (at < entries.length && visit(entries[at] as Retained)) at++;
+      next = at < entries.length ? undefined : this.#blocks[index + 1]?.first;
+      if (next !== undefined || ++this.#shortScans % SHORT_SCANS_PER_BLOCK === 0) yield;
     }
   }
 
@@ -265,6 +278,7 @@ export class RetainedIndex {
   #entriesOf(block: Block): Retained[] {
     if (block.entries === null) {
       block.entries = unpack(block.packed as PackedEntries);
+      this.#measure(block, block.entries);
       this.#opened(block);
     }
     return block.entries;
@@ -272,25 +286,31 @@ export class RetainedIndex {
 
   #change(block: Block): Retained[] {
     const entries = this.#entriesOf(block);
-    if (block.packed !== null) this.#measure(block, entries);
     block.packed = null;
     return entries;
   }
 
   #opened(block: Block): void {
-    if (this.#open.size >= this.#openMax) this.#close(this.#open.values().next().value as Block);
     this.#open.add(block);
+    this.#openBytes += block.bytes;
+    for (const oldest of this.#open) {
+      if (oldest === block || (this.#open.size <= this.#openMax && this.#openBytes <= OPEN_BYTES_MAX)) break;
+      this.#close(oldest);
+    }
   }
 
   #close(block: Block): void {
     const entries = block.entries as Retained[];
+    this.#resize(block, 0);
     this.#open.delete(block);
     block.entries = null;
-    if (block.packed !== null) return;
-    block.packed = pack(entries);
-    block.expiresAt = entries.reduce((earliest, { expiresAt }) => Math.min(earliest, expiresAt), NEVER);
-    block.topic = entries.every(({ topic }) => topic === entries[0]?.topic) ? (entries[0]?.topic ?? null) : null;
-    this.#resize(block, BLOCK_BYTES + block.first.length + block.packed.text.length + block.packed.numbers.length);
+    if (block.packed === null) {
+      block.packed = pack(entries);
+      block.expiresAt = entries.reduce((earliest, { expiresAt }) => Math.min(earliest, expiresAt), NEVER);
+      block.topic = entries.every(({ topic }) => topic === entries[0]?.topic) ? (entries[0]?.topic ?? null) : null;
+    }
+    const { text, numbers } = block.packed;
+    this.#resize(block, BLOCK_BYTES + 2 * block.first.length + textBytesOf(text) + numbers.length);
   }
 
   #insertBlock(index: number, first: string, entries: Retained[]): void {
@@ -302,8 +322,8 @@ export class RetainedIndex {
 
   #removeBlock(index: number): void {
     const [block] = this.#blocks.splice(index, 1) as [Block];
-    this.#open.delete(block);
     this.#resize(block, 0);
+    this.#open.delete(block);
   }
 
   #measure(block: Block, entries: readonly Retained[]): void {
@@ -315,6 +335,7 @@ export class RetainedIndex {
 
   #resize(block: Block, bytes: number): void {
     this.bytes += bytes - block.bytes;
+    if (this.#open.has(block)) this.#openBytes += bytes - block.bytes;
     block.bytes = bytes;
   }
 }

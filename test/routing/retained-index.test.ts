@@ -39,7 +39,7 @@ test('the index agrees with a map after any changes, and frees all its memory', 
     const filter = path([...LEVELS, '+', '+', '+', '#', '#']);
     if (step % 5 > 0 || !isFilter(filter)) continue;
     const found: Retained[] = [];
-    index.match(filter, (one) => found.push(one));
+    Array.from(index.match(filter, (one) => found.push(one)));
     deepStrictEqual(
       found.sort(byName),
       where(({ name }) => filterMatches(filter, name)),

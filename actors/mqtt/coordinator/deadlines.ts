@@ -1,47 +1,101 @@
-/** Wall-clock deadlines. Those within one tenth of a second share a timer, because each offline session has one. */
+/** Wall-clock deadlines, in a binary heap with one timer, because each offline session has one. */
 import type { Timer } from '../../../runtime/actor.ts';
 import type { ExtensionHost } from '../../queue-coordinator/extension.ts';
 
+type Host = Pick<ExtensionHost, 'after' | 'whenCommitted'> & { readonly context: { now(): number } };
+
+interface Deadline<T> {
+  readonly item: T;
+  readonly at: number;
+  /** Equal times are due in the order in which they were set. */
+  readonly order: number;
+  index: number;
+}
+
+/** Deadlines are rounded up to this, so that neighbours share a commit. */
 const GRANULE_MS = 100;
 /** Long waits are split, which also follows adjustments of the clock. */
 const WAIT_MS_MAX = 3_600_000;
+const DUE_PER_COMMIT = 250;
 
-const roundUp = (at: number): number => Math.ceil(at / GRANULE_MS) * GRANULE_MS;
+const precedes = <T>(a: Deadline<T> | undefined, b: Deadline<T> | undefined): boolean =>
+  a !== undefined && b !== undefined && (a.at - b.at || a.order - b.order) < 0;
 
 export class Deadlines<T> {
-  readonly #host: ExtensionHost;
+  readonly #host: Host;
   readonly #due: (item: T) => void;
-  readonly #buckets = new Map<number, { readonly items: Set<T>; timer: Timer }>();
+  readonly #byItem = new Map<T, Deadline<T>>();
+  readonly #heap: Deadline<T>[] = [];
+  #added = 0;
+  #timer: Timer | undefined;
+  #isFiring = false;
 
-  constructor(host: ExtensionHost, due: (item: T) => void) {
+  constructor(host: Host, due: (item: T) => void) {
     this.#host = host;
     this.#due = due;
   }
 
-  add(item: T, at: number): void {
-    const key = roundUp(at);
-    const bucket = this.#buckets.get(key) ?? { items: new Set<T>(), timer: this.#arm(key) };
-    bucket.items.add(item);
-    this.#buckets.set(key, bucket);
+  /** Replaces the item's earlier deadline. */
+  set(item: T, at: number): void {
+    this.delete(item);
+    const deadline = { item, at: Math.ceil(at / GRANULE_MS) * GRANULE_MS, order: this.#added++, index: this.#heap.length };
+    this.#byItem.set(item, deadline);
+    this.#heap.push(deadline);
+    this.#settle(deadline);
+    if (deadline.index === 0 && !this.#isFiring) this.#arm();
   }
 
-  delete(item: T, at: number): void {
-    const bucket = this.#buckets.get(roundUp(at));
-    if (!bucket?.items.delete(item) || bucket.items.size > 0) return;
-    bucket.timer.cancel();
-    this.#buckets.delete(roundUp(at));
+  delete(item: T): void {
+    const deadline = this.#byItem.get(item);
+    if (deadline === undefined) return;
+    const last = this.#heap.at(-1) as Deadline<T>;
+    this.#byItem.delete(item);
+    this.#swap(deadline, last.index);
+    this.#heap.pop();
+    if (last !== deadline) this.#settle(last);
   }
 
-  #arm(key: number): Timer {
-    const { context } = this.#host;
-    return this.#host.after(Math.min(WAIT_MS_MAX, Math.max(1, Math.ceil(key - context.now()))), () => {
-      const bucket = this.#buckets.get(key);
-      if (bucket === undefined) return;
-      if (context.now() < key) bucket.timer = this.#arm(key);
-      else {
-        this.#buckets.delete(key);
-        for (const item of bucket.items) this.#due(item);
+  #settle(deadline: Deadline<T>): void {
+    const heap = this.#heap;
+    while (deadline.index > 0 && precedes(deadline, heap[(deadline.index - 1) >> 1]))
+      this.#swap(deadline, (deadline.index - 1) >> 1);
+    for (;;) {
+      const left = 2 * deadline.index + 1;
+      const child = precedes(heap[left + 1], heap[left]) ? left + 1 : left;
+      if (!precedes(heap[child], deadline)) return;
+      this.#swap(deadline, child);
+    }
+  }
+
+  #swap(deadline: Deadline<T>, index: number): void {
+    const other = this.#heap[index] as Deadline<T>;
+    other.index = deadline.index;
+    deadline.index = index;
+    this.#heap[other.index] = other;
+    this.#heap[index] = deadline;
+  }
+
+  #arm(): void {
+    const [first] = this.#heap;
+    this.#timer?.cancel();
+    if (first === undefined) return;
+    const waitMs = Math.max(1, Math.ceil(first.at - this.#host.context.now()));
+    this.#timer = this.#host.after(Math.min(WAIT_MS_MAX, waitMs), () => void (this.#isFiring || this.#fire()));
+  }
+
+  #fire(): void {
+    const now = this.#host.context.now();
+    this.#isFiring = true;
+    for (let left = DUE_PER_COMMIT; left > 0; left--) {
+      const [first] = this.#heap;
+      if (first === undefined || first.at > now) {
+        this.#isFiring = false;
+        this.#arm();
+        return;
       }
-    });
+      this.delete(first.item);
+      this.#due(first.item);
+    }
+    this.#host.whenCommitted(() => this.#fire());
   }
 }

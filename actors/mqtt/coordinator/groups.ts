@@ -20,6 +20,7 @@ import type { Recipient, SessionStore } from './session.ts';
 import { NO_PAYLOAD } from './session-feed.ts';
 import type { Sources } from './sources.ts';
 import { VolatileQueue } from './volatile-queue.ts';
+import { takeNext } from '../../../src/model/take-next.ts';
 
 export type GroupRecord = { readonly group: string } & (
   | { readonly type: 'group'; readonly queue: number | null }
@@ -61,8 +62,15 @@ interface Group extends Recipient {
   isVolatileTurn: boolean;
 }
 
+interface Membership {
+  readonly group: string;
+  readonly client: string;
+  readonly token: object;
+}
+
 const GROUP_BYTES = 600;
 const MEMBER_BYTES = 120;
+const CHECKS_PER_STEP = 64;
 /** A started QoS 2 delivery may not move to another client [MQTT-4.8.2-5]. */
 export const SHARED_QOS_MAX = 1;
 
@@ -72,6 +80,7 @@ export class Groups {
   readonly #store: SessionStore;
   readonly #groups = new Map<string, Group>();
   readonly #undealt = new Set<Group>();
+  #isSweeping = false;
   /** Joins that wait for their barrier. */
   joining = 0;
 
@@ -131,7 +140,7 @@ export class Groups {
       case 'join':
         if (parseFilter(command.group)?.kind === 'shared')
           this.#joinShared(command.group, command.client, command.user, respond);
-        else this.#verify(command.group, () => this.#admit(command.group, command.client, false, respond));
+        else this.#verify(this.#membersOf([command.group]), () => this.#admit(command.group, command.client, false, respond));
         return;
       case 'holds':
         respond(ok(this.#store.sessions.get(command.client)?.groups?.has(command.group) === true));
@@ -178,21 +187,30 @@ export class Groups {
 
   /** Removes the members whose sessions have ended unnoticed. */
   sweep(): void {
-    for (const name of this.#groups.keys()) this.#verify(name, () => {});
+    if (this.#isSweeping) return;
+    this.#isSweeping = true;
+    this.#verify(this.#membersOf(this.#groups.keys()), () => {
+      this.#isSweeping = false;
+    });
   }
 
-  #verify(group: string, then: () => void): void {
-    const members = this.#groups.get(group)?.members ?? new Map<string, object>();
-    const check = ([client, token]: [string, object], done: (result: null) => void): void =>
+  *#membersOf(groups: Iterable<string>): Generator<Membership> {
+    for (const group of groups)
+      for (const [client, token] of this.#groups.get(group)?.members ?? []) yield { group, client, token };
+  }
+
+  #verify(members: Iterator<Membership>, then: () => void): void {
+    const step = takeNext(members, CHECKS_PER_STEP);
+    const check = ({ group, client, token }: Membership, done: (result: null) => void): void =>
       this.#environment.ask<boolean>(
         coordinatorOfScope(client),
         { op: 'holds', group, client } satisfies GroupCommand,
         (holds) => {
-          if (holds.ok && !holds.value && members.get(client) === token) this.#leave(group, client);
+          if (holds.ok && !holds.value && this.#groups.get(group)?.members.get(client) === token) this.#leave(group, client);
           done(null);
         },
       );
-    gather([...members], check, then);
+    gather(step, check, () => (step.length < CHECKS_PER_STEP ? then() : this.#verify(members, then)));
   }
 
   #joinShared(group: string, client: string, user: string | undefined, respond: Respond<boolean>): void {

@@ -158,12 +158,11 @@ export class Lifecycle {
   #addOrphan(session: Session): void {
     const { now } = this.#environment;
     this.#orphans.set(session, now);
-    this.#graceEnds.add(session, now + FAILOVER_GRACE_MS);
+    this.#graceEnds.set(session, now + FAILOVER_GRACE_MS);
   }
 
   #removeOrphan(session: Session): boolean {
-    const since = this.#orphans.get(session);
-    if (since !== undefined) this.#graceEnds.delete(session, since + FAILOVER_GRACE_MS);
+    this.#graceEnds.delete(session);
     return this.#orphans.delete(session);
   }
 
@@ -209,7 +208,7 @@ export class Lifecycle {
       resumed ?? this.#store.create(clientId, expiry > 0 || isResumable, security.allowance(principal)?.user);
     const id = isResumable ? Math.floor(host.context.random.next() * Number.MAX_SAFE_INTEGER) : 0;
     const username = security.enabled ? principal.user : (command.username ?? '');
-    this.#expiries.delete(session, expiresAt(session) ?? 0);
+    this.#expiries.delete(session);
     this.#goOnline(session, expiry, {
       id,
       node: from.node,
@@ -315,13 +314,13 @@ export class Lifecycle {
 
   #scheduleExpiry(session: Session): void {
     const at = expiresAt(session);
-    if (at !== null) this.#expiries.add(session, at);
+    if (at !== null) this.#expiries.set(session, at);
   }
 
   #end(session: Session): void {
     const { client } = session;
     this.#presence.reportDrops(session);
-    this.#expiries.delete(session, expiresAt(session) ?? 0);
+    this.#expiries.delete(session);
     for (const group of session.groups?.keys() ?? [])
       this.#environment.ask(coordinatorOfScope(group), { op: 'leave', group, client } satisfies GroupCommand);
     this.#store.change(session, { type: 'sessionEnded' });

@@ -11,12 +11,13 @@ import type { QueueHandle } from '../../queue-coordinator/extension.ts';
 import { relayAddress } from '../contract.ts';
 import type { Environment } from './environment.ts';
 import type { Session } from './session.ts';
+import { takeNext } from '../../../src/model/take-next.ts';
 
 interface Drops {
   /** The session's queue if it has a backlog, and how many messages it had dropped before. */
   queue: QueueHandle | null;
   before: number;
-  readonly reasons: Map<DropReason, { count: number; readonly topic: string | undefined }>;
+  reasons: Map<DropReason, { count: number; readonly topic: string | undefined }> | null;
 }
 
 const DROPS_MS = 1_000;
@@ -37,6 +38,7 @@ export class Presence {
   #unannounced: MqttEvent[] = [];
   #unstored: MqttEvent[] = [];
   #isStoring = false;
+  #isReportDue = false;
 
   constructor(environment: Environment) {
     this.#environment = environment;
@@ -58,10 +60,11 @@ export class Presence {
 
   dropped(session: Session, reason: DropReason, topic?: string, count = 1): void {
     if (reason !== 'publish_denied') session.accountedSince = this.#environment.now;
-    const { reasons } = this.#dropsOf(session);
-    const drops = reasons.get(reason) ?? { count: 0, topic };
+    const all = this.#dropsOf(session);
+    all.reasons ??= new Map();
+    const drops = all.reasons.get(reason) ?? { count: 0, topic };
     drops.count += count;
-    reasons.set(reason, drops);
+    all.reasons.set(reason, drops);
   }
 
   /** Call before adding to a queue at its limit, which may then drop a message by itself. */
@@ -79,7 +82,7 @@ export class Presence {
     const overflow = drops.queue === null ? 0 : drops.queue.totals.dropped - drops.before;
     if (overflow > 0) this.dropped(session, 'queue_full', undefined, overflow);
     this.#drops.delete(session);
-    for (const [reason, { count, topic }] of drops.reasons) {
+    for (const [reason, { count, topic }] of drops.reasons ?? []) {
       if (reason !== 'publish_denied') this.#environment.totals.dropped += count;
       this.emit(session, { type: 'mqttDropped', reason, count, ...(topic !== undefined && { topic }) });
     }
@@ -88,13 +91,23 @@ export class Presence {
   #dropsOf(session: Session): Drops {
     const known = this.#drops.get(session);
     if (known !== undefined) return known;
-    const drops = { queue: null, before: 0, reasons: new Map() };
-    if (this.#drops.size === 0)
-      this.#environment.host.after(DROPS_MS, () => {
-        for (const one of this.#drops.keys()) this.reportDrops(one);
-      });
+    const drops = { queue: null, before: 0, reasons: null };
+    if (!this.#isReportDue) this.#reportLater();
     this.#drops.set(session, drops);
     return drops;
+  }
+
+  #reportLater(): void {
+    this.#isReportDue = true;
+    this.#environment.host.after(DROPS_MS, () => this.#reportOldest(this.#drops.size));
+  }
+
+  #reportOldest(sessions: number): void {
+    const count = Math.min(sessions, EVENTS_PER_MESSAGE);
+    for (const session of takeNext(this.#drops.keys(), count)) this.reportDrops(session);
+    if (count < sessions) this.#environment.host.whenCommitted(() => this.#reportOldest(sessions - count));
+    else if (this.#drops.size > 0) this.#reportLater();
+    else this.#isReportDue = false;
   }
 
   #announce(): void {

@@ -8,6 +8,7 @@ import type { RetainedStore } from './retained.ts';
 
 /** One command ends well within a request's timeout. */
 const DELETIONS_MAX = 20_000;
+const DELETED_CHARS_MAX = 2_000_000;
 const RETRY_MS = 20;
 
 const byName = (a: Retained, b: Retained): number => (a.name < b.name ? -1 : 1);
@@ -67,9 +68,10 @@ export function deleteRetained(
   respond: Respond<{ deleted: number; more: boolean }>,
 ): void {
   const names: string[] = [];
-  let [more, deleted] = [false, 0];
+  let [more, deleted, chars] = [false, 0, 0];
   const visit = ({ name }: Retained): void => {
-    if (names.length < DELETIONS_MAX) names.push(name);
+    chars += name.length;
+    if (names.length < DELETIONS_MAX && chars < DELETED_CHARS_MAX) names.push(name);
     else more = true;
   };
   const work = (): void => {

@@ -40,8 +40,8 @@ export interface RetainedMatches {
 
 const LEGACY_MATCHES_MAX = 250_000;
 
-function runOf(filter: number, topic: TopicId, log: PartitionId, unsorted: readonly number[]): Run {
-  const steps = Float64Array.from(unsorted).sort();
+function runOf(filter: number, topic: TopicId, log: PartitionId, unsorted: Float64Array): Run {
+  const steps = unsorted.sort();
   for (let index = steps.length - 1; index > 0; index--)
     steps[index] = (steps[index] as number) - (steps[index - 1] as number);
   const codes = new Uint8Array(steps.reduce((sum, step) => sum + varintBytes(step), 0));
@@ -49,21 +49,27 @@ function runOf(filter: number, topic: TopicId, log: PartitionId, unsorted: reado
   return [filter, topic, log, steps.length, codes];
 }
 
-/** Collects the matches of one filter. */
+/** Collects the matches of one filter, outside the heap. */
 export class RunBuilder {
-  readonly #byLog = new Map<PartitionId, { readonly topic: TopicId; readonly codes: number[] }>();
+  readonly #byLog = new Map<PartitionId, { readonly topic: TopicId; codes: Float64Array; count: number }>();
   count = 0;
 
   add({ topic, log, offset, qos }: Retained): void {
-    if (!this.#byLog.has(log)) this.#byLog.set(log, { topic, codes: [] });
-    this.#byLog.get(log)?.codes.push(4 * offset + qos);
+    const run = this.#byLog.get(log) ?? { topic, codes: new Float64Array(1), count: 0 };
+    if (run.count === 0) this.#byLog.set(log, run);
+    if (run.count === run.codes.length) {
+      const larger = new Float64Array(2 * run.count);
+      larger.set(run.codes);
+      run.codes = larger;
+    }
+    run.codes[run.count++] = 4 * offset + qos;
     this.count++;
   }
 
   /** @param oldest the topic whose matches come first. */
   finish(filter: number, oldest: TopicId | undefined): Run[] {
     return [...this.#byLog]
-      .map(([log, { topic, codes }]) => runOf(filter, topic, log, codes))
+      .map(([log, { topic, codes, count }]) => runOf(filter, topic, log, codes.slice(0, count)))
       .sort((a, b) => Number(b[1] === oldest) - Number(a[1] === oldest));
   }
 }
@@ -77,7 +83,7 @@ export function forEachMatch([, , , count, codes]: Run, visit: (offset: number, 
 }
 
 export const runsOf = ({ runs, matches = [] }: RetainedMatches): readonly Run[] =>
-  runs ?? matches.map(([filter, qos, topic, log, offset]) => runOf(filter, topic, log, [4 * offset + qos]));
+  runs ?? matches.map(([filter, qos, topic, log, offset]) => runOf(filter, topic, log, Float64Array.of(4 * offset + qos)));
 
 export function legacyMatchesOf(runs: readonly Run[]): Match[] {
   const matches: Match[] = [];

@@ -39,6 +39,8 @@ import { RetainedShares } from './retained-shares.ts';
 import { RetainedSuccession } from './retained-succession.ts';
 import type { Sources } from './sources.ts';
 import { type Unsaved, UnsavedRetained } from './unsaved-retained.ts';
+import { RetainedSearches } from './retained-searches.ts';
+import { takeNext } from '../../../src/model/take-next.ts';
 
 /** A smaller store is snapshotted in the form that earlier releases read. */
 const PACKED_FROM = 100_000;
@@ -58,6 +60,7 @@ interface Found {
 
 const QUEUE = { name: 'retained', extension: MQTT_EXTENSION, scope: RETAINED_SCOPE };
 const MOVE_RETRY_MS = 20;
+const EXPIRED_PER_STEP = 2_000;
 /** An answer takes no further filter once it has this many matches, or twice as many as the store has messages. */
 const MATCHES_MAX = 1_000_000;
 /** What an unsaved match costs of that, in proportion to its size. */
@@ -87,6 +90,7 @@ export class RetainedStore implements Consumer {
   readonly #sources: Sources;
   readonly #index = new RetainedIndex();
   readonly #shares: RetainedShares;
+  readonly #searches: RetainedSearches;
   #queue: QueueHandle | undefined;
   #pending: { readonly delivery: Delivery; readonly message: StoredMessage }[] = [];
   #processed = 0;
@@ -96,11 +100,13 @@ export class RetainedStore implements Consumer {
   /** Tells the copies of values that came through memory apart. Negative, so that it is no offset. */
   #lastSaved = 0;
   #isStopping = false;
+  #isSweeping = false;
 
   constructor(environment: Environment, sources: Sources) {
     this.#environment = environment;
     this.#sources = sources;
     this.#shares = new RetainedShares(environment, this.#index);
+    this.#searches = new RetainedSearches(environment.host);
     this.#unsaved = new UnsavedRetained(environment, (name, value) => this.#save(name, value));
     this.succession = new RetainedSuccession(environment, sources, this.#index, this.#unsaved);
   }
@@ -148,12 +154,12 @@ export class RetainedStore implements Consumer {
       if (failure !== null) return respond(refusal(failure));
       const logs = this.#sources.topics.flatMap((topic) => host.topics.get(topic)?.partitions ?? []);
       const ends = new Map(logs.map((log) => [log, host.routedTo(log) ?? 0]));
-      this.#afterBacklog(() => {
-        const { isComplete, ...found } = this.#match(filters, ends);
+      const answer = ({ isComplete, ...found }: Found): void => {
         if (isComplete || isRepeated)
           respond(ok({ ...(takesRuns ? found : { matches: legacyMatchesOf(found.runs) }), ends: [...ends] }));
         else this.#queryOnceSaved({ op: 'retained', filters, ...(takesRuns && { takesRuns }) }, respond);
-      });
+      };
+      this.#afterBacklog(() => this.#searches.run(() => this.#match(filters, ends, answer)));
     });
   }
 
@@ -258,26 +264,35 @@ export class RetainedStore implements Consumer {
 
   /** Deletes expired messages, and forgets those whose topic is gone. */
   sweep(): void {
-    const { host, now } = this.#environment;
     this.#shares.sweep();
-    if (this.#sources.retainedTopic === undefined) return;
-    for (const { name } of this.#index.stale(now, (storedIn) => host.topics.get(storedIn) !== undefined))
-      if (this.delete(name) !== null) return;
+    if (!this.#isSweeping) this.#deleteStale();
+  }
+
+  #deleteStale(): void {
+    const { host, now } = this.#environment;
+    const all = this.#index.stale(now, (storedIn) => host.topics.get(storedIn) !== undefined);
+    const stale = this.#sources.retainedTopic === undefined ? [] : takeNext(all, EXPIRED_PER_STEP);
+    let failure: Fault | null = null;
+    for (const { name } of stale) failure ??= this.delete(name);
+    this.#isSweeping = failure?.retryable ?? stale.length === EXPIRED_PER_STEP;
+    if (this.#isSweeping) host.after(MOVE_RETRY_MS, () => host.whenMoved(() => this.#deleteStale()));
   }
 
   /** Visits the messages that match, including all that were acknowledged before the call. */
   search(filter: string, visit: (entry: Retained) => void, done: (failure: Fault | null) => void): void {
-    const match = (): void => {
-      const { now } = this.#environment;
-      this.#index.match(filter, (entry) => entry.expiresAt >= now && entry.offset >= 0 && visit(entry));
-      done(null);
-    };
+    const match = (): void => this.#searches.enqueue(this.#visit(filter, visit, done));
     const { host } = this.#environment;
     const catchUp = (): void =>
       host.barrier((failure) => (failure === null ? this.#afterBacklog(match) : done(failure)));
     this.saveNow();
     if (this.#queue === undefined) done(null);
     else host.whenMoved(catchUp, this.#sources.retainedTopic);
+  }
+
+  *#visit(filter: string, visit: (entry: Retained) => void, done: (failure: null) => void): Generator<void> {
+    const { now } = this.#environment;
+    yield* this.#index.match(filter, (entry) => entry.expiresAt >= now && entry.offset >= 0 && visit(entry));
+    done(null);
   }
 
   /** Deletes a message and its copy. The fault is retryable while too many moves are pending. */
@@ -309,7 +324,8 @@ export class RetainedStore implements Consumer {
     return this.#pending.length + (this.#queue?.ready ?? 0);
   }
 
-  #match(filters: readonly string[], ends: ReadonlyMap<PartitionId, number>): Found {
+  /** A value that changes between two steps may be left out, because the subscriber gets the change itself. */
+  *#match(filters: readonly string[], ends: ReadonlyMap<PartitionId, number>, done: (found: Found) => void): Generator<void> {
     const { now, host } = this.#environment;
     const found: Found = { runs: [], unsaved: [], refused: [], isComplete: true };
     let room = Math.max(MATCHES_MAX, 2 * this.size);
@@ -319,15 +335,16 @@ export class RetainedStore implements Consumer {
         found.refused.push(index);
         continue;
       }
-      this.#index.match(filter, (entry) => {
+      const unsaved = new Map(this.#unsaved.match(filter));
+      yield* this.#index.match(filter, (entry) => {
         const { name, offset, expiresAt, sourceLog, sourceOffset } = entry;
         // An in-memory partition restarts at offset 0, so only offsets routed since the barrier count as newer.
         const isNewer = sourceOffset >= (ends.get(sourceLog) ?? 0) && sourceOffset < (host.routedTo(sourceLog) ?? 0);
-        if (expiresAt < now || isNewer || this.#unsaved.has(name)) return;
+        if (expiresAt < now || isNewer || (unsaved.size > 0 && unsaved.has(name))) return;
         if (offset < 0) found.isComplete = false;
         else builder.add(entry);
       });
-      for (const [name, { value, headers }] of this.#unsaved.match(filter)) {
+      for (const [name, { value, headers }] of unsaved) {
         if (value === null || expiryOf(headers) < now) continue;
         found.unsaved.push([index, name, value, headers]);
         room -= (UNSAVED_MATCH_BYTES + name.length + value.length) / MATCH_BYTES;
@@ -335,7 +352,7 @@ export class RetainedStore implements Consumer {
       room -= builder.count;
       found.runs.push(...builder.finish(index, this.#sources.retainedTopic));
     }
-    return found;
+    done(found);
   }
 
   #work(): void {

@@ -103,7 +103,7 @@ export class Wills {
     for (const will of this.#byId.values()) {
       if (will.dueAt === 0) this.#schedule(will, graceEnd + will.delayMs, 'always');
       else if (will.cancel === 'always') this.#schedule(will, Math.max(will.dueAt, graceEnd), 'always');
-      else this.#deadlines.add(will, will.dueAt);
+      else this.#deadlines.set(will, will.dueAt);
     }
   }
 
@@ -131,7 +131,7 @@ export class Wills {
   resumed(client: string): boolean {
     const will = this.#byClient.get(client);
     if (will?.cancel !== 'always') return false;
-    this.#deadlines.delete(will, will.dueAt);
+    this.#deadlines.delete(will);
     this.#propose({ type: 'willDue', id: will.id, dueAt: 0, cancel: 'always' });
     return true;
   }
@@ -240,13 +240,12 @@ export class Wills {
   }
 
   #schedule(will: Will, dueAt: number, cancel: Will['cancel']): void {
-    this.#deadlines.delete(will, will.dueAt);
     this.#propose({ type: 'willDue', id: will.id, dueAt, cancel });
-    this.#deadlines.add(will, dueAt);
+    this.#deadlines.set(will, dueAt);
   }
 
   #end(will: Will): void {
-    this.#deadlines.delete(will, will.dueAt);
+    this.#deadlines.delete(will);
     this.#propose({ type: 'willEnded', id: will.id });
   }
 

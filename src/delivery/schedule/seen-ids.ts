@@ -8,7 +8,8 @@ export type SeenRow = readonly [messageId: string, until: number, partition: num
 
 export type SeenRecord =
   | { readonly type: 'idsSeen'; readonly topic: TopicId; readonly user?: string; readonly rows: readonly SeenRow[] }
-  | { readonly type: 'idsExpired'; readonly now: number };
+  /** Forgets ids whose window has ended. Earlier releases know no `countMax`, and forget them all. */
+  | { readonly type: 'idsExpired'; readonly now: number; readonly countMax?: number };
 
 interface Seen {
   readonly row: SeenRow;
@@ -34,7 +35,7 @@ export class SeenIds {
 
   apply(record: SeenRecord): void {
     if (record.type === 'idsExpired') {
-      this.#expire(record.now);
+      this.#expire(record.now, record.countMax ?? Infinity);
       return;
     }
     const ids = this.#byTopic.get(record.topic) ?? new Map<string, Seen>();
@@ -59,12 +60,16 @@ export class SeenIds {
     }
   }
 
-  #expire(now: number): void {
+  #expire(now: number, countMax: number): void {
+    let count = 0;
     this.nextExpiry = Infinity;
     for (const [topic, ids] of this.#byTopic) {
       for (const [messageId, seen] of ids) {
         if (seen.row[1] > now) this.nextExpiry = Math.min(this.nextExpiry, seen.row[1]);
-        else {
+        else if (count++ === countMax) {
+ this.nextExpiry = 0;
+ return;
+} else {
           ids.delete(messageId);
           this.#charge(seen, -1);
         }
