@@ -76,6 +76,7 @@ class Scheduler implements Actor, StateMachine<ScheduleRecord> {
       partition,
       log: this.#log,
       client: this.#client,
+      budget: init.schedulerBudget,
       crc32c: init.codec.crc32c,
       security: init.requests.security,
       compileCron: init.compileCron,
@@ -103,10 +104,15 @@ class Scheduler implements Actor, StateMachine<ScheduleRecord> {
     return { waiting: this.#term.schedule.count, pendingBytes: this.#pendingBytes };
   }
 
+  stopped(): void {
+    this.#term.dispose();
+  }
+
   // ---- StateMachine
 
   reset(): void {
     this.#endTerm(fault('UNAVAILABLE', 'the scheduler is reloading its state'));
+    this.#term.dispose();
     this.#term = new Term(this.#term.services);
   }
 

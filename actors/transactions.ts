@@ -9,6 +9,7 @@ import type { Actor, Address, Context, Down, Drain, Timer } from '../runtime/act
 import { unreachable } from '../src/model/assert.ts';
 import { type Fault, failed, fault, type Result } from '../src/model/faults.ts';
 import { id, type PartitionId, type PartitionIndex, type TopicId } from '../src/model/ids.ts';
+import { takeNext } from '../src/model/take-next.ts';
 import type { InspectTransactionReply, TransactionSummary } from '../src/requests/transactions.ts';
 import { ConnectionGuards } from '../src/transaction/connection-guards.ts';
 import {
@@ -35,7 +36,6 @@ import type {
   TransactionsResponse,
 } from './transactions/contract.ts';
 import { TransactionMarkers } from './transactions/markers.ts';
-import { takeNext } from '../src/model/take-next.ts';
 
 type Wake = { readonly type: 'wake' };
 type Inbox = TransactionsRequest | CatalogResponse | CoordinatorResponse | StateLogMessage | Down | Drain | Wake;
@@ -357,7 +357,10 @@ class TransactionsActor implements Actor<Inbox>, StateMachine<TransactionRecord>
       this.#propose(record);
     }
     if (now < this.#expiryAt) return;
-    const idle = takeNext(expired(this.#transactions, this.#context.now(), this.#init.transactionalIdMs), ENDED_PER_TICK);
+    const idle = takeNext(
+      expired(this.#transactions, this.#context.now(), this.#init.transactionalIdMs),
+      ENDED_PER_TICK,
+    );
     for (const record of idle) this.#propose(record);
     if (idle.length < ENDED_PER_TICK) this.#expiryAt = now + EXPIRY_TICK_MS;
     else this.#wakeAfter(TICK_MS);

@@ -4,6 +4,8 @@ import { summaries } from '../../src/group/describe.ts';
 import { Group } from '../../src/group/group.ts';
 import { inspect } from '../../src/group/inspect.ts';
 import { emptyGroup } from '../../src/group/offsets/offsets.ts';
+import { offsetBytes } from '../../src/group/offsets/pending.ts';
+import { partitionKey } from '../../src/group/partition-sets.ts';
 import { alterSettings } from '../../src/group/settings.ts';
 import { unreachable } from '../../src/model/assert.ts';
 import { fault, ok, type Result } from '../../src/model/faults.ts';
@@ -117,7 +119,9 @@ export class GroupAdministration {
 
   #groupToReset({ group: name, creates }: ResetGroupRequest): Result<Group> {
     const group = emptyGroup(this.#state.groups, name);
-    return creates && !group.ok && group.fault.code === 'UNKNOWN_GROUP' ? ok(new Group(name)) : group;
+    if (!creates || group.ok || group.fault.code !== 'UNKNOWN_GROUP') return group;
+    const full = this.#state.groups.checkNew(name);
+    return full === null ? ok(new Group(name)) : { ok: false, fault: full };
   }
 
   #reset(incoming: Incoming<ResetGroupRequest>): void {
@@ -136,7 +140,12 @@ export class GroupAdministration {
         return;
       }
       const { record, parts } = plan.decide(still.value, responses, this.#state.committedAt);
-      const refused = record === null || dryRun ? null : this.#log.propose([record]);
+      const added = places.filter(({ topic, partition }) => !still.value.offsets.has(partitionKey(topic, partition)));
+      const refused =
+        record === null || dryRun
+          ? null
+          : (this.#state.groups.checkGrowth(added.length * offsetBytes(''), 'OFFSETS_FULL', 'more offsets') ??
+            this.#log.propose([record]));
       if (refused !== null) this.#log.refuse(incoming, refused);
       else this.#log.respond(incoming, { call: 'resetGroup', parts });
     });

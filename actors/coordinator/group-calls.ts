@@ -29,6 +29,7 @@ import type { GroupBounds } from '../../src/model/group-settings.ts';
 import type { HeapBudget } from '../../src/model/heap-account.ts';
 import type { TopicId } from '../../src/model/ids.ts';
 import type { ShardMetadata } from '../../src/model/metadata/shared-metadata.ts';
+import { takeNext } from '../../src/model/take-next.ts';
 import type { Topic } from '../../src/model/topic.ts';
 import type {
   CommitOffsetsRequest,
@@ -56,7 +57,6 @@ import { RunningTime } from './running-time.ts';
 import { ShareCalls } from './share-calls.ts';
 import { GroupTopics } from './topics.ts';
 import { GroupTransactions } from './transactions.ts';
-import { takeNext } from '../../src/model/take-next.ts';
 
 type ClassicCall = JoinGroupRequest | SyncGroupRequest | KeepAliveRequest | LeaveGroupRequest;
 
@@ -342,6 +342,7 @@ export class GroupCalls {
   /** Expires unused offsets and empty groups. Returns true if the scan needs another step. */
   expire(): boolean {
     if (this.#log.refusal !== null) return false;
+    this.#shares.expire(this.#context.monotonic());
     this.#unscanned ??= this.#groups.all();
     const step = takeNext(this.#unscanned, GROUPS_PER_EXPIRY_STEP);
     for (const group of step)

@@ -32,6 +32,7 @@ export class OffsetsTopic {
   /** The readers that wait at the end of the feed, by sender and request number. */
   readonly #watches = new Map<string, { readonly from: Address; readonly request: number }>();
   #feed: OffsetsFeed | null = null;
+  #chargedBytes = 0;
   #usedAt = 0;
   #rebuiltAt = Number.NEGATIVE_INFINITY;
 
@@ -48,12 +49,14 @@ export class OffsetsTopic {
     if (feed === null) return;
     const { end } = feed;
     feed.follow(record, this.#state.groups.get(record.group), this.#state.topics, this.#context.now());
+    this.#recharge();
     if (feed.end > end) this.#wakeAll();
   }
 
   /** Call when the state is discarded. The waiting readers ask again. */
   reset(): void {
     this.#feed = null;
+    this.#recharge();
     this.#wakeAll();
   }
 
@@ -62,6 +65,7 @@ export class OffsetsTopic {
     const now = this.#context.monotonic();
     if (now - this.#usedAt < IDLE_MS_MAX) return;
     if (this.#watches.size === 0) this.#feed = null;
+    this.#recharge();
     this.#usedAt = now;
     this.#wakeAll();
   }
@@ -72,9 +76,18 @@ export class OffsetsTopic {
 
   serve(message: OffsetsTopicRequest, from: Address): void {
     const { request } = message;
+    const { groups } = this.#state;
+    // A feed is at most as large as the state that it starts with.
+    const full =
+      this.#feed === null ? groups.checkGrowth(groups.charge.bytes, 'OVERLOADED', 'a reader of the offsets') : null;
+    if (full !== null) {
+      this.#context.reply(from, { type: 'refused', request, fault: full } satisfies PartitionResponse);
+      return;
+    }
     this.#feed ??= new OffsetsFeed(this.#state.groups, this.#state.topics, this.#context.now());
     this.#usedAt = this.#context.monotonic();
     if (message.type === 'read' && message.offset > this.#feed.end) this.#rebuildAt(message.offset);
+    this.#recharge();
     const feed = this.#feed;
     if (message.type === 'watch' && message.offset === feed.end) {
       this.#watches.set(`${from.name} ${request}`, { from, request });
@@ -85,6 +98,12 @@ export class OffsetsTopic {
     this.#log.whenCommitted((refused) =>
       this.#context.reply(from, refused === null ? response : { type: 'refused', request, fault: refused }),
     );
+  }
+
+  #recharge(): void {
+    const bytes = this.#feed?.bytes ?? 0;
+    this.#state.groups.charge.add(bytes - this.#chargedBytes);
+    this.#chargedBytes = bytes;
   }
 
   /** No feed that a reader may have seen has ended above this offset. */

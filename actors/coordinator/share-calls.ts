@@ -8,13 +8,18 @@ import type { ShareGroupReply, ShareGroupRequest } from '../../src/requests/name
 import type { CoordinatorState } from './parts.ts';
 
 export class ShareCalls {
-  readonly #members = new ShareGroups();
+  readonly #members: ShareGroups;
   readonly #state: CoordinatorState;
   readonly #metadata: ShardMetadata;
 
   constructor(state: CoordinatorState, metadata: ShardMetadata) {
     this.#state = state;
+    this.#members = new ShareGroups(state.groups);
     this.#metadata = metadata;
+  }
+
+  expire(now: number): void {
+    this.#members.expire(now);
   }
 
   serve(ask: ShareGroupRequest, who: ClientInfo, now: number): Result<ShareGroupReply> {

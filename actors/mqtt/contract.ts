@@ -107,7 +107,7 @@ export const RETAINED_SCOPE = '$retained';
 export interface ClaimCommand {
   readonly op: 'retained';
   readonly filters: readonly [];
-  readonly allowance: Allowance;
+  readonly allowance: Allowance | undefined;
   /** `dueAt` is 0 unless the message is delayed. */
   readonly claims: readonly (readonly [name: string, dueAt: number])[];
   /** The message is published whatever the answer, so the store itself must refuse to retain it. */
@@ -148,6 +148,8 @@ export interface InheritCommand {
 export const INHERIT_MS = 5_000;
 
 export interface Claimed {
+  /** Memory is short, so publishers without a share must claim too. Also in the answer to a {@link CatchUpCommand}. */
+  readonly wantsClaims?: true;
   /** In the order of the claims. */
   readonly refusals?: readonly (Fault | null)[];
 }

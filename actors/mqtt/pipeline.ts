@@ -74,7 +74,7 @@ class Stage implements PublishReceiver {
   relayed = 0;
   /** How many of the two paths have not finished. */
   open = 0;
-  /** The retained messages that need room in the user's share before the stage can run. */
+  /** The retained messages that may need room in the store before the stage can run. */
   claims: { readonly entry: Entry; readonly name: string }[] | null = null;
   state: 'waiting' | 'claiming' | 'claimed' | 'running' | 'done' = 'waiting';
   next: Stage | null = null;
@@ -138,7 +138,7 @@ export class Pipeline {
     return false;
   }
 
-  /** @param claim the topic name, if the message is to be retained and counts against a share. */
+  /** @param claim the topic name, if the message is to be retained. */
   add(work: 'publish' | 'exactlyOnce', entry: Entry, packetBytes: number, retain = false, claim?: string): void {
     let stage = this.#last;
     if (stage?.work === work && stage.state === 'waiting' && stage.bytes < STAGE_BYTES_MAX) stage.entries.push(entry);

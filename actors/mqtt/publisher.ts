@@ -100,7 +100,7 @@ export class Publisher {
       outcome,
     };
     const retain = packet.retain && message !== null;
-    const isClaimed = retain && via === undefined && packet.payload.length > 0 && this.#policy.allowance !== undefined;
+    const isClaimed = retain && via === undefined && packet.payload.length > 0;
     this.#pipeline.add(work, entry, packetBytes, retain, isClaimed ? entry.name : undefined);
   }
 

@@ -17,7 +17,7 @@ import {
 
 /** The retained messages of one stage of a pipeline. */
 export interface RetainedLoad {
-  /** How many go through the log, and those of them that need room in the user's share. */
+  /** How many go through the log, and those of them that may need room in memory and in the user's share. */
   readonly stored: number;
   readonly claims: ClaimCommand['claims'];
   /** Those that go through memory and are still allowed. The store gets them first, so that no new subscriber misses one. */
@@ -29,10 +29,13 @@ export type Passed = (refusals: readonly (Fault | null)[]) => void;
 
 /** Messages that may be published before the store is known to have caught up. */
 const WINDOW = 2_000;
+/** A long name counts as one more message for every so many characters, so the window bounds memory too. */
+const NAME_CHARS = 128;
 
 export class RetainedGate {
   #published = 0;
   #confirmed = 0;
+  #claimsAll = false;
 
   /** May call back at once. */
   pass(
@@ -42,17 +45,20 @@ export class RetainedGate {
     done: Passed,
   ): void {
     const claim = (): void => {
-      if (allowance === undefined || claims.length === 0) done([]);
+      if ((allowance === undefined && !this.#claimsAll) || claims.length === 0) done([]);
       else
         askPatiently(
           link,
           RETAINED_SCOPE,
           (): ClaimCommand => ({ op: 'retained', filters: [], allowance, claims }),
-          (result: Result<Claimed>) => done(result.ok ? (result.value.refusals ?? []) : claims.map(() => result.fault)),
+          (result: Result<Claimed>) => {
+            this.#heard(result);
+            done(result.ok ? (result.value.refusals ?? []) : claims.map(() => result.fault));
+          },
         );
     };
     const before = this.#published;
-    this.#published += stored;
+    this.#published += claims.reduce((sum, [name]) => sum + Math.floor(name.length / NAME_CHARS), stored);
     if (relayed().length > 0)
       askPatiently(
         link,
@@ -65,9 +71,14 @@ export class RetainedGate {
       );
     else if (before - this.#confirmed < WINDOW) claim();
     else
-      ask(link, RETAINED_SCOPE, { op: 'retained', filters: [] } satisfies CatchUpCommand, () => {
+      ask(link, RETAINED_SCOPE, { op: 'retained', filters: [] } satisfies CatchUpCommand, (result: Result<Claimed>) => {
+        this.#heard(result);
         this.#confirmed = Math.max(this.#confirmed, before);
         claim();
       });
+  }
+
+  #heard(result: Result<Claimed>): void {
+    if (result.ok) this.#claimsAll = result.value.wantsClaims === true;
   }
 }

@@ -9,6 +9,7 @@ import type { Consumer, Enqueued, EnqueueOptions, QueueTraits } from '../../src/
 import type { Allowance, Principal } from '../../src/model/access.ts';
 import type { AmqpOptions } from '../../src/model/amqp/options.ts';
 import type { Fault, Result } from '../../src/model/faults.ts';
+import type { HeapCharge } from '../../src/model/heap-charge.ts';
 import type { PartitionId, PartitionIndex, TopicId } from '../../src/model/ids.ts';
 import type {
   MessageContent,
@@ -162,6 +163,8 @@ export interface ExtensionHost<Entry = unknown> {
   readonly stalled: boolean;
   /** Charges the extension's own state to queue memory. A negative value frees it. */
   charge(bytes: number, user?: string): void;
+  /** For state that may grow by a margin while queue memory is full. */
+  openCharge(marginBytes?: number): HeapCharge;
   /** Returns a fault if the user has filled its share of queue memory. */
   checkShare(principal: Principal | undefined): Fault | null;
   /** Returns a fault if the user's share of queue memory has no room for these bytes. */

@@ -1,6 +1,7 @@
 /** Implements the interface that the coordinator offers to an extension. */
 import type { Queue } from '../../src/delivery/queue.ts';
 import { ok } from '../../src/model/faults.ts';
+import { HeapCharge } from '../../src/model/heap-charge.ts';
 import { peek } from './browsing.ts';
 import type { Engine } from './engine.ts';
 import type { ExtensionHost } from './extension.ts';
@@ -30,6 +31,11 @@ export function extensionHost(name: string, engine: Engine, router: Router, publ
       return router.paused;
     },
     charge: (bytes, user) => state.charge(bytes, user),
+    openCharge: (marginBytes) =>
+      new HeapCharge(
+        { fits: (bytes) => init.queueBudget.fits(bytes), note: (bytes) => state.charge(bytes) },
+        marginBytes,
+      ),
     checkShare: (principal) => engine.checkShare(principal),
     refusal: (subject) => init.queueBudget.refusal('QUEUE_FULL', subject),
     checkAllowance: (allowance, bytes) => init.queueBudget.checkShare(allowance, 'QUEUE_FULL', bytes),

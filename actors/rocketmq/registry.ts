@@ -6,6 +6,7 @@
 import type { Address } from '../../runtime/actor.ts';
 import { assert } from '../../src/model/assert.ts';
 import { failed, ok, type Result } from '../../src/model/faults.ts';
+import type { HeapCharge } from '../../src/model/heap-charge.ts';
 import { GROUP_MEMBERS_MAX } from '../../src/model/limits.ts';
 import type { ExtensionHost, QueueExtension } from '../queue-coordinator/extension.ts';
 import {
@@ -30,9 +31,12 @@ interface Registration {
 /** Clients renew locks every 20 s and trust them for 30 s. */
 const LOCK_MS = 60_000;
 const SWEEP_MS = 10_000;
-const ENTRY_BYTES = 1_024;
+const MEMBER_BYTES = 1_024;
+const SUBSCRIPTION_BYTES = 200;
+const LOCK_BYTES = 300;
 
-const FULL = failed('QUEUE_FULL', 'queue memory is full');
+const lockBytes = (lock: LockRecord | undefined): number =>
+  lock === undefined ? 0 : LOCK_BYTES + 2 * (lock[0].length + lock[1].length);
 
 const normalized = ({ expressionType, subString }: Subscription): string =>
   expressionType === 'TAG'
@@ -79,18 +83,21 @@ export class RocketmqRegistry implements QueueExtension<LockRecord, RegistryComm
   /** Only rosters whose members disagree have an entry. */
   readonly #newest = new Map<Roster, readonly Subscription[]>();
   readonly #locks = new Map<string, LockRecord>();
+  /** Its margin lets clients register and lock again after a failover. */
+  readonly #charge: HeapCharge;
   #sweeping = false;
 
   constructor(host: ExtensionHost) {
     this.#host = host;
+    this.#charge = host.openCharge();
   }
 
   apply(record: LockRecord): void {
     const [key, , until] = record;
-    const before = this.#locks.size;
+    const before = lockBytes(this.#locks.get(key));
     if (until === 0) this.#locks.delete(key);
     else this.#locks.set(key, record);
-    this.#host.charge((this.#locks.size - before) * ENTRY_BYTES);
+    this.#charge.add(lockBytes(this.#locks.get(key)) - before);
   }
 
   snapshot(): Iterable<LockRecord> {
@@ -150,16 +157,20 @@ export class RocketmqRegistry implements QueueExtension<LockRecord, RegistryComm
     const members = this.#rosters.get(roster) ?? new Map<string, Registration>();
     const known = members.get(given.clientId);
     const member = keepingTimes(given, known?.member, this.#host.context.now());
-    const bytes = ENTRY_BYTES + 2 * JSON.stringify(member).length;
+    const bytes =
+      MEMBER_BYTES +
+      SUBSCRIPTION_BYTES * (member.consumer?.subscriptions.length ?? 0) +
+      2 * (roster.length + JSON.stringify(member).length);
     const growth = bytes - (known?.bytes ?? 0);
-    if (growth > 0 && this.#host.full) return FULL;
+    if (!this.#charge.mayGrow(growth))
+      return { ok: false, fault: this.#host.refusal('another member or subscription') };
     if (known === undefined && members.size >= GROUP_MEMBERS_MAX)
       return failed('GROUP_FULL', `${roster} has ${members.size} members`);
     if (known !== undefined && known.member.user !== member.user && known.connection.name !== connection.name)
       return failed('ACCESS_DENIED', `another user is connected as ${member.clientId}`);
     members.set(member.clientId, { member, connection, bytes, until: this.#host.context.monotonic() + SESSION_MS });
     this.#rosters.set(roster, members);
-    this.#host.charge(growth);
+    this.#charge.add(growth);
     this.#host.watch(connection);
     if (known === undefined || filtersOf(known.member) !== filtersOf(member)) this.#changed(roster);
     return ok(this.#newest.get(roster) ?? []);
@@ -169,17 +180,25 @@ export class RocketmqRegistry implements QueueExtension<LockRecord, RegistryComm
     const [key, clientId, until] = record;
     const held = this.#locks.get(key);
     const allowed =
-      held === undefined ? until > 0 && !this.#host.full : held[1] === clientId || held[2] <= this.#host.context.now();
+      held === undefined
+        ? until > 0 && this.#hasRoomFor(record)
+        : held[1] === clientId || held[2] <= this.#host.context.now();
     if (allowed) this.#host.propose(record);
     assert(!allowed || until === 0 || this.#locks.get(key)?.[1] === clientId, 'a granted lock has another holder');
     return allowed;
+  }
+
+  #hasRoomFor(lock: LockRecord): boolean {
+    const fits = this.#charge.mayGrow(lockBytes(lock));
+    if (!fits) this.#host.refusal('another lock');
+    return fits;
   }
 
   #remove(roster: Roster, clientId: string): void {
     const members = this.#rosters.get(roster);
     const registration = members?.get(clientId);
     assert(members !== undefined && registration !== undefined, 'only a member can be removed from a roster');
-    this.#host.charge(-registration.bytes);
+    this.#charge.add(-registration.bytes);
     members.delete(clientId);
     if (members.size === 0) this.#rosters.delete(roster);
     this.#changed(roster);

@@ -16,7 +16,12 @@ const RESOLUTIONS = [
 ] as const;
 const KEPT_MS = 48 * HOUR_MS;
 const SERIES_MAX = 10_000;
-const SERIES_BYTES = 5_000;
+const SERIES_MIN = 16;
+/** With the longest key. */
+const SERIES_BYTES = 6_000;
+/** Statistics make way for other state. */
+const FREE_MEMORY_SHARE = 1 / 4;
+const TRIM_MS = 5_000;
 /** A slot holds its number and the three counts. */
 const SLOT_VALUES = 4;
 
@@ -63,6 +68,7 @@ export class RocketmqStatistics implements QueueExtension<never, StatisticsComma
   readonly #host: ExtensionHost;
   /** The series that changed longest ago comes first. */
   readonly #series = new Map<StatisticsKey, Series>();
+  #isTrimDue = false;
 
   constructor(host: ExtensionHost) {
     this.#host = host;
@@ -90,21 +96,33 @@ export class RocketmqStatistics implements QueueExtension<never, StatisticsComma
       if (kind === 'put ' || kind === 'get ') this.#add(kind === 'put ' ? 'put' : 'get', now, counts);
       this.#add(key, now, counts);
     }
+    this.#trim();
+    respond(ok(null));
+  }
+
+  #trim(): void {
+    const now = this.#host.context.now();
     for (const [key, { changedAt }] of this.#series) {
-      if (changedAt > now - KEPT_MS && this.#series.size <= SERIES_MAX) break;
+      const fitting = Math.min(SERIES_MAX, (FREE_MEMORY_SHARE * this.#host.freeBytes) / SERIES_BYTES);
+      if (changedAt > now - KEPT_MS && this.#series.size <= Math.max(SERIES_MIN, fitting)) break;
       this.#series.delete(key);
       this.#host.charge(-SERIES_BYTES);
     }
-    respond(ok(null));
+    if (this.#isTrimDue || this.#series.size <= SERIES_MIN) return;
+    this.#isTrimDue = true;
+    this.#host.after(TRIM_MS, () => {
+      this.#isTrimDue = false;
+      this.#trim();
+    });
   }
 
   #add(key: StatisticsKey, now: number, counts: Counts): void {
     const known = this.#series.get(key);
-    if (known === undefined && this.#host.full) return;
     if (known === undefined) this.#host.charge(SERIES_BYTES);
     const series = known ?? new Series();
     this.#series.delete(key);
     this.#series.set(key, series);
     series.add(now, counts);
+    if (known === undefined) this.#trim();
   }
 }

@@ -5,6 +5,7 @@ import { Review } from '../../src/access/review.ts';
 import { checkDueTime, measureRecords } from '../../src/delivery/schedule/admission.ts';
 import { ENTRY_BYTES } from '../../src/delivery/schedule/due-index.ts';
 import { type Receipt, type Target, takeEntries } from '../../src/delivery/schedule/schedule.ts';
+import { seenBytes } from '../../src/delivery/schedule/seen-ids.ts';
 import { unreachable } from '../../src/model/assert.ts';
 import type { ReviewQuery } from '../../src/model/delegations.ts';
 import { type Fault, failed, fault, ok, type Result } from '../../src/model/faults.ts';
@@ -34,6 +35,8 @@ import type { Term } from './term.ts';
 type Outcome = Result<SchedulingReply>;
 
 const CLEAN_INTERVAL_MS = 30_000;
+/** What a request may add beside its entries: a receipt, a sender or the state of a half message. */
+const REQUEST_BYTES = KIB;
 const SCANNED_MAX = 50_000;
 const PAGE_BYTES_MAX = 256 * KIB;
 /** The recorded users may take as much memory as the entries, and always this much. */
@@ -135,7 +138,15 @@ export class SchedulerCalls {
             ),
           ),
         );
+      const bytes = (ask.ids ?? []).reduce(
+        (sum, { id }) => sum + seenBytes(id),
+        REQUEST_BYTES + ENTRY_BYTES * ask.times.length,
+      );
+      const full = this.#checkMemory(bytes);
+      if (full !== null) return done({ ok: false, fault: full });
+      this.#term.admitted.add(bytes);
       this.#payloads.append(ask.batch, (offset) => {
+        this.#term.admitted.add(-bytes);
         if (!offset.ok) return done(offset);
         const retried = this.#repeated(ask);
         if (retried !== null) return done(retried);
@@ -197,6 +208,17 @@ export class SchedulerCalls {
     return exceeded === null
       ? measureRecords(ask.batch, ask.times.length, topic, services.crc32c)
       : { ok: false, fault: exceeded };
+  }
+
+  #checkMemory(bytes: number): Fault | null {
+    const { budget } = this.#term.services;
+    if (!budget.fits(bytes)) this.#forgetIdle();
+    return budget.fits(bytes) ? null : budget.refusal('SCHEDULER_FULL', 'more waiting messages');
+  }
+
+  #forgetIdle(): void {
+    this.#deduplication.expire();
+    this.#term.schedule.recharge();
   }
 
   #checkSender({ delegation, times }: ScheduleRequest): Fault | null {
@@ -307,7 +329,7 @@ export class SchedulerCalls {
       this.#dispatcher.dropDeleted();
       this.#halves.expire();
       this.#repeater.dropDeleted();
-      this.#deduplication.expire();
+      this.#forgetIdle();
       this.#payloads.clean(() => this.#cleanLater());
     });
   }

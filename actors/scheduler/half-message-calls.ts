@@ -145,8 +145,8 @@ export class HalfMessageCalls {
     let expired = 0;
     for (const half of this.#term.schedule.halves.undecided(request.group)) {
       if (this.#isExpired(half, now)) {
- if (expired++ < ABANDONED_PER_STEP) this.#abandon(half);
-}      else if (half.checkAt <= now && mayAnswer(half) && due.push(half) === CHECKS_PER_CLAIM_MAX) break;
+        if (expired++ < ABANDONED_PER_STEP) this.#abandon(half);
+      } else if (half.checkAt <= now && mayAnswer(half) && due.push(half) === CHECKS_PER_CLAIM_MAX) break;
     }
     return due;
   }

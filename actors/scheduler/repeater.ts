@@ -196,6 +196,8 @@ export class Repeater {
         ...fault(budget.code, `the scheduler's repeating messages have reached their limit of ${BYTES_MAX} bytes`),
         hint: 'Remove repeating messages.',
       };
+    if (!services.budget.fits(repeatBytes(repeat) - freed))
+      return services.budget.refusal(budget.code, 'the repeating message');
     const added = repeatBytes(repeat) - (current?.delegation?.runAs.user === runAs?.user ? freed : 0);
     return bytesByUser.check(runAs && services.security.allowance(runAs), added, budget);
   }
@@ -295,6 +297,7 @@ export class Repeater {
     const next = this.#compile(repeat.timing);
     if (!next.ok) return next.fault;
     if (schedule.count >= this.#limits.messagesMax) return fault('SCHEDULER_FULL', 'the scheduler is full');
+    if (!schedule.charge.mayGrow(1)) return services.budget.refusal('SCHEDULER_FULL', 'another tick');
     if (sizeOf(repeat) > topic.settings.batchBytesMax - BATCH_HEADER_BYTES)
       return fault('BATCH_TOO_LARGE', `the message exceeds the batchBytesMax of ${topic.name}`);
     return denyIndirect(services.security, undefined, [onTopic('write', topic.name)]);

@@ -7,6 +7,8 @@ import { Schedule, type ScheduleRecord } from '../../src/delivery/schedule/sched
 import type { Security } from '../../src/model/access.ts';
 import type { Crc32c } from '../../src/model/crc.ts';
 import { failed, ok, type Result } from '../../src/model/faults.ts';
+import type { HeapBudget } from '../../src/model/heap-account.ts';
+import { HeapCharge } from '../../src/model/heap-charge.ts';
 import type { PartitionId, TopicId } from '../../src/model/ids.ts';
 import type { CompileCron } from '../../src/model/repeat.ts';
 import type { Topic } from '../../src/model/topic.ts';
@@ -21,6 +23,7 @@ export interface SchedulerServices {
   readonly partition: PartitionId;
   readonly log: StateLog<ScheduleRecord>;
   readonly client: BrokerClient;
+  readonly budget: HeapBudget;
   readonly crc32c: Crc32c;
   readonly security: Security;
   readonly compileCron: CompileCron;
@@ -29,16 +32,26 @@ export interface SchedulerServices {
 type ResponseOf<Type> = Extract<PartitionResponse, { type: Type }>;
 
 export class Term {
-  readonly schedule = new Schedule();
+  readonly schedule: Schedule;
+  /** For the requests that are admitted, and wait for their payloads to be stored. */
+  readonly admitted: HeapCharge;
   readonly services: SchedulerServices;
   #ended = false;
 
   constructor(services: SchedulerServices) {
     this.services = services;
+    this.schedule = new Schedule(services.budget);
+    this.admitted = new HeapCharge(services.budget);
   }
 
   end(): void {
     this.#ended = true;
+  }
+
+  /** Call when the state is discarded. */
+  dispose(): void {
+    this.schedule.charge.set(0);
+    this.admitted.set(0);
   }
 
   after(ms: number, run: () => void): Timer {

@@ -68,7 +68,8 @@ const TOTALS = ['delivered', 'acked', 'retried', 'expired', 'deadLettered', 'dro
 /** Heap of an idle queue. */
 const QUEUE_BYTES = 1_000;
 
-const idleBytesOf = ({ ref, settings }: Queue): number => QUEUE_BYTES + 3 * ref.name.length + settings.filter.length;
+export const idleBytesOf = ({ ref, settings }: Pick<Queue, 'ref' | 'settings'>): number =>
+  QUEUE_BYTES + 3 * ref.name.length + settings.filter.length;
 
 export function keyOf(ref: QueueRef): string {
   return JSON.stringify('topic' in ref ? [ref.name, ref.topic, ref.partition] : [ref.name, ref.extension, ref.scope]);

@@ -111,6 +111,7 @@ export class Group {
   #emptiedAt: number | null = null;
   #bytes = 0;
   #topics = NO_TOPICS;
+  #assignmentBytes = 0;
 
   constructor(name: string) {
     this.name = name;
@@ -201,6 +202,14 @@ export class Group {
   /** Estimated memory used by members and offsets. */
   get bytes(): number {
     return this.#bytes + this.pending.bytes;
+  }
+
+  /** Estimated memory beyond {@link bytes}, which only the shard's budget limits. */
+  get overheadBytes(): number {
+    const { protocolType = '', protocol = '' } = this.#generation ?? {};
+    const generation = this.#generation === null ? 0 : GENERATION_BYTES + 2 * (protocolType.length + protocol.length);
+    const members = this.#membership === NO_MEMBERS ? 0 : MEMBERSHIP_BYTES + this.#assignmentBytes;
+    return generation + members + TOPIC_BYTES * this.#topics.size + PENDING_BYTES * this.pending.size;
   }
 
   apply(record: Exclude<GroupRecord, { readonly type: 'settings' }>): void {
@@ -359,6 +368,7 @@ export class Group {
     this.#stale = false;
     this.#assignor = record.assignor;
     this.#topics = record.topics.length === 0 ? NO_TOPICS : new Map(record.topics);
+    this.#assignmentBytes = record.topics.reduce((sum, [, partitions]) => sum + PARTITION_BYTES * partitions, 0);
     for (const [member, places] of record.targets) this.#known(member).target = new Set(unpackPartitions(places));
   }
 
@@ -407,13 +417,22 @@ export class Group {
 
 /** Estimated heap size of a member, excluding its subscription. */
 const MEMBER_BYTES = 1_024;
+const MEMBERSHIP_BYTES = 1_600;
+const GENERATION_BYTES = 150;
+const PENDING_BYTES = 500;
+const TOPIC_BYTES = 100;
+/** A partition's entries in the target, the assignment and the owners. */
+const PARTITION_BYTES = 180;
 
 /** Estimated heap size of subscribed topic names, including their list and index entries. */
 export const topicsBytes = (topics: readonly string[]): number =>
   topics.reduce((sum, topic) => sum + 64 + 2 * topic.length, 0);
 
-function bytesOf({ topics, pattern, client, rack, host, classic }: Subscription): number {
-  let bytes = MEMBER_BYTES + topicsBytes(topics) + 2 * (pattern.length + client.length + rack.length + host.length);
+function bytesOf({ topics, pattern, client, rack, host, instance, classic }: Subscription): number {
+  let bytes =
+    MEMBER_BYTES +
+    topicsBytes(topics) +
+    2 * (pattern.length + client.length + rack.length + host.length + (instance?.length ?? 0));
   for (const { name, metadata } of classic ?? []) bytes += 64 + 2 * name.length + metadata.length;
   return bytes;
 }

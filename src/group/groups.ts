@@ -11,6 +11,7 @@ import {
   timesInForce,
 } from '../model/group-settings.ts';
 import { HeapBudget } from '../model/heap-account.ts';
+import { HeapCharge } from '../model/heap-charge.ts';
 import type { TopicId } from '../model/ids.ts';
 import {
   GROUP_BYTES_PER_COORDINATOR_MAX,
@@ -33,8 +34,9 @@ export type Migration = 'bidirectional' | 'upgrade' | 'downgrade' | 'disabled';
 
 const NO_SETTINGS: GroupSettings = {};
 
-/** Heap size of an empty group, excluding its name (measured: 380 bytes). */
-const GROUP_BYTES = 384;
+/** Heap size of an empty group with the record of its creator, excluding its name. */
+const GROUP_BYTES = 560;
+const SETTINGS_BYTES = 200;
 
 const bytesOf = (group: Group): number => GROUP_BYTES + 2 * group.name.length + group.bytes;
 
@@ -47,6 +49,8 @@ export class Groups {
   /** In-memory rebalance state of the classic groups. */
   readonly classicGroups: ClassicGroups;
   readonly creators: Creators;
+  /** Also covers the coordinator's state that is not persisted. */
+  readonly charge: HeapCharge;
 
   #migration: Migration;
   readonly #budget: HeapBudget;
@@ -60,7 +64,8 @@ export class Groups {
     bounds = GROUP_BOUNDS,
     budget = new HeapBudget(),
   ) {
-    this.classicGroups = new ClassicGroups(initialRebalanceMs);
+    this.charge = new HeapCharge(budget);
+    this.classicGroups = new ClassicGroups(initialRebalanceMs, this.charge);
     this.#migration = migration;
     this.bounds = bounds;
     this.#budget = budget;
@@ -75,7 +80,7 @@ export class Groups {
 
   /** Returns these groups' memory to the shared budget. Call when discarding this object. */
   dispose(): void {
-    this.#budget.note(-this.#bytes);
+    this.charge.set(0);
     this.creators.dispose();
     this.#bytes = 0;
   }
@@ -109,6 +114,19 @@ export class Groups {
     return this.#budget.full || Math.max(this.#groups.size, this.classicGroups.size) >= GROUPS_PER_COORDINATOR_MAX;
   }
 
+  /** Returns a fault if no group may be created. */
+  checkNew(name: string): Fault | null {
+    if (this.#budget.full) return this.#budget.refusal('INVALID_REQUEST', `group ${name}`);
+    return this.full
+      ? fault('INVALID_REQUEST', `cannot create group ${name}: too many groups; delete unused ones`)
+      : null;
+  }
+
+  /** Returns a fault if the shard has no memory for existing groups to grow by so much. */
+  checkGrowth(bytes: number, code: FaultCode, subject: string): Fault | null {
+    return this.charge.mayGrow(bytes) ? null : this.#budget.refusal(code, subject);
+  }
+
   /** The memory limit is reached: no members or offsets may be added. */
   get atMemoryLimit(): boolean {
     return this.#bytes >= GROUP_BYTES_PER_COORDINATOR_MAX;
@@ -126,7 +144,10 @@ export class Groups {
 
   /** Returns a fault if the group may not get another member or subscription. */
   checkMemory(name: string): Fault | null {
-    return this.atMemoryLimit ? MEMORY_LIMIT_REACHED : this.checkShare(name, 1, 'GROUP_FULL');
+    if (this.atMemoryLimit) return MEMORY_LIMIT_REACHED;
+    return (
+      this.checkGrowth(1, 'OVERLOADED', 'another member or subscription') ?? this.checkShare(name, 1, 'GROUP_FULL')
+    );
   }
 
   /** Call before a request that may create the group or make it grow. Only a new group can be refused. */
@@ -172,17 +193,20 @@ export class Groups {
   /** Any record other than `settings` creates its group if necessary. */
   apply(record: GroupRecord): void {
     if (record.type === 'settings') {
+      const { size } = this.#settings;
       if (Object.keys(record.settings).length === 0) this.#settings.delete(record.group);
       else this.#settings.set(record.group, record.settings);
+      this.charge.add((this.#settings.size - size) * (SETTINGS_BYTES + 2 * record.group.length));
       return;
     }
     const known = this.#groups.get(record.group);
     const group = known ?? new Group(record.group);
     const bytes = known === undefined ? 0 : bytesOf(known);
+    const { overheadBytes } = group;
     group.apply(record);
     const more = (record.type === 'deleted' ? 0 : bytesOf(group)) - bytes;
     this.#bytes += more;
-    this.#budget.note(more);
+    this.charge.add(more + (record.type === 'deleted' ? 0 : group.overheadBytes) - overheadBytes);
     this.creators.resized(record.group, record.type === 'deleted' ? null : bytesOf(group));
     if (group.members.size > 0) this.#occupied.add(group);
     else this.#occupied.delete(group);

@@ -35,6 +35,8 @@ function checkTogether(groups: Groups, after: GroupSettings): Fault | null {
 
 function checkCapacity(groups: Groups, group: string, after: GroupSettings): Fault | null {
   const isNew = Object.keys(after).length > 0 && Object.keys(groups.settingsOf(group)).length === 0;
-  if (!isNew || groups.withSettings.size < GROUP_SETTINGS_PER_COORDINATOR_MAX) return null;
+  if (!isNew) return null;
+  if (groups.withSettings.size < GROUP_SETTINGS_PER_COORDINATOR_MAX)
+    return groups.checkGrowth(1, 'INVALID_REQUEST', `the settings of ${group}`);
   return fault('INVALID_REQUEST', `cannot configure ${group}: too many groups have their own settings`);
 }

@@ -9,7 +9,7 @@ import { GROUP_MEMBERS_MAX, MIB } from '../model/limits.ts';
 import type { ShareGroupReport, ShareHeartbeat, ShareMember } from '../model/share-group.ts';
 import { type ClientInfo, JOIN, LEAVE } from './consumer/heartbeat.ts';
 import { topicsBytes } from './group.ts';
-import type { Topics } from './groups.ts';
+import type { Groups, Topics } from './groups.ts';
 
 interface Session {
   readonly member: ShareMember;
@@ -26,12 +26,19 @@ const BYTES_MAX = 2 * MIB;
 const EXPIRY_INTERVAL_MS = 250;
 
 const bytesOf = (member: ShareMember | undefined): number =>
-  member === undefined ? 0 : 1_024 + topicsBytes(member.topics);
+  member === undefined
+    ? 0
+    : 1_024 + topicsBytes(member.topics) + 2 * (member.client.length + (member.rack?.length ?? 0));
 
 export class ShareGroups {
   readonly #groups = new Map<string, ShareGroup>();
   #bytes = 0;
   #nextExpiry = 0;
+  readonly #memory: Pick<Groups, 'charge' | 'checkGrowth'>;
+
+  constructor(memory: Pick<Groups, 'charge' | 'checkGrowth'>) {
+    this.#memory = memory;
+  }
 
   /** Returns the member's new state. */
   heartbeat(request: ShareHeartbeat, who: ClientInfo, expiresAt: number): Result<ShareMember> {
@@ -58,6 +65,9 @@ export class ShareGroups {
     const bytes = this.#bytes + bytesOf(member) - bytesOf(known);
     if (bytes > BYTES_MAX || (known === undefined && group.sessions.size >= GROUP_MEMBERS_MAX))
       return failed('GROUP_FULL', `share group ${name} has no room for another member or subscription`);
+    const full = this.#memory.checkGrowth(bytes - this.#bytes, 'OVERLOADED', 'another member or subscription');
+    if (full !== null) return { ok: false, fault: full };
+    this.#memory.charge.add(bytes - this.#bytes);
     this.#bytes = bytes;
     group.epoch = member.epoch;
     group.sessions.set(id, { member, expiresAt });
@@ -85,6 +95,7 @@ export class ShareGroups {
 
   #remove(name: string, group: ShareGroup, member: ShareMember): void {
     this.#bytes -= bytesOf(member);
+    this.#memory.charge.add(-bytesOf(member));
     group.epoch++;
     group.sessions.delete(member.member);
     if (group.sessions.size === 0) this.#groups.delete(name);

@@ -28,7 +28,7 @@ const RULES = {
   metadata: { title: 'metadata', reserve: 1 / 64, ceiling: Number.POSITIVE_INFINITY, stored: 'node' },
   groups: { title: 'group', reserve: 1 / 64, ceiling: 3 / 16, stored: 'leader' },
   transactions: { title: 'transaction', reserve: 1 / 64, ceiling: 1 / 16, stored: 'leader' },
-  queues: { title: 'queue', reserve: 1 / 64, ceiling: 3 / 8, stored: 'leader' },
+  queues: { title: 'queue', reserve: 1 / 64, ceiling: 3 / 4, stored: 'leader' },
   scheduler: { title: 'scheduler', reserve: 1 / 64, ceiling: 3 / 4, stored: 'leader' },
   producers: { title: 'producer', reserve: 1 / 16, ceiling: 1 / 2, yields: 1 },
   indexes: { title: 'index', reserve: 1 / 32, ceiling: 1 / 4, yields: 2 },

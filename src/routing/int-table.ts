@@ -36,7 +36,7 @@ export class IntTable {
       return row;
     }
     if (this.#used * this.#width === this.#cells.length) {
-      const larger = new Int32Array(2 * this.#cells.length);
+      const larger = new Int32Array(Math.ceil(1.25 * this.#used) * this.#width);
       larger.set(this.#cells);
       this.#cells = larger;
     }

@@ -4,8 +4,8 @@
  * bytes plus the end of its name. Only the blocks that were used last are kept as objects.
  */
 import type { PartitionId, TopicId } from '../model/ids.ts';
-import { VarintReader, writeVarint } from '../model/varint.ts';
 import { MIB } from '../model/limits.ts';
+import { VarintReader, writeVarint } from '../model/varint.ts';
 
 export interface Retained {
   readonly name: string;
@@ -47,12 +47,12 @@ interface Block {
 
 const BLOCK_ENTRIES_MAX = 64;
 const OPEN_BLOCKS_MAX = 256;
-const OPEN_BYTES_MAX = 3 * MIB;
+const OPEN_BYTES_MAX = 4 * MIB;
 /** This many scans that end within their block count as the work of one block. */
 const SHORT_SCANS_PER_BLOCK = 16;
 /** Memory estimates: a closed block without its contents, and an entry as an object. */
-const BLOCK_BYTES = 400;
-const OBJECT_BYTES = 180;
+const BLOCK_BYTES = 450;
+const OBJECT_BYTES = 190;
 const [NO_USER, SAME_USER] = [-1, -2];
 const NEVER = Number.POSITIVE_INFINITY;
 const ORIGIN = { name: '', topic: 0, log: 0, offset: 0, sourceLog: 0, sourceOffset: 0 } as Retained;
@@ -210,7 +210,12 @@ export class RetainedIndex {
   }
 
   /** @param prefix the levels before `depth`, each with its slash. */
-  *#search(prefix: string, levels: readonly string[], depth: number, visit: (entry: Retained) => void): Generator<void> {
+  *#search(
+    prefix: string,
+    levels: readonly string[],
+    depth: number,
+    visit: (entry: Retained) => void,
+  ): Generator<void> {
     const level = levels[depth] as string;
     if (level === '+') yield* this.#searchChildren(prefix, levels, depth, visit);
     else if (level === '#')
@@ -227,7 +232,12 @@ export class RetainedIndex {
   }
 
   /** Takes the names that end at this level, and jumps over each run of longer ones after searching it. */
-  *#searchChildren(prefix: string, levels: readonly string[], depth: number, visit: (entry: Retained) => void): Generator<void> {
+  *#searchChildren(
+    prefix: string,
+    levels: readonly string[],
+    depth: number,
+    visit: (entry: Retained) => void,
+  ): Generator<void> {
     const mayEnd = (levels[depth + 1] ?? '#') === '#';
     for (let from: string | null = prefix; from !== null; ) {
       let child = null as string | null;

@@ -1,6 +1,6 @@
 /** MQTT subscriptions, indexed by filter and by subscriber. Each is a table row on two linked lists. */
 import { IntTable } from './int-table.ts';
-import { TopicTrie } from './topic-trie.ts';
+import { filterBytesMax, TopicTrie } from './topic-trie.ts';
 
 export interface Subscriber {
   /** Both are maintained by the table, and start at 0. */
@@ -16,7 +16,10 @@ export interface Subscription {
 }
 
 const [NODE, OPTIONS, ID, NEXT_OF_FILTER, PREVIOUS_OF_FILTER, NEXT_OF_SUBSCRIBER] = [0, 1, 2, 3, 4, 5];
-const ROW_BYTES = 32;
+const ROW_BYTES = 40;
+
+/** The memory of a subscription whose filter shares no level with another. */
+export const subscriptionBytesMax = (filter: string): number => ROW_BYTES + filterBytesMax(filter);
 
 export class SubscriptionTable<S extends Subscriber> {
   /** The value of a filter is its first row. */

@@ -6,8 +6,11 @@ import { IntTable } from './int-table.ts';
 
 const [PARENT, LEVEL, NEXT_IN_BUCKET, CHILDREN, VALUE] = [0, 1, 2, 3, 4];
 const ROOT = 0;
-const NODE_BYTES = 28;
-const LEVEL_BYTES = 72;
+const NODE_BYTES = 32;
+const LEVEL_BYTES = 88;
+
+export const filterBytesMax = (filter: string): number =>
+  (NODE_BYTES + LEVEL_BYTES) * filter.split('/').length + 2 * filter.length;
 
 /** Stores a non-zero integer per filter. A filter is identified by its node number. */
 export class TopicTrie {

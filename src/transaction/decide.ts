@@ -13,7 +13,7 @@ import type { Fault } from '../model/faults.ts';
 import { failed } from '../model/faults.ts';
 import { TRANSACTION_GROUPS_MAX, TRANSACTION_PARTITIONS_MAX, TRANSACTIONAL_ID_CHARS_MAX } from '../model/limits.ts';
 import type { PackedPlace, TransactionRecord } from './record.ts';
-import { EPOCH_LAST, NONE, type Transaction } from './transaction.ts';
+import { EPOCH_LAST, NONE, participantBytes, type Transaction } from './transaction.ts';
 import { bytesOf, type Transactions } from './transactions.ts';
 
 export type Decision<Reply> =
@@ -81,6 +81,8 @@ export function open(all: Transactions, request: Open, world: World): Decision<W
     exceeded !== null || all.full
       ? evict(all, id, world.now, exceeded === null ? undefined : request.allowance?.user)
       : NO_RECORDS;
+  if (evicted === null && exceeded === null && all.budget.full)
+    return { kind: 'refused', fault: all.budget.refusal('OVERLOADED', `transactional id ${id}`) };
   if (evicted === null)
     return exceeded === null
       ? refuse('OVERLOADED', `cannot create ${id}: too many transactional ids are in use`)
@@ -194,6 +196,10 @@ export function join(all: Transactions, request: Join, now: number): Decision<Jo
       'INVALID_REQUEST',
       `a transaction may have at most ${TRANSACTION_PARTITIONS_MAX} partitions and ${TRANSACTION_GROUPS_MAX} groups`,
     );
+  // One transaction can always finish, or several could wait for each other's memory until they time out.
+  const [oldest = txn] = all.ongoing;
+  if (oldest !== txn && !all.charge.mayGrow(participantBytes(places.length, groups)))
+    return { kind: 'refused', fault: all.budget.refusal('CONCURRENT_TRANSACTIONS', 'more open transactions') };
   const record = { transaction: txn.id, at: now, type: 'joined', places, groups } as const;
   return { kind: 'done', records: [record], reply: { all: true, missing: [] } };
 }

@@ -14,6 +14,13 @@ export const EPOCH_LAST = 32_766;
 const NO_PLACES = new Map<number, PackedPlace>();
 const NO_GROUPS = new Set<string>();
 
+/** Heap of an open transaction, and of one of its partitions or groups with the marker that ends it. */
+const OPEN_BYTES = 800;
+const PARTICIPANT_BYTES = 400;
+
+export const participantBytes = (places: number, groups: readonly string[]): number =>
+  groups.reduce((sum, { length }) => sum + PARTICIPANT_BYTES + 2 * length, PARTICIPANT_BYTES * places);
+
 export class Transaction {
   readonly id: string;
   producer = NONE;
@@ -41,6 +48,11 @@ export class Transaction {
 
   get groups(): ReadonlySet<string> {
     return this.#groups;
+  }
+
+  /** Estimated heap of the current transaction. */
+  get openBytes(): number {
+    return this.startedAt === NONE ? 0 : OPEN_BYTES + participantBytes(this.#places.size, [...this.#groups]);
   }
 
   /** The outcome is decided but markers are outstanding. */

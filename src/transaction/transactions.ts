@@ -2,12 +2,13 @@
 
 import { Creators } from '../model/creators.ts';
 import { HeapBudget } from '../model/heap-account.ts';
+import { HeapCharge } from '../model/heap-charge.ts';
 import { TRANSACTIONS_PER_COORDINATOR_MAX } from '../model/limits.ts';
 import type { TransactionRecord } from './record.ts';
 import { Transaction } from './transaction.ts';
 
-/** Heap size of an idle transactional id, excluding its name (measured: 200 bytes). */
-const TRANSACTION_BYTES = 208;
+/** Heap size of an idle transactional id with the record of its creator, excluding its name. */
+const TRANSACTION_BYTES = 352;
 
 export const bytesOf = ({ id }: Pick<Transaction, 'id'>): number => TRANSACTION_BYTES + 2 * id.length;
 
@@ -16,10 +17,12 @@ export class Transactions {
   readonly #transactions = new Map<string, Transaction>();
   readonly #ongoing = new Set<Transaction>();
   readonly #ending = new Set<Transaction>();
-  readonly #budget: HeapBudget;
+  readonly budget: HeapBudget;
+  readonly charge: HeapCharge;
 
   constructor(budget = new HeapBudget()) {
-    this.#budget = budget;
+    this.budget = budget;
+    this.charge = new HeapCharge(budget);
     this.creators = new Creators(budget, {
       size: TRANSACTIONS_PER_COORDINATOR_MAX,
       unit: 'transactional ids on this coordinator',
@@ -28,7 +31,7 @@ export class Transactions {
 
   /** Returns all memory to the shared budget. Call when discarding this object. */
   dispose(): void {
-    for (const transaction of this.#transactions.values()) this.#budget.note(-bytesOf(transaction));
+    this.charge.set(0);
     this.#transactions.clear();
     this.creators.dispose();
   }
@@ -39,7 +42,7 @@ export class Transactions {
 
   /** A new transactional id must replace others. */
   get full(): boolean {
-    return this.#budget.full || this.#transactions.size >= TRANSACTIONS_PER_COORDINATOR_MAX;
+    return this.budget.full || this.#transactions.size >= TRANSACTIONS_PER_COORDINATOR_MAX;
   }
 
   get(id: string): Transaction | undefined {
@@ -71,12 +74,14 @@ export class Transactions {
   apply(record: TransactionRecord): void {
     const known = this.#transactions.get(record.transaction);
     const transaction = known ?? new Transaction(record.transaction);
+    const { openBytes } = transaction;
     transaction.apply(record);
+    this.charge.add(transaction.openBytes - openBytes);
     if (record.type === 'expired') {
-      if (this.#transactions.delete(transaction.id)) this.#budget.note(-bytesOf(transaction));
+      if (this.#transactions.delete(transaction.id)) this.charge.add(-bytesOf(transaction));
     } else if (known === undefined) {
       this.#transactions.set(transaction.id, transaction);
-      this.#budget.note(bytesOf(transaction));
+      this.charge.add(bytesOf(transaction));
     }
     if (known === undefined || record.type === 'expired')
       this.creators.resized(transaction.id, record.type === 'expired' ? null : bytesOf(transaction));

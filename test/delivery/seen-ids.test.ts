@@ -3,6 +3,7 @@ import test from 'ava';
 import fc from 'fast-check';
 import { decodeValue, encodeValue } from '../../runtime/transport/envelope.ts';
 import { decodeScheduleRecord, Schedule, type ScheduleRecord } from '../../src/delivery/schedule/schedule.ts';
+import { HeapBudget } from '../../src/model/heap-account.ts';
 import { id, type TopicId } from '../../src/model/ids.ts';
 
 const topic = fc.nat(1).map((index) => id<TopicId>(index));
@@ -55,4 +56,26 @@ test('a snapshot restores the ids, the ticks and their memory, and expiry frees 
     t.deepEqual([live.seen.bytes, live.seen.bytesByUser.entries(), live.seen.nextExpiry], [0, [], Infinity]);
   });
   fc.assert(property, { seed: 1 });
+});
+
+test('a step of expiry forgets a limited number of ids, and frees their memory', (t) => {
+  const budget = new HeapBudget();
+  const schedule = new Schedule(budget);
+  schedule.apply({ type: 'idsSeen', topic: id(1), rows: [...'abc'].map((name) => [name, 1, 0, 0, 0]) });
+  const each = budget.bytes / 3;
+  schedule.apply({ type: 'idsExpired', now: 1, countMax: 2 });
+  t.deepEqual([budget.bytes, schedule.seen.nextExpiry], [each, 0]);
+  schedule.apply({ type: 'idsExpired', now: 1, countMax: 2 });
+  t.deepEqual([budget.bytes, schedule.seen.nextExpiry], [0, Infinity]);
+});
+
+test('old receipts make way when memory is short', (t) => {
+  const budget = new HeapBudget(1e9);
+  const schedule = new Schedule(budget);
+  for (let firstId = 0; firstId < 3_000; firstId++)
+    schedule.apply({ type: 'receipt', token: `${firstId}`, firstId, baseTime: 0 });
+  t.truthy(schedule.receipt('0'));
+  budget.note(1e9);
+  schedule.recharge();
+  t.deepEqual([schedule.receipt('1999'), schedule.receipt('2000')?.firstId], [undefined, 2_000]);
 });

@@ -9,6 +9,7 @@ import { commit } from '../../src/group/offsets/offsets.ts';
 import { commitInTransaction } from '../../src/group/offsets/pending-commits.ts';
 import { GROUP_BOUNDS } from '../../src/model/group-settings.ts';
 import { HeapBudget } from '../../src/model/heap-account.ts';
+import { MARGIN_BYTES } from '../../src/model/heap-charge.ts';
 import { id } from '../../src/model/ids.ts';
 import { COMMIT_METADATA_CHARS_MAX } from '../../src/model/limits.ts';
 import { GROUP, MachineWorld } from './machine-world.ts';
@@ -144,4 +145,21 @@ test('groups without members or offsets are evicted only when they would block n
     [...world.groups.all()].map(({ name }) => name),
     ['kept'],
   );
+});
+
+test('an existing group grows only by a margin while the budget is overdrawn', (t) => {
+  const budget = new HeapBudget(100_000);
+  const world = new MachineWorld();
+  world.groups = new Groups(0, 'bidirectional', GROUP_BOUNDS, budget);
+  world.topic(1, 'orders', PARTITIONS);
+  commitBy(world, GROUP, [0], 1, '');
+  budget.note(1e9);
+  t.is(world.beat({ member: 'a', epoch: 0, topics: ['orders'] }), null);
+  t.is(world.beat({ member: 'a', epoch: -1 }), null);
+  const refused = commitBy(world, GROUP, [...Array(PARTITIONS).keys()], 2, '');
+  t.is(refused[0], 'OFFSETS_FULL');
+  t.true(budget.bytes < 1e9 + MARGIN_BYTES + 1_000);
+  t.deepEqual(commitBy(world, GROUP, [0, 1_000], 3, ''), []);
+  world.carryOut([{ group: GROUP, type: 'deleted' }]);
+  t.is(budget.bytes, 1e9);
 });

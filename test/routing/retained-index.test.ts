@@ -74,3 +74,30 @@ test('an entry of a fleet takes less than 35 bytes', (t) => {
     index.set({ ...place, name: `fleet/eu-west/${offset >> 3}/s${offset % 8}`, offset, sourceOffset: offset });
   t.true(index.bytes / index.size < 35, String(index.bytes / index.size));
 });
+
+for (const filter of ['#', 'a/+', 'a/+/#'])
+  test(`a search for ${filter} pauses after each block, and finds each lasting name once while others change`, (t) => {
+    const random = new SeededRandom(7);
+    const index = new RetainedIndex(2);
+    const lasting = Array.from({ length: 1_000 }, (_, number) => `a/${number}`).sort();
+    for (const name of lasting) index.set(entryOf(name, random));
+    const found: string[] = [];
+    let seen = 0;
+    for (const _ of index.match(filter, ({ name }) => found.push(name))) {
+      t.true(found.length - seen <= 64);
+      seen = found.length;
+      for (let left = 50; left > 0; left--) index.set(entryOf(`a/${random.below(1_000)}x`, random));
+      for (let left = 50; left > 0; left--) index.delete(`a/${random.below(1_000)}x`);
+    }
+    t.deepEqual(
+      found.filter((name) => !name.endsWith('x')),
+      lasting,
+    );
+  });
+
+test('few blocks of long names stay open', (t) => {
+  const random = new SeededRandom(7);
+  const index = new RetainedIndex();
+  for (let number = 0; number < 3_000; number++) index.set(entryOf(`${'x'.repeat(2_000)}${number}`, random));
+  t.true(index.bytes < 6e6, String(index.bytes));
+});

@@ -53,7 +53,7 @@ test('an instance fenced at the last epoch cannot obtain the new producer id', (
 });
 
 test('an exhausted shard budget rejects new transactional ids but serves existing ones', (t) => {
-  const budget = new HeapBudget(10_000);
+  const budget = new HeapBudget(20_000);
   const stage = new Stage();
   stage.all = new Transactions(budget);
   let ids = 0;
@@ -70,7 +70,7 @@ test('an exhausted shard budget rejects new transactional ids but serves existin
 
 test('a new id replaces the longest idle one, whose producer can no longer write', (t) => {
   const stage = new Stage();
-  stage.all = new Transactions(new HeapBudget(800));
+  stage.all = new Transactions(new HeapBudget(1_400));
   const [ongoing, ending, , idle] = [...'abcd'].map((name) => writerOf(stage.open(name))) as [
     Writer,
     Writer,
@@ -134,4 +134,22 @@ test('partitions and groups beyond the transaction limits are rejected without e
   t.like(stage.join('pay', who, { places: [1] }), { fault: { code: 'INVALID_REQUEST' } });
   t.like(stage.join('pay', who, { groups: ['another'] }), { fault: { code: 'INVALID_REQUEST' } });
   t.deepEqual([stage.all.get('pay')?.places.size, stage.all.get('pay')?.groups.size], [places.length, groups.length]);
+});
+
+test('while memory is full, transactions wait for the oldest, which can always add partitions', (t) => {
+  const budget = new HeapBudget(10_000);
+  const stage = new Stage();
+  stage.all = new Transactions(budget);
+  const [a, b] = [writerOf(stage.open('a')), writerOf(stage.open('b'))];
+  const places = Array.from({ length: 1_000 }, (_, index) => 64 + index);
+  const idle = budget.bytes;
+  t.true('reply' in stage.join('a', a, { places }));
+  t.true('reply' in stage.join('b', b, { places: [64] }));
+  t.like(stage.join('b', b, { places }), { fault: { code: 'CONCURRENT_TRANSACTIONS' } });
+  stage.end('a', a, true);
+  stage.told('a');
+  t.true('reply' in stage.join('b', b, { places }));
+  stage.end('b', b, true);
+  stage.told('b');
+  t.deepEqual([budget.bytes, budget.refusals], [idle, 1]);
 });

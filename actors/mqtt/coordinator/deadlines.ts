@@ -38,7 +38,12 @@ export class Deadlines<T> {
   /** Replaces the item's earlier deadline. */
   set(item: T, at: number): void {
     this.delete(item);
-    const deadline = { item, at: Math.ceil(at / GRANULE_MS) * GRANULE_MS, order: this.#added++, index: this.#heap.length };
+    const deadline = {
+      item,
+      at: Math.ceil(at / GRANULE_MS) * GRANULE_MS,
+      order: this.#added++,
+      index: this.#heap.length,
+    };
     this.#byItem.set(item, deadline);
     this.#heap.push(deadline);
     this.#settle(deadline);

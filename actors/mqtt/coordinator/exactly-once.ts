@@ -72,7 +72,7 @@ export function receiveExactlyOnce(
     const denial = isChecked ? null : deny(message);
     if (denial !== null) return denial;
     if (host.full && (session.received?.size ?? 0) >= IDS_MAX_WHEN_FULL)
-      return failed('QUEUE_FULL', 'no memory is left for QoS 2 packet identifiers').fault;
+      return host.refusal('another QoS 2 packet identifier');
     if (message.deliverAt !== undefined) return schedule(packetId, message, outcomes.length);
     const result = intercepted.get(message) as Result<NewMessage>;
     if (!result.ok) return result.fault;

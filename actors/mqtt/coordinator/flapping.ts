@@ -1,18 +1,35 @@
 /** Bans client ids that reconnect too often. The counts live in memory, so a failover lifts the bans. */
 import { type Fault, fault } from '../../../src/model/faults.ts';
+import type { HeapCharge } from '../../../src/model/heap-charge.ts';
 import type { MqttOptions } from '../../../src/model/mqtt/options.ts';
+import type { ExtensionHost } from '../../queue-coordinator/extension.ts';
 
 /** The oldest ids are forgotten beyond this size. */
-const BYTES_MAX = 1024 * 1024;
-const ENTRY_BYTES = 100;
+const BYTES_MAX = 1536 * 1024;
+/** While memory is short, it shrinks to a part of what is free. */
+const BYTES_MIN = 16 * 1024;
+const FREE_MEMORY_SHARE = 1 / 64;
+const ENTRY_BYTES = 140;
 
 export class FlappingDetector {
   readonly #options: MqttOptions;
   readonly #clients = new Map<string, { connects: number; until: number }>();
-  #bytes = 0;
+  readonly #host: ExtensionHost;
+  readonly #charge: HeapCharge;
 
-  constructor(options: MqttOptions) {
+  constructor(host: ExtensionHost, options: MqttOptions) {
+    this.#host = host;
+    this.#charge = host.openCharge();
     this.#options = options;
+  }
+
+  trim(): void {
+    const bytesMax = Math.max(BYTES_MIN, Math.min(BYTES_MAX, FREE_MEMORY_SHARE * this.#host.freeBytes));
+    for (const oldest of this.#clients.keys()) {
+      if (this.#charge.bytes <= bytesMax) break;
+      this.#clients.delete(oldest);
+      this.#charge.add(-ENTRY_BYTES - 2 * oldest.length);
+    }
   }
 
   /** Counts a connection attempt, and returns a fault while the client id is banned. */
@@ -21,13 +38,9 @@ export class FlappingDetector {
     if (flappingConnectsMax === 0) return null;
     const known = this.#clients.get(client);
     const entry = known !== undefined && known.until > now ? known : { connects: 0, until: now + flappingWindowMs };
-    if (!this.#clients.delete(client)) this.#bytes += ENTRY_BYTES + client.length;
+    if (!this.#clients.delete(client)) this.#charge.add(ENTRY_BYTES + 2 * client.length);
     this.#clients.set(client, entry);
-    for (const oldest of this.#clients.keys()) {
-      if (this.#bytes <= BYTES_MAX) break;
-      this.#clients.delete(oldest);
-      this.#bytes -= ENTRY_BYTES + oldest.length;
-    }
+    this.trim();
     if (entry.connects++ === flappingConnectsMax) entry.until = now + flappingBanMs;
     if (entry.connects <= flappingConnectsMax) return null;
     return fault(

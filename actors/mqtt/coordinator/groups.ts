@@ -10,6 +10,7 @@ import { failed, ok } from '../../../src/model/faults.ts';
 import { OPTION, parseFilter } from '../../../src/model/mqtt/topics.ts';
 import type { RecordOrigin } from '../../../src/model/plugins.ts';
 import { coordinatorOfScope, type Delivery } from '../../../src/model/queue.ts';
+import { takeNext } from '../../../src/model/take-next.ts';
 import { accountOf } from '../../../src/model/usage.ts';
 import { tagPrefix, tagQos, tagRetain } from '../../../src/protocols/mqtt/delivery-tag.ts';
 import { NO_IDS } from '../../../src/routing/matcher.ts';
@@ -20,7 +21,6 @@ import type { Recipient, SessionStore } from './session.ts';
 import { NO_PAYLOAD } from './session-feed.ts';
 import type { Sources } from './sources.ts';
 import { VolatileQueue } from './volatile-queue.ts';
-import { takeNext } from '../../../src/model/take-next.ts';
 
 export type GroupRecord = { readonly group: string } & (
   | { readonly type: 'group'; readonly queue: number | null }
@@ -68,8 +68,11 @@ interface Membership {
   readonly token: object;
 }
 
-const GROUP_BYTES = 600;
-const MEMBER_BYTES = 120;
+const GROUP_BYTES = 900;
+/** With its poller. */
+const MEMBER_BYTES = 1_000;
+/** Every QoS 0 message passes through the group's queue, which therefore has this room even if memory is full. */
+const VOLATILE_BYTES_MIN = 128 * 1024;
 const CHECKS_PER_STEP = 64;
 /** A started QoS 2 delivery may not move to another client [MQTT-4.8.2-5]. */
 export const SHARED_QOS_MAX = 1;
@@ -102,7 +105,7 @@ export class Groups {
         accountedSince: this.#environment.now,
         members: new Map(),
         pollers: new Map(),
-        volatile: new VolatileQueue(this.#environment, queue?.runAs),
+        volatile: new VolatileQueue(this.#environment, queue?.runAs, VOLATILE_BYTES_MIN),
         isVolatileTurn: true,
         firstSubscription: 0,
         subscriptionCount: 0,
@@ -110,18 +113,18 @@ export class Groups {
       const filter = parseFilter(record.group)?.filter ?? '';
       if (queue !== null) table.set(group, { filter, options: SHARED_QOS_MAX | OPTION.retainAsPublished, id: 0 });
       this.#groups.set(record.group, group);
-      bytes += GROUP_BYTES + record.group.length;
+      bytes += GROUP_BYTES + 6 * record.group.length;
     } else {
       const group = this.#groups.get(record.group) as Group;
       const { size } = group.members;
       if (record.type === 'joined') group.members.set(record.client, {});
       else group.members.delete(record.client);
-      bytes += (group.members.size - size) * (MEMBER_BYTES + record.client.length);
+      bytes += (group.members.size - size) * (MEMBER_BYTES + 2 * record.client.length);
       if (group.members.size === 0) {
         table.clear(group);
         group.volatile.clear();
         this.#groups.delete(record.group);
-        bytes -= GROUP_BYTES + record.group.length;
+        bytes -= GROUP_BYTES + 6 * record.group.length;
       }
     }
     host.charge(bytes + table.bytes);
@@ -140,7 +143,10 @@ export class Groups {
       case 'join':
         if (parseFilter(command.group)?.kind === 'shared')
           this.#joinShared(command.group, command.client, command.user, respond);
-        else this.#verify(this.#membersOf([command.group]), () => this.#admit(command.group, command.client, false, respond));
+        else
+          this.#verify(this.#membersOf([command.group]), () =>
+            this.#admit(command.group, command.client, false, respond),
+          );
         return;
       case 'holds':
         respond(ok(this.#store.sessions.get(command.client)?.groups?.has(command.group) === true));
@@ -206,7 +212,8 @@ export class Groups {
         coordinatorOfScope(client),
         { op: 'holds', group, client } satisfies GroupCommand,
         (holds) => {
-          if (holds.ok && !holds.value && this.#groups.get(group)?.members.get(client) === token) this.#leave(group, client);
+          if (holds.ok && !holds.value && this.#groups.get(group)?.members.get(client) === token)
+            this.#leave(group, client);
           done(null);
         },
       );
@@ -231,6 +238,7 @@ export class Groups {
     const { host, queueSettings } = this.#environment;
     const members = this.#groups.get(group)?.members;
     let isAdmitted = members?.has(client) || (!host.full && (isShared || members === undefined));
+    if (!isAdmitted && host.full) host.refusal('another subscription');
     if (isAdmitted && members === undefined) {
       const queue = isShared
         ? host.declare({ name: 'shared', extension: MQTT_EXTENSION, scope: group }, queueSettings, {

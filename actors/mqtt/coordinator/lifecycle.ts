@@ -24,7 +24,7 @@ import { SharedFeed } from './shared-feed.ts';
 import type { Sources } from './sources.ts';
 import { FAILOVER_GRACE_MS, type Wills } from './wills.ts';
 
-const LINK_BYTES = 1_200;
+const LINK_BYTES = 2_000;
 
 /** Null while the session is connected, or if it never expires. */
 export const expiresAt = ({ offlineAt, expiry }: Session): number | null =>
@@ -59,7 +59,7 @@ export class Lifecycle {
     this.#store = store;
     this.#wills = wills;
     this.#handover = handover;
-    this.#flapping = new FlappingDetector(environment.options);
+    this.#flapping = new FlappingDetector(environment.host, environment.options);
     this.#graceEnds = new Deadlines(environment.host, (session) => this.#giveUp(session));
     this.#expiries = new Deadlines(environment.host, (session) => {
       environment.totals.expired++;
@@ -182,7 +182,8 @@ export class Lifecycle {
     const { host, options, security, now } = this.#environment;
     const { sessions } = this.#store;
     if (!sessions.has(clientId)) {
-      if (host.full) return fault('QUEUE_FULL', 'no memory is left for another session');
+      if (host.full) this.#flapping.trim();
+      if (host.full) return host.refusal('another session');
       if (sessions.size >= options.sessionsMax / QUEUE_PARTITIONS)
         return fault('QUEUE_FULL', `mqtt.sessionsMax, ${options.sessionsMax}, is reached`);
       const budget = {
@@ -193,6 +194,7 @@ export class Lifecycle {
       const exceeded = this.#store.byUser.check(security.allowance(principal), 1, budget) ?? host.checkShare(principal);
       if (exceeded !== null) return exceeded;
     }
+    if (will !== null && !this.#wills.hasRoomFor(clientId, will)) return host.refusal('the will');
     // Bridges have a will under $SYS by default. Like every will, it is checked when it is due.
     const needsRight = will !== null && options.onDenied === 'refuse' && !isSystemName(will.topic);
     const denial = needsRight ? authorizePublish(security, principal, will.topic, this.#sources.mappings) : null;

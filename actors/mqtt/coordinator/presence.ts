@@ -4,14 +4,15 @@
  */
 
 import { supports } from '../../../src/model/features.ts';
+import type { HeapCharge } from '../../../src/model/heap-charge.ts';
 import type { TopicId } from '../../../src/model/ids.ts';
 import { type DropReason, jsonOf, type MqttEvent, type MqttEventDetail } from '../../../src/model/mqtt/events.ts';
 import { PROPERTY, textHeader } from '../../../src/model/properties.ts';
+import { takeNext } from '../../../src/model/take-next.ts';
 import type { QueueHandle } from '../../queue-coordinator/extension.ts';
 import { relayAddress } from '../contract.ts';
 import type { Environment } from './environment.ts';
 import type { Session } from './session.ts';
-import { takeNext } from '../../../src/model/take-next.ts';
 
 interface Drops {
   /** The session's queue if it has a backlog, and how many messages it had dropped before. */
@@ -29,10 +30,11 @@ const EVENTS_PER_MESSAGE = 500;
 const HEADERS = [textHeader(PROPERTY.contentType, 'application/json')];
 
 const bytesOf = (event: MqttEvent): number =>
-  EVENT_BYTES + event.clientId.length + event.username.length + ('filter' in event ? event.filter.length : 0);
+  EVENT_BYTES + 2 * (event.clientId.length + event.username.length + ('filter' in event ? event.filter.length : 0));
 
 export class Presence {
   readonly #environment: Environment;
+  readonly #charge: HeapCharge;
   readonly #drops = new Map<Session, Drops>();
   /** In the order of the commits that they wait for. */
   #unannounced: MqttEvent[] = [];
@@ -42,6 +44,7 @@ export class Presence {
 
   constructor(environment: Environment) {
     this.#environment = environment;
+    this.#charge = environment.host.openCharge();
   }
 
   emit({ client, user, peer }: Session, detail: MqttEventDetail): void {
@@ -124,12 +127,14 @@ export class Presence {
 
   #keep(event: MqttEvent): void {
     const { host } = this.#environment;
-    if (this.#unstored.length >= UNSTORED_MAX || (host.full && this.#isStoring)) {
+    const fits = !this.#isStoring || this.#charge.mayGrow(bytesOf(event));
+    if (!fits) host.refusal('an event');
+    if (this.#unstored.length >= UNSTORED_MAX || !fits) {
       host.context.count('mqtt_events_lost', 1);
       return;
     }
     this.#unstored.push(event);
-    host.charge(bytesOf(event));
+    this.#charge.add(bytesOf(event));
     if (!this.#isStoring) this.#store();
   }
 
@@ -160,7 +165,7 @@ export class Presence {
       });
       if (failure?.retryable) break;
       if (failure !== null) host.context.count('mqtt_events_lost', 1);
-      host.charge(-bytesOf(event));
+      this.#charge.add(-bytesOf(event));
       count++;
     }
     this.#unstored = this.#unstored.slice(count);

@@ -83,7 +83,8 @@ export function forEachMatch([, , , count, codes]: Run, visit: (offset: number, 
 }
 
 export const runsOf = ({ runs, matches = [] }: RetainedMatches): readonly Run[] =>
-  runs ?? matches.map(([filter, qos, topic, log, offset]) => runOf(filter, topic, log, Float64Array.of(4 * offset + qos)));
+  runs ??
+  matches.map(([filter, qos, topic, log, offset]) => runOf(filter, topic, log, Float64Array.of(4 * offset + qos)));
 
 export function legacyMatchesOf(runs: readonly Run[]): Match[] {
   const matches: Match[] = [];

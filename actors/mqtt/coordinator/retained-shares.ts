@@ -1,6 +1,6 @@
 /**
- * Counts retained messages against the shares of their users. A record does not name its publisher and is indexed
- * only after its acknowledgement, so a publisher first claims the topic name. Claims are not logged.
+ * Counts retained messages against memory and the shares of their users. A record does not name its publisher and is
+ * indexed only after its acknowledgement, so a publisher first claims the topic name. Claims are not logged.
  */
 import type { Allowance } from '../../../src/model/access.ts';
 import type { Fault } from '../../../src/model/faults.ts';
@@ -9,7 +9,7 @@ import type { RetainedIndex } from '../../../src/routing/retained-index.ts';
 import type { Environment } from './environment.ts';
 
 interface Claim {
-  /** Undefined if the claim is that of a will which has `exceeded` the share. */
+  /** Undefined if no share applies, or the claim is that of a will which has `exceeded` the share. */
   readonly user: string | undefined;
   readonly exceeded: Fault | null;
   /** Admitted messages that the store has not seen yet. */
@@ -19,7 +19,7 @@ interface Claim {
 }
 
 const ENTRY_BYTES = 30;
-const CLAIM_BYTES = 120;
+const CLAIM_BYTES = 180;
 const CLAIM_MS = 60_000;
 
 /** What names have in common is counted for each, so that deleting one name cannot hide it. */
@@ -49,21 +49,26 @@ export class RetainedShares {
   }
 
   /** @param dueAt when the message will be stored, in Unix ms. */
-  claim(allowance: Allowance, name: string, dueAt: number, isWill = false): Fault | null {
+  claim(allowance: Allowance | undefined, name: string, dueAt: number, isWill = false): Fault | null {
     const { now, host } = this.#environment;
     const known = this.#claims.get(name);
-    const isNew = this.#index.get(name) === undefined && known?.user === undefined;
+    const isNew = this.#index.get(name) === undefined && !this.isGranted(name);
+    if (isNew && !isWill && host.full) return host.refusal('another retained message');
     const exceeded = isNew ? this.check(allowance, name) : null;
     if (exceeded !== null && !isWill) return exceeded;
     const claim: Claim = {
-      user: exceeded === null ? (this.userOf(name) ?? allowance.user) : undefined,
+      user: exceeded === null ? (this.userOf(name) ?? allowance?.user) : undefined,
       exceeded,
       messages: (known?.messages ?? 0) + 1,
       until: Math.max(known?.until ?? 0, Math.max(dueAt, now) + CLAIM_MS),
     };
     this.recount(name, () => this.#claims.set(name, claim));
-    if (known === undefined) host.charge(CLAIM_BYTES + name.length);
+    if (known === undefined) host.charge(CLAIM_BYTES + 2 * name.length);
     return null;
+  }
+
+  isGranted(name: string): boolean {
+    return this.#claims.get(name)?.exceeded === null;
   }
 
   /** Why a will under this name may not be retained, if it may not. */
@@ -99,6 +104,6 @@ export class RetainedShares {
 
   #release(name: string): void {
     this.recount(name, () => this.#claims.delete(name));
-    this.#environment.host.charge(-CLAIM_BYTES - name.length);
+    this.#environment.host.charge(-CLAIM_BYTES - 2 * name.length);
   }
 }

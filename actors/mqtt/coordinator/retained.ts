@@ -8,12 +8,14 @@
 import { denyIndirect, denyMapping, onTopic } from '../../../src/access/indirect.ts';
 import type { Consumer, EnqueueOptions } from '../../../src/delivery/consumer.ts';
 import { type Fault, ok } from '../../../src/model/faults.ts';
-import { FEATURES, isInUse } from '../../../src/model/features.ts';
+import { FEATURES, isInUse, supports } from '../../../src/model/features.ts';
+import type { HeapCharge } from '../../../src/model/heap-charge.ts';
 import type { PartitionId, TopicId } from '../../../src/model/ids.ts';
 import { MIB } from '../../../src/model/limits.ts';
 import type { NewMessage, StoredMessage } from '../../../src/model/message.ts';
 import { headerText, textHeader } from '../../../src/model/properties.ts';
 import type { Delivery } from '../../../src/model/queue.ts';
+import { takeNext } from '../../../src/model/take-next.ts';
 import { expiryOf, HEADER, qosOf } from '../../../src/protocols/mqtt/records.ts';
 import { type PackedEntries, type Retained, RetainedIndex, unpack } from '../../../src/routing/retained-index.ts';
 import { noteRefusal } from '../../delivery/refusals.ts';
@@ -35,12 +37,11 @@ import {
   RunBuilder,
   type UnsavedMatch,
 } from './retained-matches.ts';
+import { RetainedSearches } from './retained-searches.ts';
 import { RetainedShares } from './retained-shares.ts';
 import { RetainedSuccession } from './retained-succession.ts';
 import type { Sources } from './sources.ts';
 import { type Unsaved, UnsavedRetained } from './unsaved-retained.ts';
-import { RetainedSearches } from './retained-searches.ts';
-import { takeNext } from '../../../src/model/take-next.ts';
 
 /** A smaller store is snapshotted in the form that earlier releases read. */
 const PACKED_FROM = 100_000;
@@ -60,6 +61,10 @@ interface Found {
 
 const QUEUE = { name: 'retained', extension: MQTT_EXTENSION, scope: RETAINED_SCOPE };
 const MOVE_RETRY_MS = 20;
+/** With less free memory, every publisher claims its names, so that it can be refused before the acknowledgement. */
+const CLAIMED_BELOW_BYTES = 2 * MIB;
+/** For the messages that were acknowledged before their publishers learned of that, and for wills. */
+const UNCLAIMED_BYTES_MAX = 6 * MIB;
 const EXPIRED_PER_STEP = 2_000;
 /** An answer takes no further filter once it has this many matches, or twice as many as the store has messages. */
 const MATCHES_MAX = 1_000_000;
@@ -94,7 +99,7 @@ export class RetainedStore implements Consumer {
   #queue: QueueHandle | undefined;
   #pending: { readonly delivery: Delivery; readonly message: StoredMessage }[] = [];
   #processed = 0;
-  #chargedBytes = 0;
+  readonly #charge: HeapCharge;
   #queries: { readonly afterProcessed: number; readonly answer: () => void }[] = [];
   readonly #unsaved: UnsavedRetained;
   /** Tells the copies of values that came through memory apart. Negative, so that it is no offset. */
@@ -107,6 +112,7 @@ export class RetainedStore implements Consumer {
     this.#sources = sources;
     this.#shares = new RetainedShares(environment, this.#index);
     this.#searches = new RetainedSearches(environment.host);
+    this.#charge = environment.host.openCharge(UNCLAIMED_BYTES_MAX);
     this.#unsaved = new UnsavedRetained(environment, (name, value) => this.#save(name, value));
     this.succession = new RetainedSuccession(environment, sources, this.#index, this.#unsaved);
   }
@@ -120,8 +126,7 @@ export class RetainedStore implements Consumer {
     else
       for (const entry of record.type === 'retained' ? [record] : unpack(record))
         this.#shares.recount(entry.name, () => this.#index.set(entry));
-    this.#environment.host.charge(this.#index.bytes - this.#chargedBytes);
-    this.#chargedBytes = this.#index.bytes;
+    this.#charge.set(this.#index.bytes);
   }
 
   *snapshot(): Generator<RetainedRecord> {
@@ -134,7 +139,7 @@ export class RetainedStore implements Consumer {
 
   start(): Fault | null {
     if (this.#queue !== undefined) return null;
-    const queue = this.#environment.host.declare(QUEUE, { deliveriesMax: -1 });
+    const queue = this.#environment.host.declare(QUEUE, { deliveriesMax: -1 }, { evenIfFull: true });
     if (!queue.ok) return queue.fault;
     this.#queue = queue.value;
     this.succession.start();
@@ -156,7 +161,13 @@ export class RetainedStore implements Consumer {
       const ends = new Map(logs.map((log) => [log, host.routedTo(log) ?? 0]));
       const answer = ({ isComplete, ...found }: Found): void => {
         if (isComplete || isRepeated)
-          respond(ok({ ...(takesRuns ? found : { matches: legacyMatchesOf(found.runs) }), ends: [...ends] }));
+          respond(
+            ok({
+              ...(takesRuns ? found : { matches: legacyMatchesOf(found.runs) }),
+              ends: [...ends],
+              ...this.#shortage,
+            }),
+          );
         else this.#queryOnceSaved({ op: 'retained', filters, ...(takesRuns && { takesRuns }) }, respond);
       };
       this.#afterBacklog(() => this.#searches.run(() => this.#match(filters, ends, answer)));
@@ -212,7 +223,7 @@ export class RetainedStore implements Consumer {
     if (!message.value?.length) this.succession.noteDeleted(name);
     if (!this.#unsaved.has(name) && this.#index.get(name) === undefined) {
       if (!message.value?.length) return;
-      const isFull = host.full || this.size + this.#unsaved.size >= options.retainedMax;
+      const isFull = this.size + this.#unsaved.size >= options.retainedMax || this.#checkMemory(name) !== null;
       if (isFull || (allowance !== undefined && this.#shares.claim(allowance, name, 0) !== null)) {
         host.context.count('mqtt_retained_refused', 1);
         return;
@@ -251,10 +262,19 @@ export class RetainedStore implements Consumer {
     const first = claims.map((claim) => this.#shares.claim(allowance, ...claim, isWill));
     const retry = (): void =>
       respond(
-        ok({ refusals: claims.map((claim, index) => (first[index] ? this.#shares.claim(allowance, ...claim) : null)) }),
+        ok({
+          ...this.#shortage,
+          refusals: claims.map((claim, index) => (first[index] ? this.#shares.claim(allowance, ...claim) : null)),
+        }),
       );
-    if (first.every((refused) => refused === null)) respond(ok({}));
+    if (first.every((refused) => refused === null)) respond(ok(this.#shortage));
     else this.#environment.host.barrier(() => this.#afterBacklog(retry));
+  }
+
+  /** A successor of an earlier release would fail on a claim without an allowance. */
+  get #shortage(): Pick<Claimed, 'wantsClaims'> {
+    const { host, metadata } = this.#environment;
+    return host.freeBytes < CLAIMED_BELOW_BYTES && supports(metadata.cluster, 'spilling') ? { wantsClaims: true } : {};
   }
 
   #afterBacklog(answer: () => void): void {
@@ -325,7 +345,11 @@ export class RetainedStore implements Consumer {
   }
 
   /** A value that changes between two steps may be left out, because the subscriber gets the change itself. */
-  *#match(filters: readonly string[], ends: ReadonlyMap<PartitionId, number>, done: (found: Found) => void): Generator<void> {
+  *#match(
+    filters: readonly string[],
+    ends: ReadonlyMap<PartitionId, number>,
+    done: (found: Found) => void,
+  ): Generator<void> {
     const { now, host } = this.#environment;
     const found: Found = { runs: [], unsaved: [], refused: [], isComplete: true };
     let room = Math.max(MATCHES_MAX, 2 * this.size);
@@ -405,15 +429,15 @@ export class RetainedStore implements Consumer {
     this.#unsaved.delete(name);
     const value = message.value?.length ? message.value : null; // [MQTT-3.3.1-6]
     if (value === null) this.succession.noteDeleted(name);
-    if (current === undefined && (value === null || host.full || this.size >= options.retainedMax)) {
+    if (current === undefined && (value === null || this.size >= options.retainedMax)) {
       if (value !== null) host.context.count('mqtt_retained_refused', 1);
       return true;
     }
     // Other protocols claim no name. Their records count against the user who mapped the topic.
     const claimant = this.#shares.userOf(name);
     const mappedBy = claimant === undefined && current === undefined ? host.topics.get(topic)?.mappedBy : undefined;
-    const refusedWill = current === undefined ? this.#shares.refusalOf(name) : null;
-    const exceeded = refusedWill ?? (mappedBy && this.#shares.check(security.allowance(mappedBy), name));
+    const refused = current === undefined ? (this.#shares.refusalOf(name) ?? this.#checkMemory(name)) : null;
+    const exceeded = refused ?? (mappedBy && this.#shares.check(security.allowance(mappedBy), name));
     if (exceeded) {
       host.context.count('mqtt_retained_refused', 1);
       noteRefusal(host.context, 'retained', name, exceeded);
@@ -446,6 +470,11 @@ export class RetainedStore implements Consumer {
         ...(user !== undefined && { user }),
       });
     return true;
+  }
+
+  #checkMemory(newName: string): Fault | null {
+    if (this.#charge.mayGrow(2 * newName.length) || this.#shares.isGranted(newName)) return null;
+    return this.#environment.host.refusal('another retained message');
   }
 
   #propose(record: RetainedRecord): void {

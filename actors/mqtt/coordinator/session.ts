@@ -4,7 +4,10 @@
  */
 
 import type { EnqueueOptions } from '../../../src/delivery/consumer.ts';
+import { idleBytesOf } from '../../../src/delivery/queue-state.ts';
+import { assert } from '../../../src/model/assert.ts';
 import type { PartitionId } from '../../../src/model/ids.ts';
+import { QUEUE_DEFAULTS } from '../../../src/model/queue.ts';
 import { accountOf, Usage } from '../../../src/model/usage.ts';
 import { Matcher } from '../../../src/routing/matcher.ts';
 import type { Subscriber, Subscription } from '../../../src/routing/subscription-table.ts';
@@ -58,6 +61,8 @@ export interface Session extends Recipient {
   readonly user: string | undefined;
   /** The bytes of its subscriptions and packet ids that count against that share. */
   attributed: number;
+  /** The bytes that are charged for a queue that it does not have yet. */
+  reserved: number;
   /** Seconds. */
   expiry: number;
   /** Unix ms; 0 while connected. */
@@ -94,9 +99,15 @@ const pack = ({ filter, options, id }: Subscription): PackedSubscription => [fil
 
 const queueRefOf = ({ client }: Session) => ({ name: 'session', extension: MQTT_EXTENSION, scope: client });
 
-const SESSION_BYTES = 200;
-const PACKET_ID_BYTES = 24;
-const GROUP_BYTES = 120;
+/** With its expiry deadline. */
+const SESSION_BYTES = 420;
+/** The session, its queue and that queue's key may each have a copy of the client id. */
+const CLIENT_CHAR_BYTES = 6;
+const PEER_BYTES = 200;
+const COLLECTION_BYTES = 300;
+const PACKET_ID_BYTES = 56;
+/** With the feed that polls it while the session is connected. */
+const GROUP_BYTES = 1_500;
 /** Keeps a record below the batch limit even with filters of 64 KiB. */
 const SUBSCRIPTIONS_PER_RECORD = 64;
 const QUEUE_ENTRY_BYTES = 12;
@@ -107,6 +118,14 @@ const FREE_MEMORY_FOR_RETAINED = 0.8;
 const ENTRIES_PER_CHECKPOINT = 20_000;
 /** While a queue has retained messages to deliver. {@link SessionStore.admits} then applies the limits. */
 const KEEPING_ALL = { lengthMax: -1, overflow: 'reject-publish' } as const;
+
+const fixedBytesOf = ({ client, user = '' }: Session): number =>
+  SESSION_BYTES + CLIENT_CHAR_BYTES * client.length + 2 * user.length;
+const idBytesOf = (ids: { readonly size: number } | null): number =>
+  ids === null ? 0 : COLLECTION_BYTES + PACKET_ID_BYTES * ids.size;
+/** The outbound ids of a connected session change without records, and are charged with the deliveries of its queue. */
+const varyingBytesOf = ({ peer, received, inflight }: Session): number =>
+  idBytesOf(received) + (peer === null ? idBytesOf(inflight) : PEER_BYTES + 2 * peer.username.length);
 
 function* inRecords(subscriptions: readonly Subscription[]): Generator<PackedSubscription[]> {
   for (let at = 0; at < subscriptions.length; at += SUBSCRIPTIONS_PER_RECORD)
@@ -132,6 +151,7 @@ export class SessionStore {
       user,
       peer: null,
       attributed: 0,
+      reserved: 0,
       expiry: 0,
       offlineAt: 0,
       queue: null,
@@ -147,13 +167,25 @@ export class SessionStore {
     };
     this.sessions.set(client, session);
     this.byUser.add(user, 1);
-    this.#host.charge(SESSION_BYTES + client.length, user);
+    this.#host.charge(fixedBytesOf(session), user);
     return session;
   }
 
-  change({ client, persistent }: Session, change: SessionChange): void {
+  change(session: Session, change: SessionChange): void {
+    const { client, persistent } = session;
     if (persistent) this.#host.propose({ ...change, client });
     else this.apply({ ...change, client });
+    this.#reserveQueue(session);
+  }
+
+  /** One message can give every subscriber a backlog, and has been acknowledged by then. */
+  #reserveQueue(session: Session): void {
+    const bytes =
+      session.queue === null && session.subscriptionCount > 0
+        ? idleBytesOf({ ref: queueRefOf(session), settings: QUEUE_DEFAULTS })
+        : 0;
+    this.#host.charge(bytes - session.reserved, session.user);
+    session.reserved = bytes;
   }
 
   subscribe(session: Session, added: readonly Subscription[]): void {
@@ -162,17 +194,18 @@ export class SessionStore {
 
   /**
    * A session gets a queue with the first message that needs one, because an idle queue is larger than the rest of the
-   * session. Returns null if the session is offline and queue memory is full.
+   * session. Its memory is reserved.
    */
-  queueOf(session: Session): QueueHandle | null {
-    if (session.queue !== null || (this.#host.full && session.link === null)) return session.queue;
+  queueOf(session: Session): QueueHandle {
+    if (session.queue !== null) return session.queue;
     const queue = this.#host.declare(queueRefOf(session), this.#environment.queueSettings, {
       transient: !session.persistent,
       evenIfFull: true,
       runAs: session.user === undefined ? undefined : accountOf(session.user),
     });
-    if (!queue.ok) return null;
+    assert(queue.ok, 'the queue of a session was refused');
     session.queue = queue.value;
+    this.#reserveQueue(session);
     session.link?.feed.consume(queue.value);
     return queue.value;
   }
@@ -180,6 +213,7 @@ export class SessionStore {
   /** Finds the session's queue after a replay, and applies the current limits to it. */
   recoverQueue(session: Session): void {
     session.queue = this.#host.queue(queueRefOf(session)) ?? null;
+    this.#reserveQueue(session);
     if (session.queue === null) return;
     for (const [, state] of session.inflight?.entries() ?? [])
       if (state !== RELEASED) session.queue.hold(positionOf(state));
@@ -191,13 +225,15 @@ export class SessionStore {
     if (retained <= FEW_RETAINED) return true;
     const bytes = retained * QUEUE_ENTRY_BYTES;
     const allowance = link ? this.#environment.security.allowance(link.outbox.principal) : undefined;
-    return bytes <= FREE_MEMORY_FOR_RETAINED * this.#host.freeBytes && !this.#host.checkAllowance(allowance, bytes);
+    const fits = bytes <= FREE_MEMORY_FOR_RETAINED * this.#host.freeBytes;
+    return !(fits
+      ? this.#host.checkAllowance(allowance, bytes)
+      : this.#host.refusal('the retained messages of a filter'));
   }
 
   /** Adds a retained message, which no limit of the queue drops [MQTT-3.3.1-9]. */
   enqueueRetained(session: Session, log: PartitionId, logOffset: number, options: EnqueueOptions): void {
     const queue = this.queueOf(session);
-    if (queue === null) return;
     if (session.promised === 0) this.#host.declare(queueRefOf(session), KEEPING_ALL);
     queue.enqueue({ log, logOffset, value: null, headers: NO_HEADERS, timestamp: -1 }, options);
     session.promised = queue.ready;
@@ -231,6 +267,7 @@ export class SessionStore {
     if (dropped + expired > 0) session.accountedSince = this.#environment.now;
     if (session.queue !== null) this.#host.delete(session.queue);
     session.queue = null;
+    this.#reserveQueue(session);
     session.promised = 0;
     session.superseded = null;
   }
@@ -243,10 +280,10 @@ export class SessionStore {
   apply(record: SessionRecord): void {
     const session =
       this.sessions.get(record.client) ?? this.create(record.client, true, 'user' in record ? record.user : undefined);
-    const measure = (): number => this.matcher.table.bytes + PACKET_ID_BYTES * (session.received?.size ?? 0);
+    const measure = (): number => this.matcher.table.bytes + varyingBytesOf(session);
     const before = measure();
     this.#apply(session, record);
-    const added = measure() - before;
+    const added = (record.type === 'sessionEnded' ? this.matcher.table.bytes : measure()) - before;
     // Sessions share the nodes of the table, so one may free more than it has added, or less.
     const own = record.type === 'sessionEnded' ? -session.attributed : Math.max(added, -session.attributed);
     session.attributed += own;
@@ -313,17 +350,17 @@ export class SessionStore {
     session.received = null;
     this.sessions.delete(session.client);
     this.byUser.add(session.user, -1);
-    this.#host.charge(-SESSION_BYTES - session.client.length, session.user);
+    this.#host.charge(-fixedBytesOf(session), session.user);
   }
 
   #addGroup(session: Session, subscription: Subscription): void {
     session.groups ??= new Map();
     if (!session.groups.has(subscription.filter))
-      this.#host.charge(GROUP_BYTES + subscription.filter.length, session.user);
+      this.#host.charge(GROUP_BYTES + 2 * subscription.filter.length, session.user);
     session.groups.set(subscription.filter, subscription);
   }
 
   #removeGroup(session: Session, filter: string): void {
-    if (session.groups?.delete(filter)) this.#host.charge(-GROUP_BYTES - filter.length, session.user);
+    if (session.groups?.delete(filter)) this.#host.charge(-GROUP_BYTES - 2 * filter.length, session.user);
   }
 }

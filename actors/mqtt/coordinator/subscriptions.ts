@@ -8,6 +8,7 @@
  */
 
 import { type Fault, fault, ok } from '../../../src/model/faults.ts';
+import { supports } from '../../../src/model/features.ts';
 import type { StoredMessage } from '../../../src/model/message.ts';
 import { isSystemName, OPTION, type ParsedFilter, parseFilter } from '../../../src/model/mqtt/topics.ts';
 import { coordinatorOfScope } from '../../../src/model/queue.ts';
@@ -16,7 +17,7 @@ import type { TopicName } from '../../../src/protocols/mqtt/name-cache.ts';
 import { isFailure, REASON } from '../../../src/protocols/mqtt/reasons.ts';
 import { qosOf } from '../../../src/protocols/mqtt/records.ts';
 import { NO_IDS } from '../../../src/routing/matcher.ts';
-import { type Subscriber, SubscriptionTable } from '../../../src/routing/subscription-table.ts';
+import { type Subscriber, SubscriptionTable, subscriptionBytesMax } from '../../../src/routing/subscription-table.ts';
 import type { SubscribeCommand, SubscriptionChange, UnsubscribeCommand } from '../contract.ts';
 import { authorizeFilter, lagsBehind } from '../rights.ts';
 import { type Environment, gather, RETAINED_COORDINATOR, type Respond, refusal } from './environment.ts';
@@ -195,9 +196,15 @@ export class Subscriptions {
     const { host, options: limits } = this.#environment;
     const added = new Set<string>();
     const room =
-      host.full || host.checkShare(session.link?.outbox.principal) !== null
-        ? 0
-        : limits.subscriptionsMax - session.subscriptionCount - (session.groups?.size ?? 0);
+      host.checkShare(session.link?.outbox.principal) === null
+        ? limits.subscriptionsMax - session.subscriptionCount - (session.groups?.size ?? 0)
+        : 0;
+    let { freeBytes } = host;
+    const fits = (filter: string): boolean => {
+      freeBytes -= subscriptionBytesMax(filter);
+      if (freeBytes < 0) host.refusal('another subscription');
+      return freeBytes >= 0;
+    };
     return commands.flatMap(({ filters, subscriptionId: id }) =>
       filters.map(({ filter: text, options, refusal: refused }) => {
         const { kind, prefix, filter } = parseFilter(text) ?? { kind: 'plain', prefix: '', filter: '' };
@@ -207,7 +214,7 @@ export class Subscriptions {
           (kind === 'plain' || session.groups?.has(text));
         const isNew = !added.has(text) && !exists;
         const granted = Math.min(options & OPTION.qos, kind === 'shared' ? SHARED_QOS_MAX : 2);
-        const reason = refused || (isNew && added.size >= room ? REASON.quotaExceeded : granted);
+        const reason = refused || (isNew && (added.size >= room || !fits(text)) ? REASON.quotaExceeded : granted);
         if (isNew && !isFailure(reason)) added.add(text);
         return { kind, prefix, filter, options, id, isNew, reason, firstSubscription: 0, subscriptionCount: 0 };
       }),
@@ -313,7 +320,9 @@ export class Subscriptions {
     for (const index of retained.refused ?? []) this.#refuse(session, retaining[index] as Item);
     let total = 0;
     for (const [index, count] of counts) {
-      if (this.#store.hasRoomFor(session, total + count)) total += count;
+      // An existing subscription keeps working, because its entries can spill.
+      const isRenewed = !retaining[index]?.isNew && supports(this.#environment.metadata.cluster, 'spilling');
+      if (isRenewed || this.#store.hasRoomFor(session, total + count)) total += count;
       else this.#refuse(session, retaining[index] as Item);
     }
     return runs.filter(([index]) => isOwn(retaining[index] as Item));

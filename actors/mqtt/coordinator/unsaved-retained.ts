@@ -21,10 +21,13 @@ const SAVE_INTERVAL_MS = 5_000;
 const RETRY_MS = 20;
 /** Beyond this, values are saved at once, and publishers wait. */
 const BYTES_MAX = 8 * MIB;
-const VALUE_BYTES = 600;
+const BYTES_MAX_WHEN_FULL = MIB / 4;
+const VALUE_BYTES = 700;
 
 const bytesOf = (unsaved: Unsaved | undefined): number =>
-  unsaved === undefined ? 0 : VALUE_BYTES + 200 * unsaved.headers.length + contentBytes(unsaved);
+  unsaved === undefined
+    ? 0
+    : VALUE_BYTES + 300 * unsaved.headers.length + 2 * (unsaved.key?.length ?? 0) + contentBytes(unsaved);
 const copy = (bytes: Uint8Array | null): Uint8Array | null => bytes && new Uint8Array(bytes);
 
 export class UnsavedRetained {
@@ -68,7 +71,7 @@ export class UnsavedRetained {
     this.#charge(bytesOf(unsaved) - bytesOf(this.#values.get(name)));
     this.#values.set(name, unsaved);
     const now = this.#environment.host.context.monotonic();
-    this.#saveAt(this.#bytes > BYTES_MAX ? now : Math.max(now + SAVE_DELAY_MS, this.#savedAt + SAVE_INTERVAL_MS));
+    this.#saveAt(this.#isFull ? now : Math.max(now + SAVE_DELAY_MS, this.#savedAt + SAVE_INTERVAL_MS));
   }
 
   delete(name: string): void {
@@ -88,7 +91,7 @@ export class UnsavedRetained {
 
   /** May call back at once. */
   whenRoom(then: () => void): void {
-    if (this.#bytes > BYTES_MAX || this.#waiting.length > 0) this.#waiting.push(then);
+    if (this.#isFull || this.#waiting.length > 0) this.#waiting.push(then);
     else then();
   }
 
@@ -108,6 +111,10 @@ export class UnsavedRetained {
     else host.after(RETRY_MS, () => this.saveAll(then));
   }
 
+  get #isFull(): boolean {
+    return this.#bytes > BYTES_MAX || (this.#bytes > BYTES_MAX_WHEN_FULL && this.#environment.host.full);
+  }
+
   #saveAt(dueAt: number): void {
     const { host } = this.#environment;
     if (dueAt >= this.#dueAt) return;
@@ -118,7 +125,7 @@ export class UnsavedRetained {
       this.#savedAt = host.context.monotonic();
       if (this.holds === 0) this.saveNow();
       if (this.#values.size > 0) this.#saveAt(this.#savedAt + RETRY_MS);
-      if (this.#bytes <= BYTES_MAX) for (const then of this.#waiting.splice(0)) then();
+      if (!this.#isFull) for (const then of this.#waiting.splice(0)) then();
     });
   }
 

@@ -15,22 +15,27 @@ const HEADER_BYTES = 200;
 /** One subscriber may use this part of the free memory, so that slow ones leave room for durable messages. */
 const FREE_MEMORY_SHARE = 0.25;
 
+/** A subscriber that keeps up loses nothing while memory is full. */
+const BYTES_MIN = 8 * 1024;
+
 const bytesOf = ({ topic, payload, headers }: Outgoing): number =>
   headers.reduce(
-    (sum, { key, value }) => sum + HEADER_BYTES + key.length + (value?.length ?? 0),
-    MESSAGE_BYTES + topic.length + payload.length,
+    (sum, { key, value }) => sum + HEADER_BYTES + 2 * key.length + (value?.length ?? 0),
+    MESSAGE_BYTES + 2 * topic.length + payload.length,
   );
 
 export class VolatileQueue {
   readonly #environment: Environment;
   readonly #principal: Principal | undefined;
   readonly #user: string | undefined;
+  readonly #bytesMin: number;
   /** The oldest are at the end of `#head`. */
   #head: Waiting[] = [];
   #tail: Waiting[] = [];
   #bytes = 0;
 
-  constructor(environment: Environment, principal: Principal | undefined) {
+  constructor(environment: Environment, principal: Principal | undefined, bytesMin = BYTES_MIN) {
+    this.#bytesMin = bytesMin;
     this.#environment = environment;
     this.#principal = principal;
     this.#user = principal && environment.security.allowance(principal)?.user;
@@ -49,9 +54,10 @@ export class VolatileQueue {
     const { host, options } = this.#environment;
     const hasRoom =
       this.length < options.queuedMessagesMax &&
-      this.#bytes < FREE_MEMORY_SHARE * host.freeBytes &&
+      (this.#bytes < this.#bytesMin || this.#bytes < FREE_MEMORY_SHARE * host.freeBytes) &&
       host.checkShare(this.#principal) === null;
     if (!hasRoom && !isPromised) {
+      if (host.full) host.refusal('a QoS 0 message');
       host.context.count('queue_messages.dropped', 1);
       return false;
     }

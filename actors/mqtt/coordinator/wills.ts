@@ -3,6 +3,7 @@
 import { recordedUser } from '../../../src/access/indirect.ts';
 import type { Principal } from '../../../src/model/access.ts';
 import type { Fault } from '../../../src/model/faults.ts';
+import type { HeapCharge } from '../../../src/model/heap-charge.ts';
 import type { PartitionIndex, TopicId } from '../../../src/model/ids.ts';
 import { keyOf, mappingOf } from '../../../src/model/mqtt/mapping.ts';
 import { partitionOfClient, RETAINED_PARTITION } from '../../../src/model/mqtt/partitions.ts';
@@ -45,13 +46,14 @@ const INTERCEPT_RETRY_MS = 10_000;
 /** How long a will waits for the last messages of a connection that was replaced. */
 const HANDOVER_MS_MAX = 5_000;
 
-const bytesOf = ({ client, message: { topic, payload, properties } }: Will): number =>
-  500 +
-  client.length +
-  topic.length +
+/** An existing session may reconnect with a will of this size while memory is full. */
+const SMALL_WILL_BYTES = 4_096;
+
+const bytesOf = ({ client, message: { topic, payload, properties } }: Pick<Will, 'client' | 'message'>): number =>
+  1_200 +
+  2 * (client.length + topic.length + encodeProperties(properties).length) +
   payload.length +
-  encodeProperties(properties).length +
-  100 * (properties.userProperties?.length ?? 0);
+  130 * (properties.userProperties?.length ?? 0);
 
 const delayOf = ({ properties }: ApplicationMessage, sessionExpiry: number): number =>
   Math.min(properties.willDelay ?? 0, sessionExpiry) * 1_000;
@@ -64,12 +66,14 @@ export class Wills {
   /** The will of each client's latest connection. */
   readonly #byClient = new Map<string, Will>();
   readonly #deadlines: Deadlines<Will>;
+  readonly #charge: HeapCharge;
   #lastId = 0;
 
   constructor(environment: Environment, sources: Sources, handover: Handover) {
     this.#environment = environment;
     this.#sources = sources;
     this.#handover = handover;
+    this.#charge = environment.host.openCharge();
     this.#deadlines = new Deadlines(environment.host, (will) => this.#publish(will));
   }
 
@@ -80,14 +84,14 @@ export class Wills {
       this.#byId.set(will.id, will);
       this.#byClient.set(will.client, will);
       this.#lastId = Math.max(this.#lastId, will.id);
-      this.#environment.host.charge(bytesOf(will), will.runAs?.user);
+      this.#count(will, 1);
     } else if (record.type === 'willDue') {
       will.dueAt = record.dueAt;
       will.cancel = record.cancel;
     } else {
       this.#byId.delete(will.id);
       if (this.#byClient.get(will.client) === will) this.#byClient.delete(will.client);
-      this.#environment.host.charge(-bytesOf(will), will.runAs?.user);
+      this.#count(will, -1);
     }
     // A will that can no longer be cancelled precedes the client's next message.
     if (record.type === 'willEnded') this.#handover.release(will.id);
@@ -105,6 +109,12 @@ export class Wills {
       else if (will.cancel === 'always') this.#schedule(will, Math.max(will.dueAt, graceEnd), 'always');
       else this.#deadlines.set(will, will.dueAt);
     }
+  }
+
+  hasRoomFor(client: string, message: ApplicationMessage): boolean {
+    const bytes = bytesOf({ client, message });
+    const previous = this.#byClient.get(client);
+    return bytes <= SMALL_WILL_BYTES || this.#charge.mayGrow(bytes - (previous === undefined ? 0 : bytesOf(previous)));
   }
 
   /** Settles the will of the client's previous connection [MQTT-3.1.3-9], and stores the new one. */
@@ -247,6 +257,12 @@ export class Wills {
   #end(will: Will): void {
     this.#deadlines.delete(will);
     this.#propose({ type: 'willEnded', id: will.id });
+  }
+
+  #count(will: Will, sign: 1 | -1): void {
+    const bytes = sign * bytesOf(will);
+    this.#charge.add(bytes);
+    this.#environment.host.attribute(will.runAs?.user, bytes);
   }
 
   #propose(record: WillRecord): void {

@@ -19,6 +19,7 @@ export const ENTRY_BYTES = 22;
 const BLOCK_ENTRIES_MAX = 512;
 /** Blocks grow in steps of this many entries, which bounds their unused space. */
 const GROWTH_ENTRIES = 64;
+const BLOCK_OBJECT_BYTES = 550;
 
 const read48 = (view: DataView, at: number): number => view.getUint16(at) * 2 ** 32 + view.getUint32(at + 2);
 const viewOf = (bytes: Uint8Array): DataView => new DataView(bytes.buffer, bytes.byteOffset, bytes.length);
@@ -88,6 +89,10 @@ class Block {
     return this.#bytes.subarray(0, this.count * ENTRY_BYTES);
   }
 
+  get memoryBytes(): number {
+    return BLOCK_OBJECT_BYTES + this.#bytes.length;
+  }
+
   get lowestOffset(): number {
     if (this.#lowestOffset !== null) return this.#lowestOffset;
     let lowest = Infinity;
@@ -145,6 +150,11 @@ export class DueIndex {
   readonly #blocks: Block[] = [];
   #count = 0;
   #payloadBytes = 0;
+  #memoryBytes = 0;
+
+  get memoryBytes(): number {
+    return this.#memoryBytes;
+  }
 
   get count(): number {
     return this.#count;
@@ -167,9 +177,15 @@ export class DueIndex {
   insert(entry: DueEntry): void {
     const at = this.#blockOf(entry);
     const block = this.#blocks[at] ?? new Block(new Uint8Array(0));
+    this.#memoryBytes -= this.#blocks[at]?.memoryBytes ?? 0;
     this.#blocks[at] = block;
     block.insert(entry);
-    if (block.count >= BLOCK_ENTRIES_MAX) this.#blocks.splice(at, 1, ...block.split());
+    if (block.count < BLOCK_ENTRIES_MAX) this.#memoryBytes += block.memoryBytes;
+    else {
+      const halves = block.split();
+      this.#blocks.splice(at, 1, ...halves);
+      for (const half of halves) this.#memoryBytes += half.memoryBytes;
+    }
     this.#count++;
     this.#payloadBytes += entry.size;
   }
@@ -187,8 +203,10 @@ export class DueIndex {
     const index = block.seek(key);
     if (index === block.count || block.compare(index, key) !== 0) return null;
     const entry = block.at(index);
+    this.#memoryBytes -= block.memoryBytes;
     block.remove(index);
     if (block.count === 0) this.#blocks.splice(at, 1);
+    else this.#memoryBytes += block.memoryBytes;
     this.#count--;
     this.#payloadBytes -= entry.size;
     return entry;
@@ -224,6 +242,7 @@ export class DueIndex {
   restore(packed: Uint8Array): void {
     const block = new Block(packed);
     this.#blocks.push(block);
+    this.#memoryBytes += block.memoryBytes;
     this.#count += block.count;
     for (let index = 0; index < block.count; index++) this.#payloadBytes += block.at(index).size;
   }

@@ -2,6 +2,7 @@
 
 import type { PartitionIndex, TopicId } from '../../model/ids.ts';
 import { Usage } from '../../model/usage.ts';
+import { History } from './history.ts';
 
 export interface HalfId {
   readonly topic: TopicId;
@@ -30,8 +31,8 @@ export interface Decision extends HalfId {
 
 export type HalfRecord = HalfMessage | Decision;
 
-/** A repeated or late decision learns the outcome if it is among this many of the latest. */
-const DECISIONS_MAX = 10_000;
+/** Allows for a producer group that has no other message. */
+const halfBytes = (group: string, user = ''): number => 700 + 2 * (group.length + user.length);
 
 const keyOf = ({ topic, partition, id }: HalfId): string => `${topic}/${partition}/${id}`;
 
@@ -39,14 +40,20 @@ export class HalfMessages {
   readonly byUser = new Usage();
   readonly #undecided = new Map<string, HalfMessage>();
   readonly #byGroup = new Map<string, Map<string, HalfMessage>>();
-  readonly #decisions = new Map<string, Decision>();
+  /** Tells a repeated or late decision the outcome. */
+  readonly decisions = new History<Decision>(({ group }) => group);
+  #undecidedBytes = 0;
+
+  get bytes(): number {
+    return this.#undecidedBytes + this.decisions.bytes;
+  }
 
   get count(): number {
     return this.#undecided.size;
   }
 
   get(id: HalfId): HalfRecord | undefined {
-    return this.#undecided.get(keyOf(id)) ?? this.#decisions.get(keyOf(id));
+    return this.#undecided.get(keyOf(id)) ?? this.decisions.entries.get(keyOf(id));
   }
 
   /** Oldest first. */
@@ -57,13 +64,13 @@ export class HalfMessages {
   apply(record: HalfRecord): void {
     const key = keyOf(record);
     if (record.type === 'half') {
-      if (!this.#undecided.has(key)) this.byUser.add(record.user, 1);
+      if (!this.#undecided.has(key)) {
+        this.byUser.add(record.user, 1);
+        this.#undecidedBytes += halfBytes(record.group, record.user);
+      }
       this.#undecided.set(key, record);
       this.#byGroup.set(record.group, (this.#byGroup.get(record.group) ?? new Map()).set(key, record));
-    } else {
-      this.#decisions.set(key, record);
-      if (this.#decisions.size > DECISIONS_MAX) this.#decisions.delete(this.#decisions.keys().next().value as string);
-    }
+    } else this.decisions.set(key, record);
   }
 
   /** Does nothing for an ordinary delayed message. */
@@ -72,6 +79,7 @@ export class HalfMessages {
     const { group, user } = this.#undecided.get(key) ?? {};
     if (group === undefined) return;
     this.byUser.add(user, -1);
+    this.#undecidedBytes -= halfBytes(group, user);
     this.#undecided.delete(key);
     this.#byGroup.get(group)?.delete(key);
     if (this.#byGroup.get(group)?.size === 0) this.#byGroup.delete(group);
@@ -80,6 +88,6 @@ export class HalfMessages {
 
   *snapshot(): Generator<HalfRecord> {
     yield* this.#undecided.values();
-    yield* this.#decisions.values();
+    yield* this.decisions.entries.values();
   }
 }

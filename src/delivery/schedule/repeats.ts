@@ -31,7 +31,7 @@ export type RepeatRecord =
   | ({ readonly type: 'repeatTicked' } & RepeatId & Progress)
   | ({ readonly type: 'repeatRemoved' } & RepeatId);
 
-/** Includes the compiled expression and the bookkeeping of each header. */
+/** Includes the name, the timing and the bookkeeping of each header. */
 export const repeatBytes = ({ content, delegation }: Pick<Repeat, 'content' | 'delegation'>): number =>
   2 * KIB + contentBytes(content) + 200 * content.headers.length + 2 * JSON.stringify(delegation ?? '').length;
 

@@ -3,10 +3,13 @@
 import type { Delegation } from '../../model/access.ts';
 import { unreachable } from '../../model/assert.ts';
 import { lastSequence } from '../../model/batch.ts';
+import { HeapBudget } from '../../model/heap-account.ts';
+import { HeapCharge } from '../../model/heap-charge.ts';
 import type { PartitionIndex, TopicId } from '../../model/ids.ts';
 import { type DueKey, HELD, SCHEDULED_PER_REQUEST_MAX } from '../../model/schedule.ts';
 import { type DueEntry, DueIndex, packEntries, unpackEntries } from './due-index.ts';
 import { HalfMessages, type HalfRecord } from './half-messages.ts';
+import { History } from './history.ts';
 import { type RepeatRecord, Repeats } from './repeats.ts';
 import { SeenIds, type SeenRecord } from './seen-ids.ts';
 import { SenderMemory, type SenderRun, Senders } from './senders.ts';
@@ -81,8 +84,9 @@ const RECORD_TYPES: readonly unknown[] = [
 export const decodeScheduleRecord = (value: unknown): ScheduleRecord | null =>
   RECORD_TYPES.includes((value as ScheduleRecord | null)?.type) ? (value as ScheduleRecord) : null;
 
-/** A retry is recognized among this many of the latest requests. */
-const RECEIPTS_MAX = 10_000;
+/** With its timer. */
+const TARGET_BYTES = 1_200;
+const MOVING_ENTRY_BYTES = 100;
 /** Keeps a record below the batch limit even with MQTT names of 64 KiB. */
 const RUNS_PER_RECORD = 64;
 
@@ -101,15 +105,26 @@ export interface Target {
 
 const keyOf = ({ topic, partition }: TargetId): string => `${topic}/${partition}`;
 
+const bytesOf = (target: Target | undefined): number =>
+  target === undefined ? 0 : TARGET_BYTES + target.waiting.memoryBytes + MOVING_ENTRY_BYTES * target.moving.length;
+
 export class Schedule {
+  readonly charge: HeapCharge;
   readonly halves = new HalfMessages();
   readonly repeats = new Repeats();
   readonly seen = new SeenIds();
   readonly senderMemory = new SenderMemory();
   readonly #targets = new Map<string, Target>();
-  readonly #receipts = new Map<string, Receipt>();
+  readonly #receipts = new History<Receipt>(({ dropped = '' }) => dropped);
+  readonly #budget: HeapBudget;
+  #targetBytes = 0;
   #count = 0;
   #payloadEnd = 0;
+
+  constructor(budget = new HeapBudget()) {
+    this.#budget = budget;
+    this.charge = new HeapCharge(budget);
+  }
 
   /** Number of waiting messages. */
   get count(): number {
@@ -138,7 +153,7 @@ export class Schedule {
   }
 
   receipt(token: string): Receipt | undefined {
-    return this.#receipts.get(token);
+    return this.#receipts.entries.get(token);
   }
 
   apply(record: ScheduleRecord): void {
@@ -147,15 +162,27 @@ export class Schedule {
     else if (record.type === 'repeat' || record.type === 'repeatTicked' || record.type === 'repeatRemoved')
       this.repeats.apply(record);
     else if (record.type === 'idsSeen' || record.type === 'idsExpired') this.seen.apply(record);
-    else if (record.type === 'receipt') {
-      this.#receipts.set(record.token, record);
-      if (this.#receipts.size > RECEIPTS_MAX) this.#receipts.delete(this.#receipts.keys().next().value as string);
-    } else {
+    else if (record.type === 'receipt') this.#receipts.set(record.token, record);
+    else {
+      this.#targetBytes -= bytesOf(this.target(record));
       const target = this.target(record) ?? this.#addTarget(record);
       this.#count -= target.waiting.count;
       this.#change(target, record);
       if (record.type !== 'topicDeleted') this.#count += target.waiting.count;
+      this.#targetBytes += bytesOf(this.target(record));
     }
+    this.recharge();
+  }
+
+  /** Brings the charge up to date, after forgetting the outcomes for which there is no room. */
+  recharge(): void {
+    const { halves, repeats, seen, senderMemory } = this;
+    const { freeBytes } = this.#budget;
+    this.#receipts.trim(freeBytes);
+    halves.decisions.trim(freeBytes);
+    this.charge.set(
+      this.#targetBytes + this.#receipts.bytes + halves.bytes + repeats.bytes + seen.bytes + senderMemory.bytes,
+    );
   }
 
   *snapshot(): Generator<ScheduleRecord> {
@@ -163,7 +190,7 @@ export class Schedule {
     yield* this.halves.snapshot();
     yield* this.repeats.all();
     yield* this.seen.snapshot();
-    for (const [token, receipt] of this.#receipts) yield { ...receipt, type: 'receipt', token };
+    for (const [token, receipt] of this.#receipts.entries) yield { ...receipt, type: 'receipt', token };
     for (const { id, waiting, senders, moving, nextId, epoch, sequence } of this.#targets.values()) {
       yield { ...id, type: 'target', nextId, epoch, sequence };
       if (moving.length > 0) yield { ...id, type: 'moveStarted', entries: packEntries(moving) };

@@ -67,9 +67,9 @@ export class SeenIds {
       for (const [messageId, seen] of ids) {
         if (seen.row[1] > now) this.nextExpiry = Math.min(this.nextExpiry, seen.row[1]);
         else if (count++ === countMax) {
- this.nextExpiry = 0;
- return;
-} else {
+          this.nextExpiry = 0;
+          return;
+        } else {
           ids.delete(messageId);
           this.#charge(seen, -1);
         }

@@ -16,8 +16,9 @@ export interface SenderRun {
   readonly delegation: Delegation;
 }
 
-const RUN_BYTES = 80;
-const delegationBytes = (json: string): number => 200 + 3 * json.length;
+/** Allows for one finished run beside it. */
+const RUN_BYTES = 140;
+const delegationBytes = (json: string): number => 400 + 4 * json.length;
 
 /** What the runs of all partitions have in common. */
 export class SenderMemory {

@@ -19,6 +19,7 @@ import {
   mayRead,
   NO_ASSIGNMENT,
   NO_BYTES,
+  overheadOf,
   PENDING_MEMBER_BYTES,
 } from './member.ts';
 
@@ -412,7 +413,7 @@ export class ClassicGroup {
 /** What a classic group gets from its coordinator. */
 export interface Shared {
   /** Accounts for the memory of member metadata and assignments. A negative value frees it. */
-  charge(bytes: number): void;
+  charge(bytes: number, overheadBytes?: number): void;
   /** How long the first rebalance of an empty group waits for more members. */
   initialRebalanceMs(): number;
 }
@@ -472,7 +473,7 @@ class ClassicMembers {
   add(member: ClassicMember): void {
     assert(!this.#members.has(member.id), `${member.id} is a member already`);
     this.#members.set(member.id, member);
-    this.#shared.charge(bytesOf(member));
+    this.#shared.charge(bytesOf(member), overheadOf(member));
     this.#count(member.protocols, 1);
     if (member.instance !== null) this.#instances.set(member.instance, member.id);
     if (this.leader === '') this.leader = member.id;
@@ -480,18 +481,18 @@ class ClassicMembers {
 
   remove(member: ClassicMember): void {
     this.#members.delete(member.id);
-    this.#shared.charge(-bytesOf(member));
+    this.#shared.charge(-bytesOf(member), -overheadOf(member));
     this.#count(member.protocols, -1);
     if (member.instance !== null) this.#instances.delete(member.instance);
     if (this.leader === member.id) this.leader = this.#members.keys().next().value ?? '';
   }
 
   change(member: ClassicMember, change: Partial<ClassicMember>): void {
-    this.#shared.charge(-bytesOf(member));
+    this.#shared.charge(-bytesOf(member), -overheadOf(member));
     this.#count(member.protocols, -1);
     Object.assign(member, change);
     this.#count(member.protocols, 1);
-    this.#shared.charge(bytesOf(member));
+    this.#shared.charge(bytesOf(member), overheadOf(member));
   }
 
   #count(protocols: readonly Protocol[], by: 1 | -1): void {

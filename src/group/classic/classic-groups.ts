@@ -4,6 +4,7 @@
  */
 import type { Allowance } from '../../model/access.ts';
 import type { Fault } from '../../model/faults.ts';
+import type { HeapCharge } from '../../model/heap-charge.ts';
 import { GROUP_BYTES_MAX } from '../../model/limits.ts';
 import { Usage } from '../../model/usage.ts';
 import type { Group } from '../group.ts';
@@ -23,15 +24,19 @@ const BUDGET = {
   code: 'GROUP_FULL',
 } as const;
 
+const groupBytesOf = (name: string): number => 2_200 + 6 * name.length;
+
 export class ClassicGroups {
   readonly #groups = new Map<string, ClassicGroup>();
   readonly #charged = new Map<string, Charged>();
+  readonly #heap: HeapCharge;
   readonly #users = new Usage();
   /** How long the first rebalance of an empty group waits for more members. */
   initialRebalanceMs: number;
   #bytes = 0;
 
-  constructor(initialRebalanceMs: number) {
+  constructor(initialRebalanceMs: number, heap: HeapCharge) {
+    this.#heap = heap;
     this.initialRebalanceMs = initialRebalanceMs;
   }
 
@@ -90,6 +95,7 @@ export class ClassicGroups {
     if (classicGroup?.idle === true) {
       this.#groups.delete(name);
       this.#charged.delete(name);
+      this.#heap.add(-groupBytesOf(name));
     }
     return classicGroup?.take() ?? [];
   }
@@ -97,9 +103,11 @@ export class ClassicGroups {
   #sharedFor(name: string): Shared {
     const charged: Charged = { bytes: 0, allowance: undefined };
     this.#charged.set(name, charged);
+    this.#heap.add(groupBytesOf(name));
     return {
       initialRebalanceMs: () => this.initialRebalanceMs,
-      charge: (bytes) => {
+      charge: (bytes, overheadBytes = 0) => {
+        this.#heap.add(bytes + overheadBytes);
         this.#bytes += bytes;
         charged.bytes += bytes;
         this.#users.add(charged.allowance?.user, bytes);

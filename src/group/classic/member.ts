@@ -71,6 +71,8 @@ export const CONSUMER = 'consumer';
 
 /** Estimated fixed memory per member, so that many small members also count against the limit. */
 const MEMBER_OVERHEAD_BYTES = 512;
+const STORED_MEMBER_BYTES = 700;
+const PROTOCOL_BYTES = 400;
 /** Estimated memory per pending member id. */
 export const PENDING_MEMBER_BYTES = 256;
 
@@ -87,6 +89,17 @@ export const bytesOf = ({
     (sum, { metadata, topics, owned }) =>
       sum + metadata.length + topics.length * TOPIC_OVERHEAD_BYTES + placesBytes(owned),
     assignment.length + placesBytes(places) + MEMBER_OVERHEAD_BYTES,
+  );
+
+const nameBytes = (names: readonly string[]): number => names.reduce((sum, { length }) => sum + 2 * length, 0);
+const listBytes = (places: readonly NamedPartitions[] | null): number =>
+  (places ?? []).reduce((sum, { topic }) => sum + 2 * (TOPIC_OVERHEAD_BYTES + topic.length), 0);
+
+/** A member's memory beyond {@link bytesOf}, which only the shard's budget limits: its names, objects and stored copy. */
+export const overheadOf = ({ id, instance, client, host, protocols, places }: ClassicMember): number =>
+  protocols.reduce(
+    (sum, { name, topics, owned }) => sum + PROTOCOL_BYTES + 2 * name.length + nameBytes(topics) + listBytes(owned),
+    STORED_MEMBER_BYTES + nameBytes([id, instance ?? '', client, host]) + listBytes(places),
   );
 
 /** Compares names, metadata and order. */

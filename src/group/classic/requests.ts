@@ -70,8 +70,7 @@ function checkAdmission(groups: Groups, params: Join): Fault | null {
   const group = groups.get(params.group);
   assert((group?.members.size ?? 0) === 0, `${params.group} is not a classic group`);
   const classicGroup = groups.classicGroups.get(params.group);
-  if (classicGroup === undefined && group === undefined && groups.full)
-    return fault('INVALID_REQUEST', `cannot create group ${params.group}: too many groups; delete unused ones`);
+  if (classicGroup === undefined && group === undefined && groups.full) return groups.checkNew(params.group);
   if (classicGroup !== undefined && classicGroup.members.size > 0) {
     if (params.protocolType !== classicGroup.protocolType || !classicGroup.supportsAny(params.protocols))
       return fault(
@@ -86,7 +85,10 @@ function checkAdmission(groups: Groups, params: Join): Fault | null {
   const more = bytesOf({ ...params, ...NO_ASSIGNMENT }) - (before === undefined ? 0 : bytesOf(before));
   if (groups.classicGroups.bytes + more > GROUP_BYTES_MAX)
     return fault('GROUP_FULL', `group metadata would exceed the limit of ${GROUP_BYTES_MAX} bytes`);
-  return groups.classicGroups.checkShare(params.group, groups.creators.of(params.group), more);
+  return (
+    groups.checkGrowth(more, 'OVERLOADED', 'another member or subscription') ??
+    groups.classicGroups.checkShare(params.group, groups.creators.of(params.group), more)
+  );
 }
 
 // ---- new members
@@ -239,11 +241,8 @@ export function sync(groups: Groups, params: Sync, request: number, now: number)
   return null;
 }
 
-function checkAssignments(
-  { classicGroups, creators }: Groups,
-  { members }: ClassicGroup,
-  { group, assignments }: Sync,
-): Fault | null {
+function checkAssignments(groups: Groups, { members }: ClassicGroup, { group, assignments }: Sync): Fault | null {
+  const { classicGroups, creators } = groups;
   let bytes = 0;
   for (const { assignment } of assignments) bytes += assignment.length;
   if (
@@ -256,7 +255,9 @@ function checkAssignments(
     );
   for (const { assignment } of members.values()) bytes -= assignment.length;
   const exceeded = classicGroups.checkShare(group, creators.of(group), bytes);
-  return exceeded && fault('INVALID_REQUEST', exceeded.message);
+  return exceeded === null
+    ? groups.checkGrowth(bytes, 'OVERLOADED', 'the assignments')
+    : fault('INVALID_REQUEST', exceeded.message);
 }
 
 /** Handles Heartbeat. The session is renewed even if the result is REBALANCE_IN_PROGRESS. */

@@ -143,8 +143,7 @@ function checkAdmission(groups: Groups, { group: name, member, instance }: Heart
     );
   if (classicGroup !== undefined && !groups.mayUpgrade)
     return fault('INCONSISTENT_PROTOCOL', `groups.migration does not allow upgrading ${name} while it has members`);
-  if (group === undefined && classicGroup === undefined && groups.full)
-    return fault('INVALID_REQUEST', `cannot create group ${name}: too many groups; delete unused ones`);
+  if (group === undefined && classicGroup === undefined && groups.full) return groups.checkNew(name);
   const holder = instance === undefined ? undefined : group?.holder(instance);
   if (holder !== undefined && holder.id !== member && !holder.away && !isClassicMember(holder))
     return fault('MEMBER_EXISTS', `${holder.id} holds instance id ${instance} in ${name}`);

@@ -58,6 +58,11 @@ export class OffsetsFeed {
     this.#compactsAtBytes = this.#nextCompaction();
   }
 
+  /** Estimated memory in use. */
+  get bytes(): number {
+    return this.#bytes;
+  }
+
   get end(): number {
     return this.#end;
   }

@@ -101,8 +101,7 @@ function checkClassicCommit(
 }
 
 function mayBegin(groups: Groups, name: string): Fault | null {
-  if (groups.get(name) !== undefined || !groups.full) return null;
-  return fault('INVALID_REQUEST', `cannot create group ${name}: too many groups; delete unused ones`);
+  return groups.get(name) === undefined ? groups.checkNew(name) : null;
 }
 
 function inThisGeneration(groups: Groups, request: KafkaCommit, now: number): Fault | null {

@@ -78,7 +78,9 @@ export function capacityCheck(groups: Groups, group: string) {
     if (groups.atMemoryLimit)
       return fault('OFFSETS_FULL', 'the coordinator has reached its memory limit for members and offsets');
     const growth = offsetBytes(metadata) - (before === undefined ? 0 : offsetBytes(before.metadata));
-    const exceeded = groups.checkShare(group, added + growth, 'OFFSETS_FULL');
+    const exceeded =
+      groups.checkGrowth(added + growth, 'OFFSETS_FULL', 'another offset') ??
+      groups.checkShare(group, added + growth, 'OFFSETS_FULL');
     if (exceeded === null) added += growth;
     return exceeded;
   };
@@ -132,8 +134,8 @@ export function* resetMemoryTopicOffsets(
 /** Validates the committing member. Returns null for a commit from outside the group. */
 function committer(groups: Groups, group: Group | undefined, request: Commit): Result<Member | null> {
   if (request.member === '' && request.epoch === -1) {
-    if (group === undefined && groups.full)
-      return failed('INVALID_REQUEST', `cannot create group ${request.group}: too many groups; delete unused ones`);
+    const full = group === undefined ? groups.checkNew(request.group) : null;
+    if (full !== null) return { ok: false, fault: full };
     if (groups.vacant(request.group)) return ok(null);
     return failed('GROUP_NOT_EMPTY', `group ${request.group} is not empty, so only its members may commit`);
   }

@@ -121,3 +121,15 @@ test('an unknown record fails the replay with UNSUPPORTED_VERSION', (t) => {
   const replay = new Replay(codec, new Listed(), false);
   t.is(replay.add(logOf(batch?.bytes as Uint8Array), 0)?.code, 'UNSUPPORTED_VERSION');
 });
+
+test('the snapshot of a trimmed log is applied as it is read', (t) => {
+  const large = 'x'.repeat(300_000);
+  const cut = snapshot(large, large, large).slice(0, -1);
+  t.deepEqual(read(logOf(...cut), true), { records: [large, large], whole: false });
+  t.deepEqual(read(logOf(...cut, ...plain('a'), ...snapshot('b')), true), { records: ['b'], whole: true });
+});
+
+test('a snapshot of several batches replaces earlier records', (t) => {
+  const records = [...'abcde'].map((letter) => letter.repeat(300_000));
+  t.deepEqual(read(logOf(...plain('z'), ...snapshot(...records))).records, records);
+});
