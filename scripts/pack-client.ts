@@ -32,6 +32,12 @@ const replacing = (replacements: Readonly<Record<string, string>>): Plugin => ({
   },
 });
 
+/** A program's bundler may convert the output to CommonJS, which has no `import.meta`. */
+const eitherModuleSystem: Plugin = {
+  name: 'either-module-system',
+  renderChunk: (code) => code.replaceAll('import.meta.url', '(import.meta.url ?? __filename)'),
+};
+
 /** Returns the entry's exports, and the folders of the bundled packages. */
 async function bundle(options: BuildOptions): Promise<{ exports: string[]; packages: string[] }> {
   const { output } = await build({ input: { index: client('index.ts') }, tsconfig: false, ...options });
@@ -75,12 +81,27 @@ function writeTypes(): void {
 
 try {
   const checksum = { [client('checksum.ts')]: client('portable/checksum.ts') };
-  const node = await bundle({
+  const forNode: BuildOptions = {
     platform: 'node',
     external: [...OPTIONAL_PACKAGES, 'bufferutil', 'utf-8-validate'],
     plugins: [replacing({ ...checksum, [CODECS]: client('portable/compression.ts') })],
     transform: { target: 'node20' },
+  };
+  const node = await bundle({
+    ...forNode,
     output: { dir: join(folder, 'node'), format: 'cjs', dynamicImportInCjs: false, comments: false },
+  });
+  // A bundler cannot turn `require` of a built-in module into an import, so it gets a build that has imports.
+  await bundle({
+    ...forNode,
+    plugins: [forNode.plugins, eitherModuleSystem],
+    output: {
+      dir: join(folder, 'module'),
+      format: 'esm',
+      entryFileNames: '[name].mjs',
+      chunkFileNames: '[name].mjs',
+      comments: { jsdoc: false },
+    },
   });
   const browser = await bundle({
     platform: 'browser',
@@ -134,13 +155,14 @@ try {
       '.': {
         types: { import: './index.d.mts', default: types },
         browser: './browser.mjs',
+        module: './module/index.mjs',
         import: './index.mjs',
         default: './node/index.js',
       },
       './browser': { types: './index.d.mts', default: './browser.mjs' },
       './package.json': './package.json',
     },
-    files: ['node', 'types', 'browser.mjs', 'index.mjs', 'index.d.mts', 'THIRD-PARTY-LICENSES'],
+    files: ['node', 'module', 'types', 'browser.mjs', 'index.mjs', 'index.d.mts', 'THIRD-PARTY-LICENSES'],
     peerDependencies: Object.fromEntries(
       OPTIONAL_PACKAGES.map((name) => [name, name === '@types/node' ? '*' : ranges[name]]),
     ),

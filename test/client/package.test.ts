@@ -1,4 +1,5 @@
 /** Packs `callboard-client`, installs it into an empty project, and uses it from Node and from a page in Chromium. */
+
 import { execFile } from 'node:child_process';
 import { once } from 'node:events';
 import { mkdtempSync, readdirSync, readFileSync, rmSync, statSync, writeFileSync } from 'node:fs';
@@ -8,6 +9,7 @@ import { tmpdir } from 'node:os';
 import { delimiter, join } from 'node:path';
 import { promisify } from 'node:util';
 import test from 'ava';
+import { build } from 'rolldown';
 import * as source from '../../src/client/index.ts';
 import { MIB } from '../../src/model/limits.ts';
 import { brokenLinks } from '../docs/links.ts';
@@ -103,6 +105,29 @@ inCi('it works with import and require, over TCP and WebSocket, and exports what
     const { stdout, stderr } = await run('node', [`use.${kind}`], { cwd: folder, env: { PATH } });
     t.deepEqual([JSON.parse(stdout), stderr], [[EXPECTED, Object.keys(source)], '']);
     t.deepEqual(await valuesIn(broker.client, kind as string), [LONG_TEXT, LONG_TEXT, LONG_TEXT]);
+  }
+});
+
+inCi('a program that uses it can be bundled in both module formats', async (t) => {
+  for (const [format, kind] of [
+    ['esm', 'mjs'],
+    ['cjs', 'cjs'],
+  ] as const) {
+    const [input, file] = [join(folder, 'app.mjs'), join(folder, `bundled.${kind}`)];
+    const call = `(${exercise})(library, ...${JSON.stringify([`ws://127.0.0.1:${wsPort}`, login, `bundled-${kind}`])})`;
+    writeFileSync(
+      input,
+      `import * as library from 'callboard-client';\n${call}.then((result) => console.log(JSON.stringify(result)));`,
+    );
+    // Like esbuild, which has this condition, gives an ES module no `require`, and fails on a missing package.
+    await build({
+      input,
+      platform: 'node',
+      resolve: { conditionNames: ['module', 'node', 'import'] },
+      onwarn: ({ code, message }) => void t.not(code, 'UNRESOLVED_IMPORT', message),
+      output: { file, format, polyfillRequire: false, codeSplitting: false },
+    });
+    t.deepEqual(JSON.parse((await run('node', [file], { cwd: folder, env: { PATH } })).stdout), EXPECTED);
   }
 });
 

@@ -4,7 +4,7 @@ import { lookup } from 'node:dns/promises';
 import { isIP } from 'node:net';
 import { Duplex } from 'node:stream';
 import { rootCertificates } from 'node:tls';
-import { QUICClient } from '@matrixai/quic';
+import type { QUICClient } from '@matrixai/quic';
 import { QUIC_CONNECTION_BYTES_MAX } from '../../model/limits.ts';
 import type { ServerAddress, Socket, TlsOptions, Transport } from '../ports.ts';
 import { ignore } from '../wait.ts';
@@ -13,14 +13,25 @@ import { attachStream } from './tcp.ts';
 const IDLE_MS = 60_000;
 const silent = { debug: ignore, info: ignore, warn: ignore, error: ignore, getChild: () => silent };
 
-async function dial({ host, port }: ServerAddress, tls: TlsOptions, signal: AbortSignal): Promise<QUICClient> {
+/** Bundlers follow an import only if it names its package literally, and they cannot bundle a native one. */
+const importAtRunTime = (name: string) => import(/* webpackIgnore: true */ /* @vite-ignore */ name);
+
+export const loadQuicTransport = async (tls: TlsOptions): Promise<Transport> =>
+  quicTransport((await importAtRunTime('@matrixai/quic')).QUICClient, tls);
+
+async function dial(
+  library: typeof QUICClient,
+  { host, port }: ServerAddress,
+  tls: TlsOptions,
+  signal: AbortSignal,
+): Promise<QUICClient> {
   const { address, family } = await lookup(host, { family: host === 'localhost' ? 4 : 0 });
   const { servername: serverName = host === '127.0.0.1' ? 'localhost' : host, rejectUnauthorized: verifyPeer = true } =
     tls;
   // The library matches only the DNS names of a certificate.
   if (verifyPeer && isIP(serverName))
     throw new Error('quic:// needs a host name or tls.servername to verify the certificate');
-  const client = await QUICClient.createQUICClient(
+  const client = await library.createQUICClient(
     {
       host: address,
       port,
@@ -47,11 +58,11 @@ async function dial({ host, port }: ServerAddress, tls: TlsOptions, signal: Abor
   throw signal.reason;
 }
 
-export const quicTransport = (tls: TlsOptions): Transport => ({
+const quicTransport = (library: typeof QUICClient, tls: TlsOptions): Transport => ({
   open(server, handlers) {
     const cancel = new AbortController();
     let socket: Socket | undefined;
-    dial(server, tls, cancel.signal)
+    dial(library, server, tls, cancel.signal)
       .then((client) => {
         const stream = Duplex.fromWeb(client.connection.newStream() as never);
         // Closing the connection, unlike cancelling the stream, does not wait for a blocked write.

@@ -15,14 +15,13 @@ export async function loadTransport(scheme: Scheme, tls: TlsOptions): Promise<Tr
   }
   if (scheme === 'ws' || scheme === 'wss') return (await import('./websocket.ts')).websocketTransport(scheme, tls);
   if (scheme === 'quic') {
-    const { quicTransport } = await import('./quic.ts').catch((cause: unknown) => {
+    return (await import('./quic.ts')).loadQuicTransport(tls).catch((cause: unknown) => {
       throw new CallboardError(
         'UNSUPPORTED_HERE',
         'quic:// needs the optional package @matrixai/quic, which could not be loaded',
         { cause },
       );
     });
-    return quicTransport(tls);
   }
   return {
     open({ host, port }, handlers) {

@@ -38,7 +38,7 @@ async function settled(count: () => number) {
 }
 
 needs('quic', 'ci')('an upload continues after the loss of flow control updates', async (t) => {
-  const { quicTransport } = await import('../../../src/client/network/quic.ts');
+  const { loadQuicTransport } = await import('../../../src/client/network/quic.ts');
   const folder = mkdtempSync(join(tmpdir(), 'callboard-quic-'));
   t.teardown(() => rmSync(folder, { recursive: true }));
   const authority = issue('test authority');
@@ -56,7 +56,7 @@ needs('quic', 'ci')('an upload continues after the loss of flow control updates'
   const options = { host: HOST, port: 0, shared: false, tls, quic: { protocols: ['callboard'] } };
   const listening = await listenQuic(options, accept, ignore);
   const link = await relay(t, listening.port);
-  const sender = quicTransport({ ca: authority.cert }).open(
+  const sender = (await loadQuicTransport({ ca: authority.cert })).open(
     { host: HOST, port: link.port },
     { opened: () => sender.write([new Uint8Array(BYTES)]), data: ignore, drained: ignore, closed: ignore },
   );
