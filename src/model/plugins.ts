@@ -14,6 +14,9 @@ export const OPTIONS_CHARS_MAX = 64 * KIB;
 /** The documents of the plugins that were added at run time. */
 export const ADDED_PLUGINS = 'plugin-added';
 
+/** In the `configText` of a state topic: the name of the topic whose keys decide which of its partitions holds a value. */
+export const STORE_SOURCE = 'callboard.store-source';
+
 export const isOptions = (value: unknown): value is object =>
   typeof value === 'object' && value !== null && !Array.isArray(value);
 

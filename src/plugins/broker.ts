@@ -1,4 +1,5 @@
 /** Requests from the plugin host and its workers to the broker's actors. A refusal is thrown as a CallboardError. */
+
 import { setTimeout } from 'node:timers/promises';
 import { type CatalogResponse, catalogAddress } from '../../actors/catalog/contract.ts';
 import { coordinatorAddress, type GroupRequest } from '../../actors/coordinator/contract.ts';
@@ -18,6 +19,7 @@ import { type Fault, fault, isFaultCode } from '../model/faults.ts';
 import type { NodeId, PartitionId } from '../model/ids.ts';
 import type { DocumentWrite } from '../model/metadata/documents.ts';
 import type { Topic, TopicSettings } from '../model/topic.ts';
+import { type ConfigTextChange, checkName } from '../model/topic.ts';
 import type { ReplyOf } from '../requests/request.ts';
 import type { Writer } from '../transaction/decide.ts';
 import { transactionsOf } from '../transaction/hash.ts';
@@ -109,29 +111,45 @@ export class Broker {
   }
 
   /** Creates or widens a topic that a plugin needs for itself, also if the node allows no auto-creation. */
-  async ensureTopic(name: string, partitions: number, settings: Partial<TopicSettings>): Promise<Topic> {
+  async ensureTopic(
+    name: string,
+    partitions: number,
+    settings: Partial<TopicSettings>,
+    configText: ConfigTextChange = {},
+  ): Promise<Topic> {
     const catalog = catalogAddress(this.node);
-    const find = (): Promise<Topic | null> =>
-      this.topic(name, false).catch((error) =>
-        faultOf(error).code === 'UNKNOWN_TOPIC' ? null : Promise.reject(error),
-      );
-    const found = await find();
-    if (found !== null && found.partitions.length >= partitions) return found;
+    const found = await this.findTopic(name);
+    const isMarked = Object.keys(configText).every((key) => found?.configText?.[key] !== undefined);
+    if (found !== null && found.partitions.length >= partitions && isMarked) return found;
     try {
       const { topic }: OfType<CatalogResponse, 'changed'> = await (found === null
-        ? this.ask(catalog, { type: 'create', name, partitions, settings, onDemand: false })
-        : this.ask(catalog, { type: 'alter', name, partitions, settings: {} }));
+        ? this.ask(catalog, { type: 'create', name, partitions, settings, configText, onDemand: false })
+        : this.ask(catalog, {
+            type: 'alter',
+            name,
+            partitions: Math.max(partitions, found.partitions.length),
+            settings: {},
+            configText,
+          }));
       return topic;
     } catch (error) {
       // Another partition's consumer may have been first, and this node may not know its topic yet.
       const attemptsMax = found !== null || faultOf(error).code === 'TOPIC_EXISTS' ? EXISTS_ATTEMPTS_MAX : 1;
       for (let attempt = 1; ; attempt++) {
-        const topic = await find();
+        const topic = await this.findTopic(name);
         if (topic !== null && topic.partitions.length >= partitions) return topic;
         if (attempt === attemptsMax) throw error;
         await setTimeout(EXISTS_RETRY_MS);
       }
     }
+  }
+
+  /** Null if no topic has the name, or none can have it. */
+  findTopic(name: string): Promise<Topic | null> {
+    if (!checkName('topic', name).ok) return Promise.resolve(null);
+    return this.topic(name, false).catch((error) =>
+      faultOf(error).code === 'UNKNOWN_TOPIC' ? null : Promise.reject(error),
+    );
   }
 
   newProducer(): Promise<OfType<CatalogResponse, 'producer'>> {

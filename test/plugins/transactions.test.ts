@@ -143,3 +143,19 @@ for (const kind of FAULTS)
       if (!isReached) t.true(at > 15);
     }
   });
+
+test('a topic with a store per partition grows only after its state topic', async (t) => {
+  started ??= start();
+  const { client, direct } = await started;
+  const admin = client.admin();
+  for (const name of ['keyed', 'single']) {
+    const topic = await client.producer().topic(name);
+    const partition = { id: topic.partitions[0], topic, index: 0 } as LedPartition;
+    // An earlier release has created the state topic without a mark.
+    if (name === 'keyed')
+      await admin.createTopic('plugin.keyed.state.keyed', { settings: { cleanup: 'compact', engine: 'local' } });
+    await (await owner(counter(name, name === 'single'), partition, direct))(0);
+  }
+  await t.throwsAsync(admin.alterTopic('keyed', { partitions: 2 }), { message: /plugin\.keyed\.state\.keyed/ });
+  for (const name of ['single', 'plugin.keyed.state.keyed', 'keyed']) await admin.alterTopic(name, { partitions: 2 });
+});

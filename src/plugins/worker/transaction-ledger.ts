@@ -5,6 +5,7 @@
  * topic. Opening the id fences the task's previous owner and ends its transaction, so the state and the offsets that are
  * read afterwards belong together, and stay current until this owner commits or is fenced in turn.
  */
+
 import type { LedPartition } from '../../../actors/plugins/contract.ts';
 import { crc32c } from '../../client/checksum.ts';
 import { CallboardError } from '../../client/errors.ts';
@@ -12,6 +13,7 @@ import { TRANSACTIONAL_FLAG } from '../../model/batch.ts';
 import { stampTime } from '../../model/batch-policy.ts';
 import type { Offset, PartitionId, ProducerEpoch, ProducerId } from '../../model/ids.ts';
 import { MIB } from '../../model/limits.ts';
+import { STORE_SOURCE } from '../../model/plugins.ts';
 import type { Topic, TopicSettings } from '../../model/topic.ts';
 import type { Writer } from '../../transaction/decide.ts';
 import type { Broker } from '../broker.ts';
@@ -104,7 +106,9 @@ export class Task {
     const { broker, plan, timeoutMs } = this.#tools;
     const stateTopic = stateTopicOf(plan, partition.topic.name);
     const [index, count] = plan.isSingleton ? [0, 1] : [partition.index, partition.topic.partitions.length];
-    const topic = stateTopic === null ? null : await broker.ensureTopic(stateTopic, count, STATE_SETTINGS);
+    // A sink's store describes its progress in a partition, so its topic may grow.
+    const mark = plan.isSingleton || plan.sink !== undefined ? {} : { [STORE_SOURCE]: partition.topic.name };
+    const topic = stateTopic === null ? null : await broker.ensureTopic(stateTopic, count, STATE_SETTINGS, mark);
     if (topic !== null && topic.settings.cleanup !== 'compact')
       throw new Error(`the cleanup of ${topic.name} is ${topic.settings.cleanup}; a store needs compact`);
     const transaction = this.#transaction;
