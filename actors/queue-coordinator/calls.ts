@@ -378,11 +378,11 @@ export class QueueCalls {
     });
   }
 
-  #bind(queue: Queue, { topic }: RequestOf<'bind'>, { respond, commit, principal }: Caller): void {
+  #bind(queue: Queue, { topic, since }: RequestOf<'bind'>, { respond, commit, principal }: Caller): void {
     const { client, state, deadLetters } = this.#engine;
     const { deadLetterTopic, overflow } = queue.settings;
     const bind = (): void =>
-      this.bindings.bind(queue.id, topic, principal, (failure) => {
+      this.bindings.bind(queue.id, topic, since, principal, (failure) => {
         this.#uncommittedBinds++;
         this.#engine.whenCommitted(() => this.#uncommittedBinds--);
         if (state.has(queue)) return commit(failure ?? { call: 'bind' });

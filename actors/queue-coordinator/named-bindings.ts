@@ -1,10 +1,12 @@
 /** Binds native indexed queues to topics, and again to a topic that is recreated, from its first record. */
+
 import { addDeclarer, denyIndirect, onTopic, runAsOf } from '../../src/access/indirect.ts';
 import type { Follower, NamedBinding } from '../../src/delivery/following.ts';
 import type { Principal } from '../../src/model/access.ts';
 import type { Fault } from '../../src/model/faults.ts';
-import type { TopicId } from '../../src/model/ids.ts';
+import type { Timestamp, TopicId } from '../../src/model/ids.ts';
 import type { Topic } from '../../src/model/topic.ts';
+import { gather } from '../requests/request-context.ts';
 import type { Engine } from './engine.ts';
 import type { Router } from './router.ts';
 
@@ -20,15 +22,39 @@ export class NamedBindings {
     this.#router = router;
   }
 
-  bind(queue: number, id: TopicId, principal: Principal | undefined, then: (failure: Fault | null) => void): void {
+  bind(
+    queue: number,
+    id: TopicId,
+    since: number | undefined,
+    principal: Principal | undefined,
+    then: (failure: Fault | null) => void,
+  ): void {
     const { client, state, security } = this.#engine;
     const topic = client.topics.get(id);
     for (const [old, binding] of state.following.bindings.get(queue) ?? [])
       if (binding.name === topic?.name && old < id) this.#rebind(queue, old, topic, binding);
-    this.#router.follow(queue, [id], (failure) => {
-      if (failure === null) this.#remember(queue, id, runAsOf(security, principal));
+    const follow = (): void =>
+      this.#router.follow(queue, [id], (failure) => {
+        if (failure === null) this.#remember(queue, id, runAsOf(security, principal));
+        then(failure);
+      });
+    if (since === undefined || topic === undefined || state.followers.get(id)?.has(queue)) follow();
+    else this.#followSince(queue, topic, since, (failure) => (failure === null ? follow() : then(failure)));
+  }
+
+  #followSince(queue: number, { id, partitions }: Topic, since: number, then: (failure: Fault | null) => void): void {
+    const { client, state, reader } = this.#engine;
+    let failure: Fault | null = null;
+    const settle = gather<number>(partitions.length, (offsets) => {
+      if (failure === null && state.queues.has(queue) && client.topics.get(id) !== undefined)
+        this.#router.followFrom(queue, id, offsets);
       then(failure);
     });
+    for (const [index, log] of partitions.entries())
+      reader.find(log, since === 0 ? 'begin' : (since as Timestamp), (found) => {
+        if (found.type === 'refused') failure = found.fault;
+        settle(index, found.type === 'found' ? found.offset : 0);
+      });
   }
 
   /** Call after the router has forgotten the deleted topics. */

@@ -4,6 +4,7 @@
  */
 
 import type { Principal } from './access.ts';
+import type { Timestamp } from './ids.ts';
 import type { Documents, MetadataDocument } from './metadata/documents.ts';
 import type { Backoff, QueueSettings } from './queue.ts';
 
@@ -62,6 +63,9 @@ export function isolationOf({ kind, settings, share }: QueueDefinition): Isolati
 /** Priorities and length limits need an entry for each waiting message. */
 export const needsIndex = ({ priorityMax = 0, lengthMax = -1, lengthBytesMax = -1 }: Partial<QueueSettings>): boolean =>
   priorityMax > 0 || lengthMax >= 0 || lengthBytesMax >= 0;
+
+/** The start position with which an indexed queue receives all earlier records. */
+export const WHOLE_BACKLOG = { timestamp: 0 as Timestamp } as const;
 
 /** @param name a queue or a consumer group. */
 export const retryTopicOf = (name: string): string => `${name}.retry`;

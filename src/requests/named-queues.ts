@@ -17,7 +17,10 @@ export interface DefineQueueRequest {
   readonly create?: 'native' | 'share';
   readonly settings?: Partial<QueueSettings>;
   readonly topics?: readonly TopicId[];
-  /** Where added topics start; by default at the beginning. An indexed queue receives only later records. */
+  /**
+   * Where added topics start; by default at the beginning. An indexed queue receives earlier records only for a
+   * timestamp, where 0 means all, because clients send `begin` also if the program has not asked for it.
+   */
   readonly from?: OffsetAt;
   readonly share?: Partial<ShareSettings>;
   /** Names in `settings` or `share` that return to their defaults. */

@@ -95,8 +95,8 @@ export type SingleQueueRequest =
   | (Call<'peekQueue'> & { readonly from: number; readonly messagesMax: number })
   /** Finishes messages whatever their state, like an ack. See {@link SettleRequest.moveTo}. */
   | (Call<'removeMessages'> & { readonly positions: readonly number[]; readonly moveTo?: string })
-  /** A bound native indexed queue receives every later record of the topic. */
-  | (Call<'bind'> & { readonly topic: TopicId })
+  /** A bound native indexed queue receives every later record of the topic, or those from the timestamp `since` on. */
+  | (Call<'bind'> & { readonly topic: TopicId; readonly since?: number })
   | (Call<'unbind'> & { readonly topic: TopicId })
   /** Publishes to topics that the queue is bound to, and reports QUEUE_FULL for messages that it refuses. */
   | (Call<'enqueue'> & { readonly messages: readonly NewMessage[] })

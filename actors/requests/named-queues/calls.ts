@@ -4,7 +4,7 @@ import { delegate, needsSources } from '../../../src/access/queue-definitions.ts
 import { redefine } from '../../../src/delivery/definition.ts';
 import { unreachable } from '../../../src/model/assert.ts';
 import { failed, fault, ok, type Result } from '../../../src/model/faults.ts';
-import { notSupported } from '../../../src/model/features.ts';
+import { notSupported, supports } from '../../../src/model/features.ts';
 import { needsUpgrade, unmarkFilter } from '../../../src/model/filter/filter.ts';
 import {
   GROUP_LIMIT_DOCUMENTS,
@@ -145,7 +145,10 @@ function define(
     const added = topics.flatMap(({ id, partitions }) =>
       partitions.map((_, index) => ({ name, topic: id, partition: index as PartitionIndex })),
     );
-    const bindings = topics.map(({ id }) => ({ call: 'bind' as const, queue: { name }, topic: id }));
+    const { from } = request;
+    const backlog = typeof from === 'object' &&
+      supports(context.metadata.cluster, 'spilling') && { since: from.timestamp };
+    const bindings = topics.map(({ id }) => ({ call: 'bind' as const, queue: { name }, topic: id, ...backlog }));
     if (definition.kind === 'indexed')
       declare([{ name }], () => askQueues(context, bindings, done, () => respond(definition)));
     else if (before.kind === 'unused' || JSON.stringify(before) === JSON.stringify(definition)) declare(added);

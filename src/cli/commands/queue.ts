@@ -36,7 +36,10 @@ export function queueCommand(context: CommandContext): Command {
       ),
     )
       .option('--topic <name>', 'a topic to consume (repeatable)', collect, [])
-      .option('--from <position>', 'beginning, end, a time or an age', 'beginning'),
+      .option(
+        '--from <position>',
+        'beginning, end, a time or an age (default: beginning, but end with priorities or a length limit)',
+      ),
     create,
   );
   add(onQueue('describe', "Show a queue's messages, totals and settings."), describe);
@@ -80,14 +83,14 @@ const list: AdminWork = async (admin, limits) => {
   return [queues, table(rows) || 'There are no queues yet.'];
 };
 
-function create(name: string, options: { topic: string[]; from: string; set: string[] }): AdminWork {
-  const from = parsePosition(options.from, Date.now());
+function create(name: string, options: { topic: string[]; from?: string; set: string[] }): AdminWork {
+  const from = options.from === undefined ? undefined : parsePosition(options.from, Date.now());
   const settings = parseQueueSettings(options.set);
   if (options.topic.length === 0) throw usage('--topic is required');
   if (typeof from === 'object' && 'offset' in from)
     throw usage('a queue cannot begin at an offset', 'Move it with "callboard queue reset", or give a time.');
   return async (admin, limits) => {
-    await admin.queues.declare(name, { topics: options.topic, from, settings, ...limits });
+    await admin.queues.declare(name, { topics: options.topic, ...(from && { from }), settings, ...limits });
     const queue = await admin.queues.describe(name, limits);
     return [queue, `Queue ${name} consumes ${queue.topics.join(', ')}.`];
   };

@@ -1,7 +1,7 @@
 /** Creates, inspects and changes queues. Counts and operations cover all partitions of a queue. */
 
 import type { TopicId } from '../../model/ids.ts';
-import type { QueueDefinition } from '../../model/named-queue.ts';
+import { needsIndex, type QueueDefinition, WHOLE_BACKLOG } from '../../model/named-queue.ts';
 import {
   QUEUE_DEFAULTS,
   type QueueRef,
@@ -23,9 +23,9 @@ import type { Topics } from '../topics.ts';
 export interface DeclareQueueOptions {
   /** Missing topics are created if the node allows it. */
   readonly topics: readonly string[] | string;
-  /** Where the queue starts in a topic that is new to it; default `begin`. */
+  /** Where the queue starts in a topic that is new to it; default `begin`, but `end` with priorities or a length limit. */
   readonly from?: TimedPosition;
-  /** Changes the queue for all its workers. A queue with priorities or a length limit receives only later messages. */
+  /** Changes the queue for all its workers. */
   readonly settings?: WithUnits<QueueSettings>;
   /** The queue skips other messages. An existing queue must already have this filter; `alter` changes it. */
   readonly filter?: MessageFilter | undefined;
@@ -86,7 +86,9 @@ export class QueueAdmin {
       ...withoutUnits(options.settings),
       ...(filter !== undefined && { filter: filterExpression(filter) }),
     };
-    const from = wirePosition(options.from ?? 'begin', 'from');
+    let from = wirePosition(options.from ?? 'begin', 'from');
+    if (from === 'begin' && options.from && (needsIndex(settings) || (await this.#isIndexed(name, options))))
+      from = WHOLE_BACKLOG;
     const found = await Promise.all(
       topicNames(options.topics).map((topic) => this.#topics.refresh(topic, { create: true, timeoutMs, signal })),
     );
@@ -169,6 +171,11 @@ export class QueueAdmin {
   async delete(name: string, options: CallOptions = {}): Promise<void> {
     checkOptions(this.#connection.reporter, 'queues.delete()', options, CALL_OPTIONS);
     await this.#connection.call({ call: 'dropQueue', name }, options);
+  }
+
+  async #isIndexed(name: string, options: CallOptions): Promise<boolean> {
+    const { definitions } = await this.#connection.call({ call: 'queueDefinitions', name }, options);
+    return definitions[0]?.kind === 'indexed';
   }
 
   async #countEach(
