@@ -206,7 +206,7 @@ export class SchedulerCalls {
       );
     const exceeded = this.#checkSender(ask) ?? this.#deduplication.refusal(ask);
     return exceeded === null
-      ? measureRecords(ask.batch, ask.times.length, topic, services.crc32c)
+      ? measureRecords(ask.batch, ask.times.length, topic, services.crc32c, now)
       : { ok: false, fault: exceeded };
   }
 

@@ -3,12 +3,14 @@
  * append, so a new leader resends the same sequence and the partition drops the duplicate. Each partition has one move
  * in flight, and one that is unavailable does not delay the others.
  */
+
 import type { Timer } from '../../runtime/actor.ts';
 import { denyIndirect, onTopic } from '../../src/access/indirect.ts';
 import { type DueEntry, packEntries } from '../../src/delivery/schedule/due-index.ts';
 import { type Target, takeEntries } from '../../src/delivery/schedule/schedule.ts';
 import type { Delegation } from '../../src/model/access.ts';
 import { BATCH_HEADER_BYTES } from '../../src/model/batch.ts';
+import { stampTime } from '../../src/model/batch-policy.ts';
 import { brokerProducerId } from '../../src/model/broker-producer.ts';
 import { type Fault, ok, type Result } from '../../src/model/faults.ts';
 import { id, type PartitionId, type ProducerEpoch } from '../../src/model/ids.ts';
@@ -119,7 +121,7 @@ export class Dispatcher {
     }
     const partition = partitionAt(topic, target.id);
     if (!partition.ok) this.#failed(target, partition.fault);
-    else if (target.moving.length > 0) this.#append(target, partition.value);
+    else if (target.moving.length > 0) this.#append(target, topic, partition.value);
     else this.#term.whenCommitted(() => this.#continue(target));
   }
 
@@ -144,7 +146,7 @@ export class Dispatcher {
     );
   }
 
-  #append(target: Target, partition: PartitionId): void {
+  #append(target: Target, { settings }: Topic, partition: PartitionId): void {
     const term = this.#term;
     const { log, context, crc32c } = term.services;
     const producer = {
@@ -155,6 +157,7 @@ export class Dispatcher {
     this.#payloads.read(target.moving, (records) => {
       if (!records.ok) return this.#failed(target, records.fault);
       const bytes = records.value.finish(crc32c, { producer });
+      if (settings.timestamps === 'append') stampTime(bytes, Math.floor(context.now()), crc32c);
       term.whenCommitted(() =>
         term.ask<'appended'>(
           partition,

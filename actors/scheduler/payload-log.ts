@@ -1,4 +1,5 @@
 /** Stores the records of waiting messages in an internal partition, so that a restart replays only their small entries. */
+
 import { type DueEntry, packEntries } from '../../src/delivery/schedule/due-index.ts';
 import { takeEntries } from '../../src/delivery/schedule/schedule.ts';
 import { BATCH_HEADER_BYTES, batchesIn } from '../../src/model/batch.ts';
@@ -6,7 +7,9 @@ import { BatchBuilder } from '../../src/model/batch-builder.ts';
 import { type Fault, fault, ok, type Result } from '../../src/model/faults.ts';
 import { id, type PartitionId, SCHEDULER_PARTITIONS } from '../../src/model/ids.ts';
 import { KIB, MIB } from '../../src/model/limits.ts';
+import { headerNumber } from '../../src/model/properties.ts';
 import { Records } from '../../src/model/record.ts';
+import { TIMESTAMP_HEADER } from '../../src/model/schedule.ts';
 import type { Term } from './term.ts';
 
 type Payload = Pick<Records, 'key' | 'value' | 'headers'>;
@@ -45,8 +48,12 @@ export class PayloadLog {
     );
   }
 
-  /** Collects the records of one or more entries in that order, stamped with the current time. */
+  /** Collects the records of one or more entries in that order, stamped with the current time unless they name one. */
   read(entries: readonly DueEntry[], then: (records: Result<BatchBuilder>) => void): void {
+    this.#read(entries, false, then);
+  }
+
+  #read(entries: readonly DueEntry[], asStored: boolean, then: (records: Result<BatchBuilder>) => void): void {
     const runs = runsOf(entries);
     const found = new Map<number, Payload>();
     let readers = PARALLEL_READS;
@@ -56,7 +63,7 @@ export class PayloadLog {
       const run = failure === null ? runs.shift() : undefined;
       if (run !== undefined) this.#readRun(run, found, readNext);
       else if (--readers === 0)
-        then(failure === null ? ok(this.#assemble(entries, found)) : { ok: false, fault: failure });
+        then(failure === null ? ok(this.#assemble(entries, found, asStored)) : { ok: false, fault: failure });
     };
     for (let reader = 0; reader < PARALLEL_READS; reader++) readNext(null);
   }
@@ -92,7 +99,7 @@ export class PayloadLog {
     }
     const oldest = [...target.waiting.storedBelow(lowest + RELOCATION_OFFSETS)].sort(byOffset);
     const entries = takeEntries(oldest, RELOCATION_BYTES);
-    this.read(entries, (records) => {
+    this.#read(entries, true, (records) => {
       if (!records.ok) return done();
       this.append(records.value.finish(services.crc32c), (base) => {
         if (!base.ok) return done();
@@ -123,12 +130,14 @@ export class PayloadLog {
     );
   }
 
-  #assemble(entries: readonly DueEntry[], found: ReadonlyMap<number, Payload>): BatchBuilder {
+  #assemble(entries: readonly DueEntry[], found: ReadonlyMap<number, Payload>, asStored: boolean): BatchBuilder {
     const builder = new BatchBuilder();
     const now = Math.floor(this.#term.services.context.now());
     for (const { offset } of entries) {
       const { key, value, headers } = found.get(offset) as Payload;
-      builder.add(now, key, value, headers);
+      const timestamp = asStored ? undefined : headerNumber(headers, TIMESTAMP_HEADER);
+      const kept = timestamp === undefined ? headers : headers.filter((header) => header.key !== TIMESTAMP_HEADER);
+      builder.add(timestamp ?? now, key, value, kept);
     }
     return builder;
   }

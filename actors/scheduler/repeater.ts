@@ -165,7 +165,9 @@ export class Repeater {
 
   #admit({ batch, partition }: RepeatRequest, topic: Topic): Result<MessageContent> {
     const place = partitionAt(topic, { topic: topic.id, partition: partition ?? id(0) });
-    const sizes = place.ok ? measureRecords(batch, 1, topic, this.#term.services.crc32c) : place;
+    const sizes = place.ok
+      ? measureRecords(batch, 1, topic, this.#term.services.crc32c, this.#term.services.context.now())
+      : place;
     if (!sizes.ok) return sizes;
     // Leaves room for the headers that each tick adds.
     const bytesMax = Math.min(REPEAT_MESSAGE_BYTES_MAX, topic.settings.batchBytesMax - KIB);

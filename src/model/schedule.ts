@@ -35,3 +35,6 @@ export function parseHandle(text: string): ScheduleHandle | null {
   const [topic, partition, deliverAt, id] = text.split('-').map(Number);
   return { topic, partition, deliverAt, id } as ScheduleHandle;
 }
+
+/** A waiting record with this header is appended with that timestamp instead of the current time, and without the header. */
+export const TIMESTAMP_HEADER = 'callboard.timestamp';

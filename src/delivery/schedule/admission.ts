@@ -1,12 +1,15 @@
 /** Validates messages when they are scheduled, since no client is there to receive an error when they are due. */
+
 import { BATCH_HEADER_BYTES, NO_PRODUCER, readAttributes, readProducerId } from '../../model/batch.ts';
 import { recordBytesMax } from '../../model/batch-builder.ts';
 import { checkBatch } from '../../model/batch-check.ts';
+import { batchPolicyOf } from '../../model/batch-policy.ts';
 import type { Crc32c } from '../../model/crc.ts';
 import { type Fault, failed, fault, ok, type Result } from '../../model/faults.ts';
 import { writeRefusal } from '../../model/mirror/link.ts';
+import { headerNumber } from '../../model/properties.ts';
 import { Records } from '../../model/record.ts';
-import { HELD, SCHEDULED_PER_REQUEST_MAX } from '../../model/schedule.ts';
+import { HELD, SCHEDULED_PER_REQUEST_MAX, TIMESTAMP_HEADER } from '../../model/schedule.ts';
 import { isCompacted, isInternal, type Topic } from '../../model/topic.ts';
 import { showTime } from '../../model/units.ts';
 
@@ -19,7 +22,13 @@ export function checkDueTime(deliverAt: number, now: number, delayMsMax: number)
 }
 
 /** Returns an upper bound on the size of each of the batch's `count` records, if the topic will accept them all. */
-export function measureRecords(batch: Uint8Array, count: number, topic: Topic, crc32c: Crc32c): Result<number[]> {
+export function measureRecords(
+  batch: Uint8Array,
+  count: number,
+  topic: Topic,
+  crc32c: Crc32c,
+  now: number,
+): Result<number[]> {
   const { name, settings } = topic;
   const mirrored = writeRefusal(topic);
   if (mirrored !== null) return { ok: false, fault: mirrored };
@@ -31,6 +40,7 @@ export function measureRecords(batch: Uint8Array, count: number, topic: Topic, c
   if (readAttributes(batch) !== 0 || readProducerId(batch) !== NO_PRODUCER)
     return failed('UNSUPPORTED_BATCH', 'a scheduled batch must be uncompressed and have no producer id');
   const bytesMax = settings.batchBytesMax - BATCH_HEADER_BYTES;
+  const policy = batchPolicyOf(settings, now, 1);
   const sizes: number[] = [];
   const records = new Records(batch, batch.subarray(BATCH_HEADER_BYTES));
   while (sizes.length <= count && records.next()) {
@@ -39,6 +49,9 @@ export function measureRecords(batch: Uint8Array, count: number, topic: Topic, c
       return failed('BATCH_TOO_LARGE', `a scheduled message has ${size} bytes; the limit for ${name} is ${bytesMax}`);
     if (records.key === null && isCompacted(settings))
       return failed('INVALID_RECORD', `topic ${name} is compacted, and a message has no key`);
+    const timestamp = headerNumber(records.headers, TIMESTAMP_HEADER) ?? now;
+    if (policy !== null && (timestamp < policy.timeLeast || timestamp > policy.timeMost))
+      return failed('INVALID_TIMESTAMP', `a message has timestamp ${timestamp}, too far from the node's time`);
     sizes.push(size);
   }
   return sizes.length === count
