@@ -3,12 +3,13 @@
 import { denyIndirect, moveRights } from '../../src/access/indirect.ts';
 import type { Queue } from '../../src/delivery/queue.ts';
 import type { Principal, Security } from '../../src/model/access.ts';
+import { deadLetterRetention, originHeaders } from '../../src/model/derived-topics.ts';
 import type { Fault, Result } from '../../src/model/faults.ts';
 import { BATCH_BYTES_DEFAULT, BATCH_BYTES_MAX, KIB } from '../../src/model/limits.ts';
 import type { MessageContent, StoredMessage } from '../../src/model/message.ts';
 import { writeRefusal } from '../../src/model/mirror/link.ts';
 import { definitionOf, type QueueDefinition } from '../../src/model/named-queue.ts';
-import { DEAD_LETTER, headerText, PROPERTY, textHeader } from '../../src/model/properties.ts';
+import { DEAD_LETTER, PROPERTY, textHeader } from '../../src/model/properties.ts';
 import type { Topic } from '../../src/model/topic.ts';
 import type { BrokerClient } from '../delivery/broker-client.ts';
 import type { Mover } from '../delivery/mover.ts';
@@ -130,9 +131,16 @@ export class DeadLetterWriter {
     then: (topic: Result<Topic>) => void,
   ): void {
     const { topics } = this.#client;
-    const sourceMax = (source && topics.get(source.topic)?.settings.batchBytesMax) ?? 0;
+    const settings = source ? topics.get(source.topic)?.settings : undefined;
+    const sourceMax = settings?.batchBytesMax ?? 0;
     const batchBytesMax = Math.min(BATCH_BYTES_MAX, Math.max(sourceMax, BATCH_BYTES_DEFAULT) + HISTORY_BYTES);
-    topics.ensure(name, 1, { batchBytesMax, cleanup: 'delete' }, then, user && this.#security.allowance(user));
+    topics.ensure(
+      name,
+      1,
+      { batchBytesMax, cleanup: 'delete', ...deadLetterRetention(settings) },
+      then,
+      user && this.#security.allowance(user),
+    );
   }
 
   /** Starts an attempt unless there is a recent one. Returns the fault of that one, if repeating it will not help. */
@@ -156,13 +164,11 @@ export class DeadLetterWriter {
   }
 
   #withHistory(queue: Queue, { message, reason, error, deliveryCount }: DeadLetter): MessageContent {
-    const { key, value, headers } = message;
-    const origin = (name: string, own: string | number) => textHeader(name, headerText(headers, name) ?? own);
+    const { key, value, headers, partition, offset } = message;
+    const topic = this.#client.topics.get(message.topic)?.name ?? '';
     const history = [
       textHeader(DEAD_LETTER.queue, queue.ref.name),
-      origin(DEAD_LETTER.topic, this.#client.topics.get(message.topic)?.name ?? ''),
-      origin(DEAD_LETTER.partition, message.partition),
-      origin(DEAD_LETTER.offset, message.offset),
+      ...originHeaders(queue.ref.name, { topic, partition, offset, headers }).map((header) => textHeader(...header)),
       textHeader(DEAD_LETTER.reason, reason),
       textHeader(DEAD_LETTER.deliveries, deliveryCount),
       ...(error === '' ? [] : [textHeader(DEAD_LETTER.error, error)]),

@@ -1,6 +1,7 @@
 /** Typed topics: serializers bound to a topic name, for use with every way of sending and receiving. */
 
 import { decode, encode } from '@msgpack/msgpack';
+import { retryTopicOf } from '../model/named-queue.ts';
 import { DEAD_LETTER } from '../model/properties.ts';
 import { CallboardError, toError } from './errors.ts';
 import type { Interceptor } from './interceptors.ts';
@@ -63,7 +64,8 @@ export function splitTyped(topics: unknown): { names: string[]; interceptor: Int
   if (byName.size === 0) return null;
   const beforeConsume: Interceptor['beforeConsume'] = (message) => {
     // A retried message arrives from another topic.
-    const topic = byName.get(message.topic) ?? byName.get(message.header(DEAD_LETTER.topic) ?? '');
+    const origin = message.topic.endsWith(retryTopicOf('')) && message.header(DEAD_LETTER.topic);
+    const topic = byName.get(message.topic) ?? byName.get(origin || '');
     let decoded: Typed<unknown> | undefined;
     const get = (): unknown => {
       decoded ??= { data: topic?.value(message) };

@@ -1,7 +1,9 @@
 /** Finds the copies that a queue or group has made of a message: its dead letters and its retries. */
+
 import { isUtf8 } from 'node:buffer';
 import { foundMessages } from '../../client/fetch/find.ts';
 import type { Message } from '../../client/message.ts';
+import { originHeaders } from '../../model/derived-topics.ts';
 import { FOUND_PER_REQUEST_MAX, type MessageQuery, QUERY_CHARS_MAX } from '../../model/filter/query.ts';
 import { id, type Offset, type PartitionIndex } from '../../model/ids.ts';
 import { DEAD_LETTER, headerText, PROPERTY } from '../../model/properties.ts';
@@ -23,16 +25,17 @@ const CLOCK_SKEW_MS = 60_000;
 
 export const messageIdOf = ({ headers }: Content): string | undefined => headerText(headers, PROPERTY.messageId);
 
-/** Where the message, or the message of which it is a copy, was first published. */
-const originOf = (message: Content & Partial<Message>): string =>
-  (['topic', 'partition', 'offset'] as const)
-    .map((field) => headerText(message.headers, DEAD_LETTER[field]) ?? message[field])
-    .join();
+/** The origin that the message names, if it is a copy itself. */
+const historyOf = ({ headers }: Content) =>
+  [DEAD_LETTER.topic, DEAD_LETTER.partition, DEAD_LETTER.offset].map((key) => [key, headerText(headers, key)] as const);
 
 /** RocketMQ's copies name no offset, and keep the message id. */
 export function isCopy(message: Message, name: string, copy: Content): boolean {
   if ((headerText(copy.headers, DEAD_LETTER.queue) ?? name) !== name) return false;
-  if (headerText(copy.headers, DEAD_LETTER.offset) !== undefined) return originOf(copy) === originOf(message);
+  if (headerText(copy.headers, DEAD_LETTER.offset) !== undefined)
+    return [originHeaders(name, message), historyOf(message)].some((origin) =>
+      origin.every(([key, text]) => headerText(copy.headers, key) === text),
+    );
   return messageIdOf(message) !== undefined && messageIdOf(copy) === messageIdOf(message);
 }
 

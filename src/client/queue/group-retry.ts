@@ -3,6 +3,7 @@
  * the group also consumes. At the delivery limit the copy goes to `<group>.dlq` instead.
  */
 
+import { deadLetterRetention, originHeaders, retryRetention } from '../../model/derived-topics.ts';
 import { deadLetterTopicOf, NATIVE_BACKOFF, retryTopicOf } from '../../model/named-queue.ts';
 import { DEAD_LETTER, headerNumber, headerText } from '../../model/properties.ts';
 import type { Backoff, DeadLetterReason, QueueSettings } from '../../model/queue.ts';
@@ -80,10 +81,7 @@ export class GroupRetry {
 
   async #copy(message: Message, error: unknown, reason: DeadLetterReason | null, delayMs: Duration): Promise<void> {
     const topic = reason === null ? retryTopicOf(this.#group) : deadLetterTopicOf(this.#group);
-    const origin = (['topic', 'partition', 'offset'] as const).map(
-      (field) =>
-        [DEAD_LETTER[field], headerText(message.headers, DEAD_LETTER[field]) ?? String(message[field])] as const,
-    );
+    const origin = originHeaders(this.#group, message);
     const history = {
       [DEAD_LETTER.queue]: this.#group,
       [DEAD_LETTER.deliveries]: String(this.#deliveries(message)),
@@ -91,7 +89,11 @@ export class GroupRetry {
       ...(reason !== null && { [DEAD_LETTER.reason]: reason }),
     };
     const kept = message.headers.filter(({ key }) => !HISTORY.has(key)).map(({ key, value }) => [key, value] as const);
-    await ensureTopic(this.#connection, this.#topics, topic);
+    if (this.#topics.known(topic) === undefined) {
+      const [source] = await this.#topics.existing([message.topic]);
+      const settings = (reason === null ? retryRetention : deadLetterRetention)(source?.settings);
+      await ensureTopic(this.#connection, this.#topics, topic, { settings });
+    }
     await this.#sender.send(
       { topic, key: message.key, value: message.value, headers: [...kept, ...origin, ...Object.entries(history)] },
       { delayMs },

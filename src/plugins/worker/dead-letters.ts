@@ -1,6 +1,8 @@
 /** Builds a plugin's dead letters, which have the headers of a queue's. */
+
 import type { OutgoingMessage } from '../../client/message.ts';
 import type { ReceivedMessage } from '../../client/received-message.ts';
+import { deadLetterRetention, originHeaders } from '../../model/derived-topics.ts';
 import { DEAD_LETTER } from '../../model/properties.ts';
 import type { DeadLetterReason } from '../../model/queue.ts';
 import { SCHEDULED_BATCH_BYTES_MAX } from '../../model/schedule.ts';
@@ -21,17 +23,19 @@ export async function deadLettersOf(
   deliveries = 1,
 ): Promise<OutgoingMessage[]> {
   const topic = plan.deadLetterTopic;
-  await broker.ensureTopic(topic, 1, { cleanup: 'delete', batchBytesMax: SCHEDULED_BATCH_BYTES_MAX });
-  return Array.from(errors, ([message, error]): OutgoingMessage => {
-    const isRedriven = message.topic === plan.retryTopic;
-    const origin = (field: 'topic' | 'partition' | 'offset'): string | number =>
-      (isRedriven && message.header(DEAD_LETTER[field])) || message[field];
-    const history = {
-      ...{ queue: plan.group, topic: origin('topic'), partition: origin('partition'), offset: origin('offset') },
-      ...{ reason, error, deliveries },
-    };
+  const all = [...errors];
+  const source = all[0] && (await broker.findTopic(all[0][0].topic));
+  await broker.ensureTopic(topic, 1, {
+    cleanup: 'delete',
+    batchBytesMax: SCHEDULED_BATCH_BYTES_MAX,
+    ...deadLetterRetention(source?.settings),
+  });
+  return all.map(([message, error]): OutgoingMessage => {
+    const history = { reason, error, deliveries };
     const headers = [
       ...message.headers.filter(({ key }) => !HISTORY.has(key)).map(({ key, value }) => [key, value] as const),
+      [DEAD_LETTER.queue, plan.group] as const,
+      ...originHeaders(plan.group, message),
       ...Object.entries(history).map(([field, value]) => [DEAD_LETTER[field as 'queue'], String(value)] as const),
     ];
     return { topic, key: message.key, value: message.value, headers };

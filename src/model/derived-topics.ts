@@ -1,0 +1,42 @@
+/** What retry topics and dead-letter topics, and the copies in them, take over from their source. */
+import { retryTopicOf } from './named-queue.ts';
+import { DEAD_LETTER, headerText } from './properties.ts';
+import type { RecordHeader } from './record.ts';
+import { mayExpire, TOPIC_DEFAULTS, type TopicSettings } from './topic.ts';
+
+const FOREVER = { retentionMs: -1, retentionBytes: -1 } as const;
+
+/** A short retention is not inherited, because a copy waits for longer than its original did. */
+function longRetention(source: TopicSettings): Partial<TopicSettings> {
+  const { retentionMs, retentionBytes } = mayExpire(source) ? source : FOREVER;
+  return retentionMs < 0 || retentionMs > TOPIC_DEFAULTS.retentionMs ? { retentionMs, retentionBytes } : {};
+}
+
+export const retryRetention = (source: TopicSettings | undefined): Partial<TopicSettings> => ({
+  ...(source && longRetention(source)),
+  ...(source?.keepUnconsumed && { keepUnconsumed: true }),
+});
+
+/** `keepUnconsumed` would not protect dead letters, which usually have no consumer. */
+export const deadLetterRetention = (source: TopicSettings | undefined): Partial<TopicSettings> =>
+  source?.keepUnconsumed ? FOREVER : retryRetention(source);
+
+interface Placed {
+  readonly topic: string;
+  readonly partition: number;
+  readonly offset: number;
+  readonly headers: readonly RecordHeader[];
+}
+
+/**
+ * The headers that say where the queue or group `name` first read a message. The message's own count only if it was
+ * retried or redriven: a forwarded message carries the history of an earlier step.
+ */
+export function originHeaders(name: string, message: Placed): (readonly [string, string])[] {
+  const { topic, headers } = message;
+  const isBack = topic === retryTopicOf(name) || topic === headerText(headers, DEAD_LETTER.topic);
+  return (['topic', 'partition', 'offset'] as const).map((field) => [
+    DEAD_LETTER[field],
+    (isBack && headerText(headers, DEAD_LETTER[field])) || String(message[field]),
+  ]);
+}
