@@ -66,6 +66,9 @@ const SCHEDULE_OPTIONS: OptionRules = {
   refused: { ...DEDUPLICATION_MISTAKES, ...REPEAT_ADVICE },
 };
 
+/** With this many open producers, readers and consumers, a program probably creates one for each message. */
+const OPEN_WARNING_FROM = 250;
+
 interface Closable {
   close(options?: { readonly signal?: AbortSignal }): Promise<void>;
 }
@@ -160,7 +163,9 @@ export class Client {
 
   /**
    * Creates a producer. Keep it for the life of the program, so that it can batch messages.
-   * @example const { partition, offset } = await client.producer().send({ topic: 'orders', value: 'hello' });
+   * @example
+   * const producer = client.producer();
+   * const { partition, offset } = await producer.send({ topic: 'orders', value: 'hello' });
    */
   producer(options: ProducerOptions = {}): Producer {
     this.#check('producer()', options, PRODUCER_OPTIONS);
@@ -207,6 +212,7 @@ export class Client {
    */
   consumer(options: ConsumerOptions): Consumer;
   consumer(options: ConsumerOptions | WithTypedTopics<ConsumerOptions, unknown>): Consumer {
+    this.#checkMayConsume();
     this.#check('consumer()', options, CONSUMER_OPTIONS);
     return this.#keep(
       new Consumer(
@@ -247,6 +253,7 @@ export class Client {
    */
   queue(options: QueueOptions): QueueConsumer;
   queue(options: QueueOptions | WithTypedTopics<QueueOptions, unknown>): QueueConsumer {
+    this.#checkMayConsume();
     this.#check('queue()', options, QUEUE_OPTIONS);
     return this.#keep(
       new QueueConsumer(this.#newConnection, this.#consuming<QueueOptions>(options, 'topics'), this.#forget),
@@ -306,6 +313,7 @@ export class Client {
 
   /** Answers requests as a worker of a queue, until the client closes or the signal is aborted. */
   async respond(options: QueueOptions & QueueRunOptions, responder: Responder): Promise<void> {
+    this.#checkMayConsume();
     this.#check('respond()', options, RESPOND_OPTIONS);
     checkHandler('respond(), after its options,', responder);
     const exchange = this.#exchange();
@@ -337,7 +345,12 @@ export class Client {
     forceOnAbort(options.signal, this.#force, this.#closing);
     if (!isInside) return this.#closing;
     // The full close waits for the calling handler. Give the handler a promise for everything else, with the same errors.
-    return Promise.all(open.map((closable) => closable.close({ signal: this.#force.signal }))).then(ignore);
+    const forced = { signal: this.#force.signal };
+    // Producers stay open for the handlers that are still running.
+    const others = open.filter((one) => !(one instanceof TransactionalProducer || one instanceof HalfMessageProducer));
+    return Promise.all(others.map((one) => (one instanceof Producer ? one.flush(forced) : one.close(forced)))).then(
+      ignore,
+    );
   }
 
   [Symbol.asyncDispose](): Promise<void> {
@@ -350,6 +363,8 @@ export class Client {
     const workers = [...this.#open].filter((one) => one instanceof Consumer || one instanceof QueueConsumer);
     // Handlers may send, reply or schedule until their consumers have closed.
     const ends = workers.length === 0 ? [] : await closeAll(workers);
+    const transactional = [...this.#open].filter((one) => one instanceof TransactionalProducer);
+    if (transactional.length > 0) ends.push(...(await closeAll(transactional)));
     ends.push(...(await closeAll([...this.#open])));
     ends.push(
       ...(await Promise.allSettled([this.#requestReply?.close(options), this.#scheduler?.flush(options.signal)])),
@@ -391,11 +406,23 @@ export class Client {
   }
 
   #keep<T extends Closable>(closable: T): T {
-    this.#open.add(closable);
+    if (this.#open.add(closable).size >= OPEN_WARNING_FROM)
+      this.#connection.reporter.mistake(
+        'open',
+        () =>
+          `${OPEN_WARNING_FROM} producers, readers and consumers are open, the latest a ${closable.constructor.name}; each takes memory until it is closed, so create one and reuse it`,
+      );
     return closable;
   }
 
-  #checkOpen(): void {
+  /** A handler that awaited the `run` of a new consumer would keep `close` waiting forever. */
+  #checkMayConsume(): void {
     if (this.#closing !== null) throw new CallboardError('CLOSED', 'the client was closed');
+  }
+
+  /** The client stays usable for the callbacks that `close` is waiting for. */
+  #checkOpen(): void {
+    if (this.#closing !== null && ![...this.#open].some(isInCallback))
+      throw new CallboardError('CLOSED', 'the client was closed');
   }
 }

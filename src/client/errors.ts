@@ -1,10 +1,13 @@
 /** The client's single error class. `code` is either a fault code from the node or a client-side code. */
+
 import { type Fault, type FaultCode, fault } from '../model/faults.ts';
+import { thrownMessage } from './thrown.ts';
 
 /** Codes for errors that originate in the client. */
 export type ClientCode =
   | 'ABORTED'
   | 'CLOSED'
+  | 'CLUSTER_REPLACED'
   | 'DISCONNECTED'
   | 'INVALID_OPTION'
   | 'UNSUPPORTED_HERE'
@@ -20,6 +23,10 @@ const clientKinds: Record<ClientCode, { readonly retryable: boolean; readonly hi
     hint: 'The call was cancelled by its signal; requests already sent may have taken effect.',
   },
   CLOSED: { retryable: false, hint: 'Open a new client, producer or consumer.' },
+  CLUSTER_REPLACED: {
+    retryable: true,
+    hint: 'Send the message again, or open a new reader. Offsets and leases of the previous cluster no longer apply.',
+  },
   DISCONNECTED: {
     retryable: true,
     hint: 'Check that the node is running and the address is correct; the client reconnects automatically.',
@@ -86,6 +93,5 @@ export function withStackOf(origin: Error, error: CallboardError): CallboardErro
 /** Wraps any other thrown value, such as one from a user callback, as LOCAL_FAILURE. */
 export function toError(thrown: unknown): CallboardError {
   if (thrown instanceof CallboardError) return thrown;
-  const message = thrown instanceof Error ? thrown.message : String(thrown);
-  return new CallboardError('LOCAL_FAILURE', message, { cause: thrown });
+  return new CallboardError('LOCAL_FAILURE', thrownMessage(thrown), { cause: thrown });
 }

@@ -1,7 +1,9 @@
 /** Tells the program about mistakes and failures that no promise or callback carries. */
-import type { CallboardError } from './errors.ts';
+
+import { type CallboardError, toError } from './errors.ts';
 import type { Clock } from './ports.ts';
 import { emitWarning, systemClock } from './system.ts';
+import { thrownDetails, thrownStack } from './thrown.ts';
 
 /** `console`, pino and winston all fit. */
 export interface Logger {
@@ -46,13 +48,15 @@ export class Reporter {
 
   /** Errors go to `onError`, or else to the logger. Without both, failures become rate-limited process warnings. */
   sink(source: string, onError: ((error: CallboardError) => void) | undefined): ErrorSink {
-    if (onError !== undefined) return { transient: onError, failed: onError };
+    if (onError !== undefined) {
+      const guarded = this.guard(`onError of ${source}`, onError);
+      return { transient: guarded, failed: guarded };
+    }
     let quietUntil = -Infinity;
     let omitted = 0;
     const failed = (error: CallboardError): void => {
       const now = this.#clock.monotonicMs();
-      const text = (): string =>
-        `${source}: ${(error.cause instanceof Error && error.code === 'LOCAL_FAILURE' && error.cause.stack) || `${error.code}: ${error.message}`}`;
+      const text = (): string => `${source}: ${describeFailure(error)}`;
       if (this.#logger !== undefined) this.#log('error', text());
       else if (now < quietUntil) omitted++;
       else {
@@ -71,11 +75,27 @@ export class Reporter {
     return { transient, failed };
   }
 
+  /** Wraps a callback that runs in the middle of the client's bookkeeping, so that its exception is only reported. */
+  guard<Given extends unknown[]>(source: string, callback: (...given: Given) => void): (...given: Given) => void {
+    const { failed } = this.sink(source, undefined);
+    return (...given) => {
+      try {
+        callback(...given);
+      } catch (thrown) {
+        failed(toError(thrown));
+      }
+    };
+  }
+
   #log(level: keyof Logger, text: string): void {
     try {
       this.#logger?.[level](`callboard: ${text}`);
     } catch (error) {
-      emitWarning(`the logger threw: ${error}`, 'CALLBOARD_ERROR');
+      emitWarning(`the logger threw: ${thrownDetails(error)}`, 'CALLBOARD_ERROR');
     }
   }
+}
+
+function describeFailure({ code, message, cause }: CallboardError): string {
+  return code === 'LOCAL_FAILURE' && cause instanceof Error ? thrownStack(cause) : `${code}: ${message}`;
 }

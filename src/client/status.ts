@@ -21,5 +21,6 @@ export function watchStatus(connection: ReconnectingConnection, onStatus?: (stat
   };
   connection.onReady(report);
   connection.onEnded = report;
+  connection.onReplaced = ({ message }) => reporter.status('warn', message);
   report();
 }

@@ -26,6 +26,7 @@ export class Topics {
   readonly #byName = new Map<string, Known>();
   readonly #byId = new Map<TopicId, Topic>();
   readonly #requesting = new Map<string, Promise<Topic>>();
+  #generation = 0;
 
   constructor(connection: ReconnectingConnection) {
     this.#connection = connection;
@@ -33,6 +34,7 @@ export class Topics {
 
   /** Returns the cached topic, and starts a background refresh if the entry is old. */
   known(name: string): Topic | undefined {
+    this.#dropReplaced();
     const known = this.#byName.get(name);
     if (known === undefined) return undefined;
     if (this.#nowMs() - known.atMs > AGE_MS_MAX && this.#connection.greeting !== null) this.refresh(name).catch(ignore);
@@ -41,6 +43,7 @@ export class Topics {
 
   /** Looks up a cached topic by id. */
   byId(id: TopicId): Topic | undefined {
+    this.#dropReplaced();
     return this.#byId.get(id);
   }
 
@@ -90,7 +93,16 @@ export class Topics {
     throw error;
   }
 
+  #dropReplaced(): void {
+    const { generation } = this.#connection.cluster;
+    if (this.#generation === generation) return;
+    this.#generation = generation;
+    this.#byName.clear();
+    this.#byId.clear();
+  }
+
   #keep(topic: Topic): Topic {
+    this.#dropReplaced();
     this.forget(topic.name);
     this.#byName.set(topic.name, { topic, atMs: this.#nowMs() });
     this.#byId.set(topic.id, topic);

@@ -48,6 +48,8 @@ export interface AssignmentEvents {
 export interface OwnedPartition {
   readonly stream: PartitionStream;
   readonly progress: Progress;
+  /** The generation of the cluster that assigned it. */
+  readonly generation: number;
 }
 
 interface Named {
@@ -262,7 +264,11 @@ export class Assignment {
       const inMemory = known.settings.engine === 'memory';
       const offset = offsets[index] ?? id<Offset>(0);
       const stream = new PartitionStream(known.name, place.topic, place.partition, offset, inMemory);
-      return { stream, progress: new Progress(offset, committed.get(keyOf(place)) ?? -1) };
+      return {
+        stream,
+        progress: new Progress(offset, committed.get(keyOf(place)) ?? -1),
+        generation: this.#connection.cluster.generation,
+      };
     });
   }
 

@@ -38,7 +38,7 @@ export class Broadcast {
   readonly #processed = new Map<number, number>();
   readonly #abort = new AbortController();
   #reader: Reader | null = null;
-  #topicId = 0;
+  #identity = { topicId: 0, createdAt: 0 };
   #opening: Promise<void> | null = null;
   #saving: Promise<void> = Promise.resolve();
   #dirty = false;
@@ -121,7 +121,8 @@ export class Broadcast {
     if (stored !== null && stored.topic !== name)
       throw new CallboardError('INVALID_OPTION', `${file} holds the offsets of topic ${stored.topic}, not of ${name}`);
     // A different id means that the topic was recreated, so the saved offsets no longer apply.
-    const known = stored?.topicId === topic.id ? stored.offsets : null;
+    const known =
+      stored?.topicId === topic.id && (stored.createdAt ?? topic.createdAt) === topic.createdAt ? stored.offsets : null;
     const begin: Position = stored === null ? from : 'begin';
     const start = new Map<number, Position>();
     for (const partition of topic.partitions.keys()) {
@@ -133,7 +134,7 @@ export class Broadcast {
     try {
       await reader.open({ signal: this.#abort.signal });
       for (const [partition, offset] of reader.positions()) this.#processed.set(partition, offset);
-      this.#topicId = topic.id;
+      this.#identity = { topicId: topic.id, createdAt: topic.createdAt };
       // Save before the first message, so that a restart does not resolve `from` to a different offset.
       this.#dirty = true;
       await this.save();
@@ -162,7 +163,7 @@ export class Broadcast {
     try {
       await writeOffsets(this.#options.file, {
         topic: this.#options.topic,
-        topicId: this.#topicId,
+        ...this.#identity,
         offsets: new Map(this.#processed),
       });
     } catch (error) {

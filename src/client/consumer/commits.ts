@@ -93,7 +93,8 @@ export class Commits {
       return metadata === undefined ? entry : { ...entry, metadata };
     });
     const { parts } = await this.#asMember(
-      (member) => this.#connection.call({ call: 'commit', ...member, offsets }, options),
+      (member) =>
+        this.#connection.call({ call: 'commit', ...member, offsets }, options, entries[0]?.holding.generation),
       options,
     );
     let refused: CallboardError | null = null;

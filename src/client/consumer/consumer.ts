@@ -54,7 +54,7 @@ export interface ConsumerOptions extends ReadOptions {
    * as in Kafka's clients. Use `begin` if no message may be missed.
    */
   readonly from?: TimedPosition;
-  /** Auto-commit interval in ms; default 1,000. With 0, only `commit` commits. */
+  /** Auto-commit interval in ms; default 1,000. With 0, only `commit` commits, and `run` for a message that it retries. */
   readonly autoCommitMs?: number;
   /**
    * Returns the next offset of a newly assigned partition from your own store, or undefined to start at `from`. The
@@ -211,6 +211,7 @@ export class Consumer<Extra = unknown> {
       () => this.#assignment.all,
       onTransientError,
     );
+    this.#groupConnection.onReplaced = (error) => this.#membership.rejoin(error);
   }
 
   /** Joins the group. Iteration and `run` call this automatically. */
@@ -427,6 +428,7 @@ export class Consumer<Extra = unknown> {
     } catch (thrown) {
       this.#errors.transient(toError(thrown));
     } finally {
+      this.#membership.stop();
       this.#feed.close(new CallboardError('CLOSED', 'the consumer was closed'));
       this.#fetchConnection.close();
       this.#groupConnection.close();
@@ -454,7 +456,21 @@ export class Consumer<Extra = unknown> {
       if (maySplit(messages, error)) return this.#handleEach(handler, messages, timeoutMs);
       this.#errors.failed(toError(error));
       await Promise.all(messages.map((message) => this.retry(message, { error })));
+      if (!this.#commits.automatic) await this.#commitSetAside(messages);
     });
+  }
+
+  /**
+   * The handler that would have committed these messages has failed, so every restart would copy them again. Earlier
+   * messages that the program has not committed yet must stay uncommitted.
+   */
+  async #commitSetAside(messages: readonly Message[]): Promise<void> {
+    const { topic, partition, offset } = messages[0] as Message;
+    const holding = this.#assignment.find(topic, partition);
+    if (!holding?.progress.isFirstUncommitted(offset)) return;
+    await this.#commits
+      .commit([{ holding, offset: (messages.at(-1) as Message).offset + 1, metadata: undefined }])
+      .catch((thrown) => this.#errors.transient(toError(thrown)));
   }
 
   async #handleEach(handler: BatchHandler, messages: ReceivedMessage[], timeoutMs: number | undefined): Promise<void> {

@@ -80,6 +80,19 @@ export class Membership {
     this.#ownedChanged.open();
   }
 
+  /** Gives up all partitions. The next heartbeat joins the group again. */
+  rejoin(reason: CallboardError): void {
+    this.#epoch = 0;
+    this.#owned = null;
+    this.#busy = false;
+    this.#events.fenced(reason);
+  }
+
+  /** Stops heartbeating without leaving the group. */
+  stop(): void {
+    this.#stop.abort();
+  }
+
   /** Stops heartbeating and leaves the group. A static member leaves temporarily and keeps its assignment. */
   async leave(permanently: boolean, signal?: AbortSignal): Promise<void> {
     const epoch = this.#epoch;
@@ -153,12 +166,8 @@ export class Membership {
 
   /** Handles a heartbeat error. Returns false if it is fatal. */
   #handleError(error: CallboardError): boolean {
-    if (REJOIN.has(error.code)) {
-      this.#epoch = 0;
-      this.#owned = null;
-      this.#busy = false;
-      this.#events.fenced(error);
-    } else if (error.code === 'MEMBER_EXISTS' && this.#conflictMayExpire()) this.#events.transientError(error);
+    if (REJOIN.has(error.code)) this.rejoin(error);
+    else if (error.code === 'MEMBER_EXISTS' && this.#conflictMayExpire()) this.#events.transientError(error);
     else if (error.retryable) this.#events.transientError(error);
     else {
       this.#events.failed(error);

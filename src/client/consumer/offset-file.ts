@@ -10,6 +10,8 @@ export interface StoredOffsets {
   readonly topic: string;
   /** Topic ids are never reused, so a different id means that the topic was recreated. */
   readonly topicId: number;
+  /** Tells the topic from one with the same id in another cluster. Absent from the files of earlier releases. */
+  readonly createdAt?: number;
   /** Offset of the next message, by partition. */
   readonly offsets: ReadonlyMap<number, number>;
 }
@@ -36,8 +38,8 @@ export async function readOffsets(path: string): Promise<StoredOffsets | null> {
   );
 }
 
-export async function writeOffsets(path: string, { topic, topicId, offsets }: StoredOffsets): Promise<void> {
-  const text = JSON.stringify({ format: FORMAT, topic, topicId, offsets: Object.fromEntries(offsets) });
+export async function writeOffsets(path: string, { offsets, ...topic }: StoredOffsets): Promise<void> {
+  const text = JSON.stringify({ format: FORMAT, ...topic, offsets: Object.fromEntries(offsets) });
   const temporaryPath = `${path}.${process.pid}.tmp`;
   await mkdir(dirname(path), { recursive: true });
   try {
@@ -71,7 +73,12 @@ function parse(text: string): StoredOffsets | null {
       return null;
     offsets.set(Number(partition), offset);
   }
-  return { topic: value.topic, topicId: value.topicId, offsets };
+  return {
+    topic: value.topic,
+    topicId: value.topicId,
+    ...(typeof value.createdAt === 'number' && { createdAt: value.createdAt }),
+    offsets,
+  };
 }
 
 function isMap(value: unknown): value is Readonly<Record<string, unknown>> {

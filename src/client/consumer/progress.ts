@@ -6,6 +6,8 @@ export class Progress {
   /** Offsets of delivered but unprocessed messages, ascending. */
   #inFlight: number[] = [];
   #next: number;
+  /** The offset after the highest processed message, or -1. */
+  #processedTo = -1;
   /** The last committed offset, or -1 if there is none. */
   committed: number;
 
@@ -30,6 +32,11 @@ export class Progress {
     return this.done !== this.committed;
   }
 
+  /** Whether this message is in flight, and the first delivered one that the committed offset does not cover. */
+  isFirstUncommitted(offset: number): boolean {
+    return this.#processedTo <= this.committed && this.#inFlight.find((one) => one >= this.committed) === offset;
+  }
+
   delivered(offset: number): void {
     this.#inFlight.push(offset);
     this.#next = offset + 1;
@@ -47,6 +54,7 @@ export class Progress {
   processed(offset: number): boolean {
     const at = this.#inFlight.indexOf(offset);
     if (at < 0) return false;
+    if (offset >= this.#processedTo) this.#processedTo = offset + 1;
     // The usual case, in which `splice` would allocate two arrays for every message.
     if (this.#inFlight.length === 1) this.#inFlight.pop();
     else this.#inFlight.splice(at, 1);

@@ -83,6 +83,8 @@ export class Reader<Extra = unknown> {
   #discoversPartitions: boolean;
   #cancelDiscovery: () => void = ignore;
   #closed = false;
+  /** Set once the reader's positions belong to a cluster that has been replaced. */
+  #failure: CallboardError | null = null;
 
   /** Use `client.reader()` instead. The reader opens and owns one connection. */
   constructor(
@@ -133,6 +135,7 @@ export class Reader<Extra = unknown> {
 
   async #start(signal: AbortSignal | undefined): Promise<void> {
     if (this.#closed) throw closedError();
+    if (this.#failure !== null) throw this.#failure;
     this.#opening ??= this.#open(signal);
     try {
       await this.#opening;
@@ -253,6 +256,12 @@ export class Reader<Extra = unknown> {
     const start = (partition: number): Position => (isMap(from) ? (from.get(partition) ?? 'begin') : from);
     await this.#add([...(this.#options.partitions ?? topic.partitions.keys())], start, signal);
     if (this.#discoversPartitions) this.#scheduleDiscovery();
+    this.#connection.onReplaced = (error) => {
+      this.#failure = error;
+      this.#discoversPartitions = false;
+      this.#cancelDiscovery();
+      this.#feed.close(error);
+    };
   }
 
   async #add(
@@ -282,7 +291,7 @@ export class Reader<Extra = unknown> {
   }
 
   #scheduleDiscovery(): void {
-    if (this.#closed) return;
+    if (this.#closed || this.#failure !== null) return;
     this.#cancelDiscovery = this.#connection.options.world.clock.after(DISCOVERY_INTERVAL_MS, () => {
       this.#discoverPartitions().catch((thrown: unknown) => this.#errors.transient(toError(thrown)));
     });

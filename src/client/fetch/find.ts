@@ -50,6 +50,7 @@ export async function* find(
   const query = queryOf(options);
   let left = options.limit === undefined ? Infinity : Math.ceil(positive('limit', options.limit));
   const topic = await topics.refresh(options.topic, options);
+  const { generation } = connection.cluster;
   const partitions = [...new Set(options.partitions ?? topic.partitions.keys())].map((partition) =>
     id<PartitionIndex>(checkPartition(partition, topic.partitions.length, topic.name)),
   );
@@ -59,6 +60,7 @@ export async function* find(
       const reply: FindMessagesReply = await connection.call(
         { call: 'findMessages', topic: topic.id, partition, ...query, offset, countMax },
         options,
+        generation,
       );
       yield* foundMessages(topic.name, reply);
       left -= reply.messages.length;

@@ -10,6 +10,7 @@ import { duration } from '../options.ts';
 import type { World } from '../ports.ts';
 import { type Gate, ignore, onAbort } from '../wait.ts';
 import { Backoff, type BackoffOptions } from './backoff.ts';
+import { type ClusterIdentity, clusterReplaced } from './cluster-identity.ts';
 import type { ResponseHandler } from './connection.ts';
 
 export interface CallOptions {
@@ -22,6 +23,7 @@ export interface CallOptions {
 /** The part of a reconnecting connection that a call needs. */
 export interface CallChannel {
   readonly options: { readonly world: World; readonly backoff: BackoffOptions };
+  readonly cluster: ClusterIdentity;
   readonly isReady: boolean;
   readonly closed: boolean;
   readonly failure: CallboardError | null;
@@ -71,6 +73,9 @@ const IDEMPOTENT_CALLS: ReadonlySet<Request['call']> = new Set([
   'node',
 ]);
 
+/** The request fields that can hold the ids of topics, producers or leases. */
+const ID_FIELDS = ['topic', 'topics', 'ids', 'parts', 'places', 'offsets', 'queue', 'epoch', 'before'];
+
 /** Faults that end when a new leader is ready. */
 const FAILOVER_FAULTS: readonly FaultCode[] = ['UNAVAILABLE', 'NOT_LEADER', 'NO_QUORUM', 'OFFSET_NOT_AVAILABLE'];
 
@@ -101,17 +106,21 @@ export class Call implements ResponseHandler {
   #cancelPause = ignore;
   #unsubscribe = ignore;
   #last: CallboardError | null = null;
+  #generation: number;
+  #wasSubmitted = false;
   #ended = false;
 
   constructor(
     connection: CallChannel,
     request: Request,
     options: CallOptions,
+    generation: number,
     resolve: (reply: Reply) => void,
     reject: (error: CallboardError) => void,
   ) {
     this.#connection = connection;
     this.#request = request;
+    this.#generation = generation;
     this.#signal = options.signal;
     const timeoutMs = options.timeoutMs ?? TIMEOUT_MS_DEFAULT;
     this.#timeoutMs = typeof timeoutMs === 'string' ? duration('timeoutMs', timeoutMs) : timeoutMs;
@@ -154,9 +163,19 @@ export class Call implements ResponseHandler {
   }
 
   #attempt(): void {
-    if (this.#connection.isReady) this.#connection.submit(this.#request, this);
-    else if (this.#connection.closed) this.#fail(this.#connection.failure ?? this.#timeoutError());
+    const { generation } = this.#connection.cluster;
+    if (this.#generation !== generation && this.#isTiedToCluster()) this.#fail(clusterReplaced());
+    else if (this.#connection.isReady) {
+      this.#generation = generation;
+      this.#wasSubmitted = true;
+      this.#connection.submit(this.#request, this);
+    } else if (this.#connection.closed) this.#fail(this.#connection.failure ?? this.#timeoutError());
     else this.#wait();
+  }
+
+  /** A submitted request may be a later step of an operation that holds ids from the earlier ones. */
+  #isTiedToCluster(): boolean {
+    return this.#wasSubmitted || ID_FIELDS.some((field) => field in this.#request);
   }
 
   #wait(): void {

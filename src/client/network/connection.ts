@@ -239,7 +239,7 @@ export class Connection {
     this.#state = 'closed';
     this.#stopRenewal?.();
     this.#stopTimer();
-    const why = error?.message ?? `the node closed the connection${handshakeHint}`;
+    const why = error ? toError(error).message : `the node closed the connection${handshakeHint}`;
     const failure = this.#failure ?? this.#unreachable(why, error);
     this.#failure = failure;
     const sent = [...this.#pending.values()];

@@ -11,6 +11,7 @@ import { Reporter } from '../reporter.ts';
 import { Gate, ignore } from '../wait.ts';
 import { Backoff, type BackoffOptions } from './backoff.ts';
 import { Call, type CallChannel, type CallOptions } from './call.ts';
+import { ClusterIdentity } from './cluster-identity.ts';
 import { Connection, type ResponseHandler } from './connection.ts';
 import type { LogIn } from './login.ts';
 import type { Routes } from './routes.ts';
@@ -22,6 +23,8 @@ export interface ReconnectOptions {
   readonly servers: readonly ServerAddress[];
   /** Adds the cluster's other nodes to `servers`. */
   readonly routes?: Routes | undefined;
+  /** Absent for a client's main connection, which alone may move the client to another cluster. */
+  readonly cluster?: ClusterIdentity;
   readonly onDisconnect?: () => void;
   readonly clientId: string;
   readonly logIn?: LogIn | undefined;
@@ -37,23 +40,36 @@ const LOGIN_FAULTS: readonly string[] = ['AUTHENTICATION_REQUIRED', 'AUTHENTICAT
 export class ReconnectingConnection implements CallChannel {
   readonly options: ReconnectOptions;
   readonly reporter: Reporter;
+  readonly cluster: ClusterIdentity;
   /** `host:port` of the node that was last connected. */
   server = '';
   /** Called when an established connection is lost, and on `close`. */
   onEnded = ignore;
+  /** Called before any request goes to a cluster that has replaced the previous one. */
+  onReplaced: (error: CallboardError) => void = ignore;
+  readonly #isMain: boolean;
   readonly #backoff: Backoff;
+  readonly #stopWatchingCluster: () => void;
   readonly #stopWatchingRoutes: (() => void) | undefined;
   readonly #ready = new Gate();
   readonly #listeners = new Set<() => void>();
   #connection: Connection | null = null;
   #greeting: Greeting | null = null;
+  /** The cluster's generation at the last handshake. */
+  #generation = 0;
   #server = 0;
   #closed: CallboardError | null = null;
   #lastFailure: CallboardError | null = null;
   #stopTimer: (() => void) | null = null;
 
   constructor(options: ReconnectOptions) {
-    this.options = options;
+    this.#isMain = options.cluster === undefined;
+    this.cluster = options.cluster ?? new ClusterIdentity();
+    this.options = { ...options, cluster: this.cluster };
+    this.#stopWatchingCluster = this.cluster.onReplaced((error) => {
+      if (this.#greeting !== null) this.reconnect(error.message);
+      this.onReplaced(error);
+    });
     this.reporter = options.reporter ?? new Reporter();
     this.#backoff = new Backoff(options.world.random, options.backoff);
     // A node that hangs or is cut off keeps its sockets open.
@@ -66,11 +82,11 @@ export class ReconnectingConnection implements CallChannel {
 
   /** The node's handshake response, or null while disconnected. */
   get greeting(): Greeting | null {
-    return this.#greeting;
+    return this.#generation === this.cluster.generation ? this.#greeting : null;
   }
 
   get isReady(): boolean {
-    return this.#greeting !== null;
+    return this.greeting !== null;
   }
 
   /** The reason for being disconnected, if known. */
@@ -95,17 +111,24 @@ export class ReconnectingConnection implements CallChannel {
 
   /** Sends a request once, without retries. Fails it immediately while disconnected. */
   submit(request: Request, handler: ResponseHandler): void {
-    if (this.#connection === null || this.#greeting === null) {
+    if (this.#connection === null || !this.isReady) {
       handler.lost(this.failure ?? new CallboardError('DISCONNECTED', 'not connected yet'), false);
     } else this.#connection.submit(request, handler);
   }
 
-  /** Sends a request and retries it, where that is safe, until its deadline. */
-  call<R extends Request>(request: R, options: CallOptions = {}): Promise<ReplyOf<R['call']>> {
+  /**
+   * Sends a request and retries it, where that is safe, until its deadline.
+   * @param generation that of the cluster from which the request's ids came, if the caller has held them for a while.
+   */
+  call<R extends Request>(
+    request: R,
+    options: CallOptions = {},
+    generation = this.cluster.generation,
+  ): Promise<ReplyOf<R['call']>> {
     // An error is created when its response arrives, and would have only the socket's frames.
     const origin = new Error();
     return new Promise<Reply>((resolve, reject) => {
-      new Call(this, request, options, resolve, (error) => reject(withStackOf(origin, error))).start();
+      new Call(this, request, options, generation, resolve, (error) => reject(withStackOf(origin, error))).start();
     }) as Promise<ReplyOf<R['call']>>;
   }
 
@@ -120,6 +143,7 @@ export class ReconnectingConnection implements CallChannel {
     this.#closed = new CallboardError('CLOSED', 'the client was closed');
     this.#stopTimer?.();
     this.#stopWatchingRoutes?.();
+    this.#stopWatchingCluster();
     this.#connection?.close(this.#closed);
     this.#ready.fail(this.#closed);
     this.onEnded();
@@ -133,8 +157,10 @@ export class ReconnectingConnection implements CallChannel {
       { ...rest, server, transport: world.transport, clock: world.clock },
       {
         ready: (greeting) => {
-          if (seeds.includes(server) || greeting.cluster === routes?.cluster) this.#opened(server, greeting);
-          else this.reconnect(`${server.host}:${server.port} belongs to another cluster`);
+          const isTrusted = seeds.includes(server) || greeting.cluster === routes?.cluster;
+          if (!isTrusted || !this.cluster.admit(greeting, this.#isMain))
+            this.reconnect(`${server.host}:${server.port} belongs to another cluster, or has not joined yet`);
+          else this.#opened(server, greeting);
         },
         closed: (error) => this.#lost(error),
       },
@@ -146,6 +172,7 @@ export class ReconnectingConnection implements CallChannel {
     this.server = formatHostPort(host, port);
     this.#backoff.reset();
     this.#greeting = greeting;
+    this.#generation = this.cluster.generation;
     this.#lastFailure = null;
     this.#ready.open();
     for (const listener of this.#listeners) listener();

@@ -31,6 +31,11 @@ export class RouteMonitor {
       routes.update(greeting.cluster, greeting.nodes);
     };
     routes.onNewTopic = () => this.#pollAfter(0);
+    main.cluster.onReplaced(() => {
+      this.#version = -1;
+      routes.leaders.clear();
+      routes.update('', []);
+    });
     main.onReady(onHandshake);
     onHandshake();
   }

@@ -22,6 +22,8 @@ import type { PartitionSelector } from './selector.ts';
 
 export interface AccumulatorOptions {
   readonly lingerMs: number;
+  /** Whether open batches may go now, without waiting for `lingerMs`. */
+  skipsLinger(): boolean;
   readonly batchBytes: number;
   readonly deliveryTimeoutMs: number;
   readonly idempotent: boolean;
@@ -94,6 +96,7 @@ export class Accumulator {
   #cancelLinger: (() => void) | null = null;
   /** True if a batch was closed since the last `send` event. */
   #sealed = false;
+  #isSendingSoon = false;
 
   constructor(world: World, topics: Topics, options: AccumulatorOptions, events: AccumulatorEvents) {
     this.#world = world;
@@ -140,6 +143,26 @@ export class Accumulator {
     this.#topics.forget(name);
     const topicState = this.#topicStates.get(name);
     if (topicState !== undefined) topicState.topic = null;
+  }
+
+  /** Closes the open batches without sending them, and drops all topic ids and sequences. */
+  reset(): void {
+    for (const open of this.#open) this.#seal(open);
+    for (const topicState of this.#topicStates.values()) {
+      topicState.topic = null;
+      topicState.queues = [];
+    }
+  }
+
+  /** Sends the open batches at the end of this turn of the event loop, unless they must linger. */
+  sendSoon(): void {
+    if (this.#isSendingSoon || this.#open.size === 0 || !this.#options.skipsLinger()) return;
+    this.#isSendingSoon = true;
+    this.#world.clock.soon(() => {
+      this.#isSendingSoon = false;
+      if (this.#options.skipsLinger()) this.#closeOpenedBy(Number.POSITIVE_INFINITY);
+      else if (this.#cancelLinger === null && this.#open.size > 0) this.#linger(this.#options.lingerMs);
+    });
   }
 
   #topicStateOf(name: string): TopicState {
@@ -264,7 +287,8 @@ export class Accumulator {
     };
     topicState.open[partition] = fresh;
     this.#open.add(fresh);
-    if (this.#cancelLinger === null) this.#linger(this.#options.lingerMs);
+    this.sendSoon();
+    if (this.#cancelLinger === null && !this.#isSendingSoon) this.#linger(this.#options.lingerMs);
     return fresh;
   }
 
@@ -320,22 +344,24 @@ export class Accumulator {
 
   #linger(ms: number): void {
     const { clock } = this.#world;
-    this.#cancelLinger = clock.after(ms, () => {
-      this.#cancelLinger = null;
-      const dueMs = clock.monotonicMs() - this.#options.lingerMs;
-      for (const open of this.#open) {
-        if (open.openedMs > dueMs) {
-          this.#linger(Math.max(open.openedMs - dueMs, 1));
-          break;
-        }
-        // Behind a backlog the batch keeps growing. Otherwise an outage would leave many tiny batches, which drain slowly.
-        if (open.queue.hasBacklog)
-          open.topicState.sticky.turn(open.queue.partition, open.topicState.topic?.partitions.length ?? 1);
-        else this.#seal(open);
+    this.#cancelLinger = clock.after(ms, () => this.#closeOpenedBy(clock.monotonicMs() - this.#options.lingerMs));
+  }
+
+  #closeOpenedBy(dueMs: number): void {
+    this.#cancelLinger?.();
+    this.#cancelLinger = null;
+    for (const open of this.#open) {
+      if (open.openedMs > dueMs) {
+        this.#linger(Math.max(open.openedMs - dueMs, 1));
+        break;
       }
-      if (this.#cancelLinger === null && this.#open.size > 0) this.#linger(BACKLOG_CHECK_MS);
-      this.#send();
-    });
+      // Behind a backlog the batch keeps growing. Otherwise an outage would leave many tiny batches, which drain slowly.
+      if (open.queue.hasBacklog)
+        open.topicState.sticky.turn(open.queue.partition, open.topicState.topic?.partitions.length ?? 1);
+      else this.#seal(open);
+    }
+    if (this.#cancelLinger === null && this.#open.size > 0) this.#linger(BACKLOG_CHECK_MS);
+    this.#send();
   }
 }
 
@@ -360,7 +386,7 @@ const exactBytes = (message: OutgoingMessage): number =>
   recordBytesMax(message.key ?? null, message.value ?? null, recordHeaders(message.headers));
 
 function invalid(thrown: unknown): CallboardError {
-  const message = thrown instanceof Error ? thrown.message : String(thrown);
+  const message = toError(thrown).message;
   return new CallboardError('INVALID_OPTION', `the message could not be added to a batch: ${message}`, {
     cause: thrown,
   });

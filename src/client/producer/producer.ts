@@ -25,6 +25,7 @@ import {
 import type { ReconnectingConnection } from '../network/reconnecting-connection.ts';
 import { advice, checkOptions, rulesOf, SIGNAL_OPTION } from '../option-check.ts';
 import { notNegative, oneOf, positive } from '../options.ts';
+import { withOwnTimestamp } from '../queue/content.ts';
 import { ScheduleSender } from '../queue/schedule-sender.ts';
 import type { Topics } from '../topics.ts';
 import { forceOnAbort, Gate, onAbort } from '../wait.ts';
@@ -44,7 +45,10 @@ export interface ProducerOptions extends InterceptorOptions {
    * unknown outcome fails without a retry, and a retried batch may be overtaken by the next.
    */
   readonly idempotent?: boolean;
-  /** How long a batch waits for more messages, in ms; default 5. */
+  /**
+   * How long a batch waits for more messages, in ms. By default it waits only while earlier batches are unacknowledged,
+   * and for at most 5 ms.
+   */
   readonly lingerMs?: number;
   /** Uncompressed size at which a batch closes, in bytes; default 256 KiB. */
   readonly batchBytes?: number;
@@ -112,6 +116,8 @@ export class Producer {
   readonly #isTransactional: boolean;
   /** Hears of lost messages that have no promise, if there is no `onError`. */
   readonly #reportOneWay: (error: CallboardError) => void;
+  readonly #onError: ProducerOptions['onError'];
+  readonly #stopWatchingCluster: () => void;
   readonly #force = new AbortController();
   #deduplicating: ScheduleSender | undefined;
   #sentOneWay = false;
@@ -138,6 +144,7 @@ export class Producer {
     this.#topics = topics;
     this.#options = options;
     this.#onClose = onClose;
+    this.#onError = options.onError && connection.reporter.guard('onError of a producer', options.onError);
     this.#isTransactional = transaction !== undefined;
     this.#reportOneWay = connection.reporter.sink('a message of sendOneWay() may be lost', undefined).failed;
     this.#memoryBytesMax = positive('memoryBytes', options.memoryBytes ?? 32 * MIB);
@@ -151,6 +158,7 @@ export class Producer {
       {
         stored: (batch, baseOffset) => this.#stored(batch, baseOffset),
         failed: (batch, error) => this.#failed(batch, error),
+        idle: () => this.#accumulator.sendSoon(),
       },
     );
     this.#accumulator = new Accumulator(
@@ -159,6 +167,7 @@ export class Producer {
       {
         idempotent,
         lingerMs: notNegative('lingerMs', options.lingerMs ?? 5),
+        skipsLinger: () => (options.lingerMs === undefined ? this.#sender.idle : options.lingerMs === 0),
         batchBytes: positive('batchBytes', options.batchBytes ?? 256 * KIB),
         deliveryTimeoutMs: this.#deliveryTimeoutMs,
         createTopics: options.createTopics ?? true,
@@ -175,6 +184,10 @@ export class Producer {
         refused: (outgoing, error) => this.#refused(outgoing, error),
       },
     );
+    this.#stopWatchingCluster = connection.cluster.onReplaced((error) => {
+      this.#accumulator.reset();
+      this.#sender.reset(error);
+    });
   }
 
   /** True while the memory limit would make `send` wait. */
@@ -290,6 +303,7 @@ export class Producer {
       this.#accumulator.fail(error);
       this.#accumulator.closeAll();
       this.#sender.close(error);
+      this.#stopWatchingCluster();
       this.#onClose(this);
     }
   }
@@ -357,14 +371,18 @@ export class Producer {
     this.#deduplicating ??= new ScheduleSender(this.#connection, this.#topics, {
       createTopics,
       partitioner,
+      selector: this.#selector,
       ...limits,
     });
     try {
       if (this.#isTransactional) refuseDeduplication(message, 'a message in a transaction');
-      const { topic, partition, offset, deliverAt, duplicate } = await this.#deduplicating.append(message, {
-        delayMs: 0,
-      });
-      receipt?.placed(0, deliverAt);
+      const { topic, partition, offset, deliverAt, duplicate } = await this.#deduplicating.append(
+        withOwnTimestamp(message),
+        {
+          delayMs: 0,
+        },
+      );
+      receipt?.placed(0, message.timestamp ?? deliverAt);
       receipt?.delivered(topic, partition, offset, duplicate);
       this.#release(bytes, round, 1);
     } catch (thrown) {
@@ -373,7 +391,7 @@ export class Producer {
   }
 
   #lost(error: CallboardError, topic: string, messages: number): void {
-    if (this.#options.onError !== undefined) this.#options.onError(error, { topic, messages });
+    if (this.#onError !== undefined) this.#onError(error, { topic, messages });
     else if (this.#sentOneWay) this.#reportOneWay(error);
   }
 

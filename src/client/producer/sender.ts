@@ -35,6 +35,8 @@ export interface SenderEvents {
   /** `baseOffset` is -1 without acks. */
   stored(batch: Batch, baseOffset: number): void;
   failed(batch: Batch, error: CallboardError): void;
+  /** The last batch has its outcome. */
+  idle(): void;
 }
 
 /** Size limit for combining batches into one request. A single batch may exceed it. */
@@ -114,13 +116,19 @@ export class Sender {
     this.#pumping = false;
   }
 
+  /** Fails all batches with `error`, and gives up the producer id. */
+  reset(error: CallboardError): void {
+    this.#identity = null;
+    for (const queue of this.#busy) for (const batch of [...queue.batches]) this.#fail(batch, error);
+  }
+
   /** Fails all remaining batches with `error`. */
   close(error: CallboardError): void {
     this.#closed = true;
 
     this.#cancelSweep?.();
     this.#cancelWake?.();
-    for (const queue of this.#busy) for (const batch of [...queue.batches]) this.#fail(batch, error);
+    this.reset(error);
     this.#leaders.close();
   }
 
@@ -238,7 +246,7 @@ export class Sender {
   }
 
   #removeIfIdle(queue: PartitionQueue): void {
-    if (queue.idle) this.#busy.delete(queue);
+    if (queue.idle && this.#busy.delete(queue) && this.idle) this.#events.idle();
   }
 
   /** Assigns the producer id to queues that need one, and requests a new id if there is no usable one. */

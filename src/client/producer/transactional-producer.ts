@@ -6,6 +6,7 @@
 import { id } from '../../model/ids.ts';
 import { isInCallback, runCallback } from '../consumer/callback-scope.ts';
 import { CallboardError } from '../errors.ts';
+import { clusterReplaced } from '../network/cluster-identity.ts';
 import type { ReconnectingConnection } from '../network/reconnecting-connection.ts';
 import { checkOptions, SIGNAL_OPTION } from '../option-check.ts';
 import { positive } from '../options.ts';
@@ -23,6 +24,8 @@ export interface TransactionalProducerOptions extends Omit<ProducerOptions, 'ack
   readonly transactionTimeoutMs?: number;
 }
 
+const NO_IDENTITY = { producer: -1, epoch: -1 };
+
 /** Writes messages and commits consumed offsets atomically. `client.transactionalProducer()` creates one. */
 export class TransactionalProducer {
   readonly #connection: ReconnectingConnection;
@@ -32,7 +35,9 @@ export class TransactionalProducer {
   readonly #onClose: (producer: TransactionalProducer) => void;
   readonly #force = new AbortController();
   #producer: Producer;
-  #identity = { producer: -1, epoch: -1 };
+  #identity = NO_IDENTITY;
+  /** The generation of the cluster that issued the identity. */
+  #generation = 0;
   /** Settles when all transactions requested so far have ended. */
   #last: Promise<unknown> = Promise.resolve();
   #closing: Promise<void> | null = null;
@@ -96,7 +101,7 @@ export class TransactionalProducer {
   }
 
   async #run<T>(work: (transaction: Transaction) => T | Promise<T>): Promise<T> {
-    if (this.#binding.identity === null) await this.#newEpoch();
+    if (this.#binding.identity === null || this.#isReplaced) await this.#newEpoch();
     const transaction = new OpenTransaction(this.#producer);
     try {
       let result: T | undefined;
@@ -113,6 +118,7 @@ export class TransactionalProducer {
   }
 
   async #commit({ inputs }: OpenTransaction): Promise<void> {
+    if (this.#isReplaced) throw clusterReplaced();
     const writer = { transaction: this.#binding.id, ...this.#identity };
     const confirmations = [];
     for (const [consumer, messages] of inputs) confirmations.push(await consumer.stageOffsets(writer, messages));
@@ -145,13 +151,18 @@ export class TransactionalProducer {
         call: 'openProducer',
         transaction: this.#binding.id,
         timeoutMs: this.#timeoutMs,
-        before: this.#identity,
+        before: this.#isReplaced ? NO_IDENTITY : this.#identity,
       }),
     );
   }
 
+  get #isReplaced(): boolean {
+    return this.#generation !== this.#connection.cluster.generation;
+  }
+
   #adopt({ producer, epoch }: { readonly producer: number; readonly epoch: number }): void {
     this.#identity = { producer, epoch };
+    this.#generation = this.#connection.cluster.generation;
     this.#binding.identity = { producerId: id(producer), epoch: id(epoch) };
   }
 }

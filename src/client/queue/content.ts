@@ -2,6 +2,7 @@
 
 import type { MessageContent } from '../../model/message.ts';
 import type { Delivery } from '../../model/queue.ts';
+import { TIMESTAMP_HEADER } from '../../model/schedule.ts';
 import {
   checkMembers,
   checkMessage,
@@ -11,6 +12,7 @@ import {
   recordHeaders,
 } from '../message.ts';
 import type { Reporter } from '../reporter.ts';
+import { thrownDetails } from '../thrown.ts';
 
 const ERROR_CHARS_MAX = 1_000;
 
@@ -24,6 +26,13 @@ export function contentOf(message: OutgoingMessage, reporter?: Reporter): Messag
   const error = checkMessage(message) ?? checkMembers(message, reporter);
   if (error !== null) throw error;
   return { key: bytesOf(message.key), value: bytesOf(message.value), headers: recordHeaders(message.headers) };
+}
+
+/** Makes the scheduler, which otherwise stamps a message when it appends it, keep the message's timestamp. */
+export function withOwnTimestamp(message: OutgoingMessage): OutgoingMessage {
+  if (checkMessage(message) !== null || message.timestamp === undefined) return message;
+  const header = { key: TIMESTAMP_HEADER, value: String(message.timestamp) };
+  return { ...message, headers: [...recordHeaders(message.headers), header] };
 }
 
 export function buffersOf({ key, value, headers }: MessageContent): Pick<Message, 'key' | 'value' | 'headers'> {
@@ -49,8 +58,7 @@ export function messageOf(topic: string, delivery: Delivery): Message {
 
 /** One bounded line of text for a dead letter's history. */
 export function errorText(error: unknown): string {
-  const text = error instanceof Error ? error.message : String(error);
-  return text
+  return thrownDetails(error)
     .slice(0, ERROR_CHARS_MAX)
     .replace(/\p{Cc}/gu, ' ')
     .toWellFormed();

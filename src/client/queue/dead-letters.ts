@@ -3,6 +3,7 @@
  * named like the topic, records which of them are resolved.
  */
 
+import { retryRetention } from '../../model/derived-topics.ts';
 import type { PartitionIndex } from '../../model/ids.ts';
 import { deadLetterTopicOf, type QueueDefinition, retryTopicOf } from '../../model/named-queue.ts';
 import { DEAD_LETTER, headerNumber, headerText } from '../../model/properties.ts';
@@ -95,7 +96,7 @@ export class DeadLetters {
     let moveTo = options.to === undefined ? undefined : (await this.#topics.refresh(options.to, options)).name;
     let count = 0;
     for await (const { queue, letters } of this.#pages(name, options, Math.min(PAGE_MESSAGES, Math.ceil(rate / 10)))) {
-      moveTo ??= await this.#prepareRetryTopic(name, options);
+      moveTo ??= await this.#prepareRetryTopic(name, queue.name, options);
       count += (
         await this.#connection.call({ call: 'removeMessages', queue, positions: positionsOf(letters), moveTo }, options)
       ).count;
@@ -104,8 +105,9 @@ export class DeadLetters {
     return count;
   }
 
-  async #prepareRetryTopic(name: string, options: CallOptions): Promise<string> {
-    const topic = await ensureTopic(this.#connection, this.#topics, retryTopicOf(name), options);
+  async #prepareRetryTopic(name: string, source: string, options: CallOptions): Promise<string> {
+    const settings = retryRetention(this.#topics.known(source)?.settings);
+    const topic = await ensureTopic(this.#connection, this.#topics, retryTopicOf(name), { ...options, settings });
     if ((await this.#definition(name, options)).kind !== 'unused')
       await this.#connection.call({ call: 'defineQueue', name, topics: [topic.id] }, options);
     return topic.name;
@@ -141,16 +143,22 @@ export class DeadLetters {
   async *#pages(name: string, options: DeadLetterSelection, messagesMax = PAGE_MESSAGES) {
     let left = options.limit === undefined ? Infinity : positive('limit', options.limit);
     const ids = options.ids?.map(parseId);
-    for (const { queue, end } of await this.#partitions(name, options)) {
+    const partitions = await this.#partitions(name, options);
+    const { generation } = this.#connection.cluster;
+    for (const { queue, end } of partitions) {
       const wanted = ids
         ?.filter(({ partition }) => partition === queue.partition)
         .map(({ offset }) => offset)
         .sort((a, b) => a - b);
       const nextFrom = (offset: number): number =>
         wanted === undefined ? offset : (wanted.find((one) => one >= offset) ?? end);
-      await this.#connection.call({ call: 'declareQueue', queue }, options);
+      await this.#connection.call({ call: 'declareQueue', queue }, options, generation);
       for (let from = nextFrom(0); from < end && left > 0; ) {
-        const { messages } = await this.#connection.call({ call: 'peekQueue', queue, from, messagesMax }, options);
+        const { messages } = await this.#connection.call(
+          { call: 'peekQueue', queue, from, messagesMax },
+          options,
+          generation,
+        );
         const letters = messages
           .filter(
             ({ offset, headers }) =>

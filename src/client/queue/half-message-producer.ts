@@ -22,7 +22,7 @@ import { checkPartition, partitionOfKey } from '../producer/partitioner.ts';
 import type { ErrorSink } from '../reporter.ts';
 import type { Topics } from '../topics.ts';
 import { ignore, pause } from '../wait.ts';
-import { buffersOf, contentOf } from './content.ts';
+import { buffersOf, contentOf, withOwnTimestamp } from './content.ts';
 
 /** `unknown` leaves the message undecided until the next check-back. */
 export type Verdict = 'commit' | 'rollback' | 'unknown';
@@ -108,7 +108,7 @@ export class HalfMessageProducer {
   async #prepare(message: OutgoingMessage, { checkAfterMs, ...limits }: PrepareOptions): Promise<HalfMessage> {
     if (this.#stop.signal.aborted) throw new CallboardError('CLOSED', 'the producer was closed');
     const { clock, random } = this.#connection.options.world;
-    const { key, value, headers } = contentOf(message, this.#connection.reporter);
+    const { key, value, headers } = contentOf(withOwnTimestamp(message), this.#connection.reporter);
     refuseDeduplication(message, 'a transactional message');
     const delay = checkAfterMs !== undefined && { checkAfterMs: Math.ceil(notNegative('checkAfterMs', checkAfterMs)) };
     const topic = await this.#topics.resolve(message.topic, { ...limits, create: true });
@@ -128,13 +128,14 @@ export class HalfMessageProducer {
       if (toError(error).code === 'UNKNOWN_TOPIC') this.#topics.forget(topic.name);
       throw error;
     });
+    const { generation } = this.#connection.cluster;
     const stored = { ...place, id };
     return {
       topic: topic.name,
       partition: place.partition,
       id: idOf(stored),
-      commit: (options) => this.#resolve(stored, true, options),
-      rollback: (options) => this.#resolve(stored, false, options),
+      commit: (options) => this.#resolve(stored, generation, true, options),
+      rollback: (options) => this.#resolve(stored, generation, false, options),
     };
   }
 
@@ -149,13 +150,19 @@ export class HalfMessageProducer {
     return this.close();
   }
 
-  async #resolve(message: HalfMessageId, commit: boolean, options: CallOptions = {}): Promise<void> {
+  async #resolve(
+    message: HalfMessageId,
+    generation: number,
+    commit: boolean,
+    options: CallOptions = {},
+  ): Promise<void> {
     checkOptions(this.#connection.reporter, commit ? 'commit()' : 'rollback()', options, CALL_OPTIONS);
     const { topic, partition, id } = message;
     const { group } = this.#options;
     const { committed } = await this.#connection.call(
       { call: 'resolveMessage', topic, partition, id, group, commit },
       options,
+      generation,
     );
     if (committed !== commit)
       throw new CallboardError(
@@ -192,9 +199,10 @@ export class HalfMessageProducer {
     // The topic was deleted.
     if (topic === undefined) return;
     const { partition, attempt } = check;
+    const { generation } = this.#connection.cluster;
     const verdict = await this.#options.check({ topic, partition, id: idOf(check), attempt, ...buffersOf(check) });
     if (oneOf('the result of check', verdict, ['commit', 'rollback', 'unknown']) !== 'unknown')
-      await this.#resolve(check, verdict === 'commit');
+      await this.#resolve(check, generation, verdict === 'commit');
   }
 
   readonly #report = (error: unknown): void => {

@@ -2,7 +2,7 @@
 
 import { QUEUE_BATCH_MAX } from '../../model/named-queue.ts';
 import { isInCallback, runCallback } from '../consumer/callback-scope.ts';
-import { CallboardError, toError } from '../errors.ts';
+import { aborted, CallboardError, toError } from '../errors.ts';
 import { Fifo } from '../fifo.ts';
 import {
   abortMessage,
@@ -26,7 +26,7 @@ import type { ErrorSink } from '../reporter.ts';
 import { abortable, EventLoopYield, forceOnAbort, Gate, ignore, onAbort, pause } from '../wait.ts';
 import { LeaseSize } from './lease-size.ts';
 import { type DeclareQueueOptions, topicNames } from './queue-admin.ts';
-import type { QueueMessage } from './queue-message.ts';
+import { type QueueMessage, requestedLeaseEnd } from './queue-message.ts';
 import { QueueSource } from './source.ts';
 
 /** The options of `client.queue()`. */
@@ -62,7 +62,8 @@ interface Run {
   readonly concurrency: number;
   readonly messagesMax: number;
   readonly timeoutMs: number | undefined;
-  readonly signal: AbortSignal | undefined;
+  /** Aborts with the caller's signal, or when one of the run's loops fails. */
+  readonly signal: AbortSignal;
   readonly leaseSize: LeaseSize;
   busy: number;
 }
@@ -99,6 +100,8 @@ export class QueueConsumer<Extra = unknown> {
   readonly #expiries = new WeakMap<QueueMessage, number>();
   readonly #workers = new Set<Promise<unknown>>();
   readonly #polled = new Gate();
+  /** The calls of `run` and `receive`, and the iterators, that still take messages. */
+  #takers = 0;
   #isLoggingInAgain = false;
   #polling: Promise<void> | null = null;
   #polledAtMs = 0;
@@ -122,6 +125,12 @@ export class QueueConsumer<Extra = unknown> {
     this.#errors = this.#connection.reporter.sink(`queue ${options.queue}`, options.onError);
     this.#handlers = new RunningHandlers(this.#clock);
     this.#source = new QueueSource(this.#connection, options.queue, options, this.#errors.transient);
+    this.#connection.onReplaced = (error) => {
+      this.#source.reset();
+      while (this.#buffer.size > 0) this.#take();
+      for (const message of this.#held) abortMessage(message, error);
+      this.#held.clear();
+    };
   }
 
   /**
@@ -134,20 +143,31 @@ export class QueueConsumer<Extra = unknown> {
     this.#checkOpen();
     batchSize('messagesMax', messagesMax);
     const deadline = waitMs === undefined ? Infinity : this.#clock.monotonicMs() + notNegative('waitMs', waitMs);
-    do await this.#fill(messagesMax, deadline - this.#clock.monotonicMs(), signal);
-    while (this.#buffer.size === 0 && this.#closing === null && this.#clock.monotonicMs() < deadline);
-    const count = this.#closing === null ? Math.min(messagesMax, this.#buffer.size) : 0;
-    return Array.from({ length: count }, () => this.#take());
+    if (signal?.aborted) throw aborted(signal);
+    this.#addTaker();
+    try {
+      do await this.#fill(messagesMax, deadline - this.#clock.monotonicMs(), signal);
+      while (this.#buffer.size === 0 && this.#closing === null && this.#clock.monotonicMs() < deadline);
+      const count = this.#closing === null ? Math.min(messagesMax, this.#buffer.size) : 0;
+      return Array.from({ length: count }, () => this.#take());
+    } finally {
+      this.#removeTaker();
+    }
   }
 
   /** Yields messages until `break` or `close`. Settle or extend each before its lease ends. */
   async *[Symbol.asyncIterator](): AsyncGenerator<QueueMessage & Extra, void, undefined> {
     this.#checkOpen();
     const eventLoop = new EventLoopYield(this.#clock);
-    while (this.#closing === null) {
-      if (eventLoop.due) await eventLoop.nextTurn();
-      else if (this.#buffer.size > 0) yield this.#take();
-      else await this.#fill(this.#prefetch, POLL_MS, undefined);
+    this.#addTaker();
+    try {
+      while (this.#closing === null) {
+        if (eventLoop.due) await eventLoop.nextTurn();
+        else if (this.#buffer.size > 0) yield this.#take();
+        else await this.#fill(this.#prefetch, POLL_MS, undefined);
+      }
+    } finally {
+      this.#removeTaker();
     }
   }
 
@@ -219,6 +239,14 @@ export class QueueConsumer<Extra = unknown> {
     await this.#source.settler.flush();
   }
 
+  #addTaker(): void {
+    if (this.#takers++ === 0) this.#cancelReturn();
+  }
+
+  #removeTaker(): void {
+    if (--this.#takers === 0) this.#returnLater();
+  }
+
   #returnBuffered(): void {
     while (this.#buffer.size > 0) void this.#take().release();
   }
@@ -235,19 +263,39 @@ export class QueueConsumer<Extra = unknown> {
     const { signal } = options;
     const concurrency = batchSize('concurrency', options.concurrency ?? 1);
     const timeoutMs = handlerTimeout(options);
-    const run: Run = { handler, concurrency, messagesMax, timeoutMs, signal, leaseSize: new LeaseSize(), busy: 0 };
-    const workers = Promise.allSettled(Array.from({ length: concurrency }, () => this.#work(run)));
+    const stop = new AbortController();
+    const run: Run = {
+      handler,
+      concurrency,
+      messagesMax,
+      timeoutMs,
+      signal: stop.signal,
+      leaseSize: new LeaseSize(),
+      busy: 0,
+    };
+    this.#addTaker();
+    onAbort(stop.signal, () => {
+      if (--this.#takers === 0) this.#returnBuffered();
+    });
+    const leave = onAbort(signal, () => stop.abort());
+    let failure: unknown;
+    const fail = (error: unknown): void => {
+      failure ??= error;
+      stop.abort();
+    };
+    const workers = Promise.all(Array.from({ length: concurrency }, () => this.#work(run).catch(fail)));
     this.#workers.add(workers);
-    const failure = (await workers).find((worker) => worker.status === 'rejected');
+    await workers;
+    leave();
     this.#workers.delete(workers);
     await (this.#closing ?? this.#source.settler.flush());
-    if (failure !== undefined && signal?.aborted !== true) throw failure.reason;
+    if (failure !== undefined && signal?.aborted !== true) throw failure;
   }
 
   async #work(run: Run): Promise<void> {
     const eventLoop = new EventLoopYield(this.#clock);
     await eventLoop.nextTurn();
-    while (this.#closing === null && run.signal?.aborted !== true) {
+    while (this.#closing === null && !run.signal.aborted) {
       if (eventLoop.due) await eventLoop.nextTurn();
       else if (this.#buffer.size === 0) await this.#lease(run);
       else {
@@ -333,7 +381,7 @@ export class QueueConsumer<Extra = unknown> {
         this.#held.add(message);
       }
       if (this.#closing === null) this.#renewLater();
-      if (this.#closing === null && leaseSize !== undefined) this.#returnLater();
+      if (this.#takers === 0 || leaseSize !== undefined) this.#returnLater();
     } catch (thrown) {
       const error = toError(thrown);
       if (this.#maySucceedAfter(error)) {
@@ -354,10 +402,10 @@ export class QueueConsumer<Extra = unknown> {
     return retryable || (code === 'UNKNOWN_TOPIC' && this.#source.hasStarted);
   }
 
-  /** Messages that were leased ahead go back to the queue if a slow job holds them up. */
+  /** Messages that were leased ahead go back to the queue if a slow job holds them up, or no call takes them. */
   #returnLater(): void {
     this.#cancelReturn();
-    if (this.#buffer.size <= 1) return;
+    if (this.#closing !== null || this.#buffer.size <= Math.min(this.#takers, 1)) return;
     this.#cancelReturn = this.#clock.after(BUFFERED_MS_MAX, () => this.#returnBuffered());
   }
 
@@ -371,16 +419,17 @@ export class QueueConsumer<Extra = unknown> {
   }
 
   #renew(message: QueueMessage): void {
-    const { leaseMs } = this.#source;
     const sentMs = this.#clock.monotonicMs();
+    // A renewal must not shorten a lease that the handler has extended.
+    const leaseMs = Math.max(this.#source.leaseMs, Math.floor(requestedLeaseEnd(message) - sentMs));
     // A worker that is cut off gets no refusal, but its lease ends all the same.
     const expiresMs = this.#expiries.get(message) ?? sentMs + leaseMs;
-    if (sentMs >= expiresMs) {
+    if (sentMs >= Math.max(expiresMs, requestedLeaseEnd(message))) {
       this.#lost(message, new CallboardError('STALE_LEASE', `the lease could not be renewed within ${leaseMs} ms`));
       return;
     }
     this.#expiries.set(message, expiresMs);
-    message.extend().then(
+    message.extend(leaseMs > this.#source.leaseMs ? leaseMs : undefined).then(
       () => this.#expiries.set(message, this.#clock.monotonicMs() + leaseMs),
       (error) => this.#lost(message, error),
     );

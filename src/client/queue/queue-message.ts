@@ -25,6 +25,11 @@ export const RETRY_OPTIONS = rulesOf<RetryOptions>(
 const ACK: Decision = { action: 'ack' };
 const RELEASE: Decision = { action: 'release' };
 
+/** The monotonic time until which the program has asked to keep a message. */
+const requestedEnds = new WeakMap<QueueMessage, number>();
+
+export const requestedLeaseEnd = (message: QueueMessage): number => requestedEnds.get(message) ?? -Infinity;
+
 /** Each method resolves once its effect is committed, and rejects with STALE_LEASE if the lease has ended. */
 export class QueueMessage extends ReceivedMessage {
   /** 1 for the first delivery. */
@@ -87,7 +92,11 @@ export class QueueMessage extends ReceivedMessage {
   extend(leaseMs?: Duration): Promise<void> {
     const lease = leaseMs === undefined ? {} : { delayMs: positive('leaseMs', duration('leaseMs', leaseMs)) };
     this.#extended = true;
-    return this.#settler.settle(this.#queue, this.#delivery, { action: 'extend', ...lease });
+    const before = requestedLeaseEnd(this);
+    const extended = this.#settler.settle(this.#queue, this.#delivery, { action: 'extend', ...lease });
+    requestedEnds.set(this, this.#settler.clock.monotonicMs() + (lease.delayMs ?? 0));
+    extended.catch(() => requestedEnds.set(this, before));
+    return extended;
   }
 
   #settle(decision: Decision): Promise<void> {

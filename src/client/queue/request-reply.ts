@@ -7,7 +7,7 @@ import { wasInterrupted } from '../handlers.ts';
 import { type OutgoingMessage, type Payload, refuseDeduplication } from '../message.ts';
 import type { CallOptions } from '../network/call.ts';
 import { ReconnectingConnection } from '../network/reconnecting-connection.ts';
-import { positive } from '../options.ts';
+import { type Duration, duration, positive } from '../options.ts';
 import { Producer } from '../producer/producer.ts';
 import type { ReceivedMessage } from '../received-message.ts';
 import type { Topics } from '../topics.ts';
@@ -16,7 +16,9 @@ import { contentOf, errorText } from './content.ts';
 import { ensureTopic } from './ensure-topic.ts';
 import type { QueueMessage } from './queue-message.ts';
 
-export interface RequestOptions extends CallOptions {
+export interface RequestOptions extends Omit<CallOptions, 'timeoutMs'> {
+  /** How long to wait for the reply; default 30 s. */
+  readonly timeoutMs?: Duration | undefined;
   /** The topic for replies; default `<topic>.reply`. Requesters that share it each read all its replies. */
   readonly replyTo?: string;
   /**
@@ -54,12 +56,13 @@ export class RequestReply {
 
   async request(
     message: OutgoingMessage,
-    { timeoutMs = 30_000, signal, requireResponder, replyTo = `${message.topic}.reply` }: RequestOptions,
+    { timeoutMs: timeout = 30_000, signal, requireResponder, replyTo = `${message.topic}.reply` }: RequestOptions,
   ): Promise<ReceivedMessage> {
     const { clock, random } = this.#connection.options.world;
     refuseDeduplication(message, 'a request');
     const id = random.uuid();
-    const expiresAt = clock.now() + Math.ceil(positive('timeoutMs', timeoutMs));
+    const timeoutMs = positive('timeoutMs', duration('timeoutMs', timeout));
+    const expiresAt = clock.now() + timeoutMs;
     const own = { [PROPERTY.correlationId]: id, [PROPERTY.replyTo]: replyTo, [PROPERTY.expiresAt]: String(expiresAt) };
     const headers = [
       ...contentOf(message).headers.map(({ key, value }) => [key, value] as const),
@@ -105,7 +108,8 @@ export class RequestReply {
     } catch (error) {
       // Another responder takes over a request that was interrupted by `close`.
       if (wasInterrupted([request], error)) throw error;
-      headers[ERROR_HEADER] = errorText(error);
+      // The causes are not for the requester.
+      headers[ERROR_HEADER] = errorText(toError(error).message);
       if (error !== request.signal.reason) onError(toError(error));
     }
     await this.#producer.send({ topic, value, headers });

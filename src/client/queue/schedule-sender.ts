@@ -21,6 +21,7 @@ import type { ReconnectingConnection } from '../network/reconnecting-connection.
 import { advice, checkOptions, rulesOf } from '../option-check.ts';
 import { type Duration, duration, notNegative, positive } from '../options.ts';
 import { checkPartition, type Partitioner, partitionOfKey, Sticky } from '../producer/partitioner.ts';
+import type { PartitionSelector } from '../producer/selector.ts';
 import type { Reporter } from '../reporter.ts';
 import type { Topics } from '../topics.ts';
 import { Gate } from '../wait.ts';
@@ -42,6 +43,7 @@ export interface Scheduled extends TopicPartition {
 export interface SenderOptions extends CallOptions {
   readonly createTopics?: boolean | undefined;
   readonly partitioner?: Partitioner | undefined;
+  readonly selector?: PartitionSelector | undefined;
 }
 
 interface Batch {
@@ -55,9 +57,11 @@ interface Batch {
 const BATCH_BYTES = 16 * KIB;
 const RESENT_ALONE: readonly CallboardError['code'][] = [
   'UNKNOWN_TOPIC',
+  'CLUSTER_REPLACED',
   'DELAY_TOO_LONG',
   'BATCH_TOO_LARGE',
   'INVALID_RECORD',
+  'INVALID_TIMESTAMP',
   'REJECTED_RECORD',
   'INVALID_REQUEST',
 ];
@@ -138,14 +142,14 @@ export class ScheduleSender {
   ): Promise<Scheduled & { readonly offset: number }> {
     const { key, value, headers, id } = deduplicatedContent(message, this.#connection.reporter);
     const { time, relative } = wireTime(due);
-    const { createTopics: create = true, partitioner, ...limits } = this.#options;
+    const { createTopics: create = true, partitioner, selector, ...limits } = this.#options;
     const topic =
       this.#topics.known(message.topic) ?? (await this.#topics.refresh(message.topic, { ...limits, create }));
     const count = topic.partitions.length;
     const partition = checkPartition(
       message.partition ??
         partitioner?.(key, count, { topic: topic.name, value }) ??
-        (key === null ? this.#sticky.of(count) : partitionOfKey(key, count)),
+        (key === null ? (selector?.select(topic) ?? this.#sticky.of(count)) : partitionOfKey(key, count)),
       count,
       topic.name,
     );
@@ -182,6 +186,7 @@ export class ScheduleSender {
 
   #openBatch(topic: Topic, partition: PartitionIndex, relative: boolean): Batch {
     const { clock, random } = this.#connection.options.world;
+    const { generation } = this.#connection.cluster;
     const builder = new BatchBuilder();
     const times: number[] = [];
     const ids: DeduplicationId[] = [];
@@ -196,7 +201,11 @@ export class ScheduleSender {
         relative,
         token: random.uuid(),
       };
-      return this.#connection.call({ call: 'schedule', ...request, ...(ids.length > 0 && { ids }) }, this.#options);
+      return this.#connection.call(
+        { call: 'schedule', ...request, ...(ids.length > 0 && { ids }) },
+        this.#options,
+        generation,
+      );
     });
     return { builder, times, ids, reply };
   }

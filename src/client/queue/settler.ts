@@ -3,6 +3,7 @@
 import type { Delivery, QueueRef, Settlement } from '../../model/queue.ts';
 import { CallboardError, toError } from '../errors.ts';
 import type { ReconnectingConnection } from '../network/reconnecting-connection.ts';
+import type { Clock } from '../ports.ts';
 import type { Reporter } from '../reporter.ts';
 import { ignore } from '../wait.ts';
 
@@ -27,6 +28,9 @@ const RANGES_MAX = 256;
 
 export class Settler {
   readonly reporter: Reporter;
+  readonly clock: Clock;
+  /** A settler serves the leases of one cluster. */
+  readonly #generation: number;
   readonly #connection: ReconnectingConnection;
   readonly #onError: (error: CallboardError) => void;
   readonly #open = new Map<QueueRef, Batch>();
@@ -34,6 +38,8 @@ export class Settler {
 
   constructor(connection: ReconnectingConnection, onError: (error: CallboardError) => void) {
     this.reporter = connection.reporter;
+    this.clock = connection.options.world.clock;
+    this.#generation = connection.cluster.generation;
     this.#connection = connection;
     this.#onError = onError;
   }
@@ -74,11 +80,11 @@ export class Settler {
   }
 
   async #send(queue: QueueRef, ranges: readonly Range[]): Promise<(CallboardError | null)[]> {
-    await new Promise<void>((resolve) => this.#connection.options.world.clock.soon(resolve));
+    await new Promise<void>((resolve) => this.clock.soon(resolve));
     this.#open.delete(queue);
     const settlements = ranges.map(({ first, last, leaseId, decision }) => ({ first, last, leaseId, ...decision }));
     try {
-      const { outcomes } = await this.#connection.call({ call: 'settle', queue, settlements });
+      const { outcomes } = await this.#connection.call({ call: 'settle', queue, settlements }, {}, this.#generation);
       return outcomes.map((outcome) => ('fault' in outcome ? CallboardError.from(outcome.fault) : null));
     } catch (error) {
       return ranges.map(() => toError(error));

@@ -20,7 +20,7 @@ const REFRESH_MS = 2_000;
 const STORED_FROM_MESSAGES = 500;
 
 export class QueueSource {
-  readonly settler: Settler;
+  settler: Settler;
   leaseMs = QUEUE_DEFAULTS.leaseMs;
   readonly #connection: ReconnectingConnection;
   readonly #topics: Topics;
@@ -55,6 +55,13 @@ export class QueueSource {
     return this.#places.length > 0;
   }
 
+  /** Starts afresh in a cluster that has replaced the previous one. */
+  reset(): void {
+    this.settler = new Settler(this.#connection, this.#onError);
+    this.#definition = null;
+    this.#refreshAt = -Infinity;
+  }
+
   async prepare(): Promise<void> {
     const names = topicNames(this.#options.topics);
     if (this.#definition === null) {
@@ -64,6 +71,8 @@ export class QueueSource {
     const now = this.#connection.options.world.clock.monotonicMs();
     if (now < this.#refreshAt) return;
     const topics = await this.#topics.existing([...new Set([...names, retryTopicOf(this.#name)])]);
+    // The cluster was replaced during the lookup.
+    if (this.#definition === null) return this.prepare();
     if (topics.length === 0) await this.#topics.refresh(names[0] as string);
     if (this.#definition.kind === 'indexed')
       await this.#bindRecreated(topics.filter(({ name }) => names.includes(name)).map(({ id }) => id));

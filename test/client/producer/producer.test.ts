@@ -45,6 +45,22 @@ test('messages sent within the linger time share one batch', async (t) => {
   t.is(node.partition('orders', 1).batches.length, 1);
 });
 
+test('by default a send waits for no timer, and messages gather while a batch is in flight', async (t) => {
+  const { node, clock, client } = await connected();
+  const producer = client.producer();
+  const send = (value: string) => producer.send({ topic: 'orders', partition: 1, value });
+  // The clock stands still.
+  for (const value of numbers(3)) await send(value);
+  node.fate = onProduce((nth) => (nth === 1 ? 'hold' : undefined));
+  void producer.send({ topic: 'orders', partition: 0, value: 'held' });
+  for (const value of numbers(3)) {
+    await clock.advance(1);
+    void send(value);
+  }
+  await clock.advance(5);
+  t.is(node.partition('orders', 1).batches.length, 4);
+});
+
 test('a batch is closed at its size without waiting for the linger', async (t) => {
   const { node, clock, client } = await connected();
   const producer = client.producer({ lingerMs: 60_000, batchBytes: 1_000 });
