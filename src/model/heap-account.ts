@@ -16,6 +16,8 @@ interface KindRule {
   readonly reserve: number;
   /** The largest fraction. A user's share is a part of this. */
   readonly ceiling: number;
+  /** The kind stays this far below the whole account, if that is at most half. Queues need room for their indexes. */
+  readonly leavesBytes?: number;
   /** Beyond its reserve, the kind makes room for those with a lower number or none. */
   readonly yields?: number;
   /** Who holds it again after a restart: the same node, or the leader of its state log. */
@@ -28,7 +30,7 @@ const RULES = {
   metadata: { title: 'metadata', reserve: 1 / 64, ceiling: Number.POSITIVE_INFINITY, stored: 'node' },
   groups: { title: 'group', reserve: 1 / 64, ceiling: 3 / 16, stored: 'leader' },
   transactions: { title: 'transaction', reserve: 1 / 64, ceiling: 1 / 16, stored: 'leader' },
-  queues: { title: 'queue', reserve: 1 / 64, ceiling: 3 / 4, stored: 'leader' },
+  queues: { title: 'queue', reserve: 1 / 64, ceiling: 15 / 16, leavesBytes: 12 * MIB, stored: 'leader' },
   scheduler: { title: 'scheduler', reserve: 1 / 64, ceiling: 3 / 4, stored: 'leader' },
   producers: { title: 'producer', reserve: 1 / 16, ceiling: 1 / 2, yields: 1 },
   indexes: { title: 'index', reserve: 1 / 32, ceiling: 1 / 4, yields: 2 },
@@ -163,9 +165,10 @@ export class HeapAccount {
     this.#plannedBytes = accountBytes;
     this.#sizeBytes = accountBytes;
     for (const kind of HEAP_KINDS) {
-      const { title, reserve, ceiling, yields = 0, stored }: KindRule = RULES[kind];
+      const { title, reserve, ceiling, leavesBytes = 0, yields = 0, stored }: KindRule = RULES[kind];
       const weight = clustered && stored === 'leader' ? FAILOVER_WEIGHT : 1;
-      const budget = new HeapBudget(Math.min(ceiling * heapBytes, accountBytes / weight), {
+      const usableBytes = Math.max(accountBytes / 2, accountBytes - leavesBytes);
+      const budget = new HeapBudget(Math.min(ceiling * heapBytes, accountBytes / weight, usableBytes), {
         title,
         reserveBytes: reserve * heapBytes,
         room: () => (this.#sizeBytes - this.#takenFrom(yields)) / weight,

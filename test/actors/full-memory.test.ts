@@ -2,10 +2,12 @@
 import test, { type ExecutionContext } from 'ava';
 import type { Packet } from 'mqtt-packet';
 import { crc32c } from '../../src/client/checksum.ts';
+import { planMemory } from '../../src/memory.ts';
 import { BatchBuilder } from '../../src/model/batch-builder.ts';
-import { HeapBudget } from '../../src/model/heap-account.ts';
+import { HeapAccount, HeapBudget } from '../../src/model/heap-account.ts';
 import { id } from '../../src/model/ids.ts';
-import { GIB } from '../../src/model/limits.ts';
+import { GIB, MIB } from '../../src/model/limits.ts';
+import { coordinatorOfScope } from '../../src/model/queue.ts';
 import { REASON } from '../../src/protocols/mqtt/reasons.ts';
 import { SimulatedCluster, type Task } from '../../src/testing/simulation/cluster.ts';
 import { Run } from '../simulation/cluster/run.ts';
@@ -150,4 +152,25 @@ test('the scheduler refuses new messages, delivers the waiting ones and frees th
     yield* cluster.call(client, { call: 'deleteTopic', name: 'due' });
     yield* cluster.sleep(31_000);
     t.is(budget.bytes, 2 * GIB);
+  }));
+
+test('queue memory has room for the documented numbers of sessions, and for their backlogs on the smallest node', (t) =>
+  simulate(t, function* (run, budget) {
+    const bytes: number[] = [];
+    // Each coordinator stores the levels that its sessions share once.
+    const clients = Array.from({ length: 200 }, (_, index) => `device-${90_000 + index}`);
+    for (const client of clients.filter((name) => coordinatorOfScope(name) === coordinatorOfScope('')).slice(0, 2)) {
+      const { link } = yield* connect(run, client);
+      for (let channel = 0; channel < 10; channel++) yield* link.subscribe(`fleet/${client}/channel${channel}`, 1);
+      link.connection.close();
+      yield* run.cluster.sleep(1_000);
+      bytes.push(budget.bytes);
+    }
+    const [one = 0, two = 0] = bytes;
+    const sessionsIn = (memory: number): number =>
+      new HeapAccount(planMemory(memory, 1).heap).budgets.queues.bytesMax / (two - one);
+    t.true(sessionsIn(GIB) >= 100_000, `${sessionsIn(GIB)} sessions`);
+    t.true(sessionsIn(512 * MIB) >= 20_000);
+    // A broadcast to more would leave this heap no margin.
+    t.true(sessionsIn(256 * MIB) < 10_000);
   }));

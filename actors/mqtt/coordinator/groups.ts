@@ -68,7 +68,8 @@ interface Membership {
   readonly token: object;
 }
 
-const GROUP_BYTES = 900;
+/** With the part of a backlog that cannot spill. */
+const GROUP_BYTES = 2_000;
 /** With its poller. */
 const MEMBER_BYTES = 1_000;
 /** Every QoS 0 message passes through the group's queue, which therefore has this room even if memory is full. */

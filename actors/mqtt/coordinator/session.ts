@@ -61,7 +61,7 @@ export interface Session extends Recipient {
   readonly user: string | undefined;
   /** The bytes of its subscriptions and packet ids that count against that share. */
   attributed: number;
-  /** The bytes that are charged for a queue that it does not have yet. */
+  /** See {@link reservedBytesOf}. */
   reserved: number;
   /** Seconds. */
   expiry: number;
@@ -103,6 +103,10 @@ const queueRefOf = ({ client }: Session) => ({ name: 'session', extension: MQTT_
 const SESSION_BYTES = 420;
 /** The session, its queue and that queue's key may each have a copy of the client id. */
 const CLIENT_CHAR_BYTES = 6;
+/** A growing backlog's last block and page, which cannot spill, and its changes on their way to the log. */
+const BACKLOG_BYTES = 1_400;
+/** Up to half of that is a passing peak. It can use the charge for a subscription's rows, which lie outside the heap. */
+const SUBSCRIPTION_ROW_BYTES = 70;
 const PEER_BYTES = 200;
 const COLLECTION_BYTES = 300;
 const PACKET_ID_BYTES = 56;
@@ -126,6 +130,14 @@ const idBytesOf = (ids: { readonly size: number } | null): number =>
 /** The outbound ids of a connected session change without records, and are charged with the deliveries of its queue. */
 const varyingBytesOf = ({ peer, received, inflight }: Session): number =>
   idBytesOf(received) + (peer === null ? idBytesOf(inflight) : PEER_BYTES + 2 * peer.username.length);
+
+/** One message can give every subscriber a backlog, and has been acknowledged by then. */
+function reservedBytesOf(session: Session): number {
+  const { queue, subscriptionCount } = session;
+  if (subscriptionCount === 0) return 0;
+  const queueBytes = queue === null ? idleBytesOf({ ref: queueRefOf(session), settings: QUEUE_DEFAULTS }) : 0;
+  return queueBytes + Math.max(BACKLOG_BYTES / 2, BACKLOG_BYTES - SUBSCRIPTION_ROW_BYTES * subscriptionCount);
+}
 
 function* inRecords(subscriptions: readonly Subscription[]): Generator<PackedSubscription[]> {
   for (let at = 0; at < subscriptions.length; at += SUBSCRIPTIONS_PER_RECORD)
@@ -178,12 +190,8 @@ export class SessionStore {
     this.#reserveQueue(session);
   }
 
-  /** One message can give every subscriber a backlog, and has been acknowledged by then. */
   #reserveQueue(session: Session): void {
-    const bytes =
-      session.queue === null && session.subscriptionCount > 0
-        ? idleBytesOf({ ref: queueRefOf(session), settings: QUEUE_DEFAULTS })
-        : 0;
+    const bytes = reservedBytesOf(session);
     this.#host.charge(bytes - session.reserved, session.user);
     session.reserved = bytes;
   }
