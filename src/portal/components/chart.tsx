@@ -12,6 +12,13 @@ const POWERS_OF_TWO = Array.from({ length: 50 }, (_, exponent) => 2 ** exponent)
 const HEIGHT = 164;
 const SECONDS_MIN = 60;
 
+/** A value between two gaps has no line, so it gets a point even where points are too dense to be shown. */
+function isolatedPoints({ data }: UPlot, line: number, showsAll: boolean): number[] | null {
+  const values = Array.from<number | null | undefined>(data[line] ?? []);
+  const has = (index: number): boolean => typeof values[index] === 'number';
+  return showsAll ? null : [...values.keys()].filter((index) => has(index) && !has(index - 1) && !has(index + 1));
+}
+
 function optionsOf(lines: number, format: Format, onPoint: (index: number) => void): UPlot.Options {
   const clock = (seconds: number): string => new Date(seconds * 1_000).toLocaleTimeString('sv');
   return {
@@ -46,7 +53,7 @@ function optionsOf(lines: number, format: Format, onPoint: (index: number) => vo
         stroke,
         fill: `${stroke}18`,
         width: 2,
-        points: { size: 4, fill: stroke, space: 60 },
+        points: { size: 4, fill: stroke, space: 60, filter: isolatedPoints },
       })),
     ],
   };

@@ -67,7 +67,6 @@ export function ResetOffsets({
   return (
     <Action
       label="Reset offsets"
-      kind="primary"
       fields={[
         { name: 'topic', label: 'Topic', options: [...new Set(partitions.map(({ topic }) => topic))] },
         ...TARGET,

@@ -67,8 +67,8 @@ export function MessageBrowser({ topic, partitions, version }: { topic: string; 
       <Problem error={error} />
       <Card>
         <div class="toolbar">
-          <Search label="Search keys, values and headers" />
-          <Search label="Filter: region = 'eu' AND $.temp > 30" name="filter" />
+          <Search label="Search key, value, headers" />
+          <Search label="Filter, such as $.temp > 30" name="filter" />
           <Select aria-label="Partitions" options={choices} value={partition} onChange={setPartition} />
           <Select
             aria-label="Start"

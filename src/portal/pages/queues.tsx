@@ -157,16 +157,16 @@ export function QueuePage({ name, tab }: { name: string; tab: string }) {
   return (
     <Page title={name} parent={['Queues', '#/queues']} actions={<Actions url={url} queue={queue} />} error={error}>
       <Stats>
+        <Stat label="Ready" value={count(queue.ready)} />
+        <Stat label="In progress" value={count(queue.leased)} />
+        <Stat label="Awaiting retry" value={count(queue.delayed)} note={`${count(totals.retried)} retried in total`} />
+        <Stat label="Acknowledged" value={count(totals.acked)} />
+        <Stat label="Dead-lettered" value={count(totals.deadLettered)} />
         <Stat
-          label="Ready"
-          value={count(queue.ready)}
+          label="State"
+          value={state(queue)}
           note={queue.oldestTimestamp && `oldest: ${age(queue.oldestTimestamp)}`}
         />
-        <Stat label="In progress" value={count(queue.leased)} />
-        <Stat label="Acknowledged" value={count(totals.acked)} />
-        <Stat label="Retried" value={count(totals.retried)} />
-        <Stat label="Dead-lettered" value={count(totals.deadLettered)} />
-        <Stat label="State" value={state(queue)} />
       </Stats>
       <Chart title="Pending" format={compact} lines={{ Messages: queue.pendingHistory }} />
       <Tabs

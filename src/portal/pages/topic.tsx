@@ -144,7 +144,11 @@ export function TopicPage({ name, tab }: { name: string; tab: string }) {
         <Stat label="Messages" value={count(topic.messages)} />
         <Stat label="Size" value={bytes(topic.bytes)} />
         <Stat label="Partitions" value={count(topic.partitions)} />
-        <Stat label="Retention" value={retentionOf(topic.settings)} />
+        <Stat
+          label="Retention"
+          value={retentionOf({ ...topic.settings, keepUnconsumed: false })}
+          note={topic.settings.keepUnconsumed && 'keeps unconsumed'}
+        />
         <Stat label="Durability" value={engine === 'memory' ? engine : durability} />
       </Stats>
       {topic.mirror !== null && (

@@ -37,8 +37,10 @@ async function create({ name = '', partitions, replicas, retention, cleanup }: V
   return `Created ${name}`;
 }
 
-export const retentionOf = ({ retentionMs, cleanup }: TopicSettings): string =>
-  retentionMs < 0 || !cleanup.includes('delete') ? 'No age limit' : duration(retentionMs);
+export const retentionOf = ({ retentionMs, cleanup, keepUnconsumed }: TopicSettings): string =>
+  retentionMs < 0 || !cleanup.includes('delete')
+    ? 'No age limit'
+    : `${duration(retentionMs)}${keepUnconsumed ? ', if consumed' : ''}`;
 
 export function topicState({ unavailable, underReplicated }: Partial<TopicSummary>) {
   if (unavailable === undefined) return <Badge tone="bad">unavailable</Badge>;
