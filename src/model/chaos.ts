@@ -48,6 +48,8 @@ export interface ChaosOptions {
   readonly config?: string;
   readonly onProgress?: (line: string) => void;
   readonly signal?: AbortSignal;
+  /** Receives what was found until `signal` aborted, before the run rejects. */
+  readonly onInterrupted?: (report: ChaosReport) => void;
 }
 
 export interface ChaosFault {

@@ -42,7 +42,7 @@ export function chaosCommand(context: CommandContext): Command {
       'a program that uses $CHAOS_TOPIC and prints "processed VALUE" or "sent VALUE" for each message',
     )
     .option('--scenario <names>', 'comma-separated faults to inject in turn', CHAOS_SCENARIOS.join())
-    .option('--duration <time>', 'how long to inject faults', '60s')
+    .option('--duration <time>', 'how long to inject faults; each scenario runs at least once', '60s')
     .option('--seed <number>', 'repeats the fault schedule of an earlier run (default: random)')
     .option('--nodes <count>', 'cluster size', '3')
     .option('--rate <count>', 'messages per second', '200')
@@ -74,6 +74,7 @@ export function chaosCommand(context: CommandContext): Command {
         ...(program.length > 0 && { program }),
         onProgress: (line) => json || context.console.errors.write(`${line}\n`),
         signal: context.signal,
+        onInterrupted: (partial) => json || context.console.errors.write(`${chaosText(partial)}\n`),
       };
       await access(dirname(flags.html), constants.W_OK).catch((error: Error) => {
         throw usage(`cannot write --html ${flags.html}: ${error.message}`);

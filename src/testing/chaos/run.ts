@@ -19,6 +19,8 @@ const STALL_MS_MAX = 60_000;
 /** Time for a program to report the messages that it has already acknowledged. */
 const STRAGGLER_MS = 2_000;
 const PROGRESS_MS = 5_000;
+/** A rough time for one fault, with the pause before it and the recovery. */
+const ROUND_MS = 8_000;
 const LOG_CHARS_MAX = 20_000;
 /** How long a node acknowledges records that its backup lacks. */
 const BACKUP_AGE_MS = 2_000;
@@ -75,7 +77,11 @@ export async function runChaos(given: ChaosOptions = {}): Promise<ChaosReport> {
     const { topic } = await admin.describeTopic(name);
     await new ChaosRun(cluster, client, topic, history, options).execute();
   } catch (error) {
-    if (signal?.aborted) throw error;
+    if (signal?.aborted) {
+      history.unfinished.add('the run was interrupted');
+      options.onInterrupted?.(history.report(seed, options));
+      throw error;
+    }
     // The error of a node that does not start ends with its log.
     const [reason = '', ...log] = (error as Error).message.split('\n');
     const cause = log.find((line) => /^\w*Error: /.test(line));
@@ -203,6 +209,11 @@ class ChaosRun {
     const history = this.#history;
     const { scenarios, durationMs, seed } = this.#options;
     const random = new SeededRandom(seed);
+    const estimateMs = scenarios.length * ROUND_MS;
+    if (estimateMs > durationMs)
+      this.#show(
+        `each scenario runs at least once, which takes about ${estimateMs / 1_000} s, or longer on a busy machine`,
+      );
     for (let round = 0; round < scenarios.length || history.elapsedMs < durationMs; round++) {
       await this.#waitForWork();
       if (history.isCutShort) return;
@@ -215,7 +226,7 @@ class ChaosRun {
       const kind = scenarios[round % scenarios.length] as ChaosScenario;
       const node = await this.#leaderOf(random.below(PARTITIONS));
       const fromMs = history.elapsedMs;
-      this.#show(`${kind} on node ${node}`);
+      this.#show(`${kind} on node ${node}${round < scenarios.length ? ` (${round + 1} of ${scenarios.length})` : ''}`);
       await SCENARIOS[kind](this.#cluster, node);
       await this.#sleep(random.between(1_500, 3_500));
       this.#waitingFor = 'for the nodes to be ready';
