@@ -10,8 +10,8 @@ export interface YamlFile {
 }
 
 const ZERO_WIDTH = /[\u200b\u2060\ufeff]/g;
-/** The indentation, key and separator of a line, or the space before a comment or line end. */
-const LAYOUT = /^[\p{Zs}\t]*(?:[\w.]+\p{Zs}*:\p{Zs}*)?|(?<!\p{Zs})\p{Zs}+(?=#[^"'\n]*$|$)/gmu;
+/** The indentation, list markers, key and separator of a line, or the space before a comment or line end. */
+const LAYOUT = /^[\p{Zs}\t]*(?:-\p{Zs}+)*(?:[\w.-]+\p{Zs}*:\p{Zs}*)?|(?<!\p{Zs})\p{Zs}+(?=#[^"'\n]*$|$)/gmu;
 
 /**
  * Repairs what editors and web pages add: CR line ends, zero-width characters, and non-breaking spaces around keys and
@@ -43,6 +43,8 @@ const SYNTAX_ERRORS: Partial<Record<YAMLError['code'], string>> = {
   UNEXPECTED_TOKEN: `unexpected text; check the indentation, or ${QUOTE_IT} if it starts with a symbol`,
 };
 
+const ODD_SEPARATOR = /:(?! )\p{Zs}/u;
+const REPLACE_SPACE = 'a no-break or other special space follows a colon; replace it with an ordinary space';
 const UNQUOTED_VARIABLE = /[:,[] *\$\{\w/;
 const QUOTE_VARIABLE = 'inside { } or [ ], put a value with a variable in quotes';
 
@@ -58,7 +60,9 @@ export function parseYaml(name: string, source: string): YamlFile {
   const errors = all.map((error) => {
     const isVariable = error.code === 'UNEXPECTED_TOKEN' || error.code === 'MISSING_CHAR';
     const hint = isVariable && UNQUOTED_VARIABLE.test(textLines[lines.linePos(error.pos[0]).line - 1] ?? '');
-    return { where: where(error.pos[0]), message: `not YAML: ${hint ? QUOTE_VARIABLE : describeSyntaxError(error)}` };
+    const hasOddSpace = ODD_SEPARATOR.test(textLines[lines.linePos(error.pos[0]).line - 1] ?? '');
+    const message = hasOddSpace ? REPLACE_SPACE : hint ? QUOTE_VARIABLE : describeSyntaxError(error);
+    return { where: where(error.pos[0]), message: `not YAML: ${message}` };
   });
   return { document, errors: [...new Map(errors.map((one) => [one.where + one.message, one])).values()], where };
 }

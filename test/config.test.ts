@@ -21,6 +21,7 @@ import { checkTopicSettings, TOPIC_DEFAULTS } from '../src/model/topic.ts';
 import { TIME_UNITS, unitsOf } from '../src/model/units.ts';
 import { environmentName, flagName, rules, settingDescriptions, settingKeys, topicDefaults } from '../src/settings.ts';
 import { readSettingsFile } from '../src/settings-file.ts';
+import { parseYaml } from '../src/yaml-file.ts';
 import { sized } from './support/long.ts';
 import { codePoint } from './support/unicode.ts';
 
@@ -138,6 +139,11 @@ test('line ends, Unicode spaces and byte order marks do not change the settings 
         const bytes = encode(`\ufeff${plain.replaceAll('\n', end).replaceAll(' ', space)}`);
         t.deepEqual(resolveSettings(file(decodeTextFile(bytes))), resolveSettings(file(plain)));
       }
+});
+
+test('a no-break space is repaired in a list item, and named where it is not repaired', (t) => {
+  t.deepEqual(parseYaml('f', '-\u00a0name:\u00a0a\n  x-b:\u00a01\n').document.toJS(), [{ name: 'a', 'x-b': 1 }]);
+  t.regex(parseYaml('f', 'a/b:\u00a01\nc: 2\n').errors[0]?.message ?? '', /no-break/);
 });
 
 test('typographic quotes and invalid UTF-8 in a value are named in the error', (t) => {
