@@ -16,9 +16,9 @@ export interface OutgoingMessage {
   readonly key?: Payload;
   /** On a compacted topic, null is a tombstone, which deletes the key. */
   readonly value?: Payload;
-  /** Use an array to preserve order or to repeat a name. The headers of a received message fit too. */
+  /** Use an array to preserve order or to repeat a name. The headers of a received message fit too. Numbers are sent as text. */
   readonly headers?:
-    | Readonly<Record<string, Payload>>
+    | Readonly<Record<string, Payload | number>>
     | ReadonlyMap<string, Payload>
     | readonly (readonly [string, Payload] | { readonly key: string; readonly value: Payload })[];
   /** Milliseconds since 1970-01-01T00:00Z; default: now. */
@@ -77,7 +77,10 @@ export function recordHeaders(headers: OutgoingMessage['headers']): readonly Rec
   const entries = Array.isArray(headers) || headers instanceof Map ? [...headers] : Object.entries(headers);
   return entries.map((entry) => {
     const [key, value] = Array.isArray(entry) ? entry : [entry?.key, entry?.value];
-    return { key, value: typeof value === 'string' ? Buffer.from(value) : (value ?? null) };
+    return {
+      key,
+      value: typeof value === 'string' || Number.isFinite(value) ? Buffer.from(String(value)) : (value ?? null),
+    };
   });
 }
 
@@ -146,7 +149,9 @@ export function checkMessage(message: OutgoingMessage): CallboardError | null {
   if (headers === undefined) return null;
   if (typeof headers !== 'object') return wrong(`headers must be an object or an array, not ${typeof headers}`);
   const bad = recordHeaders(headers).find((header) => typeof header.key !== 'string' || !isPayload(header.value));
-  return bad === undefined ? null : wrong(`header ${String(bad.key)} must be a string, a Uint8Array or null`);
+  return bad === undefined
+    ? null
+    : wrong(`header ${String(bad.key)} must be a string, a finite number, a Uint8Array or null`);
 }
 
 const wrong = (message: string): CallboardError => new CallboardError('INVALID_OPTION', message);

@@ -164,3 +164,12 @@ test('without automatic commits, a message that is set aside is committed unless
   });
   t.is((await first(client.consumer(options))).offset, 2);
 });
+
+test('a dead letter that was listed is gone once its record is deleted', async (t) => {
+  await fill('trimmed', 1);
+  await (await first(client.queue({ queue: 'trimmed', topics: 'trimmed' }))).reject();
+  await until(async () => (await admin.deadLetters.list('trimmed')).length);
+  await admin.alterTopic('trimmed.dlq', { settings: { retentionMs: 1, segmentMs: '1s' } });
+  await until(async () => (await valuesIn(client, 'trimmed.dlq')).length === 0);
+  t.deepEqual([await admin.deadLetters.list('trimmed'), await admin.deadLetters.redrive('trimmed')], [[], 0]);
+});

@@ -99,7 +99,8 @@ const CALLS: Record<string, (given: Given) => Promise<unknown>> = {
   schedule: ({ client }) => client.schedule(message, { delayMs: 0 }),
   'schedule with everyMs': ({ client, signal }) => client.schedule(message, { everyMs: '1d', signal }),
   enqueue: ({ client, signal }) => client.enqueue('limited', message, { signal }),
-  request: ({ client, signal, got }) => client.request({ topic: 'asked', value: 'x' }, { signal }).then(got),
+  request: ({ client, signal, got }) =>
+    client.request({ topic: 'asked', value: 'x' }, { signal, timeoutMs: '1min' }).then(got),
   transaction: ({ client, name }) =>
     client.transactionalProducer({ transactionalId: name }).transaction((tx) => tx.send(message)),
   'a half message': async ({ client, name, signal }) =>

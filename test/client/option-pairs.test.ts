@@ -25,7 +25,7 @@ interface SendOption {
 
 const MEMBERS: Record<string, SendOption> = {
   key: { message: () => ({ key: 'k' }), stored: { key: Buffer.from('k') } },
-  headers: { message: () => ({ headers: { own: '1' } }), header: 'own' },
+  headers: { message: () => ({ headers: { own: 1 } }), header: 'own' },
   partition: { message: () => ({ partition: 1 }), stored: { partition: 1 } },
   timestamp: { message: () => ({ timestamp: HOUR_AGO }), stored: { timestamp: HOUR_AGO } },
   deduplication: { message: (id) => ({ deduplication: { id } }), header: 'message-id' },

@@ -121,7 +121,10 @@ export class DeadLetters {
   }
 
   /** The end offsets are fixed first, so that a redrive does not chase messages that fail again. */
-  async #partitions(name: string, options: CallOptions): Promise<{ queue: PartitionQueueRef; end: number }[]> {
+  async #partitions(
+    name: string,
+    options: CallOptions,
+  ): Promise<{ queue: PartitionQueueRef; begin: number; end: number }[]> {
     const { kind, settings } = await this.#definition(name, options);
     const topic = await this.#topics
       .refresh(settings.deadLetterTopic || deadLetterTopicOf(name), options)
@@ -132,12 +135,19 @@ export class DeadLetters {
       });
     if (!topic) return [];
     const places = topic.partitions.map((_, index) => ({ topic: topic.id, partition: index as PartitionIndex }));
-    const ends = await findOffsets(
-      this.#connection,
-      places.map((place) => ({ place, at: 'end' })),
-      options,
-    );
-    return places.map((place, index) => ({ queue: { name: topic.name, ...place }, end: ends[index] ?? 0 }));
+    const find = (at: 'begin' | 'end') =>
+      findOffsets(
+        this.#connection,
+        places.map((place) => ({ place, at })),
+        options,
+      );
+    // The broker's cache may still have records that retention has deleted.
+    const [begins, ends] = await Promise.all([find('begin'), find('end')]);
+    return places.map((place, index) => ({
+      queue: { name: topic.name, ...place },
+      begin: begins[index] ?? 0,
+      end: ends[index] ?? 0,
+    }));
   }
 
   async *#pages(name: string, options: DeadLetterSelection, messagesMax = PAGE_MESSAGES) {
@@ -145,7 +155,7 @@ export class DeadLetters {
     const ids = options.ids?.map(parseId);
     const partitions = await this.#partitions(name, options);
     const { generation } = this.#connection.cluster;
-    for (const { queue, end } of partitions) {
+    for (const { queue, begin, end } of partitions) {
       const wanted = ids
         ?.filter(({ partition }) => partition === queue.partition)
         .map(({ offset }) => offset)
@@ -153,7 +163,7 @@ export class DeadLetters {
       const nextFrom = (offset: number): number =>
         wanted === undefined ? offset : (wanted.find((one) => one >= offset) ?? end);
       await this.#connection.call({ call: 'declareQueue', queue }, options, generation);
-      for (let from = nextFrom(0); from < end && left > 0; ) {
+      for (let from = nextFrom(begin); from < end && left > 0; ) {
         const { messages } = await this.#connection.call(
           { call: 'peekQueue', queue, from, messagesMax },
           options,
