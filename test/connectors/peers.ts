@@ -33,14 +33,14 @@ export class Server {
     process.once('exit', () => this.#signal('SIGKILL'));
   }
 
-  async start(): Promise<this> {
+  async start(timeoutMs = 200_000): Promise<this> {
     this.#child = this.#spawn();
     const isListening = async (): Promise<boolean> => {
       const socket = connectTcp(this.port, '127.0.0.1');
       await once(socket, 'connect').finally(() => socket.destroy());
       return true;
     };
-    await until(`port ${this.port}`, isListening, { retryErrors: true, timeoutMs: 200_000 });
+    await until(`port ${this.port}`, isListening, { retryErrors: true, timeoutMs });
     return this;
   }
 

@@ -1,36 +1,26 @@
 /**
  * Measures acked messages per second through one queue, the lateness of delayed messages, and the memory of a backlog of
- * them, on one node with fsync. Usage: `npm run bench:queues -- [--messages N] [--seconds N] [--backlog N]`.
+ * them, on one node with fsync.
  */
 
 import { execFileSync } from 'node:child_process';
-import { parseArgs } from 'node:util';
-import { connect } from '../../src/client/index.ts';
-import { QueueIndex } from '../../src/delivery/index/queue-index.ts';
-import { type DueEntry, DueIndex } from '../../src/delivery/schedule/due-index.ts';
-import { FIRST_USER_PARTITION } from '../../src/model/ids.ts';
-import { MIB } from '../../src/model/limits.ts';
-import { TestNode } from '../support/node.ts';
-import { atShare } from './stats.ts';
+import { type Client, connect } from '../../../src/client/index.ts';
+import { QueueIndex } from '../../../src/delivery/index/queue-index.ts';
+import { type DueEntry, DueIndex } from '../../../src/delivery/schedule/due-index.ts';
+import { FIRST_USER_PARTITION } from '../../../src/model/ids.ts';
+import { MIB } from '../../../src/model/limits.ts';
+import { TestNode } from '../../support/node.ts';
+import { atShare } from '../stats.ts';
 
-const { values } = parseArgs({
-  options: {
-    messages: { type: 'string', default: '1000000' },
-    seconds: { type: 'string', default: '5' },
-    backlog: { type: 'string', default: '500000' },
-  },
-});
 const value = Buffer.alloc(100, 'x');
 const DAY_MS = 86_400_000;
-const node = await TestNode.start({ flags: ['--scheduler-messages-max', '100000000'] });
-const client = await connect({ server: node.server, requestTimeoutMs: 120_000 });
 
 const perSecond = (count: number, since: number): number => Math.round((1_000 * count) / (performance.now() - since));
-const residentMib = (): number =>
+const residentMib = (node: TestNode): number =>
   Math.round(Number(execFileSync('ps', ['-o', 'rss=', '-p', String(node.pid)])) / 1_024);
 
 /** The producer and four workers run at the same time. A message counts when its ack is committed. */
-async function throughput(count: number): Promise<void> {
+async function throughput(client: Client, count: number): Promise<void> {
   await client.admin().createTopic('work', { partitions: 1 });
   const workers = Array.from({ length: 4 }, () => client.queue({ queue: 'bench', topics: 'work', prefetch: 2_000 }));
   const producer = client.producer();
@@ -51,7 +41,7 @@ async function throughput(count: number): Promise<void> {
 }
 
 /** Lateness runs from the due time until a consumer has the message. */
-async function lateness(count: number): Promise<void> {
+async function lateness(client: Client, count: number): Promise<void> {
   await client.admin().createTopic('timers', { partitions: 1 });
   const first = Date.now() + 2_000;
   const times = Array.from({ length: count }, () => first + Math.floor(Math.random() * count));
@@ -65,15 +55,15 @@ async function lateness(count: number): Promise<void> {
   );
 }
 
-async function backlog(count: number): Promise<void> {
+async function backlog(node: TestNode, client: Client, count: number): Promise<void> {
   await client.admin().createTopic('backlog', { partitions: 4 });
-  const before = residentMib();
+  const before = residentMib(node);
   const start = performance.now();
   const schedule = () => client.schedule({ topic: 'backlog', value }, { delayMs: DAY_MS * (1 + 28 * Math.random()) });
   for (let left = count; left > 0; left -= 5_000)
     await Promise.all(Array.from({ length: Math.min(left, 5_000) }, schedule));
   console.log(
-    `backlog: ${perSecond(count, start)} scheduled/s; the node grew from ${before} to ${residentMib()} MiB resident`,
+    `backlog: ${perSecond(count, start)} scheduled/s; the node grew from ${before} to ${residentMib(node)} MiB resident`,
   );
   await node.kill();
   const killed = performance.now();
@@ -83,7 +73,7 @@ async function backlog(count: number): Promise<void> {
     0,
   );
   console.log(
-    `restart: ${kept} messages after ${Math.round(performance.now() - killed)} ms, ${residentMib()} MiB resident`,
+    `restart: ${kept} messages after ${Math.round(performance.now() - killed)} ms, ${residentMib(node)} MiB resident`,
   );
 }
 
@@ -128,14 +118,18 @@ function indexMemory(count: number): void {
   );
 }
 
-try {
-  queueMemory(10, 100_000);
-  queueMemory(10_000, 100);
-  indexMemory(Number(values.backlog));
-  await throughput(Number(values.messages));
-  await lateness(1_000 * Number(values.seconds));
-  await backlog(Number(values.backlog));
-} finally {
-  await client.close();
-  await node.dispose();
+export async function basic(messages: number, seconds: number, delayed: number): Promise<void> {
+  const node = await TestNode.start({ flags: ['--scheduler-messages-max', '100000000'] });
+  const client = await connect({ server: node.server, requestTimeoutMs: 120_000 });
+  try {
+    queueMemory(10, 100_000);
+    queueMemory(10_000, 100);
+    indexMemory(delayed);
+    await throughput(client, messages);
+    await lateness(client, 1_000 * seconds);
+    await backlog(node, client, delayed);
+  } finally {
+    await client.close();
+    await node.dispose();
+  }
 }
