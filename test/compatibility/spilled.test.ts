@@ -2,7 +2,10 @@
 import { mkdtempSync, readFileSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
+import { pathToFileURL } from 'node:url';
 import test from 'ava';
+import { connect } from '../../src/client/index.ts';
+import { contentOf, fill, offloaded, range, TIERED } from '../remote/harness.ts';
 import { callboard } from '../support/node.ts';
 import { needs } from '../support/optional.ts';
 import { restoreFolder } from './fixtures.ts';
@@ -31,3 +34,28 @@ needs('ci').serial('spilled backlogs raise the format, and are restored from a b
   await checkBacklogs(t, target);
   t.deepEqual([formatOf(source.node.data), formatOf(target.node.data)], [7, 7]);
 });
+
+needs('ci').serial(
+  'a spilled backlog is traced and delivered after its records have left for the remote store',
+  async (t) => {
+    const store = mkdtempSync(join(tmpdir(), 'callboard-'));
+    const { node } = await startSpilling(undefined, [`--remote-url=${pathToFileURL(store)}`]);
+    t.teardown(() => node.dispose().then(() => rmSync(store, { recursive: true })));
+    const get = async (path: string): Promise<string> =>
+      (await fetch(`http://127.0.0.1:${node.adminPort}${path}`)).text();
+    await using client = await connect({ server: node.server });
+    await client.admin().createTopic('tiered', { settings: TIERED });
+    await client.admin().queues.declare('work', { topics: 'tiered', settings: { lengthMax: 1_000 } });
+    await fill(client, 'tiered', 0, 150);
+    await offloaded(client, 'tiered');
+    t.regex(await get('/api/v1/topics/tiered/trace?partition=0&offset=20'), /"name":"work".*"state":"waiting"/);
+    const received: number[] = [];
+    for await (const message of client.queue({ queue: 'work', topics: 'tiered' })) {
+      await message.ack();
+      if (received.push(message.value?.equals(contentOf(message.offset)) ? message.offset : -1) === 150) break;
+    }
+    t.deepEqual(received, range(0, 150));
+    const metrics = await get('/metrics');
+    t.regex(metrics, /queue_pages\S*loaded\S* [1-9]/);
+  },
+);

@@ -12,13 +12,14 @@ const VALUES = Array.from({ length: 1_500 }, (_, index) => String(index));
 const KEYED = VALUES.slice(0, 40);
 const DEVICE = { clientId: 'device', clean: false, reconnectPeriod: 0 };
 
-export async function startSpilling(data?: string) {
+export async function startSpilling(data?: string, more: readonly string[] = []) {
   const [amqpPort, mqttPort] = [await freePort(), await freePort()];
   const flags = [
     `--amqp-port=${amqpPort}`,
     `--mqtt-port=${mqttPort}`,
     '--topics-partitions=1',
     '--topics-retention-ms=-1',
+    ...more,
   ];
   const node = await TestNode.start({ shards: 1, flags, preload: PRELOAD, ...(data && { data }) });
   return { node, amqpUrl: `amqp://127.0.0.1:${amqpPort}`, mqttUrl: `mqtt://127.0.0.1:${mqttPort}` };
