@@ -10,7 +10,7 @@ import { isMoveRecord } from '../src/delivery/move.ts';
 import { QUEUE_RECORD_TYPES } from '../src/delivery/queue-state.ts';
 import { type Fault, fault } from '../src/model/faults.ts';
 import { id, type PartitionId } from '../src/model/ids.ts';
-import { type EmitMetric, METRICS, queueSamples } from '../src/model/metrics.ts';
+import { type EmitMetric, queueSamples } from '../src/model/metrics.ts';
 import type { QueueReply } from '../src/requests/queues.ts';
 import { BrokerClient } from './delivery/broker-client.ts';
 import { markInUse } from './delivery/in-use.ts';
@@ -105,16 +105,20 @@ class QueueCoordinator implements Actor, StateMachine<CoordinatorRecord> {
   /** Reports the queues of extensions. MQTT has one per session, so those share a series. */
   metrics(emit: EmitMetric): void {
     if (this.#phase !== 'serving') return;
+    const sessions = { count: 0, pending: 0, leased: 0 };
     for (const queue of this.#parts.engine.state.visible()) {
-      if (queue.extension === undefined) continue;
-      const isShared = queue.extension === 'mqtt';
-      // A shared counter would fall whenever a session ends.
-      for (const sample of queueSamples(
-        isShared ? 'mqtt:sessions' : `${queue.extension}:${queue.ref.name}`,
-        queue.report(0, []),
-      ))
-        if (!isShared || METRICS[sample[0]].kind === 'gauge') emit(...sample);
+      const { extension, ref, window } = queue;
+      if (extension === 'mqtt') {
+        sessions.count++;
+        sessions.pending += queue.ready + window.counts.delayed + window.counts.parked;
+        sessions.leased += window.counts.leased;
+      } else if (extension !== undefined)
+        for (const sample of queueSamples(`${extension}:${ref.name}`, queue.report(0, []))) emit(...sample);
     }
+    if (sessions.count === 0) return;
+    // A shared counter would fall whenever a session ends, so there are only gauges.
+    emit('queue_pending_messages', ['mqtt:sessions'], sessions.pending);
+    emit('queue_leased_messages', ['mqtt:sessions'], sessions.leased);
   }
 
   inspect(): unknown {

@@ -43,6 +43,8 @@ interface Sender extends WorkerConnection {
 }
 
 const CONSUMERS_PER_QUEUE_MAX = 10_000;
+/** Heap of a consumer with its request, closures and timer. */
+const CONSUMER_BYTES = 2_500;
 /** How long after its `waitMs` an acquire still waits for a read. */
 const READ_GRACE_MS = 2_000;
 
@@ -205,6 +207,7 @@ export class Consumers {
     this.#senders.delete(name);
     sender.isClosed = true;
     for (const [consumer, queue] of sender.consumers) queue.unsubscribe(consumer);
+    this.#engine.state.charge(-CONSUMER_BYTES * sender.consumers.size);
     const prefix = boundOwner(sender.address);
     for (const id of sender.bound)
       this.#engine.state.queues.get(id)?.releaseWhere(({ owner, until }) => until === 0 && owner.startsWith(prefix));
@@ -220,6 +223,7 @@ export class Consumers {
       return fault('GROUP_FULL', `queue ${queue.ref.name} has ${CONSUMERS_PER_QUEUE_MAX} consumers`);
     const sender = this.#senderOf(from);
     sender.consumers.set(consumer, queue);
+    this.#engine.state.charge(CONSUMER_BYTES);
     if (!consumer.leaseMs) sender.bound.add(queue.id);
     queue.subscribe(consumer);
     return null;
@@ -237,7 +241,7 @@ export class Consumers {
   }
 
   #remove(from: Address, consumer: Consumer, queue: Queue): void {
-    this.#senders.get(from.name)?.consumers.delete(consumer);
+    if (this.#senders.get(from.name)?.consumers.delete(consumer)) this.#engine.state.charge(-CONSUMER_BYTES);
     queue.unsubscribe(consumer);
   }
 }

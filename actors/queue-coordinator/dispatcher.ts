@@ -12,8 +12,13 @@ const RIGHTS_POLL_MS = 1_000;
 /** Deadlines are wall-clock times, so long timers are checked against the clock now and then. */
 const TIMER_MS_MAX = 60_000;
 /** Each queue may trim half of what the others have left of this in a turn, and a few messages in any case. */
-const TRIMMED_PER_TURN = 40_000;
+const TRIMMED_PER_TURN = 12_000;
 const TRIMMED_MIN = 32;
+/** More dead letters would hold back routing, which waits for the same log and has to route them too. */
+const MOVES_PER_COMMIT = 128;
+const TIMER_BYTES = 700;
+/** No event tells a queue that memory allows a larger window again. */
+const MEMORY_POLL_MS = 1_000;
 const NEVER = Number.POSITIVE_INFINITY;
 
 export class Dispatcher {
@@ -24,6 +29,9 @@ export class Dispatcher {
   readonly #refusedUnder = new WeakMap<Queue, string>();
   readonly #steps = { left: 0 };
   #trimmed = 0;
+  #moves = 0;
+  /** The queues whose dead letters wait for a commit. */
+  readonly #pausedMoves = new Set<Queue>();
 
   constructor(engine: Engine) {
     this.#engine = engine;
@@ -32,11 +40,15 @@ export class Dispatcher {
   run(): void {
     const { touched, state } = this.#engine;
     if (touched.size === 0) return;
+    if (this.#moves < MOVES_PER_COMMIT && this.#engine.mover.state.bytes === 0) this.#moves = 0;
     this.#engine.touched = new Set();
     this.#trimmed = 0;
     for (const queue of touched) {
       if (state.has(queue)) this.#serve(queue);
-      else this.#cancelTimer(queue);
+      else {
+        this.#cancelTimer(queue);
+        this.#engine.turns.leave(queue);
+      }
     }
   }
 
@@ -60,6 +72,8 @@ export class Dispatcher {
       if (end !== 'drained' && (queue.ready > 0 || !window.backlog.indexed)) init.recordCache.keepTail();
       if (end === 'yield') queue.wake();
       else if (end === 'throttled') wakeAt = Math.ceil(queue.throttledUntil);
+      else if (end === 'drained' && window.size > 0 && this.#engine.isOverdrawn)
+        wakeAt = this.#engine.now + MEMORY_POLL_MS;
       if (!state.has(queue)) return;
     }
     const size = window.size;
@@ -71,6 +85,8 @@ export class Dispatcher {
     if (window.size < size) queue.wake();
     if (!queue.transient && (queue.changed || window.hasChanges)) state.changedQueues.add(queue);
     else state.changedQueues.delete(queue);
+    if (queue.consumers.length === 0) window.shrink();
+    this.#engine.turns.served(queue);
     state.recharge(queue);
     if (wakeAt < (this.#timers.get(queue)?.at ?? NEVER)) this.#setTimer(queue, wakeAt);
     if (queue.remains !== undefined && !queue.owesDeadLetters) this.#engine.delete(queue);
@@ -78,6 +94,10 @@ export class Dispatcher {
 
   /** Returns when to trim again. */
   #trim(queue: Queue): number {
+    if (!this.#engine.turns.mayTrim(queue)) {
+      queue.deferTrim();
+      return NEVER;
+    }
     const allowed = Math.max(TRIMMED_MIN, (TRIMMED_PER_TURN - this.#trimmed) >> 1);
     this.#steps.left = allowed;
     const next = queue.trimHead(this.#steps);
@@ -111,11 +131,18 @@ export class Dispatcher {
     // They would overtake the shelved ones, or fill the window if they are refused.
     if (this.#engine.waitsToShelve(queue)) return NEVER;
     for (const slot of queue.window.dead) {
+      if (this.#moves === MOVES_PER_COMMIT) {
+        this.#pausedMoves.add(queue);
+        break;
+      }
+      if (!this.#engine.hasRoomForMoves) return now + DEAD_LETTER_RETRY_MS;
       const message = reader.lookup(slot.entry.log, slot.entry.logOffset, queue);
       if (typeof message === 'string') break;
       const history = { reason: slot.reason || 'rejected', error: slot.error, deliveryCount: slot.deliveries };
       const outcome = 'next' in message ? 'discarded' : deadLetters.write(queue, { message, ...history });
       if (outcome === 'later') return now + DEAD_LETTER_RETRY_MS;
+      if (outcome === 'moved' && ++this.#moves === MOVES_PER_COMMIT)
+        this.#engine.whenCommitted(() => this.#resumeMoves());
       if (outcome === 'refused' && queue.window.counts.parked === 0)
         this.#refusedUnder.set(queue, this.#conditionsOf(queue));
       if (outcome === 'refused') queue.window.transition(slot, 'parked');
@@ -125,6 +152,14 @@ export class Dispatcher {
     return NEVER;
   }
 
+  /** The queue that was first goes last. */
+  #resumeMoves(): void {
+    const [first, ...others] = this.#pausedMoves;
+    this.#moves = 0;
+    this.#pausedMoves.clear();
+    for (const queue of [...others, first]) queue?.wake();
+  }
+
   #setTimer(queue: Queue, at: number): void {
     this.#cancelTimer(queue);
     const timer = this.#engine.client.after(Math.min(TIMER_MS_MAX, Math.max(1, at - this.#engine.now)), () => {
@@ -132,10 +167,11 @@ export class Dispatcher {
       queue.wake();
     });
     this.#timers.set(queue, { at, timer });
+    this.#engine.state.charge(TIMER_BYTES);
   }
 
   #cancelTimer(queue: Queue): void {
     this.#timers.get(queue)?.timer.cancel();
-    this.#timers.delete(queue);
+    if (this.#timers.delete(queue)) this.#engine.state.charge(-TIMER_BYTES);
   }
 }

@@ -16,6 +16,7 @@ import { supports } from '../../src/model/features.ts';
 import { compileFilter, type Filter } from '../../src/model/filter/filter.ts';
 import type { HeapBudget } from '../../src/model/heap-account.ts';
 import type { PartitionId } from '../../src/model/ids.ts';
+import { KIB, MIB } from '../../src/model/limits.ts';
 import type { StoredMessage } from '../../src/model/message.ts';
 import type { QueueRef, QueueSettings, QueueTotals } from '../../src/model/queue.ts';
 import { mergeQueueSettings, overriddenSettings } from '../../src/model/queue-settings.ts';
@@ -28,6 +29,7 @@ import { layoutPorts, SchemaLayouts } from '../messaging/schema-layouts.ts';
 import type { ConnectionSecurity } from '../requests/security.ts';
 import type { StateLog } from '../state/log.ts';
 import type { StateCodec } from '../state/record.ts';
+import { DeadLetterTurns } from './backlog/dead-letter-turns.ts';
 import { PageLoader } from './backlog/page-loader.ts';
 import { SparseReads } from './backlog/sparse-reads.ts';
 import { Spiller } from './backlog/spiller.ts';
@@ -57,6 +59,12 @@ const UNCOMMITTED_RECORDS_MAX = 2_000;
 const BACKLOG_MARGIN = 1.1;
 /** A queue should leave free at least this fraction of its own size, so one queue alone takes up to 80%. */
 const FREE_PER_QUEUE_BYTE = 0.25;
+/** How far the windows of existing consumers may exceed queue memory. */
+const OVERDRAFT_BYTES = 4 * MIB;
+/** Heap per byte that the mover counts. Each key, value and header of a small message is a buffer of its own. */
+const MOVE_HEAP_FACTOR = 2.5;
+/** The pending moves that a coordinator may have even if index memory is full. */
+const MOVE_BYTES_MIN = 128 * KIB;
 
 const COUNTERS: Readonly<Record<keyof QueueTotals, string>> = {
   delivered: 'queue_messages.delivered',
@@ -77,6 +85,7 @@ export class Engine implements QueueEnvironment, DispatchSource {
   readonly reader: RecordReader;
   readonly mover: Mover;
   readonly spiller: Spiller;
+  readonly turns: DeadLetterTurns;
   readonly pages: PageLoader = new PageLoader(this);
   readonly deadLetters: DeadLetterWriter;
   readonly extensions = new Map<string, QueueExtension>();
@@ -115,6 +124,7 @@ export class Engine implements QueueEnvironment, DispatchSource {
     this.security = init.requests.security;
     this.#stateLog = stateLog;
     this.state = new QueueState(this, init.queueBudget, init.indexBudget);
+    this.turns = new DeadLetterTurns(client);
     this.spiller = new Spiller(this);
     this.reader = new RecordReader(client, init.recordCache);
     this.mover = new Mover({
@@ -137,6 +147,14 @@ export class Engine implements QueueEnvironment, DispatchSource {
 
   get isSpillFailing(): boolean {
     return this.spiller.isFailing;
+  }
+
+  get deadPerQueue(): number {
+    return this.turns.deadPerQueue;
+  }
+
+  get hasRoomForMoves(): boolean {
+    return this.mover.state.bytes < MOVE_BYTES_MIN || !this.init.indexBudget.full;
   }
 
   random(): number {
@@ -208,6 +226,10 @@ export class Engine implements QueueEnvironment, DispatchSource {
 
   isFullFor(queue: Queue): boolean {
     return this.full || this.#exceedsShare(queue);
+  }
+
+  get isOverdrawn(): boolean {
+    return this.init.queueBudget.freeBytes < -OVERDRAFT_BYTES;
   }
 
   filterOf({ settings }: Queue): QueueFilter | undefined {
@@ -335,8 +357,10 @@ export class Engine implements QueueEnvironment, DispatchSource {
   apply(record: CoordinatorRecord): void {
     if (this.#checkpointing) return;
     if (record.type === 'extension') this.extensions.get(record.name)?.apply(record.record);
-    else if (isMoveRecord(record)) this.mover.state.apply(record);
-    else this.state.apply(record);
+    else if (isMoveRecord(record)) {
+      this.mover.state.apply(record);
+      this.state.chargeMoves(Math.ceil(MOVE_HEAP_FACTOR * this.mover.state.bytes));
+    } else this.state.apply(record);
   }
 
   *snapshot(): Generator<CoordinatorRecord> {

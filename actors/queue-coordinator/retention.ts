@@ -69,6 +69,7 @@ export class Retention {
     this.#evicting.add(queue);
     pages.browse(queue, 0, (waiter) => {
       const page = state.has(queue) ? queue.evict(range) : undefined;
+      if (state.has(queue)) this.#engine.turns.served(queue);
       if (page === undefined) return this.#evicting.delete(queue);
       pages.load(queue, page, waiter);
       return false;

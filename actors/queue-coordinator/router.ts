@@ -36,6 +36,13 @@ interface BarrierRound {
 
 /** Records and index entries per turn. Every coordinator of the shard may take one before another actor does. */
 const WORK_PER_TURN = 5_000;
+/**
+ * A broadcast to queues without consumers costs far more per queue and turn than per entry, so its turn may go on for
+ * this many records, within {@link UNLOGGED_ENTRIES_MAX}.
+ */
+const BROADCAST_RECORDS = 16;
+/** A busy turn that changes more queues is logged at once, so that not all coordinators hold such changes together. */
+const UNLOGGED_QUEUES_MAX = 256;
 /** Index entries that force a checkpoint, so that it fits one batch of the state log. */
 const UNLOGGED_ENTRIES_MAX = 50_000;
 /** Queues whose consumers keep up continue to work when queue memory is full. */
@@ -63,7 +70,12 @@ export class Router {
   /** The queue that routing waits for, because memory is full and a node cannot read spilled indexes yet. */
   #blockedBy: Queue | null = null;
   #isResting = false;
+  /** Waits for the commit of a broadcast's checkpoint. */
+  #isLogging = false;
   #work = 0;
+  /** The part of the work that is entries for queues without consumers. */
+  #idleWork = 0;
+  #records = 0;
   #bytes = 0;
   #unlogged = 0;
   /** The record being routed, the followers of its topic, and its result so far. */
@@ -96,6 +108,7 @@ export class Router {
         !this.paused &&
         !this.#engine.isBehind &&
         !this.#isResting &&
+        !this.#isLogging &&
         !this.#lease.isAwaited) ||
       (this.#round === null && this.#requests.length > 0)
     );
@@ -276,10 +289,12 @@ export class Router {
   /** @param isAwaited a publisher waits for its messages to be routed. */
   route(isAwaited: boolean): void {
     const isUrgent = isAwaited || this.#round !== null || this.#requests.length > 0;
-    if ((this.#isResting && !isUrgent) || this.#engine.isBehind) return;
+    if ((this.#isResting && !isUrgent) || this.#isLogging || this.#engine.isBehind) return;
     if (this.#readable.size > 0 && !this.#lease.check()) return;
     if (!this.paused) this.#blockedBy = null;
     this.#work = 0;
+    this.#idleWork = 0;
+    this.#records = 0;
     this.#bytes = 0;
     let isAtEnd = true;
     for (const source of this.#readable) {
@@ -293,6 +308,12 @@ export class Router {
     if (this.#work > 0) for (const extension of this.#engine.extensions.values()) extension.routed?.();
     // Other coordinators may free the memory, so check again in a later turn.
     if (this.paused) this.#resumeTimer.within(RETRY_MS);
+    this.#isLogging =
+      2 * this.#idleWork >= WORK_PER_TURN && this.#engine.state.changedQueues.size > UNLOGGED_QUEUES_MAX;
+    if (this.#isLogging)
+      this.#engine.whenCommitted(() => {
+        this.#isLogging = false;
+      });
     if (this.#unlogged < UNLOGGED_ENTRIES_MAX) return;
     this.#unlogged = 0;
     this.#engine.checkpoint();
@@ -336,7 +357,8 @@ export class Router {
     this.#message = null;
     this.#bytes += RECORD_BYTES + (message.value?.length ?? 0);
     if ((!this.#matched || this.#rejected) && !this.#isRepeated(message)) this.onUndelivered(message, this.#rejected);
-    return ++this.#work < WORK_PER_TURN && !this.paused;
+    const exempt = ++this.#records < BROADCAST_RECORDS ? Math.min(this.#idleWork, UNLOGGED_ENTRIES_MAX) : 0;
+    return ++this.#work - exempt < WORK_PER_TURN && !this.paused;
   };
 
   #isBeforeStart(follower: Follower, { log, logOffset }: StoredMessage): boolean {
@@ -353,6 +375,7 @@ export class Router {
     queue.routingStamp = this.#stamp;
     this.#matched = true;
     this.#work++;
+    if (queue.consumers.length === 0) this.#idleWork++;
     this.#unlogged++;
     const isAccepted = queue.enqueue(this.#message as StoredMessage, options);
     if (!isAccepted) this.#rejected = true;

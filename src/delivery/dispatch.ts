@@ -20,6 +20,8 @@ export interface DispatchSource {
   readonly now: number;
   /** Queue memory is used up for this queue, so its window must stay small. */
   isFullFor(queue: Queue): boolean;
+  /** Even small windows have added up to too much. */
+  readonly isOverdrawn: boolean;
   /** The filter returns `loading` while it lacks the schema of the value, and wakes the queue later. */
   filterOf(queue: Queue): QueueFilter | undefined;
   /** After `loading` or `end`, it wakes the queue. */
@@ -49,6 +51,7 @@ const VALUE_STEP_SHIFT = 5;
 const RUN_MAX = 1_024;
 const BYTES_MAX = 2 * MIB;
 const WINDOW_MAX_WHEN_FULL = 1_000;
+const WINDOW_MAX_WHEN_OVERDRAWN = 2;
 /** A rate-limited queue saves up unused allowance for this long. */
 const BURST_MS = 200;
 /** A lease id that is further ahead is from another clock. */
@@ -99,7 +102,8 @@ export class Dispatch {
   readonly #queue: Queue;
   readonly #source: DispatchSource;
   readonly #filter: ReturnType<DispatchSource['filterOf']>;
-  readonly #isFull: boolean;
+  /** The size of a window that memory allows. */
+  readonly #affordable: number = Number.POSITIVE_INFINITY;
   readonly #active: readonly Consumer[];
   /** Undefined until the second consumer is served, because most rounds serve at most one. */
   #byConsumer: Map<Consumer, Share> | undefined;
@@ -114,7 +118,8 @@ export class Dispatch {
     this.#queue = queue;
     this.#source = source;
     this.#filter = source.filterOf(queue);
-    this.#isFull = source.isFullFor(queue);
+    if (source.isFullFor(queue))
+      this.#affordable = source.isOverdrawn ? WINDOW_MAX_WHEN_OVERDRAWN : WINDOW_MAX_WHEN_FULL;
     this.#active = queue.activeConsumers();
   }
 
@@ -245,7 +250,7 @@ export class Dispatch {
     const queue = this.#queue;
     const { window, settings } = queue;
     const sizeMax = settings.ordered === 'all' ? Math.min(takesRuns ? RUN_MAX : 1, queue.windowMax) : queue.windowMax;
-    const isClosed = window.size >= sizeMax || (window.size >= WINDOW_MAX_WHEN_FULL && this.#isFull);
+    const isClosed = window.size >= sizeMax || window.size >= this.#affordable;
     return isClosed ? window.firstReady()?.entry : queue.next;
   }
 

@@ -66,10 +66,12 @@ export const QUEUE_RECORD_TYPES: ReadonlySet<string> = new Set<QueueRecord['type
 
 const TOTALS = ['delivered', 'acked', 'retried', 'expired', 'deadLettered', 'dropped'] as const;
 /** Heap of an idle queue. */
-const QUEUE_BYTES = 1_000;
+const QUEUE_BYTES = 1_050;
+/** What a native queue adds for its entry by name, and for settings of its own. */
+const NATIVE_BYTES = 450;
 
 export const idleBytesOf = ({ ref, settings }: Pick<Queue, 'ref' | 'settings'>): number =>
-  QUEUE_BYTES + 3 * ref.name.length + settings.filter.length;
+  QUEUE_BYTES + ('extension' in ref ? 0 : NATIVE_BYTES) + 3 * ref.name.length + settings.filter.length;
 
 export function keyOf(ref: QueueRef): string {
   return JSON.stringify('topic' in ref ? [ref.name, ref.topic, ref.partition] : [ref.name, ref.extension, ref.scope]);
@@ -107,6 +109,7 @@ export class QueueState {
   readonly #budget: HeapBudget;
   readonly #indexBudget: HeapBudget;
   #charged = 0;
+  #moveBytes = 0;
   /** Most queues have the settings of the previous one, and share the object. */
   #latest = { text: '{}', settings: QUEUE_DEFAULTS };
   readonly #users = new Usage();
@@ -169,7 +172,14 @@ export class QueueState {
     this.#indexBudget.note(bytes);
   }
 
+  /** Pending moves take index memory, so they make indexes spill, but never cause a refusal. */
+  chargeMoves(totalBytes: number): void {
+    this.#indexBudget.note(totalBytes - this.#moveBytes);
+    this.#moveBytes = totalBytes;
+  }
+
   dispose(): void {
+    this.chargeMoves(0);
     this.#chargeIndex(-this.indexBytes);
     this.charge(-this.#charged);
     for (const [user, bytes] of this.#users.entries()) this.attribute(user, -bytes);

@@ -17,7 +17,7 @@ import { retryDelayMs } from '../model/queue-settings.ts';
 import { type Backlog, type IndexedBacklog, laneOf, URGENT_LANE } from './backlog.ts';
 import type { Consumer, Enqueued, EnqueueOptions, QueueTraits } from './consumer.ts';
 import { type IndexEntry, isInRange, type LogRange } from './index/entry.ts';
-import { Page } from './index/page.ts';
+import { headOf, Page, type Piece } from './index/page.ts';
 import type { QueueIndex } from './index/queue-index.ts';
 import { deadShelf, firstOf } from './shelves.ts';
 import { DeliveryWindow, type IndexChange, type Slot } from './window.ts';
@@ -29,6 +29,8 @@ export interface QueueEnvironment {
   readonly spills: boolean;
   /** Spilling fails, as it does on a full disk. */
   readonly isSpillFailing: boolean;
+  /** A queue's share of the dead letters that all windows together may hold. */
+  readonly deadPerQueue: number;
   readonly replaying: boolean;
   /** The records being routed may have been confirmed and delivered before a recovery. */
   readonly rerouting: boolean;
@@ -67,13 +69,13 @@ export interface Remains {
   readonly terms?: unknown;
 }
 
-/** Trimming a whole page counts as this many messages. */
-const PAGE_STEPS = 32;
+/** Trimming a whole block or page counts as this many messages. */
+const PIECE_STEPS = 64;
 const STEPS_BEFORE_PURGE = 32;
 const ERROR_CHARS_MAX = 1_000;
 /** More dead letters than this wait on a shelf. */
 const DEAD_MAX = 1_000;
-const DEAD_MAX_WHEN_FULL = 10;
+const DEAD_MIN = 10;
 const NEVER = Number.POSITIVE_INFINITY;
 const NO_OPTIONS: EnqueueOptions = {};
 const NO_TRAITS: QueueTraits = {};
@@ -161,8 +163,8 @@ export class Queue {
 
   /** How many dead letters the window may hold. */
   get deadMax(): number {
-    const max = this.#environment.isFullFor(this) ? DEAD_MAX_WHEN_FULL : DEAD_MAX;
-    return Math.min(max, Math.ceil(this.settings.unackedMax / 2));
+    const share = this.#environment.isFullFor(this) ? 0 : this.#environment.deadPerQueue;
+    return Math.min(DEAD_MAX, Math.max(DEAD_MIN, share), Math.ceil(this.settings.unackedMax / 2));
   }
 
   /** The dead letters that are parked, because they may not be moved. */
@@ -604,20 +606,26 @@ export class Queue {
     return this.remains === undefined ? next : NEVER;
   }
 
+  /** Call in place of {@link trimHead}. */
+  deferTrim(): void {
+    this.isTrimming = !this.#rejectsOverflow && this.#exceedsLimit(0, 0);
+  }
+
   /** Returns false if some is left for later. */
   #dropExcess(steps: Steps): boolean {
     const { dead } = this.window.counts;
     for (; !this.#rejectsOverflow && this.#exceedsLimit(0, 0); steps.left--) {
       const oldest = this.#oldest;
       if (oldest === undefined) break;
-      if (steps.left > 0 && oldest instanceof Page && this.#isExcess(oldest)) {
+      const piece = steps.left > 0 ? this.#excessPiece(oldest) : undefined;
+      if (piece !== undefined) {
         // The dead letters of this turn must reach the shelf first.
         if (this.window.counts.dead > dead) {
           this.wake();
           return false;
         }
-        if (this.#discardPage(oldest)) {
-          steps.left = Math.max(1, steps.left - PAGE_STEPS);
+        if (this.#discardPiece(piece)) {
+          steps.left = Math.max(1, steps.left - PIECE_STEPS);
           continue;
         }
       }
@@ -628,21 +636,29 @@ export class Queue {
     return true;
   }
 
-  #isExcess({ length, bytes, isStale }: Page): boolean {
-    return !isStale && !this.#hasUrgentLane && this.#exceedsLimit(-length, -bytes);
+  /** The piece that starts with the oldest message, if all of it can go at once. A block never opens a shelf. */
+  #excessPiece(oldest: IndexEntry | Page): Piece | undefined {
+    const { backlog, shelves } = this.window;
+    const piece = backlog.lanes.findLast(({ isEmpty }) => !isEmpty)?.pieces[0];
+    if (piece === undefined || headOf(piece) !== oldest || this.#hasUrgentLane) return undefined;
+    const isMovable =
+      piece instanceof Page
+        ? !piece.isStale
+        : piece.length > PIECE_STEPS && (!this.#moves('overflow') || shelves?.dead.length);
+    return isMovable && this.#exceedsLimit(-piece.length, -piece.bytes) ? piece : undefined;
   }
 
   /** Discards the head of a lane without reading it. Returns false if that would put dead letters out of order. */
-  #discardPage(page: Page): boolean {
-    const { position: first, last } = page;
+  #discardPiece(piece: Piece): boolean {
+    const { position: first, last } = piece;
     const shelf = deadShelf(first, 'overflow');
     if (this.#moves('overflow')) {
       const shelved = this.window.shelves?.get(shelf)?.pieces.at(-1)?.last ?? first;
       for (const { entry, reason } of this.window.dead)
         if (reason === 'overflow' && entry.position > shelved && entry.position < first) return false;
-      this.#environment.change(this, { type: 'spliced', first, last, pieces: [page.stored()], shelf });
-    } else this.count('dropped', page.length);
-    this.#environment.change(this, { type: 'spliced', first, last, pieces: [] });
+      this.#environment.change(this, { type: 'spliced', first, last, pieces: [piece.stored()], shelf });
+    } else this.count('dropped', piece.length);
+    this.window.skip(first, last);
     return true;
   }
 
@@ -675,11 +691,12 @@ export class Queue {
     const { backlog, counts } = this.window;
     for (const slot of this.window.slots)
       if (slot.state !== 'dead' && isInRange(slot.entry, range)) this.discard(slot, 'overflow');
+    const deadMax = this.#environment.isFullFor(this) ? DEAD_MIN : Math.min(DEAD_MAX, this.#environment.deadPerQueue);
     const positions: number[] = [];
     let page: Page | undefined;
     for (const entries of backlog.indexed ? backlog.lanes.map((lane) => lane.from(0, range)) : [backlog.from(0)])
       for (const entry of entries) {
-        if (counts.dead + positions.length >= DEAD_MAX) break;
+        if (counts.dead + positions.length >= deadMax) break;
         const ahead = backlog.indexed ? backlog.pageUpTo(entry.position) : undefined;
         if (this.canReach(entry.position)) page ??= ahead;
         if (ahead || !isInRange(entry as IndexEntry, range) || !this.canReach(entry.position)) break;

@@ -66,7 +66,13 @@ export type IndexChange =
   /** The first entries of a shelf return, as far as they are in memory. */
   | { readonly type: 'unshelved'; readonly shelf: string; readonly count: number };
 
-const SLOT_BYTES = 250;
+const SLOT_BYTES = 370;
+/** What a slot adds in an ordered queue. */
+const KEY_BYTES = 150;
+/** Heap of the empty collections for slots, for keys and for shelves. */
+const SLOTS_BYTES = 330;
+const ORDER_BYTES = 460;
+const SHELVES_BYTES = 700;
 /** Heap of a lane or shelf without its pieces. */
 const INDEX_BYTES = 200;
 const SLOTS_PER_RECORD = 1_000;
@@ -113,7 +119,9 @@ export class DeliveryWindow implements EntrySink {
   /** The memory that spilling does not free. */
   get memoryBytes(): number {
     const furtherIndexes = Math.max(0, this.backlog.lanes.length - 1) + (this.shelves?.count ?? 0);
-    return this.size * SLOT_BYTES + 2 * this.#errorChars + furtherIndexes * INDEX_BYTES;
+    const slots = this.size === 0 ? 0 : SLOTS_BYTES + this.size * SLOT_BYTES + 2 * this.#errorChars;
+    const keys = this.#order === null ? 0 : ORDER_BYTES + this.size * KEY_BYTES;
+    return slots + keys + (this.shelves === null ? 0 : SHELVES_BYTES) + furtherIndexes * INDEX_BYTES;
   }
 
   get indexBytes(): number {
@@ -295,6 +303,15 @@ export class DeliveryWindow implements EntrySink {
     // Large windows are scanned less often: at most once per ms for each 1,000 slots.
     this.nextDeadline = Math.max(next, now + Math.floor(this.size / 1_000));
     return due;
+  }
+
+  /** Frees the collections of an empty window. */
+  shrink(): void {
+    if (this.#slots?.size !== 0) return;
+    this.#slots = null;
+    this.#dead = null;
+    this.#ready.length = 0;
+    if (this.shelves?.count === 0) this.shelves = null;
   }
 
   // ---- retention

@@ -25,6 +25,10 @@ const INDEX_BYTES = 2 * KIB;
 const SHORT_RETENTION = { keepUnconsumed: true, retentionMs: 1_000, segmentMs: 1_000 };
 const numbers = (from: number, before: number): string[] =>
   Array.from({ length: before - from }, (_, index) => String(from + index));
+const namesAt = (log: PartitionId, count: number): string[] =>
+  numbers(0, 40 * count)
+    .filter((name) => coordinatorOfScope(name) === log)
+    .slice(0, count);
 
 class WatchedBudget extends HeapBudget {
   peak = 0;
@@ -332,6 +336,29 @@ for (const compression of ['producer', 'gzip'] as const)
       numbers(0, 10).map((index) => `key ${500 * +index + 7}=${500 * +index + 7} 1`),
     );
   });
+
+test('many queues whose messages expire at once take turns at making dead letters', (t) => {
+  const settings = { deadLetterTopic: 'dead', deadLetterExpired: true, messageTtlMs: 3_000 };
+  const { node, topic, log, fill, queuePeak } = setUp(settings);
+  for (const name of namesAt(log, 199)) node.declare('indexed', topic, settings, name);
+  fill(0, 30);
+  const before = queuePeak();
+  node.wait(10_000);
+  t.like(node.describeLog(node.topic('dead').partitions[0]), { end: 6_000 });
+  t.true(queuePeak() - before < 1_000 * KIB, `${queuePeak() - before} bytes`);
+});
+
+test('the windows of many queues together exceed queue memory only by a fixed amount', (t) => {
+  const { node, topic, log, fill, memory, queuePeak } = setUp();
+  const queues = namesAt(log, 25).map((name) => node.declare('indexed', topic, {}, name));
+  for (const budget of memory.queues) Object.assign(budget, { bytesMax: 100 * KIB });
+  fill(0, 1_000);
+  for (const queue of queues) {
+    t.not(node.acquire(queue).length, 0);
+    while (node.acquire(queue).length > 0);
+  }
+  t.true(queuePeak() < 5_000 * KIB, `${queuePeak()} bytes`);
+});
 
 const PARKING = { ordered: 'key', poison: 'park', deliveriesMax: 1, unackedMax: 20 } as const;
 

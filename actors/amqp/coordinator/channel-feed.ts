@@ -36,7 +36,7 @@ interface Subscription extends Consumer, QueueConsumer {
 
 const UNLIMITED = Number.POSITIVE_INFINITY;
 const CONSUMERS_PER_QUEUE_MAX = 10_000;
-const CONSUMER_BYTES = 1_000;
+const CONSUMER_BYTES = 1_600;
 /** What a delivery's frames add to its content, roughly. */
 const FRAMING_BYTES = 100;
 

@@ -31,7 +31,9 @@ export function deadLetterOf(
   { terms: { name, args } }: DeadLetterSource,
   { message, reason }: DeadLetter,
 ): NewMessage | null {
-  const { 'x-dead-letter-exchange': exchange = '', 'x-dead-letter-routing-key': newKey } = args;
+  const { 'x-dead-letter-exchange': exchange, 'x-dead-letter-routing-key': newKey } = args;
+  // The queue's settings may not have followed a changed policy yet.
+  if (exchange === undefined) return null;
   const target = sources.targetOf(vhost.name, exchange);
   const isKept = keepsDeadLetters(args);
   if (target === undefined || !(isKept || vhost.exchanges.has(exchange))) return null;

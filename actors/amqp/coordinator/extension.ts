@@ -22,6 +22,7 @@ import { refusesUnconsumed } from './congestion.ts';
 import { deadLetterOf, denyDeadLetter } from './dead-letters.ts';
 import type { Environment } from './environment.ts';
 import type { HistoryRecord } from './history.ts';
+import { inSteps } from './in-steps.ts';
 import { manage } from './management.ts';
 import { Primary } from './primary.ts';
 import { listTopology, reviewVirtualHost } from './reports.ts';
@@ -32,12 +33,13 @@ import { Secondary, type SecondaryRecord } from './secondary.ts';
 import { NO_SESSION, Session, unlessFailed } from './session.ts';
 import { Sources, type SourcesRecord } from './sources.ts';
 import type { PeerCommand } from './sync.ts';
-import type { AmqpQueue, DeadLetterSource } from './virtual-host.ts';
+import type { AmqpQueue, DeadLetterSource, Reconfiguring, VirtualHost } from './virtual-host.ts';
 
 type RoleRecord = HistoryRecord | SecondaryRecord;
 /** `started` tells the restart of a standalone node from that of the coordinator alone. */
 type AmqpRecord =
   | SourcesRecord
+  | Reconfiguring
   | (RoleRecord & { readonly vhost: string })
   | { readonly type: 'started'; readonly at: number };
 type Command = AttachCommand | SessionCommand | PeerCommand | AmqpQuery;
@@ -77,14 +79,17 @@ export class AmqpExtension implements QueueExtension<AmqpRecord, Command> {
   apply(record: AmqpRecord): void {
     if (record.type === 'sources') this.#environment.sources.apply(record);
     else if (record.type === 'started') this.#startedAt = record.at;
+    else if (record.type === 'reconfiguring') this.#role(record.vhost).vhost.reconfiguring = record.topic;
     else this.#role(record.vhost).apply(record);
   }
 
   *snapshot(): Generator<AmqpRecord> {
     if (this.#startedAt !== null) yield { type: 'started', at: this.#startedAt };
     yield* this.#environment.sources.snapshot();
-    for (const [vhost, role] of this.#roles)
+    for (const [vhost, role] of this.#roles) {
       for (const record of role.snapshot()) yield { ...(record as RoleRecord), vhost };
+      if (role.vhost.reconfiguring !== null) yield { type: 'reconfiguring', vhost, topic: role.vhost.reconfiguring };
+    }
   }
 
   loaded(): void {
@@ -92,6 +97,7 @@ export class AmqpExtension implements QueueExtension<AmqpRecord, Command> {
     this.#recover();
     this.#environment.sources.loaded();
     for (const primary of this.#primaries) primary.loaded();
+    for (const { vhost } of this.#roles.values()) vhost.resumeReconfiguring();
     this.#advance();
   }
 
@@ -144,7 +150,12 @@ export class AmqpExtension implements QueueExtension<AmqpRecord, Command> {
     const { role, vhost, connection } = session.client;
     this.#sessions.delete(address.name);
     session.close(true);
-    if (role instanceof Primary) for (const queue of vhost.owned.get(connection) ?? []) vhost.deleteQueue(queue);
+    if (role instanceof Primary) inSteps(this.#environment.host, this.#deleteOwned(vhost, connection));
+  }
+
+  *#deleteOwned(vhost: VirtualHost, connection: string): Generator<void> {
+    for (const queue of [...(vhost.owned.get(connection) ?? [])])
+      if (vhost.owned.get(connection)?.has(queue)) yield vhost.deleteQueue(queue);
   }
 
   route(message: StoredMessage, add: Add): Elsewhere {
@@ -240,7 +251,7 @@ export class AmqpExtension implements QueueExtension<AmqpRecord, Command> {
           const expiresMs = queue.args['x-expires'];
           if (expiresMs !== undefined) vhost.touch(queue, Math.max(expiresMs, RECLAIM_MS));
         }
-      host.after(RECLAIM_MS, () => this.#deleteUnclaimed());
+      host.after(RECLAIM_MS, () => inSteps(host, this.#deleteUnclaimed()));
     });
   }
 
@@ -252,13 +263,14 @@ export class AmqpExtension implements QueueExtension<AmqpRecord, Command> {
     this.#logStart();
   }
 
-  #deleteUnclaimed(): void {
+  *#deleteUnclaimed(): Generator<void> {
     const connections = new Set([...this.#sessions.values()].map(({ client }) => client.connection));
-    for (const { vhost } of this.#primaries)
-      for (const [owner, queues] of vhost.owned)
-        if (!connections.has(owner)) for (const queue of queues) vhost.deleteQueue(queue);
+    const unclaimed = this.#primaries.map(
+      ({ vhost }) => [vhost, [...vhost.owned.keys()].filter((owner) => !connections.has(owner))] as const,
+    );
+    for (const [vhost, owners] of unclaimed) for (const owner of owners) yield* this.#deleteOwned(vhost, owner);
     for (const { vhost } of this.#roles.values())
-      for (const queue of vhost.queuesById.values()) if (!queue.definition.durable) vhost.deleteIfUnused(queue);
+      for (const queue of vhost.queuesById.values()) if (!queue.definition.durable) yield vhost.deleteIfUnused(queue);
   }
 
   #logStart(): void {

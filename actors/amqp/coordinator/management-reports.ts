@@ -116,7 +116,7 @@ export function report(
         ...(exchange?.outgoing ?? []),
       ];
     });
-    const all = [...new Set(touching ?? vhost.bindings.values())];
+    const all = [...(touching === undefined ? vhost.bindings.values() : new Set(touching))];
     respond(
       ok(
         page(

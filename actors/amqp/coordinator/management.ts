@@ -20,6 +20,7 @@ import { bufferOf } from '../../../src/protocols/amqp/wire.ts';
 import { gather } from '../../requests/request-context.ts';
 import { type Answer, REPLY_TO, type SettledRange, STATUS, type TopologyMethod } from '../contract.ts';
 import { Client } from './client.ts';
+import { inSteps } from './in-steps.ts';
 import { bindingKeyOf, report } from './management-reports.ts';
 import type { Role } from './role.ts';
 import { Session, unlessFailed } from './session.ts';
@@ -62,10 +63,10 @@ export function manage(role: Role, command: ManageCommand, from: Address, respon
   else if (action.action === 'publish') attempt(() => publish(session, action, finish))();
   else if (action.action === 'change')
     role.whenReady(unlessFailed(finish, () => changeAll(session, action.changes, finish)));
-  else {
-    role.vhost.clear();
-    role.whenSettled(unlessFailed(finish, () => finish(ok({}))));
-  }
+  else
+    inSteps(role.environment.host, role.vhost.clear(), () =>
+      role.whenSettled(unlessFailed(finish, () => finish(ok({})))),
+    );
 }
 
 function changeAll(session: Session, changes: readonly AmqpChange[], respond: Respond<ChangeOutcome[]>): void {
@@ -88,7 +89,7 @@ function execute(session: Session, change: AmqpChange, respond: Respond<ChangeOu
   const { client } = session;
   if (change.change === 'policy' || change.change === 'deletePolicy') {
     const existed = changePolicy(client, change);
-    client.role.whenSettled(unlessFailed(respond, () => respond(ok({ existed }))));
+    client.role.whenReconfigured(unlessFailed(respond, () => respond(ok({ existed }))));
     return;
   }
   const [method, outcome] = methodOf(client, change);

@@ -99,6 +99,14 @@ export abstract class Role<Entry = unknown> implements TopologyOwner {
       });
   }
 
+  /** Like {@link whenSettled}, and the local queues have the settings of their policies. */
+  whenReconfigured(then: Done): void {
+    this.until(
+      () => this.vhost.reconfiguring === null,
+      (failure) => (failure === null ? this.whenSettled(then) : then(failure)),
+    );
+  }
+
   protected get ownPressure(): Pressure {
     const { host } = this.environment;
     const { queues } = this.congestion;

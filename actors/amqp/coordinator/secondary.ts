@@ -88,7 +88,7 @@ export class Secondary extends Role<SecondaryRecord> {
     this.#limit(next === undefined ? (sync.stalled ? [] : sync.upTo) : this.#cutOf(next));
     const isComplete = next === undefined && this.#hasReached(sync.upTo);
     if (!isComplete && host.stalled) this.#purgeDeleted();
-    if (isComplete || host.stalled) this.#answer(!isComplete);
+    if ((isComplete || host.stalled) && this.vhost.reconfiguring === null) this.#answer(!isComplete);
     this.checkWaiting();
   }
 

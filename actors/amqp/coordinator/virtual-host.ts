@@ -38,6 +38,7 @@ import { noteRefusal } from '../../delivery/refusals.ts';
 import type { DeadLetterTerms, ExtensionHost, QueueHandle } from '../../queue-coordinator/extension.ts';
 import { AMQP_EXTENSION, type Outgoing, REPLY_TO } from '../contract.ts';
 import type { Environment } from './environment.ts';
+import { ITEMS_PER_STEP, inSteps } from './in-steps.ts';
 import { alternateRights, bindingRights } from './rights.ts';
 import type { Source } from './sources.ts';
 import type { QueueCounts } from './traffic.ts';
@@ -91,6 +92,19 @@ export type Change =
   /** Replaces a recorded user. Earlier releases ignore it. */
   | ({ readonly type: 'assigned'; readonly runAs: Principal } & Assignee);
 
+/**
+ * Part of the storage format, and ignored by earlier releases. The settings of many local queues are following a changed
+ * policy. `topic` is that of the virtual host, or null at the end.
+ */
+export interface Reconfiguring {
+  readonly type: 'reconfiguring';
+  readonly vhost: string;
+  readonly topic: string | null;
+}
+
+/** A queue with its earlier arguments, if they are known. */
+type Outdated = readonly [LocalQueue, QueueArguments | null];
+
 type Assignee = { readonly exchange: string } | { readonly binding: Binding };
 
 /** The coordinator's role in the virtual host. */
@@ -101,6 +115,7 @@ export interface TopologyOwner {
   propose(change: Change): void;
   /** Deletes a queue that has expired or lost its last consumer. */
   discard(queue: LocalQueue): void;
+  advance(): void;
 }
 
 export interface Exchange {
@@ -176,7 +191,10 @@ const TIMER_MS_MAX = 3_600_000;
 const NO_NAMES: readonly string[] = [];
 
 /** Heap estimates. A binding may need a trie node for each word. */
-const DEFINITION_BYTES = 1_500;
+const definitionBytes = ({ name, declaredArgs = '' }: Definition<unknown>): number =>
+  1_400 + 2 * (name.length + declaredArgs.length);
+/** A local queue may have settings of its own, and a timer for `x-expires`. */
+const queueBytes = ({ definition, handle }: AmqpQueue): number => definitionBytes(definition) + (handle ? 600 : 0);
 const POLICY_BYTES = 6_000;
 const bindingBytes = (id: string, { routingKey, args }: Binding): number =>
   400 * (1 + routingKey.split('.').length) + 3 * id.length + 8 * args.length;
@@ -195,6 +213,8 @@ export class VirtualHost {
   /** The exclusive queues of each connection. */
   readonly owned = new Map<string, Set<AmqpQueue>>();
   policies = new Policies();
+  reconfiguring: Reconfiguring['topic'] = null;
+  #reconfigurations = 0;
   /** The local queues whose length limit is enforced where messages are published. See {@link VirtualHost.rejecting}. */
   readonly #limitedEarly = new Set<LocalQueue>();
   readonly #host: ExtensionHost;
@@ -375,13 +395,14 @@ export class VirtualHost {
     this.execute({ type: 'policy', name, operator, policy, topic });
   }
 
-  /** Leaves the virtual host as it was when it was new. */
-  clear(): void {
-    for (const queue of this.queues.values()) this.deleteQueue(queue);
-    for (const [name, exchange] of this.exchanges) if (!PREDECLARED_EXCHANGES.has(name)) this.deleteExchange(exchange);
-    for (const binding of this.bindings.values()) this.unbind(binding);
+  /** Leaves the virtual host as it was when it was new. Yields after each change. */
+  *clear(): Generator<void> {
+    for (const queue of this.queues.values()) yield this.deleteQueue(queue);
+    for (const [name, exchange] of this.exchanges)
+      if (!PREDECLARED_EXCHANGES.has(name)) yield this.deleteExchange(exchange);
+    for (const binding of this.bindings.values()) yield this.unbind(binding);
     for (const { name, operator } of this.policies.all)
-      this.execute({ type: 'policy', name, operator, policy: null, topic: '' });
+      yield this.execute({ type: 'policy', name, operator, policy: null, topic: '' });
   }
 
   unbind(binding: Binding): void {
@@ -423,11 +444,42 @@ export class VirtualHost {
   #executePolicy(change: Change & { type: 'policy' }): void {
     const before = [...this.queuesById.values()].map((queue) => [queue, queue.args] as const);
     this.#owner.propose(change);
-    for (const [queue, args] of before) {
-      if (JSON.stringify(args) === JSON.stringify(queue.args)) continue;
-      this.#declare(queue.definition, change.topic, undefined);
-      if (args['x-expires'] !== queue.args['x-expires']) this.touch(queue);
+    // Without a topic, only the policy's user has changed, or the virtual host has no queues.
+    const changed = change.topic === '' ? [] : before.filter(([queue, args]) => queue.args !== args);
+    if (changed.length >= ITEMS_PER_STEP) this.#logReconfiguring(change.topic);
+    this.#reconfigure(changed, change.topic);
+  }
+
+  /** Call after a replay. */
+  resumeReconfiguring(): void {
+    if (this.reconfiguring !== null)
+      this.#reconfigure(
+        [...this.queuesById.values()].map((queue) => [queue, null]),
+        this.reconfiguring,
+      );
+  }
+
+  #reconfigure(queues: readonly Outdated[], topic: string): void {
+    this.#reconfigurations++;
+    inSteps(this.#host, this.#updateSettings(queues, topic), () => {
+      if (--this.#reconfigurations > 0 || this.reconfiguring === null) return;
+      this.#logReconfiguring(null);
+      this.#host.whenCommitted(() => this.#owner.advance());
+    });
+  }
+
+  *#updateSettings(queues: readonly Outdated[], topic: string): Generator<void> {
+    for (const [queue, args] of queues) {
+      if (this.queuesById.has(queue.handle.id) && JSON.stringify(args) !== JSON.stringify(queue.args)) {
+        this.#declare(queue.definition, topic, undefined);
+        if (args !== null && args['x-expires'] !== queue.args['x-expires']) this.touch(queue);
+      }
+      yield;
     }
+  }
+
+  #logReconfiguring(topic: string | null): void {
+    this.#host.propose({ type: 'reconfiguring', vhost: this.name, topic } satisfies Reconfiguring);
   }
 
   #isLimitedEarly(args: QueueArguments): boolean {
@@ -574,7 +626,7 @@ export class VirtualHost {
       outgoing: new Set(),
       incoming: new Set(),
     });
-    this.#host.charge(DEFINITION_BYTES, definition.runAs?.user);
+    this.#host.charge(definitionBytes(definition), definition.runAs?.user);
   }
 
   #setUser(assignee: Assignee, runAs: Principal): void {
@@ -583,7 +635,7 @@ export class VirtualHost {
         ? this.bindings.get(bindingId(assignee.binding))
         : this.exchange(assignee.exchange).definition;
     if (subject === undefined) return;
-    const bytes = 'source' in subject ? bindingBytes(bindingId(subject), subject) : DEFINITION_BYTES;
+    const bytes = 'source' in subject ? bindingBytes(bindingId(subject), subject) : definitionBytes(subject);
     this.#host.charge(-bytes, subject.runAs?.user);
     this.#host.charge(bytes, runAs.user);
     subject.runAs = runAs;
@@ -592,7 +644,7 @@ export class VirtualHost {
   #removeExchange({ definition, incoming, outgoing }: Exchange): void {
     for (const bindings of [incoming, outgoing]) for (const binding of bindings) this.#removeBinding(binding);
     this.exchanges.delete(definition.name);
-    this.#host.charge(-DEFINITION_BYTES, definition.runAs?.user);
+    this.#host.charge(-definitionBytes(definition), definition.runAs?.user);
   }
 
   #setQueue({ definition, id, remote }: Change & { type: 'queue' }): void {
@@ -627,7 +679,7 @@ export class VirtualHost {
     if (isLocal(queue)) this.queuesById.set(id, queue);
     this.#resize(queue, 1);
     if (owner !== null) this.owned.set(owner, (this.owned.get(owner) ?? new Set<AmqpQueue>()).add(queue));
-    this.#host.charge(DEFINITION_BYTES, queue.chargedTo);
+    this.#host.charge(queueBytes(queue), queue.chargedTo);
   }
 
   #removeQueue(queue: AmqpQueue): void {
@@ -638,7 +690,7 @@ export class VirtualHost {
     this.#resize(queue, -1);
     if (owner !== null && this.owned.get(owner)?.delete(queue) && this.owned.get(owner)?.size === 0)
       this.owned.delete(owner);
-    this.#host.charge(-DEFINITION_BYTES, queue.chargedTo);
+    this.#host.charge(-queueBytes(queue), queue.chargedTo);
   }
 
   #resize({ remote }: AmqpQueue, by: number): void {

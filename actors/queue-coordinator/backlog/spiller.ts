@@ -31,6 +31,8 @@ const SPILL_FROM = 0.75;
 const OWN_SHARE = 0.5 / QUEUE_PARTITIONS;
 /** The most that one coordinator keeps, which bounds the pause for its snapshot. */
 const OWN_BYTES_MAX = 8_192 * KIB;
+/** Added for each queue. With less, thousands of queues would write a page for every few entries. */
+const BYTES_PER_QUEUE = 2 * KIB;
 /** Reading a page reads its batch. */
 const BATCH_BYTES = 24 * KIB;
 const BATCHES_PER_ROUND = 8;
@@ -92,7 +94,8 @@ export class Spiller {
   #exceeds(share: number): boolean {
     const { bytes, limit } = this.#owner.init.indexBudget;
     const own = this.#owner.state.indexBytes - this.#irreducible;
-    return own > OWN_SHARE * limit && (bytes > share * limit || own > share * OWN_BYTES_MAX);
+    const ownMax = OWN_BYTES_MAX + BYTES_PER_QUEUE * this.#owner.state.queues.size;
+    return own > OWN_SHARE * limit && (bytes > share * limit || own > share * ownMax);
   }
 
   /** The largest queues come first. */

@@ -6,9 +6,9 @@ import { id, type PartitionId } from '../../model/ids.ts';
 import { VarintReader, writeVarint } from '../../model/varint.ts';
 import { type Extent, extend, type IndexEntry, RECORD_OVERHEAD_BYTES } from './entry.ts';
 
-/** Heap of a block with its two decoded entries, and of a buffer without its content. */
+/** Heap of a block with one entry, and what its decoded tail and an empty buffer add. */
 const BLOCK_BYTES = 250;
-const BUFFER_BYTES = 200;
+const BUFFER_BYTES = 320;
 /** V8 allocates a buffer of up to this size on its heap, which is much faster. */
 const CAPACITY_MIN = 64;
 const ENTRY_BYTES_MAX = 48;

@@ -65,9 +65,8 @@ export class QueueIndex {
       totals.memoryBytes -= tail.memoryBytes;
     else {
       tail = new Block();
-      // A literal has no spare capacity, and most indexes have one piece.
-      if (this.isEmpty) this.#pieces = [tail];
-      else this.#pieces.push(tail);
+      // A new array has no spare capacity, and most indexes have few pieces.
+      this.#pieces = this.isEmpty ? [tail] : this.#pieces.concat(tail);
     }
     tail.push(entry);
     totals.length++;
