@@ -92,6 +92,7 @@ const describe = (packet: Packet): string =>
 
 export class Session {
   readonly name: string;
+  onRefused: (payload: string) => void = () => {};
   onMessage: (message: IPublishPacket) => void = () => undefined;
   readonly #run: Run;
   readonly #hello: Hello;
@@ -185,7 +186,8 @@ export class Session {
       case 'puback':
       case 'pubrec':
         if (packet.reasonCode === REASON.quotaExceeded && this.#hasNoUsableDisk) {
-          // The next connection sends the message again.
+          // The next connection sends the message again, and those whose responses it does not wait for.
+          for (const sent of this.#outbound.values()) if (sent.cmd === 'publish') this.onRefused(String(sent.payload));
           link.connection.close();
           break;
         }

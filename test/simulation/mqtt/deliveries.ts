@@ -9,12 +9,15 @@ import { persistent, Session } from './client.ts';
 /** Subscribes, and returns the task that publishes and checks. */
 export function* deliveries(run: Run): Task<Task> {
   const published: string[] = [];
+  const refused = new Set<string>();
+  /** Describes each message that a later one overtook. */
+  const overtaken = new Map<string, string>();
   const recipients = new Map<string, Tally>();
   for (const qos of [1, 2] as const) {
     const hello = persistent(`subscriber-${qos}`, run.cluster.pick([4, 5]));
     const properties = { ...hello.properties, receiveMaximum: run.cluster.pick([2, 100]) };
     const session = new Session(run, { ...hello, properties });
-    recipients.set(session.name, checkOrder(run, session));
+    recipients.set(session.name, checkOrder(run, session, overtaken));
     yield* session.subscribe('data/#', qos);
   }
   const shared = new Tally();
@@ -26,15 +29,20 @@ export function* deliveries(run: Run): Task<Task> {
   }
 
   function* publishAndCheck(): Task {
-    yield* run.all(([1, 2, 2] as const).map((qos, index) => publish(run, `publisher-${index}`, qos, published)));
+    yield* run.all(
+      ([1, 2, 2] as const).map((qos, index) => publish(run, `publisher-${index}`, qos, published, refused)),
+    );
     for (const [name, received] of recipients)
       yield* run.expectAll(`${name} never received`, () => received.lacking(published));
+    // MQTT 5 refuses single messages, so one that is sent again comes after those that were in flight behind it.
+    for (const [value, text] of overtaken) run.check(refused.has(value), text);
   }
   return publishAndCheck();
 }
 
-function* publish(run: Run, name: string, qos: 1 | 2, published: string[]): Task {
+function* publish(run: Run, name: string, qos: 1 | 2, published: string[], refused: Set<string>): Task {
   const session = new Session(run, persistent(name, run.cluster.pick([4, 5])));
+  session.onRefused = (payload) => refused.add(payload);
   for (let number = 1; !run.stopping; number++) {
     published.push(`${name}#${number}`);
     // A retained message takes another partition than the others.
@@ -45,15 +53,17 @@ function* publish(run: Run, name: string, qos: 1 | 2, published: string[]): Task
   session.end();
 }
 
-function checkOrder(run: Run, session: Session): Tally {
+function checkOrder(run: Run, session: Session, overtaken: Map<string, string>): Tally {
   const received = new Tally();
   const latest = new Map<string, number>();
   session.onMessage = ({ topic, payload, qos }) => {
     const value = String(payload);
     if (received.add(value) > 1) return run.check(qos < 2, `${session.name} received ${value} twice with QoS 2`);
-    const expected = (latest.get(topic) ?? 0) + 1;
-    run.check(value.endsWith(`#${expected}`), `${session.name} received ${value} before number ${expected}`);
-    latest.set(topic, expected);
+    const [publisher, number] = value.split('#');
+    const before = latest.get(topic) ?? 0;
+    for (let skipped = before + 1; skipped < Number(number); skipped++)
+      overtaken.set(`${publisher}#${skipped}`, `${session.name} received ${value} before number ${skipped}`);
+    latest.set(topic, Math.max(before, Number(number)));
     run.mark(`mqtt: QoS ${qos} message`);
   };
   return received;
