@@ -25,7 +25,10 @@ const collections = new GCProfiler();
 collections.start();
 let longest = { ms: 0, actor: '' };
 
-/** A real shard yields between two actors. Turns with a full garbage collection are left out, because this heap holds all the nodes. */
+/**
+ * A real shard yields between two actors. Turns with a full garbage collection are left out, because this heap holds all
+ * the nodes. The npm script turns off incremental marking, which would spread such a collection over other turns.
+ */
 const { run } = Cell.prototype;
 Cell.prototype.run = function (messagesMax) {
   const before = process.threadCpuUsage();
