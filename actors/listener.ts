@@ -220,7 +220,7 @@ class Listener implements Actor<Inbox> {
     const { heapBudget } = this.#init.requests;
     // The open connections keep room for their requests.
     const fits = heapBudget.fits(CONNECTION_BYTES + heapBudget.reserveBytes / 2);
-    return fits ? null : heapBudget.refusal('OVERLOADED', 'another connection');
+    return fits ? null : heapBudget.refusal('OVERLOADED', 'another connection beside the requests of open ones');
   }
 
   #refuse(socket: Socket, session: ProtocolSession | null, why: Fault): void {
