@@ -2,7 +2,7 @@
 
 import { hash } from 'node:crypto';
 import type { NodeInit } from '../../../actors/node.ts';
-import { HeapBudget } from '../../../src/model/heap-account.ts';
+import { HEAP_KINDS, type HeapAccount, HeapBudget, type HeapKind } from '../../../src/model/heap-account.ts';
 import type { Settings } from '../../../src/settings.ts';
 import { SimulatedCluster, type Task } from '../../../src/testing/simulation/cluster.ts';
 import {
@@ -80,10 +80,14 @@ export function simulateWorkload(
     throw new Error(`injected crash before ${point}`);
   };
   const indexBytes = workload.spills || seed % 4 === 3 ? SMALL_INDEX_BYTES[seed % SMALL_INDEX_BYTES.length] : undefined;
-  const adjustInit = (init: NodeInit): NodeInit => ({
-    ...withCrashPoints(usesPacks(seed, packs) ? withPacks(init, seed) : init, reachPoint),
-    ...(indexBytes && { indexBudget: new HeapBudget(indexBytes) }),
-  });
+  const accounts = new WeakMap<object, HeapAccount>();
+  const adjustInit = (init: NodeInit): NodeInit => {
+    accounts.set(init.metadata, init.heap);
+    return {
+      ...withCrashPoints(usesPacks(seed, packs) ? withPacks(init, seed) : init, reachPoint),
+      ...(indexBytes && { indexBudget: new HeapBudget(indexBytes) }),
+    };
+  };
   const standalone = mode === 'standalone';
   const cluster: SimulatedCluster = new SimulatedCluster({ seed, standalone, trace, settings, listeners, adjustInit });
   const run: Run = new Run(cluster);
@@ -101,6 +105,7 @@ export function simulateWorkload(
   cluster.runUntil(() => cluster.problems.length === 0, RECOVERY_MS_MAX, 'the cluster to form');
   cluster.runUntil(cluster.spawn(phases()), 2 * RECOVERY_MS_MAX, 'the set-up and the faults to end');
   for (const [name, isDone] of clients) cluster.runUntil(isDone, 3 * RECOVERY_MS_MAX, `the ${name} to finish`);
+  if (cluster.violations.length === 0) checkReleases(run, accounts);
 
   const { marks, random, now } = run;
   return {
@@ -114,6 +119,22 @@ export function simulateWorkload(
     faults,
     marks,
   };
+}
+
+/** These belong to the shard, and outlive its actors. */
+const LASTING: readonly HeapKind[] = ['partitions', 'metadata', 'records'];
+
+/** Ends the actors of each first shard. A charge that remains after all the run's crashes would fill the account in time. */
+function checkReleases(run: Run, accounts: WeakMap<object, HeapAccount>): void {
+  for (const { name, shards, metadata } of run.cluster.nodes.filter(({ up }) => up)) {
+    for (const cell of [...(shards[0]?.router.cells.values() ?? [])])
+      if (cell.context !== null && !cell.name.startsWith('journal/'))
+        cell.crashed(new Error('injected crash'), 'injected');
+    for (const kind of HEAP_KINDS.filter((one) => !LASTING.includes(one))) {
+      const bytes = accounts.get(metadata as object)?.budgets[kind].bytes;
+      run.check(bytes === 0, `${name} has ${bytes} bytes charged for ${kind} after its actors ended`);
+    }
+  }
 }
 
 /** Crashes the workload's actors, and resets the connections of its clients. */
