@@ -6,6 +6,7 @@ import { readFileSync } from 'node:fs';
 import { rename, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { FolderError, STATE_SIZE_FILE } from '../runtime/disk/data-directory.ts';
+import type { Logger } from '../runtime/ports.ts';
 import { memoryFor, minimumMemory, planMemory } from './memory.ts';
 import { MIB } from './model/limits.ts';
 import { isClustered } from './settings/cluster.ts';
@@ -45,11 +46,13 @@ export class MemoryGuard {
   }
 
   /** Keeps the file up to date, and returns the function that ends that. */
-  follow(): () => Promise<void> {
+  follow(logger: Logger): () => Promise<void> {
     const loadedAt = performance.now() + LOADING_MS;
     let writing = Promise.resolve();
     const timer = setInterval(() => {
-      writing = writing.then(() => this.#note(performance.now() > loadedAt));
+      writing = writing
+        .then(() => this.#note(performance.now() > loadedAt))
+        .catch((error: Error) => logger.debug({ error }, 'failed to note the size of the state; retrying'));
     }, NOTE_MS).unref();
     return () => {
       clearInterval(timer);
@@ -75,13 +78,9 @@ export class MemoryGuard {
     const total = (mibs: readonly number[]): number => mibs.reduce((sum, mib) => sum + mib, 0);
     const fitsAnyNode = Math.max(total(sizes), total(this.#noted)) * MIB <= this.#accountBytes(minimumMemory(shards));
     if (fitsAnyNode || sizes.join() === this.#noted.join() || (!isLoaded && total(sizes) < total(this.#noted))) return;
-    try {
-      await writeFile(`${this.#path}.new`, `${JSON.stringify({ shardMib: sizes })}\n`, { mode: 0o600 });
-      await rename(`${this.#path}.new`, this.#path);
-      this.#noted = sizes;
-    } catch {
-      // The shards report a full or broken disk, and the next round tries again.
-    }
+    await writeFile(`${this.#path}.new`, `${JSON.stringify({ shardMib: sizes })}\n`, { mode: 0o600 });
+    await rename(`${this.#path}.new`, this.#path);
+    this.#noted = sizes;
   }
 
   #accountBytes(memory: number): number {

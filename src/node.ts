@@ -273,7 +273,7 @@ async function runIn(
     },
   );
   plugins.start();
-  const stopGuard = guard.follow();
+  const stopGuard = guard.follow(logger);
   const ending = new AbortController();
   void followSettings(live, system, ending.signal);
   cluster?.folder.clearCrashOnce(() => hasJoined(system));
