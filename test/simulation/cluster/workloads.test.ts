@@ -13,10 +13,12 @@ for (const workload of WORKLOADS)
 
     needs(mode === 'cluster' ? 'ci' : undefined).serial(`${subject} passes under faults`, (t) => {
       results = Array.from({ length: sized(1, 10) }, (_, index) => simulate(index + 1));
+      const unreached = () => marksOf(workload, mode).filter((mark) => !results.some(({ marks }) => mark in marks));
+      // What one seed reaches changes with every change in the broker's timing.
+      while (unreached().length > 0 && results.length < 3) results.push(simulate(results.length + 1));
       const command = `npm run simulate:cluster -- --workload ${workload.name} --mode ${mode} --trace --from`;
       for (const { seed, violations } of results) t.deepEqual(violations, [], `${command} ${seed}`);
-      const unreached = marksOf(workload, mode).filter((mark) => !results.some(({ marks }) => mark in marks));
-      t.deepEqual(unreached, []);
+      t.deepEqual(unreached(), []);
     });
 
     needs('ci').serial(`a seed reproduces its run of ${subject}`, (t) => {
