@@ -46,6 +46,8 @@ export function* recreationWorkload(broker: Broker, first: Topic): Task {
     yield* broker.call({ call: 'bind', queue, topic: first.id });
   }
   yield* cluster.sleep(0, 20_000);
+  // The deletion has one attempt, and a standalone node is down for much of the run.
+  while (!cluster.nodes.every(({ up }) => up)) yield* cluster.sleep(200);
   const topic = yield* broker.recreateTopic(name);
   if (topic === null) return;
   const confirmed = yield* run.retry(function* () {
