@@ -97,8 +97,7 @@ class QueueCoordinator implements Actor, StateMachine<CoordinatorRecord> {
 
   afterTurn(): void {
     if (this.#phase === 'serving') this.#work();
-    this.#log.flush();
-    this.#client.afterTurn();
+    else this.#flush();
     if (this.#phase === 'draining' && this.#log.idle) this.#context.stop();
   }
 
@@ -207,11 +206,33 @@ class QueueCoordinator implements Actor, StateMachine<CoordinatorRecord> {
     const { engine, router, dispatcher, publisher } = this.#parts;
     engine.beginTurn();
     router.route(publisher.isWaiting);
-    dispatcher.run();
+    if (dispatcher.needsSteps) this.#context.inSteps(this.#dispatchInSteps());
+    else {
+      dispatcher.run();
+      this.#endWork();
+    }
+  }
+
+  *#dispatchInSteps(): Generator<void> {
+    yield* this.#parts.dispatcher.runInSteps();
+    this.#endWork();
+  }
+
+  #endWork(): void {
+    const { engine, router, publisher } = this.#parts;
     publisher.confirm();
     router.advanceBarriers();
     publisher.flush();
-    if (!(engine.endTurn() || router.busy) || this.#turnRequested) return;
+    if ((engine.endTurn() || router.busy) && !this.#turnRequested) this.#requestTurn();
+    this.#flush();
+  }
+
+  #flush(): void {
+    this.#log.flush();
+    this.#client.afterTurn();
+  }
+
+  #requestTurn(): void {
     this.#turnRequested = true;
     const nextTurn = resume(() => {
       this.#turnRequested = false;

@@ -131,6 +131,11 @@ export interface Context<In extends Message = Message> {
    * top-level kind with `begins: 'spawn'`, which outlives it.
    */
   spawn<Child extends Message>(kind: string, key: string, init: unknown): Address<Child>;
+  /**
+   * Runs long work after the current message, and lets the shard's other actors run at each `yield`. Until it is done, this
+   * actor gets no message and no `afterTurn`, so nothing else changes its state. A stop or a crash abandons it.
+   */
+  inSteps(work: Iterator<void>): void;
   /** Stops this actor after the current message. */
   stop(): void;
 

@@ -16,6 +16,7 @@ const TRIMMED_PER_TURN = 12_000;
 const TRIMMED_MIN = 32;
 /** More dead letters would hold back routing, which waits for the same log and has to route them too. */
 const MOVES_PER_COMMIT = 128;
+const QUEUES_PER_STEP = 1_000;
 const TIMER_BYTES = 700;
 /** No event tells a queue that memory allows a larger window again. */
 const MEMORY_POLL_MS = 1_000;
@@ -37,18 +38,36 @@ export class Dispatcher {
     this.#engine = engine;
   }
 
+  /** Whether so many queues have changed that {@link runInSteps} should serve them. */
+  get needsSteps(): boolean {
+    return this.#engine.touched.size > QUEUES_PER_STEP;
+  }
+
   run(): void {
-    const { touched, state } = this.#engine;
-    if (touched.size === 0) return;
+    if (this.#engine.touched.size > 0) for (const queue of this.#begin()) this.#visit(queue);
+  }
+
+  *runInSteps(): Generator<void> {
+    let visited = 0;
+    for (const queue of this.#begin()) {
+      this.#visit(queue);
+      if (++visited % QUEUES_PER_STEP === 0) yield;
+    }
+  }
+
+  #begin(): ReadonlySet<Queue> {
+    const { touched } = this.#engine;
     if (this.#moves < MOVES_PER_COMMIT && this.#engine.mover.state.bytes === 0) this.#moves = 0;
     this.#engine.touched = new Set();
     this.#trimmed = 0;
-    for (const queue of touched) {
-      if (state.has(queue)) this.#serve(queue);
-      else {
-        this.#cancelTimer(queue);
-        this.#engine.turns.leave(queue);
-      }
+    return touched;
+  }
+
+  #visit(queue: Queue): void {
+    if (this.#engine.state.has(queue)) this.#serve(queue);
+    else {
+      this.#cancelTimer(queue);
+      this.#engine.turns.leave(queue);
     }
   }
 

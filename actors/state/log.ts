@@ -44,6 +44,8 @@ export type StateLogWake = {
 };
 export type StateLogMessage = PartitionResponse | Down | MetadataChanged | StateLogWake;
 
+type RecordsResponse = Extract<PartitionResponse, { readonly type: 'records' }>;
+
 /** Size of each read during replay. */
 const READ_BYTES_MAX = MIB;
 /** A replay request without a response is retried after this time. */
@@ -451,20 +453,29 @@ export class StateLog<Entry> {
     else this.#send({ type: 'read', request: this.#nextRequest(), offset: this.#next, bytesMax: READ_BYTES_MAX });
   }
 
-  #read(response: Extract<PartitionResponse, { readonly type: 'records' }>): void {
-    const error = this.#replay?.add(response.bytes, this.#next) ?? null;
-    response.lease?.release();
-    if (error !== null) {
-      this.#fail(error);
-      return;
-    }
-    this.#proposals.noteRead(response.bytes.length);
+  #read(response: RecordsResponse): void {
     const empty = response.next <= this.#next;
-    this.#next = response.next;
+    const steps = this.#apply(response);
+    if (!steps.next().done) this.#context.inSteps(this.#continueAfter(steps));
+    else if (this.#phase === 'failed') return;
     // Wait for the commit of records that this actor's previous incarnation left in flight.
-    if (empty && this.#next < this.#end)
+    else if (empty && this.#next < this.#end)
       this.#send({ type: 'watch', request: this.#nextRequest(), offset: this.#next });
     else this.#readNext();
+  }
+
+  *#apply({ bytes, lease, next }: RecordsResponse): Generator<void> {
+    const error = this.#replay && (yield* this.#replay.addInSteps(bytes, this.#next));
+    lease?.release();
+    if (error !== null) return this.#fail(error);
+    this.#proposals.noteRead(bytes.length);
+    this.#next = next;
+  }
+
+  /** The replay goes on with a response, because the owner expects it to end within a message. */
+  *#continueAfter(steps: Iterable<void>): Generator<void> {
+    yield* steps;
+    if (this.#phase !== 'failed') this.#describe();
   }
 
   #finishReplay(): void {
@@ -498,7 +509,12 @@ export class StateLog<Entry> {
     if (snapshot?.first === true) this.#snapshotFrom = baseOffset;
     if (snapshot?.last === true) this.#trim();
     this.#proposals.settle();
-    this.#proposals.snapshotWhenDue(() => this.#machine.snapshot(), this.#context.now());
+    if (this.#proposals.isSnapshotDue) this.#context.inSteps(this.#snapshot());
+    this.flush();
+  }
+
+  *#snapshot(): Generator<void> {
+    yield* this.#proposals.addSnapshot(this.#machine.snapshot(), this.#context.now());
     this.flush();
   }
 

@@ -5,7 +5,7 @@
 import { assert } from '../../src/model/assert.ts';
 import type { Fault } from '../../src/model/faults.ts';
 import { MIB } from '../../src/model/limits.ts';
-import { packSnapshot, packSteps, type StateCodec } from './record.ts';
+import { type Packed, packSteps, type StateCodec, snapshotBatches } from './record.ts';
 
 /** Called with null once all earlier proposals are committed, or with a fault if their outcome is unknown. */
 export type Settled = (fault: Fault | null) => void;
@@ -125,13 +125,24 @@ export class StateProposals<Entry> {
     return waiting.map(({ settled }) => settled);
   }
 
-  /** @param snapshot returns records that rebuild the current state from empty. */
-  snapshotWhenDue(snapshot: () => Iterable<Entry>, now: number): void {
-    if (this.#bytesSinceSnapshot < Math.max(SNAPSHOT_AFTER_BYTES, 2 * this.#snapshotBytes)) return;
-    if (this.#outgoing.length > 0) return;
+  get isSnapshotDue(): boolean {
+    return (
+      this.#bytesSinceSnapshot >= Math.max(SNAPSHOT_AFTER_BYTES, 2 * this.#snapshotBytes) && this.#outgoing.length === 0
+    );
+  }
+
+  /**
+   * Yields after each batch. Nothing may be proposed until it is done.
+   * @param records rebuild the current state from empty.
+   */
+  *addSnapshot(records: Iterable<Entry>, now: number): Generator<void> {
     // The snapshot already reflects the pending proposals, so they must precede it in the log.
     this.#pack(now);
-    const batches = packSnapshot(snapshot(), this.#codec, now);
+    const batches: Packed[] = [];
+    for (const batch of snapshotBatches(records, this.#codec, now)) {
+      batches.push(batch);
+      yield;
+    }
     this.#snapshotBytes = 0;
     for (const [index, { bytes }] of batches.entries()) {
       const place = { first: index === 0, last: index === batches.length - 1 };

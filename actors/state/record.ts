@@ -37,12 +37,16 @@ export interface Packed {
 
 /** Packs records into batches. The records of a step share a batch, so they are written atomically. */
 export function packSteps(steps: Iterable<readonly unknown[]>, codec: StateCodec, timestamp: number): Packed[] {
-  return pack(plain(steps), codec, timestamp);
+  return [...pack(plain(steps), codec, timestamp)];
 }
 
 export function packSnapshot(records: Iterable<unknown>, codec: StateCodec, timestamp: number): Packed[] {
-  return pack(snapshotted(records), codec, timestamp);
+  return [...snapshotBatches(records, codec, timestamp)];
 }
+
+/** Takes the records only as the batches are taken. */
+export const snapshotBatches = (records: Iterable<unknown>, codec: StateCodec, timestamp: number): Iterable<Packed> =>
+  pack(snapshotted(records), codec, timestamp);
 
 type Values = readonly (readonly unknown[])[];
 
@@ -57,26 +61,22 @@ function* snapshotted(records: Iterable<unknown>): Generator<Values> {
   yield [[FORMAT, SNAPSHOT_END]];
 }
 
-function pack(steps: Iterable<Values>, codec: StateCodec, timestamp: number): Packed[] {
-  const batches: Packed[] = [];
+function* pack(steps: Iterable<Values>, codec: StateCodec, timestamp: number): Generator<Packed> {
   const builder = new BatchBuilder();
-  const close = (): void => {
-    const count = builder.count;
-    if (count > 0) batches.push({ count, bytes: builder.finish(codec.crc32c) });
-  };
+  const close = (): Packed[] =>
+    builder.count > 0 ? [{ count: builder.count, bytes: builder.finish(codec.crc32c) }] : [];
   for (const step of steps) {
     const encoded = step.map((value) => codec.encode(value));
     const length = encoded.reduce((sum, bytes) => sum + bytes.length, 0);
-    if (builder.bytes + length > BATCH_BYTES) close();
+    if (builder.bytes + length > BATCH_BYTES) yield* close();
     const largest = encoded.reduce((most, bytes) => Math.max(most, bytes.length), 0);
     const bytesMax = STEP_BYTES_MAX + (largest > LARGE_RECORD_BYTES ? largest : 0);
     for (const bytes of encoded) {
-      if (builder.bytes + bytes.length > bytesMax) close();
+      if (builder.bytes + bytes.length > bytesMax) yield* close();
       builder.add(timestamp, null, bytes);
     }
   }
-  close();
-  return batches;
+  yield* close();
 }
 
 /** The part of a state machine that replay uses. */
@@ -113,11 +113,19 @@ export class Replay<Entry> {
 
   /** @param from records below this offset are skipped: they were already applied or precede the log start offset. */
   add(bytes: Uint8Array, from: number): Fault | null {
+    const steps = this.addInSteps(bytes, from);
+    for (let step = steps.next(); ; step = steps.next()) if (step.done) return step.value;
+  }
+
+  /** Like {@link add}, but yields while it installs a snapshot of several batches. */
+  *addInSteps(bytes: Uint8Array, from: number): Generator<void, Fault | null> {
     for (const batch of batchesIn(bytes)) {
       const records = new Records(batch, batch.subarray(BATCH_HEADER_BYTES));
       while (records.next()) {
         if (records.control || records.offset < from) continue;
-        if (!this.#take(records.value))
+        const taken = this.#take(records.value);
+        if (taken === 'snapshot') yield* this.#restore();
+        else if (!taken)
           return fault('UNSUPPORTED_VERSION', `record ${records.offset} of a state log has an unsupported format`);
       }
       if (records.damaged) return fault('DATA_DAMAGED', 'the records of a state log batch do not match its header');
@@ -125,8 +133,8 @@ export class Replay<Entry> {
     return null;
   }
 
-  /** Returns false for an unknown format or record type, as written by a newer version. */
-  #take(bytes: Uint8Array | null): boolean {
+  /** Returns false for an unknown format or record type, as written by a newer version, and `snapshot` at the end of one. */
+  #take(bytes: Uint8Array | null): boolean | 'snapshot' {
     const value = this.#decode(bytes);
     if (!Array.isArray(value) || value[0] !== FORMAT) return false;
     const [, marker, content] = value;
@@ -136,10 +144,7 @@ export class Replay<Entry> {
       if (this.#needsSnapshot) this.#machine.reset();
       return true;
     }
-    if (marker === SNAPSHOT_END) {
-      this.#restore();
-      return true;
-    }
+    if (marker === SNAPSHOT_END) return 'snapshot';
     const record = this.#machine.decode(content);
     if (record === null || (marker !== PLAIN && marker !== SNAPSHOT_PART)) return false;
     if (marker === PLAIN) this.#applyPlain(record);
@@ -172,11 +177,12 @@ export class Replay<Entry> {
   }
 
   /** Installs the snapshot. One whose begin marker was deleted is ignored, because a newer snapshot follows. */
-  #restore(): void {
+  *#restore(): Generator<void> {
     if (!this.#isInSnapshot) return;
     if (!this.#needsSnapshot) this.#machine.reset();
     if (this.#holding !== null) this.#held.push(this.#holding.finish(this.#codec.crc32c));
     for (const batch of this.#held) {
+      if (this.#held.length > 1) yield;
       const records = new Records(batch, batch.subarray(BATCH_HEADER_BYTES));
       while (records.next()) {
         const [, , content] = this.#decode(records.value) as unknown[];

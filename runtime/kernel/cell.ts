@@ -54,6 +54,8 @@ export class Cell implements KernelCell {
   #context: ActorContext | null = null;
   #actor: Actor<never> | null = null;
   #stopRequested = false;
+  /** See `Context.inSteps`. */
+  #work: Iterator<void> | null = null;
   #loading = false;
   #crashes: CrashHistory | null = null;
   /** Earliest restart time (monotonic, ms), or null if no restart is planned. */
@@ -115,13 +117,13 @@ export class Cell implements KernelCell {
   /** Handles up to `messagesMax` messages and returns how many it handled. */
   run(messagesMax: number): number {
     if (this.#state === 'fresh') this.#start();
-    let handled = 0;
-    while (handled < messagesMax && this.#state === 'running' && this.mailbox.take()) {
+    let handled = this.#work === null ? 0 : this.#step(this.#work);
+    while (handled < messagesMax && this.#state === 'running' && this.#work === null && this.mailbox.take()) {
       handled += 1;
       this.#handle(this.mailbox.message as Message, this.mailbox.sender as Address);
     }
-    if (handled > 0 && this.#state === 'running') this.#afterTurn();
-    if (this.#state === 'running' && this.mailbox.length > 0) this.#host.ready(this);
+    if (handled > 0 && this.#state === 'running' && this.#work === null) this.#afterTurn();
+    if (this.#state === 'running' && (this.mailbox.length > 0 || this.#work !== null)) this.#host.ready(this);
     if (this.blockedSenders !== null && this.mailbox.halfEmpty) this.#wakeBlockedSenders();
     return handled;
   }
@@ -135,6 +137,23 @@ export class Cell implements KernelCell {
       this.crashed(asError(error), message.type);
     }
     if (this.#stopRequested) this.#end('stopped', null);
+  }
+
+  inSteps(context: KernelContext, work: Iterator<void>): void {
+    if (this.#context !== context) return;
+    assert(this.#work === null, 'an actor has one piece of work in steps at a time');
+    this.#work = work;
+  }
+
+  /** A step counts as one message. */
+  #step(work: Iterator<void>): number {
+    try {
+      if (work.next().done) this.#work = null;
+    } catch (error) {
+      this.crashed(asError(error), 'a step');
+    }
+    if (this.#stopRequested) this.#end('stopped', null);
+    return 1;
   }
 
   #afterTurn(): void {
@@ -277,6 +296,7 @@ export class Cell implements KernelCell {
     this.#endedByCrash = reason === 'crashed';
     if (!this.#endedByCrash) this.#drainRestarts = 0;
     this.#actor = null;
+    this.#work = null;
     this.#context = null;
     this.#stopRequested = false;
     this.#restartAt = restartAt;

@@ -114,6 +114,10 @@ export class ActorContext implements KernelContext, IoOwner {
     this.#cell.stopSoon(this);
   }
 
+  inSteps(work: Iterator<void>): void {
+    this.#cell.inSteps(this, work);
+  }
+
   lease(length: number, spareBytes = 0): Lease | null {
     this.#assertAlive();
     const lease = this.#host.arena.lease(length, spareBytes);

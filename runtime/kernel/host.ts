@@ -22,6 +22,7 @@ export interface KernelContext extends Context<Message> {
 export interface KernelCell {
   enqueueReply(message: Message, from: Address): void;
   runGuarded(context: KernelContext, run: () => void): void;
+  inSteps(context: KernelContext, work: Iterator<void>): void;
   stopSoon(context: KernelContext): void;
 }
 

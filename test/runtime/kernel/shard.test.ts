@@ -335,3 +335,42 @@ test('afterTurn runs once per run of messages and may stop or crash the actor', 
   const { actors } = world.shards.shard(0).inspect();
   t.is(actors.find(({ name }) => name === 'echo/0')?.crashes, 1);
 });
+
+function steppingWorld(lastStep: () => void) {
+  const events: string[] = [];
+  function* work() {
+    for (const step of [1, 2]) yield void events.push(`step ${step}`);
+    lastStep();
+  }
+  const { world, context } = drivenWorld(
+    1,
+    kind(({ type }, own) => {
+      events.push(type);
+      if (type === 'long') own.inSteps(work());
+      else if (type === 'other') own.reply(own.self, { type: 'other again' });
+    }),
+  );
+  for (const [key, type] of [
+    [0, 'long'],
+    [0, 'next'],
+    ['00', 'other'],
+  ] as const)
+    context.send(address<Any>(`echo/${key}`), { type });
+  world.clock.settle();
+  return { events, world, context };
+}
+
+test("work in steps lets other actors run, and holds back the actor's own messages", (t) => {
+  t.deepEqual(steppingWorld(() => {}).events, ['long', 'other', 'other again', 'step 1', 'step 2', 'next']);
+});
+
+test('a step that throws crashes its actor, which serves again after its restart', (t) => {
+  const { events, world, context } = steppingWorld(() => {
+    throw new Error('injected');
+  });
+  t.is(events.at(-1), 'step 2');
+  world.clock.advance(10_000);
+  context.send(address<Any>('echo/0'), { type: 'later' });
+  world.clock.settle();
+  t.is(events.at(-1), 'later');
+});

@@ -2,6 +2,7 @@
 import test from 'ava';
 import { ITEMS_PER_STEP } from '../../../actors/amqp/coordinator/in-steps.ts';
 import type { NodeInit } from '../../../actors/node.ts';
+import { Cell } from '../../../runtime/kernel/cell.ts';
 import { HeapBudget } from '../../../src/model/heap-account.ts';
 import { SimulatedCluster, type Task } from '../../../src/testing/simulation/cluster.ts';
 import { Run } from '../cluster/run.ts';
@@ -97,4 +98,58 @@ test('a purge waits for the trim of a spilled queue, at the primary and at a sec
   }
   cluster.runUntil(cluster.spawn(trimAndPurge()), 60_000, 'the purges');
   t.deepEqual(cluster.violations, []);
+});
+
+test('no turn writes or installs the whole of a large snapshot, and its queues keep their messages', (t) => {
+  const names = Array.from({ length: 1_200 }, (_, index) => `queue-${index}`);
+  const parts = { inTurn: 0, most: 0, written: 0, read: 0 };
+  const note = <T>(value: T, direction: 'written' | 'read'): T => {
+    const isSnapshotPart = (value as unknown[])[1] === 2;
+    if (isSnapshotPart && (value as { type: string }[])[2]?.type === 'declared') {
+      parts[direction]++;
+      parts.most = Math.max(parts.most, ++parts.inTurn);
+    }
+    return value;
+  };
+  const { run } = Cell.prototype;
+  Cell.prototype.run = function (messagesMax) {
+    parts.inTurn = 0;
+    return run.call(this, messagesMax);
+  };
+  t.teardown(() => void Object.assign(Cell.prototype, { run }));
+  const { cluster, manage, open } = setUp(1, (init) => {
+    // The padding makes few queues as large as many.
+    const encode = (value: unknown) => init.codec.encode([...note(value as unknown[], 'written'), 'x'.repeat(2_000)]);
+    const decode = (bytes: Uint8Array) => note(init.codec.decode(bytes), 'read');
+    return { ...init, codec: { ...init.codec, encode, decode } };
+  });
+  const node = cluster.pick(cluster.nodes);
+  function* fillAndCrash(): Task {
+    const channel = yield* open();
+    for (let at = 0; at < names.length; at += 100) {
+      const changes = names
+        .slice(at, at + 100)
+        .map((name) => ({ change: 'queue', name, durable: true, autoDelete: false, arguments: {} }));
+      yield* manage('change', { changes });
+    }
+    for (const queue of names) yield* channel.call('queue.bind', { queue, exchange: 'amq.fanout' });
+    // Without its trim, the log keeps the records before a snapshot.
+    const { router } = node.shards[0] as (typeof node.shards)[0];
+    const send = router.send.bind(router);
+    router.send = (to, message, from) => (message.type === 'trim' ? 'sent' : send(to, message, from));
+    let sent = 0;
+    for (parts.written = 0; parts.written < names.length; sent++) {
+      channel.publish('amq.fanout', '', 'job');
+      yield* channel.confirms();
+      yield* cluster.sleep(500);
+    }
+    node.crash('process');
+    node.start(1);
+    const again = yield* open();
+    for (const name of ['queue-0', 'queue-1199']) t.is(yield* lengthOf(again, name), sent);
+  }
+  cluster.runUntil(cluster.spawn(fillAndCrash()), 120_000, 'the restart');
+  t.deepEqual(cluster.violations, []);
+  t.true(parts.read >= 2 * names.length, 'the snapshot was held, and then installed');
+  t.true(parts.most < names.length / 2, `${parts.most} queues in one turn`);
 });
