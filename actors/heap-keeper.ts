@@ -8,6 +8,7 @@ import type { Actor, Address, Context } from '../runtime/actor.ts';
 import type { RecordCache } from '../src/delivery/record-cache.ts';
 import { PARTITIONS_FOLDER, parsePartitionName } from '../src/log/format/paths.ts';
 import { HEAP_KINDS, type HeapAccount, type HeapKind } from '../src/model/heap-account.ts';
+import { FIRST_USER_PARTITION, id } from '../src/model/ids.ts';
 import { nodesOf } from '../src/model/metadata/cluster.ts';
 import { type HeapRoom, metadataBytes } from '../src/model/metadata/heap-size.ts';
 import type { EmitMetric } from '../src/model/metrics.ts';
@@ -98,6 +99,8 @@ class HeapKeeper implements Actor<Inbox> {
     if (cluster.info.version === this.#clusterVersion) return;
     this.#clusterVersion = cluster.info.version;
     const { node, shard, shards } = this.#context;
+    const stateGroups = Array.from({ length: FIRST_USER_PARTITION }, (_, log) => cluster.groupOf(id(log)));
+    heap.standsIn = stateGroups.some((group) => group?.leader === node && group.replicas[0] !== node);
     let replicas = 0;
     for (const group of cluster.groups.values())
       if (nodesOf(group).includes(node))

@@ -91,8 +91,10 @@ export class Dispatcher {
       if (end !== 'drained' && (queue.ready > 0 || !window.backlog.indexed)) init.recordCache.keepTail();
       if (end === 'yield') queue.wake();
       else if (end === 'throttled') wakeAt = Math.ceil(queue.throttledUntil);
-      else if (end === 'drained' && window.size > 0 && this.#engine.isOverdrawn)
+      else if (end === 'drained' && window.size > 0 && this.#engine.isOverdrawn) {
         wakeAt = this.#engine.now + MEMORY_POLL_MS;
+        init.queueBudget.refusal('QUEUE_FULL', 'more unacknowledged messages');
+      }
       if (!state.has(queue)) return;
     }
     const size = window.size;

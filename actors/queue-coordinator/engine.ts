@@ -228,8 +228,10 @@ export class Engine implements QueueEnvironment, DispatchSource {
     return this.full || this.#exceedsShare(queue);
   }
 
+  /** Replayed state may overdraw the budget by any amount, and must not cost consumers their allowance. */
   get isOverdrawn(): boolean {
-    return this.init.queueBudget.freeBytes < -OVERDRAFT_BYTES;
+    const { queueBudget } = this.init;
+    return queueBudget.deliveryBytes > OVERDRAFT_BYTES && queueBudget.freeBytes < -OVERDRAFT_BYTES;
   }
 
   filterOf({ settings }: Queue): QueueFilter | undefined {

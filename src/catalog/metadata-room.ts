@@ -21,7 +21,7 @@ export function checkMetadataRoom(catalog: Catalog, records: readonly CatalogRec
   const available = (room.metadataBytesMax / MIB).toFixed(1);
   return fault(
     'INVALID_REQUEST',
-    `metadata memory is full (${available} MiB available on the fullest shard); ` +
+    `metadata memory is full (the fullest shard allows ${available} MiB); ` +
       'raise the memory setting, or delete topics and definitions',
   );
 }

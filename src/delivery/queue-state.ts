@@ -110,6 +110,7 @@ export class QueueState {
   readonly #indexBudget: HeapBudget;
   #charged = 0;
   #moveBytes = 0;
+  #deliveryBytes = 0;
   /** Most queues have the settings of the previous one, and share the object. */
   #latest = { text: '{}', settings: QUEUE_DEFAULTS };
   readonly #users = new Usage();
@@ -165,6 +166,14 @@ export class QueueState {
     queue.indexBytes = indexBytes;
     this.charge(bytes - queue.charged, queue.runAs?.user);
     queue.charged = bytes;
+    const deliveryBytes = exists && window.size > 0 ? window.memoryBytes : 0;
+    this.#noteDeliveries(deliveryBytes - queue.deliveryBytes);
+    queue.deliveryBytes = deliveryBytes;
+  }
+
+  #noteDeliveries(bytes: number): void {
+    this.#deliveryBytes += bytes;
+    this.#budget.deliveryBytes += bytes;
   }
 
   #chargeIndex(bytes: number): void {
@@ -180,6 +189,7 @@ export class QueueState {
 
   dispose(): void {
     this.chargeMoves(0);
+    this.#noteDeliveries(-this.#deliveryBytes);
     this.#chargeIndex(-this.indexBytes);
     this.charge(-this.#charged);
     for (const [user, bytes] of this.#users.entries()) this.attribute(user, -bytes);

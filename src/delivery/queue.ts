@@ -124,6 +124,8 @@ export class Queue {
   throttledUntil = 0;
   /** Bytes charged to queue memory, and to index memory. */
   charged = 0;
+  /** The part of {@link charged} that is for a window with messages. */
+  deliveryBytes = 0;
   indexBytes = 0;
   /** Identifies the last record routed here, so that several matching bindings add it once. */
   routingStamp = 0;

@@ -43,6 +43,8 @@ export const HEAP_KINDS = Object.keys(RULES) as HeapKind[];
 
 /** On a cluster node, a leader's state counts twice, which leaves room for that of a failed node. */
 const FAILOVER_WEIGHT = 2;
+/** While that room is in use, a little stays free, so that a long outage does not overfill the cluster. */
+const STANDING_IN_WEIGHT = 1.2;
 
 const mibOf = (bytes: number): number => Number((bytes / MIB).toFixed(1));
 
@@ -52,9 +54,16 @@ interface Membership {
   readonly reserveBytes: number;
   /** What the account has left for the budget; negative if it is overdrawn. */
   room(): number;
+  /** The same if nothing were charged. */
+  capacity(): number;
 }
 
-const ALONE: Membership = { title: 'heap', reserveBytes: 0, room: () => Number.POSITIVE_INFINITY };
+const ALONE: Membership = {
+  title: 'heap',
+  reserveBytes: 0,
+  room: () => Number.POSITIVE_INFINITY,
+  capacity: () => Number.POSITIVE_INFINITY,
+};
 
 export class HeapBudget {
   /** The limit while no other kind needs the memory. */
@@ -62,6 +71,8 @@ export class HeapBudget {
   readonly reserveBytes: number;
   refusals = 0;
   latestRefusal = '';
+  /** The part of {@link bytes} that deliveries in progress take. Its owner keeps this up to date. */
+  deliveryBytes = 0;
   readonly #membership: Membership;
   readonly #users = new Usage();
   #bytes = 0;
@@ -114,7 +125,7 @@ export class HeapBudget {
    * @param subject what is refused, such as `another session`.
    */
   refusal(code: FaultCode, subject = ''): Fault {
-    const use = `${mibOf(this.#bytes)} MiB used, ${mibOf(this.limit)} MiB available on this shard`;
+    const use = `${mibOf(this.#bytes)} of ${mibOf(this.limit)} MiB used on this shard`;
     const shortage = `${this.#membership.title} memory is full (${use}); raise the memory setting`;
     return this.refused(fault(code, subject === '' ? shortage : `no room for ${subject}: ${shortage}`));
   }
@@ -133,7 +144,13 @@ export class HeapBudget {
 
   /** Returns a fault if the user has no room in its share for `added` bytes. */
   checkShare(allowance: Allowance | undefined, code: FaultCode, added = 1): Fault | null {
-    return this.#users.check(allowance, added, { size: this.bytesMax, unit: 'bytes of coordinator memory', code });
+    if (allowance === undefined) return null;
+    const { title, capacity } = this.#membership;
+    return this.#users.check(allowance, added, {
+      size: Math.min(this.bytesMax, capacity()),
+      unit: `bytes of ${title} memory`,
+      code,
+    });
   }
 }
 
@@ -146,7 +163,7 @@ export interface HeapPlan {
 
 interface Member {
   readonly budget: HeapBudget;
-  readonly weight: number;
+  readonly failsOver: boolean;
   readonly yields: number;
   readonly isStored: boolean;
 }
@@ -155,6 +172,8 @@ export class HeapAccount {
   readonly budgets = {} as Readonly<Record<HeapKind, HeapBudget>>;
   /** On shard 0: what each shard of the node has last reported. */
   readonly shardRooms = new Map<number, HeapRoom>();
+  /** The node leads state logs in place of another. */
+  standsIn = false;
   readonly #members: Member[] = [];
   readonly #plannedBytes: number;
   #sizeBytes: number;
@@ -166,15 +185,16 @@ export class HeapAccount {
     this.#sizeBytes = accountBytes;
     for (const kind of HEAP_KINDS) {
       const { title, reserve, ceiling, leavesBytes = 0, yields = 0, stored }: KindRule = RULES[kind];
-      const weight = clustered && stored === 'leader' ? FAILOVER_WEIGHT : 1;
+      const failsOver = clustered && stored === 'leader';
       const usableBytes = Math.max(accountBytes / 2, accountBytes - leavesBytes);
-      const budget = new HeapBudget(Math.min(ceiling * heapBytes, accountBytes / weight, usableBytes), {
+      const budget = new HeapBudget(Math.min(ceiling * heapBytes, usableBytes), {
         title,
         reserveBytes: reserve * heapBytes,
-        room: () => (this.#sizeBytes - this.#takenFrom(yields)) / weight,
+        room: () => (this.#sizeBytes - this.#takenFrom(yields)) / this.#weightOf(failsOver),
+        capacity: () => accountBytes / this.#weightOf(failsOver),
       });
       Object.assign(this.budgets, { [kind]: budget });
-      this.#members.push({ budget, weight, yields, isStored: stored !== undefined });
+      this.#members.push({ budget, failsOver, yields, isStored: stored !== undefined });
     }
   }
 
@@ -203,11 +223,16 @@ export class HeapAccount {
     this.#measuredBytes = allowed;
   }
 
+  #weightOf(failsOver: boolean): number {
+    if (!failsOver) return 1;
+    return this.standsIn ? STANDING_IN_WEIGHT : FAILOVER_WEIGHT;
+  }
+
   /** The bytes that a kind of this rank cannot have. */
   #takenFrom(rank: number): number {
     let bytes = 0;
-    for (const { budget, weight, yields } of this.#members)
-      bytes += yields <= rank ? weight * budget.bytes : Math.min(budget.bytes, budget.reserveBytes);
+    for (const { budget, failsOver, yields } of this.#members)
+      bytes += yields <= rank ? this.#weightOf(failsOver) * budget.bytes : Math.min(budget.bytes, budget.reserveBytes);
     return bytes;
   }
 }

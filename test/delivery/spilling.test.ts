@@ -360,6 +360,15 @@ test('the windows of many queues together exceed queue memory only by a fixed am
   t.true(queuePeak() < 5_000 * KIB, `${queuePeak()} bytes`);
 });
 
+test('state that overdraws queue memory leaves a consumer its window', (t) => {
+  const { node, queue, fill, memory } = setUp();
+  for (const budget of memory.queues) Object.assign(budget, { bytesMax: 100 * KIB }).note(10_000 * KIB);
+  fill(0, 500);
+  let received = 0;
+  for (let more = 1; more > 0; received += more) more = node.acquire(queue).length;
+  t.is(received, 500);
+});
+
 const PARKING = { ordered: 'key', poison: 'park', deliveriesMax: 1, unackedMax: 20 } as const;
 
 function setUpParked(kind: 'indexed' | 'partition', count: number) {

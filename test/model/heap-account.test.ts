@@ -22,7 +22,7 @@ test('caches shrink first, then indexes, then producers, and only then is someth
   for (const kind of kinds) t.is(budgets[kind].bytes, budgets[kind].reserveBytes);
   t.is(
     budgets.partitions.refusal('OVERLOADED', 'one more').message,
-    'no room for one more: partition memory is full (54 MiB used, 54 MiB available on this shard); raise the memory setting',
+    'no room for one more: partition memory is full (54 of 54 MiB used on this shard); raise the memory setting',
   );
 });
 
@@ -50,6 +50,15 @@ test('a full cluster node has room for the coordinators of an equally full one',
   t.is(scheduler.limit, scheduler.reserveBytes);
   for (const budget of [groups, queues]) budget.note(budget.bytes);
   t.is(account.storedBytes, SIZE);
+});
+
+test('a survivor that has taken over half of a full node has room for its clients', (t) => {
+  const account = accountOf(true);
+  const { queues } = account.budgets;
+  queues.note(1.5 * queues.freeBytes);
+  t.true(queues.full);
+  account.standsIn = true;
+  t.true(queues.fits(2 * MIB));
 });
 
 test('a heap that stays fuller than estimated shrinks the account, and freed state counts at once', (t) => {

@@ -157,6 +157,9 @@ export interface AmqpQueue {
   readonly traffic: QueueTraffic;
 }
 
+/** An operator may need a policy to free memory, so a full node takes this many, and changes to the existing ones. */
+const POLICIES_WHEN_FULL = 4;
+
 export type LocalQueue = AmqpQueue & { readonly handle: QueueHandle };
 
 /** Part of the storage format: what dead letters need to know of their queue, which they may outlive. */
@@ -324,8 +327,9 @@ export class VirtualHost {
 
   // ---- changes
 
-  #checkMemory(runAs: Principal | undefined): void {
-    if (this.#owner.full) throw new AmqpError('PRECONDITION_FAILED', this.#host.refusal('another declaration').message);
+  #checkMemory(runAs: Principal | undefined, evenIfFull = false): void {
+    if (this.#owner.full && !evenIfFull)
+      throw new AmqpError('PRECONDITION_FAILED', this.#host.refusal('another declaration').message);
     const exceeded = this.#host.checkShare(runAs);
     if (exceeded !== null) throw new AmqpError('PRECONDITION_FAILED', exceeded.message);
   }
@@ -383,7 +387,8 @@ export class VirtualHost {
 
   setPolicy(name: string, operator: boolean, policy: StoredPolicy | null, topic: string): void {
     const policies = this.policies.with(name, operator, policy);
-    if (policy !== null) this.#checkMemory(policy.runAs);
+    if (policy !== null)
+      this.#checkMemory(policy.runAs, policies.all.length <= Math.max(POLICIES_WHEN_FULL, this.policies.all.length));
     if (policies.all.length > POLICIES_MAX)
       throw new AmqpError('PRECONDITION_FAILED', `a vhost may have ${POLICIES_MAX} policies`);
     for (const { definition, remote } of this.queues.values())

@@ -153,3 +153,19 @@ test('no turn writes or installs the whole of a large snapshot, and its queues k
   t.true(parts.read >= 2 * names.length, 'the snapshot was held, and then installed');
   t.true(parts.most < names.length / 2, `${parts.most} queues in one turn`);
 });
+
+test('a full node takes messages for its queues, and a policy that trims them', (t) => {
+  const queueBudget = new HeapBudget(1_000_000);
+  const { cluster, open, setPolicy } = setUp(1, (init) => ({ ...init, queueBudget }));
+  function* trimWhenFull(): Task {
+    const channel = yield* open();
+    yield* channel.call('queue.declare', { queue: 'jobs', durable: true });
+    queueBudget.note(queueBudget.bytesMax);
+    for (const body of 'abc') channel.publish('', 'jobs', body);
+    yield* channel.confirms();
+    yield* setPolicy('jobs', { 'max-length': 2 });
+    t.is(yield* lengthOf(channel, 'jobs'), 2);
+  }
+  cluster.runUntil(cluster.spawn(trimWhenFull()), 60_000, 'the trim');
+  t.deepEqual(cluster.violations, []);
+});
