@@ -26,7 +26,7 @@ export class MemoryGuard {
   readonly #storedBytes: () => readonly number[];
   /** The state of each shard in MiB, as the file has it. */
   #noted: readonly number[] = [];
-  #ranOutAt = Number.NEGATIVE_INFINITY;
+  readonly #ranOutAt = new Map<number, number>();
 
   /** @param storedBytes the heap that a restart would load again, by shard. */
   constructor(settings: Settings, storedBytes: () => readonly number[]) {
@@ -64,8 +64,8 @@ export class MemoryGuard {
   ranOut(shard: number): Error | null {
     const stored = this.#storedBytes()[shard] ?? 0;
     const size = this.#accountBytes(this.#settings.memory);
-    const isRepeated = performance.now() - this.#ranOutAt < REPEAT_MS;
-    this.#ranOutAt = performance.now();
+    const isRepeated = performance.now() - (this.#ranOutAt.get(shard) ?? Number.NEGATIVE_INFINITY) < REPEAT_MS;
+    this.#ranOutAt.set(shard, performance.now());
     if (stored <= ROOM_FACTOR * size && !isRepeated) return null;
     // The shard may have loaded only a part of its state.
     return new Error(`shard ${shard} ran out of heap. ${this.#advice(2 * Math.max(stored, size))}`);
