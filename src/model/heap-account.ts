@@ -28,7 +28,7 @@ const RULES = {
   connections: { title: 'connection', reserve: 1 / 5, ceiling: 3 / 5 },
   partitions: { title: 'partition', reserve: 1 / 32, ceiling: Number.POSITIVE_INFINITY, stored: 'node' },
   metadata: { title: 'metadata', reserve: 1 / 64, ceiling: Number.POSITIVE_INFINITY, stored: 'node' },
-  groups: { title: 'group', reserve: 1 / 64, ceiling: 3 / 16, stored: 'leader' },
+  groups: { title: 'group', reserve: 1 / 64, ceiling: 3 / 8, stored: 'leader' },
   transactions: { title: 'transaction', reserve: 1 / 64, ceiling: 1 / 16, stored: 'leader' },
   queues: { title: 'queue', reserve: 1 / 64, ceiling: 15 / 16, leavesBytes: 12 * MIB, stored: 'leader' },
   scheduler: { title: 'scheduler', reserve: 1 / 64, ceiling: 3 / 4, stored: 'leader' },
