@@ -27,19 +27,21 @@ class Traffic {
     this.#sent.push(value);
   }
 
-  /** Produces until every member has partitions and has caught up. Throws if a partition has two owners. */
+  /** Produces until every member has partitions and the records until then are read. Throws if a partition has two owners. */
   async produceUntilShared(
     what: string,
     group: string,
     now: readonly GroupMember[],
     all: readonly GroupMember[],
   ): Promise<void> {
+    let sentWhenShared: number | undefined;
     for (let looks = 0; ; looks++) {
       await this.send();
       const members = await membersOf(group);
       const owned = members.flatMap((member) => member.owned.map(({ partition }) => partition));
       if (new Set(owned).size < owned.length) throw new Error(`${what}: a partition has two owners: ${owned.join()}`);
-      if (isShared(now) && this.#isRead(all)) return;
+      sentWhenShared = isShared(now) ? (sentWhenShared ?? this.#sent.length) : undefined;
+      if (sentWhenShared !== undefined && this.#missing(all, sentWhenShared) === 0) return;
       if (looks > POLLS_MAX)
         throw new Error(
           `${what}: ${JSON.stringify(now.map(({ partitions }) => partitions))}, ${this.#missing(all)} unread`,
@@ -48,14 +50,9 @@ class Traffic {
     }
   }
 
-  /** Allows for the last few records still being in flight. */
-  #isRead(members: readonly GroupMember[]): boolean {
-    return this.#missing(members) <= 10;
-  }
-
-  #missing(members: readonly GroupMember[]): number {
+  #missing(members: readonly GroupMember[], count = this.#sent.length): number {
     const read = new Set(members.flatMap((member) => member.read));
-    return this.#sent.filter((value) => !read.has(value)).length;
+    return this.#sent.slice(0, count).filter((value) => !read.has(value)).length;
   }
 
   async end(t: ExecutionContext, members: readonly GroupMember[]): Promise<void> {
@@ -140,7 +137,8 @@ const PAIRS = [
 
 for (const [classic, consumer] of PAIRS) {
   const [old, young] = [kindOf(classic), kindOf(consumer)];
-  const pairTest = needs(old.need, young.need);
+  // Two dozen Python processes at once would starve each other beyond their session timeouts on a busy machine.
+  const pairTest = young.need ? needs(young.need).serial : needs();
   pairTest(`${old.name} is replaced by ${young.name}`, (t) => replaced(t, old, young));
   pairTest(`${young.name} is replaced by ${old.name}`, (t) => replaced(t, young, old));
 }

@@ -28,7 +28,7 @@ async function start(t: ExecutionContext, flags: readonly string[] = []): Promis
 }
 
 async function send({ server }: TestNode, name: string, count: number): Promise<string[]> {
-  const client = await connect({ server });
+  const client = await connect({ server, connectTimeoutMs: 60_000 });
   const producer = client.producer();
   const values = Array.from({ length: count }, (_, n) => `${name}-${n}`);
   for (const value of values) await producer.send({ topic: TOPIC, value });
