@@ -9,6 +9,7 @@ import { join } from 'node:path';
 import { setTimeout as pause } from 'node:timers/promises';
 import { isDeepStrictEqual } from 'node:util';
 import type { ExecutionContext, TestFn } from 'ava';
+import { STATE_SIZE_FILE } from '../../runtime/disk/data-directory.ts';
 import { type Client, connect } from '../../src/client/index.ts';
 import { FIRST_USER_PARTITION } from '../../src/model/ids.ts';
 import { KIB, MIB } from '../../src/model/limits.ts';
@@ -233,7 +234,8 @@ export class Target {
   #folder(): string[] {
     const { data } = this.node;
     const partitions = readdirSync(join(data, 'partitions')).filter((name) => !(Number(name) < FIRST_USER_PARTITION));
-    return [...readdirSync(data), ...partitions].sort();
+    // The node notes its size once a second, so the note depends on timing.
+    return [...readdirSync(data).filter((name) => !name.startsWith(STATE_SIZE_FILE)), ...partitions].sort();
   }
 
   #proc(file: string): string {

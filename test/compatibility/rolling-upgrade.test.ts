@@ -41,10 +41,16 @@ async function useMqtt(t: ExecutionContext, nodes: readonly TestNode[], step: st
   for (const wire of [...subscribers, ...publishers]) await wire.disconnect();
 }
 
-async function useAmqp(t: ExecutionContext, nodes: readonly TestNode[], step: string): Promise<void> {
+/** @param owner closes the connections, which an attempt cannot. */
+async function useAmqp(
+  t: ExecutionContext,
+  owner: ExecutionContext,
+  nodes: readonly TestNode[],
+  step: string,
+): Promise<void> {
   const opened = [];
   for (const { settings } of nodes)
-    opened.push(await until(() => open(t, settings['amqp.port'] as number), { retryErrors: true }));
+    opened.push(await until(() => open(owner, settings['amqp.port'] as number), { retryErrors: true }));
   for (const [index, { channel }] of opened.entries()) {
     await channel.assertQueue(`${step}-${index}`);
     await channel.bindQueue(`${step}-${index}`, 'amq.direct', step);
@@ -71,6 +77,7 @@ needs(
   await using client = await connect({ servers: cluster.servers });
   await client.admin().createTopic('orders', { partitions: PARTITIONS.length });
 
+  const leaders = async () => (await client.admin().describeCluster()).groups.map(({ epoch }) => epoch).join();
   let sent = 0;
   const useAll = async (step: string): Promise<void> => {
     for (const { server } of nodes) {
@@ -80,8 +87,16 @@ needs(
         t.is((await producer.send({ topic: 'orders', partition, value: step })).offset, sent);
       sent++;
     }
-    await useMqtt(t, nodes, step);
-    await useAmqp(t, nodes, step);
+    // Leaderships return to a node 30 s after its start, which interrupts MQTT and AMQP clients.
+    for (let round = 1; ; round++) {
+      const before = await leaders();
+      const attempt = await t.try(async (tried) => {
+        await useMqtt(tried, nodes, `${step}-${round}`);
+        await useAmqp(tried, t, nodes, `${step}-${round}`);
+      });
+      if (attempt.passed || (await leaders()) === before) return attempt.commit();
+      attempt.discard();
+    }
   };
   await useAll('old');
   for (const [index, old] of [...nodes].entries()) {

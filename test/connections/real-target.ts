@@ -59,6 +59,10 @@ export async function realTarget(settings: Readonly<Record<string, string>> = {}
           // Native WebSocket messages have a size limit.
           for (let at = 0; at < bytes.length; at += 64 * KIB) stream.write(bytes.subarray(at, at + 64 * KIB));
         },
+        async send(bytes: Uint8Array) {
+          for (let at = 0; at < bytes.length; at += 64 * KIB)
+            await new Promise((resolve) => stream.write(bytes.subarray(at, at + 64 * KIB), resolve));
+        },
         pause: (paused: boolean) => void (paused ? stream.pause() : stream.resume()),
         destroy: close,
       };

@@ -9,6 +9,8 @@ export interface Peer {
   readonly received: number;
   readonly closed: boolean;
   write(bytes: Uint8Array): void;
+  /** Like `write`, but resolves once the transport has taken the bytes. Absent where sending takes no time. */
+  send?(bytes: Uint8Array): Promise<void>;
   /** Stops or resumes reading. */
   pause(paused: boolean): void;
   destroy(): void;
@@ -57,6 +59,17 @@ export async function greeted(target: Target, listener: ListenerName, connected?
     call: (count = 1) =>
       exchange(Buffer.concat(Array(count).fill(request(name, REQUEST_BYTES))), (count - 0.5) * REQUEST_BYTES),
   };
+}
+
+/** Repeats a request in the background, and counts the bytes that have left. */
+function flood(peer: Peer, bytes: Uint8Array, bytesMax: number): { sent: number } {
+  const progress = { sent: 0 };
+  void (async () => {
+    for (; progress.sent < bytesMax && !peer.closed; progress.sent += bytes.length)
+      if (peer.send) await peer.send(bytes);
+      else peer.write(bytes);
+  })();
+  return progress;
 }
 
 /** Sends a byte every second, and returns the time until the node closes the connection. */
@@ -171,12 +184,17 @@ export const SLOW: Readonly<Record<string, Case>> = {
     const began = target.now();
     const bytes = request();
     peer.pause(true);
-    for (let sent = 0; sent < target.buffersBytes; sent += bytes.length) peer.write(bytes);
+    const progress = flood(peer, bytes, target.buffersBytes);
     await target.sleep(1_000);
     await other.call();
     await target.sleep(WRITE_MS_MAX - 2 * EARLY_MS - (target.now() - began));
     t.true(await target.isServing(peer));
-    await target.waitFor('the close', async () => !(await target.isServing(peer)), 5_000 + 6 * target.lateMs);
+    // The timeout starts when the buffers are full, and a busy machine takes minutes to fill them.
+    while (await target.isServing(peer)) {
+      const { sent } = progress;
+      const hasChanged = async () => progress.sent > sent || !(await target.isServing(peer));
+      await target.waitFor('the close', hasChanged, 5_000 + 6 * target.lateMs);
+    }
     for (const one of [peer, other.peer]) one.destroy();
   },
 };

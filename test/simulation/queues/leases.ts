@@ -21,6 +21,7 @@ interface Lease extends Delivery {
 const LEASE_MS = 1_500;
 /** A lease id is its acquire time, plus a millisecond for each lease that started in the same one. */
 const ID_SLACK_MS = 10;
+const MOVE_RETRY_MS = 2_500;
 const WORKERS = 4;
 
 export function* leaseWorkload(broker: Broker, topic: Topic, deadLetters: Topic, indexed: boolean): Task {
@@ -49,13 +50,16 @@ export function* leaseWorkload(broker: Broker, topic: Topic, deadLetters: Topic,
   const violate = (text: string): void => cluster.violate(`${queue.name}: ${text}`);
   checkLeases(leases, ordered === 'key', violate);
   yield* broker.contentsOf(topic);
+  // This write waits until the topic takes writes again. The last dead letters follow with the mover's next attempt.
+  while ((yield* broker.publish(deadLetters, 1)).length === 0) yield* cluster.sleep(200);
+  yield* cluster.sleep(MOVE_RETRY_MS);
   const dead = yield* broker.contentsOf(deadLetters);
   for (const lease of leases)
     if (lease.accepted && lease.action !== 'nack' && dead.has(textOf(lease)) !== (lease.action === 'reject'))
       violate(`${textOf(lease)} is ${dead.has(textOf(lease)) ? 'a' : 'no'} dead letter after its ${lease.action}`);
   const acked = new Set(leases.filter(({ action, accepted }) => action === 'ack' && accepted !== false).map(textOf));
   for (const value of confirmed) if (!acked.has(value) && !dead.has(value)) violate(`${value} is lost`);
-  broker.run.mark('queues: dead letter', dead.size);
+  broker.run.mark('queues: dead letter', confirmed.filter((value) => dead.has(value)).length);
 }
 
 function* work(broker: Broker, queue: QueueRef, history: Lease[], isDone: () => boolean): Task {
