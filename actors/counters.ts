@@ -30,6 +30,8 @@ const storageCounters = [
   { name: 'packs', kind: 'gauge', help: 'Packs that have yet to be merged.' },
   { name: 'packs_size_bytes', kind: 'gauge', help: 'Size of the packs that have yet to be merged.' },
   { name: 'heap_stored_bytes', kind: 'gauge', help: 'Estimated heap of the state that a restart would load again.' },
+  { name: 'state_records_found', kind: 'counter', help: 'Records that coordinators had to replay when they started.' },
+  { name: 'state_records_replayed', kind: 'counter', help: 'Records that starting coordinators have replayed.' },
   { name: 'segment_bytes', kind: 'counter', help: 'Bytes written to segments.' },
   {
     name: 'disk_free_bytes',

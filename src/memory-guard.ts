@@ -23,16 +23,16 @@ const ROOM_FACTOR = 1.25;
 export class MemoryGuard {
   readonly #settings: Settings;
   readonly #path: string;
-  readonly #storedBytes: () => readonly number[];
+  readonly #counter: (name: string) => readonly number[];
   /** The state of each shard in MiB, as the file has it. */
   #noted: readonly number[] = [];
   readonly #ranOutAt = new Map<number, number>();
 
-  /** @param storedBytes the heap that a restart would load again, by shard. */
-  constructor(settings: Settings, storedBytes: () => readonly number[]) {
+  /** @param counter returns the values of a counter, by shard. */
+  constructor(settings: Settings, counter: (name: string) => readonly number[]) {
     this.#settings = settings;
     this.#path = join(settings.data, STATE_SIZE_FILE);
-    this.#storedBytes = storedBytes;
+    this.#counter = counter;
   }
 
   /** @throws FolderError if the state that the folder last held does not fit. */
@@ -62,19 +62,23 @@ export class MemoryGuard {
 
   /** Returns the error that ends the node, or null if a new shard may succeed. */
   ranOut(shard: number): Error | null {
-    const stored = this.#storedBytes()[shard] ?? 0;
+    const read = (name: string): number => this.#counter(name)[shard] ?? 0;
+    const stored = read('heap_stored_bytes');
     const size = this.#accountBytes(this.#settings.memory);
     const isRepeated = performance.now() - (this.#ranOutAt.get(shard) ?? Number.NEGATIVE_INFINITY) < REPEAT_MS;
     this.#ranOutAt.set(shard, performance.now());
     if (stored <= ROOM_FACTOR * size && !isRepeated) return null;
-    // The shard may have loaded only a part of its state.
-    return new Error(`shard ${shard} ran out of heap. ${this.#advice(2 * Math.max(stored, size))}`);
+    // The records that the shard has not replayed are taken to need as much as the others.
+    const parts = Math.max(1, read('state_records_found') / Math.max(1, read('state_records_replayed')));
+    return new Error(`shard ${shard} ran out of heap. ${this.#advice(2 * parts * Math.max(stored, size))}`);
   }
 
   async #note(isLoaded: boolean): Promise<void> {
     const { memory, shards } = this.#settings;
     // Reserves may overdraw the account, but the memory that the node runs with is never refused.
-    const sizes = this.#storedBytes().map((bytes) => Math.floor(Math.min(bytes, this.#accountBytes(memory)) / MIB));
+    const sizes = this.#counter('heap_stored_bytes').map((bytes) =>
+      Math.floor(Math.min(bytes, this.#accountBytes(memory)) / MIB),
+    );
     const total = (mibs: readonly number[]): number => mibs.reduce((sum, mib) => sum + mib, 0);
     const fitsAnyNode = Math.max(total(sizes), total(this.#noted)) * MIB <= this.#accountBytes(minimumMemory(shards));
     if (fitsAnyNode || sizes.join() === this.#noted.join() || (!isLoaded && total(sizes) < total(this.#noted))) return;

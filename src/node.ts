@@ -159,7 +159,7 @@ export async function runNode(settings: Settings, options: RunOptions = {}): Pro
   const logger = createLogger({ ...log, fields: {} });
   const { promise: failure, resolve: failed } = deferred<Error>();
   const fence = new WriteFence();
-  const guard: MemoryGuard = new MemoryGuard(settings, () => system.counters.values('heap_stored_bytes'));
+  const guard: MemoryGuard = new MemoryGuard(settings, (name) => system.counters.values(name));
   // Created first, so that the workers load their modules while this thread opens the data folder.
   const system = new System({
     ...systemOf(settings, fence, log),

@@ -443,7 +443,9 @@ export class StateLog<Entry> {
       this.#machine.reset();
       this.#replay = new Replay(this.#codec, this.#machine, begin > 0);
       this.#next = begin;
+      this.#end = begin;
     }
+    this.#context.count('state_records_found', Math.max(0, end - this.#end));
     this.#end = end;
     this.#readNext();
   }
@@ -469,6 +471,7 @@ export class StateLog<Entry> {
     lease?.release();
     if (error !== null) return this.#fail(error);
     this.#proposals.noteRead(bytes.length);
+    this.#context.count('state_records_replayed', Math.max(0, next - this.#next));
     this.#next = next;
   }
 
