@@ -50,9 +50,10 @@ import { isRepeat, REPEAT_ADVICE, type Repeating, type RepeatOptions, repeat } f
 import { type RequestOptions, RequestReply, type Responder } from './queue/request-reply.ts';
 import { type DueTime, type Scheduled, ScheduleSender } from './queue/schedule-sender.ts';
 import type { ReceivedMessage } from './received-message.ts';
-import { splitTyped, type Typed, type TypedSource } from './serializers.ts';
+import { splitTyped, type Typed, type TypedSource, type TypedTopic } from './serializers.ts';
 import { watchStatus } from './status.ts';
 import { systemClock, systemRandom } from './system.ts';
+import { TABLE_OPTIONS, Table, type TableOptions } from './table/table.ts';
 import { Topics } from './topics.ts';
 import { forceOnAbort, ignore } from './wait.ts';
 
@@ -200,6 +201,23 @@ export class Client {
     return this.#keep(
       new Broadcast(this.#connection, this.#newConnection, this.#topics, this.#intercepted(options), this.#forget),
     );
+  }
+
+  /**
+   * Loads the latest value of each key of a compacted topic into memory, and keeps them current. Keys and values are text,
+   * unless the topic is typed.
+   * @throws CallboardError UNKNOWN_TOPIC, TABLE_FULL, or INVALID_OPTION if the topic is not compacted.
+   * @example
+   * const prices = await client.table('prices');
+   * console.log(prices.get('tea'));
+   * prices.watch((price, product) => console.log(product, price));
+   */
+  async table<Value = string, Key = string>(
+    topic: string | TypedTopic<Value, Key>,
+    options: TableOptions = {},
+  ): Promise<Table<Value, Key>> {
+    this.#check('table()', options, TABLE_OPTIONS);
+    return Table.open(this.#keep(new Table(this.#connection, topic, this.#intercepted(options), this.#forget)));
   }
 
   /** Creates a group consumer of typed topics, whose messages have the decoded value as `data`. */

@@ -15,6 +15,7 @@ export type ClientCode =
   | 'NO_RESPONDERS'
   | 'ALREADY_DECIDED'
   | 'OUTCOME_UNKNOWN'
+  | 'TABLE_FULL'
   | 'LOCAL_FAILURE';
 
 const clientKinds: Record<ClientCode, { readonly retryable: boolean; readonly hint: string }> = {
@@ -43,6 +44,10 @@ const clientKinds: Record<ClientCode, { readonly retryable: boolean; readonly hi
   },
   NO_RESPONDERS: { retryable: true, hint: 'Start a responder for the topic with client.respond().' },
   RESPONDER_FAILED: { retryable: false, hint: 'The handler of the request threw this error.' },
+  TABLE_FULL: {
+    retryable: false,
+    hint: 'Open the table with a higher memoryBytes, or look keys up with client.find().',
+  },
   UNSUPPORTED_HERE: { retryable: false, hint: 'Use a newer Node, or another option.' },
 };
 

@@ -95,4 +95,5 @@ export type { ReceivedMessage } from './received-message.ts';
 export type { Logger } from './reporter.ts';
 export { type Serializer, serializers, type Typed, type TypedTopic, typedTopic } from './serializers.ts';
 export type { WithUnits } from './settings.ts';
+export { Table, type TableOptions, type TableWatcher } from './table/table.ts';
 export { type OpenTelemetryApi, tracing } from './tracing.ts';

@@ -30,6 +30,8 @@ async function cluster(topics: readonly string[]) {
       await producer.sendBatch(numbers(INPUTS).map(() => ({ topic, key: 'k', value: topic })));
   }
   await started.client.admin().queues.declare('limited', { topics: 'output', settings: { lengthMax: 9_999 } });
+  await started.client.admin().createTopic('latest', { settings: { cleanup: 'compact' } });
+  await producer.send({ topic: 'latest', key: topics[0], value: 'x' });
   void started.client.respond({ queue: 'asked', topics: 'asked' }, () => 'input');
   return started;
 }
@@ -110,6 +112,7 @@ const CALLS: Record<string, (given: Given) => Promise<unknown>> = {
     got((await client.reader({ topic: 'input', wait: true }).poll({ waitMs: 60_000, signal }))[0]),
   broadcast: ({ client, name, got }) =>
     first(client.broadcast({ topic: 'input', from: 'begin', file: join(folder, name) })).then(got),
+  table: async ({ client, signal }) => (await client.table('latest', { signal })).sync({ signal }),
   "a group's run"({ client, name, signal, got }) {
     const consumer = client.consumer({ group: name, topics: 'input', from: 'begin' });
     return consumer.run((one) => Promise.resolve(got(one)).then(() => consumer.close()), { signal });
@@ -213,10 +216,13 @@ test('what a client has opened either continues by name in a new cluster, or fai
   const leased = await use(1);
   const half = await client.halfMessages({ group: 'kept', check: () => 'unknown' }).prepare(message);
   await reader.open();
+  const table = await client.table('latest');
   replace();
   await until(() => client.admin().describeTopic('decoy-input'), { retryErrors: true });
   t.like(await use(2), { offset: 0, value: Buffer.from('input') });
   t.deepEqual([...new Set(consumed)], ['input']);
+  await table.sync();
+  t.deepEqual([...table], [['decoy-input', 'x']]);
   for (const stale of [() => leased.ack(), () => half.commit(), () => reader.poll(), () => reader.seek('begin')])
     await t.throwsAsync(stale, { code: 'CLUSTER_REPLACED' });
   await client.close();
