@@ -228,3 +228,34 @@ test('what a client has opened either continues by name in a new cluster, or fai
   await client.close();
   await checkDecoys(t);
 });
+
+for (const [what, code] of Object.entries({ cluster: 'CLUSTER_REPLACED', topic: 'UNKNOWN_TOPIC' }))
+  test(`a message from before its ${what} was replaced moves no offset`, async (t) => {
+    const { client, replace } = await observed();
+    t.teardown(() => client.close());
+    const topic = `replaced-${what}`;
+    const send = async (server: string, value: string): Promise<void> => {
+      await using sender = await connect(server);
+      await sender.producer().send({ topic, value });
+    };
+    await send(original.server, 'old');
+    const consumer = client.consumer({ group: topic, topics: topic, from: 'begin', autoCommitMs: 0 });
+    const stale = await first(consumer);
+    if (what === 'cluster') replace();
+    else await original.client.admin().deleteTopic(topic);
+    await send((what === 'cluster' ? replacement : original).server, 'new');
+    const fresh = await first(consumer);
+    t.is(fresh.text(), 'new');
+
+    await t.throwsAsync(consumer.commit(stale), { code });
+    const producer = client.transactionalProducer({ transactionalId: topic });
+    await t.throwsAsync(
+      producer.transaction((tx) => tx.consumed(consumer, stale)),
+      { code },
+    );
+    consumer.markProcessed(stale);
+    await consumer.commit();
+    t.like(await client.admin().describeGroup(topic), { partitions: [{ committed: 0 }] });
+    await consumer.commit(fresh);
+    t.like(await client.admin().describeGroup(topic), { partitions: [{ committed: 1 }] });
+  });

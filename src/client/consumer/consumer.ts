@@ -38,6 +38,7 @@ import { Assignment, type OwnedPartition, partitionOf, type StoredOffset } from 
 import { isInCallback, runCallback } from './callback-scope.ts';
 import { Commits, type TransactionWriter } from './commits.ts';
 import { Membership } from './membership.ts';
+import { Origin } from './origin.ts';
 import type { Progress } from './progress.ts';
 import { feedOptions, type ReadOptions } from './reader.ts';
 import { Throttle } from './throttle.ts';
@@ -325,7 +326,8 @@ export class Consumer<Extra = unknown> {
   /** Marks a message as ready to commit. Use it before `break`, or when work completes out of order. */
   markProcessed(message: Message): void {
     const owned = this.#assignment.find(message.topic, message.partition);
-    if (owned !== undefined) this.#assignment.processed(owned.progress, message.offset);
+    if (owned !== undefined && this.#mismatch(message, owned) === null)
+      this.#assignment.processed(owned.progress, message.offset);
   }
 
   /** Commits up to and including a message, or the given offsets, or by default everything processed so far. */
@@ -337,7 +339,7 @@ export class Consumer<Extra = unknown> {
     if (what === undefined) await this.#commits.processed(this.#assignment.all, options);
     else if (isMessage(what)) {
       this.markProcessed(what);
-      const entry = { holding: this.#ownedPartition(what), offset: what.offset + 1, metadata: undefined };
+      const entry = { holding: this.#sourceOf(what), offset: what.offset + 1, metadata: undefined };
       await this.#commits.commit([entry], options);
     } else {
       const entries = what.map(({ offset, metadata, ...place }) => ({
@@ -356,7 +358,7 @@ export class Consumer<Extra = unknown> {
     const next = new Map<OwnedPartition, number>();
     for (const message of messages) {
       const { topic, partition, offset } = message;
-      const owned = this.#ownedPartition(message);
+      const owned = this.#sourceOf(message);
       // A member that lost and regained the partition may still hold a message that has been processed since.
       if (offset < owned.progress.committed)
         throw new CallboardError(
@@ -467,7 +469,7 @@ export class Consumer<Extra = unknown> {
   async #commitSetAside(messages: readonly Message[]): Promise<void> {
     const { topic, partition, offset } = messages[0] as Message;
     const holding = this.#assignment.find(topic, partition);
-    if (!holding?.progress.isFirstUncommitted(offset)) return;
+    if (!holding?.progress.isFirstUncommitted(offset) || this.#mismatch(messages[0] as Message, holding)) return;
     await this.#commits
       .commit([{ holding, offset: (messages.at(-1) as Message).offset + 1, metadata: undefined }])
       .catch((thrown) => this.#errors.transient(toError(thrown)));
@@ -502,6 +504,7 @@ export class Consumer<Extra = unknown> {
     const stream = this.#feed.fetcher.current;
     const progress = stream === null ? undefined : this.#assignment.progressOf(stream);
     progress?.delivered(message.offset);
+    if (stream !== null) Origin.record(message, this.#groupConnection.cluster.generation, stream.topic);
     this.#throttle.charge(message);
     return progress ?? null;
   }
@@ -550,6 +553,18 @@ export class Consumer<Extra = unknown> {
     const owned = this.#assignment.find(topic, partition);
     if (owned !== undefined) return owned;
     throw new CallboardError('UNKNOWN_PARTITION', `${topic}/${partition} is not assigned to this consumer`);
+  }
+
+  #mismatch(message: Message, owned: OwnedPartition | undefined): CallboardError | null {
+    return Origin.mismatch(message, this.#groupConnection.cluster.generation, owned?.stream.topic);
+  }
+
+  /** The owned partition that the message was read from. */
+  #sourceOf(message: Message): OwnedPartition {
+    const owned = this.#assignment.find(message.topic, message.partition);
+    const mismatch = this.#mismatch(message, owned);
+    if (mismatch !== null) throw mismatch;
+    return owned ?? this.#ownedPartition(message);
   }
 
   #checkOpen(): void {
