@@ -43,6 +43,7 @@ import { positive } from './options.ts';
 import type { World } from './ports.ts';
 import { Producer, type ProducerOptions } from './producer/producer.ts';
 import { TransactionalProducer, type TransactionalProducerOptions } from './producer/transactional-producer.ts';
+import { withOwnTimestamp } from './queue/content.ts';
 import { enqueue } from './queue/enqueue.ts';
 import { HalfMessageProducer, type HalfMessageProducerOptions } from './queue/half-message-producer.ts';
 import { QueueConsumer, type QueueOptions, type QueueRunOptions } from './queue/queue-consumer.ts';
@@ -295,7 +296,7 @@ export class Client {
    */
   schedule(message: OutgoingMessage, timing: RepeatOptions): Promise<Repeating>;
   /**
-   * Stores a message and appends it to its topic when it is due, with that time as its timestamp.
+   * Stores a message and appends it to its topic when it is due. That time is its timestamp, unless it has its own.
    * @example const { handle } = await client.schedule({ topic: 'orders', value: 'hi' }, { delayMs: 10_000 });
    */
   schedule(message: OutgoingMessage, due: DueTime): Promise<Scheduled>;
@@ -305,7 +306,7 @@ export class Client {
     checkOptions(this.#connection.reporter, 'schedule()', due, SCHEDULE_OPTIONS);
     this.#scheduler ??= new ScheduleSender(this.#connection, this.#topics);
     const scheduler = this.#scheduler;
-    return interceptSend(this.#interceptors, message, (final) => scheduler.send(final, due));
+    return interceptSend(this.#interceptors, message, (final) => scheduler.send(withOwnTimestamp(final), due));
   }
 
   /**

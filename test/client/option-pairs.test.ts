@@ -42,8 +42,6 @@ const PRODUCER: Record<string, SendOption> = {
   compression: { producer: { compression: 'gzip' } },
   lingerMs: { producer: { lingerMs: 0 } },
 };
-/** A delayed message is documented to get its delivery time. */
-const { timestamp: _, ...DELAYED } = MEMBERS;
 
 type Send = (message: OutgoingMessage, options: ProducerOptions) => Promise<unknown>;
 const halves = client.halfMessages({ group: 'pairs', check: () => 'unknown' });
@@ -63,9 +61,9 @@ const WAYS: Record<string, [options: Record<string, SendOption>, send: Send, ref
     },
     'deduplication',
   ],
-  delayMs: [DELAYED, (message) => client.schedule(message, { delayMs: 1 })],
-  at: [DELAYED, (message) => client.schedule(message, { at: HOUR_AGO })],
-  everyMs: [DELAYED, (message) => client.schedule(message, { name: 'one', everyMs: 100 }), 'deduplication'],
+  delayMs: [MEMBERS, (message) => client.schedule(message, { delayMs: 1 })],
+  at: [MEMBERS, (message) => client.schedule(message, { at: HOUR_AGO })],
+  everyMs: [MEMBERS, (message) => client.schedule(message, { name: 'one', everyMs: 100 }), 'deduplication|timestamp'],
   enqueue: [MEMBERS, (message) => client.enqueue('enqueue', message), 'deduplication'],
   prepare: [MEMBERS, async (message) => (await halves.prepare(message)).commit(), 'deduplication'],
 };
@@ -77,7 +75,7 @@ for (const [topic, [options, send, refused]] of Object.entries(WAYS))
     for (const { title, both } of pairsOf(options).filter(({ title }) => title !== 'key and selector')) {
       const message = Object.assign({ topic, value: title }, ...both.map((one) => one.message?.(title)));
       const sending = send(message, Object.assign({}, ...both.map((one) => one.producer)));
-      if (refused !== undefined && title.includes(refused)) {
+      if (refused !== undefined && title.match(refused)) {
         await t.throwsAsync(sending, { code: 'INVALID_OPTION' }, title);
         continue;
       }

@@ -75,6 +75,9 @@ export async function repeat(
   checkOptions(connection.reporter, 'schedule() with cron or everyMs', options, REPEAT_OPTIONS);
   const { key, value, headers } = contentOf(message, connection.reporter);
   refuseDeduplication(message, 'a repeating message');
+  // Retention goes by timestamps, so it would come to delete each tick on arrival.
+  if (message.timestamp !== undefined)
+    throw new CallboardError('INVALID_OPTION', 'a repeating message cannot have a timestamp; each tick gets the current time');
   const {
     cron,
     timeZone,
