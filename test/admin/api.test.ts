@@ -45,6 +45,23 @@ test('topics are created, paged, changed and deleted', async (t) => {
   t.like(await api.attempt('GET /topics/page-a'), { status: 404, body: { error: { code: 'UNKNOWN_TOPIC' } } });
 });
 
+test('a small topic counts only committed messages, and a large one says that it counts offsets', async (t) => {
+  const topic = 'counted';
+  await api('POST /topics', { name: topic, partitions: 2 });
+  t.teardown(() => api('DELETE /topics/counted'));
+  await using producer = client.transactionalProducer({ transactionalId: topic });
+  const both = [0, 1].map((partition) => ({ topic, partition, value: 'x' }));
+  await t.throwsAsync(producer.transaction((tx) => tx.sendBatch(both).then(() => Promise.reject(new Error('abort')))));
+  for (const round of [1, 2]) {
+    await producer.transaction((tx) => tx.sendBatch(both));
+    await until(async () => (await readAll(topic, '')).length === 2 * round);
+    const { items } = await until(() => api('GET /topics?search=counted'), { accept: (page) => page.items[0].messagesExact });
+    t.is(items[0].messages, 2 * round);
+  }
+  await client.producer().sendBatch(both.map((one) => ({ ...one, value: Buffer.alloc(600_000) })));
+  t.like(await api('GET /topics/counted'), { messages: 14, messagesExact: false });
+});
+
 test('a list is sorted by a field before it is paged', async (t) => {
   for (const [name, messages] of Object.entries({ 'rank-10': 1, 'rank-9': 3, 'rank-8': 2 })) {
     await api('POST /topics', { name, partitions: 1 });

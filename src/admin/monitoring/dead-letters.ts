@@ -1,12 +1,8 @@
 /** Finds the dead-letter topics, and counts the letters in them that nobody has redriven or discarded. */
-import { batchesIn, readRecordCount } from '../../model/batch.ts';
-import { committedIn } from '../../model/committed-batches.ts';
-import type { Offset } from '../../model/ids.ts';
-import { MIB } from '../../model/limits.ts';
 import { deadLetterTopicOf, type QueueDefinition } from '../../model/named-queue.ts';
 import type { QueueRef } from '../../model/queue.ts';
-import type { TopicIdPartition } from '../../requests/topic-id-partition.ts';
 import type { Broker } from '../broker.ts';
+import { gapsIn } from './record-counts.ts';
 
 const SUFFIX = deadLetterTopicOf('');
 /** Offsets include transaction markers and aborted records. Up to this many are read to leave those out. */
@@ -25,22 +21,6 @@ export function deadLetterSources(topics: readonly string[], queues: readonly Qu
   for (const { name, settings } of queues)
     if (existing.has(settings.deadLetterTopic ?? '')) sources.set(name, settings.deadLetterTopic as string);
   return sources;
-}
-
-/** Counts the offsets without a committed record, in the first read from `offset`. */
-async function gapsIn(broker: Broker, place: TopicIdPartition, offset: Offset): Promise<number> {
-  const request = { call: 'fetch', session: 0, add: [], drop: [], bytesMin: 0, bytesMax: MIB, waitMs: 0 } as const;
-  const { session, parts } = await broker.call({
-    ...request,
-    add: [{ ...place, offset, bytesMax: MIB }],
-    bytesMin: 1,
-    waitMs: 500,
-  });
-  await broker.call({ ...request, session, close: true });
-  const { bytes = new Uint8Array(), aborted = [] } = parts[0] ?? {};
-  const recordsIn = (batches: Iterable<Uint8Array>): number =>
-    [...batches].reduce((sum, batch) => sum + readRecordCount(batch), 0);
-  return recordsIn(batchesIn(bytes)) - recordsIn(committedIn(bytes, aborted));
 }
 
 async function waitingIn(broker: Broker, queue: QueueRef, countMax: number): Promise<number> {
@@ -77,7 +57,9 @@ export async function unresolvedIn(broker: Broker, name: string): Promise<number
     const place = { topic: topic.id, partition: part.partition };
     const exact =
       known.get(key) ??
-      (report ? await waitingIn(broker, report.queue, offsets) : offsets - (await gapsIn(broker, place, part.begin)));
+      (report
+        ? await waitingIn(broker, report.queue, offsets)
+        : offsets - (await gapsIn(broker, place, part.begin, part.end)).gaps);
     known.set(key, exact);
     count += exact;
   }

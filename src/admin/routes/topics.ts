@@ -9,23 +9,34 @@ import { nullIfRefused } from '../broker.ts';
 import { invalid } from '../errors.ts';
 import { describedPage, PAGE, page } from '../lists.ts';
 import { sum, totalsBy } from '../monitoring/collect.ts';
+import { RecordCounts } from '../monitoring/record-counts.ts';
 
 const CHANGE = {
   partitions: Type.Optional(Type.Integer({ minimum: 1, maximum: 10_000 })),
   settings: Type.Record(Type.String(), Type.Unknown(), { default: {}, description: 'See GET /topic-settings.' }),
 };
 
-export type TopicSummary = ReturnType<typeof summarize>;
+/** The time for which a request may read topics to count their messages. */
+const COUNTING_MS = 500;
 
-/** Totals are null while a partition is unavailable. `messages` counts offsets, including those of compacted records. */
-function summarize({ topic, partitions, placement = [] }: DescribeTopicReply) {
+export type TopicSummary = Awaited<ReturnType<typeof summarize>>;
+
+/** Totals are null while a partition is unavailable. */
+async function summarize(
+  { topic, partitions, placement = [] }: DescribeTopicReply,
+  counts: RecordCounts,
+  deadline: number,
+) {
   const reports = partitions.flatMap((partition) => ('fault' in partition ? [] : [partition]));
   const isComplete = reports.length === partitions.length;
+  const counted = isComplete ? await counts.of(topic.id, reports, deadline) : null;
   return {
     name: topic.name,
     createdAt: topic.createdAt,
     partitions: partitions.length,
-    messages: isComplete ? sum(reports.map(({ begin, end }) => end - begin)) : null,
+    messages: isComplete ? (counted ?? sum(reports.map(({ begin, end }) => end - begin))) : null,
+    /** If false, `messages` counts offsets, including those of transaction markers, aborted and compacted records. */
+    messagesExact: counted !== null,
     bytes: isComplete ? sum(reports.map(({ bytes }) => bytes)) : null,
     unavailable: partitions.filter((part) => 'fault' in part || placement[part.partition]?.leader === NO_NODE).length,
     underReplicated: placement.filter(({ replicas, adding, inSync }) =>
@@ -48,6 +59,7 @@ function settingsOf(given: Readonly<Record<string, unknown>>): Partial<TopicSett
 
 export function topicRoutes(api: Api): void {
   const access = 'delegated';
+  const counts = new RecordCounts(api.broker);
 
   api.get('/topics', { summary: 'List topics by name', access, query: PAGE }, async ({ session, query }) => {
     const [names, { rates }] = await Promise.all([
@@ -56,13 +68,16 @@ export function topicRoutes(api: Api): void {
     ]);
     const enqueued = totalsBy(rates ?? [], 'topic_enqueued_messages');
     const visible = names.filter((name) => session.may('describe', { type: 'topic', name })).sort();
+    const deadline = performance.now() + COUNTING_MS;
     return describedPage(
       visible.map((name) => ({ name, messagesPerSecond: enqueued.get(name) ?? 0 })),
       query,
       ({ name }) => name,
       async ({ name, messagesPerSecond }) => ({
         name,
-        ...(await session.call({ call: 'describeTopic', name }).then(summarize, nullIfRefused)),
+        ...(await session
+          .call({ call: 'describeTopic', name })
+          .then((reply) => summarize(reply, counts, deadline), nullIfRefused)),
         messagesPerSecond,
       }),
     );
@@ -80,7 +95,7 @@ export function topicRoutes(api: Api): void {
   );
 
   api.get('/topics/:name', { summary: 'Describe a topic', access }, async ({ session, params: { name } }) =>
-    summarize(await session.call({ call: 'describeTopic', name })),
+    summarize(await session.call({ call: 'describeTopic', name }), counts, performance.now() + COUNTING_MS),
   );
 
   api.patch(

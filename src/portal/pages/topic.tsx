@@ -21,7 +21,7 @@ import { Replicas } from './cluster.tsx';
 import { GroupTable } from './groups.tsx';
 import { TopicQueues } from './queues.tsx';
 import { SchemaBinding } from './schemas.tsx';
-import { retentionOf } from './topics.tsx';
+import { messageCount, retentionOf } from './topics.tsx';
 
 type Partition = Partial<PartitionReport> & {
   partition: number;
@@ -141,7 +141,7 @@ export function TopicPage({ name, tab }: { name: string; tab: string }) {
   return (
     <Page title={name} parent={['Topics', '#/topics']} actions={actions} error={error}>
       <Stats>
-        <Stat label="Messages" value={count(topic.messages)} />
+        <Stat label="Messages" value={messageCount(topic)} />
         <Stat label="Size" value={bytes(topic.bytes)} />
         <Stat label="Partitions" value={count(topic.partitions)} />
         <Stat

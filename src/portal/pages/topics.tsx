@@ -42,6 +42,15 @@ export const retentionOf = ({ retentionMs, cleanup, keepUnconsumed }: TopicSetti
     ? 'No age limit'
     : `${duration(retentionMs)}${keepUnconsumed ? ', if consumed' : ''}`;
 
+export const messageCount = ({ messages, messagesExact }: Partial<TopicSummary>) =>
+  messagesExact || !messages ? (
+    count(messages)
+  ) : (
+    <span title="Counted by offsets, which include transaction markers, aborted and compacted records.">
+      <span class="muted">≤</span> {count(messages)}
+    </span>
+  );
+
 export function topicState({ unavailable, underReplicated }: Partial<TopicSummary>) {
   if (unavailable === undefined) return <Badge tone="bad">unavailable</Badge>;
   if (unavailable > 0) return <Badge tone="bad">{count(unavailable)} unavailable</Badge>;
@@ -73,7 +82,7 @@ export const TopicsPage = () => (
       }
       columns={[
         ['Name', ({ name }) => <Links to="topics" names={[name]} />, '', 'name'],
-        ['Messages', ({ messages }) => count(messages), 'number', 'messages'],
+        ['Messages', messageCount, 'number', 'messages'],
         ['In per second', ({ messagesPerSecond }) => compact(messagesPerSecond), 'number', 'messagesPerSecond'],
         ['Size', (topic) => bytes(topic.bytes), 'number', 'bytes'],
         ['Partitions', ({ partitions }) => count(partitions), 'number', 'partitions'],
