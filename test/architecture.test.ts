@@ -69,6 +69,7 @@ const importRules: readonly ImportRule[] = [
       'src/admin/',
       'src/access/',
       'src/client/',
+      'src/cron.ts',
       'src/model/',
       'src/rabbitmq/',
       'src/schemas/',

@@ -19,9 +19,9 @@ import { type RecordHeader, Records } from '../../src/model/record.ts';
 import {
   type NextTick,
   REPEAT_HEADER,
-  REPEAT_MESSAGE_BYTES_MAX,
   REPEATS_PER_PAGE_MAX,
   type RepeatTiming,
+  repeatBytesMax,
 } from '../../src/model/repeat.ts';
 import { HELD } from '../../src/model/schedule.ts';
 import { quoteShort } from '../../src/model/text.ts';
@@ -169,8 +169,7 @@ export class Repeater {
       ? measureRecords(batch, 1, topic, this.#term.services.crc32c, this.#term.services.context.now())
       : place;
     if (!sizes.ok) return sizes;
-    // Leaves room for the headers that each tick adds.
-    const bytesMax = Math.min(REPEAT_MESSAGE_BYTES_MAX, topic.settings.batchBytesMax - KIB);
+    const bytesMax = repeatBytesMax(topic.settings);
     if (batch.length > bytesMax)
       return failed('BATCH_TOO_LARGE', `a repeating message has ${batch.length} bytes; the limit is ${bytesMax}`);
     const copy = new Uint8Array(batch);

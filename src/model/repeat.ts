@@ -20,6 +20,10 @@ export type CompileCron = (cron: string, timeZone: string) => Result<NextTick>;
 export const REPEAT_HEADER = { name: 'repeat.name', tick: 'repeat.tick' } as const;
 
 export const REPEAT_MESSAGE_BYTES_MAX = 64 * KIB;
+/** Leaves room for the headers that each tick adds. */
+export const repeatBytesMax = ({ batchBytesMax }: { readonly batchBytesMax: number }): number =>
+  Math.min(REPEAT_MESSAGE_BYTES_MAX, batchBytesMax - KIB);
+export const CATCH_UP_MS_DEFAULT = 3_600_000;
 export const REPEAT_NAME_CHARS_MAX = 200;
 export const REPEAT_EVERY_MS_MIN = 100;
 /** Limit on `everyMs` and `catchUpMs`. */

@@ -33,6 +33,7 @@ anyTest.before(async () => {
   await admin('POST /groups/private/commit', { topic: 'private', cursor: '0:0' });
   await admin('POST /queues', { name: 'private-work', topics: ['private'] });
   await admin('POST /scheduled', { topic: 'private', message: { value: 'private' }, delayMs: 1e7 });
+  await admin('POST /repeats', { topic: 'private', name: 'daily', message: { value: 'private' }, everyMs: 1e7 });
 });
 
 test('every route needs a login', async (t) => {

@@ -55,7 +55,9 @@ test('a small topic counts only committed messages, and a large one says that it
   for (const round of [1, 2]) {
     await producer.transaction((tx) => tx.sendBatch(both));
     await until(async () => (await readAll(topic, '')).length === 2 * round);
-    const { items } = await until(() => api('GET /topics?search=counted'), { accept: (page) => page.items[0].messagesExact });
+    const { items } = await until(() => api('GET /topics?search=counted'), {
+      accept: (page) => page.items[0].messagesExact,
+    });
     t.is(items[0].messages, 2 * round);
   }
   await client.producer().sendBatch(both.map((one) => ({ ...one, value: Buffer.alloc(600_000) })));
@@ -266,4 +268,20 @@ test('series beyond the limit are combined, and the total stays exact', async (t
   await Promise.all(Array.from({ length: 13 }, (_, index) => api.send(`many-${index}`, ['x'])));
   t.is((await series()).length, 13);
   t.is(totalOf(await series()), before + 13);
+});
+
+test('repeating messages are set, listed by topic or queue, and removed', async (t) => {
+  const repeat = { topic: 'ticks', name: '..', message: { value: { n: 1 } } };
+  await api('POST /queues', { name: 'ticking', topics: ['ticks'] });
+  await api('POST /repeats', { ...repeat, topic: 'tocks', everyMs: 1e7 });
+  const { nextAt } = await api('POST /repeats', { ...repeat, cron: '@yearly', timeZone: 'Asia/Tokyo' });
+  for (const query of ['topic=ticks', 'queue=ticking', 'search=TICKS'])
+    t.like(await api(`GET /repeats?${query}`), {
+      total: 1,
+      items: [{ nextAt, timeZone: 'Asia/Tokyo', value: '{"n":1}' }],
+    });
+  for (const timing of [{}, { cron: 'often' }, { cron: '' }, { everyMs: 1 }, { everyMs: 1e7, timeZone: 'UTC' }])
+    t.like(await api.attempt('POST /repeats', { ...repeat, ...timing }), { status: 400 });
+  for (const status of [204, 404]) t.like(await api.attempt('DELETE /repeats?topic=ticks&name=..'), { status });
+  t.like(await api('GET /repeats'), { total: 1, items: [{ topic: 'tocks' }] });
 });

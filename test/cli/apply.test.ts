@@ -67,6 +67,14 @@ amqp:
     exchanges: [{ name: "a: #b", type: headers }]
     queues: [{ name: q }, { name: "“classic”", type: classic, arguments: { x-max-length: 5 } }]
     bindings: [{ source: "a: #b", queue: q, arguments: { x-match: any, k: 1 } }, { source: amq.topic, exchange: "a: #b" }]
+repeats:
+  - { topic: sensors, name: a/b, everyMs: 1d, catchUpMs: 0, partition: 1, key: "", value: null }
+  - topic: "2024"
+    name: binary
+    cron: "@yearly"
+    value: /wA=
+    valueEncoding: base64
+    headers: [{ key: a, value: "1" }, { key: a, value: null }]
 users: [{ name: no-password }]
 rules: [{ user: "*", effect: deny, action: alter, type: cluster, address: 10.0.0.0/8 }]
 quotas: [{ default: user, fetchRate: 1000 }, { client: app, requestPercentage: 12.5 }]
@@ -117,6 +125,18 @@ test('an export that is applied to an empty node exports the same again', async 
   t.regex(out, /version: 3\n +id: 40/);
 });
 
+test('a repeating message is exported whole, replaced and pruned', async (t) => {
+  const exported = async () => JSON.parse((await run('export --json')).out).repeats;
+  const [sensors, binary] = parseYaml('file', MORE).document.toJS().repeats;
+  const [first, , third] = await exported();
+  t.deepEqual([first, third], [binary, sensors]);
+  const daily = { topic: 'reports', name: 'daily', everyMs: '2d', value: 'other' };
+  const { out } = await run('apply - --prune', JSON.stringify({ repeats: [daily] }));
+  t.regex(out, /^~ repeating message reports\/daily\n.*cron: .* -> \(default\).*new message\n- repeating/s);
+  t.deepEqual(await exported(), [daily]);
+  for (const file of [EXAMPLE, MORE]) await run('apply -', file);
+});
+
 test('accounts keep their passwords through an export with hashes', async (t) => {
   const { out } = await run('export --with-passwords');
   t.is((await target.run('topic list', '', 'billing', 'change-me')).code, 4);
@@ -151,6 +171,15 @@ test('an invalid file changes nothing, and each error has its line', async (t) =
     'rules: [{ user: x, action: read, name: t, address: nowhere }]': /:3: .*address must be/,
     'users: [{ name: x, password: a-password, passwordHash: abc }]': /:3: .*cannot be combined/,
     'users: [{ name: x, password: "" }]': /:3: .*password/,
+    'repeats: [{ topic: absent, name: r, everyMs: 1h, value: x }]': /:3: .*topic absent is not in the file/,
+    'repeats: [{ topic: fine, name: r, value: x }]': /:3: .*either cron/,
+    'repeats: [{ topic: fine, name: r, cron: often, value: x }]': /:3: .*is not an expression/,
+    'repeats: [{ topic: fine, name: r, everyMs: 1h }]': /:3: .*value: is missing/,
+    'repeats: [{ topic: fine, name: r, everyMs: 1h, value: x, partition: 99 }]': /:3: .*partition: must be/,
+    'repeats: [{ topic: fine, name: r, everyMs: 1h, value: "?", valueEncoding: base64 }]': /:3: .*must be base64/,
+    [`repeats: [{ topic: fine, name: r, everyMs: 1h, value: ${'x'.repeat(66_000)} }]`]: /:3: .*the limit is 65536/,
+    '  - { name: b, settings: { cleanup: compact } }\nrepeats: [{ topic: b, name: r, everyMs: 1h, value: x }]':
+      /:4: .*is compacted/,
     'users: none': /:3: .*must be/,
     '  - { name: b, settings: { retentionMs: 1, retention.ms: 2 } }': /:3: .*a second time/,
     '  - { name: b, settings: { amqpExchange: x } }\n  - { name: c, settings: { amqpExchange: x } }':

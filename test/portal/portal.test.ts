@@ -211,6 +211,15 @@ inBrowser('the forms for schemas, queues, delays, alerts and rights take effect'
     ['queues', 'Create queue', { Name: 'work', Topics: 'jobs' }, 'queues/work', { topics: ['jobs'] }],
     ['queues/work/settings', 'Edit', { Value: '2m' }, 'queues/work', { settings: { leaseMs: 120_000 } }],
     ['scheduled', 'Schedule message', { Topic: 'jobs', Value: 'x' }, 'scheduled', { total: 1 }],
+    [
+      'scheduled/repeating',
+      'Add repeating message',
+      { Topic: 'jobs', Name: 'rare', Cron: '@yearly', Value: 'x' },
+      'repeats',
+      { total: 1 },
+    ],
+    ['queues/work/repeating', 'Edit', { Cron: '@monthly' }, 'repeats', { items: [{ cron: '@monthly', value: 'x' }] }],
+    ['scheduled/repeating', 'Remove', {}, 'repeats', { total: 0 }],
     ['alerts', 'Create rule', { Name: 'mine', Fires: '7' }, 'alerts/rules?search=mine', { items: [{ above: 7 }] }],
     [
       'access/rules',

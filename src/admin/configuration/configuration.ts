@@ -8,12 +8,13 @@ import { amqp } from './amqp.ts';
 import { Entry } from './entry.ts';
 import { type Change, type Cluster, Plan, type Section } from './plan.ts';
 import { queues } from './queues.ts';
+import { repeats } from './repeats.ts';
 import { schemas } from './schemas.ts';
 import { settings } from './settings.ts';
 import { topics } from './topics.ts';
 
 /** In the order in which they depend on each other. */
-const SECTIONS = { settings, schemas, topics, queues, amqp, users, rules, quotas, alerts } satisfies Record<
+const SECTIONS = { settings, schemas, topics, queues, amqp, repeats, users, rules, quotas, alerts } satisfies Record<
   string,
   Section
 >;

@@ -1,5 +1,6 @@
 /** What the sections of a configuration share: the cluster, and the plan that they add their steps and problems to. */
 import { isDeepStrictEqual } from 'node:util';
+import type { Topic } from '../../model/topic.ts';
 import type { Registry } from '../../schemas/registry.ts';
 import type { Api } from '../api.ts';
 import type { Session } from '../session.ts';
@@ -42,6 +43,8 @@ export class Plan implements Cluster {
   readonly problems: Problem[] = [];
   /** The topics that will exist. */
   readonly topics: Set<string>;
+  /** The topics of the file, as they will be. */
+  readonly listedTopics = new Map<string, Topic>();
   /** A copy of the registry with the planned changes. */
   readonly registry: Registry;
   readonly steps: Step[] = [];

@@ -206,6 +206,7 @@ export const topics: Section = {
       const after = await (before
         ? planChange(item, plan, before, partitions, settings)
         : planCreation(item, plan, name, partitions, settings));
+      plan.listedTopics.set(name, after);
       checkMappings(fields.settings, name, after.settings, mapped);
       planMode(fields.mode, plan, name, before?.mode);
       await planBinding(fields.schema, plan, name);

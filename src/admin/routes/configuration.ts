@@ -19,7 +19,8 @@ export function configurationRoutes(api: Api): void {
   api.get(
     '/configuration',
     {
-      summary: 'Export topics, queues, AMQP topology, users, rules, quotas, schemas, alert rules and live settings',
+      summary:
+        'Export topics, queues, AMQP topology, repeating messages, users, rules, quotas, schemas, alert rules and live settings',
       query: { passwords: Type.Boolean({ default: false, description: 'Include the hashes of passwords.' }) },
     },
     async ({ session, query }) => {

@@ -19,6 +19,7 @@ import { mqttRoutes } from './mqtt.ts';
 import { overviewRoutes } from './overview.ts';
 import { pluginRoutes } from './plugins.ts';
 import { queueRoutes } from './queues.ts';
+import { repeatRoutes } from './repeats.ts';
 import { scheduledRoutes } from './scheduled.ts';
 import { schemaRoutes } from './schemas.ts';
 import { settingRoutes } from './settings.ts';
@@ -37,6 +38,7 @@ export const ROUTES: readonly ((api: Api) => void)[] = [
   queueRoutes,
   deadLetterRoutes,
   scheduledRoutes,
+  repeatRoutes,
   archiveRoutes,
   clientRoutes,
   mqttRoutes,

@@ -1,7 +1,7 @@
 /** Creates, lists and removes repeating messages. */
 import { BatchBuilder } from '../../model/batch-builder.ts';
 import type { PartitionIndex, TopicId } from '../../model/ids.ts';
-import type { RepeatTiming } from '../../model/repeat.ts';
+import { CATCH_UP_MS_DEFAULT, type RepeatTiming } from '../../model/repeat.ts';
 import type { RepeatReport } from '../../requests/repeats.ts';
 import { crc32c } from '../checksum.ts';
 import { CallboardError } from '../errors.ts';
@@ -61,7 +61,6 @@ const REPEAT_OPTIONS = rulesOf<CronOptions & IntervalOptions>(
   { strict: true, advised: { ...REPEAT_ADVICE, ...advice('key id jobId', 'use name') } },
 );
 const LIST_OPTIONS = callOptions('topic', { strict: true });
-const CATCH_UP_MS_DEFAULT = 3_600_000;
 
 export const isRepeat = (options: unknown): options is RepeatOptions =>
   Object(options).cron !== undefined || Object(options).everyMs !== undefined;
@@ -77,7 +76,10 @@ export async function repeat(
   refuseDeduplication(message, 'a repeating message');
   // Retention goes by timestamps, so it would come to delete each tick on arrival.
   if (message.timestamp !== undefined)
-    throw new CallboardError('INVALID_OPTION', 'a repeating message cannot have a timestamp; each tick gets the current time');
+    throw new CallboardError(
+      'INVALID_OPTION',
+      'a repeating message cannot have a timestamp; each tick gets the current time',
+    );
   const {
     cron,
     timeZone,

@@ -1,6 +1,7 @@
 /** The building blocks of a page. */
 import type { ComponentChildren } from 'preact';
 import { useEffect } from 'preact/hooks';
+import { count } from '../format.ts';
 import { Icon } from './icon.tsx';
 
 export type Content = ComponentChildren;
@@ -100,7 +101,17 @@ export const Pending = ({ error }: { error?: Error }) =>
   );
 
 /** Shows the panel whose name is in the URL, or else the first. */
-export function Tabs({ base, current, panels }: { base: string; current: string; panels: Record<string, Content> }) {
+export function Tabs({
+  base,
+  current,
+  panels,
+  counts,
+}: {
+  base: string;
+  current: string;
+  panels: Record<string, Content>;
+  counts?: Record<string, number | undefined>;
+}) {
   const slug = (name: string): string => name.toLowerCase().replaceAll(' ', '-');
   const names = Object.keys(panels);
   const shown = names.find((name) => slug(name) === current) ?? names[0] ?? '';
@@ -109,7 +120,7 @@ export function Tabs({ base, current, panels }: { base: string; current: string;
       <nav class="tabs" aria-label="Sections">
         {names.map((name) => (
           <a key={name} href={`${base}/${slug(name)}`} aria-current={name === shown && 'page'}>
-            {name}
+            {name} {counts?.[name] !== undefined && <Badge>{count(counts[name])}</Badge>}
           </a>
         ))}
       </nav>

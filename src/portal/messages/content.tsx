@@ -36,9 +36,15 @@ function Excerpt({ text, encoding, length = 300 }: { text: string | null; encodi
   );
 }
 
+export const VALUE_COLUMN: Column<MessageContent> = [
+  'Value',
+  ({ value, valueEncoding }) => <Excerpt text={value} encoding={valueEncoding} />,
+  'wide',
+];
+
 export const CONTENT_COLUMNS: readonly Column<MessageContent>[] = [
   ['Key', ({ key, keyEncoding }) => <Excerpt text={key} encoding={keyEncoding} length={28} />, 'code'],
-  ['Value', ({ value, valueEncoding }) => <Excerpt text={value} encoding={valueEncoding} />, 'wide'],
+  VALUE_COLUMN,
 ];
 
 /** Asks the registry to decode a value that starts with a zero byte and a schema id. */

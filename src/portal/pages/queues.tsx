@@ -12,6 +12,7 @@ import { SettingsTable } from '../components/settings-table.tsx';
 import { type Column, PagedTable, Table } from '../components/table.tsx';
 import { age, compact, count } from '../format.ts';
 import { DeadLetters } from './dead-letters.tsx';
+import { Repeats } from './repeats.tsx';
 
 const FIELDS: readonly Field[] = [
   { name: 'name', label: 'Name' },
@@ -176,6 +177,7 @@ export function QueuePage({ name, tab }: { name: string; tab: string }) {
           Workers: <Workers workers={queue.workers ?? []} />,
           Partitions: <Card>{partitions}</Card>,
           'Dead letters': <DeadLetters name={name} />,
+          Repeating: <Repeats queue={name} topics={queue.topics} />,
           Settings: <SettingsTable url={url} settings={settings} overridden={overridden} about={QUEUE_SETTING_ABOUT} />,
         }}
       />

@@ -1,13 +1,14 @@
-/** Delayed messages that are not due yet. */
+/** Delayed messages that are not due yet, and repeating ones. */
 import type { ScheduledJson } from '../../admin/routes/scheduled.ts';
 import { HELD } from '../../model/schedule.ts';
-import { path, request } from '../api.ts';
+import { path, request, useApi } from '../api.ts';
 import { Action, type Field, type Values } from '../components/action.tsx';
-import { Empty, Links, Page } from '../components/layout.tsx';
+import { Empty, Links, Page, Tabs } from '../components/layout.tsx';
 import { PagedTable } from '../components/table.tsx';
 import { duration, parseDuration, time } from '../format.ts';
 import { CONTENT_COLUMNS, MessageDetail } from '../messages/content.tsx';
 import { MESSAGE_FIELDS, messageOf } from '../messages/send.tsx';
+import { Repeats } from './repeats.tsx';
 
 const DELAY: Field = {
   name: 'delay',
@@ -41,11 +42,12 @@ const actions = ({ handle, deliverAt }: ScheduledJson) => (
   </>
 );
 
-export const ScheduledPage = () => (
-  <Page
-    title="Scheduled messages"
-    about="Each is appended to its topic when it is due."
-    actions={
+const Delayed = () => (
+  <PagedTable<ScheduledJson>
+    url="/scheduled"
+    noun="messages"
+    rowKey={({ handle }) => handle}
+    tools={
       <Action
         label="Schedule message"
         kind="primary"
@@ -53,20 +55,31 @@ export const ScheduledPage = () => (
         run={schedule}
       />
     }
-  >
-    <PagedTable<ScheduledJson>
-      url="/scheduled"
-      noun="messages"
-      rowKey={({ handle }) => handle}
-      detail={(message) => <MessageDetail message={message} />}
-      empty={<Empty title="Nothing is scheduled">Messages that are sent with a delay wait here.</Empty>}
-      columns={[
-        ['Due', ({ deliverAt }) => (deliverAt === HELD ? 'Held for a transaction' : time(deliverAt))],
-        ['In', ({ deliverAt }) => duration(deliverAt === HELD ? null : deliverAt - Date.now()), 'number'],
-        ['Topic', ({ topic }) => <Links to="topics" names={[topic]} />],
-        ...CONTENT_COLUMNS,
-        ['', actions, 'actions'],
-      ]}
-    />
-  </Page>
+    detail={(message) => <MessageDetail message={message} />}
+    empty={<Empty title="No message is delayed">Messages that are sent with a delay wait here.</Empty>}
+    columns={[
+      ['Due', ({ deliverAt }) => (deliverAt === HELD ? 'Held for a transaction' : time(deliverAt))],
+      ['In', ({ deliverAt }) => duration(deliverAt === HELD ? null : deliverAt - Date.now()), 'number'],
+      ['Topic', ({ topic }) => <Links to="topics" names={[topic]} />],
+      ...CONTENT_COLUMNS,
+      ['', actions, 'actions'],
+    ]}
+  />
 );
+
+export function ScheduledPage({ tab }: { tab: string }) {
+  const counts = {
+    Delayed: useApi<{ total: number }>('/scheduled?limit=1', 10_000).data?.total,
+    Repeating: useApi<{ total: number }>('/repeats?limit=1', 10_000).data?.total,
+  };
+  return (
+    <Page title="Scheduled messages" about="Each is appended to its topic when it is due.">
+      <Tabs
+        base="#/scheduled"
+        current={tab}
+        counts={counts}
+        panels={{ Delayed: <Delayed />, Repeating: <Repeats /> }}
+      />
+    </Page>
+  );
+}
