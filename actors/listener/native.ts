@@ -7,6 +7,7 @@ import {
   REQUESTS_IN_FLIGHT_MAX,
   WAIT_MS_MAX,
 } from '../../src/model/limits.ts';
+import { INDEXED_START } from '../../src/model/named-queue.ts';
 import { type About, NativeSession } from '../../src/protocols/native/session.ts';
 import type { ListenerInit, SessionFactory } from '../listener.ts';
 import { nodeRoutesOf } from '../requests/cluster.ts';
@@ -17,7 +18,7 @@ export function nativeSessionFactory(init: ListenerInit, node: number): SessionF
     software: facts.version,
     node,
 
-    features: [],
+    features: [INDEXED_START],
     limits: {
       frameBytes: init.frameBytesMax,
       requestsInFlight: REQUESTS_IN_FLIGHT_MAX,

@@ -40,6 +40,7 @@ export const FEATURES = {
   packs: { title: 'packs', level: 6, format: 6 },
   /** Also the shelves of blocked messages and dead letters. */
   spilling: { title: 'spilled queue indexes', level: 7, format: 7, marker: '7/spilling' },
+  indexedStart: { title: 'the option "from" of a queue with priorities or a length limit', level: 7 },
 } as const satisfies Record<string, Row>;
 
 export type Feature = keyof typeof FEATURES;

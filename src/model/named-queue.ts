@@ -4,9 +4,9 @@
  */
 
 import type { Principal } from './access.ts';
-import type { Timestamp } from './ids.ts';
+import type { Timestamp, TopicId } from './ids.ts';
 import type { Documents, MetadataDocument } from './metadata/documents.ts';
-import type { Backoff, QueueSettings } from './queue.ts';
+import type { Backoff, QueueReport, QueueSettings } from './queue.ts';
 
 export const QUEUE_DOCUMENTS = 'named-queues';
 /** Clients create queues just by naming them, and every shard holds all definitions. */
@@ -66,6 +66,13 @@ export const needsIndex = ({ priorityMax = 0, lengthMax = -1, lengthBytesMax = -
 
 /** The start position with which an indexed queue receives all earlier records. */
 export const WHOLE_BACKLOG = { timestamp: 0 as Timestamp } as const;
+
+/** In the handshake: the node honours or refuses the start position of an indexed queue. Earlier releases ignore it. */
+export const INDEXED_START = 'indexedStart';
+
+/** A start position matters only if it does. */
+export const addsTopic = (parts: readonly QueueReport[], topics: readonly TopicId[] = []): boolean =>
+  topics.some((topic) => !parts.some(({ bindings }) => bindings.includes(topic)));
 
 /** @param name a queue or a consumer group. */
 export const retryTopicOf = (name: string): string => `${name}.retry`;

@@ -15,6 +15,7 @@ import {
 } from '../../../src/model/group-limits.ts';
 import type { PartitionIndex } from '../../../src/model/ids.ts';
 import {
+  addsTopic,
   definitionOf,
   NAMED_QUEUES_MAX,
   QUEUE_DOCUMENTS,
@@ -46,7 +47,9 @@ export function namedQueueCall(context: RequestContext, request: NamedQueueReque
       const { filter } = request.settings ?? {};
       const change = filter ? { ...request, settings: { ...request.settings, filter: unmarkFilter(filter) } } : request;
       const settle = gatherWhole<Topic>(topics.length, done, (found) =>
-        withSources(context, change, done, (sources) => define(context, change, found, sources, done)),
+        checkStart(context, change, done, () =>
+          withSources(context, change, done, (sources) => define(context, change, found, sources, done)),
+        ),
       );
       for (const [index, topic] of topics.entries()) context.topics.lookUp(topic, (found) => settle(index, found));
       break;
@@ -74,6 +77,18 @@ export function namedQueueCall(context: RequestContext, request: NamedQueueReque
 }
 
 const withoutUser = ({ runAs: _, ...definition }: QueueDefinition): QueueDefinition => definition;
+
+/** Refuses a start position that a coordinator of an earlier release would ignore. Workers of an existing queue may repeat theirs. */
+function checkStart(context: RequestContext, change: DefineQueueRequest, done: Done, then: () => void): void {
+  const { cluster, documents } = context.metadata;
+  const isAtRisk = typeof change.from === 'object' && !supports(cluster, 'indexedStart');
+  const next = isAtRisk ? redefine(definitionOf(documents, change.name), change) : null;
+  if (!next?.ok || next.value.kind !== 'indexed') then();
+  else
+    askQueues(context, [{ call: 'listQueues', name: change.name }], done, ([list]) =>
+      addsTopic(list?.queues ?? [], change.topics) ? refuse(done, notSupported('indexedStart')) : then(),
+    );
+}
 
 type Sources = readonly (string | undefined)[];
 
@@ -147,7 +162,7 @@ function define(
     );
     const { from } = request;
     const backlog = typeof from === 'object' &&
-      supports(context.metadata.cluster, 'spilling') && { since: from.timestamp };
+      supports(context.metadata.cluster, 'indexedStart') && { since: from.timestamp };
     const bindings = topics.map(({ id }) => ({ call: 'bind' as const, queue: { name }, topic: id, ...backlog }));
     if (definition.kind === 'indexed')
       declare([{ name }], () => askQueues(context, bindings, done, () => respond(definition)));

@@ -3,6 +3,7 @@
 import { Decoder, Encoder } from '@msgpack/msgpack';
 import { failed, ok, type Result } from '../../model/faults.ts';
 import { FRAME_BYTES_MAX } from '../../model/limits.ts';
+import { INDEXED_START } from '../../model/named-queue.ts';
 import type { HelloAnswer } from '../../protocols/native/calls/hello.ts';
 import { type DecodedResponse, decodeResponse, encodeHello, encodeRequest } from '../../protocols/native/codec.ts';
 import { type FieldsCodec, FRAME_VERSION, measure, openFrame } from '../../protocols/native/frame.ts';
@@ -40,7 +41,7 @@ export interface Answered {
 export const measureResponse = (head: Uint8Array): Result<number> => measure(head, RESPONSE_BYTES_MAX);
 
 export function writeHello(clientId: string): readonly Uint8Array[] {
-  return encodeHello(msgpack, 0, { versions: [FRAME_VERSION], client: clientId, features: [] });
+  return encodeHello(msgpack, 0, { versions: [FRAME_VERSION], client: clientId, features: [INDEXED_START] });
 }
 
 /** Decodes the handshake response, or returns the fault with which the node rejected the handshake. */

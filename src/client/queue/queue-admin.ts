@@ -1,7 +1,8 @@
 /** Creates, inspects and changes queues. Counts and operations cover all partitions of a queue. */
 
+import { notSupported } from '../../model/features.ts';
 import type { TopicId } from '../../model/ids.ts';
-import { needsIndex, type QueueDefinition, WHOLE_BACKLOG } from '../../model/named-queue.ts';
+import { addsTopic, INDEXED_START, needsIndex, type QueueDefinition, WHOLE_BACKLOG } from '../../model/named-queue.ts';
 import {
   QUEUE_DEFAULTS,
   type QueueRef,
@@ -87,12 +88,17 @@ export class QueueAdmin {
       ...(filter !== undefined && { filter: filterExpression(filter) }),
     };
     let from = wirePosition(options.from ?? 'begin', 'from');
-    if (from === 'begin' && options.from && (needsIndex(settings) || (await this.#isIndexed(name, options))))
-      from = WHOLE_BACKLOG;
+    const indexesBacklog =
+      options.from && from !== 'end' && (needsIndex(settings) || (await this.#isIndexed(name, options)));
+    if (indexesBacklog && from === 'begin') from = WHOLE_BACKLOG;
     const found = await Promise.all(
       topicNames(options.topics).map((topic) => this.#topics.refresh(topic, { create: true, timeoutMs, signal })),
     );
     const topics = found.map(({ id }) => id);
+    if (indexesBacklog && this.#connection.greeting?.features.includes(INDEXED_START) === false) {
+      const { queues } = await this.#connection.call({ call: 'listQueues', name }, options);
+      if (addsTopic(queues, topics)) throw CallboardError.from(notSupported('indexedStart'));
+    }
     return (
       await this.#connection.call(
         { call: 'defineQueue', name, create: 'native', topics, settings: withMarkedFilter(settings), from },
