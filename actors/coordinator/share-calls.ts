@@ -31,7 +31,7 @@ export class ShareCalls {
         ? ok({ call: ask.call, ...this.#members.describe(ask.group, topics) })
         : failed('UNKNOWN_GROUP', `share group ${ask.group} does not exist`);
     if (kind === 'indexed')
-      return failed('UNKNOWN_GROUP', `${ask.group} is a queue with priorities or a length limit, not a share group`);
+      return failed('UNKNOWN_GROUP', `${ask.group} is a queue with priorities or limits, not a share group`);
     if (kind === 'unused' && groups.get(ask.group) !== undefined)
       return failed('UNKNOWN_GROUP', `${ask.group} is a consumer group, not a share group`);
     const { sessionMs, heartbeatMs } = { ...SHARE_DEFAULTS, ...share };

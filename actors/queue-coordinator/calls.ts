@@ -9,7 +9,13 @@ import { notSupported, supports } from '../../src/model/features.ts';
 import { readsValue } from '../../src/model/filter/filter.ts';
 import type { PartitionId } from '../../src/model/ids.ts';
 import { definitionOf, QUEUE_DOCUMENTS } from '../../src/model/named-queue.ts';
-import { type PartitionQueueRef, QUEUE_DEFAULTS, type QueueRef, type QueueReport } from '../../src/model/queue.ts';
+import {
+  type PartitionQueueRef,
+  QUEUE_DEFAULTS,
+  type QueueRef,
+  type QueueReport,
+  queueLimitIn,
+} from '../../src/model/queue.ts';
 import { isIntegerIn } from '../../src/model/queue-settings.ts';
 import { quoteShort } from '../../src/model/text.ts';
 import { TRACE_COMMAND, type TracedMessage } from '../../src/model/trace.ts';
@@ -124,7 +130,15 @@ export class QueueCalls {
     const { client, features } = this.#engine;
     const filter = declaration?.settings?.filter;
     const needsFields = filter !== undefined && filter !== queue?.settings.filter && readsValue(filter);
+    const gainsLimits = queueLimitIn(declaration?.settings) && !queueLimitIn(queue?.settings);
+    // RocketMQ's POP consumers declare partition queues without regard to the definition.
+    const evaded =
+      declaration && 'topic' in ref && queueLimitIn(definitionOf(client.metadata.documents, ref.name).settings);
     if (denied) caller.respond(denied);
+    else if (evaded)
+      caller.respond(
+        fault('INVALID_REQUEST', `queue ${ref.name} has ${evaded}, so only native workers can consume it`),
+      );
     else if (creating !== undefined) creating.push(() => this.#locate(request, caller));
     else if (declaration === undefined)
       serve(
@@ -135,6 +149,7 @@ export class QueueCalls {
     else if (needsFields && !supports(client.metadata.cluster, 'valueFilters'))
       caller.respond(notSupported('valueFilters'));
     else if (needsFields && !features.enable('valueFilters', () => this.#locate(request, caller))) return;
+    else if (gainsLimits && !features.enable('queueLimits', () => this.#locate(request, caller))) return;
     else if (queue !== undefined || !('topic' in ref))
       serve(this.#declare(ref, declaration, { runAs, reorders: declaration.reorders }));
     else {

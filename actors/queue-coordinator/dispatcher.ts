@@ -83,14 +83,14 @@ export class Dispatcher {
     }
     let wakeAt = NEVER;
     // A request that does not wait must find the messages whose turn has come.
-    if (window.shelves?.due.size) {
+    if (window.shelves?.due.size || window.keyLimit?.due.size) {
       tendShelves(queue, this.#engine);
     }
     if (queue.consumers.length > 0 && !queue.isTrimming) {
       const end = new Dispatch(queue, this.#engine).run();
       if (end !== 'drained' && (queue.ready > 0 || !window.backlog.indexed)) init.recordCache.keepTail();
       if (end === 'yield') queue.wake();
-      else if (end === 'throttled') wakeAt = Math.ceil(queue.throttledUntil);
+      else if (end === 'throttled') wakeAt = Math.ceil(queue.resumesAt);
       else if (end === 'drained' && window.size > 0 && this.#engine.isOverdrawn) {
         wakeAt = this.#engine.now + MEMORY_POLL_MS;
         init.queueBudget.refusal('QUEUE_FULL', 'more unacknowledged messages');

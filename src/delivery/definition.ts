@@ -1,7 +1,7 @@
 /** Decides changes to the definition of a named queue. */
 import { failed, ok, type Result } from '../model/faults.ts';
 import { deadLetterTopicOf, NATIVE_BACKOFF, needsIndex, type QueueDefinition } from '../model/named-queue.ts';
-import { QUEUE_DEFAULTS } from '../model/queue.ts';
+import { QUEUE_DEFAULTS, QUEUE_LIMIT_NAMES, type QueueSettings, queueLimitIn } from '../model/queue.ts';
 import { mergeQueueSettings } from '../model/queue-settings.ts';
 
 export interface DefinitionChange extends Partial<Pick<QueueDefinition, 'settings' | 'share'>> {
@@ -9,15 +9,24 @@ export interface DefinitionChange extends Partial<Pick<QueueDefinition, 'setting
   readonly unset?: readonly string[];
 }
 
+const dropsExcess = ({ lengthMax, lengthBytesMax, overflow }: QueueSettings): boolean =>
+  (lengthMax >= 0 || lengthBytesMax >= 0) && (overflow === 'drop-head' || overflow === 'drop-unsent');
+
 export function redefine(current: QueueDefinition, change: DefinitionChange): Result<QueueDefinition> {
   const { name } = current;
   const isNew = current.kind === 'unused' && change.create !== undefined;
   const initial = isNew ? initialOf(name, change.create) : {};
   const settings = without({ ...initial.settings, ...current.settings, ...change.settings }, change.unset);
+  // A node of 0.2.0 would pass these on to a coordinator that refuses them.
+  for (const limit of QUEUE_LIMIT_NAMES)
+    if (settings[limit] === QUEUE_DEFAULTS[limit] && !(limit in current.settings)) delete settings[limit];
   const share = without({ ...initial.share, ...current.share, ...change.share }, change.unset);
   const kind = isNew ? (needsIndex(settings) ? 'indexed' : 'partition') : current.kind;
   if (kind === 'partition' && needsIndex(settings))
-    return failed('INVALID_SETTING', `priorities and length limits must be set when queue ${name} is created`);
+    return failed(
+      'INVALID_SETTING',
+      `${queueLimitIn(settings) ?? 'priorities and length limits'} must be set when queue ${name} is created`,
+    );
   // Skipped messages count as consumed, so a joining worker must not replace the filter of the others.
   if (change.create !== undefined && !isNew && (settings.filter ?? '') !== (current.settings.filter ?? ''))
     return failed(
@@ -28,6 +37,12 @@ export function redefine(current: QueueDefinition, change: DefinitionChange): Re
     return failed('INVALID_SETTING', `queue ${name} is ordered, so share.isolation.level must be read_committed`);
   const before = current.kind === 'unused' ? undefined : { ...QUEUE_DEFAULTS, ...current.settings };
   const checked = mergeQueueSettings(before, settings, kind !== 'partition');
+  // The backlog of one key would make the queue drop the messages of the others.
+  if (checked.ok && checked.value.keyConcurrencyMax > 0 && dropsExcess(checked.value))
+    return failed(
+      'INVALID_SETTING',
+      `overflow must be reject-publish or reject-publish-dlx with keyConcurrencyMax and a length limit, got ${checked.value.overflow}`,
+    );
   return checked.ok ? ok({ name, kind, settings, share }) : checked;
 }
 

@@ -8,6 +8,7 @@ import type { Consumer } from './consumer.ts';
 import type { IndexEntry } from './index/entry.ts';
 import { Page } from './index/page.ts';
 import { creditOf, type Queue } from './queue.ts';
+import { withDelivery } from './rate-window.ts';
 import type { Gap, Lookup } from './record-cache.ts';
 import type { Slot } from './window.ts';
 
@@ -43,6 +44,8 @@ interface Share {
 }
 
 const STEPS_MAX = 10_000;
+/** Blocking a message counts as this many steps, because it stays in the window until the round ends. */
+const BLOCKING_STEPS = 10;
 /** Evaluating a filter counts as one step for each 128 of its characters. */
 const FILTER_STEP_SHIFT = 7;
 /** Reading a value counts as one step for each 32 of its bytes. */
@@ -150,6 +153,9 @@ export class Dispatch {
 
   /** The consumers of the highest priority that have credit take turns. */
   #leaseAll(): DispatchEnd {
+    const { window } = this.#queue;
+    // Once the keys are known, shelved messages may return, and those go first.
+    if (window.keyLimit !== null && window.hasUnkeyed) return this.#assignKeys() ? 'yield' : 'loading';
     let eligible = this.#active;
     for (;;) {
       if (!eligible.every(hasCredit)) eligible = eligible.filter(hasCredit);
@@ -171,7 +177,8 @@ export class Dispatch {
     const { window } = queue;
     const { now } = this.#source;
     const ordered = queue.settings.ordered !== 'none';
-    if (queue.throttledUntil > now) return 'throttled';
+    if (queue.resumesAt > now) return 'throttled';
+    if (queue.leasesLeft <= 0) return 'drained';
     if (this.#last?.consumer !== consumer) {
       this.#runs = undefined;
       if (ordered && consumer.takesRuns && !this.#isLoadedFor(consumer)) return 'loading';
@@ -195,7 +202,7 @@ export class Dispatch {
         return null;
       }
       const slot = window.reach(entry.position) as Slot;
-      if (ordered && !this.#assignKeys()) return 'loading';
+      if (window.isKeyed && !this.#assignKeys()) return 'loading';
       const expiresAt = window.backlog.indexed ? entry.expiresAt : queue.expiryOf(message);
       this.#steps += queue.settings.filter.length >> FILTER_STEP_SHIFT;
       if (this.#filter?.readsValue) this.#steps += (message.value?.length ?? 0) >> VALUE_STEP_SHIFT;
@@ -204,7 +211,12 @@ export class Dispatch {
       if (passes === false) window.finish(slot);
       else if (slot.state !== 'ready' && !this.#continuesRun(slot)) continue;
       else if (expiresAt > 0 && expiresAt < now) queue.discard(slot, 'expired');
-      else {
+      else if (window.keyLimit?.admits(slot) === false) {
+        window.setWaiting(slot, 'blocked');
+        this.#steps += BLOCKING_STEPS;
+        // Shelving makes room. A full window would deliver its own messages before those of a higher priority.
+        if (window.size >= queue.windowMax) break;
+      } else {
         this.#lease(consumer, slot, message);
         if (consumer.takesRuns && slot.key !== null) this.#runs = (this.#runs ?? new Map()).set(slot.key, slot);
         return null;
@@ -314,6 +326,8 @@ export class Dispatch {
 
   #throttle(bytes: number): void {
     const queue = this.#queue;
+    if (queue.settings.rateMax > 0)
+      queue.recentDeliveries = withDelivery(queue.recentDeliveries, queue.settings, this.#source.now);
     // A disabled limit is negative, and so is its cost.
     const seconds = Math.max(1 / queue.settings.messagesPerSecondMax, bytes / queue.settings.bytesPerSecondMax);
     if (seconds > 0)

@@ -9,6 +9,7 @@ import { Usage } from '../model/usage.ts';
 import { IndexedBacklog, PartitionBacklog } from './backlog.ts';
 import { type Follower, Following, type FollowRecord } from './following.ts';
 import { Queue, type QueueEnvironment, type Remains } from './queue.ts';
+import { NO_SLICES, RATE_BYTES, type RateSlices } from './rate-window.ts';
 import type { IndexChange, WindowChange } from './window.ts';
 
 /** Part of the storage format. */
@@ -29,7 +30,12 @@ export type QueueRecord =
   | ({ readonly type: 'window'; readonly id: number } & WindowChange)
   | ({ readonly id: number } & IndexChange)
   /** The {@link TOTALS}, the last lease id, and whether the queue has had a consumer with unlogged deliveries. */
-  | { readonly type: 'summary'; readonly id: number; readonly values: readonly [number[], number, boolean] }
+  | {
+      readonly type: 'summary';
+      readonly id: number;
+      readonly values: readonly [number[], number, boolean];
+      readonly recentDeliveries?: RateSlices;
+    }
   | FollowRecord
   /** The next offset to route; -1 ends the routing of a partition. */
   | { readonly type: 'routed'; readonly offsets: readonly (readonly [PartitionId, number])[] }
@@ -71,14 +77,23 @@ const QUEUE_BYTES = 1_050;
 const NATIVE_BYTES = 450;
 
 export const idleBytesOf = ({ ref, settings }: Pick<Queue, 'ref' | 'settings'>): number =>
-  QUEUE_BYTES + ('extension' in ref ? 0 : NATIVE_BYTES) + 3 * ref.name.length + settings.filter.length;
+  QUEUE_BYTES +
+  ('extension' in ref ? 0 : NATIVE_BYTES) +
+  3 * ref.name.length +
+  settings.filter.length +
+  (settings.rateMax > 0 ? RATE_BYTES : 0);
 
 export function keyOf(ref: QueueRef): string {
   return JSON.stringify('topic' in ref ? [ref.name, ref.topic, ref.partition] : [ref.name, ref.extension, ref.scope]);
 }
 
-function summaryOf({ id, totals, lastLeaseId, hadUnloggedConsumer }: Queue): QueueRecord {
-  return { type: 'summary', id, values: [TOTALS.map((name) => totals[name]), lastLeaseId, hadUnloggedConsumer] };
+function summaryOf({ id, totals, lastLeaseId, hadUnloggedConsumer, recentDeliveries }: Queue): QueueRecord {
+  return {
+    type: 'summary',
+    id,
+    values: [TOTALS.map((name) => totals[name]), lastLeaseId, hadUnloggedConsumer],
+    ...(recentDeliveries.length > 0 && { recentDeliveries }),
+  };
 }
 
 /** Removes the entries whose records, from `from` up to `before`, no longer exist. */
@@ -215,6 +230,7 @@ export class QueueState {
       case 'summary': {
         const queue = this.queues.get(record.id) as Queue;
         [, queue.lastLeaseId, queue.hadUnloggedConsumer] = record.values;
+        queue.recentDeliveries = record.recentDeliveries ?? NO_SLICES;
         for (const [index, name] of TOTALS.entries()) queue.totals[name] = record.values[0][index] ?? 0;
         break;
       }
@@ -304,6 +320,8 @@ export class QueueState {
       );
     this.attribute(queue.runAs?.user, -queue.charged);
     if (settings.ordered !== queue.settings.ordered) queue.window.reorder(settings.ordered !== 'none');
+    queue.window.limitKeys(settings);
+    if (settings.rateMax < 0) queue.recentDeliveries = NO_SLICES;
     queue.settings = settings;
     queue.runAs = runAs;
     queue.began ??= began;

@@ -19,6 +19,7 @@ import type { Consumer, Enqueued, EnqueueOptions, QueueTraits } from './consumer
 import { type IndexEntry, isInRange, type LogRange } from './index/entry.ts';
 import { headOf, Page, type Piece } from './index/page.ts';
 import type { QueueIndex } from './index/queue-index.ts';
+import { deliveriesLeft, NO_SLICES, nextDeliveryAt } from './rate-window.ts';
 import { deadShelf, firstOf } from './shelves.ts';
 import { DeliveryWindow, type IndexChange, type Slot } from './window.ts';
 
@@ -120,8 +121,10 @@ export class Queue {
   changed = false;
   /** The totals or the last lease id have changed, which is logged only together with another change. */
   isSummaryStale = false;
-  /** Unix ms at which the rate limits allow the next delivery. */
+  /** Unix ms at which the limits per second allow the next delivery. */
   throttledUntil = 0;
+  /** For `rateMax`. They are logged together with their leases. */
+  recentDeliveries = NO_SLICES;
   /** Bytes charged to queue memory, and to index memory. */
   charged = 0;
   /** The part of {@link charged} that is for a window with messages. */
@@ -203,6 +206,17 @@ export class Queue {
     const isLifted =
       this.traits.unackedUpToMemory && this.window.size >= unackedMax && !this.#environment.isCrowding(this);
     return isLifted ? Number.POSITIVE_INFINITY : unackedMax;
+  }
+
+  /** Unix ms at which all rate limits allow the next delivery. */
+  get resumesAt(): number {
+    return Math.max(this.throttledUntil, nextDeliveryAt(this.recentDeliveries, this.settings));
+  }
+
+  /** How many more leases `concurrencyMax` allows. Negative after it was lowered. */
+  get leasesLeft(): number {
+    const { concurrencyMax } = this.settings;
+    return concurrencyMax < 0 ? Number.POSITIVE_INFINITY : concurrencyMax - this.window.counts.leased;
   }
 
   /** The message to deliver next, unless the window is full. */
@@ -388,11 +402,12 @@ export class Queue {
 
   /** How many messages the consumers can take now. */
   get credit(): number {
-    const { ordered } = this.settings;
-    if (this.stopped || this.isTrimming || ordered !== 'none' || this.throttledUntil > this.#environment.now) return 0;
+    const { now } = this.#environment;
+    if (this.stopped || this.isTrimming || this.window.isKeyed || this.throttledUntil > now) return 0;
     let credit = 0;
     for (const consumer of this.activeConsumers()) credit += creditOf(consumer);
-    return Math.min(Math.max(0, this.windowMax - this.window.size), credit);
+    const allowed = Math.min(this.leasesLeft, deliveriesLeft(this.recentDeliveries, this.settings, now));
+    return Math.max(0, Math.min(this.windowMax - this.window.size, allowed, credit));
   }
 
   /** The message that a length limit drops next: the oldest of the lowest priority. */

@@ -1,13 +1,14 @@
 /**
  * A shelf is an index of messages that have left the backlog, but would only fill the window: those behind a parked or
- * delayed message of their key, and dead letters that wait to be moved. Unlike slots, shelves can be spilled.
+ * delayed message of their key or beyond its concurrency limit, and dead letters that wait to be moved. Unlike slots,
+ * shelves can be spilled.
  */
 import type { DeadLetterReason } from '../model/queue.ts';
 import { laneOf } from './backlog.ts';
 import { type IndexTotals, QueueIndex } from './index/queue-index.ts';
 
-/** The names are part of the storage format. Positions must ascend, and only an ordered queue has a single lane. */
-export const keyShelf = (key: string): string => `k/${key}`;
+/** The names are part of the storage format. Positions must ascend, so each lane has its own shelves. */
+export const keyShelf = (key: string, lane = 0): string => `k${lane || ''}/${key}`;
 export const deadShelf = (position: number, reason: DeadLetterReason | ''): string => `d${laneOf(position)}/${reason}`;
 export const isDeadShelf = (name: string): boolean => name.startsWith('d');
 /** The key or the reason. */

@@ -1,7 +1,9 @@
 /** Decides when messages move between a queue's window and its shelves. Only those that were never delivered do. */
+import { laneOf } from './backlog.ts';
 import { packEntries } from './index/block.ts';
 import { Page } from './index/page.ts';
 import type { QueueIndex } from './index/queue-index.ts';
+import type { KeyLimit } from './key-limit.ts';
 import type { Queue, QueueEnvironment } from './queue.ts';
 import { deadShelf, firstOf, keyShelf, type Shelves, subjectOf } from './shelves.ts';
 import { byPosition, type Slot } from './window.ts';
@@ -16,7 +18,48 @@ export function tendShelves(queue: Queue, environment: QueueEnvironment): void {
   if (window.counts.dead > 0 || window.shelves?.dead.length) tendDead(queue, environment);
   if (queue.settings.ordered === 'key') shelveStuckKeys(queue, environment);
   // Keys are read again after a recovery. Until then, it is not known whose turn has come.
-  if (window.shelves !== null && !window.hasUnkeyed) returnKeys(queue, window.shelves, environment);
+  if (window.hasUnkeyed) return;
+  if (window.keyLimit !== null) tendLimitedKeys(queue, window.keyLimit, environment);
+  else if (window.shelves !== null) returnKeys(queue, window.shelves, environment);
+}
+
+function tendLimitedKeys(queue: Queue, limit: KeyLimit<Slot>, environment: QueueEnvironment): void {
+  const { shelves } = queue.window;
+  for (const name of shelves?.due ?? []) limit.due.add(subjectOf(name));
+  for (const key of limit.due) if (fillRoom(queue, limit, key, environment)) limit.due.delete(key);
+  shelves?.due.clear();
+  if (queue.window.size < Math.min(queue.windowMax / 2, CROWDED_SLOTS)) return;
+  for (const load of limit.stuck) {
+    const blocked = load.waiting.filter(({ state }) => state === 'blocked');
+    if (!shelve(queue, blocked, ({ entry }) => keyShelf(load.key, laneOf(entry.position)), environment)) return;
+    limit.stuck.delete(load);
+  }
+}
+
+/** Makes as many of a key's first messages ready as may be leased. Returns false if the window is too full for that. */
+function fillRoom(queue: Queue, limit: KeyLimit<Slot>, key: string, environment: QueueEnvironment): boolean {
+  const { window } = queue;
+  for (let place = 0; ; ) {
+    const load = limit.loadOf(key);
+    const room = limit.roomOf(load);
+    const shelf = limit.shelfOf(key);
+    for (; place < room; place++) {
+      const slot = load.waiting[place];
+      if (slot === undefined || slot.entry.position > firstOf(shelf)) break;
+      if (slot.state === 'ready') continue;
+      window.setWaiting(slot, 'ready');
+      queue.wake();
+    }
+    if (place >= room || shelf === undefined) return true;
+    // An idle key may exceed the window by one, since the window may be full of retries that wait behind its shelf.
+    const isIdle = place + load.leased + load.failed === 0;
+    const space = Math.max(Number(isIdle), queue.windowMax - window.size);
+    if (space === 0) return false;
+    unshelve(queue, shelf, Math.min(room - place, space), environment);
+    // Loading a page makes its shelf due again.
+    if (!window.hasUnkeyed) return true;
+    for (const slot of window.unkeyed) window.assignKey(slot, key);
+  }
 }
 
 function tendDead(queue: Queue, environment: QueueEnvironment): void {
@@ -59,7 +102,7 @@ function returnKeys(queue: Queue, shelves: Shelves, environment: QueueEnvironmen
     if (key !== '' && shelf !== undefined && isNext(shelf, key)) take(shelf, key, KEY_RUN_MAX);
     window.unblock(key);
   }
-  // The queue is no longer ordered by key.
+  // The queue is no longer ordered or limited by key.
   const lowest = settings.ordered === 'key' ? undefined : shelves.blocked.lowest;
   if (lowest === undefined) return;
   if (settings.ordered === 'all') {

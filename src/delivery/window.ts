@@ -8,12 +8,13 @@
 
 import { assert } from '../model/assert.ts';
 import type { RecordOrigin } from '../model/plugins.ts';
-import type { DeadLetterReason } from '../model/queue.ts';
+import type { DeadLetterReason, QueueSettings } from '../model/queue.ts';
 import { type Backlog, type EntrySink, laneOf } from './backlog.ts';
 import { Block, packEntries, unpackEntries } from './index/block.ts';
 import { addUsage, type IndexEntry, isInRange, type LogRange, type LogUsage, type Rewrite } from './index/entry.ts';
 import { Page } from './index/page.ts';
 import type { QueueIndex, Splice } from './index/queue-index.ts';
+import { KeyLimit } from './key-limit.ts';
 import { mergeByPosition, popPosition, pushPosition } from './position-heap.ts';
 import { firstOf, isDeadShelf, keyShelf, Shelves, subjectOf } from './shelves.ts';
 
@@ -69,6 +70,9 @@ export type IndexChange =
 const SLOT_BYTES = 370;
 /** What a slot adds in an ordered queue. */
 const KEY_BYTES = 150;
+/** What a slot adds with a limit per key, if no other has its key, and the heap of an empty {@link KeyLimit}. */
+const KEY_LOAD_BYTES = 300;
+const KEY_LIMIT_BYTES = 1_000;
 /** Heap of the empty collections for slots, for keys and for shelves. */
 const SLOTS_BYTES = 330;
 const ORDER_BYTES = 460;
@@ -91,6 +95,7 @@ export class DeliveryWindow implements EntrySink {
   shelves: Shelves | null = null;
   /** The keys that may have slots behind a parked, delayed or shelved message. */
   stuckKeys: Set<string> | null = null;
+  keyLimit: KeyLimit<Slot> | null = null;
   #slots: Map<number, Slot> | null = null;
   #dead: Set<Slot> | null = null;
   #unlogged: { added: Block; finished: Range[]; changed: Set<Slot> | null } | null = null;
@@ -121,7 +126,8 @@ export class DeliveryWindow implements EntrySink {
     const furtherIndexes = Math.max(0, this.backlog.lanes.length - 1) + (this.shelves?.count ?? 0);
     const slots = this.size === 0 ? 0 : SLOTS_BYTES + this.size * SLOT_BYTES + 2 * this.#errorChars;
     const keys = this.#order === null ? 0 : ORDER_BYTES + this.size * KEY_BYTES;
-    return slots + keys + (this.shelves === null ? 0 : SHELVES_BYTES) + furtherIndexes * INDEX_BYTES;
+    const loads = this.keyLimit === null ? 0 : KEY_LIMIT_BYTES + this.size * KEY_LOAD_BYTES;
+    return slots + keys + loads + (this.shelves === null ? 0 : SHELVES_BYTES) + furtherIndexes * INDEX_BYTES;
   }
 
   get indexBytes(): number {
@@ -155,13 +161,18 @@ export class DeliveryWindow implements EntrySink {
     return this.#dead ?? NO_SLOTS;
   }
 
-  /** An ordered queue must pass these to {@link assignKey} before it delivers anything. */
+  /** Whether the queue is ordered, or has a limit per key. */
+  get isKeyed(): boolean {
+    return this.#order !== null || this.keyLimit !== null;
+  }
+
+  /** A keyed queue must pass these to {@link assignKey} before it delivers anything. */
   get unkeyed(): Iterable<Slot> {
-    return this.#order?.unkeyed ?? NO_SLOTS;
+    return (this.#order ?? this.keyLimit)?.unkeyed ?? NO_SLOTS;
   }
 
   get hasUnkeyed(): boolean {
-    return this.#order !== null && this.#order.unkeyed.size > 0;
+    return ((this.#order ?? this.keyLimit)?.unkeyed.size ?? 0) > 0;
   }
 
   /** In the order of their delivery. */
@@ -250,6 +261,7 @@ export class DeliveryWindow implements EntrySink {
 
   /** @param key null if the message is unordered. */
   assignKey(slot: Slot, key: string | null): void {
+    this.keyLimit?.assign(slot, key);
     this.#order?.unkeyed.delete(slot);
     if (key === null || this.#order === null) return;
     slot.key = key;
@@ -289,6 +301,19 @@ export class DeliveryWindow implements EntrySink {
       slot.key = null;
       if (slot.state === 'blocked') this.#setState(slot, 'ready', 0);
     }
+  }
+
+  /** Applies new settings to the limit per key. The keys are then read again. */
+  limitKeys(settings: QueueSettings): void {
+    if (this.keyLimit === null && settings.keyConcurrencyMax < 0) return;
+    this.keyLimit = null;
+    this.reorder(false);
+    if (settings.keyConcurrencyMax > 0) this.keyLimit = new KeyLimit(this, settings);
+  }
+
+  /** For the limit per key. Not logged. */
+  setWaiting(slot: Slot, state: 'ready' | 'blocked'): void {
+    this.#setState(slot, state, 0);
   }
 
   /** Returns the slots whose lease or delay has ended. The caller must change their state. */
@@ -403,7 +428,7 @@ export class DeliveryWindow implements EntrySink {
       shelf.shift();
       const slot = this.open(entry);
       if (!isDeadShelf(name)) continue;
-      this.assignKey(slot, null);
+      this.#order?.unkeyed.delete(slot);
       slot.reason = subjectOf(name) as Slot['reason'];
       this.#setState(slot, 'dead', 0);
     }
@@ -481,6 +506,7 @@ export class DeliveryWindow implements EntrySink {
     this.#unlogged?.changed?.delete(slot);
     this.#count(slot, -1);
     this.setError(slot, '');
+    this.keyLimit?.forget(slot);
     if (this.#order === null) return;
     this.#order.unkeyed.delete(slot);
     if (slot.key === null) return;
@@ -516,6 +542,7 @@ export class DeliveryWindow implements EntrySink {
 
   #count(slot: Slot, sign: 1 | -1): void {
     this.counts[slot.state] += sign;
+    this.keyLimit?.count(slot, sign);
     if (slot.state === 'ready' || slot.state === 'blocked') this.readyBytes += sign * slot.entry.size;
     if (slot.state !== 'dead') return;
     this.#dead ??= new Set();

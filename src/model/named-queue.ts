@@ -6,7 +6,14 @@
 import type { Principal } from './access.ts';
 import type { Timestamp, TopicId } from './ids.ts';
 import type { Documents, MetadataDocument } from './metadata/documents.ts';
-import type { Backoff, QueueReport, QueueSettings } from './queue.ts';
+import {
+  type Backoff,
+  NO_QUEUE_LIMITS,
+  QUEUE_DEFAULTS,
+  type QueueReport,
+  type QueueSettings,
+  queueLimitIn,
+} from './queue.ts';
 
 export const QUEUE_DOCUMENTS = 'named-queues';
 /** Clients create queues just by naming them, and every shard holds all definitions. */
@@ -60,9 +67,23 @@ export function isolationOf({ kind, settings, share }: QueueDefinition): Isolati
   return share.isolation ?? share.defaultIsolation ?? (kind === 'unused' ? 'read_uncommitted' : 'read_committed');
 }
 
-/** Priorities and length limits need an entry for each waiting message. */
-export const needsIndex = ({ priorityMax = 0, lengthMax = -1, lengthBytesMax = -1 }: Partial<QueueSettings>): boolean =>
-  priorityMax > 0 || lengthMax >= 0 || lengthBytesMax >= 0;
+/** Whether a new queue skips the earlier messages of its topics by default. */
+export const startsAtEnd = ({
+  priorityMax = 0,
+  lengthMax = -1,
+  lengthBytesMax = -1,
+}: Partial<QueueSettings>): boolean => priorityMax > 0 || lengthMax >= 0 || lengthBytesMax >= 0;
+
+/** Priorities and length limits need an entry for each waiting message, and limits of the whole queue one coordinator. */
+export const needsIndex = (settings: Partial<QueueSettings>): boolean =>
+  startsAtEnd(settings) || queueLimitIn(settings) !== undefined;
+
+const DECLARED_DEFAULTS = Object.fromEntries(
+  Object.entries(QUEUE_DEFAULTS).filter(([name]) => !(name in NO_QUEUE_LIMITS)),
+) as Omit<QueueSettings, keyof typeof NO_QUEUE_LIMITS>;
+
+/** The settings to send to a coordinator, which may run 0.2.0. They name only the limits that the queue has ever had. */
+export const declaredSettings = ({ settings }: QueueDefinition) => ({ ...DECLARED_DEFAULTS, ...settings });
 
 /** The start position with which an indexed queue receives all earlier records. */
 export const WHOLE_BACKLOG = { timestamp: 0 as Timestamp } as const;

@@ -2,7 +2,7 @@
 
 import { failed, ok, type Result } from './faults.ts';
 import { compileFilter, FILTER_CHARS_MAX } from './filter/filter.ts';
-import { type Backoff, QUEUE_DEFAULTS, type QueueSettings } from './queue.ts';
+import { type Backoff, QUEUE_DEFAULTS, type QueueSettings, queueLimitIn } from './queue.ts';
 import { quoteShort } from './text.ts';
 import { checkName, isInternal } from './topic.ts';
 
@@ -69,6 +69,10 @@ const RULES: Record<keyof QueueSettings, Rule> = {
   lengthMax: limit(0),
   lengthBytesMax: limit(0),
   overflow: choice('drop-head', 'drop-unsent', 'reject-publish', 'reject-publish-dlx'),
+  concurrencyMax: limit(1),
+  keyConcurrencyMax: limit(1),
+  rateMax: limit(1),
+  rateWindowMs: integer(1, LEASE_MS_MAX),
 };
 
 export const allowedQueueValues = (name: keyof QueueSettings): string => RULES[name][0];
@@ -102,6 +106,10 @@ export function mergeQueueSettings(
     return failed('INVALID_SETTING', 'priorityMax, lengthMax and lengthBytesMax need an indexed queue');
   if (merged.priorityMax > 0 && merged.ordered !== 'none')
     return failed('INVALID_SETTING', 'an ordered queue cannot have priorities');
+  if (!indexed && queueLimitIn(merged))
+    return failed('INVALID_SETTING', `${queueLimitIn(merged)} needs an indexed queue`);
+  if (merged.keyConcurrencyMax > 0 && merged.ordered !== 'none')
+    return failed('INVALID_SETTING', 'an ordered queue cannot have keyConcurrencyMax');
   const filter = compileFilter(merged.filter === current?.filter ? '' : merged.filter);
   return filter.ok ? ok(merged) : failed('INVALID_SETTING', filter.fault.message);
 }

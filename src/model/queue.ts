@@ -74,7 +74,22 @@ export interface QueueSettings {
   readonly lengthBytesMax: number;
   /** `drop-unsent` spares messages that were delivered before. */
   readonly overflow: 'drop-head' | 'drop-unsent' | 'reject-publish' | 'reject-publish-dlx';
+  /** Indexed queues: the messages that may be leased at once, by all workers together. */
+  readonly concurrencyMax: number;
+  /** Indexed queues: the same for each key. Messages without a key are not limited. */
+  readonly keyConcurrencyMax: number;
+  /** Indexed queues: the deliveries in any period of `rateWindowMs`, to all workers together. */
+  readonly rateMax: number;
+  readonly rateWindowMs: number;
 }
+
+/** The limits of a whole queue. A node of 0.2.0 refuses these names, even with these values. */
+export const NO_QUEUE_LIMITS = { concurrencyMax: -1, keyConcurrencyMax: -1, rateMax: -1, rateWindowMs: 1_000 };
+export const QUEUE_LIMIT_NAMES = Object.keys(NO_QUEUE_LIMITS) as readonly (keyof typeof NO_QUEUE_LIMITS)[];
+
+/** The name of a limit of the whole queue that the settings use. */
+export const queueLimitIn = (settings: Partial<QueueSettings> | undefined): string | undefined =>
+  QUEUE_LIMIT_NAMES.find((name) => settings?.[name] !== undefined && settings[name] !== NO_QUEUE_LIMITS[name]);
 
 export const QUEUE_DEFAULTS: QueueSettings = {
   leaseMs: 30_000,
@@ -95,6 +110,7 @@ export const QUEUE_DEFAULTS: QueueSettings = {
   lengthMax: -1,
   lengthBytesMax: -1,
   overflow: 'drop-head',
+  ...NO_QUEUE_LIMITS,
 };
 
 export type DeadLetterReason = 'rejected' | 'delivery-limit' | 'expired' | 'overflow';

@@ -23,4 +23,8 @@ export const QUEUE_SETTING_ABOUT: Readonly<Record<keyof QueueSettings, string>> 
   lengthMax: 'Limit on waiting messages; -1 means no limit.',
   lengthBytesMax: 'Limit on the bytes of waiting messages; -1 means no limit.',
   overflow: 'At a length limit, whether the oldest message is dropped or the new one refused.',
+  concurrencyMax: 'Messages that all workers together may hold at once; -1 means no limit.',
+  keyConcurrencyMax: 'Messages with the same key that all workers together may hold at once; -1 means no limit.',
+  rateMax: 'Deliveries to all workers together in any period of rateWindowMs; -1 means no limit.',
+  rateWindowMs: 'The period of rateMax.',
 };

@@ -233,3 +233,26 @@ test('invalid arguments are usage errors', async (t) => {
   // On a busy machine, a notice about the slow connection can come first.
   for (const line of lines) t.regex(await run(line, 2), /^(No node answers.*\n)?callboard: /);
 });
+
+test('a limit of the whole queue spans its partitions, and the queue starts at their beginning', async (t) => {
+  await fill('capped', numbers(30), 3);
+  await using queue = client.queue({ queue: 'capped', topics: 'capped', settings: { concurrencyMax: 2 } });
+  const held = [await next(queue), await next(queue)];
+  t.deepEqual(await queue.receive({ waitMs: 0 }), []);
+  await run('queue alter capped --set rateMax=1 --set rateWindowMs=1h');
+  for (const message of held) await message.ack();
+  await next(queue);
+  t.deepEqual(await queue.receive({ waitMs: 0 }), []);
+  t.like(await client.admin().queues.describe('capped'), { ready: 27, leased: 1 });
+});
+
+test('a limit of the whole queue is refused where it could not hold', async (t) => {
+  const { queues } = client.admin();
+  await queues.declare('unlimited', { topics: 'unlimited' });
+  await t.throwsAsync(queues.alter('unlimited', { rateMax: 1 }), { message: /rateMax must be set when/ });
+  for (const other of [{ ordered: 'key' }, { lengthMax: 5 }, { concurrencyMax: 0 }] as const)
+    await t.throwsAsync(
+      queues.declare('refused', { topics: 'unlimited', settings: { keyConcurrencyMax: 2, ...other } }),
+      { code: 'INVALID_SETTING' },
+    );
+});

@@ -60,6 +60,17 @@ async function useAmqp(
   for (const { connection } of opened) await connection.close();
 }
 
+/** The topic's partitions have different coordinators, which must all accept the settings that each node sends. */
+async function useQueue(t: ExecutionContext, nodes: readonly TestNode[], step: string): Promise<void> {
+  for (const { server } of nodes) {
+    await using client = await connect({ server });
+    t.is((await client.queue({ queue: step, topics: 'orders' }).receive({ messagesMax: 1 })).length, 1);
+    const limit = () => client.admin().queues.declare('limited', { topics: 'orders', settings: { rateMax: 1 } });
+    if (step === 'upgraded-2') await t.throwsAsync(limit, { message: /earlier release|unknown queue setting/ });
+    if (step === 'widened') await limit();
+  }
+}
+
 needs(
   'ci',
   'posix',
@@ -87,6 +98,7 @@ needs(
         t.is((await producer.send({ topic: 'orders', partition, value: step })).offset, sent);
       sent++;
     }
+    await useQueue(t, nodes, step);
     // Leaderships return to a node 30 s after its start, which interrupts MQTT and AMQP clients.
     for (let round = 1; ; round++) {
       const before = await leaders();

@@ -16,12 +16,15 @@ import {
 import type { PartitionIndex } from '../../../src/model/ids.ts';
 import {
   addsTopic,
+  declaredSettings,
   definitionOf,
   NAMED_QUEUES_MAX,
   QUEUE_DOCUMENTS,
   type QueueDefinition,
+  startsAtEnd,
+  WHOLE_BACKLOG,
 } from '../../../src/model/named-queue.ts';
-import { QUEUE_DEFAULTS, type QueueRef } from '../../../src/model/queue.ts';
+import { type QueueRef, queueLimitIn } from '../../../src/model/queue.ts';
 import type { Topic } from '../../../src/model/topic.ts';
 import type { DefineQueueRequest, LimitGroupRequest, NamedQueueRequest } from '../../../src/requests/named-queues.ts';
 import { allowanceOf, type Done, gatherWhole, NO_HOLDS, type RequestContext, refuse } from '../request-context.ts';
@@ -128,6 +131,8 @@ function define(
       return failed('UNKNOWN_QUEUE', `queue ${name} does not exist`);
     if (needsUpgrade(request.settings?.filter, context.metadata.cluster.featureLevel))
       return { ok: false, fault: notSupported('valueFilters') };
+    if (queueLimitIn(settings) && !supports(context.metadata.cluster, 'queueLimits'))
+      return { ok: false, fault: notSupported('queueLimits') };
     if (topics.some((topic) => topic.name === settings.deadLetterTopic))
       return failed('INVALID_SETTING', `queue ${name} cannot consume its own dead-letter topic`);
     if (kind === 'unused' && Object.keys({ ...settings, ...share }).length === 0) return ok(null);
@@ -149,7 +154,7 @@ function define(
   }
   updateDocument(context, { namespace: QUEUE_DOCUMENTS, key: name }, decide, done, (definition) => {
     if (definition === null || definition.kind === 'unused') return respond(definition);
-    const settings = { ...QUEUE_DEFAULTS, ...definition.settings };
+    const settings = declaredSettings(definition);
     const declare = (queues: readonly QueueRef[], then = (): void => respond(definition)): void =>
       askQueues(
         context,
@@ -160,7 +165,8 @@ function define(
     const added = topics.flatMap(({ id, partitions }) =>
       partitions.map((_, index) => ({ name, topic: id, partition: index as PartitionIndex })),
     );
-    const { from } = request;
+    const takesAll = (request.from ?? 'begin') === 'begin' && queueLimitIn(settings) && !startsAtEnd(settings);
+    const from = takesAll ? WHOLE_BACKLOG : request.from;
     const backlog = typeof from === 'object' &&
       supports(context.metadata.cluster, 'indexedStart') && { since: from.timestamp };
     const bindings = topics.map(({ id }) => ({ call: 'bind' as const, queue: { name }, topic: id, ...backlog }));

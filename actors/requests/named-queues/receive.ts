@@ -5,8 +5,14 @@
  */
 import { fault, type Result } from '../../../src/model/faults.ts';
 import { id } from '../../../src/model/ids.ts';
-import { definitionOf, isolationOf, QUEUE_DOCUMENTS, SHARE_DEFAULTS } from '../../../src/model/named-queue.ts';
-import { QUEUE_DEFAULTS, type QueueRef } from '../../../src/model/queue.ts';
+import {
+  declaredSettings,
+  definitionOf,
+  isolationOf,
+  QUEUE_DOCUMENTS,
+  SHARE_DEFAULTS,
+} from '../../../src/model/named-queue.ts';
+import type { QueueRef } from '../../../src/model/queue.ts';
 import type { ReceivedPart, ReceiveRequest } from '../../../src/requests/named-queues.ts';
 import type { AcquireReply, AcquireRequest, QueueDeclaration } from '../../../src/requests/queues.ts';
 import { type Done, NO_HOLDS, type RequestContext, refuse } from '../request-context.ts';
@@ -30,7 +36,7 @@ export function receive(context: RequestContext, request: ReceiveRequest, done: 
     refuse(done, fault('UNKNOWN_QUEUE', `queue ${name} does not exist`));
     return;
   }
-  const settings = { ...QUEUE_DEFAULTS, ...definition.settings };
+  const settings = declaredSettings(definition);
   const reset = request.share === true ? (definition.share.offsetReset ?? SHARE_DEFAULTS.offsetReset) : 'begin';
   const declare: QueueDeclaration = {
     settings,

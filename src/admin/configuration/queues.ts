@@ -1,7 +1,13 @@
 /** The `queues` section: native queues. Kafka's share groups belong to their consumers, like consumer groups. */
 
 import { showBackoff } from '../../model/backoff.ts';
-import { deadLetterTopicOf, NATIVE_BACKOFF, needsIndex, retryTopicOf, WHOLE_BACKLOG } from '../../model/named-queue.ts';
+import {
+  deadLetterTopicOf,
+  NATIVE_BACKOFF,
+  retryTopicOf,
+  startsAtEnd,
+  WHOLE_BACKLOG,
+} from '../../model/named-queue.ts';
 import { QUEUE_DEFAULTS, type QueueSettings } from '../../model/queue.ts';
 import { readQueueSetting } from '../../model/queue-setting-text.ts';
 import { mergeQueueSettings } from '../../model/queue-settings.ts';
@@ -83,9 +89,9 @@ export const queues: Section = {
       if (missing !== undefined) fields.topics.refuse(`topic ${missing} is not in the file, and will not exist`);
       const before = existing.get(name);
       const settings = { ...(plan.prunes && before && defaultsOf(name)), ...settingsOf(fields.settings) };
-      const isIndexed = needsIndex({ ...before?.settings, ...settings });
-      const start = fields.from.choice(['begin', 'end'], isIndexed ? 'end' : 'begin');
-      const from = isIndexed && start === 'begin' ? WHOLE_BACKLOG : start;
+      const skipsBacklog = startsAtEnd({ ...before?.settings, ...settings });
+      const start = fields.from.choice(['begin', 'end'], skipsBacklog ? 'end' : 'begin');
+      const from = skipsBacklog && start === 'begin' ? WHOLE_BACKLOG : start;
       const kept =
         before?.topics.filter((topic) => stored.has(topic) && plan.topics.has(topic) && !topics.includes(topic)) ?? [];
       if (plan.prunes && kept.length > 0)

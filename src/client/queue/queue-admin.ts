@@ -48,7 +48,7 @@ export interface QueueDescription extends QueueCounts {
   readonly oldestTimestamp?: number;
   readonly settings: QueueSettings;
   readonly totals: Readonly<QueueTotals>;
-  /** `start` is the lowest unfinished offset. Empty for a queue with priorities or a length limit. */
+  /** `start` is the lowest unfinished offset. Empty for an indexed queue. */
   readonly partitions: readonly (TopicPartition & QueueCounts & { readonly start: number })[];
 }
 

@@ -47,6 +47,12 @@ async function joinEmpty(wire: Wire, ...configs: (readonly [string, number, stri
 
 const range = (firstOffset: number, lastOffset: number) => ({ firstOffset, lastOffset, deliveryCount: 1 });
 
+test('a queue with limits cannot be joined', async (t) => {
+  await using client = await connect({ server: own.node.native });
+  await client.admin().queues.declare('throttled', { topics: 'throttled', settings: { rateMax: 1 } });
+  t.is((await new ShareMember('throttled').heartbeat(await own.wire(t)))?.errorCode, errors.GROUP_ID_NOT_FOUND);
+});
+
 test('a released record returns with a higher delivery count, and accepted or rejected ones do not', async (t) => {
   const { wire, fetch, ack } = await join(t, 'acks');
   t.is(await alter(wire, resources.GROUP, 'acks', [RESET, operations.SET, 'soon']), errors.INVALID_CONFIG);

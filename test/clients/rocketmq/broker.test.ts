@@ -218,6 +218,12 @@ test('a message that is sent back is retried and then dead-lettered', async (t) 
   t.is(messagesOf(await wire.pull('%DLQ%retried'))[0]?.properties.get('DLQ_ORIGIN_TOPIC'), 'retried');
 });
 
+test('a queue with limits cannot be popped', async (t) => {
+  await native.admin().queues.declare('limited', { topics: 'limited', settings: { concurrencyMax: 1 } });
+  await wire.send('limited', 'work');
+  t.regex((await wire.pop('limited')).remark ?? '', /has concurrencyMax/);
+});
+
 test('a popped message reappears after its invisible time, and only its newest handle works', async (t) => {
   const topic = 'popped';
   await wire.send(topic, 'work');

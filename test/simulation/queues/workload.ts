@@ -1,4 +1,4 @@
-/** The queue workload: leases, bindings, order, and delayed, repeating and deduplicated messages, through the actors' own messages. */
+/** The queue workload: leases, limits, bindings, order, and delayed, repeating and deduplicated messages, through the actors' own messages. */
 
 import { VHOST_TOPIC_MARK } from '../../../src/model/amqp/mapping.ts';
 import type { ClusterWorkload } from '../cluster/workload.ts';
@@ -6,6 +6,7 @@ import { bindingWorkload, recreationWorkload } from './bindings.ts';
 import { Broker } from './broker.ts';
 import { delayWorkload } from './delays.ts';
 import { leaseWorkload } from './leases.ts';
+import { limitWorkload } from './limits.ts';
 import { orderWorkload } from './order.ts';
 import { deduplicationWorkload, repeatWorkload } from './repeats.ts';
 
@@ -25,6 +26,10 @@ export const queues: ClusterWorkload = {
     'queues: repeated tick',
     'queues: duplicate dropped',
     'queues: order across partitions',
+    'queues: passed a busy key',
+    'queues: reached concurrencyMax',
+    'queues: reached keyConcurrencyMax',
+    'queues: reached rateMax',
   ],
   *start(run) {
     const broker = new Broker(run);
@@ -39,6 +44,7 @@ export const queues: ClusterWorkload = {
       'delayed messages': delayWorkload(broker, yield* broker.createTopic('delayed')),
       'repeating messages': repeatWorkload(broker, yield* broker.createTopic('repeating')),
       deduplication: deduplicationWorkload(broker, yield* broker.createTopic('deduplicated', {}, 2)),
+      limits: limitWorkload(broker, yield* broker.createTopic('limited', {}, 2)),
     };
   },
 };

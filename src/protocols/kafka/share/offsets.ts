@@ -1,7 +1,9 @@
 /** DescribeShareGroupOffsets, AlterShareGroupOffsets and DeleteShareGroupOffsets. */
+
 import { failed, ok, type Result } from '../../../model/faults.ts';
 import type { PartitionIndex } from '../../../model/ids.ts';
-import { type PartitionQueueRef, QUEUE_DEFAULTS, type QueueReport } from '../../../model/queue.ts';
+import { declaredSettings } from '../../../model/named-queue.ts';
+import type { PartitionQueueRef, QueueReport } from '../../../model/queue.ts';
 import type { Topic } from '../../../model/topic.ts';
 import { errorFields } from '../acls.ts';
 import { alterShareGroupOffsets } from '../calls/alter-share-group-offsets.ts';
@@ -84,7 +86,7 @@ export const serveAlterShareGroupOffsets = service(alterShareGroupOffsets, funct
   const created = yield* ask<'defineQueue'>({ call: 'defineQueue', name, create: 'share' });
   if (!created.ok) return { ...errorIn(created), responses: [] };
   if (error !== null && created.value.definition.kind === 'indexed') return { ...groupError(error), responses: [] };
-  const settings = { ...QUEUE_DEFAULTS, ...created.value.definition.settings };
+  const settings = declaredSettings(created.value.definition);
   function* reset(topic: Topic, partition: number, to: number): HandlerSteps<Result<unknown>> {
     const queue = { name, topic: topic.id, partition: partition as PartitionIndex };
     const declared = yield* ask<'declareQueue'>({ call: 'declareQueue', queue, settings, from: to });
