@@ -115,6 +115,9 @@ const API: Record<string, HttpRow> = {
   'GET /scheduled': ['read topic t', { query: 'topic=t' }],
   'PATCH /scheduled/:handle': ['delete topic t', { ...MISSING, body: { delayMs: 1 } }],
   'DELETE /scheduled/:handle': ['delete topic t', MISSING],
+  'POST /repeats': ['write topic t', { body: { topic: 't', name: 'r', message: { value: 'x' }, everyMs: 3_600_000 } }],
+  'GET /repeats': ['read topic t', { query: 'topic=t' }],
+  'DELETE /repeats': ['delete topic t', { query: 'topic=t&name=r' }],
   // archives, of which this node has none
   'GET /archives': [''],
   'GET /archives/:topic/messages': ['read topic t', MISSING],
