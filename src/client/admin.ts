@@ -28,6 +28,7 @@ import type { ReconnectingConnection } from './network/reconnecting-connection.t
 import { advice, CALL_OPTIONS, callOptions, checkOptions } from './option-check.ts';
 import { type Position, type TimedPosition, wireOffset, wirePosition } from './position.ts';
 import { DeadLetters } from './queue/dead-letters.ts';
+import { awaitTopic } from './queue/ensure-topic.ts';
 import { QueueAdmin } from './queue/queue-admin.ts';
 import { RepeatAdmin } from './queue/repeats.ts';
 import { ScheduledAdmin } from './queue/scheduled-admin.ts';
@@ -133,7 +134,7 @@ export class Admin {
       return (await this.#connection.call({ call: 'createTopic', ...request }, call)).topic;
     } catch (error) {
       if (!ifNotExists || toError(error).code !== 'TOPIC_EXISTS') throw error;
-      return this.#topics.refresh(name, call);
+      return awaitTopic(this.#connection, this.#topics, name, call);
     }
   }
 
