@@ -12,6 +12,7 @@ import type { FindMessagesReply } from '../src/requests/lookup.ts';
 import { BrokerClient } from './delivery/broker-client.ts';
 import type { LookupResponse, Search, UpdateIndex } from './lookup/contract.ts';
 import { updateIndex } from './lookup/indexing.ts';
+import { LatestSearch } from './lookup/latest-search.ts';
 import { LocalReplica, LookupFailure } from './lookup/local-replica.ts';
 import { PartitionSearch } from './lookup/search.ts';
 import { catching, runTask, type Task } from './messaging/task.ts';
@@ -64,7 +65,8 @@ class Lookup implements Actor {
 
   #search(incoming: Incoming): void {
     const { log, ask, indexed } = incoming;
-    const search = new PartitionSearch(new LocalReplica(this.#client, log), ask, this.#crc32c);
+    const Kind = ask.latest === undefined ? PartitionSearch : LatestSearch;
+    const search = new Kind(new LocalReplica(this.#client, log), ask, this.#crc32c);
     this.#runningSearches++;
     run(
       search.run(indexed, (begin) => this.#queueUpdate({ type: 'updateIndex', log, begin, action: 'extend' })),

@@ -1,14 +1,15 @@
 /** Serves one `findMessages` request. The index only selects the batches to read; what it does not cover is scanned. */
 
-import { ANY_KEY, hashKey } from '../../src/log/search/key-entries.ts';
-import { bucketRange, chainFrom, type KeyRun, offsetsIn, runName, slotRange } from '../../src/log/search/key-run.ts';
+import { chainFrom } from '../../src/log/search/key-run.ts';
 import { MATCHED_BYTES_MAX, type Match, type Matches, type SearchJob } from '../../src/log/search/search-batches.ts';
 import type { Crc32c } from '../../src/model/crc.ts';
 import { id, type Offset, type Timestamp } from '../../src/model/ids.ts';
+import { hashKey } from '../../src/model/key-hash.ts';
 import { MIB } from '../../src/model/limits.ts';
 import type { FindMessagesReply, FindMessagesRequest } from '../../src/requests/lookup.ts';
 import type { Task } from '../messaging/task.ts';
 import type { LocalReplica } from './local-replica.ts';
+import { probe } from './probe.ts';
 
 /** A request returns its position after this many reads of the log. */
 const READS_MAX = 32;
@@ -53,31 +54,14 @@ export class PartitionSearch {
   *#followIndex(hash: number): Task<void> {
     const names = (yield* this.#replica.listFiles()) ?? [];
     for (const run of yield* this.#replica.verified(chainFrom(names, this.#position))) {
-      const hits = yield* this.#probe(run, hash);
-      if (hits === null) return;
+      const [hits] = (yield* probe(this.#replica, run, [hash], this.#crc32c)) ?? [];
+      if (hits === undefined) return;
       for (const hit of hits) {
         if (hit >= this.#position) yield* this.#examine(hit, 1);
         if (this.#isFull) return;
       }
       this.#position = Math.max(this.#position, run.next);
     }
-  }
-
-  /** Returns null if the run was just merged into another, or is damaged. */
-  *#probe(run: KeyRun, hash: number): Task<number[] | null> {
-    const file = yield* this.#replica.open(runName(run));
-    if (file === undefined) return null;
-    const hits: (number[] | null)[] = [];
-    for (const wanted of [hash, ANY_KEY]) {
-      const slot = yield* this.#replica.readRange(file, slotRange(run.entries, wanted));
-      const bucket = yield* this.#replica.readRange(file, bucketRange(run.entries, slot));
-      hits.push(offsetsIn(slot, bucket, wanted, this.#crc32c));
-    }
-    this.#replica.close(file);
-    const [exact, unindexed] = hits;
-    if (exact && unindexed) return unindexed.length === 0 ? exact : exact.concat(unindexed).sort((a, b) => a - b);
-    yield* this.#replica.removeFiles([runName(run)]);
-    return null;
   }
 
   /** Searches the batches from the one that contains `offset`. */

@@ -3,10 +3,12 @@
 import { denyIndirect, onTopic } from '../../src/access/indirect.ts';
 import { LANE_POSITIONS, laneOf } from '../../src/delivery/backlog.ts';
 import { deliveryOf } from '../../src/delivery/dispatch.ts';
+import type { IndexEntry } from '../../src/delivery/index/entry.ts';
 import { Page } from '../../src/delivery/index/page.ts';
 import type { Queue } from '../../src/delivery/queue.ts';
 import type { Principal } from '../../src/model/access.ts';
 import { type Fault, fault } from '../../src/model/faults.ts';
+import { supports } from '../../src/model/features.ts';
 import type { TopicId } from '../../src/model/ids.ts';
 import { MIB } from '../../src/model/limits.ts';
 import { contentBytes, type StoredMessage } from '../../src/model/message.ts';
@@ -21,8 +23,59 @@ const OLDEST_MS_MAX = 1_000;
 const MOVE_RETRY_MS = 20;
 const MOVE_TIMEOUT_MS = 20_000;
 
-export function peek(
+export interface Browsing {
+  readonly from: number;
+  readonly messagesMax: number;
+  entriesFrom(position: number): Generator<IndexEntry | Page, undefined>;
+}
+
+/** Visits messages in the order of their positions. Ends with the next position, or with null at the end of the queue. */
+export function browse(
   { reader, pages, state }: Engine,
+  queue: Queue,
+  { from, messagesMax, entriesFrom }: Browsing,
+  then: (next: number | null) => void,
+  visit: (message: StoredMessage, entry: IndexEntry) => void,
+): void {
+  let count = 0;
+  let bytes = 0;
+  pages.browse(queue, from, (waiter, cursor) => {
+    let entries = entriesFrom(cursor.position);
+    for (let entry = entries.next().value; entry !== undefined; entry = entries.next().value) {
+      // Only its log knows where a partition queue ends.
+      const isAtEnd = (): boolean =>
+        !queue.window.backlog.indexed &&
+        !(entry instanceof Page) &&
+        reader.lookup(entry.log, entry.logOffset, waiter) === 'end';
+      if (count >= messagesMax || bytes >= PEEK_BYTES) {
+        then(isAtEnd() ? null : cursor.position);
+        return true;
+      }
+      if (entry instanceof Page) {
+        if (!state.has(queue)) break;
+        pages.load(queue, entry, waiter);
+        return false;
+      }
+      const found = reader.lookup(entry.log, entry.logOffset, waiter);
+      if (found === 'end') break;
+      if (found === 'loading') return false;
+      cursor.position = entry.position + 1;
+      if (!('next' in found)) {
+        visit(found, entry);
+        count++;
+        bytes += contentBytes(found);
+      } else if (!queue.window.backlog.indexed && found.next > cursor.position) {
+        cursor.position = found.next;
+        entries = entriesFrom(found.next);
+      }
+    }
+    then(null);
+    return true;
+  });
+}
+
+export function peek(
+  engine: Engine,
   queue: Queue,
   from: number,
   messagesMax: number,
@@ -30,33 +83,17 @@ export function peek(
 ): void {
   const messages: Delivery[] = [];
   const { window } = queue;
-  let bytes = 0;
-  pages.browse(queue, from, (waiter, cursor) => {
-    let entries = window.from(cursor.position);
-    while (messages.length < messagesMax && bytes < PEEK_BYTES) {
-      const entry = entries.next().value;
-      if (entry === undefined) break;
-      if (entry instanceof Page) {
-        if (!state.has(queue)) break;
-        pages.load(queue, entry, waiter);
-        return false;
-      }
-      const found = reader.lookup(entry.log, entry.logOffset, waiter);
-      if (found === 'loading') return false;
-      if (found === 'end') break;
-      cursor.position = entry.position + 1;
-      if (!('next' in found)) {
-        const deliveries = window.get(entry.position)?.deliveries ?? 0;
-        messages.push(deliveryOf(found, entry, 0, deliveries, deliveries > 0));
-        bytes += contentBytes(found);
-      } else if (!window.backlog.indexed && found.next > cursor.position) {
-        cursor.position = found.next;
-        entries = window.from(found.next);
-      }
-    }
-    then(messages);
-    return true;
-  });
+  const browsing = { from, messagesMax, entriesFrom: (position: number) => window.from(position) };
+  browse(
+    engine,
+    queue,
+    browsing,
+    () => then(messages),
+    (message, entry) => {
+      const deliveries = window.get(entry.position)?.deliveries ?? 0;
+      messages.push(deliveryOf(message, entry, 0, deliveries, deliveries > 0));
+    },
+  );
 }
 
 /** Reads the first message of each priority. Reports undefined if there is none, or if reading takes too long. */
@@ -160,19 +197,19 @@ export function removeMessages(
         if (head !== 'end' && 'next' in head) window.skip(next, head.next - 1);
         queue.wake();
       }
-      if (!queue.canReach(position))
-        failure = fault(
-          'INVALID_REQUEST',
-          `more than ${queue.settings.unackedMax} unfinished messages precede position ${position}; remove earlier ones first`,
-        );
-      else if (removal.moveTo !== undefined && !move(removal.moveTo, message, waiter.wake)) return false;
-      else {
-        const isOutOfReach =
-          index?.shelf !== undefined || (window.backlog.indexed && window.backlog.pageUpTo(position));
-        if (index !== undefined && isOutOfReach) queue.cutOut(index, position);
-        else queue.remove(position);
-        removed.push(position);
+      const isFar = queue.isFar(position, index);
+      if (isFar && !queue.canReach(position)) {
+        if (!supports(client.metadata.cluster, 'singleMessages') || engine.full)
+          failure = fault(
+            'INVALID_REQUEST',
+            `more than ${queue.settings.unackedMax} unfinished messages precede position ${position}; remove earlier ones first`,
+          );
+        else if (!engine.features.enable('singleMessages', waiter.wake)) return false;
       }
+      if (failure !== null) break;
+      if (removal.moveTo !== undefined && !move(removal.moveTo, message, waiter.wake)) return false;
+      queue.takeOut(position, index, 'acked', isFar);
+      removed.push(position);
     }
     then(removed, failure);
     return true;

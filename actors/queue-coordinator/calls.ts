@@ -7,35 +7,34 @@ import type { ReviewQuery } from '../../src/model/delegations.ts';
 import { type Fault, failed, fault, ok, type Result } from '../../src/model/faults.ts';
 import { notSupported, supports } from '../../src/model/features.ts';
 import { readsValue } from '../../src/model/filter/filter.ts';
-import type { PartitionId } from '../../src/model/ids.ts';
+import type { PartitionId, TopicId } from '../../src/model/ids.ts';
+import { resultsTopicOf } from '../../src/model/job.ts';
 import { definitionOf, QUEUE_DOCUMENTS } from '../../src/model/named-queue.ts';
 import {
   type PartitionQueueRef,
   QUEUE_DEFAULTS,
   type QueueRef,
   type QueueReport,
-  queueLimitIn,
+  wholeQueueSettingIn,
 } from '../../src/model/queue.ts';
 import { isIntegerIn } from '../../src/model/queue-settings.ts';
 import { quoteShort } from '../../src/model/text.ts';
+import type { Topic } from '../../src/model/topic.ts';
 import { TRACE_COMMAND, type TracedMessage } from '../../src/model/trace.ts';
-import type {
-  QueueDeclaration,
-  QueueReply,
-  QueueRequest,
-  SettleRequest,
-  SingleQueueRequest,
-} from '../../src/requests/queues.ts';
+import type { QueueDeclaration, QueueReply, QueueRequest, SingleQueueRequest } from '../../src/requests/queues.ts';
 import { gather } from '../requests/request-context.ts';
 import { partitionAt } from '../requests/topics.ts';
 import { oldestTimestamp, peek, removeMessages } from './browsing.ts';
 import { boundOwner, type Caller, Consumers } from './consumers.ts';
 import { PURGE_RETRY_MS, REVIEW_COMMAND } from './contract.ts';
 import type { Engine } from './engine.ts';
+import { checkResultsTopic } from './job-records.ts';
+import { MessageCalls } from './messages/calls.ts';
 import { NamedBindings } from './named-bindings.ts';
 import { checkBoundTopics, declaringUser, reviewUsers } from './rights.ts';
 import type { RoutedPublisher } from './routed-publisher.ts';
 import type { Router } from './router.ts';
+import { settle } from './settling.ts';
 import { traceMessage } from './tracing.ts';
 import { checkQueueRequest } from './validation.ts';
 
@@ -54,6 +53,7 @@ export class QueueCalls {
   readonly #engine: Engine;
   readonly #router: Router;
   readonly #publisher: RoutedPublisher;
+  readonly #messages: MessageCalls;
   /** Requests that wait, in order, for the start offset of their new queue. */
   readonly #creating = new Map<string, (() => void)[]>();
   /** A message must not be confirmed on the strength of these. */
@@ -63,6 +63,7 @@ export class QueueCalls {
     this.#engine = engine;
     this.#router = router;
     this.#publisher = publisher;
+    this.#messages = new MessageCalls(engine, router);
     this.consumers = new Consumers(engine);
     this.bindings = new NamedBindings(engine, router);
   }
@@ -98,17 +99,17 @@ export class QueueCalls {
     const queues = [...candidates].filter(
       (queue) => queue.extension === extension && (name ?? queue.ref.name) === queue.ref.name,
     );
-    const settle = gather<QueueReport>(queues.length, (reports) => commit({ call: 'listQueues', queues: reports }));
+    const collect = gather<QueueReport>(queues.length, (reports) => commit({ call: 'listQueues', queues: reports }));
     for (const [index, queue] of queues.entries()) {
       const report = (end: number): void => {
         const workers = this.consumers.workers.of(queue, this.#engine.now);
         const counts = { ...this.#report(queue, end), workerCount: workers.length };
-        if (name === undefined || brief) settle(index, counts);
+        if (name === undefined || brief) collect(index, counts);
         else if (counts.ready + counts.leased + counts.delayed + counts.parked === 0)
-          settle(index, { ...counts, workers });
+          collect(index, { ...counts, workers });
         else
           oldestTimestamp(this.#engine, queue, (oldest) =>
-            settle(index, { ...counts, workers, ...(oldest !== undefined && { oldestTimestamp: oldest }) }),
+            collect(index, { ...counts, workers, ...(oldest !== undefined && { oldestTimestamp: oldest }) }),
           );
       };
       this.#catchUp(queue, { respond: () => report(0), recheck }, report);
@@ -130,10 +131,10 @@ export class QueueCalls {
     const { client, features } = this.#engine;
     const filter = declaration?.settings?.filter;
     const needsFields = filter !== undefined && filter !== queue?.settings.filter && readsValue(filter);
-    const gainsLimits = queueLimitIn(declaration?.settings) && !queueLimitIn(queue?.settings);
+    const gainsLimits = wholeQueueSettingIn(declaration?.settings) && !wholeQueueSettingIn(queue?.settings);
     // RocketMQ's POP consumers declare partition queues without regard to the definition.
     const evaded =
-      declaration && 'topic' in ref && queueLimitIn(definitionOf(client.metadata.documents, ref.name).settings);
+      declaration && 'topic' in ref && wholeQueueSettingIn(definitionOf(client.metadata.documents, ref.name).settings);
     if (denied) caller.respond(denied);
     else if (evaded)
       caller.respond(
@@ -230,7 +231,13 @@ export class QueueCalls {
         else this.#catchUp(queue, caller, () => consumers.acquire(queue, request, caller));
         break;
       case 'settle':
-        this.#settle(queue, request, caller);
+        settle(this.#engine, queue, request, caller);
+        break;
+      case 'browseQueue':
+      case 'changeMessage':
+      case 'findJobs':
+      case 'addJobs':
+        this.#messages.handle(queue, request, caller);
         break;
       case 'consume':
         respond(consumers.consume(queue, request, caller) ?? { call });
@@ -333,46 +340,6 @@ export class QueueCalls {
     }
   }
 
-  #settle(
-    queue: Queue,
-    { settlements, owner, moveTo }: SettleRequest,
-    { from, commit, principal, recheck }: Caller,
-  ): void {
-    const ownerOf = (position: number) => (queue.window.get(position)?.until === 0 ? boundOwner(from, owner) : owner);
-    /** The lease ids of the messages to move. Their acks take effect with the move. */
-    const moving = new Map<number, number | undefined>();
-    const outcomes = settlements.map((settlement) => {
-      const holder = ownerOf(settlement.first);
-      if (moveTo === undefined || settlement.action !== 'ack') {
-        const settled = queue.settle(settlement, holder);
-        return settled.ok ? { leaseId: settled.value } : { fault: settled.fault };
-      }
-      const held = queue.held(settlement, holder);
-      for (const { entry, leaseId } of held.ok ? held.value : []) moving.set(entry.position, leaseId);
-      return held.ok ? { leaseId: held.value[0]?.leaseId ?? 0 } : { fault: held.fault };
-    });
-    if (moving.size === 0) {
-      commit({ call: 'settle', outcomes });
-      return;
-    }
-    const mayRemove = (position: number): boolean => queue.window.get(position)?.leaseId === moving.get(position);
-    removeMessages(
-      this.#engine,
-      queue,
-      { positions: [...moving.keys()], moveTo, principal, recheck, mayRemove },
-      (removed, failure) => {
-        for (const position of removed) moving.delete(position);
-        for (const [index, { first, last }] of settlements.entries())
-          for (let position = first; position <= last; position++)
-            if (moving.has(position))
-              outcomes[index] = {
-                fault: failure ?? fault('STALE_LEASE', `the lease on message ${position} ended before it was moved`),
-              };
-        commit({ call: 'settle', outcomes });
-      },
-    );
-  }
-
   #reset(queue: Queue, { to }: RequestOf<'resetQueue'>, caller: Caller): void {
     const { respond, commit } = caller;
     const engine = this.#engine;
@@ -407,6 +374,8 @@ export class QueueCalls {
     client.topics.refresh(topic, () => {
       if (client.topics.get(topic)?.name === deadLetterTopic)
         respond(fault('INVALID_REQUEST', `a queue cannot be bound to its own dead-letter topic, ${deadLetterTopic}`));
+      else if (queue.settings.jobs)
+        this.#prepareJobTopics(queue, topic, (failure) => (failure ? respond(failure) : bind()));
       // Refused messages are not kept, so they cannot wait for their topic to be created.
       else if (overflow === 'reject-publish-dlx' && deadLetterTopic !== '')
         deadLetters.ensureTarget(deadLetterTopic, deadLetters.runAsOf(queue), { topic }, (target) =>
@@ -414,6 +383,19 @@ export class QueueCalls {
         );
       else bind();
     });
+  }
+
+  /** Clients follow these topics to learn of finished jobs, so they exist from the start. */
+  #prepareJobTopics(queue: Queue, topic: TopicId, then: (failure: Fault | undefined) => void): void {
+    const { deadLetters } = this.#engine;
+    const names = [resultsTopicOf(queue.ref.name), queue.settings.deadLetterTopic];
+    const collect = gather<Result<Topic>>(names.length, (targets) => {
+      const [results] = targets;
+      const failure = targets.find((target) => !target.ok)?.fault;
+      then(failure ?? (results?.ok ? checkResultsTopic(results.value, topic) : undefined));
+    });
+    for (const [index, name] of names.entries())
+      deadLetters.ensureTarget(name, deadLetters.runAsOf(queue), { topic }, (target) => collect(index, target), queue);
   }
 
   #enqueue(queue: Queue, { messages }: RequestOf<'enqueue'>, { respond, commit, recheck }: Caller): void {

@@ -1,12 +1,15 @@
-/** Builds dead letters, creates their topics, and hands them to the mover. */
+/** Builds dead letters and the results of jobs, creates their topics, and hands them to the mover. */
 
 import { denyIndirect, moveRights } from '../../src/access/indirect.ts';
 import type { Queue } from '../../src/delivery/queue.ts';
 import type { Principal, Security } from '../../src/model/access.ts';
+import { withAttempt } from '../../src/model/attempt-history.ts';
 import { deadLetterRetention, originHeaders } from '../../src/model/derived-topics.ts';
-import type { Fault, Result } from '../../src/model/faults.ts';
-import { BATCH_BYTES_DEFAULT, BATCH_BYTES_MAX, KIB } from '../../src/model/limits.ts';
-import type { MessageContent, StoredMessage } from '../../src/model/message.ts';
+import { type Fault, fault, type Result } from '../../src/model/faults.ts';
+import type { PartitionIndex } from '../../src/model/ids.ts';
+import { REPORT_BYTES_MAX, REPORTS_BYTES_MAX, RESULT_PARTITIONS, resultsTopicOf } from '../../src/model/job.ts';
+import { BATCH_BYTES_DEFAULT, BATCH_BYTES_MAX, KIB, MIB } from '../../src/model/limits.ts';
+import type { MessageContent, RecordLocation, StoredMessage } from '../../src/model/message.ts';
 import { writeRefusal } from '../../src/model/mirror/link.ts';
 import { definitionOf, type QueueDefinition } from '../../src/model/named-queue.ts';
 import { DEAD_LETTER, PROPERTY, textHeader } from '../../src/model/properties.ts';
@@ -15,18 +18,25 @@ import type { BrokerClient } from '../delivery/broker-client.ts';
 import type { Mover } from '../delivery/mover.ts';
 import { noteRefusal } from '../delivery/refusals.ts';
 import type { DeadLetter, QueueExtension } from './extension.ts';
+import { isResult, type Letter, RESULTS_SETTINGS, reportRecord, withOutcome } from './job-records.ts';
 
 /** Room for the history headers. */
 const HISTORY_BYTES = 8 * KIB;
 const CREATE_RETRY_MS = 1_000;
+/** Below this, the mover takes all reports of a request. */
+const MOVES_BYTES_FOR_REPORTS = 4 * MIB;
 /** An expiry would hide the dead letter from the queues of its topic. */
 const REPLACED_HEADERS: ReadonlySet<string> = new Set([...Object.values(DEAD_LETTER), PROPERTY.expiresAt]);
 
 /** Why a queue's latest dead letter was refused. */
 interface Refusal {
-  readonly message: string;
-  /** The dead letter's source, if it was the creation of the dead-letter topic that failed. */
-  readonly uncreatedFor?: Source;
+  readonly fault: Fault;
+  /** Set if it was the creation of its topic that failed. */
+  readonly uncreated?: Target;
+}
+interface Target {
+  readonly name: string;
+  readonly source: Source;
 }
 type Source = Pick<StoredMessage, 'topic'>;
 
@@ -49,23 +59,26 @@ export class DeadLetterWriter {
   }
 
   /** `later`: try again shortly. `refused`: a right is missing, or the topic cannot be created or take the message. */
-  write(queue: Queue, letter: DeadLetter): 'moved' | 'discarded' | 'later' | 'refused' {
-    const name = queue.settings.deadLetterTopic;
+  write(queue: Queue, letter: Letter): 'moved' | 'discarded' | 'later' | 'refused' {
+    const name = isResult(letter.reason) ? resultsTopicOf(queue.ref.name) : queue.settings.deadLetterTopic;
     if (name === '') return 'discarded';
     const extension = this.#extensions.get(queue.extension ?? '');
     const denied = extension?.denyDeadLetter
-      ? extension.denyDeadLetter(queue, letter.message)
-      : this.#deny(queue, letter.message);
+      ? extension.denyDeadLetter(queue, (letter as DeadLetter).message)
+      : this.#deny(queue, letter.message, name);
     if (denied !== null) return denied.code === 'UNAVAILABLE' ? 'later' : this.#refuse(queue, denied);
     const topic = this.#client.topics.get(name);
     if (topic === undefined) {
-      const source = { topic: letter.message.topic };
-      const failure = this.#create(queue, source);
-      return failure === null ? 'later' : this.#refuse(queue, failure, source);
+      const uncreated = { name, source: { topic: letter.message.topic } };
+      const failure = this.#create(queue, uncreated);
+      return failure === null ? 'later' : this.#refuse(queue, failure, uncreated);
     }
-    const content = extension?.deadLetter ? extension.deadLetter(queue, letter) : this.#withHistory(queue, letter);
+    const content = extension?.deadLetter
+      ? extension.deadLetter(queue, letter as DeadLetter)
+      : this.#copy(queue, letter);
     if (content === null) return 'discarded';
-    const reference = content.value === letter.message.value ? { valueFrom: letter.message } : {};
+    const reference = content.value === letter.message.value &&
+      'log' in letter.message && { valueFrom: letter.message };
     const message = { topic: topic.id, ...content, ...reference };
     // An extension may have chosen another topic.
     const mirrored = writeRefusal(this.#client.topics.get(message.topic) ?? topic);
@@ -77,14 +90,42 @@ export class DeadLetterWriter {
       { queue: queue.ref.name, fault: refusal.code },
       `dead letter refused: ${refusal.message}`,
     );
-    this.#refusals.set(queue, { message: refusal.message });
+    this.#refusals.set(queue, { fault: refusal });
     return 'refused';
   }
 
-  #refuse(queue: Queue, refusal: Fault, uncreatedFor?: Source): 'refused' {
+  /** Whether a request's reports would find room. */
+  takesReports({ ref, window }: Queue): boolean {
+    const { bytes, targets } = this.#mover.state;
+    const log = this.#client.topics.get(resultsTopicOf(ref.name))?.partitions[RESULT_PARTITIONS.reports];
+    const pending = (log !== undefined && targets.get(log)?.bytes) || 0;
+    return window.reportBytes < REPORTS_BYTES_MAX && pending < REPORTS_BYTES_MAX && bytes < MOVES_BYTES_FOR_REPORTS;
+  }
+
+  /** Stores a report on an attempt that has not finished its job. The job goes on even if that is refused. */
+  writeReport(queue: Queue, job: RecordLocation, attempt: number, report: Uint8Array): void {
+    const name = resultsTopicOf(queue.ref.name);
+    const { topics, context } = this.#client;
+    const topic = topics.get(name);
+    const source = topics.ownerOf(job.log)?.topic.id;
+    if (source === undefined) return;
+    const refusal =
+      this.#deny(queue, { topic: source }, name) ??
+      (topic === undefined
+        ? (this.#create(queue, { name, source: { topic: source } }) ??
+          fault('UNKNOWN_TOPIC', `topic ${name} does not exist`))
+        : (writeRefusal(topic) ?? this.#mover.move(reportRecord(topic.id, job, attempt, report))));
+    if (refusal !== null) noteRefusal(context, 'dead_letter', queue.ref.name, refusal);
+  }
+
+  #refuse(queue: Queue, refusal: Fault, uncreated?: Target): 'refused' {
     noteRefusal(this.#client.context, 'dead_letter', queue.ref.name, refusal);
-    this.#refusals.set(queue, { message: refusal.message, ...(uncreatedFor && { uncreatedFor }) });
+    this.#refusals.set(queue, { fault: refusal, ...(uncreated && { uncreated }) });
     return 'refused';
+  }
+
+  refusalOf(queue: Queue): Fault | undefined {
+    return this.#refusals.get(queue)?.fault;
   }
 
   /** Why dead letters are parked, if any are. */
@@ -92,15 +133,18 @@ export class DeadLetterWriter {
     const refusal = this.#refusals.get(queue);
     if (refusal === undefined || queue.window.counts.parked === 0) return undefined;
     return [...queue.window.slots].some(({ state, reason }) => state === 'parked' && reason !== '')
-      ? refusal.message
+      ? refusal.fault.message
       : undefined;
   }
 
   /** Tries again to create the topic for which dead letters are parked, since a budget may have room by now. */
   retryCreation(queue: Queue): void {
-    const source = this.#refusals.get(queue)?.uncreatedFor;
-    if (source === undefined || this.#client.topics.get(queue.settings.deadLetterTopic) !== undefined) return;
-    if (queue.extension !== undefined || this.#deny(queue, source) === null) this.#create(queue, source);
+    const refused = this.#refusals.get(queue)?.uncreated;
+    if (refused === undefined) return;
+    const name = queue.settings.jobs ? refused.name : queue.settings.deadLetterTopic;
+    if (this.#client.topics.get(name) !== undefined) return;
+    if (queue.extension !== undefined || this.#deny(queue, refused.source, name) === null)
+      this.#create(queue, { ...refused, name });
   }
 
   /** The parts of a named queue have the user of its definition, whichever worker has declared them. */
@@ -117,62 +161,82 @@ export class DeadLetterWriter {
     return definition.runAs;
   }
 
-  #deny(queue: Queue, { topic }: Source): Fault | null {
+  #deny(queue: Queue, { topic }: Source, target: string): Fault | null {
     const source = this.#client.topics.get(topic)?.name;
-    const rights = moveRights(this.#security, queue.ref.name, [source], queue.settings.deadLetterTopic);
+    const rights = moveRights(this.#security, queue.ref.name, [source], target);
     return denyIndirect(this.#security, this.runAsOf(queue), rights);
   }
 
-  /** Creates a topic that accepts any message of the source's topic. It counts against the share of `user`. */
+  /**
+   * Creates a topic that accepts any message of the source's topic. It counts against the share of `user`.
+   * @param queue the queue whose dead letters or results it takes.
+   */
   ensureTarget(
     name: string,
     user: Principal | undefined,
     source: Source | null | undefined,
     then: (topic: Result<Topic>) => void,
+    queue?: Queue,
   ): void {
     const { topics } = this.#client;
     const settings = source ? topics.get(source.topic)?.settings : undefined;
-    const sourceMax = settings?.batchBytesMax ?? 0;
-    const batchBytesMax = Math.min(BATCH_BYTES_MAX, Math.max(sourceMax, BATCH_BYTES_DEFAULT) + HISTORY_BYTES);
+    const jobs = queue?.settings.jobs === true;
+    const sourceMax = Math.max(settings?.batchBytesMax ?? 0, BATCH_BYTES_DEFAULT);
+    const batchBytesMax = Math.min(BATCH_BYTES_MAX, sourceMax + HISTORY_BYTES + (jobs ? REPORT_BYTES_MAX : 0));
+    const isResults = jobs && name === resultsTopicOf(queue.ref.name);
+    const retention = isResults ? RESULTS_SETTINGS : deadLetterRetention(settings);
     topics.ensure(
       name,
-      1,
-      { batchBytesMax, cleanup: 'delete', ...deadLetterRetention(settings) },
+      isResults ? Object.keys(RESULT_PARTITIONS).length : 1,
+      { batchBytesMax, cleanup: 'delete', ...retention, ...(jobs && { keyIndex: true }) },
       then,
       user && this.#security.allowance(user),
     );
   }
 
   /** Starts an attempt unless there is a recent one. Returns the fault of that one, if repeating it will not help. */
-  #create(queue: Queue, source: Source): Fault | null {
-    const name = queue.settings.deadLetterTopic;
+  #create(queue: Queue, { name, source }: Target): Fault | null {
     const runAs = this.runAsOf(queue);
     const key = JSON.stringify([name, runAs?.user]);
     if (!this.#creating.has(key)) {
       this.#creating.set(key, null);
-      this.ensureTarget(name, runAs, source, (topic) => {
-        if (!topic.ok) {
-          const { code, retryable } = topic.fault;
-          const message = `failed to create the dead-letter topic ${name}: ${topic.fault.message}`;
-          if (retryable) this.#client.context.log.warn({ queue: queue.ref.name, fault: code }, `${message}; retrying`);
-          else this.#creating.set(key, { ...topic.fault, message });
-        }
-        this.#client.after(CREATE_RETRY_MS, () => this.#creating.delete(key));
-      });
+      this.ensureTarget(
+        name,
+        runAs,
+        source,
+        (topic) => {
+          if (!topic.ok) {
+            const { code, retryable } = topic.fault;
+            const message = `failed to create the dead-letter topic ${name}: ${topic.fault.message}`;
+            if (retryable)
+              this.#client.context.log.warn({ queue: queue.ref.name, fault: code }, `${message}; retrying`);
+            else this.#creating.set(key, { ...topic.fault, message });
+          }
+          this.#client.after(CREATE_RETRY_MS, () => this.#creating.delete(key));
+        },
+        queue,
+      );
     }
     return this.#creating.get(key) ?? null;
   }
 
-  #withHistory(queue: Queue, { message, reason, error, deliveryCount }: DeadLetter): MessageContent {
-    const { key, value, headers, partition, offset } = message;
+  #copy(queue: Queue, letter: Letter): MessageContent & { partition?: PartitionIndex } {
+    const { message, reason, error, deliveryCount, history = '' } = letter;
+    const { key, value, partition, offset } = message;
     const topic = this.#client.topics.get(message.topic)?.name ?? '';
-    const history = [
+    const kept = message.headers.filter((header) => !REPLACED_HEADERS.has(header.key));
+    const headers = queue.settings.jobs ? withOutcome(kept, letter, topic) : kept;
+    if (isResult(reason)) return { key, value, headers, partition: RESULT_PARTITIONS[reason] };
+    const origin = originHeaders(queue.ref.name, { topic, partition, offset, headers: message.headers });
+    headers.push(
       textHeader(DEAD_LETTER.queue, queue.ref.name),
-      ...originHeaders(queue.ref.name, { topic, partition, offset, headers }).map((header) => textHeader(...header)),
+      ...origin.map((header) => textHeader(...header)),
       textHeader(DEAD_LETTER.reason, reason),
       textHeader(DEAD_LETTER.deliveries, deliveryCount),
-      ...(error === '' ? [] : [textHeader(DEAD_LETTER.error, error)]),
-    ];
-    return { key, value, headers: [...headers.filter((header) => !REPLACED_HEADERS.has(header.key)), ...history] };
+    );
+    if (error !== '') headers.push(textHeader(DEAD_LETTER.error, error));
+    if (!queue.settings.jobs && history !== '' && history !== withAttempt('', deliveryCount, error))
+      headers.push(textHeader(DEAD_LETTER.history, history));
+    return { key, value, headers };
   }
 }

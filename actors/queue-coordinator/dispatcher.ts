@@ -159,14 +159,19 @@ export class Dispatcher {
       if (!this.#engine.hasRoomForMoves) return now + DEAD_LETTER_RETRY_MS;
       const message = reader.lookup(slot.entry.log, slot.entry.logOffset, queue);
       if (typeof message === 'string') break;
-      const history = { reason: slot.reason || 'rejected', error: slot.error, deliveryCount: slot.deliveries };
-      const outcome = 'next' in message ? 'discarded' : deadLetters.write(queue, { message, ...history });
+      const { error, history, report, deliveries: deliveryCount } = slot;
+      const reason = slot.reason || 'rejected';
+      const outcome =
+        'next' in message
+          ? 'discarded'
+          : deadLetters.write(queue, { message, reason, error, history, report, deliveryCount });
       if (outcome === 'later') return now + DEAD_LETTER_RETRY_MS;
       if (outcome === 'moved' && ++this.#moves === MOVES_PER_COMMIT)
         this.#engine.whenCommitted(() => this.#resumeMoves());
       if (outcome === 'refused' && queue.window.counts.parked === 0)
         this.#refusedUnder.set(queue, this.#conditionsOf(queue));
       if (outcome === 'refused') queue.window.transition(slot, 'parked');
+      else if (reason === 'completed') queue.window.finish(slot);
       else queue.finish(slot, outcome === 'moved' ? 'deadLettered' : 'dropped');
       queue.wake();
     }

@@ -19,9 +19,9 @@ const RELOCATED_RECORDS_MAX = 2_000;
 const RELOCATED_BYTES = MIB;
 const LOADED_PAGES_MAX = 16;
 
-/** A partition queue's positions are offsets, so only the pages of its shelves can move. */
-const isRelocatable = ({ window }: Queue, log: LogRange['log']): boolean =>
-  window.backlog.indexed || log === RELOCATION_LOG;
+/** A partition queue's positions are offsets, and a job is found through its topic, so only their pages can move. */
+const isRelocatable = ({ window, settings }: Queue, log: LogRange['log']): boolean =>
+  (window.backlog.indexed && !settings.jobs) || log === RELOCATION_LOG;
 
 export class Retention {
   readonly #engine: Engine;

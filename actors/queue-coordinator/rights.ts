@@ -26,6 +26,9 @@ export const QUEUE_RIGHTS: Readonly<Record<SingleQueueRequest['call'], 'read' | 
   credit: 'read',
   settle: 'read',
   peekQueue: 'read',
+  browseQueue: 'read',
+  changeMessage: 'read',
+  findJobs: 'read',
   removeMessages: 'read',
   unparkQueue: 'read',
   resetQueue: 'read',
@@ -36,6 +39,7 @@ export const QUEUE_RIGHTS: Readonly<Record<SingleQueueRequest['call'], 'read' | 
   bind: null,
   unbind: null,
   enqueue: null,
+  addJobs: null,
   cancelConsumer: null,
   cancelAcquire: null,
   releaseLeases: null,
@@ -72,6 +76,7 @@ function neededBy({ state, security }: Engine, request: SingleQueueRequest): Rig
     [...new Set(topics)].flatMap((topic) => security.topic(topic)?.name ?? []);
   if (request.call === 'enqueue')
     return namesOf(request.messages.map(({ topic }) => topic)).map((name) => onTopic('write', name));
+  if (request.call === 'addJobs') return namesOf([request.topic]).map((name) => onTopic('write', name));
   const action = actionOf(request);
   if (action === null) return [];
   const ref = request.queue;

@@ -1,5 +1,6 @@
 /** Checks the values of a queue request. The protocols have already checked its shape. */
 import { type Fault, fault } from '../../src/model/faults.ts';
+import { REPORT_BYTES_MAX, REPORTS_BYTES_MAX } from '../../src/model/job.ts';
 import { WAIT_MS_MAX } from '../../src/model/limits.ts';
 import { isIntegerIn, LEASE_MS_MAX, UNACKED_MAX } from '../../src/model/queue-settings.ts';
 import { checkName, isInternal } from '../../src/model/topic.ts';
@@ -21,15 +22,24 @@ function checkTarget(moveTo: string | undefined): Fault | null {
 
 function checkSettle({ settlements, owner, moveTo }: SettleRequest): Fault | null {
   let messages = 0;
-  for (const { first, last, delayMs, leaseId } of settlements) {
+  let reportBytes = 0;
+  for (const { first, last, delayMs, leaseId, report } of settlements) {
     const invalid =
-      range('first', first, 0) ?? range('last', last, first) ?? range('delayMs', delayMs, 0, LEASE_MS_MAX);
+      range('first', first, 0) ??
+      range('last', last, first, report === undefined ? undefined : first) ??
+      range('delayMs', delayMs, 0, LEASE_MS_MAX) ??
+      range('the size of a report', report?.length, 0, REPORT_BYTES_MAX);
+    reportBytes += report?.length ?? 0;
     if (invalid !== null) return invalid;
     if (leaseId === undefined && !owner)
       return fault('INVALID_REQUEST', 'a settlement needs a leaseId, or the request an owner');
     messages += last - first + 1;
   }
-  return range('the number of settled messages', messages, 0, UNACKED_MAX) ?? checkTarget(moveTo);
+  return (
+    range('the number of settled messages', messages, 0, UNACKED_MAX) ??
+    range('the size of the reports', reportBytes, 0, REPORTS_BYTES_MAX) ??
+    checkTarget(moveTo)
+  );
 }
 
 export function checkQueueRequest(request: SingleQueueRequest): Fault | null {
@@ -65,6 +75,14 @@ export function checkQueueRequest(request: SingleQueueRequest): Fault | null {
         ) ??
         checkTarget(request.moveTo)
       );
+    case 'changeMessage':
+      return (request.id === undefined) === (request.position === undefined)
+        ? fault('INVALID_REQUEST', 'changeMessage needs either an id or a position')
+        : null;
+    case 'findJobs':
+      return request.ids.length > 0 && new Set(request.ids).size === request.ids.length
+        ? null
+        : fault('INVALID_REQUEST', 'ids must have at least one id, and none twice');
     case 'resetQueue':
       return 'topic' in request.queue ? null : fault('INVALID_REQUEST', 'only a partition queue can be reset');
     case 'bind':

@@ -49,8 +49,10 @@ export function queueCall(context: RequestContext, request: QueueRequest, done: 
 }
 
 function withOrigin(context: RequestContext, request: QueueRequest): QueueRequest {
-  if (request.call !== 'enqueue' || !context.plugins?.mayIntercept || context.origin === undefined) return request;
+  const publishes = request.call === 'enqueue' || request.call === 'addJobs';
+  if (!publishes || !context.plugins?.mayIntercept || context.origin === undefined) return request;
   const origin = context.origin();
+  if (request.call === 'addJobs') return { ...request, origin };
   return { ...request, messages: request.messages.map((message) => ({ ...message, origin })) };
 }
 

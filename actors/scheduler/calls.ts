@@ -2,20 +2,19 @@
 
 import { onTopic } from '../../src/access/indirect.ts';
 import { Review } from '../../src/access/review.ts';
-import { checkDueTime, measureRecords } from '../../src/delivery/schedule/admission.ts';
+import { checkDueTime, type Measure, measureRecords } from '../../src/delivery/schedule/admission.ts';
 import { ENTRY_BYTES } from '../../src/delivery/schedule/due-index.ts';
-import { type Receipt, type Target, takeEntries } from '../../src/delivery/schedule/schedule.ts';
+import type { Receipt, Target } from '../../src/delivery/schedule/schedule.ts';
 import { seenBytes } from '../../src/delivery/schedule/seen-ids.ts';
 import { unreachable } from '../../src/model/assert.ts';
 import type { ReviewQuery } from '../../src/model/delegations.ts';
 import { type Fault, failed, fault, ok, type Result } from '../../src/model/faults.ts';
 import { KIB, MIB } from '../../src/model/limits.ts';
-import { type DueKey, formatHandle, HELD, type ScheduleHandle } from '../../src/model/schedule.ts';
+import { formatHandle, HELD, type ScheduleHandle } from '../../src/model/schedule.ts';
 import type { Topic } from '../../src/model/topic.ts';
 import type { PrepareMessageRequest } from '../../src/requests/half-messages.ts';
 import type {
   CancelScheduledRequest,
-  ListScheduledRequest,
   RescheduleRequest,
   ScheduleReply,
   ScheduleRequest,
@@ -28,6 +27,7 @@ import { Deduplication } from './deduplication.ts';
 import { Dispatcher } from './dispatcher.ts';
 import { HalfMessageCalls } from './half-message-calls.ts';
 import { enterMessages } from './intake.ts';
+import { listScheduled } from './listing.ts';
 import { PayloadLog } from './payload-log.ts';
 import { Repeater } from './repeater.ts';
 import type { Term } from './term.ts';
@@ -37,8 +37,6 @@ type Outcome = Result<SchedulingReply>;
 const CLEAN_INTERVAL_MS = 30_000;
 /** What a request may add beside its entries: a receipt, a sender or the state of a half message. */
 const REQUEST_BYTES = KIB;
-const SCANNED_MAX = 50_000;
-const PAGE_BYTES_MAX = 256 * KIB;
 /** The recorded users may take as much memory as the entries, and always this much. */
 const SENDER_BYTES_MIN = MIB;
 
@@ -77,7 +75,7 @@ export class SchedulerCalls {
         done(this.#reschedule(ask));
         break;
       case 'listScheduled':
-        this.#list(ask, done);
+        listScheduled(this.#term, this.#payloads, ask, done);
         break;
       case 'countScheduled':
         done(ask.review === undefined ? this.#count() : this.#review(ask.review));
@@ -188,7 +186,7 @@ export class SchedulerCalls {
     };
   }
 
-  #admit(ask: ScheduleRequest, baseTime: number, topic: Topic): Result<number[]> {
+  #admit(ask: ScheduleRequest, baseTime: number, topic: Topic): Result<Measure[]> {
     const { schedule, services } = this.#term;
     const { messagesMax } = this.#limits;
     const delayMsMax = Math.max(this.#limits.delayMsMax, ask.delayMsAllowed ?? 0);
@@ -241,12 +239,12 @@ export class SchedulerCalls {
     ask: ScheduleRequest,
     baseTime: number,
     baseOffset: number,
-    sizes: readonly number[],
+    sizes: readonly Measure[],
     duplicates: readonly boolean[] | undefined,
   ): ScheduleReply {
     const { token, times } = ask;
     const messages = times
-      .map((time, index) => ({ deliverAt: baseTime + time, offset: baseOffset + index, size: sizes[index] as number }))
+      .map((time, index) => ({ deliverAt: baseTime + time, offset: baseOffset + index, ...(sizes[index] as Measure) }))
       .filter((_, index) => !duplicates?.[index]);
     const receipt = {
       firstId: enterMessages(this.#term, this.#dispatcher, ask, messages),
@@ -278,26 +276,6 @@ export class SchedulerCalls {
     services.log.propose({ ...handle, type: 'rescheduled', to: deliverAt });
     this.#dispatcher.wake(target);
     return ok({ call, handle: { ...handle, deliverAt } });
-  }
-
-  #list({ call, topic, partition, after, id, countMax }: ListScheduledRequest, done: (outcome: Outcome) => void): void {
-    const { schedule, services } = this.#term;
-    const waiting = schedule.target({ topic, partition })?.waiting;
-    const start = { deliverAt: after?.deliverAt ?? 0, id: (after?.id ?? -1) + 1 };
-    const later = waiting?.from(start) ?? [];
-    const { found, next } = id === undefined ? { found: later, next: undefined } : findById(later, id);
-    const entries = takeEntries(found, PAGE_BYTES_MAX, countMax);
-    const page = {
-      call,
-      total: waiting?.count ?? 0,
-      ...(next && { next }),
-      handles: entries.map(({ deliverAt, id }) => ({ topic, partition, deliverAt, id })),
-    };
-    if (entries.length === 0) done(ok({ ...page, batch: new Uint8Array(0) }));
-    else
-      this.#payloads.read(entries, (read) =>
-        done(read.ok ? ok({ ...page, batch: read.value.finish(services.crc32c) }) : read),
-      );
   }
 
   #count(): Outcome {
@@ -333,15 +311,6 @@ export class SchedulerCalls {
       this.#payloads.clean(() => this.#cleanLater());
     });
   }
-}
-
-function findById<Entry extends DueKey>(entries: Iterable<Entry>, id: number): { found: Entry[]; next?: DueKey } {
-  let scanned = 0;
-  for (const entry of entries) {
-    if (entry.id === id) return { found: [entry] };
-    if (++scanned === SCANNED_MAX) return { found: [], next: { deliverAt: entry.deliverAt, id: entry.id } };
-  }
-  return { found: [] };
 }
 
 /** Null stands for a duplicate. */

@@ -6,8 +6,8 @@
 
 import type { Timer } from '../../runtime/actor.ts';
 import { denyIndirect, onTopic } from '../../src/access/indirect.ts';
-import { type DueEntry, packEntries } from '../../src/delivery/schedule/due-index.ts';
-import { type Target, takeEntries } from '../../src/delivery/schedule/schedule.ts';
+import type { DueEntry } from '../../src/delivery/schedule/due-index.ts';
+import { storedEntries, type Target, takeEntries } from '../../src/delivery/schedule/schedule.ts';
 import type { Delegation } from '../../src/model/access.ts';
 import { BATCH_HEADER_BYTES } from '../../src/model/batch.ts';
 import { stampTime } from '../../src/model/batch-policy.ts';
@@ -116,8 +116,7 @@ export class Dispatcher {
         this.#failed(target, allowed.fault);
         return;
       }
-      if (allowed.value.length > 0)
-        log.propose({ ...target.id, type: 'moveStarted', entries: packEntries(allowed.value) });
+      if (allowed.value.length > 0) log.propose({ ...target.id, type: 'moveStarted', ...storedEntries(allowed.value) });
     }
     const partition = partitionAt(topic, target.id);
     if (!partition.ok) this.#failed(target, partition.fault);

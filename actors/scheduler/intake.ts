@@ -1,6 +1,6 @@
 /** Logs stored payloads as waiting messages. */
-import { type DueEntry, packEntries } from '../../src/delivery/schedule/due-index.ts';
-import type { Target, TargetId } from '../../src/delivery/schedule/schedule.ts';
+import type { DueEntry } from '../../src/delivery/schedule/due-index.ts';
+import { storedEntries, type Target, type TargetId } from '../../src/delivery/schedule/schedule.ts';
 import type { Delegation } from '../../src/model/access.ts';
 import { FIRST_GUEST_ID, schedulerOf } from './contract.ts';
 import type { Dispatcher } from './dispatcher.ts';
@@ -19,7 +19,7 @@ export function enterMessages(
   services.log.propose({
     ...place,
     type: 'scheduled',
-    entries: packEntries(messages.map((message, index) => ({ ...message, id: firstId + index }))),
+    ...storedEntries(messages.map((message, index) => ({ ...message, id: firstId + index }))),
     ...(delegation && { delegation }),
   });
   services.context.count('scheduled_accepted', messages.length);

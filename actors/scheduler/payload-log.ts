@@ -1,7 +1,7 @@
 /** Stores the records of waiting messages in an internal partition, so that a restart replays only their small entries. */
 
-import { type DueEntry, packEntries } from '../../src/delivery/schedule/due-index.ts';
-import { takeEntries } from '../../src/delivery/schedule/schedule.ts';
+import type { DueEntry } from '../../src/delivery/schedule/due-index.ts';
+import { storedEntries, takeEntries } from '../../src/delivery/schedule/schedule.ts';
 import { BATCH_HEADER_BYTES, batchesIn } from '../../src/model/batch.ts';
 import { BatchBuilder } from '../../src/model/batch-builder.ts';
 import { type Fault, fault, ok, type Result } from '../../src/model/faults.ts';
@@ -104,7 +104,7 @@ export class PayloadLog {
       this.append(records.value.finish(services.crc32c), (base) => {
         if (!base.ok) return done();
         const copies = entries.map((entry, index) => ({ ...entry, offset: base.value + index }));
-        services.log.propose({ ...target.id, type: 'relocated', entries: packEntries(copies) });
+        services.log.propose({ ...target.id, type: 'relocated', ...storedEntries(copies) });
         services.context.count('scheduled_relocated', copies.length);
         this.clean(done);
       });

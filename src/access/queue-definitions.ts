@@ -1,6 +1,7 @@
 /** Applies the rule for indirect access to the dead-letter settings of a named queue. */
 import type { Principal, Security } from '../model/access.ts';
 import { ok, type Result } from '../model/faults.ts';
+import { resultsTopicOf } from '../model/job.ts';
 import { deadLetterTopicOf, type QueueDefinition } from '../model/named-queue.ts';
 import { QUEUE_DEFAULTS, type QueueSettings } from '../model/queue.ts';
 import { addDeclarer, denyIndirect, moveRights, runAsOf } from './indirect.ts';
@@ -37,15 +38,17 @@ export function delegate(
   const target = next.settings.deadLetterTopic;
   if (!target) return ok(next);
   const caller = runAsOf(security, principal);
+  const results = next.settings.jobs ? moveRights(security, next.name, [], resultsTopicOf(next.name)) : [];
   const rights = moveRights(security, next.name, sources, target);
   // Workers create queues without asking for the default topic, so a missing allow rule only parks their dead letters.
   const isDefault = change.settings?.deadLetterTopic === undefined && target === deadLetterTopicOf(next.name);
   const needed = rights.map((right) => (isDefault && right.action === 'write' ? { ...right, implied: true } : right));
-  const refusal = changesDeadLetters(current, next) ? denyIndirect(security, caller, needed) : null;
+  const refusal = changesDeadLetters(current, next) ? denyIndirect(security, caller, [...needed, ...results]) : null;
   if (refusal !== null) return { ok: false, fault: refusal };
-  const joins = asksForSameTarget({ current, next, change }) && denyIndirect(security, caller, rights) === null;
+  const joins =
+    asksForSameTarget({ current, next, change }) && denyIndirect(security, caller, [...rights, ...results]) === null;
   const declarers = joins
-    ? addDeclarer(security, current.runAs, caller, moveRights(security, next.name, [], target))
+    ? addDeclarer(security, current.runAs, caller, [...moveRights(security, next.name, [], target), ...results])
     : undefined;
   const runAs = target === current.settings.deadLetterTopic ? (declarers ?? current.runAs) : caller;
   return ok(runAs === undefined ? next : { ...next, runAs });

@@ -16,7 +16,7 @@ export interface EntrySink {
 
 const NO_LANES: readonly QueueIndex[] = [];
 
-/** The rest of a partition. It stores only an offset, and does not know where the partition ends. */
+/** The rest of a partition. It stores only an offset and its holes, and does not know where the partition ends. */
 export class PartitionBacklog {
   readonly indexed = false;
   readonly length = 0;
@@ -25,6 +25,8 @@ export class PartitionBacklog {
   readonly lanes = NO_LANES;
   readonly log: PartitionId;
   next: number;
+  /** The finished offsets beyond `next`. */
+  holes: Set<number> | null = null;
 
   constructor(log: PartitionId, next: number) {
     this.log = log;
@@ -37,8 +39,36 @@ export class PartitionBacklog {
 
   /** Removes the positions up to `last`, and passes those below `first` to the window. */
   cut(first: number, last: number, window: EntrySink): void {
-    for (; this.next < first; this.next++) window.open(this.peek());
+    for (; this.next < first; this.next++) if (!this.holes?.delete(this.next)) window.open(this.peek());
+    if (this.holes !== null && last >= this.next) this.#fillHoles(this.next, last + 1);
     this.next = Math.max(this.next, last + 1);
+    while (this.holes?.delete(this.next)) this.next++;
+  }
+
+  punch(offset: number): void {
+    if (offset >= this.next) this.holes = (this.holes ?? new Set<number>()).add(offset);
+    while (this.holes?.delete(this.next)) this.next++;
+  }
+
+  has(offset: number): boolean {
+    return offset >= this.next && !this.holes?.has(offset);
+  }
+
+  lengthUpTo(end: number): number {
+    return Math.max(0, end - this.next - (this.holes?.size ?? 0));
+  }
+
+  /** The log has lost its records from `end` on. */
+  truncate(end: number): void {
+    this.next = Math.min(this.next, end);
+    this.#fillHoles(end, Number.POSITIVE_INFINITY);
+  }
+
+  #fillHoles(from: number, before: number): void {
+    const { holes } = this;
+    if (holes === null) return;
+    if (before - from < holes.size) for (let offset = from; offset < before; offset++) holes.delete(offset);
+    else for (const offset of holes) if (offset >= from && offset < before) holes.delete(offset);
   }
 
   /** How many entries precede a position in its lane, at most. */
@@ -47,7 +77,7 @@ export class PartitionBacklog {
   }
 
   *from(position: number): Generator<IndexEntry, undefined> {
-    for (let offset = Math.max(position, this.next); ; offset++) yield this.entryAt(offset);
+    for (let offset = Math.max(position, this.next); ; offset++) if (this.has(offset)) yield this.entryAt(offset);
   }
 
   entryAt(offset: number): IndexEntry {
@@ -70,7 +100,7 @@ export class IndexedBacklog implements IndexTotals {
   #urgentRun = 0;
 
   lane(number: number): QueueIndex {
-    const known = this.#find(number);
+    const known = this.find(number);
     if (known !== undefined) return known;
     const lane = new QueueIndex(number * LANE_POSITIONS, this);
     this.lanes = this.lanes.concat(lane).sort((a, b) => a.end - b.end);
@@ -95,7 +125,7 @@ export class IndexedBacklog implements IndexTotals {
 
   /** Stops at a page, unless that is removed whole. */
   cut(first: number, last: number, window: EntrySink): void {
-    const lane = this.#find(laneOf(last));
+    const lane = this.find(laneOf(last));
     if (lane === undefined) return;
     for (let entry = lane.peek(); entry !== undefined && entry.position <= last; entry = lane.peek()) {
       if (entry instanceof Page && (entry.position < first || entry.last > last)) return;
@@ -106,12 +136,12 @@ export class IndexedBacklog implements IndexTotals {
   }
 
   distanceTo(position: number): number {
-    return position - (this.#find(laneOf(position))?.peek()?.position ?? position);
+    return position - (this.find(laneOf(position))?.peek()?.position ?? position);
   }
 
   /** The first page that keeps the window from reaching a position. */
   pageUpTo(position: number): Page | undefined {
-    const piece = this.#find(laneOf(position))?.pieces.find((one) => one instanceof Page || one.position > position);
+    const piece = this.find(laneOf(position))?.pieces.find((one) => one instanceof Page || one.position > position);
     return piece instanceof Page && piece.position <= position ? piece : undefined;
   }
 
@@ -119,7 +149,8 @@ export class IndexedBacklog implements IndexTotals {
     for (const lane of this.lanes) yield* lane.from(position);
   }
 
-  #find(number: number): QueueIndex | undefined {
+  /** Unlike {@link lane}, it opens none. */
+  find(number: number): QueueIndex | undefined {
     for (const lane of this.lanes) if (laneOf(lane.end) === number) return lane;
     return undefined;
   }

@@ -91,7 +91,7 @@ export function deliveryOf(
  * Two hashes, so that long keys take no memory. A collision only makes two keys take turns. It names the key's shelf, so
  * it is part of the storage format, and its characters have 15 bits to be valid text.
  */
-function digestOf(key: Uint8Array): string {
+export function digestOf(key: Uint8Array): string {
   let a = 0x811c9dc5;
   let b = key.length;
   for (const byte of key) {

@@ -356,8 +356,8 @@ export class QueueState {
   #relocate({ log, offsets, base }: QueueRecord & { type: 'relocated' }): void {
     const copies = new Map(offsets.map((offset, index) => [offset, base + index]));
     const range = { log, from: offsets[0] ?? 0, before: (offsets.at(-1) ?? 0) + 1 };
-    for (const { window } of this.queues.values()) {
-      if (!window.backlog.indexed) continue;
+    for (const { window, settings } of this.queues.values()) {
+      if (!window.backlog.indexed || settings.jobs) continue;
       window.rewrite(range, (entry) => {
         const logOffset = copies.get(entry.logOffset);
         return logOffset === undefined ? entry : { ...entry, log: RELOCATION_LOG, logOffset };
@@ -370,7 +370,7 @@ export class QueueState {
     for (const queue of this.queues.values()) {
       const { backlog } = queue.window;
       dropEntries(queue, log, end, Number.POSITIVE_INFINITY);
-      if (!backlog.indexed && backlog.log === log) backlog.next = Math.min(backlog.next, end);
+      if (!backlog.indexed && backlog.log === log) backlog.truncate(end);
     }
   }
 }

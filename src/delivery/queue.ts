@@ -1,8 +1,10 @@
 /** One queue's rules for admitting, settling, retrying and expiring messages. dispatch.ts hands them to consumers. */
 
 import type { Principal } from '../model/access.ts';
+import { LEASE_ENDED, withAttempt } from '../model/attempt-history.ts';
 import { failed, ok, type Result } from '../model/faults.ts';
 import type { TopicId } from '../model/ids.ts';
+import { JOB, JOB_ATTEMPTS_MAX } from '../model/job.ts';
 import type { StoredMessage } from '../model/message.ts';
 import { headerNumber, PROPERTY } from '../model/properties.ts';
 import type {
@@ -73,6 +75,8 @@ export interface Remains {
 /** Trimming a whole block or page counts as this many messages. */
 const PIECE_STEPS = 64;
 const STEPS_BEFORE_PURGE = 32;
+/** A cancellation extends the window by at most this many messages. */
+const CANCEL_REACH = 100;
 const ERROR_CHARS_MAX = 1_000;
 /** More dead letters than this wait on a shelf. */
 const DEAD_MAX = 1_000;
@@ -268,7 +272,7 @@ export class Queue {
     let start = backlog.peek()?.position ?? (backlog.indexed ? (backlog.lanes.at(-1)?.end ?? 0) : 0);
     for (const { entry } of slots) start = Math.min(start, entry.position);
     for (const shelf of this.window.shelves?.all ?? []) start = Math.min(start, firstOf(shelf));
-    const ready = this.ready + (backlog.indexed ? 0 : Math.max(0, end - backlog.next));
+    const ready = this.ready + (backlog.indexed ? 0 : backlog.lengthUpTo(end));
     const { leased, delayed, parked } = counts;
     const { ref: queue, id, settings, consumerCount: consumers } = this;
     return {
@@ -352,13 +356,18 @@ export class Queue {
       this.count(moved ? 'deadLettered' : 'dropped');
       return false;
     }
-    const priority =
-      priorityMax === 0 ? 0 : Math.min(priorityMax, headerNumber(message.headers, PROPERTY.priority) ?? 0);
-    const position = backlog.lane(urgent && priorityMax === 0 ? URGENT_LANE : priorityMax - priority).end;
+    const position = backlog.lane(urgent && priorityMax === 0 ? URGENT_LANE : this.laneFor(message)).end;
     const expiresAt = ttlMs === undefined ? this.expiryOf(message) : this.#expiryAfter(ttlMs);
     const { log, logOffset } = message;
-    this.window.add({ position, log, logOffset, size, expiresAt, tag, transient });
+    // A job's tag is its own limit of attempts.
+    const own = this.settings.jobs ? Math.min(JOB_ATTEMPTS_MAX, headerNumber(message.headers, JOB.attempts) ?? 0) : tag;
+    this.window.add({ position, log, logOffset, size, expiresAt, tag: own, transient });
     return true;
+  }
+
+  laneFor({ headers }: Pick<Enqueued, 'headers'>): number {
+    const { priorityMax } = this.settings;
+    return priorityMax === 0 ? 0 : Math.max(0, priorityMax - (headerNumber(headers, PROPERTY.priority) ?? 0));
   }
 
   /** Whether a length limit refuses a new message of this size. */
@@ -442,10 +451,12 @@ export class Queue {
     const { action, delayMs, reason } = settlement;
     const { now } = this.#environment;
     const renewedId = action === 'extend' && settlement.renewId ? this.nextLeaseId(slots) : undefined;
+    const cancelled = action === 'extend' ? slots.find((slot) => slot.reason === 'cancelled') : undefined;
     for (const slot of slots) {
       slot.leaseId = renewedId ?? slot.leaseId;
-      if (reason !== undefined) this.window.setError(slot, reason.slice(0, ERROR_CHARS_MAX));
-      if (action === 'ack') this.finish(slot, 'acked');
+      if (reason !== undefined) this.#noteError(slot, reason, reason.slice(0, ERROR_CHARS_MAX));
+      if (slot.reason === 'cancelled') this.window.finish(slot);
+      else if (action === 'ack') this.#complete(slot);
       else if (action === 'reject') this.discard(slot, 'rejected');
       else if (action === 'nack')
         this.#retry(slot, delayMs ?? retryDelayMs(this.settings.backoff, slot.deliveries, this.#environment.random()));
@@ -455,7 +466,23 @@ export class Queue {
       } else if (slot.until > 0) this.window.transition(slot, 'leased', now + (delayMs ?? this.settings.leaseMs));
     }
     this.wake();
-    return ok(slots[0]?.leaseId ?? 0);
+    if (cancelled === undefined) return ok(slots[0]?.leaseId ?? 0);
+    return failed('STALE_LEASE', `message ${cancelled.entry.position} of queue ${this.ref.name} was cancelled`);
+  }
+
+  #noteError(slot: Slot, text: string, error = slot.error): void {
+    const history = this.extension === undefined ? withAttempt(slot.history, slot.deliveries, text) : '';
+    this.window.setError(slot, error, history);
+  }
+
+  /** A job stays until its result is on its way. */
+  #complete(slot: Slot): void {
+    this.count('acked');
+    if (!this.settings.jobs) this.window.finish(slot);
+    else {
+      slot.reason = 'completed';
+      this.window.transition(slot, 'dead');
+    }
   }
 
   /** Returns a lease id that is higher than the earlier ones of these slots. */
@@ -479,7 +506,7 @@ export class Queue {
   }
 
   releaseWhere(matches: (slot: Slot) => boolean): void {
-    for (const slot of this.window.slots) if (slot.state === 'leased' && matches(slot)) this.#retry(slot, 0);
+    for (const slot of this.window.slots) if (slot.state === 'leased' && matches(slot)) this.#endLease(slot);
     this.wake();
   }
 
@@ -487,12 +514,53 @@ export class Queue {
     this.window.reach(position);
   }
 
-  /** Finishes a message in the middle of an index, where the window cannot reach it. */
-  cutOut(index: QueueIndex, position: number): void {
-    this.#environment.change(this, { type: 'spliced', ...index.spliceOf({ position, last: position }, []) });
-    this.count('acked');
+  /** Whether {@link takeOut} would store a hole or a splice, which need format 7. */
+  isFar(position: number, index: QueueIndex | undefined): boolean {
+    const { backlog } = this.window;
+    if (this.window.get(position) !== undefined) return false;
+    const isHidden = index?.shelf !== undefined || (backlog.indexed && backlog.pageUpTo(position) !== undefined);
+    return isHidden || !this.canReach(position);
+  }
+
+  /** Finishes a message wherever it is. `index` is what the window's `find` has reported. */
+  takeOut(position: number, index: QueueIndex | undefined, total: keyof QueueTotals, isFar: boolean): void {
+    const { window } = this;
+    if (!isFar) window.finish(window.reach(position) as Slot);
+    else if (index !== undefined)
+      this.#environment.change(this, { type: 'spliced', ...index.spliceOf({ position, last: position }, []) });
+    else if (!window.backlog.indexed) window.punch(window.backlog, position);
+    this.count(total);
     this.changed = true;
     this.wake();
+  }
+
+  /** A leased message keeps its place in the limits until its worker has learnt of the cancellation. */
+  cancel(position: number, index: QueueIndex | undefined): void {
+    const slot = this.window.get(position);
+    if (slot?.state === 'leased' && slot.until > 0) {
+      slot.reason = 'cancelled';
+      this.window.transition(slot, 'leased', slot.until);
+      this.count('dropped');
+      this.wake();
+    } else {
+      const isDistant = slot === undefined && this.window.backlog.distanceTo(position) > CANCEL_REACH;
+      this.takeOut(position, index, 'dropped', isDistant || this.isFar(position, index));
+    }
+  }
+
+  /** Makes a message ready that waits for a retry or has failed. Returns false for any other. */
+  retryNow(slot: Slot): boolean {
+    const hasFailed = (slot.state === 'parked' || slot.state === 'dead') && slot.reason !== 'completed';
+    if (!hasFailed && slot.state !== 'delayed') return false;
+    if (hasFailed) {
+      slot.deliveries = 0;
+      slot.reason = '';
+      this.window.setError(slot, slot.error, '');
+      this.window.setReport(slot, null);
+    }
+    this.window.transition(slot, 'ready');
+    this.wake();
+    return true;
   }
 
   remove(position: number): boolean {
@@ -543,7 +611,7 @@ export class Queue {
     this.count('dropped', length - this.window.length);
     for (const slot of this.window.slots)
       if (slot.state !== 'leased' && slot.state !== 'dead') this.finish(slot, 'dropped');
-    this.count('dropped', backlog.indexed ? backlog.length : Math.max(0, end - backlog.next));
+    this.count('dropped', backlog.indexed ? backlog.length : backlog.lengthUpTo(end));
     if (backlog.indexed) this.window.clearIndex();
     else if (end > backlog.next) this.window.skip(backlog.next, end - 1);
     this.wake();
@@ -553,12 +621,9 @@ export class Queue {
   unpark(action: 'retry' | 'dead-letter'): number {
     const parked = [...this.window.slots].filter(({ state }) => state === 'parked');
     for (const slot of parked) {
-      if (action === 'dead-letter') this.discard(slot, slot.reason || 'delivery-limit');
-      else {
-        slot.deliveries = 0;
-        slot.reason = '';
-        this.window.transition(slot, 'ready');
-      }
+      if (slot.reason === 'completed') this.window.transition(slot, 'dead');
+      else if (action === 'dead-letter') this.discard(slot, (slot.reason as DeadLetterReason) || 'delivery-limit');
+      else this.retryNow(slot);
     }
     this.wake();
     return parked.length;
@@ -577,7 +642,8 @@ export class Queue {
   /** Dead-letters a message if the queue is set up for that, and otherwise drops it. */
   discard(slot: Slot, reason: DeadLetterReason): void {
     const expired = reason === 'expired';
-    if (!this.#moves(reason)) this.finish(slot, expired ? 'expired' : 'dropped');
+    if (slot.reason === 'cancelled') this.window.finish(slot);
+    else if (!this.#moves(reason)) this.finish(slot, expired ? 'expired' : 'dropped');
     else {
       if (expired) this.count('expired');
       slot.reason = reason;
@@ -590,8 +656,10 @@ export class Queue {
   }
 
   #retry(slot: Slot, delayMs: number): void {
-    const { deliveriesMax, poison } = this.settings;
-    if (deliveriesMax < 0 || slot.deliveries < deliveriesMax) {
+    const { poison, jobs } = this.settings;
+    const deliveriesMax = (jobs && slot.entry.tag) || this.settings.deliveriesMax;
+    if (slot.reason === 'cancelled') this.window.finish(slot);
+    else if (deliveriesMax < 0 || slot.deliveries < deliveriesMax) {
       this.count('retried');
       if (delayMs > 0) this.window.transition(slot, 'delayed', this.#environment.now + delayMs);
       else this.window.transition(slot, 'ready');
@@ -604,9 +672,14 @@ export class Queue {
   /** Ends the leases and retry delays that are due. */
   endDue(): void {
     for (const slot of this.window.takeDue(this.#environment.now)) {
-      if (slot.state === 'leased') this.#retry(slot, 0);
+      if (slot.state === 'leased') this.#endLease(slot);
       else this.window.transition(slot, 'ready');
     }
+  }
+
+  #endLease(slot: Slot): void {
+    this.#noteError(slot, LEASE_ENDED);
+    this.#retry(slot, 0);
   }
 
   /** Removes expired and excess messages from the head. Returns when to call again, in Unix ms. */
@@ -707,7 +780,8 @@ export class Queue {
   evict(range: LogRange): Page | undefined {
     const { backlog, counts } = this.window;
     for (const slot of this.window.slots)
-      if (slot.state !== 'dead' && isInRange(slot.entry, range)) this.discard(slot, 'overflow');
+      if (slot.state !== 'dead' && slot.reason !== 'completed' && isInRange(slot.entry, range))
+        this.discard(slot, 'overflow');
     const deadMax = this.#environment.isFullFor(this) ? DEAD_MIN : Math.min(DEAD_MAX, this.#environment.deadPerQueue);
     const positions: number[] = [];
     let page: Page | undefined;

@@ -3,13 +3,12 @@
  * delayed message of their key or beyond its concurrency limit, and dead letters that wait to be moved. Unlike slots,
  * shelves can be spilled.
  */
-import type { DeadLetterReason } from '../model/queue.ts';
 import { laneOf } from './backlog.ts';
 import { type IndexTotals, QueueIndex } from './index/queue-index.ts';
 
 /** The names are part of the storage format. Positions must ascend, so each lane has its own shelves. */
 export const keyShelf = (key: string, lane = 0): string => `k${lane || ''}/${key}`;
-export const deadShelf = (position: number, reason: DeadLetterReason | ''): string => `d${laneOf(position)}/${reason}`;
+export const deadShelf = (position: number, reason: string): string => `d${laneOf(position)}/${reason}`;
 export const isDeadShelf = (name: string): boolean => name.startsWith('d');
 /** The key or the reason. */
 export const subjectOf = (name: string): string => name.slice(name.indexOf('/') + 1);

@@ -45,7 +45,7 @@ export function unfinishedState(queue: Queue, inquiry: Inquiry): Whereabouts | n
   }
   if (!backlog.indexed) {
     const slot = window.get(logOffset);
-    return slot ? stateOfSlot(queue, slot, inquiry) : logOffset >= backlog.next ? waiting(queue, inquiry) : null;
+    return slot ? stateOfSlot(queue, slot, inquiry) : backlog.has(logOffset) ? waiting(queue, inquiry) : null;
   }
   for (const slot of window.slots)
     if (slot.entry.log === log && slot.entry.logOffset === logOffset) return stateOfSlot(queue, slot, inquiry);
@@ -66,6 +66,8 @@ function waiting(queue: Queue, { message, now, passesFilter }: Inquiry, entry?: 
 function stateOfSlot(queue: Queue, slot: Slot, inquiry: Inquiry): Whereabouts {
   const { state, deliveries, until, error, holder, reason } = slot;
   const history = { ...(deliveries > 0 && { deliveries }), ...(error && { error }), ...(until > 0 && { until }) };
+  if (reason === 'completed') return { state: 'acknowledged', ...history };
+  if (reason === 'cancelled') return { state: 'dropped', reason: 'it was cancelled', ...history };
   switch (state) {
     case 'ready':
       return { ...waiting(queue, inquiry, slot.entry), ...history };

@@ -9,7 +9,7 @@
 import { assert } from '../model/assert.ts';
 import type { RecordOrigin } from '../model/plugins.ts';
 import type { DeadLetterReason, QueueSettings } from '../model/queue.ts';
-import { type Backlog, type EntrySink, laneOf } from './backlog.ts';
+import { type Backlog, type EntrySink, laneOf, type PartitionBacklog } from './backlog.ts';
 import { Block, packEntries, unpackEntries } from './index/block.ts';
 import { addUsage, type IndexEntry, isInRange, type LogRange, type LogUsage, type Rewrite } from './index/entry.ts';
 import { Page } from './index/page.ts';
@@ -21,6 +21,9 @@ import { firstOf, isDeadShelf, keyShelf, Shelves, subjectOf } from './shelves.ts
 /** `blocked`: behind an earlier message with the same key. `dead`: waiting to be moved to the dead-letter topic. */
 export type SlotState = 'ready' | 'blocked' | 'leased' | 'delayed' | 'parked' | 'dead';
 
+/** Why a message is copied to another topic. Only job queues copy the last two. */
+export type Ending = DeadLetterReason | 'completed' | 'cancelled';
+
 export interface Slot {
   entry: IndexEntry;
   state: SlotState;
@@ -31,8 +34,13 @@ export interface Slot {
   owner: string;
   /** The client behind the owner. Not logged. */
   holder: RecordOrigin | undefined;
-  reason: DeadLetterReason | '';
+  /** Why it is dead, or parked as a refused dead letter. A leased message that is `cancelled` only waits for its lease to end. */
+  reason: Ending | '';
   error: string;
+  /** See attempt-history.ts. */
+  history: string;
+  /** Of a dead job. */
+  report: Uint8Array | null;
   /** The ordering key, once it is known. */
   key: string | null;
 }
@@ -46,6 +54,8 @@ type LoggedState = [
   owner: string,
   reason: Slot['reason'],
   error: string,
+  history?: string,
+  report?: Uint8Array | null,
 ];
 
 /** Part of the storage format. The fields are applied in this order. */
@@ -55,6 +65,8 @@ export interface WindowChange {
   readonly slots?: Uint8Array;
   /** In snapshots: the next position of each lane. */
   readonly ends?: readonly number[];
+  /** Finished offsets of a partition queue, which the window has not reached. */
+  readonly holes?: readonly number[];
   readonly finished?: readonly Range[];
   readonly states?: readonly [...Range, LoggedState][];
 }
@@ -67,7 +79,8 @@ export type IndexChange =
   /** The first entries of a shelf return, as far as they are in memory. */
   | { readonly type: 'unshelved'; readonly shelf: string; readonly count: number };
 
-const SLOT_BYTES = 370;
+const SLOT_BYTES = 390;
+const HOLE_BYTES = 50;
 /** What a slot adds in an ordered queue. */
 const KEY_BYTES = 150;
 /** What a slot adds with a limit per key, if no other has its key, and the heap of an empty {@link KeyLimit}. */
@@ -89,6 +102,7 @@ export class DeliveryWindow implements EntrySink {
   readonly counts: Record<SlotState, number> = { ready: 0, blocked: 0, leased: 0, delayed: 0, parked: 0, dead: 0 };
   /** Bytes of the ready and blocked slots. */
   readyBytes = 0;
+  reportBytes = 0;
   /** No lease or delay ends earlier. */
   nextDeadline = Number.POSITIVE_INFINITY;
   /** Collections are created on demand, because most queues are idle. */
@@ -98,7 +112,7 @@ export class DeliveryWindow implements EntrySink {
   keyLimit: KeyLimit<Slot> | null = null;
   #slots: Map<number, Slot> | null = null;
   #dead: Set<Slot> | null = null;
-  #unlogged: { added: Block; finished: Range[]; changed: Set<Slot> | null } | null = null;
+  #unlogged: { added: Block; finished: Range[]; changed: Set<Slot> | null; holes?: number[] } | null = null;
   /** A heap. It may hold positions that are no longer ready. */
   readonly #ready: number[] = [];
   #order: { readonly unkeyed: Set<Slot>; readonly byKey: Map<string, Slot[]> } | null;
@@ -124,10 +138,11 @@ export class DeliveryWindow implements EntrySink {
   /** The memory that spilling does not free. */
   get memoryBytes(): number {
     const furtherIndexes = Math.max(0, this.backlog.lanes.length - 1) + (this.shelves?.count ?? 0);
-    const slots = this.size === 0 ? 0 : SLOTS_BYTES + this.size * SLOT_BYTES + 2 * this.#errorChars;
+    const slots = this.size === 0 ? 0 : SLOTS_BYTES + this.size * SLOT_BYTES + 2 * this.#errorChars + this.reportBytes;
+    const holes = this.backlog.indexed ? 0 : HOLE_BYTES * (this.backlog.holes?.size ?? 0);
     const keys = this.#order === null ? 0 : ORDER_BYTES + this.size * KEY_BYTES;
     const loads = this.keyLimit === null ? 0 : KEY_LIMIT_BYTES + this.size * KEY_LOAD_BYTES;
-    return slots + keys + loads + (this.shelves === null ? 0 : SHELVES_BYTES) + furtherIndexes * INDEX_BYTES;
+    return slots + holes + keys + loads + (this.shelves === null ? 0 : SHELVES_BYTES) + furtherIndexes * INDEX_BYTES;
   }
 
   get indexBytes(): number {
@@ -189,7 +204,7 @@ export class DeliveryWindow implements EntrySink {
     const { backlog } = this;
     const slot = this.get(position);
     if (slot !== undefined) return slot;
-    if (!backlog.indexed && position >= backlog.next) return { entry: backlog.entryAt(position) };
+    if (!backlog.indexed && backlog.has(position)) return { entry: backlog.entryAt(position) };
     for (const index of this.indexes) {
       const [entry] = firstOf(index) <= position ? index.from(position) : [];
       if (entry !== undefined && entry.position <= position) return { entry, index };
@@ -205,10 +220,14 @@ export class DeliveryWindow implements EntrySink {
     return undefined;
   }
 
-  /** The unfinished messages from a position on, in order. */
-  from(position: number): Generator<IndexEntry | Page, undefined> {
-    const slots = [...this.slots].filter(({ entry }) => entry.position >= position).sort(byPosition);
-    const rest = [this.backlog, ...(this.shelves?.all ?? [])].map((index) => index.from(position));
+  /** The unfinished messages from a position on, in order. By default from all slots, the backlog and all shelves. */
+  from(
+    position: number,
+    includes: (slot: Slot) => boolean = () => true,
+    indexes: readonly (Backlog | QueueIndex)[] = [this.backlog, ...(this.shelves?.all ?? [])],
+  ): Generator<IndexEntry | Page, undefined> {
+    const slots = [...this.slots].filter((slot) => slot.entry.position >= position && includes(slot)).sort(byPosition);
+    const rest = indexes.map((index) => index.from(position));
     return mergeByPosition<IndexEntry | Page>([slots.map(({ entry }) => entry).values(), ...rest]);
   }
 
@@ -234,9 +253,16 @@ export class DeliveryWindow implements EntrySink {
     if (changes !== null) changes.changed = (changes.changed ?? new Set<Slot>()).add(slot);
   }
 
-  setError(slot: Slot, error: string): void {
-    this.#errorChars += error.length - slot.error.length;
+  setError(slot: Slot, error: string, history: string): void {
+    this.#errorChars += error.length + history.length - slot.error.length - slot.history.length;
     slot.error = error;
+    slot.history = history;
+  }
+
+  /** Logged with the slot's latest transition, if that was in this turn. */
+  setReport(slot: Slot, report: Uint8Array | null): void {
+    this.reportBytes += (report?.length ?? 0) - (slot.report?.length ?? 0);
+    slot.report = report;
   }
 
   finish(slot: Slot): void {
@@ -249,6 +275,13 @@ export class DeliveryWindow implements EntrySink {
   skip(first: number, last: number): void {
     this.backlog.cut(first, last, this);
     this.#logFinished(first, last);
+  }
+
+  /** Finishes a message anywhere in a partition queue's backlog. */
+  punch(backlog: PartitionBacklog, offset: number): void {
+    backlog.punch(offset);
+    const changes = this.#changes;
+    if (changes !== null && changes.holes?.push(offset) === undefined) changes.holes = [offset];
   }
 
   clearIndex(): void {
@@ -365,8 +398,9 @@ export class DeliveryWindow implements EntrySink {
   /** Returns the changes since the last call, in pieces that each fit a record. */
   *takeChanges(): Generator<WindowChange> {
     if (this.#unlogged === null) return;
-    const { added, finished, changed } = this.#unlogged;
+    const { added, finished, changed, holes } = this.#unlogged;
     this.#unlogged = null;
+    if (holes !== undefined) yield { holes };
     if (finished.length === 0 && changed === null) return yield { added: added.stored() };
     const states = statesOf([...(changed ?? [])].sort(byPosition));
     finished.sort((a, b) => a[0] - b[0]);
@@ -386,6 +420,8 @@ export class DeliveryWindow implements EntrySink {
       const part = slots.splice(0, SLOTS_PER_RECORD);
       yield { slots: packEntries(part.map(({ entry }) => entry)), states: statesOf(part) };
     }
+    const holes = this.backlog.indexed ? [] : [...(this.backlog.holes ?? [])];
+    while (holes.length > 0) yield { holes: holes.splice(0, RANGES_PER_RECORD) };
     for (const index of this.indexes)
       for (const piece of index.pieces) {
         if (piece instanceof Block && index.shelf === undefined) yield { added: piece.stored() };
@@ -434,19 +470,21 @@ export class DeliveryWindow implements EntrySink {
     }
   }
 
-  apply({ added, slots, ends = [], finished = [], states = [] }: WindowChange): void {
+  apply({ added, slots, ends = [], holes = [], finished = [], states = [] }: WindowChange): void {
     for (const entry of added ? unpackEntries(added) : []) if (!entry.transient) this.#push(entry);
     for (const entry of slots ? unpackEntries(slots) : []) if (!entry.transient) this.open(entry);
     if (this.backlog.indexed) for (const end of ends) this.backlog.lane(laneOf(end)).end = end;
+    else for (const offset of holes) this.backlog.punch(offset);
     for (const [first, last] of finished) {
       for (const slot of this.#between(first, last)) this.#close(slot);
       this.backlog.cut(first, last, this);
     }
-    for (const [first, last, [state, deliveries, leaseId, until, owner, reason, error]] of states) {
+    for (const [first, last, [state, deliveries, leaseId, until, owner, reason, error, history, report]] of states) {
       this.reach(last);
       for (const slot of this.#between(first, last)) {
         Object.assign(slot, { deliveries, leaseId, owner, reason });
-        this.setError(slot, error);
+        this.setError(slot, error, history ?? '');
+        this.setReport(slot, report ? new Uint8Array(report) : null);
         this.#setState(slot, state, until);
       }
     }
@@ -491,6 +529,8 @@ export class DeliveryWindow implements EntrySink {
       holder: undefined,
       reason: '',
       error: '',
+      history: '',
+      report: null,
       key: null,
     };
     this.#slots ??= new Map();
@@ -505,7 +545,8 @@ export class DeliveryWindow implements EntrySink {
     this.#slots?.delete(slot.entry.position);
     this.#unlogged?.changed?.delete(slot);
     this.#count(slot, -1);
-    this.setError(slot, '');
+    this.setError(slot, '', '');
+    this.setReport(slot, null);
     this.keyLimit?.forget(slot);
     if (this.#order === null) return;
     this.#order.unkeyed.delete(slot);
@@ -551,18 +592,25 @@ export class DeliveryWindow implements EntrySink {
   }
 }
 
-function loggedState({ state, deliveries, leaseId, until, owner, reason, error }: Slot): LoggedState {
-  if (state === 'leased' && until === 0) return ['ready', deliveries - 1, leaseId, 0, '', reason, error];
-  return [
-    state === 'blocked' ? 'ready' : state,
-    deliveries,
-    leaseId,
-    until,
-    state === 'leased' ? owner : '',
-    reason,
-    error,
-  ];
+function loggedState({ state, deliveries, leaseId, until, owner, reason, error, history, report }: Slot): LoggedState {
+  const logged: LoggedState =
+    state === 'leased' && until === 0
+      ? ['ready', deliveries - 1, leaseId, 0, '', reason, error]
+      : [
+          state === 'blocked' ? 'ready' : state,
+          deliveries,
+          leaseId,
+          until,
+          state === 'leased' ? owner : '',
+          reason,
+          error,
+        ];
+  if (history !== '' || report !== null) logged.push(history, report);
+  return logged;
 }
+
+const isSame = (a: LoggedState, b: LoggedState): boolean =>
+  a.length === b.length && a.every((value, index) => value === b[index]);
 
 /** Merges sorted slots into ranges of equal state. */
 function statesOf(slots: readonly Slot[]): [...Range, LoggedState][] {
@@ -571,8 +619,7 @@ function statesOf(slots: readonly Slot[]): [...Range, LoggedState][] {
     const { position } = slot.entry;
     const state = loggedState(slot);
     const previous = ranges.at(-1);
-    if (previous?.[1] === position - 1 && state.every((value, index) => value === previous[2][index]))
-      previous[1] = position;
+    if (previous?.[1] === position - 1 && isSame(state, previous[2])) previous[1] = position;
     else ranges.push([position, position, state]);
   }
   return ranges;

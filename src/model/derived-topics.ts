@@ -15,6 +15,7 @@ function longRetention(source: TopicSettings): Partial<TopicSettings> {
 export const retryRetention = (source: TopicSettings | undefined): Partial<TopicSettings> => ({
   ...(source && longRetention(source)),
   ...(source?.keepUnconsumed && { keepUnconsumed: true }),
+  ...(source?.keyIndex && { keyIndex: true }),
 });
 
 /** `keepUnconsumed` would not protect dead letters, which usually have no consumer. */

@@ -41,7 +41,9 @@ export const FEATURES = {
   /** Also the shelves of blocked messages and dead letters. */
   spilling: { title: 'spilled queue indexes', level: 7, format: 7, marker: '7/spilling' },
   indexedStart: { title: 'the option "from" of a queue with priorities or a length limit', level: 7 },
-  queueLimits: { title: 'the limits of a whole queue', level: 7, format: 7, marker: '7/queue-limits' },
+  queueLimits: { title: 'job queues or the limits of a whole queue', level: 7, format: 7, marker: '7/queue-limits' },
+  /** Also the removal of a message from far ahead in a partition queue. */
+  singleMessages: { title: "the states of a queue's messages", level: 7, format: 7, marker: '7/single-messages' },
 } as const satisfies Record<string, Row>;
 
 export type Feature = keyof typeof FEATURES;

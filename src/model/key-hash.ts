@@ -29,3 +29,9 @@ export function murmur2(bytes: Uint8Array): number {
 export function partitionOfKey(key: Uint8Array, partitions: number): number {
   return (murmur2(key) & 0x7fff_ffff) % partitions;
 }
+
+/** For key indexes; never 0. The low bits are mixed, because they also choose a key's partition and would leave most buckets empty. */
+export function hashKey(key: Uint8Array): number {
+  const hash = murmur2(key);
+  return (hash ^ (hash >>> 16)) >>> 0 || 1;
+}

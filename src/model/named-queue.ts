@@ -8,11 +8,11 @@ import type { Timestamp, TopicId } from './ids.ts';
 import type { Documents, MetadataDocument } from './metadata/documents.ts';
 import {
   type Backoff,
-  NO_QUEUE_LIMITS,
   QUEUE_DEFAULTS,
   type QueueReport,
   type QueueSettings,
-  queueLimitIn,
+  WHOLE_QUEUE_DEFAULTS,
+  wholeQueueSettingIn,
 } from './queue.ts';
 
 export const QUEUE_DOCUMENTS = 'named-queues';
@@ -72,17 +72,18 @@ export const startsAtEnd = ({
   priorityMax = 0,
   lengthMax = -1,
   lengthBytesMax = -1,
-}: Partial<QueueSettings>): boolean => priorityMax > 0 || lengthMax >= 0 || lengthBytesMax >= 0;
+  jobs = false,
+}: Partial<QueueSettings>): boolean => !jobs && (priorityMax > 0 || lengthMax >= 0 || lengthBytesMax >= 0);
 
 /** Priorities and length limits need an entry for each waiting message, and limits of the whole queue one coordinator. */
 export const needsIndex = (settings: Partial<QueueSettings>): boolean =>
-  startsAtEnd(settings) || queueLimitIn(settings) !== undefined;
+  startsAtEnd(settings) || wholeQueueSettingIn(settings) !== undefined;
 
 const DECLARED_DEFAULTS = Object.fromEntries(
-  Object.entries(QUEUE_DEFAULTS).filter(([name]) => !(name in NO_QUEUE_LIMITS)),
-) as Omit<QueueSettings, keyof typeof NO_QUEUE_LIMITS>;
+  Object.entries(QUEUE_DEFAULTS).filter(([name]) => !(name in WHOLE_QUEUE_DEFAULTS)),
+) as Omit<QueueSettings, keyof typeof WHOLE_QUEUE_DEFAULTS>;
 
-/** The settings to send to a coordinator, which may run 0.2.0. They name only the limits that the queue has ever had. */
+/** The settings to send to a coordinator, which may run 0.2.0. Of its unknown ones, they name only those that the queue has had. */
 export const declaredSettings = ({ settings }: QueueDefinition) => ({ ...DECLARED_DEFAULTS, ...settings });
 
 /** The start position with which an indexed queue receives all earlier records. */

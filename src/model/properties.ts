@@ -28,6 +28,8 @@ export const DEAD_LETTER = {
   reason: 'dlq.reason',
   error: 'dlq.error',
   deliveries: 'dlq.deliveries',
+  /** See attempt-history.ts. */
+  history: 'dlq.history',
 } as const;
 
 const USER_PREFIX = 'user.';

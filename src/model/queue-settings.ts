@@ -2,7 +2,7 @@
 
 import { failed, ok, type Result } from './faults.ts';
 import { compileFilter, FILTER_CHARS_MAX } from './filter/filter.ts';
-import { type Backoff, QUEUE_DEFAULTS, type QueueSettings, queueLimitIn } from './queue.ts';
+import { type Backoff, QUEUE_DEFAULTS, type QueueSettings, wholeQueueSettingIn } from './queue.ts';
 import { quoteShort } from './text.ts';
 import { checkName, isInternal } from './topic.ts';
 
@@ -10,6 +10,7 @@ import { checkName, isInternal } from './topic.ts';
 export const LEASE_MS_MAX = 7 * 24 * 3_600_000;
 /** Each unacked message costs about 200 bytes of heap. */
 export const UNACKED_MAX = 100_000;
+export const PRIORITY_MAX = 255;
 const BACKOFF_STEPS_MAX = 64;
 
 type Rule = readonly [allowed: string, check: (value: unknown) => boolean];
@@ -65,7 +66,7 @@ const RULES: Record<keyof QueueSettings, Rule> = {
     `at most ${FILTER_CHARS_MAX} characters`,
     (value) => typeof value === 'string' && value.length <= FILTER_CHARS_MAX,
   ],
-  priorityMax: integer(0, 255),
+  priorityMax: integer(0, PRIORITY_MAX),
   lengthMax: limit(0),
   lengthBytesMax: limit(0),
   overflow: choice('drop-head', 'drop-unsent', 'reject-publish', 'reject-publish-dlx'),
@@ -73,6 +74,7 @@ const RULES: Record<keyof QueueSettings, Rule> = {
   keyConcurrencyMax: limit(1),
   rateMax: limit(1),
   rateWindowMs: integer(1, LEASE_MS_MAX),
+  jobs: choice(true, false),
 };
 
 export const allowedQueueValues = (name: keyof QueueSettings): string => RULES[name][0];
@@ -98,7 +100,7 @@ export function mergeQueueSettings(
     const [allowed, check] = RULES[name];
     const text = JSON.stringify(value);
     if (!check(value)) return failed('INVALID_SETTING', `${name} must be ${allowed}, got ${text.slice(0, 80)}`);
-    if (current !== undefined && ((name === 'ordered' && !reorders) || name === 'priorityMax'))
+    if (current !== undefined && ((name === 'ordered' && !reorders) || name === 'priorityMax' || name === 'jobs'))
       return failed('INVALID_SETTING', `${name} is ${current[name]} and cannot be changed; delete the queue first`);
     if (text !== JSON.stringify(merged[name])) merged = { ...merged, [name]: value };
   }
@@ -106,8 +108,8 @@ export function mergeQueueSettings(
     return failed('INVALID_SETTING', 'priorityMax, lengthMax and lengthBytesMax need an indexed queue');
   if (merged.priorityMax > 0 && merged.ordered !== 'none')
     return failed('INVALID_SETTING', 'an ordered queue cannot have priorities');
-  if (!indexed && queueLimitIn(merged))
-    return failed('INVALID_SETTING', `${queueLimitIn(merged)} needs an indexed queue`);
+  if (!indexed && wholeQueueSettingIn(merged))
+    return failed('INVALID_SETTING', `${wholeQueueSettingIn(merged)} needs an indexed queue`);
   if (merged.keyConcurrencyMax > 0 && merged.ordered !== 'none')
     return failed('INVALID_SETTING', 'an ordered queue cannot have keyConcurrencyMax');
   const filter = compileFilter(merged.filter === current?.filter ? '' : merged.filter);

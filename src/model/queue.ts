@@ -1,6 +1,6 @@
 /** Queues: their identity, placement and settings, and the leases that consumers hold on their messages. */
 
-import { id, type PartitionId, type PartitionIndex, type TopicId } from './ids.ts';
+import { id, type Offset, type PartitionId, type PartitionIndex, type TopicId } from './ids.ts';
 import type { PublishedMessage } from './message.ts';
 import type { RecordOrigin } from './plugins.ts';
 import { fnv1a } from './text.ts';
@@ -81,15 +81,23 @@ export interface QueueSettings {
   /** Indexed queues: the deliveries in any period of `rateWindowMs`, to all workers together. */
   readonly rateMax: number;
   readonly rateWindowMs: number;
+  /** A job queue, which records what becomes of each message. `client.jobs()` sets it. */
+  readonly jobs: boolean;
 }
 
-/** The limits of a whole queue. A node of 0.2.0 refuses these names, even with these values. */
-export const NO_QUEUE_LIMITS = { concurrencyMax: -1, keyConcurrencyMax: -1, rateMax: -1, rateWindowMs: 1_000 };
-export const QUEUE_LIMIT_NAMES = Object.keys(NO_QUEUE_LIMITS) as readonly (keyof typeof NO_QUEUE_LIMITS)[];
+/** The settings that need one coordinator for the whole queue. A node of 0.2.0 refuses these names, even with these values. */
+export const WHOLE_QUEUE_DEFAULTS = {
+  jobs: false,
+  concurrencyMax: -1,
+  keyConcurrencyMax: -1,
+  rateMax: -1,
+  rateWindowMs: 1_000,
+};
+export const WHOLE_QUEUE_NAMES = Object.keys(WHOLE_QUEUE_DEFAULTS) as readonly (keyof typeof WHOLE_QUEUE_DEFAULTS)[];
 
-/** The name of a limit of the whole queue that the settings use. */
-export const queueLimitIn = (settings: Partial<QueueSettings> | undefined): string | undefined =>
-  QUEUE_LIMIT_NAMES.find((name) => settings?.[name] !== undefined && settings[name] !== NO_QUEUE_LIMITS[name]);
+/** The name of one of those that the settings use. */
+export const wholeQueueSettingIn = (settings: Partial<QueueSettings> | undefined): string | undefined =>
+  WHOLE_QUEUE_NAMES.find((name) => settings?.[name] !== undefined && settings[name] !== WHOLE_QUEUE_DEFAULTS[name]);
 
 export const QUEUE_DEFAULTS: QueueSettings = {
   leaseMs: 30_000,
@@ -110,7 +118,7 @@ export const QUEUE_DEFAULTS: QueueSettings = {
   lengthMax: -1,
   lengthBytesMax: -1,
   overflow: 'drop-head',
-  ...NO_QUEUE_LIMITS,
+  ...WHOLE_QUEUE_DEFAULTS,
 };
 
 export type DeadLetterReason = 'rejected' | 'delivery-limit' | 'expired' | 'overflow';
@@ -149,6 +157,39 @@ export interface Settlement {
   readonly renewId?: boolean;
   /** Error text for the dead letter. */
   readonly reason?: string;
+  /** For one message of a job queue: what its worker has to tell about this attempt. */
+  readonly report?: Uint8Array;
+}
+
+/** `delayed` is before the first attempt, and `retrying` between two. Only job queues remember the last two states. */
+export const MESSAGE_STATES = [
+  'delayed',
+  'waiting',
+  'running',
+  'retrying',
+  'failed',
+  'completed',
+  'cancelled',
+] as const;
+export type MessageState = (typeof MESSAGE_STATES)[number];
+
+/** That of a message which is not in its topic yet. */
+export const NO_OFFSET = -1 as Offset;
+
+/** A message that a queue still has. If it is finished, its copy has yet to be written. */
+export interface HeldMessage extends PublishedMessage {
+  /** -1 for a delayed job, like its offset. */
+  readonly position: number;
+  readonly state: MessageState;
+  readonly attempts: number;
+  /** The end of its delay, lease or backoff, in Unix ms; otherwise 0. */
+  readonly until: number;
+  /** The latest error, and the short forms of attempt-history.ts. */
+  readonly error: string;
+  readonly history: string;
+  readonly worker?: RecordOrigin;
+  /** For a job: see `runOf`. */
+  readonly run?: string;
 }
 
 /** Totals since the queue was declared. */

@@ -27,4 +27,5 @@ export const QUEUE_SETTING_ABOUT: Readonly<Record<keyof QueueSettings, string>> 
   keyConcurrencyMax: 'Messages with the same key that all workers together may hold at once; -1 means no limit.',
   rateMax: 'Deliveries to all workers together in any period of rateWindowMs; -1 means no limit.',
   rateWindowMs: 'The period of rateMax.',
+  jobs: 'Makes it a job queue, which keeps results and finds jobs by their ids.',
 };

@@ -11,6 +11,8 @@ export interface FindMessagesRequest extends TopicIdPartition, MessageQuery {
   /** Defaults to the log start offset. */
   readonly offset?: Offset;
   readonly countMax: number;
+  /** In place of all other conditions: finds the last message with each of these `message-id`s. */
+  readonly latest?: readonly string[];
 }
 
 export interface FindMessagesReply {
@@ -18,4 +20,6 @@ export interface FindMessagesReply {
   readonly messages: readonly PublishedMessage[];
   /** The `offset` that continues the search. Absent once it has reached the end of the log. */
   readonly next?: Offset;
+  /** How many of the leading ids of `latest` the reply covers; at least one. */
+  readonly answered?: number;
 }

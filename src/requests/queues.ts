@@ -3,8 +3,18 @@
 import type { Principal } from '../model/access.ts';
 import type { Fault } from '../model/faults.ts';
 import type { TopicId } from '../model/ids.ts';
-import type { NewMessage, PublishOutcome } from '../model/message.ts';
-import type { Delivery, MessageLease, QueueRef, QueueReport, QueueSettings, Settlement } from '../model/queue.ts';
+import type { MessageContent, NewMessage, PublishOutcome } from '../model/message.ts';
+import type { RecordOrigin } from '../model/plugins.ts';
+import type {
+  Delivery,
+  HeldMessage,
+  MessageLease,
+  MessageState,
+  QueueRef,
+  QueueReport,
+  QueueSettings,
+  Settlement,
+} from '../model/queue.ts';
 import type { OffsetAt } from './topic-id-partition.ts';
 
 export interface QueueDeclaration {
@@ -78,8 +88,40 @@ export interface ConsumeRequest extends Call<'consume'> {
   readonly priority?: number;
 }
 
+/** Lists the messages that the queue holds, from a position on. Without a state, it lists those of any. */
+export interface BrowseRequest extends Call<'browseQueue'> {
+  readonly state?: MessageState;
+  readonly from: number;
+  readonly messagesMax: number;
+}
+
+/** Cancels a message, or makes it ready now. It is named by its position, or in a job queue by its id. */
+export interface ChangeMessageRequest extends Call<'changeMessage'> {
+  readonly action: 'cancel' | 'retry';
+  readonly position?: number;
+  readonly id?: string;
+}
+
+export interface FindJobsRequest extends Call<'findJobs'> {
+  /** Distinct. */
+  readonly ids: readonly string[];
+}
+
+/** Adds each message whose `message-id` is not that of an unfinished job. */
+export interface AddJobsRequest extends Call<'addJobs'> {
+  readonly topic: TopicId;
+  readonly messages: readonly MessageContent[];
+  /** One for each message. */
+  readonly delaysMs: readonly number[];
+  /** Added by the broker, for interceptors. */
+  readonly origin?: RecordOrigin;
+}
+
+export type MessageRequest = BrowseRequest | ChangeMessageRequest | FindJobsRequest | AddJobsRequest;
+
 /** Requests for one queue. */
 export type SingleQueueRequest =
+  | MessageRequest
   | AcquireRequest
   | SettleRequest
   | ConsumeRequest
@@ -121,6 +163,12 @@ export type QueueReply =
   | Replies<'declareQueue' | 'describeQueue' | 'resetQueue', { readonly report: QueueReport }>
   | Replies<'deleteQueue' | 'purgeQueue' | 'unparkQueue' | 'removeMessages', { readonly count: number }>
   | Replies<'peekQueue', { readonly messages: readonly Delivery[] }>
+  /** `next` is the position that continues the list, unless it has ended. */
+  | Replies<'browseQueue', { readonly messages: readonly HeldMessage[]; readonly next?: number }>
+  | Replies<'changeMessage', { readonly changed: boolean }>
+  /** `runs` covers the leading ids, at least one. It has the run of each one's latest record, or the empty string. */
+  | Replies<'findJobs', { readonly messages: readonly HeldMessage[]; readonly runs: readonly string[] }>
+  | Replies<'addJobs', { readonly added: readonly boolean[] }>
   | Replies<'enqueue', { readonly outcomes: readonly PublishOutcome[] }>
   | Replies<'bind' | 'unbind' | 'consume' | 'credit' | 'cancelConsumer' | 'cancelAcquire' | 'releaseLeases'>
   | Replies<'listQueues', { readonly queues: readonly QueueReport[] }>

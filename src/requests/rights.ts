@@ -144,6 +144,11 @@ export const RIGHTS: { readonly [C in CallName]: Rights<OfCall<Request, C>, OfCa
   cancelAcquire: { needs: onQueue('read') },
   releaseLeases: { needs: onQueue('read') },
   peekQueue: { needs: onQueue('read'), rechecked: true },
+  browseQueue: { needs: onQueue('read'), rechecked: true },
+  findJobs: { needs: onQueue('read'), rechecked: true },
+  // The coordinator also demands `delete` on the topic of a delayed job.
+  changeMessage: { needs: onQueue('read'), audit: true },
+  addJobs: { needs: (r) => onTopics('write', [r]) },
   resetQueue: { needs: onQueue('read'), audit: true },
   unparkQueue: { needs: onQueue('read'), audit: true },
   purgeQueue: { needs: onQueue('delete'), audit: true },

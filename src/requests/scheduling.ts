@@ -66,6 +66,8 @@ export interface ListScheduledRequest extends TopicIdPartition {
   readonly after?: DueKey;
   /** Internal. Lists only the message with this id. */
   readonly id?: number;
+  /** Internal. Lists only messages that may have one of these `message-id`s. The topic must have had a key index. */
+  readonly messageIds?: readonly string[];
   readonly countMax: number;
 }
 
@@ -76,6 +78,8 @@ export interface ListScheduledReply {
   readonly handles: readonly ScheduleHandle[];
   /** The `after` that continues a search by `id`, whose work per request is bounded. */
   readonly next?: DueKey;
+  /** How many of the leading `messageIds` the page covers. */
+  readonly answered?: number;
   /** One record per handle; empty if there are none. */
   readonly batch: Uint8Array;
 }

@@ -6,7 +6,7 @@ import { NO_SLICES, nextDeliveryAt, withDelivery } from '../../src/delivery/rate
 import { HeapBudget } from '../../src/model/heap-account.ts';
 import { KIB } from '../../src/model/limits.ts';
 import { declaredSettings, type QueueDefinition } from '../../src/model/named-queue.ts';
-import { type Delivery, NO_QUEUE_LIMITS, QUEUE_LIMIT_NAMES, type QueueSettings } from '../../src/model/queue.ts';
+import { type Delivery, type QueueSettings, WHOLE_QUEUE_DEFAULTS, WHOLE_QUEUE_NAMES } from '../../src/model/queue.ts';
 import { sized } from '../support/long.ts';
 import { content, QueueNode, valuesOf } from './queue-node.ts';
 
@@ -194,10 +194,10 @@ test('a length limit counts the messages that a waiting worker may not take', (t
 
 test('a coordinator is sent the name of a limit only if the queue has had it', (t) => {
   let definition: QueueDefinition = { name: 'work', kind: 'unused', settings: {}, share: {} };
-  const sent = [{ priorityMax: 1, ...NO_QUEUE_LIMITS }, { rateMax: 5 }, NO_QUEUE_LIMITS].map((settings) => {
+  const sent = [{ priorityMax: 1, ...WHOLE_QUEUE_DEFAULTS }, { rateMax: 5 }, WHOLE_QUEUE_DEFAULTS].map((settings) => {
     const next = redefine(definition, { create: 'native', settings });
     if (next.ok) definition = next.value;
-    return QUEUE_LIMIT_NAMES.flatMap((name) => declaredSettings(definition)[name] ?? []);
+    return WHOLE_QUEUE_NAMES.flatMap((name) => declaredSettings(definition)[name] ?? []);
   });
   t.deepEqual(sent, [[], [5], [-1]]);
 });

@@ -24,7 +24,7 @@ import {
   startsAtEnd,
   WHOLE_BACKLOG,
 } from '../../../src/model/named-queue.ts';
-import { type QueueRef, queueLimitIn } from '../../../src/model/queue.ts';
+import { type QueueRef, wholeQueueSettingIn } from '../../../src/model/queue.ts';
 import type { Topic } from '../../../src/model/topic.ts';
 import type { DefineQueueRequest, LimitGroupRequest, NamedQueueRequest } from '../../../src/requests/named-queues.ts';
 import { allowanceOf, type Done, gatherWhole, NO_HOLDS, type RequestContext, refuse } from '../request-context.ts';
@@ -131,7 +131,7 @@ function define(
       return failed('UNKNOWN_QUEUE', `queue ${name} does not exist`);
     if (needsUpgrade(request.settings?.filter, context.metadata.cluster.featureLevel))
       return { ok: false, fault: notSupported('valueFilters') };
-    if (queueLimitIn(settings) && !supports(context.metadata.cluster, 'queueLimits'))
+    if (wholeQueueSettingIn(settings) && !supports(context.metadata.cluster, 'queueLimits'))
       return { ok: false, fault: notSupported('queueLimits') };
     if (topics.some((topic) => topic.name === settings.deadLetterTopic))
       return failed('INVALID_SETTING', `queue ${name} cannot consume its own dead-letter topic`);
@@ -165,7 +165,7 @@ function define(
     const added = topics.flatMap(({ id, partitions }) =>
       partitions.map((_, index) => ({ name, topic: id, partition: index as PartitionIndex })),
     );
-    const takesAll = (request.from ?? 'begin') === 'begin' && queueLimitIn(settings) && !startsAtEnd(settings);
+    const takesAll = (request.from ?? 'begin') === 'begin' && wholeQueueSettingIn(settings) && !startsAtEnd(settings);
     const from = takesAll ? WHOLE_BACKLOG : request.from;
     const backlog = typeof from === 'object' &&
       supports(context.metadata.cluster, 'indexedStart') && { since: from.timestamp };

@@ -6,12 +6,14 @@ import { checkBatch } from '../../model/batch-check.ts';
 import { batchPolicyOf } from '../../model/batch-policy.ts';
 import type { Crc32c } from '../../model/crc.ts';
 import { type Fault, failed, fault, ok, type Result } from '../../model/faults.ts';
+import { hashKey } from '../../model/key-hash.ts';
 import { writeRefusal } from '../../model/mirror/link.ts';
-import { headerNumber } from '../../model/properties.ts';
+import { headerBytes, headerNumber, PROPERTY } from '../../model/properties.ts';
 import { Records } from '../../model/record.ts';
 import { HELD, SCHEDULED_PER_REQUEST_MAX, TIMESTAMP_HEADER } from '../../model/schedule.ts';
 import { isCompacted, isInternal, type Topic } from '../../model/topic.ts';
 import { showTime } from '../../model/units.ts';
+import type { DueEntry } from './due-index.ts';
 
 /** A time in the past is accepted, and due at once. */
 export function checkDueTime(deliverAt: number, now: number, delayMsMax: number): Fault | null {
@@ -21,14 +23,16 @@ export function checkDueTime(deliverAt: number, now: number, delayMsMax: number)
   return fault('DELAY_TOO_LONG', `the delay is ${showTime(deliverAt - now)}; the limit is ${showTime(delayMsMax)}`);
 }
 
-/** Returns an upper bound on the size of each of the batch's `count` records, if the topic will accept them all. */
+export type Measure = Pick<DueEntry, 'size' | 'hash'>;
+
+/** Describes each of the batch's `count` records, if the topic will accept them all. */
 export function measureRecords(
   batch: Uint8Array,
   count: number,
   topic: Topic,
   crc32c: Crc32c,
   now: number,
-): Result<number[]> {
+): Result<Measure[]> {
   const { name, settings } = topic;
   const mirrored = writeRefusal(topic);
   if (mirrored !== null) return { ok: false, fault: mirrored };
@@ -41,7 +45,7 @@ export function measureRecords(
     return failed('UNSUPPORTED_BATCH', 'a scheduled batch must be uncompressed and have no producer id');
   const bytesMax = settings.batchBytesMax - BATCH_HEADER_BYTES;
   const policy = batchPolicyOf(settings, now, 1);
-  const sizes: number[] = [];
+  const sizes: Measure[] = [];
   const records = new Records(batch, batch.subarray(BATCH_HEADER_BYTES));
   while (sizes.length <= count && records.next()) {
     const size = recordBytesMax(records.key, records.value, records.headers);
@@ -52,7 +56,8 @@ export function measureRecords(
     const timestamp = headerNumber(records.headers, TIMESTAMP_HEADER) ?? now;
     if (policy !== null && (timestamp < policy.timeLeast || timestamp > policy.timeMost))
       return failed('INVALID_TIMESTAMP', `a message has timestamp ${timestamp}, too far from the node's time`);
-    sizes.push(size);
+    const messageId = settings.keyIndex ? headerBytes(records.headers, PROPERTY.messageId) : undefined;
+    sizes.push({ size, hash: messageId === undefined ? 0 : hashKey(messageId) });
   }
   return sizes.length === count
     ? ok(sizes)

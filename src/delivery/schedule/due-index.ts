@@ -13,6 +13,8 @@ export interface DueEntry extends DueKey {
   readonly offset: number;
   /** Upper bound on the record's encoded size, in bytes. */
   readonly size: number;
+  /** Of its `message-id`, if the topic has a key index; otherwise 0. Hashes are stored beside the packed entries. */
+  readonly hash?: number;
 }
 
 export const ENTRY_BYTES = 22;
@@ -20,6 +22,9 @@ const BLOCK_ENTRIES_MAX = 512;
 /** Blocks grow in steps of this many entries, which bounds their unused space. */
 const GROWTH_ENTRIES = 64;
 const BLOCK_OBJECT_BYTES = 550;
+const HASHES_OBJECT_BYTES = 250;
+/** Few entries pass a filter of this many bits, so a search seldom asks its set. */
+const FILTER_MASK = 0xffff;
 
 const read48 = (view: DataView, at: number): number => view.getUint16(at) * 2 ** 32 + view.getUint32(at + 2);
 const viewOf = (bytes: Uint8Array): DataView => new DataView(bytes.buffer, bytes.byteOffset, bytes.length);
@@ -79,7 +84,11 @@ class Block {
   /** Null when it must be recomputed. */
   #lowestOffset: number | null = null;
 
-  constructor(bytes: Uint8Array) {
+  /** Null while no entry has had one. */
+  #hashes: Uint32Array | null;
+
+  constructor(bytes: Uint8Array, hashes?: ArrayLike<number>) {
+    this.#hashes = hashes === undefined ? null : new Uint32Array(hashes);
     this.#bytes = bytes;
     this.#view = viewOf(bytes);
     this.count = bytes.length / ENTRY_BYTES;
@@ -89,8 +98,12 @@ class Block {
     return this.#bytes.subarray(0, this.count * ENTRY_BYTES);
   }
 
+  get hashes(): Uint32Array | undefined {
+    return this.#hashes?.subarray(0, this.count);
+  }
+
   get memoryBytes(): number {
-    return BLOCK_OBJECT_BYTES + this.#bytes.length;
+    return BLOCK_OBJECT_BYTES + this.#bytes.length + (this.#hashes ? HASHES_OBJECT_BYTES + this.#hashes.byteLength : 0);
   }
 
   get lowestOffset(): number {
@@ -103,7 +116,8 @@ class Block {
   }
 
   at(index: number): DueEntry {
-    return readEntry(this.#view, index);
+    const entry = readEntry(this.#view, index);
+    return this.#hashes === null ? entry : { ...entry, hash: this.#hashes[index] as number };
   }
 
   compare(index: number, key: DueKey): number {
@@ -119,27 +133,37 @@ class Block {
   insert(entry: DueEntry): void {
     if (this.count * ENTRY_BYTES === this.#bytes.length) this.#resize();
     const index = this.seek(entry);
+    if (entry.hash) this.#hashes ??= new Uint32Array(this.#bytes.length / ENTRY_BYTES);
+    this.#hashes?.copyWithin(index + 1, index, this.count).fill(entry.hash ?? 0, index, index + 1);
     this.#bytes.copyWithin((index + 1) * ENTRY_BYTES, index * ENTRY_BYTES, this.count++ * ENTRY_BYTES);
     writeEntry(this.#view, index, entry);
     if (this.#lowestOffset !== null) this.#lowestOffset = Math.min(this.#lowestOffset, entry.offset);
   }
 
   remove(index: number): void {
+    this.#hashes?.copyWithin(index, index + 1, this.count);
     this.#bytes.copyWithin(index * ENTRY_BYTES, (index + 1) * ENTRY_BYTES, this.count-- * ENTRY_BYTES);
     this.#lowestOffset = null;
     if ((this.count + 2 * GROWTH_ENTRIES) * ENTRY_BYTES < this.#bytes.length) this.#resize();
   }
 
   split(): Block[] {
-    const middle = (this.count >>> 1) * ENTRY_BYTES;
-    return [this.packed.subarray(0, middle), this.packed.subarray(middle)].map(
-      (half) => new Block(new Uint8Array(half)),
-    );
+    const part = (from: number, to: number): Block =>
+      new Block(
+        new Uint8Array(this.packed.subarray(from * ENTRY_BYTES, to * ENTRY_BYTES)),
+        this.hashes?.subarray(from, to),
+      );
+    return [part(0, this.count >>> 1), part(this.count >>> 1, this.count)];
   }
 
   #resize(): void {
     const bytes = new Uint8Array((this.count + GROWTH_ENTRIES) * ENTRY_BYTES);
+    const { hashes } = this;
     bytes.set(this.packed);
+    if (hashes !== undefined) {
+      this.#hashes = new Uint32Array(this.count + GROWTH_ENTRIES);
+      this.#hashes.set(hashes);
+    }
     this.#bytes = bytes;
     this.#view = viewOf(bytes);
   }
@@ -230,17 +254,33 @@ export class DueIndex {
   /** Yields the entries whose payload lies below `offset`. */
   *storedBelow(offset: number): Generator<DueEntry> {
     for (const block of this.#blocks)
-      if (block.lowestOffset < offset) yield* unpackEntries(block.packed).filter((entry) => entry.offset < offset);
+      for (let index = 0; index < block.count && block.lowestOffset < offset; index++)
+        if (block.at(index).offset < offset) yield block.at(index);
+  }
+
+  /** Visits every hash, which takes about a millisecond for a million. */
+  withHashes(wanted: ReadonlySet<number>): DueEntry[] {
+    const filter = new Uint8Array(FILTER_MASK + 1);
+    for (const hash of wanted) filter[hash & FILTER_MASK] = 1;
+    const found: DueEntry[] = [];
+    for (const block of this.#blocks) {
+      const { hashes } = block;
+      for (let index = 0; hashes !== undefined && index < hashes.length; index++) {
+        const hash = hashes[index] as number;
+        if (filter[hash & FILTER_MASK] === 1 && wanted.has(hash)) found.push(block.at(index));
+      }
+    }
+    return found;
   }
 
   /** Views of the blocks, valid until the next change. */
-  snapshot(): Uint8Array[] {
-    return this.#blocks.map((block) => block.packed);
+  *snapshot(): Generator<{ entries: Uint8Array; hashes?: number[] }> {
+    for (const { packed, hashes } of this.#blocks) yield { entries: packed, ...(hashes && { hashes: [...hashes] }) };
   }
 
   /** Appends the next block of a snapshot, and takes ownership of its bytes. */
-  restore(packed: Uint8Array): void {
-    const block = new Block(packed);
+  restore(packed: Uint8Array, hashes?: readonly number[]): void {
+    const block = new Block(packed, hashes);
     this.#blocks.push(block);
     this.#memoryBytes += block.memoryBytes;
     this.#count += block.count;

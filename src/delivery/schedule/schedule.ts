@@ -28,16 +28,31 @@ export interface Receipt {
   readonly dropped?: string;
 }
 
-/** `entries` are packed with {@link packEntries}. */
+interface StoredEntries {
+  readonly entries: Uint8Array;
+  /** Earlier releases ignore them. */
+  readonly hashes?: readonly number[];
+}
+
+export const storedEntries = (entries: readonly DueEntry[]): StoredEntries => ({
+  entries: packEntries(entries),
+  ...(entries.some(({ hash }) => hash) && { hashes: entries.map(({ hash = 0 }) => hash) }),
+});
+
+function entriesIn({ entries, hashes }: StoredEntries): DueEntry[] {
+  const unpacked = unpackEntries(entries);
+  return hashes === undefined ? unpacked : unpacked.map((entry, index) => ({ ...entry, hash: hashes[index] ?? 0 }));
+}
+
 export type TargetChange =
-  | { readonly type: 'scheduled'; readonly entries: Uint8Array; readonly delegation?: Delegation }
-  | { readonly type: 'relocated' | 'moveStarted'; readonly entries: Uint8Array }
+  | ({ readonly type: 'scheduled'; readonly delegation?: Delegation } & StoredEntries)
+  | ({ readonly type: 'relocated' | 'moveStarted' } & StoredEntries)
   | ({ readonly type: 'cancelled' } & DueKey)
   | ({ readonly type: 'rescheduled'; readonly to: number } & DueKey)
   /** `sequenceReset`: the partition lost its tail, so the move is resent in a new producer epoch. */
   | { readonly type: 'moveFinished' | 'sequenceReset' | 'topicDeleted' }
   /** Only in snapshots. */
-  | { readonly type: 'block'; readonly entries: Uint8Array }
+  | ({ readonly type: 'block' } & StoredEntries)
   /** It may be repeated, so it also carries the recorded users, in fields that earlier releases ignore. */
   | {
       readonly type: 'target';
@@ -193,8 +208,8 @@ export class Schedule {
     for (const [token, receipt] of this.#receipts.entries) yield { ...receipt, type: 'receipt', token };
     for (const { id, waiting, senders, moving, nextId, epoch, sequence } of this.#targets.values()) {
       yield { ...id, type: 'target', nextId, epoch, sequence };
-      if (moving.length > 0) yield { ...id, type: 'moveStarted', entries: packEntries(moving) };
-      for (const entries of waiting.snapshot()) yield { ...id, type: 'block', entries };
+      if (moving.length > 0) yield { ...id, type: 'moveStarted', ...storedEntries(moving) };
+      for (const block of waiting.snapshot()) yield { ...id, type: 'block', ...block };
       const { runs } = senders;
       for (let at = 0; at < runs.length; at += RUNS_PER_RECORD)
         yield {
@@ -226,7 +241,7 @@ export class Schedule {
     const { waiting, senders } = target;
     switch (change.type) {
       case 'scheduled': {
-        const entries = unpackEntries(change.entries);
+        const entries = entriesIn(change);
         const first = entries[0]?.id ?? target.nextId;
         const { delegation } = change;
         for (const entry of entries) this.#insert(target, entry);
@@ -236,8 +251,7 @@ export class Schedule {
       }
       case 'relocated':
         // Messages that were moved, cancelled or rescheduled during the copy keep their old state.
-        for (const entry of unpackEntries(change.entries))
-          if (waiting.remove(entry) !== null) this.#insert(target, entry);
+        for (const entry of entriesIn(change)) if (waiting.remove(entry) !== null) this.#insert(target, entry);
         break;
       case 'cancelled':
         if (waiting.remove(change) !== null) senders.remove(change.id);
@@ -250,7 +264,7 @@ export class Schedule {
         break;
       }
       case 'moveStarted':
-        target.moving = unpackEntries(change.entries);
+        target.moving = entriesIn(change);
         for (const entry of target.moving) if (waiting.remove(entry) !== null) senders.remove(entry.id);
         break;
       case 'moveFinished':
@@ -267,7 +281,7 @@ export class Schedule {
         this.#targets.delete(keyOf(target.id));
         break;
       case 'block':
-        waiting.restore(change.entries);
+        waiting.restore(change.entries, change.hashes);
         break;
       case 'target':
         target.nextId = change.nextId;

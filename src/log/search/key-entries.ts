@@ -3,7 +3,7 @@
 import { readCrc, readNextOffset } from '../../model/batch.ts';
 import { isControl } from '../../model/control.ts';
 import { extraKeys } from '../../model/filter/query.ts';
-import { murmur2 } from '../../model/key-hash.ts';
+import { hashKey } from '../../model/key-hash.ts';
 import { PROPERTY } from '../../model/properties.ts';
 import { type Decompress, Records } from '../../model/record.ts';
 import { packEntries } from './key-run.ts';
@@ -24,12 +24,6 @@ const KEYS = new TextEncoder().encode(PROPERTY.keys);
 
 /** Every lookup also reads the batches with this hash, which no key has. */
 export const ANY_KEY = 0;
-
-/** The low bits are mixed, because they also choose a key's partition and would leave most buckets empty. */
-export function hashKey(key: Uint8Array): number {
-  const hash = murmur2(key);
-  return (hash ^ (hash >>> 16)) >>> 0 || 1;
-}
 
 export function keyEntries(bytes: Uint8Array, decompress: Decompress): KeyEntries {
   const pairs: number[] = [];

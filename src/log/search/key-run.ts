@@ -67,7 +67,7 @@ export function runsToMerge(chain: readonly KeyRun[], added: number): number {
 
 const viewOf = (bytes: Uint8Array): DataView => new DataView(bytes.buffer, bytes.byteOffset, bytes.length);
 const bucketCount = (entries: number): number => Math.floor(entries / ENTRIES_PER_BUCKET) + 1;
-const fileBytes = (entries: number): number => bucketCount(entries) * SLOT_BYTES + entries * ENTRY_BYTES;
+export const fileBytes = (entries: number): number => bucketCount(entries) * SLOT_BYTES + entries * ENTRY_BYTES;
 
 /** @param pairs alternating hashes and offsets. */
 export function packEntries(pairs: readonly number[]): Uint8Array {
@@ -154,9 +154,14 @@ export const bucketRange = (entries: number, slot: Uint8Array): ByteRange => ({
 /** The ascending offsets that have this hash, or null if the slot or bucket is damaged. */
 export function offsetsIn(slot: Uint8Array, bucket: Uint8Array, hash: number, crc32c: Crc32c): number[] | null {
   if (!isIntact(slot, bucket, crc32c)) return null;
-  const view = viewOf(bucket);
   const offsets: number[] = [];
-  for (let at = 0; at < bucket.length; at += ENTRY_BYTES)
-    if (view.getUint32(at) === hash) offsets.push(view.getUint16(at + 4) * 2 ** 32 + view.getUint32(at + 6));
+  collectOffsets(bucket, (found) => (found === hash ? offsets : undefined));
   return offsets;
+}
+
+/** Adds the offset of each packed entry to the list of its hash, if there is one. */
+export function collectOffsets(packed: Uint8Array, listOf: (hash: number) => number[] | undefined): void {
+  const view = viewOf(packed);
+  for (let at = 0; at < packed.length; at += ENTRY_BYTES)
+    listOf(view.getUint32(at))?.push(view.getUint16(at + 4) * 2 ** 32 + view.getUint32(at + 6));
 }

@@ -2,16 +2,18 @@
 
 import { readNextOffset } from '../../model/batch.ts';
 import { committedIn } from '../../model/committed-batches.ts';
-import { compileQuery, type MessageQuery } from '../../model/filter/query.ts';
+import { compileQuery, type MessageQuery, type Searchable } from '../../model/filter/query.ts';
 import { MIB } from '../../model/limits.ts';
 import { contentBytes, type PublishedMessage } from '../../model/message.ts';
+import { headerText, PROPERTY } from '../../model/properties.ts';
 import { type Decompress, Records } from '../../model/record.ts';
 import { openBatches } from './open-batches.ts';
 
 export interface SearchJob {
   readonly bytes: Uint8Array;
   readonly aborted: Parameters<typeof committedIn>[1];
-  readonly query: MessageQuery;
+  /** A list stands for any of these `message-id`s. */
+  readonly query: MessageQuery | readonly string[];
   /** Earlier records are ignored. */
   readonly from: number;
   readonly countMax: number;
@@ -31,9 +33,14 @@ export const MATCHED_BYTES_MAX = MIB;
 
 const copyOf = (bytes: Uint8Array | null): Uint8Array | null => bytes && new Uint8Array(bytes);
 
+function hasAnyId(ids: readonly string[]): (record: Searchable) => boolean {
+  const wanted = new Set<string | undefined>(ids);
+  return ({ headers }) => wanted.has(headerText(headers, PROPERTY.messageId));
+}
+
 /** Records that cannot be decoded match nothing. */
 export function searchBatches(job: SearchJob, decompress: Decompress): Matches {
-  const isMatch = compileQuery(job.query);
+  const isMatch = Array.isArray(job.query) ? hasAnyId(job.query) : compileQuery(job.query as MessageQuery);
   const committed = new Set(Array.from(committedIn(job.bytes, job.aborted), (batch) => readNextOffset(batch)));
   const matches: Match[] = [];
   let bytes = 0;

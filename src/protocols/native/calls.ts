@@ -27,6 +27,7 @@ import { offsets } from './calls/offsets.ts';
 import { plugins } from './calls/plugins.ts';
 import { produce } from './calls/produce.ts';
 import { producer } from './calls/producer.ts';
+import { queueMessageCalls } from './calls/queue-messages.ts';
 import { queueCalls } from './calls/queues.ts';
 import { repeatCalls } from './calls/repeats.ts';
 import { resetGroup } from './calls/reset-group.ts';
@@ -59,6 +60,7 @@ export const calls: { readonly [C in NativeCallName]: Call<C> } = {
   resetGroup,
   deleteGroup,
   ...queueCalls,
+  ...queueMessageCalls,
   ...transactionCalls,
   ...schedulingCalls,
   ...repeatCalls,

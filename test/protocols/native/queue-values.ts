@@ -1,7 +1,7 @@
 /** Generators of valid requests and responses for the queue and scheduling calls. */
 import fc from 'fast-check';
 import { fault } from '../../../src/model/faults.ts';
-import { QUEUE_DEFAULTS } from '../../../src/model/queue.ts';
+import { MESSAGE_STATES, QUEUE_DEFAULTS } from '../../../src/model/queue.ts';
 
 type Fields = Record<string, fc.Arbitrary<unknown>>;
 
@@ -49,11 +49,25 @@ const report = record({
   totals: record(counts('delivered acked retried expired deadLettered dropped')),
 });
 const limits = { paused: fc.boolean(), ...counts('messagesPerSecondMax bytesPerSecondMax') };
-const settlement = record({
+const settling = {
   ...counts('first last leaseId delayMs'),
   action: fc.constantFrom('ack', 'nack', 'extend'),
   reason: name,
-});
+};
+const settlement = fc.oneof(record(settling), record({ ...settling, report: bytes }));
+const state = fc.constantFrom(...MESSAGE_STATES);
+const held = some(
+  record({
+    ...place,
+    ...content,
+    ...counts('offset timestamp position attempts until'),
+    state,
+    error: name,
+    history: name,
+    run: name,
+  }),
+);
+const pair = (item: fc.Arbitrary<unknown>) => fc.tuple(item, item);
 
 const CALLS = {
   defineQueue: [
@@ -74,6 +88,22 @@ const CALLS = {
   resetQueue: [{ queue, to: fc.oneof(count, fc.constant('begin')) }, { report }],
   unparkQueue: [{ queue, action: fc.constantFrom('retry', 'dead-letter') }, { count }],
   peekQueue: [{ queue, from: count, messagesMax: small }, { messages }],
+  browseQueue: [
+    { queue, state, from: count, messagesMax: small },
+    { messages: held, next: count },
+  ],
+  changeMessage: [
+    { queue, action: fc.constantFrom('cancel', 'retry'), position: count, id: name },
+    { changed: fc.boolean() },
+  ],
+  findJobs: [
+    { queue, ids: some(name) },
+    { messages: held, runs: some(name) },
+  ],
+  addJobs: [
+    { queue, topic: count, messages: pair(record(content)), delaysMs: pair(count) },
+    { added: some(fc.boolean()) },
+  ],
   removeMessages: [{ queue, positions: some(count), moveTo: name }, { count }],
   enqueue: [
     { queue, messages: some(record({ ...place, ...content })) },
@@ -101,8 +131,8 @@ const CALLS = {
   resolveMessage: [{ ...place, id: count, group: name, commit: fc.boolean() }, { committed: fc.boolean() }],
   claimChecks: [{ group: name }, { checks: some(record({ ...place, ...content, ...counts('id attempt') })) }],
   findMessages: [
-    { ...place, key: name, messageId: name, ...counts('since until offset'), countMax: small },
-    { messages: some(record({ ...place, ...content, ...counts('offset timestamp') })), next: count },
+    { ...place, key: name, messageId: name, ...counts('since until offset'), countMax: small, latest: some(name) },
+    { messages: some(record({ ...place, ...content, ...counts('offset timestamp') })), next: count, answered: count },
   ],
 } satisfies Record<string, [request: Fields, reply: Fields]>;
 

@@ -13,9 +13,10 @@ type Fields = Omit<PublishedMessage, keyof MessageContent>;
 
 const term = optional(text(0, QUERY_CHARS_MAX));
 const timestamp = integer(Number.MIN_SAFE_INTEGER, Number.MAX_SAFE_INTEGER);
-const replyFields = struct<{ messages: readonly Fields[]; next?: Offset }>({
+const replyFields = struct<{ messages: readonly Fields[]; next?: Offset; answered?: number }>({
   messages: list(struct<Fields>({ ...partitionFields, offset: natural(), timestamp }), FOUND_PER_REQUEST_MAX),
   next: optional(natural()),
+  answered: optional(natural()),
 });
 
 export const findMessages: Call<'findMessages'> = {
@@ -28,6 +29,7 @@ export const findMessages: Call<'findMessages'> = {
     until: optional(natural()),
     offset: optional(natural()),
     countMax: integer(1, FOUND_PER_REQUEST_MAX),
+    latest: optional(list(text(1, QUERY_CHARS_MAX), FOUND_PER_REQUEST_MAX)),
   }),
   reply: {
     write: ({ call: _, messages, ...rest }) => ({

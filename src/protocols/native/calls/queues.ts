@@ -5,6 +5,7 @@ import type { Fault } from '../../../model/faults.ts';
 import type { Offset, PartitionIndex, TopicId } from '../../../model/ids.ts';
 import { FETCH_BYTES_MAX, NAMES_PER_REQUEST_MAX, WAIT_MS_MAX } from '../../../model/limits.ts';
 import { QUEUE_BATCH_MAX, type QueueDefinition } from '../../../model/named-queue.ts';
+import type { RecordOrigin } from '../../../model/plugins.ts';
 import type {
   MessageLease,
   PartitionQueueRef,
@@ -42,6 +43,7 @@ import {
   oneOf,
   optional,
   type Shape,
+  type ShapesOf,
   struct,
   text,
 } from '../shape.ts';
@@ -69,7 +71,7 @@ const settings: Shape<Partial<QueueSettings>> = {
 
 /** Kafka clients can give a share group any printable name. Queues of other protocols cannot be addressed. */
 const queueName = clientId;
-const queue: Shape<QueueRef> = byField(
+export const queue: Shape<QueueRef> = byField(
   'topic',
   struct<PartitionQueueRef>({ name: queueName, ...partitionFields }),
   struct<{ name: string }>({ name: queueName }),
@@ -89,6 +91,13 @@ const definition = struct<Omit<QueueDefinition, 'runAs'>>({
   share: anyMap(),
 });
 
+export const originFields: ShapesOf<RecordOrigin> = {
+  protocol: oneOf('native', 'kafka', 'mqtt', 'amqp', 'rocketmq', 'broker'),
+  user: anyString,
+  clientId: anyString,
+  address: anyString,
+};
+
 const report = struct<QueueReport>({
   queue,
   id: natural(),
@@ -104,10 +113,7 @@ const report = struct<QueueReport>({
     all(
       struct<QueueWorker>({
         id: anyString,
-        protocol: oneOf('native', 'kafka', 'mqtt', 'amqp', 'rocketmq', 'broker'),
-        user: anyString,
-        clientId: anyString,
-        address: anyString,
+        ...originFields,
         leased: count,
       }),
     ),
@@ -125,7 +131,9 @@ const report = struct<QueueReport>({
   }),
 });
 
-const settlement = struct<Settlement>({
+type SettlementFields = Omit<Settlement, 'report'> & { readonly reportBytes?: number };
+
+const settlement = struct<SettlementFields>({
   first: natural(),
   last: natural(),
   leaseId: optional(natural()),
@@ -133,7 +141,42 @@ const settlement = struct<Settlement>({
   delayMs: optional(natural()),
   renewId: optional(flag),
   reason: optional(text(0, 1_000)),
+  reportBytes: optional(natural()),
 });
+
+const settling = struct<{ queue: QueueRef; owner?: string; settlements: readonly SettlementFields[] }>({
+  queue,
+  owner: optional(clientId),
+  settlements: batchOf(settlement),
+});
+
+/** The raw bytes are the reports. */
+const settle: Call<'settle'> = {
+  kind: 44,
+  request: {
+    write: ({ call: _, settlements, ...fields }) => ({
+      fields: {
+        ...fields,
+        settlements: settlements.map(({ report, ...rest }) =>
+          report ? { ...rest, reportBytes: report.length } : rest,
+        ),
+      },
+      raw: settlements.flatMap(({ report }) => report ?? []),
+    }),
+    read(fields, raw, context) {
+      const value = settling.read(fields, context);
+      const sized = value?.settlements.map((one) => ({ one, length: one.reportBytes ?? 0 })) ?? [];
+      // Copy, because the reports outlive their frame.
+      const settlements =
+        value &&
+        splitRaw(sized, raw, context, ({ one: { reportBytes, ...rest } }, bytes) =>
+          reportBytes === undefined ? rest : { ...rest, report: new Uint8Array(bytes) },
+        );
+      return settlements && { call: 'settle', ...value, settlements };
+    },
+  },
+  reply: plainFields('settle', { outcomes: batchOf(orFault(struct<{ leaseId: number }>({ leaseId: natural() }))) }),
+};
 
 type PartFields = { queue: QueueRef; fault?: Fault; messages: Rows; leases?: readonly MessageLease[]; length: number };
 
@@ -269,12 +312,7 @@ export const queueCalls = {
   queueDefinitions: plainCall('queueDefinitions', 41, { name: optional(queueName) }, { definitions: all(definition) }),
   dropQueue: plainCall('dropQueue', 42, { name: queueName }, {}),
   receive,
-  settle: plainCall(
-    'settle',
-    44,
-    { queue, owner: optional(clientId), settlements: batchOf(settlement) },
-    { outcomes: batchOf(orFault(struct<{ leaseId: number }>({ leaseId: natural() }))) },
-  ),
+  settle,
   releaseLeases: plainCall('releaseLeases', 45, { queue, owner: clientId }, {}),
   listQueues: plainCall('listQueues', 46, { name: optional(queueName) }, { queues: all(report) }),
   declareQueue: plainCall('declareQueue', 47, { queue: partitionQueue }, { report }),

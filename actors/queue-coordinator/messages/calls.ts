@@ -1,0 +1,158 @@
+/** Handles the requests about single messages of a native queue, and about jobs. */
+import { denyIndirect, onTopic } from '../../../src/access/indirect.ts';
+import type { Queue } from '../../../src/delivery/queue.ts';
+import { fault } from '../../../src/model/faults.ts';
+import { notSupported, supports } from '../../../src/model/features.ts';
+import { JOB, RESULT_PARTITIONS, resultsTopicOf, runOf } from '../../../src/model/job.ts';
+import { retryTopicOf } from '../../../src/model/named-queue.ts';
+import { headerText } from '../../../src/model/properties.ts';
+import type { HeldMessage } from '../../../src/model/queue.ts';
+import { HELD } from '../../../src/model/schedule.ts';
+import type {
+  BrowseRequest,
+  ChangeMessageRequest,
+  FindJobsRequest,
+  MessageRequest,
+  QueueReply,
+} from '../../../src/requests/queues.ts';
+import { type Task, wait } from '../../messaging/task.ts';
+import type { Caller } from '../consumers.ts';
+import type { Engine } from '../engine.ts';
+import type { Router } from '../router.ts';
+import { cancelHeld, isWritten, listHeld } from './held.ts';
+import { JobAdder } from './job-adder.ts';
+import { JobFinder, type Sighting } from './job-finder.ts';
+import { askScheduler, awaitMoves, checkExists, Refusal, refuseIf, serve } from './steps.ts';
+
+const IN_TRANSIT = fault('UNAVAILABLE', 'the job is on its way into the queue');
+
+export class MessageCalls {
+  readonly #engine: Engine;
+  readonly #router: Router;
+  readonly #finder: JobFinder;
+  readonly #adder: JobAdder;
+  /** The delayed jobs that are being cancelled, by queue and id. */
+  readonly #cancelling = new Set<string>();
+
+  constructor(engine: Engine, router: Router) {
+    this.#engine = engine;
+    this.#router = router;
+    this.#finder = new JobFinder(engine, router);
+    this.#adder = new JobAdder(engine, this.#finder);
+  }
+
+  handle(queue: Queue, request: MessageRequest, caller: Caller): void {
+    const isAboutJobs = request.call === 'addJobs' || request.call === 'findJobs' || 'id' in request;
+    if (isAboutJobs && !queue.settings.jobs)
+      caller.respond(fault('INVALID_REQUEST', `queue ${queue.ref.name} is not a job queue`));
+    else if (request.call === 'addJobs') this.#adder.add(queue, request, caller);
+    else if (request.call === 'browseQueue') serve(this.#browse(queue, request, caller), caller);
+    else if (request.call === 'findJobs') serve(this.#find(queue, request, caller), caller);
+    else serve(this.#change(queue, request, caller), caller);
+  }
+
+  *#catchUp(queue: Queue): Task {
+    if (!queue.window.backlog.indexed) return;
+    yield* awaitMoves(this.#engine, queue.settings.jobs ? this.#engine.state.bindingsOf(queue) : []);
+    refuseIf(yield* wait((then) => this.#router.barrier(then)));
+  }
+
+  /** A topic may have been bound, or a right revoked, while the request waited. */
+  #recheck(queue: Queue, { recheck, principal }: Caller, messages: readonly HeldMessage[] = []): void {
+    const { security, client } = this.#engine;
+    const topics = [...new Set(messages.map(({ topic }) => topic))];
+    const rights = topics.map((topic) => onTopic('read', client.topics.get(topic)?.name));
+    checkExists(this.#engine, queue);
+    refuseIf(recheck() ?? (principal && denyIndirect(security, principal, rights)));
+  }
+
+  *#browse(queue: Queue, request: BrowseRequest, caller: Caller): Task<QueueReply> {
+    yield* this.#catchUp(queue);
+    const page = yield* listHeld(this.#engine, queue, request);
+    // A dead letter that is missing here because of a redrive must be in its retry topic by now.
+    const { name } = queue.ref;
+    if (request.state === undefined && name.endsWith('.dlq'))
+      yield* awaitMoves(this.#engine, [retryTopicOf(name.slice(0, -'.dlq'.length))]);
+    this.#recheck(queue, caller, page.messages);
+    return { call: request.call, ...page };
+  }
+
+  *#find(queue: Queue, { call, ids }: FindJobsRequest, caller: Caller): Task<QueueReply> {
+    const sightings = [...(yield* this.#finder.find(queue, ids)).values()];
+    const messages = sightings.flatMap(({ held }) => held ?? []);
+    if (messages.length < sightings.length)
+      yield* awaitMoves(this.#engine, [resultsTopicOf(queue.ref.name), queue.settings.deadLetterTopic]);
+    this.#recheck(queue, caller, messages);
+    return { call, messages, runs: sightings.map(({ record }) => (record === undefined ? '' : runOf(record))) };
+  }
+
+  *#change(queue: Queue, request: ChangeMessageRequest, caller: Caller): Task<QueueReply> {
+    const engine = this.#engine;
+    const { call, action, id } = request;
+    refuseIf(supports(engine.client.metadata.cluster, 'singleMessages') ? null : notSupported('singleMessages'));
+    if (action === 'cancel') yield* wait((then) => engine.features.enable('singleMessages', then) && then());
+    let { position } = request;
+    if (id !== undefined) {
+      let sighting = (yield* this.#finder.find(queue, [id])).get(id) as Sighting;
+      if (sighting.held?.position === -1 && sighting.scheduled === undefined) {
+        yield* this.#catchUp(queue);
+        sighting = (yield* this.#finder.find(queue, [id])).get(id) as Sighting;
+      }
+      if (sighting.scheduled !== undefined)
+        return { call, changed: yield* this.#changeDelayed(queue, request, sighting, caller) };
+      position = sighting.held?.position;
+      refuseIf(position === -1 ? IN_TRANSIT : null);
+    }
+    if (position === undefined) return { call, changed: false };
+    const recheck = (): void => this.#recheck(queue, caller);
+    if (action === 'cancel') return { call, changed: yield* cancelHeld(engine, queue, position, recheck) };
+    recheck();
+    const slot = queue.window.get(position);
+    return { call, changed: slot !== undefined && queue.retryNow(slot) };
+  }
+
+  /** A cancellation holds the job, records it and then deletes it, so that it can be repeated after any step. */
+  *#changeDelayed(
+    queue: Queue,
+    { action, id }: ChangeMessageRequest,
+    sighting: Sighting,
+    caller: Caller,
+  ): Task<boolean> {
+    const engine = this.#engine;
+    const { scheduler, handle } = sighting.scheduled as NonNullable<Sighting['scheduled']>;
+    const message = sighting.held as HeldMessage;
+    const right = onTopic('delete', engine.client.topics.get(handle.topic)?.name);
+    const key = `${queue.id}/${id}`;
+    const wasHeld = handle.deliverAt === HELD;
+    this.#recheck(queue, caller);
+    refuseIf(caller.principal && denyIndirect(engine.security, caller.principal, [right]));
+    refuseIf(this.#cancelling.has(key) ? fault('UNAVAILABLE', 'the job is being cancelled') : null);
+    if (action === 'retry' && wasHeld) return false;
+    this.#cancelling.add(key);
+    try {
+      yield* askScheduler(engine, scheduler, { call: 'reschedule', ...handle, to: action === 'retry' ? 0 : HELD });
+      if (action === 'retry') return true;
+      const letter = { message, reason: 'cancelled', error: '', history: '', deliveryCount: 0 } as const;
+      const isRecorded = wasHeld && (yield* this.#isRecorded(queue, id as string, message));
+      for (let attempts = 1; !isRecorded && !(yield* isWritten(engine, queue, letter, attempts)); ) attempts++;
+      yield* wait((then) => engine.whenCommitted(then));
+      yield* askScheduler(engine, scheduler, { call: 'cancelScheduled', ...handle, deliverAt: HELD });
+      return true;
+    } catch (error) {
+      throw error instanceof Refusal && error.fault.code === 'UNKNOWN_SCHEDULED' ? new Refusal(IN_TRANSIT) : error;
+    } finally {
+      this.#cancelling.delete(key);
+    }
+  }
+
+  *#isRecorded(queue: Queue, id: string, { headers }: HeldMessage): Task<boolean> {
+    const topic = this.#engine.client.topics.get(resultsTopicOf(queue.ref.name));
+    const partition = RESULT_PARTITIONS.cancelled;
+    const log = topic?.partitions[partition];
+    if (topic === undefined || log === undefined) return false;
+    yield* awaitMoves(this.#engine, [topic.id]);
+    const { messages } = yield* this.#finder.latest({ topic: topic.id, partition, log }, [id]);
+    const token = headerText(headers, JOB.token);
+    return token !== undefined && messages.some((record) => headerText(record.headers, JOB.token) === token);
+  }
+}

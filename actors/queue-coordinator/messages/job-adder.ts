@@ -1,0 +1,234 @@
+/**
+ * Adds jobs unless their ids are unfinished. A queue has one round at a time, which looks up the ids of all waiting
+ * requests. The jobs then go through the mover, so a deposed coordinator adds none.
+ */
+import { delegationOf, onTopic } from '../../../src/access/indirect.ts';
+import { admit } from '../../../src/delivery/admission.ts';
+import type { Queue } from '../../../src/delivery/queue.ts';
+import { BatchBuilder } from '../../../src/model/batch-builder.ts';
+import { type Fault, fault, type Result } from '../../../src/model/faults.ts';
+import { id, type PartitionIndex } from '../../../src/model/ids.ts';
+import { JOB, JOBS_PER_REQUEST_MAX, ownIdOf } from '../../../src/model/job.ts';
+import { KIB, MIB } from '../../../src/model/limits.ts';
+import { contentBytes, type NewMessage } from '../../../src/model/message.ts';
+import { writeRefusal } from '../../../src/model/mirror/link.ts';
+import { BROKER_ORIGIN } from '../../../src/model/plugins.ts';
+import { headerText } from '../../../src/model/properties.ts';
+import { fnv1a } from '../../../src/model/text.ts';
+import type { AddJobsRequest, QueueReply } from '../../../src/requests/queues.ts';
+import { type Task, wait } from '../../messaging/task.ts';
+import { homeSchedulerOf } from '../../scheduler/contract.ts';
+import type { Caller } from '../consumers.ts';
+import type { Engine } from '../engine.ts';
+import { isUnfinished, type JobFinder } from './job-finder.ts';
+import { all, askScheduler, attempt, checkExists, pause, refuseIf, unwrap } from './steps.ts';
+
+interface NewJob {
+  readonly id: string;
+  /** A request that is sent again has the same one. */
+  readonly token: string | undefined;
+  readonly message: NewMessage;
+  readonly delayMs: number;
+}
+
+interface Addition {
+  readonly request: AddJobsRequest;
+  readonly caller: Caller;
+  readonly jobs: readonly NewJob[];
+}
+
+/** What a round knows of an id. */
+interface Use {
+  readonly token: string | undefined;
+  readonly isUnfinished: boolean;
+}
+
+const WAITING_BYTES_MAX = 8 * MIB;
+const JOB_BYTES = 600;
+/** The scheduler reads a whole batch to deliver one of its messages. */
+const SCHEDULED_BATCH_BYTES = 16 * KIB;
+const MOVE_RETRY_MS = 5;
+const MOVE_MS_MAX = 5_000;
+
+const bytesOf = ({ messages }: AddJobsRequest): number =>
+  messages.reduce((sum, message) => sum + JOB_BYTES + contentBytes(message), 0);
+
+export class JobAdder {
+  readonly #engine: Engine;
+  readonly #finder: JobFinder;
+  /** Has an entry for each queue with a round in progress. */
+  readonly #waiting = new Map<Queue, Addition[]>();
+  #bytes = 0;
+
+  constructor(engine: Engine, finder: JobFinder) {
+    this.#engine = engine;
+    this.#finder = finder;
+  }
+
+  add(queue: Queue, request: AddJobsRequest, { commit, ...rest }: Caller): void {
+    const bytes = bytesOf(request);
+    if (this.#bytes > 0 && (this.#bytes + bytes > WAITING_BYTES_MAX || this.#engine.full)) {
+      rest.respond(fault('OVERLOADED', 'too many jobs are waiting to be added'));
+      return;
+    }
+    const charge = (sign: number): void => {
+      this.#bytes += sign * bytes;
+      this.#engine.state.charge(sign * bytes);
+    };
+    const finish = (reply: QueueReply | Fault): void => {
+      charge(-1);
+      commit(reply);
+    };
+    charge(1);
+    attempt(this.#admit(queue, request), (jobs) => {
+      if (!Array.isArray(jobs)) return finish(jobs);
+      const addition = { request, jobs, caller: { ...rest, commit: finish } };
+      if (this.#waiting.get(queue)?.push(addition) !== undefined) return;
+      this.#waiting.set(queue, [addition]);
+      this.#nextRound(queue);
+    });
+  }
+
+  *#admit(
+    queue: Queue,
+    { topic: topicId, messages, delaysMs, origin = BROKER_ORIGIN }: AddJobsRequest,
+  ): Task<NewJob[]> {
+    const { client, state } = this.#engine;
+    if (client.topics.get(topicId) === undefined) yield* wait((then) => client.topics.refresh(topicId, () => then()));
+    const topic = client.topics.get(topicId);
+    refuseIf(topic === undefined ? fault('UNKNOWN_TOPIC', `topic ${topicId} does not exist`) : writeRefusal(topic));
+    if (!state.followers.get(topicId)?.has(queue.id))
+      refuseIf(fault('UNKNOWN_QUEUE', `queue ${queue.ref.name} is not bound to topic ${topic?.name}`));
+    const addressed = messages.map((message) => ({ ...message, topic: topicId }));
+    const results = yield* wait<readonly Result<NewMessage>[]>((then) => client.intercept(addressed, then, origin));
+    return results.map(unwrap).map((message, index) => {
+      const admitted = admit(message, topic, this.#engine.now, 0);
+      const jobId = ownIdOf(message.headers);
+      refuseIf('code' in admitted ? admitted : null);
+      refuseIf(
+        jobId === undefined ? fault('INVALID_RECORD', 'a job needs a message-id header of 1 to 256 characters') : null,
+      );
+      return {
+        id: jobId as string,
+        token: headerText(message.headers, JOB.token),
+        message,
+        delayMs: delaysMs[index] ?? 0,
+      };
+    });
+  }
+
+  #nextRound(queue: Queue): void {
+    const waiting = this.#waiting.get(queue) as Addition[];
+    if (waiting.length === 0) {
+      this.#waiting.delete(queue);
+      return;
+    }
+    let count = 0;
+    for (let jobs = 0; count < waiting.length && jobs < JOBS_PER_REQUEST_MAX; count++)
+      jobs += (waiting[count] as Addition).jobs.length;
+    const round = waiting.splice(0, count);
+    attempt(this.#round(queue, round), (failure) => {
+      if (failure !== undefined) for (const { caller } of round) caller.commit(failure);
+      this.#nextRound(queue);
+    });
+  }
+
+  *#round(queue: Queue, round: readonly Addition[]): Task<undefined> {
+    const uses = new Map<string, Use>();
+    const ids = [...new Set(round.flatMap(({ jobs }) => jobs.map((job) => job.id)))];
+    while (uses.size < ids.length)
+      for (const [one, sighting] of yield* this.#finder.find(
+        queue,
+        ids.slice(uses.size, uses.size + JOBS_PER_REQUEST_MAX),
+      )) {
+        const { headers = [] } = sighting.held ?? sighting.record ?? {};
+        uses.set(one, { token: headerText(headers, JOB.token), isUnfinished: isUnfinished(sighting) });
+      }
+    // A request that shares an id with an earlier one must know whether that has succeeded.
+    for (let rest = round; rest.length > 0; ) {
+      const taken = new Set<string>();
+      const shares = ({ jobs }: Addition): boolean => {
+        const isShared = jobs.some((job) => taken.has(job.id));
+        for (const job of jobs) taken.add(job.id);
+        return isShared;
+      };
+      const count = rest.findIndex(shares);
+      const independent = count < 0 ? rest : rest.slice(0, count);
+      rest = rest.slice(independent.length);
+      yield* all(independent.map((addition) => this.#respondTo(queue, addition, uses)));
+    }
+    return undefined;
+  }
+
+  #respondTo(queue: Queue, addition: Addition, uses: Map<string, Use>): Task {
+    return wait((then) =>
+      attempt(this.#store(queue, addition, uses), (reply) => {
+        addition.caller.commit(reply);
+        then();
+      }),
+    );
+  }
+
+  *#store(queue: Queue, { request, caller, jobs }: Addition, uses: Map<string, Use>): Task<QueueReply> {
+    checkExists(this.#engine, queue);
+    refuseIf(caller.recheck());
+    const fresh: NewJob[] = [];
+    const seen = new Set<string>();
+    const added = jobs.map((job) => {
+      const use = uses.get(job.id) as Use;
+      if (use === UNCERTAIN) refuseIf(fault('UNAVAILABLE', `another request may be adding job ${job.id}`));
+      if (seen.size === seen.add(job.id).size) return false;
+      if (job.token !== undefined && use.token === job.token) return true;
+      return !use.isUnfinished && fresh.push(job) > 0;
+    });
+    for (const job of fresh) uses.set(job.id, UNCERTAIN);
+    const delayed = fresh.filter(({ delayMs }) => delayMs > 0);
+    yield* all([...batchesOf(delayed)].map((some) => this.#schedule(request, caller, some)));
+    for (const { message, delayMs } of fresh) if (delayMs === 0) yield* this.#move(message);
+    for (const job of fresh) uses.set(job.id, { token: job.token, isUnfinished: true });
+    return { call: 'addJobs', added };
+  }
+
+  /** The token keeps a request that is sent again from scheduling what a deposed coordinator still has on its way. */
+  *#schedule({ topic }: AddJobsRequest, { principal }: Caller, jobs: readonly NewJob[]): Task {
+    const { init, security, now, client } = this.#engine;
+    const builder = new BatchBuilder();
+    for (const { message } of jobs) builder.add(now, message.key, message.value, message.headers);
+    const token = jobs[0]?.token;
+    yield* askScheduler(this.#engine, homeSchedulerOf(topic), {
+      call: 'schedule',
+      topic,
+      partition: id<PartitionIndex>(0),
+      batch: builder.finish(init.codec.crc32c),
+      times: jobs.map(({ delayMs }) => delayMs),
+      relative: true,
+      ...(token !== undefined && { token: `${token.slice(0, 48)}/${fnv1a(jobs.map((job) => job.id).join('\n'))}` }),
+      delegation: delegationOf(security, principal, [onTopic('write', client.topics.get(topic)?.name)]),
+    });
+  }
+
+  *#move(message: NewMessage): Task {
+    const engine = this.#engine;
+    const deadline = engine.now + MOVE_MS_MAX;
+    for (let refusal = engine.mover.move(message); refusal !== null; refusal = engine.mover.move(message)) {
+      refuseIf(refusal.retryable && engine.now < deadline ? null : refusal);
+      yield* pause(engine, MOVE_RETRY_MS);
+    }
+  }
+}
+
+/** A request has failed while it stored the job. */
+const UNCERTAIN: Use = { token: undefined, isUnfinished: true };
+
+function* batchesOf(jobs: readonly NewJob[]): Generator<NewJob[]> {
+  let batch: NewJob[] = [];
+  let bytes = 0;
+  for (const job of jobs) {
+    batch.push(job);
+    bytes += contentBytes(job.message);
+    if (bytes < SCHEDULED_BATCH_BYTES && job !== jobs.at(-1)) continue;
+    yield batch;
+    batch = [];
+    bytes = 0;
+  }
+}

@@ -1,0 +1,214 @@
+/**
+ * Finds jobs by their ids. No id takes memory: the key index of a topic has the record, and the queue's index tells whether
+ * that is unfinished. The places are searched in the order in which a job passes through them, so none is missed.
+ */
+import { digestOf } from '../../../src/delivery/dispatch.ts';
+import { Page } from '../../../src/delivery/index/page.ts';
+import type { Queue } from '../../../src/delivery/queue.ts';
+import { keyShelf } from '../../../src/delivery/shelves.ts';
+import type { Slot } from '../../../src/delivery/window.ts';
+import { BATCH_HEADER_BYTES } from '../../../src/model/batch.ts';
+import { id, type PartitionId, type PartitionIndex, type TopicId } from '../../../src/model/ids.ts';
+import { ownIdOf, parseAddress, runOf } from '../../../src/model/job.ts';
+import type { PublishedMessage, StoredMessage } from '../../../src/model/message.ts';
+import { type HeldMessage, NO_OFFSET } from '../../../src/model/queue.ts';
+import { Records } from '../../../src/model/record.ts';
+import type { ScheduleHandle } from '../../../src/model/schedule.ts';
+import type { Topic } from '../../../src/model/topic.ts';
+import { type LookupRequest, type LookupResponse, lookupAddress } from '../../lookup/contract.ts';
+import { leaderAddress } from '../../messaging/leaders.ts';
+import { type Task, wait } from '../../messaging/task.ts';
+import { homeSchedulerOf, schedulerOf } from '../../scheduler/contract.ts';
+import type { Engine } from '../engine.ts';
+import type { Router } from '../router.ts';
+import { heldMessage, plainlyHeld } from './held.ts';
+import { all, ask, askScheduler, checkExists, pause } from './steps.ts';
+
+export interface Sighting {
+  /** The job, unless it has left the queue. */
+  held?: HeldMessage;
+  /** Set for a delayed job. */
+  scheduled?: { readonly scheduler: PartitionId; readonly handle: ScheduleHandle };
+  /** The latest record with the id. */
+  record?: StoredMessage;
+}
+
+/** By id. It covers a prefix of the ids that were asked for, and at least one. */
+export type Sightings = Map<string, Sighting>;
+
+interface Place {
+  readonly topic: TopicId;
+  readonly partition: PartitionIndex;
+  readonly log: PartitionId;
+}
+
+const NO_BATCH = new Uint8Array(0);
+const LOCATED_PER_TURN = 100;
+
+export const isUnfinished = ({ held }: Sighting): boolean =>
+  held !== undefined && held.state !== 'completed' && held.state !== 'cancelled' && held.state !== 'failed';
+
+const placesOf = ({ id: topic, partitions }: Topic): Place[] =>
+  partitions.map((log, index) => ({ topic, partition: id(index), log }));
+
+export class JobFinder {
+  readonly #engine: Engine;
+  readonly #router: Router;
+
+  constructor(engine: Engine, router: Router) {
+    this.#engine = engine;
+    this.#router = router;
+  }
+
+  /** @param ids are distinct. */
+  *find(queue: Queue, ids: readonly string[]): Task<Sightings> {
+    const engine = this.#engine;
+    const topics = engine.state.bindingsOf(queue).flatMap((topic) => engine.client.topics.get(topic) ?? []);
+    const places = topics.flatMap(placesOf);
+    const found: Sightings = new Map(ids.map((one) => [one, {}]));
+    const keep = (counts: readonly number[]): string[] => {
+      for (const one of [...found.keys()].slice(Math.min(...counts))) found.delete(one);
+      return [...found.keys()];
+    };
+    for (const place of places) this.#notePending(place, found);
+    const schedulers = places.flatMap((place) =>
+      [...new Set([schedulerOf(place), homeSchedulerOf(place.topic)])].map((log) => [log, place] as const),
+    );
+    const rest = keep(yield* all(schedulers.map(([log, place]) => this.#noteDelayed(log, place, ids, found))));
+    const records: StoredMessage[] = [];
+    for (const one of keep(yield* all(places.map((place) => this.#addLatest(place, rest, records))))) {
+      const record = yield* this.#readAddress(topics, one);
+      if (record !== null) noteRecord(found.get(one) as Sighting, record, yield* this.#locate(queue, record));
+    }
+    let slots = slotsByRun(queue, records.length);
+    for (const [index, record] of records.entries()) {
+      const sighting = found.get(ownIdOf(record.headers) ?? '');
+      if (sighting !== undefined) noteRecord(sighting, record, yield* this.#locate(queue, record, slots));
+      if ((index + 1) % LOCATED_PER_TURN > 0) continue;
+      yield* pause(engine, 0);
+      slots = slotsByRun(queue, records.length);
+    }
+    checkExists(engine, queue);
+    return found;
+  }
+
+  /** Jobs with ids of their own reach their topic through the mover. */
+  #notePending({ topic, partition, log }: Place, found: Sightings): void {
+    for (const message of this.#engine.mover.state.targets.get(log)?.messages ?? []) {
+      const sighting = found.get(ownIdOf(message.headers) ?? '');
+      if (sighting !== undefined)
+        sighting.held = plainlyHeld({ ...message, topic, partition, offset: NO_OFFSET }, 'waiting');
+    }
+  }
+
+  /** Returns how many of the ids it has covered. */
+  *#noteDelayed(scheduler: PartitionId, place: Place, messageIds: readonly string[], found: Sightings): Task<number> {
+    const { topic, partition } = place;
+    const call = { call: 'listScheduled', topic, partition, messageIds, countMax: 0 } as const;
+    const { handles, batch, answered = 0 } = yield* askScheduler(this.#engine, scheduler, call);
+    const records = handles.length === 0 ? null : new Records(batch, batch.subarray(BATCH_HEADER_BYTES));
+    for (const handle of handles) {
+      if (!records?.next()) break;
+      const { key, value, headers } = records;
+      const sighting = found.get(ownIdOf(headers) ?? '');
+      if (sighting === undefined) continue;
+      const message = { topic, partition, offset: NO_OFFSET, timestamp: handle.deliverAt, key, value, headers };
+      sighting.held = { ...plainlyHeld(message, 'delayed'), until: handle.deliverAt };
+      sighting.scheduled = { scheduler, handle };
+    }
+    return answered;
+  }
+
+  *#addLatest(place: Place, ids: readonly string[], records: StoredMessage[]): Task<number> {
+    const { messages, answered } = yield* this.latest(place, ids);
+    for (const message of messages)
+      records.push({ ...message, log: place.log, logOffset: message.offset, batch: NO_BATCH, ticket: null });
+    return answered;
+  }
+
+  *latest(
+    { topic, partition, log }: Place,
+    latest: readonly string[],
+  ): Task<{ messages: readonly PublishedMessage[]; answered: number }> {
+    const { metadata, topics } = this.#engine.client;
+    const indexed = topics.get(topic)?.settings.keyIndex === true;
+    const { reply } = yield* ask<LookupRequest, LookupResponse>(
+      this.#engine,
+      leaderAddress(metadata, log, lookupAddress),
+      (request) => ({
+        type: 'search',
+        request,
+        log,
+        indexed,
+        ask: { call: 'findMessages', topic, partition, countMax: 1, latest },
+      }),
+    );
+    return { messages: reply.messages, answered: reply.answered ?? 0 };
+  }
+
+  *#readAddress(topics: readonly Topic[], text: string): Task<StoredMessage | null> {
+    const address = parseAddress(text);
+    const log = address && topics.find(({ name }) => name === address.topic)?.partitions[address.partition];
+    if (address === null || log === undefined || log === null) return null;
+    const { reader } = this.#engine;
+    const end = yield* wait<number>((then) =>
+      reader.find(log, 'end', (end) => then(end.type === 'found' ? end.offset : Infinity)),
+    );
+    if (address.offset >= end) return null;
+    const record = yield* wait<StoredMessage | null>((then) => reader.read({ log, logOffset: address.offset }, then));
+    return record !== null && ownIdOf(record.headers) === undefined ? record : null;
+  }
+
+  /**
+   * Starts again after each page, because the job may have moved. Its priority and key tell which indexes can have it.
+   * @param slots spares the first attempt a search of the window, if the job is there.
+   */
+  #locate(queue: Queue, record: StoredMessage, slots?: ReadonlyMap<string, Slot>): Task<HeldMessage | undefined> {
+    const { pages, state } = this.#engine;
+    const { window } = queue;
+    const { log, logOffset } = record;
+    const lane = queue.laneFor(record);
+    const isIts = ({ entry }: Slot): boolean => entry.log === log && entry.logOffset === logOffset;
+    return wait((then) =>
+      pages.browse(queue, 0, (waiter, cursor) => {
+        const end = (held?: HeldMessage): true => {
+          then(held);
+          return true;
+        };
+        if (!state.has(queue) || !window.backlog.indexed) return end();
+        if (logOffset >= (this.#router.routedTo(queue.id, log) ?? 0))
+          return end({ ...plainlyHeld(record, 'waiting'), run: runOf(record) });
+        const known = slots?.get(runOf(record));
+        if (known !== undefined && window.get(known.entry.position) === known)
+          return end(heldMessage(queue, record, known.entry.position));
+        const digest = record.key === null ? '' : digestOf(record.key);
+        const shelves = [...new Set([keyShelf(digest, lane), keyShelf(digest)])].map((name) =>
+          window.shelves?.get(name),
+        );
+        for (const index of [window.backlog.find(lane), ...shelves, ...(window.shelves?.dead.byName.values() ?? [])]) {
+          const [entry] = index?.from(0, { log, from: logOffset, before: logOffset + 1 }) ?? [];
+          if (entry === undefined) continue;
+          if (!(entry instanceof Page)) return end(heldMessage(queue, record, entry.position, index?.shelf));
+          cursor.position = entry.position;
+          pages.load(queue, entry, waiter);
+          return false;
+        }
+        for (const slot of window.slots) if (isIts(slot)) return end(heldMessage(queue, record, slot.entry.position));
+        return end();
+      }),
+    );
+  }
+}
+
+/** Only worth building for many records. */
+const slotsByRun = ({ window }: Queue, records: number): Map<string, Slot> | undefined =>
+  records < LOCATED_PER_TURN ? undefined : new Map([...window.slots].map((slot) => [runOf(slot.entry), slot]));
+
+/** What was seen earlier stands, unless this record is the same job further on, or an unfinished one. */
+function noteRecord(sighting: Sighting, record: StoredMessage, held: HeldMessage | undefined): void {
+  const isLatest = record.timestamp >= (sighting.record?.timestamp ?? -Infinity);
+  if (isLatest) sighting.record = record;
+  if (held === undefined || !(isUnfinished({ held }) || (isLatest && !isUnfinished(sighting)))) return;
+  sighting.held = held;
+  delete sighting.scheduled;
+}

@@ -1,0 +1,101 @@
+/** The waits of requests about single messages, as steps of a task. */
+import type { Address, Message } from '../../../runtime/actor.ts';
+import type { Queue } from '../../../src/delivery/queue.ts';
+import { type Fault, fault, type Result } from '../../../src/model/faults.ts';
+import type { PartitionId, TopicId } from '../../../src/model/ids.ts';
+import type { QueueReply } from '../../../src/requests/queues.ts';
+import type { SchedulingReply, SchedulingRequest } from '../../../src/requests/scheduling.ts';
+import { leaderAddress } from '../../messaging/leaders.ts';
+import type { Answer, Numbered, Refused } from '../../messaging/request-tracker.ts';
+import { catching, runTask, type Task, wait } from '../../messaging/task.ts';
+import { gather } from '../../requests/request-context.ts';
+import { type SchedulerRequest, type SchedulerResponse, schedulerAddress } from '../../scheduler/contract.ts';
+import type { Caller } from '../consumers.ts';
+import type { Engine } from '../engine.ts';
+
+const MOVES_MS_MAX = 5_000;
+
+/** Ends a task with an expected failure. */
+export class Refusal extends Error {
+  readonly fault: Fault;
+
+  constructor(reason: Fault) {
+    super(reason.message);
+    this.fault = reason;
+  }
+}
+
+export function refuseIf(reason: Fault | null | undefined): void {
+  if (reason) throw new Refusal(reason);
+}
+
+export function unwrap<T>(result: Result<T>): T {
+  if (result.ok) return result.value;
+  throw new Refusal(result.fault);
+}
+
+export function attempt<T>(task: Task<T>, done: (outcome: T | Fault) => void): void {
+  runTask(catching(Refusal, task), (outcome) => done(outcome instanceof Refusal ? outcome.fault : outcome));
+}
+
+export const serve = (task: Task<QueueReply>, { commit }: Caller): void => attempt(task, commit);
+
+export function checkExists(engine: Engine, queue: Queue): void {
+  refuseIf(engine.state.has(queue) ? null : engine.whyDeleted(queue));
+}
+
+export const pause = ({ client }: Engine, ms: number): Task => wait((then) => void client.after(ms, () => then()));
+
+/** Runs the tasks at the same time, and fails once all have ended if one has. */
+export function* all<T>(tasks: readonly Task<T>[]): Task<T[]> {
+  const outcomes = yield* wait<readonly (T | Refusal)[]>((then) => {
+    const settle = gather(tasks.length, then);
+    for (const [index, task] of tasks.entries()) runTask(catching(Refusal, task), (outcome) => settle(index, outcome));
+  });
+  for (const outcome of outcomes) if (outcome instanceof Refusal) throw outcome;
+  return outcomes as T[];
+}
+
+export function* ask<To extends Message, Reply extends Answer>(
+  { client }: Engine,
+  to: Address<To>,
+  make: (request: number) => To & Numbered,
+): Task<Exclude<Reply, Refused>> {
+  const response = yield* wait<Reply | Refused>((then) => client.ask<To, Reply>(to, make, then));
+  if (response.type === 'refused') throw new Refusal((response as Refused).fault);
+  return response as Exclude<Reply, Refused>;
+}
+
+export function* askScheduler<R extends SchedulingRequest>(
+  engine: Engine,
+  log: PartitionId,
+  call: R,
+): Task<Extract<SchedulingReply, { call: R['call'] }>> {
+  const to = leaderAddress(engine.client.metadata, log, schedulerAddress);
+  const { reply } = yield* ask<SchedulerRequest, SchedulerResponse>(engine, to, (request) => ({
+    type: 'scheduling',
+    request,
+    ask: call,
+  }));
+  return reply as Extract<SchedulingReply, { call: R['call'] }>;
+}
+
+/** Waits until this coordinator's pending moves to the topics have arrived, so that the caller finds them there. */
+export function* awaitMoves({ client, mover }: Engine, topics: readonly (TopicId | string)[]): Task {
+  for (const name of topics) {
+    const topic = client.topics.get(name);
+    if (topic === undefined || !mover.isMovingTo(topic.id)) continue;
+    const hasArrived = yield* wait<boolean>((then) => {
+      let waiter: typeof then | null = then;
+      const end = (outcome: boolean): void => {
+        const call = waiter;
+        waiter = null;
+        timer.cancel();
+        call?.(outcome);
+      };
+      const timer = client.after(MOVES_MS_MAX, () => end(false));
+      mover.whenMoved(() => end(true), topic.id);
+    });
+    refuseIf(hasArrived ? null : fault('UNAVAILABLE', `topic ${topic.name} does not accept the queue's messages now`));
+  }
+}

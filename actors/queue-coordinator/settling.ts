@@ -1,0 +1,79 @@
+/** Handles `settle`: ends or extends leases, with the reports of jobs, and moves acked messages on request. */
+import type { Queue } from '../../src/delivery/queue.ts';
+import { type Fault, fault, type Result } from '../../src/model/faults.ts';
+import type { Settlement } from '../../src/model/queue.ts';
+import type { SettleRequest } from '../../src/requests/queues.ts';
+import { removeMessages } from './browsing.ts';
+import { boundOwner, type Caller } from './consumers.ts';
+import type { Engine } from './engine.ts';
+
+export function settle(
+  engine: Engine,
+  queue: Queue,
+  { settlements, owner, moveTo }: SettleRequest,
+  { from, respond, commit, principal, recheck }: Caller,
+): void {
+  const refusal = settlements.some(({ report }) => report !== undefined) ? checkReports(engine, queue) : null;
+  if (refusal !== null) {
+    respond(refusal);
+    return;
+  }
+  const ownerOf = (position: number) => (queue.window.get(position)?.until === 0 ? boundOwner(from, owner) : owner);
+  /** The lease ids of the messages to move. Their acks take effect with the move. */
+  const moving = new Map<number, number | undefined>();
+  const outcomes = settlements.map((settlement) => {
+    const holder = ownerOf(settlement.first);
+    if (moveTo === undefined || settlement.action !== 'ack') {
+      const settled = settleWithReport(engine, queue, settlement, holder);
+      return settled.ok ? { leaseId: settled.value } : { fault: settled.fault };
+    }
+    const held = queue.held(settlement, holder);
+    for (const { entry, leaseId } of held.ok ? held.value : []) moving.set(entry.position, leaseId);
+    return held.ok ? { leaseId: held.value[0]?.leaseId ?? 0 } : { fault: held.fault };
+  });
+  if (moving.size === 0) {
+    commit({ call: 'settle', outcomes });
+    return;
+  }
+  const mayRemove = (position: number): boolean => queue.window.get(position)?.leaseId === moving.get(position);
+  removeMessages(
+    engine,
+    queue,
+    { positions: [...moving.keys()], moveTo, principal, recheck, mayRemove },
+    (removed, failure) => {
+      for (const position of removed) moving.delete(position);
+      for (const [index, { first, last }] of settlements.entries())
+        for (let position = first; position <= last; position++)
+          if (moving.has(position))
+            outcomes[index] = {
+              fault: failure ?? fault('STALE_LEASE', `the lease on message ${position} ended before it was moved`),
+            };
+      commit({ call: 'settle', outcomes });
+    },
+  );
+}
+
+function checkReports({ deadLetters }: Engine, queue: Queue): Fault | null {
+  if (!queue.settings.jobs)
+    return fault('INVALID_REQUEST', `queue ${queue.ref.name} is not a job queue, so it takes no reports`);
+  return deadLetters.takesReports(queue)
+    ? null
+    : fault('OVERLOADED', 'too many reports of jobs are waiting to be stored');
+}
+
+/** The report of a job that ends becomes part of its result or its dead letter. */
+function settleWithReport(
+  engine: Engine,
+  queue: Queue,
+  settlement: Settlement,
+  holder: string | undefined,
+): Result<number> {
+  const { report, first } = settlement;
+  const slot = report && queue.window.get(first);
+  const attempt = slot?.deliveries ?? 0;
+  const settled = queue.settle(settlement, holder);
+  if (!settled.ok || report === undefined || slot === undefined) return settled;
+  if (slot.state === 'dead') queue.window.setReport(slot, report);
+  else engine.deadLetters.writeReport(queue, slot.entry, attempt, report);
+  return settled;
+}

@@ -1,0 +1,74 @@
+/**
+ * Jobs are the messages of a queue with the setting `jobs`. The queue copies each finished job to its results topic, or
+ * to its dead-letter topic. The header names, the partitions and the JSON are part of the storage format.
+ */
+import { id, type PartitionIndex } from './ids.ts';
+import { KIB } from './limits.ts';
+import type { RecordLocation } from './message.ts';
+import { headerText, PROPERTY } from './properties.ts';
+import type { RecordHeader } from './record.ts';
+
+export const JOB = {
+  name: 'job.name',
+  /** Overrides the queue's `deliveriesMax`. */
+  attempts: 'job.attempts',
+  /** Overrides the queue's `backoff`, in the syntax of the command line. The worker applies it. */
+  backoff: 'job.backoff',
+  /** Identifies the request that added a job with an id of its own, or with a delay. */
+  token: 'job.token',
+  /** A {@link JobOutcome}, as JSON. */
+  outcome: 'job.outcome',
+  /** The worker's report on one attempt. The broker does not read it. */
+  report: 'job.report',
+} as const;
+
+export interface JobOutcome {
+  readonly state: 'completed' | 'failed' | 'cancelled';
+  /** See {@link runOf}. Absent if the job was cancelled during its delay. */
+  readonly run?: string | undefined;
+  readonly attempts: number;
+  /** The timestamp of the job's record. */
+  readonly queuedAt?: number | undefined;
+  /** See attempt-history.ts. */
+  readonly history?: string | undefined;
+}
+
+export const resultsTopicOf = (queue: string): string => `${queue}.results`;
+
+/** Each kind of record has a partition of its own, so that listing one does not read the others. */
+export const RESULT_PARTITIONS = {
+  completed: id<PartitionIndex>(0),
+  cancelled: id<PartitionIndex>(1),
+  /** Reports on attempts that did not finish their job. */
+  reports: id<PartitionIndex>(2),
+} as const;
+
+export const JOB_ID_CHARS_MAX = 256;
+export const JOBS_PER_REQUEST_MAX = 1_000;
+export const JOB_ATTEMPTS_MAX = 1_000_000;
+export const REPORT_BYTES_MAX = 128 * KIB;
+/** All reports of one request. */
+export const REPORTS_BYTES_MAX = 512 * KIB;
+
+export const isJobId = (text: unknown): text is string =>
+  typeof text === 'string' && text.length > 0 && text.length <= JOB_ID_CHARS_MAX && !/[\p{Cc}\p{Cs}\ufffd]/u.test(text);
+
+export const addressOf = (topic: string, { partition, offset }: { partition: number; offset: number }): string =>
+  `${topic}:${partition}:${offset}`;
+
+export function parseAddress(text: string): { topic: string; partition: PartitionIndex; offset: number } | null {
+  const [, topic, partition, offset] = /^([\w.-]+):(\d{1,5}):(\d{1,15})$/.exec(text) ?? [];
+  return topic === undefined ? null : { topic, partition: id(Number(partition)), offset: Number(offset) };
+}
+
+/** A job without a usable `message-id` header has its address as its id. */
+export function ownIdOf(headers: readonly RecordHeader[]): string | undefined {
+  const text = headerText(headers, PROPERTY.messageId);
+  return isJobId(text) ? text : undefined;
+}
+
+/** Tells apart the jobs that have had the same id. */
+export const runOf = ({ log, logOffset }: RecordLocation): string => `${log}:${logOffset}`;
+
+/** The `message-id` of a report in the results topic. */
+export const reportIdOf = (run: string, attempt: number): string => `${run}/${attempt}`;

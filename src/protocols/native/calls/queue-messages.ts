@@ -1,0 +1,112 @@
+/** The calls about single messages of a queue, and about jobs. The raw bytes hold the keys, values and headers. */
+
+import type { Offset, TopicId } from '../../../model/ids.ts';
+import { JOB_ID_CHARS_MAX, JOBS_PER_REQUEST_MAX } from '../../../model/job.ts';
+import type { MessageContent } from '../../../model/message.ts';
+import type { RecordOrigin } from '../../../model/plugins.ts';
+import { type HeldMessage, MESSAGE_STATES, type QueueRef } from '../../../model/queue.ts';
+import type { Call, Direction } from '../call.ts';
+import { partitionFields } from '../common-shapes.ts';
+import { packContents, unpackContents, withContents, withoutContent } from '../message-list.ts';
+import { plainCall, plainFields } from '../plain-call.ts';
+import {
+  anyString,
+  flag,
+  integer,
+  list,
+  natural,
+  oneOf,
+  optional,
+  type Shape,
+  type ShapesOf,
+  struct,
+  text,
+} from '../shape.ts';
+import { originFields, queue } from './queues.ts';
+
+type HeldFields = Omit<HeldMessage, keyof MessageContent>;
+
+const some = <T>(item: Shape<T>): Shape<readonly T[]> => list(item, JOBS_PER_REQUEST_MAX);
+const jobId = text(1, JOB_ID_CHARS_MAX);
+const state = oneOf(...MESSAGE_STATES);
+
+const held = struct<HeldFields>({
+  ...partitionFields,
+  offset: integer<Offset>(-1, Number.MAX_SAFE_INTEGER),
+  timestamp: integer(Number.MIN_SAFE_INTEGER, Number.MAX_SAFE_INTEGER),
+  position: integer(-1, Number.MAX_SAFE_INTEGER),
+  state,
+  attempts: natural(),
+  until: natural(),
+  error: anyString,
+  history: anyString,
+  worker: optional(struct<RecordOrigin>(originFields)),
+  run: optional(anyString),
+});
+
+function withHeld<T extends { readonly call: string; readonly messages: readonly HeldMessage[] }>(
+  call: T['call'],
+  others: NoInfer<ShapesOf<Omit<T, 'call' | 'messages'>>>,
+): Direction<T> {
+  const shape = struct<{ messages: readonly HeldFields[] }>({ ...others, messages: some(held) });
+  return {
+    write: ({ call: _, messages, ...rest }) => ({
+      fields: { ...rest, messages: messages.map(withoutContent) },
+      raw: [packContents(messages)],
+    }),
+    read(fields, raw, context) {
+      const value = shape.read(fields, context);
+      const messages = value && withContents(value.messages, raw, context);
+      return messages && ({ call, ...value, messages } as unknown as T);
+    },
+  };
+}
+
+const browseQueue: Call<'browseQueue'> = {
+  kind: 55,
+  request: plainFields('browseQueue', {
+    queue,
+    state: optional(state),
+    from: natural(),
+    messagesMax: integer(1, JOBS_PER_REQUEST_MAX),
+  }),
+  reply: withHeld('browseQueue', { next: optional(natural()) }),
+};
+
+const findJobs: Call<'findJobs'> = {
+  kind: 57,
+  request: plainFields('findJobs', { queue, ids: some(jobId) }),
+  reply: withHeld('findJobs', { runs: some(anyString) }),
+};
+
+const adding = struct<{ queue: QueueRef; topic: TopicId; delaysMs: readonly number[] }>({
+  queue,
+  topic: natural(),
+  delaysMs: some(natural()),
+});
+
+const addJobs: Call<'addJobs'> = {
+  kind: 58,
+  request: {
+    write: ({ call: _, messages, ...fields }) => ({ fields, raw: [packContents(messages)] }),
+    read(fields, raw, context) {
+      const value = adding.read(fields, context);
+      // Copy, because the messages outlive their frame.
+      const messages = value && unpackContents(new Uint8Array(raw), value.delaysMs.length, context);
+      return messages && { call: 'addJobs', ...value, messages };
+    },
+  },
+  reply: plainFields('addJobs', { added: some(flag) }),
+};
+
+export const queueMessageCalls = {
+  browseQueue,
+  changeMessage: plainCall(
+    'changeMessage',
+    56,
+    { queue, action: oneOf('cancel', 'retry'), position: optional(natural()), id: optional(jobId) },
+    { changed: flag },
+  ),
+  findJobs,
+  addJobs,
+};
