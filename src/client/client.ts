@@ -4,6 +4,8 @@
  */
 
 import { isConfidential } from '../model/access.ts';
+import { resultsTopicOf } from '../model/job.ts';
+import { checkName } from '../model/topic.ts';
 import type { ReplyOf, Request } from '../requests/request.ts';
 import { Access } from './access.ts';
 import { Admin } from './admin.ts';
@@ -29,6 +31,9 @@ import { aborted, CallboardError } from './errors.ts';
 import { type FindOptions, find } from './fetch/find.ts';
 import { checkHandler, RUN_OPTIONS } from './handlers.ts';
 import { checkInterceptors, type Interceptor, type InterceptorOptions, interceptSend } from './interceptors.ts';
+import type { JobsHost } from './jobs/host.ts';
+import { JOBS_OPTIONS, Jobs } from './jobs/jobs.ts';
+import type { JobsOptions, JobTypes, UntypedJobs } from './jobs/types.ts';
 import { DEDUPLICATION_MISTAKES, type OutgoingMessage, type Sent } from './message.ts';
 import { configuredServers, followEndpoint } from './network/bootstrap.ts';
 import type { CallOptions } from './network/call.ts';
@@ -39,7 +44,7 @@ import { Routes } from './network/routes.ts';
 import { isEncrypted, schemeOf } from './network/schemes.ts';
 import { loadTransport } from './network/transports.ts';
 import { CALL_OPTIONS, checkOptions, type OptionRules, pick, SIGNAL_OPTION } from './option-check.ts';
-import { positive } from './options.ts';
+import { positive, requiredName } from './options.ts';
 import type { World } from './ports.ts';
 import { Producer, type ProducerOptions } from './producer/producer.ts';
 import { TransactionalProducer, type TransactionalProducerOptions } from './producer/transactional-producer.ts';
@@ -56,7 +61,7 @@ import { watchStatus } from './status.ts';
 import { systemClock, systemRandom } from './system.ts';
 import { TABLE_OPTIONS, Table, type TableOptions } from './table/table.ts';
 import { Topics } from './topics.ts';
-import { forceOnAbort, ignore } from './wait.ts';
+import { abortable, forceOnAbort, ignore } from './wait.ts';
 
 /** Options whose `topics` are typed, which gives each message its decoded value as `data`. */
 type WithTypedTopics<Options, Value> = Omit<Options, 'topics'> & {
@@ -146,6 +151,11 @@ export class Client {
   /** Opens an additional connection to the same servers. */
   readonly #newConnection = (): ReconnectingConnection => new ReconnectingConnection(this.#connection.options);
   readonly #force = new AbortController();
+  readonly #jobs = new Map<string, Jobs>();
+  /** Jobs that are being added. */
+  readonly #adding = new Set<Promise<unknown>>();
+  readonly #jobsEnded = new AbortController();
+  #jobsHost: JobsHost | undefined;
   #scheduler: ScheduleSender | undefined;
   #requestReply: RequestReply | undefined;
   #closing: Promise<void> | null = null;
@@ -279,6 +289,26 @@ export class Client {
     );
   }
 
+  /**
+   * Returns a job queue. `Types` maps the name of each kind of job to a function type from its data to its result. Without
+   * options, the same name gives the same object.
+   * @example
+   * const mails = client.jobs<{ welcome: (data: { to: string }) => string }>('mails');
+   * const job = await mails.add('welcome', { to: 'ada' }, { attempts: 3 });
+   */
+  jobs<Types extends JobTypes<Types> = UntypedJobs>(name: string, options?: JobsOptions): Jobs<Types> {
+    this.#check('jobs()', options ?? {}, JOBS_OPTIONS);
+    const checked = checkName('topic', resultsTopicOf(requiredName('name', name)));
+    if (!checked.ok)
+      throw new CallboardError(
+        'INVALID_OPTION',
+        `the name of a job queue is also that of topics: ${checked.fault.message}`,
+      );
+    const jobs = (options === undefined && this.#jobs.get(name)) || new Jobs(this.#hostJobs(), name, options ?? {});
+    if (options === undefined) this.#jobs.set(name, jobs);
+    return jobs as unknown as Jobs<Types>;
+  }
+
   /** Sends to a topic of a queue with a length limit, and rejects with QUEUE_FULL if the queue refuses the message. */
   async enqueue(queue: string, message: OutgoingMessage, options: CallOptions = {}): Promise<Sent> {
     checkOptions(this.#connection.reporter, 'enqueue()', options, ENQUEUE_OPTIONS);
@@ -382,6 +412,8 @@ export class Client {
     const workers = [...this.#open].filter((one) => one instanceof Consumer || one instanceof QueueConsumer);
     // Handlers may send, reply or schedule until their consumers have closed.
     const ends = workers.length === 0 ? [] : await closeAll(workers);
+    if (this.#adding.size > 0) await abortable(Promise.allSettled(this.#adding), options.signal).catch(ignore);
+    this.#jobsEnded.abort();
     const transactional = [...this.#open].filter((one) => one instanceof TransactionalProducer);
     if (transactional.length > 0) ends.push(...(await closeAll(transactional)));
     ends.push(...(await closeAll([...this.#open])));
@@ -391,6 +423,35 @@ export class Client {
     this.#monitor?.close();
     this.#connection.close();
     for (const end of ends) if (end.status === 'rejected') throw end.reason;
+  }
+
+  #hostJobs(): JobsHost {
+    const connection = this.#connection;
+    const topics = this.#topics;
+    let producer: Producer | undefined;
+    let scheduler: ScheduleSender | undefined;
+    this.#jobsHost ??= {
+      connection,
+      topics,
+      interceptors: this.#interceptors,
+      closed: this.#jobsEnded.signal,
+      checkOpen: () => this.#checkOpen(),
+      producer: () =>
+        (producer ??= this.#keep(new Producer(connection, topics, { createTopics: false }, this.#forget))),
+      scheduler: () => (scheduler ??= new ScheduleSender(connection, topics, { createTopics: false })),
+      reader: (options) => new Reader(this.#newConnection, topics, options, ignore),
+      worker: (options, declare) => {
+        this.#checkMayConsume();
+        return this.#keep(new QueueConsumer(this.#newConnection, this.#intercepted(options), this.#forget, declare));
+      },
+      track: (work) => {
+        const forget = (): void => void this.#adding.delete(work);
+        this.#adding.add(work);
+        work.then(forget, forget);
+        return work;
+      },
+    };
+    return this.#jobsHost;
   }
 
   #exchange(): RequestReply {

@@ -16,6 +16,9 @@ export type ClientCode =
   | 'ALREADY_DECIDED'
   | 'OUTCOME_UNKNOWN'
   | 'TABLE_FULL'
+  | 'JOB_FAILED'
+  | 'JOB_CANCELLED'
+  | 'UNKNOWN_JOB'
   | 'LOCAL_FAILURE';
 
 const clientKinds: Record<ClientCode, { readonly retryable: boolean; readonly hint: string }> = {
@@ -33,6 +36,9 @@ const clientKinds: Record<ClientCode, { readonly retryable: boolean; readonly hi
     hint: 'Check that the node is running and the address is correct; the client reconnects automatically.',
   },
   INVALID_OPTION: { retryable: false, hint: 'Correct the named option.' },
+  JOB_CANCELLED: { retryable: false, hint: 'Add the job again to run it.' },
+  JOB_FAILED: { retryable: false, hint: "The job's errors are in get(id), and retry(id) runs it again." },
+  UNKNOWN_JOB: { retryable: false, hint: 'The job was never added, was purged, or its result has expired.' },
   LOCAL_FAILURE: { retryable: false, hint: 'See the cause: a file, a callback or a handler of this program failed.' },
   OUTCOME_UNKNOWN: {
     retryable: false,

@@ -16,7 +16,7 @@ export type {
   MirrorVerification,
 } from '../model/mirror/reports.ts';
 export type { MirrorSpec } from '../model/mirror/spec.ts';
-export type { Backoff, QueueSettings, QueueTotals } from '../model/queue.ts';
+export type { Backoff, MessageState, QueueSettings, QueueTotals } from '../model/queue.ts';
 export type { Topic, TopicSettings } from '../model/topic.ts';
 export type { AuditEntry, TopicAccess, UserDescription } from '../requests/access.ts';
 export type {
@@ -51,6 +51,24 @@ export type { MessageFilter } from './fetch/filter.ts';
 export type { FindOptions } from './fetch/find.ts';
 export type { BatchOptions } from './handlers.ts';
 export type { Interceptor, SendOutcome } from './interceptors.ts';
+export { type JobScheduleOptions, Jobs, type WorkOptions } from './jobs/jobs.ts';
+export {
+  type Job,
+  type JobData,
+  type JobHandlers,
+  type JobInfo,
+  type JobName,
+  type JobOptions,
+  type JobResult,
+  type JobResultOptions,
+  type JobState,
+  type JobsOptions,
+  type JobTypes,
+  type NewJob,
+  type RunningJob,
+  UnrecoverableError,
+  type UntypedJobs,
+} from './jobs/types.ts';
 export type { Deduplication, Message, OutgoingMessage, Payload, Sent, TopicPartition } from './message.ts';
 export type { MirrorAdmin, MirrorCallOptions } from './mirrors.ts';
 export { parseServer } from './network/address.ts';
@@ -63,6 +81,7 @@ export type { Selector } from './producer/selector.ts';
 export type { Transaction } from './producer/transaction.ts';
 export { TransactionalProducer, type TransactionalProducerOptions } from './producer/transactional-producer.ts';
 export type { DeadLetter, DeadLetterSelection, DeadLetters, RedriveOptions } from './queue/dead-letters.ts';
+export type { AttemptError, JobDetails, QueueEntry } from './queue/entries.ts';
 export type { RetryPolicy } from './queue/group-retry.ts';
 export type {
   CheckedMessage,
@@ -82,6 +101,7 @@ export {
   type ReceiveOptions,
 } from './queue/queue-consumer.ts';
 export { QueueMessage, type RetryOptions } from './queue/queue-message.ts';
+export type { ListMessagesOptions, MessageCounts, QueueMessages } from './queue/queue-messages.ts';
 export type { RepeatAdmin, Repeating, RepeatingMessage, RepeatOptions } from './queue/repeats.ts';
 export type { RequestOptions, Responder } from './queue/request-reply.ts';
 export type { DueTime, Scheduled } from './queue/schedule-sender.ts';

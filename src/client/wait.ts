@@ -1,5 +1,5 @@
 /** Cancellable waiting primitives. They remove their timers and listeners and cause no unhandled rejections. */
-import { aborted, type CallboardError } from './errors.ts';
+import { aborted, CallboardError } from './errors.ts';
 import type { Clock } from './ports.ts';
 
 /** A no-op, for rejections that are reported elsewhere. */
@@ -108,6 +108,16 @@ export function abortable<T>(work: Promise<T>, signal?: AbortSignal): Promise<T>
   if (signal === undefined) return work;
   return new Promise((resolve, reject) => {
     work.then(resolve, reject).finally(onAbort(signal, () => reject(aborted(signal))));
+  });
+}
+
+/** Settles like `work`, but rejects with TIMED_OUT after `ms`. The work itself continues. */
+export function withinTime<T>(clock: Clock, ms: number, what: string, work: Promise<T>): Promise<T> {
+  return new Promise((resolve, reject) => {
+    const cancel = clock.after(ms, () =>
+      reject(new CallboardError('TIMED_OUT', `${what} did not finish within ${ms} ms`)),
+    );
+    work.then(resolve, reject).finally(cancel);
   });
 }
 

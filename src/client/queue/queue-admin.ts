@@ -20,6 +20,7 @@ import { advice, CALL_NAMES, CALL_OPTIONS, checkOptions, DESTRUCTIVE_CALL_OPTION
 import { type Position, type TimedPosition, wireOffset, wirePosition } from '../position.ts';
 import { type WithUnits, withoutUnits } from '../settings.ts';
 import type { Topics } from '../topics.ts';
+import { QueueMessages } from './queue-messages.ts';
 
 export interface DeclareQueueOptions {
   /** Missing topics are created if the node allows it. */
@@ -70,6 +71,8 @@ export function topicNames(topics: DeclareQueueOptions['topics']): readonly stri
 
 /** Methods that name a queue reject with UNKNOWN_QUEUE if it does not exist, except for `declare`. */
 export class QueueAdmin {
+  /** Lists a queue's messages by state, and opens, cancels or retries one. */
+  readonly messages: QueueMessages;
   readonly #connection: ReconnectingConnection;
   readonly #topics: Topics;
 
@@ -77,6 +80,7 @@ export class QueueAdmin {
   constructor(connection: ReconnectingConnection, topics: Topics) {
     this.#connection = connection;
     this.#topics = topics;
+    this.messages = new QueueMessages(connection, topics);
   }
 
   /** Creates the queue, or adds topics and settings to it. */

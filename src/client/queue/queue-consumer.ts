@@ -1,6 +1,6 @@
 /** A worker of a queue. Workers share partitions message by message, and each message is settled on its own. */
 
-import { QUEUE_BATCH_MAX } from '../../model/named-queue.ts';
+import { QUEUE_BATCH_MAX, type QueueDefinition } from '../../model/named-queue.ts';
 import { isInCallback, runCallback } from '../consumer/callback-scope.ts';
 import { aborted, CallboardError, toError } from '../errors.ts';
 import { Fifo } from '../fifo.ts';
@@ -114,6 +114,7 @@ export class QueueConsumer<Extra = unknown> {
     newConnection: () => ReconnectingConnection,
     options: QueueOptions,
     onClose: (consumer: QueueConsumer) => void,
+    declare?: () => Promise<QueueDefinition>,
   ) {
     topicNames(options.topics);
     requiredName('queue', options.queue);
@@ -124,7 +125,7 @@ export class QueueConsumer<Extra = unknown> {
     this.#clock = this.#connection.options.world.clock;
     this.#errors = this.#connection.reporter.sink(`queue ${options.queue}`, options.onError);
     this.#handlers = new RunningHandlers(this.#clock);
-    this.#source = new QueueSource(this.#connection, options.queue, options, this.#errors.transient);
+    this.#source = new QueueSource(this.#connection, options.queue, options, this.#errors.transient, declare);
     this.#connection.onReplaced = (error) => {
       this.#source.reset();
       while (this.#buffer.size > 0) this.#take();

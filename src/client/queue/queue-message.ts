@@ -30,6 +30,14 @@ const requestedEnds = new WeakMap<QueueMessage, number>();
 
 export const requestedLeaseEnd = (message: QueueMessage): number => requestedEnds.get(message) ?? -Infinity;
 
+/** Returns the decision to send in place of the one that was made. `error` is what a failure was given. */
+type Amendment = (decision: Decision, error: unknown) => Decision;
+
+let setAmendment: (message: QueueMessage, amend: Amendment) => void;
+
+/** Lets a job add its report to the settlements of its message, also to those that the worker makes. */
+export const amendSettlements: typeof setAmendment = (message, amend) => setAmendment(message, amend);
+
 /** Each method resolves once its effect is committed, and rejects with STALE_LEASE if the lease has ended. */
 export class QueueMessage extends ReceivedMessage {
   /** 1 for the first delivery. */
@@ -41,6 +49,13 @@ export class QueueMessage extends ReceivedMessage {
   readonly #settler: Settler;
   #outcome: { readonly action: Decision['action']; readonly committed: Promise<void> } | null = null;
   #extended = false;
+  #amend: Amendment | undefined;
+
+  static {
+    setAmendment = (message, amend) => {
+      message.#amend = amend;
+    };
+  }
 
   constructor(topic: string, delivery: Delivery, queue: QueueRef, settler: Settler) {
     super(messageOf(topic, delivery));
@@ -71,16 +86,19 @@ export class QueueMessage extends ReceivedMessage {
   nack(options: RetryOptions = {}): Promise<void> {
     checkOptions(this.#settler.reporter, 'nack()', options, RETRY_OPTIONS);
     const { delayMs, error } = options;
-    return this.#settle({
-      action: 'nack',
-      ...(delayMs !== undefined && { delayMs: duration('delayMs', delayMs) }),
-      ...reasonOf(error),
-    });
+    return this.#settle(
+      {
+        action: 'nack',
+        ...(delayMs !== undefined && { delayMs: duration('delayMs', delayMs) }),
+        ...reasonOf(error),
+      },
+      error,
+    );
   }
 
   /** Dead-letters the message without further attempts. */
   reject(error?: unknown): Promise<void> {
-    return this.#settle({ action: 'reject', ...reasonOf(error) });
+    return this.#settle({ action: 'reject', ...reasonOf(error) }, error);
   }
 
   /** Returns the message to the queue at once, without counting the delivery. */
@@ -93,17 +111,18 @@ export class QueueMessage extends ReceivedMessage {
     const lease = leaseMs === undefined ? {} : { delayMs: positive('leaseMs', duration('leaseMs', leaseMs)) };
     this.#extended = true;
     const before = requestedLeaseEnd(this);
-    const extended = this.#settler.settle(this.#queue, this.#delivery, { action: 'extend', ...lease });
+    const extended = this.#send({ action: 'extend', ...lease });
     requestedEnds.set(this, this.#settler.clock.monotonicMs() + (lease.delayMs ?? 0));
     extended.catch(() => requestedEnds.set(this, before));
     return extended;
   }
 
-  #settle(decision: Decision): Promise<void> {
-    this.#outcome ??= {
-      action: decision.action,
-      committed: this.#settler.settle(this.#queue, this.#delivery, decision),
-    };
+  #send(decision: Decision, error?: unknown): Promise<void> {
+    return this.#settler.settle(this.#queue, this.#delivery, this.#amend?.(decision, error) ?? decision);
+  }
+
+  #settle(decision: Decision, error?: unknown): Promise<void> {
+    this.#outcome ??= { action: decision.action, committed: this.#send(decision, error) };
     const { action, committed } = this.#outcome;
     if (action === decision.action) return committed;
     const refused = Promise.reject(new CallboardError('STALE_LEASE', `the message was already settled with ${action}`));

@@ -1,5 +1,6 @@
 /** Sends the settlements of one event-loop turn together, merging adjacent messages into ranges. */
 
+import { REPORTS_BYTES_MAX } from '../../model/job.ts';
 import type { Delivery, QueueRef, Settlement } from '../../model/queue.ts';
 import { CallboardError, toError } from '../errors.ts';
 import type { ReconnectingConnection } from '../network/reconnecting-connection.ts';
@@ -7,7 +8,7 @@ import type { Clock } from '../ports.ts';
 import type { Reporter } from '../reporter.ts';
 import { ignore } from '../wait.ts';
 
-export type Decision = Pick<Settlement, 'action' | 'delayMs' | 'reason'>;
+export type Decision = Pick<Settlement, 'action' | 'delayMs' | 'reason' | 'report'>;
 
 interface Range {
   readonly first: number;
@@ -19,6 +20,7 @@ interface Range {
 
 interface Batch {
   readonly ranges: Range[];
+  reportBytes: number;
   /** Resolves with each range's error. */
   readonly errors: Promise<(CallboardError | null)[]>;
 }
@@ -59,7 +61,12 @@ export class Settler {
       previous.last = position;
       return previous.settled;
     }
-    const { ranges, errors } = open !== undefined && open.ranges.length < RANGES_MAX ? open : this.#openBatch(queue);
+    const reportBytes = decision.report?.length ?? 0;
+    const fits =
+      open !== undefined && open.ranges.length < RANGES_MAX && open.reportBytes + reportBytes <= REPORTS_BYTES_MAX;
+    const batch = fits ? open : this.#openBatch(queue);
+    const { ranges, errors } = batch;
+    batch.reportBytes += reportBytes;
     const index = ranges.length;
     const settled = errors.then((all) => (all[index] ? Promise.reject(all[index]) : undefined));
     settled.catch(this.#onError).catch(ignore);
@@ -75,8 +82,9 @@ export class Settler {
     const ranges: Range[] = [];
     const errors: Batch['errors'] = this.#send(queue, ranges).finally(() => this.#unfinished.delete(errors));
     this.#unfinished.add(errors);
-    this.#open.set(queue, { ranges, errors });
-    return { ranges, errors };
+    const batch = { ranges, errors, reportBytes: 0 };
+    this.#open.set(queue, batch);
+    return batch;
   }
 
   async #send(queue: QueueRef, ranges: readonly Range[]): Promise<(CallboardError | null)[]> {

@@ -28,6 +28,7 @@ export class QueueSource {
   readonly #owner: string;
   readonly #options: DeclareQueueOptions;
   readonly #onError: (error: CallboardError) => void;
+  readonly #declare: () => Promise<QueueDefinition>;
   #definition: QueueDefinition | null = null;
   /** The topics that this consumer has added to the queue. */
   #declared: readonly TopicId[] = [];
@@ -40,6 +41,7 @@ export class QueueSource {
     name: string,
     options: DeclareQueueOptions,
     onError: (error: CallboardError) => void,
+    declare?: () => Promise<QueueDefinition>,
   ) {
     this.settler = new Settler(connection, onError);
     this.#connection = connection;
@@ -48,6 +50,7 @@ export class QueueSource {
     this.#owner = connection.options.world.random.uuid();
     this.#options = pick(options, DECLARE_OPTIONS);
     this.#onError = onError;
+    this.#declare = declare ?? (() => new QueueAdmin(connection, this.#topics).declare(name, this.#options));
   }
 
   /** Whether its topics have existed, so that a missing one has been deleted and may return. */
@@ -65,7 +68,7 @@ export class QueueSource {
   async prepare(): Promise<void> {
     const names = topicNames(this.#options.topics);
     if (this.#definition === null) {
-      this.#definition = await new QueueAdmin(this.#connection, this.#topics).declare(this.#name, this.#options);
+      this.#definition = await this.#declare();
       this.#declared = names.flatMap((name) => this.#topics.known(name)?.id ?? []);
     }
     const now = this.#connection.options.world.clock.monotonicMs();

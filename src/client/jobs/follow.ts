@@ -1,0 +1,37 @@
+/** Follows a topic of finished jobs from its end, and starts again after any failure. */
+
+import type { ReaderOptions } from '../consumer/reader.ts';
+import { type CallboardError, toError } from '../errors.ts';
+import type { ReceivedMessage } from '../received-message.ts';
+import { ignore, onAbort, pause } from '../wait.ts';
+import type { JobsHost } from './host.ts';
+
+export interface Follower extends Pick<ReaderOptions, 'topic' | 'partitions'> {
+  readonly signal: AbortSignal;
+  /** Every later record reaches `onMessage`, until this is called again. Null if it has started. */
+  onStart(failure: CallboardError | null): void;
+  onMessage(message: ReceivedMessage): void;
+}
+
+const RETRY_MS = 2_000;
+const POLL_MS = 10_000;
+
+export async function follow(host: JobsHost, { signal, onStart, onMessage, ...source }: Follower): Promise<void> {
+  const { clock } = host.connection.options.world;
+  while (!signal.aborted && !host.closed.aborted) {
+    const reader = host.reader({ ...source, from: 'end', onError: ignore });
+    const leave = onAbort(signal, () => void reader.close());
+    try {
+      await reader.open({ signal });
+      onStart(null);
+      for (;;) for (const message of await reader.poll({ waitMs: POLL_MS, signal })) onMessage(message);
+    } catch (error) {
+      host.topics.forget(source.topic);
+      if (!signal.aborted) onStart(toError(error));
+    } finally {
+      leave();
+      await reader.close();
+    }
+    await pause(clock, RETRY_MS, signal).catch(ignore);
+  }
+}

@@ -1,0 +1,382 @@
+/** A job queue: adds jobs, works on them, and tells what has become of them. */
+
+import { JOB } from '../../model/job.ts';
+import { PROPERTY } from '../../model/properties.ts';
+import { CallboardError, toError } from '../errors.ts';
+import { type HandlerOptions, RUN_OPTIONS } from '../handlers.ts';
+import { type Interceptor, interceptSend } from '../interceptors.ts';
+import type { OutgoingMessage } from '../message.ts';
+import type { CallOptions } from '../network/call.ts';
+import {
+  advice,
+  CALL_NAMES,
+  checkOptions,
+  DESTRUCTIVE_CALL_OPTIONS,
+  pick,
+  rulesOf,
+  SIGNAL_OPTION,
+} from '../option-check.ts';
+import { duration, positive } from '../options.ts';
+import { contentOf } from '../queue/content.ts';
+import type { QueueConsumer } from '../queue/queue-consumer.ts';
+import { checkId, type ListMessagesOptions, type MessageCounts, QueueMessages } from '../queue/queue-messages.ts';
+import { isRepeat, REPEAT_ADVICE, RepeatAdmin, type Repeating, type RepeatOptions, repeat } from '../queue/repeats.ts';
+import { abortable, withinTime } from '../wait.ts';
+import type { JobsHost } from './host.ts';
+import { ADD_OPTIONS, JOB_OPTION_NAMES, JOB_RULES, type JobMessage, jobInfo, jobMessage } from './record.ts';
+import { ResultWaiters } from './result-waiters.ts';
+import { Setup } from './setup.ts';
+import type {
+  Job,
+  JobData,
+  JobHandlers,
+  JobInfo,
+  JobName,
+  JobOptions,
+  JobResult,
+  JobResultOptions,
+  JobsOptions,
+  JobTypes,
+  NewJob,
+  RunningJob,
+  UntypedJobs,
+} from './types.ts';
+import { UniqueSender } from './unique-sender.ts';
+import { handlerOf, JobRunner } from './worker.ts';
+
+/** `name` identifies the schedule, and is by default that of the job. */
+export type JobScheduleOptions = RepeatOptions & Pick<JobOptions, 'attempts' | 'backoff' | 'priority' | 'key'>;
+
+export interface WorkOptions extends HandlerOptions {
+  /** Jobs leased per request, up to 5,000. By default a worker leases only what it will start soon. */
+  readonly prefetch?: number;
+}
+
+/** A job that is valid and ready to be sent. */
+interface Prepared {
+  readonly message: JobMessage;
+  readonly id: string;
+  readonly hasOwnId: boolean;
+  readonly delayMs: number;
+  readonly priority: number;
+}
+
+export const JOBS_OPTIONS = rulesOf<JobsOptions>(
+  { settings: 1, resultsMs: 1, onError: 1, interceptors: 1 },
+  {
+    strict: true,
+    advised: {
+      ...advice('defaultJobOptions attempts backoff', 'use settings: { deliveriesMax, backoff }'),
+      ...advice(
+        'limiter concurrencyMax keyConcurrencyMax rateMax',
+        'use settings: { concurrencyMax, keyConcurrencyMax, rateMax }',
+      ),
+      concurrency: 'it is an option of work()',
+    },
+  },
+);
+const BULK_MEMBERS = rulesOf<NewJob<UntypedJobs>>({ ...JOB_OPTION_NAMES, name: 1, data: 1 }, JOB_RULES);
+const WORK_OPTIONS = rulesOf<WorkOptions>(
+  { concurrency: 1, timeoutMs: 1, signal: 1, prefetch: 1 },
+  {
+    strict: true,
+    advised: advice('limiter settings onError', 'it is an option of client.jobs(), or one of its settings'),
+  },
+);
+const SCHEDULE_OPTIONS = {
+  names: new Set([
+    'cron',
+    'timeZone',
+    'everyMs',
+    'name',
+    'catchUpMs',
+    'attempts',
+    'backoff',
+    'priority',
+    'key',
+    ...Object.keys(CALL_NAMES),
+  ]),
+  strict: true,
+  advised: { ...REPEAT_ADVICE, ...advice('id jobId', 'use name'), delayMs: 'use add() for a single job' },
+};
+const GONE: readonly CallboardError['code'][] = ['UNKNOWN_TOPIC', 'UNKNOWN_QUEUE'];
+
+/**
+ * The queue and its topics are created at the first call.
+ * @example
+ * const mails = client.jobs<{ welcome: (data: { to: string }) => string }>('mails');
+ * const job = await mails.add('welcome', { to: 'ada' });
+ * mails.work({ welcome: async ({ data }) => `sent to ${data.to}` });
+ * console.log(await job.result());
+ */
+export class Jobs<Types extends JobTypes<Types> = UntypedJobs> {
+  /** That of the queue, and of its topic. */
+  readonly name: string;
+  readonly #host: JobsHost;
+  readonly #options: JobsOptions;
+  readonly #interceptors: readonly Interceptor[];
+  readonly #setup: Setup;
+  readonly #unique: UniqueSender;
+  readonly #messages: QueueMessages;
+  readonly #waiters: ResultWaiters;
+  readonly #workers = new Set<QueueConsumer>();
+  readonly #tokenPrefix: string;
+  #tokens = 0;
+
+  /** Use `client.jobs()` instead. */
+  constructor(host: JobsHost, name: string, options: JobsOptions) {
+    this.name = name;
+    this.#host = host;
+    this.#options = options;
+    this.#interceptors = [...host.interceptors, ...(options.interceptors ?? [])];
+    this.#setup = new Setup(host, name, options);
+    this.#unique = new UniqueSender(host, name);
+    this.#messages = new QueueMessages(host.connection, host.topics);
+    this.#waiters = new ResultWaiters(host, name);
+    this.#tokenPrefix = host.connection.options.world.random.uuid().replaceAll('-', '').slice(-15);
+  }
+
+  /** Resolves once the job is stored. After a timeout or an abort, it may still be added. */
+  async add<Name extends JobName<Types>>(
+    name: Name,
+    data: JobData<Types[Name]>,
+    options: JobOptions & CallOptions = {},
+  ): Promise<Job<JobResult<Types[Name]>>> {
+    checkOptions(this.#host.connection.reporter, 'add()', options, ADD_OPTIONS);
+    const [job] = await this.#addAll([this.#prepare(name, data, options ?? {})], options ?? {});
+    return job as Job<JobResult<Types[Name]>>;
+  }
+
+  /** Adds none if an option is invalid. If the broker refuses some, others may be added, so give ids to repeat the call. */
+  async addBulk<const New extends readonly NewJob<Types>[]>(
+    jobs: New,
+    options: CallOptions = {},
+  ): Promise<{ -readonly [Index in keyof New]: Job<JobResult<Types[New[Index]['name']]>> }> {
+    const { reporter } = this.#host.connection;
+    checkOptions(reporter, 'addBulk()', options, DESTRUCTIVE_CALL_OPTIONS);
+    if (!Array.isArray(jobs))
+      throw new CallboardError('INVALID_OPTION', 'addBulk() takes an array such as [{ name, data }]');
+    const prepared = jobs.map((job: NewJob<UntypedJobs>) => {
+      checkOptions(reporter, 'a job of addBulk()', job, BULK_MEMBERS);
+      return this.#prepare(job?.name, job?.data, job ?? {});
+    });
+    return (await this.#addAll(prepared, options)) as never;
+  }
+
+  /**
+   * Makes the broker add the job at every tick, until {@link unschedule}. The same schedule name replaces it.
+   * @example await reports.schedule('daily', {}, { cron: '0 9 * * *', timeZone: 'Europe/Berlin' });
+   */
+  async schedule<Name extends JobName<Types>>(
+    name: Name,
+    data: JobData<Types[Name]>,
+    options: JobScheduleOptions,
+  ): Promise<Repeating> {
+    const { connection, topics } = this.#host;
+    checkOptions(connection.reporter, 'schedule()', options, SCHEDULE_OPTIONS);
+    if (!isRepeat(options)) throw new CallboardError('INVALID_OPTION', 'schedule() needs cron or everyMs');
+    const { attempts, backoff, priority, key, ...timing } = options;
+    const message = jobMessage(this.name, name, data, { attempts, backoff, priority, key });
+    await this.#ready(options, priority);
+    return interceptSend(this.#interceptors, message, (final) =>
+      repeat(connection, topics, final, { ...timing, name: timing.name ?? name }),
+    );
+  }
+
+  /** @throws CallboardError UNKNOWN_SCHEDULED if there is no schedule of that name. */
+  async unschedule(name: string, options: CallOptions = {}): Promise<void> {
+    await this.#ready(options);
+    await new RepeatAdmin(this.#host.connection, this.#host.topics).remove(this.name, name, options);
+  }
+
+  /**
+   * Runs jobs until {@link close}, the client's `close` or the signal. It takes a handler for each name, or one for all.
+   * A job may run again after a worker has died, but only one result is stored.
+   */
+  async work(handlers: JobHandlers<Types> | ((job: RunningJob) => unknown), options: WorkOptions = {}): Promise<void> {
+    const host = this.#host;
+    const { name } = this;
+    const { onError, interceptors } = this.#options;
+    checkOptions(host.connection.reporter, 'work()', options, WORK_OPTIONS);
+    const runner = new JobRunner(host, name, handlerOf(handlers));
+    const stopped = new AbortController();
+    const { transient, failed } = host.connection.reporter.sink(`jobs ${name}`, onError);
+    let watching: Promise<void> | undefined;
+    const declare = async () => {
+      const definition = await this.#setup.ready();
+      if (definition === undefined)
+        throw new CallboardError('GROUP_DENIED', `the read right on queue ${name} is missing`);
+      watching ??= runner.watchCancellations(stopped.signal, failed);
+      await watching;
+      return definition;
+    };
+    const { prefetch } = options;
+    const worker = host.worker(
+      {
+        queue: name,
+        topics: name,
+        interceptors,
+        ...(prefetch !== undefined && { prefetch }),
+        ...(onError && { onError: transient }),
+      },
+      declare,
+    );
+    this.#workers.add(worker);
+    try {
+      await worker.run(runner.handle, pick(options, RUN_OPTIONS));
+    } finally {
+      stopped.abort();
+      await worker.close();
+      this.#workers.delete(worker);
+    }
+  }
+
+  /**
+   * Waits for a job, which any process may have added, and resolves with its result.
+   * @throws CallboardError JOB_FAILED, JOB_CANCELLED, or UNKNOWN_JOB if it does not exist or its result has expired.
+   */
+  async result<Name extends JobName<Types> = JobName<Types>>(
+    id: string,
+    options: JobResultOptions = {},
+  ): Promise<JobResult<Types[Name]>> {
+    checkOptions(this.#host.connection.reporter, 'result()', options, DESTRUCTIVE_CALL_OPTIONS);
+    checkId(id);
+    const { signal } = options;
+    const timeoutMs = timeoutOf(options);
+    await this.#ready({ signal, timeoutMs });
+    this.#host.checkOpen();
+    return (await this.#waiters.wait(id, timeoutMs, signal)) as JobResult<Types[Name]>;
+  }
+
+  /** The latest job with this id, or undefined if there is none or its result has expired. */
+  async get(id: string, options: CallOptions = {}): Promise<JobInfo<Types> | undefined> {
+    const entry = await this.#inQueue(options, () => this.#messages.get(this.name, id, options));
+    return entry && (jobInfo(entry) as JobInfo<Types>);
+  }
+
+  /**
+   * Returns a page, and a cursor if there may be more. Completed and cancelled jobs come latest first.
+   * @example const { jobs, cursor } = await mails.list({ state: 'failed' });
+   */
+  async list(options: ListMessagesOptions): Promise<{ jobs: JobInfo<Types>[]; cursor?: string }> {
+    const { messages, ...rest } = await this.#inQueue(options, () => this.#messages.list(this.name, options));
+    return { jobs: messages.map(jobInfo) as JobInfo<Types>[], ...rest };
+  }
+
+  /** The number of jobs in each state. */
+  async counts(options: CallOptions = {}): Promise<Required<MessageCounts>> {
+    return (await this.#inQueue(options, () => this.#messages.counts(this.name, options))) as Required<MessageCounts>;
+  }
+
+  /** Ends an unfinished job, and aborts its signal if it is running. Resolves with whether the job is now cancelled. */
+  cancel(id: string, options: CallOptions = {}): Promise<boolean> {
+    return this.#inQueue(options, () => this.#messages.cancel(this.name, id, options));
+  }
+
+  /** Makes a delayed, retrying or failed job ready now. A failed one gets all its attempts again. False for any other. */
+  retry(id: string, options: CallOptions = {}): Promise<boolean> {
+    return this.#inQueue(options, () => this.#messages.retry(this.name, id, options));
+  }
+
+  /** Stops this object's workers like `QueueConsumer.close`, and then ends its waits for results. It stays usable. */
+  async close(options: { readonly signal?: AbortSignal } = {}): Promise<void> {
+    checkOptions(this.#host.connection.reporter, 'close()', options, SIGNAL_OPTION);
+    await Promise.all([...this.#workers].map((worker) => worker.close(options)));
+    this.#waiters.close();
+  }
+
+  [Symbol.asyncDispose](): Promise<void> {
+    return this.close();
+  }
+
+  async #ready(options: CallOptions | undefined, priority = 0): Promise<void> {
+    this.#host.checkOpen();
+    await this.#limited(this.#setUp(priority), options ?? {});
+  }
+
+  async #setUp(priority: number): Promise<void> {
+    const definition = await this.#setup.ready();
+    const priorityMax = definition === undefined ? priority : (definition.settings.priorityMax ?? 0);
+    if (priority > priorityMax)
+      throw new CallboardError(
+        'INVALID_OPTION',
+        `priority is ${priority}, but priorityMax of queue ${this.name} is ${priorityMax}`,
+      );
+  }
+
+  #limited<T>(work: Promise<T>, options: CallOptions): Promise<T> {
+    const timeoutMs = timeoutOf(options);
+    const { clock } = this.#host.connection.options.world;
+    return abortable(
+      timeoutMs === undefined ? work : withinTime(clock, timeoutMs, `a call of jobs ${this.name}`, work),
+      options.signal,
+    );
+  }
+
+  async #inQueue<T>(options: CallOptions, work: () => Promise<T>): Promise<T> {
+    await this.#ready(options);
+    return this.#againIfGone(work, () => this.#ready(options));
+  }
+
+  /** A deleted queue or topic is created again. */
+  async #againIfGone<T>(work: () => Promise<T>, setUp: () => Promise<void>): Promise<T> {
+    const used = this.#setup.ready();
+    try {
+      return await work();
+    } catch (error) {
+      if (!GONE.includes(toError(error).code)) throw error;
+      if (this.#setup.ready() === used) this.#setup.reset();
+      await setUp();
+      return work();
+    }
+  }
+
+  #prepare(name: string, data: unknown, options: JobOptions): Prepared {
+    const message = jobMessage(this.name, name, data, options);
+    const hasOwnId = options.id !== undefined;
+    if (hasOwnId) checkId(options.id);
+    const id = options.id ?? this.#host.connection.options.world.random.uuid();
+    const delayMs = options.delayMs === undefined ? 0 : duration('delayMs', options.delayMs);
+    message.headers[PROPERTY.messageId] = id;
+    if (hasOwnId || delayMs > 0) message.headers[JOB.token] = `${this.#tokenPrefix}${(this.#tokens++).toString(36)}`;
+    return { message, id, hasOwnId, delayMs, priority: options.priority ?? 0 };
+  }
+
+  #addAll(jobs: readonly Prepared[], options: CallOptions): Promise<Job[]> {
+    const { signal } = options;
+    this.#host.checkOpen();
+    const add = async (): Promise<Job[]> => {
+      await this.#setUp(jobs.reduce((most, { priority }) => Math.max(most, priority), 0));
+      signal?.throwIfAborted();
+      return Promise.all(jobs.map((job) => this.#add(job, signal)));
+    };
+    return this.#limited(this.#host.track(add()), options);
+  }
+
+  async #add(job: Prepared, signal: AbortSignal | undefined): Promise<Job> {
+    const { id, message } = job;
+    const send = (final: OutgoingMessage): Promise<boolean> =>
+      this.#againIfGone(
+        () => this.#send(job, final, signal),
+        () => this.#setUp(0),
+      );
+    const isAdded = await interceptSend(this.#interceptors, message, send);
+    return { id, duplicate: !isAdded, result: (options) => this.result(id, options) };
+  }
+
+  /** Only an id of the caller's can be taken, so other jobs take the ordinary paths. */
+  async #send(
+    { hasOwnId, delayMs }: Prepared,
+    message: OutgoingMessage,
+    signal: AbortSignal | undefined,
+  ): Promise<boolean> {
+    const host = this.#host;
+    if (hasOwnId) return this.#unique.send(contentOf(message, host.connection.reporter), delayMs, signal);
+    if (delayMs > 0) await host.scheduler().send({ ...message, partition: 0 }, { delayMs });
+    else await host.producer().send(message, signal && { signal });
+    return true;
+  }
+}
+
+const timeoutOf = ({ timeoutMs }: JobResultOptions): number | undefined =>
+  timeoutMs === undefined ? undefined : positive('timeoutMs', duration('timeoutMs', timeoutMs));

@@ -1,0 +1,103 @@
+/** Turns a job into a message, and the description of a message into that of a job. */
+
+import { parseBackoff, showBackoff } from '../../model/backoff.ts';
+import { isJobId, JOB, JOB_ATTEMPTS_MAX, JOB_ID_CHARS_MAX } from '../../model/job.ts';
+import { headerNumber, PROPERTY } from '../../model/properties.ts';
+import type { Backoff } from '../../model/queue.ts';
+import { isIntegerIn, mergeQueueSettings, PRIORITY_MAX } from '../../model/queue-settings.ts';
+import { CallboardError } from '../errors.ts';
+import type { OutgoingMessage } from '../message.ts';
+import { advice, CALL_NAMES, type OptionRules, rulesOf } from '../option-check.ts';
+import type { QueueEntry } from '../queue/entries.ts';
+import type { ReceivedMessage } from '../received-message.ts';
+import { thrownMessage } from '../thrown.ts';
+import type { JobInfo, JobOptions } from './types.ts';
+
+export interface JobMessage extends OutgoingMessage {
+  readonly headers: Record<string, string>;
+}
+
+export const JOB_OPTION_NAMES = { id: 1, attempts: 1, backoff: 1, delayMs: 1, priority: 1, key: 1 } as const;
+
+/** What BullMQ's users would write. */
+export const JOB_RULES: Omit<OptionRules, 'names'> = {
+  strict: true,
+  advised: {
+    ...advice('jobId deduplication', 'use id'),
+    ...advice('opts options', 'give the options beside name and data'),
+    ...advice('repeat cron everyMs', 'use schedule()'),
+    ...advice(
+      'removeOnComplete removeOnFail',
+      'give resultsMs to client.jobs(); failed jobs stay until they are resolved',
+    ),
+  },
+};
+export const ADD_OPTIONS = rulesOf<JobOptions & typeof CALL_NAMES>({ ...JOB_OPTION_NAMES, ...CALL_NAMES }, JOB_RULES);
+
+const invalid = (text: string): CallboardError => new CallboardError('INVALID_OPTION', text);
+
+function wholeNumber(name: string, value: number, min: number, max: number): string {
+  if (isIntegerIn(value, min, max)) return String(value);
+  throw invalid(
+    `${name} must be a whole number from ${min} to ${max}, not ${typeof value === 'string' ? 'text' : value}`,
+  );
+}
+
+/** Undefined unless a queue would accept it. */
+export function validBackoff(given: unknown): Backoff | undefined {
+  const fixed = typeof given === 'number' ? { type: 'fixed', delayMs: given } : given;
+  const backoff = (typeof fixed === 'string' ? parseBackoff(fixed) : fixed) as Backoff | undefined;
+  return backoff !== undefined && mergeQueueSettings(undefined, { backoff }, true).ok ? backoff : undefined;
+}
+
+export function toJson(what: string, value: unknown): string {
+  try {
+    const json = JSON.stringify(value ?? null);
+    if (json !== undefined) return json;
+  } catch (cause) {
+    throw new CallboardError('INVALID_OPTION', `${what} cannot be written as JSON: ${thrownMessage(cause)}`, { cause });
+  }
+  throw invalid(`${what} cannot be written as JSON: it is a ${typeof value}`);
+}
+
+/** The message has no id yet. @throws CallboardError INVALID_OPTION */
+export function jobMessage(topic: string, name: string, data: unknown, options: JobOptions): JobMessage {
+  const { attempts, backoff, priority, key } = options;
+  if (!isJobId(name))
+    throw invalid(`a job's name must be a string of 1 to ${JOB_ID_CHARS_MAX} characters without control characters`);
+  if (key !== undefined && typeof key !== 'string') throw invalid(`key must be a string, not a ${typeof key}`);
+  const headers: Record<string, string> = { [JOB.name]: name };
+  if (attempts !== undefined) headers[JOB.attempts] = wholeNumber('attempts', attempts, 1, JOB_ATTEMPTS_MAX);
+  if (priority !== undefined) headers[PROPERTY.priority] = wholeNumber('priority', priority, 0, PRIORITY_MAX);
+  if (backoff !== undefined) {
+    const valid = validBackoff(backoff);
+    if (valid === undefined)
+      throw invalid('backoff must be ms, or text such as 5s, 1s..10min or 1s,5s,1min, of at most 7 days');
+    headers[JOB.backoff] = showBackoff(valid);
+  }
+  return { topic, value: toJson("the job's data", data), headers, ...(key !== undefined && { key }) };
+}
+
+function dataOf(message: ReceivedMessage): unknown {
+  try {
+    return message.json();
+  } catch {
+    return message.text();
+  }
+}
+
+export function jobInfo({ message, job, ...facts }: QueueEntry): JobInfo {
+  const { name = '', progress, log = [], result, startedAt } = job ?? {};
+  const priority = headerNumber(message.headers, PROPERTY.priority) ?? 0;
+  return {
+    ...facts,
+    name,
+    data: dataOf(message),
+    key: message.key?.toString(),
+    priority,
+    progress,
+    log,
+    result,
+    startedAt,
+  };
+}

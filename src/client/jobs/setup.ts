@@ -1,0 +1,111 @@
+/** Creates a job queue and its topic at their first use, and applies the options of `client.jobs()`. */
+
+import { resultsTopicOf } from '../../model/job.ts';
+import type { QueueDefinition } from '../../model/named-queue.ts';
+import { QUEUE_DEFAULTS, type QueueSettings } from '../../model/queue.ts';
+import { isCompacted } from '../../model/topic.ts';
+import { Admin } from '../admin.ts';
+import { CallboardError, toError } from '../errors.ts';
+import { duration } from '../options.ts';
+import { withoutUnits } from '../settings.ts';
+import type { JobsHost } from './host.ts';
+import type { JobsOptions } from './types.ts';
+
+const TOPIC_SETTINGS = { keepUnconsumed: true, keyIndex: true } as const;
+const RESULTS_MS_MIN = 1_000;
+/** Retention frees a segment's space once its last result has expired. */
+const SEGMENTS_PER_RETENTION = 7;
+const SEGMENT_MS_MIN = 60_000;
+
+const isDenied = (error: unknown): boolean => toError(error).code.endsWith('_DENIED');
+
+export class Setup {
+  readonly #host: JobsHost;
+  readonly #name: string;
+  readonly #settings: Partial<QueueSettings>;
+  readonly #resultsMs: number | undefined;
+  #current: { readonly generation: number; readonly done: Promise<QueueDefinition | undefined> } | null = null;
+
+  constructor(host: JobsHost, name: string, { settings, resultsMs }: JobsOptions) {
+    this.#host = host;
+    this.#name = name;
+    this.#settings = withoutUnits<QueueSettings>(settings);
+    this.#resultsMs = resultsMs === undefined ? undefined : duration('resultsMs', resultsMs);
+    if ((this.#resultsMs ?? RESULTS_MS_MIN) < RESULTS_MS_MIN)
+      throw new CallboardError('INVALID_OPTION', `resultsMs must be at least ${RESULTS_MS_MIN}, not ${resultsMs}`);
+    if (this.#settings.jobs === false)
+      throw new CallboardError('INVALID_OPTION', 'the setting jobs cannot be false here');
+  }
+
+  /** Resolves with undefined for a user who may only write to the queue's topic. */
+  ready(): Promise<QueueDefinition | undefined> {
+    const { generation } = this.#host.connection.cluster;
+    if (this.#current?.generation !== generation) {
+      const current = { generation, done: this.#run() };
+      this.#current = current;
+      current.done.catch(() => this.#current === current && this.reset());
+    }
+    return this.#current.done;
+  }
+
+  /** Call when the queue or its topic turns out to be gone. */
+  reset(): void {
+    this.#current = null;
+  }
+
+  async #run(): Promise<QueueDefinition | undefined> {
+    const { connection, topics } = this.#host;
+    const name = this.#name;
+    const admin = new Admin(connection, topics);
+    const [[current], [topic]] = await Promise.all([
+      connection.call({ call: 'queueDefinitions', name }).then(({ definitions }) => definitions),
+      topics.existing([name]),
+    ]);
+    const isNew = current === undefined || current.kind === 'unused';
+    const present = { ...QUEUE_DEFAULTS, ...current?.settings };
+    if (!isNew && !present.jobs)
+      throw new CallboardError(
+        'INVALID_SETTING',
+        `queue ${name} exists and is not a job queue; delete it, or use another name`,
+      );
+    const settings = Object.fromEntries(
+      Object.entries({ ...this.#settings, jobs: true }).filter(
+        ([key, value]) => isNew || JSON.stringify(value) !== JSON.stringify(present[key as keyof QueueSettings]),
+      ),
+    );
+    const hasOptions = Object.keys(this.#settings).length > 0 || this.#resultsMs !== undefined;
+    if (current === undefined && topic?.settings.keepUnconsumed && !hasOptions) return undefined;
+    if (topic === undefined || isNew) await this.#prepareTopic(admin);
+    const definition = await admin.queues.declare(name, { topics: name, settings }).catch((error) => {
+      if (isNew || Object.keys(settings).length > 0 || !isDenied(error)) throw error;
+      return current;
+    });
+    if (this.#resultsMs !== undefined) await this.#keepResults(admin, this.#resultsMs);
+    return definition;
+  }
+
+  /** A client of another protocol may have created it. */
+  async #prepareTopic(admin: Admin): Promise<void> {
+    const name = this.#name;
+    const [known] = await this.#host.topics.existing([name]);
+    const { settings } =
+      known ??
+      (await admin.createTopic(name, {
+        partitions: 1,
+        settings: { ...TOPIC_SETTINGS, cleanup: 'delete' },
+        ifNotExists: true,
+      }));
+    if (isCompacted(settings))
+      throw new CallboardError(
+        'INVALID_SETTING',
+        `topic ${name} is compacted, which would delete jobs; use another name`,
+      );
+    if (!settings.keepUnconsumed || !settings.keyIndex) await admin.alterTopic(name, { settings: TOPIC_SETTINGS });
+  }
+
+  async #keepResults(admin: Admin, retentionMs: number): Promise<void> {
+    const { name, settings } = await this.#host.topics.refresh(resultsTopicOf(this.#name));
+    const segmentMs = Math.max(SEGMENT_MS_MIN, Math.ceil(retentionMs / SEGMENTS_PER_RETENTION));
+    if (settings.retentionMs !== retentionMs) await admin.alterTopic(name, { settings: { retentionMs, segmentMs } });
+  }
+}

@@ -1,0 +1,116 @@
+/** The public types of jobs. */
+
+import type { Backoff, MessageState, QueueSettings } from '../../model/queue.ts';
+import type { CallboardError } from '../errors.ts';
+import type { InterceptorOptions } from '../interceptors.ts';
+import type { Duration } from '../options.ts';
+import type { AttemptError, QueueEntry } from '../queue/entries.ts';
+import type { QueueMessage } from '../queue/queue-message.ts';
+import type { WithUnits } from '../settings.ts';
+
+/** Maps the name of each kind of job to a function type from its data to its result. Both travel as JSON. */
+export type JobTypes<Types> = { readonly [Name in keyof Types]: (data: never) => unknown };
+export type UntypedJobs = Record<string, (data: unknown) => unknown>;
+export type JobName<Types> = keyof Types & string;
+export type JobData<Kind> = Kind extends (data: infer Data) => unknown ? Data : never;
+export type JobResult<Kind> = Kind extends (data: never) => infer Result ? Awaited<Result> : never;
+export type JobState = MessageState;
+
+/** The options of `client.jobs()`. */
+export interface JobsOptions extends InterceptorOptions {
+  /** Changes the queue for all its users, at this object's first call. */
+  readonly settings?: Omit<WithUnits<QueueSettings>, 'jobs'> | undefined;
+  /** How long completed and cancelled jobs are kept, with their results; default 7 days, at least a second. */
+  readonly resultsMs?: Duration | undefined;
+  /** Called for the errors of handlers, and for those that are retried automatically. Replaces the warnings. */
+  readonly onError?: ((error: CallboardError) => void) | undefined;
+}
+
+export interface JobOptions {
+  /** Up to 256 characters; by default a random UUID. While a job with this id is unfinished, no other is added. */
+  readonly id?: string | undefined;
+  /** By default the queue's `deliveriesMax`, which is 5. */
+  readonly attempts?: number | undefined;
+  /** The pause before a retry: ms, or text such as `5s`, `1s..10min` or `1s,5s,1min`. By default the queue's. */
+  readonly backoff?: Duration | Backoff | undefined;
+  /** The job is `delayed` for this long. */
+  readonly delayMs?: Duration | undefined;
+  /** From 0, the default, to 255. The highest goes first. */
+  readonly priority?: number | undefined;
+  /** What the queue's `keyConcurrencyMax` counts, such as a customer. */
+  readonly key?: string | undefined;
+}
+
+export interface JobResultOptions {
+  /** Rejects with TIMED_OUT after this time. By default it waits for as long as the job takes. */
+  readonly timeoutMs?: Duration | undefined;
+  readonly signal?: AbortSignal | undefined;
+}
+
+/** A job that has been added. */
+export interface Job<Result = unknown> {
+  readonly id: string;
+  /** True if nothing was added, because an unfinished job has this id. The object then stands for that job. */
+  readonly duplicate: boolean;
+  /** The same as `jobs.result(id)`. */
+  result(options?: JobResultOptions): Promise<Result>;
+}
+
+/** An element of `addBulk`. */
+export type NewJob<Types> = {
+  [Name in JobName<Types>]: JobOptions & { readonly name: Name; readonly data: JobData<Types[Name]> };
+}[JobName<Types>];
+
+interface JobFacts
+  extends Pick<QueueEntry, 'id' | 'state' | 'attempts' | 'queuedAt' | 'dueAt' | 'finishedAt' | 'reason' | 'worker'> {
+  readonly key: string | undefined;
+  readonly priority: number;
+  readonly progress: unknown;
+  readonly log: readonly string[];
+  /** Those of the last ten attempts, oldest first. */
+  readonly errors: readonly AttemptError[];
+  /** The start of the latest attempt that has reported, on the worker's clock. */
+  readonly startedAt: number | undefined;
+}
+
+/** A job as `get` and `list` find it. Times are Unix ms. Data that is not JSON is given as text. */
+export type JobInfo<Types = UntypedJobs> = {
+  [Name in JobName<Types>]: JobFacts & {
+    readonly name: Name;
+    readonly data: JobData<Types[Name]>;
+    readonly result: JobResult<Types[Name]> | undefined;
+  };
+}[JobName<Types>];
+
+/** One attempt at a job. Its functions work without `this`, so a handler can destructure it. */
+export interface RunningJob<Data = unknown, Name extends string = string> {
+  readonly id: string;
+  readonly name: Name;
+  readonly data: Data;
+  readonly key: string | undefined;
+  /** 1 for the first. */
+  readonly attempt: number;
+  /** Aborts when the job is cancelled or times out, the worker loses its lease, or the worker starts to close. */
+  readonly signal: AbortSignal;
+  /** Replaces the job's progress with a JSON value of up to 4 KiB, such as a percentage. It is stored within 250 ms. */
+  readonly progress: (value: unknown) => void;
+  /** Adds a line to the job's log. An attempt keeps its last 16 KiB. */
+  readonly log: (line: string) => void;
+  /** The job's record, with its headers. */
+  readonly message: Pick<
+    QueueMessage,
+    'topic' | 'partition' | 'offset' | 'timestamp' | 'headers' | 'header' | 'leaseId'
+  >;
+}
+
+/** Returning completes the job with that result, and throwing fails the attempt. */
+export type JobHandlers<Types> = {
+  readonly [Name in JobName<Types>]: (
+    job: RunningJob<JobData<Types[Name]>, Name>,
+  ) => JobResult<Types[Name]> | Promise<JobResult<Types[Name]>>;
+};
+
+/** Thrown by a handler, it fails the job without further attempts. */
+export class UnrecoverableError extends Error {
+  override readonly name = 'UnrecoverableError';
+}

@@ -1,0 +1,124 @@
+/** The requests of one call about the messages of a queue. */
+
+import type { PartitionIndex, TopicId } from '../../model/ids.ts';
+import { JOBS_PER_REQUEST_MAX, resultsTopicOf } from '../../model/job.ts';
+import type { PublishedMessage } from '../../model/message.ts';
+import { deadLetterTopicOf, type QueueDefinition } from '../../model/named-queue.ts';
+import { headerText, PROPERTY } from '../../model/properties.ts';
+import type { PartitionQueueRef, QueueReport } from '../../model/queue.ts';
+import type { Topic } from '../../model/topic.ts';
+import type { ReplyOf, Request } from '../../requests/request.ts';
+import { CallboardError, toError } from '../errors.ts';
+import type { CallOptions } from '../network/call.ts';
+import type { ReconnectingConnection } from '../network/reconnecting-connection.ts';
+import type { Topics } from '../topics.ts';
+
+export class QueueView {
+  readonly name: string;
+  readonly definition: QueueDefinition;
+  readonly #connection: ReconnectingConnection;
+  readonly #topics: Topics;
+  readonly #options: CallOptions;
+  readonly #generation: number;
+  readonly #resolved = new Map<string, Promise<Topic | undefined>>();
+  #parts: Promise<readonly QueueReport[]> | undefined;
+
+  private constructor(
+    connection: ReconnectingConnection,
+    topics: Topics,
+    definition: QueueDefinition,
+    options: CallOptions,
+  ) {
+    this.name = definition.name;
+    this.definition = definition;
+    this.#connection = connection;
+    this.#topics = topics;
+    this.#options = options;
+    this.#generation = connection.cluster.generation;
+  }
+
+  static async open(
+    connection: ReconnectingConnection,
+    topics: Topics,
+    name: string,
+    given: CallOptions,
+  ): Promise<QueueView> {
+    const options = { timeoutMs: given.timeoutMs, signal: given.signal };
+    const [definition] = (await connection.call({ call: 'queueDefinitions', name }, options)).definitions;
+    if (definition === undefined)
+      throw new CallboardError('GROUP_DENIED', `the read right on queue ${name} is missing`);
+    if (definition.kind === 'unused') throw new CallboardError('UNKNOWN_QUEUE', `queue ${name} does not exist`);
+    return new QueueView(connection, topics, definition, options);
+  }
+
+  get isJobs(): boolean {
+    return this.definition.settings.jobs === true;
+  }
+
+  get now(): number {
+    return this.#connection.options.world.clock.now();
+  }
+
+  call<R extends Request>(request: R): Promise<ReplyOf<R['call']>> {
+    return this.#connection.call(request, this.#options, this.#generation);
+  }
+
+  parts(): Promise<readonly QueueReport[]> {
+    this.#parts ??= this.call({ call: 'listQueues', name: this.name }).then(({ queues }) => queues);
+    return this.#parts;
+  }
+
+  async sources(): Promise<Set<TopicId>> {
+    const parts = await this.parts();
+    return new Set(parts.flatMap(({ queue, bindings }) => ('topic' in queue ? [queue.topic] : bindings)));
+  }
+
+  /** Undefined if it does not exist. */
+  topic(name: string): Promise<Topic | undefined> {
+    const resolving =
+      this.#resolved.get(name) ??
+      this.#topics
+        .refresh(name, this.#options)
+        .catch((error) => (toError(error).code === 'UNKNOWN_TOPIC' ? undefined : Promise.reject(error)));
+    this.#resolved.set(name, resolving);
+    return resolving;
+  }
+
+  results(): Promise<Topic | undefined> {
+    return this.topic(resultsTopicOf(this.name));
+  }
+
+  deadLetters(): Promise<Topic | undefined> {
+    return this.topic(this.definition.settings.deadLetterTopic || deadLetterTopicOf(this.name));
+  }
+
+  /** Declares the built-in queue that records which of a partition's dead letters are resolved. */
+  async unresolved({ name, id }: Topic, partition: number): Promise<QueueReport & { queue: PartitionQueueRef }> {
+    const queue = { name, topic: id, partition: partition as PartitionIndex };
+    return { ...(await this.call({ call: 'declareQueue', queue })).report, queue };
+  }
+
+  async nameOf(topic: TopicId): Promise<string> {
+    const known = this.#topics.byId(topic)?.name;
+    const name = known ?? (await this.call({ call: 'topics' })).topics.find(({ id }) => id === topic)?.name;
+    if (name !== undefined && known === undefined) await this.topic(name);
+    return name ?? `#${topic}`;
+  }
+
+  /** The last record with each `message-id`. */
+  async latest(
+    topic: Topic | undefined,
+    partition: number,
+    ids: readonly string[],
+  ): Promise<Map<string, PublishedMessage>> {
+    const found = new Map<string, PublishedMessage>();
+    for (let done = 0; topic !== undefined && partition < topic.partitions.length && done < ids.length; ) {
+      const latest = ids.slice(done, done + JOBS_PER_REQUEST_MAX);
+      const place = { topic: topic.id, partition: partition as PartitionIndex };
+      const { messages, answered } = await this.call({ call: 'findMessages', ...place, countMax: 1, latest });
+      for (const message of messages) found.set(headerText(message.headers, PROPERTY.messageId) ?? '', message);
+      done += answered || latest.length;
+    }
+    return found;
+  }
+}
