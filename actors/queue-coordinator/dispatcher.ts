@@ -16,6 +16,8 @@ const TRIMMED_PER_TURN = 12_000;
 const TRIMMED_MIN = 32;
 /** More dead letters would hold back routing, which waits for the same log and has to route them too. */
 const MOVES_PER_COMMIT = 128;
+/** The result of a job counts as this much of a move, because nothing routes it. */
+const RESULT_SHARE = 0.25;
 const QUEUES_PER_STEP = 1_000;
 const TIMER_BYTES = 700;
 /** No event tells a queue that memory allows a larger window again. */
@@ -152,7 +154,7 @@ export class Dispatcher {
     // They would overtake the shelved ones, or fill the window if they are refused.
     if (this.#engine.waitsToShelve(queue)) return NEVER;
     for (const slot of queue.window.dead) {
-      if (this.#moves === MOVES_PER_COMMIT) {
+      if (this.#moves >= MOVES_PER_COMMIT) {
         this.#pausedMoves.add(queue);
         break;
       }
@@ -166,8 +168,8 @@ export class Dispatcher {
           ? 'discarded'
           : deadLetters.write(queue, { message, reason, error, history, report, deliveryCount });
       if (outcome === 'later') return now + DEAD_LETTER_RETRY_MS;
-      if (outcome === 'moved' && ++this.#moves === MOVES_PER_COMMIT)
-        this.#engine.whenCommitted(() => this.#resumeMoves());
+      if (outcome === 'moved') this.#moves += reason === 'completed' ? RESULT_SHARE : 1;
+      if (this.#moves >= MOVES_PER_COMMIT) this.#engine.whenCommitted(() => this.#resumeMoves());
       if (outcome === 'refused' && queue.window.counts.parked === 0)
         this.#refusedUnder.set(queue, this.#conditionsOf(queue));
       if (outcome === 'refused') queue.window.transition(slot, 'parked');

@@ -206,7 +206,10 @@ test('a worker leases ahead only while its jobs are fast and there is a backlog'
   size.received(1, 1);
   t.is(size.ahead(1), 0);
   size.handled(0);
-  t.is(size.ahead(1), 9);
+  t.deepEqual(
+    [1, 10, 500].map((concurrency) => size.ahead(concurrency)),
+    [9, 90, 1_000],
+  );
   size.received(3, 10);
   t.is(size.ahead(1), 0);
   size.received(1, 1);

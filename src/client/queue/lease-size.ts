@@ -2,7 +2,8 @@
 
 /** A worker leases ahead what it expects to start within this time. */
 const AHEAD_MS = 50;
-const AHEAD_MAX = 9;
+const AHEAD_PER_HANDLER_MAX = 9;
+const AHEAD_MAX = 1_000;
 
 export class LeaseSize {
   /** Rises at once and falls gradually. */
@@ -19,6 +20,7 @@ export class LeaseSize {
 
   /** Messages to lease beyond those that can start now. The jobs that follow a pause may be of another kind. */
   ahead(concurrency: number): number {
-    return this.#hasBacklog ? Math.min(AHEAD_MAX, Math.floor((concurrency * AHEAD_MS) / this.#handlerMs)) : 0;
+    const perHandler = Math.min(AHEAD_PER_HANDLER_MAX, AHEAD_MS / this.#handlerMs);
+    return this.#hasBacklog ? Math.min(AHEAD_MAX, Math.floor(concurrency * perHandler)) : 0;
   }
 }

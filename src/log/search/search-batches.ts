@@ -2,7 +2,8 @@
 
 import { readNextOffset } from '../../model/batch.ts';
 import { committedIn } from '../../model/committed-batches.ts';
-import { compileQuery, type MessageQuery, type Searchable } from '../../model/filter/query.ts';
+import { compileQuery, type MessageQuery } from '../../model/filter/query.ts';
+import { hashKey } from '../../model/key-hash.ts';
 import { MIB } from '../../model/limits.ts';
 import { contentBytes, type PublishedMessage } from '../../model/message.ts';
 import { headerText, PROPERTY } from '../../model/properties.ts';
@@ -33,9 +34,16 @@ export const MATCHED_BYTES_MAX = MIB;
 
 const copyOf = (bytes: Uint8Array | null): Uint8Array | null => bytes && new Uint8Array(bytes);
 
-function hasAnyId(ids: readonly string[]): (record: Searchable) => boolean {
+/** Only a record with a matching hash has its headers decoded. */
+function hasAnyId(ids: readonly string[]): (record: Records) => boolean {
   const wanted = new Set<string | undefined>(ids);
-  return ({ headers }) => wanted.has(headerText(headers, PROPERTY.messageId));
+  const encoder = new TextEncoder();
+  const hashes = new Set(ids.map((id) => hashKey(encoder.encode(id))));
+  const name = encoder.encode(PROPERTY.messageId);
+  return (record) => {
+    const id = record.header(name);
+    return id !== null && hashes.has(hashKey(id)) && wanted.has(headerText(record.headers, PROPERTY.messageId));
+  };
 }
 
 /** Records that cannot be decoded match nothing. */
