@@ -73,6 +73,8 @@ export function commandProblem(args: readonly string[]): string | null {
 
 function checkSyntax(code: string, language: string): void {
   const script = language === 'ts' ? transform(code, { transforms: ['typescript'] }).code : code;
+  // Sucrase has parsed the decorators, which Acorn does not know.
+  if (language === 'ts' && /^@\w/m.test(script)) return;
   parse(script, { ecmaVersion: 'latest', sourceType: 'module', allowReturnOutsideFunction: true, allowHashBang: true });
 }
 
