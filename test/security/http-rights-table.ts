@@ -19,6 +19,7 @@ export type HttpRow = readonly [rights: string, options?: HttpCase];
 const DESCRIBE = 'describe cluster';
 const ALTER = 'alter cluster';
 const QUEUE = 'read group q, read topic t';
+const DEAD_LETTERS = 'read group q.dlq, read topic q.dlq';
 const SCHEMA = { body: { schema: '"string"' } };
 const RESET = { body: { topic: 't', to: 'begin' } };
 const MISSING = { status: 404 };
@@ -101,6 +102,12 @@ const API: Record<string, HttpRow> = {
   'PATCH /queues/:name': ['read group q, alterConfigs group q', { body: { settings: { deliveriesMax: 3 } } }],
   'POST /queues/:name/unpark': [QUEUE, { body: { action: 'retry' } }],
   'POST /queues/:name/reset': [QUEUE, RESET],
+  'GET /queues/:name/counts': [`describe group q, ${DEAD_LETTERS}`],
+  'GET /queues/:name/messages': [QUEUE, { query: 'state=waiting' }],
+  'GET /queues/:name/message': [QUEUE, { query: 'id=t:0:0' }],
+  // The message is waiting, and so cannot be retried.
+  'POST /queues/:name/message/retry': [QUEUE, { body: { id: 't:0:0' }, status: 409 }],
+  'POST /queues/:name/message/cancel': [QUEUE, { body: { id: 't:0:0' } }],
   'POST /queues/:name/purge': ['delete group q, read topic t'],
   'GET /dead-letters': ['describe topic q.dlq', { lists: 'q.dlq' }],
   'GET /dead-letters/:name': ['read group *, read topic q.dlq'],

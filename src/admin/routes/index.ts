@@ -18,6 +18,7 @@ import { mirrorRoutes } from './mirrors.ts';
 import { mqttRoutes } from './mqtt.ts';
 import { overviewRoutes } from './overview.ts';
 import { pluginRoutes } from './plugins.ts';
+import { queueMessageRoutes } from './queue-messages.ts';
 import { queueRoutes } from './queues.ts';
 import { repeatRoutes } from './repeats.ts';
 import { scheduledRoutes } from './scheduled.ts';
@@ -36,6 +37,7 @@ export const ROUTES: readonly ((api: Api) => void)[] = [
   traceRoutes,
   groupRoutes,
   queueRoutes,
+  queueMessageRoutes,
   deadLetterRoutes,
   scheduledRoutes,
   repeatRoutes,
