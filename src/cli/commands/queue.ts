@@ -1,14 +1,15 @@
 /** `callboard queue`: creates, inspects and changes queues, including those of Kafka share groups. */
-import { Command } from 'commander';
+import { Command, Option } from 'commander';
 import type { QueueDescription, QueueSettings } from '../../client/index.ts';
 import { showBackoff } from '../../model/backoff.ts';
-import { QUEUE_DEFAULTS } from '../../model/queue.ts';
+import { MESSAGE_STATES, QUEUE_DEFAULTS } from '../../model/queue.ts';
 import { showQuantity, TIME_UNITS } from '../../model/units.ts';
 import { type CommandContext, collect, command } from '../command.ts';
 import { usage } from '../exit.ts';
 import { table } from '../output.ts';
 import { POSITION_HELP, parsePosition } from '../position.ts';
 import { type AdminWork, adminAction, counted } from '../queues/admin-action.ts';
+import { changeMessage, countMessages, listMessages, showMessage } from '../queues/messages.ts';
 import { parseQueueSettings } from '../queues/options.ts';
 
 const onQueue = (name: string, summary: string, ...examples: string[]): Command =>
@@ -17,6 +18,9 @@ const onQueue = (name: string, summary: string, ...examples: string[]): Command 
     summary,
     (examples.length === 0 ? [''] : examples).map((rest) => `callboard queue ${name} work ${rest}`.trim()),
   ).argument('<queue>');
+
+const onMessage = (name: string, summary: string): Command =>
+  onQueue(name, summary, 'orders:0:12').argument('<id>', 'from "queue messages", or the id of a job');
 
 const withSettings = (self: Command): Command =>
   self.option('--set <name=value>', `a setting (repeatable): ${Object.keys(QUEUE_DEFAULTS).join(', ')}`, collect, []);
@@ -43,6 +47,17 @@ export function queueCommand(context: CommandContext): Command {
     create,
   );
   add(onQueue('describe', "Show a queue's messages, totals and settings."), describe);
+  add(onQueue('counts', "Count a queue's messages by state."), countMessages);
+  add(
+    onQueue('messages', 'List the messages or jobs in one state.', '--state failed', '--state running --json')
+      .addOption(new Option('--state <state>', 'the state to list').choices(MESSAGE_STATES).default('waiting'))
+      .option('--limit <number>', 'list at most this many, up to 1000', '50')
+      .option('--cursor <cursor>', 'continue after the page that printed this cursor'),
+    listMessages,
+  );
+  add(onMessage('show', 'Show a message or job with its attempts and errors.'), showMessage);
+  add(onMessage('cancel', 'Cancel an unfinished message or job.'), changeMessage('cancel'));
+  add(onMessage('retry', 'Make a delayed, retrying or failed message ready now.'), changeMessage('retry'));
   add(
     withSettings(
       onQueue('alter', 'Change settings.', '--set backoff=1s..10min', '--set backoff=1s,5s,1min --set deliveriesMax=4'),

@@ -1,0 +1,114 @@
+/** The subcommands of `callboard queue` that list, show, cancel and retry single messages. */
+import type { Admin, MessageState, QueueEntry } from '../../client/index.ts';
+import { printable } from '../../model/printable.ts';
+import type { RequestLimits } from '../client.ts';
+import { CommandError, EXIT } from '../exit.ts';
+import { table } from '../output.ts';
+import { parseCount } from '../parse.ts';
+import { isoTime, messageJson, plain } from '../record.ts';
+import { type AdminWork, cell } from './admin-action.ts';
+
+const CHANGES = {
+  cancel: { done: 'Cancelled', key: 'cancelled', hint: 'Only an unfinished message can be cancelled.' },
+  retry: { done: 'Retried', key: 'retried', hint: 'Only a delayed, retrying or failed message can be retried.' },
+} as const;
+
+const toJson = (entry: QueueEntry): object => ({ ...entry, message: JSON.parse(messageJson(entry.message)) });
+const timeOf = (at: number | undefined): string | undefined => (at === undefined ? undefined : isoTime(at));
+
+export const countMessages =
+  (name: string): AdminWork =>
+  async (admin, limits) => {
+    const counts = await admin.queues.messages.counts(name, limits);
+    return [counts, table([counts])];
+  };
+
+export function listMessages(
+  name: string,
+  options: { state: MessageState; limit: string; cursor?: string },
+): AdminWork {
+  const { state } = options;
+  const limit = parseCount(options.limit, 1, 'limit');
+  return async (admin, limits) => {
+    const { messages, cursor } = await admin.queues.messages.list(name, {
+      state,
+      limit,
+      cursor: options.cursor,
+      ...limits,
+    });
+    const rows = messages.map(({ id, job, attempts, finishedAt, dueAt, queuedAt, errors, message }) => ({
+      id,
+      ...(job && { name: cell(job.name) }),
+      time: timeOf(finishedAt ?? dueAt ?? queuedAt) ?? '',
+      attempts,
+      error: cell(errors.at(-1)?.message ?? null),
+      key: cell(message.key),
+      value: cell(message.value),
+    }));
+    const more = cursor && `More may follow; continue with --cursor ${cursor}`;
+    return [
+      { messages: messages.map(toJson), cursor },
+      [table(rows), more].filter(Boolean).join('\n') || `No ${state} messages found.`,
+    ];
+  };
+}
+
+async function find(admin: Admin, name: string, id: string, limits: RequestLimits): Promise<QueueEntry> {
+  const entry = await admin.queues.messages.get(name, id, limits);
+  if (entry === undefined) throw new CommandError(EXIT.refused, `${name} has no message ${printable(id)}`);
+  return entry;
+}
+
+/** The text is indented, so that none of its lines can pass for a field or a heading. */
+const section = (title: string, text: string): string => `${title}:\n  ${text.split('\n').join('\n  ')}`;
+
+function entryText({ message, job, errors, worker, ...entry }: QueueEntry): string {
+  const fields = {
+    id: entry.id,
+    name: job?.name,
+    state: entry.state,
+    reason: entry.reason,
+    attempts: entry.attempts,
+    worker: worker && `${worker.clientId || '-'} (${worker.protocol}, user ${worker.user}, ${worker.address})`,
+    queued: timeOf(entry.queuedAt),
+    due: timeOf(entry.dueAt),
+    started: timeOf(job?.startedAt),
+    finished: timeOf(entry.finishedAt),
+    key: message.key === null ? undefined : plain(message.key),
+    value: plain(message.value),
+    progress: JSON.stringify(job?.progress),
+    result: JSON.stringify(job?.result),
+  };
+  const lines = Object.entries(fields).flatMap(([name, value]) =>
+    value === undefined ? [] : printable(`${name}: ${value}`),
+  );
+  const headers = message.headers.map(({ key, value }) => `${cell(key)}: ${cell(value)}`);
+  return [
+    lines.join('\n'),
+    headers.length > 0 && section('headers', headers.join('\n')),
+    job?.log.length && section('log', job.log.join('\n')),
+    ...errors.map(({ attempt, message, stack }) =>
+      section(`attempt ${attempt}`, stack?.includes(message) ? stack : [message, stack].filter(Boolean).join('\n')),
+    ),
+  ]
+    .filter(Boolean)
+    .join('\n\n');
+}
+
+export const showMessage =
+  (name: string, id: string): AdminWork =>
+  async (admin, limits) => {
+    const entry = await find(admin, name, id, limits);
+    return [toJson(entry), entryText(entry)];
+  };
+
+export const changeMessage =
+  (change: keyof typeof CHANGES) =>
+  (name: string, id: string): AdminWork =>
+  async (admin, limits) => {
+    const { done, key, hint } = CHANGES[change];
+    if (await admin.queues.messages[change](name, id, limits))
+      return [{ name, [key]: id }, `${done} ${id} in ${name}.`];
+    const { state } = await find(admin, name, id, limits);
+    throw new CommandError(EXIT.refused, `message ${printable(id)} is ${state}`, hint);
+  };
