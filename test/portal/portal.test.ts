@@ -3,7 +3,7 @@
 import { text } from 'node:stream/consumers';
 import anyTest from 'ava';
 import fc from 'fast-check';
-import { connect } from '../../src/client/index.ts';
+import { connect, UnrecoverableError } from '../../src/client/index.ts';
 import { type RunningNode, startNode } from '../../src/node.ts';
 import { indentJson } from '../../src/portal/messages/decode.ts';
 import { startCluster } from '../../src/testing/index.ts';
@@ -270,6 +270,132 @@ inBrowser('an operator traces a message that a group has read and a queue has de
   await page.getByRole('heading', { name: 'mailer.dlq' }).waitFor();
   await page.getByText('Partition 0, offset 0').waitFor();
   t.deepEqual(problems, []);
+});
+
+const stateTab = (name: string) =>
+  portal.page.getByRole('navigation', { name: 'States' }).getByRole('link', { name, exact: true });
+const section = (name: string) => portal.page.getByRole('region', { name });
+const connectAsAdmin = () => connect({ server: node.native, user: 'admin', password, clientId: 'mail-worker' });
+
+inBrowser('an operator finds a failed job, reads its stack and retries it, and markup stays text', async (t) => {
+  const { page, visit, problems } = portal;
+  const markup = (place: string) => `<img src=x onerror=alert(1)><b>${place}</b>`;
+  const id = `../${markup('id')}?a=%2F&b#c`;
+  await using client = await connectAsAdmin();
+  const jobs = client.jobs('mails', { onError() {} });
+  let isBroken = true;
+  void jobs.work(function sendMail({ attempt, log, progress }) {
+    log(markup(`log ${attempt}`));
+    progress(markup('progress'));
+    if (isBroken) throw new Error(markup(`error ${attempt}`));
+    return markup('result');
+  });
+  const job = await jobs.add(markup('name'), { to: markup('data') }, { id, attempts: 2, backoff: 1 });
+  await t.throwsAsync(job.result());
+  const elementsFromMarkup = () => page.locator('img, b').count();
+
+  await visit('queues');
+  await page.getByRole('link', { name: 'mails' }).first().click();
+  await stateTab('failed 1').click();
+  await page.getByRole('cell', { name: markup('error 2') }).waitFor();
+  t.is(await elementsFromMarkup(), 0);
+  await page.getByRole('link', { name: id }).click();
+  await page.reload();
+  for (const attempt of [1, 2]) {
+    const [first, second] = String(await section(`Attempt ${attempt} failed`).locator('pre').textContent()).split('\n');
+    t.is(first, `Error: ${markup(`error ${attempt}`)}`);
+    t.regex(String(second), /at .*sendMail .*portal\.test\.ts:\d+/);
+  }
+  t.is(await section('Log').locator('pre').textContent(), `${markup('log 1')}\n${markup('log 2')}`);
+  await section('Data').getByText(markup('data')).waitFor();
+  await page.getByText(markup('progress')).waitFor();
+  t.is(await elementsFromMarkup(), 0);
+
+  await page.setViewportSize({ width: 390, height: 800 });
+  t.teardown(() => page.setViewportSize({ width: 1360, height: 900 }));
+  t.is(await page.evaluate('document.documentElement.scrollWidth - innerWidth'), 0);
+  isBroken = false;
+  await act('Retry now', {});
+  await section('Result').getByText(markup('result')).waitFor();
+  t.like(await jobs.get(id), { state: 'completed' });
+  await stateTab('completed 1').click();
+  await page.getByRole('cell', { name: markup('result') }).waitFor();
+  t.is(await elementsFromMarkup(), 0);
+  t.deepEqual(problems, []);
+});
+
+inBrowser('an operator pages through jobs, opens one by its id, cancels it, adds one and retries all', async (t) => {
+  const { page, visit, problems } = portal;
+  await using client = await connectAsAdmin();
+  const jobs = client.jobs('exports', { onError() {} });
+  await jobs.addBulk(Array.from({ length: 52 }, (_, data) => ({ name: 'csv', data, id: `export-${data}` })));
+  await visit('queues/exports');
+  await button('Next').click();
+  await page.getByText('Page 2').waitFor();
+  t.deepEqual(await page.locator('tbody a').allTextContents(), ['export-50', 'export-51']);
+  await page.getByRole('link', { name: 'export-51' }).click();
+  await section('Data').waitFor();
+  await page.goBack();
+  await page.getByText('Page 2').waitFor();
+  await button('Previous').click();
+  await page.getByRole('link', { name: 'export-0' }).waitFor();
+
+  const openById = async (id: string) => {
+    await page.getByLabel('Id of a job').fill(id);
+    await button('Open').click();
+  };
+  await openById('export-99');
+  await page.getByText('No job has this id').waitFor();
+  await openById('export-7');
+  await act('Cancel job', {});
+  await page.getByRole('heading', { name: 'csv cancelled' }).waitFor();
+
+  await act('Add job', { Name: 'pdf', Data: '{"pages": 3}' });
+  const stop = new AbortController();
+  const working = jobs.work(
+    { csv() {}, pdf: () => Promise.reject(new UnrecoverableError('no fonts')) },
+    { signal: stop.signal },
+  );
+  await stateTab('failed 1').click();
+  stop.abort();
+  await working;
+  await act('Retry all', {});
+  await stateTab('failed 0').waitFor();
+  const { jobs: waiting } = await until(() => jobs.list({ state: 'waiting' }), {
+    accept: (found) => found.jobs.some(({ name }) => name === 'pdf'),
+  });
+  t.like(waiting.at(-1), { name: 'pdf', data: { pages: 3 } });
+  t.deepEqual(problems, []);
+});
+
+inBrowser('a user who may only describe a queue sees a notice in place of its jobs', async (t) => {
+  await using client = await connectAsAdmin();
+  await client.jobs('salaries').add('pay', 'confidential', { id: 'ada' });
+  await api('POST /users', { name: 'watcher', password });
+  for (const type of ['group', 'topic'])
+    await api('POST /acls', { user: 'watcher', action: 'describe', type, name: 'salaries' });
+  const { page, visit, logIn, problems, close } = await openPortal(api.url);
+  t.teardown(close);
+  await logIn('watcher', password);
+  for (const path of ['queues/salaries', 'queues/salaries?id=ada']) {
+    await visit(path);
+    await page.getByText('You may not read these jobs').waitFor();
+    await page.getByRole('link', { name: 'waiting 1' }).waitFor();
+    t.notRegex(await page.content(), /confidential/);
+  }
+  await page.getByRole('link', { name: 'Workers' }).click();
+  await page.getByText('No worker is connected').waitFor();
+  t.deepEqual(problems, []);
+});
+
+inBrowser('a queue whose only topic was deleted says so', async (t) => {
+  const { page, visit } = portal;
+  await api('POST /queues', { name: 'orphan', topics: ['short-lived'] });
+  await api('DELETE /topics/short-lived');
+  await visit('queues/orphan');
+  await page.getByText('no topic', { exact: true }).waitFor();
+  await page.getByText('No waiting messages').waitFor();
+  t.deepEqual(await page.locator('[role=alert]').allTextContents(), []);
 });
 
 inBrowser('a sorted search survives a reload', async (t) => {

@@ -1,7 +1,8 @@
 /** Saves a picture of each portal page, wide and narrow, from a local cluster with generated traffic. Arguments: a folder, then optional pages. */
+import { once } from 'node:events';
 import { join } from 'node:path';
 import { setTimeout } from 'node:timers/promises';
-import { type Client, connect } from '../../src/client/index.ts';
+import { type Client, connect, type JobOptions } from '../../src/client/index.ts';
 import { startCluster } from '../../src/testing/index.ts';
 import { type ApiClient, apiClient, basic } from '../support/http.ts';
 import { freePort } from '../support/node.ts';
@@ -12,6 +13,7 @@ import { buildPortal, openPortal } from './browser.ts';
 const PAGES =
   `topics topics/orders topics/emails/trace?key=order-0 topics/orders/partitions topics/orders/consumers topics/orders/settings
   topics/orders/schema topics/orders/access groups groups/analytics groups/billing/members queues queues/mailer
+  queues/mails?state=running queues/mails?state=failed queues/mails?state=completed queues/mails?state=failed&id=welcome-3
   amqp dead-letters dead-letters/mailer scheduled archive schemas schemas/orders-value connectors clients clients/mqtt-sessions cluster actors
   mirrors alerts alerts/history access access/rules access/bans access/audit-log plugins settings overview`.split(
     /\s+/,
@@ -45,6 +47,38 @@ async function populate(api: ApiClient, client: Client): Promise<void> {
   }
   await queue.close();
   await api('POST /groups/archiver/commit', { topic: 'emails', cursor: '0:9,1:9,2:9' });
+}
+
+/** Leaves jobs in every state. Two of them run until the client closes. */
+async function addJobs(client: Client): Promise<void> {
+  const mails = client.jobs<Record<string, (data: { user: number; to: string }) => unknown>>('mails', { onError() {} });
+  const add = (name: string, user: number, options: JobOptions = {}) =>
+    mails.add(name, { user, to: `user${user}@example.com` }, { id: `${name}-${user}`, ...options });
+  for (let user = 1; user <= 24; user++) await add('welcome', user, { attempts: 2, backoff: user < 20 ? 100 : '1h' });
+  for (const user of [1, 2, 3]) await add('reminder', user, { delayMs: '1d' });
+  await mails.cancel('reminder-3');
+  void mails.work(
+    {
+      async welcome({ data, log, progress }) {
+        log(`Rendered the template for user ${data.user}`);
+        progress(50);
+        log('Connecting to smtp.example.com');
+        await setTimeout(40);
+        if (data.user % 3 > 0) return { accepted: [data.to] };
+        const error = new Error(`451 4.7.1 <${data.to}>: greylisted, try again later`);
+        // The picture should not depend on where the repository is.
+        error.stack = `${error}\n    at sendMail (/app/src/smtp.ts:48:11)\n    at async welcome (/app/src/mails.ts:17:5)`;
+        throw error;
+      },
+      async digest({ data, progress, signal }) {
+        progress(35 * data.user);
+        await once(signal, 'abort');
+      },
+    },
+    { concurrency: 2 },
+  );
+  await until(async () => (await mails.counts()).failed === 6);
+  for (let user = 1; user <= 9; user++) await add('digest', user);
 }
 
 async function produce(client: Client, signal: AbortSignal): Promise<void> {
@@ -82,6 +116,7 @@ const client = cleanup.use(
   await connect({ servers: cluster.servers, clientId: 'shop', user: 'admin', password: PASSWORD }),
 );
 await populate(api, client);
+await addJobs(client);
 const stopping = new AbortController();
 const traffic = Promise.allSettled([
   produce(client, stopping.signal),

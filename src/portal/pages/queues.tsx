@@ -11,6 +11,7 @@ import { ResetOffsets } from '../components/reset-offsets.tsx';
 import { SettingsTable } from '../components/settings-table.tsx';
 import { type Column, PagedTable, Table } from '../components/table.tsx';
 import { age, compact, count } from '../format.ts';
+import { QueueMessages } from '../messages/queue-messages.tsx';
 import { DeadLetters } from './dead-letters.tsx';
 import { Repeats } from './repeats.tsx';
 
@@ -28,7 +29,8 @@ const COUNTS: readonly Column<Pick<QueueDescription, 'ready' | 'leased' | 'delay
   ['Awaiting retry', ({ delayed }) => count(delayed), 'number', 'delayed'],
 ];
 
-function state({ settings, parked, workerCount, ready }: QueueDescription) {
+function state({ settings, parked, workerCount, ready, topics }: QueueDescription) {
+  if (topics.length === 0) return <Badge tone="warn">no topic</Badge>;
   if (parked > 0) return <Badge tone="bad">{count(parked)} parked</Badge>;
   if (settings.paused) return <Badge tone="warn">paused</Badge>;
   return workerCount === 0 ? (
@@ -145,7 +147,11 @@ export function QueuePage({ name, tab }: { name: string; tab: string }) {
       rows={queue.partitions}
       rowKey={({ topic, partition }) => `${topic}/${partition}`}
       empty={
-        <Empty title="This queue keeps its own order">It receives the messages of {queue.topics.join(', ')}.</Empty>
+        queue.topics.length === 0 ? (
+          <Empty title="This queue has no topic" />
+        ) : (
+          <Empty title="This queue keeps its own order">It receives the messages of {queue.topics.join(', ')}.</Empty>
+        )
       }
       columns={[
         ['Topic', ({ topic }) => <Links to="topics" names={[topic]} />, '', 'topic'],
@@ -169,11 +175,12 @@ export function QueuePage({ name, tab }: { name: string; tab: string }) {
           note={queue.oldestTimestamp && `oldest: ${age(queue.oldestTimestamp)}`}
         />
       </Stats>
-      <Chart title="Pending" format={compact} lines={{ Messages: queue.pendingHistory }} />
       <Tabs
         base={`#${url}`}
         current={tab}
         panels={{
+          [settings.jobs ? 'Jobs' : 'Messages']: <QueueMessages queue={queue} />,
+          Backlog: <Chart title="Pending" format={compact} lines={{ Messages: queue.pendingHistory }} />,
           Workers: <Workers workers={queue.workers ?? []} />,
           Partitions: <Card>{partitions}</Card>,
           'Dead letters': <DeadLetters name={name} />,

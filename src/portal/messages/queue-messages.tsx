@@ -1,0 +1,279 @@
+/** The messages of a queue by their state. The state and the opened message are part of the URL. */
+import { useState } from 'preact/hooks';
+import type { QueueEntryJson } from '../../admin/routes/queue-messages.ts';
+import type { QueueDescription } from '../../client/queue/queue-admin.ts';
+import type { MessageCounts } from '../../client/queue/queue-messages.ts';
+import { JOB } from '../../model/job.ts';
+import { MESSAGE_STATES, type MessageState } from '../../model/queue.ts';
+import { path, type RequestError, request, useApi, withQuery } from '../api.ts';
+import { Action, type Field, type Values } from '../components/action.tsx';
+import { Json } from '../components/json.tsx';
+import { Badge, Bar, Card, type Content, Empty, Facts, Pending, Problem, type Tone } from '../components/layout.tsx';
+import { type Column, Rows } from '../components/table.tsx';
+import { count, duration, plural, time } from '../format.ts';
+import { useUrlState } from '../url-state.ts';
+import { MessageDetail, VALUE_COLUMN } from './content.tsx';
+import { isJson } from './decode.ts';
+
+type Entry = QueueEntryJson;
+type Props = { queue: QueueDescription };
+
+const TONES: Partial<Record<MessageState, Tone>> = {
+  running: 'accent',
+  retrying: 'warn',
+  failed: 'bad',
+  completed: 'good',
+};
+/** The detail view shows what these headers hold in its own fields. */
+const BOOKKEEPING = /^(job\.(name|outcome|report|token)$|dlq\.)/;
+const NEW_JOB: readonly Field[] = [
+  { name: 'name', label: 'Name' },
+  { name: 'data', label: 'Data', type: 'multiline', initial: '{}', help: 'As JSON.' },
+];
+
+const urlOf = ({ name }: QueueDescription): string => path`/queues/${name}`;
+const linkTo = (queue: QueueDescription, state: MessageState, id?: string): string =>
+  `#${withQuery(urlOf(queue), { state, id })}`;
+const nounOf = ({ settings }: QueueDescription): string => (settings.jobs ? 'job' : 'message');
+
+const Denied = ({ queue, error }: Props & { error: RequestError }) => (
+  <Empty title={`You may not read these ${nounOf(queue)}s`}>Ask an administrator for access: {error.message}.</Empty>
+);
+
+function Progress({ value }: { value: unknown }) {
+  if (typeof value === 'number' && value >= 0 && value <= 100) return <Bar value={value / 100}>{count(value)}%</Bar>;
+  return <code>{JSON.stringify(value)}</code>;
+}
+
+function Changes({ queue, entry: { id, state, finishedAt } }: Props & { entry: Entry }) {
+  const change = (action: string) => () => request('POST', `${urlOf(queue)}/message/${action}`, { id });
+  return (
+    <>
+      {['delayed', 'retrying', 'failed'].includes(state) && (
+        <Action label={state === 'delayed' ? 'Run now' : 'Retry now'} run={change('retry')}>
+          <code>{id}</code> becomes ready{state === 'failed' && ', and gets all its attempts again'}.
+        </Action>
+      )}
+      {finishedAt === undefined && (
+        <Action label={`Cancel ${nounOf(queue)}`} kind="danger" run={change('cancel')}>
+          <code>{id}</code> will not be delivered
+          {state === 'delayed' ? ' to any reader of its topic' : ' again'}.
+          {state === 'running' && ' Its worker is told to stop.'}
+        </Action>
+      )}
+    </>
+  );
+}
+
+function columnsOf(queue: QueueDescription, state: MessageState): Column<Entry>[] {
+  const { jobs } = queue.settings;
+  const isIn = (...states: MessageState[]): boolean => states.includes(state);
+  const timeTitle = isIn('delayed', 'retrying') ? 'Due' : isIn('waiting', 'running') ? 'Queued' : 'Finished';
+  const columns: (Column<Entry> | false)[] = [
+    [
+      'Id',
+      ({ id }) => (
+        <a href={linkTo(queue, state, id)} title={id}>
+          {id}
+        </a>
+      ),
+      jobs ? 'id' : 'code',
+    ],
+    jobs ? ['Name', ({ job }) => job?.name, 'id'] : ['Key', ({ key }) => key?.slice(0, 40), 'id'],
+    [timeTitle, ({ finishedAt, dueAt, queuedAt }) => time(finishedAt ?? dueAt ?? queuedAt)],
+    !isIn('delayed', 'waiting', 'running') && ['Attempts', ({ attempts }) => attempts, 'number'],
+    isIn('running') && ['Worker', ({ worker }) => worker?.clientId || worker?.address, 'id'],
+    isIn('running') && jobs && ['Progress', ({ job }) => <Progress value={job?.progress} />, 'id'],
+    isIn('retrying', 'failed') && [
+      'Error',
+      ({ errors, reason }) => (errors.at(-1)?.message ?? reason)?.slice(0, 300),
+      'wide',
+    ],
+    isIn('completed') && ['Result', ({ job }) => JSON.stringify(job?.result)?.slice(0, 300), 'wide'],
+    !isIn('retrying', 'failed', 'completed') && [jobs ? 'Data' : 'Value', VALUE_COLUMN[1], 'wide'],
+    !isIn('completed', 'cancelled') && ['', (entry) => <Changes queue={queue} entry={entry} />, 'actions'],
+  ];
+  return columns.filter((column) => column !== false);
+}
+
+function Page({
+  queue,
+  state,
+  cursors,
+  onTurn,
+}: Props & { state: MessageState; cursors: string[]; onTurn: (cursors: string[]) => void }) {
+  const { data, error } = useApi<{ items: Entry[]; cursor?: string }>(
+    withQuery(`${urlOf(queue)}/messages`, { state, cursor: cursors.at(-1) }),
+    4_000,
+  );
+  if (error?.status === 403) return <Denied queue={queue} error={error} />;
+  if (data === undefined) return <Pending error={error} />;
+  const { items, cursor } = data;
+  const isPaged = cursors.length > 0 || cursor !== undefined;
+  return (
+    <>
+      <Problem error={error} />
+      <Rows
+        rows={items}
+        rowKey={({ id, partition, offset }) => `${partition}:${offset}:${id}`}
+        columns={columnsOf(queue, state)}
+        empty={<Empty title={`No ${state} ${nounOf(queue)}s${isPaged ? ' on this page' : ''}`} />}
+      />
+      {isPaged && (
+        <footer>
+          <span>Page {cursors.length + 1}</span>
+          <button type="button" disabled={cursors.length === 0} onClick={() => onTurn(cursors.slice(0, -1))}>
+            Previous
+          </button>
+          <button type="button" disabled={!cursor} onClick={() => cursor && onTurn([...cursors, cursor])}>
+            Next
+          </button>
+        </footer>
+      )}
+    </>
+  );
+}
+
+const Section = ({ title, children }: { title: string; children: Content }) => (
+  <section class="stack" aria-label={title}>
+    <h3>{title}</h3>
+    {children}
+  </section>
+);
+
+function factsOf({ job, worker, ...entry }: Entry): [string, Content][] {
+  const { startedAt, progress } = job ?? {};
+  const { queuedAt, dueAt, finishedAt } = entry;
+  const facts: [string, Content][] = [
+    ['Id', <code key="id">{entry.id}</code>],
+    ['Attempts', entry.attempts],
+    ['Reason', entry.reason],
+    ['Progress', progress === undefined ? undefined : <Progress value={progress} />],
+    ['Worker', worker && [worker.clientId, worker.user, worker.address, worker.protocol].filter(Boolean).join(' · ')],
+    ['Queued', queuedAt && time(queuedAt)],
+    ['Started', startedAt && time(startedAt)],
+    ['Due', dueAt && time(dueAt)],
+    ['Finished', finishedAt && time(finishedAt)],
+    ['Duration', startedAt && finishedAt && duration(finishedAt - startedAt)],
+  ];
+  return facts.filter(([, value]) => value !== undefined);
+}
+
+function Detail({ queue, id }: Props & { id: string }) {
+  const { data: entry, error } = useApi<Entry>(withQuery(`${urlOf(queue)}/message`, { id }));
+  if (error?.status === 403) return <Denied queue={queue} error={error} />;
+  if (error?.status === 404)
+    return (
+      <Empty title={`No ${nounOf(queue)} has this id`}>
+        <code>{id}</code> is not in the queue, or is no longer kept.
+      </Empty>
+    );
+  if (entry === undefined) return <Pending error={error} />;
+  const { job, state, errors, headers } = entry;
+  return (
+    <div class="entry stack">
+      <Problem error={error} />
+      <div class="row">
+        <h2 class="grow">
+          {job?.name ?? 'Message'} <Badge tone={TONES[state]}>{state}</Badge>
+        </h2>
+        <Changes queue={queue} entry={entry} />
+      </div>
+      <div class="message">
+        <div class="stack">
+          {job?.result !== undefined && (
+            <Section title="Result">
+              <Json text={JSON.stringify(job.result)} />
+            </Section>
+          )}
+          {errors.toReversed().map(({ attempt, message, stack }) => (
+            <Section key={attempt} title={`Attempt ${attempt} failed`}>
+              {!stack?.includes(message) && <pre class="bad">{message}</pre>}
+              {stack && <pre class="bad">{stack}</pre>}
+            </Section>
+          ))}
+          {job !== undefined && job.log.length > 0 && (
+            <Section title="Log">
+              <pre>{job.log.join('\n')}</pre>
+            </Section>
+          )}
+        </div>
+        <div>
+          <Facts of={factsOf(entry)} />
+        </div>
+      </div>
+      <Section title={job ? 'Data' : 'Value'}>
+        <MessageDetail
+          message={{ ...entry, headers: job ? headers.filter(({ key }) => !BOOKKEEPING.test(key)) : headers }}
+        />
+      </Section>
+    </div>
+  );
+}
+
+function Tools({ queue, state, failed }: Props & { state: MessageState; failed: number }) {
+  const noun = nounOf(queue);
+  function open(event: SubmitEvent): void {
+    event.preventDefault();
+    location.assign(linkTo(queue, state, String(new FormData(event.target as HTMLFormElement).get('id'))));
+  }
+  async function add({ name, data = '' }: Values): Promise<void> {
+    if (!isJson(data)) throw new Error('The data must be JSON.');
+    const messages = [{ value: data, headers: [{ key: JOB.name, value: name }] }];
+    await request('POST', path`/topics/${queue.name}/messages`, { messages });
+  }
+  async function retryAll(): Promise<string> {
+    const post = async (url: string, body: object) => (await request<{ count: number }>('POST', url, body)).count;
+    const parked = queue.parked > 0 ? await post(`${urlOf(queue)}/unpark`, { action: 'retry' }) : 0;
+    return `${plural(parked + (await post(path`/dead-letters/${queue.name}/redrive`, {})), noun)} retried`;
+  }
+  return (
+    <div class="toolbar">
+      <form class="row grow by-id" onSubmit={open}>
+        <input type="search" name="id" required aria-label={`Id of a ${noun}`} placeholder={`Id of a ${noun}`} />
+        <button type="submit">Open</button>
+      </form>
+      {state === 'failed' && failed > 0 && (
+        <Action label="Retry all" run={retryAll}>
+          Every failed {noun} becomes ready, and gets all its attempts again.
+        </Action>
+      )}
+      {queue.settings.jobs && queue.topics.includes(queue.name) && (
+        <Action label="Add job" fields={NEW_JOB} run={add} />
+      )}
+    </div>
+  );
+}
+
+function StateView({ queue, state, id }: Props & { state: MessageState; id: string }) {
+  // Kept here, so that the list returns to its page after a message was opened.
+  const [cursors, setCursors] = useState<string[]>([]);
+  if (id !== '') return <Detail key={id} queue={queue} id={id} />;
+  return <Page key={cursors.at(-1)} queue={queue} state={state} cursors={cursors} onTurn={setCursors} />;
+}
+
+export function QueueMessages({ queue }: Props) {
+  const states = MESSAGE_STATES.filter((state) => queue.settings.jobs || !['completed', 'cancelled'].includes(state));
+  const [given] = useUrlState('state');
+  const [id] = useUrlState('id');
+  const state = states.find((one) => one === given) ?? 'waiting';
+  // Counting all states needs more rights than the description does.
+  const counts: Partial<MessageCounts> = useApi<MessageCounts>(`${urlOf(queue)}/counts`).data ?? {
+    waiting: queue.ready,
+    running: queue.leased,
+    retrying: queue.delayed,
+  };
+  return (
+    <Card>
+      <nav class="tabs" aria-label="States">
+        {states.map((one) => (
+          <a key={one} href={linkTo(queue, one)} aria-current={one === state && id === '' && 'page'}>
+            {one} <Badge tone={counts[one] ? TONES[one] : undefined}>{count(counts[one])}</Badge>
+          </a>
+        ))}
+      </nav>
+      <Tools queue={queue} state={state} failed={id === '' ? (counts.failed ?? 0) : 0} />
+      <StateView key={state} queue={queue} state={state} id={id} />
+    </Card>
+  );
+}
