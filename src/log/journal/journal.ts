@@ -4,9 +4,10 @@
  * flush partitions, and emits effects instead of doing I/O. `Client` is the address type for responses.
  */
 import { assert } from '../../model/assert.ts';
+import { isControl, readMarker } from '../../model/control.ts';
 import { type Fault, fault } from '../../model/faults.ts';
 import { holdsPayloads, type Offset, type PartitionId } from '../../model/ids.ts';
-import { MIB } from '../../model/limits.ts';
+import { BLOCK_BYTES, MIB } from '../../model/limits.ts';
 import { readEntryDurable, readEntryLength, readEntryNext } from '../format/entry.ts';
 import {
   type JournalEffect,
@@ -26,6 +27,9 @@ import { type BatchOwner, JournalUnsynced } from './unsynced.ts';
 /** Maximum size of one write. Larger writes would delay other partitions' small batches. */
 export const GROUP_BYTES_MAX = MIB / 2;
 
+const isAbortMarker = ({ body }: Pick<Store<unknown>, 'body'>): boolean =>
+  body !== null && isControl(body) && readMarker(body) === 'abort';
+
 export class Journal<Client> {
   readonly outbox: JournalEffect<Client>[] = [];
   readonly files: JournalFiles;
@@ -39,6 +43,8 @@ export class Journal<Client> {
   /** Number of the oldest in-flight group, or of the next group if none is in flight. */
   #number: number;
   #durableNumber: number;
+  /** The last group with an abort marker, until a later group has recorded that it is durable; otherwise 0. */
+  #unsealed = 0;
   #syncing = false;
   /** Preparing the next file in advance failed; retry only when it is needed. */
   #prepareFailed = false;
@@ -154,9 +160,21 @@ export class Journal<Client> {
     if (this.files.hasStaleTail) this.#retire();
     for (const [owner, reason] of this.#refused.splice(0)) this.#fail(owner, reason);
     if (this.#holding) this.outbox.push({ kind: 'held' });
-    else if (this.#queue.length === 0) return;
+    else if (this.#queue.length === 0) this.#seal();
     else if (this.files.full(this.#queue.nextGroupBytes)) this.#changeFile();
     else if (!this.#unsynced.isAwaiting) this.#writeGroup();
+  }
+
+  /**
+   * The loss of the last group looks like a torn write. For an abort marker, the producer's next commit would then cover
+   * the aborted records, so an empty group follows it.
+   */
+  #seal(): void {
+    if (this.#isSealDue && !this.files.full(BLOCK_BYTES) && !this.#unsynced.isAwaiting) this.#writeGroup();
+  }
+
+  get #isSealDue(): boolean {
+    return this.#unsealed > 0 && this.#unsealed <= this.#durableNumber;
   }
 
   #mayWriteConcurrently(): boolean {
@@ -199,14 +217,17 @@ export class Journal<Client> {
     // An atomic chain stays in one file, even past the size limit.
     const room = this.#isContinued || this.#queue.together > 0 ? GROUP_BYTES_MAX : files.freeBytes - ahead;
     const count = this.#queue.fitting(Math.min(GROUP_BYTES_MAX, room));
-    assert(count > 0 || this.#isContinued, 'an empty write group must end an atomic chain');
+    assert(count > 0 || this.#isContinued || this.#isSealDue, 'an empty write group must end a chain or be a seal');
     const syncMode = this.#syncModeOf(count);
     if (!this.#inFlight.suits(syncMode)) return;
     const { shard, shards } = this.#options;
     const number = this.#number + this.#inFlight.count;
     const place = { shard, shards, sequence: files.sequence, number, durable: this.#durableNumber };
     this.#isContinued ||= syncMode === 'next';
-    const bytes = this.#inFlight.begin(this.#queue.take(count), syncMode, place);
+    const requests = this.#queue.take(count);
+    if (requests.some(isAbortMarker)) this.#unsealed = number;
+    else if (this.#isSealDue) this.#unsealed = 0;
+    const bytes = this.#inFlight.begin(requests, syncMode, place);
     this.outbox.push({ kind: 'write', number, bytes, position: files.position + ahead, durable: syncMode === 'write' });
   }
 
@@ -214,7 +235,7 @@ export class Journal<Client> {
   #syncModeOf(count: number): SyncMode {
     if (this.#queue.together > count) return 'next';
     if (this.#isContinued) return 'sync';
-    if (!this.#queue.isUrgent(count) && !this.files.overwritesDiscarded) return 'later';
+    if (count > 0 && !this.#queue.isUrgent(count) && !this.files.overwritesDiscarded) return 'later';
     return this.#durableNumber === this.#number - 1 ? 'write' : 'sync';
   }
 

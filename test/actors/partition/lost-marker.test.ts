@@ -76,6 +76,12 @@ const PLACES = {
     world.crash('process');
     world.destroy(path, Math.ceil(world.after(path, 'aborted') / BLOCK_BYTES) * BLOCK_BYTES, BLOCK_BYTES);
   },
+  'an idle journal'(world: MarkerWorld): void {
+    const path = world.journals()[0] as string;
+    world.run(100);
+    world.crash('process');
+    world.destroy(path, Math.ceil(world.after(path, 'aborted') / BLOCK_BYTES) * BLOCK_BYTES, BLOCK_BYTES);
+  },
 };
 
 function check(t: ExecutionContext, world: MarkerWorld): void {
