@@ -276,7 +276,25 @@ export class Router {
   #closeUnfollowed(): void {
     const logs = [...this.#engine.state.routed.keys()].filter((log) => this.#followersOf(log) === undefined);
     this.#engine.propose({ type: 'routed', offsets: logs.map((log) => [log, -1]) });
-    for (const log of logs) this.#sources.delete(log);
+    for (const log of logs) {
+      this.#sources.delete(log);
+      if (this.#engine.client.topics.ownerOf(log) === undefined) this.#dropEntries(log);
+    }
+  }
+
+  /** The messages of a deleted topic would count as waiting until their turn came. */
+  #dropEntries(log: PartitionId): void {
+    const { state, pages } = this.#engine;
+    const range = { log, before: Number.MAX_SAFE_INTEGER };
+    const affected = [...state.queues.values()].filter(({ window }) => {
+      const usage = { lowest: range.before, bytes: 0 };
+      if (window.backlog.indexed) window.measure(range, usage);
+      return usage.bytes > 0;
+    });
+    if (affected.length === 0) return;
+    this.#engine.propose({ type: 'trimmed', log, begin: range.before });
+    pages.refreshStale();
+    for (const queue of affected) queue.wake();
   }
 
   #followersOf(log: PartitionId): ReadonlySet<Follower> | undefined {

@@ -22,7 +22,7 @@ const numbers = (count = 0) => Array.from({ length: count }, (_, index) => index
 const reaches = (jobs: Jobs, id: string, state: JobState) =>
   until(async () => {
     const job = await jobs.get(id);
-    return job?.state === state && job;
+    return job?.state === state ? job : undefined;
   });
 
 async function idsIn(jobs: Jobs, state: JobState, limit = 50): Promise<string[]> {
@@ -325,6 +325,15 @@ test('a queue whose topics were deleted is set up again', async (t) => {
   const added = await Promise.all([{}, { id: 'old' }, { delayMs: 1 }].map((options) => jobs.add('x', 1, options)));
   void jobs.work(({ data }) => data);
   t.deepEqual(await Promise.all(added.map((job) => job.result())), [1, 1, 1]);
+});
+
+test('the jobs of a deleted topic no longer count', async (t) => {
+  const jobs = client.jobs('emptied');
+  await jobs.addBulk(numbers(3).map((data) => ({ name: 'x', data })));
+  t.is((await jobs.counts()).waiting, 3);
+  await client.admin().deleteTopic('emptied');
+  await until(async () => (await jobs.counts()).waiting === 0);
+  t.is((await client.admin().queues.describe('emptied')).totals.dropped, 3);
 });
 
 test('what cannot be honoured is refused', async (t) => {
