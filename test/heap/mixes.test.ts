@@ -88,6 +88,17 @@ async function run(t: ExecutionContext, site: Site, seed: number): Promise<void>
   t.true(Math.max(peakBefore, peakMib(site)) <= MEMORY_MIB);
 }
 
+// The first start from a clone also compiles the sources, which takes memory that the plan does not have.
+needs('linux', 'ci').before(async () => {
+  const site = await standaloneSite();
+  await using client = await connect({ server: site.server });
+  const kinds = { ...nativeKinds(site, client, client), ...(await mqttKinds(site)), ...(await amqpKinds(site)) };
+  for (const kind of Object.values(kinds)) await kind.add();
+  for (const kind of Object.values(kinds)) await kind.load?.();
+  await client.close();
+  await site.stop();
+});
+
 for (let seed = 1; seed <= 20; seed++)
   needs('linux', seed === 1 ? 'ci' : 'long').serial(`a full node loses nothing in a kill, seed ${seed}`, async (t) =>
     run(t, await standaloneSite(), seed),
