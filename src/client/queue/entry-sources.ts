@@ -116,6 +116,10 @@ async function resultSources(view: QueueView, state: 'completed' | 'cancelled'):
 
 async function delayedSources(view: QueueView): Promise<Source[]> {
   const [topics, { parts }] = await Promise.all([view.sources(), view.call({ call: 'countScheduled' })]);
+  const [first] = await view.parts();
+  // The scheduler leaves out the topics that the user may not see, so the queue checks the rights.
+  if (first !== undefined)
+    await view.call({ call: 'browseQueue', queue: first.queue, state: 'delayed', from: 0, messagesMax: 1 });
   return parts
     .filter(({ topic }) => topics.has(topic))
     .map(({ topic, partition, messages }) => ({
