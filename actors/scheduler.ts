@@ -165,7 +165,8 @@ class Scheduler implements Actor, StateMachine<ScheduleRecord> {
 
   #complete(incoming: Incoming, outcome: Result<SchedulingReply>): void {
     this.#serving.delete(incoming);
-    this.#log.whenCommitted((refused) => {
+    // A deposed leader must not report that a job is absent.
+    this.#log['messageIds' in incoming.ask ? 'whenConfirmed' : 'whenCommitted']((refused) => {
       if (refused !== null) this.#refuse(incoming, refused);
       else if (!outcome.ok) this.#refuse(incoming, outcome.fault);
       else this.#respond(incoming, { type: 'schedulingDone', request: incoming.request, reply: outcome.value });

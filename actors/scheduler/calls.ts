@@ -9,6 +9,7 @@ import { seenBytes } from '../../src/delivery/schedule/seen-ids.ts';
 import { unreachable } from '../../src/model/assert.ts';
 import type { ReviewQuery } from '../../src/model/delegations.ts';
 import { type Fault, failed, fault, ok, type Result } from '../../src/model/faults.ts';
+import type { TopicId } from '../../src/model/ids.ts';
 import { KIB, MIB } from '../../src/model/limits.ts';
 import { formatHandle, HELD, type ScheduleHandle } from '../../src/model/schedule.ts';
 import type { Topic } from '../../src/model/topic.ts';
@@ -48,6 +49,8 @@ export class SchedulerCalls {
   readonly #halves: HalfMessageCalls;
   readonly #repeater: Repeater;
   readonly #deduplication: Deduplication;
+  /** The latest claim on each topic. They are not logged, so a new term refuses all earlier ones. */
+  readonly #claims = new Map<TopicId, number>();
 
   /** The state log must be writable. */
   constructor(term: Term, limits: SchedulerLimits) {
@@ -75,6 +78,7 @@ export class SchedulerCalls {
         done(this.#reschedule(ask));
         break;
       case 'listScheduled':
+        if (ask.claim !== undefined) this.#claims.set(ask.topic, ask.claim);
         listScheduled(this.#term, this.#payloads, ask, done);
         break;
       case 'countScheduled':
@@ -148,6 +152,8 @@ export class SchedulerCalls {
         if (!offset.ok) return done(offset);
         const retried = this.#repeated(ask);
         if (retried !== null) return done(retried);
+        if (ask.claim !== undefined && ask.claim !== this.#claims.get(ask.topic))
+          return done(failed('UNAVAILABLE', 'the lookup of the ids of these jobs is out of date'));
         const reply = this.#enter(ask, baseTime, offset.value, sizes.value, this.#deduplication.duplicates(ask));
         this.#addOffsets(ask, reply, (whole) => done(ok(whole)));
       });
@@ -307,6 +313,8 @@ export class SchedulerCalls {
       this.#dispatcher.dropDeleted();
       this.#halves.expire();
       this.#repeater.dropDeleted();
+      for (const topic of this.#claims.keys())
+        if (this.#term.services.client.topics.get(topic) === undefined) this.#claims.delete(topic);
       this.#forgetIdle();
       this.#payloads.clean(() => this.#cleanLater());
     });

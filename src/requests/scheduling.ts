@@ -31,6 +31,8 @@ export interface ScheduleRequest extends TopicIdPartition {
   readonly delegation?: Delegation | undefined;
   /** Added by the broker: a protocol's own limit, which applies if `scheduler.delayMsMax` is lower. */
   readonly delayMsAllowed?: number;
+  /** Internal. The request is refused unless this is still the latest claim of a list on its topic. */
+  readonly claim?: number;
 }
 
 export interface ScheduleReply {
@@ -68,6 +70,8 @@ export interface ListScheduledRequest extends TopicIdPartition {
   readonly id?: number;
   /** Internal. Lists only messages that may have one of these `message-id`s. The topic must have had a key index. */
   readonly messageIds?: readonly string[];
+  /** Internal. Requests with an earlier claim on the topic are refused from now on, so the list misses none of them. */
+  readonly claim?: number | undefined;
   readonly countMax: number;
 }
 

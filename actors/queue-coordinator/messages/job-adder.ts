@@ -1,6 +1,7 @@
 /**
  * Adds jobs unless their ids are unfinished. A queue has one round at a time, which looks up the ids of all waiting
- * requests. The jobs then go through the mover, so a deposed coordinator adds none.
+ * requests. The jobs then go through the mover, so a deposed coordinator adds none. Delayed jobs go to a scheduler, which
+ * takes them only if no other round has looked there since.
  */
 import { delegationOf, onTopic } from '../../../src/access/indirect.ts';
 import { admit } from '../../../src/delivery/admission.ts';
@@ -14,14 +15,13 @@ import { contentBytes, type NewMessage } from '../../../src/model/message.ts';
 import { writeRefusal } from '../../../src/model/mirror/link.ts';
 import { BROKER_ORIGIN } from '../../../src/model/plugins.ts';
 import { headerText } from '../../../src/model/properties.ts';
-import { fnv1a } from '../../../src/model/text.ts';
 import type { AddJobsRequest, QueueReply } from '../../../src/requests/queues.ts';
 import { type Task, wait } from '../../messaging/task.ts';
 import { homeSchedulerOf } from '../../scheduler/contract.ts';
 import type { Caller } from '../consumers.ts';
 import type { Engine } from '../engine.ts';
 import { isUnfinished, type JobFinder } from './job-finder.ts';
-import { all, askScheduler, attempt, checkExists, pause, refuseIf, unwrap } from './steps.ts';
+import { all, askScheduler, attempt, checkExists, confirmLeadership, pause, refuseIf, unwrap } from './steps.ts';
 
 interface NewJob {
   readonly id: string;
@@ -136,14 +136,19 @@ export class JobAdder {
   *#round(queue: Queue, round: readonly Addition[]): Task<undefined> {
     const uses = new Map<string, Use>();
     const ids = [...new Set(round.flatMap(({ jobs }) => jobs.map((job) => job.id)))];
+    const claim = this.#engine.random();
+    const claims = new Map(round.map(({ request }) => [request.topic, claim]));
     while (uses.size < ids.length)
       for (const [one, sighting] of yield* this.#finder.find(
         queue,
         ids.slice(uses.size, uses.size + JOBS_PER_REQUEST_MAX),
+        claims,
       )) {
         const { headers = [] } = sighting.held ?? sighting.record ?? {};
         uses.set(one, { token: headerText(headers, JOB.token), isUnfinished: isUnfinished(sighting) });
       }
+    // The claim of a deposed coordinator may be later than that of its successor.
+    if (round.some(({ jobs }) => jobs.some(({ delayMs }) => delayMs > 0))) yield* confirmLeadership(this.#engine);
     // A request that shares an id with an earlier one must know whether that has succeeded.
     for (let rest = round; rest.length > 0; ) {
       const taken = new Set<string>();
@@ -155,21 +160,21 @@ export class JobAdder {
       const count = rest.findIndex(shares);
       const independent = count < 0 ? rest : rest.slice(0, count);
       rest = rest.slice(independent.length);
-      yield* all(independent.map((addition) => this.#respondTo(queue, addition, uses)));
+      yield* all(independent.map((addition) => this.#respondTo(queue, addition, uses, claim)));
     }
     return undefined;
   }
 
-  #respondTo(queue: Queue, addition: Addition, uses: Map<string, Use>): Task {
+  #respondTo(queue: Queue, addition: Addition, uses: Map<string, Use>, claim: number): Task {
     return wait((then) =>
-      attempt(this.#store(queue, addition, uses), (reply) => {
+      attempt(this.#store(queue, addition, uses, claim), (reply) => {
         addition.caller.commit(reply);
         then();
       }),
     );
   }
 
-  *#store(queue: Queue, { request, caller, jobs }: Addition, uses: Map<string, Use>): Task<QueueReply> {
+  *#store(queue: Queue, { request, caller, jobs }: Addition, uses: Map<string, Use>, claim: number): Task<QueueReply> {
     checkExists(this.#engine, queue);
     refuseIf(caller.recheck());
     const fresh: NewJob[] = [];
@@ -183,18 +188,16 @@ export class JobAdder {
     });
     for (const job of fresh) uses.set(job.id, UNCERTAIN);
     const delayed = fresh.filter(({ delayMs }) => delayMs > 0);
-    yield* all([...batchesOf(delayed)].map((some) => this.#schedule(request, caller, some)));
+    yield* all([...batchesOf(delayed)].map((some) => this.#schedule(request, caller, some, claim)));
     for (const { message, delayMs } of fresh) if (delayMs === 0) yield* this.#move(message);
     for (const job of fresh) uses.set(job.id, { token: job.token, isUnfinished: true });
     return { call: 'addJobs', added };
   }
 
-  /** The token keeps a request that is sent again from scheduling what a deposed coordinator still has on its way. */
-  *#schedule({ topic }: AddJobsRequest, { principal }: Caller, jobs: readonly NewJob[]): Task {
+  *#schedule({ topic }: AddJobsRequest, { principal }: Caller, jobs: readonly NewJob[], claim: number): Task {
     const { init, security, now, client } = this.#engine;
     const builder = new BatchBuilder();
     for (const { message } of jobs) builder.add(now, message.key, message.value, message.headers);
-    const token = jobs[0]?.token;
     yield* askScheduler(this.#engine, homeSchedulerOf(topic), {
       call: 'schedule',
       topic,
@@ -202,7 +205,7 @@ export class JobAdder {
       batch: builder.finish(init.codec.crc32c),
       times: jobs.map(({ delayMs }) => delayMs),
       relative: true,
-      ...(token !== undefined && { token: `${token.slice(0, 48)}/${fnv1a(jobs.map((job) => job.id).join('\n'))}` }),
+      claim,
       delegation: delegationOf(security, principal, [onTopic('write', client.topics.get(topic)?.name)]),
     });
   }

@@ -60,8 +60,11 @@ export class JobFinder {
     this.#router = router;
   }
 
-  /** @param ids are distinct. */
-  *find(queue: Queue, ids: readonly string[]): Task<Sightings> {
+  /**
+   * @param ids are distinct.
+   * @param claims for the schedulers of the topics to which jobs will be added.
+   */
+  *find(queue: Queue, ids: readonly string[], claims?: ReadonlyMap<TopicId, number>): Task<Sightings> {
     const engine = this.#engine;
     const topics = engine.state.bindingsOf(queue).flatMap((topic) => engine.client.topics.get(topic) ?? []);
     const places = topics.flatMap(placesOf);
@@ -74,7 +77,9 @@ export class JobFinder {
     const schedulers = places.flatMap((place) =>
       [...new Set([schedulerOf(place), homeSchedulerOf(place.topic)])].map((log) => [log, place] as const),
     );
-    const rest = keep(yield* all(schedulers.map(([log, place]) => this.#noteDelayed(log, place, ids, found))));
+    const rest = keep(
+      yield* all(schedulers.map(([log, place]) => this.#noteDelayed(log, place, ids, found, claims?.get(place.topic)))),
+    );
     const records: StoredMessage[] = [];
     for (const one of keep(yield* all(places.map((place) => this.#addLatest(place, rest, records))))) {
       const record = yield* this.#readAddress(topics, one);
@@ -102,9 +107,15 @@ export class JobFinder {
   }
 
   /** Returns how many of the ids it has covered. */
-  *#noteDelayed(scheduler: PartitionId, place: Place, messageIds: readonly string[], found: Sightings): Task<number> {
+  *#noteDelayed(
+    scheduler: PartitionId,
+    place: Place,
+    messageIds: readonly string[],
+    found: Sightings,
+    claim: number | undefined,
+  ): Task<number> {
     const { topic, partition } = place;
-    const call = { call: 'listScheduled', topic, partition, messageIds, countMax: 0 } as const;
+    const call = { call: 'listScheduled', topic, partition, messageIds, claim, countMax: 0 } as const;
     const { handles, batch, answered = 0 } = yield* askScheduler(this.#engine, scheduler, call);
     const records = handles.length === 0 ? null : new Records(batch, batch.subarray(BATCH_HEADER_BYTES));
     for (const handle of handles) {

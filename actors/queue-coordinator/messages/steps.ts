@@ -46,6 +46,11 @@ export function checkExists(engine: Engine, queue: Queue): void {
 
 export const pause = ({ client }: Engine, ms: number): Task => wait((then) => void client.after(ms, () => then()));
 
+export function* confirmLeadership(engine: Engine): Task {
+  // The state log also calls back when this coordinator ends, which the timer does not.
+  refuseIf(yield* wait((then) => engine.whenConfirmed((failure) => engine.client.after(0, () => then(failure)))));
+}
+
 /** Runs the tasks at the same time, and fails once all have ended if one has. */
 export function* all<T>(tasks: readonly Task<T>[]): Task<T[]> {
   const outcomes = yield* wait<readonly (T | Refusal)[]>((then) => {

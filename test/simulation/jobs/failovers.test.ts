@@ -1,0 +1,87 @@
+/** Steps of a job queue and its scheduler that arrive late or never. Random faults seldom get these orders. */
+import test, { type ExecutionContext } from 'ava';
+import { SchedulerCalls } from '../../../actors/scheduler/calls.ts';
+import { RESULT_PARTITIONS } from '../../../src/model/job.ts';
+import type { SchedulingRequest } from '../../../src/requests/scheduling.ts';
+import { SimulatedCluster, type Task } from '../../../src/testing/simulation/cluster.ts';
+import { Run } from '../cluster/run.ts';
+import { Broker, textOf } from '../queues/broker.ts';
+import { contentOf, createJobQueue, queue } from './jobs.ts';
+
+const HOUR_MS = 3_600_000;
+
+/** Holds back the scheduler's next request of a kind. The result lets it arrive before the following request. */
+function holdBack(t: ExecutionContext, call: SchedulingRequest['call']): () => void {
+  const { serve } = SchedulerCalls.prototype;
+  let held: Parameters<typeof serve> | undefined;
+  let isDue = false;
+  t.teardown(() => Object.assign(SchedulerCalls.prototype, { serve }));
+  SchedulerCalls.prototype.serve = function (...request) {
+    if (isDue && held !== undefined) serve.apply(this, held);
+    isDue = false;
+    if (held === undefined && request[0].call === call) held = request;
+    else serve.apply(this, request);
+  };
+  return () => {
+    t.truthy(held);
+    isDue = true;
+  };
+}
+
+function* setUp(cluster: SimulatedCluster) {
+  const broker = new Broker(new Run(cluster));
+  const { topic, results } = yield* createJobQueue(broker);
+  /** Each token starts with the letter that is its job's id. */
+  const addition = (tokens: readonly string[], delayMs: number) => ({
+    call: 'addJobs' as const,
+    queue,
+    topic: topic.id,
+    messages: tokens.map((token) => contentOf({ id: token.charAt(0), token })),
+    delaysMs: tokens.map(() => delayMs),
+  });
+  function* unfinished(...ids: string[]): Task<string[]> {
+    return (yield* broker.call({ call: 'findJobs', queue, ids })).messages.map(textOf);
+  }
+  function* cancelled(): Task<string[]> {
+    return (yield* broker.messagesOf(results, RESULT_PARTITIONS.cancelled)).map(textOf);
+  }
+  function crashCoordinators(): void {
+    for (const cell of cluster.nodes.flatMap(({ shards }) =>
+      shards.flatMap(({ router }) => [...router.cells.values()]),
+    ))
+      if (cell.context !== null && cell.name.startsWith('queue-coordinator/'))
+        cell.crashed(new Error('injected crash'), 'injected');
+  }
+  return { cluster, broker, topic, addition, unfinished, cancelled, crashCoordinators };
+}
+
+type Fixture = ReturnType<typeof setUp> extends Task<infer Value> ? Value : never;
+
+function simulated(title: string, steps: (t: ExecutionContext, fixture: Fixture) => Task): void {
+  test.serial(title, (t) => {
+    const cluster = new SimulatedCluster({ seed: 1, standalone: true });
+    function* run(): Task {
+      yield* steps(t, yield* setUp(cluster));
+    }
+    cluster.runUntil(() => cluster.problems.length === 0, 60_000, 'the node');
+    cluster.runUntil(cluster.spawn(run()), 60_000, 'the steps');
+    t.deepEqual(cluster.violations, []);
+  });
+}
+
+const cancellation = { call: 'changeMessage', queue, action: 'cancel', id: 'a' } as const;
+
+for (const cause of ['a crash', 'a timeout'])
+  simulated(`a delayed job that arrives after ${cause} does not join another with its id`, function* (t, fixture) {
+    const { cluster, broker, addition, unfinished } = fixture;
+    const release = holdBack(t, 'schedule');
+    t.is(yield* broker.attempt(addition(['a1'], HOUR_MS)), null);
+    if (cause === 'a crash') fixture.crashCoordinators();
+    else yield* cluster.sleep(10_000);
+    t.like(yield* broker.call(addition(['a2'], 0)), { added: [true] });
+    release();
+    t.deepEqual(yield* unfinished('a'), ['a2']);
+    yield* cluster.sleep(1_000);
+    yield* broker.call(cancellation);
+    t.deepEqual(yield* unfinished('a'), []);
+  });
