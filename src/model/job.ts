@@ -67,6 +67,9 @@ export function ownIdOf(headers: readonly RecordHeader[]): string | undefined {
   return isJobId(text) ? text : undefined;
 }
 
+export const tokenOf = ({ headers }: { readonly headers: readonly RecordHeader[] }): string | undefined =>
+  headerText(headers, JOB.token);
+
 /** Tells apart the jobs that have had the same id. */
 export const runOf = ({ log, logOffset }: RecordLocation): string => `${log}:${logOffset}`;
 

@@ -3,9 +3,8 @@ import { denyIndirect, onTopic } from '../../../src/access/indirect.ts';
 import type { Queue } from '../../../src/delivery/queue.ts';
 import { fault } from '../../../src/model/faults.ts';
 import { notSupported, supports } from '../../../src/model/features.ts';
-import { JOB, RESULT_PARTITIONS, resultsTopicOf, runOf } from '../../../src/model/job.ts';
+import { resultsTopicOf, runOf, tokenOf } from '../../../src/model/job.ts';
 import { retryTopicOf } from '../../../src/model/named-queue.ts';
-import { headerText } from '../../../src/model/properties.ts';
 import type { HeldMessage } from '../../../src/model/queue.ts';
 import { HELD } from '../../../src/model/schedule.ts';
 import type {
@@ -133,7 +132,8 @@ export class MessageCalls {
       yield* askScheduler(engine, scheduler, { call: 'reschedule', ...handle, to: action === 'retry' ? 0 : HELD });
       if (action === 'retry') return true;
       const letter = { message, reason: 'cancelled', error: '', history: '', deliveryCount: 0 } as const;
-      const isRecorded = wasHeld && (yield* this.#isRecorded(queue, id as string, message));
+      const isRecorded =
+        wasHeld && (yield* this.#finder.cancelledTokens(queue, [id as string])).has(tokenOf(message) ?? '');
       for (let attempts = 1; !isRecorded && !(yield* isWritten(engine, queue, letter, attempts)); ) attempts++;
       yield* wait((then) => engine.whenCommitted(then));
       yield* askScheduler(engine, scheduler, { call: 'cancelScheduled', ...handle, deliverAt: HELD });
@@ -143,16 +143,5 @@ export class MessageCalls {
     } finally {
       this.#cancelling.delete(key);
     }
-  }
-
-  *#isRecorded(queue: Queue, id: string, { headers }: HeldMessage): Task<boolean> {
-    const topic = this.#engine.client.topics.get(resultsTopicOf(queue.ref.name));
-    const partition = RESULT_PARTITIONS.cancelled;
-    const log = topic?.partitions[partition];
-    if (topic === undefined || log === undefined) return false;
-    yield* awaitMoves(this.#engine, [topic.id]);
-    const { messages } = yield* this.#finder.latest({ topic: topic.id, partition, log }, [id]);
-    const token = headerText(headers, JOB.token);
-    return token !== undefined && messages.some((record) => headerText(record.headers, JOB.token) === token);
   }
 }

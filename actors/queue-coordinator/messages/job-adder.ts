@@ -9,12 +9,11 @@ import type { Queue } from '../../../src/delivery/queue.ts';
 import { BatchBuilder } from '../../../src/model/batch-builder.ts';
 import { type Fault, fault, type Result } from '../../../src/model/faults.ts';
 import { id, type PartitionIndex } from '../../../src/model/ids.ts';
-import { JOB, JOBS_PER_REQUEST_MAX, ownIdOf } from '../../../src/model/job.ts';
+import { JOBS_PER_REQUEST_MAX, ownIdOf, tokenOf } from '../../../src/model/job.ts';
 import { KIB, MIB } from '../../../src/model/limits.ts';
 import { contentBytes, type NewMessage } from '../../../src/model/message.ts';
 import { writeRefusal } from '../../../src/model/mirror/link.ts';
 import { BROKER_ORIGIN } from '../../../src/model/plugins.ts';
-import { headerText } from '../../../src/model/properties.ts';
 import type { AddJobsRequest, QueueReply } from '../../../src/requests/queues.ts';
 import { type Task, wait } from '../../messaging/task.ts';
 import { homeSchedulerOf } from '../../scheduler/contract.ts';
@@ -39,7 +38,8 @@ interface Addition {
 
 /** What a round knows of an id. */
 interface Use {
-  readonly token: string | undefined;
+  /** Those of the requests that have added a job with it. */
+  readonly tokens: (string | undefined)[];
   readonly isUnfinished: boolean;
 }
 
@@ -110,7 +110,7 @@ export class JobAdder {
       );
       return {
         id: jobId as string,
-        token: headerText(message.headers, JOB.token),
+        token: tokenOf(message),
         message,
         delayMs: delaysMs[index] ?? 0,
       };
@@ -144,11 +144,16 @@ export class JobAdder {
         ids.slice(uses.size, uses.size + JOBS_PER_REQUEST_MAX),
         claims,
       )) {
-        const { headers = [] } = sighting.held ?? sighting.record ?? {};
-        uses.set(one, { token: headerText(headers, JOB.token), isUnfinished: isUnfinished(sighting) });
+        const { held, tokens = [] } = sighting;
+        uses.set(one, { tokens: [...tokens, held && tokenOf(held)], isUnfinished: isUnfinished(sighting) });
       }
-    // The claim of a deposed coordinator may be later than that of its successor.
-    if (round.some(({ jobs }) => jobs.some(({ delayMs }) => delayMs > 0))) yield* confirmLeadership(this.#engine);
+    const delayed = round.flatMap(({ jobs }) => jobs.filter(({ delayMs }) => delayMs > 0));
+    if (delayed.length > 0) {
+      const cancelled = yield* this.#finder.cancelledTokens(queue, [...new Set(delayed.map((job) => job.id))]);
+      for (const job of delayed) if (cancelled.has(job.token ?? '')) uses.get(job.id)?.tokens.push(job.token);
+      // The claim of a deposed coordinator may be later than that of its successor.
+      yield* confirmLeadership(this.#engine);
+    }
     // A request that shares an id with an earlier one must know whether that has succeeded.
     for (let rest = round; rest.length > 0; ) {
       const taken = new Set<string>();
@@ -183,14 +188,14 @@ export class JobAdder {
       const use = uses.get(job.id) as Use;
       if (use === UNCERTAIN) refuseIf(fault('UNAVAILABLE', `another request may be adding job ${job.id}`));
       if (seen.size === seen.add(job.id).size) return false;
-      if (job.token !== undefined && use.token === job.token) return true;
+      if (job.token !== undefined && use.tokens.includes(job.token)) return true;
       return !use.isUnfinished && fresh.push(job) > 0;
     });
     for (const job of fresh) uses.set(job.id, UNCERTAIN);
     const delayed = fresh.filter(({ delayMs }) => delayMs > 0);
     yield* all([...batchesOf(delayed)].map((some) => this.#schedule(request, caller, some, claim)));
     for (const { message, delayMs } of fresh) if (delayMs === 0) yield* this.#move(message);
-    for (const job of fresh) uses.set(job.id, { token: job.token, isUnfinished: true });
+    for (const job of fresh) uses.set(job.id, { tokens: [job.token], isUnfinished: true });
     return { call: 'addJobs', added };
   }
 
@@ -221,7 +226,7 @@ export class JobAdder {
 }
 
 /** A request has failed while it stored the job. */
-const UNCERTAIN: Use = { token: undefined, isUnfinished: true };
+const UNCERTAIN: Use = { tokens: [], isUnfinished: true };
 
 function* batchesOf(jobs: readonly NewJob[]): Generator<NewJob[]> {
   let batch: NewJob[] = [];

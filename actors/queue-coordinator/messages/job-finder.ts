@@ -9,7 +9,15 @@ import { keyShelf } from '../../../src/delivery/shelves.ts';
 import type { Slot } from '../../../src/delivery/window.ts';
 import { BATCH_HEADER_BYTES } from '../../../src/model/batch.ts';
 import { id, type PartitionId, type PartitionIndex, type TopicId } from '../../../src/model/ids.ts';
-import { ownIdOf, parseAddress, runOf } from '../../../src/model/job.ts';
+import {
+  JOBS_PER_REQUEST_MAX,
+  ownIdOf,
+  parseAddress,
+  RESULT_PARTITIONS,
+  resultsTopicOf,
+  runOf,
+  tokenOf,
+} from '../../../src/model/job.ts';
 import type { PublishedMessage, StoredMessage } from '../../../src/model/message.ts';
 import { type HeldMessage, NO_OFFSET } from '../../../src/model/queue.ts';
 import { Records } from '../../../src/model/record.ts';
@@ -31,6 +39,8 @@ export interface Sighting {
   scheduled?: { readonly scheduler: PartitionId; readonly handle: ScheduleHandle };
   /** The latest record with the id. */
   record?: StoredMessage;
+  /** Those of the latest record in each partition. */
+  tokens?: readonly (string | undefined)[];
 }
 
 /** By id. It covers a prefix of the ids that were asked for, and at least one. */
@@ -97,6 +107,21 @@ export class JobFinder {
     return found;
   }
 
+  /** Includes the token of the last cancelled job with each id. One that was still delayed has left no other record. */
+  *cancelledTokens(queue: Queue, ids: readonly string[]): Task<Set<string>> {
+    const { client, mover } = this.#engine;
+    const results = client.topics.get(resultsTopicOf(queue.ref.name));
+    const place = results && placesOf(results)[RESULT_PARTITIONS.cancelled];
+    if (place === undefined) return new Set();
+    const tokens = (mover.state.targets.get(place.log)?.messages ?? []).map(tokenOf);
+    for (let done = 0; done < ids.length; ) {
+      const { messages, answered } = yield* this.#latest(place, ids.slice(done, done + JOBS_PER_REQUEST_MAX));
+      tokens.push(...messages.map(tokenOf));
+      done += answered;
+    }
+    return new Set(tokens.filter((token) => token !== undefined));
+  }
+
   /** Jobs with ids of their own reach their topic through the mover. */
   #notePending({ topic, partition, log }: Place, found: Sightings): void {
     for (const message of this.#engine.mover.state.targets.get(log)?.messages ?? []) {
@@ -131,13 +156,13 @@ export class JobFinder {
   }
 
   *#addLatest(place: Place, ids: readonly string[], records: StoredMessage[]): Task<number> {
-    const { messages, answered } = yield* this.latest(place, ids);
+    const { messages, answered } = yield* this.#latest(place, ids);
     for (const message of messages)
       records.push({ ...message, log: place.log, logOffset: message.offset, batch: NO_BATCH, ticket: null });
     return answered;
   }
 
-  *latest(
+  *#latest(
     { topic, partition, log }: Place,
     latest: readonly string[],
   ): Task<{ messages: readonly PublishedMessage[]; answered: number }> {
@@ -219,6 +244,7 @@ const slotsByRun = ({ window }: Queue, records: number): Map<string, Slot> | und
 function noteRecord(sighting: Sighting, record: StoredMessage, held: HeldMessage | undefined): void {
   const isLatest = record.timestamp >= (sighting.record?.timestamp ?? -Infinity);
   if (isLatest) sighting.record = record;
+  sighting.tokens = [...(sighting.tokens ?? []), tokenOf(record)];
   if (held === undefined || !(isUnfinished({ held }) || (isLatest && !isUnfinished(sighting)))) return;
   sighting.held = held;
   delete sighting.scheduled;

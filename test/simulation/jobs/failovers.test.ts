@@ -85,3 +85,11 @@ for (const cause of ['a crash', 'a timeout'])
     yield* broker.call(cancellation);
     t.deepEqual(yield* unfinished('a'), []);
   });
+
+simulated('a repeated request does not bring back a job that was cancelled during its delay', function* (t, fixture) {
+  const { broker, addition, unfinished } = fixture;
+  yield* broker.call(addition(['a1', 'b1'], HOUR_MS));
+  yield* broker.call(cancellation);
+  t.like(yield* broker.call(addition(['a1', 'b1'], HOUR_MS)), { added: [true, true] });
+  t.deepEqual(yield* unfinished('a', 'b'), ['b1']);
+});
