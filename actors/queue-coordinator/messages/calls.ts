@@ -1,5 +1,5 @@
 /** Handles the requests about single messages of a native queue, and about jobs. */
-import { denyIndirect, onTopic } from '../../../src/access/indirect.ts';
+import { denyIndirect, moveRights, onTopic } from '../../../src/access/indirect.ts';
 import type { Queue } from '../../../src/delivery/queue.ts';
 import { fault } from '../../../src/model/faults.ts';
 import { notSupported, supports } from '../../../src/model/features.ts';
@@ -20,8 +20,10 @@ import type { Engine } from '../engine.ts';
 import type { Router } from '../router.ts';
 import { cancelHeld, isWritten, listHeld } from './held.ts';
 import { JobAdder } from './job-adder.ts';
-import { JobFinder, type Sighting } from './job-finder.ts';
-import { askScheduler, awaitMoves, checkExists, Refusal, refuseIf, serve } from './steps.ts';
+import { JobFinder, type Sighting, type Sightings } from './job-finder.ts';
+import { askScheduler, attempt, awaitMoves, checkExists, Refusal, refuseIf, serve } from './steps.ts';
+
+type Scheduled = NonNullable<Sighting['scheduled']>;
 
 const IN_TRANSIT = fault('UNAVAILABLE', 'the job is on its way into the queue');
 
@@ -37,7 +39,7 @@ export class MessageCalls {
     this.#engine = engine;
     this.#router = router;
     this.#finder = new JobFinder(engine, router);
-    this.#adder = new JobAdder(engine, this.#finder);
+    this.#adder = new JobAdder(engine, this.#finder, (queue, found) => this.#resumeCancellations(queue, found));
   }
 
   handle(queue: Queue, request: MessageRequest, caller: Caller): void {
@@ -77,7 +79,9 @@ export class MessageCalls {
   }
 
   *#find(queue: Queue, { call, ids }: FindJobsRequest, caller: Caller): Task<QueueReply> {
-    const sightings = [...(yield* this.#finder.find(queue, ids)).values()];
+    const found = yield* this.#finder.find(queue, ids);
+    this.#resumeCancellations(queue, found);
+    const sightings = [...found.values()];
     const messages = sightings.flatMap(({ held }) => held ?? []);
     if (messages.length < sightings.length)
       yield* awaitMoves(this.#engine, [resultsTopicOf(queue.ref.name), queue.settings.deadLetterTopic]);
@@ -110,38 +114,57 @@ export class MessageCalls {
     return { call, changed: slot !== undefined && queue.retryNow(slot) };
   }
 
-  /** A cancellation holds the job, records it and then deletes it, so that it can be repeated after any step. */
   *#changeDelayed(
     queue: Queue,
     { action, id }: ChangeMessageRequest,
     sighting: Sighting,
     caller: Caller,
   ): Task<boolean> {
-    const engine = this.#engine;
-    const { scheduler, handle } = sighting.scheduled as NonNullable<Sighting['scheduled']>;
-    const message = sighting.held as HeldMessage;
-    const right = onTopic('delete', engine.client.topics.get(handle.topic)?.name);
-    const key = `${queue.id}/${id}`;
-    const wasHeld = handle.deliverAt === HELD;
+    const { client, security } = this.#engine;
+    const { scheduler, handle } = sighting.scheduled as Scheduled;
+    const right = onTopic('delete', client.topics.get(handle.topic)?.name);
     this.#recheck(queue, caller);
-    refuseIf(caller.principal && denyIndirect(engine.security, caller.principal, [right]));
-    refuseIf(this.#cancelling.has(key) ? fault('UNAVAILABLE', 'the job is being cancelled') : null);
-    if (action === 'retry' && wasHeld) return false;
-    this.#cancelling.add(key);
+    refuseIf(caller.principal && denyIndirect(security, caller.principal, [right]));
+    if (action === 'retry' && handle.deliverAt === HELD) return false;
     try {
-      yield* askScheduler(engine, scheduler, { call: 'reschedule', ...handle, to: action === 'retry' ? 0 : HELD });
-      if (action === 'retry') return true;
-      const letter = { message, reason: 'cancelled', error: '', history: '', deliveryCount: 0 } as const;
-      const isRecorded =
-        wasHeld && (yield* this.#finder.cancelledTokens(queue, [id as string])).has(tokenOf(message) ?? '');
-      for (let attempts = 1; !isRecorded && !(yield* isWritten(engine, queue, letter, attempts)); ) attempts++;
-      yield* wait((then) => engine.whenCommitted(then));
-      yield* askScheduler(engine, scheduler, { call: 'cancelScheduled', ...handle, deliverAt: HELD });
+      if (action === 'cancel') yield* this.#cancelDelayed(queue, id as string, sighting);
+      else yield* askScheduler(this.#engine, scheduler, { call: 'reschedule', ...handle, to: 0 });
       return true;
     } catch (error) {
       throw error instanceof Refusal && error.fault.code === 'UNKNOWN_SCHEDULED' ? new Refusal(IN_TRANSIT) : error;
+    }
+  }
+
+  /** Holds the job, records it and then deletes it, so that it can be repeated after any step. */
+  *#cancelDelayed(queue: Queue, id: string, sighting: Sighting): Task {
+    const engine = this.#engine;
+    const { client, security, deadLetters } = engine;
+    const { scheduler, handle } = sighting.scheduled as Scheduled;
+    const message = sighting.held as HeldMessage;
+    const { name } = queue.ref;
+    const key = `${queue.id}/${id}`;
+    // A job that is held and cannot be recorded would neither run nor end.
+    const rights = moveRights(security, name, [client.topics.get(handle.topic)?.name], resultsTopicOf(name));
+    refuseIf(denyIndirect(security, deadLetters.runAsOf(queue), rights));
+    refuseIf(this.#cancelling.has(key) ? fault('UNAVAILABLE', 'the job is being cancelled') : null);
+    this.#cancelling.add(key);
+    try {
+      yield* askScheduler(engine, scheduler, { call: 'reschedule', ...handle, to: HELD });
+      const letter = { message, reason: 'cancelled', error: '', history: '', deliveryCount: 0 } as const;
+      const isRecorded =
+        handle.deliverAt === HELD && (yield* this.#finder.cancelledTokens(queue, [id])).has(tokenOf(message) ?? '');
+      for (let attempts = 1; !isRecorded && !(yield* isWritten(engine, queue, letter, attempts)); ) attempts++;
+      yield* wait((then) => engine.whenCommitted(then));
+      yield* askScheduler(engine, scheduler, { call: 'cancelScheduled', ...handle, deliverAt: HELD });
     } finally {
       this.#cancelling.delete(key);
     }
+  }
+
+  /** The client of an interrupted cancellation may never ask again. A held message without a token is a transaction's. */
+  #resumeCancellations(queue: Queue, sightings: Sightings): void {
+    for (const [id, sighting] of sightings)
+      if (sighting.scheduled?.handle.deliverAt === HELD && tokenOf(sighting.held as HeldMessage) !== undefined)
+        attempt(this.#cancelDelayed(queue, id, sighting), () => {});
   }
 }

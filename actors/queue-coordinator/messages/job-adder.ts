@@ -19,7 +19,7 @@ import { type Task, wait } from '../../messaging/task.ts';
 import { homeSchedulerOf } from '../../scheduler/contract.ts';
 import type { Caller } from '../consumers.ts';
 import type { Engine } from '../engine.ts';
-import { isUnfinished, type JobFinder } from './job-finder.ts';
+import { isUnfinished, type JobFinder, type Sightings } from './job-finder.ts';
 import { all, askScheduler, attempt, checkExists, confirmLeadership, pause, refuseIf, unwrap } from './steps.ts';
 
 interface NewJob {
@@ -56,13 +56,15 @@ const bytesOf = ({ messages }: AddJobsRequest): number =>
 export class JobAdder {
   readonly #engine: Engine;
   readonly #finder: JobFinder;
+  readonly #onFound: (queue: Queue, found: Sightings) => void;
   /** Has an entry for each queue with a round in progress. */
   readonly #waiting = new Map<Queue, Addition[]>();
   #bytes = 0;
 
-  constructor(engine: Engine, finder: JobFinder) {
+  constructor(engine: Engine, finder: JobFinder, onFound: (queue: Queue, found: Sightings) => void) {
     this.#engine = engine;
     this.#finder = finder;
+    this.#onFound = onFound;
   }
 
   add(queue: Queue, request: AddJobsRequest, { commit, ...rest }: Caller): void {
@@ -138,15 +140,14 @@ export class JobAdder {
     const ids = [...new Set(round.flatMap(({ jobs }) => jobs.map((job) => job.id)))];
     const claim = this.#engine.random();
     const claims = new Map(round.map(({ request }) => [request.topic, claim]));
-    while (uses.size < ids.length)
-      for (const [one, sighting] of yield* this.#finder.find(
-        queue,
-        ids.slice(uses.size, uses.size + JOBS_PER_REQUEST_MAX),
-        claims,
-      )) {
+    while (uses.size < ids.length) {
+      const found = yield* this.#finder.find(queue, ids.slice(uses.size, uses.size + JOBS_PER_REQUEST_MAX), claims);
+      this.#onFound(queue, found);
+      for (const [one, sighting] of found) {
         const { held, tokens = [] } = sighting;
         uses.set(one, { tokens: [...tokens, held && tokenOf(held)], isUnfinished: isUnfinished(sighting) });
       }
+    }
     const delayed = round.flatMap(({ jobs }) => jobs.filter(({ delayMs }) => delayMs > 0));
     if (delayed.length > 0) {
       const cancelled = yield* this.#finder.cancelledTokens(queue, [...new Set(delayed.map((job) => job.id))]);

@@ -93,3 +93,15 @@ simulated('a repeated request does not bring back a job that was cancelled durin
   t.like(yield* broker.call(addition(['a1', 'b1'], HOUR_MS)), { added: [true, true] });
   t.deepEqual(yield* unfinished('a', 'b'), ['b1']);
 });
+
+for (const step of ['reschedule', 'cancelScheduled'] as const)
+  simulated(`a lookup finishes a cancellation that was interrupted at ${step}`, function* (t, fixture) {
+    const { cluster, broker, addition, unfinished, cancelled } = fixture;
+    yield* broker.call(addition(['a1'], 20_000));
+    const release = holdBack(t, step);
+    t.is(yield* broker.attempt(cancellation), null);
+    fixture.crashCoordinators();
+    if (step === 'reschedule') release();
+    while ((yield* unfinished('a')).length > 0) yield* cluster.sleep(1_000);
+    t.deepEqual(yield* cancelled(), ['a1']);
+  });
