@@ -10,6 +10,7 @@ import type { Slot } from '../../../src/delivery/window.ts';
 import { BATCH_HEADER_BYTES } from '../../../src/model/batch.ts';
 import { id, type PartitionId, type PartitionIndex, type TopicId } from '../../../src/model/ids.ts';
 import {
+  JOB,
   JOBS_PER_REQUEST_MAX,
   ownIdOf,
   parseAddress,
@@ -240,11 +241,22 @@ export class JobFinder {
 const slotsByRun = ({ window }: Queue, records: number): Map<string, Slot> | undefined =>
   records < LOCATED_PER_TURN ? undefined : new Map([...window.slots].map((slot) => [runOf(slot.entry), slot]));
 
+/** A scheduler or mover keeps a job until it learns of the append. A redriven job has the token of its earlier records. */
+const hasArrived = (moving: HeldMessage, record: StoredMessage): boolean =>
+  moving.offset === NO_OFFSET &&
+  tokenOf(moving) !== undefined &&
+  tokenOf(moving) === tokenOf(record) &&
+  !moving.headers.some(({ key }) => key === JOB.outcome);
+
 /** What was seen earlier stands, unless this record is the same job further on, or an unfinished one. */
 function noteRecord(sighting: Sighting, record: StoredMessage, held: HeldMessage | undefined): void {
   const isLatest = record.timestamp >= (sighting.record?.timestamp ?? -Infinity);
   if (isLatest) sighting.record = record;
   sighting.tokens = [...(sighting.tokens ?? []), tokenOf(record)];
+  if (sighting.held !== undefined && hasArrived(sighting.held, record)) {
+    delete sighting.held;
+    delete sighting.scheduled;
+  }
   if (held === undefined || !(isUnfinished({ held }) || (isLatest && !isUnfinished(sighting)))) return;
   sighting.held = held;
   delete sighting.scheduled;

@@ -1,7 +1,9 @@
 /** Steps of a job queue and its scheduler that arrive late or never. Random faults seldom get these orders. */
 import test, { type ExecutionContext } from 'ava';
 import { SchedulerCalls } from '../../../actors/scheduler/calls.ts';
+import { Term } from '../../../actors/scheduler/term.ts';
 import { RESULT_PARTITIONS } from '../../../src/model/job.ts';
+import { MIB } from '../../../src/model/limits.ts';
 import type { SchedulingRequest } from '../../../src/requests/scheduling.ts';
 import { SimulatedCluster, type Task } from '../../../src/testing/simulation/cluster.ts';
 import { Run } from '../cluster/run.ts';
@@ -105,3 +107,22 @@ for (const step of ['reschedule', 'cancelScheduled'] as const)
     while ((yield* unfinished('a')).length > 0) yield* cluster.sleep(1_000);
     t.deepEqual(yield* cancelled(), ['a1']);
   });
+
+simulated('a finished job is not delayed again while its scheduler waits for the append', function* (t, fixture) {
+  const { broker, topic, addition, unfinished } = fixture;
+  const { ask } = Term.prototype;
+  t.teardown(() => Object.assign(Term.prototype, { ask }));
+  Term.prototype.ask = function (log, make, then) {
+    ask.call(this, log, make, topic.partitions.includes(log) ? () => {} : (then as never));
+  };
+  yield* broker.call(addition(['a1'], 10));
+  const { messages } = yield* broker.call({ call: 'acquire', queue, messagesMax: 1, bytesMax: MIB, waitMs: 2_000 });
+  const acks = messages.map(({ position, leaseId }) => ({
+    first: position,
+    last: position,
+    leaseId,
+    action: 'ack' as const,
+  }));
+  yield* broker.call({ call: 'settle', queue, settlements: acks });
+  t.deepEqual([messages.map(textOf), yield* unfinished('a')], [['a1'], []]);
+});
