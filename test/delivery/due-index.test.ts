@@ -2,7 +2,7 @@
 import test from 'ava';
 import fc from 'fast-check';
 import { type DueEntry, packEntries } from '../../src/delivery/schedule/due-index.ts';
-import { Schedule, type Target, type TargetId } from '../../src/delivery/schedule/schedule.ts';
+import { Schedule, storedEntries, type Target, type TargetId } from '../../src/delivery/schedule/schedule.ts';
 import { formatHandle, parseHandle, type ScheduleHandle } from '../../src/model/schedule.ts';
 
 const id = { topic: 1, partition: 0 } as TargetId;
@@ -37,6 +37,42 @@ test('entries stay in due order through inserts, cancellations and snapshots', (
       model.reduce((sum, { size }) => sum + size, 0),
     );
     schedule = restored(schedule);
+  }
+});
+
+test('an entry keeps its hash through splits, removals, relocations, new due times, moves and snapshots', (t) => {
+  let schedule = new Schedule();
+  const model: Required<DueEntry>[] = [];
+  const target = () => schedule.target(id) as Target;
+  const hashOf = (number: number): number => Math.imul(number % 3_000, 0x9e37_79b1) >>> 0;
+  const shown = (entries: readonly DueEntry[]): string[] =>
+    entries.map((entry) => `${entry.id} ${entry.deliverAt} ${entry.offset} ${entry.hash ?? 0}`).sort();
+  for (const [step, random] of fc.sample(fc.noBias(fc.nat()), { seed: 2, numRuns: 9_000 }).entries()) {
+    // The index grows and then shrinks. Its first blocks start without hashes.
+    const action = random % (step < 6_000 ? 12 : 5);
+    const [old] = action < 4 ? model.splice((random >> 4) % model.length, 1) : [];
+    const [deliverAt, hash] = [NOW + (random % 997), step < 1_200 || step % 5 === 0 ? 0 : hashOf(random)];
+    if (old === undefined) {
+      model.push({ deliverAt, id: step, offset: step, size: 1, hash });
+      schedule.apply({ ...id, type: 'scheduled', ...storedEntries(model.slice(-1)) });
+    } else if (action === 0) schedule.apply({ ...id, ...old, type: 'cancelled' });
+    else if (action === 1) {
+      model.push({ ...old, deliverAt });
+      schedule.apply({ ...id, ...old, type: 'rescheduled', to: deliverAt });
+    } else if (action === 2) {
+      model.push({ ...old, offset: step });
+      const [stored] = target().waiting.from(old);
+      schedule.apply({ ...id, type: 'relocated', ...storedEntries([{ ...(stored as DueEntry), offset: step }]) });
+    } else {
+      schedule.apply({ ...id, type: 'moveStarted', ...storedEntries([old]) });
+      if (step % 50 === 0) t.deepEqual(shown(restored(schedule).target(id)?.moving ?? []), shown([old]));
+      schedule.apply({ ...id, type: 'moveFinished' });
+    }
+    if (step % 500 !== 499) continue;
+    const wanted = new Set(Array.from({ length: 300 }, (_, index) => hashOf(step + 7 * index)).filter(Boolean));
+    t.deepEqual(shown(target().waiting.withHashes(wanted)), shown(model.filter((entry) => wanted.has(entry.hash))));
+    t.deepEqual(shown([...target().waiting.storedBelow(Infinity)]), shown(model));
+    if (step % 1_000 === 999) schedule = restored(schedule);
   }
 });
 
