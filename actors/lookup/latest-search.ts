@@ -5,13 +5,14 @@ import { chainFrom, collectOffsets } from '../../src/log/search/key-run.ts';
 import { MATCHED_BYTES_MAX, type Match, type Matches, type SearchJob } from '../../src/log/search/search-batches.ts';
 import { readBaseOffset } from '../../src/model/batch.ts';
 import type { Crc32c } from '../../src/model/crc.ts';
+import { fault } from '../../src/model/faults.ts';
 import { hashKey } from '../../src/model/key-hash.ts';
 import { MIB } from '../../src/model/limits.ts';
 import { contentBytes } from '../../src/model/message.ts';
 import { headerText, PROPERTY } from '../../src/model/properties.ts';
 import type { FindMessagesReply, FindMessagesRequest } from '../../src/requests/lookup.ts';
 import type { Task } from '../messaging/task.ts';
-import type { LocalReplica } from './local-replica.ts';
+import { type LocalReplica, LookupFailure } from './local-replica.ts';
 import { probe } from './probe.ts';
 
 interface Wanted {
@@ -45,7 +46,7 @@ export class LatestSearch {
   /** @param onGap is called with the log start offset if the index is far from the end of the log. */
   *run(indexed: boolean, onGap: (begin: number) => void): Task<FindMessagesReply> {
     const { call, topic, partition } = this.#ask;
-    const end = yield* this.#replica.offsetAt('end');
+    const end = yield* this.#replica.offsetAt('end', true);
     const begin = yield* this.#replica.offsetAt('begin');
     const indexedTo = indexed && begin < end ? yield* this.#probeIndex(begin) : begin;
     if ((yield* this.#hashTail(indexedTo, end)) > 1 && indexed) onGap(begin);
@@ -77,17 +78,20 @@ export class LatestSearch {
     return position;
   }
 
-  /** Returns the number of reads. */
+  /** Returns the number of reads. A hit behind an open transaction cannot be read yet, and must not count as absent. */
   *#hashTail(from: number, end: number): Task<number> {
     const byHash = new Map([ANY_KEY, ...this.#wanted.map(({ hash }) => hash)].map((hash) => [hash, [] as number[]]));
     let reads = 0;
     for (let position = from; position < end; reads++) {
-      const read = yield* this.#replica.read(position, MIB);
-      // Retention has overtaken the search.
-      if (read === null) position = Math.max(position + 1, yield* this.#replica.offsetAt('begin'));
+      const stable = yield* this.#replica.read(position, MIB);
+      const read = stable ?? (yield* this.#replica.read(position, MIB, true));
+      if (read === null) position = yield* this.#beginAfter(position);
       else {
         const { packed, next } = yield* this.#replica.job<KeyEntries>('indexKeys', read.bytes, read);
-        collectOffsets(packed, (hash) => byHash.get(hash));
+        collectOffsets(packed, (hash) => {
+          if (stable !== null || !byHash.has(hash)) return byHash.get(hash);
+          throw new LookupFailure(fault('UNAVAILABLE', 'the message is behind an open transaction'));
+        });
         position = next;
       }
     }
@@ -99,10 +103,17 @@ export class LatestSearch {
     return reads;
   }
 
+  /** Call when a read has found nothing. Either retention has overtaken the search, or the replica has restarted. */
+  *#beginAfter(offset: number): Task<number> {
+    const begin = yield* this.#replica.offsetAt('begin');
+    if (begin > offset) return begin;
+    throw new LookupFailure(fault('UNAVAILABLE', `the replica cannot read offset ${offset} now`));
+  }
+
   /** Searches the batch of an id's last hit, also for the other ids whose last hit is in it. */
   *#examine(first: Wanted): Task<void> {
     const read = yield* this.#replica.read(first.hits.at(-1) as number, 1);
-    if (read === null) return void first.hits.pop();
+    if (read === null) return void (yield* this.#beginAfter(first.hits.pop() as number));
     const base = readBaseOffset(read.bytes);
     const isHere = ({ match, hits }: Wanted): boolean =>
       match === undefined && (hits.at(-1) ?? -1) >= base && (hits.at(-1) as number) < read.next;

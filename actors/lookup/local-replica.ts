@@ -39,20 +39,21 @@ export class LocalReplica {
   }
 
   /** Only a leader answers. */
-  *offsetAt(at: 'begin' | 'end' | Timestamp): Task<number> {
-    const found = yield* this.#ask<'found'>((request) => ({ type: 'find', request, at }));
+  *offsetAt(at: 'begin' | 'end' | Timestamp, uncommitted = false): Task<number> {
+    const found = yield* this.#ask<'found'>((request) => ({ type: 'find', request, at, uncommitted }));
     if (found.type === 'refused') throw new LookupFailure(found.fault);
     return found.offset;
   }
 
   /** Returns null if the log has no committed batch at the offset. The caller releases the lease. */
-  *read(offset: number, bytesMax: number): Task<Read | null> {
+  *read(offset: number, bytesMax: number, uncommitted = false): Task<Read | null> {
     const read = yield* this.#ask<'records'>((request) => ({
       type: 'read',
       request,
       offset: id(offset),
       bytesMax,
       follower: true,
+      uncommitted,
     }));
     if (read.type === 'records') return read.bytes.length > 0 ? read : null;
     if (read.fault.code === 'OFFSET_OUT_OF_RANGE') return null;

@@ -253,6 +253,26 @@ test('Kafka, AMQP and MQTT clients add jobs with a name, an id, a priority and a
   for (const id of ids) t.like(await jobs.get(id), { state: 'failed', attempts: 1 }, id);
 });
 
+test('a job behind an open transaction is not taken for absent', async (t) => {
+  const jobs = admin.jobs('outbox');
+  await jobs.add('x', 0, { id: 'before' });
+  const producer = admin.transactionalProducer({ transactionalId: 'outbox' });
+  const ends = async () => (await admin.admin().describeTopic('outbox')).partitions[0]?.appended;
+  const [again, job] = await producer.transaction(async (tx) => {
+    await tx.send({ topic: 'outbox', value: '1', headers: { 'message-id': 'inside' } });
+    await until(ends, { accept: (end) => end === 2 });
+    await jobs.add('x', 2, { id: 'behind' });
+    await until(ends, { accept: (end) => end === 3 });
+    t.like(await jobs.get('before'), { state: 'waiting' });
+    t.is(await jobs.get('absent'), undefined);
+    const waiting = [jobs.add('x', 3, { id: 'behind' }), jobs.get('behind')] as const;
+    await t.throwsAsync(jobs.get('behind', { timeoutMs: 500 }), { code: 'TIMED_OUT' });
+    return waiting;
+  });
+  t.like([await again, await job], [{ duplicate: true }, { state: 'waiting', data: 2 }]);
+  t.deepEqual(await finish(jobs, ['before', 'inside', 'behind']), [0, 1, 2]);
+});
+
 test('a job is found and cancelled in a spilled index, also after a kill', async (t) => {
   const jobs = admin.jobs('spilled');
   const ids = Array.from({ length: 3_000 }, (_, serial) => `job-${serial}`);
