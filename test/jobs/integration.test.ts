@@ -273,6 +273,17 @@ test('a job behind an open transaction is not taken for absent', async (t) => {
   t.deepEqual(await finish(jobs, ['before', 'inside', 'behind']), [0, 1, 2]);
 });
 
+test('a marker in the dead-letter topic does not count as a failed job', async (t) => {
+  const jobs = admin.jobs('marked');
+  await jobs.add('bad', 0, { id: 'a', attempts: 1 });
+  await finish(jobs, ['a']);
+  await admin
+    .transactionalProducer({ transactionalId: 'marked' })
+    .transaction((tx) => tx.send({ topic: 'marked.dlq', value: '0' }));
+  await until(async () => (await jobs.list({ state: 'failed' })).jobs.filter((job) => job.finishedAt).length === 2);
+  t.like(await jobs.counts(), { failed: 2 });
+});
+
 test('a job is found and cancelled in a spilled index, also after a kill', async (t) => {
   const jobs = admin.jobs('spilled');
   const ids = Array.from({ length: 3_000 }, (_, serial) => `job-${serial}`);

@@ -13,7 +13,7 @@ import { oneOf } from '../options.ts';
 import type { Topics } from '../topics.ts';
 import { DeadLetters } from './dead-letters.ts';
 import type { Draft, QueueEntry } from './entries.ts';
-import { describeDeadLetter, describeHeld, readDelayed, sourcesOf } from './entry-sources.ts';
+import { describeDeadLetter, describeHeld, readDelayed, type Source, sourcesOf } from './entry-sources.ts';
 import { findJobs, withReports } from './job-lookup.ts';
 import { QueueView } from './queue-view.ts';
 
@@ -25,7 +25,10 @@ export interface ListMessagesOptions extends CallOptions {
   readonly limit?: number | undefined;
 }
 
-/** Only a job queue has the last two. `waiting` counts offsets, like `ready` in a queue's description. */
+/**
+ * Only a job queue has the last two. They count offsets, and so do `waiting` and a `failed` above 20, like `ready` in a
+ * queue's description. A failover can therefore add one.
+ */
 export type MessageCounts = Record<Exclude<MessageState, 'completed' | 'cancelled'>, number> &
   Partial<Record<'completed' | 'cancelled', number>>;
 
@@ -40,6 +43,7 @@ const PAGE_BYTES = 4 * MIB;
 /** A page may stay short, or even empty, where a filter or a shared dead-letter topic hides many messages. */
 const READS_MAX = 32;
 const RANK_LENGTH = 3;
+const COUNTED_MAX = 20;
 
 const compare = (one: readonly number[], other: readonly number[]): number =>
   one.slice(0, RANK_LENGTH).reduce((order, number, index) => order || number - (other[index] ?? 0), 0);
@@ -99,8 +103,12 @@ export class QueueMessages {
   async counts(queue: string, options: CallOptions = {}): Promise<MessageCounts> {
     const view = await this.#open('counts()', queue, options);
     const states = MESSAGE_STATES.filter((state) => view.isJobs || (state !== 'completed' && state !== 'cancelled'));
-    const count = async (state: MessageState) =>
-      [state, (await sourcesOf(view, state)).reduce((sum, source) => sum + source.count, 0)] as const;
+    const count = async (state: MessageState) => {
+      let sum = 0;
+      for (const source of await sourcesOf(view, state))
+        sum += state === 'failed' ? await countFew(source) : source.count;
+      return [state, sum] as const;
+    };
     return Object.fromEntries(await Promise.all(states.map(count))) as MessageCounts;
   }
 
@@ -161,6 +169,12 @@ export class QueueMessages {
     ids.forEach(checkId);
     return QueueView.open(this.#connection, this.#topics, queue, options);
   }
+}
+
+/** Reads a short source, because a marker in a dead-letter topic would count as a failure for ever. */
+async function countFew({ count, read }: Source): Promise<number> {
+  const page = count === 0 || count > COUNTED_MAX ? undefined : await read([], count + 1);
+  return page === undefined || page.next !== undefined ? count : page.drafts.length;
 }
 
 export function checkId(id: unknown): void {
