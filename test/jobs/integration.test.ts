@@ -284,6 +284,17 @@ test('a marker in the dead-letter topic does not count as a failed job', async (
   t.like(await jobs.counts(), { failed: 2 });
 });
 
+test('a worker sets up a queue again that was deleted after its first use', async (t) => {
+  const jobs = admin.jobs('again');
+  await jobs.counts();
+  await admin.admin().queues.delete('again');
+  await admin.admin().deleteTopic('again');
+  const working = jobs.work(({ data }) => data);
+  await Promise.race([working, until(() => admin.admin().queues.describe('again'), { retryErrors: true })]);
+  t.is(await (await jobs.add('x', 1)).result(), 1);
+  await jobs.close();
+});
+
 test('a job is found and cancelled in a spilled index, also after a kill', async (t) => {
   const jobs = admin.jobs('spilled');
   const ids = Array.from({ length: 3_000 }, (_, serial) => `job-${serial}`);

@@ -20,6 +20,7 @@ import { duration, positive } from '../options.ts';
 import { contentOf } from '../queue/content.ts';
 import type { QueueConsumer } from '../queue/queue-consumer.ts';
 import { checkId, type ListMessagesOptions, type MessageCounts, QueueMessages } from '../queue/queue-messages.ts';
+import { QueueView } from '../queue/queue-view.ts';
 import { isRepeat, REPEAT_ADVICE, RepeatAdmin, type Repeating, type RepeatOptions, repeat } from '../queue/repeats.ts';
 import { abortable, withinTime } from '../wait.ts';
 import type { JobsHost } from './host.ts';
@@ -203,9 +204,11 @@ export class Jobs<Types extends JobTypes<Types> = UntypedJobs> {
     const { transient, failed } = host.connection.reporter.sink(`jobs ${name}`, onError);
     let watching: Promise<void> | undefined;
     const declare = async () => {
-      const definition = await this.#setup.ready();
-      if (definition === undefined)
-        throw new CallboardError('GROUP_DENIED', `the read right on queue ${name} is missing`);
+      await this.#setUp(0);
+      const { definition } = await this.#againIfGone(
+        () => QueueView.open(host.connection, host.topics, name, {}),
+        () => this.#setUp(0),
+      );
       watching ??= runner.watchCancellations(stopped.signal, failed);
       await watching;
       return definition;
