@@ -257,12 +257,17 @@ test('a job behind an open transaction is not taken for absent', async (t) => {
   const jobs = admin.jobs('outbox');
   await jobs.add('x', 0, { id: 'before' });
   const producer = admin.transactionalProducer({ transactionalId: 'outbox' });
-  const ends = async () => (await admin.admin().describeTopic('outbox')).partitions[0]?.appended;
+  const appended = (count: number) =>
+    until(async () =>
+      (await admin.admin().describeTopic('outbox')).partitions.some(
+        (one) => 'appended' in one && one.appended === count,
+      ),
+    );
   const [again, job] = await producer.transaction(async (tx) => {
     await tx.send({ topic: 'outbox', value: '1', headers: { 'message-id': 'inside' } });
-    await until(ends, { accept: (end) => end === 2 });
+    await appended(2);
     await jobs.add('x', 2, { id: 'behind' });
-    await until(ends, { accept: (end) => end === 3 });
+    await appended(3);
     t.like(await jobs.get('before'), { state: 'waiting' });
     t.is(await jobs.get('absent'), undefined);
     const waiting = [jobs.add('x', 3, { id: 'behind' }), jobs.get('behind')] as const;
