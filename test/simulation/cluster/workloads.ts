@@ -2,6 +2,7 @@
 import { amqp } from '../amqp/workload.ts';
 import { backup } from '../backup/workload.ts';
 import { fetches } from '../fetches/workload.ts';
+import { jobs } from '../jobs/workload.ts';
 import { mirror } from '../mirror/workload.ts';
 import { mqtt } from '../mqtt/workload.ts';
 import { backlogs } from '../queues/backlogs.ts';
@@ -14,6 +15,7 @@ import type { ClusterWorkload } from './workload.ts';
 export const WORKLOADS: readonly ClusterWorkload[] = [
   queues,
   backlogs,
+  jobs,
   mqtt,
   amqp,
   rocketmq,

@@ -3,6 +3,7 @@ import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { bugs, type PlantedBug } from './bugs.ts';
 import { clusterBugs } from './cluster-bugs.ts';
+import { jobBugs } from './job-bugs.ts';
 import { packBugs } from './pack-bugs.ts';
 import { protocolBugs } from './protocol-bugs.ts';
 import { queueBugs } from './queue-bugs.ts';
@@ -14,6 +15,7 @@ export const PLANTED_BUGS: readonly PlantedBug[] = [
   ...bugs,
   ...packBugs,
   ...queueBugs,
+  ...jobBugs,
   ...rightsBugs,
   ...waitBugs,
   ...clusterBugs,
