@@ -33,6 +33,10 @@ async function cluster(topics: readonly string[]) {
   await started.client.admin().createTopic('latest', { settings: { cleanup: 'compact' } });
   await producer.send({ topic: 'latest', key: topics[0], value: 'x' });
   void started.client.respond({ queue: 'asked', topics: 'asked' }, () => 'input');
+  const jobs = started.client.jobs('worked');
+  void jobs.work({ echo: ({ data }) => data });
+  await (await jobs.add('echo', 'input', { id: 'done' })).result();
+  await started.client.jobs('idle').add('x', 'input', { id: 'waiting' });
   return started;
 }
 const [original, replacement] = [await cluster(TOPICS), await cluster([...DECOYS, ...TOPICS])];
@@ -130,6 +134,26 @@ const CALLS: Record<string, (given: Given) => Promise<unknown>> = {
     const { queues } = client.admin();
     await queues.declare(name, { topics: 'input', signal });
     await queues.reset(name, 'input', 'end', { signal });
+  },
+  'adding jobs': ({ client, name, signal }) =>
+    client.jobs('idle').addBulk(
+      [{}, { id: name }, { delayMs: '1h' }].map((options) => ({ name: 'x', data: 'input', ...options })),
+      { signal },
+    ),
+  "a job's result": ({ client, signal }) => client.jobs('worked').result('done', { signal }),
+  async 'looking at jobs'({ client, signal }) {
+    const jobs = client.jobs('idle');
+    await Promise.all([jobs.get('waiting', { signal }), jobs.list({ state: 'waiting', limit: 1, signal })]);
+  },
+  async 'changing jobs'({ client, name, signal }) {
+    const jobs = client.jobs('idle');
+    await Promise.all([jobs.cancel(name, { signal }), jobs.retry('waiting', { signal })]);
+  },
+  'a schedule of jobs': ({ client, signal }) => client.jobs('idle').schedule('x', 0, { everyMs: '1d', signal }),
+  async "a job queue's work"({ client, name, signal }) {
+    await Promise.all([original, replacement].map((one) => one.client.jobs(name).add('x', 0)));
+    const jobs = client.jobs(name);
+    return jobs.work(({ progress }) => void [progress(1), jobs.close()], { signal });
   },
 };
 

@@ -1,10 +1,18 @@
 /** Combines every two options of sending and consuming. Both must take effect, unless the pair is listed as refused. */
 import test, { type ExecutionContext } from 'ava';
-import type { OutgoingMessage, ProducerOptions, ReceivedMessage } from '../../src/client/index.ts';
+import type {
+  JobInfo,
+  JobOptions,
+  JobsOptions,
+  OutgoingMessage,
+  ProducerOptions,
+  ReceivedMessage,
+  WorkOptions,
+} from '../../src/client/index.ts';
 import { until } from '../support/until.ts';
-import { embedded, first, numbers } from './embedded.ts';
+import { embedded, first, numbers, recordingLogger } from './embedded.ts';
 
-const { client, stop } = await embedded({ 'topics.partitions': 3 });
+const { client, stop } = await embedded({ 'topics.partitions': 3 }, { logger: recordingLogger() });
 const admin = client.admin();
 test.after.always(stop);
 
@@ -195,4 +203,91 @@ test('a queue with priorities takes the backlog only if it is asked to, and only
   await ready('added', { topics: 'other', settings: { priorityMax: 9 } });
   for (const _ of numbers(2)) t.is(await ready('added', { from: 'begin' }), LAST + 1);
   t.is(await ready('later', { from: 'begin' }), 0);
+});
+
+/** An option, and what it changes in a job whose handler always throws. */
+const JOB_OPTIONS: Record<string, readonly [options: (title: string) => JobOptions, seen: Partial<JobInfo>]> = {
+  id: [(id) => ({ id }), {}],
+  attempts: [() => ({ attempts: 3 }), { attempts: 3 }],
+  backoff: [() => ({ backoff: '1h' }), {}],
+  delayMs: [() => ({ delayMs: '1h' }), {}],
+  priority: [() => ({ priority: 7 }), { priority: 7 }],
+  key: [() => ({ key: 'k' }), { key: 'k' }],
+};
+
+for (const way of ['add', 'addBulk', 'schedule'] as const)
+  test(`every two options of a job take effect with ${way}`, async (t) => {
+    const jobs = client.jobs(way, { settings: { deliveriesMax: 2, backoff: '0ms' } });
+    const started = new Map<string, string>();
+    void jobs.work(({ name, id }) => {
+      if (!started.has(name)) started.set(name, id);
+      throw new Error(name);
+    });
+    const check = async ({ title, both }: ReturnType<typeof pairsOf<(typeof JOB_OPTIONS)[string]>>[number]) => {
+      const options: JobOptions = Object.assign({}, ...both.map((one) => one?.[0](title)));
+      const reaches = (id: string, state: string) =>
+        until(() => jobs.get(id), { accept: (job) => job?.state === state });
+      let id: string;
+      if (way === 'schedule') {
+        const name = title.replaceAll(' ', '-');
+        const scheduling = jobs.schedule(title, 0, { ...options, name, everyMs: 100 });
+        if (/id|delayMs/.test(title)) return void (await t.throwsAsync(scheduling, { code: 'INVALID_OPTION' }, title));
+        await scheduling;
+        id = await until(() => started.get(title));
+        await jobs.unschedule(name);
+      } else if (way === 'add') ({ id } = await jobs.add(title, 0, options));
+      else [{ id }] = await jobs.addBulk([{ name: title, data: 0, ...options }]);
+      const expected = Object.assign({ attempts: 2, priority: 0, key: undefined }, ...both.map((one) => one?.[1]));
+      const waits = [
+        options.delayMs && 'delayed',
+        ...numbers(expected.attempts - 1).map(() => options.backoff && 'retrying'),
+      ];
+      for (const state of waits.filter(Boolean)) {
+        t.true(((await reaches(id, String(state))).dueAt ?? 0) > Date.now() + 1_800_000, title);
+        t.true(await jobs.retry(id), title);
+      }
+      t.like(await reaches(id, 'failed'), { ...expected, id: options.id ?? id, name: title }, title);
+    };
+    await Promise.all(pairsOf(JOB_OPTIONS).map(check));
+    await jobs.close();
+  });
+
+test('every two options of a job queue and its worker take effect', async (t) => {
+  const check = async ({ title, both }: { title: string; both: string[] }): Promise<void> => {
+    const name = `pair-${names++}`;
+    const effects = new Set<string>();
+    const given = <Options extends object>(all: Options) =>
+      Object.fromEntries(Object.entries(all).filter(([option]) => both.includes(option))) as Partial<Options>;
+    const jobs = client.jobs(
+      name,
+      given<JobsOptions>({
+        settings: { deliveriesMax: 9 },
+        resultsMs: '1h',
+        onError: () => effects.add('onError'),
+        interceptors: [{ beforeConsume: () => Boolean(effects.add('interceptors')) }],
+      }),
+    );
+    const added = await jobs.addBulk(numbers(2).map((data) => ({ name: 'x', data, attempts: 1 })));
+    const together = Promise.withResolvers<void>();
+    let running = 0;
+    void jobs.work(
+      async ({ signal }) => {
+        signal.onabort = () => signal.reason.code === 'TIMED_OUT' && effects.add('timeoutMs');
+        if (++running === 2) together.resolve(void effects.add('concurrency'));
+        if (both.includes('concurrency')) await together.promise;
+        if (both.includes('timeoutMs')) await until(() => signal.aborted);
+        running--;
+        throw new Error(title);
+      },
+      given<WorkOptions>({ concurrency: 2, timeoutMs: 20 }),
+    );
+    for (const job of added) await t.throwsAsync(job.result(), { code: 'JOB_FAILED' }, title);
+    await jobs.close();
+    if ((await admin.queues.describe(name)).settings.deliveriesMax === 9) effects.add('settings');
+    if ((await admin.describeTopic(`${name}.results`)).topic.settings.retentionMs === 3_600_000)
+      effects.add('resultsMs');
+    t.deepEqual([...effects].sort(), both.toSorted(), title);
+  };
+  const options = ['settings', 'resultsMs', 'onError', 'interceptors', 'concurrency', 'timeoutMs'];
+  await Promise.all(pairsOf(Object.fromEntries(options.map((option) => [option, option]))).map(check));
 });
