@@ -9,7 +9,16 @@ import { keyShelf } from '../../../src/delivery/shelves.ts';
 import type { Slot } from '../../../src/delivery/window.ts';
 import { BATCH_HEADER_BYTES } from '../../../src/model/batch.ts';
 import { id, type PartitionId, type PartitionIndex, type TopicId } from '../../../src/model/ids.ts';
-import { ownIdOf, parseAddress, runOf } from '../../../src/model/job.ts';
+import {
+  JOB,
+  JOBS_PER_REQUEST_MAX,
+  ownIdOf,
+  parseAddress,
+  RESULT_PARTITIONS,
+  resultsTopicOf,
+  runOf,
+  tokenOf,
+} from '../../../src/model/job.ts';
 import type { PublishedMessage, StoredMessage } from '../../../src/model/message.ts';
 import { type HeldMessage, NO_OFFSET } from '../../../src/model/queue.ts';
 import { Records } from '../../../src/model/record.ts';
@@ -31,6 +40,8 @@ export interface Sighting {
   scheduled?: { readonly scheduler: PartitionId; readonly handle: ScheduleHandle };
   /** The latest record with the id. */
   record?: StoredMessage;
+  /** Those of the latest record in each partition. */
+  tokens?: readonly (string | undefined)[];
 }
 
 /** By id. It covers a prefix of the ids that were asked for, and at least one. */
@@ -60,8 +71,11 @@ export class JobFinder {
     this.#router = router;
   }
 
-  /** @param ids are distinct. */
-  *find(queue: Queue, ids: readonly string[]): Task<Sightings> {
+  /**
+   * @param ids are distinct.
+   * @param claims for the schedulers of the topics to which jobs will be added.
+   */
+  *find(queue: Queue, ids: readonly string[], claims?: ReadonlyMap<TopicId, number>): Task<Sightings> {
     const engine = this.#engine;
     const topics = engine.state.bindingsOf(queue).flatMap((topic) => engine.client.topics.get(topic) ?? []);
     const places = topics.flatMap(placesOf);
@@ -74,7 +88,9 @@ export class JobFinder {
     const schedulers = places.flatMap((place) =>
       [...new Set([schedulerOf(place), homeSchedulerOf(place.topic)])].map((log) => [log, place] as const),
     );
-    const rest = keep(yield* all(schedulers.map(([log, place]) => this.#noteDelayed(log, place, ids, found))));
+    const rest = keep(
+      yield* all(schedulers.map(([log, place]) => this.#noteDelayed(log, place, ids, found, claims?.get(place.topic)))),
+    );
     const records: StoredMessage[] = [];
     for (const one of keep(yield* all(places.map((place) => this.#addLatest(place, rest, records))))) {
       const record = yield* this.#readAddress(topics, one);
@@ -92,6 +108,21 @@ export class JobFinder {
     return found;
   }
 
+  /** Includes the token of the last cancelled job with each id. One that was still delayed has left no other record. */
+  *cancelledTokens(queue: Queue, ids: readonly string[]): Task<Set<string>> {
+    const { client, mover } = this.#engine;
+    const results = client.topics.get(resultsTopicOf(queue.ref.name));
+    const place = results && placesOf(results)[RESULT_PARTITIONS.cancelled];
+    if (place === undefined) return new Set();
+    const tokens = (mover.state.targets.get(place.log)?.messages ?? []).map(tokenOf);
+    for (let done = 0; done < ids.length; ) {
+      const { messages, answered } = yield* this.#latest(place, ids.slice(done, done + JOBS_PER_REQUEST_MAX));
+      tokens.push(...messages.map(tokenOf));
+      done += answered;
+    }
+    return new Set(tokens.filter((token) => token !== undefined));
+  }
+
   /** Jobs with ids of their own reach their topic through the mover. */
   #notePending({ topic, partition, log }: Place, found: Sightings): void {
     for (const message of this.#engine.mover.state.targets.get(log)?.messages ?? []) {
@@ -102,9 +133,15 @@ export class JobFinder {
   }
 
   /** Returns how many of the ids it has covered. */
-  *#noteDelayed(scheduler: PartitionId, place: Place, messageIds: readonly string[], found: Sightings): Task<number> {
+  *#noteDelayed(
+    scheduler: PartitionId,
+    place: Place,
+    messageIds: readonly string[],
+    found: Sightings,
+    claim: number | undefined,
+  ): Task<number> {
     const { topic, partition } = place;
-    const call = { call: 'listScheduled', topic, partition, messageIds, countMax: 0 } as const;
+    const call = { call: 'listScheduled', topic, partition, messageIds, claim, countMax: 0 } as const;
     const { handles, batch, answered = 0 } = yield* askScheduler(this.#engine, scheduler, call);
     const records = handles.length === 0 ? null : new Records(batch, batch.subarray(BATCH_HEADER_BYTES));
     for (const handle of handles) {
@@ -120,13 +157,13 @@ export class JobFinder {
   }
 
   *#addLatest(place: Place, ids: readonly string[], records: StoredMessage[]): Task<number> {
-    const { messages, answered } = yield* this.latest(place, ids);
+    const { messages, answered } = yield* this.#latest(place, ids);
     for (const message of messages)
       records.push({ ...message, log: place.log, logOffset: message.offset, batch: NO_BATCH, ticket: null });
     return answered;
   }
 
-  *latest(
+  *#latest(
     { topic, partition, log }: Place,
     latest: readonly string[],
   ): Task<{ messages: readonly PublishedMessage[]; answered: number }> {
@@ -204,10 +241,22 @@ export class JobFinder {
 const slotsByRun = ({ window }: Queue, records: number): Map<string, Slot> | undefined =>
   records < LOCATED_PER_TURN ? undefined : new Map([...window.slots].map((slot) => [runOf(slot.entry), slot]));
 
+/** A scheduler or mover keeps a job until it learns of the append. A redriven job has the token of its earlier records. */
+const hasArrived = (moving: HeldMessage, record: StoredMessage): boolean =>
+  moving.offset === NO_OFFSET &&
+  tokenOf(moving) !== undefined &&
+  tokenOf(moving) === tokenOf(record) &&
+  !moving.headers.some(({ key }) => key === JOB.outcome);
+
 /** What was seen earlier stands, unless this record is the same job further on, or an unfinished one. */
 function noteRecord(sighting: Sighting, record: StoredMessage, held: HeldMessage | undefined): void {
   const isLatest = record.timestamp >= (sighting.record?.timestamp ?? -Infinity);
   if (isLatest) sighting.record = record;
+  sighting.tokens = [...(sighting.tokens ?? []), tokenOf(record)];
+  if (sighting.held !== undefined && hasArrived(sighting.held, record)) {
+    delete sighting.held;
+    delete sighting.scheduled;
+  }
   if (held === undefined || !(isUnfinished({ held }) || (isLatest && !isUnfinished(sighting)))) return;
   sighting.held = held;
   delete sighting.scheduled;
