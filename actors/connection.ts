@@ -230,7 +230,7 @@ class Connection implements Actor<Inbox>, Writer, LoginOwner, FrameOwner, Produc
   stopped(): void {
     this.#reader.end();
     this.#requests?.end();
-    this.#services.heapBudget.release(CONNECTION_BYTES);
+    this.#services.heapBudget.noteConnection(-CONNECTION_BYTES);
   }
 
   get #inFlight(): number {

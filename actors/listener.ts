@@ -196,7 +196,7 @@ class Listener implements Actor<Inbox> {
       this.#refuse(socket, session, refusal);
       return;
     }
-    this.#init.requests.heapBudget.note(CONNECTION_BYTES);
+    this.#init.requests.heapBudget.noteConnection(CONNECTION_BYTES);
     this.#connections++;
     this.#init.requests.plugins?.emit(this.#context, {
       type: 'clientConnected',
@@ -218,8 +218,7 @@ class Listener implements Actor<Inbox> {
     if (this.#draining) return fault('SHUTTING_DOWN', 'the node is stopping');
     if (isAtLimit) return fault('OVERLOADED', `connection limit reached: ${this.#connections} are open on this shard`);
     const { heapBudget } = this.#init.requests;
-    // The open connections keep room for their requests.
-    const fits = heapBudget.fits(CONNECTION_BYTES + heapBudget.reserveBytes / 2);
+    const fits = heapBudget.fits(CONNECTION_BYTES + heapBudget.requestBytes);
     return fits ? null : heapBudget.refusal('OVERLOADED', 'another connection beside the requests of open ones');
   }
 

@@ -302,7 +302,7 @@ export class PushConnection implements Actor<Inbox>, Writer {
     this.#reader.end();
     this.#requests?.end();
     this.#handler.stopped?.();
-    this.services.heapBudget.release(CONNECTION_BYTES);
+    this.services.heapBudget.noteConnection(-CONNECTION_BYTES);
   }
 
   inspect(inDetail?: boolean): unknown {

@@ -76,6 +76,7 @@ export class HeapBudget {
   readonly #membership: Membership;
   readonly #users = new Usage();
   #bytes = 0;
+  #connectionBytes = 0;
 
   constructor(bytesMax = Number.POSITIVE_INFINITY, membership = ALONE) {
     this.bytesMax = bytesMax;
@@ -89,7 +90,13 @@ export class HeapBudget {
 
   /** The present limit. It falls as other kinds grow, also below what is in use. */
   get limit(): number {
-    return Math.min(this.bytesMax, Math.max(this.reserveBytes, this.#bytes + this.#membership.room()));
+    const assured = Math.max(this.reserveBytes, this.#connectionBytes + this.requestBytes);
+    return Math.min(this.bytesMax, Math.max(assured, this.#bytes + this.#membership.room()));
+  }
+
+  /** What the requests of open connections can take, however many connections there are and whatever else has grown. */
+  get requestBytes(): number {
+    return this.reserveBytes / 2;
   }
 
   get freeBytes(): number {
@@ -107,6 +114,12 @@ export class HeapBudget {
   /** Charges bytes whether they fit or not. A negative value frees them. */
   note(bytes: number): void {
     this.#bytes += bytes;
+  }
+
+  /** Like {@link note}, for a connection that opens or closes. */
+  noteConnection(bytes: number): void {
+    this.#bytes += bytes;
+    this.#connectionBytes += bytes;
   }
 
   /** Charges the bytes if they fit. */

@@ -41,6 +41,17 @@ test('in any order, every kind gets its reserve, and only reserves exceed the ac
   );
 });
 
+test('open connections keep room for their requests when other kinds fill the account later', (t) => {
+  const { connections, partitions } = accountOf().budgets;
+  const admits = () => connections.fits(10 * KIB + connections.requestBytes);
+  while (admits()) connections.noteConnection(10 * KIB);
+  t.true(connections.bytes > connections.reserveBytes);
+  partitions.take(partitions.freeBytes);
+  t.false(admits());
+  t.true(connections.take(6 * MIB));
+  t.false(connections.take(MIB));
+});
+
 test('a full cluster node has room for the coordinators of an equally full one', (t) => {
   const account = accountOf(true);
   const { partitions, queues, groups, scheduler } = account.budgets;
