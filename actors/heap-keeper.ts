@@ -66,6 +66,7 @@ class HeapKeeper implements Actor<Inbox> {
     const context = this.#context;
     const { heap, recordCache, producers, partitionMemory } = this.#init;
     this.#chargeMetadata();
+    recordCache.age();
     recordCache.shrink();
     producers.shrink();
     for (const kind of HEAP_KINDS) this.#warn(kind);

@@ -18,6 +18,9 @@ const TAIL_SPANS_MIN = 2;
 const TAIL_SPANS_MAX = 32;
 const TAIL_BYTES_MAX = MIB;
 
+/** A partition does not announce that it has deleted records, so a span is read again after this many calls of `age`. */
+const AGE_MAX = 10;
+
 /** There is no message from the requested offset up to `next`. */
 export interface Gap {
   readonly next: number;
@@ -96,6 +99,8 @@ export class RecordCache {
   #kept: Span[] = [];
   readonly #tail: Span[] = [];
   readonly #budget: HeapBudget;
+  /** The count of reads at each of the latest calls of `age`. */
+  readonly #ages: number[] = [];
   #tailBytes = 0;
 
   constructor(budget: HeapBudget) {
@@ -111,6 +116,15 @@ export class RecordCache {
   shrink(added = 0): void {
     const bytesMax = Math.max(0, this.bytesMax - added);
     while (this.#budget.bytes > bytesMax) this.#remove(this.#kept.shift() ?? this.#shiftTail());
+  }
+
+  /** Call once a second. Evicts the spans that have become too old. */
+  age(): void {
+    if (this.#ages.push(this.reads) <= AGE_MAX) return;
+    const expired = this.#ages.shift() as number;
+    while ((this.#tail[0]?.readAt ?? Number.POSITIVE_INFINITY) <= expired) this.#remove(this.#shiftTail());
+    for (const span of this.#kept) if (span.readAt <= expired) this.#remove(span);
+    this.#kept = this.#kept.filter(({ readAt }) => readAt > expired);
   }
 
   get(log: PartitionId, offset: number): StoredMessage | Gap | undefined {

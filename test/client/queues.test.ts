@@ -2,6 +2,7 @@
 import test from 'ava';
 import { cli } from '../../src/cli/index.ts';
 import { type Client, connect, type QueueConsumer, type QueueMessage } from '../../src/client/index.ts';
+import { trim } from '../mirror/support.ts';
 import { testConsole, testDependencies } from '../support/console.ts';
 import { TestNode } from '../support/node.ts';
 import { until } from '../support/until.ts';
@@ -255,4 +256,16 @@ test('a limit of the whole queue is refused where it could not hold', async (t) 
       queues.declare('refused', { topics: 'unlimited', settings: { keyConcurrencyMax: 2, ...other } }),
       { code: 'INVALID_SETTING' },
     );
+});
+
+test('a queue stops delivering deleted records that it has read before', async (t) => {
+  await fill('erased', numbers(10));
+  const firstOf = async (queue: string) => {
+    await using reader = client.queue({ queue, topics: 'erased' });
+    return (await next(reader)).text();
+  };
+  await client.admin().queues.declare('erased-later', { topics: 'erased', settings: { deliveriesMax: -1 } });
+  t.is(await firstOf('erased-later'), '0');
+  t.is(await trim(node.kafkaPort, 'erased', 7), 0);
+  t.is(await until(() => firstOf('erased-later'), { accept: (text) => text !== '0' }), '7');
 });
