@@ -114,7 +114,7 @@ function messageText({ timestamp, key, replicas, recipients, complete, ...place 
   return [
     `${showPlace(place)}, ${showKey(key)}`,
     `timestamp ${showTime(timestamp)}, stored on ${replicas.map(replicaText).join(', ') || 'unknown nodes'}`,
-    table(rows) || 'No group, queue or session that you may see reads it.',
+    table(rows) || (complete ? 'No group, queue or session that you may see reads it.' : 'No recipient was found.'),
     ...(complete ? [] : ['Some recipients are missing: a coordinator did not answer, or there are too many.']),
   ].join('\n');
 }

@@ -57,7 +57,7 @@ function MessageTrace({ message }: { message: Traced }) {
       <Table
         rows={recipients}
         rowKey={({ kind, vhost, name }) => `${kind} ${vhost} ${name}`}
-        empty={<Empty title="No group, queue or session that you may see reads this message" />}
+        empty={complete && <Empty title="No group, queue or session that you may see reads this message" />}
         columns={[
           ['Recipient', nameOf, '', 'name'],
           ['State', ({ state }) => <Badge tone={TONES[state]}>{state}</Badge>, '', 'state'],
