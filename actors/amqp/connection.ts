@@ -48,6 +48,7 @@ const CLOSE_MS_MAX = 1_000;
 /** A check looks at all unacked deliveries, so the pause between two has a minimum. */
 const ACK_CHECK_MS = { min: 100, max: 60_000 };
 const FRAME_TYPES: readonly number[] = Object.values(FRAME);
+const BLOCKED_REASON = 'low on memory or storage, or over the share of this user or the backlog limit of a queue';
 
 const step = (run: () => void): Step => ({ type: 'amqpStep', run });
 
@@ -239,9 +240,7 @@ export class AmqpConnection implements PushHandler, ChannelOwner, LinkOwner {
     if (this.traits.acceptsBlocked)
       this.output.method(
         0,
-        isBlocked
-          ? { name: 'connection.blocked', reason: 'low on memory or storage' }
-          : { name: 'connection.unblocked' },
+        isBlocked ? { name: 'connection.blocked', reason: BLOCKED_REASON } : { name: 'connection.unblocked' },
       );
   }
 
