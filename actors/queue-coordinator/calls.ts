@@ -208,7 +208,7 @@ export class QueueCalls {
       if (refusal === null) then(end);
       else respond(refusal);
     };
-    if (backlog.indexed) this.#router.barrier(proceed);
+    if (backlog.indexed) this.#router.barrier(queue.extension ?? queue.id, proceed);
     else
       engine.reader.find(backlog.log, 'end', (found) =>
         found.type === 'found' ? proceed(null, found.offset) : proceed(found.fault),

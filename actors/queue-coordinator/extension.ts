@@ -198,7 +198,7 @@ export interface ExtensionHost<Entry = unknown> {
   /** Follows at once, from an offset in each partition (by default 0), even if other followers are ahead or behind. */
   followFrom(topic: TopicId, offsets: readonly number[]): void;
   unfollow(topic: TopicId): void;
-  /** Calls back, in order, once every record committed before the call is routed. Change bindings in the callback. */
+  /** Calls back, in order, once the followed topics are routed up to the time of the call. Change bindings in the callback. */
   barrier(then: (failure: Fault | null) => void): void;
   /** The next offset to route; undefined if the partition is not followed. */
   routedTo(partition: PartitionId): number | undefined;

@@ -55,7 +55,7 @@ export function extensionHost(name: string, engine: Engine, router: Router, publ
     follow: (followed, then) => router.follow(name, followed, then),
     followFrom: (topic, offsets) => router.followFrom(name, topic, offsets),
     unfollow: (topic) => router.unfollow(name, topic),
-    barrier: (then) => router.barrier(then),
+    barrier: (then) => router.barrier(name, then),
     routedTo: (partition) => router.routedTo(name, partition),
     limit: (partition, offset) => router.limit(partition, offset),
     publish: (messages, then, denials) => publisher.publish(messages, then, denials),

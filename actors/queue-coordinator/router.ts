@@ -1,7 +1,4 @@
-/**
- * Reads the committed records of followed topics and adds them to indexed queues. Routing lags the log. A barrier hides
- * the lag: it fetches the end offsets from the partition leaders and completes once routing has passed them.
- */
+/** Reads the committed records of followed topics and adds them to indexed queues. */
 import type { EnqueueOptions } from '../../src/delivery/consumer.ts';
 import type { Follower, NamedBinding, Starts } from '../../src/delivery/following.ts';
 import type { Queue } from '../../src/delivery/queue.ts';
@@ -13,26 +10,11 @@ import { isOrdered } from '../../src/model/ordered-topics.ts';
 import type { Topic } from '../../src/model/topic.ts';
 import { RETRY_MS } from '../delivery/broker-client.ts';
 import { FirstDeadline } from '../messaging/first-deadline.ts';
+import { type BarrierRequest, Barriers, EVERYONE } from './barriers.ts';
 import type { Engine } from './engine.ts';
 import type { QueueHandle } from './extension.ts';
 import { RoutingLease, SUCCESSION_MS } from './routing-lease.ts';
 import { Source } from './source.ts';
-
-interface BarrierRequest {
-  /** Topics to include although they may not be followed yet. */
-  readonly topics: readonly TopicId[];
-  passed(failure: Fault | null, ends: ReadonlyMap<PartitionId, number>): void;
-}
-
-/** Concurrent requests share one round of offset lookups. */
-interface BarrierRound {
-  readonly requests: readonly BarrierRequest[];
-  readonly ends: Map<PartitionId, number>;
-  missing: number;
-  failure: Fault | null;
-  /** An ordered topic has partitions that the round did not know of. */
-  isStale: boolean;
-}
 
 /** Records and index entries per turn. Every coordinator of the shard may take one before another actor does. */
 const WORK_PER_TURN = 5_000;
@@ -63,10 +45,9 @@ export class Router {
   readonly #limits = new Map<PartitionId, number>();
   /** While a log is routed again for a new follower, the offset below which `onUndelivered` has seen its records. */
   readonly #reportedTo = new Map<PartitionId, number>();
-  readonly #requests: BarrierRequest[] = [];
+  readonly #barriers: Barriers;
   readonly #resumeTimer: FirstDeadline;
   readonly #lease: RoutingLease;
-  #round: BarrierRound | null = null;
   /** The queue that routing waits for, because memory is full and a node cannot read spilled indexes yet. */
   #blockedBy: Queue | null = null;
   #isResting = false;
@@ -89,6 +70,10 @@ export class Router {
   constructor(engine: Engine) {
     this.#engine = engine;
     this.#lease = new RoutingLease(engine);
+    this.#barriers = new Barriers(engine, (log) => {
+      const start = this.#startsOf(log) && engine.state.routed.get(log);
+      return (end) => this.#checkStart(log, start, end);
+    });
     this.#resumeTimer = new FirstDeadline(engine.client.context, () => {
       this.#isResting = false;
     });
@@ -110,12 +95,16 @@ export class Router {
         !this.#isResting &&
         !this.#isLogging &&
         !this.#lease.isAwaited) ||
-      (this.#round === null && this.#requests.length > 0)
+      this.#barriers.isDue
     );
   }
 
   get pendingBarriers(): number {
-    return this.#requests.length;
+    return this.#barriers.pending;
+  }
+
+  advanceBarriers(): void {
+    this.#barriers.advance(this.paused);
   }
 
   /** Routes again from the checkpoint. */
@@ -139,15 +128,15 @@ export class Router {
   }
 
   #whenCaughtUp(then: () => void): void {
-    this.barrier((failure) => {
+    this.barrier(EVERYONE, (failure) => {
       if (failure !== null || this.paused) this.#engine.client.after(RETRY_MS, () => this.#whenCaughtUp(then));
       else then();
     });
   }
 
   /** While routing is paused, it passes at once, so that queues can still be consumed, purged and deleted. */
-  barrier(then: (failure: Fault | null) => void): void {
-    this.#requests.push({ topics: [], passed: (failure) => then(failure) });
+  barrier(follower: Follower, then: (failure: Fault | null) => void): void {
+    this.#barriers.add(follower, { topics: [], passed: (failure) => then(failure) });
   }
 
   follow(follower: Follower, topics: readonly TopicId[], then: (failure: Fault | null) => void): void {
@@ -164,7 +153,7 @@ export class Router {
       }
       then(null);
     };
-    this.#requests.push({ topics, passed });
+    this.#barriers.add(follower, { topics, passed });
   }
 
   /**
@@ -256,7 +245,7 @@ export class Router {
   /** Call after a log's routed offset has moved back. */
   rewound(log: PartitionId, end: number): void {
     this.#sources.get(log)?.reset();
-    if ((this.#round?.ends.get(log) ?? 0) > end) this.#round?.ends.set(log, end);
+    this.#barriers.rewound(log, end);
   }
 
   #open(topic: TopicId, starts: ReadonlyMap<PartitionId, number>): void {
@@ -306,7 +295,7 @@ export class Router {
 
   /** @param isAwaited a publisher waits for its messages to be routed. */
   route(isAwaited: boolean): void {
-    const isUrgent = isAwaited || this.#round !== null || this.#requests.length > 0;
+    const isUrgent = isAwaited || this.#barriers.isAwaited;
     if ((this.#isResting && !isUrgent) || this.#isLogging || this.#engine.isBehind) return;
     if (this.#readable.size > 0 && !this.#lease.check()) return;
     if (!this.paused) this.#blockedBy = null;
@@ -400,49 +389,4 @@ export class Router {
     else if (this.#engine.full && queue.ready > BACKLOG_WHEN_FULL) this.#blockedBy = queue;
     return isAccepted;
   };
-
-  // ---- barriers
-
-  advanceBarriers(): void {
-    if (this.#round === null && this.#requests.length > 0) this.#round = this.#beginRound();
-    const round = this.#round;
-    if (round === null || round.missing > 0) return;
-    const { routed } = this.#engine.state;
-    if (round.failure === null && !this.paused)
-      for (const [log, end] of round.ends) if ((routed.get(log) ?? end) < end) return;
-    // A partition that is unfollowed and followed again in this round must not be read twice.
-    for (const [log, offset] of routed) round.ends.set(log, offset);
-    this.#round = null;
-    if (round.isStale) this.#requests.unshift(...round.requests);
-    else for (const { passed } of round.requests) passed(round.failure, round.ends);
-  }
-
-  #beginRound(): BarrierRound {
-    const { state, client, reader } = this.#engine;
-    const requests = this.#requests.splice(0);
-    const topics = new Set(requests.flatMap((request) => request.topics));
-    const logs = new Set([
-      ...state.routed.keys(),
-      ...[...topics].flatMap((topic) => client.topics.get(topic)?.partitions ?? []),
-    ]);
-    for (const log of logs) if (reader.isAbsent(log) && state.routed.has(log)) logs.delete(log);
-    const round: BarrierRound = { requests, ends: new Map(), missing: logs.size, failure: null, isStale: false };
-    for (const log of logs) {
-      const width = client.topics.ownerOf(log)?.topic.partitions.length ?? 1;
-      const start = this.#startsOf(log) && state.routed.get(log);
-      reader.find(log, 'end', (response) => {
-        if (response.type === 'found' && (response.ticket?.ends.length ?? 1) > width) {
-          round.isStale = true;
-          client.after(RETRY_MS, () => round.missing--);
-          return;
-        }
-        round.missing--;
-        if (response.type === 'found') {
-          round.ends.set(log, response.offset);
-          this.#checkStart(log, start, response.offset);
-        } else if (response.fault.code !== 'UNKNOWN_PARTITION') round.failure = response.fault;
-      });
-    }
-    return round;
-  }
 }

@@ -55,7 +55,7 @@ export class MessageCalls {
   *#catchUp(queue: Queue): Task {
     if (!queue.window.backlog.indexed) return;
     yield* awaitMoves(this.#engine, queue.settings.jobs ? this.#engine.state.bindingsOf(queue) : []);
-    refuseIf(yield* wait((then) => this.#router.barrier(then)));
+    refuseIf(yield* wait((then) => this.#router.barrier(queue.extension ?? queue.id, then)));
   }
 
   /** A topic may have been bound, or a right revoked, while the request waited. */

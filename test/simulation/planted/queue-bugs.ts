@@ -7,7 +7,7 @@ export const queueBugs: readonly PlantedBug[] = [
   {
     name: 'queues: bind without a barrier',
     file: 'actors/queue-coordinator/router.ts',
-    old: 'this.#requests.push({ topics, passed });',
+    old: 'this.#barriers.add(follower, { topics, passed });',
     planted: 'passed(null, new Map());',
     why: 'a queue receives messages that were confirmed before it was bound',
     workload,
