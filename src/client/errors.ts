@@ -1,7 +1,7 @@
 /** The client's single error class. `code` is either a fault code from the node or a client-side code. */
 
 import { type Fault, type FaultCode, fault } from '../model/faults.ts';
-import { thrownMessage } from './thrown.ts';
+import { isInstance, thrownMessage } from './thrown.ts';
 
 /** Codes for errors that originate in the client. */
 export type ClientCode =
@@ -103,6 +103,6 @@ export function withStackOf(origin: Error, error: CallboardError): CallboardErro
 
 /** Wraps any other thrown value, such as one from a user callback, as LOCAL_FAILURE. */
 export function toError(thrown: unknown): CallboardError {
-  if (thrown instanceof CallboardError) return thrown;
+  if (isInstance(thrown, CallboardError)) return thrown;
   return new CallboardError('LOCAL_FAILURE', thrownMessage(thrown), { cause: thrown });
 }

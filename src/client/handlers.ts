@@ -1,9 +1,11 @@
 /** Tracks the running handlers of a consumer or queue worker: their timeouts, and the signals of their messages. */
+
 import { CallboardError } from './errors.ts';
 import type { Message } from './message.ts';
 import { advice, type OptionRules, rulesOf } from './option-check.ts';
 import { type Duration, duration, positive } from './options.ts';
 import type { Clock } from './ports.ts';
+import { isInstance } from './thrown.ts';
 
 export interface HandlerOptions {
   /** Handlers that run at once; default 1. A group consumer runs this many per partition, and 1 preserves order. */
@@ -62,7 +64,9 @@ export function wasInterrupted(messages: readonly Message[], thrown: unknown): b
   return messages.some((message) => {
     const reason = controllers.get(message)?.signal.reason as CallboardError | undefined;
     if (reason === undefined || reason.code === 'TIMED_OUT') return false;
-    return thrown === reason || (thrown instanceof Error && (thrown.cause === reason || thrown.name === 'AbortError'));
+    return (
+      thrown === reason || (isInstance(thrown, Error) && (thrown.cause === reason || thrown.name === 'AbortError'))
+    );
   });
 }
 

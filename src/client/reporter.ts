@@ -3,7 +3,7 @@
 import { type CallboardError, toError } from './errors.ts';
 import type { Clock } from './ports.ts';
 import { emitWarning, systemClock } from './system.ts';
-import { thrownDetails, thrownStack } from './thrown.ts';
+import { isInstance, thrownDetails, thrownStack } from './thrown.ts';
 
 /** `console`, pino and winston all fit. */
 export interface Logger {
@@ -97,5 +97,5 @@ export class Reporter {
 }
 
 function describeFailure({ code, message, cause }: CallboardError): string {
-  return code === 'LOCAL_FAILURE' && cause instanceof Error ? thrownStack(cause) : `${code}: ${message}`;
+  return code === 'LOCAL_FAILURE' && isInstance(cause, Error) ? thrownStack(cause) : `${code}: ${message}`;
 }

@@ -2,6 +2,15 @@
 
 const NESTED_ERRORS_MAX = 8;
 
+/** Even `instanceof` throws for a revoked proxy. */
+export function isInstance<T>(thrown: unknown, type: abstract new (...args: never[]) => T): thrown is T {
+  try {
+    return thrown instanceof type;
+  } catch {
+    return false;
+  }
+}
+
 /** The value's own message. An AggregateError without one has those of its errors. */
 export const thrownMessage = (thrown: unknown): string => describe(thrown, false, new Set());
 

@@ -20,6 +20,8 @@ const fail = (): never => {
 
 const circular = new Error('again');
 circular.cause = circular;
+const revoked = Proxy.revocable({}, {});
+revoked.revoke();
 const THROWN: [unknown, string][] = [
   [Object.assign(new Error(), { message: ['a', 'b'] }), '["a","b"]'],
   [
@@ -30,6 +32,7 @@ const THROWN: [unknown, string][] = [
   [{ status: 550, size: 1n, request: { password: 'secret' } }, '{"status":550,"size":"1","request":"…"}'],
   [Object.create(null), '{}'],
   [Object.defineProperty(new Error(), 'message', { get: fail }), 'a thrown value that cannot be shown'],
+  [revoked.proxy, 'a thrown value that cannot be shown'],
   [new RangeError(), 'RangeError'],
   [circular, 'again'],
   [Symbol('odd'), 'Symbol(odd)'],

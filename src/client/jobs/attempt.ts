@@ -11,7 +11,7 @@ import { jobIdOf } from '../queue/entries.ts';
 import { type AttemptReport, DEFAULT_JOB_NAME } from '../queue/job-lookup.ts';
 import { amendSettlements, type QueueMessage } from '../queue/queue-message.ts';
 import type { Decision } from '../queue/settler.ts';
-import { thrownMessage, thrownStack } from '../thrown.ts';
+import { isInstance, thrownMessage, thrownStack } from '../thrown.ts';
 import { toJson, validBackoff } from './record.ts';
 import { type RunningJob, UnrecoverableError } from './types.ts';
 
@@ -123,7 +123,7 @@ export class Attempt implements RunningJob {
     if (action === 'release') return decision;
     if (action === 'ack') return { action, report: this.#report() };
     const message = errorText(error);
-    const stack = error instanceof Error ? thrownStack(error).slice(0, STACK_CHARS_MAX) : undefined;
+    const stack = isInstance(error, Error) ? thrownStack(error).slice(0, STACK_CHARS_MAX) : undefined;
     const failure = { reason: message, report: this.#report({ message, stack }) };
     if (action === 'reject' || isUnrecoverable(error)) return { action: 'reject', ...failure };
     const backoff = validBackoff(this.message.header(JOB.backoff) ?? undefined);

@@ -14,6 +14,7 @@ import { Fifo } from '../fifo.ts';
 import { type OutgoingMessage, recordHeaders } from '../message.ts';
 import { pauseMs } from '../network/backoff.ts';
 import type { World } from '../ports.ts';
+import { isInstance } from '../thrown.ts';
 import type { Topics } from '../topics.ts';
 import type { Receipt } from './delivery.ts';
 import { type Batch, type FlushGroup, PartitionQueue } from './partition-queue.ts';
@@ -249,7 +250,7 @@ export class Accumulator {
       this.#write(this.#openFor(topicState, topic, partition, outgoing), key, outgoing);
     } catch (thrown) {
       // The message is too large, its partition does not exist, or a custom partitioner threw.
-      this.#events.refused(outgoing, thrown instanceof CallboardError ? thrown : invalid(thrown));
+      this.#events.refused(outgoing, isInstance(thrown, CallboardError) ? thrown : invalid(thrown));
     }
     if (this.#sealed) this.#send();
   }
