@@ -201,7 +201,7 @@ export class Jobs<Types extends JobTypes<Types> = UntypedJobs> {
     checkOptions(host.connection.reporter, 'work()', options, WORK_OPTIONS);
     const runner = new JobRunner(host, name, handlerOf(handlers));
     const stopped = new AbortController();
-    const { transient, failed } = host.connection.reporter.sink(`jobs ${name}`, onError);
+    const { transient } = host.connection.reporter.sink(`jobs ${name}`, onError);
     let watching: Promise<void> | undefined;
     const declare = async () => {
       await this.#setUp(0);
@@ -209,7 +209,7 @@ export class Jobs<Types extends JobTypes<Types> = UntypedJobs> {
         () => QueueView.open(host.connection, host.topics, name, {}),
         () => this.#setUp(0),
       );
-      watching ??= runner.watchCancellations(stopped.signal, failed);
+      watching ??= runner.watchCancellations(stopped.signal);
       await watching;
       return definition;
     };

@@ -48,18 +48,13 @@ export class JobRunner {
   }
 
   /** Resolves once that has started or failed. Without it, a job learns of its cancellation when its lease is renewed. */
-  watchCancellations(signal: AbortSignal, onError: (error: CallboardError) => void): Promise<void> {
+  watchCancellations(signal: AbortSignal): Promise<void> {
     return new Promise((resolve) => {
-      let hasFailed = false;
       void follow(this.#host, {
         topic: resultsTopicOf(this.#name),
         partitions: [RESULT_PARTITIONS.cancelled],
         signal,
-        onStart: (failure) => {
-          if (failure !== null && !hasFailed && failure.code.endsWith('_DENIED')) onError(failure);
-          hasFailed = failure !== null;
-          resolve();
-        },
+        onStart: () => resolve(),
         onMessage: (record) => this.#cancel(record),
       }).then(resolve);
     });
