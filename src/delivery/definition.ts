@@ -1,5 +1,6 @@
 /** Decides changes to the definition of a named queue. */
 import { failed, ok, type Result } from '../model/faults.ts';
+import { jobQueueNameProblem } from '../model/job.ts';
 import { deadLetterTopicOf, NATIVE_BACKOFF, needsIndex, type QueueDefinition } from '../model/named-queue.ts';
 import { QUEUE_DEFAULTS, type QueueSettings, WHOLE_QUEUE_NAMES, wholeQueueSettingIn } from '../model/queue.ts';
 import { mergeQueueSettings, PRIORITY_MAX } from '../model/queue-settings.ts';
@@ -45,7 +46,10 @@ export function redefine(current: QueueDefinition, change: DefinitionChange): Re
       'INVALID_SETTING',
       `overflow must be reject-publish or reject-publish-dlx with keyConcurrencyMax and a length limit, got ${checked.value.overflow}`,
     );
-  const unsuitable = checked.ok && checked.value.jobs ? unsuitableForJobs(name, checked.value) : undefined;
+  const unsuitable =
+    checked.ok && checked.value.jobs
+      ? (jobQueueNameProblem(name) ?? unsuitableForJobs(name, checked.value))
+      : undefined;
   if (unsuitable !== undefined) return failed('INVALID_SETTING', `in job queue ${name}, ${unsuitable}`);
   return checked.ok ? ok({ name, kind, settings, share }) : checked;
 }

@@ -35,6 +35,10 @@ export interface JobOutcome {
 
 export const resultsTopicOf = (queue: string): string => `${queue}.results`;
 
+/** A job queue takes the topic of its name, which must not be one that another queue needs. */
+export const jobQueueNameProblem = (name: string): string | undefined =>
+  /\.(dlq|retry|results)$/.test(name) ? 'the name must not end in .dlq, .retry or .results' : undefined;
+
 /** Each kind of record has a partition of its own, so that listing one does not read the others. */
 export const RESULT_PARTITIONS = {
   completed: id<PartitionIndex>(0),

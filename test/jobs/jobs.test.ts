@@ -204,6 +204,8 @@ test('higher priorities go first, and a job is found behind the limit of its key
 
 test('a job fails at once if another attempt cannot help, and a timeout uses its backoff', async (t) => {
   const jobs = client.jobs('fatal');
+  const revoked = Proxy.revocable({}, {});
+  revoked.revoke();
   void jobs.work(
     {
       refuse: () => Promise.reject(new UnrecoverableError('no such user')),
@@ -211,6 +213,7 @@ test('a job fails at once if another attempt cannot help, and a timeout uses its
       circular: () => 1n,
       slow: ({ signal }) => once(signal, 'abort').then(() => 'late'),
       odd: () => Promise.reject(Object.create(null)),
+      revoked: () => Promise.reject(revoked.proxy),
     },
     { timeoutMs: 50 },
   );
@@ -219,7 +222,7 @@ test('a job fails at once if another attempt cannot help, and a timeout uses its
     await t.throwsAsync(job.result(), { code: 'JOB_FAILED', message });
     t.is((await jobs.get(job.id))?.attempts, 1);
   }
-  for (const name of ['slow', 'odd', 'toString']) {
+  for (const name of ['slow', 'odd', 'revoked', 'toString']) {
     const job = await jobs.add(name, null, { attempts: 7, backoff: 1 });
     await t.throwsAsync(job.result(), { code: 'JOB_FAILED' });
     t.is((await jobs.get(job.id))?.errors.length, 7, name);
@@ -359,6 +362,12 @@ test('what cannot be honoured is refused', async (t) => {
   t.like(await jobs.counts(), { waiting: 0, delayed: 0 });
   t.throws(() => client.jobs('no spaces'), { code: 'INVALID_OPTION' });
   const { queues } = client.admin();
+  for (const name of ['refusing.dlq', 'refusing.retry', 'refusing.results']) {
+    t.throws(() => client.jobs(name), { code: 'INVALID_OPTION', message: /must not end/ });
+    await t.throwsAsync(queues.declare(name, { topics: 'refusing', settings: { jobs: true } }), {
+      message: /must not end/,
+    });
+  }
   for (const change of [{ jobs: false }, { filter: 'a = 1' }, { deadLetterTopic: '' }, { overflow: 'reject-publish' }])
     await t.throwsAsync(queues.alter('refusing', change as never), { code: 'INVALID_SETTING' });
   await queues.declare('plain', { topics: 'plain' });

@@ -1,6 +1,6 @@
 /** Creates a job queue and its topic at their first use, and applies the options of `client.jobs()`. */
 
-import { resultsTopicOf } from '../../model/job.ts';
+import { jobQueueNameProblem, resultsTopicOf } from '../../model/job.ts';
 import type { QueueDefinition } from '../../model/named-queue.ts';
 import { QUEUE_DEFAULTS, type QueueSettings } from '../../model/queue.ts';
 import { isCompacted } from '../../model/topic.ts';
@@ -27,6 +27,8 @@ export class Setup {
   #current: { readonly generation: number; readonly done: Promise<QueueDefinition | undefined> } | null = null;
 
   constructor(host: JobsHost, name: string, { settings, resultsMs }: JobsOptions) {
+    const problem = jobQueueNameProblem(name);
+    if (problem !== undefined) throw new CallboardError('INVALID_OPTION', `in job queue ${name}, ${problem}`);
     this.#host = host;
     this.#name = name;
     this.#settings = withoutUnits<QueueSettings>(settings);
