@@ -101,7 +101,7 @@ export class Barriers {
     const topics = new Set(requests.flatMap((request) => request.topics));
     if (lane !== this.#all)
       for (const [topic, followers] of state.followers)
-        if (followers.values().some((follower) => laneOf(follower) === lane.name)) topics.add(topic);
+        if ([...followers].some((follower) => laneOf(follower) === lane.name)) topics.add(topic);
     const logs = new Set(lane === this.#all ? state.routed.keys() : []);
     for (const topic of topics) for (const log of client.topics.get(topic)?.partitions ?? []) logs.add(log);
     for (const log of logs) if (reader.isAbsent(log) && state.routed.has(log)) logs.delete(log);
