@@ -44,7 +44,9 @@ class Outage {
   receive(waitMs: number): string[] {
     this.scenario.wait(waitMs);
     const reply = this.#call({ call: 'acquire', queue: QUEUE, messagesMax: 10, bytesMax: MIB, waitMs: 50 });
-    return reply.call === 'acquire' ? valuesOf(reply.messages) : [];
+    const values = reply.call === 'acquire' ? valuesOf(reply.messages) : [];
+    // A reply does not wait for records that have left the cache.
+    return values.length === 0 ? [] : [...values, ...this.receive(0)];
   }
 
   begin(): void {
