@@ -146,6 +146,9 @@ function* deletedWhileTrimming(subject: Subject, deadLetters: Topic): Task {
   const { random } = broker.run;
   yield* subject.declare({ unackedMax: 20, deadLetterTopic: deadLetters.name });
   for (let left = 1 + random.below(20); left > 0; left--) yield* subject.publish(100);
+  // Routing pauses while spilling fails. What has not entered the queue by its deletion is no dead letter.
+  while ((yield* broker.call({ call: 'describeQueue', queue })).report.ready < subject.confirmed.length)
+    yield* broker.cluster.sleep(200);
   yield* broker.call({ call: 'declareQueue', queue, settings: { lengthMax: 0 } });
   yield* broker.attempt({ call: 'deleteQueue', queue });
   while (!broker.run.stopping) yield* broker.cluster.sleep(1_000);
