@@ -102,7 +102,7 @@ const API: Record<string, HttpRow> = {
   'PATCH /queues/:name': ['read group q, alterConfigs group q', { body: { settings: { deliveriesMax: 3 } } }],
   'POST /queues/:name/unpark': [QUEUE, { body: { action: 'retry' } }],
   'POST /queues/:name/reset': [QUEUE, RESET],
-  'GET /queues/:name/counts': [`describe group q, ${DEAD_LETTERS}`],
+  'GET /queues/:name/counts': [`${QUEUE}, ${DEAD_LETTERS}`],
   'GET /queues/:name/messages': [QUEUE, { query: 'state=waiting' }],
   'GET /queues/:name/message': [QUEUE, { query: 'id=t:0:0' }],
   // The message is waiting, and so cannot be retried.
