@@ -80,7 +80,7 @@ needs('ci')('each job ends in exactly one final state, within the limits of the 
   const login = async (user: string) => {
     const options = { servers: cluster.servers, user, password: PASSWORD, connectTimeoutMs: WAIT.timeoutMs };
     const client = await connect({ ...options, logger: recordingLogger() });
-    t.teardown(() => client.close({ signal: AbortSignal.abort() }).catch(() => {}));
+    t.teardown(() => client.close({ signal: AbortSignal.abort() }).catch((error) => t.log(`closing: ${error.code}`)));
     return client;
   };
   const admin = await login('admin');
