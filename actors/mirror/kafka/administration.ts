@@ -1,5 +1,5 @@
 /** Reads the source's topic configs, committed offsets and ACL rules, and translates them. */
-import type { AclRule } from '../../../src/model/access.ts';
+import type { SourceRule } from '../../../src/mirror/rules.ts';
 import type { TopicId } from '../../../src/model/ids.ts';
 import { LINK_CONFIG } from '../../../src/model/mirror/link.ts';
 import type { ConfigTextChange, TopicSettings } from '../../../src/model/topic.ts';
@@ -126,8 +126,8 @@ export function* offsetsOf(
   );
 }
 
-/** A binding that has no equivalent here is given as the reason. */
-export function* sourceRules(source: Source): Task<(AclRule | string)[]> {
+/** A binding on a resource or operation that does not exist here is given as the reason. */
+export function* sourceRules(source: Source): Task<(SourceRule | string)[]> {
   const connection = yield* source.connection();
   const { errorCode, resources } = yield* connection.call(describeAcls, {
     ...{ resourceTypeFilter: ANY, patternTypeFilter: ANY, operation: ANY, permissionType: ANY },
@@ -136,10 +136,12 @@ export function* sourceRules(source: Source): Task<(AclRule | string)[]> {
   if (errorCode !== 0) throw sourceError(`${connection.name} cannot list its ACLs: ${errorName(errorCode)}`);
   return resources.flatMap(({ resourceType, resourceName, patternType: resourcePatternType, acls }) =>
     acls.map((acl) => {
-      const rule = ruleOf({ resourceType, resourceName, resourcePatternType, ...acl });
-      return rule.ok
-        ? rule.value
-        : `the ACL of ${shown(acl.principal)} on ${shown(resourceName)}: ${rule.fault.message}`;
+      const binding = { resourceType, resourceName, resourcePatternType, ...acl };
+      const rule = ruleOf(binding);
+      if (rule.ok) return rule.value;
+      const problem = `the ACL of ${shown(acl.principal)} on ${shown(resourceName)}: ${rule.fault.message}`;
+      const ofAnyUser = ruleOf({ ...binding, principal: 'User:*' });
+      return ofAnyUser.ok ? { ...ofAnyUser.value, problem } : problem;
     }),
   );
 }
