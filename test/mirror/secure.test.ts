@@ -1,8 +1,12 @@
 /** Mirrors with TLS, logins and ACL rules at the source, and with users here. */
+import { once } from 'node:events';
+import { createServer } from 'node:http';
+import type { AddressInfo } from 'node:net';
+import { setTimeout } from 'node:timers/promises';
 import { needs } from '../support/optional.ts';
 import { rule, secureNode } from '../support/secure-node.ts';
 import { until } from '../support/until.ts';
-import { caughtUp, recordsIn, site } from './support.ts';
+import { caughtUp, problemOf, recordsIn, site } from './support.ts';
 
 const SECRET = 'the-password-at-the-source';
 
@@ -91,4 +95,29 @@ needs('ci')("a mirror stops without its user's right, until that returns or anot
   t.regex((await access.assign('bob', { type: 'mirror', name: 'old' })).items[0]?.refusal ?? '', /no alter right/);
   await access.assign('admin', { type: 'mirror', name: 'old' });
   await copiesFor('admin');
+});
+
+needs('ci')('a mirror logs in again before its login at the source expires', async (t) => {
+  const LIFETIME_MS = 4_000;
+  let isAccepting = true;
+  const service = createServer((_, response) =>
+    response.end(JSON.stringify({ result: isAccepting ? 'allow' : 'deny', expiresAt: Date.now() + LIFETIME_MS })),
+  );
+  await once(service.listen(0, '127.0.0.1'), 'listening');
+  const url = `http://127.0.0.1:${(service.address() as AddressInfo).port}/`;
+  const [source, target] = [await secureNode({ 'auth.httpUrl': url, 'auth.httpCacheMs': 0 }), await site()];
+  t.teardown(async () => {
+    await target.stop().then(source.stop);
+    service.close();
+  });
+  await source.access.addRules([rule('outsider', 'all topic')]);
+  await source.admin.producer().send({ topic: 'orders', value: 'a' });
+  const sasl = { user: 'outsider', password: SECRET, mechanism: 'PLAIN' } as const;
+  await target.mirrors.create('old', { from: [`localhost:${source.kafkaTlsPort}`], tls: source.tls, sasl });
+  const problems = new Set<string>();
+  for (const end = Date.now() + 1.5 * LIFETIME_MS; Date.now() < end; await setTimeout(50))
+    for (const { message } of (await target.mirrors.status('old')).problems) problems.add(message);
+  t.deepEqual([...problems], []);
+  isAccepting = false;
+  t.regex((await problemOf(target.client, 'old')).message, /refused the user or password/);
 });

@@ -32,6 +32,7 @@ const ELEMENTS_MAX = 1_000_000;
 const REUSED_BYTES_MIN = 64 * KIB;
 const REUSED_BYTES_MAX = 8 * MIB;
 const SPARES_MAX = 2;
+const RETIRE_MS = 1_000;
 
 export const errorName = (code: number): string =>
   Object.entries(errors).find(([, known]) => known === code)?.[0] ?? `error ${code}`;
@@ -40,6 +41,8 @@ export class KafkaConnection {
   readonly name: string;
   /** Why the connection has ended. */
   closed: string | null = null;
+  /** On the monotonic clock. The broker closes a connection whose login has expired (KIP-368). */
+  usableUntil = Number.POSITIVE_INFINITY;
   readonly #host: MirrorHost;
   readonly #socket: Socket;
   readonly #writer = new Writer();
@@ -105,6 +108,11 @@ export class KafkaConnection {
   recycle({ buffer }: Uint8Array): void {
     const fits = buffer.byteLength >= REUSED_BYTES_MIN && buffer.byteLength <= REUSED_BYTES_MAX;
     if (fits && this.#spares.length < SPARES_MAX) this.#spares.push(buffer);
+  }
+
+  /** Closes the connection once its requests are answered. */
+  retire(): void {
+    this.#host.client.after(RETIRE_MS, () => (this.isIdle ? this.close() : this.retire()));
   }
 
   close(reason = 'was disconnected'): void {

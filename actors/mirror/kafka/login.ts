@@ -12,6 +12,8 @@ type Login = Required<NonNullable<MirrorSpec['sasl']>>;
 
 /** The range that Kafka accepts. */
 const ITERATIONS = [4_096, 16_384] as const;
+/** The share of a login's lifetime for which its connection is used. */
+const LIFETIME_SHARE = 0.7;
 
 /** The source was reached, and has refused the login. */
 export class LoginRefused extends MirrorError {
@@ -34,7 +36,9 @@ export function* logIn(host: MirrorHost, connection: KafkaConnection, login: Log
       mechanisms,
     );
   function* step(message: string): Task<string> {
+    const sentAt = host.context.monotonic();
     const response = yield* connection.call(saslAuthenticate, { authBytes: new TextEncoder().encode(message) });
+    if (response.sessionLifetimeMs > 0) connection.usableUntil = sentAt + LIFETIME_SHARE * response.sessionLifetimeMs;
     if (response.errorCode === 0) return new TextDecoder().decode(response.authBytes);
     throw new LoginRefused(`${connection.name} refused the user or password (${errorName(response.errorCode)})`);
   }

@@ -101,7 +101,11 @@ export class Source {
   /** By default a connection to any broker, on which no fetch waits. */
   *connection(broker = ANY_BROKER): Task<KafkaConnection> {
     const known = this.#connections.get(broker);
-    if (known?.closed === null) return known;
+    if (known?.closed === null) {
+      if (this.#host.context.monotonic() < known.usableUntil) return known;
+      this.#connections.delete(broker);
+      known.retire();
+    }
     const waiting = this.#opening.get(broker);
     if (waiting === undefined) this.#opening.set(broker, []);
     const opened = waiting
