@@ -19,7 +19,7 @@ import type { Group, Member } from '../../src/group/group.ts';
 import { Groups, type Migration } from '../../src/group/groups.ts';
 import { evictUnused, expire } from '../../src/group/offsets/expiry.ts';
 import { commitKafkaOffsets, dropOffsets, type Moment } from '../../src/group/offsets/kafka-commits.ts';
-import { commitMirroredOffsets } from '../../src/group/offsets/mirrored.ts';
+import { commitMirroredOffsets, countMirroredOffsets } from '../../src/group/offsets/mirrored.ts';
 import { type CommitDecision, commit, forgetTopics, resetMemoryTopicOffsets } from '../../src/group/offsets/offsets.ts';
 import type { GroupRecord } from '../../src/group/record.ts';
 import type { Allowance } from '../../src/model/access.ts';
@@ -33,12 +33,13 @@ import { takeNext } from '../../src/model/take-next.ts';
 import type { Topic } from '../../src/model/topic.ts';
 import type {
   CommitOffsetsRequest,
+  DropOffsetsRequest,
   JoinGroupRequest,
   KeepAliveRequest,
   LeaveGroupRequest,
   SyncGroupRequest,
 } from '../../src/requests/classic.ts';
-import type { CommitRequest, HeartbeatRequest } from '../../src/requests/groups.ts';
+import type { CommitRequest, GroupsReply, HeartbeatRequest } from '../../src/requests/groups.ts';
 import type { WithMetadata } from '../messaging/leaders.ts';
 import type { RequestTracker } from '../messaging/request-tracker.ts';
 import type { ConnectionSecurity } from '../requests/security.ts';
@@ -212,7 +213,7 @@ export class GroupCalls {
         this.#log.decided({ request, from }, 'commitOffsets', this.#commitOffsets(ask));
         break;
       case 'dropOffsets':
-        this.#log.decided({ request, from }, 'dropOffsets', dropOffsets(this.#groups, this.topics, ask));
+        this.#log.decided({ request, from }, 'dropOffsets', this.#dropOffsets(ask));
         break;
       case 'commitInTransaction':
         this.#transactions.commit({ request, ask, from }, openedAt);
@@ -227,6 +228,9 @@ export class GroupCalls {
         this.#committed.serve({ request, ask, from });
         break;
       case 'groups':
+        if (ask.mirror === undefined) this.#administration.serve({ request, ask, from });
+        else this.#log.respond({ request, from }, this.#mirroredGroups(ask.mirror));
+        break;
       case 'describeGroup':
       case 'inspectGroup':
       case 'resetGroup':
@@ -249,10 +253,32 @@ export class GroupCalls {
       );
     return commitMirroredOffsets(this.#groups, this.topics, ask, this.#moment, {
       retentionMs: this.#rules.offsetRetentionMs,
-      isCopying: (topic) => {
-        const link = this.metadata.topic(topic)?.mirror;
-        return link?.state === 'copying' && link.id === ask.mirror;
-      },
+      isCopying: this.#copiedBy(ask.mirror),
+    });
+  }
+
+  #copiedBy(mirror: string): (topic: TopicId) => boolean {
+    return (topic) => {
+      const link = this.metadata.topic(topic)?.mirror;
+      return link?.state === 'copying' && link.id === mirror;
+    };
+  }
+
+  #mirroredGroups(mirror: string): GroupsReply {
+    const isCopying = this.#copiedBy(mirror);
+    const counts = [...this.#groups.all()].map(
+      ({ name }) => [name, countMirroredOffsets(this.#groups, name, isCopying)] as const,
+    );
+    return { call: 'groups', groups: [], mirrored: counts.filter(([, count]) => count > 0) };
+  }
+
+  #dropOffsets(ask: DropOffsetsRequest): Result<CommitDecision> {
+    if (ask.mirror === undefined) return dropOffsets(this.#groups, this.topics, ask);
+    const isCopying = this.#copiedBy(ask.mirror);
+    const follows = countMirroredOffsets(this.#groups, ask.group, isCopying) > 0;
+    return dropOffsets(this.#groups, this.topics, {
+      ...ask,
+      places: ask.places.filter(({ topic }) => follows && isCopying(topic)),
     });
   }
 

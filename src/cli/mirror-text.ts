@@ -94,10 +94,12 @@ export function verificationText({ equal, topics }: MirrorVerification): string 
 export function promotionText({ topics, complete, sourceSeenAt, notes }: MirrorPromotion): string {
   if (topics.length === 0) return 'No topic was left to promote.';
   const missing = topics.flatMap(({ topic, partitions }) =>
-    partitions.flatMap(({ partition, end, sourceEnd }) => {
-      if (sourceEnd === null) return `Missing in ${topic}/${partition}: any offsets from ${end} on`;
-      return sourceEnd > end ? `Missing in ${topic}/${partition}: offsets ${end} to ${sourceEnd - 1}` : [];
-    }),
+    partitions.flatMap(({ partition, end, sourceEnd, skipped }) =>
+      [
+        skipped && `${skipped.offsets} skipped offsets between ${skipped.from} and ${skipped.to - 1}`,
+        sourceEnd === null ? `any offsets from ${end} on` : sourceEnd > end && `offsets ${end} to ${sourceEnd - 1}`,
+      ].flatMap((what) => (what ? `Missing in ${topic}/${partition}: ${what}` : [])),
+    ),
   );
   const seen =
     sourceSeenAt === null ? 'It has not been seen since a restart' : `It was last seen at ${timeOf(sourceSeenAt)}`;

@@ -70,7 +70,7 @@ export class MirrorAdmin {
 
   /** Waits until the topics have caught up with a source that no longer grows, and makes them writable. */
   promote(name: string, options: MirrorOptions['promote'] & MirrorCallOptions = {}) {
-    return this.#run('promote', name, options, ['topics', 'force']);
+    return this.#run('promote', name, options, ['topics', 'force', 'idleMs']);
   }
 
   /** Deletes the mirror. */

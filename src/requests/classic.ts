@@ -79,6 +79,8 @@ export interface CommitOffsetsReply {
 export interface DropOffsetsRequest {
   readonly call: 'dropOffsets';
   readonly group: string;
+  /** Set by a mirror, to its id. Only the offsets that it has copied are deleted. */
+  readonly mirror?: string;
   readonly places: readonly { readonly topic: TopicId; readonly partition: PartitionIndex }[];
 }
 export interface DropOffsetsReply {

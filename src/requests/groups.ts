@@ -125,10 +125,14 @@ export interface CommittedReply {
 }
 export interface GroupsRequest {
   readonly call: 'groups';
+  /** Set by a mirror, to its id. The reply then has `mirrored` instead of `groups`. */
+  readonly mirror?: string;
 }
 export interface GroupsReply {
   readonly call: 'groups';
   readonly groups: readonly GroupSummary[];
+  /** The groups that only follow the mirror's source, with the number of their copied offsets. */
+  readonly mirrored?: readonly (readonly [group: string, offsets: number])[];
 }
 export interface DescribeGroupRequest {
   readonly call: 'describeGroup';

@@ -257,6 +257,10 @@ test("the copy starts where the source does, and stops when the source's retenti
   await t.throwsAsync(own.mirrors.promote('late'), { message: /offsets 3 to 4/ });
   await own.mirrors.resume('late', { skipMissing: true });
   await until(async () => (await recordsIn(own.client, 'late')).join() === '5:f');
+  t.regex(
+    (await own.run('promote', 'late', '--idle', '1s')).text,
+    /Missing in late\/0: 2 skipped offsets between 3 and 4/,
+  );
 });
 
 needs('ci')('a recreated topic is not copied into the old one, and can be copied again', async (t) => {
@@ -334,4 +338,38 @@ test('no mirror is created if the source lacks its login, its registry or a prom
     await t.throwsAsync(mirror('lacking', options), { message });
   await t.throwsAsync(own.mirrors.reverse('lacking', { from: old.from }), { message: /no topic that was promoted/ });
   t.false((await own.mirrors.list()).some(({ name }) => name === 'lacking'));
+});
+
+test('deletions of records in an idle partition are followed', async (t) => {
+  await old.send('erased', 'a', 'b', 'c');
+  await mirror('erased');
+  await old.trim('erased', 1);
+  await until(async () => (await recordsIn(own.client, 'erased')).join() === '1:b,2:c');
+  await own.mirrors.pause('erased');
+  await old.trim('erased', 2);
+  t.like(await own.mirrors.verify('erased'), { topics: [{ behind: 1 }] });
+  await own.mirrors.resume('erased');
+  await old.trim('erased', 3);
+  await own.mirrors.promote('erased', { idleMs: 0 });
+  t.deepEqual(await recordsIn(own.client, 'erased'), []);
+});
+
+test('a group that the source deletes loses its copied offsets, unless it is in use here', async (t) => {
+  for (const topic of ['reset', 'reset-too']) await old.send(topic, 'a', 'b');
+  for (const group of ['deleted', 'moved', 'stays']) await commit(old.kafkaPort, group, 'reset', 2);
+  await mirror('reset');
+  for (const group of ['deleted', 'moved']) await until(async () => (await committed(group))?.committedOffset === 2);
+  await commit(own.kafkaPort, 'moved', 'reset-too', 1);
+  for (const group of ['deleted', 'moved']) await old.admin.deleteGroup(group);
+  await own.mirrors.promote('reset', { idleMs: 0 });
+  t.is(await committed('deleted'), undefined);
+  for (const group of ['moved', 'stays']) t.like(await committed(group), { committedOffset: 2 });
+});
+
+test('a promotion waits until the source has been idle for idleMs', async (t) => {
+  await old.send('slow', 'a');
+  await mirror('slow');
+  await t.throwsAsync(own.mirrors.promote('slow', { idleMs: 600_000, timeoutMs: 7_000 }), { code: 'TIMED_OUT' });
+  await t.throwsAsync(own.mirrors.promote('slow', { idleMs: 1, force: true }), { message: /idleMs/ });
+  await t.throwsAsync(own.send('slow', 'b'), { code: 'TOPIC_DENIED' });
 });

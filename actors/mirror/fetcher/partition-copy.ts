@@ -4,7 +4,7 @@ import { readBaseOffset } from '../../../src/model/batch.ts';
 import { type BatchRange, checkContinuation, RANGE_OFFSETS_MAX } from '../../../src/model/batch-range.ts';
 import type { PartitionId } from '../../../src/model/ids.ts';
 import { mirrorKeys, readMirrorDocument, type Stop } from '../../../src/model/mirror/documents.ts';
-import type { MirrorCause, MirrorProblem } from '../../../src/model/mirror/reports.ts';
+import type { MirrorCause, MirrorProblem, Skipped } from '../../../src/model/mirror/reports.ts';
 import { isCompacted, type Topic } from '../../../src/model/topic.ts';
 import type { Task } from '../../messaging/task.ts';
 import { attempt, MirrorError, type MirrorHost } from '../host.ts';
@@ -172,8 +172,17 @@ export class PartitionCopy {
         'overtaken',
         `the source deleted offsets ${local.end} to ${begin - 1} before they were copied`,
       );
+    if (begin > local.end && local.end > 0) yield* this.#noteSkipped(local.end, begin);
     local.anchor = null;
     this.#skipTo = begin;
+  }
+
+  /** For the promotion's report. A skip that is repeated after a crash counts once. */
+  *#noteSkipped(from: number, to: number): Task {
+    const key = mirrorKeys.skipped(this.#mirror, this.topic.id, this.index);
+    const before = readMirrorDocument<Skipped>(this.#host.metadata.documents, key) ?? { from, to: from, offsets: 0 };
+    const offsets = before.offsets + to - Math.max(from, before.to);
+    yield* this.#host.write([{ key, json: JSON.stringify({ ...before, to, offsets } satisfies Skipped) }]);
   }
 
   /** The fetcher drops the partition when it sees the document. */

@@ -1,7 +1,7 @@
-/** Copies the committed offsets of the source's groups. */
+/** Copies the committed offsets of the source's groups, and removes those that it has deleted. */
 import { coordinatorOf } from '../../../src/group/hash.ts';
 import type { KafkaCommit } from '../../../src/model/group.ts';
-import { id, type PartitionId } from '../../../src/model/ids.ts';
+import { GROUP_PARTITIONS, id, type PartitionId } from '../../../src/model/ids.ts';
 import type { Mirror } from '../../../src/model/mirror/documents.ts';
 import { matchesAny } from '../../../src/model/mirror/spec.ts';
 import { quoteShort } from '../../../src/model/text.ts';
@@ -11,7 +11,7 @@ import { leaderAddress } from '../../messaging/leaders.ts';
 import type { Task } from '../../messaging/task.ts';
 import { attempt, MirrorError, type MirrorHost } from '../host.ts';
 import { groupsAt, offsetsOf } from '../kafka/administration.ts';
-import type { Source } from '../kafka/source.ts';
+import { isSameTopic, type Source } from '../kafka/source.ts';
 
 export interface GroupSync {
   readonly host: MirrorHost;
@@ -40,21 +40,29 @@ export function* syncGroups(sync: GroupSync): Task<string[]> {
     return undefined;
   }
   if (patterns.length === 0 || sync.topics.size === 0) return notes;
+  const counts = new Map<string, number>();
   yield* host.map([...source.brokers.keys()], function* (broker) {
     const groups = ((yield* orNote(groupsAt(source, broker))) ?? []).filter(({ name }) => matchesAny(patterns, name));
     yield* host.map(groups, function* ({ name, hasOffsets }) {
       const reason = hasOffsets
-        ? yield* orNote(syncGroup(sync, broker, name))
+        ? yield* orNote(syncGroup(sync, broker, name, counts))
         : 'it is a share group or has an invalid name';
       if (reason) notes.push(`group ${quoteShort(name)}: its offsets are not copied, because ${reason}`);
     });
   });
   if (failure !== undefined) throw failure;
+  const coordinators = Array.from({ length: GROUP_PARTITIONS }, (_, index) => index + 1);
+  yield* host.map(coordinators, function* (coordinator) {
+    const reply = yield* orNote(askCoordinator(host, coordinator, { call: 'groups', mirror: mirror.id }));
+    for (const [name, count] of (reply?.call === 'groups' && reply.mirrored) || [])
+      if (count > (counts.get(name) ?? 0) && matchesAny(patterns, name)) yield* orNote(dropDeleted(sync, name));
+  });
+  if (failure !== undefined) throw failure;
   return notes.sort();
 }
 
-/** Returns the reason if some offsets are deliberately not stored. */
-function* syncGroup(sync: GroupSync, broker: number, group: string): Task<string | null> {
+/** Returns the reason if some offsets are deliberately not stored. Enters their number in `counts`. */
+function* syncGroup(sync: GroupSync, broker: number, group: string, counts: Map<string, number>): Task<string | null> {
   const committed = yield* offsetsOf(sync.source, broker, group, sync.isFinal);
   const offsets = committed.flatMap(({ topic: name, partition, offset, metadata }): KafkaCommit['offsets'] => {
     const topic = sync.topics.get(name);
@@ -73,6 +81,7 @@ function* syncGroup(sync: GroupSync, broker: number, group: string): Task<string
       },
     ];
   });
+  counts.set(group, offsets.length);
   let reason: string | null = null;
   for (let at = 0; at < offsets.length; at += OFFSETS_PER_COMMIT) {
     const faults = yield* commit(sync, group, offsets.slice(at, at + OFFSETS_PER_COMMIT));
@@ -89,12 +98,45 @@ function* syncGroup(sync: GroupSync, broker: number, group: string): Task<string
 
 function* commit({ host, mirror }: GroupSync, group: string, offsets: KafkaCommit['offsets']) {
   const ask = { call: 'commitOffsets', group, member: '', generation: -1, offsets, mirror: mirror.id } as const;
-  const response = yield* attempt(
-    host.ask<CoordinatorRequest, CoordinatorResponse & { type: 'answered' }>(
-      leaderAddress(host.metadata, coordinatorOf(group), coordinatorAddress),
-      (request) => ({ type: 'ask', request, client: 'mirror', host: '', openedAt: host.context.now(), ask }),
-    ),
+  const reply = yield* attempt(askCoordinator(host, coordinatorOf(group), ask));
+  if (reply instanceof MirrorError) return [reply.fault];
+  return reply.call === 'commitOffsets' ? reply.parts.flatMap((part) => part.fault ?? []) : [];
+}
+
+/** Asks the source again, because its lists omit a group whose coordinator is moving. */
+function* dropDeleted({ host, source, mirror, topics, endOf, isFinal }: GroupSync, group: string): Task {
+  const [broker = -1] = source.brokers.keys();
+  const committed = yield* offsetsOf(source, broker, group, isFinal);
+  const remaining = new Set(committed.map(({ topic, partition }) => `${topic} ${partition}`));
+  const local = yield* askCoordinator(host, coordinatorOf(group), { call: 'committed', group });
+  const deleted = (local.call === 'committed' ? local.parts : []).flatMap(({ topic: topicId, partition }) => {
+    const topic = topics.get(host.metadata.topic(topicId)?.name ?? '');
+    const log = topic?.partitions[partition];
+    if (topic === undefined || log === undefined || endOf(log) === null) return [];
+    return remaining.has(`${topic.name} ${partition}`) ? [] : { topic, partition };
+  });
+  if (deleted.length === 0) return;
+  // The copy of a topic that the source has just deleted is kept, with its offsets.
+  const described = yield* source.topics([...new Set(deleted.map(({ topic }) => topic.name))]);
+  const places = deleted.flatMap(({ topic, partition }) => {
+    const found = described.get(topic.name);
+    return found?.error === null && isSameTopic(found.id, topic.mirror?.sourceTopic ?? '')
+      ? { topic: topic.id, partition }
+      : [];
+  });
+  yield* askCoordinator(host, coordinatorOf(group), { call: 'dropOffsets', group, places, mirror: mirror.id });
+}
+
+type Answered = CoordinatorResponse & { type: 'answered' };
+
+function* askCoordinator(
+  host: MirrorHost,
+  coordinator: number,
+  ask: CoordinatorRequest['ask'],
+): Task<Answered['reply']> {
+  const { reply } = yield* host.ask<CoordinatorRequest, Answered>(
+    leaderAddress(host.metadata, coordinator, coordinatorAddress),
+    (request) => ({ type: 'ask', request, client: 'mirror', host: '', openedAt: host.context.now(), ask }),
   );
-  if (response instanceof MirrorError) return [response.fault];
-  return response.reply.call === 'commitOffsets' ? response.reply.parts.flatMap((part) => part.fault ?? []) : [];
+  return reply;
 }

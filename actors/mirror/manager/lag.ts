@@ -11,7 +11,11 @@ export interface PartitionLag {
   /** The local end and the source's high watermark, as last seen; null if they never were. */
   end: number | null;
   sourceEnd: number | null;
-  /** Both were read by the last measurement. */
+  /** The local start offset. */
+  begin: number;
+  /** When `sourceEnd` was first seen, on the monotonic clock. */
+  grewAt: number;
+  /** Both ends were read by the last measurement. */
   isFresh: boolean;
   /** The latest time at which the source is known to have had no more than the copy has, in Unix ms. */
   currentAt: number;
@@ -33,9 +37,20 @@ export class Lags {
   }
 
   of(log: PartitionId) {
-    const unknown = { end: null, sourceEnd: null, isFresh: false, currentAt: 0, goal: null, failingSince: null };
-    const lag = this.#lags.get(log) ?? unknown;
-    this.#lags.set(log, lag);
+    let lag = this.#lags.get(log);
+    if (lag === undefined) {
+      lag = {
+        begin: 0,
+        end: null,
+        sourceEnd: null,
+        grewAt: 0,
+        isFresh: false,
+        currentAt: 0,
+        goal: null,
+        failingSince: null,
+      };
+      this.#lags.set(log, lag);
+    }
     return lag;
   }
 
@@ -84,21 +99,23 @@ export class Lags {
   }
 
   *#read(log: PartitionId, sourceEnd: number | string | undefined): Task<Reading> {
-    const { end } = yield* measure(this.#host, log);
+    const { begin, end } = yield* measure(this.#host, log);
     const isCurrent = typeof sourceEnd === 'number' && end >= sourceEnd;
     let timestamp = -1;
     // The gap of a transaction marker has no timestamp.
     for (let offset = end - 1; !isCurrent && timestamp < 0 && offset >= Math.max(0, end - 3); offset--)
       ({ timestamp } = yield* measure(this.#host, log, offset));
-    return { end, timestamp };
+    return { begin, end, timestamp };
   }
 
   #note(log: PartitionId, reading: Reading | MirrorError, sourceEnd: number | string | undefined, at: number) {
     const lag = this.of(log);
     const before = lag.end;
     lag.isFresh = typeof sourceEnd === 'number' && !(reading instanceof MirrorError);
-    if (typeof sourceEnd === 'number') lag.sourceEnd = sourceEnd;
+    if (typeof sourceEnd === 'number' && sourceEnd !== lag.sourceEnd)
+      [lag.sourceEnd, lag.grewAt] = [sourceEnd, this.#host.context.monotonic()];
     if (!(reading instanceof MirrorError)) {
+      lag.begin = reading.begin;
       lag.end = reading.end;
       if (lag.goal !== null && reading.end >= lag.goal.end)
         [lag.currentAt, lag.goal] = [Math.max(lag.currentAt, lag.goal.at), null];
@@ -113,6 +130,7 @@ export class Lags {
 }
 
 interface Reading {
+  readonly begin: number;
   readonly end: number;
   /** Of the last copied batch; -1 if it is unknown or not needed. */
   readonly timestamp: number;

@@ -1,6 +1,7 @@
 /** Makes mirrored topics writable. */
+import { mirrorKeys, readMirrorDocument } from '../../../src/model/mirror/documents.ts';
 import type { MirrorLink } from '../../../src/model/mirror/link.ts';
-import type { MirrorPromotion, PromotedTopic } from '../../../src/model/mirror/reports.ts';
+import type { MirrorPromotion, PromotedTopic, Skipped } from '../../../src/model/mirror/reports.ts';
 import { type MirrorOptions, matchesAny, matchesGlob } from '../../../src/model/mirror/spec.ts';
 import type { Topic } from '../../../src/model/topic.ts';
 import type { Task } from '../../messaging/task.ts';
@@ -12,8 +13,8 @@ import { isPermanent, problemsOf } from './status.ts';
 import type { MirrorSync } from './sync.ts';
 import { isRetryable, retrying } from './verification.ts';
 
-/** The source must have taken no record for this long, or its producers are still running. */
-const QUIET_MS = 1_000;
+/** By default, the source must have taken no record for this long, or its producers are still running. */
+const IDLE_MS = 5_000;
 const CHECK_MS = 250;
 const UNREACHABLE_MS_MAX = 5_000;
 /** How long a forced promotion waits for a source that may be gone. */
@@ -81,7 +82,7 @@ function* catchUp(
   copying: () => Topic[],
 ): Task {
   const { context } = host;
-  let quiet = { ends: '', since: 0 };
+  let grewAt = 0;
   let hasFinalRound = false;
   let seenAt = context.monotonic();
   yield* sync.round();
@@ -99,14 +100,14 @@ function* catchUp(
     const stop = problemsOf(host, sync).find((problem) => isPermanent(problem) && isSelected(problem.topic));
     if (stop !== undefined) throw refusal(`topic ${stop.topic} cannot catch up: ${stop.message}`, FORCE);
     const lags = topics.flatMap(({ partitions }) => partitions.map((log) => sync.lags.of(log)));
-    const ends = lags.map(({ sourceEnd }) => sourceEnd).join();
-    const isGrowing = ends !== quiet.ends;
-    if (isGrowing) [quiet, hasFinalRound] = [{ ends, since: context.monotonic() }, false];
+    const latest = lags.reduce((most, lag) => Math.max(most, lag.grewAt), 0);
+    if (latest !== grewAt) [grewAt, hasFinalRound] = [latest, false];
+    const isGrowing = lags.length > 0 && context.monotonic() - grewAt < (options.idleMs ?? IDLE_MS);
     const isCurrent =
       !(described instanceof MirrorError) && lags.every((lag) => lag.isFresh && lag.end === lag.sourceEnd);
     if (isCurrent && hasFinalRound) return;
     hasFinalRound = false;
-    if (isCurrent && context.monotonic() - quiet.since >= QUIET_MS) {
+    if (isCurrent && !isGrowing) {
       job.proceed('copying the last group offsets');
       const failure =
         (yield* finalRound(sync)) ??
@@ -115,7 +116,7 @@ function* catchUp(
       hasFinalRound = failure === null;
       if (failure === null) continue;
       job.proceed(`waiting for a last complete copy of offsets, rules and schemas: ${failure.message}`);
-    } else job.proceed(obstacle(described, lags, context.monotonic() - quiet.since < QUIET_MS));
+    } else job.proceed(obstacle(described, lags, isGrowing));
     yield* host.sleep(CHECK_MS);
   }
 }
@@ -150,14 +151,21 @@ function* report(
   source.close();
   const latest = outcome instanceof MirrorError ? undefined : outcome;
   let complete = true;
-  const promoted = topics.map(({ name, partitions: logs }, at): PromotedTopic => {
+  const promoted = topics.map(({ id, name, partitions: logs, mirror }, at): PromotedTopic => {
     const partitions = logs.map((log, partition) => {
       const [lag, found, now] = [sync.lags.of(log), ends[at]?.[partition], latest?.get(name)?.[partition]];
       complete &&= typeof now === 'number';
       const end = found === undefined || found instanceof MirrorError ? (lag.end ?? 0) : found.offset;
-      return { partition, end, sourceEnd: typeof now === 'number' ? now : lag.sourceEnd };
+      const skipped = readMirrorDocument<Skipped>(
+        host.metadata.documents,
+        mirrorKeys.skipped(mirror?.id ?? '', id, partition),
+      );
+      return { partition, end, sourceEnd: typeof now === 'number' ? now : lag.sourceEnd, ...(skipped && { skipped }) };
     });
-    const missing = partitions.reduce((sum, { end, sourceEnd }) => sum + Math.max(0, (sourceEnd ?? 0) - end), 0);
+    const missing = partitions.reduce(
+      (sum, { end, sourceEnd, skipped }) => sum + Math.max(0, (sourceEnd ?? 0) - end) + (skipped?.offsets ?? 0),
+      0,
+    );
     return { topic: name, partitions, missing };
   });
   return { topics: promoted, complete };

@@ -11,6 +11,7 @@ import { Source, type SourceTopic } from '../kafka/source.ts';
 import { syncAcls } from './acls.ts';
 import { syncGroups } from './groups.ts';
 import { Lags } from './lag.ts';
+import { followLogStarts } from './log-starts.ts';
 import { setAsideTails } from './reversal.ts';
 import { SchemaSync } from './schemas.ts';
 import { planTopics, type TopicPlan } from './topics.ts';
@@ -143,6 +144,7 @@ export class MirrorSync {
     if (denial !== null) return denial;
     const failures = [
       yield* this.#step('topics', 'source', this.#copyTopics(described)),
+      yield* this.#step('starts', 'source', followLogStarts(this.#host, this.#source, this, described)),
       this.mirror.acls ? yield* this.#step('acls', 'acls', this.#copyAcls()) : null,
       yield* this.#step('groups', 'groups', this.#copyGroups(isFinal)),
     ];

@@ -142,9 +142,10 @@ export function* verifyTopic(inspection: Inspection, topic: Topic): Task<Verifie
       verified.records += records;
       verified.behind += Math.max(0, sourceEnd - end);
       // Until its promotion, a copy loses its first records only after the source has, or by compaction.
-      const followsStart = begin > 0 && mirror?.state !== 'promoted' && !isCompacted(topic.settings);
+      const followsStart = end > 0 && mirror?.state !== 'promoted';
       const sourceBegin = followsStart ? yield* new SourceLog(inspection, place).offset('begin') : begin;
-      if (sourceBegin < begin)
+      verified.behind += Math.max(0, Math.min(sourceBegin, end) - begin);
+      if (sourceBegin < begin && !isCompacted(topic.settings))
         verified.differences.push({
           partition,
           offset: sourceBegin,

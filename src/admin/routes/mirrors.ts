@@ -79,7 +79,12 @@ export function mirrorRoutes(api: Api): void {
     {
       summary: 'Make mirrored topics writable',
       access,
-      body: { topics: TOPICS, force: flag('Do not wait for the source.'), ...TIMEOUT },
+      body: {
+        topics: TOPICS,
+        force: flag('Do not wait for the source.'),
+        idleMs: Type.Optional(Type.Integer({ description: 'How long the source must have taken no record.' })),
+        ...TIMEOUT,
+      },
     },
     async ({ session, params, body, reply }) =>
       (await session.admin()).mirrors.promote(params.name, { ...body, ...untilClosed(reply) }),

@@ -102,11 +102,13 @@ function promoteCommand(context: CommandContext): Command {
   const summary = "Wait until the source's producers have stopped and all is copied, then make the topics writable.";
   const self = withTopics(named('promote', summary, ['old', 'old --topics orders', 'old --force'], '2m'));
   self.option('--force', 'do not wait, because the source is gone; states what is missing');
-  return self.action(async (_, { topics, force }) => {
+  self.option('--idle <duration>', 'how long the source must have taken no record (default: 5s)');
+  return self.action(async (_, { topics, force, idle }) => {
+    const waiting = idle === undefined ? {} : { idleMs: parseDuration(idle) };
     await run(
       self,
       context,
-      (mirrors, name, limits) => mirrors.promote(name, { ...limits, topics, force }),
+      (mirrors, name, limits) => mirrors.promote(name, { ...limits, ...waiting, topics, force }),
       promotionText,
     );
   });

@@ -4,7 +4,7 @@ import type { KafkaCommit } from '../../model/group.ts';
 import type { TopicId } from '../../model/ids.ts';
 import { MIRRORED_COMMIT } from '../../model/mirror/link.ts';
 import type { Groups, Topics } from '../groups.ts';
-import { partitionKey } from '../partition-sets.ts';
+import { partitionKey, topicOf } from '../partition-sets.ts';
 import { commitKafkaOffsets, type Moment } from './kafka-commits.ts';
 import type { CommitDecision } from './offsets.ts';
 
@@ -44,4 +44,15 @@ export function commitMirroredOffsets(
       : ok({ record: null, parts: kept });
   const decision = commitKafkaOffsets(groups, topics, { ...request, offsets }, moment);
   return decision.ok ? ok({ ...decision.value, parts: [...decision.value.parts, ...kept] }) : decision;
+}
+
+/** The number of a group's offsets in a mirror's topics. It is 0 once a local client has joined, or committed one. */
+export function countMirroredOffsets(groups: Groups, name: string, isCopying: (topic: TopicId) => boolean): number {
+  let count = 0;
+  for (const [key, { leaderEpoch }] of groups.get(name)?.offsets ?? []) {
+    if (!isCopying(topicOf(key))) continue;
+    if (leaderEpoch !== MIRRORED_COMMIT) return 0;
+    count++;
+  }
+  return groups.vacant(name) ? count : 0;
 }

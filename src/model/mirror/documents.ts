@@ -37,6 +37,7 @@ const MIRROR = 'mirror/';
 export const mirrorKeys = {
   mirror: (name: string): string => MIRROR + name,
   stop: (mirror: string, topic: TopicId, partition: number): string => `${mirror}/stop/${topic}/${partition}`,
+  skipped: (mirror: string, topic: TopicId, partition: number): string => `${mirror}/skipped/${topic}/${partition}`,
   setAside: (mirror: string, topic = ''): string => `${mirror}/aside/${topic}`,
   /** Marks an ACL rule as the mirror's, which it may remove again. */
   rule: (mirror: string, ruleKey = ''): string => `${mirror}/acl/${ruleKey}`,

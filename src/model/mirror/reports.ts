@@ -96,6 +96,13 @@ export interface MirrorVerification {
   readonly topics: readonly VerifiedTopic[];
 }
 
+/** What `skipMissing` has given up in a partition: `offsets` of those from `from` up to, but not including, `to`. */
+export interface Skipped {
+  readonly from: number;
+  readonly to: number;
+  readonly offsets: number;
+}
+
 export interface PromotedTopic {
   readonly topic: string;
   /** `end` is where the copy ends. `sourceEnd` is as last seen, or null if it is unknown. */
@@ -103,6 +110,7 @@ export interface PromotedTopic {
     readonly partition: number;
     readonly end: number;
     readonly sourceEnd: number | null;
+    readonly skipped?: Skipped;
   }[];
   /** Source offsets that are known not to be copied. */
   readonly missing: number;

@@ -88,6 +88,7 @@ const fields =
   };
 
 const flag = must((value) => typeof value === 'boolean', 'true or false');
+const idleMs = must((value) => typeof value === 'number' && value >= 0 && value <= 3_600_000, 'from 0 to 3600000');
 const topicPatterns = (least: number): Rule =>
   listOf(
     least,
@@ -143,7 +144,8 @@ export interface MirrorOptions {
   /** With `skipMissing`, a partition that the source's retention has overtaken continues at the source's start. */
   readonly resume: { readonly skipMissing?: boolean };
   readonly verify: { readonly topics?: readonly string[] };
-  readonly promote: { readonly topics?: readonly string[]; readonly force?: boolean };
+  /** `idleMs` is how long the source must have taken no record: 5 s by default, and at most an hour. */
+  readonly promote: { readonly topics?: readonly string[]; readonly force?: boolean; readonly idleMs?: number };
   /** What happens to the topics that are not promoted: they become writable as they are, or are deleted. */
   readonly delete: { readonly topics?: 'keep' | 'delete' };
   /** Asks for the outcome of an earlier request. */
@@ -160,7 +162,12 @@ const OPTION_RULES: Readonly<Record<MirrorAction, Rule>> = {
   pause: fields({}),
   resume: fields({ skipMissing: flag }),
   verify: fields({ topics: topicNames }),
-  promote: fields({ topics: topicNames, force: flag }),
+  promote: (value, field) =>
+    fields({
+      topics: topicNames,
+      force: flag,
+      idleMs: (value as MirrorOptions['promote'] | null)?.force ? must(() => false, 'absent with force') : idleMs,
+    })(value, field),
   delete: fields({ topics: must((value) => value === 'keep' || value === 'delete', '"keep" or "delete"') }),
   wait: fields({}),
 };
