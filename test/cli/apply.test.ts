@@ -1,7 +1,9 @@
 /** `export` and `apply` against real nodes with accounts. */
-import { mkdtempSync, readFileSync, rmSync } from 'node:fs';
+
+import { mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
+import { PassThrough } from 'node:stream';
 import anyTest from 'ava';
 import fc from 'fast-check';
 import { cli } from '../../src/cli/index.ts';
@@ -13,6 +15,7 @@ import { parseYaml, stringifyYaml } from '../../src/yaml-file.ts';
 import { testConsole, testDependencies } from '../support/console.ts';
 import { needs } from '../support/optional.ts';
 import { root } from '../support/source.ts';
+import { until } from '../support/until.ts';
 
 const test = anyTest.serial;
 const PASSWORD = 'the-first-password';
@@ -226,6 +229,64 @@ test("an export has the settings that topics got from the node's file, and pruni
   t.regex(out, /name: kept\n.*\n +settings:\n +retentionMs: 90d/);
   for (const file of [out, 'topics: [{ name: kept }]'])
     t.is((await own.run('apply - --prune', file)).out, 'Nothing to change.\n');
+});
+
+test('--prune spares the topics that are in use, whatever their names', async (t) => {
+  const own = await start('implicit', { 'alerts.topic': 'pages' });
+  t.teardown(() => own.node.stop());
+  await using client = await connect({ server: own.server, user: 'admin', password: PASSWORD });
+  const topics = 'topics: [{ name: tasks }]';
+  const file = `${topics}\nqueues: [{ name: work, topics: tasks, settings: { deadLetterTopic: failed } }]`;
+  await own.run('topic create failed pages tasks.reply tasks.set-aside-7');
+  t.notRegex((await own.run('apply - --prune', file)).out, /^- /m);
+  await own.run('pub tasks poison');
+  const worker = client.queue({ queue: 'work', topics: 'tasks' });
+  await (await worker.receive())[0]?.reject('bad');
+  await worker.close();
+  await until(async () => (await client.admin().deadLetters.list('work')).length);
+  await client.jobs('mails').add('welcome', {});
+  t.is((await own.run('apply - --prune', topics)).out, 'Nothing to change.\n');
+  const { out } = await own.run('apply - --prune', `${topics}\nqueues: []`);
+  t.deepEqual(out.match(/^- .*/gm), ['- queue mails', '- queue work', '- topic mails', '- topic mails.results']);
+  t.regex(out, /queue mails\n +! destroys its unfinished messages \(it holds 1\)/);
+  t.is((await own.run('apply - --prune', `${topics}\nqueues: []`)).out, 'Nothing to change.\n');
+});
+
+test('a change that destroys messages names them, and needs confirmation', async (t) => {
+  const own = await start('losses');
+  t.teardown(() => own.node.stop());
+  const ledger = (settings: string): string => `topics: [{ name: ledger, settings: { ${settings} } }, { name: plain }]`;
+  const others = 'settings: { topics.retentionMs: 30d }\nqueues: [{ name: q }]\namqp: [{ queues: [{ name: a }] }]';
+  await own.run('apply -', `${ledger('retentionMs: 365d, keepUnconsumed: true')}\n${others}`);
+  await own.run('pub ledger a b');
+  for (const [file, loss] of [
+    [ledger('retentionMs: 400d'), undefined],
+    [ledger('retentionBytes: 1MiB'), 'messages beyond 1MiB in a partition (it holds 2)'],
+    [ledger('cleanup: compact'), 'all but the latest message of each key (it holds 2)'],
+    [ledger('keepUnconsumed: false'), 'unconsumed messages beyond the retention (it holds 2)'],
+    ['settings: { topics.retentionMs: 2d }', 'messages older than 2d in plain'],
+    ['queues: [{ name: q, settings: { messageTtlMs: 1h } }]', 'messages older than 1h (it holds 0)'],
+    [
+      'amqp: [{ policies: [{ name: p, pattern: a, definition: { max-length: 5 } }] }]',
+      'messages beyond the newest 5 in the queues that it matches',
+    ],
+  ])
+    t.is(/! destroys (.*)/.exec((await own.run('apply - --dry-run', file)).out)?.[1], loss);
+  for (const file of [ledger('keepUnconsumed: true'), ledger('retentionMs: 365d'), 'settings: {}']) {
+    const { code, err } = await own.run('apply - --prune', file);
+    t.is(code, 2);
+    t.regex(err, /! destroys.*--yes/s);
+  }
+
+  writeFileSync(join(folder, 'short.yaml'), ledger('retentionMs: 1d'));
+  const plain = testConsole('', { CALLBOARD_SERVER: own.server, CALLBOARD_ADMIN_PASSWORD: PASSWORD });
+  const terminal = { ...plain, input: new PassThrough() };
+  for (const stream of [terminal.input, terminal.errors]) Object.assign(stream, { isTTY: true });
+  const asking = cli(['apply', join(folder, 'short.yaml')], testDependencies(), terminal);
+  await until(() => /older than 1d.*y\/N/s.test(terminal.err()));
+  terminal.input.write('n\n');
+  t.is(await asking, 1);
+  t.regex((await own.run('apply - --prune --yes', ledger(''))).out, /365d -> \(default\).*Made 1 change/s);
 });
 
 test('a file from Windows applies', async (t) => {

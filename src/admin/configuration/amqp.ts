@@ -1,4 +1,5 @@
 /** The `amqp` section: virtual hosts with their exchanges, queues, bindings and policies. */
+
 import {
   type AmqpChange,
   type Arguments,
@@ -15,6 +16,7 @@ import { Management } from '../../rabbitmq/management.ts';
 import { listVhosts, putVhost, type Vhost } from '../../rabbitmq/vhosts.ts';
 import { removeVhost } from '../rabbitmq/vhosts.ts';
 import { Entry } from './entry.ts';
+import { lossOf, policyLosses } from './losses.ts';
 import { type Change, compact, differences, type Plan, type Section, sortedBy, sortedFields } from './plan.ts';
 
 type Kind = 'policies' | 'exchanges' | 'queues' | 'bindings';
@@ -31,6 +33,8 @@ interface Item {
   readonly fields: Readonly<Record<string, unknown>>;
   readonly declare: AmqpChange;
   readonly remove: AmqpChange;
+  /** Of a queue that exists. */
+  readonly messages?: number;
 }
 
 type Declared<K extends Kind, Names extends keyof ReportRows[K]> = Pick<
@@ -110,7 +114,7 @@ async function contentsOf(management: Management, vhost: Vhost): Promise<Record<
   return {
     policies: sorted((await management.rows(vhost.name, 'policies')).map(policyItem)),
     exchanges: sorted((await management.rows(vhost.name, 'exchanges')).filter(isDeclarable).map(exchangeItem)),
-    queues: sorted(queues.map((row) => queueItem(row, vhost))),
+    queues: sorted(queues.map((row) => ({ ...queueItem(row, vhost), messages: row.ready + row.unacked }))),
     bindings: sorted(bindings.map(bindingItem)),
   };
 }
@@ -170,6 +174,12 @@ const READERS: Record<Kind, (entry: Entry, vhost: Vhost) => Item> = {
   },
 };
 
+/** With another pattern or priority, a policy's limits may be new to some queues. */
+function lossesOfPolicy(before: Item | undefined, { fields: { definition, ...scope } }: Item): string[] {
+  const kept = differences(before?.fields, scope).length === 0 ? before?.fields.definition : {};
+  return policyLosses(kept as Arguments, definition as Arguments);
+}
+
 const EMPTY: Record<Kind, Item[]> = { policies: [], exchanges: [], queues: [], bindings: [] };
 
 async function planContents(
@@ -209,13 +219,17 @@ async function planContents(
       if (before && details.length > 0 && kind !== 'policies')
         entry.refuse(`it exists and cannot be changed (${details.join('; ')}); delete it first, or use a policy`);
       add(before ? 'change' : 'create', kind, item, kind === 'bindings' ? [] : details, declare);
+      if (kind === 'policies' && details.length > 0 && existing.queues.length > 0)
+        plan.destroys(lossOf(lossesOfPolicy(before, item), null));
     });
     const unlisted = existing[kind].filter(({ identity }) => !listed.has(identity));
     if (!plan.prunes)
       for (const { identity, fields } of unlisted) ends.set(`${NOUNS[kind]} ${identity}`, String(fields.type));
     plan.onPrune(() => {
-      for (const item of unlisted)
+      for (const item of unlisted) {
         add('delete', kind, item, kind === 'queues' ? ['with all its messages'] : [], item.remove);
+        if (item.messages !== undefined) plan.destroys(lossOf(['its messages'], item.messages));
+      }
     });
   }
 }
@@ -267,10 +281,12 @@ export const amqp: Section = {
         await planContents(new Entry(undefined).fields(...KINDS), plan, management, vhost, true);
     plan.onPrune(() => {
       for (const name of existing.keys())
-        if (!listed.has(name) && !configured.includes(name))
+        if (!listed.has(name) && !configured.includes(name)) {
           plan.add('delete', 'AMQP virtual host', name, ['with all its messages'], () =>
             removeVhost(plan.api.broker, plan.session, management, name),
           );
+          plan.destroys(lossOf(['the messages of all its queues'], null));
+        }
     });
   },
 };

@@ -39,7 +39,9 @@ async function planOf(cluster: Cluster, document: object, prunes: boolean): Prom
   const existing = await broker.monitor({ kind: 'topicNames' });
   // A section without a value prunes nothing. An empty list does.
   const sections = new Set(NAMES.filter((name) => (Reflect.get(document, name) ?? null) !== null));
-  const plan = new Plan(cluster, { prunes, sections, topics: new Set(existing), registry });
+  const { definitions } = await broker.call({ call: 'queueDefinitions' });
+  const defined = new Map(definitions.map((queue) => [queue.name, queue.settings]));
+  const plan = new Plan(cluster, { prunes, sections, queues: defined, topics: new Set(existing), registry });
   await plan.attempt(async () => {
     const fields = new Entry(document).fields(...NAMES);
     for (const name of sections) await plan.attempt(() => SECTIONS[name].plan(fields[name], plan));

@@ -1,5 +1,7 @@
 /** What the sections of a configuration share: the cluster, and the plan that they add their steps and problems to. */
+
 import { isDeepStrictEqual } from 'node:util';
+import type { QueueSettings } from '../../model/queue.ts';
 import type { Topic } from '../../model/topic.ts';
 import type { Registry } from '../../schemas/registry.ts';
 import type { Api } from '../api.ts';
@@ -12,7 +14,13 @@ export interface Change {
   readonly name: string;
   /** Such as `partitions: 4 -> 8`. Never a secret. */
   readonly details: readonly string[];
+  /** The messages that the change destroys, such as `messages older than 7d`. */
+  readonly destroys?: string;
+  /** Stored messages are at stake only because the file omits a setting, which returns to its default. */
+  readonly byOmission?: true;
 }
+
+export type Loss = Pick<Change, 'destroys' | 'byOmission'>;
 
 export interface Step {
   readonly changes: readonly Change[];
@@ -45,6 +53,8 @@ export class Plan implements Cluster {
   readonly topics: Set<string>;
   /** The topics of the file, as they will be. */
   readonly listedTopics = new Map<string, Topic>();
+  /** The settings of the queues and share groups, as they will be. */
+  readonly queues: Map<string, Partial<QueueSettings>>;
   /** A copy of the registry with the planned changes. */
   readonly registry: Registry;
   readonly steps: Step[] = [];
@@ -53,12 +63,13 @@ export class Plan implements Cluster {
   /** Each adds the deletions of a section. They are called in reverse, so that nothing is deleted before its users. */
   readonly removals: (() => Promise<void> | void)[] = [];
 
-  constructor(cluster: Cluster, facts: Pick<Plan, 'prunes' | 'sections' | 'topics' | 'registry'>) {
+  constructor(cluster: Cluster, facts: Pick<Plan, 'prunes' | 'sections' | 'topics' | 'queues' | 'registry'>) {
     this.api = cluster.api;
     this.session = cluster.session;
     this.prunes = facts.prunes;
     this.sections = facts.sections;
     this.topics = facts.topics;
+    this.queues = facts.queues;
     this.registry = facts.registry;
   }
 
@@ -66,6 +77,12 @@ export class Plan implements Cluster {
   add(action: Change['action'], kind: string, name: string, details: string[], run: Step['run'], isLast = false): void {
     if (action === 'change' && details.length === 0) return;
     (isLast ? this.lastSteps : this.steps).push({ changes: [{ action, kind, name, details }], run });
+  }
+
+  /** Marks the change that was added last. */
+  destroys(loss: Loss): void {
+    const step = this.steps.pop() as Step;
+    this.steps.push({ ...step, changes: step.changes.map((change) => ({ ...change, ...loss })) });
   }
 
   onPrune(remove: () => Promise<void> | void): void {

@@ -1,5 +1,6 @@
 /** The `queues` section: native queues. Kafka's share groups belong to their consumers, like consumer groups. */
 
+import type { QueueDescription } from '../../client/index.ts';
 import { showBackoff } from '../../model/backoff.ts';
 import {
   deadLetterTopicOf,
@@ -13,6 +14,7 @@ import { readQueueSetting } from '../../model/queue-setting-text.ts';
 import { mergeQueueSettings } from '../../model/queue-settings.ts';
 import { checkName } from '../../model/topic.ts';
 import type { Entry } from './entry.ts';
+import { lossOf, queueLosses } from './losses.ts';
 import { type Cluster, compact, differences, type Section, sortedBy } from './plan.ts';
 import { written } from './topics.ts';
 
@@ -26,6 +28,9 @@ const defaultsOf = (name: string): QueueSettings => ({
 
 const shown = (settings: Settings) =>
   written({ ...settings, ...(settings.backoff && { backoff: showBackoff(settings.backoff) }) });
+
+const unfinishedIn = ({ ready, leased, delayed, parked }: QueueDescription): number =>
+  ready + leased + delayed + parked;
 
 async function present({ api, session }: Cluster) {
   const { definitions } = await api.broker.call({ call: 'queueDefinitions' });
@@ -89,6 +94,7 @@ export const queues: Section = {
       if (missing !== undefined) fields.topics.refuse(`topic ${missing} is not in the file, and will not exist`);
       const before = existing.get(name);
       const settings = { ...(plan.prunes && before && defaultsOf(name)), ...settingsOf(fields.settings) };
+      plan.queues.set(name, { ...before?.settings, ...settings });
       const skipsBacklog = startsAtEnd({ ...before?.settings, ...settings });
       const start = fields.from.choice(['begin', 'end'], skipsBacklog ? 'end' : 'begin');
       const from = skipsBacklog && start === 'begin' ? WHOLE_BACKLOG : start;
@@ -116,12 +122,19 @@ export const queues: Section = {
         const found = await Promise.all(added.map((topic) => plan.session.topic(topic)));
         await plan.session.call({ ...request, topics: found.map(({ id }) => id) });
       });
+      if (before === undefined) return;
+      const lossesWith = (changed: Settings) => queueLosses(before.settings, { ...before.settings, ...changed });
+      plan.destroys(lossOf(lossesWith(settings), unfinishedIn(before), lossesWith(settingsOf(fields.settings))));
     });
     plan.onPrune(() => {
       // A consumer group's retries wait in a queue of their own.
-      for (const { name, topics } of native)
-        if (!listed.has(name) && !topics.some((topic) => topic.endsWith(retryTopicOf(''))))
-          plan.add('delete', 'queue', name, [], () => plan.session.call({ call: 'dropQueue', name }));
+      for (const queue of native) {
+        const { name, topics } = queue;
+        if (listed.has(name) || topics.some((topic) => topic.endsWith(retryTopicOf('')))) continue;
+        plan.queues.delete(name);
+        plan.add('delete', 'queue', name, [], () => plan.session.call({ call: 'dropQueue', name }));
+        plan.destroys(lossOf(['its unfinished messages'], unfinishedIn(queue)));
+      }
     });
   },
 };

@@ -1,8 +1,11 @@
 /** The `settings` section: the live settings that were changed for the cluster. */
-import type { SettingChange } from '../../model/live-settings.ts';
+
+import { type SettingChange, topicDefaultOf } from '../../model/live-settings.ts';
+import type { Topic } from '../../model/topic.ts';
 import { type Rule, rules, type SettingKey } from '../../settings.ts';
 import type { Entry } from './entry.ts';
-import { type Change, type Cluster, type Section, sortedBy } from './plan.ts';
+import { lossOf, topicLosses } from './losses.ts';
+import { type Change, type Cluster, type Loss, type Section, sortedBy } from './plan.ts';
 
 async function changed({ session }: Cluster) {
   const { settings } = await session.call({ call: 'settings' });
@@ -18,6 +21,21 @@ const flatten = (entry: Entry, prefix = ''): [string, Entry][] =>
     const isMap = value.given && typeof value.value === 'object' && !Array.isArray(value.value);
     return isMap ? flatten(value, `${prefix}${key}.`) : [[prefix + key, value]];
   });
+
+const NAMES_SHOWN = 10;
+
+/** A topic follows the default of each setting that it does not have itself. */
+function lossOfDefault({ api }: Cluster, { key, value }: SettingChange, topics: readonly Topic[]): Loss {
+  const setting = topicDefaultOf(key);
+  if (setting === null) return {};
+  const after = value === null ? api.broker.settings[key as SettingKey] : rules[key as SettingKey].parse(value);
+  const lossesOf = ({ settings }: Topic): string[] => topicLosses(settings, { ...settings, [setting]: after });
+  const affected = topics.filter((topic) => topic.own?.includes(setting) === false && lossesOf(topic).length > 0);
+  const names = affected.slice(0, NAMES_SHOWN).map(({ name }) => name);
+  if (affected.length > NAMES_SHOWN) names.push(`${affected.length - NAMES_SHOWN} more topics`);
+  const losses = [...new Set(affected.flatMap(lossesOf))].map((loss) => `${loss} in ${names.join(', ')}`);
+  return lossOf(losses, null, value === null ? [] : losses);
+}
 
 export const settings: Section = {
   async read(cluster) {
@@ -51,8 +69,15 @@ export const settings: Section = {
       const named = /^(?:unknown setting ")?([\w.]+)/.exec(error.message)?.[1];
       return (wanted.find(([key]) => key === named)?.[1] ?? entry).check(() => Promise.reject(error));
     });
+    const { topics } = await plan.api.broker.call({ call: 'topics' });
     plan.steps.push({
-      changes: changes.map(({ key, action, details }) => ({ action, kind: 'setting', name: key, details })),
+      changes: changes.map(({ key, value, action, details }) => ({
+        action,
+        kind: 'setting',
+        name: key,
+        details,
+        ...lossOfDefault(plan, { key, value }, topics),
+      })),
       run: () => alter(false),
     });
   },

@@ -1,43 +1,28 @@
 /** The `topics` section: partitions, settings, modes and schema bindings. */
+
 import { AUTH_NAMESPACE, documentKeys } from '../../access/policy.ts';
 import { TOPIC_MODES, type TopicMode } from '../../model/access.ts';
 import { mapSameExchange, mapsExchange } from '../../model/amqp/mapping.ts';
 import { PARTITIONS_PER_TOPIC_MAX } from '../../model/limits.ts';
 import { topicDefaultOf } from '../../model/live-settings.ts';
 import type { SchemaBinding } from '../../model/metadata/schemas.ts';
-import { prefixesOverlap, RETAINED_TOPIC_MARK } from '../../model/mqtt/mapping.ts';
-import {
-  deadLetterTopicOf,
-  ROCKETMQ_DEAD_LETTER_PREFIX,
-  ROCKETMQ_RETRY_PREFIX,
-  retryTopicOf,
-} from '../../model/named-queue.ts';
-import { isOrdered } from '../../model/ordered-topics.ts';
+import { prefixesOverlap } from '../../model/mqtt/mapping.ts';
 import { isInternal, type OwnSettings, TOPIC_DEFAULTS, type Topic, type TopicSettings } from '../../model/topic.ts';
 import { namesOf, picked } from '../../model/topic-defaults.ts';
 import { readTopicSetting } from '../../model/topic-setting-text.ts';
 import { showQuantity } from '../../model/units.ts';
 import { bind } from '../../schemas/changes.ts';
 import { documentWrite } from '../../schemas/registry.ts';
+import { mapConcurrently } from '../broker.ts';
 import type { Entry } from './entry.ts';
+import { holdsDeadLetters, implicitTopics, isBrokers } from './implicit-topics.ts';
+import { lossOf, storedIn, topicLosses } from './losses.ts';
 import { type Cluster, compact, differences, type Plan, type Section, sortedBy, sortedFields } from './plan.ts';
 import { record } from './schemas.ts';
 
 type Settings = Partial<TopicSettings>;
 
-const PLUGIN_STATE = /^plugin\.[\w-]+\.state(\.|$)/;
 const BINDING_DEFAULTS = { match: 'any', encoding: 'auto', onFailure: 'reject' } as const;
-
-/** The broker creates these for MQTT and AMQP, and chooses their partitions and settings. */
-const isBrokers = (settings: TopicSettings): boolean =>
-  isOrdered(settings) || settings.mqttPrefix === RETAINED_TOPIC_MARK;
-
-/** Topics that appear without being declared, so a file that lacks them does not mean to delete them. */
-const isImplicit = ({ name, settings }: Topic): boolean =>
-  isBrokers(settings) ||
-  [deadLetterTopicOf(''), retryTopicOf('')].some((suffix) => name.endsWith(suffix)) ||
-  [ROCKETMQ_DEAD_LETTER_PREFIX, ROCKETMQ_RETRY_PREFIX].some((prefix) => name.startsWith(prefix)) ||
-  PLUGIN_STATE.test(name);
 
 /** Sizes and times get their units. */
 export function written(settings: object): Record<string, unknown> {
@@ -139,6 +124,9 @@ async function planChange(
   const request = { call: 'alterTopic', name, partitions, settings: wanted, byDefault } as const;
   const altered = await item.check(() => plan.api.broker.call({ ...request, validateOnly: true }));
   plan.add('change', 'topic', name, details, () => plan.session.call(request));
+  const losses = topicLosses(topic.settings, altered.topic.settings);
+  const asked = topicLosses(topic.settings, { ...topic.settings, ...wanted });
+  if (losses.length > 0) plan.destroys(lossOf(losses, await storedIn(plan, name), asked));
   return altered.topic;
 }
 
@@ -180,6 +168,20 @@ function planUnbinding(plan: Plan, name: string): void {
   });
 }
 
+async function planDeletions(plan: Plan, names: readonly string[]): Promise<void> {
+  const pruned = await mapConcurrently(names, async (name) => {
+    const stored = await storedIn(plan, name);
+    return stored !== 0 && (await holdsDeadLetters(plan, name)) ? [] : [{ name, stored }];
+  });
+  for (const { name, stored } of pruned.flat()) {
+    planUnbinding(plan, name);
+    plan.add('delete', 'topic', name, ['with all its messages'], () =>
+      plan.session.call({ call: 'deleteTopic', name }),
+    );
+    plan.destroys(lossOf(['its messages, also the delayed ones'], stored));
+  }
+}
+
 export const topics: Section = {
   async read(cluster) {
     const registry = await cluster.api.schemas.read();
@@ -212,16 +214,17 @@ export const topics: Section = {
       await planBinding(fields.schema, plan, name);
       if (!fields.schema.given) unbound.push(name);
     });
-    const pruned = [...existing.values()].flatMap(({ topic }) =>
-      plan.prunes && !listed.has(topic.name) && !isImplicit(topic) ? topic.name : [],
+    const unlisted = [...existing.values()].flatMap(({ topic }) =>
+      plan.prunes && !listed.has(topic.name) ? topic : [],
     );
-    for (const name of pruned) plan.topics.delete(name);
-    plan.onPrune(() => {
-      for (const name of [...unbound, ...pruned]) planUnbinding(plan, name);
-      for (const name of pruned)
-        plan.add('delete', 'topic', name, ['with all its messages'], () =>
-          plan.session.call({ call: 'deleteTopic', name }),
-        );
+    const unused = (): string[] => {
+      const isImplicit = implicitTopics(plan);
+      return unlisted.flatMap((topic) => (isImplicit(topic) ? [] : topic.name));
+    };
+    for (const name of unused()) plan.topics.delete(name);
+    plan.onPrune(async () => {
+      for (const name of unbound) planUnbinding(plan, name);
+      await planDeletions(plan, unused());
     });
   },
 };

@@ -16,6 +16,8 @@ interface Change {
   readonly kind: string;
   readonly name: string;
   readonly details: readonly string[];
+  readonly destroys?: string;
+  readonly byOmission?: true;
 }
 type Path = readonly (string | number)[];
 
@@ -50,7 +52,7 @@ export function applyCommand(context: CommandContext): Command {
     .argument('<file>', 'YAML or JSON, as "export" writes it; - reads standard input')
     .option('--dry-run', 'only show the changes')
     .option('--prune', "also delete and reset what the file's sections do not list")
-    .option('--yes', 'skip the confirmation prompt of --prune');
+    .option('--yes', 'confirm the deletions, and the changes that destroy messages');
   return self.action(async (name: string, { dryRun = false, prune = false, yes = false }) => {
     const file = parseYaml(name === '-' ? 'standard input' : name, await read(name, context));
     const document = documentOf(file);
@@ -69,10 +71,7 @@ export function applyCommand(context: CommandContext): Command {
         if (!json) print(context, false, null, () => describe(changes));
         throw problems ? invalid(problems.map(({ path, message }) => `${locate(file, path)}: ${message}`)) : error;
       });
-    if (prune && !dryRun && !yes && canConfirm(context)) {
-      const deletions = (await request(true)).changes.filter(({ action }) => action === 'delete');
-      if (deletions.length > 0) await confirm(context, `${describe(deletions)}\nDelete these?`);
-    }
+    if (!dryRun && !yes && (prune || canConfirm(context))) await confirmLosses(context, (await request(true)).changes);
     const changes: Change[] = [];
     for (let more = true; more; ) {
       const part = await request(dryRun);
@@ -85,6 +84,18 @@ export function applyCommand(context: CommandContext): Command {
       changes.length === 0 ? 'Nothing to change.' : dryRun ? `Would make ${count}.` : `Made ${count}.`,
     );
   });
+}
+
+/** A script confirms deletions with --prune, and lower limits by stating them. Omitting a setting confirms nothing. */
+async function confirmLosses(context: CommandContext, changes: readonly Change[]): Promise<void> {
+  const losses = changes.filter(({ action, destroys }) => action === 'delete' || destroys !== undefined);
+  const unasked = losses.filter(({ byOmission }) => byOmission);
+  if (unasked.length > 0 && !canConfirm(context))
+    throw usage(
+      `the file omits settings whose defaults would destroy messages:\n${describe(unasked)}`,
+      'Nothing was changed. Add the settings to the file, or confirm with --yes.',
+    );
+  if (losses.length > 0) await confirm(context, `${describe(losses)}\nDelete these?`);
 }
 
 async function read(name: string, { console }: CommandContext): Promise<string> {
@@ -144,9 +155,10 @@ function locate({ document, where }: YamlFile, path: Path): string {
 
 const describe = (changes: readonly Change[]): string =>
   changes
-    .flatMap(({ action, kind, name, details }) => [
+    .flatMap(({ action, kind, name, details, destroys }) => [
       `${SIGNS[action]} ${kind} ${name}`,
       ...details.map((detail) => `    ${detail}`),
+      ...(destroys === undefined ? [] : [`    ! destroys ${destroys}`]),
     ])
     .map(printable)
     .join('\n');
