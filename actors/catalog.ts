@@ -42,6 +42,8 @@ export interface CatalogInit {
   readonly codec: StateCodec;
   readonly defaults: TopicDefaults;
   readonly heap: HeapAccount;
+  /** The live setting `cluster.autoRebalance`. */
+  readonly autoRebalance?: boolean;
 }
 
 /** Maximum number of requests queued while the log is replayed. */

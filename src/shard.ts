@@ -80,6 +80,7 @@ const advertised = (text: string): HostPort => parseHostPort(text) ?? { host: ''
 /** These fields of the `init` change with the live settings, so actors read them at each use. */
 const liveInitOf = (settings: Settings, accepting: number) => ({
   autoCreate: settings['topics.autoCreate'],
+  autoRebalance: settings['cluster.autoRebalance'],
   initialRebalanceMs: settings['groups.initialRebalanceMs'],
   offsetRetentionMs: settings['groups.offsetRetentionMs'],
   migration: settings['groups.migration'],

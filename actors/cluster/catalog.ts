@@ -8,13 +8,14 @@
 import type { Actor, Address, Context, Down, Drain, PeersChanged } from '../../runtime/actor.ts';
 import { onNode } from '../../runtime/address.ts';
 import { Catalog } from '../../src/catalog/catalog.ts';
+import { AutoRebalance } from '../../src/catalog/cluster/auto-rebalance.ts';
 import { applyCommand } from '../../src/catalog/cluster/commands.ts';
 import { Draft } from '../../src/catalog/cluster/draft.ts';
 import { Reconciler } from '../../src/catalog/cluster/reconciler.ts';
 import { Absences, nodeOfServer, serverIdOf, wantedVoters } from '../../src/catalog/cluster/voters.ts';
 import { type CatalogRecord, decodeCatalogRecord } from '../../src/catalog/record.ts';
 import { PARTITIONS_FOLDER, parsePartitionName } from '../../src/log/format/paths.ts';
-import { type Fault, fault } from '../../src/model/faults.ts';
+import { type Fault, fault, type Result } from '../../src/model/faults.ts';
 import type { NodeId } from '../../src/model/ids.ts';
 import { BLOCK_BYTES, MIB } from '../../src/model/limits.ts';
 import type { ClusterRecord } from '../../src/model/metadata/cluster.ts';
@@ -26,6 +27,7 @@ import { Publisher } from '../catalog/publisher.ts';
 import {
   answerQuery,
   type ClientRequest,
+  type Decision,
   isQuery,
   isValidateOnly,
   type Mutation,
@@ -80,6 +82,7 @@ class ClusterCatalog implements Actor<Inbox> {
   readonly #absences = new Absences();
   #absent: NodeId[] = [];
   #reconciler = new Reconciler();
+  #autoRebalance = new AutoRebalance();
   #catalog = new Catalog();
   #bootstrap: Bootstrap | null = null;
   #raft: Pick<RaftUpdate, 'index' | 'term' | 'leader' | 'voters'> = { index: 0, term: 0, leader: null, voters: [] };
@@ -206,6 +209,7 @@ class ClusterCatalog implements Actor<Inbox> {
     if (!isSameLeader) {
       this.#abandonRequests();
       this.#reconciler = new Reconciler();
+      this.#autoRebalance = new AutoRebalance();
       // Another controller may reserve later blocks of producer ids, so the rest of this one is given up.
       this.#catalog.openProducers(0);
       if (leader !== null) this.#context.log.info({ controller: leader, term }, 'controller elected');
@@ -343,6 +347,7 @@ class ClusterCatalog implements Actor<Inbox> {
   #control(): void {
     if (this.#context.monotonic() < this.#handoverUntil) return;
     if (this.#settleProposal === null && this.#mustReconcile) this.#reconcile();
+    if (this.#settleProposal === null && this.#init.autoRebalance) this.#rebalanceIfDue();
     const { formed } = this.#catalog.shared.cluster.info;
     while (this.#settleProposal === null) {
       const next = this.#queued.findIndex(({ message }) => formed || message.type === 'cluster');
@@ -395,16 +400,30 @@ class ClusterCatalog implements Actor<Inbox> {
     this.#propose(draft.finish(), () => undefined);
   }
 
+  #rebalanceIfDue(): void {
+    const { log } = this.#context;
+    if (!this.#autoRebalance.shouldStart(this.#catalog.shared.cluster, this.#context.monotonic())) return;
+    const plan = this.#decisionOn({ type: 'cluster', request: 0, command: { kind: 'rebalance', dryRun: false } });
+    if (plan.ok) {
+      log.info({}, 'rebalancing, because a node has joined');
+      this.#propose(plan.value.records, () => undefined);
+    } else log.warn({ fault: plan.fault.code }, `failed to rebalance: ${plan.fault.message}; retrying`);
+  }
+
+  #decisionOn(message: Exclude<Mutation, { readonly type: 'describeQuorum' }>): Result<Decision> {
+    return decideInCluster(this.#catalog, message, this.#init.defaults, this.#context.now(), {
+      heap: this.#init.heap,
+      roomOf: this.#detector.roomOf,
+    });
+  }
+
   #decide(pending: Pending): void {
     const { message, from } = pending;
     if (message.type === 'describeQuorum') {
       this.#respond(from, { type: 'quorum', request: message.request, quorum: this.#quorum() });
       return;
     }
-    const decision = decideInCluster(this.#catalog, message, this.#init.defaults, this.#context.now(), {
-      heap: this.#init.heap,
-      roomOf: this.#detector.roomOf,
-    });
+    const decision = this.#decisionOn(message);
     if (!decision.ok) {
       this.#refuse(pending, decision.fault);
       return;

@@ -47,6 +47,8 @@ export function decideInCluster(
         command.kind === 'register' ? levelInUse(catalog) : 1,
       ) ?? checkOutcome(draft, command, memory);
     if (fault !== null) return { ok: false, fault };
+    if (command.kind === 'rebalance' && !command.dryRun && draft.info.rebalanceDue)
+      draft.info = { ...draft.info, rebalanceDue: false };
     return ok({
       records: draft.finish(),
       response: () => ({ type: 'clusterChanged', request: message.request, moves }),

@@ -17,6 +17,7 @@ export const AT_ONCE = [
   'disk.freeBytesMin',
   'disk.freeRatioMin',
   'metrics.seriesMax',
+  'cluster.autoRebalance',
   'topics.autoCreate',
   'topics.partitions',
   'groups.initialRebalanceMs',

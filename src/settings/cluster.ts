@@ -1,7 +1,18 @@
 /** The `cluster.*` settings, and the node names and id that follow from them. */
 import { hostname } from 'node:os';
 import { formatHostPort, parseHostPort } from '../model/host-port.ts';
-import { address, integer, list, optionalText, type SettingsOf, setting, splitList, text, time } from './parsers.ts';
+import {
+  address,
+  boolean,
+  integer,
+  list,
+  optionalText,
+  type SettingsOf,
+  setting,
+  splitList,
+  text,
+  time,
+} from './parsers.ts';
 
 const isNatsUrl = (url: string): boolean => /^(nats|tls):\/\/[^/]/.test(url) && URL.canParse(url);
 
@@ -43,6 +54,7 @@ export const clusterRules = {
     '',
   ),
   'cluster.rack': setting('Rack or availability zone. Replicas are spread over racks.', optionalText, ''),
+  'cluster.autoRebalance': setting('Run `cluster rebalance` after a node has joined.', boolean, false),
   'cluster.heartbeatMs': setting('Heartbeat interval between nodes.', time(10, 60_000), 50),
   'cluster.failureTimeoutMs': setting(
     'A node that is silent for this long is treated as failed.',

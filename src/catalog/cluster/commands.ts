@@ -85,11 +85,12 @@ function register(
   // registration of an earlier start.
   if (!isNewDirectory && wentBack(starts, before?.start))
     return fault('UNAVAILABLE', `the data folder of node ${node.id} is older than its last registration`);
-  const state = before === undefined || before.state === 'removed' ? 'active' : before.state;
+  const joins = before === undefined || before.state === 'removed';
+  if (joins && draft.info.formed) draft.info = { ...draft.info, rebalanceDue: true };
   draft.nodes.set(node.id, {
     ...node,
     incarnation: draft.version,
-    state,
+    state: joins ? 'active' : before.state,
     alive: before?.alive ?? false,
     setAside: before?.setAside,
   });

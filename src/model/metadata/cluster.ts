@@ -106,6 +106,8 @@ export interface ClusterInfo {
   readonly formed: boolean;
   readonly nextEpoch: number;
   readonly nextGroup: number;
+  /** A node has joined since the last rebalance. */
+  readonly rebalanceDue?: boolean;
 }
 
 /** One atomic change. It lists the new value of everything that changed. */
