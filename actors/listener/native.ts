@@ -9,6 +9,7 @@ import {
 } from '../../src/model/limits.ts';
 import { INDEXED_START } from '../../src/model/named-queue.ts';
 import { type About, NativeSession } from '../../src/protocols/native/session.ts';
+import { RACK_READS } from '../../src/requests/cluster.ts';
 import type { ListenerInit, SessionFactory } from '../listener.ts';
 import { nodeRoutesOf } from '../requests/cluster.ts';
 
@@ -18,7 +19,7 @@ export function nativeSessionFactory(init: ListenerInit, node: number): SessionF
     software: facts.version,
     node,
 
-    features: [INDEXED_START],
+    features: [INDEXED_START, RACK_READS],
     limits: {
       frameBytes: init.frameBytesMax,
       requestsInFlight: REQUESTS_IN_FLIGHT_MAX,

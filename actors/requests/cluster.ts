@@ -305,6 +305,7 @@ function routes(context: RequestContext, topics: readonly TopicId[], done: Done)
       !context.isReachable(controller) ||
       2 * reached < nodes.filter(({ alive }) => alive).length);
   const distinct = [...new Set(topics)];
+  const inSyncOf = new Map<number, readonly number[]>();
   const settle = gather<RoutesReply['topics']>(distinct.length, (found) =>
     done(
       {
@@ -314,15 +315,25 @@ function routes(context: RequestContext, topics: readonly TopicId[], done: Done)
         nodes,
         isolated,
         topics: found.flat(),
+        ...(inSyncOf.size > 0 && { groups: [...inSyncOf].map(([group, inSync]) => ({ group, inSync })) }),
         ...(context.facts.admin && { admin: context.facts.admin }),
       },
       NO_HOLDS,
     ),
   );
   const leaderOf = (partition: PartitionId): number => metadata.leaderOf(partition) ?? -1;
+  const groupOf = (partition: PartitionId): number => {
+    const group = metadata.cluster.groupOf(partition);
+    if (group !== undefined) inSyncOf.set(group.id, group.inSync);
+    return group?.id ?? 0;
+  };
+  const routesOf = (partitions: readonly PartitionId[]) => ({
+    leaders: partitions.map(leaderOf),
+    ...(metadata.clustered && { groups: partitions.map(groupOf) }),
+  });
   distinct.forEach((topic, index) => {
     context.topics.lookUp(topic, (found) =>
-      settle(index, found.ok ? [{ topic, leaders: found.value.partitions.map(leaderOf) }] : []),
+      settle(index, found.ok ? [{ topic, ...routesOf(found.value.partitions) }] : []),
     );
   });
 }

@@ -47,6 +47,10 @@ class OpenSession {
   filter: FetchFilter | null = null;
   /** The version of the access rules at the start of the latest fetch. */
   rightsVersion: number | undefined = undefined;
+  /** The version of the cluster's metadata at that time. */
+  clusterVersion = 0;
+  /** A native client has named this node's rack. */
+  isNearby = false;
 
   constructor(number: number, context: RequestContext) {
     this.number = number;
@@ -100,11 +104,19 @@ export class Fetches {
       const rightsVersion = this.#context.security.version;
       if (rightsVersion !== session.rightsVersion) session.machine.recheckWatched();
       session.rightsVersion = rightsVersion;
+      if (session.isNearby) this.#leaveLaggingFollowers(session);
       if (session.machine.fetch(token, request)) return;
       this.#context.tracker.forget(alarm);
       session.waiting.take(token);
       refuse(done, fault('TOO_MANY_REQUESTS', `fetch session ${session.number} already has two pending fetches`));
     });
+  }
+
+  #leaveLaggingFollowers(session: OpenSession): void {
+    const { version } = this.#context.metadata.cluster.info;
+    if (version !== session.clusterVersion)
+      session.machine.rereadWatched((of) => of.atFollower && !this.#readsFollower(session, of));
+    session.clusterVersion = version;
   }
 
   /** Completes pending fetches with the data read so far and closes all sessions. */
@@ -131,7 +143,7 @@ export class Fetches {
       refuse(done, fault('TOO_MANY_REQUESTS', `this connection has ${FETCH_SESSIONS_MAX} fetch sessions; close one`));
       return undefined;
     }
-    const { filter = '' } = request;
+    const { filter = '', rack } = request;
     const compiled = compileFilter(filter);
     if (!compiled.ok) {
       refuse(done, compiled.fault);
@@ -141,6 +153,7 @@ export class Fetches {
     const opened = new OpenSession(++this.#lastSession, this.#context);
     if (filter !== '') opened.filter = new FetchFilter(this.#context, filter, compiled.value.readsValue === true);
     opened.reservedBytes = filterBytes(filter);
+    opened.isNearby = rack !== undefined && rack === this.#context.metadata.cluster.nodes.get(this.#context.node)?.rack;
     this.#sessions.set(opened.number, opened);
     return opened;
   }
@@ -258,7 +271,9 @@ export class Fetches {
     }
   }
 
-  #read(session: OpenSession, { of, offset, bytesMax, uncommitted }: Read): void {
+  #read(session: OpenSession, effect: Read, follower = this.#readsFollower(session, effect.of)): void {
+    const { of, offset, bytesMax, uncommitted } = effect;
+    of.atFollower = follower;
     const principal = of.topic === OFFSETS_TOPIC.id ? this.#context.principal?.() : undefined;
     this.#bytesHeld += bytesMax;
     this.#context.tracker.ask<PartitionRequest, Records>(
@@ -270,13 +285,16 @@ export class Fetches {
           offset,
           bytesMax,
           uncommitted,
-          follower: this.#readsFollower(of),
+          follower,
           leaderEpoch: of.leaderEpoch,
         } as const;
         return principal === undefined ? read : { ...read, principal };
       },
       filtering(session.filter, (response) => {
         this.#bytesHeld -= bytesMax;
+        // The leader has the last word on errors, and only it knows whether a new position is beyond the end.
+        if (follower && session.isNearby && (response.type === 'refused' || (!of.hasOffsets && offset > response.end)))
+          return this.#read(session, effect, false);
         this.#step(session, () => {
           const denied = this.#context.denyRead?.(of.topic);
           if (response.type === 'refused') session.machine.failed(of, response.fault);
@@ -300,14 +318,17 @@ export class Fetches {
 
   #watch(session: OpenSession, { of, offset, uncommitted }: Watch): void {
     const { leaderEpoch } = of;
+    // A nearby client waits where it has read, since the follower may have refused it.
+    of.atFollower = this.#readsFollower(session, of) && (of.atFollower || !session.isNearby);
     of.watch = this.#context.tracker.ask<PartitionRequest, Ready>(
       this.#address(of),
-      (request) => ({ type: 'watch', request, offset, uncommitted, follower: this.#readsFollower(of), leaderEpoch }),
+      (request) => ({ type: 'watch', request, offset, uncommitted, follower: of.atFollower, leaderEpoch }),
       (response) => {
         of.watch = undefined;
         // If the partition terminated or its leader changed, read again: that either finds it or returns the error.
         if (
           response.type === 'ready' ||
+          (session.isNearby && of.atFollower) ||
           response.fault.code === 'UNAVAILABLE' ||
           (response.fault.code === 'NOT_LEADER' && !this.#context.redirects)
         )
@@ -335,15 +356,14 @@ export class Fetches {
   }
 
   /** A protocol that redirects has already checked that the client may read this node's replica. */
-  #readsFollower({ id, topic }: FetchPartition): boolean {
-    if (topic === OFFSETS_TOPIC.id) return false;
-    return this.#context.redirects === true && id !== undefined && !this.#context.metadata.leads(id);
+  #readsFollower({ isNearby }: OpenSession, { id, topic }: FetchPartition): boolean {
+    const { redirects, metadata, node } = this.#context;
+    if (!(redirects || isNearby) || topic === OFFSETS_TOPIC.id || id === undefined || metadata.leads(id)) return false;
+    return redirects === true || metadata.cluster.groupOf(id)?.inSync.includes(node) === true;
   }
 
   #address(of: FetchPartition) {
     assert(of.id !== undefined, 'the partition id must be resolved before use');
-    return this.#readsFollower(of)
-      ? partitionAddress(this.#context.node, of.id)
-      : leaderOfReadable(this.#context, of, of.id);
+    return of.atFollower ? partitionAddress(this.#context.node, of.id) : leaderOfReadable(this.#context, of, of.id);
   }
 }

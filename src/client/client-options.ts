@@ -49,6 +49,7 @@ const READING = {
   filter: 1,
   prefetchBytes: 1,
   fetchWaitMs: 1,
+  rack: 1,
   outOfRange: 1,
   onError: 1,
   from: 1,

@@ -123,6 +123,17 @@ export interface NodeRoute {
   readonly rack?: string;
 }
 
+/** In the handshake: the node accepts `rack` in a fetch. */
+export const RACK_READS = 'rackReads';
+
+export interface TopicRoutes {
+  readonly topic: TopicId;
+  /** By partition. */
+  readonly leaders: readonly number[];
+  /** The partition group of each partition. Absent on standalone and older nodes. */
+  readonly groups?: readonly number[];
+}
+
 export interface RoutesReply {
   readonly call: 'routes';
   readonly cluster: string;
@@ -132,8 +143,10 @@ export interface RoutesReply {
   readonly isolated: boolean;
   /** This node's admin port. Absent if the API is off, and in the replies of older nodes. */
   readonly admin?: { readonly port: number; readonly tls: boolean };
-  /** The leader of each partition. Unknown topics are omitted. */
-  readonly topics: readonly { readonly topic: TopicId; readonly leaders: readonly number[] }[];
+  /** Unknown topics are omitted. */
+  readonly topics: readonly TopicRoutes[];
+  /** The groups that `topics` name. */
+  readonly groups?: readonly { readonly group: number; readonly inSync: readonly number[] }[];
 }
 
 export type ClusterRequest =

@@ -45,6 +45,8 @@ export class FetchPartition implements TopicIdPartition {
   outdated: Fault | null = null;
   /** Id of the watch registered with the partition. Managed by the caller that runs the effects. */
   watch: number | undefined;
+  /** The latest read or watch went to this node's follower. Also managed by the caller. */
+  atFollower = false;
 
   constructor(place: PartitionInEpoch, next: Offset, bytesMax: number) {
     this.topic = place.topic;
@@ -274,6 +276,16 @@ export class FetchSession<Hold> {
     }
   }
 
+  /** Ends the watches that may never fire, so that the next fetch reads their partitions again. */
+  rereadWatched(isStale: (partition: FetchPartition) => boolean): void {
+    for (const entry of this.#partitions.values()) {
+      if (entry.state !== 'watched' || !isStale(entry)) continue;
+      this.effects.push({ type: 'unwatch', of: entry });
+      entry.state = 'ready';
+      this.#ready.push(entry);
+    }
+  }
+
   /** Completes pending fetches and removes all partitions. */
   close(): void {
     for (const entry of this.#partitions.values()) this.#leave(entry);
@@ -319,12 +331,7 @@ export class FetchSession<Hold> {
   #setIsolation(uncommitted: boolean): void {
     if (uncommitted === this.#uncommitted) return;
     this.#uncommitted = uncommitted;
-    for (const entry of this.#partitions.values()) {
-      if (entry.state !== 'watched') continue;
-      this.effects.push({ type: 'unwatch', of: entry });
-      entry.state = 'ready';
-      this.#ready.push(entry);
-    }
+    this.rereadWatched(() => true);
   }
 
   #drop(key: string): void {

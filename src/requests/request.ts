@@ -131,6 +131,8 @@ export interface FetchRequest {
   readonly strictLimits?: boolean;
   /** An SQL92 condition, read when the session opens. Batches keep their offset range but only the matching records. */
   readonly filter?: string;
+  /** The client's rack, read when the session opens. A node in that rack reads its own in-sync replicas. */
+  readonly rack?: string;
   /** Closes the session and returns an empty reply. */
   readonly close?: boolean;
 }

@@ -167,6 +167,39 @@ test.serial('the client produces and fetches at the leader once it knows the rou
   await until(roundTrip, { accept: () => ports.sent === leader && ports.received === leader });
 });
 
+test.serial('a reader and a group consumer fetch in their rack, and follow a replica that moves away', async (t) => {
+  await createOn('nearby', [1, 2]);
+  const value = 'nearby payload';
+  const ports = new Set<number>();
+  const transport: Transport = {
+    open: (server, handlers) =>
+      tcp.open(server, {
+        ...handlers,
+        data(chunk) {
+          if (Buffer.from(chunk).includes(value)) ports.add(server.port);
+          handlers.data(chunk);
+        },
+      }),
+  };
+  await using watched = await connect({ server: cluster.node(3).server, transport });
+  t.throws(() => watched.reader({ topic: 'nearby', rack: 2 as never }), { code: 'INVALID_OPTION' });
+  const options = { from: 'begin', rack: 'rack-2' } as const;
+  const sources = [
+    watched.reader({ topic: 'nearby', ...options }),
+    watched.consumer({ group: 'nearby', topics: ['nearby'], ...options }),
+  ].map((source) => source[Symbol.asyncIterator]());
+  const producer = client.producer();
+  const readsAt = async (node: number) => {
+    ports.clear();
+    const { offset } = await producer.send({ topic: 'nearby', value });
+    for (const source of sources) t.like((await source.next()).value, { offset });
+    return [...ports].join() === `${cluster.node(node).settings['native.port']}`;
+  };
+  await until(() => readsAt(2));
+  await reassign('nearby', [1, 3]);
+  await until(() => readsAt(1));
+});
+
 test.serial('clients, groups, epochs and transaction timeouts carry on when a node is killed', async (t) => {
   await callboard('topic create orders --partitions 3 --replicas 3 --min-insync-replicas 2');
   await createOn('epochs', [1, 2, 3]);

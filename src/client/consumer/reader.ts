@@ -4,7 +4,7 @@
  */
 
 import { id, type PartitionIndex } from '../../model/ids.ts';
-import { MIB } from '../../model/limits.ts';
+import { CLIENT_ID_CHARS_MAX, MIB } from '../../model/limits.ts';
 import type { Topic } from '../../model/topic.ts';
 import { CallboardError, toError } from '../errors.ts';
 import { Feed } from '../fetch/feed.ts';
@@ -29,6 +29,8 @@ export interface ReadOptions extends InterceptorOptions {
   readonly prefetchBytes?: number;
   /** How long the node may delay a fetch response while there is no data, in ms; default 500. */
   readonly fetchWaitMs?: number;
+  /** The client's `cluster.rack`. A partition is read from an in-sync replica in that rack, if it has one. */
+  readonly rack?: string | undefined;
   /**
    * Where to resume if the position is out of range, for example after retention; default `begin`. `fail` throws
    * instead.
@@ -333,10 +335,18 @@ export function feedOptions(options: ReadOptions): InterceptorOptions & {
   filter: string;
   prefetchBytes: number;
   fetchWaitMs: number;
+  rack: string | undefined;
   outOfRange: TimedPosition | 'fail';
 } {
   if (options.outOfRange !== 'fail') checkPosition(options.outOfRange ?? 'begin', 'outOfRange');
+  const { rack = '' } = options;
+  if (requiredName('rack', rack).length > CLIENT_ID_CHARS_MAX)
+    throw new CallboardError(
+      'INVALID_OPTION',
+      `rack has ${rack.length} characters; the limit is ${CLIENT_ID_CHARS_MAX}`,
+    );
   return {
+    rack: rack || undefined,
     filter: filterExpression(options.filter),
     prefetchBytes: positive('prefetchBytes', options.prefetchBytes ?? 8 * MIB),
     fetchWaitMs: notNegative('fetchWaitMs', options.fetchWaitMs ?? 500),

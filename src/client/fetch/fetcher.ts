@@ -6,6 +6,7 @@
 
 import { markFilter } from '../../model/filter/filter.ts';
 import { KIB, MIB } from '../../model/limits.ts';
+import { RACK_READS } from '../../requests/cluster.ts';
 import type { FetchReply, FetchRequest, Reply } from '../../requests/request.ts';
 import type { TopicIdPartition } from '../../requests/topic-id-partition.ts';
 import { CallboardError } from '../errors.ts';
@@ -23,6 +24,7 @@ export interface FetcherOptions {
   readonly fetchWaitMs: number;
   /** An SQL92 condition; empty for none. */
   readonly filter?: string;
+  readonly rack?: string | undefined;
 }
 
 export interface FetcherEvents {
@@ -143,10 +145,10 @@ export class Fetcher {
     this.#leaders.close();
   }
 
-  /** Gives the stream to its leader's connection. A response on its previous connection is then ignored. */
+  /** Gives the stream to its replica's connection. A response on its previous connection is then ignored. */
   #assign(stream: PartitionStream): void {
     const key = partitionKey(stream);
-    const connection = this.#leaders.connectionFor(stream);
+    const connection = this.#leaders.connectionFor(stream, this.#options.rack);
     const source = this.#sources.get(connection) ?? new Source(connection);
     if (source.streams.get(key) === stream) return;
     for (const other of this.#sources.values()) other.streams.delete(key);
@@ -172,7 +174,7 @@ export class Fetcher {
     if (streams.size === 0) return null;
     let buffered = 0;
     for (const stream of this.#order) buffered += stream.bufferedBytes;
-    const { prefetchBytes, fetchWaitMs, filter } = this.#options;
+    const { prefetchBytes, fetchWaitMs, filter, rack } = this.#options;
     const share = Math.max(SHARE_BYTES_MIN, prefetchBytes / Math.max(this.#order.length, 1));
     const wanted = new Map<PartitionKey, PartitionStream>();
     let isComplete = true;
@@ -189,6 +191,7 @@ export class Fetcher {
       call: 'fetch',
       session: session.number,
       ...(filter && session.number === 0 && { filter: markFilter(filter) }),
+      ...(rack && session.number === 0 && connection.greeting?.features.includes(RACK_READS) && { rack }),
       ...session.change(wanted, PART_BYTES_MAX),
       bytesMin: 1,
       bytesMax: Math.min(

@@ -29,12 +29,15 @@ export class LeaderConnections {
     );
   }
 
-  /** Falls back to the main connection, whose node forwards, while the leader is unknown or cannot be reached. */
-  connectionFor(place: TopicIdPartition): ReconnectingConnection {
+  /**
+   * Falls back to the main connection, whose node forwards, while the leader is unknown or cannot be reached.
+   * @param rack prefers a follower in this rack, for reading.
+   */
+  connectionFor(place: TopicIdPartition, rack?: string): ReconnectingConnection {
     const { routes } = this.#main.options;
-    const leader = routes?.leaderOf(place);
-    if (leader === undefined || leader.node === this.#main.greeting?.node || this.#closed) return this.#main;
-    const connection = this.#direct.get(leader.node)?.connection ?? this.#open(leader);
+    const route = routes?.nearest(place, rack);
+    if (route === undefined || route.node === this.#main.greeting?.node || this.#closed) return this.#main;
+    const connection = this.#direct.get(route.node)?.connection ?? this.#open(route);
     // Behind a tunnel or NAT, an advertised address may lead to another cluster.
     return connection.greeting?.cluster === routes?.cluster ? connection : this.#main;
   }

@@ -34,6 +34,7 @@ export class RouteMonitor {
     main.cluster.onReplaced(() => {
       this.#version = -1;
       routes.leaders.clear();
+      routes.inSync.clear();
       routes.update('', []);
     });
     main.onReady(onHandshake);
@@ -71,15 +72,22 @@ export class RouteMonitor {
       connection.reconnect('the node is cut off from its cluster');
       return;
     }
-    const { leaders } = this.#routes;
+    const { leaders, inSync } = this.#routes;
     const isNew = version !== this.#version || cluster !== this.#routes.cluster;
     const stale: TopicId[] = [...leaders.keys()].filter((topic) => isNew || leaders.get(topic) === null);
     if (!isNew && stale.length === 0) return;
     while (stale.length > 0) {
       const topics = stale.splice(0, NAMES_PER_REQUEST_MAX);
       const reply = await connection.call({ call: 'routes', topics });
-      for (const topic of topics) leaders.delete(topic);
-      for (const found of reply.topics) leaders.set(found.topic, found.leaders);
+      const groups = new Map(reply.groups?.map((found) => [found.group, found.inSync]));
+      for (const topic of topics) {
+        leaders.delete(topic);
+        inSync.delete(topic);
+      }
+      for (const found of reply.topics) {
+        leaders.set(found.topic, found.leaders);
+        inSync.set(found.topic, found.groups?.map((group) => groups.get(group)) ?? []);
+      }
     }
     this.#version = version;
     this.#routes.update(cluster, nodes);

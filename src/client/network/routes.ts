@@ -13,6 +13,8 @@ export class Routes {
   nodes: readonly NodeRoute[] = [];
   /** The topics in use, with the leader of each partition; null until they are known. */
   readonly leaders = new Map<TopicId, readonly number[] | null>();
+  /** For the same topics, the in-sync replicas of each partition. Older nodes do not report them. */
+  readonly inSync = new Map<TopicId, readonly (readonly number[] | undefined)[]>();
   onNewTopic: () => void = ignore;
   readonly #listeners = new Set<(failed: readonly number[]) => void>();
 
@@ -25,6 +27,15 @@ export class Routes {
     }
     const leader = this.leaders.get(topic)?.[partition];
     return this.nodes.find(({ node, alive }) => alive && node === leader);
+  }
+
+  /** An in-sync replica in the rack, and otherwise the leader. */
+  nearest(place: TopicIdPartition, rack: string | undefined): NodeRoute | undefined {
+    const leader = this.leaderOf(place);
+    if (rack === undefined || leader?.rack === rack) return leader;
+    const inSync = this.inSync.get(place.topic)?.[place.partition];
+    const near = this.nodes.filter((route) => route.alive && route.rack === rack && inSync?.includes(route.node));
+    return near[place.partition % near.length] ?? leader;
   }
 
   /** The configured servers followed by the other nodes. */

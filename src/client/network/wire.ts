@@ -7,6 +7,7 @@ import { INDEXED_START } from '../../model/named-queue.ts';
 import type { HelloAnswer } from '../../protocols/native/calls/hello.ts';
 import { type DecodedResponse, decodeResponse, encodeHello, encodeRequest } from '../../protocols/native/codec.ts';
 import { type FieldsCodec, FRAME_VERSION, measure, openFrame } from '../../protocols/native/frame.ts';
+import { RACK_READS } from '../../requests/cluster.ts';
 import type { Reply, Request } from '../../requests/request.ts';
 
 const encoder = new Encoder({ ignoreUndefined: true });
@@ -41,7 +42,11 @@ export interface Answered {
 export const measureResponse = (head: Uint8Array): Result<number> => measure(head, RESPONSE_BYTES_MAX);
 
 export function writeHello(clientId: string): readonly Uint8Array[] {
-  return encodeHello(msgpack, 0, { versions: [FRAME_VERSION], client: clientId, features: [INDEXED_START] });
+  return encodeHello(msgpack, 0, {
+    versions: [FRAME_VERSION],
+    client: clientId,
+    features: [INDEXED_START, RACK_READS],
+  });
 }
 
 /** Decodes the handshake response, or returns the fault with which the node rejected the handshake. */

@@ -181,7 +181,14 @@ const routes: Call<'routes'> = {
       nodes: nodeRoutes,
       isolated: flag,
       admin: optional(struct({ port: natural(), tls: flag })),
-      topics: many(struct({ topic: natural(), leaders: many(nodeOrNone) })),
+      topics: many(
+        struct<RoutesReply['topics'][number]>({
+          topic: natural(),
+          leaders: many(nodeOrNone),
+          groups: optional(many(count)),
+        }),
+      ),
+      groups: optional(many(struct({ group: count, inSync: nodes }))),
     }),
   ),
 };

@@ -3,12 +3,12 @@
  */
 import type { Fault } from '../../../model/faults.ts';
 import type { Offset } from '../../../model/ids.ts';
-import { FETCH_BYTES_MAX, RESPONSE_BYTES_MAX, WAIT_MS_MAX } from '../../../model/limits.ts';
+import { CLIENT_ID_CHARS_MAX, FETCH_BYTES_MAX, RESPONSE_BYTES_MAX, WAIT_MS_MAX } from '../../../model/limits.ts';
 import type { AbortedRecords, FetchReply, FetchRequest } from '../../../requests/request.ts';
 import type { TopicIdPartition } from '../../../requests/topic-id-partition.ts';
 import { type Call, plain, splitRaw } from '../call.ts';
 import { partitionFields, parts, places } from '../common-shapes.ts';
-import { anyString, faultShape, flag, integer, list, natural, optional, type Shape, struct } from '../shape.ts';
+import { anyString, faultShape, flag, integer, list, natural, optional, type Shape, struct, text } from '../shape.ts';
 
 const SESSION_MAX = 2 ** 31 - 1;
 const bytesMax = integer(1, FETCH_BYTES_MAX);
@@ -24,6 +24,7 @@ const requestFields = struct<Omit<FetchRequest, 'call' | 'ends' | 'uncommitted' 
   waitMs: integer(0, WAIT_MS_MAX),
   close: optional(flag),
   filter: optional(anyString),
+  rack: optional(text(1, CLIENT_ID_CHARS_MAX)),
 });
 
 type Part = TopicIdPartition & {
