@@ -16,6 +16,7 @@ export function chaosText(report: ChaosReport): string {
     `  log          ${report.acknowledged} acknowledged: ${describe(report.log)}`,
     `  consumer     ${report.processed} processed: ${describe(report.consumer)}`,
     `  slowest ack  ${report.unavailableMs} ms`,
+    `  longest wait ${report.deliveryMs} ms from a send to its processing`,
     ...report.failures.map((failure) => `  failure      ${failure}`),
     ...report.unfinished.map((reason) => `  unfinished   ${reason}`),
   ].join('\n');

@@ -1,5 +1,6 @@
 /** The options and the report of a chaos run, shared by the harness and the CLI. */
 
+/** The faults of one node, which a run injects by default. */
 export const CHAOS_SCENARIOS = [
   'kill-leader',
   'partition',
@@ -12,11 +13,17 @@ export const CHAOS_SCENARIOS = [
   'corrupt-file',
   'restore-backup',
 ] as const;
-export type ChaosScenario = (typeof CHAOS_SCENARIOS)[number];
+export type FaultScenario = (typeof CHAOS_SCENARIOS)[number];
+export type ChaosScenario = (typeof CHAOS_SCENARIOS)[number] | 'rolling-restart';
 
 export interface ChaosOptions {
-  /** Injected in turn, each on the leader of a random partition. Default: all. */
+  /**
+   * Injected in turn, each on the leader of a random partition. Default: all but `rolling-restart`, which runs alone,
+   * leaves the program running, and implies `exactlyOnce`.
+   */
   readonly scenarios?: readonly ChaosScenario[];
+  /** A node that `rolling-restart` leaves running, for a program whose connection must stay open. */
+  readonly keptNode?: number;
   /** Default: 60,000. The run continues until each scenario has been injected once. */
   readonly durationMs?: number;
   /** Determines the targets and lengths of the faults. Default: random. */
@@ -78,6 +85,8 @@ export interface ChaosReport {
   readonly consumer: ChaosAnomalies;
   /** The longest wait for an acknowledgement. */
   readonly unavailableMs: number;
+  /** The longest time from sending a message until it was first processed, from the first fault on. */
+  readonly deliveryMs: number;
   readonly faults: readonly ChaosFault[];
   /** One entry per second. */
   readonly timeline: readonly { readonly acknowledged: number; readonly processed: number }[];

@@ -14,6 +14,8 @@ export interface ClusterOptions {
   readonly nodes?: number;
   /** Settings of every node, or of the node with the given id. A `*.port` of 0 becomes a free port that survives restarts. */
   readonly settings?: Partial<Settings> | ((node: number) => Partial<Settings>);
+  /** The first {@link TestNode.checkout} of every node. */
+  readonly checkout?: string | undefined;
 }
 
 /**
@@ -23,9 +25,9 @@ export interface ClusterOptions {
  * await cluster.kill(1);
  * await cluster.stop();
  */
-export async function startCluster({ nodes = 3, settings = {} }: ClusterOptions = {}): Promise<TestCluster> {
+export async function startCluster({ nodes = 3, settings = {}, checkout }: ClusterOptions = {}): Promise<TestCluster> {
   if (!Number.isInteger(nodes) || nodes < 1 || nodes > 9) throw new RangeError(`nodes is ${nodes}; expected 1 to 9`);
-  const cluster = new TestCluster(await mkdtemp(join(tmpdir(), 'callboard-cluster-')), settings);
+  const cluster = new TestCluster(await mkdtemp(join(tmpdir(), 'callboard-cluster-')), settings, checkout);
   try {
     await cluster.addNodes(nodes);
     return cluster;
@@ -40,10 +42,12 @@ export class TestCluster {
   readonly nodes: TestNode[] = [];
   readonly #folder: string;
   readonly #settings: NonNullable<ClusterOptions['settings']>;
+  readonly #checkout: string | undefined;
   readonly #name = randomUUID();
   readonly #backedUp = new Set<number>();
 
-  constructor(folder: string, settings: NonNullable<ClusterOptions['settings']>) {
+  constructor(folder: string, settings: NonNullable<ClusterOptions['settings']>, checkout?: string) {
+    this.#checkout = checkout;
     this.#folder = folder;
     this.#settings = settings;
   }
@@ -188,7 +192,7 @@ export class TestCluster {
     };
     for (const key of Object.keys(settings))
       if (key.endsWith('.port') && settings[key] === 0) settings[key] = await freePorts();
-    return new TestNode(id, settings);
+    return new TestNode(id, settings, this.#checkout);
   }
 }
 

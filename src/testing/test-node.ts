@@ -4,6 +4,7 @@ import { type ChildProcess, fork } from 'node:child_process';
 import { once } from 'node:events';
 import { rm } from 'node:fs/promises';
 import { createRequire } from 'node:module';
+import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { Settings } from '../settings.ts';
 import { type InjectedFaults, NO_FAULTS } from './injected-faults.ts';
@@ -18,13 +19,16 @@ export class TestNode {
   readonly id: number;
   /** May be replaced while the node is down. */
   settings: Partial<Settings>;
+  /** The installed source checkout that the next start runs, for tests of upgrades. Default: this release. */
+  checkout: string | undefined;
   /** The end of what the node has logged, across restarts. */
   log = '';
   #child: ChildProcess | null = null;
   #faults = NO_FAULTS;
   #listening = false;
 
-  constructor(id: number, settings: Partial<Settings>) {
+  constructor(id: number, settings: Partial<Settings>, checkout?: string) {
+    this.checkout = checkout;
     this.id = id;
     this.settings = settings;
   }
@@ -57,7 +61,8 @@ export class TestNode {
     if (this.#child !== null) throw new Error(`node ${this.id} is already running`);
     createRequire(import.meta.url)(COMPILE_CACHE).enablePrivateCompileCache();
     const env = { UV_THREADPOOL_SIZE: '8', ...process.env };
-    const child = fork(ENTRY, { env, execArgv: [], stdio: ['ignore', 'ignore', 'pipe', 'ipc'] });
+    const entry = this.checkout === undefined ? ENTRY : join(this.checkout, 'src/testing/node-process.ts');
+    const child = fork(entry, { env, execArgv: [], stdio: ['ignore', 'ignore', 'pipe', 'ipc'] });
     this.#child = child;
     child.stderr?.setEncoding('utf8').on('data', (text: string) => {
       this.log = (this.log + text).slice(-LOG_CHARS_MAX);
@@ -77,15 +82,24 @@ export class TestNode {
   }
 
   /** Resolves once the node is a live member of the cluster. */
-  async ready(): Promise<void> {
+  ready(): Promise<void> {
+    return this.#become('ready');
+  }
+
+  /** Resolves once the node is ready and its replicas have caught up, so that another node may be stopped. */
+  inSync(): Promise<void> {
+    return this.#become('in-sync');
+  }
+
+  async #become(state: 'ready' | 'in-sync'): Promise<void> {
     const signal = AbortSignal.timeout(READY_MS_MAX);
     while (this.#child !== null && !signal.aborted) {
-      const response = await fetch(`${this.adminUrl}/health/ready`, { signal }).catch(() => null);
+      const response = await fetch(`${this.adminUrl}/health/${state}`, { signal }).catch(() => null);
       await response?.body?.cancel();
       if (response?.ok) return;
       await sleep(50);
     }
-    throw new Error(`node ${this.id} did not become ready:\n${this.log.slice(-4_000)}`);
+    throw new Error(`node ${this.id} did not become ${state}:\n${this.log.slice(-4_000)}`);
   }
 
   /** `kill -9` */

@@ -13,6 +13,7 @@ const EXIT_CODES = { passed: EXIT.ok, failed: EXIT.failed, none: EXIT.noVerdict 
 
 interface Flags
   extends Record<'scenario' | 'duration' | 'nodes' | 'rate' | 'topic' | 'maxUnavailable' | 'maxWait' | 'html', string> {
+  readonly keepNode?: string;
   readonly seed?: string;
   readonly exactlyOnce?: true;
   readonly ordered?: true;
@@ -34,6 +35,7 @@ export function chaosCommand(context: CommandContext): Command {
   const chaos = command('chaos', 'Start a local cluster, inject faults, and check that no message is lost.', [
     'callboard chaos --scenario kill-leader,partition,pause,slow-disk --duration 60s',
     'callboard chaos --seed 7 -- node my-consumer.js',
+    'callboard chaos --scenario rolling-restart -- node my-worker.js',
     'callboard chaos --plugins ./count.ts --shards 2 -- node my-consumer.js',
   ]);
   return withNodeFlags(chaos, context)
@@ -41,7 +43,12 @@ export function chaosCommand(context: CommandContext): Command {
       '[program...]',
       'a program that uses $CHAOS_TOPIC and prints "processed VALUE" or "sent VALUE" for each message',
     )
-    .option('--scenario <names>', 'comma-separated faults to inject in turn', CHAOS_SCENARIOS.join())
+    .option(
+      '--scenario <names>',
+      'comma-separated faults to inject in turn, or rolling-restart',
+      CHAOS_SCENARIOS.join(),
+    )
+    .option('--keep-node <id>', 'a node that rolling-restart leaves running')
     .option('--duration <time>', 'how long to inject faults; each scenario runs at least once', '60s')
     .option('--seed <number>', 'repeats the fault schedule of an earlier run (default: random)')
     .option('--nodes <count>', 'cluster size', '3')
@@ -70,6 +77,7 @@ export function chaosCommand(context: CommandContext): Command {
         ...flagsOf(self, context.dependencies),
         exactlyOnce: flags.exactlyOnce === true,
         ...(flags.ordered && { ordered: true }),
+        ...(flags.keepNode !== undefined && { keptNode: parseCount(flags.keepNode, 1, 'node') }),
         ...(flags.seed !== undefined && { seed: parseCount(flags.seed, 0, 'seed') }),
         ...(program.length > 0 && { program }),
         onProgress: (line) => json || context.console.errors.write(`${line}\n`),

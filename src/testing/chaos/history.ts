@@ -11,16 +11,21 @@ export class Observed {
   #duplicated = 0;
   #reordered = 0;
 
-  add(value: string): void {
+  /** Returns what is wrong with the value, if anything. */
+  add(value: string): 'duplicated' | 'reordered' | null {
     if (this.values.has(value)) {
       this.#duplicated++;
-      return;
+      return 'duplicated';
     }
     this.values.add(value);
     const [, partition, sequence] = /^(p\d+)-(\d+)$/.exec(value) ?? [];
-    if (partition === undefined) return;
-    if (Number(sequence) < (this.#highest.get(partition) ?? 0)) this.#reordered++;
-    else this.#highest.set(partition, Number(sequence));
+    if (partition === undefined) return null;
+    if (Number(sequence) < (this.#highest.get(partition) ?? 0)) {
+      this.#reordered++;
+      return 'reordered';
+    }
+    this.#highest.set(partition, Number(sequence));
+    return null;
   }
 
   missing(expected: readonly string[]): string[] {
@@ -47,6 +52,9 @@ export class History {
   /** The harness's own acknowledged messages, all of which the consumer must process. */
   readonly produced: string[] = [];
   #unavailableMs = 0;
+  #deliveryMs = 0;
+  /** When the unprocessed messages were sent. */
+  readonly #sentAtMs = new Map<string, number>();
   readonly #timeline: { acknowledged: number; processed: number }[] = [];
   #startedAt = performance.now();
 
@@ -77,7 +85,13 @@ export class History {
     this.#unavailableMs = Math.max(this.#unavailableMs, this.elapsedMs - sentAtMs);
   }
 
+  timeDelivery(value: string): void {
+    this.#sentAtMs.set(value, this.elapsedMs);
+  }
+
   recordProcessed(value: string): void {
+    this.#deliveryMs = Math.max(this.#deliveryMs, this.elapsedMs - (this.#sentAtMs.get(value) ?? Infinity));
+    this.#sentAtMs.delete(value);
     this.consumer.add(value);
     this.#thisSecond().processed++;
   }
@@ -120,6 +134,7 @@ export class History {
       log,
       consumer,
       unavailableMs,
+      deliveryMs: this.#deliveryMs,
       faults,
       timeline: this.#timeline,
     };

@@ -3,12 +3,13 @@ import { randomInt } from 'node:crypto';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { SeededRandom } from '../../../runtime/simulated/random.ts';
 import { type Client, connect } from '../../client/index.ts';
-import { CHAOS_SCENARIOS, type ChaosOptions, type ChaosReport, type ChaosScenario } from '../../model/chaos.ts';
+import { CHAOS_SCENARIOS, type ChaosOptions, type ChaosReport, type FaultScenario } from '../../model/chaos.ts';
 import { checkName, type Topic } from '../../model/topic.ts';
 import { startCluster, type TestCluster } from '../cluster.ts';
 import { readBacklog } from './backlog.ts';
 import { History, messageValue } from './history.ts';
 import { Program } from './program.ts';
+import { leadershipsReturned, restartInTurn } from './rolling-restart.ts';
 import { nodeSettings, programEnvironment } from './setup.ts';
 
 const PARTITIONS = 3;
@@ -27,7 +28,7 @@ const BACKUP_AGE_MS = 2_000;
 /** A partial fault lasts this much longer, because the cluster tolerates a short one. */
 const DETECTION_MS = 2_000;
 
-export const SCENARIOS: Readonly<Record<ChaosScenario, (cluster: TestCluster, node: number) => void | Promise<void>>> =
+export const SCENARIOS: Readonly<Record<FaultScenario, (cluster: TestCluster, node: number) => void | Promise<void>>> =
   {
     'kill-leader': (cluster, node) => cluster.kill(node),
     partition: (cluster, node) => cluster.partition(node),
@@ -97,7 +98,9 @@ export async function runChaos(given: ChaosOptions = {}): Promise<ChaosReport> {
 }
 
 type Options = ChaosOptions &
-  Required<Pick<ChaosOptions, 'scenarios' | 'durationMs' | 'seed' | 'nodes' | 'rate' | 'topic' | 'waitMsMax'>>;
+  Required<Pick<ChaosOptions, 'scenarios' | 'durationMs' | 'seed' | 'nodes' | 'rate' | 'topic' | 'waitMsMax'>> & {
+    readonly isRolling: boolean;
+  };
 
 function withDefaults(given: ChaosOptions): Options {
   const {
@@ -108,9 +111,16 @@ function withDefaults(given: ChaosOptions): Options {
     rate = 200,
     topic = 'chaos',
     waitMsMax = 90_000,
+    keptNode,
   } = given;
-  if (scenarios.length === 0 || scenarios.some((name) => !CHAOS_SCENARIOS.includes(name)))
-    throw new RangeError(`scenario is "${scenarios}"; expected one or more of ${CHAOS_SCENARIOS.join(', ')}`);
+  const isRolling = scenarios.join() === 'rolling-restart';
+  if (!isRolling && (scenarios.length === 0 || scenarios.some((name) => !Object.hasOwn(SCENARIOS, name))))
+    throw new RangeError(
+      `scenario is "${scenarios}"; expected one or more of ${CHAOS_SCENARIOS.join(', ')}, or rolling-restart alone`,
+    );
+  if (keptNode !== undefined && !isRolling) throw new RangeError('only rolling-restart can keep a node running');
+  if (keptNode !== undefined && !(Number.isInteger(keptNode) && keptNode >= 1 && keptNode <= nodes))
+    throw new RangeError(`the kept node is ${keptNode}; expected 1 to ${nodes}`);
   if (!(nodes >= 3 && nodes <= 9))
     throw new RangeError(`nodes is ${nodes}; expected 3 to 9, because failover needs a majority`);
   const messages = (rate * durationMs) / 1_000;
@@ -120,7 +130,8 @@ function withDefaults(given: ChaosOptions): Options {
   if (!name.ok) throw new RangeError(name.fault.message);
   if (!(waitMsMax >= 0)) throw new RangeError(`waitMsMax is ${waitMsMax}; expected 0 or more`);
   if (given.waitsForReady && !given.program) throw new RangeError('only a program can report that it is ready');
-  return { ...given, scenarios, durationMs, seed, nodes, rate, topic, waitMsMax };
+  const exactlyOnce = isRolling || given.exactlyOnce === true;
+  return { ...given, scenarios, durationMs, seed, nodes, rate, topic, waitMsMax, isRolling, exactlyOnce };
 }
 
 class ChaosRun {
@@ -134,6 +145,8 @@ class ChaosRun {
   readonly #offsets: number[] = [];
   #sent = 0;
   #waitingFor = '';
+  /** False while the consumer starts, which is no pause. */
+  #timesDeliveries = false;
   #hasEnded = false;
 
   constructor(cluster: TestCluster, client: Client, topic: Topic, history: History, options: Options) {
@@ -147,13 +160,14 @@ class ChaosRun {
 
   async execute(): Promise<void> {
     const history = this.#history;
-    const { topic, rate, waitsForReady } = this.#options;
+    const { topic, rate, waitsForReady, isRolling } = this.#options;
     const producer = this.#client.producer();
     const send = (): Promise<unknown> => {
       const sequence = this.#sent++;
       const partition = sequence % PARTITIONS;
       const value = messageValue(partition, sequence);
       const sentAt = history.elapsedMs;
+      if (this.#timesDeliveries) history.timeDelivery(value);
       return producer.send({ topic, partition, key: value, value }).then(({ offset }) => {
         this.#offsets[sequence] = offset;
         history.recordAcknowledged(value, sentAt);
@@ -161,7 +175,12 @@ class ChaosRun {
     };
     const consumer = this.#program
       ? undefined
-      : this.#client.consumer({ group: 'chaos', topics: [topic], from: 'begin' });
+      : this.#client.consumer({
+          group: 'chaos',
+          topics: [topic],
+          from: 'begin',
+          ...(isRolling && { onError: this.#fail('the consumer') }),
+        });
     const progress = setInterval(() => this.#showCounts(), PROGRESS_MS);
     let load: NodeJS.Timeout | undefined;
     try {
@@ -173,7 +192,7 @@ class ChaosRun {
         while (this.#sent < (history.elapsedMs * rate) / 1_000) void send();
       }, 10);
       consumer?.run((message) => history.recordProcessed(message.text() ?? '')).catch(this.#fail('the consumer'));
-      await this.#injectFaults();
+      await (isRolling ? this.#restartNodes() : this.#injectFaults());
       clearInterval(load);
       this.#show('checking the history');
       await this.#waitForWork();
@@ -218,12 +237,13 @@ class ChaosRun {
       await this.#waitForWork();
       if (history.isCutShort) return;
       await this.#sleep(random.between(500, 2_500));
+      this.#timesDeliveries = true;
       if (this.#program?.running) {
         await this.#program.kill();
         history.faults.push({ kind: 'kill-program', node: null, fromMs: history.elapsedMs, toMs: history.elapsedMs });
         this.#program.start();
       }
-      const kind = scenarios[round % scenarios.length] as ChaosScenario;
+      const kind = scenarios[round % scenarios.length] as FaultScenario;
       const node = await this.#leaderOf(random.below(PARTITIONS));
       const fromMs = history.elapsedMs;
       this.#show(`${kind} on node ${node}${round < scenarios.length ? ` (${round + 1} of ${scenarios.length})` : ''}`);
@@ -233,6 +253,29 @@ class ChaosRun {
       await this.#cluster.heal().finally(() => history.faults.push({ kind, node, fromMs, toMs: history.elapsedMs }));
       this.#waitingFor = '';
     }
+  }
+
+  async #restartNodes(): Promise<void> {
+    const history = this.#history;
+    const { durationMs, keptNode, seed, signal } = this.#options;
+    const random = new SeededRandom(seed);
+    await this.#waitForWork();
+    do {
+      for (const { id: node } of this.#cluster.nodes.filter(({ id }) => id !== keptNode)) {
+        if (history.isCutShort) return;
+        await this.#sleep(random.between(1_500, 3_500));
+        const fromMs = history.elapsedMs;
+        this.#timesDeliveries = true;
+        this.#show(`restarting node ${node}`);
+        await restartInTurn(this.#cluster, node).finally(() =>
+          history.faults.push({ kind: 'rolling-restart', node, fromMs, toMs: history.elapsedMs }),
+        );
+      }
+      this.#waitingFor = 'for the leaderships to move back';
+      await leadershipsReturned(this.#client, signal);
+      this.#waitingFor = '';
+      await this.#sleep(STRAGGLER_MS);
+    } while (history.elapsedMs < durationMs);
   }
 
   async #leaderOf(partition: number): Promise<number> {

@@ -3,33 +3,26 @@ import { randomInt } from 'node:crypto';
 import { mkdirSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
-import { Command, InvalidArgumentError, Option } from 'commander';
+import { Command, Option } from 'commander';
 import { SeededRandom } from '../../../runtime/simulated/random.ts';
-import { CHAOS_SCENARIOS, type ChaosScenario } from '../../../src/model/chaos.ts';
+import { CHAOS_SCENARIOS, type FaultScenario } from '../../../src/model/chaos.ts';
 import { MIB } from '../../../src/model/limits.ts';
 import { SCENARIOS } from '../../../src/testing/chaos/run.ts';
 import { PARTITIONS, PROTOCOLS, startSecureCluster, TOPIC } from './cluster.ts';
 import { Load, type Peer } from './load.ts';
 import { JUDGED_MS_MIN, judgeMemory, PROBE_OPTIONS } from './memory.ts';
+import { upTo } from './options.ts';
 
 /** A restart would hide a leak, so this node is paused, cut off and slowed down, but never stopped. */
 const SURVIVOR = 1;
 const MEMORY_BYTES = 384 * MIB;
-const STOPPING: readonly ChaosScenario[] = ['kill-leader', 'restart', 'corrupt-file', 'restore-backup'];
+const STOPPING: readonly FaultScenario[] = ['kill-leader', 'restart', 'corrupt-file', 'restore-backup'];
 /** The errors that a node may log once it has had this fault. */
-const EXPECTED_ERRORS: Partial<Record<ChaosScenario, RegExp>> = {
+const EXPECTED_ERRORS: Partial<Record<FaultScenario, RegExp>> = {
   'full-disk': /no space left on device|the disk is nearly full/,
   'corrupt-file': /records are damaged|has lost (data|stored records)/,
   'restore-backup': /has lost (data|stored records)/,
 };
-
-const upTo =
-  (max: number) =>
-  (text: string): number => {
-    if (!(Number(text) > 0 && Number(text) <= max))
-      throw new InvalidArgumentError(`Expected a number above 0, up to ${max}.`);
-    return Number(text);
-  };
 
 const options = new Command('npm run chaos:protocols --')
   .option('--minutes <n>', 'how long to inject faults; each scenario runs at least once', upTo(60), 10)
@@ -42,7 +35,7 @@ const options = new Command('npm run chaos:protocols --')
   )
   .option('--logs <folder>', 'saves the logs of the nodes and the errors of the clients')
   .parse()
-  .opts<{ minutes: number; rate: number; seed: number; scenario: ChaosScenario[]; logs?: string }>();
+  .opts<{ minutes: number; rate: number; seed: number; scenario: FaultScenario[]; logs?: string }>();
 const durationMs = options.minutes * 60_000;
 if (options.logs !== undefined) mkdirSync(options.logs, { recursive: true });
 
@@ -52,7 +45,7 @@ for (const signal of ['SIGINT', 'SIGTERM']) process.once(signal, () => void exit
 process.once('uncaughtException', (error) => void exit([String(error.stack)]));
 const load = new Load(cluster.nodes);
 const logs = new Map<number, string>();
-const faults: { kind: ChaosScenario; target: number; waits: (Peer['slowest'] & Pick<Peer, 'protocol'>)[] }[] = [];
+const faults: { kind: FaultScenario; target: number; waits: (Peer['slowest'] & Pick<Peer, 'protocol'>)[] }[] = [];
 
 const seconds = (ms = 0): string => (ms / 1_000).toFixed(1);
 const linesOf = (node: number): string[] => (logs.get(node) ?? '').split('\n').slice(0, -1);
@@ -66,7 +59,7 @@ function collectLogs(): void {
 }
 
 /** Injects one fault, and waits for every client to recover. Returns the failures. */
-async function inject(kind: ChaosScenario, random: SeededRandom): Promise<string[]> {
+async function inject(kind: FaultScenario, random: SeededRandom): Promise<string[]> {
   const stops = STOPPING.includes(kind);
   const targets = cluster.nodes.map(({ id }) => id).filter((id) => !stops || id !== SURVIVOR);
   const target = targets[random.below(targets.length)] as number;
@@ -96,14 +89,14 @@ async function inject(kind: ChaosScenario, random: SeededRandom): Promise<string
 }
 
 function printWaits(title: string, wait: keyof Peer['slowest']): void {
-  const cell = (kind: ChaosScenario, protocol: string): string => {
+  const cell = (kind: FaultScenario, protocol: string): string => {
     const sorted = faults
       .filter((fault) => fault.kind === kind)
       .map(({ waits }) => Math.max(...waits.filter((peer) => peer.protocol === protocol).map((peer) => peer[wait])))
       .sort((a, b) => a - b);
     return `${seconds(sorted[sorted.length >> 1])} / ${seconds(sorted.at(-1))}`;
   };
-  const row = (kind: ChaosScenario) =>
+  const row = (kind: FaultScenario) =>
     Object.fromEntries(PROTOCOLS.map((protocol) => [protocol, cell(kind, protocol)]));
   console.log(`The slowest ${title} per fault for the clients of the other nodes, in seconds (median / maximum):`);
   console.table(Object.fromEntries(faults.map(({ kind }) => [kind, row(kind)])));
@@ -126,7 +119,7 @@ async function run(): Promise<string[]> {
   const failures = await load.progress();
   const end = performance.now() + durationMs;
   while (failures.length === 0 && (faults.length < scenario.length || performance.now() < end)) {
-    failures.push(...(await inject(scenario[faults.length % scenario.length] as ChaosScenario, random)));
+    failures.push(...(await inject(scenario[faults.length % scenario.length] as FaultScenario, random)));
   }
   for (const failure of failures) console.log(failure);
   const judgedMs = failures.length === 0 ? durationMs : 0;

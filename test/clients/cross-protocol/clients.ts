@@ -7,10 +7,10 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { type ChannelModel, type ConfirmChannel, connect as connectAmqp } from 'amqplib';
 import kafkajs from 'kafkajs';
 import { connectAsync as connectMqtt } from 'mqtt';
-import { connect } from '../../../src/client/index.ts';
+import { connect, type Message as NativeMessage } from '../../../src/client/index.ts';
 import type { TestNode } from '../../../src/testing/test-node.ts';
 import { PASSWORD } from '../../support/secure-node.ts';
-import { type Protocol, TOPIC } from './cluster.ts';
+import { JOBS_TOPIC, PARTITIONS, type Protocol, TOPIC } from './cluster.ts';
 
 export interface Message {
   /** MQTT: the topic name after the prefix. AMQP: the routing key. RocketMQ: the message group. */
@@ -29,11 +29,15 @@ export interface ClientOptions {
   readonly node: TestNode;
   /** Kafka's connection timeout and half its session timeout, and the request timeout and invisible time of RocketMQ. */
   readonly timeoutMs: number;
-  onMessage(message: Message): void;
+  /** A worker takes a few messages of the topic for jobs at a time, and may hold them for minutes. */
+  readonly isWorker?: boolean;
+  /** The message is acknowledged once the result has resolved. */
+  onMessage(message: Message): unknown;
   onError(error: Error): void;
 }
 
 const RETRY_MS = 200;
+const JOB_MS_MAX = 600_000;
 const PACKET_ID_NOT_FOUND = 0x92;
 
 // gRPC needs a host name for TLS, and would ask the machine's DNS servers for the TXT records of localhost.
@@ -46,26 +50,36 @@ const ignore = (): void => {};
 const asText = (headers: object = {}): Record<string, string> =>
   Object.fromEntries(Object.entries(headers).map(([name, value]) => [name, String(value)]));
 
-async function native({ node, onMessage, onError }: ClientOptions): Promise<ProtocolClient> {
+/** The client's topic, and the name of its group, session or queue. */
+export const namesOf = (protocol: Protocol, { node, isWorker }: Pick<ClientOptions, 'node' | 'isWorker'>) =>
+  isWorker
+    ? { topic: JOBS_TOPIC, name: `${protocol}-worker-${node.id}` }
+    : { topic: TOPIC, name: `${protocol}-${node.id}` };
+
+async function native(given: ClientOptions): Promise<ProtocolClient> {
+  const { node, onMessage, onError } = given;
+  const { topic, name } = namesOf('native', given);
   const client = await connect({ server: `tls://${node.server}`, user: 'native', password: PASSWORD });
   const producer = client.producer();
-  client
-    .consumer({ group: `native-${node.id}`, topics: [TOPIC], from: 'begin' })
-    .run(({ key, value, headers }) =>
-      onMessage({
-        key: String(key),
-        payload: Buffer.from(value ?? []),
-        headers: Object.fromEntries(headers.map((header) => [header.key, String(header.value)])),
-      }),
-    )
-    .catch(onError);
+  const handle = async ({ key, value, headers }: NativeMessage): Promise<void> => {
+    await onMessage({
+      key: String(key),
+      payload: Buffer.from(value ?? []),
+      headers: Object.fromEntries(headers.map((header) => [header.key, String(header.value)])),
+    });
+  };
+  if (given.isWorker)
+    client.queue({ queue: name, topics: topic, onError }).run(handle, { concurrency: PARTITIONS }).catch(onError);
+  else client.consumer({ group: name, topics: topic, from: 'begin', onError }).run(handle).catch(onError);
   return {
-    send: ({ key, payload, headers }) => producer.send({ topic: TOPIC, key, value: payload, headers }),
+    send: ({ key, payload, headers }) => producer.send({ topic, key, value: payload, headers }),
     close: () => client.close(),
   };
 }
 
-async function kafka({ node, timeoutMs, onMessage, onError }: ClientOptions): Promise<ProtocolClient> {
+async function kafka(given: ClientOptions): Promise<ProtocolClient> {
+  const { node, timeoutMs, onMessage, onError } = given;
+  const { topic, name } = namesOf('kafka', given);
   const client = new kafkajs.Kafka({
     brokers: [node.broker],
     ssl: true,
@@ -76,7 +90,7 @@ async function kafka({ node, timeoutMs, onMessage, onError }: ClientOptions): Pr
   });
   const producer = client.producer({ createPartitioner: kafkajs.Partitioners.DefaultPartitioner });
   const consumer = client.consumer({
-    groupId: `kafka-${node.id}`,
+    groupId: name,
     maxWaitTimeInMs: 500,
     heartbeatInterval: 1_000,
     sessionTimeout: 2 * timeoutMs,
@@ -84,7 +98,7 @@ async function kafka({ node, timeoutMs, onMessage, onError }: ClientOptions): Pr
   const consume = () =>
     consumer.run({
       eachMessage: async ({ message: { key, value, headers } }) =>
-        onMessage({ key: String(key), payload: value as Buffer, headers: asText(headers) }),
+        void (await onMessage({ key: String(key), payload: value as Buffer, headers: asText(headers) })),
     });
   consumer.on('consumer.crash', ({ payload: { error, restart } }) => {
     onError(error);
@@ -93,36 +107,44 @@ async function kafka({ node, timeoutMs, onMessage, onError }: ClientOptions): Pr
       sleep(RETRY_MS).then(consume).catch(onError);
   });
   await Promise.all([producer.connect(), consumer.connect()]);
-  await consumer.subscribe({ topic: TOPIC, fromBeginning: true });
+  await consumer.subscribe({ topic, fromBeginning: true });
   await consume();
   return {
-    send: ({ key, payload, headers }) => producer.send({ topic: TOPIC, messages: [{ key, value: payload, headers }] }),
+    send: ({ key, payload, headers }) => producer.send({ topic, messages: [{ key, value: payload, headers }] }),
     close: () => Promise.all([producer.disconnect(), consumer.disconnect()]),
   };
 }
 
-async function mqtt({ node, onMessage, onError }: ClientOptions): Promise<ProtocolClient> {
+async function mqtt(given: ClientOptions): Promise<ProtocolClient> {
+  const { node, onMessage, onError } = given;
+  const { topic, name } = namesOf('mqtt', given);
   const client = await connectMqtt(`mqtts://127.0.0.1:${node.settings['mqtt.port']}`, {
     protocolVersion: 5,
     username: 'mqtt',
     password: PASSWORD,
-    clientId: `mqtt-${node.id}`,
+    clientId: name,
     clean: false,
     properties: { sessionExpiryInterval: 3_600 },
+    // The client reads no PINGRESP while it handles a message.
+    ...(given.isWorker && { keepalive: 0 }),
     resubscribe: false,
     reconnectPeriod: RETRY_MS,
     reconnectOnConnackError: true,
   });
-  client
-    .on('error', onError)
-    .on('message', (name, payload, { properties }) =>
-      onMessage({ key: name.slice(TOPIC.length + 1), payload, headers: asText(properties?.userProperties) }),
-    );
-  await client.subscribeAsync(`${TOPIC}/#`, { qos: 1 });
+  client.on('error', onError).on('offline', () => onError(new Error('the connection was closed')));
+  client.handleMessage = async (packet, acknowledge) => {
+    await onMessage({
+      key: packet.topic.slice(topic.length + 1),
+      payload: packet.payload as Buffer,
+      headers: asText(packet.properties?.userProperties),
+    });
+    acknowledge();
+  };
+  await client.subscribeAsync(`${topic}/#`, { qos: 1 });
   return {
     send: ({ key, payload, headers }) =>
       client
-        .publishAsync(`${TOPIC}/${key}`, payload, { qos: 2, properties: { userProperties: headers } })
+        .publishAsync(`${topic}/${key}`, payload, { qos: 2, properties: { userProperties: headers } })
         .catch((error) => {
           // MQTT 5, 3.7.2.1: this answer to a repeated PUBREL is not an error. The PUBREC has acknowledged the message.
           if (error.code !== PACKET_ID_NOT_FOUND) throw error;
@@ -131,23 +153,28 @@ async function mqtt({ node, onMessage, onError }: ClientOptions): Promise<Protoc
   };
 }
 
-async function amqp({ node, onMessage, onError }: ClientOptions): Promise<ProtocolClient> {
-  const queue = `amqp-${node.id}`;
+async function amqp(given: ClientOptions): Promise<ProtocolClient> {
+  const { node, onMessage, onError } = given;
+  const { topic, name: queue } = namesOf('amqp', given);
   let publisher: ConfirmChannel;
   async function setup(model: ChannelModel): Promise<void> {
     const channel = (await model.createConfirmChannel()).on('error', onError);
-    await channel.assertExchange(TOPIC, 'topic');
-    await channel.assertQueue(queue);
-    await channel.bindQueue(queue, TOPIC, '#');
-    await channel.prefetch(200);
-    await channel.consume(queue, (message) => {
+    await channel.assertExchange(topic, 'topic');
+    await channel.assertQueue(queue, given.isWorker ? { arguments: { 'x-queue-type': 'quorum' } } : {});
+    await channel.bindQueue(queue, topic, '#');
+    await channel.prefetch(given.isWorker ? 1 : 200);
+    await channel.consume(queue, async (message) => {
       if (message === null) return onError(new Error('the broker cancelled the consumer'));
-      onMessage({
+      await onMessage({
         key: message.fields.routingKey,
         payload: message.content,
         headers: asText(message.properties.headers),
       });
-      channel.ack(message);
+      try {
+        channel.ack(message);
+      } catch (error) {
+        onError(error as Error);
+      }
     });
     publisher = channel;
   }
@@ -155,11 +182,11 @@ async function amqp({ node, onMessage, onError }: ClientOptions): Promise<Protoc
     noDelay: true,
     recovery: { initialDelay: RETRY_MS, maxDelay: RETRY_MS, initialMaxRetries: 0, setup },
   });
-  connection.on('error', onError);
+  connection.on('error', onError).on('disconnect', onError);
   return {
     send: ({ key, payload, headers }) =>
       new Promise<void>((resolve, reject) =>
-        publisher.publish(TOPIC, key, payload, { headers, persistent: true }, (error) =>
+        publisher.publish(topic, key, payload, { headers, persistent: true }, (error) =>
           error ? reject(error) : resolve(),
         ),
       ),
@@ -178,7 +205,9 @@ function ignoreLateStreamErrors(client: InstanceType<typeof Producer | typeof Si
   };
 }
 
-async function rocketmq({ node, timeoutMs, onMessage, onError }: ClientOptions): Promise<ProtocolClient> {
+async function rocketmq(given: ClientOptions): Promise<ProtocolClient> {
+  const { node, timeoutMs, onMessage, onError } = given;
+  const { topic, name } = namesOf('rocketmq', given);
   const options = {
     endpoints: `localhost:${node.settings['rocketmq.grpcPort']}`,
     namespace: '',
@@ -187,11 +216,11 @@ async function rocketmq({ node, timeoutMs, onMessage, onError }: ClientOptions):
     requestTimeout: timeoutMs,
     logger: { info: ignore, warn: ignore, error: ignore },
   };
-  const producer = new Producer({ ...options, topic: TOPIC });
+  const producer = new Producer({ ...options, topic });
   const consumer = new SimpleConsumer({
     ...options,
-    consumerGroup: `rocketmq-${node.id}`,
-    subscriptions: new Map([[TOPIC, '*']]),
+    consumerGroup: name,
+    subscriptions: new Map([[topic, '*']]),
     awaitDuration: 1_000,
   });
   for (const client of [producer, consumer]) ignoreLateStreamErrors(client);
@@ -200,9 +229,9 @@ async function rocketmq({ node, timeoutMs, onMessage, onError }: ClientOptions):
   async function receive(): Promise<void> {
     while (isOpen)
       try {
-        const messages = await consumer.receive(32, timeoutMs);
+        const messages = await consumer.receive(32, given.isWorker ? JOB_MS_MAX : timeoutMs);
         for (const { messageGroup, body, properties } of messages)
-          onMessage({ key: String(messageGroup), payload: body, headers: Object.fromEntries(properties) });
+          await onMessage({ key: String(messageGroup), payload: body, headers: Object.fromEntries(properties) });
         await Promise.all(messages.map((message) => consumer.ack(message)));
       } catch (error) {
         onError(error as Error);
@@ -212,7 +241,7 @@ async function rocketmq({ node, timeoutMs, onMessage, onError }: ClientOptions):
   const receiving = receive();
   return {
     send: ({ key, payload, headers }) =>
-      producer.send({ topic: TOPIC, messageGroup: key, body: payload, properties: new Map(Object.entries(headers)) }),
+      producer.send({ topic, messageGroup: key, body: payload, properties: new Map(Object.entries(headers)) }),
     async close() {
       isOpen = false;
       await receiving;

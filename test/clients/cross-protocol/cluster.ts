@@ -1,4 +1,4 @@
-/** Three nodes with TLS and accounts, and one topic that all five protocols share. */
+/** Three nodes with TLS and accounts, and the topics that all five protocols share. */
 import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
@@ -12,14 +12,16 @@ import { PASSWORD, rule } from '../../support/secure-node.ts';
 
 /** Also the name of the topic's MQTT prefix and AMQP exchange. */
 export const TOPIC = 'events';
+export const JOBS_TOPIC = 'jobs';
+const TOPICS = [TOPIC, JOBS_TOPIC];
 export const PARTITIONS = 3;
 
-/** The rights of each protocol's account, besides `read` and `write` on the topic. A name that ends in `-` is a prefix. */
+/** The rights of each protocol's account, besides `read` and `write` on the topics. A name that ends in `-` is a prefix. */
 const RIGHTS = {
   native: ['read group native-'],
   kafka: ['read group kafka-'],
-  mqtt: ['read mqttClient mqtt-', `read mqtt ${TOPIC}/#`, `write mqtt ${TOPIC}/#`],
-  amqp: ['all queue amqp-', `all exchange ${TOPIC}`],
+  mqtt: ['read mqttClient mqtt-', ...TOPICS.flatMap((topic) => [`read mqtt ${topic}/#`, `write mqtt ${topic}/#`])],
+  amqp: ['all queue amqp-', ...TOPICS.map((topic) => `all exchange ${topic}`)],
   rocketmq: ['read group rocketmq-'],
 };
 export type Protocol = keyof typeof RIGHTS;
@@ -32,7 +34,7 @@ export interface SecureCluster {
 }
 
 /** Makes this process trust only the cluster's authority, because the RocketMQ client has no option for one. */
-export async function startSecureCluster(settings: Partial<Settings> = {}): Promise<SecureCluster> {
+export async function startSecureCluster(settings: Partial<Settings> = {}, checkout?: string): Promise<SecureCluster> {
   const folder = mkdtempSync(join(tmpdir(), 'callboard-certificates-'));
   process.once('exit', () => rmSync(folder, { recursive: true }));
   const file = (name: string, text: string): string => {
@@ -44,6 +46,7 @@ export async function startSecureCluster(settings: Partial<Settings> = {}): Prom
   const ca = file('ca.pem', authority.cert);
   const firstGrpcPort = await freePorts(3);
   const cluster = await startCluster({
+    checkout,
     settings(id) {
       const identity = issue(`node ${id}`, authority);
       const [cert, key] = [file(`cert-${id}.pem`, identity.cert), file(`key-${id}.pem`, identity.key)];
@@ -79,11 +82,13 @@ export async function startSecureCluster(settings: Partial<Settings> = {}): Prom
 }
 
 async function provision(client: Client): Promise<void> {
-  await client
-    .admin()
-    .createTopic(TOPIC, { partitions: PARTITIONS, settings: { replicas: 3, mqttPrefix: TOPIC, amqpExchange: TOPIC } });
+  for (const topic of TOPICS)
+    await client.admin().createTopic(topic, {
+      partitions: PARTITIONS,
+      settings: { replicas: 3, mqttPrefix: topic, amqpExchange: topic },
+    });
   for (const user of PROTOCOLS) {
-    const rights = [`read topic ${TOPIC}`, `write topic ${TOPIC}`, ...RIGHTS[user]];
+    const rights = [...TOPICS.flatMap((topic) => [`read topic ${topic}`, `write topic ${topic}`]), ...RIGHTS[user]];
     await client.access().addUser(user, user === 'rocketmq' ? { signingKey: PASSWORD } : { password: PASSWORD });
     await client.access().addRules(rights.map((right) => ({ ...rule(user, right), prefix: right.endsWith('-') })));
   }

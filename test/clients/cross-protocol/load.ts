@@ -3,16 +3,26 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import type { Client } from '../../../src/client/index.ts';
 import { messageValue, Observed } from '../../../src/testing/chaos/history.ts';
 import type { TestNode } from '../../../src/testing/test-node.ts';
-import { CLIENTS, type Message, type ProtocolClient } from './clients.ts';
+import { CLIENTS, type Message, namesOf, type ProtocolClient } from './clients.ts';
 import { PARTITIONS, PROTOCOLS, type Protocol, TOPIC } from './cluster.ts';
 
-/** Each client has one sender per key, with one message in flight. */
+/** Each client has one sender per key, with one message in flight unless the load is strict. */
 const KEYS = ['a', 'b', 'c', 'd'];
 const PAYLOAD_BYTES = 1_024;
-const CLIENT_TIMEOUT_MS = 3_000;
 const STALL_MS_MAX = 60_000;
 /** The idempotent producer and QoS 2. The retries of the other clients may store a message twice. */
 const EXACTLY_ONCE: readonly Protocol[] = ['native', 'mqtt'];
+
+/** In a strict load, these clients send several messages without waiting, and their order must hold all the same. */
+const PIPELINED: readonly Protocol[] = ['native', 'kafka', 'mqtt', 'amqp'];
+const PIPELINED_MESSAGES = 4;
+
+export interface LoadOptions {
+  readonly clients?: typeof CLIENTS;
+  readonly timeoutMs?: number;
+  /** Fails for any error, repeat or reordering at a client that is not excused. */
+  readonly isStrict?: boolean;
+}
 
 const payloadOf = (id: string): Buffer => Buffer.alloc(PAYLOAD_BYTES, id);
 
@@ -29,11 +39,32 @@ export class Peer {
   failedSends = 0;
   damaged = 0;
   lastError = 'none';
+  /** Set while the client's own node restarts. */
+  isExcused = false;
+  /** What the client noticed while it was not excused. */
+  readonly incidents: { readonly id: string; readonly text: string }[] = [];
 
-  constructor(protocol: Protocol, node: TestNode) {
+  constructor(protocol: Protocol, node: TestNode, isWorker = false) {
     this.protocol = protocol;
     this.node = node;
-    this.name = `${protocol}-${node.id}`;
+    this.name = namesOf(protocol, { node, isWorker }).name;
+  }
+
+  receive(id: string): void {
+    const anomaly = this.received.add(id);
+    if (anomaly !== null) this.notice(`${id} was ${anomaly}`, id);
+  }
+
+  notice(what: string, id = ''): void {
+    if (!this.isExcused) this.incidents.push({ id, text: `${new Date().toISOString()} ${what}` });
+  }
+
+  /** @param doubtful messages that their senders may have stored twice or late. */
+  failures(doubtful: ReadonlySet<string> = new Set()): string[] {
+    const texts = this.incidents.filter(({ id }) => !doubtful.has(id)).map(({ text }) => text);
+    return texts.length === 0
+      ? []
+      : [[`${this.name} had ${texts.length} incidents`, ...texts.slice(0, 3)].join('\n    ')];
   }
 }
 
@@ -43,9 +74,16 @@ export class Load {
   readonly errors: string[] = [];
   readonly #acknowledgedAt = new Map<string, number>();
   readonly #senders: Promise<void>[] = [];
+  readonly #options: Required<LoadOptions>;
+  /** The messages of excused clients whose retries are not deduplicated. */
+  readonly #doubtful = new Set<string>();
   #isRunning = true;
 
-  constructor(nodes: readonly TestNode[]) {
+  constructor(
+    nodes: readonly TestNode[],
+    { clients = CLIENTS, timeoutMs = 3_000, isStrict = false }: LoadOptions = {},
+  ) {
+    this.#options = { clients, timeoutMs, isStrict };
     this.peers = PROTOCOLS.flatMap((protocol) => nodes.map((node) => new Peer(protocol, node)));
   }
 
@@ -53,9 +91,9 @@ export class Load {
   async start(rate: number): Promise<void> {
     const connected = await Promise.all(
       this.peers.map(async (peer) => {
-        const client = await CLIENTS[peer.protocol]({
+        const client = await this.#options.clients[peer.protocol]({
           node: peer.node,
-          timeoutMs: CLIENT_TIMEOUT_MS,
+          timeoutMs: this.#options.timeoutMs,
           onMessage: (message) => this.#receive(peer, message),
           onError: (error) => this.#recordError(peer, error),
         });
@@ -70,7 +108,7 @@ export class Load {
   /** Waits until every sender has a new message acknowledged and every client has caught up. Returns the failures. */
   async progress(): Promise<string[]> {
     const since = performance.now();
-    const stalled = await this.#waitForAll('cannot send', (peer) =>
+    const stalled = await waitForAll(this.peers, 'cannot send', (peer) =>
       KEYS.every((key) => (peer.lastSentAt.get(key) ?? 0) > since),
     );
     return stalled.length > 0 ? stalled : this.#catchUp();
@@ -79,7 +117,7 @@ export class Load {
   /** Stops sending, and checks the log and the clients against the acknowledgements. Returns the failures. */
   async finish(admin: Client): Promise<string[]> {
     this.#isRunning = false;
-    await Promise.race([Promise.all(this.#senders), sleep(CLIENT_TIMEOUT_MS)]);
+    await Promise.race([Promise.all(this.#senders), sleep(this.#options.timeoutMs)]);
     const failures = await this.#catchUp();
     const stored = await readLog(admin);
     const expected = [...this.#acknowledgedAt.keys()];
@@ -101,60 +139,76 @@ export class Load {
       ];
     });
     console.table(Object.fromEntries(rows));
+    if (this.#options.isStrict) failures.push(...this.peers.flatMap((peer) => peer.failures(this.#doubtful)));
     return failures;
   }
 
   /** A failed message is not sent again, so duplicates come only from client libraries or the broker. */
   async #send(peer: Peer, client: ProtocolClient, key: string, sender: number, intervalMs: number): Promise<void> {
     let waitingSince: number | undefined;
-    for (let sequence = 0; this.#isRunning; sequence++) {
-      const id = messageValue(sender, sequence);
+    const sendOne = async (id: string): Promise<void> => {
       const sentAt = performance.now();
       waitingSince ??= sentAt;
-      const pace = sleep(intervalMs * (0.5 + Math.random()));
       try {
         await client.send({ key, payload: payloadOf(id), headers: { id } });
         this.#acknowledgedAt.set(id, performance.now());
         peer.acknowledged.push(id);
         peer.lastSentAt.set(key, sentAt);
-        peer.slowest.ackMs = Math.max(peer.slowest.ackMs, performance.now() - waitingSince);
+        peer.slowest.ackMs = Math.max(peer.slowest.ackMs, performance.now() - Math.min(sentAt, waitingSince ?? sentAt));
         waitingSince = undefined;
       } catch (error) {
         peer.failedSends++;
         this.#recordError(peer, error as Error);
       }
-      await pace;
+      if (peer.isExcused && !EXACTLY_ONCE.includes(peer.protocol)) this.#doubtful.add(id);
+    };
+    const window = this.#options.isStrict && PIPELINED.includes(peer.protocol) ? PIPELINED_MESSAGES : 1;
+    const inFlight: Promise<void>[] = [];
+    for (let sequence = 0; this.#isRunning; sequence++) {
+      inFlight.push(sendOne(messageValue(sender, sequence)));
+      await sleep(intervalMs * (0.5 + Math.random()));
+      if (inFlight.length === window) await inFlight.shift();
     }
+    await Promise.all(inFlight);
   }
 
   #receive(peer: Peer, { payload, headers: { id = '' } }: Message): void {
+    if (id === 'end') return;
     const acknowledgedAt = this.#acknowledgedAt.get(id);
     if (acknowledgedAt !== undefined && !peer.received.values.has(id))
       peer.slowest.deliveryMs = Math.max(peer.slowest.deliveryMs, performance.now() - acknowledgedAt);
-    if (payload.equals(payloadOf(id))) peer.received.add(id);
+    if (payload.equals(payloadOf(id))) peer.receive(id);
     else peer.damaged++;
   }
 
   #recordError(peer: Peer, error: Error): void {
     peer.lastError = String(error);
+    peer.notice(peer.lastError);
     this.errors.push(`${new Date().toISOString()} ${peer.name}: ${error}`);
   }
 
   #catchUp(): Promise<string[]> {
     const newestFirst = [...this.#acknowledgedAt.keys()].reverse();
-    return this.#waitForAll('has not caught up', ({ received }) => newestFirst.every((id) => received.values.has(id)));
-  }
-
-  async #waitForAll(problem: string, isDone: (peer: Peer) => boolean): Promise<string[]> {
-    let waiting = this.peers;
-    for (const deadline = performance.now() + STALL_MS_MAX; waiting.length > 0 && performance.now() < deadline; ) {
-      await sleep(100);
-      waiting = waiting.filter((peer) => !isDone(peer));
-    }
-    return waiting.map(
-      ({ name, lastError }) => `${name} ${problem} after ${STALL_MS_MAX / 1_000} s; its last error: ${lastError}`,
+    return waitForAll(this.peers, 'has not caught up', ({ received }) =>
+      newestFirst.every((id) => received.values.has(id)),
     );
   }
+}
+
+/** Returns a failure for each client that is not done in time. */
+export async function waitForAll(
+  peers: readonly Peer[],
+  problem: string,
+  isDone: (peer: Peer) => boolean,
+): Promise<string[]> {
+  let waiting = peers;
+  for (const deadline = performance.now() + STALL_MS_MAX; waiting.length > 0 && performance.now() < deadline; ) {
+    await sleep(100);
+    waiting = waiting.filter((peer) => !isDone(peer));
+  }
+  return waiting.map(
+    ({ name, lastError }) => `${name} ${problem} after ${STALL_MS_MAX / 1_000} s; its last error: ${lastError}`,
+  );
 }
 
 /** Appends an end marker to each partition, and returns the ids of the messages before the markers. */

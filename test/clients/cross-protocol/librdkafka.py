@@ -1,0 +1,67 @@
+"""An idempotent producer and a group consumer, which librdkafka.ts drives with one JSON object per line."""
+import json
+import os
+import sys
+import threading
+
+from confluent_kafka import Consumer, KafkaException, Producer, TopicPartition
+
+topic, common, group = json.loads(sys.argv[1])
+output = threading.Lock()
+
+
+def emit(**event):
+    with output:
+        print(json.dumps(event), flush=True)
+
+
+def on_error(error):
+    # The others only tell of connections that the library opens again.
+    if error.fatal():
+        emit(error=str(error))
+
+
+producer = Producer({**common, "error_cb": on_error, "enable.idempotence": True})
+consumer = Consumer(
+    {**common, **group, "error_cb": on_error, "auto.offset.reset": "earliest", "enable.auto.offset.store": False}
+)
+
+
+def consume():
+    consumer.subscribe([topic], on_revoke=lambda *_: emit(error="the group revoked the partitions"))
+    while True:
+        message = consumer.poll()
+        if message.error():
+            emit(error=str(message.error()))
+            continue
+        emit(
+            position=[message.partition(), message.offset() + 1],
+            key=message.key().decode(),
+            payload=message.value().hex(),
+            headers={name: value.decode(errors="replace") for name, value in message.headers()},
+        )
+
+
+def report_sends():
+    while True:
+        producer.poll(1)
+
+
+def send(number, key, payload, headers):
+    def sent(error, _):
+        emit(number=number, error=error and str(error))
+
+    producer.produce(topic, bytes.fromhex(payload), key, headers=headers, on_delivery=sent)
+
+
+for loop in (consume, report_sends):
+    threading.Thread(target=loop, daemon=True).start()
+for command in map(json.loads, sys.stdin):
+    try:
+        if "position" in command:
+            consumer.store_offsets(offsets=[TopicPartition(topic, *command["position"])])
+        else:
+            send(**command)
+    except KafkaException as error:
+        emit(error=str(error))
+os._exit(0)
