@@ -45,9 +45,11 @@ export interface Recipient extends Subscriber {
 
 /** Of the retained messages at the queue positions from `start` up to `end`, those with these names are out of date. */
 export interface Superseded {
+  /** The id of the queue, since the session's next one has the same positions. */
+  readonly queue: number;
   readonly start: number;
   readonly end: number;
-  readonly names: ReadonlySet<string>;
+  readonly names: Set<string>;
 }
 
 /** Collections are null while they are empty, which they are for most sessions. */
@@ -69,7 +71,7 @@ export interface Session extends Recipient {
   offlineAt: number;
   /** The queue may not drop a message until this many have left it, because retained ones are among them. */
   promised: number;
-  /** In the order of the queue. Not logged: after a failover, an old value is sent, followed by the current one. */
+  /** In the order of the queue. Their removal is not logged, because the next delivery repeats it. */
   superseded: Superseded[] | null;
   inflight: Inflight | null;
   /** Ids of inbound QoS 2 messages that await their PUBREL. */
@@ -89,6 +91,8 @@ type SessionChange =
       readonly peer?: Peer;
     }
   | { readonly type: 'sessionEnded' }
+  /** Earlier releases skip it. */
+  | ({ readonly type: 'superseded'; readonly names: readonly string[] } & Omit<Superseded, 'names'>)
   | { readonly type: 'subscribed' | 'groupSubscribed'; readonly subscriptions: readonly PackedSubscription[] }
   | { readonly type: 'unsubscribed' | 'groupUnsubscribed'; readonly filter: string }
   | { readonly type: 'received' | 'released'; readonly packetIds: readonly number[] };
@@ -142,6 +146,12 @@ function reservedBytesOf(session: Session): number {
 function* inRecords(subscriptions: readonly Subscription[]): Generator<PackedSubscription[]> {
   for (let at = 0; at < subscriptions.length; at += SUBSCRIPTIONS_PER_RECORD)
     yield subscriptions.slice(at, at + SUBSCRIPTIONS_PER_RECORD).map(pack);
+}
+
+function* changesOf({ names, ...range }: Superseded): Generator<SessionChange> {
+  const all = range.start < range.end ? [...names] : [];
+  for (let at = 0; at < all.length; at += SUBSCRIPTIONS_PER_RECORD)
+    yield { type: 'superseded', ...range, names: all.slice(at, at + SUBSCRIPTIONS_PER_RECORD) };
 }
 
 export class SessionStore {
@@ -222,6 +232,7 @@ export class SessionStore {
   recoverQueue(session: Session): void {
     session.queue = this.#host.queue(queueRefOf(session)) ?? null;
     this.#reserveQueue(session);
+    if (session.superseded?.[0]?.queue !== session.queue?.id) session.superseded = null;
     if (session.queue === null) return;
     for (const [, state] of session.inflight?.entries() ?? [])
       if (state !== RELEASED) session.queue.hold(positionOf(state));
@@ -246,6 +257,18 @@ export class SessionStore {
     queue.enqueue({ log, logOffset, value: null, headers: NO_HEADERS, timestamp: -1 }, options);
     session.promised = queue.ready;
     if (session.promised % ENTRIES_PER_CHECKPOINT === 0) this.#host.checkpoint();
+  }
+
+  /**
+   * Withholds the messages with these names that were queued from position `start` on.
+   * @param loggedEnd only messages of QoS 0 follow, whose positions a replay gives to other messages.
+   */
+  supersede(session: Session, start: number, loggedEnd: number, names: Set<string>): void {
+    if (session.queue === null) return;
+    const { id: queue, nextPosition: end } = session.queue;
+    for (const change of changesOf({ queue, start, end: loggedEnd, names })) this.change(session, change);
+    for (const change of changesOf({ queue, start: loggedEnd, end, names }))
+      this.apply({ ...change, client: session.client });
   }
 
   /** Call for each delivery from the queue. */
@@ -308,6 +331,7 @@ export class SessionStore {
         yield { type: 'subscribed', client, subscriptions };
       for (const group of groups?.values() ?? [])
         yield { type: 'groupSubscribed', client, subscriptions: [pack(group)] };
+      for (const range of session.superseded ?? []) for (const change of changesOf(range)) yield { ...change, client };
       if (received !== null) yield { type: 'received', client, packetIds: [...received] };
       if (inflight !== null && inflight.size > 0) yield inflight.record();
     }
@@ -338,6 +362,14 @@ export class SessionStore {
       case 'groupUnsubscribed':
         this.#removeGroup(session, record.filter);
         break;
+      case 'superseded': {
+        const { queue, start, end, names } = record;
+        if (session.superseded?.[0]?.queue !== queue) session.superseded = [];
+        const last = session.superseded.at(-1);
+        if (last?.start === start) for (const name of names) last.names.add(name);
+        else session.superseded.push({ queue, start, end, names: new Set(names) });
+        break;
+      }
       case 'received':
         session.received ??= new Set();
         for (const packetId of record.packetIds) session.received.add(packetId);

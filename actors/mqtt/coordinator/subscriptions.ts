@@ -337,20 +337,20 @@ export class Subscriptions {
       if (isOwn(item))
         link.feed.sendVolatile({ ...message, retain: message.payload.length > 0, ids: idsOf(item) }, now, true);
     };
+    const start = session.queue?.nextPosition ?? 0;
+    let loggedEnd = start;
     const enqueue = ({ topic, log, logOffset }: Reference, item: Item, published: number, retain: boolean): void => {
       const qos = Math.min(published, item.reason);
       const tag = tagOf(qos, retain, this.#sources.prefixOf(topic) ?? 0, idsOf(item));
       this.#store.enqueueRetained(session, log, logOffset, { tag, transient: qos === 0 });
+      if (qos > 0) loggedEnd = this.#store.queueOf(session).nextPosition;
     };
-    const start = session.queue?.nextPosition ?? 0;
     for (const run of runs) {
       const [index, topic, log] = run;
       forEachMatch(run, (logOffset, qos) => enqueue({ topic, log, logOffset }, retaining[index] as Item, qos, true));
     }
     // A run has no names. They become known when its messages are read for delivery.
-    const end = session.queue?.nextPosition ?? 0;
-    if (overtaken.size > 0 && end > start)
-      session.superseded = [...(session.superseded ?? []), { start, end, names: overtaken }];
+    this.#store.supersede(session, start, loggedEnd, overtaken);
     for (const [index, name, payload, headers] of retained.unsaved ?? [])
       if (!overtaken.has(name))
         send(volatileOf(name, this.#sources.defaultTopic, payload, headers, now), retaining[index] as Item);

@@ -41,6 +41,40 @@ test.serial('sessions, packet ids, retained messages and wills survive a snapsho
   await watcher.expectNothing();
 });
 
+test.serial('a retained value that an update overtook during the SUBSCRIBE stays withheld after a kill', async (t) => {
+  const port = await freePorts();
+  const node = await TestNode.start({
+    shards: 2,
+    flags: ['--mqtt-port', String(port), '--mqtt-queued-messages-max', '100000'],
+  });
+  t.teardown(() => node.dispose());
+  const publisher = await Wire.connect(port);
+  // The device acknowledges nothing, so all but its first message stay in its queue.
+  const device = await Wire.connect(port, persistent('device', { receiveMaximum: 1 }));
+  let sent = 0;
+  const update = () =>
+    publisher.send(publisher.message('state', String(++sent), { qos: 1, retain: true, messageId: sent }));
+  await device.subscribe('state');
+  update();
+  await device.next('publish');
+  const updates = setInterval(update, 1);
+  for (let count = 0; count < 200; count++) await device.subscribe('state');
+  clearInterval(updates);
+  for (let count = 0; count < sent; count++) await publisher.next('puback');
+  await publisher.publish('state', String(++sent));
+  await node.kill();
+  await node.startAgain();
+
+  const resumed = await Wire.connect(port, persistent('device'));
+  const values: number[] = [];
+  while (values.at(-1) !== sent) values.push(Number((await resumed.take())[0]?.slice('state='.length)));
+  t.deepEqual(
+    values.filter((value, index) => value < (values[index - 1] ?? 0)),
+    [],
+  );
+  t.is(values.length, sent + 200);
+});
+
 test.serial('with a node of three killed under load, QoS 1 loses nothing and QoS 2 arrives once', async (t) => {
   const cluster = await startCluster({ settings: { 'mqtt.port': 0, 'cluster.failureTimeoutMs': 5_000 } });
   const clients: MqttClient[] = [];
