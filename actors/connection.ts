@@ -217,6 +217,10 @@ class Connection implements Actor<Inbox>, Writer, LoginOwner, FrameOwner, Produc
   afterTurn(): void {
     this.#produces?.respond();
     if (this.#waiting !== null) this.#startWaitingTimed(this.#waiting);
+    if (this.#owesStopNotice && this.#isFinished) {
+      this.#writer.send(this.#session.refuse(new Uint8Array(), STOPPING), NO_HOLDS);
+      this.#state = 'ending';
+    }
     if (this.#writer.tryFlush(this.#socket)) this.#written(null);
     this.#writer.flush();
     if (this.#state === 'gone') {
@@ -239,6 +243,10 @@ class Connection implements Actor<Inbox>, Writer, LoginOwner, FrameOwner, Produc
 
   get #isFinished(): boolean {
     return this.#inFlight === (this.#awaitsSilent ? 0 : (this.#produces?.silent ?? 0));
+  }
+
+  get #owesStopNotice(): boolean {
+    return this.#state === 'draining' && this.#session.takesStopNotice === true;
   }
 
   inspect(): unknown {
@@ -296,7 +304,7 @@ class Connection implements Actor<Inbox>, Writer, LoginOwner, FrameOwner, Produc
   #start(frame: Frame): boolean {
     const { bytes, lease } = frame;
     const { isSerial } = this.#session;
-    if (this.#state === 'ending') this.#drop(frame);
+    if (this.#state === 'ending' || this.#owesStopNotice) this.#drop(frame);
     else if (isSerial && this.#exchanges?.size) return false;
     else if (this.#session.isProduce(bytes)) this.#produce(bytes, lease);
     else if (isSerial && this.#produces?.inFlight) return false;

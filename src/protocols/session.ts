@@ -44,6 +44,8 @@ export interface ProtocolSession {
   readonly redirects?: boolean;
   /** The protocol cannot tell a client that the node is out of service, so its connection is closed instead. */
   readonly leavesOnOutage?: boolean;
+  /** At a shutdown, requests that have not started get no response, and a final error says so. */
+  readonly takesStopNotice?: boolean;
   /** The protocol has no greeting, so a client may connect ahead of use unless it must log in. */
   readonly lacksGreeting?: boolean;
   /** True once the client has sent a valid request. The longer idle timeout applies from then on. */

@@ -81,7 +81,7 @@ const IDEMPOTENT_CALLS: ReadonlySet<Request['call']> = new Set([
 const ID_FIELDS = ['topic', 'topics', 'ids', 'parts', 'places', 'offsets', 'queue', 'epoch', 'before'];
 
 /** Faults that end when a new leader is ready. */
-const FAILOVER_FAULTS: readonly FaultCode[] = ['UNAVAILABLE', 'NOT_LEADER', 'NO_QUORUM', 'OFFSET_NOT_AVAILABLE'];
+export const FAILOVER_FAULTS: readonly FaultCode[] = ['UNAVAILABLE', 'NOT_LEADER', 'NO_QUORUM', 'OFFSET_NOT_AVAILABLE'];
 
 /** Faults that can clear by waiting. Other retryable faults need the caller to act first. */
 const TRANSIENT_FAULTS: ReadonlySet<FaultCode> = new Set([

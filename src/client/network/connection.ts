@@ -23,7 +23,7 @@ import {
 /** Receives the outcome of one request. Exactly one method is called, once. */
 export interface ResponseHandler {
   done(reply: Reply): void;
-  /** The connection closed. If `sent` is false, the node cannot have received the request. */
+  /** The connection closed. If `sent` is false, the node has not started the request, and never will. */
   lost(error: CallboardError, sent: boolean): void;
 }
 
@@ -64,6 +64,7 @@ export class Connection {
   #correlation = 0;
   #state: 'opening' | 'greeting' | 'login' | 'ready' | 'closed' = 'opening';
   #writable = true;
+  #hasStopNotice = false;
   #failure: CallboardError | undefined;
   #stopTimer: () => void;
   #stopRenewal: (() => void) | undefined;
@@ -183,6 +184,9 @@ export class Connection {
     if (entry !== undefined) {
       this.#pending.delete(correlation);
       entry.handler.done(reply);
+    } else if (reply.call === 'refused' && reply.fault.code === 'SHUTTING_DOWN' && correlation === 0) {
+      this.#hasStopNotice = true;
+      this.close(this.#unreachable(reply.fault.message));
     } else if (reply.call === 'refused') {
       // The node sends an unsolicited error to explain why it is closing the connection.
       this.close(CallboardError.from(reply.fault));
@@ -245,7 +249,7 @@ export class Connection {
     const sent = [...this.#pending.values()];
     this.#pending.clear();
     this.#events.closed(failure);
-    for (const entry of sent) entry.handler.lost(failure, true);
+    for (const entry of sent) entry.handler.lost(failure, !this.#hasStopNotice);
     for (let next = this.#waiting.shift(); next !== undefined; next = this.#waiting.shift())
       next.handler.lost(failure, false);
   }

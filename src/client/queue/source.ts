@@ -1,11 +1,13 @@
 /** The requests of a queue consumer: declares the queue, tracks its partitions, and leases and releases messages. */
 
+import type { Fault } from '../../model/faults.ts';
 import type { PartitionIndex, TopicId } from '../../model/ids.ts';
 import { MIB } from '../../model/limits.ts';
 import { type QueueDefinition, retryTopicOf } from '../../model/named-queue.ts';
 import { QUEUE_DEFAULTS } from '../../model/queue.ts';
 import type { TopicIdPartition } from '../../requests/topic-id-partition.ts';
 import { CallboardError } from '../errors.ts';
+import { FAILOVER_FAULTS } from '../network/call.ts';
 import type { ReconnectingConnection } from '../network/reconnecting-connection.ts';
 import { pick } from '../option-check.ts';
 import { Topics } from '../topics.ts';
@@ -18,6 +20,10 @@ import { deliveriesOf } from './stored-deliveries.ts';
 const REFRESH_MS = 2_000;
 /** Smaller requests would discard most of each stored batch. */
 const STORED_FROM_MESSAGES = 500;
+/** A part of the queue is reported as unavailable only after this time, which a change of its leader does not take. */
+const OUTAGE_MS = 10_000;
+/** An outage has ended once no poll has failed for this long. */
+const OUTAGE_GAP_MS = 3_000;
 
 export class QueueSource {
   settler: Settler;
@@ -35,6 +41,7 @@ export class QueueSource {
   #places: TopicIdPartition[] = [];
   #refreshAt = -Infinity;
   #rotation = 0;
+  #outage = { sinceMs: 0, lastMs: -Infinity };
 
   constructor(
     connection: ReconnectingConnection,
@@ -118,7 +125,7 @@ export class QueueSource {
       if (fault === undefined) continue;
       if (fault.code === 'UNKNOWN_TOPIC') this.#refreshAt = -Infinity;
       else if (!fault.retryable && received.length === 0) throw CallboardError.from(fault);
-      this.#onError(CallboardError.from(fault));
+      if (!this.#isLeaderChange(fault)) this.#onError(CallboardError.from(fault));
     }
     return received;
   }
@@ -131,6 +138,14 @@ export class QueueSource {
     await Promise.allSettled(
       queues.map((queue) => this.#connection.call({ call: 'releaseLeases', queue, owner: this.#owner })),
     );
+  }
+
+  #isLeaderChange({ code }: Fault): boolean {
+    if (!FAILOVER_FAULTS.includes(code) && code !== 'SHUTTING_DOWN') return false;
+    const now = this.#connection.options.world.clock.monotonicMs();
+    const { sinceMs, lastMs } = this.#outage;
+    this.#outage = { sinceMs: now - lastMs > OUTAGE_GAP_MS ? now : sinceMs, lastMs: now };
+    return now - this.#outage.sinceMs < OUTAGE_MS;
   }
 
   /** The broker binds a recreated topic itself, unless it runs 0.2.0 or the binding's users have lost their right. */

@@ -9,7 +9,7 @@ import { FRAME_BYTES_BEFORE_HELLO_MAX } from '../../model/limits.ts';
 import { OPEN_ACCESS, type SessionAccess } from '../../requests/access.ts';
 import type { ProduceRequest, Reply } from '../../requests/request.ts';
 import type { ProduceCall, ProtocolSession, SessionAction } from '../session.ts';
-import type { Hello, HelloAnswer } from './calls/hello.ts';
+import { type Hello, type HelloAnswer, STOP_NOTICE } from './calls/hello.ts';
 import { produce } from './calls/produce.ts';
 import { decodeRequest, encodeFault, encodeHelloResponse, encodeReply } from './codec.ts';
 import {
@@ -30,6 +30,7 @@ export class NativeSession implements ProtocolSession {
   readonly headBytes = HEADER_BYTES;
   readonly isSerial = false;
   readonly reportsThrottle = false;
+  takesStopNotice = false;
   readonly #codec: FieldsCodec;
   readonly #about: About;
   /** Client id; undefined until the hello arrives. */
@@ -111,6 +112,7 @@ export class NativeSession implements ProtocolSession {
     const { enabled, user } = this.#access;
     const login = enabled ? ({ login: user === undefined ? 'required' : 'optional' } as const) : {};
     const features = this.#about.features.filter((feature) => hello.features.includes(feature));
+    this.takesStopNotice = features.includes(STOP_NOTICE);
     return response(
       number,
       encodeHelloResponse(this.#codec, correlation, { ...this.#about, ...login, features, version: FRAME_VERSION }),

@@ -67,3 +67,6 @@ export const helloAnswer = struct<HelloAnswer>({
     idleMs: natural(),
   }),
 });
+
+/** A feature: a stopping node ends with SHUTTING_DOWN under correlation id 0, and has not started any unanswered request. */
+export const STOP_NOTICE = 'stopNotice';
