@@ -1,0 +1,106 @@
+/** A node or cluster with accounts, its command line, and clients of all five protocols. */
+import { writeFileSync } from 'node:fs';
+import { join } from 'node:path';
+import { connect as connectAmqp } from 'amqplib';
+import kafkajs from 'kafkajs';
+import { issue } from '../../runtime/net/certificates.ts';
+import { cli } from '../../src/cli/index.ts';
+import { connect } from '../../src/client/index.ts';
+import { startCluster } from '../../src/testing/cluster.ts';
+import { testConsole, testDependencies } from '../support/console.ts';
+import { type ConnectOptions, Wire } from '../support/mqtt-wire.ts';
+import { Remoting } from '../support/rocketmq-wire.ts';
+import { until } from '../support/until.ts';
+
+export const PASSWORD = 'the-password-of-every-user';
+const SERVER_UNAVAILABLE = 0x88;
+
+export function certificatesIn(folder: string) {
+  const authority = issue('test authority');
+  const own = issue('node', authority);
+  const file = (name: string, text: string): string => {
+    writeFileSync(join(folder, name), text);
+    return join(folder, name);
+  };
+  const settings = { 'tls.cert': file('cert.pem', own.cert), 'tls.key': file('key.pem', own.key) };
+  return { ca: authority.cert, caFile: file('ca.pem', authority.cert), settings };
+}
+
+export async function startSite(nodes: number, certificates?: ReturnType<typeof certificatesIn>) {
+  const cluster = await startCluster({
+    nodes,
+    settings: {
+      ...(nodes === 1 && { 'cluster.join': '', 'cluster.advertised': '' }),
+      ...(certificates && { ...certificates.settings, 'tls.except': 'admin,mqtt,amqp' }),
+      'cluster.failureTimeoutMs': 20_000,
+      'auth.enabled': true,
+      'auth.encryptionKeys': 'a-key-of-at-least-thirty-two-characters',
+      'admin.password': PASSWORD,
+      'mqtt.port': 0,
+      'amqp.port': 0,
+      'rocketmq.port': 0,
+      'topics.partitions': 1,
+      'groups.initialRebalanceMs': 0,
+      'scheduler.checkIntervalMs': 1_000,
+      'scheduler.checksMax': 10_000,
+      'plugin.deadlineMs': 60_000,
+    },
+  });
+  const { settings, adminUrl } = cluster.node(nodes);
+  const tls = certificates && { ca: certificates.ca };
+  const environment = {
+    CALLBOARD_SERVER: cluster.servers.join(),
+    CALLBOARD_USER: 'admin',
+    CALLBOARD_PASSWORD: PASSWORD,
+    CALLBOARD_SOURCE_PASSWORD: PASSWORD,
+    CALLBOARD_SCHEMAS_PASSWORD: PASSWORD,
+    CALLBOARD_BACKUP_KEY: 'another-key-of-at-least-32-characters',
+    ...(certificates && { CALLBOARD_CA: certificates.caFile }),
+  };
+  return {
+    cluster,
+    /** The options with which a mirror follows this site. */
+    asSource: [
+      ...['--from', cluster.brokers.join(), '--source-user', 'admin', '--acls', '--topics', '*'],
+      ...['--schemas', `${adminUrl}/registry`, '--schemas-user', 'admin'],
+      ...(certificates ? ['--source-ca', certificates.caFile] : []),
+    ],
+    async run(args: string[], input = ''): Promise<string> {
+      const console = testConsole(input, environment);
+      const code = await cli(args, testDependencies(), console);
+      if (code !== 0) throw new Error(`${args.join(' ')} exited with ${code}: ${console.out()}${console.err()}`);
+      return console.out();
+    },
+    native: (user = 'app') => connect({ servers: cluster.servers, user, password: PASSWORD, ...(tls && { tls }) }),
+    kafka: (username = 'app') =>
+      new kafkajs.Kafka({
+        brokers: cluster.brokers,
+        logLevel: kafkajs.logLevel.NOTHING,
+        connectionTimeout: 30_000,
+        ssl: tls ?? false,
+        sasl: { mechanism: 'plain', username, password: PASSWORD },
+      }),
+    mqtt: (options: ConnectOptions = {}) =>
+      until(
+        'an MQTT connection',
+        () =>
+          Wire.connect(Number(settings['mqtt.port']), { username: 'app', password: Buffer.from(PASSWORD), ...options }),
+        { accept: ({ connack }) => connack.reasonCode !== SERVER_UNAVAILABLE },
+      ),
+    async amqp(vhost: string, username = 'app') {
+      const port = Number(settings['amqp.port']);
+      const connection = await connectAmqp({ hostname: '127.0.0.1', port, vhost, username, password: PASSWORD });
+      const channel = await connection.on('error', () => undefined).createConfirmChannel();
+      const close = (): Promise<unknown> => Promise.allSettled([channel.close().finally(() => connection.close())]);
+      channel.on('error', () => undefined);
+      return Object.assign(channel, { [Symbol.asyncDispose]: async () => void (await close()) });
+    },
+    async rocketmq(user = 'app') {
+      const wire = await Remoting.open(Number(settings['rocketmq.port']), tls);
+      wire.login = { user, secret: PASSWORD };
+      return Object.assign(wire, { [Symbol.dispose]: () => void wire.socket.destroy() });
+    },
+  };
+}
+
+export type Site = Awaited<ReturnType<typeof startSite>>;
