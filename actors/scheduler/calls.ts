@@ -1,6 +1,6 @@
 /** Serves the scheduling requests of one term, and runs its delivery and cleaning. */
 
-import { onTopic } from '../../src/access/indirect.ts';
+import { denyIndirect, onTopic } from '../../src/access/indirect.ts';
 import { Review } from '../../src/access/review.ts';
 import { checkDueTime, type Measure, measureRecords } from '../../src/delivery/schedule/admission.ts';
 import { ENTRY_BYTES } from '../../src/delivery/schedule/due-index.ts';
@@ -11,6 +11,7 @@ import type { ReviewQuery } from '../../src/model/delegations.ts';
 import { type Fault, failed, fault, ok, type Result } from '../../src/model/faults.ts';
 import type { TopicId } from '../../src/model/ids.ts';
 import { KIB, MIB } from '../../src/model/limits.ts';
+import { definitionOf } from '../../src/model/named-queue.ts';
 import { formatHandle, HELD, type ScheduleHandle } from '../../src/model/schedule.ts';
 import type { Topic } from '../../src/model/topic.ts';
 import type { PrepareMessageRequest } from '../../src/requests/half-messages.ts';
@@ -298,11 +299,26 @@ export class SchedulerCalls {
     const review = new Review(services.security, query);
     for (const { id, waiting, senders, nextId, epoch, sequence } of schedule.targets()) {
       const topic = services.client.topics.get(id.topic);
-      if (topic === undefined || senders.count === waiting.count) continue;
+      if (topic === undefined) continue;
       const rights = [onTopic('write', topic.name)];
-      const runAs = review.visit('delayed', topic.name, undefined, rights);
-      if (runAs !== undefined)
-        services.log.propose({ ...id, type: 'target', nextId, epoch, sequence, assigned: { runAs, rights } });
+      const { jobs } = definitionOf(services.client.metadata.documents, topic.name).settings;
+      const refused = [...new Set(jobs ? senders.runs.map(({ delegation }) => delegation) : [])]
+        .filter((sender) => denyIndirect(services.security, sender.runAs, sender.rights))
+        .map(({ runAs }) => runAs);
+      for (const sender of senders.count < waiting.count ? [undefined, ...refused] : refused) {
+        const runAs = review.visit('delayed', topic.name, sender, rights);
+        const replaced = sender && { replaced: sender.user };
+        if (runAs !== undefined)
+          services.log.propose({
+            ...id,
+            type: 'target',
+            nextId,
+            epoch,
+            sequence,
+            assigned: { runAs, rights },
+            ...replaced,
+          });
+      }
     }
     this.#repeater.review(review);
     return ok({ call: 'countScheduled', parts: [], findings: review.findings });

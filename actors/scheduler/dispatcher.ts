@@ -15,6 +15,7 @@ import { brokerProducerId } from '../../src/model/broker-producer.ts';
 import { type Fault, ok, type Result } from '../../src/model/faults.ts';
 import { id, type PartitionId, type ProducerEpoch } from '../../src/model/ids.ts';
 import { KIB } from '../../src/model/limits.ts';
+import { definitionOf } from '../../src/model/named-queue.ts';
 import type { Topic } from '../../src/model/topic.ts';
 import { noteRefusal } from '../delivery/refusals.ts';
 import { partitionAt } from '../requests/topics.ts';
@@ -33,6 +34,8 @@ const RETRY_MS = 100;
 /** For faults that need an operator, such as a lowered batch size limit. */
 const BLOCKED_RETRY_MS = 5_000;
 
+/** A job whose sender lacks a right is tried again after this long. */
+const POSTPONE_MS = 60_000;
 const WATCH_MS_MAX = 5_000;
 
 export class Dispatcher {
@@ -124,7 +127,7 @@ export class Dispatcher {
     else this.#term.whenCommitted(() => this.#continue(target));
   }
 
-  /** Cancels the messages whose sender has lost a right. A topic mode makes them all wait instead. */
+  /** Cancels the messages whose sender has lost a right, but postpones jobs, which must not vanish. A topic mode makes them all wait instead. */
   #authorize(target: Target, topic: Topic, due: readonly DueEntry[]): Result<DueEntry[]> {
     const { log, context, security } = this.#term.services;
     const refusals = new Map<Delegation | undefined, Fault | null>();
@@ -134,12 +137,15 @@ export class Dispatcher {
       if (blocked !== null) return { ok: false, fault: blocked };
       refusals.set(delegation, denyIndirect(security, delegation?.runAs, rights));
     }
+    const { jobs } = definitionOf(this.#term.services.client.metadata.documents, topic.name).settings;
+    const to = Math.floor(context.now()) + POSTPONE_MS;
     return ok(
       due.filter(({ id, deliverAt }) => {
         const refusal = refusals.get(target.senders.of(id));
         if (!refusal) return true;
         noteRefusal(context, 'delayed', topic.name, refusal);
-        log.propose({ ...target.id, type: 'cancelled', id, deliverAt });
+        if (jobs) log.propose({ ...target.id, type: 'rescheduled', id, deliverAt, to });
+        else log.propose({ ...target.id, type: 'cancelled', id, deliverAt });
         return false;
       }),
     );

@@ -211,6 +211,34 @@ test('results wait in the queue while its creator may not store them', async (t)
   t.true(await jobs.cancel('delayed'));
 });
 
+test('a delayed job waits while its sender may not write, until another user takes it over', async (t) => {
+  const jobs = admin.jobs('orphaned');
+  await jobs.counts();
+  const sender = await account('leaver', 'write topic orphaned');
+  const { id } = await sender.jobs('orphaned').add('x', 1, { delayMs: '1h' });
+  await sender.close();
+  await admin.access().deleteUser('leaver');
+  await jobs.retry(id);
+  await until(async () => ((await jobs.get(id))?.dueAt ?? 0) > 0);
+  t.like(await jobs.counts(), { delayed: 1, waiting: 0 });
+  t.like((await admin.access().delegations()).items, [{ type: 'delayed', name: 'orphaned', user: 'leaver' }]);
+  await admin.access().assign('admin', { type: 'delayed', name: 'orphaned' });
+  await jobs.retry(id);
+  t.deepEqual(await finish(jobs, [id]), [1]);
+});
+
+test('results are stored for a second user who has set up the queue, once its creator is deleted', async (t) => {
+  for (const user of ['first', 'second']) {
+    const client = await account(user, 'all topic *', 'all group rotated');
+    await client.jobs('rotated').add('x', user, { id: user });
+    await client.close();
+  }
+  await admin.access().deleteUser('first');
+  const jobs = (await account('hand', 'read topic *', 'read group *')).jobs('rotated');
+  await finish(jobs, ['first', 'second']);
+  await t.notThrowsAsync(until(async () => (await jobs.counts()).completed === 2));
+});
+
 test('Kafka, AMQP and MQTT clients add jobs with a name, an id, a priority and attempts', async (t) => {
   await admin.admin().createTopic('foreign', { settings: { mqttPrefix: 'foreign', amqpExchange: 'foreign' } });
   const jobs = admin.jobs('foreign');

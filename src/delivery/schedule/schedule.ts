@@ -63,6 +63,8 @@ export type TargetChange =
       readonly senders?: readonly SenderRun[];
       /** For the waiting messages that have no recorded user. */
       readonly assigned?: Delegation;
+      /** This user's messages get `assigned` too. */
+      readonly replaced?: string;
     };
 
 export type ScheduleRecord =
@@ -288,7 +290,8 @@ export class Schedule {
         target.epoch = change.epoch;
         target.sequence = change.sequence;
         for (const run of change.senders ?? []) senders.add(run);
-        if (change.assigned !== undefined) senders.assign(waiting.from({ deliverAt: 0, id: 0 }), change.assigned);
+        if (change.assigned !== undefined)
+          senders.assign(waiting.from({ deliverAt: 0, id: 0 }), change.assigned, change.replaced);
         break;
       default:
         unreachable(change);

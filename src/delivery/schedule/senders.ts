@@ -95,8 +95,8 @@ export class Senders {
     this.#finished = 0;
   }
 
-  /** Records a user in those of the waiting messages that have none. */
-  assign(waiting: Iterable<{ readonly id: number }>, delegation: Delegation): void {
+  /** Records a user in those of the waiting messages that have none, or have the `replaced` one. */
+  assign(waiting: Iterable<{ readonly id: number }>, delegation: Delegation, replaced?: string): void {
     const gaps = new Map<number, SenderRun>();
     for (const { id } of waiting) {
       if (this.#runOf(id) !== undefined) continue;
@@ -106,7 +106,7 @@ export class Senders {
     }
     const runs = [...this.runs, ...gaps.values()].sort((one, other) => one.first - other.first);
     this.clear();
-    for (const run of runs) this.add(run);
+    for (const run of runs) this.add(run.delegation.runAs.user === replaced ? { ...run, delegation } : run);
   }
 
   clear(): void {
