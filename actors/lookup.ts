@@ -14,6 +14,7 @@ import type { LookupResponse, Search, UpdateIndex } from './lookup/contract.ts';
 import { updateIndex } from './lookup/indexing.ts';
 import { LatestSearch } from './lookup/latest-search.ts';
 import { LocalReplica, LookupFailure } from './lookup/local-replica.ts';
+import { findMarkers } from './lookup/marker-search.ts';
 import { PartitionSearch } from './lookup/search.ts';
 import { catching, runTask, type Task } from './messaging/task.ts';
 import type { WithServices } from './requests/request-context.ts';
@@ -66,10 +67,13 @@ class Lookup implements Actor {
   #search(incoming: Incoming): void {
     const { log, ask, indexed } = incoming;
     const Kind = ask.latest === undefined ? PartitionSearch : LatestSearch;
-    const search = new Kind(new LocalReplica(this.#client, log), ask, this.#crc32c);
+    const [replica, crc32c] = [new LocalReplica(this.#client, log), this.#crc32c];
+    const onGap = (begin: number): void => this.#queueUpdate({ type: 'updateIndex', log, begin, action: 'extend' });
     this.#runningSearches++;
     run(
-      search.run(indexed, (begin) => this.#queueUpdate({ type: 'updateIndex', log, begin, action: 'extend' })),
+      ask.markers
+        ? findMarkers({ replica, crc32c, indexed, onGap }, ask)
+        : new Kind(replica, ask, crc32c).run(indexed, onGap),
       (reply) => {
         this.#runningSearches--;
         this.#respond(incoming, reply);

@@ -15,7 +15,7 @@ import type { UpdateIndex } from './contract.ts';
 import type { LocalReplica } from './local-replica.ts';
 
 /** A shorter tail is cheaper to scan than to index. */
-const TAIL_BYTES_MIN = 64 * KIB;
+export const TAIL_BYTES_MIN = 64 * KIB;
 /** Limits on one step, after which other partitions get their turn. */
 const READS_MAX = 64;
 const ENTRIES_MAX = 240_000;

@@ -1,25 +1,19 @@
 /** Finds the last message with each of many ids. It hashes what the index does not cover, and then reads only the hits. */
 
-import { ANY_KEY, type KeyEntries } from '../../src/log/search/key-entries.ts';
-import { chainFrom, collectOffsets } from '../../src/log/search/key-run.ts';
 import { MATCHED_BYTES_MAX, type Match, type Matches, type SearchJob } from '../../src/log/search/search-batches.ts';
 import { readBaseOffset } from '../../src/model/batch.ts';
 import type { Crc32c } from '../../src/model/crc.ts';
-import { fault } from '../../src/model/faults.ts';
 import { hashKey } from '../../src/model/key-hash.ts';
 import { MIB } from '../../src/model/limits.ts';
 import { contentBytes } from '../../src/model/message.ts';
 import { headerText, PROPERTY } from '../../src/model/properties.ts';
 import type { FindMessagesReply, FindMessagesRequest } from '../../src/requests/lookup.ts';
 import type { Task } from '../messaging/task.ts';
-import { type LocalReplica, LookupFailure } from './local-replica.ts';
-import { probe } from './probe.ts';
+import { beginAfter, findHits, type Hits } from './hits.ts';
+import type { LocalReplica } from './local-replica.ts';
 
-interface Wanted {
+interface Wanted extends Hits {
   readonly id: string;
-  readonly hash: number;
-  /** The offsets that may have it, ascending. */
-  hits: number[];
   match?: Match;
 }
 
@@ -46,10 +40,8 @@ export class LatestSearch {
   /** @param onGap is called with the log start offset if the index is far from the end of the log. */
   *run(indexed: boolean, onGap: (begin: number) => void): Task<FindMessagesReply> {
     const { call, topic, partition } = this.#ask;
-    const end = yield* this.#replica.offsetAt('end', true);
-    const begin = yield* this.#replica.offsetAt('begin');
-    const indexedTo = indexed && begin < end ? yield* this.#probeIndex(begin) : begin;
-    if ((yield* this.#hashTail(indexedTo, end)) > 1 && indexed) onGap(begin);
+    const end = Math.min(yield* this.#replica.offsetAt('end', true), this.#ask.before ?? Infinity);
+    const begin = yield* findHits({ replica: this.#replica, crc32c: this.#crc32c, indexed, onGap }, this.#wanted, end);
     let bytes = 0;
     let reads = 0;
     for (const [index, wanted] of this.#wanted.entries()) {
@@ -64,56 +56,10 @@ export class LatestSearch {
     return { call, messages, answered: this.#wanted.length };
   }
 
-  /** Returns the offset up to which the index has been searched. */
-  *#probeIndex(begin: number): Task<number> {
-    const names = (yield* this.#replica.listFiles()) ?? [];
-    const hashes = this.#wanted.map(({ hash }) => hash);
-    let position = begin;
-    for (const run of yield* this.#replica.verified(chainFrom(names, begin))) {
-      const found = yield* probe(this.#replica, run, hashes, this.#crc32c);
-      if (found === null) break;
-      for (const [index, wanted] of this.#wanted.entries()) addHits(wanted, found[index] as number[]);
-      position = run.next;
-    }
-    return position;
-  }
-
-  /** Returns the number of reads. A hit behind an open transaction cannot be read yet, and must not count as absent. */
-  *#hashTail(from: number, end: number): Task<number> {
-    const byHash = new Map([ANY_KEY, ...this.#wanted.map(({ hash }) => hash)].map((hash) => [hash, [] as number[]]));
-    let reads = 0;
-    for (let position = from; position < end; reads++) {
-      const stable = yield* this.#replica.read(position, MIB);
-      const read = stable ?? (yield* this.#replica.read(position, MIB, true));
-      if (read === null) position = yield* this.#beginAfter(position);
-      else {
-        const { packed, next } = yield* this.#replica.job<KeyEntries>('indexKeys', read.bytes, read);
-        collectOffsets(packed, (hash) => {
-          if (stable !== null || !byHash.has(hash)) return byHash.get(hash);
-          throw new LookupFailure(fault('UNAVAILABLE', 'the message is behind an open transaction'));
-        });
-        position = next;
-      }
-    }
-    const unindexed = byHash.get(ANY_KEY) as number[];
-    for (const wanted of this.#wanted) {
-      const exact = byHash.get(wanted.hash) as number[];
-      addHits(wanted, unindexed.length === 0 ? exact : exact.concat(unindexed).sort((a, b) => a - b));
-    }
-    return reads;
-  }
-
-  /** Call when a read has found nothing. Either retention has overtaken the search, or the replica has restarted. */
-  *#beginAfter(offset: number): Task<number> {
-    const begin = yield* this.#replica.offsetAt('begin');
-    if (begin > offset) return begin;
-    throw new LookupFailure(fault('UNAVAILABLE', `the replica cannot read offset ${offset} now`));
-  }
-
   /** Searches the batch of an id's last hit, also for the other ids whose last hit is in it. */
   *#examine(first: Wanted): Task<void> {
     const read = yield* this.#replica.read(first.hits.at(-1) as number, 1);
-    if (read === null) return void (yield* this.#beginAfter(first.hits.pop() as number));
+    if (read === null) return void (yield* beginAfter(this.#replica, first.hits.pop() as number));
     const base = readBaseOffset(read.bytes);
     const isHere = ({ match, hits }: Wanted): boolean =>
       match === undefined && (hits.at(-1) ?? -1) >= base && (hits.at(-1) as number) < read.next;
@@ -126,7 +72,9 @@ export class LatestSearch {
           ...job,
           from,
         } satisfies SearchJob);
-        for (const match of matches) latest.set(headerText(match.headers, PROPERTY.messageId), match);
+        for (const match of matches)
+          if (match.offset < (this.#ask.before ?? Infinity))
+            latest.set(headerText(match.headers, PROPERTY.messageId), match);
         from = Math.max(from + 1, next);
       }
     } finally {
@@ -141,8 +89,4 @@ export class LatestSearch {
       while ((wanted.hits.at(-1) ?? -1) >= base) wanted.hits.pop();
     }
   }
-}
-
-function addHits(wanted: Wanted, hits: readonly number[]): void {
-  if (hits.length > 0) wanted.hits = wanted.hits.concat(hits);
 }

@@ -2,13 +2,15 @@
 import type { EnqueueOptions } from '../../src/delivery/consumer.ts';
 import type { Follower, NamedBinding, Starts } from '../../src/delivery/following.ts';
 import type { Queue } from '../../src/delivery/queue.ts';
+import type { Span } from '../../src/delivery/record-cache.ts';
 import { type Fault, fault } from '../../src/model/faults.ts';
 import type { PartitionId, TopicId } from '../../src/model/ids.ts';
 import { KIB } from '../../src/model/limits.ts';
-import type { StoredMessage } from '../../src/model/message.ts';
+import type { RecordLocation, StoredMessage } from '../../src/model/message.ts';
 import { isOrdered } from '../../src/model/ordered-topics.ts';
 import type { Topic } from '../../src/model/topic.ts';
 import { RETRY_MS } from '../delivery/broker-client.ts';
+import type { Waiter } from '../delivery/record-reader.ts';
 import { FirstDeadline } from '../messaging/first-deadline.ts';
 import { type BarrierRequest, Barriers, EVERYONE } from './barriers.ts';
 import type { Engine } from './engine.ts';
@@ -36,7 +38,18 @@ const LIGHT_TURN_BYTES = 32 * KIB;
 /** Added to the size of each record. */
 const RECORD_BYTES = KIB;
 
+/** Decides which records may enter a job queue. */
+export interface Screen {
+  /** The offset up to which it has decided. If that is `from`, it wakes the waiter later. */
+  screenedTo(queue: Queue, span: Span, from: number, waiter: Waiter): number;
+  isDuplicate(queue: Queue, record: RecordLocation): boolean;
+  routed(queue: Queue, record: RecordLocation): void;
+  /** Call when a log may use its offsets again. */
+  reset(): void;
+}
+
 export class Router {
+  screen: Screen | null = null;
   /** Told about each record that reached no queue or was refused by one. */
   onUndelivered: (message: StoredMessage, rejected: boolean) => void = () => {};
   readonly #engine: Engine;
@@ -245,6 +258,7 @@ export class Router {
   /** Call after a log's routed offset has moved back. */
   rewound(log: PartitionId, end: number): void {
     this.#sources.get(log)?.reset();
+    this.screen?.reset();
     this.#barriers.rewound(log, end);
   }
 
@@ -256,7 +270,11 @@ export class Router {
       this.#engine.propose({ type: 'routed', offsets: added.map((log) => [log, starts.get(log) ?? 0]) });
     for (const logs of isOrdered(settings) ? [partitions] : partitions.map((log) => [log])) {
       if (this.#sources.get(logs[0] as PartitionId)?.logs.length === logs.length) continue;
-      const source = new Source(this.#engine, logs, { readable: this.#readable, limits: this.#limits });
+      const source = new Source(this.#engine, logs, {
+        readable: this.#readable,
+        limits: this.#limits,
+        screenedTo: this.#screenedTo,
+      });
       for (const log of logs) this.#sources.set(log, source);
       source.wake();
     }
@@ -344,6 +362,19 @@ export class Router {
     source.read(this.#routeMessage);
   }
 
+  /** Without a key index, each lookup would read the whole topic. */
+  readonly #screenedTo = (span: Span, source: Source): number => {
+    const { state, client } = this.#engine;
+    let end = Number.POSITIVE_INFINITY;
+    for (const follower of this.#followers) {
+      const queue = typeof follower === 'number' ? state.queues.get(follower) : undefined;
+      if (!queue?.settings.jobs || !client.topics.ownerOf(span.log)?.topic.settings.keyIndex) continue;
+      const from = this.routedTo(follower, span.log) as number;
+      if (from < span.next) end = Math.min(end, this.screen?.screenedTo(queue, span, from, source) ?? end);
+    }
+    return end;
+  };
+
   /** Returns false if routing must stop for this turn. */
   readonly #routeMessage = (message: StoredMessage): boolean => {
     const { state, extensions } = this.#engine;
@@ -354,7 +385,10 @@ export class Router {
     for (const follower of this.#followers) {
       if (this.#isBeforeStart(follower, message)) continue;
       if (typeof follower === 'number') {
-        this.#add(state.queues.get(follower));
+        const queue = state.queues.get(follower);
+        if (queue?.settings.jobs && this.screen?.isDuplicate(queue, message)) this.#matched = true;
+        else this.#add(queue);
+        if (queue?.settings.jobs) this.screen?.routed(queue, message);
         continue;
       }
       const elsewhere = extensions.get(follower)?.route?.(message, this.#add);

@@ -26,6 +26,8 @@ export interface Schedule {
   readonly readable: Set<Source>;
   /** The offsets at which an extension has stopped routing. */
   readonly limits: ReadonlyMap<PartitionId, number>;
+  /** The offset up to which the span may be routed. If that is not past its next record, the source is woken later. */
+  screenedTo(span: Span, source: Source): number;
 }
 
 /** Routes a message, and returns false to stop after it. */
@@ -159,7 +161,9 @@ export class Source implements Waiter {
   /** Visits the records below `next` that share a ticket and do not follow `rival`. Returns false if `visit` stopped it. */
   #run(span: Span, next: number, rival: Head | null, visit: Visit): boolean {
     const { log, messages } = span;
-    const end = Math.min(next, span.next, this.#limitOf(log));
+    const screened = this.#schedule.screenedTo(span, this);
+    if (screened <= this.#routed(log)) return false;
+    const end = Math.min(next, span.next, this.#limitOf(log), screened);
     let index = indexIn(span, this.#routed(log));
     let message = messages[index] as StoredMessage;
     let goesOn = visit(message);

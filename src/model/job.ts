@@ -14,7 +14,7 @@ export const JOB = {
   attempts: 'job.attempts',
   /** Overrides the queue's `backoff`, in the syntax of the command line. The worker applies it. */
   backoff: 'job.backoff',
-  /** Identifies the request that added a job with an id of its own, or with a delay. */
+  /** Identifies the `add` call that made a job. */
   token: 'job.token',
   /** A {@link JobOutcome}, as JSON. */
   outcome: 'job.outcome',
@@ -73,6 +73,12 @@ export function ownIdOf(headers: readonly RecordHeader[]): string | undefined {
 
 export const tokenOf = ({ headers }: { readonly headers: readonly RecordHeader[] }): string | undefined =>
   headerText(headers, JOB.token);
+
+/** Whether the record's id may be in use, because it comes from an ordinary producer or from a redrive. */
+export function isUnchecked({ headers }: { readonly headers: readonly RecordHeader[] }): boolean {
+  const isAdded = headers.some(({ key }) => key === JOB.token) && !headers.some(({ key }) => key === JOB.outcome);
+  return !isAdded && ownIdOf(headers) !== undefined;
+}
 
 /** Tells apart the jobs that have had the same id. */
 export const runOf = ({ log, logOffset }: RecordLocation): string => `${log}:${logOffset}`;

@@ -13,6 +13,10 @@ export interface FindMessagesRequest extends TopicIdPartition, MessageQuery {
   readonly countMax: number;
   /** In place of all other conditions: finds the last message with each of these `message-id`s. */
   readonly latest?: readonly string[];
+  /** With `latest`: considers only the offsets below this. */
+  readonly before?: number;
+  /** In place of messages: finds the offsets from `offset` on that markers take. */
+  readonly markers?: boolean;
 }
 
 export interface FindMessagesReply {
@@ -22,4 +26,5 @@ export interface FindMessagesReply {
   readonly next?: Offset;
   /** How many of the leading ids of `latest` the reply covers; at least one. */
   readonly answered?: number;
+  readonly markers?: readonly number[];
 }

@@ -90,6 +90,8 @@ export interface ConsumeRequest extends Call<'consume'> {
 
 /** Lists the messages that the queue holds, from a position on. Without a state, it lists those of any. */
 export interface BrowseRequest extends Call<'browseQueue'> {
+  /** In place of listing messages: the reply has the `count` of these positions that are unfinished. */
+  readonly among?: readonly number[];
   readonly state?: MessageState;
   readonly from: number;
   readonly messagesMax: number;
@@ -164,11 +166,15 @@ export type QueueReply =
   | Replies<'deleteQueue' | 'purgeQueue' | 'unparkQueue' | 'removeMessages', { readonly count: number }>
   | Replies<'peekQueue', { readonly messages: readonly Delivery[] }>
   /** `next` is the position that continues the list, unless it has ended. */
-  | Replies<'browseQueue', { readonly messages: readonly HeldMessage[]; readonly next?: number }>
+  | Replies<
+      'browseQueue',
+      { readonly messages: readonly HeldMessage[]; readonly next?: number; readonly count?: number }
+    >
   | Replies<'changeMessage', { readonly changed: boolean }>
-  /** `runs` covers the leading ids, at least one. It has the run of each one's latest record, or the empty string. */
+  /** `runs` covers the leading ids, at least one. It has the run of each one's latest job, if that is known, or the empty string. */
   | Replies<'findJobs', { readonly messages: readonly HeldMessage[]; readonly runs: readonly string[] }>
-  | Replies<'addJobs', { readonly added: readonly boolean[] }>
+  /** `tokens` is set if a job was not added. It has that of the job with each id, or the empty string. */
+  | Replies<'addJobs', { readonly added: readonly boolean[]; readonly tokens?: readonly string[] }>
   | Replies<'enqueue', { readonly outcomes: readonly PublishOutcome[] }>
   | Replies<'bind' | 'unbind' | 'consume' | 'credit' | 'cancelConsumer' | 'cancelAcquire' | 'releaseLeases'>
   | Replies<'listQueues', { readonly queues: readonly QueueReport[] }>

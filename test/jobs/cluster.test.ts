@@ -157,6 +157,7 @@ needs('ci')('each job ends in exactly one final state, within the limits of the 
   });
   t.deepEqual(wrong.slice(0, 10), []);
   t.is(ended.size, JOBS);
+  t.is(await finished(), JOBS);
 
   const attempts = attemptsIn(folder);
   t.deepEqual(

@@ -7,10 +7,12 @@ import { until } from '../support/until.ts';
 
 let node: TestNode;
 let client: Client;
+let producer: ReturnType<Client['producer']>;
 
 test.before(async () => {
   node = await TestNode.start({ shards: 2 });
   client = await connect({ server: node.server, logger: { info() {}, warn() {}, error() {} } });
+  producer = client.producer();
 });
 
 test.after.always(async () => {
@@ -389,4 +391,102 @@ test('closing a client stores the jobs that are being added, and ends its waits'
   await Promise.all([refused, ...adding]);
   t.like(await client.jobs('closing-new').counts(), { waiting: 2, delayed: 1 });
   await t.throwsAsync(jobs.add('x', 0), { code: 'CLOSED' });
+});
+
+const produce = (topic: string, ...jobs: (readonly [id: string, data: number])[]) =>
+  producer.sendBatch(
+    jobs.map(([id, data]) => ({ topic, key: `${data}`, value: `${data}`, headers: { 'message-id': id } })),
+  );
+
+for (const partitions of [1, 3])
+  test(`a record with an unfinished job's id adds nothing, in ${partitions} partitions`, async (t) => {
+    const name = `screened-${partitions}`;
+    await client.admin().createTopic(name, { partitions });
+    const jobs = client.jobs(name);
+    await jobs.add('x', -1, { id: 'added' });
+    await jobs.add('x', -2, { id: 'delayed', delayMs: '1h' });
+    await produce(name, ['produced', -3], ['cancelled', -4]);
+    await jobs.counts();
+    const ids = ['added', 'delayed', 'produced', 'cancelled'];
+    for (const round of numbers(4)) await produce(name, ...ids.map((id) => [id, round] as const));
+    await produce(name, ...numbers(3_000).map((n) => [`many-${n % 700}`, n] as const));
+    for (const [index, id] of ids.entries()) t.like(await jobs.get(id), { data: -1 - index }, id);
+    t.like(await jobs.counts(), { waiting: 703, delayed: 1 });
+    t.true((await jobs.add('x', 0, { id: 'produced' })).duplicate);
+
+    t.true(await jobs.cancel('cancelled'));
+    t.like(await jobs.get('cancelled'), { state: 'cancelled', data: -4 });
+    await produce(name, ['cancelled', 5]);
+    await jobs.counts();
+    await produce(name, ['cancelled', 6], ['cancelled', 7]);
+    await client.schedule({ topic: name, value: '8', headers: { 'message-id': 'scheduled' } }, { delayMs: 1 });
+    await until(async () => (await jobs.counts()).waiting === 704);
+    t.true(await jobs.retry('delayed'));
+    void jobs.work(({ data }) => data, { concurrency: 100 });
+    t.deepEqual(await Promise.all([...ids, 'scheduled'].map((id) => jobs.result(id))), [-1, -2, -3, 5, 8]);
+    await until(async () => (await jobs.counts()).completed === 705);
+  });
+
+test('a job keeps its own outcome when its id is used again', async (t) => {
+  const jobs = client.jobs('reused');
+  const add = (data: number) => jobs.add('x', data, { id: 'same', attempts: 1 });
+  const [first, duplicate] = [await add(1), await add(2)];
+  void jobs.work(({ data }) => data || Promise.reject(new Error('zero')));
+  await first.result();
+  const failed = await add(0);
+  await reaches(jobs, 'same', 'failed');
+  t.is(await (await add(3)).result(), 3);
+  t.deepEqual([await first.result(), await duplicate.result()], [1, 1]);
+  await t.throwsAsync(failed.result(), { code: 'JOB_FAILED' });
+
+  await jobs.close();
+  await add(4);
+  const { deadLetters } = client.admin();
+  t.is(await deadLetters.redrive('reused'), 0);
+  await jobs.cancel('same');
+  t.is(await deadLetters.redrive('reused'), 1);
+  t.like(await reaches(jobs, 'same', 'waiting'), { data: 0 });
+});
+
+test('one of several concurrent retries takes effect', async (t) => {
+  const jobs = client.jobs('retried');
+  for (const _ of numbers(10)) {
+    const { id } = await jobs.add('x', 0, { delayMs: '1h' });
+    t.is((await Promise.all(numbers(6).map(() => jobs.retry(id)))).filter(Boolean).length, 1);
+  }
+});
+
+test('a queue is not created by itself over the finished jobs of a deleted one', async (t) => {
+  const jobs = client.jobs('earlier');
+  void jobs.work(({ data }) => data);
+  await (await jobs.add('x', 1)).result();
+  await until(async () => (await jobs.counts()).completed === 1);
+  await jobs.close();
+  const { queues } = client.admin();
+  await queues.delete('earlier');
+  await t.throwsAsync(
+    jobs.work(() => t.fail()),
+    { message: /would run again/ },
+  );
+  await queues.declare('earlier', { topics: 'earlier', from: 'end', settings: { jobs: true } });
+  await jobs.add('x', 2, { priority: 1 });
+  t.like(await jobs.counts(), { waiting: 1, completed: 1 });
+  await queues.delete('earlier');
+  await client.admin().deleteTopic('earlier');
+  t.like(await jobs.counts(), { waiting: 0 });
+});
+
+test('markers count as no job, in the key index and after it', async (t) => {
+  const jobs = client.jobs('counted');
+  await jobs.counts();
+  const marking = client.transactionalProducer({ transactionalId: 'counted' });
+  for (const _ of numbers(30))
+    await marking.transaction(async (tx) => {
+      for (const topic of ['counted.dlq', 'counted.results'])
+        await tx.send({ topic, partition: 0, value: '1'.repeat(5_000) });
+    });
+  for (const [index, offset] of [0, 2, 20, 58].entries()) {
+    t.like(await jobs.counts(), { completed: 30, failed: 30 - index });
+    await client.admin().deadLetters.delete('counted', { ids: [`0:${offset}`] });
+  }
 });

@@ -3,7 +3,7 @@ import { denyIndirect, moveRights, onTopic } from '../../../src/access/indirect.
 import type { Queue } from '../../../src/delivery/queue.ts';
 import { fault } from '../../../src/model/faults.ts';
 import { notSupported, supports } from '../../../src/model/features.ts';
-import { resultsTopicOf, runOf, tokenOf } from '../../../src/model/job.ts';
+import { isUnchecked, resultsTopicOf, runOf, tokenOf } from '../../../src/model/job.ts';
 import { retryTopicOf } from '../../../src/model/named-queue.ts';
 import type { HeldMessage } from '../../../src/model/queue.ts';
 import { HELD } from '../../../src/model/schedule.ts';
@@ -21,6 +21,7 @@ import type { Router } from '../router.ts';
 import { cancelHeld, isWritten, listHeld } from './held.ts';
 import { JobAdder } from './job-adder.ts';
 import { JobFinder, type Sighting, type Sightings } from './job-finder.ts';
+import { JobScreen } from './job-screen.ts';
 import { askScheduler, attempt, awaitMoves, checkExists, Refusal, refuseIf, serve } from './steps.ts';
 
 type Scheduled = NonNullable<Sighting['scheduled']>;
@@ -40,6 +41,7 @@ export class MessageCalls {
     this.#router = router;
     this.#finder = new JobFinder(engine, router);
     this.#adder = new JobAdder(engine, this.#finder, (queue, found) => this.#resumeCancellations(queue, found));
+    router.screen = new JobScreen(engine, router, this.#finder, this.#adder);
   }
 
   handle(queue: Queue, request: MessageRequest, caller: Caller): void {
@@ -68,6 +70,8 @@ export class MessageCalls {
   }
 
   *#browse(queue: Queue, request: BrowseRequest, caller: Caller): Task<QueueReply> {
+    if (request.among !== undefined)
+      return { call: request.call, messages: [], count: request.among.filter((at) => queue.window.find(at)).length };
     yield* this.#catchUp(queue);
     const page = yield* listHeld(this.#engine, queue, request);
     // A dead letter that is missing here because of a redrive must be in its retry topic by now.
@@ -86,7 +90,11 @@ export class MessageCalls {
     if (messages.length < sightings.length)
       yield* awaitMoves(this.#engine, [resultsTopicOf(queue.ref.name), queue.settings.deadLetterTopic]);
     this.#recheck(queue, caller, messages);
-    return { call, messages, runs: sightings.map(({ record }) => (record === undefined ? '' : runOf(record))) };
+    return {
+      call,
+      messages,
+      runs: sightings.map(({ record }) => (record === undefined || isUnchecked(record) ? '' : runOf(record))),
+    };
   }
 
   *#change(queue: Queue, request: ChangeMessageRequest, caller: Caller): Task<QueueReply> {
@@ -125,7 +133,7 @@ export class MessageCalls {
     const right = onTopic('delete', client.topics.get(handle.topic)?.name);
     this.#recheck(queue, caller);
     refuseIf(caller.principal && denyIndirect(security, caller.principal, [right]));
-    if (action === 'retry' && handle.deliverAt === HELD) return false;
+    if (action === 'retry' && (handle.deliverAt === HELD || handle.deliverAt === 0)) return false;
     try {
       if (action === 'cancel') yield* this.#cancelDelayed(queue, id as string, sighting);
       else yield* askScheduler(this.#engine, scheduler, { call: 'reschedule', ...handle, to: 0 });

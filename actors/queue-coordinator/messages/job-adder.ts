@@ -38,12 +38,16 @@ interface Addition {
 
 /** What a round knows of an id. */
 interface Use {
-  /** Those of the requests that have added a job with it. */
+  /** Those of the requests that have added a job with it. The unfinished job's is the last. */
   readonly tokens: (string | undefined)[];
   readonly isUnfinished: boolean;
 }
 
+/** Other work that needs the ids of a queue to stay as it finds them. */
+type Interlude = () => void;
+
 const WAITING_BYTES_MAX = 8 * MIB;
+const TOKEN_CHARS_MAX = 64;
 const JOB_BYTES = 600;
 /** The scheduler reads a whole batch to deliver one of its messages. */
 const SCHEDULED_BATCH_BYTES = 16 * KIB;
@@ -58,7 +62,7 @@ export class JobAdder {
   readonly #finder: JobFinder;
   readonly #onFound: (queue: Queue, found: Sightings) => void;
   /** Has an entry for each queue with a round in progress. */
-  readonly #waiting = new Map<Queue, Addition[]>();
+  readonly #waiting = new Map<Queue, (Addition | Interlude)[]>();
   #bytes = 0;
 
   constructor(engine: Engine, finder: JobFinder, onFound: (queue: Queue, found: Sightings) => void) {
@@ -84,11 +88,23 @@ export class JobAdder {
     charge(1);
     attempt(this.#admit(queue, request), (jobs) => {
       if (!Array.isArray(jobs)) return finish(jobs);
-      const addition = { request, jobs, caller: { ...rest, commit: finish } };
-      if (this.#waiting.get(queue)?.push(addition) !== undefined) return;
-      this.#waiting.set(queue, [addition]);
-      this.#nextRound(queue);
+      this.#enqueue(queue, { request, jobs, caller: { ...rest, commit: finish } });
     });
+  }
+
+  betweenRounds(queue: Queue, task: Task<undefined>, done: (failure: Fault | undefined) => void): void {
+    this.#enqueue(queue, () =>
+      attempt(task, (failure) => {
+        done(failure);
+        this.#nextRound(queue);
+      }),
+    );
+  }
+
+  #enqueue(queue: Queue, work: Addition | Interlude): void {
+    if (this.#waiting.get(queue)?.push(work) !== undefined) return;
+    this.#waiting.set(queue, [work]);
+    this.#nextRound(queue);
   }
 
   *#admit(
@@ -120,15 +136,19 @@ export class JobAdder {
   }
 
   #nextRound(queue: Queue): void {
-    const waiting = this.#waiting.get(queue) as Addition[];
+    const waiting = this.#waiting.get(queue) ?? [];
     if (waiting.length === 0) {
       this.#waiting.delete(queue);
       return;
     }
+    if (typeof waiting[0] === 'function') {
+      (waiting.shift() as Interlude)();
+      return;
+    }
     let count = 0;
-    for (let jobs = 0; count < waiting.length && jobs < JOBS_PER_REQUEST_MAX; count++)
+    for (let jobs = 0; typeof waiting[count] === 'object' && jobs < JOBS_PER_REQUEST_MAX; count++)
       jobs += (waiting[count] as Addition).jobs.length;
-    const round = waiting.splice(0, count);
+    const round = waiting.splice(0, count) as Addition[];
     attempt(this.#round(queue, round), (failure) => {
       if (failure !== undefined) for (const { caller } of round) caller.commit(failure);
       this.#nextRound(queue);
@@ -141,7 +161,7 @@ export class JobAdder {
     const claim = this.#engine.random();
     const claims = new Map(round.map(({ request }) => [request.topic, claim]));
     while (uses.size < ids.length) {
-      const found = yield* this.#finder.find(queue, ids.slice(uses.size, uses.size + JOBS_PER_REQUEST_MAX), claims);
+      const found = yield* this.#finder.find(queue, ids.slice(uses.size, uses.size + JOBS_PER_REQUEST_MAX), { claims });
       this.#onFound(queue, found);
       for (const [one, sighting] of found) {
         const { held, tokens = [] } = sighting;
@@ -151,7 +171,7 @@ export class JobAdder {
     const delayed = round.flatMap(({ jobs }) => jobs.filter(({ delayMs }) => delayMs > 0));
     if (delayed.length > 0) {
       const cancelled = yield* this.#finder.cancelledTokens(queue, [...new Set(delayed.map((job) => job.id))]);
-      for (const job of delayed) if (cancelled.has(job.token ?? '')) uses.get(job.id)?.tokens.push(job.token);
+      for (const job of delayed) if (cancelled.has(job.token ?? '')) uses.get(job.id)?.tokens.unshift(job.token);
       // The claim of a deposed coordinator may be later than that of its successor.
       yield* confirmLeadership(this.#engine);
     }
@@ -197,7 +217,9 @@ export class JobAdder {
     yield* all([...batchesOf(delayed)].map((some) => this.#schedule(request, caller, some, claim)));
     for (const { message, delayMs } of fresh) if (delayMs === 0) yield* this.#move(message);
     for (const job of fresh) uses.set(job.id, { tokens: [job.token], isUnfinished: true });
-    return { call: 'addJobs', added };
+    if (!added.includes(false)) return { call: 'addJobs', added };
+    const tokens = jobs.map((job) => uses.get(job.id)?.tokens.at(-1) ?? '');
+    return { call: 'addJobs', added, tokens: tokens.map((token) => (token.length > TOKEN_CHARS_MAX ? '' : token)) };
   }
 
   *#schedule({ topic }: AddJobsRequest, { principal }: Caller, jobs: readonly NewJob[], claim: number): Task {

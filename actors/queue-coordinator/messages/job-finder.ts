@@ -8,9 +8,9 @@ import type { Queue } from '../../../src/delivery/queue.ts';
 import { keyShelf } from '../../../src/delivery/shelves.ts';
 import type { Slot } from '../../../src/delivery/window.ts';
 import { BATCH_HEADER_BYTES } from '../../../src/model/batch.ts';
-import { id, type PartitionId, type PartitionIndex, type TopicId } from '../../../src/model/ids.ts';
+import { id, type Offset, type PartitionId, type PartitionIndex, type TopicId } from '../../../src/model/ids.ts';
 import {
-  JOB,
+  isUnchecked,
   JOBS_PER_REQUEST_MAX,
   ownIdOf,
   parseAddress,
@@ -24,6 +24,7 @@ import { type HeldMessage, NO_OFFSET } from '../../../src/model/queue.ts';
 import { Records } from '../../../src/model/record.ts';
 import type { ScheduleHandle } from '../../../src/model/schedule.ts';
 import type { Topic } from '../../../src/model/topic.ts';
+import type { FindMessagesReply, FindMessagesRequest } from '../../../src/requests/lookup.ts';
 import { type LookupRequest, type LookupResponse, lookupAddress } from '../../lookup/contract.ts';
 import { leaderAddress } from '../../messaging/leaders.ts';
 import { type Task, wait } from '../../messaging/task.ts';
@@ -36,6 +37,8 @@ import { all, ask, askScheduler, checkExists, pause } from './steps.ts';
 export interface Sighting {
   /** The job, unless it has left the queue. */
   held?: HeldMessage;
+  /** A record with the id that has yet to be screened. */
+  arriving?: HeldMessage;
   /** Set for a delayed job. */
   scheduled?: { readonly scheduler: PartitionId; readonly handle: ScheduleHandle };
   /** The latest record with the id. */
@@ -53,6 +56,14 @@ interface Place {
   readonly log: PartitionId;
 }
 
+interface FindOptions {
+  /** For the schedulers of the topics to which jobs will be added. */
+  readonly claims?: ReadonlyMap<TopicId, number>;
+  /** Leaves out the records that may yet turn out to be duplicates. */
+  readonly onlyAdmitted?: boolean;
+}
+
+const SEARCHED_IDS_MAX = 2_000;
 const NO_BATCH = new Uint8Array(0);
 const LOCATED_PER_TURN = 100;
 
@@ -62,20 +73,27 @@ export const isUnfinished = ({ held }: Sighting): boolean =>
 const placesOf = ({ id: topic, partitions }: Topic): Place[] =>
   partitions.map((log, index) => ({ topic, partition: id(index), log }));
 
+const storedAt = ({ log }: Place, message: PublishedMessage): StoredMessage => ({
+  ...message,
+  log,
+  logOffset: message.offset,
+  batch: NO_BATCH,
+  ticket: null,
+});
+
 export class JobFinder {
   readonly #engine: Engine;
   readonly #router: Router;
+  /** For the ids that have come most recently with many records: the offset below which none is in the queue. */
+  readonly #searchedTo = new Map<string, number>();
 
   constructor(engine: Engine, router: Router) {
     this.#engine = engine;
     this.#router = router;
   }
 
-  /**
-   * @param ids are distinct.
-   * @param claims for the schedulers of the topics to which jobs will be added.
-   */
-  *find(queue: Queue, ids: readonly string[], claims?: ReadonlyMap<TopicId, number>): Task<Sightings> {
+  /** @param ids are distinct. */
+  *find(queue: Queue, ids: readonly string[], { claims, onlyAdmitted }: FindOptions = {}): Task<Sightings> {
     const engine = this.#engine;
     const topics = engine.state.bindingsOf(queue).flatMap((topic) => engine.client.topics.get(topic) ?? []);
     const places = topics.flatMap(placesOf);
@@ -97,15 +115,78 @@ export class JobFinder {
       if (record !== null) noteRecord(found.get(one) as Sighting, record, yield* this.#locate(queue, record));
     }
     let slots = slotsByRun(queue, records.length);
+    const doubtful: StoredMessage[] = [];
     for (const [index, record] of records.entries()) {
       const sighting = found.get(ownIdOf(record.headers) ?? '');
-      if (sighting !== undefined) noteRecord(sighting, record, yield* this.#locate(queue, record, slots));
+      if (sighting !== undefined) {
+        const held = yield* this.#locate(queue, record, slots);
+        const isDoubtful = isUnchecked(record) && (held?.position ?? -1) < 0;
+        noteRecord(sighting, record, isDoubtful ? undefined : held);
+        if (isDoubtful) doubtful.push(record);
+        if (isDoubtful && held !== undefined && !this.#router.screen?.isDuplicate(queue, record))
+          sighting.arriving = held;
+      }
       if ((index + 1) % LOCATED_PER_TURN > 0) continue;
       yield* pause(engine, 0);
       slots = slotsByRun(queue, records.length);
     }
+    for (const place of doubtful.length > 0 ? places : []) {
+      const hidden = doubtful.flatMap(({ log, headers }) => (log === place.log ? (ownIdOf(headers) as string) : []));
+      if (hidden.length > 0) yield* this.#noteHidden(queue, place, hidden, found);
+    }
+    for (const sighting of found.values())
+      if (sighting.arriving !== undefined && !onlyAdmitted && !isUnfinished(sighting)) {
+        sighting.held = sighting.arriving;
+        if (sighting.held.state !== 'delayed') delete sighting.scheduled;
+      }
     checkExists(engine, queue);
     return found;
+  }
+
+  /** The latest records of these ids may be duplicates, which hide the job that they repeat. */
+  *#noteHidden(queue: Queue, place: Place, ids: readonly string[], found: Sightings): Task {
+    const before = this.#router.routedTo(queue.id, place.log) ?? 0;
+    const usage = { lowest: before, bytes: 0 };
+    queue.window.measure({ log: place.log, before }, usage);
+    const open = usage.lowest < before ? ids : ids.filter((one) => found.get(one)?.held !== undefined);
+    for (let done = 0; done < open.length; ) {
+      const { messages, answered = 0 } = yield* this.#search(place, { latest: open.slice(done), before });
+      done += answered;
+      for (const [index, record] of messages.map((message) => storedAt(place, message)).entries()) {
+        const sighting = found.get(ownIdOf(record.headers) ?? '') as Sighting;
+        const held = record.offset < usage.lowest ? undefined : yield* this.#locate(queue, record);
+        noteEarlier(sighting, record, held);
+        if (held === undefined && isUnchecked(record))
+          yield* this.#searchUpTo(queue, place, record, usage.lowest, sighting);
+        if ((index + 1) % LOCATED_PER_TURN === 0) yield* pause(this.#engine, 0);
+      }
+    }
+  }
+
+  /** Goes through the records of one id in order, because a job precedes its duplicates. */
+  *#searchUpTo(queue: Queue, place: Place, last: StoredMessage, lowest: number, sighting: Sighting): Task {
+    const messageId = ownIdOf(last.headers) as string;
+    const key = digestOf(new TextEncoder().encode(`${queue.id}/${place.log}/${messageId}`));
+    let offset = id<Offset>(Math.max(lowest, this.#searchedTo.get(key) ?? 0));
+    search: while (offset < last.offset) {
+      const { messages, next = last.offset } = yield* this.#search(place, {
+        messageId,
+        offset,
+        countMax: LOCATED_PER_TURN,
+      });
+      for (const record of messages.map((message) => storedAt(place, message))) {
+        offset = record.offset;
+        if (offset >= last.offset) break search;
+        const held = ownIdOf(record.headers) === messageId ? yield* this.#locate(queue, record) : undefined;
+        noteEarlier(sighting, record, held);
+        if (held !== undefined && isUnfinished({ held })) break search;
+      }
+      offset = next;
+    }
+    if (offset <= lowest) return;
+    this.#searchedTo.delete(key);
+    if (this.#searchedTo.set(key, Math.min(offset, last.offset)).size > SEARCHED_IDS_MAX)
+      this.#searchedTo.delete(this.#searchedTo.keys().next().value as string);
   }
 
   /** Includes the token of the last cancelled job with each id. One that was still delayed has left no other record. */
@@ -116,7 +197,9 @@ export class JobFinder {
     if (place === undefined) return new Set();
     const tokens = (mover.state.targets.get(place.log)?.messages ?? []).map(tokenOf);
     for (let done = 0; done < ids.length; ) {
-      const { messages, answered } = yield* this.#latest(place, ids.slice(done, done + JOBS_PER_REQUEST_MAX));
+      const { messages, answered = 0 } = yield* this.#search(place, {
+        latest: ids.slice(done, done + JOBS_PER_REQUEST_MAX),
+      });
       tokens.push(...messages.map(tokenOf));
       done += answered;
     }
@@ -128,7 +211,10 @@ export class JobFinder {
     for (const message of this.#engine.mover.state.targets.get(log)?.messages ?? []) {
       const sighting = found.get(ownIdOf(message.headers) ?? '');
       if (sighting !== undefined)
-        sighting.held = plainlyHeld({ ...message, topic, partition, offset: NO_OFFSET }, 'waiting');
+        sighting[isUnchecked(message) ? 'arriving' : 'held'] = plainlyHeld(
+          { ...message, topic, partition, offset: NO_OFFSET },
+          'waiting',
+        );
     }
   }
 
@@ -150,23 +236,23 @@ export class JobFinder {
       const sighting = found.get(ownIdOf(headers) ?? '');
       if (sighting === undefined) continue;
       const message = { topic, partition, offset: NO_OFFSET, timestamp: handle.deliverAt, key, value, headers };
-      sighting.held = { ...plainlyHeld(message, 'delayed'), until: handle.deliverAt };
+      if (isUnchecked(message) && sighting.held !== undefined) continue;
+      sighting[isUnchecked(message) ? 'arriving' : 'held'] = {
+        ...plainlyHeld(message, 'delayed'),
+        until: handle.deliverAt,
+      };
       sighting.scheduled = { scheduler, handle };
     }
     return answered;
   }
 
   *#addLatest(place: Place, ids: readonly string[], records: StoredMessage[]): Task<number> {
-    const { messages, answered } = yield* this.#latest(place, ids);
-    for (const message of messages)
-      records.push({ ...message, log: place.log, logOffset: message.offset, batch: NO_BATCH, ticket: null });
+    const { messages, answered = 0 } = yield* this.#search(place, { latest: ids });
+    for (const message of messages) records.push(storedAt(place, message));
     return answered;
   }
 
-  *#latest(
-    { topic, partition, log }: Place,
-    latest: readonly string[],
-  ): Task<{ messages: readonly PublishedMessage[]; answered: number }> {
+  *#search({ topic, partition, log }: Place, query: Partial<FindMessagesRequest>): Task<FindMessagesReply> {
     const { metadata, topics } = this.#engine.client;
     const indexed = topics.get(topic)?.settings.keyIndex === true;
     const { reply } = yield* ask<LookupRequest, LookupResponse>(
@@ -177,10 +263,10 @@ export class JobFinder {
         request,
         log,
         indexed,
-        ask: { call: 'findMessages', topic, partition, countMax: 1, latest },
+        ask: { call: 'findMessages', topic, partition, countMax: 1, ...query },
       }),
     );
-    return { messages: reply.messages, answered: reply.answered ?? 0 };
+    return reply;
   }
 
   *#readAddress(topics: readonly Topic[], text: string): Task<StoredMessage | null> {
@@ -241,18 +327,15 @@ export class JobFinder {
 const slotsByRun = ({ window }: Queue, records: number): Map<string, Slot> | undefined =>
   records < LOCATED_PER_TURN ? undefined : new Map([...window.slots].map((slot) => [runOf(slot.entry), slot]));
 
-/** A scheduler or mover keeps a job until it learns of the append. A redriven job has the token of its earlier records. */
+/** A scheduler or mover keeps a job until it learns of the append. */
 const hasArrived = (moving: HeldMessage, record: StoredMessage): boolean =>
-  moving.offset === NO_OFFSET &&
-  tokenOf(moving) !== undefined &&
-  tokenOf(moving) === tokenOf(record) &&
-  !moving.headers.some(({ key }) => key === JOB.outcome);
+  moving.offset === NO_OFFSET && tokenOf(moving) !== undefined && tokenOf(moving) === tokenOf(record);
 
 /** What was seen earlier stands, unless this record is the same job further on, or an unfinished one. */
 function noteRecord(sighting: Sighting, record: StoredMessage, held: HeldMessage | undefined): void {
   const isLatest = record.timestamp >= (sighting.record?.timestamp ?? -Infinity);
   if (isLatest) sighting.record = record;
-  sighting.tokens = [...(sighting.tokens ?? []), tokenOf(record)];
+  if (tokenOf(record) !== undefined) sighting.tokens = [...(sighting.tokens ?? []), tokenOf(record)];
   if (sighting.held !== undefined && hasArrived(sighting.held, record)) {
     delete sighting.held;
     delete sighting.scheduled;
@@ -260,4 +343,12 @@ function noteRecord(sighting: Sighting, record: StoredMessage, held: HeldMessage
   if (held === undefined || !(isUnfinished({ held }) || (isLatest && !isUnfinished(sighting)))) return;
   sighting.held = held;
   delete sighting.scheduled;
+}
+
+/** A job that waits for its result to be stored is shown, unless another with its id is in the queue. */
+function noteEarlier(sighting: Sighting, record: StoredMessage, held: HeldMessage | undefined): void {
+  const latest = sighting.record as StoredMessage;
+  noteRecord(sighting, record, held);
+  sighting.record = latest;
+  if (held !== undefined) sighting.held ??= held;
 }

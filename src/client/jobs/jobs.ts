@@ -238,17 +238,21 @@ export class Jobs<Types extends JobTypes<Types> = UntypedJobs> {
    * Waits for a job, which any process may have added, and resolves with its result.
    * @throws CallboardError JOB_FAILED, JOB_CANCELLED, or UNKNOWN_JOB if it does not exist or its result has expired.
    */
-  async result<Name extends JobName<Types> = JobName<Types>>(
+  result<Name extends JobName<Types> = JobName<Types>>(
     id: string,
     options: JobResultOptions = {},
   ): Promise<JobResult<Types[Name]>> {
+    return this.#result(id, '', options) as Promise<JobResult<Types[Name]>>;
+  }
+
+  async #result(id: string, token: string, options: JobResultOptions = {}): Promise<unknown> {
     checkOptions(this.#host.connection.reporter, 'result()', options, DESTRUCTIVE_CALL_OPTIONS);
     checkId(id);
     const { signal } = options;
     const timeoutMs = timeoutOf(options);
     await this.#ready({ signal, timeoutMs });
     this.#host.checkOpen();
-    return (await this.#waiters.wait(id, timeoutMs, signal)) as JobResult<Types[Name]>;
+    return this.#waiters.wait(id, token, timeoutMs, signal);
   }
 
   /** The latest job with this id, or undefined if there is none or its result has expired. */
@@ -341,7 +345,7 @@ export class Jobs<Types extends JobTypes<Types> = UntypedJobs> {
     const id = options.id ?? this.#host.connection.options.world.random.uuid();
     const delayMs = options.delayMs === undefined ? 0 : duration('delayMs', options.delayMs);
     message.headers[PROPERTY.messageId] = id;
-    if (hasOwnId || delayMs > 0) message.headers[JOB.token] = `${this.#tokenPrefix}${(this.#tokens++).toString(36)}`;
+    message.headers[JOB.token] = `${this.#tokenPrefix}${(this.#tokens++).toString(36)}`;
     return { message, id, hasOwnId, delayMs, priority: options.priority ?? 0 };
   }
 
@@ -358,13 +362,14 @@ export class Jobs<Types extends JobTypes<Types> = UntypedJobs> {
 
   async #add(job: Prepared, signal: AbortSignal | undefined): Promise<Job> {
     const { id, message } = job;
-    const send = (final: OutgoingMessage): Promise<boolean> =>
+    const send = (final: OutgoingMessage): Promise<string | null> =>
       this.#againIfGone(
         () => this.#send(job, final, signal),
         () => this.#setUp(0),
       );
-    const isAdded = await interceptSend(this.#interceptors, message, send);
-    return { id, duplicate: !isAdded, result: (options) => this.result(id, options) };
+    const holder = await interceptSend(this.#interceptors, message, send);
+    const token = holder ?? (job.hasOwnId ? String(message.headers[JOB.token]) : '');
+    return { id, duplicate: holder !== null, result: (options) => this.#result(id, token, options) };
   }
 
   /** Only an id of the caller's can be taken, so other jobs take the ordinary paths. */
@@ -372,12 +377,12 @@ export class Jobs<Types extends JobTypes<Types> = UntypedJobs> {
     { hasOwnId, delayMs }: Prepared,
     message: OutgoingMessage,
     signal: AbortSignal | undefined,
-  ): Promise<boolean> {
+  ): Promise<string | null> {
     const host = this.#host;
     if (hasOwnId) return this.#unique.send(contentOf(message, host.connection.reporter), delayMs, signal);
     if (delayMs > 0) await host.scheduler().send({ ...message, partition: 0 }, { delayMs });
     else await host.producer().send(message, signal && { signal });
-    return true;
+    return null;
   }
 }
 

@@ -3,17 +3,21 @@
  * that is purged leaves no record.
  */
 
-import { JOBS_PER_REQUEST_MAX, ownIdOf, RESULT_PARTITIONS, resultsTopicOf } from '../../model/job.ts';
+import { JOBS_PER_REQUEST_MAX, ownIdOf, RESULT_PARTITIONS, resultsTopicOf, tokenOf } from '../../model/job.ts';
 import { deadLetterTopicOf } from '../../model/named-queue.ts';
 import { aborted, CallboardError, toError } from '../errors.ts';
 import type { Draft } from '../queue/entries.ts';
-import { describeJob, findJobs } from '../queue/job-lookup.ts';
+import { describeJob, findEarlierJob, findJobs } from '../queue/job-lookup.ts';
 import { QueueView } from '../queue/queue-view.ts';
 import { ignore, onAbort, pause } from '../wait.ts';
 import { follow } from './follow.ts';
 import type { JobsHost } from './host.ts';
 
 interface Waiter {
+  /** Empty if it waits for the latest job with the id. */
+  readonly token: string;
+  /** When its job was first not found behind a later one, on the monotonic clock. */
+  missedAt?: number;
   resolve(result: unknown): void;
   reject(error: CallboardError): void;
 }
@@ -21,6 +25,7 @@ interface Waiter {
 /** Also how long the topics are still followed without a waiter. */
 const RECHECK_MS = 5_000;
 const RETRY_MS = 200;
+const STORING_MS_MAX = 20_000;
 const TOPICS = 2;
 
 export class ResultWaiters {
@@ -39,7 +44,7 @@ export class ResultWaiters {
     this.#name = name;
   }
 
-  wait(id: string, timeoutMs: number | undefined, signal: AbortSignal | undefined): Promise<unknown> {
+  wait(id: string, token: string, timeoutMs: number | undefined, signal: AbortSignal | undefined): Promise<unknown> {
     return new Promise((resolve, reject) => {
       if (signal?.aborted) return reject(aborted(signal));
       const end = (): void => {
@@ -49,6 +54,7 @@ export class ResultWaiters {
         if (others?.delete(waiter) && others.size === 0) this.#waiters.delete(id);
       };
       const waiter: Waiter = {
+        token,
         resolve(result) {
           end();
           resolve(result);
@@ -132,8 +138,25 @@ export class ResultWaiters {
       // A waiter that comes later may be waiting for a later job with the same id.
       const asking = new Map(ids.map((id) => [id, [...(this.#waiters.get(id) ?? [])]]));
       try {
-        const found = await findJobs(await QueueView.open(connection, topics, this.#name, { signal }), ids);
-        for (const [id, waiters] of asking) this.#settle(id, found.get(id), waiters);
+        const view = await QueueView.open(connection, topics, this.#name, { signal });
+        const found = await findJobs(view, ids);
+        for (const [id, waiters] of asking) {
+          const latest = found.get(id);
+          const isEarlier = ({ token }: Waiter): boolean =>
+            token !== '' && token !== (latest && tokenOf(latest.message));
+          this.#settle(
+            id,
+            latest,
+            waiters.filter((waiter) => !isEarlier(waiter)),
+          );
+          for (const waiter of waiters.filter(isEarlier)) {
+            const own = await findEarlierJob(view, id, waiter.token);
+            // While a later job is in the queue, a lookup does not wait for the results that are on their way.
+            waiter.missedAt ??= clock.monotonicMs();
+            if (own !== undefined || latest === undefined || clock.monotonicMs() - waiter.missedAt > STORING_MS_MAX)
+              this.#settle(id, own, [waiter]);
+          }
+        }
       } catch (thrown) {
         const error = toError(thrown);
         if (signal.aborted) continue;

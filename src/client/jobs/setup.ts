@@ -1,12 +1,14 @@
 /** Creates a job queue and its topic at their first use, and applies the options of `client.jobs()`. */
 
+import type { PartitionIndex } from '../../model/ids.ts';
 import { jobQueueNameProblem, resultsTopicOf } from '../../model/job.ts';
-import type { QueueDefinition } from '../../model/named-queue.ts';
+import { deadLetterTopicOf, type QueueDefinition } from '../../model/named-queue.ts';
 import { QUEUE_DEFAULTS, type QueueSettings } from '../../model/queue.ts';
-import { isCompacted } from '../../model/topic.ts';
+import { isCompacted, type Topic } from '../../model/topic.ts';
 import { Admin } from '../admin.ts';
 import { CallboardError, toError } from '../errors.ts';
 import { duration } from '../options.ts';
+import { findOffsets } from '../position.ts';
 import { withoutUnits } from '../settings.ts';
 import type { JobsHost } from './host.ts';
 import type { JobsOptions } from './types.ts';
@@ -77,6 +79,7 @@ export class Setup {
     );
     const hasOptions = Object.keys(this.#settings).length > 0 || this.#resultsMs !== undefined;
     if (current === undefined && topic?.settings.keepUnconsumed && !hasOptions) return undefined;
+    if (topic !== undefined && isNew) await this.#checkUnused(topic);
     if (topic === undefined || isNew) await this.#prepareTopic(admin);
     const definition = await admin.queues.declare(name, { topics: name, settings }).catch((error) => {
       if (isNew || Object.keys(settings).length > 0 || !isDenied(error)) throw error;
@@ -84,6 +87,32 @@ export class Setup {
     });
     if (this.#resultsMs !== undefined) await this.#keepResults(admin, this.#resultsMs);
     return definition;
+  }
+
+  /** A new queue starts with all records of its topic, so it would run the jobs of a deleted queue again. */
+  async #checkUnused(topic: Topic): Promise<void> {
+    const { connection, topics } = this.#host;
+    const name = this.#name;
+    const sumOf = async (all: readonly Topic[], at: 'begin' | 'end'): Promise<number> => {
+      const places = all.flatMap(({ id, partitions }) =>
+        partitions.map((_, index) => ({ place: { topic: id, partition: index as PartitionIndex }, at })),
+      );
+      return (await findOffsets(connection, places, {})).reduce((sum: number, offset) => sum + offset, 0);
+    };
+    const outcomes = (await topics.existing([resultsTopicOf(name), deadLetterTopicOf(name)])).filter(
+      ({ createdAt, settings }) => settings.keyIndex && (createdAt >= topic.createdAt || topic.mirror !== undefined),
+    );
+    if (outcomes.length === 0 || (await sumOf(outcomes, 'end')) === 0) return;
+    if ((await sumOf([topic], 'begin')) === (await sumOf([topic], 'end'))) return;
+    // Another client may have created the queue meanwhile.
+    if ((await connection.call({ call: 'queueDefinitions', name })).definitions[0]?.kind !== 'unused') return;
+    throw new CallboardError(
+      'INVALID_SETTING',
+      `topic ${name} has the finished jobs of an earlier queue, which a new one would run again`,
+      {
+        hint: `Delete the topic, or choose a start: "callboard queue create ${name} --topic ${name} --set jobs=true --from end".`,
+      },
+    );
   }
 
   /** A client of another protocol may have created it. */

@@ -52,7 +52,7 @@ export interface Job<Result = unknown> {
   readonly id: string;
   /** True if nothing was added, because an unfinished job has this id. The object then stands for that job. */
   readonly duplicate: boolean;
-  /** The same as `jobs.result(id)`. */
+  /** Like `jobs.result(id)`, but for this job even if a later one has its id. */
   result(options?: JobResultOptions): Promise<Result>;
 }
 

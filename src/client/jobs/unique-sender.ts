@@ -11,7 +11,7 @@ interface Waiting {
   readonly content: MessageContent;
   readonly delayMs: number;
   readonly signal: AbortSignal | undefined;
-  resolve(added: boolean): void;
+  resolve(holder: string | null): void;
   reject(error: CallboardError): void;
 }
 
@@ -36,8 +36,8 @@ export class UniqueSender {
     this.#name = name;
   }
 
-  /** Resolves with false if the id is taken. A job whose signal has aborted is not sent. */
-  send(content: MessageContent, delayMs: number, signal: AbortSignal | undefined): Promise<boolean> {
+  /** Resolves with null, or with the token of the job that has the id. A job whose signal has aborted is not sent. */
+  send(content: MessageContent, delayMs: number, signal: AbortSignal | undefined): Promise<string | null> {
     return new Promise((resolve, reject) => {
       this.#waiting.push({ content, delayMs, signal, resolve, reject });
       if (!this.#isSending) void this.#drain();
@@ -64,14 +64,14 @@ export class UniqueSender {
   async #request(jobs: readonly Waiting[]): Promise<void> {
     const { connection, topics } = this.#host;
     try {
-      const { added } = await connection.call({
+      const { added, tokens } = await connection.call({
         call: 'addJobs',
         queue: { name: this.#name },
         topic: (await topics.resolve(this.#name)).id,
         messages: jobs.map(({ content }) => content),
         delaysMs: jobs.map(({ delayMs }) => delayMs),
       });
-      for (const [index, job] of jobs.entries()) job.resolve(added[index] === true);
+      for (const [index, job] of jobs.entries()) job.resolve(added[index] ? null : (tokens?.[index] ?? ''));
     } catch (thrown) {
       const error = toError(thrown);
       if (jobs.length === 1 || !RESENT_ALONE.includes(error.code)) {

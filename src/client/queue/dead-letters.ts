@@ -5,6 +5,7 @@
 
 import { retryRetention } from '../../model/derived-topics.ts';
 import type { PartitionIndex } from '../../model/ids.ts';
+import { ownIdOf } from '../../model/job.ts';
 import { deadLetterTopicOf, type QueueDefinition, retryTopicOf } from '../../model/named-queue.ts';
 import { DEAD_LETTER, headerNumber, headerText } from '../../model/properties.ts';
 import type { Delivery, PartitionQueueRef } from '../../model/queue.ts';
@@ -88,14 +89,19 @@ export class DeadLetters {
     return count;
   }
 
-  /** Moves dead letters back to their consumers, each exactly once, and returns their number. */
+  /** Moves dead letters back to their consumers, each exactly once, and returns their number. A job stays failed while its id is in use. */
   async redrive(name: string, options: RedriveOptions = {}): Promise<number> {
     checkOptions(this.#connection.reporter, 'deadLetters.redrive()', options, REDRIVE_OPTIONS);
     const rate =
       options.messagesPerSecond === undefined ? Infinity : positive('messagesPerSecond', options.messagesPerSecond);
     let moveTo = options.to === undefined ? undefined : (await this.#topics.refresh(options.to, options)).name;
     let count = 0;
-    for await (const { queue, letters } of this.#pages(name, options, Math.min(PAGE_MESSAGES, Math.ceil(rate / 10)))) {
+    const checksIds =
+      (moveTo === undefined || moveTo === name) && (await this.#definition(name, options)).settings.jobs;
+    for await (const page of this.#pages(name, options, Math.min(PAGE_MESSAGES, Math.ceil(rate / 10)))) {
+      const { queue } = page;
+      const letters = checksIds ? await this.#withFreeIds(name, page, options) : page.letters;
+      if (letters.length === 0) continue;
       moveTo ??= await this.#prepareRetryTopic(name, queue.name, options);
       count += (
         await this.#connection.call({ call: 'removeMessages', queue, positions: positionsOf(letters), moveTo }, options)
@@ -103,6 +109,24 @@ export class DeadLetters {
       await pause(this.#connection.options.world.clock, (1_000 * letters.length) / rate, options.signal);
     }
     return count;
+  }
+
+  /** The job queue would drop the others as duplicates. */
+  async #withFreeIds(
+    name: string,
+    { queue, letters }: { queue: PartitionQueueRef; letters: DeadLetter[] },
+    options: CallOptions,
+  ): Promise<DeadLetter[]> {
+    // This waits until the previous page is in the retry topic.
+    await this.#connection.call({ call: 'browseQueue', queue, from: 0, messagesMax: 1 }, options);
+    const ids = [...new Set(letters.flatMap(({ message }) => ownIdOf(message.headers) ?? []))];
+    const taken = new Set<string | undefined>();
+    for (let done = 0; done < ids.length; ) {
+      const found = await this.#connection.call({ call: 'findJobs', queue: { name }, ids: ids.slice(done) }, options);
+      for (const { headers } of found.messages) taken.add(ownIdOf(headers));
+      done += found.runs.length;
+    }
+    return letters.filter(({ id, message }) => taken.size < taken.add(ownIdOf(message.headers) ?? id).size);
   }
 
   async #prepareRetryTopic(name: string, source: string, options: CallOptions): Promise<string> {

@@ -24,6 +24,8 @@ export interface Source {
   /** Orders the sources of a state, also when they come and go between two pages. */
   readonly rank: readonly [kind: number, topic: number, partition: number];
   readonly count: number;
+  /** How much of `count` is markers, such as those of failovers. Only job queues have the index that finds them. */
+  readonly markers?: (() => Promise<number>) | undefined;
   /** @param from is empty for the first page. */
   read(from: readonly number[], limit: number): Promise<SourcePage>;
 }
@@ -65,15 +67,40 @@ async function deadLetterSources(view: QueueView): Promise<Source[]> {
   const topic = await view.deadLetters();
   if (topic === undefined) return [];
   const parts = await Promise.all(topic.partitions.map((_, partition) => view.unresolved(topic, partition)));
-  return parts.map(({ queue, ready }) => ({
+  return parts.map(({ queue, ready, start }) => ({
     rank: [1, 0, queue.partition],
     count: ready,
+    markers: view.isJobs
+      ? () =>
+          countMarkers(
+            view,
+            topic,
+            queue.partition,
+            start,
+            async (among) =>
+              (await view.call({ call: 'browseQueue', queue, from: 0, messagesMax: 1, among })).count ?? 0,
+          )
+      : undefined,
     async read([from = 0], messagesMax) {
       const { messages, next } = await view.call({ call: 'browseQueue', queue, from, messagesMax });
       const drafts = messages.flatMap((copy) => describeDeadLetter(view, topic, copy) ?? []);
       return { drafts, next: next === undefined ? undefined : [next] };
     },
   }));
+}
+
+/** @param count returns how many of some markers' offsets matter. */
+async function countMarkers(
+  view: QueueView,
+  topic: Topic,
+  partition: number,
+  from: number,
+  count: (offsets: readonly number[]) => Promise<number> | number,
+): Promise<number> {
+  let sum = 0;
+  for await (const { markers = [] } of view.search(topic, partition, { markers: true, offset: id(from) }))
+    if (markers.length > 0) sum += await count(markers);
+  return sum;
 }
 
 /** The latest come first. */
@@ -111,7 +138,9 @@ async function resultSources(view: QueueView, state: 'completed' | 'cancelled'):
     const drafts = copies.reverse().map((copy) => finishedEntry(jobIdOf(topic.name, copy), topic.name, copy, state));
     return { drafts, next: first > begin ? [first] : undefined };
   };
-  return [{ rank: [0, 0, 0], count: Math.max(0, end - begin), read }];
+  const markers = (): Promise<number> =>
+    countMarkers(view, topic, place.partition, begin, (offsets) => offsets.filter((at) => at < end).length);
+  return [{ rank: [0, 0, 0], count: Math.max(0, end - begin), markers, read }];
 }
 
 async function delayedSources(view: QueueView): Promise<Source[]> {

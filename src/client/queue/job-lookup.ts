@@ -1,6 +1,6 @@
 /** Finds jobs by their ids, first in their queue and then among the finished ones, and adds their workers' reports. */
 
-import { JOB, JOBS_PER_REQUEST_MAX, RESULT_PARTITIONS, reportIdOf } from '../../model/job.ts';
+import { JOB, JOBS_PER_REQUEST_MAX, RESULT_PARTITIONS, reportIdOf, tokenOf } from '../../model/job.ts';
 import { headerText } from '../../model/properties.ts';
 import type { Topic } from '../../model/topic.ts';
 import {
@@ -59,6 +59,29 @@ export async function findJobs(
   return found;
 }
 
+async function finishedPlaces(view: QueueView): Promise<(readonly [Topic | undefined, number, Draft['state']])[]> {
+  const [results, deadLetters] = await Promise.all([view.results(), view.deadLetters()]);
+  return [
+    [results, RESULT_PARTITIONS.completed, 'completed'],
+    [results, RESULT_PARTITIONS.cancelled, 'cancelled'],
+    ...(deadLetters?.partitions ?? []).map((_, partition) => [deadLetters, partition, 'failed'] as const),
+  ];
+}
+
+/** Finds the end of a job whose id has been used again. A failure counts only if no retry has ended otherwise. */
+export async function findEarlierJob(view: QueueView, messageId: string, token: string): Promise<Draft | undefined> {
+  for (const [topic, partition, state] of await finishedPlaces(view)) {
+    if (topic === undefined) continue;
+    const since = state === 'failed' ? 0 : resultsSince(view, topic);
+    let found: Draft | undefined;
+    for await (const { messages } of view.search(topic, partition, { messageId, since }))
+      for (const copy of messages)
+        if (tokenOf(copy) === token) found = finishedEntry(messageId, topic.name, copy, state);
+    if (found !== undefined) return found;
+  }
+  return undefined;
+}
+
 /** @param runs the latest record of each id, if its topic still has one. */
 async function findFinished(
   view: QueueView,
@@ -66,12 +89,7 @@ async function findFinished(
   runs: ReadonlyMap<string, string>,
 ): Promise<Draft[]> {
   if (ids.length === 0) return [];
-  const [results, deadLetters] = await Promise.all([view.results(), view.deadLetters()]);
-  const places = [
-    [results, RESULT_PARTITIONS.completed, 'completed'],
-    [results, RESULT_PARTITIONS.cancelled, 'cancelled'],
-    ...(deadLetters?.partitions ?? []).map((_, partition) => [deadLetters, partition, 'failed'] as const),
-  ] as const;
+  const places = await finishedPlaces(view);
   const latest = new Map<string, Draft>();
   const search = async ([topic, partition, state]: (typeof places)[number]): Promise<void> => {
     for (const [id, copy] of await view.latest(topic, partition, ids)) {

@@ -26,8 +26,8 @@ export interface ListMessagesOptions extends CallOptions {
 }
 
 /**
- * Only a job queue has the last two. They count offsets, and so do `waiting` and a `failed` above 20, like `ready` in a
- * queue's description. A failover can therefore add one.
+ * Only a job queue has the last two. In other queues, `waiting` and a `failed` above 20 count offsets, like `ready` in a
+ * queue's description, so a failover can add one.
  */
 export type MessageCounts = Record<Exclude<MessageState, 'completed' | 'cancelled'>, number> &
   Partial<Record<'completed' | 'cancelled', number>>;
@@ -106,7 +106,9 @@ export class QueueMessages {
     const count = async (state: MessageState) => {
       let sum = 0;
       for (const source of await sourcesOf(view, state))
-        sum += state === 'failed' ? await countFew(source) : source.count;
+        if (source.markers !== undefined && source.count > 0)
+          sum += Math.max(0, source.count - (await source.markers()));
+        else sum += state === 'failed' ? await countFew(source) : source.count;
       return [state, sum] as const;
     };
     return Object.fromEntries(await Promise.all(states.map(count))) as MessageCounts;

@@ -1,12 +1,13 @@
 /** The requests of one call about the messages of a queue. */
 
-import type { PartitionIndex, TopicId } from '../../model/ids.ts';
+import type { Offset, PartitionIndex, TopicId } from '../../model/ids.ts';
 import { JOBS_PER_REQUEST_MAX, resultsTopicOf } from '../../model/job.ts';
 import type { PublishedMessage } from '../../model/message.ts';
 import { deadLetterTopicOf, type QueueDefinition } from '../../model/named-queue.ts';
 import { headerText, PROPERTY } from '../../model/properties.ts';
 import type { PartitionQueueRef, QueueReport } from '../../model/queue.ts';
 import type { Topic } from '../../model/topic.ts';
+import type { FindMessagesReply, FindMessagesRequest } from '../../requests/lookup.ts';
 import type { ReplyOf, Request } from '../../requests/request.ts';
 import { CallboardError, toError } from '../errors.ts';
 import type { CallOptions } from '../network/call.ts';
@@ -103,6 +104,26 @@ export class QueueView {
     const name = known ?? (await this.call({ call: 'topics' })).topics.find(({ id }) => id === topic)?.name;
     if (name !== undefined && known === undefined) await this.topic(name);
     return name ?? `#${topic}`;
+  }
+
+  /** Yields the pages of a search. */
+  async *search(
+    topic: Topic,
+    partition: number,
+    query: Partial<FindMessagesRequest>,
+  ): AsyncGenerator<FindMessagesReply> {
+    const place = { topic: topic.id, partition: partition as PartitionIndex };
+    for (let offset: Offset | undefined = query.offset ?? (0 as Offset); offset !== undefined; ) {
+      const page: FindMessagesReply = await this.call({
+        ...query,
+        call: 'findMessages',
+        ...place,
+        countMax: JOBS_PER_REQUEST_MAX,
+        offset,
+      });
+      yield page;
+      offset = page.next;
+    }
   }
 
   /** The last record with each `message-id`. */

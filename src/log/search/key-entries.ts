@@ -1,6 +1,6 @@
 /** Extracts the key index's entries from batches. Runs in a job thread. */
 
-import { readCrc, readNextOffset } from '../../model/batch.ts';
+import { readCrc, readNextOffset, readRecordCount } from '../../model/batch.ts';
 import { isControl } from '../../model/control.ts';
 import { extraKeys } from '../../model/filter/query.ts';
 import { hashKey } from '../../model/key-hash.ts';
@@ -25,13 +25,19 @@ const KEYS = new TextEncoder().encode(PROPERTY.keys);
 /** Every lookup also reads the batches with this hash, which no key has. */
 export const ANY_KEY = 0;
 
+/** The hash for the last offset of each batch without messages. A key may have it too. */
+export const MARKER_KEY = 0xffff_ffff;
+
+export const isMarker = (batch: Uint8Array): boolean => isControl(batch) || readRecordCount(batch) === 0;
+
 export function keyEntries(bytes: Uint8Array, decompress: Decompress): KeyEntries {
   const pairs: number[] = [];
   let last = bytes;
   for (const { batch, body } of openBatches(bytes, decompress)) {
     last = batch;
     const before = pairs.length;
-    if (body !== null && !isControl(batch) && !addKeys(new Records(batch, body), pairs)) {
+    if (isMarker(batch)) pairs.push(MARKER_KEY, readNextOffset(batch) - 1);
+    else if (body !== null && !addKeys(new Records(batch, body), pairs)) {
       pairs.length = before;
       pairs.push(ANY_KEY, readNextOffset(batch) - 1);
     }

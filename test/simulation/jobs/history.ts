@@ -20,6 +20,8 @@ export class Job {
   endedAt = Number.POSITIVE_INFINITY;
   lastLeaseAt = Number.NEGATIVE_INFINITY;
   isCancelled = false;
+  /** It is a job only once it has entered the queue. */
+  mayBeDropped = false;
   /** When the lookups that did not find it unfinished began and ended. */
   readonly misses: { from: number; to: number }[] = [];
 

@@ -81,6 +81,18 @@ export function* jobWorkload(broker: Broker, { topic, results, deadLetters }: To
     }
   }
 
+  /** As a client of another protocol does, which does not learn whether the id was in use. */
+  function* produce(): Task {
+    const job = newJob();
+    const { headers, ...content } = contentOf(job, random.below(4), random.below(2));
+    job.requests++;
+    job.mayBeDropped = job.id.startsWith(CONTESTED);
+    const sent = yield* broker.send([
+      { topic: topic.id, ...content, headers: headers.filter(({ key }) => key !== JOB.token) },
+    ]);
+    if (sent.length > 0 && !job.mayBeDropped) job.added = true;
+  }
+
   function* work(): Task {
     const messagesMax = run.stopping ? 8 : 2;
     const acquired = yield* broker.attempt({ call: 'acquire', queue, messagesMax, bytesMax: MIB, waitMs: 1_000 });
@@ -123,7 +135,11 @@ export function* jobWorkload(broker: Broker, { topic, results, deadLetters }: To
     const reply = yield* broker.attempt({ call: 'findJobs', queue, ids });
     if (reply === null) return null;
     for (const held of reply.messages)
-      if (!['completed', 'cancelled', 'failed'].includes(held.state)) jobOf(held).seen(from, run.now);
+      if (
+        !['completed', 'cancelled', 'failed'].includes(held.state) &&
+        (held.position >= 0 || !jobOf(held).mayBeDropped)
+      )
+        jobOf(held).seen(from, run.now);
     const found = new Set(reply.messages.map(jobOf));
     const covered = new Set(ids.slice(0, reply.runs.length));
     for (const job of jobs) if (covered.has(job.id) && !found.has(job)) job.misses.push({ from, to: run.now });
@@ -162,7 +178,13 @@ export function* jobWorkload(broker: Broker, { topic, results, deadLetters }: To
   yield* add(FIRST_JOBS);
   const addSome = (): Task => add(1 + random.below(3));
   for (let workers = 0; workers < 2; workers++) cluster.spawn(repeat(work, 10, () => isDrained));
-  yield* run.all([repeat(addSome, 1_000), repeat(addSome, 1_000), repeat(addSome, 1_000), repeat(operate, 300)]);
+  yield* run.all([
+    repeat(addSome, 1_000),
+    repeat(addSome, 1_000),
+    repeat(addSome, 1_000),
+    repeat(produce, 400),
+    repeat(operate, 300),
+  ]);
   // Requests that have timed out may still be served.
   yield* cluster.sleep(12_000);
   yield* repeat(drain, 3_000, () => isDrained);

@@ -7,15 +7,21 @@ import type { Call } from '../call.ts';
 import { partitionFields } from '../common-shapes.ts';
 import { packContents, withContents, withoutContent } from '../message-list.ts';
 import { plainFields } from '../plain-call.ts';
-import { integer, list, natural, optional, struct, text } from '../shape.ts';
+import { flag, integer, list, natural, optional, struct, text } from '../shape.ts';
 
 type Fields = Omit<PublishedMessage, keyof MessageContent>;
 
 const term = optional(text(0, QUERY_CHARS_MAX));
 const timestamp = integer(Number.MIN_SAFE_INTEGER, Number.MAX_SAFE_INTEGER);
-const replyFields = struct<{ messages: readonly Fields[]; next?: Offset; answered?: number }>({
+const replyFields = struct<{
+  messages: readonly Fields[];
+  next?: Offset;
+  answered?: number;
+  markers?: readonly number[];
+}>({
   messages: list(struct<Fields>({ ...partitionFields, offset: natural(), timestamp }), FOUND_PER_REQUEST_MAX),
   next: optional(natural()),
+  markers: optional(list(natural(), FOUND_PER_REQUEST_MAX)),
   answered: optional(natural()),
 });
 
@@ -30,6 +36,8 @@ export const findMessages: Call<'findMessages'> = {
     offset: optional(natural()),
     countMax: integer(1, FOUND_PER_REQUEST_MAX),
     latest: optional(list(text(1, QUERY_CHARS_MAX), FOUND_PER_REQUEST_MAX)),
+    before: optional(natural()),
+    markers: optional(flag),
   }),
   reply: {
     write: ({ call: _, messages, ...rest }) => ({

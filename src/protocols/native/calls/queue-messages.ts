@@ -68,9 +68,10 @@ const browseQueue: Call<'browseQueue'> = {
     queue,
     state: optional(state),
     from: natural(),
+    among: optional(some(natural())),
     messagesMax: integer(1, JOBS_PER_REQUEST_MAX),
   }),
-  reply: withHeld('browseQueue', { next: optional(natural()) }),
+  reply: withHeld('browseQueue', { next: optional(natural()), count: optional(natural()) }),
 };
 
 const findJobs: Call<'findJobs'> = {
@@ -96,7 +97,7 @@ const addJobs: Call<'addJobs'> = {
       return messages && { call: 'addJobs', ...value, messages };
     },
   },
-  reply: plainFields('addJobs', { added: some(flag) }),
+  reply: plainFields('addJobs', { added: some(flag), tokens: optional(some(anyString)) }),
 };
 
 export const queueMessageCalls = {
