@@ -1,6 +1,7 @@
 /** Copies the source's ACL rules for mirrored topics, groups and transactional ids, and removes those that it has lost. */
+
+import { planRules } from '../../../src/access/mirrored-rules.ts';
 import { AUTH_NAMESPACE } from '../../../src/access/policy.ts';
-import { planRules } from '../../../src/mirror/rules.ts';
 import type { AclRule } from '../../../src/model/access.ts';
 import { type Mirror, mirrorDocumentsUnder, mirrorKeys } from '../../../src/model/mirror/documents.ts';
 import type { Task } from '../../messaging/task.ts';

@@ -2,11 +2,12 @@
  * Decides which of the source's ACL rules a mirror keeps here. The copy never grants more than the source, except that
  * an application keeps the rights that it had when its topics were promoted.
  */
-import { documentKeys } from '../access/policy.ts';
-import { checkRule } from '../access/rules.ts';
+
 import { type AclRule, patternOf } from '../model/access.ts';
 import { type MirrorSpec, matchesAny, selectsTopic } from '../model/mirror/spec.ts';
 import { quoteShort } from '../model/text.ts';
+import { documentKeys } from './policy.ts';
+import { checkRule } from './rules.ts';
 
 export interface SourceRule extends AclRule {
   /** Why the rule cannot be stored here. Its user is then `*` if it is unknown whom it applies to. */
