@@ -1,6 +1,6 @@
 /** Sends queue requests to the leaders of their coordinators. */
 
-import { ok, type Result } from '../../src/model/faults.ts';
+import { fault, ok, type Result } from '../../src/model/faults.ts';
 import type { PartitionId } from '../../src/model/ids.ts';
 import { coordinatorOfPartition, coordinatorOfScope } from '../../src/model/queue.ts';
 import { type CoordinatorTraces, TRACE_COMMAND } from '../../src/model/trace.ts';
@@ -116,18 +116,24 @@ export function askCoordinator(
       ...worker,
     }),
     (response) => {
-      // A closing connection fails its long polls, but the coordinator would serve them until the actor has stopped.
-      if (context.longPolls.delete(number) && response.type === 'refused' && context.isClosing?.())
-        abandon(context, log, call);
+      context.leasingPolls.delete(cancel);
       then(response.type === 'queueReply' ? ok(response.reply) : { ok: false, fault: response.fault });
     },
     context.monotonic() + waitMs + RESPONSE_MS_MAX,
   );
-  if (waitMs > 0) context.longPolls.add(number);
+  const cancel = (): void => abandon(context, log, call, number);
+  if (waitMs > 0) context.leasingPolls.add(cancel);
 }
 
-function abandon({ tracker, metadata }: RequestContext, log: PartitionId, poll: QueueRequest): void {
-  if (poll.call !== 'acquire' || poll.owner === undefined) return;
+/** The response may be on its way, and its leases would hide their messages unless the caller releases them. */
+function abandon(context: RequestContext, log: PartitionId, poll: QueueRequest, number: number): void {
+  const { tracker, metadata } = context;
+  const fail = (): void => tracker.fail(number, fault('SHUTTING_DOWN', 'the connection is being closed'));
+  if (poll.call !== 'acquire' || poll.owner === undefined) {
+    fail();
+    return;
+  }
+  tracker.alarm(context.monotonic() + BRIEF_MS_MAX, fail);
   const ask = { call: 'cancelAcquire', queue: poll.queue, owner: poll.owner, abandoned: true } as const;
   tracker.tell(leaderAddress(metadata, log, queueCoordinatorAddress), { type: 'queueRequest', request: NO_REPLY, ask });
 }

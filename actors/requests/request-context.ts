@@ -87,6 +87,8 @@ export interface RequestContext extends RequestServices, RequestSource {
   readonly inFlightBudget: InFlightBudget;
   /** Numbers of long-polling requests, which are cancelled when the connection closes. */
   readonly longPolls: Set<number>;
+  /** Cancels the long polls whose responses must still be awaited, because they may carry leases. */
+  readonly leasingPolls: Set<() => void>;
   /** The long polls have been cancelled, and the client may not see further responses. */
   isClosing?(): boolean;
   readonly jobs: Jobs;

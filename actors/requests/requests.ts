@@ -200,6 +200,7 @@ export class Requests {
       topics: new Topics(tracker, services.metadata, context.shard, monotonic),
       isReachable: (node) => context.peers?.isReachable(node) ?? true,
       longPolls: new Set(),
+      leasingPolls: new Set(),
       isClosing: () => this.#closing,
       jobs: new Jobs(context),
       lease: (length) => context.lease(length),
@@ -320,6 +321,8 @@ export class Requests {
     this.#context.tracker.watchHeld();
     const why = fault('SHUTTING_DOWN', 'the connection is being closed');
     for (const request of [...this.#context.longPolls]) this.#context.tracker.fail(request, why);
+    for (const cancel of this.#context.leasingPolls) cancel();
+    this.#context.leasingPolls.clear();
   }
 
   /** True if only caches remain, so that this object can be discarded. */

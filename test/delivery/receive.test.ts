@@ -28,7 +28,7 @@ function start(bytesMax = 1_000, waitMs = 1_000) {
     forget: (number: number) => alarms.delete(number),
   };
   const topics = { locate: (_: unknown, then: (log: unknown) => void) => then(ok(64)) };
-  const context = { metadata, security: NO_SECURITY, tracker, topics, longPolls: new Set(), monotonic: () => now };
+  const context = { metadata, security: NO_SECURITY, tracker, topics, leasingPolls: new Set(), monotonic: () => now };
   const places = [0, 1].map((partition) => ({ topic: id<never>(1), partition: id<never>(partition) }));
   const request = { call: 'receive', name: 'q', owner: 'o', places, messagesMax: 10, bytesMax, waitMs } as const;
   receive(context as unknown as RequestContext, { ...request, share: true }, (reply) =>

@@ -288,3 +288,21 @@ test.serial('a poll ends if the node of its coordinator is cut off', (t) => {
   subject.publish();
   t.deepEqual(subject.available(), [1]);
 });
+
+for (const kind of ['partition', 'indexed'] as const)
+  for (const ending of ['its node stops', 'the worker disconnects'])
+    test.serial(`${kind}: a lease that is on its way to a connection is released when ${ending}`, (t) => {
+      const subject = new Subject(kind);
+      const { otherNode } = subject;
+      subject.start();
+      const resume = delay('connection/', 'queueReply');
+      subject.publish();
+      pass(100);
+      if (ending === 'its node stops') otherNode.stop(() => {});
+      else subject.worker.leave(false);
+      pass(1_000);
+      resume();
+      pass(3_000);
+      heal();
+      t.deepEqual(subject.available(), [1]);
+    });

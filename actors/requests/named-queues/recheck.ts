@@ -2,7 +2,7 @@
 import { type Fault, fault, ok, type Result } from '../../../src/model/faults.ts';
 import type { TopicId } from '../../../src/model/ids.ts';
 import type { ReceivedPart, ReceiveRequest } from '../../../src/requests/named-queues.ts';
-import type { RequestContext } from '../request-context.ts';
+import { gather, type RequestContext } from '../request-context.ts';
 import { askQueue } from './parts.ts';
 import { verifySession } from './share-session.ts';
 
@@ -15,7 +15,13 @@ export function recheck(
   then: (parts: Result<ReceivedPart[]>) => void,
 ): void {
   const finish = (sessionFault: Fault | null, isWanted: (part: ReceivedPart) => boolean): void => {
-    const refusal = context.isClosing?.() ? CLOSING : (denyGroup(context, name, received) ?? sessionFault);
+    if (context.isClosing?.()) {
+      // The response lets the connection end, and with it a release that waits for a moving coordinator.
+      const released = gather<null>(received.length, () => then({ ok: false, fault: CLOSING }));
+      for (const [index, part] of received.entries()) release(context, part, () => released(index, null));
+      return;
+    }
+    const refusal = denyGroup(context, name, received) ?? sessionFault;
     const parts = received.flatMap((part) => {
       const isKept = refusal === null && isWanted(part);
       const denied = isKept ? denyTopics(context, part) : null;
@@ -37,9 +43,14 @@ export function recheck(
 }
 
 /** Returns messages that the client will not get, without counting the delivery. */
-export function release(context: RequestContext, { queue, leases = [] }: Pick<ReceivedPart, 'queue' | 'leases'>): void {
+export function release(
+  context: RequestContext,
+  { queue, leases = [] }: Pick<ReceivedPart, 'queue' | 'leases'>,
+  done = (): void => {},
+): void {
   const settlements = leases.map(({ first, last, leaseId }) => ({ first, last, leaseId, action: 'release' as const }));
-  if (settlements.length > 0) askQueue(context, { call: 'settle', queue, settlements }, () => {});
+  if (settlements.length > 0) askQueue(context, { call: 'settle', queue, settlements }, done);
+  else done();
 }
 
 function denyGroup(context: RequestContext, name: string, parts: readonly ReceivedPart[]): Fault | null {
