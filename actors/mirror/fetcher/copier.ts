@@ -18,7 +18,10 @@ const PROBLEMS_MAX = 20;
 const FETCH_WAIT_MS = 500;
 const FETCH_BYTES_MAX = 4 * MIB;
 const PARTITION_BYTES_MIN = MIB;
-const PARTITIONS_PER_FETCH_MAX = 2_000;
+/** More take turns, which makes the source watch each again. */
+const PARTITIONS_PER_FETCH_MAX = 5_000;
+/** For a source that has refused a whole fetch, as it does if its memory has no room for the partitions. */
+const PARTITIONS_AFTER_REFUSAL = 2_000;
 const PARTITIONS_PER_MS = 20;
 /** The other partitions go on without one whose append takes longer. */
 const APPEND_WAIT_MS = 500;
@@ -35,6 +38,7 @@ export class Copier {
   #rate = 0;
   /** When the bytes that were fetched so far are within the rate. */
   #paidAt = 0;
+  #partitionsMax = PARTITIONS_PER_FETCH_MAX;
   #isFindingLeaders = false;
   #isClosed = false;
 
@@ -137,12 +141,18 @@ export class Copier {
       const waitMs = this.#paidAt - host.context.monotonic();
       if (waitMs > 0) yield* host.sleep(waitMs);
       const ready = this.#readyAt(leader);
-      const copies = ready.slice(0, PARTITIONS_PER_FETCH_MAX);
+      const copies = ready.slice(0, this.#partitionsMax);
       if (copies.length === 0) break;
       const places = copies.map(({ place, fetchOffset }) => ({ ...(place as SourcePartition), offset: fetchOffset }));
       const isPartial = copies.length < ready.length;
-      const parts = yield* attempt(this.#fetch(leader, places, isPartial ? FETCH_WAIT_MS / 10 : FETCH_WAIT_MS));
+      // A long request is repeated less often, unless other partitions may soon want to join it.
+      const isWhole = this.#permitted().every(
+        ({ place, fetchOffset, isDue }) => place !== null && fetchOffset >= 0 && isDue,
+      );
+      const idleMs = isWhole ? Math.max(FETCH_WAIT_MS, Math.ceil(places.length / 2)) : FETCH_WAIT_MS;
+      const parts = yield* attempt(this.#fetch(leader, places, isPartial ? FETCH_WAIT_MS / 10 : idleMs));
       if (parts instanceof MirrorError) {
+        if (this.#source.openConnection(leader)?.closed === null) this.#partitionsMax = PARTITIONS_AFTER_REFUSAL;
         for (const copy of copies) copy.fail('source', parts.message);
         break;
       }
