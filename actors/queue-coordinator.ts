@@ -1,14 +1,14 @@
 /**
  * Owns queues, their bindings and their leases. Kind `queue-coordinator`, keyed by its state log, from
  * FIRST_QUEUE_PARTITION upwards. It serves one replay of that log and then stops, which tells its consumers to register
- * again; the starter brings it back on the log's leader.
+ * again; the starter brings it back on the log's leader. Before a planned move, it hands them over instead.
  * Lives on: shard `key % shards`, which is that of its partition queues' partitions. View: its queues.
  */
 
 import type { Actor, ActorFactory, Address, Context, Down, Message } from '../runtime/actor.ts';
 import { isMoveRecord } from '../src/delivery/move.ts';
 import { QUEUE_RECORD_TYPES } from '../src/delivery/queue-state.ts';
-import { type Fault, fault } from '../src/model/faults.ts';
+import { type Fault, fault, MOVED } from '../src/model/faults.ts';
 import { id, type PartitionId } from '../src/model/ids.ts';
 import { type EmitMetric, queueSamples } from '../src/model/metrics.ts';
 import type { QueueReply } from '../src/requests/queues.ts';
@@ -17,6 +17,7 @@ import { markInUse } from './delivery/in-use.ts';
 import { resume } from './messaging/continuation.ts';
 import { QueueCalls } from './queue-coordinator/calls.ts';
 import {
+  type HandOverRequest,
   NO_REPLY,
   type QueueCoordinatorRequest,
   type QueueCoordinatorResponse,
@@ -26,6 +27,8 @@ import {
 import { Dispatcher } from './queue-coordinator/dispatcher.ts';
 import { type CoordinatorRecord, Engine, type QueueCoordinatorInit } from './queue-coordinator/engine.ts';
 import type { ExtensionFactory } from './queue-coordinator/extension.ts';
+import { Departure, isCoordinator, isVacant, vacate } from './queue-coordinator/hand-over/departure.ts';
+import { NOTES_TAKEN, type Note, Notes } from './queue-coordinator/hand-over/notes.ts';
 import { extensionHost } from './queue-coordinator/host.ts';
 import { LossGuard } from './queue-coordinator/loss-guard.ts';
 import { Retention } from './queue-coordinator/retention.ts';
@@ -35,10 +38,11 @@ import { Router } from './queue-coordinator/router.ts';
 import { StateLog, type StateMachine } from './state/log.ts';
 
 type Extensions = Readonly<Record<string, ExtensionFactory>>;
-type Incoming = QueueCoordinatorRequest | RetentionQuery;
+type Incoming = QueueCoordinatorRequest | RetentionQuery | HandOverRequest;
 
 /** Limits the requests that wait for the replay, and those that wait for a commit or a barrier. */
 const WAITING_MAX = 50_000;
+const VACANCY_POLL_MS = 5;
 
 /** @param extensions must include those of disabled protocols, because their records may be in the log. */
 export const queueCoordinatorWith =
@@ -54,8 +58,18 @@ function assemble(engine: Engine, extensions: Extensions) {
   engine.reader.mayRead = (log, waiter) => guard.mayRead(log, waiter);
   for (const [name, create] of Object.entries(extensions))
     engine.extensions.set(name, create(extensionHost(name, engine, router, publisher)));
+  const notes = new Notes(engine);
   const calls = new QueueCalls(engine, router, publisher);
-  return { engine, router, publisher, calls, dispatcher: new Dispatcher(engine), retention: new Retention(engine) };
+  return {
+    engine,
+    router,
+    publisher,
+    calls,
+    dispatcher: new Dispatcher(engine),
+    retention: new Retention(engine),
+    notes,
+    departure: new Departure(engine, notes),
+  };
 }
 
 class QueueCoordinator implements Actor, StateMachine<CoordinatorRecord> {
@@ -65,7 +79,10 @@ class QueueCoordinator implements Actor, StateMachine<CoordinatorRecord> {
   readonly #log: StateLog<CoordinatorRecord>;
   readonly #queued: { readonly message: Incoming; readonly from: Address }[] = [];
   #parts: ReturnType<typeof assemble>;
-  #phase: 'loading' | 'starting' | 'serving' | 'draining' | 'ended' = 'loading';
+  /** `vacant`: the previous incarnation has handed over, and the controller has yet to appoint its successor. */
+  #phase: 'vacant' | 'loading' | 'starting' | 'serving' | 'draining' | 'ended' = 'vacant';
+  /** The predecessor's, until the start. */
+  #notes: Note[] = [];
   #turnRequested = false;
 
   constructor(context: Context, log: PartitionId, init: QueueCoordinatorInit, extensions: Extensions) {
@@ -75,29 +92,36 @@ class QueueCoordinator implements Actor, StateMachine<CoordinatorRecord> {
     let requests = 0;
     this.#log = new StateLog(context, log, this, init.codec, () => ++requests, init.metadata);
     this.#parts = assemble(new Engine(this.#client, init, log, this.#log), extensions);
-    this.#log.start();
+    this.#loadUnlessVacant();
   }
 
   receive(message: Message, from: Address): void {
-    if (this.#log.receive(message, from) || this.#phase === 'ended') return;
-    const { engine, calls } = this.#parts;
+    if ((this.#phase !== 'vacant' && this.#log.receive(message, from)) || this.#phase === 'ended') return;
+    const { engine, calls, departure } = this.#parts;
+    if (departure.step === 'saving') {
+      message.lease?.release();
+      return;
+    }
     engine.now = this.#context.now();
-    if (message.type === 'queueRequest' || message.type === 'retentionQuery') this.#admit(message as Incoming, from);
+    if (message.type === 'queueRequest' || message.type === 'retentionQuery' || message.type === 'handOver')
+      this.#admit(message as Incoming, from);
     else if (message.type === 'drain') this.#drain();
     else if (this.#phase === 'draining') message.lease?.release();
     else if (message.type === 'sharedReadEnded') engine.reader.wakeJoined();
     else this.#client.receive(message);
     if (message.type === 'down' && this.#phase === 'serving') {
-      const { address } = message as Down;
+      const { address, reason } = message as Down;
+      engine.arrivals.forget(address);
       calls.consumers.down(address);
-      for (const extension of engine.extensions.values()) extension.down?.(address);
+      for (const extension of engine.extensions.values()) extension.down?.(address, reason === 'moved');
     }
     engine.seal();
   }
 
   afterTurn(): void {
-    if (this.#phase === 'serving') this.#work();
-    else this.#flush();
+    if (this.#phase !== 'serving') this.#flush();
+    else if (this.#parts.departure.step !== 'saving') this.#work();
+    else if (this.#log.uncommitted === 0) this.#end();
     if (this.#phase === 'draining' && this.#log.idle) this.#context.stop();
   }
 
@@ -138,11 +162,8 @@ class QueueCoordinator implements Actor, StateMachine<CoordinatorRecord> {
   // ---- StateMachine
 
   reset(): void {
-    if (this.#phase === 'serving')
-      for (const extension of this.#parts.engine.extensions.values()) extension.deposed?.();
     if (this.#phase !== 'loading') {
-      this.#phase = 'ended';
-      this.#context.stop();
+      this.#end();
       return;
     }
     const { state, init, log } = this.#parts.engine;
@@ -151,6 +172,7 @@ class QueueCoordinator implements Actor, StateMachine<CoordinatorRecord> {
   }
 
   apply(record: CoordinatorRecord): void {
+    this.#parts.notes.apply(record);
     this.#parts.engine.apply(record);
   }
 
@@ -164,15 +186,57 @@ class QueueCoordinator implements Actor, StateMachine<CoordinatorRecord> {
     return known ? record : null;
   }
 
-  snapshot(): Iterable<CoordinatorRecord> {
-    return this.#parts.engine.snapshot();
+  *snapshot(): Generator<CoordinatorRecord> {
+    yield* this.#parts.engine.snapshot();
+    yield* this.#parts.notes.records;
   }
 
   loaded(): void {
     if (this.#log.failure !== null) this.#admitQueued();
     if (this.#phase !== 'loading' || this.#log.refusal !== null) return;
     this.#phase = 'starting';
-    markInUse(this.#client, () => this.#client.topics.start((deleted) => this.#topicsChanged(deleted)));
+    const { notes } = this.#parts;
+    this.#notes = notes.read();
+    if (notes.records.length > 0) this.#log.propose(NOTES_TAKEN);
+    this.#log.whenCommitted((failure) => {
+      if (failure === null)
+        markInUse(this.#client, () => this.#client.topics.start((deleted) => this.#topicsChanged(deleted)));
+    });
+  }
+
+  // ---- moving
+
+  /** The senders of the requests that have waited may have repeated them already, so none is served. */
+  #loadUnlessVacant(): void {
+    if (isVacant(this.#parts.engine)) this.#client.after(VACANCY_POLL_MS, () => this.#loadUnlessVacant());
+    else {
+      this.#redirectQueued();
+      this.#phase = 'loading';
+      this.#log.start();
+    }
+  }
+
+  #redirectQueued(): void {
+    for (const { message, from } of this.#queued.splice(0)) this.#respond(message, from, MOVED);
+  }
+
+  #handOver(message: HandOverRequest, from: Address): void {
+    const { engine, departure } = this.#parts;
+    const response = { type: 'handedOver', request: message.request };
+    const respond = (): void => this.#context.reply(from, response);
+    vacate(engine, message.epoch);
+    if (!isVacant(engine) || this.#phase === 'vacant' || this.#phase === 'draining') respond();
+    else if (this.#phase === 'loading') this.#end();
+    else if (this.#phase === 'starting') this.#queued.push({ message, from });
+    else departure.handle(message, respond);
+  }
+
+  #end(): void {
+    const { engine, departure } = this.#parts;
+    const hasAnsweredAll = this.#phase === 'loading' || departure.step === 'saving';
+    if (this.#phase === 'serving') for (const extension of engine.extensions.values()) extension.deposed?.();
+    this.#phase = 'ended';
+    this.#context.stop(hasAnsweredAll ? 'moved' : undefined);
   }
 
   // ---- serving
@@ -199,12 +263,18 @@ class QueueCoordinator implements Actor, StateMachine<CoordinatorRecord> {
     router.start();
     calls.bindings.start();
     for (const extension of engine.extensions.values()) extension.loaded?.();
+    this.#parts.notes.restore(this.#notes.splice(0));
     this.#admitQueued();
   }
 
   #work(): void {
-    const { engine, router, dispatcher, publisher } = this.#parts;
+    const { engine, router, dispatcher, publisher, calls, departure } = this.#parts;
     engine.beginTurn();
+    if (departure.step !== 'none') calls.consumers.redirectAcquires();
+    if (departure.step === 'flushing' || engine.arrivals.holdsMessages) {
+      this.#endWork(true);
+      return;
+    }
     router.route(publisher.isWaiting);
     if (dispatcher.needsSteps) this.#context.inSteps(this.#dispatchInSteps());
     else {
@@ -218,12 +288,15 @@ class QueueCoordinator implements Actor, StateMachine<CoordinatorRecord> {
     this.#endWork();
   }
 
-  #endWork(): void {
-    const { engine, router, publisher } = this.#parts;
+  /** @param isHeld routing and deliveries wait for a message or a timer. */
+  #endWork(isHeld = false): void {
+    const { engine, router, publisher, departure } = this.#parts;
     publisher.confirm();
     router.advanceBarriers();
     publisher.flush();
-    if ((engine.endTurn() || router.busy) && !this.#turnRequested) this.#requestTurn();
+    const hasWork = engine.endTurn() || (!isHeld && (engine.touched.size > 0 || router.busy));
+    if (hasWork && !this.#turnRequested) this.#requestTurn();
+    departure.advance();
     this.#flush();
   }
 
@@ -244,13 +317,33 @@ class QueueCoordinator implements Actor, StateMachine<CoordinatorRecord> {
     for (const { message, from } of this.#queued.splice(0)) this.#admit(message, from);
   }
 
+  #respond({ type, request }: Incoming, to: Address, reply: QueueReply | Fault): void {
+    const response: QueueCoordinatorResponse =
+      'call' in reply ? { type: 'queueReply', request, reply } : { type: 'refused', request, fault: reply };
+    if (request !== NO_REPLY && type === 'queueRequest') this.#context.reply(to, response);
+  }
+
   #admit(message: Incoming, from: Address): void {
-    const { engine, router, calls, retention } = this.#parts;
+    if (message.type === 'handOver') this.#handOver(message, from);
+    else if (message.type !== 'queueRequest' || !this.#parts.departure.ignores(message, from))
+      this.#serve(message, from);
+  }
+
+  /** If another node leads, either it or the sender has yet to learn of a move. */
+  #refusalOf(failure: Fault): Fault {
+    const { metadata } = this.#client;
+    const isLedElsewhere = (metadata.leaderOf(this.#parts.engine.log) ?? metadata.node) !== metadata.node;
+    return failure.code === 'NOT_LEADER' && isLedElsewhere ? { ...failure, moved: true } : failure;
+  }
+
+  #serve(message: QueueCoordinatorRequest | RetentionQuery, from: Address): void {
+    const { engine, router, calls, retention, departure } = this.#parts;
     const { request } = message;
     const respond = (reply: QueueReply | Fault): void => {
-      const response: QueueCoordinatorResponse =
-        'call' in reply ? { type: 'queueReply', request, reply } : { type: 'refused', request, fault: reply };
-      if (request !== NO_REPLY && message.type === 'queueRequest') this.#context.reply(from, response);
+      departure.open.delete(respond);
+      // A request that fails because another coordinator moves may have had an effect here.
+      const isPassedOn = 'moved' in reply && message.type === 'queueRequest' && message.ask.call !== 'acquire';
+      this.#respond(message, from, isPassedOn ? fault(reply.code, reply.message) : reply);
     };
     const commit = (reply: QueueReply | Fault): void => {
       if (request === NO_REPLY) return;
@@ -262,11 +355,12 @@ class QueueCoordinator implements Actor, StateMachine<CoordinatorRecord> {
     };
     // A sender that wants no reply could not learn of a refusal; its credit limits it instead.
     const waiting = this.#queued.length + (request === NO_REPLY ? 0 : engine.awaitingCommit + router.pendingBarriers);
-    if (this.#log.failure !== null) respond(this.#log.failure);
+    if (this.#log.failure !== null) this.#respond(message, from, this.#refusalOf(this.#log.failure));
     else if (this.#phase === 'draining') respond(fault('SHUTTING_DOWN', 'the node is stopping'));
     else if (waiting >= WAITING_MAX) respond(fault('OVERLOADED', 'too many queue requests are pending'));
     else if (this.#phase !== 'serving') this.#queued.push({ message, from });
-    else if (message.type === 'queueRequest')
+    else if (message.type === 'queueRequest') {
+      if (this.#client.metadata.clustered && request !== NO_REPLY && !isCoordinator(from)) departure.open.add(respond);
       calls.handle(message.ask, {
         principal: message.principal,
         origin: message.origin,
@@ -275,7 +369,7 @@ class QueueCoordinator implements Actor, StateMachine<CoordinatorRecord> {
         respond,
         commit,
       });
-    else
+    } else
       retention.answer(message, (lowest, counted) =>
         this.#log.whenConfirmed((failure) => {
           if (failure === null)
@@ -285,6 +379,7 @@ class QueueCoordinator implements Actor, StateMachine<CoordinatorRecord> {
   }
 
   #drain(): void {
+    if (this.#phase === 'vacant') this.#redirectQueued();
     if (this.#phase === 'serving') {
       for (const extension of this.#parts.engine.extensions.values()) extension.draining?.();
       this.#parts.engine.checkpoint();

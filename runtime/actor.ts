@@ -56,7 +56,7 @@ export type Sent = 'sent' | 'full';
 export interface Down extends Message {
   readonly type: 'down';
   readonly address: Address;
-  readonly reason: 'stopped' | 'crashed' | 'shard died' | 'unreachable' | 'unknown';
+  readonly reason: 'stopped' | 'moved' | 'crashed' | 'shard died' | 'unreachable' | 'unknown';
 }
 
 /**
@@ -136,8 +136,8 @@ export interface Context<In extends Message = Message> {
    * actor gets no message and no `afterTurn`, so nothing else changes its state. A stop or a crash abandons it.
    */
   inSteps(work: Iterator<void>): void;
-  /** Stops this actor after the current message. */
-  stop(): void;
+  /** Stops this actor after the current message. `moved` tells watchers that its successor takes their unanswered requests. */
+  stop(reason?: 'moved'): void;
 
   /** Allocates shared memory from this shard's arena. Returns null if the arena is full, or if `spareBytes` in one piece would not remain. */
   lease(length: number, spareBytes?: number): Lease | null;

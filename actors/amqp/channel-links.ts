@@ -3,22 +3,26 @@
  * consumer, or the virtual host has one coordinator, that coordinator applies the limit. Otherwise the channel does, by
  * lending its free credit to the coordinators that have messages, in turn.
  */
-import type { Answer, ChannelId, DeliveryOrigin, PrefetchCommand, SessionCommand, SettledRange } from './contract.ts';
+import type {
+  Answer,
+  ChannelId,
+  DeliveryCount,
+  DeliveryOrigin,
+  PrefetchCommand,
+  SessionCommand,
+  SettledRange,
+} from './contract.ts';
 import type { CoordinatorLink } from './coordinator-link.ts';
 import type { Coordinators } from './coordinators.ts';
+import { UnackedCounts } from './unacked.ts';
 
 type Done = (answer: Answer) => void;
-
-/** The consumers' unacked messages from one session. */
-interface Held {
-  epoch: number;
-  count: number;
-}
 
 export class ChannelLinks {
   readonly #coordinators: Coordinators;
   readonly #channel: ChannelId;
-  readonly #held = new Map<CoordinatorLink, Held>();
+  /** Includes the deliveries of earlier sessions. */
+  readonly #held = new Map<CoordinatorLink, UnackedCounts>();
   #prefetch: PrefetchCommand;
   #consumersStarted = 0;
   #starved: CoordinatorLink[] = [];
@@ -28,12 +32,21 @@ export class ChannelLinks {
     this.#coordinators = coordinators;
     this.#channel = channel;
     this.#prefetch = { op: 'prefetch', channel, count: 0, borrows: false };
-    this.#held.set(coordinators.primary, { epoch: 0, count: 0 });
+    this.#held.set(coordinators.primary, new UnackedCounts());
   }
 
   /** What restores the limit in a new session. */
   resumption(link: CoordinatorLink): PrefetchCommand[] {
     return this.#held.has(link) ? [this.#prefetch] : [];
+  }
+
+  unackedAt(link: CoordinatorLink): DeliveryCount[] {
+    return (
+      this.#held
+        .get(link)
+        ?.list()
+        .map(([consumer, count]) => [this.#channel, consumer, count]) ?? []
+    );
   }
 
   callAll(command: SessionCommand, done: Done): void {
@@ -48,7 +61,7 @@ export class ChannelLinks {
       const link = this.#coordinators.linkTo(answer.at);
       const send = (): void => link.call(command, (final) => done(final, link));
       if (this.#held.has(link)) return send();
-      this.#held.set(link, { epoch: link.epoch, count: 0 });
+      this.#held.set(link, new UnackedCounts());
       if (this.#prefetch.count === 0) send();
       else this.setPrefetch(this.#prefetch.count, (set) => (set.error ? done(set, link) : send()));
     });
@@ -76,15 +89,12 @@ export class ChannelLinks {
   }
 
   delivered(origin: DeliveryOrigin, count: number): void {
-    const held = this.#held.get(this.#coordinators.linkOf(origin)) as Held;
-    held.count = (held.epoch === origin.epoch ? held.count : 0) + count;
-    held.epoch = origin.epoch;
+    this.#held.get(this.#coordinators.linkOf(origin))?.add(origin.consumer, count);
   }
 
   settle(origin: DeliveryOrigin, position: number, action: SettledRange['action']): void {
     const link = this.#coordinators.linkOf(origin);
-    const held = this.#held.get(link) as Held;
-    if (origin.consumer !== 0 && held.epoch === origin.epoch) held.count--;
+    if (origin.consumer !== 0) this.#held.get(link)?.add(origin.consumer, -1);
     link.settle(origin, position, action);
   }
 
@@ -102,7 +112,7 @@ export class ChannelLinks {
   lend(): void {
     if (this.#starved.length === 0) return;
     let free = this.#prefetch.count - this.#lent;
-    for (const [link, { epoch, count }] of this.#held) if (epoch === link.epoch) free -= count;
+    for (const { total } of this.#held.values()) free -= total;
     while (free > 0 && this.#starved.length > 0) {
       const count = Math.ceil(free / this.#starved.length);
       free -= count;

@@ -26,6 +26,7 @@ import {
   type AttachCommand,
   type ChannelId,
   type ConsumeCommand,
+  type DeliveryCount,
   type Outgoing,
   type Publish,
   type PublishStatus,
@@ -63,6 +64,8 @@ interface Consumer {
   readonly command: ConsumeCommand;
   readonly link: CoordinatorLink;
   readonly ackTimeoutMs: number | undefined;
+  /** Of a stream consumer: it had got to this position before a failover. */
+  repeatsBelow: number;
 }
 
 interface Transaction {
@@ -150,11 +153,16 @@ export class Channel implements PublishingChannel {
   resumption(link: CoordinatorLink): AttachCommand['resume'] {
     for (const { origin, position } of this.#unacked.values()) {
       const consumer = this.#consumers.get(origin.consumer);
-      if (consumer?.link === link && consumer.command.resumeAt !== null)
-        consumer.command.resumeAt = Math.min(consumer.command.resumeAt, position);
+      if (consumer?.link !== link || consumer.command.resumeAt === null) continue;
+      consumer.repeatsBelow = Math.max(consumer.repeatsBelow, consumer.command.resumeAt);
+      consumer.command.resumeAt = Math.min(consumer.command.resumeAt, position);
     }
     const consumers = [...this.#consumers.values()].filter((consumer) => consumer.link === link);
     return this.open ? [...this.#links.resumption(link), ...consumers.map(({ command }) => command)] : [];
+  }
+
+  unackedAt(link: CoordinatorLink): DeliveryCount[] {
+    return this.open ? this.#links.unackedAt(link) : [];
   }
 
   inspect(): ChannelDetails {
@@ -488,6 +496,7 @@ export class Channel implements PublishingChannel {
         this.#consumers.set(command.consumer, {
           command: { ...command, resumeAt: startsAt, queueId },
           link,
+          repeatsBelow: 0,
           ackTimeoutMs,
         });
         this.#consumerBytes += CONSUMER_BYTES + given.args.length;
@@ -548,7 +557,8 @@ export class Channel implements PublishingChannel {
     this.#owner.output.reserve(push.cost);
     if (!noAck) this.#links.delivered(origin, push.messages.length);
     for (const message of push.messages) {
-      const { 0: position, 1: redelivered, 2: exchange, 3: routingKey } = message;
+      const { 0: position, 2: exchange, 3: routingKey } = message;
+      const redelivered = message[1] || position < (known as Consumer).repeatsBelow;
       const tag = ++this.#lastTag;
       if (!noAck) this.#unacked.add({ tag, origin, position, deadline });
       if (consumer.resumeAt !== null) consumer.resumeAt = position + 1;

@@ -56,7 +56,7 @@ export class AmqpConnection implements PushHandler, ChannelOwner, LinkOwner {
   readonly link: PushConnection;
   readonly options: AmqpOptions;
   readonly output = new FrameWriter();
-  readonly #id: string;
+  readonly id: string;
   readonly #security: Security;
   readonly #byNumber = new Map<number, Channel>();
   readonly #byId = new Map<ChannelId, Channel>();
@@ -80,7 +80,7 @@ export class AmqpConnection implements PushHandler, ChannelOwner, LinkOwner {
   constructor(link: PushConnection, options: AmqpOptions) {
     this.link = link;
     this.options = options;
-    this.#id = freshUuid(link.context.random);
+    this.id = freshUuid(link.context.random);
     this.#security = link.services.security;
   }
 
@@ -142,7 +142,7 @@ export class AmqpConnection implements PushHandler, ChannelOwner, LinkOwner {
         return true;
       }
       default:
-        if (message.type === 'down') coordinators?.down(message.address);
+        if (message.type === 'down') coordinators?.down(message);
         return false;
     }
   }
@@ -226,9 +226,10 @@ export class AmqpConnection implements PushHandler, ChannelOwner, LinkOwner {
   }
 
   attachment(link: CoordinatorLink): ReturnType<LinkOwner['attachment']> {
-    const resume =
-      this.#phase === 'closing' ? [] : [...this.#byId.values()].flatMap((channel) => channel.resumption(link));
-    return { connection: this.#id, name: this.client, principal: this.#principal as Principal, resume };
+    const channels = this.#phase === 'closing' ? [] : [...this.#byId.values()];
+    const resume = channels.flatMap((channel) => channel.resumption(link));
+    const unacked = channels.flatMap((channel) => channel.unackedAt(link));
+    return { connection: this.id, name: this.client, principal: this.#principal as Principal, resume, unacked };
   }
 
   isOpen(channel: ChannelId): boolean {

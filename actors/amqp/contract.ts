@@ -77,6 +77,17 @@ export interface AttachCommand {
   readonly epoch: number;
   readonly principal: Principal;
   readonly resume: readonly (ConsumeCommand | PrefetchCommand)[];
+  /** The client still holds these from earlier sessions, so they count against its prefetch. Absent from earlier releases. */
+  readonly unacked?: readonly DeliveryCount[];
+}
+
+export type DeliveryCount = readonly [channel: ChannelId, consumer: number, count: number];
+
+/** Continues a session at the successor of a coordinator that has moved as planned. */
+export interface RejoinCommand {
+  readonly op: 'rejoin';
+  readonly connection: string;
+  readonly epoch: number;
 }
 
 export type Publish = readonly [
@@ -122,6 +133,8 @@ export interface SettledRange {
 export interface ProgressCommand {
   readonly op: 'progress';
   readonly settled: readonly SettledRange[];
+  /** Settled deliveries of earlier sessions, which only free credit. Absent from earlier releases. */
+  readonly forgotten?: readonly DeliveryCount[];
   /** The cost of the deliveries that were written since the last report. */
   readonly written: number;
   /** Channels that an error has closed. */
@@ -168,6 +181,8 @@ export type Outgoing = readonly [
 export interface Answer {
   readonly error?: Reason;
   readonly reply?: Method;
+  /** For `rejoin`: the session has been handed over. */
+  readonly hasSession?: boolean;
   /** From the primary, for `attach`. */
   readonly secondaries?: readonly PartitionId[];
   /** From the primary, for `get` and `consume`: the command must be sent to this secondary. */

@@ -1,11 +1,16 @@
-/** A connection's session at one coordinator. If the coordinator moves, the link attaches again in a new epoch. */
-import type { Address } from '../../runtime/actor.ts';
+/**
+ * A connection's session at one coordinator. The session follows a coordinator that moves as planned. After a failover,
+ * the link attaches again in a new epoch.
+ */
+import type { Address, Down } from '../../runtime/actor.ts';
 import type { AmqpOptions } from '../../src/model/amqp/options.ts';
+import { supports } from '../../src/model/features.ts';
 import type { PartitionId } from '../../src/model/ids.ts';
 import { type Reason, reason } from '../../src/protocols/amqp/errors.ts';
 import type { PushConnection } from '../connection/push-connection.ts';
 import { leaderAddress } from '../messaging/leaders.ts';
 import {
+  MOVE_RETRY_MS,
   type QueueCoordinatorRequest,
   type QueueCoordinatorResponse,
   queueCoordinatorAddress,
@@ -17,16 +22,19 @@ import {
   type AttachCommand,
   CHANNEL_CLOSED,
   type ChannelId,
+  type DeliveryCount,
   type DeliveryOrigin,
   OUTPUT_WINDOW_BYTES,
+  type RejoinCommand,
   type SessionCommand,
   type SettledRange,
 } from './contract.ts';
 
 export interface LinkOwner {
+  readonly id: string;
   readonly link: PushConnection;
   readonly options: AmqpOptions;
-  attachment(link: CoordinatorLink): Pick<AttachCommand, 'connection' | 'name' | 'principal' | 'resume'>;
+  attachment(link: CoordinatorLink): Pick<AttachCommand, 'connection' | 'name' | 'principal' | 'resume' | 'unacked'>;
   after(ms: number, run: () => void): void;
   fail(why: Reason): void;
   isOpen(channel: ChannelId): boolean;
@@ -46,6 +54,7 @@ export class CoordinatorLink {
   readonly #vhost: string;
   readonly #waiting: (() => void)[] = [];
   readonly #settled: SettledRange[] = [];
+  readonly #forgotten: DeliveryCount[] = [];
   readonly #closed: ChannelId[] = [];
   readonly #awaitingReports: (() => void)[] = [];
   #address: Address<QueueCoordinatorRequest> | null = null;
@@ -72,10 +81,19 @@ export class CoordinatorLink {
     else this.#waiting.push(then);
   }
 
-  /** Sends a command once, while attached. The answer is null if its outcome is unknown. */
+  /** Has a command executed at most once. Call it while attached. The answer is null if its outcome is unknown. */
   send(command: SessionCommand, done: (answer: Answer | null) => void): void {
     const { epoch } = this;
-    this.#request(this.#address as Address<QueueCoordinatorRequest>, command, (response) => {
+    const address = this.#address as Address<QueueCoordinatorRequest>;
+    this.#request(address, command, (response) => {
+      if (response.type === 'refused' && response.fault.moved) {
+        if (address === this.#address) this.#rejoin();
+        // Messages do not depend on their session.
+        this.whenAttached(() =>
+          epoch === this.epoch || command.op === 'publish' ? this.send(command, done) : done(null),
+        );
+        return;
+      }
       if (response.type === 'refused' && epoch === this.epoch) this.#lost();
       done(answerOf(response));
     });
@@ -96,9 +114,12 @@ export class CoordinatorLink {
     });
   }
 
-  /** Ignores deliveries of an earlier epoch, which are back in their queues. */
+  /** Deliveries of an earlier epoch are back in their queues. */
   settle(origin: DeliveryOrigin, position: number, action: SettledRange['action']): void {
-    if (origin.epoch !== this.epoch) return;
+    if (origin.epoch !== this.epoch) {
+      if (origin.consumer !== 0) this.#forgotten.push([origin.channel, origin.consumer, 1]);
+      return;
+    }
     const previous = this.#settled.at(-1);
     if (previous?.origin === origin && previous.action === action && previous.last === position - 1)
       previous.last = position;
@@ -114,13 +135,19 @@ export class CoordinatorLink {
     if (!this.attached || (this.#reportsInFlight > 0 && !urgent)) return;
     const { unsentBytes, open } = this.#owner.link;
     const written = open && unsentBytes < OUTPUT_WINDOW_BYTES / 2 ? this.unreported : 0;
-    if (this.#settled.length + this.#closed.length > 0 || written >= OUTPUT_WINDOW_BYTES / 4) this.#sendReport(written);
+    if (this.#settled.length + this.#forgotten.length + this.#closed.length > 0 || written >= OUTPUT_WINDOW_BYTES / 4)
+      this.#sendReport(written);
   }
 
   #sendReport(written: number): void {
     this.unreported -= written;
     this.#reportsInFlight++;
-    this.send({ op: 'progress', settled: this.#settled.splice(0), closed: this.#closed.splice(0), written }, () => {
+    const news = {
+      settled: this.#settled.splice(0),
+      forgotten: this.#forgotten.splice(0),
+      closed: this.#closed.splice(0),
+    };
+    this.send({ op: 'progress', ...news, written }, () => {
       if (--this.#reportsInFlight === 0) for (const then of this.#awaitingReports.splice(0)) then();
     });
   }
@@ -128,12 +155,41 @@ export class CoordinatorLink {
   /** Calls back once the coordinator has the settlements so far, or the session has ended. */
   whenReported(then: () => void): void {
     this.report(true);
-    if (this.#reportsInFlight === 0) then();
+    if (this.#settled.length > 0) this.whenAttached(() => this.whenReported(then));
+    else if (this.#reportsInFlight === 0) then();
     else this.#awaitingReports.push(then);
   }
 
-  down({ name, node }: Address): void {
-    if (name === this.#address?.name && node === this.#address.node) this.#lost();
+  down({ address: { name, node }, reason }: Down): void {
+    if (name !== this.#address?.name || node !== this.#address.node) return;
+    if (reason === 'moved') this.#rejoin();
+    else this.#lost();
+  }
+
+  /** The predecessor's deliveries have all arrived, because they precede its `down`. */
+  #rejoin(since = this.#owner.link.context.monotonic(), retryMs = MOVE_RETRY_MS): void {
+    const { context, services } = this.#owner.link;
+    this.#address = null;
+    this.#owner.after(retryMs, () => {
+      if (!supports(services.metadata.cluster, 'handOver')) return this.#lost(since);
+      const address = leaderAddress(services.metadata, this.log, queueCoordinatorAddress);
+      this.#request(address, { op: 'rejoin', connection: this.#owner.id, epoch: this.epoch }, (result) => {
+        if (answerOf(result)?.hasSession) this.#linked(address);
+        else if (
+          result.type === 'refused' &&
+          result.fault.retryable &&
+          context.monotonic() < since + UNAVAILABLE_MS_MAX
+        )
+          this.#rejoin(since, Math.min(RETRY_MS, 2 * retryMs));
+        else this.#lost(since);
+      });
+    });
+  }
+
+  #linked(address: Address<QueueCoordinatorRequest>): void {
+    this.#address = address;
+    this.#owner.link.context.watch(address);
+    for (const then of this.#waiting.splice(0)) this.whenAttached(then);
   }
 
   #lost(since = this.#owner.link.context.monotonic()): void {
@@ -147,13 +203,12 @@ export class CoordinatorLink {
   #attach(since: number): void {
     const { context, services } = this.#owner.link;
     const address = leaderAddress(services.metadata, this.log, queueCoordinatorAddress);
+    this.#forgotten.length = 0;
     const command = { op: 'attach', vhost: this.#vhost, epoch: this.epoch, ...this.#owner.attachment(this) } as const;
     this.#request(address, command, (result) => {
       if (result.type !== 'refused') {
-        this.#address = address;
         this.secondaries = answerOf(result)?.secondaries ?? [];
-        context.watch(address);
-        for (const then of this.#waiting.splice(0)) this.whenAttached(then);
+        this.#linked(address);
       } else if (result.fault.retryable && context.monotonic() < since + UNAVAILABLE_MS_MAX) this.#lost(since);
       else this.#owner.fail(this.#unavailable(result.fault.message));
     });
@@ -165,7 +220,7 @@ export class CoordinatorLink {
 
   #request(
     to: Address<QueueCoordinatorRequest>,
-    command: SessionCommand | AttachCommand,
+    command: SessionCommand | AttachCommand | RejoinCommand,
     done: (response: QueueCoordinatorResponse) => void,
   ): void {
     const { context, requestContext, services } = this.#owner.link;

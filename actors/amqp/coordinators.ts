@@ -1,5 +1,5 @@
 /** A connection's links to the coordinators of its virtual host. Those to secondaries are opened on first use. */
-import type { Address } from '../../runtime/actor.ts';
+import type { Down } from '../../runtime/actor.ts';
 import { partitionOfShard } from '../../src/delivery/order.ts';
 import { supports } from '../../src/model/features.ts';
 import type { PartitionId } from '../../src/model/ids.ts';
@@ -86,7 +86,7 @@ export class Coordinators {
     for (const link of this.links) link.report();
   }
 
-  down(address: Address): void {
-    for (const link of this.links) link.down(address);
+  down(message: Down): void {
+    for (const link of this.links) link.down(message);
   }
 }

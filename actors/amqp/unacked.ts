@@ -55,3 +55,25 @@ export class UnackedDeliveries {
     this.#byTag = new Map(all.map((delivery) => [delivery.tag, delivery]));
   }
 }
+
+/** The number of unacked deliveries, by consumer or by queue. */
+export class UnackedCounts {
+  #counts: Map<number, number> | null = null;
+  total = 0;
+
+  of(key: number): number {
+    return this.#counts?.get(key) ?? 0;
+  }
+
+  add(key: number, change: number): void {
+    const count = this.of(key) + change;
+    this.total += change;
+    this.#counts ??= new Map();
+    if (count > 0) this.#counts.set(key, count);
+    else this.#counts.delete(key);
+  }
+
+  list(): [key: number, count: number][] {
+    return [...(this.#counts ?? [])];
+  }
+}

@@ -39,6 +39,7 @@ import { Bootstrap, type BootstrapInit } from './bootstrap.ts';
 import { type NodeReport, type RaftRequest, RaftStatus, type RaftUpdate, raftAddress } from './contract.ts';
 import { decideInCluster } from './decisions.ts';
 import { FailureDetector } from './failure-detector.ts';
+import { PlannedMoves } from './planned-moves.ts';
 
 /** Between the catalogs of different nodes. `published`: all of the sender's shards have applied the log up to `index`. */
 type PeerMessage =
@@ -79,6 +80,7 @@ class ClusterCatalog implements Actor<Inbox> {
   readonly #init: CatalogInit & BootstrapInit;
   readonly #publisher: Publisher;
   readonly #detector: FailureDetector;
+  readonly #moves: PlannedMoves;
   readonly #absences = new Absences();
   #absent: NodeId[] = [];
   #reconciler = new Reconciler();
@@ -107,6 +109,7 @@ class ClusterCatalog implements Actor<Inbox> {
     this.#init = init;
     this.#publisher = new Publisher(context, (shard) => resume(() => this.#publisher.push(shard)));
     this.#detector = new FailureDetector(context, init.cluster.failureTimeoutMs);
+    this.#moves = new PlannedMoves(context as Context);
     context.disk.list(PARTITIONS_FOLDER, (_missing, entries = []) =>
       resume(() => {
         this.#lastOnDisk = entries.reduce((last, { name }) => Math.max(last, parsePartitionName(name) ?? 0), 0);
@@ -117,7 +120,7 @@ class ClusterCatalog implements Actor<Inbox> {
   }
 
   receive(message: Inbox, from: Address): void {
-    if (this.#bootstrap?.receive(message, from)) return;
+    if (this.#bootstrap?.receive(message, from) || this.#moves.receive(message, from)) return;
     switch (message.type) {
       case 'resume':
         message.run();
@@ -456,7 +459,14 @@ class ClusterCatalog implements Actor<Inbox> {
     }
     for (const record of records) if (record.type === 'cluster') this.#logChanges(record);
     this.#settleProposal = settle;
-    this.#tellRaft({ type: 'propose', term: this.#raft.term, data: this.#init.codec.encode(records) });
+    const propose = (): void => {
+      // The term may have ended during the hand-over.
+      if (this.#settleProposal === settle)
+        this.#tellRaft({ type: 'propose', term: this.#raft.term, data: this.#init.codec.encode(records) });
+    };
+    const change = records.find((record) => record.type === 'cluster');
+    if (change === undefined) propose();
+    else this.#moves.prepare(this.#catalog.shared, change, propose);
   }
 
   #finishProposal(failure: Fault | null): void {

@@ -21,7 +21,11 @@ import { type Continuation, resume } from '../messaging/continuation.ts';
 import { type MetadataChanged, metadataCacheAddress } from '../metadata-cache/contract.ts';
 import { MQTT_EXTENSION, RETAINED_SCOPE, type SaveCommand } from '../mqtt/contract.ts';
 import { ShardReplicas } from '../partition/replication/contract.ts';
-import { type QueueCoordinatorResponse, queueCoordinatorAddress } from '../queue-coordinator/contract.ts';
+import {
+  HAND_OVER_STEP_MS,
+  type QueueCoordinatorResponse,
+  queueCoordinatorAddress,
+} from '../queue-coordinator/contract.ts';
 import { type ClusterInit, membershipAddress, type NodeReport, RaftStatus, type Standing } from './contract.ts';
 import { DiskProbe } from './disk-probe.ts';
 import { ServiceStatus } from './service-status.ts';
@@ -125,8 +129,9 @@ class Membership implements Actor<Inbox> {
       members.filter(({ id }) => !this.#context.peers?.isReachable(id)).length,
     );
     if (this.#stopDeadline === null) return;
+    const deadline = this.#stopDeadline + (RaftStatus.of(this.#init).hasController() ? 2 * HAND_OVER_STEP_MS : 0);
     // The record that marks this node as down also appoints its successors.
-    if (!own?.alive || reachable.length === 0 || this.#context.monotonic() >= this.#stopDeadline) this.#context.stop();
+    if (!own?.alive || reachable.length === 0 || this.#context.monotonic() >= deadline) this.#context.stop();
   }
 
   inspect(): unknown {

@@ -34,6 +34,7 @@ export const queueCounters = [
     kind: 'counter' as const,
     help: 'Pages of queue indexes that were moved to disk, and back.',
   })),
+  { name: 'queue_hand_overs', kind: 'counter', help: 'Queue coordinators taken over with their sessions.' },
   { name: 'queue_records_relocated', kind: 'counter', help: 'Unconsumed records copied out of the way of retention.' },
   {
     name: 'queue_order_timeouts',

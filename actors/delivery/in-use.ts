@@ -12,11 +12,13 @@ import type { BrokerClient } from './broker-client.ts';
 const NAMESPACE = 'actors-in-use';
 const RETRY_MS = 100;
 
-export function actorsInUse(metadata: ShardMetadata): { readonly name: string; readonly log: PartitionId }[] {
+export function actorsInUse(
+  metadata: Pick<ShardMetadata, 'documents'>,
+): { readonly name: string; readonly log: PartitionId }[] {
   return metadata.documents.list(NAMESPACE).map(({ key }) => ({ name: key, log: id(Number(key.split('/')[1])) }));
 }
 
-export function queueLogsInUse(metadata: ShardMetadata): PartitionId[] {
+export function queueLogsInUse(metadata: Pick<ShardMetadata, 'documents'>): PartitionId[] {
   return actorsInUse(metadata).flatMap(({ name, log }) => (name.startsWith('queue-coordinator/') ? log : []));
 }
 

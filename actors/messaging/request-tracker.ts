@@ -4,7 +4,7 @@
  */
 
 import type { Address, Context, Down, Message } from '../../runtime/actor.ts';
-import { type Fault, fault } from '../../src/model/faults.ts';
+import { type Fault, fault, MOVED } from '../../src/model/faults.ts';
 import type { HeapBudget } from '../../src/model/heap-account.ts';
 import { NumberMap } from '../../src/model/number-map.ts';
 import { IDLE_WATCH_BYTES } from '../connection-costs.ts';
@@ -286,6 +286,7 @@ function refused(request: number, why: Fault): Refused {
 
 /** The fault of a request whose target has terminated. */
 export function downFault({ address, reason }: Down): Fault {
+  if (reason === 'moved') return MOVED;
   const what = reason === 'unreachable' ? `node ${address.node} is unreachable` : reason;
   return fault('UNAVAILABLE', `${address.name}: ${what}`);
 }

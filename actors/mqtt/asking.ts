@@ -1,8 +1,9 @@
 /** How an MQTT connection asks queue coordinators and its shard's relay. */
 import type { Context } from '../../runtime/actor.ts';
-import { ok, type Result } from '../../src/model/faults.ts';
+import { type Fault, ok, type Result } from '../../src/model/faults.ts';
 import type { NewMessage } from '../../src/model/message.ts';
 import type { PushConnection } from '../connection/push-connection.ts';
+import { MOVE_RETRY_MS } from '../queue-coordinator/contract.ts';
 import { MQTT_EXTENSION, type RelayRequest, type RelayResponse, relayAddress } from './contract.ts';
 
 /** Runs even if the socket has closed, because the connection may have work to finish. */
@@ -12,9 +13,9 @@ export type Retry = { readonly type: 'mqttRetry'; readonly run: () => void };
 export const PATIENCE_MS = 30_000;
 const RETRY_MS = 200;
 
-export function retryLater(context: Context, run: () => void): void {
+export function retryLater(context: Context, run: () => void, after?: Fault): void {
   const retry: Retry = { type: 'mqttRetry', run };
-  context.after(RETRY_MS, retry);
+  context.after(after?.moved ? MOVE_RETRY_MS : RETRY_MS, retry);
 }
 
 /** Sends a command to the coordinator of a scope. */
@@ -35,7 +36,7 @@ export function askPatiently<T>(
   const until = link.context.monotonic() + PATIENCE_MS;
   const answered = (result: Result<T>): void => {
     if (result.ok || !result.fault.retryable || link.context.monotonic() >= until) done(result);
-    else retryLater(link.context, () => ask(link, scope, command(), answered));
+    else retryLater(link.context, () => ask(link, scope, command(), answered), result.fault);
   };
   ask(link, scope, command(), answered);
 }

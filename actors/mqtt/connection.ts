@@ -176,7 +176,7 @@ export class MqttConnection implements PushHandler, PipelineOwner, LinkOwner {
         this.#link.requestContext.tracker.answered(message);
         return true;
       default:
-        if (message.type === 'down') this.#session?.link.down(message.address);
+        if (message.type === 'down') this.#session?.link.down(message);
         return false;
     }
   }

@@ -73,6 +73,22 @@ export interface ResumeCommand {
   readonly lastPacketId: number;
   /** As in `progress`. They come first, so that their messages are not sent again. */
   readonly acks: readonly number[];
+  /** Absent in earlier releases. */
+  readonly history?: LinkHistory;
+}
+
+/**
+ * What has passed between a connection and its outbox since the last `connect` or `resume`. If both agree, a session that
+ * was handed over goes on unchanged.
+ */
+export interface LinkHistory {
+  /** The number of `mqttPackets` that have arrived. */
+  readonly pushes: number;
+  /** The number of reported acknowledgements, and the last of them, which may not have arrived. */
+  readonly reported: number;
+  readonly unconfirmed: readonly number[];
+  /** The QoS 1 messages for which no PUBACK has been reported. */
+  readonly unacknowledged: number;
 }
 
 export type Resumed = Pick<Connected, 'mappings'> | 'takenOver' | 'ended';
@@ -217,6 +233,8 @@ export type SessionPush =
       /** How many are SUBACK or UNSUBACK, and the last packet id that was assigned. Absent in earlier releases. */
       readonly acknowledged?: number;
       readonly lastPacketId?: number;
+      /** How many have QoS 1 and a new packet id. Absent in earlier releases. */
+      readonly started?: number;
     }
   | { readonly type: 'mqttMappings'; readonly mappings: readonly Mapping[] }
   | { readonly type: 'mqttClose'; readonly reason: number; readonly text: string };

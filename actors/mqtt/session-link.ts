@@ -3,14 +3,16 @@
  * coordinator fails or moves in a cluster, the link resumes the session at the next one and repeats the command that
  * was under way, so the client stays connected.
  */
-import type { Address } from '../../runtime/actor.ts';
-import { type Fault, fault, type Result } from '../../src/model/faults.ts';
+import type { Address, Down } from '../../runtime/actor.ts';
+import { type Fault, fault, MOVED, type Result } from '../../src/model/faults.ts';
 import { coordinatorOfScope } from '../../src/model/queue.ts';
+import { PACKET_ID_MAX } from '../../src/protocols/mqtt/packets.ts';
 import type { PushConnection } from '../connection/push-connection.ts';
 import { leaderAddress } from '../messaging/leaders.ts';
 import { NO_REPLY, type QueueCoordinatorRequest, queueCoordinatorAddress } from '../queue-coordinator/contract.ts';
 import { ask, PATIENCE_MS, retryLater } from './asking.ts';
 import {
+  ACK,
   type ConnectCommand,
   type Connected,
   type DisconnectCommand,
@@ -33,7 +35,7 @@ const REPORTS_PER_CONFIRMATION = 4;
 const REPORTS_IN_FLIGHT_MAX = 2 * REPORTS_PER_CONFIRMATION;
 /** Reading also pauses while this many acknowledgements wait for the next coordinator. */
 const ACKS_MAX = 20_000;
-const MOVED = fault('UNAVAILABLE', 'the session is moving; reconnect to resume it');
+const INTERRUPTED = fault('UNAVAILABLE', 'the session is moving; reconnect to resume it');
 
 /** What is left of a command after this many of its packets were acknowledged; null if nothing is. */
 function restOf(command: LinkCommand, acknowledged: number): LinkCommand | null {
@@ -61,6 +63,12 @@ export class SessionLink {
   #lastPacketId = 0;
   /** SUBACK and UNSUBACK packets since the last command was sent. */
   #acknowledged = 0;
+  #isLeaving = false;
+  /** See {@link ResumeCommand.history}. */
+  #pushes = 0;
+  #reported = 0;
+  #unconfirmed: number[] = [];
+  #unacknowledged = 0;
 
   constructor(
     link: PushConnection,
@@ -90,10 +98,17 @@ export class SessionLink {
   }
 
   /** Call for the packets that go to the socket. */
-  forwarded({ packets, lastPacketId = 0, acknowledged = 0 }: SessionPush & { readonly type: 'mqttPackets' }): void {
+  forwarded({
+    packets,
+    lastPacketId = 0,
+    acknowledged = 0,
+    started = 0,
+  }: SessionPush & { readonly type: 'mqttPackets' }): void {
     this.#unreportedBytes += packets.length;
     this.#lastPacketId = lastPacketId;
     this.#acknowledged += acknowledged;
+    this.#unacknowledged += started;
+    this.#pushes++;
   }
 
   acknowledge(ack: number): void {
@@ -106,8 +121,8 @@ export class SessionLink {
     this.#denied.count++;
   }
 
-  down(address: Address): void {
-    if (this.isCurrent(address)) this.#interrupt(MOVED);
+  down({ address, reason }: Down): void {
+    if (this.isCurrent(address)) this.#interrupt(reason === 'moved' ? MOVED : INTERRUPTED);
   }
 
   /** Another connection has the session. */
@@ -122,6 +137,7 @@ export class SessionLink {
     const hasNews = this.#acks.length > 0 || this.#denied !== null;
     if (!hasNews && (writtenBytes < OUTPUT_WINDOW_BYTES / 4 || !this.#link.open)) return;
     const command: LinkCommand = { op: 'progress', acks: this.#acks, writtenBytes, denied: this.#denied };
+    if (this.#resume !== null) this.#noteReported(this.#acks);
     this.#acks = [];
     this.#denied = null;
     this.#unreportedBytes -= writtenBytes;
@@ -144,7 +160,7 @@ export class SessionLink {
         ask(this.#link, this.#client, rest, (result) => {
           // After an interruption, the packets that the coordinator has sent may have been discarded.
           if (result.ok && (generation === this.#generation || rest.op !== 'changes')) return done(result.value);
-          const failure = result.ok ? MOVED : result.fault;
+          const failure = result.ok ? INTERRUPTED : result.fault;
           const left = restOf(rest, this.#acknowledged);
           if (this.#link.context.monotonic() >= until) this.#resume = null;
           if (generation === this.#generation || this.#resume === null) this.#interrupt(failure);
@@ -158,9 +174,26 @@ export class SessionLink {
 
   disconnect(command: DisconnectCommand, done: () => void): void {
     this.#whenLinked(() => {
-      this.#resume = null;
-      ask(this.#link, this.#client, command, done);
+      const generation = this.#generation;
+      this.#isLeaving = true;
+      this.report();
+      ask(this.#link, this.#client, command, (result) => {
+        if (result.ok || !result.fault.moved || this.#resume === null) {
+          this.#resume = null;
+          return done();
+        }
+        if (generation === this.#generation) this.#interrupt(result.fault);
+        this.disconnect(command, done);
+      });
     });
+  }
+
+  #noteReported(acks: readonly number[]): void {
+    this.#reported += acks.length;
+    for (const ack of acks) {
+      this.#unconfirmed.push(ack);
+      if ((ack & ~PACKET_ID_MAX) === ACK.puback && this.#unacknowledged > 0) this.#unacknowledged--;
+    }
   }
 
   #whenLinked(run: () => void): void {
@@ -170,27 +203,32 @@ export class SessionLink {
 
   #reportAndConfirm(command: LinkCommand): void {
     const generation = this.#generation;
+    const reported = this.#reported;
     ask(this.#link, this.#client, command, (result) => {
       if (generation !== this.#generation) return;
       this.#reportsInFlight -= REPORTS_PER_CONFIRMATION;
       if (!result.ok) this.#interrupt(result.fault);
+      else this.#unconfirmed.splice(0, this.#unconfirmed.length - (this.#reported - reported));
     });
   }
 
   #interrupt(why: Fault): void {
-    if (this.#resume === null || !why.retryable) this.#lose(why.message, false);
+    if (this.#resume === null || !why.retryable || (this.#isLeaving && !why.moved)) this.#lose(why.message, false);
     else if (this.#waiting === null) {
       this.#waiting = [];
       this.#generation++;
       this.#reportsInFlight = 0;
-      this.#resumeLater(this.#link.context.monotonic() + PATIENCE_MS);
+      this.#resumeLater(this.#link.context.monotonic() + PATIENCE_MS, why);
     }
   }
 
-  #resumeLater(until: number): void {
+  #resumeLater(until: number, why: Fault): void {
     const { context, services } = this.#link;
-    retryLater(context, () => {
-      if (this.#resume === null) return this.#lose(MOVED.message, false);
+    const attempt = (): void => {
+      if (this.#resume === null) {
+        this.#lose(INTERRUPTED.message, false);
+        return;
+      }
       const log = coordinatorOfScope(this.#client);
       const coordinator = leaderAddress(services.metadata, log, queueCoordinatorAddress);
       const command: ResumeCommand = {
@@ -198,15 +236,22 @@ export class SessionLink {
         ...this.#resume,
         lastPacketId: this.#lastPacketId,
         acks: [...this.#acks],
+        history: {
+          pushes: this.#pushes,
+          reported: this.#reported,
+          unconfirmed: this.#unconfirmed,
+          unacknowledged: this.#unacknowledged,
+        },
       };
       ask(this.#link, this.#client, command, (result: Result<Resumed>) => {
-        if (!result.ok && result.fault.retryable && context.monotonic() < until) this.#resumeLater(until);
+        if (!result.ok && result.fault.retryable && context.monotonic() < until) this.#resumeLater(until, result.fault);
         else if (!result.ok) this.#lose(result.fault.message, false);
         else if (result.value === 'ended') this.#lose('the session ended while it was unreachable', false);
         else if (result.value === 'takenOver') this.#lose('another connection has this client id', true);
         else this.#resumed(coordinator, command, result.value.mappings);
       });
-    });
+    };
+    retryLater(context, attempt, why);
   }
 
   #resumed(
@@ -217,7 +262,10 @@ export class SessionLink {
     this.#link.context.watch(coordinator);
     this.#link.context.count('mqtt_sessions_moved', 1);
     this.#coordinator = coordinator;
-    this.#acks.splice(0, acks.length);
+    this.#noteReported(this.#acks.splice(0, acks.length));
+    this.#pushes = 0;
+    this.#reported = acks.length;
+    this.#unconfirmed = [];
     this.#unreportedBytes = 0;
     this.#owner.remap(mappings);
     this.#runWaiting();

@@ -26,7 +26,7 @@ import { gather } from '../requests/request-context.ts';
 import { partitionAt } from '../requests/topics.ts';
 import { oldestTimestamp, peek, removeMessages } from './browsing.ts';
 import { boundOwner, type Caller, Consumers } from './consumers.ts';
-import { PURGE_RETRY_MS, REVIEW_COMMAND } from './contract.ts';
+import { PROBE_COMMAND, PURGE_RETRY_MS, REVIEW_COMMAND } from './contract.ts';
 import type { Engine } from './engine.ts';
 import { checkResultsTopic } from './job-records.ts';
 import { MessageCalls } from './messages/calls.ts';
@@ -80,7 +80,8 @@ export class QueueCalls {
 
   #command({ extension: name, command }: RequestOf<'queueCommand'>, { from, respond, commit }: Caller): void {
     const extension = this.#engine.extensions.get(name);
-    if (name === REVIEW_COMMAND)
+    if (name === PROBE_COMMAND) respond({ call: 'queueCommand', result: null });
+    else if (name === REVIEW_COMMAND)
       commit({ call: 'queueCommand', result: reviewUsers(this.#engine, command as ReviewQuery) });
     else if (name === TRACE_COMMAND)
       traceMessage(this.#engine, command as TracedMessage, (result) => commit({ call: 'queueCommand', result }));

@@ -5,7 +5,7 @@ import type { Consumer } from '../../src/delivery/consumer.ts';
 import type { Queue } from '../../src/delivery/queue.ts';
 import type { Principal } from '../../src/model/access.ts';
 import { readNextOffset } from '../../src/model/batch.ts';
-import { type Fault, fault } from '../../src/model/faults.ts';
+import { type Fault, fault, MOVED } from '../../src/model/faults.ts';
 import type { StoredMessage } from '../../src/model/message.ts';
 import type { RecordOrigin } from '../../src/model/plugins.ts';
 import type { Delivery, MessageLease } from '../../src/model/queue.ts';
@@ -150,6 +150,12 @@ export class Consumers {
   cancelAcquires(queue: Queue, owner?: string): void {
     for (const consumer of queue.consumers)
       if (owner === undefined || consumer.owner === owner) this.#cancellations.get(consumer)?.();
+  }
+
+  /** Sends the waiting acquires to the coordinator's successor. */
+  redirectAcquires(): void {
+    for (const { consumers } of this.#senders.values())
+      for (const consumer of consumers.keys()) if (consumer.once) consumer.cancelled(MOVED);
   }
 
   /** Takes back the owner's leases that no response has handed out yet, without counting the deliveries. */

@@ -1,6 +1,6 @@
 /**
  * The messages of a queue coordinator. It stops when it loses its state or its leadership, so a `down` tells a watcher
- * that its consumers, connection-bound leases and transient queues are gone.
+ * that its consumers, connection-bound leases and transient queues are gone, unless the reason is `moved`.
  */
 
 import type { Address } from '../../runtime/actor.ts';
@@ -17,6 +17,24 @@ export const NO_REPLY = 0;
 
 /** In place of an extension's name: the command is a `ReviewQuery` for all recorded users of the coordinator. */
 export const REVIEW_COMMAND = 'review';
+
+/** In place of an extension's name: the command is answered as soon as the coordinator serves requests. */
+export const PROBE_COMMAND = 'probe';
+
+/** From the controller, before it ends this epoch → `handedOver`, or the coordinator stops. See hand-over/departure.ts. */
+export interface HandOverRequest {
+  readonly type: 'handOver';
+  readonly request: number;
+  readonly step: 'finish' | 'leave';
+  readonly epoch: number;
+}
+
+/** How long the controller waits for each step. */
+export const HAND_OVER_STEP_MS = 2_000;
+/** How long the successor of a coordinator and its clients wait for each other. */
+export const RETURN_MS_MAX = 10_000;
+/** The pause after a fault with `moved`. The old node holds requests until the successor is known, so few are repeated. */
+export const MOVE_RETRY_MS = 20;
 
 /** → `queueReply` or `refused` */
 export interface QueueCoordinatorRequest {
@@ -66,7 +84,7 @@ export type QueuePush =
 export const queueCoordinatorAddress = (
   node: Address['node'],
   log: PartitionId,
-): Address<QueueCoordinatorRequest | RetentionQuery> => ({
+): Address<QueueCoordinatorRequest | RetentionQuery | HandOverRequest> => ({
   node,
   name: `queue-coordinator/${log}`,
   incarnation: 0,

@@ -35,6 +35,7 @@ import { SparseReads } from './backlog/sparse-reads.ts';
 import { Spiller } from './backlog/spiller.ts';
 import { DeadLetterWriter } from './dead-letter-writer.ts';
 import type { DeadLetterTerms, DeclareOptions, ExtensionInit, QueueExtension } from './extension.ts';
+import { Arrivals } from './hand-over/arrivals.ts';
 
 export interface QueueCoordinatorInit extends ExtensionInit {
   readonly codec: StateCodec;
@@ -45,9 +46,17 @@ export interface QueueCoordinatorInit extends ExtensionInit {
   readonly recordCache: RecordCache;
 }
 
+/** Part of the storage format; see hand-over/notes.ts. No queue has id 0, so earlier releases ignore it. */
+export interface NoteRecord {
+  readonly type: 'window';
+  readonly id: 0;
+  readonly note: Uint8Array;
+}
+
 export type CoordinatorRecord =
   | QueueRecord
   | MoveRecord
+  | NoteRecord
   | { readonly type: 'extension'; readonly name: string; readonly record: unknown };
 
 /** How long changes that no response waits for may stay unlogged. */
@@ -88,6 +97,7 @@ export class Engine implements QueueEnvironment, DispatchSource {
   readonly turns: DeadLetterTurns;
   readonly pages: PageLoader = new PageLoader(this);
   readonly deadLetters: DeadLetterWriter;
+  readonly arrivals: Arrivals;
   readonly extensions = new Map<string, QueueExtension>();
   /** Queues to dispatch at the end of the turn. */
   touched = new Set<Queue>();
@@ -125,6 +135,7 @@ export class Engine implements QueueEnvironment, DispatchSource {
     this.#stateLog = stateLog;
     this.state = new QueueState(this, init.queueBudget, init.indexBudget);
     this.turns = new DeadLetterTurns(client);
+    this.arrivals = new Arrivals(client);
     this.spiller = new Spiller(this);
     this.reader = new RecordReader(client, init.recordCache);
     this.mover = new Mover({
@@ -437,7 +448,7 @@ export class Engine implements QueueEnvironment, DispatchSource {
     }
   }
 
-  /** Returns true if work is left for another turn. */
+  /** Returns true if callbacks are left for another turn. */
   endTurn(): boolean {
     this.#sparse.endTurn();
     this.mover.flush();
@@ -448,7 +459,7 @@ export class Engine implements QueueEnvironment, DispatchSource {
     if (this.state.changedQueues.size > 0) this.#checkpointTimer.within(QUEUE_CHECKPOINT_MS);
     else if (this.state.changedOffsets.size > 0) this.#checkpointTimer.within(OFFSET_CHECKPOINT_MS);
     this.client.context.gauge('queue_memory_bytes', this.init.queueBudget.bytes + this.init.indexBudget.bytes);
-    return this.touched.size > 0 || this.#committed.length > 0;
+    return this.#committed.length > 0;
   }
 
   #commitWaiting(): void {

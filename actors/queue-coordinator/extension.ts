@@ -37,6 +37,7 @@ import type { StoredFeatures } from '../delivery/stored-features.ts';
 import type { Continuation } from '../messaging/continuation.ts';
 import type { RequestTracker } from '../messaging/request-tracker.ts';
 import type { WithServices } from '../requests/request-context.ts';
+import type { Arrivals } from './hand-over/arrivals.ts';
 
 export interface QueueHandle {
   /** Never reused. */
@@ -75,6 +76,8 @@ export interface QueueHandle {
   settle(settlement: Settlement, owner?: string): Result<number>;
   /** Returns the owner's leased messages to their positions. */
   release(owner: string): void;
+  /** Like {@link release}, but the deliveries do not count, and the messages at the positions in `except` stay leased. */
+  undeliver(owner: string, except?: ReadonlySet<number>): void;
   /** Call after a replay for a message that a client may still acknowledge, so that it is not spilled. */
   hold(position: number): void;
   /** Finishes a delivered or held message whatever its state. Returns false if it was finished already. */
@@ -138,6 +141,7 @@ export interface ExtensionHost<Entry = unknown> {
   /** For requests to other actors. */
   readonly tracker: RequestTracker;
   readonly features: StoredFeatures;
+  readonly arrivals: Pick<Arrivals, 'expect' | 'forget'>;
   readonly topics: {
     get(topic: TopicId | string): Topic | undefined;
     all(): Iterable<Topic>;
@@ -236,6 +240,14 @@ export interface QueueExtension<Entry = unknown, Command = unknown> {
   draining?(): void;
   /** The coordinator has lost its log and is about to stop. It can still send messages, but not propose. */
   deposed?(): void;
+  /** Before a planned move: describes what live connections hold, in notes that each fit a record. It may propose. */
+  handOver?(): Iterable<unknown>;
+  /** Called after `loaded` for each of the predecessor's notes, in order. The leases are restored afterwards. */
+  takeOver?(note: unknown): void;
+  /** Whether `takeOver` restores the owners of the queue's leases. */
+  keepsLeases?(queue: QueueHandle): boolean;
+  /** Whether a client's command is still served while the others wait for the successor. */
+  servesToTheEnd?(command: Command): boolean;
   /** Handles `queueCommand`. `respond` sends at once, so wrap it in `whenCommitted` where that matters. */
   command(command: Command, from: Address, respond: (result: Result<unknown>) => void): void;
   /**
@@ -269,7 +281,7 @@ export interface QueueExtension<Entry = unknown, Command = unknown> {
   /** Visits the objects that have a recorded user. */
   review?(review: Review): void;
   /** Called for every watched actor that ends, including those that other parts of the coordinator watch. */
-  down?(address: Address): void;
+  down?(address: Address, hasMoved: boolean): void;
   /** A topic was created, changed or deleted. */
   topicsChanged?(): void;
 }

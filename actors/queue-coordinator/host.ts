@@ -16,6 +16,7 @@ export function extensionHost(name: string, engine: Engine, router: Router, publ
     tracker,
     topics,
     features: engine.features,
+    arrivals: engine.arrivals,
     init,
     log,
     get full() {

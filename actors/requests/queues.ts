@@ -1,18 +1,21 @@
 /** Sends queue requests to the leaders of their coordinators. */
 
-import { fault, ok, type Result } from '../../src/model/faults.ts';
+import { failed, fault, ok, type Result } from '../../src/model/faults.ts';
 import type { PartitionId } from '../../src/model/ids.ts';
 import { coordinatorOfPartition, coordinatorOfScope } from '../../src/model/queue.ts';
 import { type CoordinatorTraces, TRACE_COMMAND } from '../../src/model/trace.ts';
 import type { QueueReply, QueueRequest } from '../../src/requests/queues.ts';
 import { queueLogsInUse } from '../delivery/in-use.ts';
 import { leaderAddress } from '../messaging/leaders.ts';
+import { MQTT_EXTENSION } from '../mqtt/contract.ts';
 import {
   NO_REPLY,
   type QueueCoordinatorRequest,
   type QueueCoordinatorResponse,
   queueCoordinatorAddress,
+  RETURN_MS_MAX,
 } from '../queue-coordinator/contract.ts';
+import { holdIfMoving, sendAfterMove } from './moving-coordinators.ts';
 import {
   type Done,
   gather,
@@ -94,12 +97,37 @@ export function askBriefly(
   );
 }
 
+/** Follows a coordinator that moves as planned. MQTT connections do that themselves, to resume their sessions first. */
 export function askCoordinator(
   context: RequestContext,
   log: PartitionId,
   call: QueueRequest,
   then: (reply: Result<QueueReply>) => void,
   rightsVersion = context.security.version,
+): void {
+  const startedAt = context.monotonic();
+  const waitMs = call.call === 'acquire' ? call.waitMs : 0;
+  const follows = call.call !== 'queueCommand' || call.extension !== MQTT_EXTENSION;
+  const answered = (reply: Result<QueueReply>): void => {
+    if (reply.ok || !reply.fault.moved || !follows || context.monotonic() >= startedAt + waitMs + RETURN_MS_MAX)
+      then(reply);
+    else sendAfterMove(context, log, sendLate);
+  };
+  const sendLate = (): void => {
+    const leftMs = Math.max(0, Math.ceil(startedAt + waitMs - context.monotonic()));
+    if (call.call !== 'acquire') askOnce(context, log, call, answered, rightsVersion);
+    else if (context.isClosing?.()) then(failed('SHUTTING_DOWN', 'the connection is being closed'));
+    else askOnce(context, log, { ...call, waitMs: Math.min(waitMs, leftMs) }, answered, rightsVersion);
+  };
+  if (!holdIfMoving(context, log, sendLate)) askOnce(context, log, call, answered, rightsVersion);
+}
+
+function askOnce(
+  context: RequestContext,
+  log: PartitionId,
+  call: QueueRequest,
+  then: (reply: Result<QueueReply>) => void,
+  rightsVersion: number | undefined,
 ): void {
   const waitMs = call.call === 'acquire' ? call.waitMs : 0;
   const principal = (call.call === 'acquire' && call.declare?.principal) || context.principal?.();

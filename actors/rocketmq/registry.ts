@@ -4,6 +4,7 @@
  */
 
 import type { Address } from '../../runtime/actor.ts';
+import { onNode } from '../../runtime/address.ts';
 import { assert } from '../../src/model/assert.ts';
 import { failed, ok, type Result } from '../../src/model/faults.ts';
 import type { HeapCharge } from '../../src/model/heap-charge.ts';
@@ -27,6 +28,8 @@ interface Registration {
   readonly bytes: number;
   readonly until: number;
 }
+
+type MemberNote = Omit<Registration, 'until'> & { readonly roster: Roster };
 
 /** Clients renew locks every 20 s and trust them for 30 s. */
 const LOCK_MS = 60_000;
@@ -105,6 +108,30 @@ export class RocketmqRegistry implements QueueExtension<LockRecord, RegistryComm
   }
 
   loaded(): void {
+    this.#scheduleSweep();
+  }
+
+  /** A group that found some of its members missing would rebalance, and consume messages again. */
+  *handOver(): Generator<MemberNote | Roster> {
+    for (const [roster, members] of this.#rosters) {
+      for (const { member, connection, bytes } of members.values()) yield { roster, member, connection, bytes };
+      if (this.#newest.has(roster)) yield roster;
+    }
+  }
+
+  /** A roster by itself follows its members if their filters differ. */
+  takeOver(note: MemberNote | Roster): void {
+    if (typeof note === 'string') {
+      this.#newest.set(note, newestOfDisputed(this.#rosters.get(note)?.values() ?? []));
+      return;
+    }
+    const { context } = this.#host;
+    const { roster, member, bytes } = note;
+    const connection = onNode(context.node, note.connection);
+    const registration = { member, connection, bytes, until: context.monotonic() + SESSION_MS };
+    this.#rosters.set(roster, (this.#rosters.get(roster) ?? new Map()).set(member.clientId, registration));
+    this.#charge.add(bytes);
+    this.#host.watch(connection);
     this.#scheduleSweep();
   }
 

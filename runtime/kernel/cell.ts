@@ -53,7 +53,7 @@ export class Cell implements KernelCell {
   #state: State = 'fresh';
   #context: ActorContext | null = null;
   #actor: Actor<never> | null = null;
-  #stopRequested = false;
+  #stopReason: Down['reason'] | null = null;
   /** See `Context.inSteps`. */
   #work: Iterator<void> | null = null;
   #loading = false;
@@ -136,7 +136,7 @@ export class Cell implements KernelCell {
     } catch (error) {
       this.crashed(asError(error), message.type);
     }
-    if (this.#stopRequested) this.#end('stopped', null);
+    if (this.#stopReason !== null) this.#end(this.#stopReason, null);
   }
 
   inSteps(context: KernelContext, work: Iterator<void>): void {
@@ -152,7 +152,7 @@ export class Cell implements KernelCell {
     } catch (error) {
       this.crashed(asError(error), 'a step');
     }
-    if (this.#stopRequested) this.#end('stopped', null);
+    if (this.#stopReason !== null) this.#end(this.#stopReason, null);
     return 1;
   }
 
@@ -162,7 +162,7 @@ export class Cell implements KernelCell {
     } catch (error) {
       this.crashed(asError(error), 'after a turn');
     }
-    if (this.#stopRequested) this.#end('stopped', null);
+    if (this.#stopReason !== null) this.#end(this.#stopReason, null);
   }
 
   /** Runs actor code from an I/O callback, unless that incarnation has ended. */
@@ -201,7 +201,7 @@ export class Cell implements KernelCell {
     } catch (error) {
       this.crashed(asError(error), 'start');
     }
-    if (this.#stopRequested) this.#end('stopped', null);
+    if (this.#stopReason !== null) this.#end(this.#stopReason, null);
   }
 
   #waitsForModule(): boolean {
@@ -231,8 +231,8 @@ export class Cell implements KernelCell {
 
   // ---- stopping
 
-  stopSoon(context: KernelContext): void {
-    if (this.#context === context) this.#stopRequested = true;
+  stopSoon(context: KernelContext, reason: Down['reason']): void {
+    if (this.#context === context) this.#stopReason = reason;
   }
 
   /** Graceful shutdown: asks a running actor to finish. A pending restart needs {@link Kind.drainRestarts}. */
@@ -298,7 +298,7 @@ export class Cell implements KernelCell {
     this.#actor = null;
     this.#work = null;
     this.#context = null;
-    this.#stopRequested = false;
+    this.#stopReason = null;
     this.#restartAt = restartAt;
     this.address = { ...ended, incarnation: this.#host.nextIncarnation() };
     this.#drop(ended, reason);
@@ -306,7 +306,7 @@ export class Cell implements KernelCell {
     if (context !== null) this.#host.router.forget(context);
     this.#host.router.notifyWatchers(this, ended, reason);
     if (context === null) this.#settled();
-    else context.resources.end(this.#host.ports, reason === 'stopped', () => this.#settled());
+    else context.resources.end(this.#host.ports, !this.#endedByCrash, () => this.#settled());
   }
 
   /** Turns the queued messages into dead letters, since their target incarnation has ended. */

@@ -110,8 +110,8 @@ export class ActorContext implements KernelContext, IoOwner {
     return this.#host.spawn(this.#cell, kind, key, init) as Address<Child>;
   }
 
-  stop(): void {
-    this.#cell.stopSoon(this);
+  stop(reason?: 'moved'): void {
+    this.#cell.stopSoon(this, reason ?? 'stopped');
   }
 
   inSteps(work: Iterator<void>): void {

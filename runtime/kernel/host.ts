@@ -23,7 +23,7 @@ export interface KernelCell {
   enqueueReply(message: Message, from: Address): void;
   runGuarded(context: KernelContext, run: () => void): void;
   inSteps(context: KernelContext, work: Iterator<void>): void;
-  stopSoon(context: KernelContext): void;
+  stopSoon(context: KernelContext, reason: Down['reason']): void;
 }
 
 /** The routing operations that cells and contexts need. Implemented in router.ts. */

@@ -141,7 +141,7 @@ export class Queue {
   /** Set if the queue is deleted. No client sees it, and it ends once its dead letters are moved. */
   remains: Remains | undefined;
   /** The lane ends below which deliveries may have been forgotten; `all` until re-routing is complete. */
-  #recovered: readonly number[] | 'all' | null = null;
+  recovered: readonly number[] | 'all' | null = null;
   readonly #environment: QueueEnvironment;
 
   constructor(
@@ -326,18 +326,18 @@ export class Queue {
   }
 
   beginRecovery(): void {
-    if (this.hadUnloggedConsumer && this.window.backlog.indexed) this.#recovered = 'all';
+    if (this.hadUnloggedConsumer && this.window.backlog.indexed) this.recovered = 'all';
   }
 
   endRecovery(): void {
     const { backlog } = this.window;
-    if (this.#recovered === 'all' && backlog.indexed) this.#recovered = backlog.lanes.map(({ end }) => end);
+    if (this.recovered === 'all' && backlog.indexed) this.recovered = backlog.lanes.map(({ end }) => end);
   }
 
   mayHaveDelivered(position: number): boolean {
-    if (this.#recovered === null) return false;
-    if (this.#recovered === 'all') return true;
-    for (const end of this.#recovered) if (position < end && laneOf(end) === laneOf(position)) return true;
+    if (this.recovered === null) return false;
+    if (this.recovered === 'all') return true;
+    for (const end of this.recovered) if (position < end && laneOf(end) === laneOf(position)) return true;
     return false;
   }
 
@@ -499,9 +499,9 @@ export class Queue {
   }
 
   /** Returns the owner's leased messages as if they had never been delivered. */
-  undeliver(owner: string): void {
+  undeliver(owner: string, except?: ReadonlySet<number>): void {
     for (const { state, owner: holder, entry } of this.window.counts.leased > 0 ? this.window.slots : [])
-      if (state === 'leased' && holder === owner)
+      if (state === 'leased' && holder === owner && !except?.has(entry.position))
         this.settle({ first: entry.position, last: entry.position, action: 'release' }, owner);
   }
 

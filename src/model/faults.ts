@@ -189,6 +189,8 @@ export interface Fault {
   readonly overShare?: true;
   /** Set on NOT_LEADER if the node that leads the partition is known. */
   readonly leader?: number;
+  /** Set if the request has had no effect, and can be sent to the successor of its coordinator. */
+  readonly moved?: true;
 }
 
 export interface RecordFaults {
@@ -217,6 +219,8 @@ export function fault(code: FaultCode, message: string): Fault {
   const kind: FaultKind = kinds[code];
   return { code, message, retryable: kind.retryable, hint: kind.hint };
 }
+
+export const MOVED: Fault = { ...fault('UNAVAILABLE', 'the coordinator is moving to another node'), moved: true };
 
 /** A value or a fault. */
 export type Result<T> = { readonly ok: true; readonly value: T } | { readonly ok: false; readonly fault: Fault };

@@ -40,6 +40,8 @@ export const FEATURES = {
   packs: { title: 'packs', level: 6, format: 6 },
   /** Also the shelves of blocked messages and dead letters. */
   spilling: { title: 'spilled queue indexes', level: 7, format: 7, marker: '7/spilling' },
+  /** Needs no marker, because earlier releases ignore its records. */
+  handOver: { title: 'the hand-over of queue coordinators', level: 7 },
   indexedStart: { title: 'the option "from" of a queue with priorities or a length limit', level: 7 },
   queueLimits: { title: 'job queues or the limits of a whole queue', level: 7, format: 7, marker: '7/queue-limits' },
   /** Also the removal of a message from far ahead in a partition queue. */

@@ -20,6 +20,7 @@ import {
   REPLY_TO,
   type SettledRange,
 } from '../contract.ts';
+import { UnackedCounts } from '../unacked.ts';
 import type { Client } from './client.ts';
 import { topicRight } from './rights.ts';
 import { ChannelCredit, Claim } from './shared-credit.ts';
@@ -28,11 +29,23 @@ import { StreamCursor } from './stream-cursor.ts';
 import type { LocalQueue, QueueConsumer } from './virtual-host.ts';
 
 interface Subscription extends Consumer, QueueConsumer {
+  readonly command: ConsumeCommand;
   readonly queue: LocalQueue;
   readonly sharedCredit: Claim;
   cursor: StreamCursor | null;
   cancelled(): void;
 }
+
+/** What restores a channel after a planned move. */
+export type ChannelNote =
+  | ConsumeCommand
+  | PrefetchCommand
+  | {
+      readonly op: 'held';
+      readonly channel: ChannelId;
+      readonly byQueue: readonly (readonly [queue: number, count: number])[];
+      readonly byConsumer: readonly (readonly [consumer: number, count: number])[];
+    };
 
 const UNLIMITED = Number.POSITIVE_INFINITY;
 const CONSUMERS_PER_QUEUE_MAX = 10_000;
@@ -63,7 +76,9 @@ export class ChannelFeed {
   readonly #credit: ChannelCredit;
   readonly #subscriptions = new Map<number, Subscription>();
   /** The number of unacked messages, by queue id. */
-  readonly #leased = new Map<number, number>();
+  readonly #leased = new UnackedCounts();
+  /** By consumer, including the deliveries of earlier sessions. */
+  readonly #unacked = new UnackedCounts();
   #abortGet: (() => void) | null = null;
 
   constructor(client: Client, id: ChannelId) {
@@ -71,6 +86,29 @@ export class ChannelFeed {
     this.#id = id;
     this.#owner = `${client.connection}/${id}`;
     this.#credit = new ChannelCredit(() => client.push({ type: 'amqpStarved', origin: this.#originOf(0, 0) }));
+  }
+
+  *handOver(): Generator<ChannelNote> {
+    const channel = this.#id;
+    yield { op: 'held', channel, byQueue: this.#leased.list(), byConsumer: this.#unacked.list() };
+    yield { op: 'prefetch', channel, ...this.#credit.terms };
+    for (const { command, cursor } of this.#subscriptions.values())
+      yield { ...command, resumeAt: cursor?.position ?? null };
+  }
+
+  takeOver({ byQueue, byConsumer }: ChannelNote & { op: 'held' }): void {
+    for (const [queue, count] of byQueue) this.#leased.add(queue, count);
+    for (const [consumer, count] of byConsumer) this.addCredit(consumer, -count);
+  }
+
+  /** @param count settled deliveries; negative for those that the client holds from another coordinator. */
+  addCredit(consumer: number, count: number): void {
+    this.#unacked.add(consumer, -count);
+    this.#credit.settled(count);
+    const subscription = this.#subscriptions.get(consumer);
+    if (subscription === undefined) return;
+    subscription.credit.messages += count;
+    subscription.wake();
   }
 
   setPrefetch(command: PrefetchCommand): void {
@@ -92,18 +130,21 @@ export class ChannelFeed {
     const origin = this.#originOf(command.consumer, queue.handle.id);
     const wake = (): void => (subscription.cursor ?? queue.handle).wake();
     const claim = new Claim(client.window, noAck ? null : this.#credit, wake);
+    const prefetch = noAck ? UNLIMITED : command.prefetch || UNLIMITED;
     const subscription: Subscription = {
+      command,
       queue,
       exclusive,
       cursor: null,
       owner: this.#owner,
       holder: this.#client.origin,
       priority: args['x-priority'] ?? 0,
-      credit: { messages: noAck ? UNLIMITED : command.prefetch || UNLIMITED, bytes: UNLIMITED },
+      credit: { messages: prefetch - this.#unacked.of(command.consumer), bytes: UNLIMITED },
       sharedCredit: claim,
       wake,
       deliver: (deliveries) => {
         this.#deliver(origin, queue, deliveries, noAck);
+        if (!noAck) this.#unacked.add(command.consumer, deliveries.length);
         claim.served(deliveries.length);
       },
       passOn: (message, source) => command.forReplies && claim.bytes > 0 && this.#passOn(origin, message, source),
@@ -212,21 +253,16 @@ export class ChannelFeed {
     // A range fails as a whole if retention has removed one of its messages.
     if (queue?.isStream === false && !queue.handle.settle({ first, last, action }, this.#owner).ok)
       for (let position = first; position <= last; position++) this.#settleOne(queue, position, action);
-    this.#countLeases(origin.queue, -count);
+    this.#leased.add(origin.queue, -count);
     if (queue !== undefined && action === 'ack') queue.traffic.acked += count;
-    if (origin.consumer === 0) return;
-    this.#credit.settled(count);
-    const subscription = this.#subscriptions.get(origin.consumer);
-    if (subscription === undefined) return;
-    subscription.credit.messages += count;
-    subscription.wake();
+    if (origin.consumer !== 0) this.addCredit(origin.consumer, count);
   }
 
   /** @param autoDelete false if the consumers are about to be registered again. */
   close(autoDelete: boolean): void {
     this.#abortGet?.();
     for (const consumer of this.#subscriptions.keys()) this.cancel(consumer, autoDelete);
-    for (const id of this.#leased.keys()) this.#client.environment.host.queue(id)?.release(this.#owner);
+    for (const [id] of this.#leased.list()) this.#client.environment.host.queue(id)?.release(this.#owner);
   }
 
   #deliver(origin: DeliveryOrigin, queue: LocalQueue, deliveries: readonly Delivery[], noAck: boolean): void {
@@ -265,7 +301,7 @@ export class ChannelFeed {
         return outgoingOf(queue, source, delivery);
       });
       if (noAck) for (const { position } of deliveries) this.#settleOne(queue, position, 'ack');
-      else this.#countLeases(queue.handle.id, deliveries.length);
+      else this.#leased.add(queue.handle.id, deliveries.length);
       queue.traffic.delivered += deliveries.length;
       return messages;
     } catch (error) {
@@ -276,12 +312,6 @@ export class ChannelFeed {
 
   #settleOne({ handle }: LocalQueue, position: number, action: SettledRange['action']): void {
     handle.settle({ first: position, last: position, action }, this.#owner);
-  }
-
-  #countLeases(queue: number, change: number): void {
-    const count = (this.#leased.get(queue) ?? 0) + change;
-    if (count > 0) this.#leased.set(queue, count);
-    else this.#leased.delete(queue);
   }
 
   #revoke(origin: DeliveryOrigin, error: Reason | null): void {

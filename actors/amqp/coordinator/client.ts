@@ -15,6 +15,8 @@ import { OutputWindow } from './shared-credit.ts';
 import type { Source } from './sources.ts';
 import { type AmqpQueue, isLocal, type LocalQueue, type QueueDefinition, type VirtualHost } from './virtual-host.ts';
 
+export type Identity = Pick<AttachCommand, 'vhost' | 'connection' | 'name' | 'epoch' | 'principal'>;
+
 export class Client {
   readonly environment: Environment;
   readonly role: Role;
@@ -26,7 +28,7 @@ export class Client {
   readonly window = new OutputWindow();
   principal: Principal;
 
-  constructor(role: Role, address: Address, command: AttachCommand) {
+  constructor(role: Role, address: Address, command: Identity) {
     this.environment = role.environment;
     this.role = role;
     this.vhost = role.vhost;
@@ -35,6 +37,11 @@ export class Client {
     this.epoch = command.epoch;
     this.#name = command.name ?? '';
     this.principal = command.principal;
+  }
+
+  get identity(): Identity {
+    const { vhost, connection, epoch, principal } = this;
+    return { vhost: vhost.name, connection, name: this.#name, epoch, principal };
   }
 
   /** For the commands that only the primary gets. */

@@ -15,8 +15,9 @@ import type {
   QueueExtension,
   QueueHandle,
 } from '../../queue-coordinator/extension.ts';
-import type { AttachCommand, SessionCommand } from '../contract.ts';
+import type { AttachCommand, RejoinCommand, SessionCommand } from '../contract.ts';
 import { addresseesOf } from './addressees.ts';
+import type { ChannelNote } from './channel-feed.ts';
 import { Client } from './client.ts';
 import { refusesUnconsumed } from './congestion.ts';
 import { deadLetterOf, denyDeadLetter } from './dead-letters.ts';
@@ -30,7 +31,7 @@ import { denySource } from './rights.ts';
 import type { Role } from './role.ts';
 import { type Add, type Elsewhere, Routing } from './routing.ts';
 import { Secondary, type SecondaryRecord } from './secondary.ts';
-import { NO_SESSION, Session, unlessFailed } from './session.ts';
+import { NO_SESSION, Session, type SessionNote, unlessFailed } from './session.ts';
 import { Sources, type SourcesRecord } from './sources.ts';
 import type { PeerCommand } from './sync.ts';
 import type { AmqpQueue, DeadLetterSource, Reconfiguring, VirtualHost } from './virtual-host.ts';
@@ -42,7 +43,7 @@ type AmqpRecord =
   | Reconfiguring
   | (RoleRecord & { readonly vhost: string })
   | { readonly type: 'started'; readonly at: number };
-type Command = AttachCommand | SessionCommand | PeerCommand | AmqpQuery;
+type Command = AttachCommand | RejoinCommand | SessionCommand | PeerCommand | AmqpQuery;
 type Respond = (result: Result<unknown>) => void;
 
 /** After a failover, connections have this long to reclaim their exclusive and auto-delete queues. */
@@ -57,6 +58,8 @@ export class AmqpExtension implements QueueExtension<AmqpRecord, Command> {
   readonly #sessions = new Map<string, Session>();
   readonly #routings = new Map<string, Routing>();
   #startedAt: number | null = null;
+  /** The name of the session to which the next notes belong. */
+  #restoring = '';
 
   constructor(host: ExtensionHost) {
     this.#init = host.init;
@@ -101,6 +104,23 @@ export class AmqpExtension implements QueueExtension<AmqpRecord, Command> {
     this.#advance();
   }
 
+  *handOver(): Generator<SessionNote | ChannelNote> {
+    for (const session of this.#sessions.values()) yield* session.handOver();
+  }
+
+  takeOver(note: SessionNote | ChannelNote): void {
+    if (note.op === 'session') {
+      const address = this.#environment.host.arrivals.expect(note.address, (absent) => this.down(absent));
+      this.#sessions.set(address.name, new Session(new Client(this.#role(note.vhost), address, note)));
+      this.#restoring = address.name;
+    }
+    this.#sessions.get(this.#restoring)?.takeOver(note);
+  }
+
+  keepsLeases(handle: QueueHandle): boolean {
+    return this.#ownerOf(handle)[1] !== undefined;
+  }
+
   topicsChanged(): void {
     this.#environment.sources.topicsChanged();
     this.#advance();
@@ -117,6 +137,9 @@ export class AmqpExtension implements QueueExtension<AmqpRecord, Command> {
         this.#role(command.vhost).whenReady(unlessFailed(respond, enlarge));
         break;
       }
+      case 'rejoin':
+        this.#rejoin(command, from, respond);
+        break;
       case 'manage':
         if (this.#startedAt === null && command.action.action !== 'report') this.#logStart();
         manage(this.#role(command.vhost), command, from, respond);
@@ -220,9 +243,19 @@ export class AmqpExtension implements QueueExtension<AmqpRecord, Command> {
     if (this.#startedAt === null) this.#logStart();
     const session = new Session(new Client(role, from, command));
     this.#sessions.set(from.name, session);
+    this.#environment.host.arrivals.forget(from);
     this.#environment.host.watch(from);
     respond(ok(role instanceof Primary ? { secondaries: role.secondaries } : {}));
     session.resume(command);
+  }
+
+  #rejoin(command: RejoinCommand, from: Address, respond: Respond): void {
+    const session = this.#sessions.get(from.name);
+    const hasSession = session?.isAwaiting(command) === true;
+    respond(ok({ hasSession }));
+    if (!hasSession) return;
+    this.#environment.host.arrivals.forget(from);
+    session.rejoined();
   }
 
   #detach(from: Address, respond: Respond): void {

@@ -1,4 +1,5 @@
 /** Executes the commands of one connection. */
+import type { Address } from '../../../runtime/actor.ts';
 import { failed, ok, type Result } from '../../../src/model/faults.ts';
 import { reasonOf } from '../../../src/protocols/amqp/errors.ts';
 import { PURGE_RETRY_MS } from '../../queue-coordinator/contract.ts';
@@ -8,11 +9,12 @@ import {
   CHANNEL_CLOSED,
   type ChannelId,
   type ProgressCommand,
+  type RejoinCommand,
   type SessionCommand,
   type TopologyCommand,
 } from '../contract.ts';
-import { ChannelFeed } from './channel-feed.ts';
-import type { Client } from './client.ts';
+import { ChannelFeed, type ChannelNote } from './channel-feed.ts';
+import type { Client, Identity } from './client.ts';
 import { Primary } from './primary.ts';
 import { Publishing } from './publishing.ts';
 import type { Done } from './role.ts';
@@ -22,6 +24,13 @@ import { dependsOnRouting, executeTopology, type Inspected, withoutLineEnds } fr
 type Command = Exclude<SessionCommand, { op: 'detach' }>;
 
 type Respond = (result: Result<Answer>) => void;
+
+/** What restores a session after a planned move. The notes of its channels follow. */
+export interface SessionNote extends Identity {
+  readonly op: 'session';
+  readonly address: Address;
+  readonly windowBytes: number;
+}
 
 const DONE = ok({});
 export const NO_SESSION = failed('UNAVAILABLE', 'the connection has lost its session');
@@ -39,14 +48,43 @@ export class Session {
   readonly #channels = new Map<ChannelId, ChannelFeed>();
   readonly #publishing: Publishing;
   #closed = false;
+  /** After a planned move, the output window is kept here until the connection has rejoined. */
+  #withheldBytes: number | null = null;
 
   constructor(client: Client) {
     this.client = client;
     this.#publishing = new Publishing(client);
   }
 
+  *handOver(): Generator<SessionNote | ChannelNote> {
+    const { identity, address, window } = this.client;
+    yield { op: 'session', ...identity, address, windowBytes: this.#withheldBytes ?? window.bytes };
+    for (const channel of this.#channels.values()) yield* channel.handOver();
+  }
+
+  takeOver(note: SessionNote | ChannelNote): void {
+    if (note.op === 'session') {
+      this.#withheldBytes = note.windowBytes;
+      this.client.window.bytes = 0;
+    } else if (note.op === 'held') this.#channel(note.channel).takeOver(note);
+    else this.resume({ resume: [note] });
+  }
+
+  isAwaiting({ connection, epoch }: RejoinCommand): boolean {
+    return this.#withheldBytes !== null && connection === this.client.connection && epoch === this.client.epoch;
+  }
+
+  rejoined(): void {
+    const { window } = this.client;
+    window.bytes = this.#withheldBytes as number;
+    this.#withheldBytes = null;
+    window.offer();
+  }
+
   /** Registers the consumers of an earlier session, and cancels those that are no longer possible. */
-  resume({ resume, epoch }: AttachCommand): void {
+  resume({ resume, unacked = [] }: Pick<AttachCommand, 'resume' | 'unacked'>): void {
+    const { epoch } = this.client;
+    for (const [channel, consumer, count] of unacked) this.#channel(channel).addCredit(consumer, -count);
     for (const { channel } of resume) this.#channel(channel);
     for (const command of resume)
       this.#attempt(command, (answer) => {
@@ -222,9 +260,10 @@ export class Session {
     }
   }
 
-  #progress({ settled, closed, written }: ProgressCommand): void {
+  #progress({ settled, forgotten = [], closed, written }: ProgressCommand): void {
     const { window } = this.client;
     for (const range of settled) this.#channels.get(range.origin.channel)?.settle(range);
+    for (const [channel, consumer, count] of forgotten) this.#channels.get(channel)?.addCredit(consumer, count);
     for (const id of closed) this.#closeChannel(id);
     window.bytes += written;
     window.offer();

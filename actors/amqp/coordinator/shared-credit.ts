@@ -59,6 +59,10 @@ export class ChannelCredit {
     return this.#limit !== NO_LIMIT;
   }
 
+  get terms(): Pick<PrefetchCommand, 'count' | 'borrows'> {
+    return { count: this.isLimited ? this.#limit : 0, borrows: this.#borrows };
+  }
+
   setLimit({ count, borrows }: PrefetchCommand): void {
     this.#limit = count || NO_LIMIT;
     this.#borrows = borrows === true;

@@ -22,6 +22,11 @@ export class BorrowedIds {
     return this.#end - this.#first + (this.#others?.size ?? 0);
   }
 
+  get all(): number[] {
+    const range = Array.from({ length: this.#end - this.#first }, (_, index) => this.#first + index);
+    return [...range, ...(this.#others?.keys() ?? [])];
+  }
+
   has(packetId: number): boolean {
     return this.#isInRange(packetId) || this.#others?.has(packetId) === true;
   }
@@ -34,6 +39,13 @@ export class BorrowedIds {
       this.#end = packetId + 1;
     } else if (packetId === this.#end) this.#end++;
     else this.#addOther(packetId, null);
+  }
+
+  /** The ids and positions of a feed's messages. */
+  of(feed: Feed): [packetId: number, position: number][] {
+    const found: [number, number][] = [];
+    for (const [id, source] of this.#others ?? []) if (source?.feed === feed) found.push([id, source.position]);
+    return found;
   }
 
   /** Frees the id and tells its feed. An unknown id is ignored. */

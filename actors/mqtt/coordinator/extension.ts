@@ -1,11 +1,14 @@
 /** The MQTT extension of a queue coordinator: it passes commands, state records and messages to its parts. */
 
 import type { Address } from '../../../runtime/actor.ts';
+import { localName } from '../../../runtime/address.ts';
 import type { EnqueueOptions } from '../../../src/delivery/consumer.ts';
 import { failed, ok } from '../../../src/model/faults.ts';
 import type { StoredMessage } from '../../../src/model/message.ts';
 import type { MqttQuery } from '../../../src/model/mqtt/reports.ts';
+import { coordinatorOfScope } from '../../../src/model/queue.ts';
 import { REASON } from '../../../src/protocols/mqtt/reasons.ts';
+import { queueCoordinatorAddress } from '../../queue-coordinator/contract.ts';
 import type { Addressee, ExtensionHost, QueueExtension, QueueHandle } from '../../queue-coordinator/extension.ts';
 import {
   type ClaimCommand,
@@ -22,9 +25,9 @@ import {
 import { addresseesOf } from './addressees.ts';
 import { Environment, RETAINED_COORDINATOR, type Respond, refusal } from './environment.ts';
 import { receiveExactlyOnce } from './exactly-once.ts';
-import { type GroupCommand, type GroupRecord, Groups } from './groups.ts';
+import { type GroupCommand, type GroupRecord, Groups, type PollerNote } from './groups.ts';
 import { Handover } from './handover.ts';
-import { Lifecycle } from './lifecycle.ts';
+import { Lifecycle, type LinkNote } from './lifecycle.ts';
 import { Presence } from './presence.ts';
 import { describeSession, listSessions } from './reports.ts';
 import { type RetainedRecord, RetainedStore } from './retained.ts';
@@ -32,6 +35,7 @@ import { deleteRetained, listRetained } from './retained-admin.ts';
 import type { RetainedQuery } from './retained-matches.ts';
 import { Routing } from './routing.ts';
 import { type SessionRecord, SessionStore } from './session.ts';
+import { SharedFeed } from './shared-feed.ts';
 import { Sources, type SourcesRecord, type SyncCommand } from './sources.ts';
 import { Statistics } from './statistics.ts';
 import { Subscriptions } from './subscriptions.ts';
@@ -149,17 +153,50 @@ export class MqttExtension implements QueueExtension<MqttRecord, Command> {
     this.#retained?.succession.bequeath();
   }
 
+  *handOver(): Generator<LinkNote | PollerNote> {
+    yield* this.#lifecycle.handOver();
+    yield* this.#groups.handOver();
+  }
+
+  takeOver(note: LinkNote | PollerNote): void {
+    const { arrivals } = this.#environment.host;
+    if ('group' in note) this.#groups.takeOver(note);
+    else
+      this.#lifecycle.takeOver(
+        note,
+        arrivals.expect(note.outbox.address, (absent) => this.down(absent, false)),
+      );
+  }
+
+  keepsLeases({ ref }: QueueHandle): boolean {
+    return ref.name === 'session' || ref.name === 'shared';
+  }
+
+  /** QoS 0 messages that wait for room are not handed over, so the output keeps flowing. */
+  servesToTheEnd({ op }: Command): boolean {
+    return op === 'progress';
+  }
+
   topicsChanged(): void {
     this.#sources.topicsChanged();
   }
 
   /** A connection that ends by itself detaches first, so this one has crashed or become unreachable. */
-  down(address: Address): void {
+  down(address: Address, hasMoved: boolean): void {
     const session = this.#lifecycle.connected.get(address.name);
     this.#handover.release(address.name);
     session?.link?.outbox.push({ type: 'mqttClose', reason: REASON.serverBusy, text: 'the session was unreachable' });
     if (session !== undefined) this.#lifecycle.connectionLost(session);
-    else if (address.name.startsWith('queue-coordinator/')) this.#groups.coordinatorDown(address);
+    else if (address.name.startsWith('queue-coordinator/')) this.#groups.coordinatorDown(address, hasMoved);
+    if (hasMoved) this.#rejoinGroups(address);
+  }
+
+  /** A member that has no room for messages has no poll whose failure would tell it of the move. */
+  #rejoinGroups({ node, name }: Address): void {
+    const hasMoved = ({ group }: SharedFeed): boolean =>
+      queueCoordinatorAddress(node, coordinatorOfScope(group)).name === localName(name);
+    for (const { link } of this.#lifecycle.connected.values())
+      for (const feed of link?.outbox.feeds ?? []) if (feed instanceof SharedFeed && hasMoved(feed)) feed.rejoin();
   }
 
   route(message: StoredMessage, add: (queue: QueueHandle, options?: EnqueueOptions) => void): void {
@@ -255,7 +292,8 @@ export class MqttExtension implements QueueExtension<MqttRecord, Command> {
     const session = this.#lifecycle.connected.get(from.name);
     if (command.op === 'disconnect' && !command.isDraining) this.#handover.release(from.name);
     // Waiting for the commit lets the notice of a takeover arrive first.
-    if (!session?.link) host.whenCommitted(() => respond(failed('UNAVAILABLE', 'the connection has lost its session')));
+    if (!session?.link || (session.link.outbox.isSuspended && command.op !== 'disconnect'))
+      host.whenCommitted(() => respond(failed('UNAVAILABLE', 'the connection has lost its session')));
     else if (command.op === 'changes') this.#subscriptions.change(session, session.link, command.changes, respond);
     else if (command.op === 'subscribe' || command.op === 'unsubscribe')
       this.#subscriptions.change(session, session.link, [command], respond);

@@ -4,7 +4,7 @@
  * The members' own coordinators have the last word on membership, so a lost `leave` is repaired by asking them.
  */
 
-import type { Address } from '../../../runtime/actor.ts';
+import type { Address, Timer } from '../../../runtime/actor.ts';
 import type { Consumer } from '../../../src/delivery/consumer.ts';
 import { failed, ok } from '../../../src/model/faults.ts';
 import { OPTION, parseFilter } from '../../../src/model/mqtt/topics.ts';
@@ -14,6 +14,7 @@ import { takeNext } from '../../../src/model/take-next.ts';
 import { accountOf } from '../../../src/model/usage.ts';
 import { tagPrefix, tagQos, tagRetain } from '../../../src/protocols/mqtt/delivery-tag.ts';
 import { NO_IDS } from '../../../src/routing/matcher.ts';
+import { RETURN_MS_MAX } from '../../queue-coordinator/contract.ts';
 import { MQTT_EXTENSION } from '../contract.ts';
 import { type Environment, gather, type Respond, refusal } from './environment.ts';
 import type { Outgoing } from './outbox.ts';
@@ -42,14 +43,21 @@ export type GroupCommand = {
       readonly bytes: number;
     }
   | { readonly op: 'ack'; readonly owner: string; readonly positions: readonly number[] }
+  /** After a planned move → whether the owner is known. Its messages return to the queue unless they are `held`. */
+  | { readonly op: 'rejoin'; readonly owner: string; readonly held: readonly number[] }
   /** Ends the poll, and returns the owner's messages to the queue. */
   | { readonly op: 'release'; readonly owner: string }
   /** QoS 0 messages that a member could not take. They have no lease that `release` would end. */
   | { readonly op: 'return'; readonly messages: readonly Outgoing[] }
 );
 
+export type PollerNote = Pick<Consumer, 'owner' | 'holder'> & { readonly group: string };
+
 interface Poller extends Consumer {
-  readonly coordinator: string;
+  /** Empty from a planned move until the member rejoins. */
+  coordinator: string;
+  /** Releases the messages of a member that does not rejoin. */
+  timeout: Timer | null;
   respond: Respond<Outgoing[]> | null;
 }
 
@@ -156,6 +164,9 @@ export class Groups {
         if (group === undefined) respond(failed('UNKNOWN_QUEUE', 'the shared subscription has ended'));
         else this.#poll(group, command, from, respond);
         return;
+      case 'rejoin':
+        respond(ok(group !== undefined && this.#rejoin(group, command, from)));
+        return;
       case 'leave':
         this.#leave(command.group, command.client);
         break;
@@ -187,9 +198,45 @@ export class Groups {
     this.#undealt.clear();
   }
 
-  coordinatorDown({ name }: Address): void {
+  coordinatorDown({ name }: Address, hasMoved: boolean): void {
     for (const group of this.#groups.values())
-      for (const { owner, coordinator } of group.pollers.values()) if (coordinator === name) release(group, owner);
+      for (const poller of group.pollers.values()) {
+        if (poller.coordinator !== name) continue;
+        if (hasMoved) this.#awaitRejoin(group, poller);
+        else release(group, poller.owner);
+      }
+  }
+
+  *handOver(): Generator<PollerNote> {
+    for (const [group, { pollers }] of this.#groups)
+      for (const { owner, holder } of pollers.values()) yield { group, owner, holder };
+  }
+
+  takeOver(note: PollerNote): void {
+    const group = this.#groups.get(note.group) as Group;
+    this.#awaitRejoin(group, this.#addPoller(group, note));
+  }
+
+  #awaitRejoin(group: Group, poller: Poller): void {
+    answer(poller, []);
+    poller.coordinator = '';
+    poller.timeout = this.#environment.host.after(RETURN_MS_MAX, () => release(group, poller.owner));
+  }
+
+  #rejoin(group: Group, { owner, held }: GroupCommand & { readonly op: 'rejoin' }, from: Address): boolean {
+    const poller = group.pollers.get(owner);
+    if (poller === undefined) return false;
+    answer(poller, []);
+    this.#follow(poller, from);
+    group.queue?.undeliver(owner, new Set(held));
+    return true;
+  }
+
+  #follow(poller: Poller, coordinator: Address): void {
+    const { host } = this.#environment;
+    poller.timeout?.cancel();
+    poller.coordinator = coordinator.name;
+    if (coordinator.name !== host.context.self.name) host.watch(coordinator);
   }
 
   /** Removes the members whose sessions have ended unnoticed. */
@@ -270,12 +317,29 @@ export class Groups {
     from: Address,
     respond: Respond<Outgoing[]>,
   ): void {
-    const poller: Poller = group.pollers.get(owner) ?? {
+    const known = group.pollers.get(owner);
+    // The poll has overtaken the predecessor's `down`, so the `rejoin` that follows would not list its messages.
+    if (known?.coordinator === '') {
+      respond(ok([]));
+      return;
+    }
+    const poller = known ?? this.#addPoller(group, { owner, holder });
+    if (known === undefined) this.#follow(poller, from);
+    Object.assign(poller.credit, { messages, bytes });
+    poller.respond = respond;
+    group.queue?.wake();
+    group.isVolatileTurn = !group.isVolatileTurn;
+    if (group.isVolatileTurn) deal(group);
+  }
+
+  #addPoller(group: Group, { owner, holder }: Pick<Consumer, 'owner' | 'holder'>): Poller {
+    const poller: Poller = {
       owner,
       holder,
-      coordinator: from.name,
-      credit: { messages, bytes },
-      respond,
+      coordinator: '',
+      timeout: null,
+      credit: { messages: 0, bytes: 0 },
+      respond: null,
       deliver: (deliveries) =>
         answer(
           poller,
@@ -284,14 +348,9 @@ export class Groups {
       drained: () => deal(group),
       cancelled: () => release(group, owner),
     };
-    if (!group.pollers.has(owner) && from.name !== this.#environment.host.context.self.name)
-      this.#environment.host.watch(from);
     group.pollers.set(owner, poller);
-    Object.assign(poller.credit, { messages, bytes });
-    poller.respond = respond;
     group.queue?.subscribe(poller);
-    group.isVolatileTurn = !group.isVolatileTurn;
-    if (group.isVolatileTurn) deal(group);
+    return poller;
   }
 
   #outgoing({ topic: source, tag, key, value, headers, timestamp, position }: Delivery): Outgoing {
@@ -339,6 +398,7 @@ function release({ pollers, queue }: Group, owner: string): void {
   const poller = pollers.get(owner);
   if (poller === undefined) return;
   pollers.delete(owner);
+  poller.timeout?.cancel();
   queue?.unsubscribe(poller);
   queue?.release(owner);
   poller.respond?.(failed('UNAVAILABLE', 'the poll was cancelled'));

@@ -16,13 +16,21 @@ import { type Environment, type Respond, refusal } from './environment.ts';
 import { FlappingDetector } from './flapping.ts';
 import type { GroupCommand } from './groups.ts';
 import type { Handover } from './handover.ts';
-import { Outbox } from './outbox.ts';
+import { type ClientTerms, Outbox, type OutboxNote } from './outbox.ts';
 import type { Presence } from './presence.ts';
 import type { Link, Peer, Session, SessionStore } from './session.ts';
 import { SessionFeed } from './session-feed.ts';
-import { SharedFeed } from './shared-feed.ts';
+import { SharedFeed, type SharedNote } from './shared-feed.ts';
 import type { Sources } from './sources.ts';
 import { FAILOVER_GRACE_MS, type Wills } from './wills.ts';
+
+/** What restores a session's link after a planned move. */
+export interface LinkNote {
+  readonly client: string;
+  readonly outbox: OutboxNote;
+  readonly repeatsBelow: number;
+  readonly shared: readonly SharedNote[];
+}
 
 const LINK_BYTES = 2_000;
 
@@ -77,6 +85,32 @@ export class Lifecycle {
     }
   }
 
+  *handOver(): Generator<LinkNote> {
+    for (const { client, link, peer } of this.connected.values()) {
+      const { outbox, feed } = link as Link;
+      // A session from before the cluster was upgraded cannot be resumed.
+      if (!peer?.id) {
+        outbox.close();
+        continue;
+      }
+      feed.returnUnsent();
+      const shared = outbox.feeds.filter((one) => one instanceof SharedFeed).map((one) => one.handOver());
+      yield { client, outbox: outbox.handOver(), repeatsBelow: feed.repeatsBelow, shared };
+    }
+  }
+
+  takeOver({ client, outbox, repeatsBelow, shared }: LinkNote, from: Address): void {
+    const session = this.#store.sessions.get(client) as Session;
+    this.#removeOrphan(session);
+    this.#wills.resumed(client);
+    const link = this.#link(session, outbox, from);
+    const { borrowed } = link.outbox;
+    link.feed.repeatsBelow = repeatsBelow;
+    for (const note of shared) SharedFeed.takeOver(this.#environment, session, link, note);
+    for (const packetId of outbox.borrowed) if (!borrowed.has(packetId)) borrowed.add(packetId, link.feed, -1);
+    this.#startFeeds(session, link);
+  }
+
   connect(command: ConnectCommand, from: Address, respond: Respond<Connected>): void {
     this.#sources.whenReady((unready) => {
       const { security } = this.#environment;
@@ -87,11 +121,18 @@ export class Lifecycle {
     });
   }
 
-  /** Waits for the pending moves, because the connection's next message must not overtake its QoS 2 messages. */
+  /**
+   * Waits for the pending moves, because the connection's next message must not overtake its QoS 2 messages. After a
+   * failover it also waits for routing, so that the session's queue has all the messages that may be repeats.
+   */
   resume(command: ResumeCommand, from: Address, respond: Respond<Resumed>): void {
+    const { host } = this.#environment;
+    const resume = (): void => host.whenMoved(() => this.#resume(command, from, respond));
+    host.arrivals.forget(from);
     this.#sources.whenReady((unready) => {
-      if (unready === null) this.#environment.host.whenMoved(() => this.#resume(command, from, respond));
-      else respond(refusal(unready));
+      if (unready !== null) respond(refusal(unready));
+      else if (this.connected.has(from.name)) resume();
+      else host.barrier(resume);
     });
   }
 
@@ -137,8 +178,17 @@ export class Lifecycle {
     return metadata.clustered && supports(metadata.cluster, 'mqttCoordination');
   }
 
-  #resume({ connect, id, hasWill, lastPacketId, acks }: ResumeCommand, from: Address, respond: Respond<Resumed>): void {
+  #resume(
+    { connect, id, hasWill, lastPacketId, acks, history }: ResumeCommand,
+    from: Address,
+    respond: Respond<Resumed>,
+  ): void {
     const session = this.#store.sessions.get(connect.clientId);
+    if (session?.peer?.id === id && history && session.link?.outbox.agreesWith(history)) {
+      respond(ok({ mappings: this.#sources.mappings }));
+      session.link.outbox.proceed(history, acks);
+      return;
+    }
     if (session?.peer?.id !== id || (hasWill && !this.#wills.resumed(connect.clientId))) {
       const outcome = (session?.peer?.id ?? id) === id ? 'ended' : 'takenOver';
       this.#environment.host.whenCommitted(() => respond(ok(outcome)));
@@ -151,6 +201,8 @@ export class Lifecycle {
     const inflight = this.#store.inflightOf(session);
     inflight.lastId ||= lastPacketId;
     const link = this.#link(session, connect, from);
+    link.feed.repeatsBelow = session.queue?.nextPosition ?? 0;
+    if (history) link.outbox.expectStrays(history);
     this.#start(session, link, () => respond(ok({ mappings: this.#sources.mappings })));
     link.outbox.progress(acks, 0);
   }
@@ -240,6 +292,10 @@ export class Lifecycle {
   #start(session: Session, link: Link, respond: () => void): void {
     link.outbox.requireCommit();
     link.outbox.afterOutput(respond);
+    this.#startFeeds(session, link);
+  }
+
+  #startFeeds(session: Session, link: Link): void {
     if (session.queue !== null) link.feed.consume(session.queue);
     for (const group of session.groups?.keys() ?? [])
       if (parseFilter(group)?.kind === 'shared') SharedFeed.start(this.#environment, session, link, group);
@@ -258,7 +314,7 @@ export class Lifecycle {
     this.#store.change(session, { type: 'session', expiry, offlineAt: 0, peer, ...(user && { user }) });
   }
 
-  #link(session: Session, command: ConnectCommand, from: Address): Link {
+  #link(session: Session, command: ClientTerms, from: Address): Link {
     const { matcher } = this.#store;
     const outbox = new Outbox(this.#environment, from, command, this.#store.inflightOf(session), (reason, topic) =>
       this.#presence.dropped(session, reason, topic),

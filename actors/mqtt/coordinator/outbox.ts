@@ -14,7 +14,7 @@ import { NO_PROPERTIES, PACKET_ID_MAX, type Properties, type Qos } from '../../.
 import { REASON } from '../../../src/protocols/mqtt/reasons.ts';
 import { expiryOf, isPlain, propertiesOf } from '../../../src/protocols/mqtt/records.ts';
 import { NO_IDS } from '../../../src/routing/matcher.ts';
-import { ACK, type ConnectCommand, OUTPUT_WINDOW_BYTES, type SessionPush } from '../contract.ts';
+import { ACK, type ConnectCommand, type LinkHistory, OUTPUT_WINDOW_BYTES, type SessionPush } from '../contract.ts';
 import { BorrowedIds } from './borrowed-ids.ts';
 import type { Environment } from './environment.ts';
 import { type Inflight, isExactlyOnce, positionOf, RELEASED } from './inflight.ts';
@@ -32,6 +32,8 @@ export interface Outgoing {
   readonly timestamp: number;
   /** In the queue that it came from; -1 if that queue expects no acknowledgement. */
   readonly position: number;
+  /** It may have been sent before a failover, with a packet id that is lost. */
+  readonly isRepeated?: boolean;
 }
 
 /** A source of messages: the session's queue, or a shared subscription. */
@@ -43,6 +45,23 @@ export interface Feed {
   /** The rules have changed. Withdraws the waiting messages that the client may no longer read. */
   recheck(): void;
   close(): void;
+}
+
+export type ClientTerms = Pick<
+  ConnectCommand,
+  'principal' | 'version' | 'inflightMax' | 'packetBytesMax' | 'topicAliasesMax'
+>;
+
+/** What restores an outbox after a planned move. Topic aliases are left out, because they can be assigned again. */
+export interface OutboxNote extends ClientTerms {
+  readonly address: Address;
+  readonly connectedAt: number;
+  readonly pushes: number;
+  readonly acks: number;
+  readonly strays: number;
+  readonly lastPacketId: number;
+  readonly borrowed: readonly number[];
+  readonly toResend: readonly (readonly [position: number, packetId: number])[];
 }
 
 export const NO_HEADERS: readonly RecordHeader[] = [];
@@ -75,7 +94,7 @@ export class Outbox {
   #waiting: { readonly feed: Feed; readonly message: Outgoing }[] = [];
   /** Of the oldest check among the waiting messages. */
   #rightsVersion = 0;
-  readonly #borrowed = new BorrowedIds();
+  readonly borrowed = new BorrowedIds();
   /** The packet ids, by position, of the previous connection's messages that are not resent yet. */
   #toResend: Map<number, number> | null = null;
   #windowBytes = OUTPUT_WINDOW_BYTES;
@@ -83,11 +102,19 @@ export class Outbox {
   #acknowledgements = 0;
   #needsCommit = false;
   #awaitingCommit = 0;
+  /** See {@link LinkHistory}. */
+  #pushes = 0;
+  #acks = 0;
+  #started = 0;
+  /** The QoS 1 messages that the client holds from before a failover. They count against its Receive Maximum. */
+  #strays = 0;
+  /** It has been handed over, and sends nothing until the connection has resumed the session. */
+  isSuspended = false;
 
   constructor(
     environment: Environment,
     address: Address,
-    command: ConnectCommand,
+    command: ClientTerms | OutboxNote,
     inflight: Inflight,
     dropped: Outbox['dropped'],
   ) {
@@ -95,18 +122,73 @@ export class Outbox {
     this.#environment = environment;
     this.address = address;
     this.principal = command.principal;
-    this.connectedAt = environment.now;
+    this.connectedAt = 'connectedAt' in command ? command.connectedAt : environment.now;
     this.#inflight = inflight;
     this.#inflightMax = command.inflightMax;
     this.#aliasesMax = command.topicAliasesMax;
     this.#probe = new LatencyProbe(environment.options.slowSubscriberMs, this.connectedAt);
     this.encoder.version = command.version;
     this.encoder.packetBytesMax = command.packetBytesMax;
-    for (const [packetId, state] of inflight.entries()) {
+    if ('pushes' in command) this.#takeOver(command);
+    else this.#prepareResending();
+  }
+
+  #prepareResending(): void {
+    for (const [packetId, state] of this.#inflight.entries()) {
       if (state === RELEASED)
         this.encoder.ack('pubrel', packetId); // [MQTT-4.4.0-1]
       else this.#toResend = (this.#toResend ?? new Map()).set(positionOf(state), packetId);
     }
+  }
+
+  handOver(): OutboxNote {
+    const { address, principal, connectedAt, encoder } = this;
+    this.#inflight.save(true);
+    return {
+      address,
+      principal,
+      connectedAt,
+      version: encoder.version,
+      packetBytesMax: encoder.packetBytesMax,
+      inflightMax: this.#inflightMax,
+      topicAliasesMax: this.#aliasesMax,
+      pushes: this.#pushes,
+      acks: this.#acks,
+      strays: this.#strays,
+      lastPacketId: this.#inflight.lastId,
+      borrowed: this.borrowed.all,
+      toResend: [...(this.#toResend ?? [])],
+    };
+  }
+
+  #takeOver({ pushes, acks, strays, lastPacketId, toResend }: OutboxNote): void {
+    this.isSuspended = true;
+    this.#windowBytes = 0;
+    this.#pushes = pushes;
+    this.#acks = acks;
+    this.#strays = strays;
+    this.#inflight.lastId = lastPacketId;
+    this.#toResend = toResend.length > 0 ? new Map(toResend) : null;
+  }
+
+  /** Whether the connection has all that the predecessor sent, and can repeat the acknowledgements that it missed. */
+  agreesWith({ pushes, reported, unconfirmed }: LinkHistory): boolean {
+    const missed = reported - this.#acks;
+    return this.isSuspended && pushes === this.#pushes && missed >= 0 && missed <= unconfirmed.length;
+  }
+
+  /** Call if it agrees with the history. */
+  proceed({ reported, unconfirmed }: LinkHistory, acks: readonly number[]): void {
+    const missed = unconfirmed.slice(unconfirmed.length - (reported - this.#acks));
+    this.isSuspended = false;
+    this.#pushes = 0;
+    this.progress([...missed, ...acks], OUTPUT_WINDOW_BYTES);
+    this.#acks = acks.length;
+  }
+
+  /** Call after a failover. */
+  expectStrays({ unacknowledged }: LinkHistory): void {
+    this.#strays = unacknowledged;
   }
 
   /** Bytes that feeds may deliver now. */
@@ -116,11 +198,11 @@ export class Outbox {
 
   /** QoS 1 and 2 messages that may be sent now [MQTT-3.3.4-9]. */
   get quota(): number {
-    return this.#inflightMax - this.unacknowledged + (this.#toResend?.size ?? 0);
+    return this.#inflightMax - this.#strays - this.unacknowledged + (this.#toResend?.size ?? 0);
   }
 
   get unacknowledged(): number {
-    return this.#inflight.size + this.#borrowed.size;
+    return this.#inflight.size + this.borrowed.size;
   }
 
   /** The previous connection's messages go first. */
@@ -181,6 +263,7 @@ export class Outbox {
   progress(acks: readonly number[], writtenBytes: number): void {
     const { now } = this.#environment;
     this.#windowBytes += writtenBytes;
+    this.#acks += acks.length;
     for (const ack of acks) this.#acknowledged(ack & ~PACKET_ID_MAX, ack & PACKET_ID_MAX, now);
     if (this.#waiting.length > 0 && !this.closeIfRevoked()) this.#sendWaiting(now);
     this.flush();
@@ -210,7 +293,7 @@ export class Outbox {
   flush(): void {
     for (const feed of this.feeds) feed.advance();
     this.#inflight.save(this.#needsCommit);
-    if (this.encoder.output.length === 0) return;
+    if (this.encoder.output.length === 0 || this.isSuspended) return;
     const bytes = this.encoder.output.take();
     this.#windowBytes -= bytes.length;
     const push: SessionPush = {
@@ -219,7 +302,10 @@ export class Outbox {
       messages: this.#published,
       acknowledged: this.#acknowledgements,
       lastPacketId: this.#inflight.lastId,
+      started: this.#started,
     };
+    this.#pushes++;
+    this.#started = 0;
     this.#environment.totals.sent += this.#published;
     this.#environment.totals.sentBytes += bytes.length;
     this.#published = 0;
@@ -250,9 +336,11 @@ export class Outbox {
     const isOwn = feed === this.feeds[0] && position >= 0;
     const resentId = isOwn ? this.#toResend?.get(position) : undefined;
     if (resentId !== undefined) this.#toResend?.delete(position);
-    const packetId = qos === 0 ? 0 : (resentId ?? this.#inflight.freeId(this.#borrowed));
+    const packetId = qos === 0 ? 0 : (resentId ?? this.#inflight.freeId(this.borrowed));
     const hasExpired = resentId === undefined && expiryOf(message.headers) < now; // [MQTT-3.3.2-5]
-    const isSent = !hasExpired && this.#encode(message, packetId, resentId !== undefined, now);
+    const dup = resentId !== undefined || (qos === 1 && message.isRepeated === true);
+    const isSent = !hasExpired && this.#encode(message, packetId, dup, now);
+    if (isSent && qos === 1 && resentId === undefined) this.#started++;
     if (isSent) this.#environment.totals.sentPayloadBytes += message.payload.length;
     else this.dropped(hasExpired ? 'expired' : 'frame_too_large', message.topic);
     if (isSent) this.#probe.sent(message.topic, packetId, message.retain ? now : message.timestamp, now);
@@ -262,7 +350,7 @@ export class Outbox {
     } else if (isOwn) {
       this.#inflight.sent(packetId, position, qos);
       this.#needsCommit ||= qos === 2 && this.#inflight.isLogged;
-    } else this.#borrowed.add(packetId, feed, position);
+    } else this.borrowed.add(packetId, feed, position);
   }
 
   #encode(message: Outgoing, packetId: number, dup: boolean, now: number): boolean {
@@ -297,8 +385,9 @@ export class Outbox {
   #acknowledged(kind: number, packetId: number, now: number): void {
     const state = this.#inflight.get(packetId);
     this.#probe.acknowledged(packetId, now);
+    if (kind === ACK.puback && this.#strays > 0) this.#strays--;
     if (state === undefined) {
-      if (kind === ACK.puback) this.#borrowed.acknowledged(packetId);
+      if (kind === ACK.puback) this.borrowed.acknowledged(packetId);
       else if (kind === ACK.pubrec) this.encoder.ack('pubrel', packetId, REASON.packetIdNotFound);
     } else if (state === RELEASED) {
       if (kind === ACK.pubcomp) this.#inflight.delete(packetId);

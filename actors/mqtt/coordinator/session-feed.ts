@@ -40,6 +40,8 @@ export class SessionFeed implements Feed, Consumer {
   readonly #session: FeedOwner;
   #queue: QueueHandle | null = null;
   #volatile: VolatileQueue | null = null;
+  /** After a failover, the connection may already have the messages before this position. */
+  repeatsBelow = 0;
   /** Messages taken from the queue. */
   #taken = 0;
   /** The last name that the client was allowed to read within the current step, and the topic that held it. */
@@ -159,6 +161,12 @@ export class SessionFeed implements Feed, Consumer {
     for (const { position } of this.#outbox.withdraw(this, (message) => this.isDenied(message))) this.#skip(position);
   }
 
+  /** Before a planned move: returns the messages that wait for the Receive Maximum to the queue. */
+  returnUnsent(): void {
+    for (const { position } of this.#outbox.withdraw(this))
+      if (position >= 0) this.#queue?.settle({ first: position, last: position, action: 'release' }, this.owner);
+  }
+
   close(): void {
     this.#queue?.unsubscribe(this);
     this.#queue?.release(this.owner);
@@ -214,6 +222,7 @@ export class SessionFeed implements Feed, Consumer {
         ids,
         timestamp,
         position,
+        isRepeated: position >= 0 && position < this.repeatsBelow,
       },
       now,
     );

@@ -1,11 +1,13 @@
 /** Polls the queue of a shared subscription on behalf of one connected member. */
 
+import { supports } from '../../../src/model/features.ts';
 import { OPTION } from '../../../src/model/mqtt/topics.ts';
 import { coordinatorOfScope } from '../../../src/model/queue.ts';
 import type { Qos } from '../../../src/protocols/mqtt/packets.ts';
 import { NO_IDS } from '../../../src/routing/matcher.ts';
 import type { Subscription } from '../../../src/routing/subscription-table.ts';
 import { mqttOrigin } from '../../plugins/origin.ts';
+import { MOVE_RETRY_MS } from '../../queue-coordinator/contract.ts';
 import { freshUuid } from '../../uuid.ts';
 import { type Environment, RETRY_MS, type Respond } from './environment.ts';
 import type { GroupCommand } from './groups.ts';
@@ -15,6 +17,14 @@ import type { Link, Session } from './session.ts';
 /** Pause after a message that the member may not read. The other members get it meanwhile. */
 const DENIED_RETRY_MS = 5_000;
 
+/** What restores a feed after a planned move. */
+export interface SharedNote {
+  readonly group: string;
+  readonly owner: string;
+  readonly sent: readonly (readonly [packetId: number, position: number])[];
+  readonly finished: readonly number[];
+}
+
 export class SharedFeed implements Feed {
   readonly group: string;
   readonly #environment: Environment;
@@ -22,7 +32,10 @@ export class SharedFeed implements Feed {
   readonly #link: Link;
   readonly #owner: string;
   #finished: number[] = [];
-  #unfinished = 0;
+  readonly #unfinished = new Set<number>();
+  /** The positions of each `ack` that has no response yet. */
+  readonly #acking = new Set<readonly number[]>();
+  #isRejoining = false;
   #isPolling = false;
   #isClosed = false;
 
@@ -33,17 +46,55 @@ export class SharedFeed implements Feed {
       outbox.feeds = [...outbox.feeds, new SharedFeed(environment, session, link, group)];
   }
 
-  private constructor(environment: Environment, session: Session, link: Link, group: string) {
+  static takeOver(environment: Environment, session: Session, link: Link, note: SharedNote): void {
+    const feed = new SharedFeed(environment, session, link, note.group, note.owner);
+    link.outbox.feeds = [...link.outbox.feeds, feed];
+    feed.#finished = [...note.finished];
+    for (const [packetId, position] of note.sent) {
+      link.outbox.borrowed.add(packetId, feed, position);
+      feed.#unfinished.add(position);
+    }
+    feed.rejoin();
+  }
+
+  private constructor(environment: Environment, session: Session, link: Link, group: string, owner?: string) {
     this.#environment = environment;
     this.#session = session;
     this.#link = link;
     this.group = group;
-    this.#owner = freshUuid(environment.host.context.random);
+    this.#owner = owner ?? freshUuid(environment.host.context.random);
+  }
+
+  handOver(): SharedNote {
+    return {
+      group: this.group,
+      owner: this.#owner,
+      sent: this.#link.outbox.borrowed.of(this),
+      finished: this.#unconfirmed,
+    };
+  }
+
+  get #unconfirmed(): number[] {
+    return [...this.#acking, this.#finished].flat();
+  }
+
+  /** Keeps the member's leases after a planned move of its own coordinator or of the group's. */
+  rejoin(): void {
+    if (this.#isRejoining || this.#isClosed) return;
+    this.#isRejoining = true;
+    const held = [...this.#unfinished, ...this.#unconfirmed];
+    this.#askSuccessor<boolean>({ op: 'rejoin', group: this.group, owner: this.#owner, held }, (isKnown) => {
+      this.#isRejoining = false;
+      this.#isPolling = false;
+      if (this.#isClosed) return;
+      if (isKnown.ok && isKnown.value) this.#link.outbox.flush();
+      else this.#restart(RETRY_MS);
+    });
   }
 
   finished(position: number): void {
     this.#finished.push(position);
-    this.#unfinished--;
+    this.#unfinished.delete(position);
   }
 
   advance(): void {
@@ -51,12 +102,21 @@ export class SharedFeed implements Feed {
     const { quota, room, isResending } = this.#link.outbox;
     this.#acknowledge();
     if (this.#subscription === undefined) this.#unsubscribed();
-    if (this.#subscription === undefined || this.#isPolling || isResending || quota <= 0 || room === 0) return;
+    if (
+      this.#subscription === undefined ||
+      this.#isPolling ||
+      this.#isRejoining ||
+      isResending ||
+      quota <= 0 ||
+      room === 0
+    )
+      return;
     this.#isPolling = true;
     const { user, address } = this.#link.outbox.principal;
     const holder = mqttOrigin(this.#session.client, user, address);
     this.#ask<Outgoing[]>({ op: 'poll', group, owner: this.#owner, holder, messages: quota, bytes: room }, (result) => {
       if (result.ok) this.#polled(result.value);
+      else if (result.fault.moved && supports(this.#environment.metadata.cluster, 'handOver')) this.rejoin();
       else if (!this.#isClosed) this.#restart(RETRY_MS);
     });
   }
@@ -73,19 +133,23 @@ export class SharedFeed implements Feed {
     this.#isClosed = true;
     outbox.feeds = outbox.feeds.filter((feed) => feed !== this);
     this.#acknowledge();
-    this.#ask({ op: 'release', group: this.group, owner: this.#owner });
+    this.#askSuccessor({ op: 'release', group: this.group, owner: this.#owner });
     this.#giveBack(outbox.withdraw(this));
   }
 
   #acknowledge(): void {
-    if (this.#finished.length > 0)
-      this.#ask({ op: 'ack', group: this.group, owner: this.#owner, positions: this.#finished.splice(0) });
+    if (this.#finished.length === 0) return;
+    const positions = this.#finished.splice(0);
+    this.#acking.add(positions);
+    this.#askSuccessor({ op: 'ack', group: this.group, owner: this.#owner, positions }, () =>
+      this.#acking.delete(positions),
+    );
   }
 
   /** Deliveries that have started are completed [MQTT-3.10.4-3], and the others go to the remaining members. */
   #unsubscribed(): void {
     const unsent = this.#link.outbox.withdraw(this);
-    if (unsent.length > 0 || this.#unfinished === 0) this.close();
+    if (unsent.length > 0 || this.#unfinished.size === 0) this.close();
     this.#giveBack(unsent);
   }
 
@@ -121,7 +185,7 @@ export class SharedFeed implements Feed {
     for (const message of messages) {
       const qos = Math.min(message.qos, options & OPTION.qos) as Qos;
       const retain = message.retain && (options & OPTION.retainAsPublished) !== 0;
-      if (message.position >= 0) this.#unfinished++;
+      if (message.position >= 0) this.#unfinished.add(message.position);
       this.#link.outbox.offer(this, { ...message, qos, retain, ids }, now);
     }
     this.#isPolling = false;
@@ -138,6 +202,14 @@ export class SharedFeed implements Feed {
         SharedFeed.start(this.#environment, this.#session, this.#link, this.group);
         this.#link.outbox.flush();
       });
+    });
+  }
+
+  /** Repeats the command if the group's coordinator is moving. */
+  #askSuccessor<T>(command: GroupCommand, then?: Respond<T>): void {
+    this.#ask<T>(command, (result) => {
+      if (result.ok || !result.fault.moved) then?.(result);
+      else this.#environment.host.after(MOVE_RETRY_MS, () => this.#askSuccessor(command, then));
     });
   }
 
