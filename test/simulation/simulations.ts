@@ -2,9 +2,9 @@
 import { SIMULATED_FAULTS, simulateCluster } from '../../src/testing/index.ts';
 import {
   faultsOf,
-  MODES,
   type Mode,
   marksOf,
+  modesOf,
   OWN_FAULTS,
   simulateWorkload,
   type WorkloadOptions,
@@ -44,8 +44,11 @@ export const CLUSTER_SIMULATIONS: readonly Simulation[] = [
     (workload): Simulation => ({
       name: workload.name,
       flags: ['--cluster', '--workload', workload.name],
-      modes: MODES,
-      coverage: (mode = 'cluster') => [...faultsOf(mode), ...OWN_FAULTS, ...marksOf(workload, mode)],
+      modes: modesOf(workload),
+      coverage: (mode = 'cluster') => [
+        ...(workload.maintenance ? [] : [...faultsOf(mode), ...OWN_FAULTS]),
+        ...marksOf(workload, mode),
+      ],
       simulate: (options) => simulateWorkload(workload, options),
     }),
   ),

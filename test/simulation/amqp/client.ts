@@ -13,7 +13,7 @@ export const AMQP_PORT = 5672;
 const RESPONSE_MS_MAX = 5_000;
 const ZERO = { bit: false, octet: 0, short: 0, long: 0, longlong: 0, shortstr: '', longstr: EMPTY, table: EMPTY };
 
-export type Delivery = Method<'basic.deliver'> & { readonly body: string };
+export type Delivery = Method<'basic.deliver' | 'basic.get-ok'> & { readonly body: string };
 /** Omitted fields are zero or empty. */
 type Fields<Name extends MethodName> = Partial<Method<Name>>;
 
@@ -112,9 +112,17 @@ export class Channel {
     return this.deliveries.splice(0);
   }
 
+  /** Takes one message, or none if the queue is empty. */
+  *get(queue: string): Task<Delivery[]> {
+    this.#replies.length = 0;
+    this.send('basic.get', { queue });
+    yield* this.connection.expect(() => this.#replies.length + this.deliveries.length > 0, RESPONSE_MS_MAX);
+    return this.deliveries.splice(0);
+  }
+
   #handle(method: Method): void {
     this.#run.cluster.trace(`${this.#name} receives ${'replyText' in method ? method.replyText : method.name}`);
-    if (method.name === 'basic.deliver' || method.name === 'basic.return') this.#awaitsBody = method;
+    if (['basic.deliver', 'basic.get-ok', 'basic.return'].includes(method.name)) this.#awaitsBody = method;
     else if (method.name === 'basic.ack' || method.name === 'basic.nack') this.#confirm(method);
     else if (method.name === 'channel.close' || method.name === 'connection.close') {
       this.error = method.replyCode;
@@ -124,7 +132,8 @@ export class Channel {
 
   #handleBody(body: string): void {
     this.#run.cluster.trace(`${this.#name} receives the body ${body}`);
-    if (this.#awaitsBody?.name === 'basic.deliver') this.deliveries.push({ ...this.#awaitsBody, body });
+    if (this.#awaitsBody?.name === 'basic.deliver' || this.#awaitsBody?.name === 'basic.get-ok')
+      this.deliveries.push({ ...this.#awaitsBody, body });
     else this.returned.add(body);
   }
 

@@ -16,7 +16,7 @@ export class Connection {
   #socket: Socket | null = null;
 
   /** @param host default: a random node. */
-  constructor(run: Run, port: number, readFrame: ReadFrame, host = run.cluster.pick(run.cluster.nodes).name) {
+  constructor(run: Run, port: number, readFrame: ReadFrame, host = run.pickNode().name) {
     this.#run = run;
     let input: Buffer = Buffer.alloc(0);
     const data = (chunk: Uint8Array): void => {

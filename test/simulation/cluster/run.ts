@@ -3,6 +3,7 @@ import type { Network } from '../../../runtime/ports.ts';
 import type { SeededRandom } from '../../../runtime/simulated/random.ts';
 import type { Topic, TopicSettings } from '../../../src/model/topic.ts';
 import type { SimulatedCluster, Task } from '../../../src/testing/simulation/cluster.ts';
+import type { SimulatedNode } from '../../../src/testing/simulation/node.ts';
 
 export const CLIENT_HOST = 'clients';
 /** Once the faults have ended, anything that is promised must happen within this time. */
@@ -16,6 +17,10 @@ export class Run {
   readonly marks: Record<string, number> = {};
   /** `calm` precedes the first fault, and `stopping` follows the end of the last. */
   phase: 'calm' | 'faults' | 'stopping' = 'calm';
+  /** If set, clients connect only to this node. */
+  home: SimulatedNode | null = null;
+  /** A step of maintenance is near or under way, so clients should keep requests in flight. */
+  isBusy = false;
 
   constructor(cluster: SimulatedCluster) {
     this.cluster = cluster;
@@ -30,6 +35,10 @@ export class Run {
   /** Unix ms. */
   get now(): number {
     return this.cluster.world.clock.now();
+  }
+
+  pickNode(): SimulatedNode {
+    return this.home ?? this.cluster.pick(this.cluster.nodes);
   }
 
   mark(name: string, count = 1): void {

@@ -33,6 +33,8 @@ export interface ClusterWorkload {
   readonly marks: readonly string[];
   /** Further cases, which a standalone node does not have. */
   readonly clusterMarks?: readonly string[];
+  /** Planned changes of a cluster, which take the place of the faults. */
+  readonly maintenance?: { readonly nodes: number; perform(run: Run): Task };
   /** Prepares the cluster and returns the clients by name. Each runs until {@link Run.stopping}, then checks its history. */
   start(run: Run): Task<Record<string, Task>>;
 }
@@ -51,6 +53,8 @@ export interface WorkloadOptions {
 
 export const faultsOf = (mode: Mode) => (mode === 'standalone' ? STANDALONE_FAULTS : SIMULATED_FAULTS);
 
+export const modesOf = ({ maintenance }: ClusterWorkload): readonly Mode[] => (maintenance ? ['cluster'] : MODES);
+
 export const marksOf = ({ marks, clusterMarks = [] }: ClusterWorkload, mode: Mode): readonly string[] =>
   mode === 'standalone' ? marks : [...marks, ...clusterMarks];
 
@@ -67,7 +71,7 @@ export function simulateWorkload(
   workload: ClusterWorkload,
   { seed, mode = seed % 3 === 0 ? 'standalone' : 'cluster', packs, trace }: WorkloadOptions,
 ): SimulationResult {
-  const { settings = {}, listeners = [] } = workload;
+  const { settings = {}, listeners = [], maintenance } = workload;
   const faults: Record<string, number> = {};
   const count: Count = (fault, where) => {
     cluster.trace(`fault: ${fault} at ${where}`);
@@ -88,18 +92,29 @@ export function simulateWorkload(
       ...(indexBytes && { indexBudget: new HeapBudget(indexBytes) }),
     };
   };
-  const standalone = mode === 'standalone';
-  const cluster: SimulatedCluster = new SimulatedCluster({ seed, standalone, trace, settings, listeners, adjustInit });
+  const standalone = mode === 'standalone' && maintenance === undefined;
+  const nodes = maintenance?.nodes ?? 3;
+  const cluster: SimulatedCluster = new SimulatedCluster({
+    seed,
+    standalone,
+    nodes,
+    trace,
+    settings,
+    listeners,
+    adjustInit,
+  });
   const run: Run = new Run(cluster);
-  const chosen = [...new Set(['process crash', ...chooseFaults(run.random, faultsOf(mode))] as const)];
+  const chosen = maintenance
+    ? []
+    : [...new Set(['process crash', ...chooseFaults(run.random, faultsOf(mode))] as const)];
   const clients = new Map<string, () => boolean>();
 
   function* phases(): Task {
     for (const [name, task] of Object.entries(yield* workload.start(run))) clients.set(name, cluster.spawn(task));
     yield* cluster.sleep(CALM_MS);
     run.phase = 'faults';
-    cluster.spawn(disturb(run, workload.actors, count));
-    yield* injectFaults(cluster, chosen, FAULTS_MS, faults);
+    if (maintenance === undefined) cluster.spawn(disturb(run, workload.actors, count));
+    yield* maintenance?.perform(run) ?? injectFaults(cluster, chosen, FAULTS_MS, faults);
     run.phase = 'stopping';
   }
   cluster.runUntil(() => cluster.problems.length === 0, RECOVERY_MS_MAX, 'the cluster to form');

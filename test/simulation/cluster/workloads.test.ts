@@ -2,11 +2,11 @@
 import { sized } from '../../support/long.ts';
 import { needs } from '../../support/optional.ts';
 import type { SimulationResult } from '../simulation.ts';
-import { MODES, marksOf, simulateWorkload } from './workload.ts';
+import { marksOf, modesOf, simulateWorkload } from './workload.ts';
 import { WORKLOADS } from './workloads.ts';
 
 for (const workload of WORKLOADS)
-  for (const mode of MODES) {
+  for (const mode of modesOf(workload)) {
     const subject = `the ${workload.name} workload in ${mode} mode`;
     const simulate = (seed: number) => simulateWorkload(workload, { seed, mode });
     let results: SimulationResult[] = [];

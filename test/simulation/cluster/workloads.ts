@@ -8,6 +8,7 @@ import { mqtt } from '../mqtt/workload.ts';
 import { backlogs } from '../queues/backlogs.ts';
 import { queues } from '../queues/workload.ts';
 import { rocketmq } from '../rocketmq/workload.ts';
+import { rollingRestart } from '../rolling-restart/workload.ts';
 import { settings } from '../settings.ts';
 import { transactions } from '../transactions/workload.ts';
 import type { ClusterWorkload } from './workload.ts';
@@ -24,4 +25,5 @@ export const WORKLOADS: readonly ClusterWorkload[] = [
   settings,
   backup,
   mirror,
+  rollingRestart,
 ];

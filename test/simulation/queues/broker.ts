@@ -130,8 +130,8 @@ export class Broker {
     addressOn: (metadata: ShardMetadata) => Address<never>,
     message: Message & Record<string, unknown>,
   ): Task<Response | null> {
-    const { nodes, world } = this.cluster;
-    const node = this.cluster.pick(nodes);
+    const { world } = this.cluster;
+    const node = this.run.pickNode();
     const responses: unknown[] = [];
     yield (resume) => {
       const finish = (response: unknown): void => {

@@ -17,6 +17,7 @@ export const REQUEST = {
   unregister: 35,
   sendBack: 36,
   endTransaction: 37,
+  members: 38,
   checkTransaction: 39,
   lock: 41,
   unlock: 42,
@@ -25,7 +26,7 @@ export const REQUEST = {
   pop: 200_050,
   ack: 200_051,
 } as const;
-export const STATUS = { ok: 0, offsetMoved: 21, notFound: 22, staleHandle: 208 } as const;
+export const STATUS = { ok: 0, offsetMoved: 21, notFound: 22, staleHandle: 208, pollTimeout: 210 } as const;
 const PULL_FLAGS = { suspend: 2, subscription: 4 } as const;
 
 type Header = Readonly<Record<string, string | number | boolean>>;

@@ -213,7 +213,7 @@ export class ShareGroup {
 }
 
 /** The keys by offset. */
-function recordsIn(bytes: Uint8Array): Map<number, string> {
+export function recordsIn(bytes: Uint8Array): Map<number, string> {
   const records = new Map<number, string>();
   for (const batch of batchesIn(bytes)) {
     if (isControl(batch)) continue;
