@@ -1,4 +1,4 @@
-/** Finds the last message with each of many ids. It hashes what the index does not cover, and then reads only the hits. */
+/** Finds the last or first message with each of many ids. It hashes what the index does not cover, and then reads only the hits. */
 
 import { MATCHED_BYTES_MAX, type Match, type Matches, type SearchJob } from '../../src/log/search/search-batches.ts';
 import { readBaseOffset } from '../../src/model/batch.ts';
@@ -12,14 +12,20 @@ import type { Task } from '../messaging/task.ts';
 import { beginAfter, findHits, type Hits } from './hits.ts';
 import type { LocalReplica } from './local-replica.ts';
 
+/** The hit that is examined next is the last. */
 interface Wanted extends Hits {
   readonly id: string;
+  /** Set if the first message in this range is wanted. */
+  readonly range: readonly number[] | undefined;
   match?: Match;
 }
 
 /** After this many batches, or with this much found for later ids, a reply covers only the ids so far. */
 const READS_MAX = 256;
 const HELD_BYTES_MAX = 4 * MIB;
+
+const isIn = ({ range: [from = 0, end = Infinity] = [] }: Wanted, offset: number): boolean =>
+  offset >= from && offset < end;
 
 export class LatestSearch {
   readonly #replica: LocalReplica;
@@ -34,14 +40,21 @@ export class LatestSearch {
     this.#replica = replica;
     this.#ask = ask;
     this.#crc32c = crc32c;
-    this.#wanted = (ask.latest ?? []).map((id) => ({ id, hash: hashKey(encoder.encode(id)), hits: [] }));
+    this.#wanted = (ask.latest ?? []).map((id, at) => ({
+      id,
+      range: ask.firstIn?.[at],
+      hash: hashKey(encoder.encode(id)),
+      hits: [],
+    }));
   }
 
   /** @param onGap is called with the log start offset if the index is far from the end of the log. */
   *run(indexed: boolean, onGap: (begin: number) => void): Task<FindMessagesReply> {
     const { call, topic, partition } = this.#ask;
-    const end = Math.min(yield* this.#replica.offsetAt('end', true), this.#ask.before ?? Infinity);
+    const end = yield* this.#replica.offsetAt('end', true);
     const begin = yield* findHits({ replica: this.#replica, crc32c: this.#crc32c, indexed, onGap }, this.#wanted, end);
+    for (const wanted of this.#wanted)
+      if (wanted.range) wanted.hits = wanted.hits.filter((hit) => hit >= begin && isIn(wanted, hit)).reverse();
     let bytes = 0;
     let reads = 0;
     for (const [index, wanted] of this.#wanted.entries()) {
@@ -65,6 +78,7 @@ export class LatestSearch {
       match === undefined && (hits.at(-1) ?? -1) >= base && (hits.at(-1) as number) < read.next;
     const here = [first, ...this.#wanted.filter((other) => other !== first && isHere(other))];
     const job = { bytes: read.bytes, aborted: read.aborted ?? [], query: here.map(({ id }) => id), countMax: Infinity };
+    const byId = new Map<string | undefined, Wanted>(here.map((wanted) => [wanted.id, wanted]));
     const latest = new Map<string | undefined, Match>();
     try {
       for (let from: number = base; from < read.next; ) {
@@ -72,9 +86,11 @@ export class LatestSearch {
           ...job,
           from,
         } satisfies SearchJob);
-        for (const match of matches)
-          if (match.offset < (this.#ask.before ?? Infinity))
-            latest.set(headerText(match.headers, PROPERTY.messageId), match);
+        for (const match of matches) {
+          const wanted = byId.get(headerText(match.headers, PROPERTY.messageId));
+          if (wanted && isIn(wanted, match.offset) && !(wanted.range && latest.has(wanted.id)))
+            latest.set(wanted.id, match);
+        }
         from = Math.max(from + 1, next);
       }
     } finally {
@@ -86,7 +102,7 @@ export class LatestSearch {
       const match = latest.get(wanted.id);
       if (match !== undefined) wanted.match = match;
       this.#matchedBytes += match === undefined ? 0 : contentBytes(match);
-      while ((wanted.hits.at(-1) ?? -1) >= base) wanted.hits.pop();
+      while (isHere(wanted)) wanted.hits.pop();
     }
   }
 }

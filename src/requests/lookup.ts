@@ -13,8 +13,8 @@ export interface FindMessagesRequest extends TopicIdPartition, MessageQuery {
   readonly countMax: number;
   /** In place of all other conditions: finds the last message with each of these `message-id`s. */
   readonly latest?: readonly string[];
-  /** With `latest`: considers only the offsets below this. */
-  readonly before?: number;
+  /** With `latest`: for each id a start offset and an exclusive end, between which its first message is wanted instead. */
+  readonly firstIn?: readonly (readonly number[])[];
   /** In place of messages: finds the offsets from `offset` on that markers take. */
   readonly markers?: boolean;
 }

@@ -22,11 +22,9 @@ import { cancelHeld, isWritten, listHeld } from './held.ts';
 import { JobAdder } from './job-adder.ts';
 import { JobFinder, type Sighting, type Sightings } from './job-finder.ts';
 import { JobScreen } from './job-screen.ts';
-import { askScheduler, attempt, awaitMoves, checkExists, Refusal, refuseIf, serve } from './steps.ts';
+import { askScheduler, attempt, awaitMoves, checkExists, IN_TRANSIT, Refusal, refuseIf, serve } from './steps.ts';
 
 type Scheduled = NonNullable<Sighting['scheduled']>;
-
-const IN_TRANSIT = fault('UNAVAILABLE', 'the job is on its way into the queue');
 
 export class MessageCalls {
   readonly #engine: Engine;

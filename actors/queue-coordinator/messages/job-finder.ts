@@ -8,7 +8,7 @@ import type { Queue } from '../../../src/delivery/queue.ts';
 import { keyShelf } from '../../../src/delivery/shelves.ts';
 import type { Slot } from '../../../src/delivery/window.ts';
 import { BATCH_HEADER_BYTES } from '../../../src/model/batch.ts';
-import { id, type Offset, type PartitionId, type PartitionIndex, type TopicId } from '../../../src/model/ids.ts';
+import { id, type PartitionId, type PartitionIndex, type TopicId } from '../../../src/model/ids.ts';
 import {
   isUnchecked,
   JOBS_PER_REQUEST_MAX,
@@ -131,61 +131,55 @@ export class JobFinder {
       slots = slotsByRun(queue, records.length);
     }
     for (const place of doubtful.length > 0 ? places : []) {
-      const hidden = doubtful.flatMap(({ log, headers }) => (log === place.log ? (ownIdOf(headers) as string) : []));
+      const hidden = doubtful.filter(({ log }) => log === place.log);
       if (hidden.length > 0) yield* this.#noteHidden(queue, place, hidden, found);
     }
-    for (const sighting of found.values())
-      if (sighting.arriving !== undefined && !onlyAdmitted && !isUnfinished(sighting)) {
+    for (const sighting of found.values()) {
+      if (sighting.arriving !== undefined && !onlyAdmitted && !isUnfinished(sighting))
         sighting.held = sighting.arriving;
-        if (sighting.held.state !== 'delayed') delete sighting.scheduled;
-      }
+      if (sighting.held?.state !== 'delayed') delete sighting.scheduled;
+    }
     checkExists(engine, queue);
     return found;
   }
 
-  /** The latest records of these ids may be duplicates, which hide the job that they repeat. */
-  *#noteHidden(queue: Queue, place: Place, ids: readonly string[], found: Sightings): Task {
+  /**
+   * These records may be duplicates, which hide the job that they repeat. A job precedes its duplicates, so each round
+   * looks at the next record of each id, from the oldest job of the partition on.
+   */
+  *#noteHidden(queue: Queue, place: Place, lasts: readonly StoredMessage[], found: Sightings): Task {
     const before = this.#router.routedTo(queue.id, place.log) ?? 0;
     const usage = { lowest: before, bytes: 0 };
     queue.window.measure({ log: place.log, before }, usage);
-    const open = usage.lowest < before ? ids : ids.filter((one) => found.get(one)?.held !== undefined);
-    for (let done = 0; done < open.length; ) {
-      const { messages, answered = 0 } = yield* this.#search(place, { latest: open.slice(done), before });
-      done += answered;
-      for (const [index, record] of messages.map((message) => storedAt(place, message)).entries()) {
-        const sighting = found.get(ownIdOf(record.headers) ?? '') as Sighting;
-        const held = record.offset < usage.lowest ? undefined : yield* this.#locate(queue, record);
-        noteEarlier(sighting, record, held);
-        if (held === undefined && isUnchecked(record))
-          yield* this.#searchUpTo(queue, place, record, usage.lowest, sighting);
-        if ((index + 1) % LOCATED_PER_TURN === 0) yield* pause(this.#engine, 0);
+    const encoder = new TextEncoder();
+    let open = lasts.map(({ headers, offset }) => {
+      const jobId = ownIdOf(headers) as string;
+      const key = digestOf(encoder.encode(`${queue.id}/${place.log}/${jobId}`));
+      const from = Math.max(usage.lowest, this.#searchedTo.get(key) ?? 0);
+      return { jobId, key, from, end: Math.min(before, offset), sighting: found.get(jobId) as Sighting };
+    });
+    for (;;) {
+      open = open.filter(({ from, end, sighting }) => from < end && !isUnfinished(sighting));
+      if (open.length === 0) return;
+      const query = { latest: open.map(({ jobId }) => jobId), firstIn: open.map(({ from, end }) => [from, end]) };
+      const { messages, answered } = yield* this.#search(place, query);
+      const records = new Map(messages.map((message) => [ownIdOf(message.headers), storedAt(place, message)]));
+      let located = 0;
+      for (const one of open.slice(0, answered)) {
+        const record = records.get(one.jobId);
+        one.from = record === undefined ? one.end : record.offset + 1;
+        if (record === undefined) continue;
+        const held = yield* this.#locate(queue, record);
+        if (held !== undefined) one.sighting.held = held;
+        else this.#noteSearched(one.key, one.from);
+        if (++located % LOCATED_PER_TURN === 0) yield* pause(this.#engine, 0);
       }
     }
   }
 
-  /** Goes through the records of one id in order, because a job precedes its duplicates. */
-  *#searchUpTo(queue: Queue, place: Place, last: StoredMessage, lowest: number, sighting: Sighting): Task {
-    const messageId = ownIdOf(last.headers) as string;
-    const key = digestOf(new TextEncoder().encode(`${queue.id}/${place.log}/${messageId}`));
-    let offset = id<Offset>(Math.max(lowest, this.#searchedTo.get(key) ?? 0));
-    search: while (offset < last.offset) {
-      const { messages, next = last.offset } = yield* this.#search(place, {
-        messageId,
-        offset,
-        countMax: LOCATED_PER_TURN,
-      });
-      for (const record of messages.map((message) => storedAt(place, message))) {
-        offset = record.offset;
-        if (offset >= last.offset) break search;
-        const held = ownIdOf(record.headers) === messageId ? yield* this.#locate(queue, record) : undefined;
-        noteEarlier(sighting, record, held);
-        if (held !== undefined && isUnfinished({ held })) break search;
-      }
-      offset = next;
-    }
-    if (offset <= lowest) return;
+  #noteSearched(key: string, offset: number): void {
     this.#searchedTo.delete(key);
-    if (this.#searchedTo.set(key, Math.min(offset, last.offset)).size > SEARCHED_IDS_MAX)
+    if (this.#searchedTo.set(key, offset).size > SEARCHED_IDS_MAX)
       this.#searchedTo.delete(this.#searchedTo.keys().next().value as string);
   }
 
@@ -343,12 +337,4 @@ function noteRecord(sighting: Sighting, record: StoredMessage, held: HeldMessage
   if (held === undefined || !(isUnfinished({ held }) || (isLatest && !isUnfinished(sighting)))) return;
   sighting.held = held;
   delete sighting.scheduled;
-}
-
-/** A job that waits for its result to be stored is shown, unless another with its id is in the queue. */
-function noteEarlier(sighting: Sighting, record: StoredMessage, held: HeldMessage | undefined): void {
-  const latest = sighting.record as StoredMessage;
-  noteRecord(sighting, record, held);
-  sighting.record = latest;
-  if (held !== undefined) sighting.held ??= held;
 }

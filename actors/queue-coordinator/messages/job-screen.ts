@@ -7,6 +7,7 @@ import { indexIn, type Span } from '../../../src/delivery/record-cache.ts';
 import type { PartitionId } from '../../../src/model/ids.ts';
 import { isUnchecked, JOBS_PER_REQUEST_MAX, ownIdOf } from '../../../src/model/job.ts';
 import type { RecordLocation, StoredMessage } from '../../../src/model/message.ts';
+import { NO_OFFSET } from '../../../src/model/queue.ts';
 import { RETRY_MS } from '../../delivery/broker-client.ts';
 import type { Waiter } from '../../delivery/record-reader.ts';
 import type { Task } from '../../messaging/task.ts';
@@ -14,6 +15,7 @@ import type { Engine } from '../engine.ts';
 import type { Router, Screen } from '../router.ts';
 import type { JobAdder } from './job-adder.ts';
 import { isUnfinished, type JobFinder } from './job-finder.ts';
+import { IN_TRANSIT, refuseIf } from './steps.ts';
 
 /** On the next records of one partition, up to `end`. */
 interface Verdict {
@@ -104,7 +106,11 @@ export class JobScreen implements Screen {
     const ids = [...new Set(candidates.flatMap(({ id }) => (taken.has(id) ? [] : id)))];
     for (let done = 0; done < ids.length; ) {
       const found = yield* this.#finder.find(queue, ids.slice(done), { onlyAdmitted: true });
-      for (const [id, sighting] of found) if (isUnfinished(sighting)) taken.add(id);
+      for (const [id, sighting] of found) {
+        // Its record may have arrived, and the job have finished, before its mover or scheduler has learnt of that.
+        refuseIf(sighting.held?.offset === NO_OFFSET && sighting.held.until <= this.#engine.now ? IN_TRANSIT : null);
+        if (isUnfinished(sighting)) taken.add(id);
+      }
       done += found.size;
     }
     const verdict = { end, duplicates: new Set<number>(), admitted: new Map<string, number>() };

@@ -15,6 +15,8 @@ import type { Engine } from '../engine.ts';
 
 const MOVES_MS_MAX = 5_000;
 
+export const IN_TRANSIT = fault('UNAVAILABLE', 'the job is on its way into the queue');
+
 /** Ends a task with an expected failure. */
 export class Refusal extends Error {
   readonly fault: Fault;

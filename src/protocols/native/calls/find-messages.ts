@@ -36,7 +36,7 @@ export const findMessages: Call<'findMessages'> = {
     offset: optional(natural()),
     countMax: integer(1, FOUND_PER_REQUEST_MAX),
     latest: optional(list(text(1, QUERY_CHARS_MAX), FOUND_PER_REQUEST_MAX)),
-    before: optional(natural()),
+    firstIn: optional(list(list(natural(), 2), FOUND_PER_REQUEST_MAX)),
     markers: optional(flag),
   }),
   reply: {
