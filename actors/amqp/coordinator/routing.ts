@@ -87,7 +87,7 @@ export class Routing implements Destinations {
     const role = this.#role;
     const message = this.#message as StoredMessage;
     const queue = role.vhost.queues.get(name);
-    if (queue === undefined || skipsQueue(message.headers, name)) return;
+    if (queue === undefined || skipsQueue(message, name)) return;
     this.#isRouted = true;
     if (!isLocal(queue)) {
       if (this.#elsewhere !== 'rejected') this.#elsewhere = role.routedElsewhere(queue, message);

@@ -7,7 +7,7 @@ import type { Topic } from '../../../src/model/topic.ts';
 import { type Command, encodeFrame, FLAG, type Outgoing } from '../../../src/protocols/rocketmq/frame.ts';
 import { encodeMessage } from '../../../src/protocols/rocketmq/messages.ts';
 import { hostHex, offsetMessageId, physicalOffset, TRACING, wireName } from '../../../src/protocols/rocketmq/names.ts';
-import { fromRecord } from '../../../src/protocols/rocketmq/records.ts';
+import { fromTopic } from '../../../src/protocols/rocketmq/records.ts';
 import type { Task } from '../../messaging/task.ts';
 import type { Caller } from '../caller.ts';
 import { ClientAnswers } from '../client-answers.ts';
@@ -92,7 +92,7 @@ export class Peer {
   encode(
     topic: Topic,
     record: PublishedMessage,
-    message = fromRecord(record),
+    message = fromTopic(topic.name, record),
     added: Record<string, string> = {},
     physical = physicalOffset(topic.partitions[record.partition] ?? 0, record.offset),
   ): Uint8Array {

@@ -22,7 +22,7 @@ import {
   wireName,
 } from '../../../src/protocols/rocketmq/names.ts';
 import { bufferOf } from '../../../src/protocols/rocketmq/reader.ts';
-import { checkProperties, fromRecord, type RocketMessage, toRecord } from '../../../src/protocols/rocketmq/records.ts';
+import { checkProperties, fromTopic, type RocketMessage, toRecord } from '../../../src/protocols/rocketmq/records.ts';
 import type { Task } from '../../messaging/task.ts';
 import { type Caller, DEFAULT_QUEUES } from '../caller.ts';
 import { FIRST_RETRY_LEVEL, groupConfig, retryDelaysOf } from '../configs.ts';
@@ -216,6 +216,8 @@ function* deadLetter(
   reason: string,
   sourceRights?: readonly Right[],
 ): Task {
+  // A forwarded message may have the history of an earlier step.
+  for (const name of Object.values(DEAD_LETTER)) message.properties.delete(name);
   const record = toRecord(message);
   const history = [
     textHeader(DEAD_LETTER.queue, group),
@@ -242,7 +244,7 @@ export function* sendBack({ fields, caller, peer }: Exchange): Task<Outgoing> {
   caller.require('read', 'group', group);
   const { topic, record } = yield* peer.reader.readPhysical(caller, physical);
   const sourceRights = caller.rightsFor('read', 'topic', topic.name);
-  const message = fromRecord(record);
+  const message = fromTopic(topic.name, record);
   const { properties } = message;
   if (topic.name !== retryTopic(group)) properties.set('RETRY_TOPIC', wireName(topic.name));
   if (!properties.has('ORIGIN_MESSAGE_ID'))

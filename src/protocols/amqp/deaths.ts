@@ -1,4 +1,7 @@
 /** The headers of a dead letter, as RabbitMQ writes them. */
+import { readProducerId } from '../../model/batch.ts';
+import { isBrokerProducer } from '../../model/broker-producer.ts';
+import type { StoredMessage } from '../../model/message.ts';
 import { headerText, PROPERTY } from '../../model/properties.ts';
 import type { DeadLetterReason } from '../../model/queue.ts';
 import type { RecordHeader } from '../../model/record.ts';
@@ -31,7 +34,8 @@ export interface Death {
   readonly now: number;
 }
 
-/** A publisher can supply an `x-death` of any length. */
+type Stored = Pick<StoredMessage, 'headers' | 'batch'>;
+
 const HISTORY_MAX = 500;
 const REASONS = { rejected: 'rejected', expired: 'expired', overflow: 'maxlen', 'delivery-limit': 'delivery_limit' };
 const REMOVED: ReadonlySet<string> = new Set([
@@ -39,17 +43,29 @@ const REMOVED: ReadonlySet<string> = new Set([
   HEADER.expiration,
   HEADER.skipQueue,
   HEADER.keptBy,
+  HEADER.republished,
   HEADER.queues,
   PROPERTY.expiresAt,
 ]);
 
+/**
+ * Whether a client has written the record, perhaps with all the headers of a dead letter. The producer id covers every
+ * protocol, and the header also survives a delay or a relocation. A record that was read on its own has no batch.
+ */
+const isFromClient = ({ headers, batch }: Stored): boolean =>
+  headers.some(({ key }) => key === HEADER.republished) ||
+  (batch.length > 0 && !isBrokerProducer(readProducerId(batch)));
+
 /** Whether a dead letter must not enter the queue again. */
-export function skipsQueue(headers: readonly RecordHeader[], queue: string): boolean {
-  for (const { key, value } of headers) if (key === HEADER.skipQueue && shortText(value) === queue) return true;
+export function skipsQueue(message: Stored, queue: string): boolean {
+  for (const { key, value } of message.headers)
+    if (key === HEADER.skipQueue && shortText(value) === queue) return !isFromClient(message);
   return false;
 }
 
-export function recordDeath(headers: readonly RecordHeader[], death: Death): RecordHeader[] {
+/** As in RabbitMQ 4, the history starts again with each publish. */
+export function recordDeath(message: Stored, death: Death): RecordHeader[] {
+  const { headers } = message;
   const table = tableOf(headers);
   const reason = REASONS[death.reason];
   const summary = Object.entries({
@@ -57,7 +73,7 @@ export function recordDeath(headers: readonly RecordHeader[], death: Death): Rec
     queue: textField(death.queue),
     exchange: textField(death.exchange),
   });
-  const earlier = asArray(table.get('x-death')).slice(0, HISTORY_MAX).map(asTable);
+  const earlier = isFromClient(message) ? [] : asArray(table.get('x-death')).slice(0, HISTORY_MAX).map(asTable);
   const same = earlier.find(
     (entry) => asName(entry.get('queue')) === death.queue && asName(entry.get('reason')) === reason,
   );
@@ -74,7 +90,7 @@ export function recordDeath(headers: readonly RecordHeader[], death: Death): Rec
   const history = [latest, ...earlier.filter((entry) => entry !== same)];
   table.set('x-death', arrayField([]));
   for (const [name, field] of summary) {
-    if (!table.has(`x-first-death-${name}`)) table.set(`x-first-death-${name}`, field);
+    if (earlier.length === 0) table.set(`x-first-death-${name}`, field);
     table.set(`x-last-death-${name}`, field);
   }
   if (death.replacesKey) for (const name of ['CC', 'BCC']) table.delete(name);

@@ -37,6 +37,8 @@ export const HEADER = {
   clusterId: 'amqp.cluster-id',
   /** A queue that a dead letter must not enter again. */
   skipQueue: 'amqp.skip-queue',
+  /** The message's `x-death` is its publisher's, and not the broker's history. */
+  republished: 'amqp.republished',
   /** The queue that keeps this dead letter until a target accepts it. */
   keptBy: 'amqp.kept-by',
   /** A JSON array of the message's queues, if the bindings changed between its publish and its transaction's commit. */
@@ -67,6 +69,7 @@ const FLAGS = new Map(PROPERTIES.map(({ key, flag }) => [key, flag]));
 const TABLE_FLAG = FLAGS.get(HEADER.types) as number;
 const RESERVED: ReadonlySet<string> = new Set([...FLAGS.keys(), PROPERTY.expiresAt]);
 const EMPTY_TABLE: Headers = [textHeader(HEADER.types, '{}')];
+const REPUBLISHED: Headers = [textHeader(HEADER.republished, 'true')];
 const OCTETS = Array.from({ length: 256 }, (_, value) => Buffer.from(String(value)));
 /** A content header cannot be split. This leaves room in its frame for the headers that the broker adds. */
 export const PROPERTIES_BYTES_MAX = 127 * KIB;
@@ -106,7 +109,7 @@ function readTable(bytes: Uint8Array): Headers {
         'PRECONDITION_FAILED',
         `invalid message: header ${name} must be an array of up to ${COPY_KEYS_MAX} keys`,
       );
-  return withTable([], table);
+  return withTable(table.has('x-death') ? REPUBLISHED : [], table);
 }
 
 /** Replaces the headers that form the `headers` property. */

@@ -3,7 +3,7 @@ import type { MessageContent } from '../../model/message.ts';
 import { DEAD_LETTER, PROPERTY, userHeaderName, userPropertyName } from '../../model/properties.ts';
 import type { RecordHeader } from '../../model/record.ts';
 import { RocketmqError } from './errors.ts';
-import { wireName } from './names.ts';
+import { groupOfDeadLetterTopic, groupOfRetryTopic, wireName } from './names.ts';
 import { bufferOf } from './reader.ts';
 
 export interface RocketMessage {
@@ -92,6 +92,14 @@ function textOf(bytes: Uint8Array | null): string | undefined {
   if (bytes === null) return undefined;
   const text = bufferOf(bytes).toString();
   return text.includes('\ufffd') && !Buffer.from(text).equals(bytes) ? undefined : text;
+}
+
+/** Only the topics of groups have retried messages. Elsewhere, a client of another protocol has copied the count. */
+export function fromTopic(topic: string, record: MessageContent & { readonly timestamp: number }): RocketMessage {
+  const message = fromRecord(record);
+  if (message.reconsumeTimes > 0 && (groupOfRetryTopic(topic) ?? groupOfDeadLetterTopic(topic)) === null)
+    message.reconsumeTimes = 0;
+  return message;
 }
 
 export function fromRecord({

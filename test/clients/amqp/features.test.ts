@@ -27,6 +27,24 @@ test.after.always(async () => {
   await node.stop();
 });
 
+test('a dead letter that another protocol sends again with all its headers is not taken for a cycle', async (t) => {
+  const { channel } = await open(t, port);
+  const delayBefore = (deadLetterRoutingKey: string) =>
+    newQueue(channel, { messageTtl: 1, deadLetterExchange: '', deadLetterRoutingKey });
+  const work = await newQueue(channel);
+  const first = await delayBefore(await delayBefore(work));
+  const inbox = await subscribe(channel, work, NO_ACK);
+  await send(channel, first, '1');
+  for await (const { key, headers } of client.reader({ topic: 'amqp' })) {
+    if (String(key) !== work) continue;
+    await client
+      .producer()
+      .send({ topic: 'amqp', key: first, value: '2', headers: headers.map((one) => [one.key, one.value]) });
+    break;
+  }
+  t.is(textOf(await inbox.take(2)), '12');
+});
+
 test('virtual hosts are separate, and prototype names are ordinary', async (t) => {
   const [{ channel }, { channel: other }] = [await open(t, port, { vhost: '__proto__' }), await open(t, port)];
   for (const name of ['__proto__', 'constructor']) {

@@ -218,6 +218,20 @@ test('a message that is sent back is retried and then dead-lettered', async (t) 
   t.is(messagesOf(await wire.pull('%DLQ%retried'))[0]?.properties.get('DLQ_ORIGIN_TOPIC'), 'retried');
 });
 
+test('a dead letter that another protocol forwards gets its own retries and origin', async (t) => {
+  const headers = { 'rocketmq.reconsume-times': 17, 'dlq.topic': 'earlier', 'dlq.partition': 0, 'dlq.offset': 9 };
+  await native.producer().send({ topic: 'forwarded', value: 'poison', headers });
+  for (const topic of ['forwarded', '%RETRY%forwarded']) {
+    const offset = messagesOf(await wire.pull(topic))[0]?.physical ?? '';
+    t.is((await wire.request(36, { group: 'forwarded', offset, maxReconsumeTimes: 1 })).code, 0);
+  }
+  const properties = messagesOf(await wire.pull('%DLQ%forwarded'))[0]?.properties;
+  t.deepEqual(
+    ['DLQ_ORIGIN_TOPIC', 'dlq.deliveries', 'dlq.offset'].map((name) => properties?.get(name)),
+    ['forwarded', '2', undefined],
+  );
+});
+
 test('a queue with limits cannot be popped', async (t) => {
   await native.admin().queues.declare('limited', { topics: 'limited', settings: { concurrencyMax: 1 } });
   await wire.send('limited', 'work');

@@ -102,7 +102,8 @@ holds(
   ),
   ([given, types]) => {
     const headers = [{ key: 'amqp.types', value: Buffer.from(JSON.stringify(types)) }, ...given];
-    const dead = recordDeath(headers, {
+    const stored = { headers, batch: new Uint8Array(0) };
+    const dead = recordDeath(stored, {
       queue: 'q',
       reason: 'expired',
       exchange: '',
