@@ -84,7 +84,10 @@ class Monitor implements Actor<Inbox> {
     }
     switch (query.kind) {
       case 'call':
-        call(query.request, (reply) => reply);
+        call(query.request, (reply) => ({
+          ...reply,
+          ...(query.withResources && this.#init.requests.facts.resources?.()),
+        }));
         break;
       case 'samples':
         call({ call: 'topics' }, ({ topics }) => this.#samples(topics));

@@ -15,6 +15,7 @@ import { ShardPlugins } from '../actors/plugins/shard-plugins.ts';
 import { ShardTraffic } from '../actors/requests/traffic.ts';
 import { crcInArenas } from '../runtime/memory/arena-crc.ts';
 import { PORTS_CAN_BE_SHARED } from '../runtime/net/listener.ts';
+import { processUsage } from '../runtime/platform/process-usage.ts';
 import type { Compose } from '../runtime/threads/shard-host.ts';
 import { decodeValue, encodeValue, fieldsCodec } from '../runtime/transport/envelope.ts';
 import { LAZY_KINDS, type ShardInit } from './actor-loaders.ts';
@@ -114,6 +115,12 @@ export function composeShard(plan: ShardPlan, where: Parameters<Compose>[1], cre
       const port = plan.adminPort?.[0];
       return port && settings['admin.api'] ? { port, tls: tlsOf(settings, 'admin') !== undefined } : undefined;
     },
+    resources: () => ({
+      ...processUsage(),
+      residentBytesMax: settings.memory,
+      connectionsMax: live.current['limits.connections'],
+      freeMin: { bytes: live.current['disk.freeBytesMin'], ratio: live.current['disk.freeRatioMin'] },
+    }),
     batchBytesMax: Math.min(settings['limits.frameBytes'] - KIB, batchLimitOf(plan.arenaBytes)),
   };
   const shared = accepting > 1;

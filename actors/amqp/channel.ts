@@ -391,6 +391,8 @@ export class Channel implements PublishingChannel {
     this.#mayPublish ||= !isRefused && message[1] === '';
     if (status !== STATUS.routed)
       this.#owner.link.context.count(isRefused ? 'amqp_publishes_refused' : 'amqp_messages_unroutable', 1);
+    const meter = status === STATUS.unroutable ? this.#owner.link.services.meter : undefined;
+    if (meter !== undefined) meter.unroutable[mandatory ? 'returned' : 'dropped']++;
     if (status === STATUS.unroutable && mandatory) {
       const [, exchange, routingKey, headers, body] = message;
       this.#send({ name: 'basic.return', ...NO_ROUTE, exchange, routingKey });

@@ -49,6 +49,12 @@ export interface QueueHandle {
   /** Messages that wait for delivery. */
   readonly ready: number;
   readonly readyBytes: number;
+  readonly leasedBytes: number;
+  /** Bytes charged to queue memory, and to index memory. */
+  readonly charged: number;
+  readonly indexBytes: number;
+  /** A single active consumer comes first. */
+  readonly consumers: readonly Consumer[];
   /** The position that {@link enqueue} gives the next message that has no priority and is not urgent. */
   readonly nextPosition: number;
   /** How many messages the consumers can take now. */

@@ -11,6 +11,7 @@ import type { NodeSettings } from '../../src/model/live-settings.ts';
 import type { ShardMetadata } from '../../src/model/metadata/shared-metadata.ts';
 import type { RecordOrigin } from '../../src/model/plugins.ts';
 import type { RoutesReply } from '../../src/requests/cluster.ts';
+import type { NodeResources } from '../../src/requests/monitoring.ts';
 import type { NodeReply, Reply, Request } from '../../src/requests/request.ts';
 import { PARTITION_REQUEST_BYTES } from '../connection-costs.ts';
 import type { RequestTracker } from '../messaging/request-tracker.ts';
@@ -33,6 +34,7 @@ export interface NodeFacts {
   readonly admin?: RoutesReply['admin'] | undefined;
   /** The largest batch that fits both a frame and the shard's memory. */
   readonly batchBytesMax?: number;
+  resources?(): NodeResources;
 }
 
 /** Dependencies shared by all connections of a shard. */

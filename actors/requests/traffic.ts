@@ -34,6 +34,8 @@ const TOPICS_MAX = 100_000;
 
 export class ProtocolMeter {
   readonly protocol: string;
+  /** Only AMQP counts them. */
+  readonly unroutable = { returned: 0, dropped: 0 };
   readonly #received = new Volume();
   readonly #sent = new Volume();
   readonly #sentByTopic: Map<TopicId, Volume>;
@@ -110,6 +112,8 @@ export class ProtocolMeter {
     emit('protocol_enqueued_bytes', [protocol], this.#received.bytes);
     emit('protocol_dequeued_messages', [protocol], this.#sent.messages);
     emit('protocol_dequeued_bytes', [protocol], this.#sent.bytes);
+    for (const [outcome, count] of Object.entries(this.unroutable))
+      if (count > 0) emit('protocol_unroutable_messages', [protocol, outcome], count);
     for (const [code, count] of this.#errors) emit('request_errors', [protocol, code], count);
     for (const [request, { counts, sumMs }] of Object.entries(this.#latency)) {
       for (const [bucket, count] of counts.entries())

@@ -96,8 +96,8 @@ export class IndexedBacklog implements IndexTotals {
   memoryBytes = 0;
   /** The lanes that have been used, in order. */
   lanes = NO_LANES;
-  /** The entries that have left the urgent lane since the ordinary lane's last turn. */
-  #urgentRun = 0;
+  /** As in RabbitMQ, every third turn is the ordinary lane's, whichever lanes have used the other two. */
+  turn = 0;
 
   lane(number: number): QueueIndex {
     const known = this.find(number);
@@ -120,7 +120,7 @@ export class IndexedBacklog implements IndexTotals {
     if (ordinary instanceof Page) return ordinary;
     if (urgent instanceof Page) return urgent;
     const isOlder = urgent.log === ordinary.log && urgent.logOffset < ordinary.logOffset;
-    return isOlder || this.#urgentRun < URGENT_RUN_MAX ? urgent : ordinary;
+    return isOlder || this.turn < URGENT_RUN_MAX ? urgent : ordinary;
   }
 
   /** Stops at a page, unless that is removed whole. */
@@ -130,7 +130,7 @@ export class IndexedBacklog implements IndexTotals {
     for (let entry = lane.peek(); entry !== undefined && entry.position <= last; entry = lane.peek()) {
       if (entry instanceof Page && (entry.position < first || entry.last > last)) return;
       lane.shift();
-      this.#urgentRun = last < LANE_POSITIONS ? 0 : (this.#urgentRun + 1) % (URGENT_RUN_MAX + 1);
+      this.turn = (this.turn + 1) % (URGENT_RUN_MAX + 1);
       if (entry.position < first) window.open(entry as IndexEntry);
     }
   }

@@ -26,6 +26,8 @@ export interface Consumer {
   readonly priority?: number;
   /** Takes all it can instead of taking turns, and is removed after one delivery. */
   readonly once?: boolean;
+  /** Is served beside a single active consumer. */
+  readonly bypassesActive?: boolean;
   /** The consumer gets the stored batches, and `credit.bytes` limits their size in each delivery. */
   readonly wholeBatches?: boolean;
   /** It also gets the records of open and aborted transactions. */
@@ -61,7 +63,7 @@ export interface EnqueueOptions {
 export interface QueueTraits {
   /** `unackedMax` may be exceeded while queue memory has room. */
   readonly unackedUpToMemory?: boolean;
-  /** The single active consumer is the one with the highest priority. It takes over once no message is unacked. */
+  /** The single active consumer is the one with the highest priority. It takes over once the active one has no leases. */
   readonly ranksConsumers?: boolean;
   /** What else decides whether a dead letter may be moved. Parked ones are tried again when it changes. */
   readonly deadLetterTerms?: unknown;

@@ -195,6 +195,12 @@ export class Queue {
     return backlog.bytes + readyBytes + (shelves?.blocked.bytes ?? 0);
   }
 
+  get leasedBytes(): number {
+    let bytes = 0;
+    for (const { state, entry } of this.window.slots) if (state === 'leased') bytes += entry.size;
+    return bytes;
+  }
+
   get nextPosition(): number {
     const { backlog } = this.window;
     return backlog.indexed ? backlog.lane(this.settings.priorityMax).end : backlog.next;
@@ -312,10 +318,10 @@ export class Queue {
     const { consumers } = this;
     if (!this.settings.singleActiveConsumer || consumers.length <= 1) return consumers;
     const first = consumers[0] as Consumer;
-    if (!this.traits.ranksConsumers) return [first];
+    if (!this.traits.ranksConsumers) return consumers.filter((one) => one === first || one.bypassesActive);
     const best = consumers.reduce((a, b) => (!b.once && (b.priority ?? 0) > (a.priority ?? 0) ? b : a));
     if (best === first) return [first];
-    if (this.window.counts.leased > 0) return [];
+    for (const { state, owner } of this.window.slots) if (state === 'leased' && owner === first.owner) return [];
     this.consumers = [best, ...consumers.filter((other) => other !== best)];
     return [best];
   }
@@ -406,7 +412,9 @@ export class Queue {
     if (lengthMax < 0 && lengthBytesMax < 0) return false;
     const waiting = this.#waiting + addedMessages - this.credit;
     if (lengthMax >= 0 && waiting > lengthMax) return true;
-    return lengthBytesMax >= 0 && waiting > 0 && this.readyBytes + addedBytes > lengthBytesMax;
+    if (lengthBytesMax < 0 || waiting <= 0 || this.readyBytes + addedBytes <= lengthBytesMax) return false;
+    // Credit is left while the next messages are being read. What exceeds the limit shows once they are delivered.
+    return this.#rejectsOverflow || this.credit === 0 || this.#environment.isFullFor(this);
   }
 
   /** How many messages the consumers can take now. */
@@ -612,8 +620,10 @@ export class Queue {
     for (const slot of this.window.slots)
       if (slot.state !== 'leased' && slot.state !== 'dead') this.finish(slot, 'dropped');
     this.count('dropped', backlog.indexed ? backlog.length : backlog.lengthUpTo(end));
-    if (backlog.indexed) this.window.clearIndex();
-    else if (end > backlog.next) this.window.skip(backlog.next, end - 1);
+    if (backlog.indexed) {
+      this.window.clearIndex();
+      backlog.turn = 0;
+    } else if (end > backlog.next) this.window.skip(backlog.next, end - 1);
     this.wake();
     return this.totals.dropped - before;
   }

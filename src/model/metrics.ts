@@ -24,6 +24,7 @@ export const METRICS = {
   protocol_enqueued_bytes: counter(['protocol'], 'Message bytes received from clients.'),
   protocol_dequeued_messages: counter(['protocol'], 'Messages sent to clients.'),
   protocol_dequeued_bytes: counter(['protocol'], 'Message bytes sent to clients.'),
+  protocol_unroutable_messages: counter(['protocol', 'outcome'], 'Messages without a queue: returned or dropped.'),
   request_errors: counter(['protocol', 'code'], 'Requests, batches and messages that failed.'),
   request_duration_seconds: {
     kind: 'histogram',

@@ -29,13 +29,28 @@ export interface ClientQuery {
   readonly limit: number;
 }
 
+/** What a node's process uses, and its limits. */
+export interface NodeResources {
+  readonly residentBytes: number;
+  readonly residentBytesMax: number;
+  readonly files?: number;
+  readonly filesMax?: number;
+  readonly connectionsMax: number;
+  readonly freeMin: { readonly bytes: number; readonly ratio: number };
+}
+
 export type MonitorQuery =
   | { readonly kind: 'samples' }
   | { readonly kind: 'topicNames' }
   | ({ readonly kind: 'clients' } & ClientQuery)
   | { readonly kind: 'disconnect'; readonly actor: string }
   /** Executes a request whose reply has no records, without checking rights. */
-  | { readonly kind: 'call'; readonly request: ControlRequest };
+  | {
+      readonly kind: 'call';
+      readonly request: ControlRequest;
+      /** Adds {@link NodeResources} to the reply, except on nodes of 0.2.0. */
+      readonly withResources?: boolean;
+    };
 
 export interface MonitorResults {
   readonly samples: readonly Sample[];

@@ -135,6 +135,7 @@ export class ChannelFeed {
       command,
       queue,
       exclusive,
+      tag: command.method.consumerTag,
       cursor: null,
       owner: this.#owner,
       holder: this.#client.origin,
@@ -148,8 +149,12 @@ export class ChannelFeed {
         claim.served(deliveries.length);
       },
       passOn: (message, source) => command.forReplies && claim.bytes > 0 && this.#passOn(origin, message, source),
-      drained: () => claim.idle(false),
+      drained: () => {
+        this.#noteWaiting(queue);
+        claim.idle(false);
+      },
       starved: () => {
+        this.#noteWaiting(queue);
         const hasMessages = subscription.cursor?.isBehind ?? queue.handle.ready > 0;
         claim.idle(hasMessages && subscription.credit.messages > 0 && this.#subscriptions.has(command.consumer));
       },
@@ -166,6 +171,10 @@ export class ChannelFeed {
     subscription.cursor = new StreamCursor(host, queue.handle, subscription, args, command.resumeAt);
     subscription.wake();
     return { startsAt: subscription.cursor.position, ackTimeoutMs, queueId: queue.handle.id };
+  }
+
+  #noteWaiting({ traffic, isStream, handle }: LocalQueue): void {
+    traffic.setWaiting(!isStream && handle.ready > 0, this.#client.environment.host.context);
   }
 
   #admit({
@@ -226,8 +235,9 @@ export class ChannelFeed {
       holder: this.#client.origin,
       credit: { messages: 1, bytes: UNLIMITED },
       once: true,
+      bypassesActive: true,
       deliver: (deliveries) => {
-        const taken = this.#take(queue, deliveries, noAck);
+        const taken = this.#take(queue, deliveries, 'get', noAck);
         if (!Array.isArray(taken)) finish({ error: taken });
         else
           finish({
@@ -239,7 +249,10 @@ export class ChannelFeed {
             },
           });
       },
-      drained: finish,
+      drained: () => {
+        queue.traffic.gotEmpty++;
+        finish();
+      },
       cancelled: () => finish(),
     };
     this.#abortGet = finish;
@@ -269,7 +282,7 @@ export class ChannelFeed {
     const client = this.#client;
     const charged = deliveries.reduce((sum, delivery) => sum + contentBytes(delivery), 0);
     const framing = FRAMING_BYTES * deliveries.length;
-    const taken = this.#take(queue, deliveries, noAck);
+    const taken = this.#take(queue, deliveries, 'consume', noAck);
     client.window.bytes -= framing;
     client.push({
       type: 'amqpDeliveries',
@@ -291,7 +304,12 @@ export class ChannelFeed {
   }
 
   /** Rights are checked for each delivery. Without them, the messages go back to the queue. */
-  #take(queue: LocalQueue, deliveries: readonly Delivery[], noAck: boolean): Outgoing[] | Reason {
+  #take(
+    queue: LocalQueue,
+    deliveries: readonly Delivery[],
+    by: 'consume' | 'get',
+    noAck: boolean,
+  ): Outgoing[] | Reason {
     const { name } = queue.definition;
     try {
       if (!name.startsWith(REPLY_TO)) this.#client.require('read', 'queue', name);
@@ -302,7 +320,7 @@ export class ChannelFeed {
       });
       if (noAck) for (const { position } of deliveries) this.#settleOne(queue, position, 'ack');
       else this.#leased.add(queue.handle.id, deliveries.length);
-      queue.traffic.delivered += deliveries.length;
+      queue.traffic.delivered(deliveries, by, noAck);
       return messages;
     } catch (error) {
       for (const { position } of deliveries) this.#settleOne(queue, position, 'release');

@@ -59,6 +59,7 @@ function queueRow(
   const { definition, args, remote } = queue;
   const type = args['x-queue-type'] ?? 'classic';
   const { ready, unacked, consumers, statistics = NO_STATISTICS } = counts;
+  const group = environment.metadata.cluster.groupOf(remote?.at ?? vhost.primary);
   const deliveriesMax = queueSettingsOf(args, '').deliveriesMax as number;
   return {
     ...declared(definition),
@@ -67,6 +68,7 @@ function queueRow(
     type,
     exclusive: definition.owner !== null,
     node: environment.metadata.leaderOf(remote?.at ?? vhost.primary) ?? 0,
+    ...(group && { members: group.members, online: group.inSync }),
     ready,
     unacked,
     held,
@@ -75,10 +77,17 @@ function queueRow(
   };
 }
 
-function exchangeRow({ vhost, environment }: Client, { definition }: Exchange): ReportRows['exchanges'] {
+function exchangeRow({ vhost, environment }: Client, { definition, traffic }: Exchange): ReportRows['exchanges'] {
   const { name, type, internal } = definition;
   const topic = environment.sources.targetOf(vhost.name, name)?.topicName ?? '';
-  return { ...declared(definition), ...governed(vhost.governorsOfExchange(name)), type, internal, topic };
+  return {
+    ...declared(definition),
+    ...governed(vhost.governorsOfExchange(name)),
+    ...traffic?.report(environment.host.context.monotonic()),
+    type,
+    internal,
+    topic,
+  };
 }
 
 function bindingRow(binding: Binding): ReportRows['bindings'] {

@@ -17,6 +17,7 @@ import type { Purpose } from './held-messages.ts';
 import { Primary } from './primary.ts';
 import type { Role } from './role.ts';
 import { exchangeOf, routingKeysOf, type Source } from './sources.ts';
+import { ExchangeTraffic } from './traffic.ts';
 import { type AmqpQueue, type Destinations, isLocal, type LocalQueue } from './virtual-host.ts';
 
 export type Add = (queue: QueueHandle, options?: EnqueueOptions) => boolean;
@@ -50,6 +51,8 @@ export class Routing implements Destinations {
   #add: Add = () => true;
   #keeper: AmqpQueue | undefined;
   #isRouted = false;
+  #stamp = 0;
+  #copies = 0;
   #elsewhere: Elsewhere;
 
   constructor(role: Role) {
@@ -65,12 +68,23 @@ export class Routing implements Destinations {
     this.#add = add;
     this.#keeper = this.#keeperOf(message, source, exchange);
     this.#isRouted = false;
+    this.#stamp++;
+    this.#copies = 0;
     this.#elsewhere = undefined;
     if (fixed === undefined) this.#role.vhost.route(exchange, routingKeysOf(source, message), message.headers, this);
     else for (const name of fixed) this.queue(name);
     if (!this.#isRouted && this.#keeper !== undefined) this.#keep(this.#keeper, '');
+    if (this.#primary !== null) this.#count(exchange);
     this.#message = null;
     return this.#elsewhere;
+  }
+
+  #count(name: string): void {
+    const exchange = this.#role.vhost.exchanges.get(name);
+    if (exchange === undefined) return;
+    exchange.traffic ??= new ExchangeTraffic(this.#role.environment.host.context.monotonic());
+    exchange.traffic.totals.in++;
+    exchange.traffic.totals.out += this.#copies;
   }
 
   /** Call after a turn's records. */
@@ -87,7 +101,9 @@ export class Routing implements Destinations {
     const role = this.#role;
     const message = this.#message as StoredMessage;
     const queue = role.vhost.queues.get(name);
-    if (queue === undefined || skipsQueue(message, name)) return;
+    if (queue === undefined || queue.routingStamp === this.#stamp || skipsQueue(message, name)) return;
+    queue.routingStamp = this.#stamp;
+    this.#copies++;
     this.#isRouted = true;
     if (!isLocal(queue)) {
       if (this.#elsewhere !== 'rejected') this.#elsewhere = role.routedElsewhere(queue, message);

@@ -1,5 +1,7 @@
-/** Counts the messages that pass through a queue. */
-import type { QueueStatistics, Traffic } from '../../../src/model/amqp/management.ts';
+/** Counts the messages that pass through queues and exchanges. */
+import type { ExchangeStatistics, QueueStatistics, Traffic } from '../../../src/model/amqp/management.ts';
+import type { Delivery } from '../../../src/model/queue.ts';
+import { RateSampler } from '../../../src/model/rate-sampler.ts';
 
 export interface QueueCounts {
   readonly ready: number;
@@ -13,30 +15,73 @@ export interface QueueCounts {
   readonly statistics?: QueueStatistics;
 }
 
-/** Rates are averages over at least this time, once the queue is that old. */
-const WINDOW_MS = 5_000;
 const NONE: Traffic = { published: 0, delivered: 0, acked: 0 };
 
 export const NO_STATISTICS: QueueStatistics = { readyBytes: 0, totals: NONE, rates: NONE };
 
-export class QueueTraffic implements Traffic {
+export class QueueTraffic {
   published = 0;
-  delivered = 0;
   acked = 0;
-  /** The last two samples that were a window apart. No timer takes them, so a queue that nobody watches costs nothing. */
-  #older: Traffic & { readonly at: number };
-  #newer: Traffic & { readonly at: number };
+  gotEmpty = 0;
+  #delivered = 0;
+  #redelivered = 0;
+  #consumedNoAck = 0;
+  #got = 0;
+  #gotNoAck = 0;
+  /** How long messages have waited for busy consumers, apart from the current wait. */
+  #waitedMs = 0;
+  #waitingSince: number | null = null;
+  readonly #sampler: RateSampler<keyof Traffic | 'waitedMs' | 'elapsedMs'>;
+  readonly #startedAt: number;
 
   constructor(now: number) {
-    this.#older = { ...NONE, at: now };
-    this.#newer = this.#older;
+    this.#startedAt = now;
+    this.#sampler = new RateSampler({ at: now });
   }
 
-  report(now: number): Omit<QueueStatistics, 'readyBytes'> {
-    const totals = { published: this.published, delivered: this.delivered, acked: this.acked };
-    if (now - this.#newer.at >= WINDOW_MS) [this.#older, this.#newer] = [this.#newer, { ...totals, at: now }];
-    const seconds = Math.max(1, (now - this.#older.at) / 1_000);
-    const rate = (name: keyof Traffic): number => Math.round((10 * (totals[name] - this.#older[name])) / seconds) / 10;
-    return { totals, rates: { published: rate('published'), delivered: rate('delivered'), acked: rate('acked') } };
+  delivered(deliveries: readonly Delivery[], by: 'consume' | 'get', noAck: boolean): void {
+    this.#delivered += deliveries.length;
+    for (const { redelivered } of deliveries) if (redelivered) this.#redelivered++;
+    if (by === 'consume') this.#consumedNoAck += noAck ? deliveries.length : 0;
+    else if (noAck) this.#gotNoAck++;
+    else this.#got++;
+  }
+
+  /** Call after each round of deliveries. */
+  setWaiting(isWaiting: boolean, clock: { monotonic(): number }): void {
+    if (isWaiting) this.#waitingSince ??= clock.monotonic();
+    else if (this.#waitingSince !== null) {
+      this.#waitedMs += clock.monotonic() - this.#waitingSince;
+      this.#waitingSince = null;
+    }
+  }
+
+  report(now: number): Required<Pick<QueueStatistics, 'totals' | 'rates' | 'utilisation'>> {
+    const totals = {
+      published: this.published,
+      acked: this.acked,
+      gotEmpty: this.gotEmpty,
+      delivered: this.#delivered,
+      redelivered: this.#redelivered,
+      consumedNoAck: this.#consumedNoAck,
+      got: this.#got,
+      gotNoAck: this.#gotNoAck,
+    };
+    const times = { waitedMs: this.#waitedMs + now - (this.#waitingSince ?? now), elapsedMs: now - this.#startedAt };
+    const { waitedMs, elapsedMs, ...rates } = this.#sampler.rates({ ...totals, ...times }, now);
+    return { totals, rates, utilisation: 1 - waitedMs / Math.max(1, elapsedMs) };
+  }
+}
+
+export class ExchangeTraffic {
+  readonly totals = { in: 0, out: 0 };
+  readonly #sampler: RateSampler<'in' | 'out'>;
+
+  constructor(now: number) {
+    this.#sampler = new RateSampler({ at: now });
+  }
+
+  report(now: number): ExchangeStatistics {
+    return { totals: { ...this.totals }, rates: this.#sampler.rates(this.totals, now) };
   }
 }

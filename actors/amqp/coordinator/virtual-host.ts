@@ -41,7 +41,7 @@ import type { Environment } from './environment.ts';
 import { ITEMS_PER_STEP, inSteps } from './in-steps.ts';
 import { alternateRights, bindingRights } from './rights.ts';
 import type { Source } from './sources.ts';
-import type { QueueCounts } from './traffic.ts';
+import type { ExchangeTraffic, QueueCounts } from './traffic.ts';
 import { QueueTraffic } from './traffic.ts';
 
 interface Definition<Arguments> {
@@ -123,11 +123,14 @@ export interface Exchange {
   /** The definition with the alternate exchange in effect, and the user who has named that. */
   effective: ExchangeDefinition;
   readonly matcher: Matcher;
+  /** Counted at the primary, from the first message on. */
+  traffic: ExchangeTraffic | null;
   readonly outgoing: Set<Binding>;
   readonly incoming: Set<Binding>;
 }
 
 export interface QueueConsumer {
+  readonly tag: string;
   readonly exclusive: boolean;
   wake(): void;
   /** Sends a direct reply that was never stored. Returns false if the consumer cannot take it now. */
@@ -154,6 +157,8 @@ export interface AmqpQueue {
   abandoned: boolean;
   /** At the primary: the messages that it has routed to a secondary's queue. */
   arrivals: number;
+  /** Identifies the last record that reached the queue, which several bindings may match. */
+  routingStamp: number;
   readonly traffic: QueueTraffic;
 }
 
@@ -312,7 +317,10 @@ export class VirtualHost {
 
   statisticsOf(queue: LocalQueue): QueueCounts {
     const traffic = queue.traffic.report(this.#host.context.monotonic());
-    return { ...countsOf(queue), statistics: { readyBytes: queue.handle.readyBytes, ...traffic } };
+    const { readyBytes, leasedBytes, charged, indexBytes, settings, consumers } = queue.handle;
+    const active = settings.singleActiveConsumer && [...queue.consumers].find((one: object) => one === consumers[0]);
+    const sizes = { readyBytes, unackedBytes: leasedBytes, memoryBytes: queueBytes(queue) + charged + indexBytes };
+    return { ...countsOf(queue), statistics: { ...sizes, ...traffic, ...(active && { activeTag: active.tag }) } };
   }
 
   #isRefused(destination: string, denial: Fault | null): boolean {
@@ -628,6 +636,7 @@ export class VirtualHost {
       definition,
       effective: this.#effective(definition),
       matcher,
+      traffic: null,
       outgoing: new Set(),
       incoming: new Set(),
     });
@@ -677,6 +686,7 @@ export class VirtualHost {
       expiry: null,
       abandoned: false,
       arrivals: 0,
+      routingStamp: 0,
       traffic: new QueueTraffic(this.#host.context.monotonic()),
     };
     this.queues.set(name, queue);

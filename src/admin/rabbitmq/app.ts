@@ -9,6 +9,7 @@ import { connectionRoutes } from './connections.ts';
 import { definitionRoutes } from './definitions.ts';
 import { bindingRoutes, exchangeRoutes } from './exchanges.ts';
 import { healthRoutes } from './health.ts';
+import { nodeRoutes } from './nodes.ts';
 import { overviewRoutes } from './overview.ts';
 import { queueRoutes } from './queues.ts';
 import { Router } from './router.ts';
@@ -17,6 +18,7 @@ import { policyRoutes, vhostRoutes } from './vhosts.ts';
 
 const ROUTES = [
   overviewRoutes,
+  nodeRoutes,
   healthRoutes,
   vhostRoutes,
   policyRoutes,

@@ -2,6 +2,7 @@
 import { CLUSTER } from '../../model/access.ts';
 import type { ChannelDetails } from '../../model/amqp/reports.ts';
 import { missing } from '../../rabbitmq/errors.ts';
+import type { Management } from '../../rabbitmq/management.ts';
 import { type AmqpConnection, amqpConnections, disconnect } from '../amqp-connections.ts';
 import { listed, withColumns } from './lists.ts';
 import type { Call, Router } from './router.ts';
@@ -66,7 +67,7 @@ const channelViews = (connections: readonly AmqpConnection[]) =>
     })),
   );
 
-export const consumerViews = (connections: readonly AmqpConnection[]) =>
+const subscriptionsOf = (connections: readonly AmqpConnection[]) =>
   connections.flatMap((connection) =>
     connection.details.channels.flatMap((channel) =>
       channel.consumers.map((consumer) => ({
@@ -81,11 +82,32 @@ export const consumerViews = (connections: readonly AmqpConnection[]) =>
         exclusive: consumer.exclusive,
         prefetch_count: consumer.prefetch,
         consumer_timeout: consumer.ackTimeoutMs,
-        active: true,
         arguments: {},
       })),
     ),
   );
+
+type Subscription = ReturnType<typeof subscriptionsOf>[number];
+
+/** Asks the queues which of their consumers is the single active one. */
+export async function consumerViews(
+  management: Management,
+  connections: readonly AmqpConnection[],
+  isWanted: (consumer: Subscription) => boolean = () => true,
+): Promise<object[]> {
+  const consumers = subscriptionsOf(connections).filter(isWanted);
+  const activeTags = new Map<string, string | undefined>();
+  for (const vhost of new Set(consumers.map(({ queue }) => queue.vhost))) {
+    const names = new Set(consumers.flatMap(({ queue }) => (queue.vhost === vhost ? queue.name : [])));
+    for (const { name, activeTag } of await management.rows(vhost, 'queues', [...names]))
+      activeTags.set(JSON.stringify([vhost, name]), activeTag);
+  }
+  return consumers.map((consumer) => {
+    const tag = activeTags.get(JSON.stringify([consumer.queue.vhost, consumer.queue.name]));
+    const status = tag === undefined ? 'up' : tag === consumer.consumer_tag ? 'single_active' : 'waiting';
+    return { ...consumer, active: status !== 'waiting', activity_status: status };
+  });
+}
 
 const visible = ({ broker, session, params }: Call): Promise<AmqpConnection[]> =>
   amqpConnections(broker, session, (params as { vhost?: string }).vhost);
@@ -114,7 +136,7 @@ export function connectionRoutes(router: Router): void {
   list(['/connections/username/:user'], async (call) => (await ofUser(call)).map(connectionView));
   list(['/channels', '/vhosts/:vhost/channels'], async (call) => channelViews(await visible(call)));
   list(['/connections/:name/channels'], async (call) => channelViews([await named(call)]));
-  list(['/consumers', '/consumers/:vhost'], async (call) => consumerViews(await visible(call)));
+  list(['/consumers', '/consumers/:vhost'], async (call) => consumerViews(call.management, await visible(call)));
 
   router.get('/connections/:name', 'delegated', async (call) =>
     withColumns(connectionView(await named(call)), call.query),
@@ -126,7 +148,11 @@ export function connectionRoutes(router: Router): void {
     const connections = await visible(call);
     const channel = channelViews(connections).find(({ name }) => name === call.params.name);
     if (channel === undefined) throw missing(`channel '${call.params.name}'`);
-    const consumers = consumerViews(connections).filter((one) => one.channel_details.name === channel.name);
+    const consumers = await consumerViews(
+      call.management,
+      connections,
+      (one) => one.channel_details.name === channel.name,
+    );
     return withColumns({ ...channel, consumer_details: consumers }, call.query);
   });
 }

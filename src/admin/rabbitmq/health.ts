@@ -1,5 +1,6 @@
 /** RabbitMQ's health checks. A failed one answers with 503 and a reason. */
-import { listenersOf, readNodes } from './overview.ts';
+import { readNodes } from './nodes.ts';
+import { listenersOf } from './overview.ts';
 import type { Call, Router } from './router.ts';
 import { nodeName } from './views.ts';
 

@@ -2,16 +2,18 @@
 import { CLUSTER } from '../../model/access.ts';
 import type { ReportRows } from '../../model/amqp/management.ts';
 import { openListeners } from '../../model/listeners.ts';
-import { badRequest, missing } from '../../rabbitmq/errors.ts';
+import { RateSampler } from '../../model/rate-sampler.ts';
+import { badRequest } from '../../rabbitmq/errors.ts';
 import { CLUSTER_NAME_KEY } from '../../rabbitmq/import.ts';
 import type { Management } from '../../rabbitmq/management.ts';
 import type { NodeReply } from '../../requests/request.ts';
 import { amqpConnections } from '../amqp-connections.ts';
-import { type Broker, nullIfRefused } from '../broker.ts';
-import { membersOf, sum } from '../monitoring/collect.ts';
-import { listed, withColumns } from './lists.ts';
+import type { Broker } from '../broker.ts';
+import { sum, totalsBy } from '../monitoring/collect.ts';
+import { withColumns } from './lists.ts';
+import { type NodeState, readNodes } from './nodes.ts';
 import type { Call, Router } from './router.ts';
-import { nodeName, RABBITMQ_VERSION, totalsOf } from './views.ts';
+import { nodeName, RABBITMQ_VERSION, totalsOf, withRate } from './views.ts';
 
 const FEATURES = {
   quorum_queue: 'Queues of the type quorum',
@@ -56,44 +58,28 @@ export const listenersOf = ({ node, listeners = [] }: NodeReply) =>
     port,
   }));
 
-/** The status is null for a node that does not answer. */
-export async function readNodes(
-  broker: Broker,
-): Promise<{ node: number; status: NodeReply | null; drained: boolean }[]> {
-  const cluster = await broker.call({ call: 'describeCluster' });
-  return Promise.all(
-    membersOf(broker, cluster).map(async ({ node, reachable }) => ({
-      node,
-      status: reachable ? await broker.call({ call: 'node' }, node).catch(nullIfRefused) : null,
-      drained: cluster.nodes.some((one) => one.node === node && one.state === 'draining'),
-    })),
-  );
+/** Only a publisher's node knows whether an unroutable message was mandatory. */
+class UnroutableStats {
+  #sampler: RateSampler<'returned' | 'dropped'> | undefined;
+
+  of(nodes: readonly NodeState[]): object {
+    if (nodes.length === 0) return {};
+    const counts = totalsBy(
+      nodes.flatMap(({ samples }) => samples),
+      'protocol_unroutable_messages',
+      1,
+    );
+    const totals = { returned: counts.get('returned') ?? 0, dropped: counts.get('dropped') ?? 0 };
+    this.#sampler ??= new RateSampler({ totals, at: performance.now() });
+    const rates = this.#sampler.rates(totals, performance.now());
+    return {
+      ...withRate('return_unroutable', totals.returned, rates.returned),
+      ...withRate('drop_unroutable', totals.dropped, rates.dropped),
+    };
+  }
 }
 
-const nodeViews = async (broker: Broker) =>
-  (await readNodes(broker)).map(({ node, status, drained }) => ({
-    name: nodeName(node),
-    type: 'disc',
-    running: status !== null,
-    being_drained: drained,
-    partitions: [],
-    ...(status && {
-      uptime: Date.now() - status.startedAt,
-      processors: status.shards.length,
-      disk_free: status.storage.freeBytes,
-      disk_free_alarm: status.storage.refusingWrites,
-      mem_alarm: false,
-      rabbitmq_version: RABBITMQ_VERSION,
-      enabled_plugins: [
-        'rabbitmq_management',
-        'rabbitmq_consistent_hash_exchange',
-        'rabbitmq_delayed_message_exchange',
-      ],
-      applications: [{ name: 'rabbit', description: 'Callboard', version: RABBITMQ_VERSION }],
-    }),
-  }));
-
-async function overview(call: Call): Promise<unknown> {
+async function overview(call: Call, unroutable: UnroutableStats): Promise<unknown> {
   const { broker, session, management } = call;
   let queues: ReportRows['queues'][] = [];
   let exchanges = 0;
@@ -120,7 +106,7 @@ async function overview(call: Call): Promise<unknown> {
       enabled: true,
     })),
     churn_rates: Object.fromEntries(CHURN.map((name) => [name, 0])),
-    message_stats,
+    message_stats: { ...message_stats, ...unroutable.of(nodes) },
     queue_totals: counts,
     object_totals: {
       connections: connections.length,
@@ -147,7 +133,8 @@ const CHURN = [
 ];
 
 export function overviewRoutes(router: Router): void {
-  router.get('/overview', 'delegated', overview);
+  const unroutable = new UnroutableStats();
+  router.get('/overview', 'delegated', (call) => overview(call, unroutable));
   router.get('/cluster-name', 'delegated', async (call) => ({ name: await clusterName(call) }));
   router.put('/cluster-name', 'admin', ({ management, body }) =>
     management.write(CLUSTER_NAME_KEY, { name: body.text('name') }),
@@ -171,13 +158,6 @@ export function overviewRoutes(router: Router): void {
       provided_by: 'rabbit',
     })),
   );
-
-  router.get('/nodes', 'describe', async ({ broker, query }) => listed(await nodeViews(broker), query));
-  router.get('/nodes/:name', 'describe', async ({ broker, query, params }) => {
-    const found = (await nodeViews(broker)).find(({ name }) => name === params.name);
-    if (found === undefined) throw missing(`node '${params.name}'`);
-    return withColumns(found, query);
-  });
 
   for (const feature of ABSENT) {
     router.get(`/${feature}`, 'delegated', async () => []);

@@ -61,8 +61,8 @@ export function queueRoutes(router: Router): void {
     'delegated',
     async ({ management, broker, session, query, params: { vhost, name } }) => {
       const row = await management.row(vhost, 'queues', name);
-      const consumers = row.consumers === 0 ? [] : consumerViews(await amqpConnections(broker, session, vhost));
-      const details = consumers.filter(({ queue }) => queue.name === name);
+      const connections = row.consumers === 0 ? [] : await amqpConnections(broker, session, vhost);
+      const details = await consumerViews(management, connections, ({ queue }) => queue.name === name);
       return withColumns({ ...queueView(vhost, row), consumer_details: details }, query);
     },
   );

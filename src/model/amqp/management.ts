@@ -90,15 +90,31 @@ export type ManagementAction =
 /** Counts since the queue's coordinator started, and the rates per second since the previous report. */
 export interface Traffic {
   readonly published: number;
+  /** In any way. */
   readonly delivered: number;
   readonly acked: number;
+  /** The optional fields of statistics are absent for coordinators of 0.2.0. */
+  readonly redelivered?: number;
+  readonly consumedNoAck?: number;
+  readonly got?: number;
+  readonly gotNoAck?: number;
+  readonly gotEmpty?: number;
 }
 
 export interface QueueStatistics {
   readonly readyBytes: number;
+  readonly unackedBytes?: number;
+  readonly memoryBytes?: number;
+  /** The fraction of the time in which no message had to wait for a consumer. */
+  readonly utilisation?: number;
+  /** The tag of the single active consumer. */
+  readonly activeTag?: string;
   readonly totals: Traffic;
   readonly rates: Traffic;
 }
+
+/** The messages that were published to an exchange, and their copies in queues. */
+export type ExchangeStatistics = Record<'totals' | 'rates', Readonly<Record<'in' | 'out', number>>>;
 
 interface Governed {
   readonly policy: string | null;
@@ -114,6 +130,9 @@ export interface ReportRows {
       readonly exclusive: boolean;
       /** The node of its coordinator. */
       readonly node: number;
+      /** The nodes that store the coordinator's state, and those of them that are in sync. */
+      readonly members?: readonly number[];
+      readonly online?: readonly number[];
       readonly ready: number;
       readonly unacked: number;
       /** At-least-once dead letters that wait for a target. */
@@ -123,7 +142,8 @@ export interface ReportRows {
       readonly deliveryLimit: number;
     };
   readonly exchanges: Declared &
-    Governed & { readonly type: string; readonly internal: boolean; readonly topic: string };
+    Governed &
+    Partial<ExchangeStatistics> & { readonly type: string; readonly internal: boolean; readonly topic: string };
   readonly bindings: BindingEnds & { readonly routingKey: string; readonly arguments: Arguments; readonly key: string };
   readonly policies: Policy;
   readonly queueNames: string;

@@ -333,6 +333,27 @@ test('a retry loop counts its rounds, and a cycle without a reject drops the mes
   t.is(await drain(channel, looping), '');
 });
 
+test('a message that is published again with its headers starts a new history', async (t) => {
+  const { channel } = await open(t, port);
+  const delayBefore = (deadLetterRoutingKey: string) =>
+    newQueue(channel, { messageTtl: 1, deadLetterExchange: '', deadLetterRoutingKey });
+  const work = await newQueue(channel);
+  const second = await delayBefore(work);
+  const first = await delayBefore(second);
+  const inbox = await subscribe(channel, work);
+  let headers: object | undefined;
+  for (const path of [[first, second], [first, second], [second]]) {
+    await send(channel, path[0] as string, '1', { headers });
+    const received = (await inbox.next()).properties.headers;
+    t.deepEqual(
+      received?.['x-death']?.map(({ queue, count }) => [queue, count]),
+      path.map((queue) => [queue, 1]).reverse(),
+    );
+    t.is(received?.['x-first-death-queue'], path[0]);
+    headers = received;
+  }
+});
+
 test('length limits drop the head or nack the publisher, and priorities reorder', async (t) => {
   const { channel } = await open(t, port);
   const dropping = await newQueue(channel, { maxLength: 2 });
@@ -385,6 +406,28 @@ test('in a quorum queue, a consumer of higher priority takes over once the activ
   t.is((await channel.checkQueue(queue)).messageCount, 1);
   channel.ack(held);
   t.deepEqual([textOf(await high.take(1)), low.received], ['2', []]);
+});
+
+test('the unacked messages of a cancelled consumer do not hold up a later takeover', async (t) => {
+  const [{ channel }, other] = [await open(t, port), await open(t, port)];
+  const queue = await newQueue(channel, { arguments: { 'x-queue-type': 'quorum', 'x-single-active-consumer': true } });
+  const cancelled = await subscribe(channel, queue);
+  await send(channel, queue, '1');
+  await cancelled.next();
+  await subscribe(other.channel, queue);
+  await channel.cancel(cancelled.consumerTag);
+  const high = await subscribe(channel, queue, { priority: 9 });
+  await send(channel, queue, '2');
+  t.is(textOf(await high.take(1)), '2');
+});
+
+test('basic.get is served beside the single active consumer of a classic queue', async (t) => {
+  const { channel } = await open(t, port);
+  const queue = await newQueue(channel, { arguments: { 'x-single-active-consumer': true } });
+  await channel.prefetch(1);
+  await subscribe(channel, queue);
+  await send(channel, queue, '123');
+  t.is(await drain(channel, queue), '23');
 });
 
 test('the reply to queue.delete precedes the cancel of a consumer on the same channel', async (t) => {

@@ -1,6 +1,7 @@
 /** RabbitMQ's management API, checked against what AMQP clients see. */
 import { once } from 'node:events';
 import { createServer } from 'node:net';
+import type { Message } from 'amqplib';
 import test from 'ava';
 import { until } from '../../support/until.ts';
 import { drain, send, subscribe } from './harness.ts';
@@ -168,6 +169,7 @@ test('each tag gives its rights, and a user without rights changes and reads not
   const policy = { pattern: '^none$', definition: { 'max-length': 1 } };
   const attempts: [route: string, tags: string, body?: object][] = [
     ['GET /nodes', 'monitoring administrator'],
+    ['GET /nodes/callboard@node1/memory', 'monitoring administrator'],
     [`PUT /policies/${vhost}/p`, 'policymaker administrator', policy],
     [`PUT /operator-policies/${vhost}/p`, 'administrator', policy],
     ...['users', 'users/admin', 'permissions', 'definitions', `definitions/${vhost}`].map((path): [string, string] => [
@@ -236,6 +238,50 @@ test('a port that was asked for and is in use fails the start', async (t) => {
   await once(taken, 'listening');
   const { port } = taken.address() as { port: number };
   await t.throwsAsync(managedNode({ 'amqp.managementPort': port }), { message: /in use.*amqp\.managementPort/ });
+});
+
+test('queues and exchanges report what has happened to their messages', async (t) => {
+  const { vhost, channel } = await newHost(t);
+  const read = () => api(`GET /queues/${vhost}/q`);
+  await channel.assertQueue('q', { arguments: { 'x-single-active-consumer': true } });
+  for (const key of ['a.*', '*.b']) await channel.bindQueue('q', 'amq.topic', key);
+  await channel.get('q');
+  for (const size of [1, 10, 100, 1_000]) channel.publish('amq.topic', 'a.b', Buffer.alloc(size));
+  await send(channel, 'nowhere', 'ab', { mandatory: true }, 'amq.topic');
+  await channel.get('q', { noAck: true });
+  channel.nack((await channel.get('q')) as Message);
+  t.like(await read(), { consumer_utilisation: 0, single_active_consumer_tag: null });
+  await channel.prefetch(1);
+  const active = await subscribe(channel, 'q');
+  await subscribe(channel, 'q');
+  await active.next();
+  t.like(await read(), {
+    message_bytes: 1_110,
+    message_bytes_ready: 1_100,
+    message_bytes_unacknowledged: 10,
+    message_stats: { publish: 4, get_empty: 1, get_no_ack: 1, get: 1, deliver: 1, deliver_get: 3, redeliver: 1 },
+    single_active_consumer_tag: active.consumerTag,
+    consumer_details: [{ active: true }, { active: false, activity_status: 'waiting' }],
+  });
+  t.like(await api(`GET /exchanges/${vhost}/amq.topic`), { message_stats: { publish_in: 6, publish_out: 4 } });
+  t.like(await api('GET /overview'), { message_stats: { return_unroutable: 2 } });
+  await until('the consumer counts as busy', async () => (await read()).consumer_utilisation < 0.7);
+  await channel.purgeQueue('q');
+  await until('it counts as free', async () => (await read()).consumer_utilisation > 0.7);
+});
+
+test('a node reports its memory, connections and limits', async (t) => {
+  await (await newHost(t)).channel.assertQueue('q');
+  const [{ name, ...figures }] = await api('GET /nodes');
+  for (const field of ['mem_used', 'mem_limit', 'disk_free_limit', 'sockets_used', 'sockets_total'])
+    t.true(Number.isInteger(figures[field]) && figures[field] > 0, field);
+  const { total, strategy: _, ...parts } = (await api(`GET /nodes/${name}/memory`)).memory;
+  t.true(parts.queue_procs > 0 && parts.connection_other > 0);
+  t.is(
+    Object.values<number>(parts).reduce((sum, bytes) => sum + bytes),
+    total.rss,
+  );
+  t.is((await call('GET /nodes/other/memory')).status, 404);
 });
 
 test('rates follow the traffic', async (t) => {
