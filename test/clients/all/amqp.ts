@@ -7,6 +7,7 @@ import { freePorts } from '../../../src/testing/free-ports.ts';
 import { once, run } from '../../bench/kafka/tools.ts';
 import { pythonWith } from './clients.ts';
 import { deploy } from './deployment.ts';
+import { compareWithRabbitmq } from './rabbitmq-comparison.ts';
 import { checkDefinitions } from './rabbitmq-definitions.ts';
 import type { Run } from './stage.ts';
 
@@ -62,7 +63,7 @@ const CLIENTS: Readonly<Record<string, Install>> = {
   nestjs: nest,
 };
 
-export const AMQP_CLIENTS = [...Object.keys(CLIENTS), 'rabbitmq-definitions'];
+export const AMQP_CLIENTS = [...Object.keys(CLIENTS), 'rabbitmq-definitions', 'rabbitmq-comparison'];
 
 /**
  * A program gets the ports of the last and the first node, so that its producers and consumers can use different ones.
@@ -71,6 +72,7 @@ export const AMQP_CLIENTS = [...Object.keys(CLIENTS), 'rabbitmq-definitions'];
 export async function checkAmqpClient(name: string, options: Run): Promise<void> {
   mkdirSync(options.tools, { recursive: true });
   if (name === 'rabbitmq-definitions') return checkDefinitions(options);
+  if (name === 'rabbitmq-comparison') return compareWithRabbitmq(options);
   const [program, ...args] = (CLIENTS[name] as Install)(options);
   const managementPort = await freePorts(options.nodes);
   const env = { ...process.env, MANAGEMENT_PORT: `${managementPort}`, FREE_PORT: `${await freePorts()}` };

@@ -1,17 +1,14 @@
 /** Exports the definitions of a real RabbitMQ, imports them, and compares both brokers' exports and verdicts. */
 import { deepStrictEqual, ok, strictEqual } from 'node:assert';
-import { spawn } from 'node:child_process';
-import { once as event } from 'node:events';
-import { existsSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs';
+import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { type ConfirmChannel, connect } from 'amqplib';
 import { freePorts } from '../../../src/testing/free-ports.ts';
-import { run } from '../../bench/kafka/tools.ts';
 import { basic } from '../../support/http.ts';
 import { callboard } from '../../support/node.ts';
-import { until } from '../../support/until.ts';
 import { deploy } from './deployment.ts';
+import { startRabbitmq } from './rabbitmq-cluster.ts';
 import type { Run } from './stage.ts';
 
 const PASSWORD = 'pässword: 1';
@@ -58,53 +55,6 @@ const managementAt = (port: number, user: string, password: string) => async (ro
   ok(response.ok, `${route}: ${text}`);
   return text && JSON.parse(text);
 };
-
-async function startRabbitmq({ tools, say }: Run, folder: string) {
-  const prefix = join(tools, 'rabbitmq');
-  if (!existsSync(prefix)) {
-    say(`installing RabbitMQ into ${tools}`);
-    run('micromamba', [
-      'create',
-      '--quiet',
-      '--yes',
-      '--prefix',
-      prefix,
-      '--channel',
-      'conda-forge',
-      'rabbitmq-server=4.2',
-    ]);
-  }
-  const port = await freePorts(4);
-  writeFileSync(join(folder, 'plugins'), '[rabbitmq_management].');
-  writeFileSync(
-    join(folder, 'rabbitmq.conf'),
-    `listeners.tcp.1 = 127.0.0.1:${port}\nmanagement.tcp.ip = 127.0.0.1\nmanagement.tcp.port = ${port + 1}\ndistribution.listener.interface = 127.0.0.1\n`,
-  );
-  const env = {
-    PATH: `${join(prefix, 'bin')}:${process.env.PATH}`,
-    HOME: folder,
-    LANG: 'C.UTF-8',
-    ERL_EPMD_ADDRESS: '127.0.0.1',
-    ERL_EPMD_PORT: `${port + 2}`,
-    RABBITMQ_DIST_PORT: `${port + 3}`,
-    RABBITMQ_NODENAME: 'peer@localhost',
-    RABBITMQ_CONFIG_FILE: join(folder, 'rabbitmq.conf'),
-    RABBITMQ_ENABLED_PLUGINS_FILE: join(folder, 'plugins'),
-    RABBITMQ_MNESIA_BASE: folder,
-    RABBITMQ_LOG_BASE: folder,
-  };
-  // RabbitMQ would otherwise leave a port mapper running.
-  const children = ['epmd', 'rabbitmq-server'].map((program) =>
-    spawn(program, { env, stdio: 'ignore', detached: true }),
-  );
-  const stop = () =>
-    Promise.all(
-      children.map(
-        (child) => child.exitCode === null && process.kill(-(child.pid as number), 'SIGKILL') && event(child, 'exit'),
-      ),
-    );
-  return { port, api: managementAt(port + 1, 'guest', 'guest'), stop };
-}
 
 /** Whether each user may declare, bind to and read some queues. */
 async function verdicts(port: number): Promise<Record<string, boolean>> {
@@ -153,18 +103,15 @@ function comparable(definitions: Record<string, Entry[]>): Record<string, Entry[
 
 export async function checkDefinitions(options: Run): Promise<void> {
   const folder = mkdtempSync(join(tmpdir(), 'callboard-definitions-'));
-  const rabbitmq = await startRabbitmq(options, folder);
+  const rabbitmq = await startRabbitmq(options, 1);
+  const api = managementAt(rabbitmq.managementPort, 'guest', 'guest');
   const first = await freePorts(options.nodes);
   const secured = { 'auth.enabled': true, 'admin.password': PASSWORD };
   try {
     const deployment = await deploy(options.nodes, (node) => ({ ...secured, 'amqp.managementPort': first + node - 1 }));
     try {
-      await until('RabbitMQ starts', () => rabbitmq.api('GET overview').then(Boolean, () => false), {
-        timeoutMs: 180_000,
-      });
-      for (const [path, body] of SETUP)
-        await rabbitmq.api(`${path.startsWith('bindings') ? 'POST' : 'PUT'} ${path}`, body);
-      const exported = await rabbitmq.api('GET definitions');
+      for (const [path, body] of SETUP) await api(`${path.startsWith('bindings') ? 'POST' : 'PUT'} ${path}`, body);
+      const exported = await api('GET definitions');
       const file = join(folder, 'definitions.json');
       writeFileSync(file, JSON.stringify(exported));
       const env = {
@@ -185,7 +132,7 @@ export async function checkDefinitions(options: Run): Promise<void> {
       deepStrictEqual(comparable(again), comparable(exported));
       deepStrictEqual(await verdicts(deployment.ports('amqp.port').at(-1) as number), await verdicts(rabbitmq.port));
       const own = await managementAt(first, 'admin', PASSWORD)('GET definitions');
-      await rabbitmq.api('POST definitions', own);
+      await api('POST definitions', own);
     } finally {
       await deployment.stop();
     }
