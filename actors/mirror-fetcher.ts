@@ -6,11 +6,10 @@
 import type { ActorFactory } from '../runtime/actor.ts';
 import { mirrorsOf } from '../src/model/mirror/documents.ts';
 import { Copier } from './mirror/fetcher/copier.ts';
-import { MirrorHost, type MirrorTools } from './mirror/host.ts';
-import type { WithServices } from './requests/request-context.ts';
+import { MirrorHost, type MirrorInit, type MirrorTools } from './mirror/host.ts';
 
 export const mirrorFetcherWith =
-  <Init extends WithServices>(toolsOf: (init: Init) => MirrorTools): ActorFactory<Init> =>
+  <Init extends MirrorInit>(toolsOf: (init: Init) => MirrorTools): ActorFactory<Init> =>
   (context, _key, init) => {
     /** By the mirror's definition, so that any change of it starts a new copier. */
     const copiers = new Map<string, Copier>();

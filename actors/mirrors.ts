@@ -15,18 +15,18 @@ import {
   parseMirrorOptions,
 } from '../src/model/mirror/spec.ts';
 import type { Principal } from '../src/model/principal.ts';
+import type { Topic } from '../src/model/topic.ts';
 import type { MirrorReply, MirrorRequest } from '../src/requests/mirrors.ts';
 import { runTask, type Task } from './messaging/task.ts';
 import { MIRRORS_HOME, type MirrorsRequest, type MirrorsResponse } from './mirror/contract.ts';
-import { attempt, MirrorError, MirrorHost, type MirrorTools } from './mirror/host.ts';
+import { attempt, MirrorError, MirrorHost, type MirrorInit, type MirrorTools } from './mirror/host.ts';
 import { Source } from './mirror/kafka/source.ts';
 import { alterMirror, createMirror, deleteMirror, resumeMirror, setState } from './mirror/manager/definitions.ts';
 import { type Job, Jobs } from './mirror/manager/jobs.ts';
-import { promote, selectTopics } from './mirror/manager/promotion.ts';
+import { checkPlan, copiedState, promote, selectTopics } from './mirror/manager/promotion.ts';
 import { emitMetrics, statusOf, summaryOf } from './mirror/manager/status.ts';
 import { MirrorSync } from './mirror/manager/sync.ts';
-import { verifyTopic } from './mirror/manager/verification.ts';
-import type { WithServices } from './requests/request-context.ts';
+import { isRetryable, retrying, verifyTopic } from './mirror/manager/verification.ts';
 
 /** A status waits this long for fresh offsets, and otherwise shows the last ones. */
 const STATUS_WAIT_MS = 2_000;
@@ -42,7 +42,7 @@ class Mirrors implements Actor {
   /** By the mirror's id. Empty on the other nodes. */
   readonly #syncs = new Map<string, MirrorSync>();
 
-  constructor(context: Context, init: WithServices, tools: MirrorTools) {
+  constructor(context: Context, init: MirrorInit, tools: MirrorTools) {
     this.#host = new MirrorHost(context, init, tools, () => this.#reconcile());
     this.#jobs = new Jobs(this.#host);
   }
@@ -129,7 +129,7 @@ class Mirrors implements Actor {
     const sync = this.#syncOf(name);
     if (action === 'verify') return yield* this.#verify(job, sync, options);
     if (action === 'promote') return yield* promote(host, job, sync, options);
-    if (action === 'delete') return yield* deleteMirror(host, sync.mirror, options);
+    if (action === 'delete') return yield* this.#delete(job, sync, options);
     if (action === 'alter')
       yield* alterMirror(host, job, { ...sync.mirror, runAs: runAs ?? sync.mirror.runAs }, options);
     else if (action === 'resume') yield* resumeMirror(host, sync.mirror, options);
@@ -141,8 +141,9 @@ class Mirrors implements Actor {
   *#begin(job: Job, sync: MirrorSync): Task<MirrorStatus> {
     const host = this.#host;
     job.proceed('the mirror exists, and is creating its topics');
-    yield* sync.round();
     yield* sync.copySchemas();
+    yield* sync.round();
+    yield* host.spawn(sync.copyState([]))(STATUS_WAIT_MS);
     for (;;) {
       const { topics, problems, name } = statusOf(host, sync);
       const topic = topics.find(({ state }) => state === 'reversing')?.topic;
@@ -153,13 +154,50 @@ class Mirrors implements Actor {
     }
   }
 
+  /** Topics that are kept get the copied state, as in a forced promotion. */
+  *#delete(job: Job, sync: MirrorSync, options: MirrorOptions['delete']): Task<MirrorResults['delete']> {
+    const adopts = options.topics === 'keep' && !options.discard;
+    const kept = adopts ? sync.copying.map(({ name }) => name) : [];
+    if (options.discard || options.topics === 'delete') yield* sync.abandonPromotion();
+    const unfinished = yield* sync.finishPromotion();
+    if (unfinished !== null) throw unfinished;
+    if (kept.length > 0) {
+      const plan = yield* sync.preview(null);
+      checkPlan(plan, false, 'To give them up, run "callboard mirror promote --force" first.');
+      yield* job.commit();
+      yield* sync.promote(null, plan);
+    }
+    const { topics } = yield* deleteMirror(this.#host, this.#syncOf(sync.mirror.name).mirror, options, sync.state);
+    return { topics: [...kept, ...topics] };
+  }
+
+  /** Brings the settings and the state up to date first. As with records, lag is no difference. */
+  *#compareState(sync: MirrorSync, source: Source, topics: readonly Topic[]): Task<string[]> {
+    const { state, findings } = sync;
+    yield* sync.round();
+    yield* sync.copyState(topics);
+    const logs = state.withheld ? [] : yield* retrying(this.#host, () => state.reading(state.differences(source)));
+    const refused = findings
+      .get('topics')
+      ?.problems.filter(({ cause, topic }) => cause === 'conflict' && topics.some(({ name }) => name === topic));
+    return [
+      ...logs.map((log) => `state log ${log} has other records than at the source`),
+      ...(refused ?? []).map(({ topic, message }) => `the settings of topic ${topic}: ${message}`),
+    ];
+  }
+
   *#verify({ proceed }: Job, sync: MirrorSync, options: MirrorOptions['verify']): Task<MirrorResults['verify']> {
     const host = this.#host;
     const selected = selectTopics(host, sync, options.topics);
     const source = Source.of(host, sync.mirror);
     try {
       const topics = yield* host.map(selected, (topic) => verifyTopic({ host, source, proceed }, topic), 2);
-      return { equal: topics.every(({ differences }) => differences.length === 0), topics };
+      const copying = selected.filter(({ mirror }) => mirror?.state === 'copying');
+      const stateDifferences = copying.length > 0 ? yield* this.#compareState(sync, source, copying) : [];
+      const ids = options.topics ? copying.map(({ id }) => id) : null;
+      const plan = copying.length > 0 ? yield* retrying(host, () => sync.preview(ids), isRetryable) : null;
+      const equal = stateDifferences.length === 0 && topics.every(({ differences }) => differences.length === 0);
+      return { equal, topics, stateDifferences, ...copiedState(sync, plan, copying) };
     } finally {
       source.close();
     }
@@ -167,6 +205,6 @@ class Mirrors implements Actor {
 }
 
 export const mirrorsWith =
-  <Init extends WithServices>(toolsOf: (init: Init) => MirrorTools): ActorFactory<Init> =>
+  <Init extends MirrorInit>(toolsOf: (init: Init) => MirrorTools): ActorFactory<Init> =>
   (context, _key, init) =>
     new Mirrors(context, init, toolsOf(init));

@@ -72,6 +72,27 @@ function assemble(engine: Engine, extensions: Extensions) {
   };
 }
 
+export function decodeRecord(value: unknown, extensions: Extensions): CoordinatorRecord | null {
+  const record = value as CoordinatorRecord | null;
+  if (typeof record?.type !== 'string') return null;
+  const known =
+    record.type === 'extension'
+      ? Object.hasOwn(extensions, record.name)
+      : QUEUE_RECORD_TYPES.has(record.type) || isMoveRecord(record);
+  return known ? record : null;
+}
+
+/** An engine that only replays records and takes snapshots, in another actor. Its state log is never started. */
+export function detachedEngine(
+  client: BrokerClient,
+  init: QueueCoordinatorInit,
+  log: PartitionId,
+  extensions: Extensions,
+): Engine {
+  const unused = new StateLog<CoordinatorRecord>(client.context as Context, log, null as never, init.codec, () => 0);
+  return assemble(new Engine(client, init, log, unused), extensions).engine;
+}
+
 class QueueCoordinator implements Actor, StateMachine<CoordinatorRecord> {
   readonly #context: Context;
   readonly #client: BrokerClient;
@@ -177,13 +198,7 @@ class QueueCoordinator implements Actor, StateMachine<CoordinatorRecord> {
   }
 
   decode(value: unknown): CoordinatorRecord | null {
-    const record = value as CoordinatorRecord | null;
-    if (typeof record?.type !== 'string') return null;
-    const known =
-      record.type === 'extension'
-        ? Object.hasOwn(this.#extensions, record.name)
-        : QUEUE_RECORD_TYPES.has(record.type) || isMoveRecord(record);
-    return known ? record : null;
+    return decodeRecord(value, this.#extensions);
   }
 
   *snapshot(): Generator<CoordinatorRecord> {

@@ -1,9 +1,10 @@
 /** Supplies the actors of mirrors with cryptography and HTTP. Imported when a node first has a mirror. */
 import { pbkdf2Sync } from 'node:crypto';
-import type { MirrorTools } from '../actors/mirror/host.ts';
+import { EXTENSIONS } from '../actors/extensions.ts';
+import type { MirrorInit, MirrorTools } from '../actors/mirror/host.ts';
 import { mirrorFetcherWith } from '../actors/mirror-fetcher.ts';
 import { mirrorsWith } from '../actors/mirrors.ts';
-import type { WithServices } from '../actors/requests/request-context.ts';
+import { decodeRecord, detachedEngine } from '../actors/queue-coordinator.ts';
 import { SCRAM_HASHES, scramHmac, scramKeys, xor } from './client/network/scram-keys.ts';
 import { MIB } from './model/limits.ts';
 import { keyringOf } from './security/keyring.ts';
@@ -28,10 +29,12 @@ async function getText(url: string, login: string | null): Promise<{ status: num
   return { status: response.status, text: Buffer.concat(chunks).toString() };
 }
 
-function toolsOf(init: WithServices & { readonly settings: LiveSettings }): MirrorTools {
+function toolsOf(init: MirrorInit & { readonly settings: LiveSettings }): MirrorTools {
   /** Deriving a key blocks the shard for a few milliseconds, so the connections to one source share it. */
   let derived: { readonly from: string; readonly keys: ReturnType<typeof scramKeys> } | undefined;
   return {
+    detachedEngine: (...parts) => detachedEngine(...parts, EXTENSIONS),
+    decodeQueueRecord: (value) => decodeRecord(value, EXTENSIONS),
     keyring: keyringOf(init.settings.current),
     scram(mechanism, password, salt, iterations, transcript) {
       const from = JSON.stringify([mechanism, password, salt, iterations]);

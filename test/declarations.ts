@@ -8,7 +8,7 @@ import type { RIGHTS } from '../src/requests/rights.ts';
 type Requires<Table extends Record<Key, Row>, Key extends string, Row> = Table;
 
 export type CompleteTables = [
-  Requires<typeof TOPIC_SETTINGS, keyof TopicSettings, { mirrored: boolean }>,
+  Requires<typeof TOPIC_SETTINGS, keyof TopicSettings, { mirrored: string }>,
   Requires<typeof RIGHTS, CallName, { needs: unknown }>,
   Requires<typeof QUEUE_RIGHTS, SingleQueueRequest['call'], string | null>,
 ];

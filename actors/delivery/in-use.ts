@@ -9,13 +9,13 @@ import { type CatalogRequest, type CatalogResponse, catalogAddress } from '../ca
 import type { BrokerClient } from './broker-client.ts';
 
 /** Its keys are actor names, such as `queue-coordinator/33`. Part of the storage format. */
-const NAMESPACE = 'actors-in-use';
+export const IN_USE_DOCUMENTS = 'actors-in-use';
 const RETRY_MS = 100;
 
 export function actorsInUse(
   metadata: Pick<ShardMetadata, 'documents'>,
 ): { readonly name: string; readonly log: PartitionId }[] {
-  return metadata.documents.list(NAMESPACE).map(({ key }) => ({ name: key, log: id(Number(key.split('/')[1])) }));
+  return metadata.documents.list(IN_USE_DOCUMENTS).map(({ key }) => ({ name: key, log: id(Number(key.split('/')[1])) }));
 }
 
 export function queueLogsInUse(metadata: Pick<ShardMetadata, 'documents'>): PartitionId[] {
@@ -25,7 +25,7 @@ export function queueLogsInUse(metadata: Pick<ShardMetadata, 'documents'>): Part
 /** Registers the calling actor. */
 export function markInUse(client: BrokerClient, then: () => void): void {
   const retry = (): unknown => client.after(RETRY_MS, () => markInUse(client, then));
-  ensureDocument(client, NAMESPACE, { key: client.context.self.name, json: 'true' }, then, retry);
+  ensureDocument(client, IN_USE_DOCUMENTS, { key: client.context.self.name, json: 'true' }, then, retry);
 }
 
 /** Writes a document unless it exists. */

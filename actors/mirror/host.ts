@@ -5,6 +5,7 @@ import type { MirrorStep } from '../../src/catalog/mirrors.ts';
 import type { ScramMechanism } from '../../src/model/access.ts';
 import type { Crc32c } from '../../src/model/crc.ts';
 import { type Fault, fault } from '../../src/model/faults.ts';
+import type { HeapBudget } from '../../src/model/heap-account.ts';
 import type { PartitionId } from '../../src/model/ids.ts';
 import { BATCH_BYTES_MAX, KIB } from '../../src/model/limits.ts';
 import type { DocumentWrite } from '../../src/model/metadata/documents.ts';
@@ -19,9 +20,17 @@ import type { Answer, Numbered, Refused } from '../messaging/request-tracker.ts'
 import { catching, runTask, type Task, wait } from '../messaging/task.ts';
 import { metadataCacheAddress } from '../metadata-cache/contract.ts';
 import type { PartitionRequest, PartitionResponse } from '../partition/contract.ts';
-import type { RequestServices, WithServices } from '../requests/request-context.ts';
+import type { CoordinatorRecord, Engine, QueueCoordinatorInit } from '../queue-coordinator/engine.ts';
+import type { RequestServices } from '../requests/request-context.ts';
+
+export interface MirrorInit extends QueueCoordinatorInit {
+  readonly schedulerBudget: HeapBudget;
+}
 
 export interface MirrorTools {
+  /** The state machine of a queue coordinator with all its extensions, for a replay. */
+  detachedEngine(client: BrokerClient, init: MirrorInit, log: PartitionId): Engine;
+  decodeQueueRecord(value: unknown): CoordinatorRecord | null;
   readonly keyring: {
     seal(secret: string, document: string): Mirror['secrets'];
     /** @throws if the node lacks the key. */
@@ -67,6 +76,7 @@ export class MirrorHost {
   readonly client: BrokerClient;
   readonly context: Context<Continuation>;
   readonly metadata: ShardMetadata;
+  readonly init: MirrorInit;
   readonly tools: MirrorTools;
   readonly crc32c: Crc32c;
   readonly #services: RequestServices;
@@ -74,10 +84,11 @@ export class MirrorHost {
   #isChanged = false;
 
   /** @param changed called at the end of a turn in which the metadata or a topic has changed. */
-  constructor(context: Context, init: WithServices, tools: MirrorTools, changed: () => void) {
+  constructor(context: Context, init: MirrorInit, tools: MirrorTools, changed: () => void) {
     this.client = new BrokerClient(context, init);
     this.context = context;
     this.metadata = this.client.metadata;
+    this.init = init;
     this.tools = tools;
     this.#services = init.requests;
     this.crc32c = init.requests.crc32c;

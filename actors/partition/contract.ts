@@ -67,6 +67,8 @@ type PartitionCall =
       readonly transaction?: { readonly id: string; readonly joins: boolean } | undefined;
       /** The producer's first batch for this partition was sent earlier and is not acknowledged yet. */
       readonly follows?: true | undefined;
+      /** The token of the promotion that writes this state log. */
+      readonly mirror?: string;
     }
   /**
    * Appends another log's batches, which the sender has checked, at their own offsets and fills the gaps between them
@@ -128,7 +130,7 @@ type PartitionCall =
       readonly type: 'confirm';
       readonly request: number;
       readonly barrier?: boolean;
-      /** Refused unless this replica knows that the mirror with this id has made the topic read-only. */
+      /** Refused unless this replica knows that the mirror with this id has made the topic read-only, or knows this token. */
       readonly mirror?: string;
       /** For partition 0 of an ordered topic: the ends of batches that its other partitions have committed. */
       readonly committed?: readonly (readonly [partition: PartitionIndex, end: number])[];

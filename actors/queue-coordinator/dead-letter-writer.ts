@@ -18,7 +18,7 @@ import type { BrokerClient } from '../delivery/broker-client.ts';
 import type { Mover } from '../delivery/mover.ts';
 import { noteRefusal } from '../delivery/refusals.ts';
 import type { DeadLetter, QueueExtension } from './extension.ts';
-import { isResult, type Letter, RESULTS_SETTINGS, reportRecord, withOutcome } from './job-records.ts';
+import { isResult, type Letter, RESULTS_SETTINGS, reportRecord, runOf, withOutcome } from './job-records.ts';
 
 /** Room for the history headers. */
 const HISTORY_BYTES = 8 * KIB;
@@ -114,7 +114,8 @@ export class DeadLetterWriter {
       (topic === undefined
         ? (this.#create(queue, { name, source: { topic: source } }) ??
           fault('UNKNOWN_TOPIC', `topic ${name} does not exist`))
-        : (writeRefusal(topic) ?? this.#mover.move(reportRecord(topic.id, job, attempt, report))));
+        : (writeRefusal(topic) ??
+          this.#mover.move(reportRecord(topic.id, runOf(this.#client.topics, job), attempt, report))));
     if (refusal !== null) noteRefusal(context, 'dead_letter', queue.ref.name, refusal);
   }
 
@@ -225,7 +226,7 @@ export class DeadLetterWriter {
     const { key, value, partition, offset } = message;
     const topic = this.#client.topics.get(message.topic)?.name ?? '';
     const kept = message.headers.filter((header) => !REPLACED_HEADERS.has(header.key));
-    const headers = queue.settings.jobs ? withOutcome(kept, letter, topic) : kept;
+    const headers = queue.settings.jobs ? withOutcome(kept, letter, topic, this.#client.topics) : kept;
     if (isResult(reason)) return { key, value, headers, partition: RESULT_PARTITIONS[reason] };
     const origin = originHeaders(queue.ref.name, { topic, partition, offset, headers: message.headers });
     headers.push(

@@ -2,8 +2,9 @@
 import type { Ending } from '../../src/delivery/window.ts';
 import { type Fault, fault } from '../../src/model/faults.ts';
 import type { TopicId } from '../../src/model/ids.ts';
-import { addressOf, JOB, type JobOutcome, ownIdOf, RESULT_PARTITIONS, reportIdOf, runOf } from '../../src/model/job.ts';
+import { addressOf, JOB, type JobOutcome, ownIdOf, RESULT_PARTITIONS, reportIdOf } from '../../src/model/job.ts';
 import type { NewMessage, PublishedMessage, RecordLocation, StoredMessage } from '../../src/model/message.ts';
+import { firstIdOf, type LogOwners } from '../../src/model/mirror/state.ts';
 import { PROPERTY, textHeader } from '../../src/model/properties.ts';
 import type { RecordHeader } from '../../src/model/record.ts';
 import { isCompacted, TOPIC_DEFAULTS, type Topic, type TopicSettings } from '../../src/model/topic.ts';
@@ -36,16 +37,21 @@ export function checkResultsTopic({ id, name, partitions, settings }: Topic, bou
 export const isResult = (reason: Ending): reason is 'completed' | 'cancelled' =>
   reason === 'completed' || reason === 'cancelled';
 
+/** Tells apart the jobs that have had the same id. Part of the storage format. */
+export const runOf = (topics: LogOwners, { log, logOffset }: RecordLocation): string =>
+  `${firstIdOf(topics, log)}:${logOffset}`;
+
 /** A job that is redriven still has the outcome of its earlier run. */
 export function withOutcome(
   headers: readonly RecordHeader[],
   { message, reason, deliveryCount, history, report }: Letter,
   topicName: string,
+  topics: LogOwners,
 ): RecordHeader[] {
   const isStored = 'log' in message;
   const outcome: JobOutcome = {
     state: isResult(reason) ? reason : 'failed',
-    run: isStored ? runOf(message) : undefined,
+    run: isStored ? runOf(topics, message) : undefined,
     attempts: deliveryCount,
     queuedAt: isStored ? message.timestamp : undefined,
     history: history || undefined,
@@ -57,10 +63,10 @@ export function withOutcome(
   return all;
 }
 
-export const reportRecord = (topic: TopicId, job: RecordLocation, attempt: number, report: Uint8Array): NewMessage => ({
+export const reportRecord = (topic: TopicId, run: string, attempt: number, report: Uint8Array): NewMessage => ({
   topic,
   partition: RESULT_PARTITIONS.reports,
   key: null,
   value: null,
-  headers: [textHeader(PROPERTY.messageId, reportIdOf(runOf(job), attempt)), { key: JOB.report, value: report }],
+  headers: [textHeader(PROPERTY.messageId, reportIdOf(run, attempt)), { key: JOB.report, value: report }],
 });

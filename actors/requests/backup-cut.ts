@@ -107,7 +107,7 @@ function* readCatalog(context: RequestContext, deadline: number, versionMin = 0)
 }
 
 /** Stores the offset that each log reports. Returns the first failure, as a retriable one, after which it asks no more. */
-function askAll(
+export function askAll(
   context: RequestContext,
   logs: readonly LogId[],
   make: (request: number) => PartitionRequest,

@@ -63,7 +63,7 @@ function* askCatalog<Type extends CatalogResponse['type']>(
   return response.type === 'refused' ? { ok: false, fault: response.fault } : ok(response as never);
 }
 
-function* askLog<Type extends PartitionResponse['type']>(
+export function* askLog<Type extends PartitionResponse['type']>(
   context: RequestContext,
   one: LogId,
   make: (request: number) => PartitionRequest,
@@ -93,7 +93,7 @@ function checkPin(context: RequestContext, backup: string): Fault | null {
   return fault('INVALID_REQUEST', `backup ${backup} has stalled for ${PIN_MS / 1_000} s, and must start over`);
 }
 
-function* writePins(context: RequestContext, writes: DocumentWrite[], deadline?: number): Task<Result<number>> {
+export function* writePins(context: RequestContext, writes: DocumentWrite[], deadline?: number): Task<Result<number>> {
   const written = yield* askCatalog<'documentsWritten'>(
     context,
     (request) => ({ type: 'writeDocuments', request, namespace: BACKUP_DOCUMENTS, writes }),

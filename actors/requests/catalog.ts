@@ -5,6 +5,7 @@ import { failed, fault, ok, type Result } from '../../src/model/faults.ts';
 import type { PartitionId } from '../../src/model/ids.ts';
 import { addsMapping, type TopicEnds } from '../../src/model/mapping-starts.ts';
 import { listThrottles, RATES } from '../../src/model/metadata/throttles.ts';
+import { isStateTopic } from '../../src/model/mirror/link.ts';
 import { isOffsetsTopic } from '../../src/model/offsets-topic.ts';
 import type { Topic, TopicSettings } from '../../src/model/topic.ts';
 import { picked } from '../../src/model/topic-defaults.ts';
@@ -60,7 +61,7 @@ export function resolve(context: RequestContext, request: ResolveRequest, done: 
 
 export function topics(context: RequestContext, done: Done): void {
   context.topics.list((found) => {
-    if (found.ok) done({ call: 'topics', topics: found.value }, NO_HOLDS);
+    if (found.ok) done({ call: 'topics', topics: found.value.filter(({ name }) => !isStateTopic(name)) }, NO_HOLDS);
     else refuse(done, found.fault);
   });
 }

@@ -24,6 +24,7 @@ import { Fetches } from './fetches.ts';
 import { type JobDone, Jobs } from './jobs.ts';
 import { hasLargeResponse, LargeResponses } from './large-responses.ts';
 import { findMessages } from './lookup.ts';
+import { mirrorSourceCall } from './mirror-source.ts';
 import { mirrorCall } from './mirrors.ts';
 import { mqttCall } from './mqtt.ts';
 import { namedQueueCall } from './named-queues/calls.ts';
@@ -101,6 +102,7 @@ const HANDLERS: { readonly [Call in Handled]: Handler<Call> } = {
   connectors: connectorsCall,
   plugins: pluginsCall,
   mirror: mirrorCall,
+  mirrorSource: mirrorSourceCall,
   acquire: queueCall,
   settle: queueCall,
   consume: queueCall,

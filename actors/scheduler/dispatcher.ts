@@ -15,6 +15,7 @@ import { brokerProducerId } from '../../src/model/broker-producer.ts';
 import { type Fault, ok, type Result } from '../../src/model/faults.ts';
 import { id, type PartitionId, type ProducerEpoch } from '../../src/model/ids.ts';
 import { KIB } from '../../src/model/limits.ts';
+import { isDeferred } from '../../src/model/mirror/state.ts';
 import { definitionOf } from '../../src/model/named-queue.ts';
 import type { Topic } from '../../src/model/topic.ts';
 import { noteRefusal } from '../delivery/refusals.ts';
@@ -58,6 +59,7 @@ export class Dispatcher {
     if (this.#active.has(target) || this.#term.schedule.target(target.id) !== target) return;
     const waitMs = target.moving.length > 0 ? 0 : target.waiting.nextDue - this.#term.services.context.now();
     if (waitMs > 0) this.#wakeAfter(target, waitMs === Infinity ? null : Math.min(waitMs, SLEEP_MS_MAX));
+    else if (this.#isDeferred(target)) this.#wakeAfter(target, RETRY_MS);
     else if (this.#active.size >= MOVES_MAX) this.#queued.add(target);
     else {
       this.#active.add(target);
@@ -65,6 +67,13 @@ export class Dispatcher {
         topic.ok ? this.#start(target, topic.value) : this.#failed(target, topic.fault),
       );
     }
+  }
+
+  /** A standby is taking over the topic. A client that waits for its message is still a producer, and must show as one. */
+  #isDeferred(target: Target): boolean {
+    const { client, context } = this.#term.services;
+    if (target.moving.length > 0 || this.#watchers.has(target)) return false;
+    return isDeferred(client.metadata.documents, target.id.topic, context.now());
   }
 
   /** Calls back with the offsets of due messages once they are appended. After a timeout, some are missing. */

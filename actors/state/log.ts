@@ -7,7 +7,7 @@
  * fails, the state is ahead of the log, so all waiters are failed and the state is reloaded.
  *
  * In a cluster the owner runs on every node, but holds state only on the log's leader, and reloads it at each epoch.
- * While a restore writes the log, the owner holds no state anywhere.
+ * While a restore or a mirror's promotion writes the log, the owner holds no state anywhere.
  */
 
 import type { Address, Context, Down, Message } from '../../runtime/actor.ts';
@@ -17,6 +17,7 @@ import { type Fault, type FaultCode, fault } from '../../src/model/faults.ts';
 import { type Epoch, id, type Offset, type PartitionId } from '../../src/model/ids.ts';
 import { MIB } from '../../src/model/limits.ts';
 import type { ShardMetadata } from '../../src/model/metadata/shared-metadata.ts';
+import { adoptionTokenOf } from '../../src/model/mirror/state.ts';
 import { type MetadataChanged, type MetadataRequest, metadataCacheAddress } from '../metadata-cache/contract.ts';
 import { type PartitionRequest, type PartitionResponse, partitionAddress } from '../partition/contract.ts';
 import { type Settled, StateProposals } from './proposals.ts';
@@ -255,6 +256,7 @@ export class StateLog<Entry> {
 
   #epochLed(metadata: ShardMetadata): Epoch | null {
     if (!metadata.leads(this.#id) || isRestoring(metadata.documents)) return null;
+    if (adoptionTokenOf(metadata.documents, this.#id) !== undefined) return null;
     return metadata.clustered ? (metadata.cluster.placementOf(this.#id)?.epoch ?? null) : id<Epoch>(0);
   }
 

@@ -54,11 +54,18 @@ function* plain(steps: Iterable<readonly unknown[]>): Generator<Values> {
   for (const records of steps) yield records.map((record) => [FORMAT, PLAIN, record]);
 }
 
+/** The values of a snapshot's records. */
+export const SNAPSHOT_VALUES = {
+  begin: [FORMAT, SNAPSHOT_BEGIN],
+  part: (record: unknown): unknown[] => [FORMAT, SNAPSHOT_PART, record],
+  end: [FORMAT, SNAPSHOT_END],
+};
+
 /** A snapshot may span batches, because only its end marker makes it valid. */
 function* snapshotted(records: Iterable<unknown>): Generator<Values> {
-  yield [[FORMAT, SNAPSHOT_BEGIN]];
-  for (const record of records) yield [[FORMAT, SNAPSHOT_PART, record]];
-  yield [[FORMAT, SNAPSHOT_END]];
+  yield [SNAPSHOT_VALUES.begin];
+  for (const record of records) yield [SNAPSHOT_VALUES.part(record)];
+  yield [SNAPSHOT_VALUES.end];
 }
 
 function* pack(steps: Iterable<Values>, codec: StateCodec, timestamp: number): Generator<Packed> {

@@ -13,6 +13,7 @@ import {
 import { type AddressRange, inRange, parseAddress, parseRange } from '../model/address-range.ts';
 import { type Fault, type FaultCode, fault } from '../model/faults.ts';
 import type { MetadataDocument } from '../model/metadata/documents.ts';
+import { isStateTopic } from '../model/mirror/link.ts';
 import type { ScramCredentials } from '../model/password-hash.ts';
 import { denyingRule, permits } from './rules.ts';
 
@@ -173,7 +174,11 @@ export class Policy {
     if (revoked !== null) return revoked;
     const { type, name } = resource;
     const { superuser, rules } = this.#grantsOf(principal);
-    if (!superuser && !permits(rules, principal, action, resource, implied)) {
+    // A mirror's copy of the state holds messages of all the source's topics, so no rule opens it.
+    if (
+      !superuser &&
+      (!permits(rules, principal, action, resource, implied) || (type === 'topic' && isStateTopic(name)))
+    ) {
       const target = type === 'cluster' ? 'the cluster' : `${type} ${name.slice(0, 255)}`;
       // A filter can be refused for a part of it, which its name does not reveal.
       const rule = type === 'mqtt' ? denyingRule(rules, principal, action, resource) : undefined;

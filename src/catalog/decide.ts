@@ -61,6 +61,8 @@ export type CatalogChange =
       readonly onDemand: boolean;
       /** The same decision deletes the topic that has the name. */
       readonly replaces?: boolean;
+      /** The broker creates it for itself, so it may have a reserved name. */
+      readonly isOwn?: boolean;
     }
   | {
       readonly type: 'alter';
@@ -158,7 +160,7 @@ type Alter = Extract<CatalogChange, { readonly type: 'alter' }>;
 function create(catalog: Catalog, change: Create, defaults: TopicDefaults, now: number): Result<CatalogDecision> {
   const name = checkName('topic', change.name);
   if (!name.ok) return name;
-  if (isInternal(change.name))
+  if (isInternal(change.name) && !change.isOwn)
     return failed('TOPIC_INTERNAL', `topic name ${change.name} is reserved for internal use`);
   const existing = catalog.topic(change.name);
   if (existing !== undefined && !change.replaces)

@@ -3,9 +3,11 @@ import { type Fault, failed, fault, ok, type Result } from '../model/faults.ts';
 import type { TopicId } from '../model/ids.ts';
 import { nextVersion } from '../model/mapping-starts.ts';
 import { mirrorNamed } from '../model/mirror/documents.ts';
-import { isReadOnly, type MirrorLink } from '../model/mirror/link.ts';
+import { isReadOnly, isStateTopic, type MirrorLink, type TopicOrigin } from '../model/mirror/link.ts';
+import type { Principal } from '../model/principal.ts';
 import type { ConfigTextChange, Topic, TopicSettings } from '../model/topic.ts';
 import { TOPIC_SETTING_NAMES, TOPIC_SETTINGS } from '../model/topic.ts';
+import { namesOf, picked } from '../model/topic-defaults.ts';
 import type { Catalog } from './catalog.ts';
 import { type CatalogChange, type CatalogDecision, decideChange, type TopicDefaults } from './decide.ts';
 
@@ -19,9 +21,19 @@ export type MirrorStep =
       readonly settings: Partial<TopicSettings>;
       readonly configText: ConfigTextChange;
       readonly replaces?: TopicId;
+      /** A new copy gets those of these settings that this cluster can honour. */
+      readonly storage?: Partial<TopicSettings>;
+      readonly origin?: TopicOrigin;
+      readonly mappedBy?: Principal;
     }
   /** Changes the state of a topic's link. Null removes the link. */
-  | { readonly action: 'link'; readonly topic: TopicId; readonly mirror: string; readonly link: MirrorLink | null }
+  | {
+      readonly action: 'link';
+      readonly topic: TopicId;
+      readonly mirror: string;
+      readonly link: MirrorLink | null;
+      readonly origin?: TopicOrigin;
+    }
   | { readonly action: 'remove'; readonly topic: TopicId; readonly mirror: string };
 
 export function decideMirrorStep(
@@ -38,7 +50,13 @@ export function decideMirrorStep(
   if (freezes ? !isRunning(catalog, step.link) : link?.id !== step.mirror)
     return failed('INVALID_REQUEST', `topic ${before.name} does not belong to the mirror`);
   if (step.action === 'remove') return ok({ records: [{ type: 'topicGone', id: before.id }], topic: before });
-  return stored(nextVersion(before, { ...plain, ...(step.link && { mirror: step.link }) }));
+  return stored(
+    nextVersion(before, {
+      ...plain,
+      ...(step.link && { mirror: step.link }),
+      ...(step.origin && { origin: step.origin }),
+    }),
+  );
 }
 
 const stored = (topic: Topic): Result<CatalogDecision> => ok({ records: [{ type: 'topic', topic }], topic });
@@ -50,23 +68,42 @@ function isRunning({ shared }: Catalog, { name, id }: MirrorLink): boolean {
 
 function follow(
   catalog: Catalog,
-  { link, replaces, action: _, ...change }: MirrorStep & { action: 'follow' },
+  { link, replaces, storage = {}, origin, action: _, ...change }: MirrorStep & { action: 'follow' },
   defaults: TopicDefaults,
   now: number,
 ): Result<CatalogDecision> {
   if (!isRunning(catalog, link)) return failed('INVALID_REQUEST', `the mirror ${link.name} is not copying`);
   const before = catalog.topic(change.name);
   const state = before?.mirror?.id === link.id ? before.mirror.state : undefined;
-  if (state === link.state) return decideChange(catalog, { type: 'alter', ...change }, defaults, now);
+  if (before !== undefined && state === link.state) {
+    const altered = decideChange(catalog, { type: 'alter', ...change }, defaults, now);
+    return altered.ok && origin ? stored(nextVersion(before, { ...altered.value.topic, origin })) : altered;
+  }
   const isReplaced = state === 'reversing' && before?.id === replaces;
   if (before !== undefined && !isReplaced)
     return failed('TOPIC_EXISTS', `a topic ${change.name} that is not this mirror's copy exists here`);
-  const create = { type: 'create', onDemand: false, replaces: isReplaced, ...change } as const;
+  const settings = { ...honourable(catalog, storage, defaults), ...change.settings };
+  const isOwn = link.state === 'aside' && isStateTopic(change.name);
+  const create = { type: 'create', onDemand: false, replaces: isReplaced, isOwn, ...change, settings } as const;
   const created = decideChange(catalog, create, defaults, now);
   if (!created.ok) return created;
-  const topic = { ...created.value.topic, mirror: link };
+  const topic = { ...created.value.topic, mirror: link, ...(origin && { origin }) };
   const gone = before === undefined ? [] : [{ type: 'topicGone', id: before.id } as const];
   return ok({ records: [...gone, { type: 'topic', topic }], topic });
+}
+
+/** A copy is written to disk, so that it survives a restart of this cluster while the source is lost. */
+function honourable(
+  { shared }: Catalog,
+  storage: Partial<TopicSettings>,
+  defaults: TopicDefaults,
+): Partial<TopicSettings> {
+  const nodes = Math.max(1, shared.cluster.members.filter(({ state }) => state === 'active').length);
+  const fits = (name: keyof TopicSettings): boolean => {
+    if (name === 'replicas' || name === 'minInsyncReplicas') return (storage[name] ?? 0) <= nodes;
+    return name === 'tiered' || name === 'archive' ? defaults.hasRemoteStore === true : name !== 'engine';
+  };
+  return picked(storage, namesOf(storage).filter(fits));
 }
 
 /** Returns the reason if a client must not make this change to a mirrored topic. */
@@ -86,7 +123,9 @@ export function checkClientChange(catalog: Catalog, change: CatalogChange, after
     after.partitions.length > before.partitions.length
       ? 'partitions'
       : TOPIC_SETTING_NAMES.find(
-          (name) => TOPIC_SETTINGS[name].mirrored && after.settings[name] !== before.settings[name],
+          (name) =>
+            (TOPIC_SETTINGS[name].mirrored === 'always' || before.origin?.followed.includes(name)) &&
+            after.settings[name] !== before.settings[name],
         );
   return changed ? refusal(`${changed} cannot be changed`, 'Change it at the source, or promote the topic.') : null;
 }

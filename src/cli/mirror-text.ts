@@ -1,5 +1,6 @@
 /** The output of `callboard mirror`. */
 import type {
+  CopiedState,
   MirrorProblem,
   MirrorPromotion,
   MirrorStatus,
@@ -40,6 +41,16 @@ function problemLines(problems: readonly MirrorProblem[]): string[] {
   });
 }
 
+const STATE = 'State of queues, delayed messages and sessions';
+
+function stateLines({ stateAt, copied = [], notCopied = [] }: CopiedState): string[] {
+  return [
+    stateAt ? `${STATE} as of ${timeOf(stateAt)}${copied.length > 0 ? ':' : ': none'}` : '',
+    ...copied.map((one) => printable(`  ${one}`)),
+    ...notCopied.map((one) => printable(`Not copied: ${one}`)),
+  ];
+}
+
 export function listText(mirrors: readonly MirrorSummary[]): string {
   if (mirrors.length === 0) return 'No mirrors. Start one with "callboard mirror create NAME --from HOST:PORT".';
   return table(
@@ -56,6 +67,7 @@ export function statusText(status: MirrorStatus): string {
   return sections(
     [
       `Mirror ${name} of ${from.join()}: ${state}${limit}${status.user === null ? '' : printable(`, for user ${status.user}`)}`,
+      status.stateAt ? `${STATE}: ${status.stateAgeSeconds?.toFixed(1)} s old` : '',
     ],
     [table(topics.map((one) => ({ topic: one.topic, state: one.state, partitions: one.partitions, ...lagOf(one) })))],
     [
@@ -72,7 +84,7 @@ export function statusText(status: MirrorStatus): string {
   );
 }
 
-export function verificationText({ equal, topics }: MirrorVerification): string {
+export function verificationText({ equal, topics, stateDifferences = [], ...state }: MirrorVerification): string {
   const rows = topics.map(({ topic, records, behind, differences }) => ({
     topic,
     result: differences.length > 0 ? 'differs' : 'equal',
@@ -87,11 +99,16 @@ export function verificationText({ equal, topics }: MirrorVerification): string 
         printable(`${topic}/${partition} at offset ${offset}: ${message}`),
       ),
     ),
-    [equal ? `Both sides are equal${isBehind ? ' as far as the copy has come' : ''}.` : 'The two sides differ.'],
+    [...stateLines(state), ...stateDifferences.map((one) => printable(`Differs: ${one}`))],
+    [
+      equal
+        ? `Both sides are equal${isBehind ? ' as far as the copy has come' : ''}${state.notCopied?.length ? ', apart from what is not copied' : ''}.`
+        : 'The two sides differ.',
+    ],
   );
 }
 
-export function promotionText({ topics, complete, sourceSeenAt, notes }: MirrorPromotion): string {
+export function promotionText({ topics, complete, sourceSeenAt, notes, ...state }: MirrorPromotion): string {
   if (topics.length === 0) return 'No topic was left to promote.';
   const missing = topics.flatMap(({ topic, partitions }) =>
     partitions.flatMap(({ partition, end, sourceEnd, skipped }) =>
@@ -104,10 +121,11 @@ export function promotionText({ topics, complete, sourceSeenAt, notes }: MirrorP
   const seen =
     sourceSeenAt === null ? 'It has not been seen since a restart' : `It was last seen at ${timeOf(sourceSeenAt)}`;
   const verdict = complete
-    ? missing.length === 0 && 'Nothing is missing.'
+    ? missing.length === 0 && (state.notCopied?.length ? 'No record is missing.' : 'Nothing is missing.')
     : `The source did not answer for every partition. ${seen}; whatever it took after that is missing too.`;
   return sections(
     [`Promoted, and now writable: ${topics.map(({ topic }) => topic).join(', ')}`],
+    stateLines(state),
     [...missing, verdict || ''],
     notes.map((note) => printable(`Note: ${note}`)),
   );

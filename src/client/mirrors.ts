@@ -44,8 +44,8 @@ export class MirrorAdmin {
   }
 
   /** Makes this cluster follow the topics that `from` has promoted from it. Records that only it has are set aside. */
-  reverse(name: string, options: MirrorSpec & MirrorCallOptions) {
-    return this.#run('reverse', name, options, SPEC_NAMES);
+  reverse(name: string, options: MirrorOptions['reverse'] & MirrorCallOptions) {
+    return this.#run('reverse', name, options, [...SPEC_NAMES, 'discard']);
   }
 
   /** Replaces the given members of the mirror's definition. */
@@ -75,7 +75,7 @@ export class MirrorAdmin {
 
   /** Deletes the mirror. */
   delete(name: string, options: MirrorOptions['delete'] & CallOptions = {}) {
-    return this.#run('delete', name, options, ['topics']);
+    return this.#run('delete', name, options, ['topics', 'discard']);
   }
 
   async #run<A extends MirrorAction>(

@@ -141,6 +141,16 @@ export function relocatedHeaders({ headers, topic, partition, offset, timestamp 
   return [...headers, textHeader(ORIGIN, [topic, partition, offset, timestamp].join())];
 }
 
+/** The headers of such a copy for a cluster in which its topic has another id. Null if it has none. */
+export function withOriginTopic(
+  headers: readonly RecordHeader[],
+  idOf: (topic: TopicId) => TopicId | undefined,
+): RecordHeader[] | null {
+  const [before, ...rest] = (headerText(headers.slice(-1), ORIGIN) ?? '').split(',');
+  const topic = idOf(Number(before) as TopicId);
+  return topic === undefined ? null : [...headers.slice(0, -1), textHeader(ORIGIN, [topic, ...rest].join())];
+}
+
 function withOrigin(copy: StoredMessage): StoredMessage {
   const [topic = 0, partition = 0, offset = 0, timestamp = 0] = (headerText(copy.headers, ORIGIN) ?? '')
     .split(',')

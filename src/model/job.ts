@@ -4,7 +4,6 @@
  */
 import { id, type PartitionIndex } from './ids.ts';
 import { KIB } from './limits.ts';
-import type { RecordLocation } from './message.ts';
 import { headerText, PROPERTY } from './properties.ts';
 import type { RecordHeader } from './record.ts';
 
@@ -24,7 +23,7 @@ export const JOB = {
 
 export interface JobOutcome {
   readonly state: 'completed' | 'failed' | 'cancelled';
-  /** See {@link runOf}. Absent if the job was cancelled during its delay. */
+  /** Tells apart the jobs that have had the same id. Absent if the job was cancelled during its delay. */
   readonly run?: string | undefined;
   readonly attempts: number;
   /** The timestamp of the job's record. */
@@ -79,9 +78,6 @@ export function isUnchecked({ headers }: { readonly headers: readonly RecordHead
   const isAdded = headers.some(({ key }) => key === JOB.token) && !headers.some(({ key }) => key === JOB.outcome);
   return !isAdded && ownIdOf(headers) !== undefined;
 }
-
-/** Tells apart the jobs that have had the same id. */
-export const runOf = ({ log, logOffset }: RecordLocation): string => `${log}:${logOffset}`;
 
 /** The `message-id` of a report in the results topic. */
 export const reportIdOf = (run: string, attempt: number): string => `${run}/${attempt}`;

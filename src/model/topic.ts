@@ -5,7 +5,7 @@ import { CODECS, type Codec } from './batch.ts';
 import { type Fault, failed, fault, ok, type Result } from './faults.ts';
 import type { PartitionId, Timestamp, TopicId } from './ids.ts';
 import { BATCH_BYTES_DEFAULT, BATCH_BYTES_MAX, GIB, MIB, NAME_CHARS_MAX } from './limits.ts';
-import type { MirrorLink } from './mirror/link.ts';
+import type { MirrorLink, TopicOrigin } from './mirror/link.ts';
 import { MQTT_PREFIX_RULE } from './mqtt/mapping.ts';
 import type { Principal } from './principal.ts';
 import { quoteShort } from './text.ts';
@@ -120,6 +120,11 @@ export interface Topic {
   readonly mappedFrom?: Readonly<{ version: number; mqtt?: readonly number[]; amqp?: readonly number[] }>;
   /** Set if a mirror writes the topic, or once did. */
   readonly mirror?: MirrorLink;
+  /**
+   * Set on the copy of another Callboard cluster's topic. It is not sent to clients.
+   * @hidden
+   */
+  readonly origin?: TopicOrigin;
   /** Incremented whenever settings or partitions change. */
   readonly version: number;
 }
@@ -137,8 +142,11 @@ interface Row<Value> extends SettingRule {
   readonly about: string;
   /** A setting that has one also gets the node setting `topics.NAME`. */
   readonly default?: Value;
-  /** Whether a mirror copies it from the source. The others say how this cluster stores and serves the topic. */
-  readonly mirrored: boolean;
+  /**
+   * When a mirror copies it. The last two need a Callboard source: from the time that it is `used` there, or only
+   * `initially`, because it says how this cluster stores the topic.
+   */
+  readonly mirrored: 'always' | 'used' | 'initially';
   /** Its topic config, the broker config of its default, and Kafka's range of an integer where that differs. */
   readonly kafka?: { readonly name: string; readonly broker?: string; readonly min?: number; readonly int32?: true };
 }
@@ -151,7 +159,7 @@ const TABLE = {
       'Storage engine. local stores records on disk; memory loses them when the process exits; remote needs remote.url.',
     ...choice('local', 'memory', 'remote'),
     default: 'local',
-    mirrored: false,
+    mirrored: 'initially',
     kafka: { name: 'callboard.engine' },
   },
   durability: {
@@ -159,42 +167,42 @@ const TABLE = {
       'fsync acknowledges records once they are on disk; interval acknowledges first and fsyncs within flushIntervalMs.',
     ...choice('fsync', 'interval'),
     default: 'fsync',
-    mirrored: false,
+    mirrored: 'initially',
     kafka: { name: 'flush.messages', broker: 'log.flush.interval.messages' },
   },
   flushIntervalMs: {
     about: 'Maximum time from acknowledgement to fsync when durability is interval.',
     ...integer(10, 3_600_000),
     default: 1_000,
-    mirrored: false,
+    mirrored: 'initially',
     kafka: { name: 'flush.ms', broker: 'log.flush.interval.ms', min: 0 },
   },
   retentionMs: {
     about: 'Age after which records may be deleted; -1 keeps them forever.',
     ...integer(-1),
     default: 7 * 24 * 3_600_000,
-    mirrored: true,
+    mirrored: 'always',
     kafka: { name: 'retention.ms', broker: 'log.retention.ms' },
   },
   retentionBytes: {
     about: 'Partition size above which the oldest segments are deleted; -1 means no limit.',
     ...integer(-1),
     default: -1,
-    mirrored: true,
+    mirrored: 'always',
     kafka: { name: 'retention.bytes', broker: 'log.retention.bytes', min: -(2 ** 63) },
   },
   segmentBytes: {
     about: 'Size at which a new segment is started.',
     ...integer(MIB, GIB),
     default: 256 * MIB,
-    mirrored: true,
+    mirrored: 'always',
     kafka: { name: 'segment.bytes', broker: 'log.segment.bytes', int32: true },
   },
   segmentMs: {
     about: 'Age at which a new segment is started.',
     ...integer(1_000),
     default: 7 * 24 * 3_600_000,
-    mirrored: true,
+    mirrored: 'always',
     kafka: { name: 'segment.ms', broker: 'log.roll.ms', min: 1 },
   },
   batchBytesMax: {
@@ -202,7 +210,7 @@ const TABLE = {
     // The minimum leaves space for a transaction marker.
     ...integer(100, BATCH_BYTES_MAX),
     default: BATCH_BYTES_DEFAULT,
-    mirrored: true,
+    mirrored: 'always',
     kafka: { name: 'max.message.bytes', broker: 'message.max.bytes', int32: true, min: 0 },
   },
   cleanup: {
@@ -210,21 +218,21 @@ const TABLE = {
       'Cleanup policy. delete removes old segments by age and size; compact keeps the newest record of each key; compact,delete does both; none keeps everything.',
     ...choice('delete', 'compact', 'compact,delete', 'none'),
     default: 'delete',
-    mirrored: true,
+    mirrored: 'always',
     kafka: { name: 'cleanup.policy', broker: 'log.cleanup.policy' },
   },
   tombstoneRetentionMs: {
     about: 'How long a compacted topic keeps tombstones.',
     ...integer(0),
     default: 24 * 3_600_000,
-    mirrored: true,
+    mirrored: 'always',
     kafka: { name: 'delete.retention.ms', broker: 'log.cleaner.delete.retention.ms' },
   },
   compactionLagMsMin: {
     about: 'Minimum age of a record before it can be compacted.',
     ...integer(0),
     default: 0,
-    mirrored: true,
+    mirrored: 'always',
     kafka: { name: 'min.compaction.lag.ms', broker: 'log.cleaner.min.compaction.lag.ms' },
   },
   compactionLagMsMax: {
@@ -233,7 +241,7 @@ const TABLE = {
     allowed: `-1 or a whole number from 1000 to ${Number.MAX_SAFE_INTEGER}`,
     check: (value) => value === -1 || (Number.isSafeInteger(value) && (value as number) >= 1_000),
     default: -1,
-    mirrored: true,
+    mirrored: 'always',
     kafka: { name: 'max.compaction.lag.ms', broker: 'log.cleaner.max.compaction.lag.ms', min: 1 },
   },
   dirtyRatioMin: {
@@ -241,121 +249,121 @@ const TABLE = {
     allowed: 'a number from 0 to 1',
     check: (value) => typeof value === 'number' && value >= 0 && value <= 1,
     default: 0.5,
-    mirrored: true,
+    mirrored: 'always',
     kafka: { name: 'min.cleanable.dirty.ratio', broker: 'log.cleaner.min.cleanable.ratio' },
   },
   timestamps: {
     about: "Timestamp type. create keeps the producer's timestamp; append uses the broker's clock.",
     ...choice('create', 'append'),
     default: 'create',
-    mirrored: true,
+    mirrored: 'always',
     kafka: { name: 'message.timestamp.type', broker: 'log.message.timestamp.type' },
   },
   timestampBeforeMsMax: {
     about: "How far a record's timestamp may be behind the broker's clock; -1 means no limit.",
     ...integer(-1),
     default: -1,
-    mirrored: true,
+    mirrored: 'always',
     kafka: { name: 'message.timestamp.before.max.ms', broker: 'log.message.timestamp.before.max.ms', min: 0 },
   },
   timestampAfterMsMax: {
     about: "How far a record's timestamp may be ahead of the broker's clock; -1 means no limit.",
     ...integer(-1),
     default: -1,
-    mirrored: true,
+    mirrored: 'always',
     kafka: { name: 'message.timestamp.after.max.ms', broker: 'log.message.timestamp.after.max.ms', min: 0 },
   },
   compression: {
     about: "Codec of stored batches: none, gzip, snappy, lz4 or zstd; producer keeps the producer's codec.",
     ...choice('producer', ...CODECS),
     default: 'producer',
-    mirrored: true,
+    mirrored: 'always',
     kafka: { name: 'compression.type', broker: 'compression.type' },
   },
   replicas: {
     about: 'Replication factor in a cluster; 0 means one replica per node, up to three.',
     ...integer(0, 5),
     default: 0,
-    mirrored: false,
+    mirrored: 'initially',
   },
   minInsyncReplicas: {
     about: 'Replicas that must store a write with acks=all. A majority is always required.',
     ...integer(1, 5),
     default: 1,
-    mirrored: false,
+    mirrored: 'initially',
     kafka: { name: 'min.insync.replicas', broker: 'min.insync.replicas', int32: true },
   },
   keyIndex: {
     about: 'Index keys and message ids, so that lookups need not scan.',
     ...flag(),
     default: false,
-    mirrored: false,
+    mirrored: 'used',
   },
   keepUnconsumed: {
     about: 'Retention spares records that a queue or consumer group has not consumed.',
     ...flag(),
     default: false,
-    mirrored: false,
+    mirrored: 'used',
   },
   unconsumedBytesMax: {
     about: "With keepUnconsumed, limits the bytes from a partition's oldest unconsumed record on; -1 is unlimited.",
     ...integer(-1),
     default: -1,
-    mirrored: false,
+    mirrored: 'used',
   },
   unconsumedOverflow: {
     about: 'At unconsumedBytesMax: refuse rejects new records, and drop-oldest deletes the oldest segments.',
     ...choice('refuse', 'drop-oldest'),
     default: 'refuse',
-    mirrored: false,
+    mirrored: 'used',
   },
   tiered: {
     about:
       'Copies records to the remote store, where retentionMs and retentionBytes then apply. It cannot be turned off.',
     ...flag(),
-    mirrored: false,
+    mirrored: 'initially',
     kafka: { name: 'remote.storage.enable' },
   },
   localRetentionMs: {
     about:
       "Age at which a tiered topic's uploaded segments leave the local disk; a negative value follows retentionMs.",
     ...integer(-2),
-    mirrored: false,
+    mirrored: 'initially',
     kafka: { name: 'local.retention.ms' },
   },
   localRetentionBytes: {
     about:
       "Partition size above which a tiered topic's uploaded segments leave the local disk; a negative value follows retentionBytes.",
     ...integer(-2),
-    mirrored: false,
+    mirrored: 'initially',
     kafka: { name: 'local.retention.bytes' },
   },
   archive: {
     about: 'Copies records to a searchable archive in the remote store before retention deletes them.',
     ...flag(),
-    mirrored: false,
+    mirrored: 'initially',
   },
   archiveRetentionMs: {
     about: 'Age after which archived records are deleted; -1 keeps them forever.',
     ...integer(-1),
-    mirrored: false,
+    mirrored: 'initially',
   },
   archiveRetentionBytes: {
     about: "Size of a partition's archive above which the oldest records are deleted; -1 means no limit.",
     ...integer(-1),
-    mirrored: false,
+    mirrored: 'initially',
   },
   mqttPrefix: {
     about: 'MQTT messages under this prefix are stored in this topic, keyed by the rest of their name.',
     ...MQTT_PREFIX_RULE,
-    mirrored: false,
+    mirrored: 'used',
   },
   amqpExchange: {
     about: 'Messages of this AMQP exchange are stored in this topic, keyed by their routing key.',
     ...AMQP_NAME_RULE,
-    mirrored: false,
+    mirrored: 'used',
   },
-  amqpVhost: { about: 'The virtual host of amqpExchange; / by default.', ...AMQP_NAME_RULE, mirrored: false },
+  amqpVhost: { about: 'The virtual host of amqpExchange; / by default.', ...AMQP_NAME_RULE, mirrored: 'used' },
 } satisfies Table;
 
 type Name = keyof TopicSettings;

@@ -1,5 +1,6 @@
 /** The request that manages mirrors. An action that outlasts its request is continued with `wait`. */
 import type { MirrorAction } from '../model/mirror/spec.ts';
+import type { StateCut, TopicFacts } from '../model/mirror/state.ts';
 
 export interface MirrorRequest {
   readonly call: 'mirror';
@@ -22,4 +23,21 @@ export interface MirrorReply {
   /** Until then: what it is waiting for, and the job to ask for. */
   readonly progress?: string;
   readonly job?: string;
+}
+
+/** What the mirror of another cluster asks of this one. */
+export type MirrorSourceRequest = { readonly call: 'mirrorSource' } & (
+  | { readonly action: 'topics'; readonly names: readonly string[] }
+  /** Makes the due messages of these topics wait for a few seconds, so that their logs stand still for a promotion. */
+  | { readonly action: 'defer'; readonly names: readonly string[] }
+  /** `version` is that of the definitions which the mirror has. */
+  | { readonly action: 'cut'; readonly version: string }
+  | { readonly action: 'read'; readonly log: number; readonly offset: number }
+);
+
+export interface MirrorSourceReply {
+  readonly call: 'mirrorSource';
+  readonly topics: readonly TopicFacts[];
+  readonly cut?: StateCut;
+  readonly bytes?: Uint8Array;
 }

@@ -52,7 +52,7 @@ import type {
   ResetGroupRequest,
 } from './groups.ts';
 import type { FindMessagesReply, FindMessagesRequest } from './lookup.ts';
-import type { MirrorReply, MirrorRequest } from './mirrors.ts';
+import type { MirrorReply, MirrorRequest, MirrorSourceReply, MirrorSourceRequest } from './mirrors.ts';
 import type { MqttReply, MqttRequest } from './mqtt.ts';
 import type { NamedQueueReply, NamedQueueRequest, ShareGroupReply, ShareGroupRequest } from './named-queues.ts';
 import type { PluginsReply, PluginsRequest } from './plugins.ts';
@@ -381,6 +381,7 @@ export type Request =
   | AccessRequest
   | DelegationsRequest
   | MirrorRequest
+  | MirrorSourceRequest
   | MqttRequest
   | AmqpRequest
   | BackupsRequest
@@ -415,6 +416,7 @@ export type Reply =
   | AccessReply
   | DelegationsReply
   | MirrorReply
+  | MirrorSourceReply
   | MqttReply
   | AmqpReply
   | BackupsReply
@@ -457,6 +459,7 @@ export type NativeCallName = Exclude<
   | 'describeQueue'
   | 'deleteQueue'
   | 'queueCommand'
+  | 'mirrorSource'
   | AdministrationRequest['call']
   | Exclude<TransactionRequest['call'], 'openProducer' | 'endTransaction'>
   | 'groupSettings'

@@ -261,6 +261,11 @@ export const RIGHTS: { readonly [C in CallName]: Rights<OfCall<Request, C>, OfCa
   readLog: { needs: onCluster('alter') },
   restore: { needs: onCluster('alter'), audit: (r) => r.action === 'begin' || r.action === 'finish' },
   appendAt: { needs: onCluster('alter') },
+  // the state logs hold messages of every topic, like a backup
+  mirrorSource: {
+    needs: (r) => (r.action === 'topics' ? NO_NEEDS : onCluster('alter')()),
+    visible: (r, may) => ({ ...r, topics: r.topics.filter(({ name }) => may('topic', name, 'describeConfigs')) }),
+  },
   // mirrors; the options may hold the source's credentials
   mirror: {
     needs: (r) => onCluster(r.action === 'list' || r.action === 'status' ? 'describe' : 'alter')(),

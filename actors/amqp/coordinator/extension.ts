@@ -38,7 +38,7 @@ import type { AmqpQueue, DeadLetterSource, Reconfiguring, VirtualHost } from './
 
 type RoleRecord = HistoryRecord | SecondaryRecord;
 /** `started` tells the restart of a standalone node from that of the coordinator alone. */
-type AmqpRecord =
+export type AmqpRecord =
   | SourcesRecord
   | Reconfiguring
   | (RoleRecord & { readonly vhost: string })

@@ -2,6 +2,7 @@
 import type { SourceRule } from '../../../src/access/mirrored-rules.ts';
 import type { TopicId } from '../../../src/model/ids.ts';
 import { LINK_CONFIG } from '../../../src/model/mirror/link.ts';
+import type { TopicFacts } from '../../../src/model/mirror/state.ts';
 import type { ConfigTextChange, TopicSettings } from '../../../src/model/topic.ts';
 import { TOPIC_SETTINGS } from '../../../src/model/topic.ts';
 import { ruleOf } from '../../../src/protocols/kafka/acls.ts';
@@ -17,6 +18,7 @@ import { checkGroup } from '../../../src/protocols/kafka/group-names.ts';
 import { TopicIds } from '../../../src/protocols/kafka/topic-ids.ts';
 import type { Task } from '../../messaging/task.ts';
 import { sourceError } from '../host.ts';
+import { topicFacts } from './callboard.ts';
 import { errorName, type Received } from './connection.ts';
 import type { Source } from './source.ts';
 
@@ -27,6 +29,11 @@ export interface SourceSettings {
   readonly notes: readonly string[];
   /** The value of `callboard.mirror`, if the source's topic is or was a mirror's copy. */
   readonly link: string | null;
+  /** The settings that some of the notes are about. A copy may have them anyway. */
+  readonly noted: ReadonlyMap<string, Partial<TopicSettings>>;
+  readonly isCallboard: boolean;
+  /** Absent unless all nodes of the source can show them. */
+  readonly facts?: TopicFacts;
 }
 
 export interface SourceOffset {
@@ -53,8 +60,14 @@ export function* sourceSettings(source: Source, names: readonly string[]): Task<
       resources,
       includeSynonyms: false,
     });
-    for (const { resourceName, errorCode, configs } of results)
-      found.set(resourceName, errorCode === 0 ? translateConfigs(configs) : errorName(errorCode));
+    const all = yield* topicFacts(source, names.slice(at, at + CONFIGS_PER_REQUEST));
+    const byName = new Map(all?.map((facts) => [facts.name, facts]));
+    for (const { resourceName, errorCode, configs } of results) {
+      const facts = byName.get(resourceName);
+      if (errorCode !== 0) found.set(resourceName, errorName(errorCode));
+      else if (facts || all === null)
+        found.set(resourceName, { ...translateConfigs(configs), ...(facts && { facts }) });
+    }
   }
   return found;
 }
@@ -69,10 +82,11 @@ export function translateConfigs(
   const settings: Partial<TopicSettings> = {};
   const configText = {};
   const notes: string[] = [];
+  const noted = new Map<string, Partial<TopicSettings>>();
   for (const { name, value, configSource } of configs) {
     if (value === null) continue;
     const config = topicConfigs.get(name);
-    const isMirrored = config?.setting && TOPIC_SETTINGS[config.setting].mirrored;
+    const isMirrored = config?.setting && TOPIC_SETTINGS[config.setting].mirrored === 'always';
     const parsed = isMirrored ? settingsOf([{ name, value }]) : undefined;
     if (parsed?.ok) {
       Object.assign(settings, parsed.value.settings);
@@ -81,10 +95,22 @@ export function translateConfigs(
       const isExact = name === 'cleanup.policy' || inForce === config?.normalize(value);
       if (!isExact && configSource === configSources.topic)
         notes.push(`${name}=${shown(value)} takes effect as ${inForce}`);
-    } else if (isMirrored || configSource === configSources.topic)
-      notes.push(`${name.slice(0, 100)}=${shown(value)} is not copied`);
+    } else if (isMirrored || configSource === configSources.topic) {
+      const note = `${name.slice(0, 100)}=${shown(value)} is not copied`;
+      const meant = config?.setting && settingsOf([{ name, value }]);
+      notes.push(note);
+      if (meant?.ok) noted.set(note, meant.value.settings);
+    }
   }
-  return { settings, configText, notes, link: configs.find(({ name }) => name === LINK_CONFIG)?.value ?? null };
+  const isCallboard = configs.some(({ name }) => name === TOPIC_SETTINGS.engine.kafka?.name);
+  return {
+    settings,
+    configText,
+    notes,
+    noted,
+    isCallboard,
+    link: configs.find(({ name }) => name === LINK_CONFIG)?.value ?? null,
+  };
 }
 
 /** The groups that a broker coordinates. `hasOffsets` is false for those whose progress OffsetFetch does not show. */

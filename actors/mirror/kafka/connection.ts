@@ -4,6 +4,7 @@ import { readInt32 } from '../../../src/model/bytes.ts';
 import { formatHostPort } from '../../../src/model/host-port.ts';
 import { BATCH_BYTES_MAX, KIB, MIB } from '../../../src/model/limits.ts';
 import { apiVersions } from '../../../src/protocols/kafka/calls/api-versions.ts';
+import { MIRROR_CLIENT_ID } from '../../../src/protocols/kafka/calls/mirror-source.ts';
 import type { AnyCall } from '../../../src/protocols/kafka/codec/call.ts';
 import { Reader } from '../../../src/protocols/kafka/codec/reader.ts';
 import type { Codec } from '../../../src/protocols/kafka/codec/types.ts';
@@ -21,7 +22,7 @@ export interface Endpoint {
 export type Sent<C extends AnyCall> = Parameters<ReturnType<C['request']['at']>['write']>[1];
 export type Received<C extends AnyCall> = ReturnType<ReturnType<C['response']['at']>['read']>;
 
-const CLIENT_ID = new TextEncoder().encode('callboard-mirror');
+const CLIENT_ID = new TextEncoder().encode(MIRROR_CLIENT_ID);
 const CONNECT_MS_MAX = 5_000;
 /** A request fails when the broker has sent nothing for this long. */
 const SILENCE_MS_MAX = 10_000;
@@ -89,6 +90,10 @@ export class KafkaConnection {
 
   get isIdle(): boolean {
     return this.#waiting.length === 0;
+  }
+
+  supports(call: AnyCall): boolean {
+    return this.#versions.has(call.key);
   }
 
   /** The highest version that both sides have, within the given range. */

@@ -1,17 +1,32 @@
-/** Copies the source's ACL rules for mirrored topics, groups and transactional ids, and removes those that it has lost. */
+/** Copies the source's ACL rules for mirrored topics and what uses them, and removes those that it has lost. */
 
 import { planRules } from '../../../src/access/mirrored-rules.ts';
 import { AUTH_NAMESPACE } from '../../../src/access/policy.ts';
 import type { AclRule } from '../../../src/model/access.ts';
+import { vhostOf, vhostPrefix } from '../../../src/model/amqp/mapping.ts';
 import { type Mirror, mirrorDocumentsUnder, mirrorKeys } from '../../../src/model/mirror/documents.ts';
 import type { Task } from '../../messaging/task.ts';
 import type { MirrorHost } from '../host.ts';
 import { sourceRules } from '../kafka/administration.ts';
+import { allRules } from '../kafka/callboard.ts';
 import type { Source } from '../kafka/source.ts';
+
+const BEYOND_KAFKA: readonly AclRule['type'][] = ['queue', 'exchange', 'mqtt', 'mqttClient'];
+
+/** The topic of MQTT or of a virtual host. Once it is promoted, the rule no longer follows the source. */
+function carrierOf({ init: { mqtt, amqp }, client }: MirrorHost, { type, name }: AclRule): string {
+  if (type === 'mqtt' || type === 'mqttClient') return mqtt.topic;
+  if (!name.startsWith('/')) return amqp.topicOf('/')[0];
+  for (const { settings } of client.topics.all())
+    if (settings.amqpExchange && name.startsWith(vhostPrefix(vhostOf(settings))))
+      return amqp.topicOf(vhostOf(settings))[0];
+  return '';
+}
 
 /** Returns notes on the rules that have no equivalent here. */
 export function* syncAcls(host: MirrorHost, source: Source, mirror: Mirror): Task<string[]> {
   const bindings = yield* sourceRules(source);
+  const all = yield* allRules(source);
   const found = bindings.filter((rule) => typeof rule !== 'string');
   const { documents } = host.metadata;
   const prefix = mirrorKeys.rule(mirror.id);
@@ -20,6 +35,10 @@ export function* syncAcls(host: MirrorHost, source: Source, mirror: Mirror): Tas
   const topics = (isPromoted: boolean): string[] =>
     host.topicsOf(mirror).flatMap((topic) => ((topic.mirror?.state === 'promoted') === isPromoted ? topic.name : []));
   const copied = marked.flatMap((key) => stored(key) ?? []);
+  const hasMoved = (rule: AclRule): boolean =>
+    all === null || host.metadata.topic(carrierOf(host, rule))?.mirror?.state === 'promoted';
+  for (const rule of [...copied.filter(hasMoved), ...(all ?? []).filter((one) => !hasMoved(one))])
+    if (BEYOND_KAFKA.includes(rule.type)) found.push(rule);
   const { wanted, notes } = planRules(found, { ...mirror, following: topics(false), promoted: topics(true), copied });
   const added = [...wanted].filter(([key]) => stored(key) === null);
   // Deny rules come first and go last, because a large change is not atomic.

@@ -10,7 +10,7 @@ import {
   mirrorNamed,
   mirrorsOf,
 } from '../../../src/model/mirror/documents.ts';
-import { isReadOnly, MIRROR_DOCUMENTS } from '../../../src/model/mirror/link.ts';
+import { isReadOnly, isStateTopic, MIRROR_DOCUMENTS } from '../../../src/model/mirror/link.ts';
 import { MIRROR_MECHANISMS, MIRRORS_MAX, type MirrorOptions, type MirrorSpec } from '../../../src/model/mirror/spec.ts';
 import type { Task } from '../../messaging/task.ts';
 import { freshUuid } from '../../uuid.ts';
@@ -18,12 +18,14 @@ import { attempt, MirrorError, type MirrorHost, refusal, sourceError } from '../
 import { sourceRules } from '../kafka/administration.ts';
 import { LoginRefused } from '../kafka/login.ts';
 import { Source, type SourceTopic } from '../kafka/source.ts';
+import { lossesOf, type Replaced } from '../state/losses.ts';
 import type { Job } from './jobs.ts';
 import { SchemaSync } from './schemas.ts';
 import { planTopics, promotedFromHere } from './topics.ts';
 
 const LOOPBACK = /^(localhost|127\.[\d.]+|\[::1\]):/;
 const NAMES_SHOWN = 5;
+const LOSSES_SHOWN = 20;
 
 interface Contact {
   readonly source: Source;
@@ -32,9 +34,8 @@ interface Contact {
   readonly secrets: MirrorSecrets;
 }
 
-export const some = (names: readonly string[]): string =>
-  names.slice(0, NAMES_SHOWN).join(', ') +
-  (names.length > NAMES_SHOWN ? ` and ${names.length - NAMES_SHOWN} more` : '');
+export const some = (names: readonly string[], shown = NAMES_SHOWN): string =>
+  names.slice(0, shown).join(', ') + (names.length > shown ? ` and ${names.length - shown} more` : '');
 
 function* contact(
   host: MirrorHost,
@@ -111,6 +112,7 @@ function* checkTopics(host: MirrorHost, source: Source, mirror: Mirror, describe
     const hint = `Nothing was changed. Leave such topics out with --exclude, or ${remedy}.`;
     throw new MirrorError({ ...fault(isConflict ? 'TOPIC_EXISTS' : 'INVALID_REQUEST', message), hint });
   }
+  yield* checkLosses(host, mirror, reversals);
   // Listing a topic takes a lesser right than reading it.
   const names = [...follows, ...reversals.map(({ step }) => step)].map(({ name }) => name);
   yield* host.map(names, function* (name) {
@@ -122,6 +124,15 @@ function* checkTopics(host: MirrorHost, source: Source, mirror: Mirror, describe
     if (error?.includes('AUTHORIZATION'))
       throw sourceError(`the login may not read topic ${name} at the source (${error})`);
   });
+}
+
+export function* checkLosses(host: MirrorHost, { discard }: Mirror, replaced: readonly Replaced[]): Task {
+  const losses = discard ? [] : yield* lossesOf(host, replaced);
+  if (losses.length > 0)
+    throw refusal(
+      `the reverse would destroy what the promoted side never got: ${some(losses, LOSSES_SHOWN)}`,
+      'Send what still matters to the promoted side; "callboard scheduled list" shows delayed messages. Then reverse with --discard.',
+    );
 }
 
 /** The write fails if the mirror has changed since this call. */
@@ -208,8 +219,10 @@ export function* deleteMirror(
   host: MirrorHost,
   mirror: Mirror,
   options: MirrorOptions['delete'],
+  state: { remove(): Task },
 ): Task<{ topics: string[] }> {
-  const unpromoted = () => host.topicsOf(mirror).filter((topic) => isReadOnly(topic.mirror));
+  const unpromoted = () =>
+    host.topicsOf(mirror).filter((topic) => isReadOnly(topic.mirror) && !isStateTopic(topic.name));
   const names = unpromoted().map(({ name }) => name);
   if (names.length > 0 && options.topics === undefined)
     throw refusal(
@@ -228,6 +241,7 @@ export function* deleteMirror(
       link: isCopy ? { ...link, state: 'promoted' } : null,
     });
   });
+  yield* state.remove();
   const keys = mirrorDocumentsUnder(host.metadata.documents, `${mirror.id}/`).map(({ key }) => key);
   yield* host.write([...[...keys, mirrorKeys.mirror(mirror.name)].map((key) => ({ key, json: null })), ERASE_HISTORY]);
   return { topics: topics.map(({ name }) => name) };

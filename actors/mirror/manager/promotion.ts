@@ -1,21 +1,28 @@
 /** Makes mirrored topics writable. */
+
+import { SCHEMAS_NAMESPACE } from '../../../src/model/metadata/schemas.ts';
 import { mirrorKeys, readMirrorDocument } from '../../../src/model/mirror/documents.ts';
-import type { MirrorLink } from '../../../src/model/mirror/link.ts';
-import type { MirrorPromotion, PromotedTopic, Skipped } from '../../../src/model/mirror/reports.ts';
+import type { CopiedState, MirrorPromotion, PromotedTopic, Skipped } from '../../../src/model/mirror/reports.ts';
 import { type MirrorOptions, matchesAny, matchesGlob } from '../../../src/model/mirror/spec.ts';
+import { attachmentOf, DEFERRAL_MS } from '../../../src/model/mirror/state.ts';
 import type { Topic } from '../../../src/model/topic.ts';
 import type { Task } from '../../messaging/task.ts';
+import { SCHEDULERS } from '../../scheduler/contract.ts';
 import { attempt, MirrorError, type MirrorHost, refusal } from '../host.ts';
+import { deferDueMessages } from '../kafka/callboard.ts';
 import { isSameTopic, Source } from '../kafka/source.ts';
-import { setState, some } from './definitions.ts';
+import type { Plan } from '../state/plan.ts';
+import { some } from './definitions.ts';
 import type { Job } from './jobs.ts';
-import { isPermanent, problemsOf } from './status.ts';
+import { isPermanent, LISTED_MAX, problemsOf } from './status.ts';
 import type { MirrorSync } from './sync.ts';
 import { isRetryable, retrying } from './verification.ts';
 
 /** By default, the source must have taken no record for this long, or its producers are still running. */
 const IDLE_MS = 5_000;
 const CHECK_MS = 250;
+/** The source logs an acknowledgement that has no response within half of this. */
+const CHECKPOINT_MS = 100;
 const UNREACHABLE_MS_MAX = 5_000;
 /** How long a forced promotion waits for a source that may be gone. */
 const FORCED_WAIT_MS = 3_000;
@@ -38,39 +45,91 @@ export function selectTopics(
   return selected.sort((one, other) => (one.name < other.name ? -1 : 1));
 }
 
+/** During a planned promotion, due messages wait at the source. They would look like a producer, and arrive twice. */
 export function* promote(
   host: MirrorHost,
   job: Job,
   sync: MirrorSync,
   options: MirrorOptions['promote'],
 ): Task<MirrorPromotion> {
+  const source = Source.of(host, sync.mirror);
+  let isRunning = !options.force && sync.mirror.state === 'copying';
+  function* keepDeferring(): Task {
+    const names = selectTopics(host, sync, options.topics).map(({ name }) => name);
+    for (; isRunning; yield* host.sleep(DEFERRAL_MS / 4))
+      if (sync.state.saved?.logs.some(([log]) => SCHEDULERS.includes(log)))
+        yield* attempt(deferDueMessages(source, names));
+  }
+  host.spawn(keepDeferring());
+  try {
+    return yield* switchOver(host, job, sync, options);
+  } finally {
+    isRunning = false;
+    source.close();
+  }
+}
+
+function* switchOver(
+  host: MirrorHost,
+  job: Job,
+  sync: MirrorSync,
+  options: MirrorOptions['promote'],
+): Task<MirrorPromotion> {
+  const unfinished = yield* sync.finishPromotion();
+  if (unfinished !== null) throw unfinished;
   const selected = (): Topic[] => selectTopics(host, sync, options.topics);
   const copying = (): Topic[] => selected().filter(({ mirror }) => mirror?.state === 'copying');
   const hasWork = sync.mirror.state !== 'promoted' && (options.topics === undefined || copying().length > 0);
   const notes: string[] = [];
   if (hasWork && options.force) {
     job.proceed('asking the source for its last offsets');
-    const failure = (yield* host.spawn(finalRound(sync))(FORCED_WAIT_MS)) ?? {
+    const failure = (yield* host.spawn(finalRound(host, sync, copying))(FORCED_WAIT_MS)) ?? {
       outcome: new Error('it did not answer in time'),
     };
     if (failure.outcome !== null || sync.mirror.state === 'paused')
       notes.push(`group offsets are as last copied: ${failure.outcome?.message ?? 'the mirror was paused'}`);
   } else if (hasWork) yield* catchUp(host, job, sync, options, copying);
+  const ids = options.topics ? copying().map(({ id }) => id) : null;
+  job.proceed('reading the copied state');
+  const plan = yield* retrying(host, () => sync.preview(ids), isRetryable);
+  checkPlan(plan, options.force);
+  const state = copiedState(sync, plan, options.topics && copying());
   yield* job.commit();
-  selected();
-  notes.push(...(sync.findings.get('groups')?.notes ?? []));
-  // From here on the mirror creates no topic, so none is left behind.
-  if (options.topics === undefined) yield* retrying(host, () => setState(host, sync.mirror, 'promoted'), isRetryable);
   const topics = copying();
-  yield* host.map(topics, ({ id: topic, mirror }) => {
-    const link = { ...(mirror as MirrorLink), state: 'promoted' } as const;
-    return retrying(host, () => host.changeTopic({ action: 'link', topic, mirror: link.id, link }), isRetryable);
-  });
-  return { ...(yield* report(host, sync, topics)), sourceSeenAt: sync.seenAt, notes };
+  notes.push(...(sync.findings.get('groups')?.notes ?? []), ...(plan?.notes.slice(0, LISTED_MAX) ?? []));
+  const sealed = topics.filter(({ name }) => attachmentOf(host.metadata.documents, 'mode', name) === '"read-only"');
+  if (sealed.length > 0) notes.push(`the mode of ${some(sealed.map(({ name }) => name))} is still read-only`);
+  yield* retrying(host, () => sync.promote(ids, plan), isRetryable);
+  return { ...(yield* report(host, sync, topics)), sourceSeenAt: sync.seenAt, notes, ...state };
 }
 
-function* finalRound(sync: MirrorSync): Task<MirrorError | null> {
-  return (yield* sync.round(true)) ?? (yield* sync.copySchemas());
+export function checkPlan(plan: Plan | null, isForced = false, remedy = FORCE): void {
+  if (plan?.splits.length)
+    throw refusal(`the topics cannot be promoted alone: ${some(plan.splits)}`, 'Add those topics to --topics.');
+  if (plan?.conflicts.length && !isForced) throw refusal(`messages would be lost: ${some(plan.conflicts)}`, remedy);
+}
+
+/** @param topics limits the notes on settings to these. */
+export function copiedState(sync: MirrorSync, plan: Plan | null, topics: readonly Topic[] | undefined): CopiedState {
+  const names = new Set((topics ?? sync.copying).map(({ name }) => `topic ${name}`));
+  const settings = sync.findings.get('topics')?.notes.filter((note) => names.has(note.split(':')[0] as string)) ?? [];
+  const listed = (all: readonly string[]): string[] =>
+    all.length > LISTED_MAX ? [...all.slice(0, LISTED_MAX), `${all.length - LISTED_MAX} more`] : [...all];
+  return {
+    stateAt: plan && sync.state.at,
+    copied: listed(plan?.copied ?? []),
+    notCopied: listed([...sync.stateNotes, ...new Set(plan?.notCopied), ...settings]),
+  };
+}
+
+function* finalRound(host: MirrorHost, sync: MirrorSync, topics: () => Topic[]): Task<MirrorError | null> {
+  const failure = yield* sync.round(true);
+  yield* host.sleep(CHECKPOINT_MS);
+  const stateFailure = yield* sync.copyState(topics());
+  const version = host.metadata.documents.version(SCHEMAS_NAMESPACE);
+  const first = failure ?? stateFailure ?? (yield* sync.copySchemas());
+  // A topic's binding may have waited for a new subject.
+  return first ?? (host.metadata.documents.version(SCHEMAS_NAMESPACE) === version ? null : yield* sync.round(true));
 }
 
 /** Returns once the copies have reached a source that stood still while the last group offsets were copied. */
@@ -110,12 +169,12 @@ function* catchUp(
     if (isCurrent && !isGrowing) {
       job.proceed('copying the last group offsets');
       const failure =
-        (yield* finalRound(sync)) ??
+        (yield* finalRound(host, sync, copying)) ??
         sync.findings.get('topics')?.problems.find(({ topic }) => isSelected(topic)) ??
         (lags.every(({ isFresh }) => isFresh) ? null : { message: 'a partition has no leader' });
       hasFinalRound = failure === null;
       if (failure === null) continue;
-      job.proceed(`waiting for a last complete copy of offsets, rules and schemas: ${failure.message}`);
+      job.proceed(`waiting for a last complete copy of offsets, queues, rules and schemas: ${failure.message}`);
     } else job.proceed(obstacle(described, lags, isGrowing));
     yield* host.sleep(CHECK_MS);
   }

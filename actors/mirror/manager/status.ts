@@ -11,7 +11,7 @@ import type { Topic } from '../../../src/model/topic.ts';
 import type { MirrorHost } from '../host.ts';
 import type { MirrorSync } from './sync.ts';
 
-const LISTED_MAX = 200;
+export const LISTED_MAX = 200;
 
 /** Waiting does not make the two sides equal. */
 export const isPermanent = ({ cause }: MirrorProblem): boolean =>
@@ -20,7 +20,7 @@ export const isPermanent = ({ cause }: MirrorProblem): boolean =>
 /** A problem of the whole source or of a topic hides those of the partitions that it explains. */
 export function problemsOf(host: MirrorHost, sync: MirrorSync): MirrorProblem[] {
   const { mirror } = sync;
-  if (mirror.state === 'promoted') return [];
+  if (mirror.state === 'promoted') return [...(sync.findings.get('promotion')?.problems ?? [])];
   const stops = sync.copying.flatMap(({ id, name, partitions }) =>
     partitions.flatMap((_, partition) => {
       const stop = readMirrorDocument<Stop>(host.metadata.documents, mirrorKeys.stop(mirror.id, id, partition));
@@ -57,6 +57,10 @@ function describeTopic(sync: MirrorSync, topic: Topic, isStopped: boolean): Mirr
   return { ...base, state, ...sync.lags.total(topic) };
 }
 
+function stateAgeOf({ context }: MirrorHost, { mirror, state: { at } }: MirrorSync): number | null {
+  return at === null || mirror.state === 'promoted' ? null : Math.max(0, Math.round(context.now() - at) / 1_000);
+}
+
 export function statusOf(host: MirrorHost, sync: MirrorSync, problems = problemsOf(host, sync)): MirrorStatus {
   const { mirror } = sync;
   const stopped = new Set(problems.filter(isPermanent).map(({ topic }) => topic));
@@ -83,9 +87,11 @@ export function statusOf(host: MirrorHost, sync: MirrorSync, problems = problems
     schemasUrl: mirror.schemasUrl,
     bytesPerSecond: mirror.bytesPerSecond ?? 0,
     sourceSeenAt: sync.seenAt,
+    stateAt: mirror.state === 'promoted' ? null : sync.state.at,
+    stateAgeSeconds: stateAgeOf(host, sync),
     topics,
     problems: problems.slice(0, LISTED_MAX),
-    notes: [...sync.findings.values()].flatMap(({ notes }) => notes).slice(0, LISTED_MAX),
+    notes: [...sync.stateNotes, ...[...sync.findings.values()].flatMap(({ notes }) => notes)].slice(0, LISTED_MAX),
     setAside: mirrorDocumentsUnder(host.metadata.documents, mirrorKeys.setAside(mirror.id)).map(({ json }) =>
       JSON.parse(json),
     ),

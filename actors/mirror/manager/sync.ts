@@ -1,19 +1,25 @@
 /** Keeps everything of one mirror but its records in step with the source, and knows what goes wrong. */
-import type { TopicId } from '../../../src/model/ids.ts';
+import type { PartitionId, TopicId } from '../../../src/model/ids.ts';
 import { ERASE_HISTORY } from '../../../src/model/metadata/documents.ts';
-import { type Mirror, mirrorKeys, readMirrorDocument } from '../../../src/model/mirror/documents.ts';
+import { type Mirror, mirrorKeys, mirrorNamed, readMirrorDocument } from '../../../src/model/mirror/documents.ts';
 import { MIRROR_DOCUMENTS } from '../../../src/model/mirror/link.ts';
 import type { MirrorCause, MirrorProblem } from '../../../src/model/mirror/reports.ts';
-import type { Topic } from '../../../src/model/topic.ts';
+import { selectsTopic } from '../../../src/model/mirror/spec.ts';
+import { TOPIC_SETTINGS, type Topic } from '../../../src/model/topic.ts';
 import { type Task, wait } from '../../messaging/task.ts';
 import { attempt, MirrorError, type MirrorHost, sourceError } from '../host.ts';
 import { Source, type SourceTopic } from '../kafka/source.ts';
+import { Adopter } from '../state/adoption.ts';
+import { StateCopy } from '../state/copy.ts';
+import type { Plan } from '../state/plan.ts';
 import { syncAcls } from './acls.ts';
+import { checkLosses, setState } from './definitions.ts';
 import { syncGroups } from './groups.ts';
 import { Lags } from './lag.ts';
 import { followLogStarts } from './log-starts.ts';
 import { setAsideTails } from './reversal.ts';
 import { SchemaSync } from './schemas.ts';
+import { copyAttachments } from './settings.ts';
 import { planTopics, type TopicPlan } from './topics.ts';
 
 const ROUND_MS = 2_000;
@@ -30,9 +36,34 @@ interface Findings {
   readonly notes: readonly string[];
 }
 
+const WITHHELD = {
+  denied:
+    'queues, delayed messages, MQTT sessions and retained values, and AMQP queues are not copied, because the login may not alter the source cluster',
+  unsupported:
+    'queues, delayed messages, MQTT sessions and retained values, AMQP queues, topic modes, schema bindings and settings such as keepUnconsumed and mqttPrefix are not copied while a node of either cluster runs an earlier release',
+};
+
+/** Runs tasks one after the other. */
+class Turns {
+  /** The first one has its turn. */
+  readonly #waiting: (() => void)[] = [];
+
+  *run<T>(task: Task<T>): Task<T> {
+    yield* wait((proceed) => this.#waiting.push(() => proceed()) === 1 && proceed());
+    try {
+      return yield* task;
+    } finally {
+      this.#waiting.shift();
+      this.#waiting[0]?.();
+    }
+  }
+}
+
 export class MirrorSync {
   mirror: Mirror;
   readonly lags: Lags;
+  readonly state: StateCopy;
+  readonly #adopter: Adopter;
   /** When the source last answered, in Unix ms. */
   seenAt: number | null = null;
   /** What the last run of each step has found. */
@@ -40,8 +71,11 @@ export class MirrorSync {
   readonly #host: MirrorHost;
   readonly #fetchProblems = new Map<string, { readonly problems: readonly MirrorProblem[]; readonly at: number }>();
   readonly #reversing = new Set<TopicId>();
-  /** The tasks that wait for their turn; the first one has it. */
-  readonly #turns: (() => void)[] = [];
+  /** Rounds do not overlap, so that a group offset never replaces one that was read later. */
+  readonly #rounds = new Turns();
+  readonly #cuts = new Turns();
+  readonly #promotions = new Turns();
+  #isCallboard = false;
   #source: Source;
   #schemas: SchemaSync | null = null;
   #isDenied = false;
@@ -52,7 +86,11 @@ export class MirrorSync {
     this.#host = host;
     this.#source = Source.of(host, mirror);
     this.lags = new Lags(host);
+    this.state = new StateCopy(host, this);
+    this.#adopter = new Adopter(host, this);
     host.spawn(this.#repeat(ROUND_MS, () => this.round()));
+    host.spawn(this.#repeat(ROUND_MS, () => this.copyState()));
+    host.spawn(this.#repeat(ROUND_MS, () => this.finishPromotion()));
     host.spawn(this.#repeat(SCHEMAS_MS, () => this.copySchemas()));
   }
 
@@ -94,17 +132,6 @@ export class MirrorSync {
     }
   }
 
-  /** Rounds do not overlap, so that a group offset never replaces one that was read later. */
-  *#inTurn<T>(task: Task<T>): Task<T> {
-    yield* wait((proceed) => this.#turns.push(() => proceed()) === 1 && proceed());
-    try {
-      return yield* task;
-    } finally {
-      this.#turns.shift();
-      this.#turns[0]?.();
-    }
-  }
-
   /** Runs a step and keeps what it finds. Returns its failure, if any. */
   *#step(name: string, cause: MirrorCause, task: Task<Partial<Findings>>, topic?: string): Task<MirrorError | null> {
     const source = this.#source;
@@ -129,7 +156,7 @@ export class MirrorSync {
 
   /** Copies topics, ACL rules and group offsets once. Returns the first failure. */
   round(isFinal = false): Task<MirrorError | null> {
-    return this.#inTurn(this.#round(isFinal));
+    return this.#rounds.run(this.#round(isFinal));
   }
 
   *#round(isFinal: boolean): Task<MirrorError | null> {
@@ -168,7 +195,9 @@ export class MirrorSync {
   *#copyTopics(described: ReadonlyMap<string, SourceTopic>): Task<Findings> {
     const host = this.#host;
     const { mirror } = this;
-    const { follows, reversals, problems, notes } = yield* planTopics(host, this.#source, mirror, described);
+    const plan = yield* planTopics(host, this.#source, mirror, described);
+    const { follows, reversals, problems, notes } = plan;
+    this.#isCallboard ||= plan.isCallboard;
     yield* host.map(follows, function* (step) {
       const changed = yield* attempt(host.changeTopic(step));
       if (changed instanceof MirrorError)
@@ -178,6 +207,11 @@ export class MirrorSync {
           message: changed.message,
         });
     });
+    for (const facts of plan.facts) {
+      const copy = host.metadata.topic(facts.name);
+      if (copy?.mirror?.id === mirror.id && copy.mirror.state === 'copying' && copy.origin?.topic === facts.id)
+        notes.push(...(yield* copyAttachments(host, facts, copy)));
+    }
     for (const { topic, step } of reversals)
       if (topic.mirror?.state !== 'reversing')
         yield* host.changeTopic({
@@ -201,11 +235,13 @@ export class MirrorSync {
   *#reverseAll(reversals: TopicPlan['reversals']): Task {
     const sync = this;
     for (const { topic } of reversals) this.#reversing.add(topic.id);
+    // A message may have been scheduled between the check of the command and the freeze.
+    const refused = yield* attempt(checkLosses(this.#host, this.mirror, reversals));
     yield* this.#host.map(
       reversals,
       function* (reversal) {
         const { id, name } = reversal.topic;
-        if ((yield* sync.#step(`reverse ${id}`, 'storage', sync.#reverse(reversal), name)) === null)
+        if ((yield* sync.#step(`reverse ${id}`, 'storage', sync.#reverse(reversal, refused || null), name)) === null)
           sync.findings.delete(`reverse ${id}`);
         sync.#reversing.delete(id);
       },
@@ -213,7 +249,11 @@ export class MirrorSync {
     );
   }
 
-  *#reverse({ topic: { id }, promoted, step }: TopicPlan['reversals'][0]): Task<Partial<Findings>> {
+  *#reverse(
+    { topic: { id }, promoted, step }: TopicPlan['reversals'][0],
+    refused: MirrorError | null,
+  ): Task<Partial<Findings>> {
+    if (refused !== null) throw refused;
     const [host, source, { mirror }] = [this.#host, this.#source, this];
     const topic = host.metadata.topic(id);
     if (topic?.mirror?.state !== 'reversing') return {};
@@ -224,7 +264,9 @@ export class MirrorSync {
     };
     yield* setAsideTails({ host, source, proceed }, mirror, topic, promoted);
     // The settings that this cluster has chosen for the topic stay.
-    const own = Object.fromEntries((topic.own ?? []).map((name) => [name, topic.settings[name]]));
+    const isOwn = (name: keyof Topic['settings']) =>
+      !step.origin?.hasReturned || TOPIC_SETTINGS[name].mirrored !== 'used';
+    const own = Object.fromEntries((topic.own ?? []).filter(isOwn).map((name) => [name, topic.settings[name]]));
     yield* host.changeTopic({ ...step, settings: { ...own, ...step.settings } });
     yield* this.#releaseSetAside();
     return {};
@@ -263,6 +305,84 @@ export class MirrorSync {
     });
     return { notes };
   }
+
+  // ---- queues, schedulers and sessions
+
+  /** Why a Callboard source's state is not being copied. */
+  get stateNotes(): string[] {
+    const { withheld, saved } = this.state;
+    const { copying } = this;
+    if (copying.length === 0 || !(this.#isCallboard || copying.some(({ origin }) => origin))) return [];
+    if (withheld !== null) return [WITHHELD[withheld]];
+    return saved
+      ? []
+      : ['queues, delayed messages, MQTT sessions and retained values, and AMQP queues are not copied yet'];
+  }
+
+  /**
+   * Returns its failure, if any.
+   * @param topics asks for the present state, and fails unless these topics have the records that it refers to.
+   */
+  *copyState(topics?: readonly Topic[]): Task<MirrorError | null> {
+    if (this.mirror.state !== 'copying' || this.#host.denial(this.mirror) !== null) return null;
+    let isSaved = true;
+    function* advance(sync: MirrorSync): Task<Partial<Findings>> {
+      isSaved = yield* sync.state.advance(sync.#source, topics);
+      return {};
+    }
+    const failure = yield* this.#cuts.run(this.#step('state', 'state', advance(this)));
+    // The round reports an unreachable source.
+    if (failure !== null && (yield* this.measure()) instanceof MirrorError) this.findings.delete('state');
+    return failure ?? (isSaved ? null : sourceError('the state refers to records that are not copied yet'));
+  }
+
+  *sourceEnds(): Task<Map<PartitionId, number>> {
+    const described = yield* this.measure();
+    if (described instanceof MirrorError) throw described;
+    const isFollowed = ({ name, partitions }: SourceTopic): boolean => {
+      const { mirror, origin } = this.#host.metadata.topic(name) ?? {};
+      if (mirror?.id !== this.mirror.id) return !selectsTopic(this.mirror, name);
+      return mirror.state === 'promoted' || origin?.partitions.length === partitions.length;
+    };
+    if (![...described.values()].every(isFollowed)) yield* this.round();
+    const logs = this.copying.flatMap(({ partitions }) => partitions);
+    return new Map(logs.map((log) => [log, this.lags.of(log).sourceEnd ?? 0]));
+  }
+
+  *end(): Task {
+    yield* setState(
+      this.#host,
+      mirrorNamed(this.#host.metadata.documents, this.mirror.name) ?? this.mirror,
+      'promoted',
+    );
+  }
+
+  /** Here and below, null stands for all topics. */
+  preview(topics: readonly TopicId[] | null): Task<Plan | null> {
+    return this.#promotions.run(this.#adopter.preview(topics));
+  }
+
+  promote(topics: readonly TopicId[] | null, plan: Plan | null): Task {
+    return this.#promotions.run(this.#adopter.promote(topics, plan));
+  }
+
+  abandonPromotion(): Task {
+    return this.#promotions.run(this.#adopter.abandon());
+  }
+
+  /** Continues a promotion that was interrupted, and removes the state that no topic needs any more. */
+  *finishPromotion(): Task<MirrorError | null> {
+    function* finish(sync: MirrorSync): Task<Partial<Findings>> {
+      yield* sync.#adopter.resume();
+      const { mirror, state } = sync;
+      if (mirror.state === 'promoted' && (state.topic || state.saved) && sync.copying.length === 0)
+        yield* state.remove();
+      return {};
+    }
+    return yield* this.#promotions.run(this.#step('promotion', 'promotion', finish(this)));
+  }
+
+  // ---- schemas
 
   /** Returns its failure, if any. */
   *copySchemas(): Task<MirrorError | null> {

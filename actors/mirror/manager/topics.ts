@@ -1,21 +1,29 @@
 /** Decides what each of the source's topics needs here: a new copy, a change, a reversal, or nothing. */
-import type { MirrorStep } from '../../../src/catalog/mirrors.ts';
+
+import { supports } from '../../../src/model/features.ts';
 import type { Mirror } from '../../../src/model/mirror/documents.ts';
-import { isReadOnly, linkText, type MirrorLink } from '../../../src/model/mirror/link.ts';
+import { isReadOnly, linkText, type MirrorLink, type TopicOrigin } from '../../../src/model/mirror/link.ts';
 import type { MirrorProblem } from '../../../src/model/mirror/reports.ts';
 import { MIRROR_TOPICS_MAX, selectsTopic } from '../../../src/model/mirror/spec.ts';
+import type { TopicFacts } from '../../../src/model/mirror/state.ts';
 import type { Topic, TopicSettings } from '../../../src/model/topic.ts';
 import type { Task } from '../../messaging/task.ts';
 import type { MirrorHost } from '../host.ts';
 import { kafkaIdOf, type SourceSettings, sourceSettings } from '../kafka/administration.ts';
 import { isSameTopic, type Source, type SourceTopic } from '../kafka/source.ts';
-
-export type Follow = MirrorStep & { readonly action: 'follow' };
+import { type Follow, withFacts } from './settings.ts';
 
 export interface TopicPlan {
   readonly follows: Follow[];
   /** Local topics that the source has promoted, each with the step that replaces it. */
-  readonly reversals: { readonly topic: Topic; readonly promoted: SourceTopic; readonly step: Follow }[];
+  readonly reversals: {
+    readonly topic: Topic;
+    readonly promoted: SourceTopic;
+    readonly step: Follow;
+    readonly adoptedTo: TopicOrigin['adoptedTo'];
+  }[];
+  readonly facts: TopicFacts[];
+  isCallboard: boolean;
   readonly problems: MirrorProblem[];
   readonly notes: string[];
 }
@@ -26,7 +34,7 @@ export function* planTopics(
   mirror: Mirror,
   described: ReadonlyMap<string, SourceTopic>,
 ): Task<TopicPlan> {
-  const plan: TopicPlan = { follows: [], reversals: [], problems: [], notes: [] };
+  const plan: TopicPlan = { follows: [], reversals: [], facts: [], isCallboard: false, problems: [], notes: [] };
   const linkOf = (name: string): MirrorLink | undefined => {
     const link = host.metadata.topic(name)?.mirror;
     return link?.id === mirror.id ? link : undefined;
@@ -65,12 +73,22 @@ function planTopic(plan: TopicPlan, host: MirrorHost, mirror: Mirror, found: Sou
   const { name } = found;
   const { settings, configText } = given;
   const link = { name: mirror.name, id: mirror.id, state: 'copying', sourceTopic: found.id } as const;
-  const step: Follow = { action: 'follow', link, name, partitions: found.partitions.length, settings, configText };
+  const plain: Follow = { action: 'follow', link, name, partitions: found.partitions.length, settings, configText };
   const topic = host.metadata.topic(name);
   const state = topic?.mirror?.id === mirror.id ? topic.mirror.state : null;
   const problem = (cause: MirrorProblem['cause'], message: string): void =>
     void plan.problems.push({ cause, topic: name, message });
-  plan.notes.push(...given.notes.map((note) => `topic ${name}: ${note}`));
+  const facts = supports(host.metadata.cluster, 'mirrorState') ? given.facts : undefined;
+  if (facts && kafkaIdOf(mirror.cluster, facts.id) !== found.id) {
+    problem('source', 'it is being recreated');
+    return;
+  }
+  const step = facts ? withFacts(plain, facts, state === 'copying' ? topic : undefined) : plain;
+  const isMoot = (meant?: Partial<TopicSettings>): boolean =>
+    meant !== undefined && (facts !== undefined || (topic !== undefined && hasSettings(topic, meant)));
+  plan.isCallboard ||= given.isCallboard;
+  if (facts) plan.facts.push(facts);
+  for (const note of given.notes) if (!isMoot(given.noted.get(note))) plan.notes.push(`topic ${name}: ${note}`);
   if (topic === undefined) plan.follows.push(step);
   else if (state === 'copying') {
     if (!isSameTopic(found.id, topic.mirror?.sourceTopic ?? ''))
@@ -80,8 +98,10 @@ function planTopic(plan: TopicPlan, host: MirrorHost, mirror: Mirror, found: Sou
   } else if (state === null || state === 'reversing') {
     const sourceTopic = kafkaIdOf(host.cluster, topic.id);
     const isPromoted = given.link === linkText({ state: 'promoted', sourceTopic });
+    const adoptedTo = facts?.origin?.adoptedTo;
+    const returned = adoptedTo && step.origin && { origin: { ...step.origin, hasReturned: true } };
     if (isPromoted && mirror.reverses && (state !== null || !isReadOnly(topic.mirror)))
-      plan.reversals.push({ topic, promoted: found, step: { ...step, replaces: topic.id } });
+      plan.reversals.push({ topic, promoted: found, adoptedTo, step: { ...step, ...returned, replaces: topic.id } });
     else if (given.link?.endsWith(sourceTopic))
       problem(
         'conflict',
@@ -95,9 +115,16 @@ function planTopic(plan: TopicPlan, host: MirrorHost, mirror: Mirror, found: Sou
   }
 }
 
-const isOutdated = (topic: Topic, { partitions, settings }: Follow): boolean =>
+const hasSettings = (topic: Topic, settings: Partial<TopicSettings>): boolean =>
+  Object.entries(settings).every(([name, value]) => topic.settings[name as keyof TopicSettings] === value);
+
+const isOutdated = (
+  topic: Topic,
+  { partitions, settings, origin = topic.origin, mappedBy = topic.mappedBy }: Follow,
+): boolean =>
   partitions > topic.partitions.length ||
-  Object.entries(settings).some(([name, value]) => topic.settings[name as keyof TopicSettings] !== value);
+  !hasSettings(topic, settings) ||
+  JSON.stringify([origin, mappedBy]) !== JSON.stringify([topic.origin, topic.mappedBy]);
 
 /** The local topics from which the source's topics of the same name were promoted. */
 export function* promotedFromHere(host: MirrorHost, source: Source, described: Iterable<string>): Task<string[]> {

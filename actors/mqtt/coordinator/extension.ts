@@ -43,7 +43,7 @@ import { SystemTopics } from './system-topics.ts';
 import { VolatileRouting } from './volatile-routing.ts';
 import { type WillRecord, Wills } from './wills.ts';
 
-type MqttRecord = SourcesRecord | SessionRecord | WillRecord | GroupRecord | RetainedRecord;
+export type MqttRecord = SourcesRecord | SessionRecord | WillRecord | GroupRecord | RetainedRecord;
 type Command =
   | ConnectCommand
   | LinkCommand

@@ -13,6 +13,7 @@ import type { HeapCharge } from '../../../src/model/heap-charge.ts';
 import type { PartitionId, TopicId } from '../../../src/model/ids.ts';
 import { MIB } from '../../../src/model/limits.ts';
 import type { NewMessage, StoredMessage } from '../../../src/model/message.ts';
+import { firstIdOf } from '../../../src/model/mirror/state.ts';
 import { headerText, textHeader } from '../../../src/model/properties.ts';
 import type { Delivery } from '../../../src/model/queue.ts';
 import { takeNext } from '../../../src/model/take-next.ts';
@@ -246,7 +247,7 @@ export class RetainedStore implements Consumer {
       topic,
       key,
       value,
-      headers: [...headers, textHeader(HEADER.source, `${sourceLog}:${sourceOffset}`)],
+      headers: [...headers, textHeader(HEADER.source, this.#sourceText(sourceLog, sourceOffset))],
     });
     if (failure?.retryable) return false;
     if (failure !== null) host.context.count('mqtt_retained_refused', 1);
@@ -406,7 +407,7 @@ export class RetainedStore implements Consumer {
     const current = this.#index.get(name);
     const source = topic === target ? headerText(headers, HEADER.source) : undefined;
     if (source !== undefined) {
-      if (current !== undefined && source === `${current.sourceLog}:${current.sourceOffset}`)
+      if (current !== undefined && source === this.#sourceText(current.sourceLog, current.sourceOffset))
         this.#propose(recordOf({ ...current, topic, log, offset }));
       return true;
     }
@@ -450,7 +451,7 @@ export class RetainedStore implements Consumer {
       key: Buffer.from(name),
       value,
       valueFrom: message,
-      headers: [...headers, textHeader(HEADER.source, `${log}:${offset}`)],
+      headers: [...headers, textHeader(HEADER.source, this.#sourceText(log, offset))],
     };
     const failure = topic === target ? null : host.move(copy);
     if (failure?.retryable) return false;
@@ -470,6 +471,10 @@ export class RetainedStore implements Consumer {
         ...(user !== undefined && { user }),
       });
     return true;
+  }
+
+  #sourceText(log: PartitionId, offset: number): string {
+    return `${firstIdOf(this.#environment.host.topics, log)}:${offset}`;
   }
 
   #checkMemory(newName: string): Fault | null {

@@ -4,8 +4,9 @@
  */
 
 import { type Fault, fault, ok, type Result } from '../../../src/model/faults.ts';
-import { id, type TopicId } from '../../../src/model/ids.ts';
+import type { TopicId } from '../../../src/model/ids.ts';
 import { mappingStart } from '../../../src/model/mapping-starts.ts';
+import { firstIdsOf } from '../../../src/model/mirror/state.ts';
 import { DEFAULT_TOPIC_MARK, isPrefix, type Mapping, RETAINED_TOPIC_MARK } from '../../../src/model/mqtt/mapping.ts';
 import { defaultWidth } from '../../../src/model/ordered-topics.ts';
 import { headerText } from '../../../src/model/properties.ts';
@@ -38,6 +39,7 @@ export interface SourcesOwner {
 
 type Done = (failure: Fault | null) => void;
 
+const FIRST_IDS_MAX = 1_000;
 const UNMAPPED_GRACE_MS = 10_000;
 /** Shared by the coordinators of a shard. */
 const names = new NameCache();
@@ -50,6 +52,7 @@ export class Sources {
   /** The JSON of the mappings in the catalog, and of those that all coordinators have confirmed. */
   #latest = '';
   #announced: string | null = null;
+  readonly #byFirstId = new Map<number, (string | undefined)[]>();
   #waiting: Done[] = [];
   mappings: readonly Mapping[] = [];
   retainedTopic: TopicId | undefined;
@@ -95,9 +98,21 @@ export class Sources {
     });
     const own = holder(host.topics.get(topic)?.name);
     const source = own.topicName === options.retainedTopic ? headerText(headers, HEADER.source) : undefined;
-    return source === undefined
-      ? [own]
-      : [own, holder(host.topics.ownerOf(id(Number.parseInt(source, 10)))?.topic.name)];
+    return source === undefined ? [own] : [own, ...this.#topicsWith(Number.parseInt(source, 10)).map(holder)];
+  }
+
+  /** A mirrored topic may have the same first ids as one of this cluster. If both carry MQTT messages, both count. */
+  #topicsWith(firstId: number): (string | undefined)[] {
+    const known = this.#byFirstId.get(firstId);
+    if (known !== undefined) return known;
+    const all = [...this.#environment.host.topics.all()].filter((topic) =>
+      firstIdsOf(topic).some((log) => log === firstId),
+    );
+    const mapped = all.filter(({ settings }) => settings.mqttPrefix);
+    const found = (mapped.length > 0 ? mapped : all).map(({ name }) => name);
+    if (this.#byFirstId.size >= FIRST_IDS_MAX) this.#byFirstId.clear();
+    this.#byFirstId.set(firstId, found.length > 0 ? found : [undefined]);
+    return this.#topicsWith(firstId);
   }
 
   nameOf(prefix: number, key: Uint8Array | null): TopicName | null {
@@ -125,6 +140,7 @@ export class Sources {
   }
 
   topicsChanged(): void {
+    this.#byFirstId.clear();
     if ((this.inUse || this.#announced !== null) && this.#refresh()) this.#adopt();
   }
 

@@ -85,7 +85,7 @@ export class PartitionAppends {
     this.#context = context;
     this.#identity = identity;
     this.#metadata = metadata;
-    this.mirror = new MirrorGuard(metadata, identity);
+    this.mirror = new MirrorGuard(metadata, identity, log.partition);
     this.#verifications = new Verifications(
       context as unknown as Context<never>,
       () => ++this.#lastRequest,

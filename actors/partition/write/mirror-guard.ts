@@ -1,17 +1,21 @@
-/** Keeps everything but its mirror from changing a mirrored partition. */
+/** Keeps everything but its mirror from changing a mirrored partition, or a state log during a promotion. */
 import { isRestoring } from '../../../src/model/backup.ts';
 import { type Fault, fault } from '../../../src/model/faults.ts';
+import type { PartitionId } from '../../../src/model/ids.ts';
 import type { ShardMetadata } from '../../../src/model/metadata/shared-metadata.ts';
 import { isCopy, isReadOnly, writeRefusal } from '../../../src/model/mirror/link.ts';
+import { adoptionTokenOf } from '../../../src/model/mirror/state.ts';
 import type { Topic } from '../../../src/model/topic.ts';
 import type { PartitionIdentity, PartitionRequest } from '../contract.ts';
 
 export class MirrorGuard {
   readonly #metadata: ShardMetadata;
   readonly #identity: PartitionIdentity | null;
+  readonly #log: PartitionId;
   #lastSeen: Topic | undefined;
 
-  constructor(metadata: ShardMetadata, identity: PartitionIdentity | null) {
+  constructor(metadata: ShardMetadata, identity: PartitionIdentity | null, log: PartitionId) {
+    this.#log = log;
     this.#metadata = metadata;
     this.#identity = identity;
     this.#lastSeen = this.#topic;
@@ -37,7 +41,15 @@ export class MirrorGuard {
     return topic?.mirror === undefined ? null : writeRefusal(topic);
   }
 
+  #stateRefusal(message: PartitionRequest): Fault | null {
+    const isFenced =
+      message.type === 'append' || message.type === 'trim' || (message.type === 'confirm' && message.mirror);
+    if (!isFenced || message.mirror === adoptionTokenOf(this.#metadata.documents, this.#log)) return null;
+    return fault('UNAVAILABLE', `state log ${this.#log} has another writer during the promotion of a mirror`);
+  }
+
   refusal(message: PartitionRequest): Fault | null {
+    if (this.#identity === null) return this.#stateRefusal(message);
     if (message.type !== 'appendAt' && message.type !== 'trim' && message.type !== 'confirm') return null;
     if (message.mirror === undefined)
       return message.type === 'trim' && !isRestoring(this.#metadata.documents) ? this.writeRefusal : null;

@@ -22,5 +22,5 @@ export interface BacklogOwner extends Pick<QueueEnvironment, 'now' | 'change'> {
 }
 
 /** Whether a damaged page can be repaired from another node. */
-export const hasReplicas = ({ client }: BacklogOwner): boolean =>
+export const hasReplicas = ({ client }: Pick<BacklogOwner, 'client'>): boolean =>
   (client.metadata.cluster.groupOf(RELOCATION_LOG)?.replicas.length ?? 1) > 1;

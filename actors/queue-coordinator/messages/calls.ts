@@ -3,7 +3,7 @@ import { denyIndirect, moveRights, onTopic } from '../../../src/access/indirect.
 import type { Queue } from '../../../src/delivery/queue.ts';
 import { fault } from '../../../src/model/faults.ts';
 import { notSupported, supports } from '../../../src/model/features.ts';
-import { isUnchecked, resultsTopicOf, runOf, tokenOf } from '../../../src/model/job.ts';
+import { isUnchecked, resultsTopicOf, tokenOf } from '../../../src/model/job.ts';
 import { retryTopicOf } from '../../../src/model/named-queue.ts';
 import type { HeldMessage } from '../../../src/model/queue.ts';
 import { HELD } from '../../../src/model/schedule.ts';
@@ -17,6 +17,7 @@ import type {
 import { type Task, wait } from '../../messaging/task.ts';
 import type { Caller } from '../consumers.ts';
 import type { Engine } from '../engine.ts';
+import { runOf } from '../job-records.ts';
 import type { Router } from '../router.ts';
 import { cancelHeld, isWritten, listHeld } from './held.ts';
 import { JobAdder } from './job-adder.ts';
@@ -91,7 +92,9 @@ export class MessageCalls {
     return {
       call,
       messages,
-      runs: sightings.map(({ record }) => (record === undefined || isUnchecked(record) ? '' : runOf(record))),
+      runs: sightings.map(({ record }) =>
+        record === undefined || isUnchecked(record) ? '' : runOf(this.#engine.client.topics, record),
+      ),
     };
   }
 

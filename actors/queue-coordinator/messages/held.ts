@@ -5,7 +5,7 @@ import type { Queue } from '../../../src/delivery/queue.ts';
 import { isDeadShelf } from '../../../src/delivery/shelves.ts';
 import type { Slot } from '../../../src/delivery/window.ts';
 import { fault } from '../../../src/model/faults.ts';
-import { JOB, runOf } from '../../../src/model/job.ts';
+import { JOB } from '../../../src/model/job.ts';
 import type { PublishedMessage, StoredMessage } from '../../../src/model/message.ts';
 import type { HeldMessage, MessageState } from '../../../src/model/queue.ts';
 import type { BrowseRequest } from '../../../src/requests/queues.ts';
@@ -13,6 +13,7 @@ import { type Task, wait } from '../../messaging/task.ts';
 import { browse } from '../browsing.ts';
 import type { DeadLetterWriter } from '../dead-letter-writer.ts';
 import type { Engine } from '../engine.ts';
+import { runOf } from '../job-records.ts';
 import { checkExists, pause, Refusal, refuseIf } from './steps.ts';
 
 const MOVE_RETRY_MS = 20;
@@ -34,11 +35,17 @@ export function plainlyHeld(message: PublishedMessage, state: MessageState, posi
   return { topic, partition, offset, timestamp, key, value, headers, position, state, ...untried };
 }
 
-export function heldMessage(queue: Queue, message: StoredMessage, position: number, shelf?: string): HeldMessage {
+export function heldMessage(
+  { topics }: Engine['client'],
+  queue: Queue,
+  message: StoredMessage,
+  position: number,
+  shelf?: string,
+): HeldMessage {
   const slot = queue.window.get(position);
   const plain = {
     ...plainlyHeld(message, stateOnShelf(shelf), position),
-    ...(queue.settings.jobs && { run: runOf(message) }),
+    ...(queue.settings.jobs && { run: runOf(topics, message) }),
   };
   if (slot === undefined) return plain;
   const { deliveries: attempts, until, error, history, holder, report } = slot;
@@ -72,6 +79,7 @@ export function* listHeld(
     browse(engine, queue, { from, messagesMax, entriesFrom }, then, (message, { position }) => {
       if (filter?.(message, queue) === false) return;
       const held = heldMessage(
+        engine.client,
         queue,
         message,
         position,

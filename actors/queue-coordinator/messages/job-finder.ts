@@ -16,7 +16,6 @@ import {
   parseAddress,
   RESULT_PARTITIONS,
   resultsTopicOf,
-  runOf,
   tokenOf,
 } from '../../../src/model/job.ts';
 import type { PublishedMessage, StoredMessage } from '../../../src/model/message.ts';
@@ -30,6 +29,7 @@ import { leaderAddress } from '../../messaging/leaders.ts';
 import { type Task, wait } from '../../messaging/task.ts';
 import { homeSchedulerOf, schedulerOf } from '../../scheduler/contract.ts';
 import type { Engine } from '../engine.ts';
+import { runOf } from '../job-records.ts';
 import type { Router } from '../router.ts';
 import { heldMessage, plainlyHeld } from './held.ts';
 import { all, ask, askScheduler, checkExists, pause } from './steps.ts';
@@ -294,10 +294,10 @@ export class JobFinder {
         };
         if (!state.has(queue) || !window.backlog.indexed) return end();
         if (logOffset >= (this.#router.routedTo(queue.id, log) ?? 0))
-          return end({ ...plainlyHeld(record, 'waiting'), run: runOf(record) });
-        const known = slots?.get(runOf(record));
+          return end({ ...plainlyHeld(record, 'waiting'), run: runOf(this.#engine.client.topics, record) });
+        const known = slots?.get(`${log}:${logOffset}`);
         if (known !== undefined && window.get(known.entry.position) === known)
-          return end(heldMessage(queue, record, known.entry.position));
+          return end(heldMessage(this.#engine.client, queue, record, known.entry.position));
         const digest = record.key === null ? '' : digestOf(record.key);
         const shelves = [...new Set([keyShelf(digest, lane), keyShelf(digest)])].map((name) =>
           window.shelves?.get(name),
@@ -305,12 +305,14 @@ export class JobFinder {
         for (const index of [window.backlog.find(lane), ...shelves, ...(window.shelves?.dead.byName.values() ?? [])]) {
           const [entry] = index?.from(0, { log, from: logOffset, before: logOffset + 1 }) ?? [];
           if (entry === undefined) continue;
-          if (!(entry instanceof Page)) return end(heldMessage(queue, record, entry.position, index?.shelf));
+          if (!(entry instanceof Page))
+            return end(heldMessage(this.#engine.client, queue, record, entry.position, index?.shelf));
           cursor.position = entry.position;
           pages.load(queue, entry, waiter);
           return false;
         }
-        for (const slot of window.slots) if (isIts(slot)) return end(heldMessage(queue, record, slot.entry.position));
+        for (const slot of window.slots)
+          if (isIts(slot)) return end(heldMessage(this.#engine.client, queue, record, slot.entry.position));
         return end();
       }),
     );
@@ -319,7 +321,9 @@ export class JobFinder {
 
 /** Only worth building for many records. */
 const slotsByRun = ({ window }: Queue, records: number): Map<string, Slot> | undefined =>
-  records < LOCATED_PER_TURN ? undefined : new Map([...window.slots].map((slot) => [runOf(slot.entry), slot]));
+  records < LOCATED_PER_TURN
+    ? undefined
+    : new Map([...window.slots].map((slot) => [`${slot.entry.log}:${slot.entry.logOffset}`, slot]));
 
 /** A scheduler or mover keeps a job until it learns of the append. */
 const hasArrived = (moving: HeldMessage, record: StoredMessage): boolean =>

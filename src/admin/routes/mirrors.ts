@@ -56,7 +56,10 @@ export function mirrorRoutes(api: Api): void {
     {
       summary: 'Delete a mirror',
       access,
-      query: { topics: Type.Optional(oneOf(['keep', 'delete'], { description: 'For topics that are not promoted.' })) },
+      query: {
+        topics: Type.Optional(oneOf(['keep', 'delete'], { description: 'For topics that are not promoted.' })),
+        discard: flag('Keep the topics without the copied state.'),
+      },
     },
     async ({ session, params, query }) => (await session.admin()).mirrors.delete(params.name, query),
   );
@@ -94,7 +97,7 @@ export function mirrorRoutes(api: Api): void {
     {
       summary: 'Create a mirror of the side that was promoted from this cluster',
       access,
-      body: { from: FROM, ...SPEC },
+      body: { from: FROM, ...SPEC, discard: flag('Destroy the messages that the promoted side never got.') },
     },
     async ({ session, params, body }) => (await session.admin()).mirrors.reverse(params.name, body),
   );

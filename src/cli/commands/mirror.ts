@@ -120,14 +120,20 @@ function deleteCommand(context: CommandContext): Command {
     'old --delete-topics',
   ])
     .option('--keep-topics', 'make the topics that are not promoted writable as they are')
+    .option('--discard', 'with --keep-topics: destroy the copied queues, sessions and delayed messages')
     .addOption(new Option('--delete-topics', 'delete the topics that are not promoted').conflicts('keepTopics'));
-  return self.action(async (name, { keepTopics, deleteTopics }) => {
-    if (deleteTopics) await confirm(context, `Delete the mirror ${name} and the topics that it has not promoted?`);
+  return self.action(async (name, { keepTopics, deleteTopics, discard }) => {
+    if (discard && !keepTopics) throw usage('--discard needs --keep-topics');
+    if (deleteTopics)
+      await confirm(
+        context,
+        `Delete the mirror ${name} and the topics that it has not promoted, with their queues' and delayed messages?`,
+      );
     const choice = deleteTopics || keepTopics ? ({ topics: deleteTopics ? 'delete' : 'keep' } as const) : {};
     await run(
       self,
       context,
-      (mirrors, _, limits) => mirrors.delete(name, { ...limits, ...choice }),
+      (mirrors, _, limits) => mirrors.delete(name, { ...limits, ...choice, discard }),
       ({ topics }) =>
         `Deleted the mirror ${name}.${topics.length > 0 ? ` ${deleteTopics ? 'Deleted' : 'Now writable'}: ${topics.join(', ')}.` : ''}`,
     );
@@ -145,7 +151,7 @@ function definitionCommands(context: CommandContext): Command[] {
       'On the old source: follow the side that was promoted. Records that only this side has are set aside.',
       ['back --from standby-1:9092'],
       '24h',
-    ),
+    ).option('--discard', 'also if that destroys messages which the promoted side never got'),
     alter: named('alter', "Change a mirror's addresses, login, selection or rate limit, and take it over.", [
       'old --rate 50MB',
     ]),
@@ -197,7 +203,7 @@ function read(file: string | undefined): string | undefined {
 }
 
 function specOf(self: Command, { console: { environment } }: CommandContext): unknown {
-  const { from, topics, exclude, groups, acls, rate, ...given } = self.opts();
+  const { from, topics, exclude, groups, acls, discard, rate, ...given } = self.opts();
   const loginOf = (prefix: 'source' | 'schemas') => {
     const [user, file] = [given[`${prefix}User`], given[`${prefix}PasswordFile`]];
     const variable = `CALLBOARD_${prefix.toUpperCase()}_PASSWORD`;
@@ -217,7 +223,7 @@ function specOf(self: Command, { console: { environment } }: CommandContext): un
   };
   const sasl = loginOf('source');
   return {
-    ...{ from, topics, exclude, groups, acls, bytesPerSecond },
+    ...{ from, topics, exclude, groups, acls, discard, bytesPerSecond },
     tls: given.sourceTls || Object.values(files).some((text) => text !== undefined) ? files : undefined,
     sasl: sasl && { ...sasl, mechanism: given.sourceMechanism },
     schemas: given.schemas && { url: given.schemas, ...loginOf('schemas') },

@@ -17,6 +17,8 @@ export interface Mirror extends Pick<MirrorSpec, 'from' | 'topics' | 'exclude' |
   readonly cluster: string;
   /** It replaces the local topics from which the source's were promoted. */
   readonly reverses: boolean;
+  /** It does so even if messages end with them. */
+  readonly discard?: boolean;
   /** The last user to create or alter it. Absent without authentication. */
   readonly runAs?: Principal | undefined;
   readonly hasTls: boolean;
@@ -38,6 +40,8 @@ export const mirrorKeys = {
   mirror: (name: string): string => MIRROR + name,
   stop: (mirror: string, topic: TopicId, partition: number): string => `${mirror}/stop/${topic}/${partition}`,
   skipped: (mirror: string, topic: TopicId, partition: number): string => `${mirror}/skipped/${topic}/${partition}`,
+  cut: (mirror: string): string => `${mirror}/state`,
+  definition: (mirror: string, key = ''): string => `${mirror}/state/${key}`,
   setAside: (mirror: string, topic = ''): string => `${mirror}/aside/${topic}`,
   /** Marks an ACL rule as the mirror's, which it may remove again. */
   rule: (mirror: string, ruleKey = ''): string => `${mirror}/acl/${ruleKey}`,

@@ -1,6 +1,6 @@
 /** How a topic is tied to its mirror, and what that forbids. Part of the catalog's format. */
 import { type Fault, fault } from '../faults.ts';
-import type { Epoch } from '../ids.ts';
+import type { Epoch, PartitionId, TopicId } from '../ids.ts';
 
 export const MIRROR_DOCUMENTS = 'mirrors';
 
@@ -48,3 +48,26 @@ export const linkText = ({ state, sourceTopic }: Pick<MirrorLink, 'state' | 'sou
 
 /** Stands in a committed offset's leader epoch while the offset is the source's, and no local client has replaced it. */
 export const MIRRORED_COMMIT = -2;
+
+/**
+ * What a copy remembers of its source, if that is a Callboard cluster.
+ * @hidden
+ */
+export interface TopicOrigin {
+  /** The ids at the source. */
+  readonly topic: TopicId;
+  readonly partitions: readonly PartitionId[];
+  /** The id of each partition in the cluster that created it. */
+  readonly firstIds: readonly PartitionId[];
+  /** The settings and attachments that follow the source, beside those that always do. */
+  readonly followed: readonly string[];
+  /** It replaced a topic whose queues and sessions the source had adopted, so those that are left here are outdated. */
+  readonly hasReturned?: boolean;
+  /** Set by a promotion that has adopted the source's state: how far it had the logs of the schedulers. */
+  readonly adoptedTo?: readonly (readonly [PartitionId, number])[];
+}
+
+/** The hidden topic in which a mirror keeps the source's state has this name, followed by the mirror's id. */
+export const STATE_TOPIC = '__callboard_mirror_';
+
+export const isStateTopic = (name: string): boolean => name.startsWith(STATE_TOPIC);

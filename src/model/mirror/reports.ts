@@ -11,6 +11,8 @@ export type MirrorCause =
   | 'rights'
   | 'source'
   | 'storage'
+  | 'state'
+  | 'promotion'
   | 'groups'
   | 'acls'
   | 'schemas';
@@ -73,6 +75,9 @@ export interface MirrorStatus extends MirrorSummary {
   readonly bytesPerSecond: number;
   /** Unix ms. Null if the source has not been seen since a restart. */
   readonly sourceSeenAt: number | null;
+  /** When the source had the copied state of its queues, schedulers and sessions, in Unix ms. Null if none is copied. */
+  readonly stateAt: number | null;
+  readonly stateAgeSeconds: number | null;
   readonly topics: readonly MirroredTopic[];
   /** At most 200 problems and notes are listed. */
   readonly problems: readonly MirrorProblem[];
@@ -91,7 +96,18 @@ export interface VerifiedTopic {
   readonly differences: readonly { readonly partition: number; readonly offset: number; readonly message: string }[];
 }
 
-export interface MirrorVerification {
+/** What a mirror has beside the records. A node of 0.2.0 reports none of it. */
+export interface CopiedState {
+  /** When the source had this state, in Unix ms. Null if none is copied. */
+  readonly stateAt?: number | null;
+  /** Descriptions of queues, virtual hosts, MQTT state, scheduled messages and settings; at most 200 in each list. */
+  readonly copied?: readonly string[];
+  readonly notCopied?: readonly string[];
+}
+
+export interface MirrorVerification extends CopiedState {
+  /** How the copied state differs from the source's. */
+  readonly stateDifferences?: readonly string[];
   readonly equal: boolean;
   readonly topics: readonly VerifiedTopic[];
 }
@@ -116,7 +132,7 @@ export interface PromotedTopic {
   readonly missing: number;
 }
 
-export interface MirrorPromotion {
+export interface MirrorPromotion extends CopiedState {
   readonly topics: readonly PromotedTopic[];
   /** False if the source could not be asked at the end, so that more may be missing. */
   readonly complete: boolean;

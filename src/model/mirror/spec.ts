@@ -137,8 +137,11 @@ export interface MirrorOptions {
   readonly list: object;
   readonly status: object;
   readonly create: MirrorSpec;
-  /** Without `topics`, it takes those that the source has promoted from this cluster. */
-  readonly reverse: MirrorSpec;
+  /**
+   * Without `topics`, it takes those that the source has promoted from this cluster.
+   * `discard` permits it to destroy messages that the source never got.
+   */
+  readonly reverse: MirrorSpec & { readonly discard?: boolean };
   readonly alter: Partial<MirrorSpec>;
   readonly pause: object;
   /** With `skipMissing`, a partition that the source's retention has overtaken continues at the source's start. */
@@ -146,8 +149,11 @@ export interface MirrorOptions {
   readonly verify: { readonly topics?: readonly string[] };
   /** `idleMs` is how long the source must have taken no record: 5 s by default, and at most an hour. */
   readonly promote: { readonly topics?: readonly string[]; readonly force?: boolean; readonly idleMs?: number };
-  /** What happens to the topics that are not promoted: they become writable as they are, or are deleted. */
-  readonly delete: { readonly topics?: 'keep' | 'delete' };
+  /**
+   * What happens to the topics that are not promoted: they become writable as they are, or are deleted.
+   * `discard` keeps them without the copied state.
+   */
+  readonly delete: { readonly topics?: 'keep' | 'delete'; readonly discard?: boolean };
   /** Asks for the outcome of an earlier request. */
   readonly wait: object;
 }
@@ -157,7 +163,7 @@ const OPTION_RULES: Readonly<Record<MirrorAction, Rule>> = {
   list: fields({}),
   status: fields({}),
   create: fields(SPEC_RULES, ['from']),
-  reverse: fields(SPEC_RULES, ['from']),
+  reverse: fields({ ...SPEC_RULES, discard: flag }, ['from']),
   alter: fields(SPEC_RULES),
   pause: fields({}),
   resume: fields({ skipMissing: flag }),
@@ -168,7 +174,10 @@ const OPTION_RULES: Readonly<Record<MirrorAction, Rule>> = {
       force: flag,
       idleMs: (value as MirrorOptions['promote'] | null)?.force ? must(() => false, 'absent with force') : idleMs,
     })(value, field),
-  delete: fields({ topics: must((value) => value === 'keep' || value === 'delete', '"keep" or "delete"') }),
+  delete: fields({
+    topics: must((value) => value === 'keep' || value === 'delete', '"keep" or "delete"'),
+    discard: flag,
+  }),
   wait: fields({}),
 };
 

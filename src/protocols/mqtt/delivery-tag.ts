@@ -15,6 +15,7 @@ export const tagOf = (qos: number, retain: boolean, prefix: number, ids: readonl
 export const tagQos = (tag: number): Qos => (tag & 3) as Qos;
 export const tagRetain = (tag: number): boolean => (tag & RETAIN) !== 0;
 export const tagPrefix = (tag: number): number => (tag >> 4) & 0xffff;
+export const withPrefix = (tag: number, prefix: number): number => tag + ((prefix - tagPrefix(tag)) << 4);
 export const tagId = (tag: number): number => Math.floor(tag / ID_UNIT);
 /** The other identifiers are looked up at delivery. */
 export const tagHasSeveralIds = (tag: number): boolean => (tag & SEVERAL_IDS) !== 0;

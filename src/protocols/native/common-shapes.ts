@@ -99,7 +99,7 @@ const settings = struct<TopicSettings>({
 
 /** Responses also carry `own` and `configText`, which clients ignore. */
 export const topic: Shape<Topic> = struct<
-  Omit<Topic, 'own' | 'configText' | 'createdBy' | 'claimed' | 'mappedBy' | 'mappedFrom'>
+  Omit<Topic, 'own' | 'configText' | 'createdBy' | 'claimed' | 'mappedBy' | 'mappedFrom' | 'origin'>
 >({
   id: natural(),
   name: anyString,

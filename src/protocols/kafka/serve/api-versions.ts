@@ -1,5 +1,6 @@
 /** ApiVersions: reports the supported APIs, versions and features. */
 import { type ApiVersionsResponse, apiVersions } from '../calls/api-versions.ts';
+import { MIRROR_CLIENT_ID, mirrorSource } from '../calls/mirror-source.ts';
 import { errors } from '../faults.ts';
 import { immediateService, type Service } from '../service.ts';
 
@@ -11,7 +12,7 @@ export function apiVersionsOf(services: () => Iterable<Pick<Service, 'call' | 'v
   let apiKeys: ApiVersionsResponse['apiKeys'] | undefined;
   return immediateService(
     apiVersions,
-    ({ clientSoftwareName, clientSoftwareVersion, clusterId, nodeId }, { broker }, version) => {
+    ({ clientSoftwareName, clientSoftwareVersion, clusterId, nodeId }, { broker, client }, version) => {
       const refused = (errorCode: number): ApiVersionsResponse => ({ errorCode, apiKeys: [] });
       if (version >= 3 && !(SOFTWARE.test(clientSoftwareName) && SOFTWARE.test(clientSoftwareVersion)))
         return refused(errors.INVALID_REQUEST);
@@ -20,7 +21,8 @@ export function apiVersionsOf(services: () => Iterable<Pick<Service, 'call' | 'v
       if (clusterId !== null && (clusterId !== broker.cluster || nodeId !== broker.node))
         return refused(errors.REBOOTSTRAP_REQUIRED);
       apiKeys ??= keysOf(services());
-      return { errorCode: errors.NONE, apiKeys, ...featuresOf(version) };
+      const own = client === MIRROR_CLIENT_ID ? keysOf([{ call: mirrorSource, versions: mirrorSource.versions }]) : [];
+      return { errorCode: errors.NONE, apiKeys: [...apiKeys, ...own], ...featuresOf(version) };
     },
   );
 }

@@ -53,6 +53,7 @@ import { serveListOffsets } from './list-offsets.ts';
 import { serveListPartitionReassignments } from './list-partition-reassignments.ts';
 import { serveListTransactions } from './list-transactions.ts';
 import { serveMetadata } from './metadata.ts';
+import { serveMirrorSource } from './mirror-source.ts';
 import { serveOffsetCommit } from './offset-commit.ts';
 import { serveOffsetDelete } from './offset-delete.ts';
 import { serveOffsetFetch } from './offset-fetch.ts';
@@ -133,7 +134,7 @@ export const SUPPORTED: readonly Pick<Service, 'call' | 'versions'>[] = [
   ...services,
 ];
 
-const byKey: ReadonlyMap<number, Service> = new Map(services.map((one) => [one.call.key, one]));
+const byKey: ReadonlyMap<number, Service> = new Map([...services, serveMirrorSource].map((one) => [one.call.key, one]));
 
 /** Returns undefined for an unsupported API key. */
 export function serviceOf(key: number): Service | undefined {

@@ -1,0 +1,213 @@
+/**
+ * Puts the copied state into effect together with its topics. A document suspends the owners of the affected state logs
+ * until each log has a merged snapshot and the topics are writable. An attempt reads this cluster's own state only up to
+ * the recorded ends, so another one can always start over.
+ */
+
+import { fault } from '../../../src/model/faults.ts';
+import { FORMATS_DOCUMENTS, markedBy } from '../../../src/model/features.ts';
+import { FIRST_SCHEDULER_PARTITION, type PartitionId, type TopicId } from '../../../src/model/ids.ts';
+import type { Mirror } from '../../../src/model/mirror/documents.ts';
+import { MIRROR_DOCUMENTS, type MirrorLink } from '../../../src/model/mirror/link.ts';
+import { ADOPTION, type Adoption, adoptionOf, type SavedCut } from '../../../src/model/mirror/state.ts';
+import { RELOCATION_LOG } from '../../../src/model/queue.ts';
+import type { Topic } from '../../../src/model/topic.ts';
+import { IN_USE_DOCUMENTS } from '../../delivery/in-use.ts';
+import type { Task } from '../../messaging/task.ts';
+import { queueCoordinatorAddress } from '../../queue-coordinator/contract.ts';
+import { schedulerAddress } from '../../scheduler/contract.ts';
+import { freshUuid } from '../../uuid.ts';
+import { MIRRORS_HOME } from '../contract.ts';
+import { attempt, MirrorError, type MirrorHost } from '../host.ts';
+import type { StateCopy } from './copy.ts';
+import { installDefinitions } from './definitions.ts';
+import { Entries } from './entries.ts';
+import { Plan } from './plan.ts';
+import { QueueMerge } from './queues.ts';
+import { installSchedules } from './schedules.ts';
+import { Side } from './side.ts';
+import { Survey } from './survey.ts';
+
+export interface AdoptionOwner {
+  readonly mirror: Mirror;
+  readonly state: StateCopy;
+  readonly copying: Topic[];
+  /** Ends the mirror, which then creates no more topics. */
+  end(): Task;
+}
+
+/** Other nodes learn of a new token a moment later. */
+const CONFIRM_RETRY_MS = 20;
+const CONFIRM_ATTEMPTS = 100;
+
+const isQueueLog = (log: PartitionId): boolean => log < FIRST_SCHEDULER_PARTITION;
+const interrupted = (message: string): MirrorError => new MirrorError(fault('UNAVAILABLE', message));
+
+export class Adopter {
+  readonly #host: MirrorHost;
+  readonly #owner: AdoptionOwner;
+
+  constructor(host: MirrorHost, owner: AdoptionOwner) {
+    this.#host = host;
+    this.#owner = owner;
+  }
+
+  get #running(): Adoption | undefined {
+    const adoption = adoptionOf(this.#host.metadata.documents);
+    return adoption?.mirror === this.#owner.mirror.id ? adoption : undefined;
+  }
+
+  #selected(topics: Adoption['topics']): Topic[] {
+    const ids = topics && new Set(topics);
+    return this.#owner.copying.filter(({ id }) => ids?.has(id) ?? true);
+  }
+
+  /** What a promotion of the topics, or of all, would do now. Null if no state is copied. */
+  *preview(topics: readonly TopicId[] | null): Task<Plan | null> {
+    const { state } = this.#owner;
+    if (state.saved === undefined) return null;
+    const own = yield* Side.own(this.#host);
+    return state.saved ? yield* state.reading(this.#plan(state.saved, own, topics)) : null;
+  }
+
+  *#plan(cut: SavedCut, own: Side, topics: Adoption['topics']): Task<Plan> {
+    const host = this.#host;
+    const { state, mirror } = this.#owner;
+    const theirs = yield* Survey.of(Side.source(host, cut.logs, state.topic, host.topicsOf(mirror)));
+    return new Plan(host, theirs, yield* Survey.of(own), this.#selected(topics), topics === null);
+  }
+
+  /** Makes the topics, or all, writable. Calls of this and of {@link resume} must not overlap. */
+  *promote(topics: readonly TopicId[] | null, plan: Plan | null): Task {
+    yield* this.resume();
+    const { mirror } = this.#owner;
+    if (this.#selected(topics).length === 0 && (topics !== null || mirror.state === 'promoted')) return;
+    if (plan === null) {
+      if (topics === null) yield* this.#owner.end();
+      return yield* this.#makeWritable(topics, undefined);
+    }
+    const token = freshUuid(this.#host.context.random);
+    const adoption = { mirror: mirror.id, topics, logs: [...plan.logs], token, ends: [], isInstalled: false };
+    yield* this.#store(undefined, adoption);
+    yield* this.#owner.state.reading(this.#run(adoption));
+  }
+
+  /** Finishes an interrupted promotion. The new token fences the attempt of a deposed node. */
+  *resume(): Task {
+    const before = this.#running;
+    if (before === undefined) return;
+    const adoption = { ...before, token: freshUuid(this.#host.context.random) };
+    yield* this.#store(before, adoption);
+    yield* this.#owner.state.reading(this.#run(adoption));
+  }
+
+  /** Gives up an interrupted promotion. The logs get this cluster's own state back. */
+  *abandon(): Task {
+    const before = this.#running;
+    if (before === undefined || before.isInstalled) return yield* this.resume();
+    const host = this.#host;
+    const renewed = { ...before, token: freshUuid(host.context.random) };
+    yield* this.#store(before, renewed);
+    const adoption = yield* this.#suspend(renewed);
+    const [nothing, own] = [Side.source(host, [], undefined, []), yield* Side.own(host, new Map(adoption.ends))];
+    const plan = new Plan(host, yield* Survey.of(nothing), yield* Survey.of(own), [], false);
+    yield* this.#write(adoption, plan, new Entries(nothing, new Map()), own);
+    yield* this.#store(adoption, null);
+  }
+
+  *#store(before: Adoption | undefined, after: Adoption | null): Task {
+    const { metadata } = this.#host;
+    if (!metadata.leads(MIRRORS_HOME)) throw interrupted('another node has taken over the mirrors');
+    if (adoptionOf(metadata.documents)?.token !== before?.token) throw interrupted('another promotion is running');
+    const ifVersion = metadata.documents.get(MIRROR_DOCUMENTS, ADOPTION)?.version ?? 0;
+    const failure = yield* attempt(
+      this.#host.write([{ key: ADOPTION, json: after && JSON.stringify(after), ifVersion }]),
+    );
+    if (failure instanceof MirrorError)
+      throw failure.fault.code === 'VERSION_CONFLICT' ? interrupted(failure.message) : failure;
+  }
+
+  *#run(adoption: Adoption): Task {
+    const { topics, isInstalled } = adoption;
+    if (topics === null) yield* this.#owner.end();
+    const cut = this.#owner.state.saved;
+    if (cut === undefined && !isInstalled) throw new MirrorError(fault('DATA_DAMAGED', 'the copied state was deleted'));
+    if (cut !== undefined && !isInstalled) yield* this.#install(adoption, cut);
+    yield* this.#makeWritable(topics, cut);
+    yield* this.#store(adoption, null);
+  }
+
+  /** Waits until the logs refuse every other writer, and records their ends. */
+  *#suspend(adoption: Adoption): Task<Adoption> {
+    const host = this.#host;
+    const known = new Map(adoption.ends);
+    const ends = yield* host.map(adoption.logs, function* (log) {
+      for (let attempts = 1; ; attempts++) {
+        const confirmed = yield* attempt(
+          host.partition(log, (request) => ({ type: 'confirm', request, barrier: true, mirror: adoption.token })),
+        );
+        if (!(confirmed instanceof MirrorError)) break;
+        if (attempts === CONFIRM_ATTEMPTS || confirmed.fault.code !== 'UNAVAILABLE') throw confirmed;
+        yield* host.sleep(CONFIRM_RETRY_MS);
+      }
+      const { end } = yield* host.partition<'described'>(log, (request) => ({ type: 'describe', request }));
+      return [log, known.get(log) ?? end] as const;
+    });
+    yield* this.#store(adoption, { ...adoption, ends });
+    return { ...adoption, ends };
+  }
+
+  *#install(begun: Adoption, cut: SavedCut): Task {
+    const host = this.#host;
+    const { state, mirror } = this.#owner;
+    const adoption = yield* this.#suspend(begun);
+    const own = yield* Side.own(host, new Map(adoption.ends));
+    const plan = yield* this.#plan(cut, own, adoption.topics);
+    const logs = [...new Set([...adoption.logs, ...plan.logs])];
+    if (logs.length > adoption.logs.length) {
+      yield* this.#store(adoption, { ...adoption, logs });
+      return yield* this.#install({ ...adoption, logs }, cut);
+    }
+    // A coordinator that is in use and does not answer keeps retention from deleting anything.
+    const owners = logs.map((log) =>
+      (isQueueLog(log) ? queueCoordinatorAddress : schedulerAddress)(host.context.node, log),
+    );
+    const marks = (keys: readonly string[]) => keys.map((key) => ({ key, json: 'true' }));
+    yield* host.write(marks(owners.map(({ name }) => name)), IN_USE_DOCUMENTS);
+    yield* host.write(marks(cut.markers).filter(markedBy), FORMATS_DOCUMENTS);
+    const topics = this.#selected(adoption.topics);
+    const used = new Set([...plan.adopted.values()].flatMap((unit) => [...unit.topics]));
+    const ends = yield* host.map(
+      topics.flatMap(({ id, partitions }) => (used.has(id) ? partitions : [])),
+      function* (log) {
+        const { offset } = yield* host.partition<'found'>(log, (request) => ({ type: 'confirm', request }));
+        return [log, offset] as const;
+      },
+    );
+    yield* this.#write(
+      adoption,
+      plan,
+      new Entries(Side.source(host, cut.logs, state.topic, topics), new Map(ends)),
+      own,
+    );
+    yield* installDefinitions(host, mirror, plan, state.definitions);
+    yield* this.#store(adoption, { ...adoption, isInstalled: true });
+  }
+
+  *#write({ logs, token }: Adoption, plan: Plan, source: Entries, own: Side): Task {
+    const schedulers = logs.filter((log) => !isQueueLog(log));
+    yield* new QueueMerge(plan, source, new Entries(own, new Map()), logs.filter(isQueueLog), token).install();
+    yield* installSchedules(source.side, own, schedulers, token);
+  }
+
+  *#makeWritable(topics: Adoption['topics'], cut: SavedCut | undefined): Task {
+    const adoptedTo = cut?.logs
+      .filter(([log]) => !isQueueLog(log) && log !== RELOCATION_LOG)
+      .map(([log, , end]) => [log, end] as const);
+    yield* this.#host.map(this.#selected(topics), ({ id: topic, mirror, origin }) => {
+      const link = { ...(mirror as MirrorLink), state: 'promoted' } as const;
+      const adopted = origin && adoptedTo && { origin: { ...origin, adoptedTo } };
+      return this.#host.changeTopic({ action: 'link', topic, mirror: link.id, link, ...adopted });
+    });
+  }
+}

@@ -1,0 +1,74 @@
+/** Finds the messages that end with a topic when a reversal replaces it, and that the promoted side never got. */
+import type { Schedule } from '../../../src/delivery/schedule/schedule.ts';
+import { id, type PartitionId, SCHEDULER_PARTITIONS } from '../../../src/model/ids.ts';
+import type { TopicOrigin } from '../../../src/model/mirror/link.ts';
+import type { Topic } from '../../../src/model/topic.ts';
+import type { Task } from '../../messaging/task.ts';
+import { attempt, MirrorError, type MirrorHost } from '../host.ts';
+import { groupBy } from '../kafka/source.ts';
+import { Side } from './side.ts';
+import { counted, Survey, titleOf } from './survey.ts';
+
+export interface Replaced {
+  readonly topic: Topic;
+  readonly adoptedTo: TopicOrigin['adoptedTo'];
+}
+
+export function* lossesOf(host: MirrorHost, replaced: readonly Replaced[]): Task<string[]> {
+  const losses: string[] = [];
+  for (const together of groupBy(replaced, ({ adoptedTo }) => JSON.stringify(adoptedTo)).values()) {
+    const topics = together.map(({ topic }) => topic);
+    const adoptedTo = together[0]?.adoptedTo;
+    losses.push(...(yield* adoptedTo ? scheduledSince(host, topics, new Map(adoptedTo)) : allOf(host, topics)));
+  }
+  return losses;
+}
+
+/** A native queue's messages are records that the promoted side has, or that are set aside. */
+function* allOf(host: MirrorHost, topics: readonly Topic[]): Task<string[]> {
+  const { units } = yield* Survey.of(yield* Side.own(host));
+  return [...units.values()]
+    .filter((unit) => unit.kind !== 'parts' && topics.some((topic) => unit.topics.has(topic.id)))
+    .filter(
+      ({ kind, counts, members }) => counts.messages + counts.retained > 0 || (kind === 'schedule' && members.size),
+    )
+    .map(titleOf);
+}
+
+/** Payloads are appended in order, so those from the copied end on are the later ones. */
+function* scheduledSince(host: MirrorHost, topics: Topic[], ends: ReadonlyMap<PartitionId, number>): Task<string[]> {
+  const present = yield* Side.own(host);
+  const past = yield* Side.own(host, new Map(present.schedulerLogs.map((log) => [log, ends.get(log) ?? 0])));
+  const names = new Map(topics.map((topic) => [topic.id, topic.name]));
+  const delayed = new Map<string, number>();
+  const repeats = new Set<string>();
+  const repeatsOf = (schedule: Schedule): string[] =>
+    schedule.repeats
+      .all()
+      .flatMap(({ topic, name }) =>
+        names.has(topic) ? `topic ${names.get(topic)} (the repeating message ${name})` : [],
+      );
+  for (const log of present.schedulerLogs) {
+    const copiedTo = ends.get(id(log + SCHEDULER_PARTITIONS)) ?? 0;
+    // biome-ignore lint/correctness/useYield: the visitor has nothing to wait for.
+    yield* present.withSchedule(log, function* (schedule) {
+      for (const repeat of repeatsOf(schedule)) repeats.add(repeat);
+      for (const target of schedule.targets()) {
+        const name = names.get(target.id.topic);
+        if (name === undefined) continue;
+        for (const { offset } of target.waiting.from({ deliverAt: 0, id: 0 }))
+          if (offset >= copiedTo) delayed.set(name, (delayed.get(name) ?? 0) + 1);
+      }
+    });
+    if (repeats.size === 0) continue;
+    // If the log no longer reaches back to the cut, all its repeating messages are named.
+    const failure = yield* attempt(
+      // biome-ignore lint/correctness/useYield: as above.
+      past.withSchedule(log, function* (schedule) {
+        for (const repeat of repeatsOf(schedule)) repeats.delete(repeat);
+      }),
+    );
+    if (failure instanceof MirrorError && failure.fault.retryable) throw failure;
+  }
+  return [...[...delayed].map(([name, count]) => `topic ${name} (${counted(count, 'delayed message')})`), ...repeats];
+}

@@ -1,0 +1,124 @@
+/** Decides which of the source's units a promotion adopts, and which of this cluster's they replace. */
+import { AUTH_NAMESPACE, documentKeys } from '../../../src/access/policy.ts';
+import type { PartitionId, TopicId } from '../../../src/model/ids.ts';
+import type { Topic } from '../../../src/model/topic.ts';
+import type { MirrorHost } from '../host.ts';
+import { groupBy } from '../kafka/source.ts';
+import { counted, MQTT_UNIT, type Survey, titleOf, type Unit } from './survey.ts';
+
+const isNamed = ({ kind }: Unit): boolean => kind === 'queue' || kind === 'parts';
+
+export class Plan {
+  readonly theirs: Survey;
+  readonly own: Survey;
+  readonly topics: ReadonlySet<TopicId>;
+  /** The mirror ends. */
+  readonly isWhole: boolean;
+  /** By key. An own unit of MQTT or of a virtual host that is not dropped keeps what the source's lacks. */
+  readonly adopted = new Map<string, Unit>();
+  readonly dropped = new Map<string, Unit>();
+  readonly logs = new Set<PartitionId>();
+  /** The units that the selection of topics would split. */
+  readonly splits: string[] = [];
+  /** What needs `--force`. */
+  readonly conflicts: string[] = [];
+  readonly notCopied: string[] = [];
+  readonly notes: string[] = [];
+  readonly #host: MirrorHost;
+  readonly #ownQueues: ReadonlyMap<string, Unit[]>;
+
+  constructor(host: MirrorHost, theirs: Survey, own: Survey, topics: readonly Topic[], isWhole: boolean) {
+    this.#host = host;
+    this.theirs = theirs;
+    this.own = own;
+    this.topics = new Set(topics.map(({ id }) => id));
+    this.isWhole = isWhole;
+    this.#ownQueues = groupBy([...own.units.values()].filter(isNamed), ({ name }) => name);
+    for (const unit of theirs.units.values()) this.#decide(unit);
+    for (const unit of own.units.values()) this.#decideOwn(unit);
+    this.#checkUsers();
+  }
+
+  get copied(): string[] {
+    return [...new Set([...this.adopted.values()].map(titleOf))].filter(Boolean).sort();
+  }
+
+  /** Whether a queue of this name goes on with parts that it had before. */
+  keepsQueue(name: string): boolean {
+    return this.#ownQueues.get(name)?.some(({ key }) => !this.dropped.has(key)) ?? false;
+  }
+
+  #topicsOf(topics: Iterable<TopicId | string>): Topic[] {
+    return [...topics].flatMap((topic) => this.#host.metadata.topic(topic) ?? []);
+  }
+
+  /** The topics without which a protocol's state is useless, by their names in this cluster. */
+  #basisOf({ kind, name }: Unit): string[] {
+    const { mqtt, amqp } = this.#host.init;
+    return kind === 'mqtt' ? [mqtt.topic, mqtt.retainedTopic] : kind === 'vhost' ? [amqp.topicOf(name)[0]] : [];
+  }
+
+  #omit(unit: Unit, reason: string): void {
+    if (titleOf(unit) !== '') this.notCopied.push(`${titleOf(unit)}: ${reason}`);
+  }
+
+  #decide(unit: Unit): void {
+    const topics = this.#topicsOf(unit.topics);
+    const isSelected = ({ id }: Topic): boolean => this.topics.has(id);
+    if (topics.length === 0 ? !this.isWhole : !topics.some(isSelected)) return;
+    const copying = topics.filter(({ mirror }) => mirror?.state === 'copying');
+    const lacking = this.#basisOf(unit).find((name) => !copying.some((topic) => topic.name === name));
+    const behind = [...topics, ...this.#topicsOf(unit.outcomes)].filter(
+      (topic) => !isSelected(topic) && topic.mirror?.state === 'copying' && topic.mirror.id === copying[0]?.mirror?.id,
+    );
+    const namesakes = isNamed(unit) ? (this.#ownQueues.get(unit.name) ?? []) : [];
+    const rivals = namesakes.filter((own) => own.key === unit.key || own.kind !== unit.kind);
+    if (lacking !== undefined) this.#omit(unit, `it needs the topic ${lacking}, which is not mirrored`);
+    else if (topics.length === 0 && unit.isPartial) this.#omit(unit, 'the topics are not mirrored');
+    else if (behind.length > 0) {
+      if (titleOf(unit) !== '') this.splits.push(`${titleOf(unit)} also uses ${behind.map(({ name }) => name).join()}`);
+    } else if (rivals.some((own) => [...own.topics].some((topic) => !this.topics.has(topic)))) {
+      this.#omit(unit, 'a queue of that name consumes other topics here');
+      this.conflicts.push(this.notCopied.at(-1) as string);
+    } else {
+      if (unit.isPartial || !topics.every(isSelected)) this.#omit(unit, 'the part in topics that are not mirrored');
+      this.#add(this.adopted, unit);
+      for (const own of rivals) this.#add(this.dropped, own);
+    }
+  }
+
+  #add(units: Map<string, Unit>, unit: Unit): void {
+    units.set(unit.key, unit);
+    for (const log of unit.logs) this.logs.add(log);
+  }
+
+  #decideOwn(unit: Unit): void {
+    const basis = this.#basisOf(unit);
+    const topics = this.#topicsOf(basis.length > 0 ? basis : unit.topics);
+    const isSelected = topics.length > 0 && topics.every(({ id }) => this.topics.has(id));
+    const isOutdated = isSelected && unit.kind !== 'parts' && topics.every(({ origin }) => origin?.hasReturned);
+    const isReplaced = this.adopted.has(unit.key) || this.dropped.has(unit.key);
+    // Only this cluster's retained store moves to a read-only topic, and the source has made the same moves.
+    const isRepetition = unit.kind === 'moves' && isSelected && this.adopted.has(MQTT_UNIT);
+    if (isReplaced) for (const log of unit.logs) this.logs.add(log);
+    if (isRepetition || (isOutdated && (isReplaced || unit.kind === 'queue'))) this.#add(this.dropped, unit);
+    if (isOutdated && unit.kind === 'queue' && !isReplaced)
+      this.notes.push(`queue ${unit.name} is deleted, because the source no longer has it`);
+    else if (isReplaced && !isOutdated && unit.kind !== 'mqtt' && unit.counts.finished > 0)
+      this.notes.push(
+        `${unit.name} continues with the source's progress; ${counted(unit.counts.finished, 'message')} that were finished here may come again`,
+      );
+  }
+
+  /** The broker acts for recorded users, and cancels a delayed message whose sender has no account. */
+  #checkUsers(): void {
+    const { security } = this.#host.init.requests;
+    for (const unit of security.enabled ? this.adopted.values() : [])
+      for (const user of unit.users.values()) {
+        if (!user.account || this.#host.metadata.documents.get(AUTH_NAMESPACE, documentKeys.user(user.user))) continue;
+        const problem = `the account ${user.user}, for which the broker serves ${titleOf(unit)}`;
+        this.notCopied.push(problem);
+        if (unit.kind === 'schedule') this.conflicts.push(`${problem}, is missing here`);
+      }
+  }
+}

@@ -1,0 +1,219 @@
+/** Reads one cluster's state logs outside their owners, and maps that cluster's ids to those of this one. */
+import { decodeScheduleRecord, Schedule, type ScheduleRecord } from '../../../src/delivery/schedule/schedule.ts';
+import { BATCH_HEADER_BYTES, batchesIn, readBaseOffset } from '../../../src/model/batch.ts';
+import { BatchBuilder } from '../../../src/model/batch-builder.ts';
+import { type Fault, fault } from '../../../src/model/faults.ts';
+import { FIRST_SCHEDULER_PARTITION, type PartitionId, type TopicId } from '../../../src/model/ids.ts';
+import { KIB } from '../../../src/model/limits.ts';
+import type { LogSpan } from '../../../src/model/mirror/state.ts';
+import { type RecordHeader, Records } from '../../../src/model/record.ts';
+import type { Topic } from '../../../src/model/topic.ts';
+import { actorsInUse } from '../../delivery/in-use.ts';
+import type { Task } from '../../messaging/task.ts';
+import type { CoordinatorRecord, Engine } from '../../queue-coordinator/engine.ts';
+import { SCHEDULERS } from '../../scheduler/contract.ts';
+import { Replay, type Replayed } from '../../state/record.ts';
+import { MirrorError, type MirrorHost } from '../host.ts';
+import { readLocal } from '../local-log.ts';
+import { placeOf } from './copy.ts';
+
+export const BATCH_BYTES = 256 * KIB;
+/** In place of the offset of a record that was not copied. */
+export const NOT_COPIED = -1;
+
+/** Returns the batch's base offset. */
+export function* append(host: MirrorHost, log: PartitionId, bytes: Uint8Array, token?: string): Task<number> {
+  const appended = yield* host.partition<'appended'>(log, (request) => ({
+    ...{ type: 'append', request, acks: 'all', bytes },
+    ...(token && { mirror: token }),
+  }));
+  return appended.baseOffset;
+}
+
+export class Side {
+  readonly host: MirrorHost;
+  readonly spans: readonly LogSpan[];
+  readonly #staged: Topic | undefined;
+  readonly #topics = new Map<TopicId, Topic>();
+  readonly #logs = new Map<PartitionId, { readonly topic: TopicId; readonly log: PartitionId }>();
+  readonly #partitions = new Map<TopicId, readonly PartitionId[]>();
+
+  /** @param ends where to stop reading, instead of at the present end. */
+  static *own(host: MirrorHost, ends: ReadonlyMap<PartitionId, number> = new Map()): Task<Side> {
+    const logs = new Set([...actorsInUse(host.metadata).map(({ log }) => log), ...ends.keys()]);
+    const spans = yield* host.map([...logs], function* (log): Task<LogSpan> {
+      const { begin, end } = yield* host.partition<'described'>(log, (request) => ({ type: 'describe', request }));
+      return [log, begin, ends.get(log) ?? end];
+    });
+    const side = new Side(host, spans, undefined);
+    for (const topic of host.client.topics.all()) side.#map(topic.id, topic.partitions, topic);
+    return side;
+  }
+
+  /** @param staged the topic that has the source's logs. */
+  static source(host: MirrorHost, spans: readonly LogSpan[], staged: Topic | undefined, copies: Topic[]): Side {
+    const side = new Side(host, spans, staged);
+    for (const copy of copies) if (copy.origin) side.#map(copy.origin.topic, copy.origin.partitions, copy);
+    return side;
+  }
+
+  private constructor(host: MirrorHost, spans: readonly LogSpan[], staged: Topic | undefined) {
+    this.host = host;
+    this.spans = spans;
+    this.#staged = staged;
+  }
+
+  #map(topic: TopicId, partitions: readonly PartitionId[], local: Topic): void {
+    this.#topics.set(topic, local);
+    this.#partitions.set(topic, partitions);
+    for (const [index, log] of local.partitions.slice(0, partitions.length).entries())
+      this.#logs.set(partitions[index] as PartitionId, { topic, log });
+  }
+
+  get queueLogs(): PartitionId[] {
+    return this.spans.flatMap(([log]) => (log < FIRST_SCHEDULER_PARTITION ? log : []));
+  }
+
+  get schedulerLogs(): PartitionId[] {
+    return this.spans.flatMap(([log]) => (SCHEDULERS.includes(log) ? log : []));
+  }
+
+  /** The local topic for an id of this side. */
+  topicOf(topic: TopicId | undefined): Topic | undefined {
+    return topic === undefined ? undefined : this.#topics.get(topic);
+  }
+
+  /** The local partition for an id of this side. */
+  logOf(log: PartitionId): PartitionId | undefined {
+    return this.#logs.get(log)?.log;
+  }
+
+  /** These two take and return the ids of this side. */
+  ownerOf(log: PartitionId): TopicId | undefined {
+    return this.#logs.get(log)?.topic;
+  }
+
+  partitionsOf(topic: TopicId): readonly PartitionId[] {
+    return this.#partitions.get(topic) ?? [];
+  }
+
+  // ---- state
+
+  /** The state takes queue memory until the visit ends. */
+  *withQueues(log: PartitionId, visit: (engine: Engine) => Task): Task {
+    const { tools, client, init } = this.host;
+    let engine = tools.detachedEngine(client, init, log);
+    try {
+      yield* this.#replay<CoordinatorRecord>(log, {
+        reset() {
+          engine.state.dispose();
+          engine = tools.detachedEngine(client, init, log);
+        },
+        apply: (record) => engine.apply(record),
+        decode: tools.decodeQueueRecord,
+      });
+      yield* visit(engine);
+    } finally {
+      engine.state.dispose();
+    }
+  }
+
+  *withSchedule(log: PartitionId, visit: (schedule: Schedule) => Task): Task {
+    const { schedulerBudget } = this.host.init;
+    let schedule = new Schedule(schedulerBudget);
+    try {
+      yield* this.#replay<ScheduleRecord>(log, {
+        reset() {
+          schedule.charge.set(0);
+          schedule = new Schedule(schedulerBudget);
+        },
+        apply: (record) => schedule.apply(record),
+        decode: decodeScheduleRecord,
+      });
+      yield* visit(schedule);
+    } finally {
+      schedule.charge.set(0);
+    }
+  }
+
+  *#replay<Entry>(log: PartitionId, machine: Replayed<Entry>): Task {
+    const [, begin = 0, end = 0] = this.spans.find(([one]) => one === log) ?? [];
+    const replay = new Replay(this.host.init.codec, machine, begin > 0);
+    const damaged = (reason: string) => new MirrorError(fault('DATA_DAMAGED', `state log ${log}: ${reason}`));
+    for (let offset = begin; offset < end; ) {
+      const { bytes, next } = yield* this.#read(log, offset);
+      if (next <= offset) throw new MirrorError(fault('UNAVAILABLE', `state log ${log} lacks offset ${offset}`));
+      const steps = replay.addInSteps(before(bytes, end), offset);
+      for (let step = nextOf(steps); step !== null; step = nextOf(steps)) {
+        if (step !== undefined) throw damaged(step.message);
+        yield* this.host.sleep(1);
+      }
+      offset = next;
+    }
+    if (!replay.complete) throw damaged('it has no complete snapshot');
+  }
+
+  // ---- payloads and pages
+
+  #read(log: PartitionId, offset: number, bytesMax = BATCH_BYTES) {
+    return readLocal(this.host, this.#staged ? placeOf(this.#staged, log) : log, offset, bytesMax);
+  }
+
+  /** Visits those of the records at the ascending offsets that exist. */
+  *records(log: PartitionId, offsets: ArrayLike<number>, visit: (record: Records, index: number) => Task): Task {
+    for (let index = 0; index < offsets.length; ) {
+      const first = index;
+      const { bytes } = yield* this.#read(log, offsets[index] as number, offsets.length > 2 ? BATCH_BYTES : 1);
+      for (const batch of batchesIn(bytes))
+        for (const record = new Records(batch, batch.subarray(BATCH_HEADER_BYTES)); record.next(); )
+          if (record.offset === offsets[index]) yield* visit(record, index++);
+      if (index === first) index++;
+    }
+  }
+
+  /**
+   * Appends records to a local log, and returns their new offsets.
+   * @param headersOf returns null to leave a record out.
+   */
+  *copyRecords(
+    log: PartitionId,
+    offsets: ArrayLike<number>,
+    target: PartitionId,
+    headersOf = (headers: readonly RecordHeader[]): readonly RecordHeader[] | null => headers,
+  ): Task<Float64Array> {
+    const { host } = this;
+    const copies = new Float64Array(offsets.length).fill(NOT_COPIED);
+    const builder = new BatchBuilder();
+    const batched: number[] = [];
+    function* flush(): Task {
+      const base = batched.length > 0 ? yield* append(host, target, builder.finish(host.crc32c)) : 0;
+      for (const [at, index] of batched.splice(0).entries()) copies[index] = base + at;
+    }
+    yield* this.records(log, offsets, function* ({ key, value, headers }, index) {
+      const kept = headersOf(headers);
+      if (kept === null) return;
+      if (builder.bytes + (value?.length ?? 0) > BATCH_BYTES) yield* flush();
+      builder.add(Math.floor(host.context.now()), key, value, kept);
+      batched.push(index);
+    });
+    yield* flush();
+    return copies;
+  }
+}
+
+/** The leading batches that start below an offset. */
+function before(bytes: Uint8Array, end: number): Uint8Array {
+  let length = 0;
+  for (const batch of batchesIn(bytes)) if (readBaseOffset(batch) < end) length += batch.length;
+  return bytes.subarray(0, length);
+}
+
+/** Another cluster's record must not crash this actor. Undefined while the steps go on. */
+function nextOf(steps: Generator<void, Fault | null>): { readonly message: string } | null | undefined {
+  try {
+    const step = steps.next();
+    return step.done ? step.value : undefined;
+  } catch (error) {
+    return error as Error;
+  }
+}

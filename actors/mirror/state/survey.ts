@@ -1,0 +1,234 @@
+/** Divides a cluster's state into units, each of which a promotion adopts whole or not at all. */
+import type { Queue } from '../../../src/delivery/queue.ts';
+import type { Schedule } from '../../../src/delivery/schedule/schedule.ts';
+import type { Delegation, Principal } from '../../../src/model/access.ts';
+import type { PartitionId, TopicId } from '../../../src/model/ids.ts';
+import { resultsTopicOf } from '../../../src/model/job.ts';
+import { coordinatorOfPartition, coordinatorOfScope, type QueueRef, RELOCATION_LOG } from '../../../src/model/queue.ts';
+import { bindingId } from '../../../src/protocols/amqp/matchers.ts';
+import { unpack } from '../../../src/routing/retained-index.ts';
+import { AMQP_EXTENSION } from '../../amqp/contract.ts';
+import type { AmqpRecord } from '../../amqp/coordinator/extension.ts';
+import type { Source } from '../../amqp/coordinator/sources.ts';
+import type { Task } from '../../messaging/task.ts';
+import { MQTT_EXTENSION } from '../../mqtt/contract.ts';
+import type { MqttRecord } from '../../mqtt/coordinator/extension.ts';
+import type { Engine } from '../../queue-coordinator/engine.ts';
+import { SCHEDULERS } from '../../scheduler/contract.ts';
+import type { Side } from './side.ts';
+
+/** `queue` is a native indexed queue, and `parts` are the partition queues of one name in one topic. */
+type Kind = 'queue' | 'parts' | 'vhost' | 'mqtt' | 'moves' | 'schedule';
+
+export interface Unit {
+  readonly key: string;
+  readonly kind: Kind;
+  readonly name: string;
+  /** The local topics that it reads or writes. */
+  readonly topics: Set<TopicId>;
+  /** It also uses a topic that does not exist here. */
+  isPartial: boolean;
+  /** The topics in which a job queue keeps its outcomes. */
+  outcomes: readonly string[];
+  /** The local state logs to which it belongs. */
+  readonly logs: Set<PartitionId>;
+  /** See {@link topologyKeyOf}. For a schedule, the names of its repeating messages. */
+  readonly members: Set<string>;
+  readonly users: Map<string, Principal>;
+  /** The backlog of a partition queue is not counted. */
+  readonly counts: Record<'messages' | 'finished' | 'queues' | 'sessions' | 'retained' | 'ids', number>;
+}
+
+const RECORDS_PER_TURN = 2_000;
+
+export const MQTT_UNIT = 'mqtt//';
+export const vhostUnit = (name: string): string => `vhost//${name}`;
+export const movesUnit = (topic: TopicId | undefined): string => `moves/${topic ?? ''}/`;
+
+function identify(side: Side, ref: QueueRef): [Kind, string, TopicId | undefined] {
+  if ('topic' in ref) return ['parts', ref.name, side.topicOf(ref.topic)?.id];
+  if (ref.extension === MQTT_EXTENSION) return ['mqtt', '', undefined];
+  return ref.extension === AMQP_EXTENSION ? ['vhost', ref.scope ?? '', undefined] : ['queue', ref.name, undefined];
+}
+
+const keyOf = (kind: Kind, name: string, topic?: TopicId): string => `${kind}/${topic ?? ''}/${name}`;
+
+export const unitOfQueue = (side: Side, ref: QueueRef): string => keyOf(...identify(side, ref));
+
+/** Scopes hash alike in all clusters, but the place of a partition queue follows its partition's id. */
+export function homeOf(side: Side, { window: { backlog } }: Queue, log: PartitionId): PartitionId | undefined {
+  if (backlog.indexed) return log;
+  const local = side.logOf(backlog.log);
+  return local && coordinatorOfPartition(local);
+}
+
+/** The placement among the schedulers rotates with the topic's id. */
+export const schedulerFor = (log: PartitionId, topic: TopicId, local: TopicId): PartitionId =>
+  SCHEDULERS.at((SCHEDULERS.indexOf(log) + local - topic) % SCHEDULERS.length) as PartitionId;
+
+/** Names an exchange, queue, binding or policy within its virtual host. */
+export function topologyKeyOf(record: AmqpRecord): string | undefined {
+  if (record.type === 'exchange' || record.type === 'queue') return `${record.type}/${record.definition.name}`;
+  if (record.type === 'policy') return `policy/${record.operator}/${record.name}`;
+  return record.type === 'bound' ? `binding/${bindingId(record.binding)}` : undefined;
+}
+
+export const recordsOf = <Entry>({ extensions }: Engine, name: string): Iterable<Entry> =>
+  (extensions.get(name)?.snapshot() ?? []) as Iterable<Entry>;
+
+export class Survey {
+  readonly units = new Map<string, Unit>();
+  /** The tables to which the tags of each coordinator's entries refer. */
+  readonly prefixes = new Map<PartitionId, readonly string[]>();
+  readonly sources = new Map<PartitionId, readonly Source[]>();
+  lastQueueId = 0;
+  readonly #side: Side;
+
+  static *of(side: Side): Task<Survey> {
+    const survey = new Survey(side);
+    for (const log of side.queueLogs) yield* side.withQueues(log, (engine) => survey.#addCoordinator(engine));
+    for (const log of side.schedulerLogs) yield* side.withSchedule(log, (state) => survey.#addSchedule(log, state));
+    return survey;
+  }
+
+  private constructor(side: Side) {
+    this.#side = side;
+  }
+
+  #unit(log: PartitionId | undefined, kind: Kind, name: string, topic?: TopicId): Unit {
+    const key = keyOf(kind, name, topic);
+    const unit: Unit = this.units.get(key) ?? {
+      ...{ key, kind, name, topics: new Set(), isPartial: false, outcomes: [] },
+      ...{ logs: new Set(), members: new Set(), users: new Map() },
+      counts: { messages: 0, finished: 0, queues: 0, sessions: 0, retained: 0, ids: 0 },
+    };
+    this.units.set(key, unit);
+    if (log !== undefined) unit.logs.add(log);
+    return unit;
+  }
+
+  #use(unit: Unit, topic: TopicId | undefined): Unit {
+    const local = this.#side.topicOf(topic);
+    if (local === undefined) unit.isPartial = true;
+    else unit.topics.add(local.id);
+    return unit;
+  }
+
+  *#each<T>(items: Iterable<T>, visit: (item: T) => void): Task {
+    let count = 0;
+    for (const item of items) {
+      visit(item);
+      if (++count % RECORDS_PER_TURN === 0) yield* this.#side.host.sleep(1);
+    }
+  }
+
+  *#addCoordinator(engine: Engine): Task {
+    const { state, mover, log } = engine;
+    const side = this.#side;
+    this.lastQueueId = Math.max(this.lastQueueId, state.lastId);
+    yield* this.#each(state.queues.values(), (queue) => this.#addQueue(engine, queue));
+    yield* this.#each(recordsOf<MqttRecord>(engine, MQTT_EXTENSION), (record) => this.#addMqtt(log, record));
+    yield* this.#each(recordsOf<AmqpRecord>(engine, AMQP_EXTENSION), (record) => this.#addAmqp(log, record));
+    for (const [topic, followers] of state.followers)
+      if (followers.has(MQTT_EXTENSION)) this.#use(this.#unit(log, 'mqtt', ''), topic);
+    for (const [target, { messages }] of mover.state.targets) {
+      if (messages.length === 0) continue;
+      const topic = side.ownerOf(target);
+      this.#use(this.#unit(log, 'moves', '', side.topicOf(topic)?.id), topic).counts.messages += messages.length;
+    }
+  }
+
+  #addQueue({ state, log }: Engine, queue: Queue): void {
+    const { ref, window, totals, settings, runAs } = queue;
+    const unit = this.#unit(homeOf(this.#side, queue, log), ...identify(this.#side, ref));
+    unit.counts.messages += window.length;
+    unit.counts.finished += totals.acked;
+    if (runAs !== undefined) unit.users.set(runAs.user, runAs);
+    if (settings.jobs) unit.outcomes = [resultsTopicOf(ref.name), settings.deadLetterTopic];
+    if ('topic' in ref) this.#use(unit, ref.topic);
+    if (unit.kind !== 'queue') return;
+    for (const topic of state.bindingsOf(queue)) this.#use(unit, topic);
+    // A queue keeps the messages of a topic from which it was unbound.
+    const extents = window.indexes.flatMap(({ pieces }) => pieces.flatMap((piece) => piece.extents));
+    for (const entry of [...extents, ...[...window.slots].map((slot) => slot.entry)])
+      if (entry.log !== RELOCATION_LOG) this.#use(unit, this.#side.ownerOf(entry.log));
+  }
+
+  #addMqtt(log: PartitionId, record: MqttRecord): void {
+    if (record.type === 'sources') {
+      this.prefixes.set(log, record.prefixes);
+      for (const [topic] of record.topics) this.#use(this.#unit(log, 'mqtt', ''), topic);
+      return;
+    }
+    const unit = this.#unit(log, 'mqtt', '');
+    if (record.type === 'session') unit.counts.sessions++;
+    if (record.type !== 'retained' && record.type !== 'retainedBlock') return;
+    for (const { sourceLog } of record.type === 'retained' ? [record] : unpack(record)) {
+      unit.counts.retained++;
+      if (this.#side.host.init.requests.security.enabled) this.#use(unit, this.#side.ownerOf(sourceLog));
+    }
+  }
+
+  #addAmqp(log: PartitionId, record: AmqpRecord): void {
+    if (record.type === 'sources') {
+      this.sources.set(log, record.all);
+      for (const [topic, tag] of record.routed)
+        this.#use(this.#unit(log, 'vhost', record.all[tag]?.vhost ?? ''), topic);
+    } else if (record.type !== 'started') {
+      const unit = this.#unit(log, 'vhost', record.vhost);
+      const key = log === coordinatorOfScope(record.vhost) ? topologyKeyOf(record) : undefined;
+      if (key !== undefined) unit.members.add(key);
+      if (key !== undefined && record.type === 'queue') unit.counts.queues++;
+    }
+  }
+
+  *#addSchedule(log: PartitionId, schedule: Schedule): Task {
+    const unitOf = (topic: TopicId, delegations: readonly (Delegation | undefined)[] = []): Unit => {
+      const local = this.#side.topicOf(topic);
+      const unit = this.#unit(local && schedulerFor(log, topic, local.id), 'schedule', local?.name ?? '', local?.id);
+      for (const one of delegations) if (one !== undefined) unit.users.set(one.runAs.user, one.runAs);
+      return this.#use(unit, topic);
+    };
+    yield* this.#each(schedule.targets(), ({ id, waiting, moving, senders }) => {
+      const delegations = senders.runs.map(({ delegation }) => delegation);
+      unitOf(id.topic, delegations).counts.messages += waiting.count + moving.length;
+    });
+    for (const { topic, name, delegation } of schedule.repeats.all()) unitOf(topic, [delegation]).members.add(name);
+    for (const seen of schedule.seen.snapshot())
+      if (seen.type === 'idsSeen') unitOf(seen.topic).counts.ids += seen.rows.length;
+  }
+}
+
+export const counted = (count: number, noun: string): string => `${count} ${noun}${count === 1 ? '' : 's'}`;
+
+/** Empty for a unit that holds nothing worth naming. */
+export function titleOf({ kind, name, counts, members }: Unit): string {
+  const list = (...all: (readonly [number, string])[]): string =>
+    all.flatMap(([count, noun]) => (count > 0 ? counted(count, noun) : [])).join(', ');
+  const waiting = [counts.messages, 'waiting message'] as const;
+  const titled = (subject: string, contents: string): string => contents && `${subject} (${contents})`;
+  switch (kind) {
+    case 'parts':
+      return `queue ${name}`;
+    case 'queue':
+      return titled(`queue ${name}`, counted(...waiting));
+    case 'vhost':
+      return titled(
+        `virtual host ${name}`,
+        list([counts.queues, 'queue'], waiting) || list([members.size, 'definition']),
+      );
+    case 'mqtt':
+      return titled('MQTT', list([counts.sessions, 'session'], waiting, [counts.retained, 'retained value']));
+    case 'moves':
+      return titled('dead letters and other copies', list(waiting));
+    case 'schedule':
+      return titled(
+        name ? `topic ${name}` : 'other topics',
+        list(
+          [counts.messages, 'delayed message'],
+          [members.size, 'repeating message'],
+          [counts.ids, 'deduplication id'],
+        ),
+      );
+  }
+}

@@ -1,0 +1,128 @@
+/** Shows the mirror of another cluster what Kafka's protocol does not: whole topics, and the state of queues and schedulers. */
+import { isStateLog, restoreRefusal } from '../../src/model/backup.ts';
+import { failed, ok, type Result } from '../../src/model/faults.ts';
+import { FORMATS_DOCUMENTS, notSupported, supports } from '../../src/model/features.ts';
+import { FIRST_SCHEDULER_PARTITION, id, type PartitionId, SCHEDULER_PARTITIONS } from '../../src/model/ids.ts';
+import { MIB } from '../../src/model/limits.ts';
+import {
+  ATTACHMENTS,
+  adoptionOf,
+  attachmentOf,
+  COPIED_LOGS,
+  DEFERRAL,
+  DEFERRAL_MS,
+  DEFINITIONS,
+  type Deferral,
+  type LogSpan,
+  type TopicFacts,
+} from '../../src/model/mirror/state.ts';
+import { RELOCATION_LOG } from '../../src/model/queue.ts';
+import type { LogId } from '../../src/requests/backups.ts';
+import type { MirrorSourceReply, MirrorSourceRequest } from '../../src/requests/mirrors.ts';
+import { actorsInUse } from '../delivery/in-use.ts';
+import { runTask, type Task } from '../messaging/task.ts';
+import type { PartitionRequest } from '../partition/contract.ts';
+import { askAll } from './backup-cut.ts';
+import { askLog, writePins } from './backups.ts';
+import { type Done, NO_HOLDS, type RequestContext, refuse } from './request-context.ts';
+
+const NAMES_MAX = 200;
+const CUT_MS_MAX = 5_000;
+/** The longest that a cut can delay a coordinator, if a node fails meanwhile. */
+const HOLD_MS = 1_000;
+
+type Handler = Task<Result<Partial<MirrorSourceReply>>>;
+
+export function mirrorSourceCall(context: RequestContext, request: MirrorSourceRequest, done: Done): void {
+  runTask(handle(context, request), (reply) =>
+    reply.ok ? done({ call: 'mirrorSource', topics: [], ...reply.value }, NO_HOLDS) : refuse(done, reply.fault),
+  );
+}
+
+function* handle(context: RequestContext, request: MirrorSourceRequest): Handler {
+  const { loaded, registered, cluster, documents } = context.metadata;
+  if (!loaded || !registered) return failed('UNAVAILABLE', 'the node is starting');
+  const refusal = supports(cluster, 'mirrorState') ? restoreRefusal(documents) : notSupported('mirrorState');
+  if (refusal !== null) return { ok: false, fault: refusal };
+  if (request.action === 'cut') return yield* cut(context, request.version);
+  if (request.action === 'read') return yield* read(context, request.log as PartitionId, request.offset);
+  if (request.action === 'defer') return yield* defer(context, request.names);
+  if (request.names.length > NAMES_MAX) return failed('INVALID_REQUEST', `names may have ${NAMES_MAX} entries`);
+  return ok({ topics: [...new Set(request.names)].flatMap((name) => factsOf(context, name) ?? []) });
+}
+
+function factsOf({ metadata }: RequestContext, name: string): TopicFacts | undefined {
+  const topic = metadata.topic(name);
+  const attachments = ATTACHMENTS.map((kind) => [kind, attachmentOf(metadata.documents, kind, name)]);
+  return topic && { ...topic, attachments: Object.fromEntries(attachments) };
+}
+
+function* defer(context: RequestContext, names: readonly string[]): Handler {
+  const topics = [...new Set(names)].flatMap((name) => context.metadata.topic(name)?.id ?? []);
+  const deferral: Deferral = { topics, until: Math.floor(context.now()) + DEFERRAL_MS };
+  const written = yield* writePins(context, [{ key: DEFERRAL, json: JSON.stringify(deferral) }]);
+  return written.ok ? ok({}) : written;
+}
+
+function* read(context: RequestContext, log: PartitionId, offset: number): Handler {
+  if (!COPIED_LOGS.includes(log) || !Number.isSafeInteger(offset) || offset < 0)
+    return failed('INVALID_REQUEST', `log must be ${COPIED_LOGS[0]} to ${RELOCATION_LOG}, and offset at least 0`);
+  const found = yield* askLog<'records'>(context, { topic: id(0), log }, (request) => ({
+    type: 'read',
+    request,
+    offset: id(offset),
+    bytesMax: MIB,
+  }));
+  if (!found.ok) return found;
+  const bytes = new Uint8Array(found.value.bytes);
+  found.value.lease?.release();
+  return ok({ bytes });
+}
+
+function* cut(context: RequestContext, known: string): Handler {
+  const { documents } = context.metadata;
+  if (adoptionOf(documents) !== undefined) return failed('UNAVAILABLE', 'a promotion is running at the source');
+  const logs = yield* spansOf(context);
+  if (!logs.ok) return logs;
+  const kinds = Object.entries(DEFINITIONS);
+  const version = kinds.map(([, [namespace]]) => documents.version(namespace)).join();
+  const definitions =
+    version !== known &&
+    kinds.flatMap(([kind, [namespace, prefix]]) =>
+      documents
+        .list(namespace)
+        .filter(({ key }) => key.startsWith(prefix))
+        .map(({ key, json }) => [`${kind}/${key.slice(prefix.length)}`, json] as const),
+    );
+  const markers = documents.list(FORMATS_DOCUMENTS).map(({ key }) => key);
+  return ok({ cut: { logs: logs.value, markers, version, ...(definitions && { definitions }) } });
+}
+
+/** As in a backup's cut, the state logs are held together. The payloads that they refer to were written before. */
+function* spansOf(context: RequestContext): Task<Result<LogSpan[]>> {
+  const owners = actorsInUse(context.metadata).map(({ log }) => log);
+  const used = owners.flatMap((log) => [
+    log,
+    log < FIRST_SCHEDULER_PARTITION ? RELOCATION_LOG : log + SCHEDULER_PARTITIONS,
+  ]);
+  const logs = COPIED_LOGS.filter((log) => used.includes(log)).map((log): LogId => ({ topic: id(0), log }));
+  const held = logs.filter(({ log }) => isStateLog(log));
+  const others = logs.filter(({ log }) => !isStateLog(log));
+  const [begins, ends] = [new Map<PartitionId, number>(), new Map<PartitionId, number>()];
+  const holder = context.freshId();
+  const deadline = context.monotonic() + CUT_MS_MAX;
+  const ask = (some: LogId[], make: (request: number) => PartitionRequest, offsets = new Map()) =>
+    askAll(context, some, make, deadline, offsets);
+  // A log without a quorum must not keep the others held.
+  const unready =
+    (yield* ask(logs, (request) => ({ type: 'find', request, at: 'begin' }), begins)) ??
+    (yield* ask(held, (request) => ({ type: 'confirm', request })));
+  if (unready !== null) return { ok: false, fault: unready };
+  const unheld = yield* ask(held, (request) => ({ type: 'hold', request, holder, ms: HOLD_MS }), ends);
+  const lapsed = yield* ask(held, (request) => ({ type: 'release', request, holder }));
+  const failure = unheld ?? lapsed ?? (yield* ask(others, (request) => ({ type: 'confirm', request }), ends));
+  if (failure !== null) return { ok: false, fault: failure };
+  if (actorsInUse(context.metadata).length > owners.length) return yield* spansOf(context);
+  const spans = logs.map(({ log }): LogSpan => [log, begins.get(log) ?? 0, ends.get(log) ?? 0]);
+  return ok(spans.filter(([, , end]) => end > 0));
+}

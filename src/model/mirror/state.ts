@@ -1,0 +1,126 @@
+/** What a mirror of another Callboard cluster copies beside the records. See docs/contributing/mirrors.md. */
+import { AMQP_DOCUMENTS } from '../amqp/management.ts';
+import { BACKUP_DOCUMENTS } from '../backup.ts';
+import { GROUP_LIMIT_DOCUMENTS } from '../group-limits.ts';
+import { id, type PartitionId, type TopicId } from '../ids.ts';
+import type { Documents, MetadataDocument } from '../metadata/documents.ts';
+import { QUEUE_DOCUMENTS } from '../named-queue.ts';
+import { FIRST_QUEUE_PARTITION, RELOCATION_LOG } from '../queue.ts';
+import type { Topic } from '../topic.ts';
+import { MIRROR_DOCUMENTS } from './link.ts';
+
+/** The logs of the queue coordinators and schedulers, and those with their payloads and pages. */
+export const COPIED_LOGS: readonly PartitionId[] = Array.from(
+  { length: RELOCATION_LOG - FIRST_QUEUE_PARTITION + 1 },
+  (_, index) => id(FIRST_QUEUE_PARTITION + index),
+);
+
+/** The namespace and key prefix of each kind of document that takes effect with a promotion. */
+export const DEFINITIONS = {
+  queue: [QUEUE_DOCUMENTS, ''],
+  vhost: [AMQP_DOCUMENTS, 'vhost/'],
+  rocketmqGroup: ['rocketmq-groups', ''],
+  groupLimits: [GROUP_LIMIT_DOCUMENTS, ''],
+} as const;
+
+/** The same for the documents that are named after a topic. They take effect at once. */
+export const TOPIC_ATTACHMENTS = {
+  mode: ['auth', 'topic/'],
+  schema: ['schemas', 'topic/'],
+  rocketmq: ['rocketmq-topics', ''],
+} as const;
+export type Attachment = keyof typeof TOPIC_ATTACHMENTS;
+export const ATTACHMENTS = Object.keys(TOPIC_ATTACHMENTS) as Attachment[];
+
+export function attachmentOf(documents: Documents, kind: Attachment, topic: string): string | undefined {
+  const [namespace, prefix] = TOPIC_ATTACHMENTS[kind];
+  return documents.get(namespace, prefix + topic)?.json;
+}
+
+/** A topic as its cluster describes it to a mirror, with the JSON of its attachments. */
+export interface TopicFacts extends Topic {
+  readonly attachments: Readonly<Partial<Record<Attachment, string | undefined>>>;
+}
+
+export type LogSpan = readonly [log: PartitionId, begin: number, end: number];
+
+/** One moment of the source's {@link COPIED_LOGS}. */
+export interface StateCut {
+  /** Only the logs that have ever had a record. */
+  readonly logs: readonly LogSpan[];
+  /** The markers of the stored features that the source uses. */
+  readonly markers: readonly string[];
+  /** Changes whenever the definitions do. */
+  readonly version: string;
+  /** JSON by `KIND/NAME`. Absent if the mirror has this version. */
+  readonly definitions?: readonly (readonly [string, string])[];
+}
+
+/** Part of the data format: the cut that a promotion would adopt. */
+export interface SavedCut extends Omit<StateCut, 'definitions'> {
+  /** Unix ms. */
+  readonly at: number;
+  /** The topic that has the logs. Null if there are none. */
+  readonly topic: TopicId | null;
+}
+
+/** The key of the {@link Adoption}. A cluster runs one at a time. */
+export const ADOPTION = 'adoption';
+
+/** Part of the data format: a promotion that has begun, and that any node can finish. */
+export interface Adoption {
+  readonly mirror: string;
+  /** Null for all, which ends the mirror. */
+  readonly topics: readonly TopicId[] | null;
+  /** The owners of these logs hold no state, and the logs take only appends with the token of the latest attempt. */
+  readonly logs: readonly PartitionId[];
+  readonly token: string;
+  /** Where this cluster's own records end in each log. */
+  readonly ends: readonly (readonly [PartitionId, number])[];
+  readonly isInstalled: boolean;
+}
+
+const parsed = new WeakMap<MetadataDocument, unknown>();
+
+function parse<T>(document: MetadataDocument | undefined): T | undefined {
+  if (document !== undefined && !parsed.has(document)) parsed.set(document, JSON.parse(document.json));
+  return document && (parsed.get(document) as T);
+}
+
+export const adoptionOf = (documents: Documents): Adoption | undefined =>
+  parse(documents.get(MIRROR_DOCUMENTS, ADOPTION));
+
+/** Undefined unless a promotion is writing the state log. */
+export function adoptionTokenOf(documents: Documents, log: PartitionId): string | undefined {
+  const adoption = adoptionOf(documents);
+  return adoption?.logs.includes(log) ? adoption.token : undefined;
+}
+
+/** The key, among the documents of backups, of the topics that another cluster is promoting. */
+export const DEFERRAL = 'deferral';
+/** It lapses unless it is renewed within this time. */
+export const DEFERRAL_MS = 6_000;
+
+export interface Deferral {
+  readonly topics: readonly TopicId[];
+  /** Unix ms. */
+  readonly until: number;
+}
+
+export function isDeferred(documents: Documents, topic: TopicId, now: number): boolean {
+  const deferral = parse<Deferral>(documents.get(BACKUP_DOCUMENTS, DEFERRAL));
+  return deferral !== undefined && now < deferral.until && deferral.topics.includes(topic);
+}
+
+export interface LogOwners {
+  ownerOf(log: PartitionId): { readonly topic: Topic } | undefined;
+}
+
+/** The id by which records name a partition. It stays the same in every copy of the topic. */
+export function firstIdOf(topics: LogOwners, log: PartitionId): PartitionId {
+  const topic = topics.ownerOf(log)?.topic;
+  return topic?.origin?.firstIds[topic.partitions.indexOf(log)] ?? log;
+}
+
+export const firstIdsOf = ({ partitions, origin }: Topic): PartitionId[] =>
+  partitions.map((log, index) => origin?.firstIds[index] ?? log);
