@@ -67,6 +67,10 @@ class Mirrors implements Actor {
     this.#host.afterTurn();
   }
 
+  stopped(): void {
+    for (const release of this.#host.releases) release();
+  }
+
   metrics(emit: EmitMetric): void {
     for (const sync of this.#syncs.values()) emitMetrics(this.#host, sync, emit);
   }

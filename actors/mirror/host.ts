@@ -79,6 +79,8 @@ export class MirrorHost {
   readonly init: MirrorInit;
   readonly tools: MirrorTools;
   readonly crc32c: Crc32c;
+  /** Each frees the memory that a task has charged. A task does not get to that if its actor ends. */
+  readonly releases = new Set<() => void>();
   readonly #services: RequestServices;
   readonly #changed: () => void;
   #isChanged = false;

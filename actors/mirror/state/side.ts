@@ -103,6 +103,8 @@ export class Side {
   *withQueues(log: PartitionId, visit: (engine: Engine) => Task): Task {
     const { tools, client, init } = this.host;
     let engine = tools.detachedEngine(client, init, log);
+    const release = (): void => engine.state.dispose();
+    this.host.releases.add(release);
     try {
       yield* this.#replay<CoordinatorRecord>(log, {
         reset() {
@@ -114,13 +116,16 @@ export class Side {
       });
       yield* visit(engine);
     } finally {
-      engine.state.dispose();
+      this.host.releases.delete(release);
+      release();
     }
   }
 
   *withSchedule(log: PartitionId, visit: (schedule: Schedule) => Task): Task {
     const { schedulerBudget } = this.host.init;
     let schedule = new Schedule(schedulerBudget);
+    const release = (): void => schedule.charge.set(0);
+    this.host.releases.add(release);
     try {
       yield* this.#replay<ScheduleRecord>(log, {
         reset() {
@@ -132,7 +137,8 @@ export class Side {
       });
       yield* visit(schedule);
     } finally {
-      schedule.charge.set(0);
+      this.host.releases.delete(release);
+      release();
     }
   }
 

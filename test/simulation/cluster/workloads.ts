@@ -1,5 +1,6 @@
 /** The workloads of the cluster simulation, besides the partition workload that `callboard/testing` exports. */
 import { amqp } from '../amqp/workload.ts';
+import { standby } from '../mirror/standby.ts';
 import { backup } from '../backup/workload.ts';
 import { fetches } from '../fetches/workload.ts';
 import { jobs } from '../jobs/workload.ts';
@@ -25,5 +26,6 @@ export const WORKLOADS: readonly ClusterWorkload[] = [
   settings,
   backup,
   mirror,
+  standby,
   rollingRestart,
 ];

@@ -5,9 +5,7 @@
  */
 
 import { crc32c } from '@node-rs/crc32';
-import { kafkaSessionFactory } from '../../../actors/listener/kafka.ts';
-import { PeerNetwork } from '../../../runtime/simulated/peer-network.ts';
-import { LAZY_KINDS } from '../../../src/actor-loaders.ts';
+import { FROM, mirrorCommand, SOURCE, startSource } from './source.ts';
 import {
   BATCH_HEADER_BYTES,
   batchesIn,
@@ -19,22 +17,15 @@ import {
 import { writeInt16 } from '../../../src/model/bytes.ts';
 import { isControl } from '../../../src/model/control.ts';
 import { id, type Offset, type PartitionIndex } from '../../../src/model/ids.ts';
-import type { MirrorResults } from '../../../src/model/mirror/reports.ts';
-import type { MirrorAction, MirrorOptions } from '../../../src/model/mirror/spec.ts';
 import { Records } from '../../../src/model/record.ts';
 import type { Topic } from '../../../src/model/topic.ts';
 import { SimulatedClient } from '../../../src/testing/simulation/client.ts';
 import type { Task } from '../../../src/testing/simulation/cluster.ts';
-import { NATIVE_PORT, SimulatedNode } from '../../../src/testing/simulation/node.ts';
+import { NATIVE_PORT } from '../../../src/testing/simulation/node.ts';
 import { CLIENT_HOST, type Run } from '../cluster/run.ts';
 import type { ClusterWorkload } from '../cluster/workload.ts';
-import { KAFKA_PORT } from '../transactions/client.ts';
 import { batchOf } from '../workload.ts';
 
-// A simulation cannot wait for an import.
-await Promise.all([LAZY_KINDS.mirrors.load?.(), LAZY_KINDS.mirrorFetcher.load?.()]);
-
-const SOURCE = 'source';
 const NAMES = ['busy', 'idle', 'forced'];
 const GROUP = 'readers';
 const partition = id<PartitionIndex>(0);
@@ -73,42 +64,23 @@ class Sites {
 
   *setUp(): Task {
     const { cluster } = this.#run;
-    const { world, violate } = cluster;
-    const network = new PeerNetwork(world.clock, world.random.fork());
-    new SimulatedNode(SOURCE, {
-      ...{ world, violate, settings: {} },
-      membership: cluster.standalone ? null : { network, seeds: [SOURCE], rack: '' },
-      listeners: [{ name: 'kafka', port: KAFKA_PORT, setup: () => kafkaSessionFactory }],
-    }).start(1);
+    startSource(this.#run);
     const client = this.#sourceClient();
     for (const name of NAMES) {
       const { topic } = yield* cluster.call(client, { call: 'createTopic', name, partitions: 1, settings: {} });
       this.#topics.set(name, topic);
     }
-    yield* this.#command('create', { from: [`${SOURCE}:${KAFKA_PORT}`] });
-  }
-
-  *#command<A extends MirrorAction>(action: A, options: MirrorOptions[A]): Task<MirrorResults[A]> {
-    const { cluster } = this.#run;
-    const client = cluster.client(action);
-    const first = { call: 'mirror', action, name: 'old', options: JSON.stringify(options) } as const;
-    for (let job: string | undefined; ; ) {
-      const [reply] = yield* cluster.pipeline(client, [job ? { ...first, action: 'wait', job } : first]);
-      if (reply?.result !== undefined) return JSON.parse(reply.result);
-      job = reply?.job;
-      if (reply) cluster.trace(`mirror ${action}: ${reply.progress}`);
-      if (!reply) yield* cluster.reconnect(client);
-    }
+    yield* mirrorCommand(this.#run, 'create', { from: FROM });
   }
 
   *runAndCheck(): Task {
     const run = this.#run;
     const sources = NAMES.map((name) => this.#write(name));
     yield* run.all([...sources, this.#promoteByForce(), this.#intrude(), this.#watchGroup()]);
-    const { equal, topics } = yield* this.#command('verify', { topics: ['busy', 'idle'] });
+    const { equal, topics } = yield* mirrorCommand(this.#run, 'verify', { topics: ['busy', 'idle'] });
     run.check(equal, `verify found a difference: ${JSON.stringify(topics)}`);
     run.mark('mirror: verified');
-    yield* this.#command('promote', {});
+    yield* mirrorCommand(this.#run, 'promote', {});
     for (const name of ['busy', 'idle']) {
       const { values, committed } = this.#logOf(name);
       const copied = yield* this.#read(name);
@@ -177,7 +149,7 @@ class Sites {
     const run = this.#run;
     const { cluster } = run;
     yield* cluster.sleep(4_000, 18_000);
-    yield* this.#command('promote', { topics: ['forced'], force: true });
+    yield* mirrorCommand(this.#run, 'promote', { topics: ['forced'], force: true });
     const client = cluster.client('after');
     const parts = [{ topic: (yield* this.#local('forced')).id, partition, batch: batchOf(['own ~10'], run.now) }];
     const offset = yield* run.retry(function* () {

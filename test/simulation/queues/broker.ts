@@ -1,5 +1,6 @@
 /** How the queue workloads reach the simulated cluster: each request goes through a random node. */
 import { type BatcherResponse, batcherAddress } from '../../../actors/batcher/contract.ts';
+import { type SimulatedNode } from '../../../src/testing/simulation/node.ts';
 import { type CatalogResponse, catalogAddress } from '../../../actors/catalog/contract.ts';
 import { leaderAddress } from '../../../actors/messaging/leaders.ts';
 import { type QueueCoordinatorResponse, queueCoordinatorAddress } from '../../../actors/queue-coordinator/contract.ts';
@@ -29,9 +30,12 @@ export class Broker {
   readonly cluster: SimulatedCluster;
   readonly run: Run;
   readonly #logs = new Map<TopicId, readonly PartitionId[]>();
+  readonly #node: SimulatedNode | undefined;
   #published = 0;
 
-  constructor(run: Run) {
+  /** @param node one outside the cluster, which then gets all requests. */
+  constructor(run: Run, node?: SimulatedNode) {
+    this.#node = node;
     this.run = run;
     this.cluster = run.cluster;
   }
@@ -44,13 +48,19 @@ export class Broker {
 
   /** Null if the deletion was not confirmed. It is sent once, because a delayed retry could delete the new topic. */
   *recreateTopic(name: string): Task<Topic | null> {
-    const ask = (change: Message & Record<string, unknown>) =>
-      this.#ask<CatalogResponse>(({ node }) => catalogAddress(node), change);
-    if ((yield* ask({ type: 'remove', name }))?.type !== 'changed') return null;
-    return yield* this.run.retry(function* () {
-      const response = yield* ask({ type: 'create', name, partitions: 1, settings: {}, onDemand: true });
+    const removed = yield* this.#ask<CatalogResponse>(({ node }) => catalogAddress(node), { type: 'remove', name });
+    return removed?.type === 'changed' ? yield* this.ensureTopic(name) : null;
+  }
+
+  *ensureTopic(name: string, settings: Partial<TopicSettings> = {}): Task<Topic> {
+    const change = { type: 'create', name, partitions: 1, settings, onDemand: true };
+    const ask = () => this.#ask<CatalogResponse>(({ node }) => catalogAddress(node), change);
+    const topic = yield* this.run.retry(function* () {
+      const response = yield* ask();
       return response?.type === 'changed' ? response.topic : null;
     });
+    this.#logs.set(topic.id, topic.partitions);
+    return topic;
   }
 
   /** Publishes messages with unique values, once. Returns the confirmed values. */
@@ -131,7 +141,7 @@ export class Broker {
     message: Message & Record<string, unknown>,
   ): Task<Response | null> {
     const { world } = this.cluster;
-    const node = this.run.pickNode();
+    const node = this.#node ?? this.run.pickNode();
     const responses: unknown[] = [];
     yield (resume) => {
       const finish = (response: unknown): void => {
