@@ -15,7 +15,9 @@ const RETRY_MS = 100;
 export function actorsInUse(
   metadata: Pick<ShardMetadata, 'documents'>,
 ): { readonly name: string; readonly log: PartitionId }[] {
-  return metadata.documents.list(IN_USE_DOCUMENTS).map(({ key }) => ({ name: key, log: id(Number(key.split('/')[1])) }));
+  return metadata.documents
+    .list(IN_USE_DOCUMENTS)
+    .map(({ key }) => ({ name: key, log: id(Number(key.split('/')[1])) }));
 }
 
 export function queueLogsInUse(metadata: Pick<ShardMetadata, 'documents'>): PartitionId[] {

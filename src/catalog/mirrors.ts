@@ -5,9 +5,9 @@ import { nextVersion } from '../model/mapping-starts.ts';
 import { mirrorNamed } from '../model/mirror/documents.ts';
 import { isReadOnly, isStateTopic, type MirrorLink, type TopicOrigin } from '../model/mirror/link.ts';
 import type { Principal } from '../model/principal.ts';
-import type { ConfigTextChange, Topic, TopicSettings } from '../model/topic.ts';
+import { type ConfigTextChange, type Topic, type TopicSettings, type OwnSettings } from '../model/topic.ts';
 import { TOPIC_SETTING_NAMES, TOPIC_SETTINGS } from '../model/topic.ts';
-import { namesOf, picked } from '../model/topic-defaults.ts';
+import { namesOf, picked, effectiveDefaults } from '../model/topic-defaults.ts';
 import type { Catalog } from './catalog.ts';
 import { type CatalogChange, type CatalogDecision, decideChange, type TopicDefaults } from './decide.ts';
 
@@ -21,6 +21,8 @@ export type MirrorStep =
       readonly settings: Partial<TopicSettings>;
       readonly configText: ConfigTextChange;
       readonly replaces?: TopicId;
+      /** The source inherits these. So does the copy, where this cluster has the same default. */
+      readonly inherited?: OwnSettings;
       /** A new copy gets those of these settings that this cluster can honour. */
       readonly storage?: Partial<TopicSettings>;
       readonly origin?: TopicOrigin;
@@ -68,15 +70,19 @@ function isRunning({ shared }: Catalog, { name, id }: MirrorLink): boolean {
 
 function follow(
   catalog: Catalog,
-  { link, replaces, storage = {}, origin, action: _, ...change }: MirrorStep & { action: 'follow' },
+  { link, replaces, storage = {}, inherited = [], origin, action: _, ...given }: MirrorStep & { action: 'follow' },
   defaults: TopicDefaults,
   now: number,
 ): Result<CatalogDecision> {
   if (!isRunning(catalog, link)) return failed('INVALID_REQUEST', `the mirror ${link.name} is not copying`);
+  const inForce = effectiveDefaults(defaults.settings, catalog.defaults);
+  const byDefault = inherited.filter((name) => given.settings[name] === inForce[name]);
+  const own = namesOf(given.settings).filter((name) => !byDefault.includes(name));
+  const change = { ...given, settings: picked(given.settings, own) };
   const before = catalog.topic(change.name);
   const state = before?.mirror?.id === link.id ? before.mirror.state : undefined;
   if (before !== undefined && state === link.state) {
-    const altered = decideChange(catalog, { type: 'alter', ...change }, defaults, now);
+    const altered = decideChange(catalog, { type: 'alter', ...change, byDefault }, defaults, now);
     return altered.ok && origin ? stored(nextVersion(before, { ...altered.value.topic, origin })) : altered;
   }
   const isReplaced = state === 'reversing' && before?.id === replaces;

@@ -125,8 +125,8 @@ export function promotionText({ topics, complete, sourceSeenAt, notes, ...state 
     : `The source did not answer for every partition. ${seen}; whatever it took after that is missing too.`;
   return sections(
     [`Promoted, and now writable: ${topics.map(({ topic }) => topic).join(', ')}`],
-    stateLines(state),
     [...missing, verdict || ''],
+    stateLines(state),
     notes.map((note) => printable(`Note: ${note}`)),
   );
 }

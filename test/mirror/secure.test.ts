@@ -1,5 +1,6 @@
 /** Mirrors with TLS, logins and ACL rules at the source, and with users here. */
 import { once } from 'node:events';
+import { STATE_TOPIC } from '../../src/model/mirror/link.ts';
 import { createServer } from 'node:http';
 import type { AddressInfo } from 'node:net';
 import { setTimeout } from 'node:timers/promises';
@@ -41,6 +42,13 @@ needs('ci')('a mirror logs in over TLS, copies ACL rules, and shows its credenti
   t.false((await target.access.rules()).some(({ type }) => type === 'cluster'));
   await source.access.removeRules([app]);
   await until(async () => (await rulesOfApp()).length === 0);
+
+  await source.admin.schedule({ topic: 'orders', value: 'later' }, { delayMs: 3_600_000 });
+  t.regex((await mirrors.verify('old')).notCopied?.join() ?? '', /delayed messages.*may not alter the source cluster/);
+  await source.access.addRules([rule('copier', 'alter cluster')]);
+  t.like(await mirrors.verify('old'), { copied: ['topic orders (1 delayed message)'], notCopied: [] });
+  const reader = await target.open(await target.addUser('reader', 'all topic'));
+  await t.throwsAsync(reader.admin().describeTopic(`${STATE_TOPIC}any`), { code: 'TOPIC_DENIED' });
 
   await t.throwsAsync(mirrors.alter('old', { from: ['127.0.0.1:1'] }), { message: /need the login again/ });
   const audit = JSON.stringify(await target.access.auditLog());

@@ -5,6 +5,7 @@ import { type BatchRange, checkContinuation, RANGE_OFFSETS_MAX } from '../../../
 import type { PartitionId } from '../../../src/model/ids.ts';
 import { mirrorKeys, readMirrorDocument, type Stop } from '../../../src/model/mirror/documents.ts';
 import type { MirrorCause, MirrorProblem, Skipped } from '../../../src/model/mirror/reports.ts';
+import { trimsAfterCut } from '../../../src/model/mirror/state.ts';
 import { isCompacted, type Topic } from '../../../src/model/topic.ts';
 import type { Task } from '../../messaging/task.ts';
 import { attempt, MirrorError, type MirrorHost } from '../host.ts';
@@ -137,7 +138,9 @@ export class PartitionCopy {
       yield* appendRange(this.#host, this.log, this.#mirror, range);
       if (this.#maySkip) yield* this.#host.write([{ key: this.#stopKey, json: null }]);
     }
-    const start = Math.min(Math.max(begin, this.#skipTo), local.end);
+    const { metadata, client } = this.#host;
+    const waits = begin > local.begin && trimsAfterCut(metadata.documents, client.topics.ownerOf(this.log)?.topic);
+    const start = Math.min(Math.max(waits ? 0 : begin, this.#skipTo), local.end);
     if (start > local.begin && (this.#isChecked || local.anchor === null)) {
       yield* trimTo(this.#host, this.log, this.#mirror, start);
       local.begin = start;

@@ -27,13 +27,14 @@ function* ask(source: Source, fields: Partial<Sent<typeof mirrorSource>>): Task<
 
 /** @param isSound may throw. */
 function parse<T>(body: Uint8Array, isSound: (value: T) => boolean): T {
+  const malformed = `the source sent a malformed ${mirrorSource.name} response`;
   try {
     const value = JSON.parse(new TextDecoder().decode(body));
     if (isSound(value)) return value;
   } catch {
-    // Reported below.
+    throw sourceError(malformed);
   }
-  throw sourceError(`the source sent a malformed ${mirrorSource.name} response`);
+  throw sourceError(malformed);
 }
 
 const isCount = (value: number): boolean => Number.isSafeInteger(value) && value >= 0;

@@ -19,6 +19,8 @@ export interface PartitionLag {
   isFresh: boolean;
   /** The latest time at which the source is known to have had no more than the copy has, in Unix ms. */
   currentAt: number;
+  /** A start of the source's log that waits for a later cut, and when it was seen. */
+  seenStart?: { readonly offset: number; readonly at: number };
   /** An end of the source that the copy has yet to reach, and when it was seen. */
   goal: { readonly end: number; readonly at: number } | null;
 }
@@ -36,7 +38,7 @@ export class Lags {
     this.#host = host;
   }
 
-  of(log: PartitionId) {
+  of(log: PartitionId): PartitionLag & { failingSince: number | null } {
     let lag = this.#lags.get(log);
     if (lag === undefined) {
       lag = {

@@ -57,7 +57,7 @@ export function* promote(
   function* keepDeferring(): Task {
     const names = selectTopics(host, sync, options.topics).map(({ name }) => name);
     for (; isRunning; yield* host.sleep(DEFERRAL_MS / 4))
-      if (sync.state.saved?.logs.some(([log]) => SCHEDULERS.includes(log)))
+      if (sync.state.saved?.logs.some(([log]) => SCHEDULERS.includes(log)) ?? sync.state.withheld === null)
         yield* attempt(deferDueMessages(source, names));
   }
   host.spawn(keepDeferring());
@@ -106,7 +106,8 @@ function* switchOver(
 export function checkPlan(plan: Plan | null, isForced = false, remedy = FORCE): void {
   if (plan?.splits.length)
     throw refusal(`the topics cannot be promoted alone: ${some(plan.splits)}`, 'Add those topics to --topics.');
-  if (plan?.conflicts.length && !isForced) throw refusal(`messages would be lost: ${some(plan.conflicts)}`, remedy);
+  if (plan?.conflicts.length && !isForced)
+    throw refusal(`the state cannot be adopted whole: ${some(plan.conflicts)}`, remedy);
 }
 
 /** @param topics limits the notes on settings to these. */

@@ -171,7 +171,7 @@ export class MirrorSync {
     if (denial !== null) return denial;
     const failures = [
       yield* this.#step('topics', 'source', this.#copyTopics(described)),
-      yield* this.#step('starts', 'source', followLogStarts(this.#host, this.#source, this, described)),
+      yield* this.#step('starts', 'source', followLogStarts(this.#host, this.#source, this, described, isFinal)),
       this.mirror.acls ? yield* this.#step('acls', 'acls', this.#copyAcls()) : null,
       yield* this.#step('groups', 'groups', this.#copyGroups(isFinal)),
     ];

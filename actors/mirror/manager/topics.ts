@@ -1,6 +1,7 @@
 /** Decides what each of the source's topics needs here: a new copy, a change, a reversal, or nothing. */
 
 import { supports } from '../../../src/model/features.ts';
+import { namesOf } from '../../../src/model/topic-defaults.ts';
 import type { Mirror } from '../../../src/model/mirror/documents.ts';
 import { isReadOnly, linkText, type MirrorLink, type TopicOrigin } from '../../../src/model/mirror/link.ts';
 import type { MirrorProblem } from '../../../src/model/mirror/reports.ts';
@@ -120,10 +121,11 @@ const hasSettings = (topic: Topic, settings: Partial<TopicSettings>): boolean =>
 
 const isOutdated = (
   topic: Topic,
-  { partitions, settings, origin = topic.origin, mappedBy = topic.mappedBy }: Follow,
+  { partitions, settings, inherited, origin = topic.origin, mappedBy = topic.mappedBy }: Follow,
 ): boolean =>
   partitions > topic.partitions.length ||
   !hasSettings(topic, settings) ||
+  namesOf(settings).some((name) => inherited?.includes(name) === false && !topic.own?.includes(name)) ||
   JSON.stringify([origin, mappedBy]) !== JSON.stringify([topic.origin, topic.mappedBy]);
 
 /** The local topics from which the source's topics of the same name were promoted. */

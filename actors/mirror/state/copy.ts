@@ -132,6 +132,7 @@ export class StateCopy {
     const isSupported = supports(host.metadata.cluster, 'mirrorState');
     const cut = isSupported ? yield* sourceCut(source, this.saved?.version ?? '') : 'unsupported';
     this.withheld = typeof cut === 'string' ? cut : null;
+    if (typeof cut === 'string' && this.saved) throw sourceError(`the source no longer shows its state (${cut})`);
     if (typeof cut === 'string') return;
     if (this.#pending !== null && !isUrgent) {
       if (at - this.#pending.at > PENDING_MS_MAX) this.#pending.goals.clear();
@@ -173,12 +174,16 @@ export class StateCopy {
     const { id, bytesPerSecond } = this.#owner.mirror;
     const place = placeOf(topic, log);
     let start: number = (yield* measure(host, place)).end;
-    if (start > end || (start > begin && !(yield* this.#isEqual(source, topic, [log, start - 1, start])))) {
+    // Another node may have copied a later cut, so only a new one shows that the source's log is shorter.
+    const latest = start > end ? yield* sourceCut(source, '') : undefined;
+    const isShorter = typeof latest === 'object' && !latest.logs.some((span) => span[0] === log && span[2] >= start);
+    if (isShorter || (start > begin && !(yield* this.#isEqual(source, topic, [log, start - 1, start])))) {
       yield* this.remove();
       throw sourceError(`the source has lost records of its state log ${log}, so the state is copied again`);
     }
     while (start < end) {
-      const { bytes, next } = start < begin ? { bytes: NO_BYTES, next: begin } : yield* this.#fetch(source, log, start);
+      const { bytes, next } =
+        begin === end ? { bytes: NO_BYTES, next: end } : yield* this.#fetch(source, log, Math.max(start, begin));
       yield* appendRange(host, place, id, { start, end: next, bytes });
       start = next;
       if (bytesPerSecond) yield* host.sleep((1_000 * bytes.length) / bytesPerSecond);

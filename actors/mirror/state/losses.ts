@@ -24,7 +24,7 @@ export function* lossesOf(host: MirrorHost, replaced: readonly Replaced[]): Task
   return losses;
 }
 
-/** A native queue's messages are records that the promoted side has, or that are set aside. */
+/** For a promoted side that has none of the state. A partition queue's messages are just the records of its topic. */
 function* allOf(host: MirrorHost, topics: readonly Topic[]): Task<string[]> {
   const { units } = yield* Survey.of(yield* Side.own(host));
   return [...units.values()]

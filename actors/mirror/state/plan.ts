@@ -37,6 +37,8 @@ export class Plan {
     for (const unit of theirs.units.values()) this.#decide(unit);
     for (const unit of own.units.values()) this.#decideOwn(unit);
     this.#checkUsers();
+    if (this.adopted.size > 0 && !theirs.fitsMemory)
+      this.conflicts.push("the source's queues and delayed messages may not fit in this cluster's memory");
   }
 
   get copied(): string[] {

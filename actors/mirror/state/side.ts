@@ -33,6 +33,10 @@ export function* append(host: MirrorHost, log: PartitionId, bytes: Uint8Array, t
 export class Side {
   readonly host: MirrorHost;
   readonly spans: readonly LogSpan[];
+  /** A replay has filled the memory for queues or for scheduled messages. */
+  hasOverdrawn = false;
+  /** An estimate of the queue memory that all replays have taken. */
+  queueBytes = 0;
   readonly #staged: Topic | undefined;
   readonly #topics = new Map<TopicId, Topic>();
   readonly #logs = new Map<PartitionId, { readonly topic: TopicId; readonly log: PartitionId }>();
@@ -102,6 +106,7 @@ export class Side {
   /** The state takes queue memory until the visit ends. */
   *withQueues(log: PartitionId, visit: (engine: Engine) => Task): Task {
     const { tools, client, init } = this.host;
+    const { bytes } = init.queueBudget;
     let engine = tools.detachedEngine(client, init, log);
     const release = (): void => engine.state.dispose();
     this.host.releases.add(release);
@@ -114,6 +119,8 @@ export class Side {
         apply: (record) => engine.apply(record),
         decode: tools.decodeQueueRecord,
       });
+      this.hasOverdrawn ||= init.queueBudget.full;
+      this.queueBytes += Math.max(0, init.queueBudget.bytes - bytes);
       yield* visit(engine);
     } finally {
       this.host.releases.delete(release);
@@ -135,6 +142,7 @@ export class Side {
         apply: (record) => schedule.apply(record),
         decode: decodeScheduleRecord,
       });
+      this.hasOverdrawn ||= schedulerBudget.full;
       yield* visit(schedule);
     } finally {
       this.host.releases.delete(release);

@@ -95,6 +95,13 @@ export class Survey {
     this.#side = side;
   }
 
+  /** Assumes that all shards have as much room as this one. */
+  get fitsMemory(): boolean {
+    const { hasOverdrawn, queueBytes, host } = this.#side;
+    const shards = host.context.shards * Math.max(1, host.metadata.cluster.members.length);
+    return !hasOverdrawn && queueBytes <= shards * host.init.queueBudget.freeBytes;
+  }
+
   #unit(log: PartitionId | undefined, kind: Kind, name: string, topic?: TopicId): Unit {
     const key = keyOf(kind, name, topic);
     const unit: Unit = this.units.get(key) ?? {

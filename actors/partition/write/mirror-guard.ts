@@ -4,7 +4,7 @@ import { type Fault, fault } from '../../../src/model/faults.ts';
 import type { PartitionId } from '../../../src/model/ids.ts';
 import type { ShardMetadata } from '../../../src/model/metadata/shared-metadata.ts';
 import { isCopy, isReadOnly, writeRefusal } from '../../../src/model/mirror/link.ts';
-import { adoptionTokenOf } from '../../../src/model/mirror/state.ts';
+import { adoptionOf, adoptionTokenOf } from '../../../src/model/mirror/state.ts';
 import type { Topic } from '../../../src/model/topic.ts';
 import type { PartitionIdentity, PartitionRequest } from '../contract.ts';
 
@@ -53,6 +53,10 @@ export class MirrorGuard {
     if (message.type !== 'appendAt' && message.type !== 'trim' && message.type !== 'confirm') return null;
     if (message.mirror === undefined)
       return message.type === 'trim' && !isRestoring(this.#metadata.documents) ? this.writeRefusal : null;
+    // Later records would repeat the delayed messages and dead letters that the adopted state still has to deliver.
+    const adoption = adoptionOf(this.#metadata.documents);
+    if (adoption?.mirror === message.mirror && (adoption.topics?.includes(this.#identity.topic) ?? true))
+      return fault('UNAVAILABLE', 'the topic is being promoted');
     const isOwn =
       (message.type === 'confirm' ? this.isReadOnly : this.isCopy) && this.#topic?.mirror?.id === message.mirror;
     return isOwn ? null : fault('UNAVAILABLE', 'the topic does not follow this mirror');

@@ -7,6 +7,7 @@ import type { Documents, MetadataDocument } from '../metadata/documents.ts';
 import { QUEUE_DOCUMENTS } from '../named-queue.ts';
 import { FIRST_QUEUE_PARTITION, RELOCATION_LOG } from '../queue.ts';
 import type { Topic } from '../topic.ts';
+import { mirrorKeys } from './documents.ts';
 import { MIRROR_DOCUMENTS } from './link.ts';
 
 /** The logs of the queue coordinators and schedulers, and those with their payloads and pages. */
@@ -63,6 +64,11 @@ export interface SavedCut extends Omit<StateCut, 'definitions'> {
   /** The topic that has the logs. Null if there are none. */
   readonly topic: TopicId | null;
 }
+
+/** The source relocates waiting messages before it deletes their records, so such a copy needs a later cut first. */
+export const trimsAfterCut = (documents: Documents, topic: Topic | undefined): boolean =>
+  topic?.settings.keepUnconsumed === true &&
+  documents.get(MIRROR_DOCUMENTS, mirrorKeys.cut(topic.mirror?.id ?? '')) !== undefined;
 
 /** The key of the {@link Adoption}. A cluster runs one at a time. */
 export const ADOPTION = 'adoption';

@@ -60,23 +60,35 @@ const Promote = ({ name, topic }: { name: string; topic?: string }) => (
     fields={[{ name: 'how', label: 'How', options: PROMOTIONS }]}
     run={async ({ how }) => {
       const body = { force: how === 'force', ...(topic && { topics: [topic] }) };
-      const { topics, complete } = await request<MirrorPromotion>('POST', path`/mirrors/${name}/promote`, body);
+      const { topics, complete, notCopied } = await request<MirrorPromotion>(
+        'POST',
+        path`/mirrors/${name}/promote`,
+        body,
+      );
       const missing = topics.reduce((sum, promoted) => sum + promoted.missing, 0);
-      return `Promoted ${plural(topics.length, 'topic')}. Missing: ${complete ? '' : 'at least '}${plural(missing, 'offset')}.`;
+      return `Promoted ${plural(topics.length, 'topic')}. Missing: ${complete ? '' : 'at least '}${plural(missing, 'offset')}.${omissions(notCopied)}`;
     }}
   >
     Promoted topics are writable and no longer follow the source. Stop the source's producers and consumers first.
   </Action>
 );
 
+const omissions = (notCopied: readonly string[] = []): string =>
+  notCopied.length > 0 ? ` Not copied: ${notCopied.join('; ')}.` : '';
+
 async function verify(name: string): Promise<string> {
-  const { topics } = await request<MirrorVerification>('POST', path`/mirrors/${name}/verify`);
+  const {
+    topics,
+    notCopied,
+    stateDifferences = [],
+  } = await request<MirrorVerification>('POST', path`/mirrors/${name}/verify`);
   for (const {
     topic,
     differences: [first],
   } of topics)
     if (first) throw new Error(`${topic}/${first.partition} at offset ${first.offset}: ${first.message}`);
-  return 'Both sides are equal, as far as the copy has come.';
+  if (stateDifferences.length > 0) throw new Error(stateDifferences.join('; '));
+  return `Both sides are equal, as far as the copy has come.${omissions(notCopied)}`;
 }
 
 function Actions({ name, state }: MirrorStatus) {
@@ -120,6 +132,7 @@ const Details = (mirror: MirrorStatus) => (
       ['Source', `${mirror.from.join(', ')}${mirror.tls ? ' with TLS' : ''}`],
       ['User', mirror.user ?? 'None'],
       ['Last seen', time(mirror.sourceSeenAt)],
+      ['Queues and sessions as of', mirror.stateAt ? time(mirror.stateAt) : 'Not copied'],
       ['Rate limit', mirror.bytesPerSecond > 0 ? `${bytes(mirror.bytesPerSecond)}/s` : 'None'],
       ...mirror.setAside.map(
         ({ into, records }) =>

@@ -1,9 +1,9 @@
 /** The workloads of the cluster simulation, besides the partition workload that `callboard/testing` exports. */
 import { amqp } from '../amqp/workload.ts';
-import { standby } from '../mirror/standby.ts';
 import { backup } from '../backup/workload.ts';
 import { fetches } from '../fetches/workload.ts';
 import { jobs } from '../jobs/workload.ts';
+import { standby } from '../mirror/standby.ts';
 import { mirror } from '../mirror/workload.ts';
 import { mqtt } from '../mqtt/workload.ts';
 import { backlogs } from '../queues/backlogs.ts';

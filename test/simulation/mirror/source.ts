@@ -28,7 +28,11 @@ export function startSource({ cluster }: Run, adjustInit = (init: NodeInit): Nod
   return node;
 }
 
-export function* mirrorCommand<A extends MirrorAction>({ cluster }: Run, action: A, options: MirrorOptions[A]): Task<MirrorResults[A]> {
+export function* mirrorCommand<A extends MirrorAction>(
+  { cluster }: Run,
+  action: A,
+  options: MirrorOptions[A],
+): Task<MirrorResults[A]> {
   const client = cluster.client(action);
   const first = { call: 'mirror', action, name: 'old', options: JSON.stringify(options) } as const;
   for (let job: string | undefined; ; ) {

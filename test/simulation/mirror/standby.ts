@@ -24,7 +24,10 @@ export const standby: ClusterWorkload = {
   crashPoints: { 'amqp.sources': 0.2, payloadEnd: 0.15 },
   marks: ['standby: unfinished message', 'standby: finished message', 'standby: delayed message'],
   *start(run) {
-    const source = new Broker(run, startSource(run, (init) => ({ ...init, indexBudget: new HeapBudget(512) })));
+    const source = new Broker(
+      run,
+      startSource(run, (init) => ({ ...init, indexBudget: new HeapBudget(512) })),
+    );
     const own = new Broker(run);
     // These give the copies other ids than their sources.
     const [work, dead] = [yield* own.createTopic('own'), yield* own.createTopic('own.dlq')];
@@ -51,7 +54,8 @@ interface Moving {
   readonly topic: Topic;
 }
 
-const refOf = ({ name, id: topic }: Topic, indexed: boolean): QueueRef => (indexed ? { name } : { name, topic, partition: id(0) });
+const refOf = ({ name, id: topic }: Topic, indexed: boolean): QueueRef =>
+  indexed ? { name } : { name, topic, partition: id(0) };
 
 function* declare(broker: Broker, topic: Topic, indexed: boolean): Task<QueueRef> {
   const queue = refOf(topic, indexed);
@@ -64,7 +68,9 @@ function* declare(broker: Broker, topic: Topic, indexed: boolean): Task<QueueRef
 function* work(broker: Broker, queue: QueueRef, messagesMax: number): Task<string[]> {
   const { messages } = yield* broker.call({ call: 'acquire', queue, messagesMax, bytesMax: MIB, waitMs: 200 });
   const finished = messages.filter(() => broker.run.random.chance(0.95));
-  const settlements = finished.map(({ position, leaseId }) => ({ first: position, last: position, leaseId, action: 'ack' }) as const);
+  const settlements = finished.map(
+    ({ position, leaseId }) => ({ first: position, last: position, leaseId, action: 'ack' }) as const,
+  );
   if (finished.length > 0) yield* broker.call({ call: 'settle', queue, settlements });
   return finished.map(textOf);
 }
@@ -82,15 +88,22 @@ function* movedQueue(moving: Moving, indexed: boolean): Task {
   const unfinished = new Set<string>();
   for (const until = run.now + 3_000 + run.random.below(15_000); run.now < until; yield* cluster.sleep(0, 1_000)) {
     for (const value of yield* source.publish(topic, 1 + run.random.below(60))) unfinished.add(value);
-    for (const value of yield* work(source, queue, 25)) if (unfinished.delete(value)) run.mark('standby: finished message');
+    for (const value of yield* work(source, queue, 25))
+      if (unfinished.delete(value)) run.mark('standby: finished message');
   }
   // Retention runs only now and then.
   if (run.random.chance(0.3)) yield* cluster.sleep(40_000);
   const local = yield* promote(moving, { idleMs: 0 });
   while (!run.stopping) yield* cluster.sleep(500);
   const found = yield* own.contentsOf(refOf(local, indexed));
-  run.check([...found.keys()].join() === [...unfinished].join(), `${topic.name} has ${[...found.keys()]} instead of ${[...unfinished]}`);
-  run.check([...found.values()].every((message) => message.topic === local.id), `${topic.name} names a topic of the source`);
+  run.check(
+    [...found.keys()].join() === [...unfinished].join(),
+    `${topic.name} has ${[...found.keys()]} instead of ${[...unfinished]}`,
+  );
+  run.check(
+    [...found.values()].every((message) => message.topic === local.id),
+    `${topic.name} names a topic of the source`,
+  );
   run.mark('standby: unfinished message', found.size);
 }
 
@@ -120,7 +133,8 @@ function* forcedQueue(moving: Moving): Task {
   const stored = yield* own.contentsOf(local);
   yield* own.call({ call: 'describeQueue', queue: refOf(local, indexed) });
   const found = yield* own.contentsOf(refOf(local, indexed));
-  for (const value of stored.keys()) run.check(found.has(value) || finished.has(value), `${value} is missing in the forced queue`);
+  for (const value of stored.keys())
+    run.check(found.has(value) || finished.has(value), `${value} is missing in the forced queue`);
 }
 
 /** Messages fall due before, during and after the promotion. A lost one makes the simulation time out. */
@@ -135,6 +149,7 @@ function* movedDelays(moving: Moving): Task {
   for (;;) {
     yield* cluster.sleep(2_000);
     const arrived = yield* own.contentsOf(local);
-    if (run.stopping && confirmed.every((value) => arrived.has(value))) return run.mark('standby: delayed message', confirmed.length);
+    if (run.stopping && confirmed.every((value) => arrived.has(value)))
+      return run.mark('standby: delayed message', confirmed.length);
   }
 }

@@ -5,7 +5,6 @@
  */
 
 import { crc32c } from '@node-rs/crc32';
-import { FROM, mirrorCommand, SOURCE, startSource } from './source.ts';
 import {
   BATCH_HEADER_BYTES,
   batchesIn,
@@ -25,6 +24,7 @@ import { NATIVE_PORT } from '../../../src/testing/simulation/node.ts';
 import { CLIENT_HOST, type Run } from '../cluster/run.ts';
 import type { ClusterWorkload } from '../cluster/workload.ts';
 import { batchOf } from '../workload.ts';
+import { FROM, mirrorCommand, SOURCE, startSource } from './source.ts';
 
 const NAMES = ['busy', 'idle', 'forced'];
 const GROUP = 'readers';

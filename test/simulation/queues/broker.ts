@@ -1,6 +1,5 @@
 /** How the queue workloads reach the simulated cluster: each request goes through a random node. */
 import { type BatcherResponse, batcherAddress } from '../../../actors/batcher/contract.ts';
-import { type SimulatedNode } from '../../../src/testing/simulation/node.ts';
 import { type CatalogResponse, catalogAddress } from '../../../actors/catalog/contract.ts';
 import { leaderAddress } from '../../../actors/messaging/leaders.ts';
 import { type QueueCoordinatorResponse, queueCoordinatorAddress } from '../../../actors/queue-coordinator/contract.ts';
@@ -18,6 +17,7 @@ import {
 } from '../../../src/model/trace.ts';
 import type { QueueReply, QueueRequest, SingleQueueRequest } from '../../../src/requests/queues.ts';
 import type { SimulatedCluster, Task } from '../../../src/testing/simulation/cluster.ts';
+import type { SimulatedNode } from '../../../src/testing/simulation/node.ts';
 import type { Run } from '../cluster/run.ts';
 
 type ReplyTo<R extends SingleQueueRequest> = Extract<QueueReply, { call: R['call'] }>;

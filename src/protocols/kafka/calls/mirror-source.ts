@@ -1,6 +1,6 @@
 /** MirrorSource: Callboard's own call, with which a mirror reads what Kafka's calls do not show. */
 import { call } from '../codec/call.ts';
-import { bytes, int16, int32, int64, arrayOf, message, nullable, string } from '../codec/schema.ts';
+import { arrayOf, bytes, int16, int32, int64, message, nullable, string } from '../codec/schema.ts';
 
 /** ApiVersions lists the call only for this client id. */
 export const MIRROR_CLIENT_ID = 'callboard-mirror';

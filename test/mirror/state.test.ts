@@ -1,0 +1,164 @@
+/** What a mirror of a Callboard node copies beside the records, between nodes with different ids and shards. */
+import { connect as connectAmqp } from 'amqplib';
+import anyTest, { type TestFn } from 'ava';
+import { persistent, Wire } from '../support/mqtt-wire.ts';
+import { until } from '../support/until.ts';
+import { caughtUp, site } from './support.ts';
+
+type Site = Awaited<ReturnType<typeof site>>;
+const test = anyTest as TestFn<{ primary: Site; standby: Site }>;
+const PORTS = { 'mqtt.port': 0, 'amqp.port': 0 };
+const NOW = { idleMs: 0, timeoutMs: 120_000 };
+const LATER = { delayMs: 3_600_000 };
+
+test.before(async (t) => {
+  const [primary, standby] = await Promise.all([site({ ...PORTS, shards: 2 }), site(PORTS)]);
+  t.context = { primary, standby };
+  await standby.admin.createTopic('local', { partitions: 3, settings: { mqttPrefix: 'zone' } });
+});
+
+test.after.always(({ context }) => Promise.all([context.primary.stop(), context.standby.stop()]));
+
+const waitingIn = async ({ admin }: Site, topic: string): Promise<number> =>
+  (await admin.scheduled.list({ topic })).length;
+
+const portOf = ({ listeners }: Site['node'], listener: string): number => listeners?.find(({ name }) => name === listener)?.port ?? 0;
+
+async function channelOf({ node }: Site) {
+  const connection = await connectAmqp({ hostname: '127.0.0.1', port: portOf(node, 'amqp') });
+  const channel = await connection.createConfirmChannel();
+  return Object.assign(channel, { [Symbol.asyncDispose]: () => channel.close().then(() => connection.close()) });
+}
+
+test.serial('settings follow the source once it uses them, and other storage is noted', async (t) => {
+  const { primary, standby } = t.context;
+  await primary.admin.createTopic('guarded', { settings: { keepUnconsumed: true, durability: 'interval' } });
+  t.deepEqual((await standby.mirrors.create('settings', { from: primary.from, topics: ['guarded'] })).notes, []);
+  await t.throwsAsync(standby.admin.alterTopic('guarded', { settings: { keepUnconsumed: false } }), {
+    message: /keepUnconsumed cannot be changed/,
+  });
+  const altered = await standby.admin.alterTopic('guarded', { settings: { keyIndex: true, durability: 'fsync' } });
+  t.true(altered.settings.keepUnconsumed);
+  await primary.admin.alterTopic('guarded', { settings: { keepUnconsumed: false } });
+  const { text } = await standby.run('promote', 'settings', '--idle', '1ms');
+  t.regex(text, /Not copied: topic guarded: durability=interval is not copied; it is fsync here/);
+  t.notRegex(text, /Nothing is missing/);
+  t.like(
+    (await standby.admin.listTopics()).find(({ name }) => name === 'guarded'),
+    { settings: { keepUnconsumed: false, keyIndex: true } },
+  );
+});
+
+test.serial('a job queue is promoted with its results, and runs only its unfinished jobs', async (t) => {
+  const { primary, standby } = t.context;
+  const ran: string[] = [];
+  const jobsAt = ({ client }: Site) => client.jobs<{ mail: (id: string) => string }>('mails');
+  const finish = async (where: Site, id: string): Promise<void> => {
+    const worker = jobsAt(where);
+    const working = worker.work({ mail: ({ data }) => `sent ${ran.push(data)}` });
+    await worker.result(id, { timeoutMs: 60_000 });
+    await Promise.all([worker.close(), working]);
+  };
+  const [before, after] = [jobsAt(primary), jobsAt(standby)];
+  await before.add('mail', 'done', { id: 'done' });
+  await finish(primary, 'done');
+  for (const id of ['cancelled', 'waiting']) await before.add('mail', id, { id });
+  await before.cancel('cancelled');
+  await standby.mirrors.create('jobs', { from: primary.from, topics: ['mails*'] });
+  t.like(await standby.mirrors.verify('jobs'), { equal: true, copied: ['queue mails (1 waiting message)'] });
+  await t.throwsAsync(standby.admin.queues.describe('mails'), { code: 'UNKNOWN_QUEUE' });
+  t.false((await standby.admin.listTopics()).some(({ name }) => name.startsWith('__')));
+  await t.throwsAsync(standby.mirrors.promote('jobs', { ...NOW, topics: ['mails'] }), {
+    message: /also uses mails.results/,
+  });
+  await standby.mirrors.promote('jobs', { ...NOW, topics: ['mails*'] });
+  await finish(standby, 'waiting');
+  t.deepEqual(ran, ['done', 'waiting']);
+  t.is(await after.result('done'), 'sent 1');
+  t.is((await after.get('cancelled'))?.state, 'cancelled');
+});
+
+test.serial('a reverse names the scheduled messages that a forced promotion has missed', async (t) => {
+  const { primary, standby } = t.context;
+  const message = { topic: 'reminders', value: 'wake up' };
+  const schedule = (name: string) =>
+    Promise.all([
+      primary.client.schedule(message, LATER),
+      primary.client.schedule(message, { name, everyMs: 86_400_000 }),
+    ]);
+  await schedule('copied');
+  await standby.mirrors.create('forced', { from: primary.from, topics: ['reminders'] });
+  await until('the state', async () => /sessions: [\d.]+ s old/.test((await standby.run('status', 'forced')).text));
+  await standby.mirrors.pause('forced');
+  await schedule('missed');
+  t.is(await waitingIn(standby, 'reminders'), 0);
+  const { copied, notCopied } = await standby.mirrors.promote('forced', { force: true });
+  t.deepEqual(copied, ['topic reminders (1 delayed message, 1 repeating message)']);
+  t.true(notCopied?.every((text) => /not mirrored/.test(text)));
+  const back = { from: standby.from, topics: ['reminders'] };
+  await t.throwsAsync(primary.mirrors.reverse('back', back), {
+    message: /got: topic reminders \(1 delayed message\), topic reminders \(the repeating message missed\)/,
+  });
+  t.is(await waitingIn(primary, 'reminders'), 2);
+  await primary.mirrors.reverse('back', { ...back, discard: true });
+  await until('the state', async () => (await primary.mirrors.status('back')).stateAt);
+  t.deepEqual(await primary.mirrors.delete('back', { topics: 'keep' }), { topics: ['reminders'] });
+  t.is(await waitingIn(primary, 'reminders'), 1);
+});
+
+test.serial("a queue that also consumes the standby's own topic is not replaced", async (t) => {
+  const { primary, standby } = t.context;
+  await primary.admin.createTopic('disputed');
+  await primary.admin.queues.declare('rival', { topics: ['disputed'] });
+  await standby.admin.queues.declare('rival', { topics: ['local'], settings: { priorityMax: 2 } });
+  await standby.send('local', 'own');
+  await standby.mirrors.create('rival', { from: primary.from, topics: ['disputed'] });
+  await t.throwsAsync(standby.mirrors.promote('rival', NOW), { message: /queue rival: a queue of that name/ });
+  t.regex((await standby.run('promote', 'rival', '--force')).text, /Not copied: queue rival/);
+  t.is((await standby.admin.queues.describe('rival')).ready, 1);
+});
+
+test.serial("the source's AMQP queues and MQTT sessions are merged with the standby's own", async (t) => {
+  const { primary, standby } = t.context;
+  const mqtt = ({ node }: Site, client: string) => Wire.connect(portOf(node, 'mqtt'), persistent(client));
+  const prepare = async (where: Site, queues: string[], client: string): Promise<void> => {
+    await using channel = await channelOf(where);
+    for (const queue of queues) await channel.bindQueue((await channel.assertQueue(queue)).queue, 'amq.fanout', '');
+    const session = await mqtt(where, client);
+    await session.subscribe('#');
+    await session.disconnect();
+  };
+  const publish = async (where: Site, value: string): Promise<void> => {
+    await using channel = await channelOf(where);
+    channel.publish('amq.fanout', '', Buffer.from(value));
+    await channel.waitForConfirms();
+    const publisher = await mqtt(where, 'publisher');
+    await publisher.publish('sensors/roof', value, { retain: true });
+    await publisher.disconnect();
+  };
+  await primary.admin.createTopic('sensors', { settings: { mqttPrefix: 'sensors' } });
+  await prepare(primary, ['a', 'b', 'c'], 'theirs');
+  await publish(primary, '1');
+  await standby.mirrors.create('protocols', { from: primary.from, topics: ['amqp*', 'mqtt*', 'sensors'] });
+  await caughtUp(standby.client, 'protocols');
+  await prepare(standby, ['a', 'x', 'y'], 'own');
+  await publish(primary, '2');
+  await standby.mirrors.promote('protocols', NOW);
+  await publish(standby, '3');
+  await using channel = await channelOf(standby);
+  const found = { a: '', b: '', c: '', x: '', y: '' };
+  for (const queue of ['a', 'b', 'c', 'x', 'y'] as const)
+    for (let message = await channel.get(queue); message; message = await channel.get(queue))
+      found[queue] += message.content;
+  t.deepEqual(found, { a: '123', b: '123', c: '123', x: '23', y: '23' });
+  for (const [client, values] of Object.entries({ theirs: '123', own: '23', late: '3' })) {
+    const session = await mqtt(standby, client);
+    if (client === 'late') await session.subscribe('sensors/#');
+    t.deepEqual(
+      await session.take(values.length),
+      [...values].map((value) => `sensors/roof=${value}`),
+    );
+    await session.expectNothing();
+    await session.disconnect();
+  }
+});
