@@ -5,9 +5,15 @@ import { nextVersion } from '../model/mapping-starts.ts';
 import { mirrorNamed } from '../model/mirror/documents.ts';
 import { isReadOnly, isStateTopic, type MirrorLink, type TopicOrigin } from '../model/mirror/link.ts';
 import type { Principal } from '../model/principal.ts';
-import { type ConfigTextChange, type Topic, type TopicSettings, type OwnSettings } from '../model/topic.ts';
-import { TOPIC_SETTING_NAMES, TOPIC_SETTINGS } from '../model/topic.ts';
-import { namesOf, picked, effectiveDefaults } from '../model/topic-defaults.ts';
+import {
+  type ConfigTextChange,
+  type OwnSettings,
+  TOPIC_SETTING_NAMES,
+  TOPIC_SETTINGS,
+  type Topic,
+  type TopicSettings,
+} from '../model/topic.ts';
+import { effectiveDefaults, namesOf, picked } from '../model/topic-defaults.ts';
 import type { Catalog } from './catalog.ts';
 import { type CatalogChange, type CatalogDecision, decideChange, type TopicDefaults } from './decide.ts';
 

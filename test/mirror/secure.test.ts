@@ -1,9 +1,9 @@
 /** Mirrors with TLS, logins and ACL rules at the source, and with users here. */
 import { once } from 'node:events';
-import { STATE_TOPIC } from '../../src/model/mirror/link.ts';
 import { createServer } from 'node:http';
 import type { AddressInfo } from 'node:net';
 import { setTimeout } from 'node:timers/promises';
+import { STATE_TOPIC } from '../../src/model/mirror/link.ts';
 import { needs } from '../support/optional.ts';
 import { rule, secureNode } from '../support/secure-node.ts';
 import { until } from '../support/until.ts';

@@ -22,7 +22,8 @@ test.after.always(({ context }) => Promise.all([context.primary.stop(), context.
 const waitingIn = async ({ admin }: Site, topic: string): Promise<number> =>
   (await admin.scheduled.list({ topic })).length;
 
-const portOf = ({ listeners }: Site['node'], listener: string): number => listeners?.find(({ name }) => name === listener)?.port ?? 0;
+const portOf = ({ listeners }: Site['node'], listener: string): number =>
+  listeners?.find(({ name }) => name === listener)?.port ?? 0;
 
 async function channelOf({ node }: Site) {
   const connection = await connectAmqp({ hostname: '127.0.0.1', port: portOf(node, 'amqp') });

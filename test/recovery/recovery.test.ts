@@ -120,8 +120,7 @@ function declare(tier: 'ci' | 'long', seed: number, nodes: number): void {
   const scenario = new Scenario(seed, nodes);
   const where = `seed ${seed}, ${nodes === 1 ? 'one node' : 'three nodes with TLS'}`;
   needs(tier).serial(`applications continue after a restore: ${where}`, throughBackups, scenario);
-  if (process.env.RECOVERY_MIRRORS)
-    needs(tier).serial(`applications continue on a standby and back: ${where}`, throughMirrors, scenario);
+  needs(tier).serial(`applications continue on a standby and back: ${where}`, throughMirrors, scenario);
 }
 
 const first = Number(process.env.RECOVERY_SEED ?? 1);

@@ -1,6 +1,5 @@
 /** Copies what Kafka's configs do not show of a Callboard topic: its other settings, its mode and its schema binding. */
 import type { MirrorStep } from '../../../src/catalog/mirrors.ts';
-import { isPrefix } from '../../../src/model/mqtt/mapping.ts';
 import { mapsExchange } from '../../../src/model/amqp/mapping.ts';
 import { SCHEMAS_NAMESPACE, schemaDocumentKey } from '../../../src/model/metadata/schemas.ts';
 import {
@@ -11,8 +10,9 @@ import {
   TOPIC_ATTACHMENTS,
   type TopicFacts,
 } from '../../../src/model/mirror/state.ts';
+import { isPrefix } from '../../../src/model/mqtt/mapping.ts';
 import { TOPIC_DEFAULTS, TOPIC_SETTING_NAMES, TOPIC_SETTINGS, type Topic } from '../../../src/model/topic.ts';
-import { picked, namesOf } from '../../../src/model/topic-defaults.ts';
+import { namesOf, picked } from '../../../src/model/topic-defaults.ts';
 import type { Task } from '../../messaging/task.ts';
 import type { MirrorHost } from '../host.ts';
 
@@ -41,7 +41,9 @@ export function withFacts(step: Follow, facts: TopicFacts, copy: Topic | undefin
   return {
     ...step,
     settings: { ...step.settings, ...Object.fromEntries(values) },
-    inherited: [...namesOf(step.settings), ...used].filter((name) => facts.own?.includes(name) === false && !(isMapped && name === 'keepUnconsumed')),
+    inherited: [...namesOf(step.settings), ...used].filter(
+      (name) => facts.own?.includes(name) === false && !(isMapped && name === 'keepUnconsumed'),
+    ),
     storage: picked(settings, ownStorageOf(facts)),
     origin: { ...copy?.origin, topic: facts.id, partitions: facts.partitions, firstIds: firstIdsOf(facts), followed },
     ...(mappedBy && { mappedBy }),
